@@ -86,6 +86,7 @@ static bool only_grows(const char *name)
 					    "flushes",
 					    "flushed_records",
 					    "flush_ms",
+					    "removed_records",
 					    "cpu_ms",
 					    "log_lines_dropped",
 					    "certificates_refused"};

@@ -45,6 +45,8 @@ struct request;
 	X(flushes, now->store.flushes, "how often the tail was moved into the tables")             \
 	X(flushed_records, now->store.flushed_records, "records moved into the tables")            \
 	X(flush_ms, now->store.flush_ns / 1000000, "time spent moving them")                       \
+	X(removed_records, now->store.removed,                                                     \
+	  "records that were hidden or erased, and have left the tables")                          \
 	X(term, now->replica->term, "raft term")                                                   \
 	X(is_leader, now->replica->role == REPLICA_LEADER ? 1u : 0u, "1 on the leader, else 0")    \
 	X(commit_index, now->replica->commit_index, "raft index committed")                        \

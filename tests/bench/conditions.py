@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
 """What encryption costs, and what it costs that somebody looks: rows of `annal bench` in turns with and without.
 
-Usage: conditions.py encryption|watched|retention [PAIRS] [SECONDS]      PAIRS of turns (12), SECONDS for each row (2)
+Usage: conditions.py encryption|watched [PAIRS] [SECONDS]      PAIRS of turns (12), SECONDS for each row (2)
 
   encryption   a cluster with a cluster key beside one without; `catch-up` is a node that joins and pulls all events
   watched      each node is asked for /metrics every second, and one node what ten open pages ask: five of events, five
                of the cluster
-  retention    10,000 streams that keep their last ten events beside as many that keep all
 
 Prints for each row the medians of the ratios, with over without: of events a second, with the quarters of the ratios
 around it, and of the processor time that all nodes use for an event. Others may use the machine: both sides of a pair
@@ -26,22 +25,14 @@ from collections.abc import Callable, Iterator
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
 from cluster import Cluster, Node, program  # noqa: E402
+from three_nodes import processor_seconds  # noqa: E402
 
 ROWS = ("append-1", "append-64", "append-256", "batch-100")
 PAIRS_OF_CLUSTERS = 4  # then new ones begin
 CATCH_UP_EVENTS = 300_000
-BENCH_CATEGORY, RETENTION_EVENTS = "Bench", 10
 PAGES = ((2.0, ["v1/ping"]), (2.0, ["v1/cluster_status", "metrics"]))
 
 Measured = tuple[float, float]  # events a second, processor seconds of all nodes for an event
-
-
-def processor_seconds(cluster: Cluster) -> float:
-    ticks = 0
-    for node in cluster.running():
-        with open(f"/proc/{node.pid()}/stat", encoding="ascii") as file:
-            ticks += sum(int(field) for field in file.read().rsplit(")", 1)[1].split()[11:13])
-    return float(ticks / os.sysconf("SC_CLK_TCK"))
 
 
 def bench(cluster: Cluster, row: str, seconds: int) -> Measured:
@@ -176,20 +167,8 @@ def watching(pairs: int, seconds: int) -> None:
             )
 
 
-def retention(pairs: int, seconds: int) -> None:
-    with new_clusters(False, False) as clusters:
-        clusters[1].leader().call("retention_put", {"category": BENCH_CATEGORY, "max_count": RETENTION_EVENTS})
-        for row in ROWS:
-            compare(
-                row,
-                pairs,
-                lambda _, row=row: bench(clusters[0], row, seconds),  # type: ignore[misc]
-                lambda _, row=row: bench(clusters[1], row, seconds),  # type: ignore[misc]
-            )
-
-
 if __name__ == "__main__":
-    wanted = {"encryption": encryption, "watched": watching, "retention": retention}
+    wanted = {"encryption": encryption, "watched": watching}
     if len(sys.argv) < 2 or sys.argv[1] not in wanted:
         sys.exit(__doc__)
     numbers = [int(text) for text in sys.argv[2:]]

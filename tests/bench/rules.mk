@@ -9,8 +9,8 @@
 #   make bench-calls     functions and files on the way of one append   CALLS="--files"
 #   make bench-peers     the same work on annal and on other stores, side by side: tests/bench/peers/README.md
 #                        PEERS="annal nats etcd"   ROWS="append-64 read-all"   SECONDS_PER_ROW=5
-#   make bench-conditions   what encryption costs, a Prometheus and ten open pages, and a retention: in turns with and
-#                        without   PAIRS=40
+#   make bench-conditions   what encryption costs, and a Prometheus and ten open pages: in turns with and without   PAIRS=40
+#   make bench-removal   what appends lose while a retention removes as many events as they bring   PAIRS=60
 #   make bench-retention  whether the disk stays as full as it is while streams keep a number of events   SECONDS=7200
 #   make bench-deletion  what appends notice when a stream of ten million events is deleted, and whether its room is used
 #                        again   EVENTS=10000000
@@ -49,13 +49,23 @@ bench-retention: all
 	    --seconds $(if $(filter command%,$(origin SECONDS)),$(SECONDS),7200)
 .PHONY: bench-retention
 
+FAST_CLOCK := $(B)/bench/fast_clock.so
+$(FAST_CLOCK): $(B)/tests/bench/fast_clock.o
+	@mkdir -p $(@D)
+	@echo "  LINK  $@"
+	@$(LINK) -shared -o $@ $^
+
+bench-removal: all $(FAST_CLOCK)
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/removal.py --clock $(abspath $(FAST_CLOCK)) $(PAIRS:%=--pairs %)
+.PHONY: bench-removal
+
 bench-deletion: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/deletion.py $(EVENTS:%=--events %)
 .PHONY: bench-deletion
 
 # ---- the same work in turns with and without ----
 bench-conditions: all
-	@for condition in encryption watched retention; do \
+	@for condition in encryption watched; do \
 	    echo "$$condition:"; ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/conditions.py $$condition $(or $(PAIRS),20); \
 	done
 .PHONY: bench-conditions
