@@ -12,6 +12,7 @@
 #include "base/thread.h"
 
 #include <errno.h>
+#include <sched.h>
 #include <stdatomic.h>
 #include <time.h>
 
@@ -25,13 +26,25 @@
 #define BREATH_NS     200000
 #define BREATH_NS_MAX 1000000 /* who has worked longer was off the processor for a part of it */
 /*
- * So that removal keeps up with what comes, it does not rest until it has removed so many times as many records as the last flush
- * has written. For the last ones of these there is time enough with rests.
+ * So that removal keeps up with what comes, it does not rest until it has removed so many times as many records as flushes have
+ * written meanwhile. For the last ones of these there is time enough with rests. Until then it only lets other threads go first,
+ * after so long.
  */
-#define PACE_PART   2
-#define PACE_SPARED 8192
+#define PACE_PART     2
+#define PACE_SPARED   8192
+#define PACE_YIELD_NS 20000
+#define LATE_PART     4 /* such a step keeps its pace until the tail has passed its mark by this part */
 #define ERASING_MS                                                                                 \
 	1000 /* until it is looked again whether what was erased can be removed, or scrubbed */
+
+/* The rests within one step of a trim. Only the flush thread looks at it. */
+struct breath {
+	int64_t rested_ns; /* when the last one ended */
+	int64_t work_ns;   /* while removal owes: so long until the next one */
+	int64_t given_ns; /* so long others went first: no reason for a longer rest after the step */
+	int64_t asked_ns; /* when it was last asked whether the step … */
+	bool hurries;     /* … must do without them */
+};
 
 struct flusher {
 	struct flusher_options options;
@@ -42,12 +55,13 @@ struct flusher {
 	bool stopping;
 	bool failed;
 	int64_t changed_ms; /* when the oldest change that is not durable was noticed; 0: all is durable */
-	int64_t rested_ms;   /* when the next step of a trim or scrub may begin */
-	int64_t breathed_ns; /* the flush thread's: when a trim has rested within a step */
-	bool scrubs;         /* the last step was one of a scrub */
+	int64_t rested_ms; /* when the next step of a trim or scrub may begin */
+	struct breath breath;
+	bool removes; /* the last step of a trim has removed something, and left something */
+	bool scrubs;  /* the last step was one of a scrub */
 	uint64_t flushed,
 		removed; /* records, as the store counts them: by the last flush, the last step */
-	uint64_t owed;   /* records to remove before the next flush, see PACE_PART */
+	int64_t owed; /* records to remove without a rest, see PACE_PART; below 0: removal is ahead */
 	uint64_t requested; /* raft index */
 	uint64_t durable;   /* raft index */
 	/* flusher_notice reads these two without the lock. */
@@ -162,7 +176,9 @@ static void note_flushed(struct flusher *flusher)
 	struct store_status status;
 
 	store_get_status(flusher->options.store, &status);
-	flusher->owed = (status.flushed_records - flusher->flushed) * PACE_PART;
+	if (!flusher->removes)
+		flusher->owed = 0;
+	flusher->owed += (int64_t)(status.flushed_records - flusher->flushed) * PACE_PART;
 	flusher->flushed = status.flushed_records;
 }
 
@@ -185,15 +201,21 @@ static void flush_now(struct flusher *flusher)
 	pthread_cond_broadcast(&flusher->done);
 }
 
+static bool owes(const struct flusher *flusher)
+{
+	return flusher->owed > PACE_SPARED;
+}
+
 /* Leaves the processor and the disk to others for a while after a step. False: a flush is due before the rest is over. */
 static bool rest(struct flusher *flusher)
 {
 	for (;;) {
 		int64_t due_ms = due_in_ms(flusher),
 			left_ms = flusher->rested_ms - clock_monotonic_ms();
+		bool rested = left_ms <= 0 || (flusher->removes && owes(flusher));
 
-		if (due_ms == 0 || left_ms <= 0 || flusher->stopping)
-			return left_ms <= 0;
+		if (due_ms == 0 || rested || flusher->stopping)
+			return rested;
 		struct timespec deadline =
 			deadline_after(due_ms > 0 && due_ms < left_ms ? due_ms : left_ms);
 
@@ -201,43 +223,72 @@ static bool rest(struct flusher *flusher)
 	}
 }
 
-/* Whether the step has removed something, and the next one must follow at once. */
-static bool must_go_on(struct flusher *flusher)
+/* `more`: the trim has not come to its end. */
+static void note_removed(struct flusher *flusher, bool more)
 {
 	struct store_status status;
 
 	store_get_status(flusher->options.store, &status);
-	uint64_t removed = status.removed - flusher->removed;
-
+	flusher->removes = more && status.removed > flusher->removed;
+	flusher->owed -= (int64_t)(status.removed - flusher->removed);
 	flusher->removed = status.removed;
-	flusher->owed -= removed < flusher->owed ? removed : flusher->owed;
-	return removed > 0 && flusher->owed > PACE_SPARED;
 }
 
-/* Called by a step of a trim. It does not rest while something waits for it. */
-static void breathe(void *arg)
+/* Whether the step has held up a flush for long enough. */
+static bool must_hurry(struct flusher *flusher)
+{
+	uint64_t mark = flusher->options.tail_bytes;
+	struct store_status status;
+
+	store_get_status(flusher->options.store, &status);
+	pthread_mutex_lock(&flusher->lock);
+	bool hurries = flusher->stopping || status.tail_bytes >= mark + mark / LATE_PART ||
+		       (!owes(flusher) && due_in_ms(flusher) == 0);
+	pthread_mutex_unlock(&flusher->lock);
+	return hurries;
+}
+
+/* On a processor that is always wanted, those who go first take long: the step then works the longer. */
+static void give_way(struct breath *breath, int64_t now_ns)
+{
+	sched_yield();
+	breath->rested_ns = clock_monotonic_ns();
+	breath->given_ns += breath->rested_ns - now_ns;
+	breath->work_ns = PACE_YIELD_NS + (breath->rested_ns - now_ns) / REST_PART;
+}
+
+static void take_breath(struct breath *breath, int64_t worked_ns)
+{
+	int64_t rest_ns = (worked_ns < BREATH_NS_MAX ? worked_ns : BREATH_NS_MAX) * REST_PART;
+	const struct timespec time = {.tv_nsec = (long)rest_ns};
+
+	nanosleep(&time, NULL);
+	breath->rested_ns = clock_monotonic_ns();
+}
+
+/* Called by a step of a trim. False: it did not rest, and should end soon. */
+static bool breathe(void *arg)
 {
 	struct flusher *flusher = arg;
-	int64_t worked_ns = clock_monotonic_ns() - flusher->breathed_ns;
+	struct breath *breath = &flusher->breath;
+	int64_t now_ns = clock_monotonic_ns(), worked_ns = now_ns - breath->rested_ns;
 
-	if (worked_ns < BREATH_NS)
-		return;
-	pthread_mutex_lock(&flusher->lock);
-	bool hurries = flusher->stopping || flusher->owed > PACE_SPARED || due_in_ms(flusher) == 0;
-	pthread_mutex_unlock(&flusher->lock);
-	if (!hurries) {
-		int64_t rest_ns =
-			(worked_ns < BREATH_NS_MAX ? worked_ns : BREATH_NS_MAX) * REST_PART;
-		const struct timespec time = {.tv_nsec = (long)rest_ns};
-
-		nanosleep(&time, NULL);
+	if (!breath->hurries && now_ns - breath->asked_ns >= BREATH_NS) {
+		breath->hurries = must_hurry(flusher);
+		breath->asked_ns = now_ns;
 	}
-	flusher->breathed_ns = clock_monotonic_ns();
+	if (breath->hurries || worked_ns < (owes(flusher) ? breath->work_ns : BREATH_NS))
+		return !breath->hurries;
+	if (owes(flusher))
+		give_way(breath, now_ns);
+	else
+		take_breath(breath, worked_ns);
+	return true;
 }
 
 static void rest_later(struct flusher *flusher, int64_t step_ms)
 {
-	int64_t rest_ms = must_go_on(flusher) ? 0 : step_ms * REST_PART;
+	int64_t rest_ms = (step_ms - flusher->breath.given_ns / 1000000) * REST_PART;
 
 	flusher->rested_ms = clock_monotonic_ms() + (rest_ms < REST_MS ? rest_ms : REST_MS);
 }
@@ -257,7 +308,8 @@ static void take_steps(struct flusher *flusher)
 		int64_t begun_ms = clock_monotonic_ms();
 
 		flusher->scrubs = scrubs && !(trims && flusher->scrubs);
-		flusher->breathed_ns = clock_monotonic_ns();
+		flusher->breath = (struct breath){.rested_ns = clock_monotonic_ns(),
+						  .work_ns = PACE_YIELD_NS};
 		pthread_mutex_unlock(&flusher->lock);
 		int rc = flusher->scrubs
 				 ? store_scrub(store, flusher->options.room, &scrubs, &error)
@@ -269,6 +321,8 @@ static void take_steps(struct flusher *flusher)
 		flusher->failed = rc != 0;
 		if (rc != 0)
 			pthread_cond_broadcast(&flusher->done);
+		if (!flusher->scrubs)
+			note_removed(flusher, trims);
 		rest_later(flusher, clock_monotonic_ms() - begun_ms);
 		if (due_in_ms(flusher) == 0)
 			return;

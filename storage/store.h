@@ -169,10 +169,11 @@ bool store_wants_trim(struct store *store);
 bool store_is_erasing(struct store *store); /* something that was erased is still in the tables */
 int store_trim(struct store *store, bool *again, struct error *error);
 /*
- * A step calls rest() at each record, and rest() may sleep: a step that worked through would take a processor for so long that
- * appends notice it. NULL: it does. Call this before any step. rest() is not called while a flush or a backup waits for the step.
+ * A step calls rest() every few records, and rest() may sleep: a step that worked through would take a processor for so long
+ * that appends notice it. NULL: it does. When rest() says false, the step takes on no more than a small one does. Call this before
+ * any step. rest() is not called while a flush or a backup waits for the step.
  */
-void store_rest_in_trim(struct store *store, void (*rest)(void *arg), void *arg);
+void store_rest_in_trim(struct store *store, bool (*rest)(void *arg), void *arg);
 /*
  * Make the tables anew, so that their files have nothing of what was erased up to this number, which is out of the tables. The
  * flush thread does it, in steps: store_scrub, while at least `room` bytes of the disk stay free.

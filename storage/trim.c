@@ -1,4 +1,4 @@
-/* Dropping superseded checkpoints. The header has the steps. */
+/* One step of the trim, written to the tables. The header has the steps. */
 #include "storage/trim_inside.h"
 
 #include "base/assert.h"
@@ -16,10 +16,7 @@
 
 static const struct trim_candidate *next_candidate(const struct trim *trim)
 {
-	const struct trim_candidate *all =
-		(const struct trim_candidate *)(const void *)trim->candidates.data;
-
-	return trim->next < trim->candidates.size / sizeof all[0] ? &all[trim->next] : NULL;
+	return trim->next < trim_candidate_count(trim) ? &trim_candidates(trim)[trim->next] : NULL;
 }
 
 static int damaged_at(struct trim *trim, uint64_t position)
@@ -40,13 +37,13 @@ bool trim_is_due(const struct tables_state *state)
  * Table time lists the first record of each run. If that record is dropped, the next one of the run
  * must take its place.
  */
-static int drop_time(struct trim *trim, uint64_t position, int64_t created)
+static int drop_time(struct trim *trim, uint64_t position, struct span sealed)
 {
 	struct tables_key key;
 
 	if (trim->open_run == tables_time_run(position) + 1)
 		return 0;
-	tables_time_key(created, position, &key);
+	tables_time_key(record_created(seal_open(sealed).data), position, &key);
 	int rc = kv_delete(trim->write, KV_TIME, tables_key_span(&key), trim->error);
 	if (rc == 0)
 		trim->open_run = tables_time_run(position) + 1;
@@ -151,27 +148,26 @@ static int drop_id(struct trim *trim, const uint8_t *id, uint64_t position)
 	return kv_delete(trim->write, KV_EVENT_ID, span_of(id, UUID_BYTES), trim->error);
 }
 
-static int drop_record(struct trim *trim, struct span record, uint64_t hash_after)
+static int drop_record(struct trim *trim, struct span sealed, uint64_t hash_after)
 {
 	const struct trim_candidate *candidate = next_candidate(trim);
 	struct trim_stream *stream = &trim_streams(trim)[candidate->stream];
+	int rc = 0;
 
-	if (!span_equal(record_stream(record.data), stream->name))
-		return damaged_at(trim, candidate->position);
 	stream->dropped++;
 	stream->last_dropped = candidate->position;
 	trim->next++;
-	int rc = 0;
-	if (system_is_checkpoint_stream(stream->name)) {
+	if (candidate->fate == TRIM_HIDDEN) {
+		trim->pass->removed++;
+		rc = drop_id(trim, candidate->id, candidate->position);
+	} else if (span_equal(record_stream(seal_open(sealed).data), stream->name)) {
 		trim->state->superseded--;
 	} else {
-		trim->pass->removed++;
-		trim_touch(trim, record, false);
-		rc = drop_id(trim, record_id(record.data), stream->last_dropped);
+		return damaged_at(trim, candidate->position);
 	}
 	if (rc == 0)
-		rc = drop_time(trim, stream->last_dropped, record_created(record.data));
-	return rc == 0 ? add_hole(trim, stream->last_dropped, hash_after) : rc;
+		rc = drop_time(trim, candidate->position, sealed);
+	return rc == 0 ? add_hole(trim, candidate->position, hash_after) : rc;
 }
 
 static void empty_wholly(struct span bytes, struct buffer *into)
@@ -207,17 +203,20 @@ static int empty_record(struct trim *trim, struct span record, uint64_t hash_aft
 static int take_entry(struct trim *trim, const struct block *block, const struct block_entry *entry)
 {
 	const struct trim_candidate *candidate = next_candidate(trim);
-	struct span record;
-	uint64_t hash;
+	bool is_candidate = candidate != NULL && candidate->position == entry->first;
+	uint64_t hash = block_hash_after(block, entry->index);
+	struct span record = {0};
 
 	if (entry->is_hole)
-		return add_hole(trim, entry->last, block_hash_after(block, entry->index));
-	if (block_record(block, entry->index, &record, &hash) != 0)
+		return add_hole(trim, entry->last, hash);
+	if (!(is_candidate && candidate->fate == TRIM_HIDDEN) &&
+	    block_record(block, entry->index, &record, &hash) != 0)
 		return damaged_at(trim, entry->first);
-	if (candidate != NULL && candidate->position == entry->first)
-		return trim->erasure != NULL || candidate->stays ? empty_record(trim, record, hash)
-								 : drop_record(trim, record, hash);
-	return add_record(trim, block_sealed(block, entry->index), hash);
+	if (!is_candidate)
+		return add_record(trim, block_sealed(block, entry->index), hash);
+	return candidate->fate == TRIM_EMPTIED
+		       ? empty_record(trim, record, hash)
+		       : drop_record(trim, block_sealed(block, entry->index), hash);
 }
 
 /* Take a block out of the table and add its records to the builder, with holes in the place of the candidates. */
@@ -239,7 +238,8 @@ static int take_block(struct trim *trim, const struct block *block)
 		if (block_find(block, position, &entry) != 0)
 			return damaged_at(trim, position);
 		position = entry.last + 1;
-		trim_rest(trim);
+		if (entry.index % TRIM_RECORDS_AT_ONCE == 0)
+			trim_rest(trim);
 		rc = take_entry(trim, block, &entry);
 	}
 	return rc;
@@ -315,9 +315,7 @@ static int rewrite_blocks(struct trim *trim)
 	const struct trim_candidate *candidate = next_candidate(trim), *before;
 	int rc = 0;
 
-	for (uint32_t i = 0;
-	     rc == 0 && candidate != NULL && i < TRIM_BLOCKS_MAX && trim->written < TRIM_BYTES_MAX;
-	     i++) {
+	while (rc == 0 && candidate != NULL && trim->written < TRIM_BYTES_MAX) {
 		before = candidate;
 		rc = block_reader_load(&trim->blocks, candidate->position, trim->error);
 		if (rc == 0)
@@ -681,7 +679,7 @@ static int trim_locked(struct store *store, bool *again, struct error *error)
 	return 0;
 }
 
-void store_rest_in_trim(struct store *store, void (*rest)(void *arg), void *arg)
+void store_rest_in_trim(struct store *store, bool (*rest)(void *arg), void *arg)
 {
 	store->trim_pass.rest = rest;
 	store->trim_pass.rest_arg = arg;

@@ -9,6 +9,9 @@
  *              └► table time: the entry moves to the next record of the run
  *              └► event_id, or the rows of waiting ids: gone, but for checkpoints, whose ids are not there
  *
+ * A pass goes through what is hidden in the order of positions, which is that of time. It ends at the first record whose id
+ * still counts.
+ *
  * What was erased (tables/erasures.h) goes first, in steps of its own: the records are written anew without it.
  *
  * The lists of categories, types and tags lose such positions at their front only, and a list that has no others goes whole.
@@ -25,14 +28,19 @@
 #include "storage/tables/tables.h"
 
 #define TRIM_SUPERSEDED_MIN 1024 /* fewer are not worth a transaction */
-#define TRIM_CANDIDATES_MAX                                                                        \
-	32768               /* of one step: each costs a sync, so few large ones disturb less */
-#define TRIM_BLOCKS_MAX 256 /* blocks with candidates, of one step */
+/* Of one step: each costs a sync, so few large ones disturb less. */
+#define TRIM_CANDIDATES 32768
+/*
+ * A step writes the row and the first chunk of each stream anew, for one record as for many. So it goes on until it has so
+ * many candidates for each of its streams, unless something waits for it.
+ */
+#define TRIM_CANDIDATES_EACH 32
+#define TRIM_CANDIDATES_MAX  (8 * TRIM_CANDIDATES)
 #define TRIM_BYTES_MAX                                                                             \
 	(2 * MIB) /* that one step writes: more in one sync would hold up the raft log */
 #define TRIM_RANDOM_ID_BYTES                                                                       \
 	(4 * KIB)            /* a random id that goes: each is on another page of event_id */
-#define TRIM_LOOKS_MAX 65536 /* hidden records or holes looked at, of one step */
+#define TRIM_LOOKS_MAX 65536 /* hidden records or holes looked at in vain, of one step */
 #define TRIM_PASS_MS   60000 /* between two passes through what is hidden, at least … */
 #define TRIM_PASS_PART                                                                             \
 	4 /* … and so many times as long as the last one looked on, rests included, after it had removed the last record */
@@ -44,7 +52,7 @@ struct trim_pass {
 	const struct hidden *hidden;
 	struct erasures *erasures;
 	const struct waiting_ids *waiting;
-	void (*rest)(void *arg); /* see store_rest_in_trim */
+	bool (*rest)(void *arg); /* see store_rest_in_trim */
 	void *rest_arg;
 	const atomic_uint_fast32_t *waits; /* no rest while it is not 0 */
 	uint64_t next;                     /* position to go on from */

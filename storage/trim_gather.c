@@ -9,24 +9,26 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define QUOTA_MIN     64
-#define LOOKS_AT_ONCE 128 /* between two rests */
+#define QUOTA_MIN      64
+#define PREFETCH_BYTES 2048
+#define LINE_BYTES     64 /* of the processor's caches */
 #define RANDOM_IDS_MAX                                                                             \
 	(4 * TRIM_BYTES_MAX / TRIM_RANDOM_ID_BYTES) /* some still wait, and cost less */
 
 static size_t room_left(const struct trim *trim)
 {
-	if (trim->random_ids >= RANDOM_IDS_MAX)
-		return 0;
-	return TRIM_CANDIDATES_MAX - trim->candidates.size / sizeof(struct trim_candidate);
+	return TRIM_CANDIDATES - trim_candidate_count(trim);
 }
 
-static void add_candidate(struct trim *trim, uint32_t stream, uint64_t position, bool stays)
+static struct trim_candidate *add_candidate(struct trim *trim, uint32_t stream, uint64_t position,
+					    enum trim_fate fate)
 {
-	const struct trim_candidate candidate = {
-		.position = position, .stream = stream, .stays = stays};
+	struct trim_candidate *candidate =
+		(void *)buffer_reserve(&trim->candidates, sizeof *candidate);
 
-	buffer_append(&trim->candidates, &candidate, sizeof candidate);
+	*candidate = (struct trim_candidate){.position = position, .stream = stream, .fate = fate};
+	trim->candidates.size += sizeof *candidate;
+	return candidate;
 }
 
 /* ---- superseded checkpoints ---- */
@@ -34,7 +36,7 @@ static void add_candidate(struct trim *trim, uint32_t stream, uint64_t position,
 /* Gather the oldest records of a stream, never its last. Each stream gets a share of the candidates. */
 static int gather_stream(struct trim *trim, struct span name)
 {
-	uint64_t share = TRIM_CANDIDATES_MAX / (trim->state->checkpoint_streams + 1);
+	uint64_t share = TRIM_CANDIDATES / (trim->state->checkpoint_streams + 1);
 	struct trim_stream stream = {.name = name};
 	struct list_reader list;
 	int rc = list_reader_open(&list, trim->read, TABLES_STREAMS, name, trim->error);
@@ -60,7 +62,7 @@ static int gather_stream(struct trim *trim, struct span name)
 
 		rc = list_reader_get(&list, facts->first_version + i, &position, trim->error);
 		if (rc == 0)
-			add_candidate(trim, number, position, false);
+			add_candidate(trim, number, position, TRIM_SUPERSEDED);
 	}
 	if (rc == 0 && count > 0)
 		buffer_append(&trim->streams, &stream, sizeof stream);
@@ -119,9 +121,10 @@ static int begin_stream(struct trim *trim, struct span name, uint64_t position, 
 	if (rc != 0)
 		return rc;
 	stream.facts = list.row.facts;
-	rc = list_reader_get(&list, stream.facts.first_version, &first, trim->error);
+	/* The last one first: the reader has the open chunk at hand. */
+	rc = list_reader_get(&list, stream.facts.version, &stream.last, trim->error);
 	if (rc == 0)
-		rc = list_reader_get(&list, stream.facts.version, &stream.last, trim->error);
+		rc = list_reader_get(&list, stream.facts.first_version, &first, trim->error);
 	list_reader_close(&list);
 	stream.is_closed = first != position;
 	*number = (uint32_t)(trim->streams.size / sizeof stream);
@@ -130,11 +133,9 @@ static int begin_stream(struct trim *trim, struct span name, uint64_t position, 
 	return rc;
 }
 
-static bool is_lost(const struct trim *trim, const struct trim_stream *stream,
-		    const uint8_t *record, uint64_t version)
+static bool is_old(const struct trim *trim, const uint8_t *record)
 {
-	return record_created(record) < trim->state->created - LIMIT_ID_MEMORY_NS &&
-	       stream_has_lost(&stream->facts, version, trim->state->created);
+	return record_created(record) < trim->state->created - LIMIT_ID_MEMORY_NS;
 }
 
 static bool says_something(struct span bytes)
@@ -160,6 +161,26 @@ static void note_left(struct trim *trim, const struct trim_stream *stream, uint6
 		trim->pass->oldest = record_created(record.data);
 }
 
+/* Its block is written again, but for the records that go. */
+static void take_hidden(struct trim *trim, uint32_t number, uint64_t position, struct span record,
+			bool stays)
+{
+	const struct block *block = &trim->blocks.block;
+	struct trim_candidate *candidate =
+		add_candidate(trim, number, position, stays ? TRIM_EMPTIED : TRIM_HIDDEN);
+
+	if (trim->block != block->first_position)
+		trim->staying += block->records.size;
+	trim->block = block->first_position;
+	trim->staying -= trim->blocks.sealed.size;
+	if (stays)
+		return;
+	memcpy(candidate->id, record_id(record.data), UUID_BYTES);
+	trim_streams(trim)[number].gathered++;
+	trim->random_ids += !uuid_is_v7(candidate->id);
+	trim_touch(trim, record, false);
+}
+
 /* The last record of a stream stays, so that its version is known on a node that takes over records. */
 static void judge(struct trim *trim, uint32_t number, uint64_t position, struct span record)
 {
@@ -168,13 +189,12 @@ static void judge(struct trim *trim, uint32_t number, uint64_t position, struct 
 	uint64_t version =
 		is_last ? stream->facts.version : stream->facts.first_version + stream->gathered;
 
-	if ((stream->is_closed && !is_last) || !is_lost(trim, stream, record.data, version)) {
+	if ((stream->is_closed && !is_last) || !is_old(trim, record.data) ||
+	    !stream_has_lost(&stream->facts, version, trim->state->created)) {
 		stream->is_closed = stream->is_closed || !is_last;
 		note_left(trim, stream, version, record);
 	} else if (!is_last || says_something(record)) {
-		stream->gathered += !is_last;
-		trim->random_ids += !is_last && !uuid_is_v7(record_id(record.data));
-		add_candidate(trim, number, position, is_last);
+		take_hidden(trim, number, position, record, is_last);
 	}
 }
 
@@ -190,6 +210,43 @@ static int look_at(struct trim *trim, uint64_t position, struct span record)
 	return rc;
 }
 
+/* `looks`: at hidden records and holes, so far. */
+static bool has_enough(const struct trim *trim, size_t looks)
+{
+	size_t count = trim_candidate_count(trim), streams = trim->names.count;
+
+	if (looks >= count + TRIM_LOOKS_MAX || trim->random_ids >= RANDOM_IDS_MAX ||
+	    trim->staying >= TRIM_BYTES_MAX + trim->blocks.block.records.size)
+		return true;
+	return count >= TRIM_CANDIDATES &&
+	       (count >= TRIM_CANDIDATES_MAX || count >= streams * TRIM_CANDIDATES_EACH ||
+		streams >= TRIM_CANDIDATES || trim->hurries);
+}
+
+/* Nothing behind this record is old enough to go, and the pass knows all that it is to tell. */
+static bool ends_pass(struct trim *trim, struct span record)
+{
+	struct trim_pass *pass = trim->pass;
+	int64_t due = record_created(record.data) + LIMIT_ID_MEMORY_NS;
+
+	if (is_old(trim, record.data) || pass->oldest == 0)
+		return false;
+	if (due < pass->due)
+		pass->due = due;
+	return true;
+}
+
+/* These records were written an hour ago: no cache of the processor has them. */
+static void prefetch_behind(const struct trim *trim, struct span record)
+{
+	const struct span all = trim->blocks.block.records;
+	size_t at = (size_t)(record.data - all.data) + PREFETCH_BYTES,
+	       end = at + record.size + LINE_BYTES;
+
+	for (; at < end && at < all.size; at += LINE_BYTES)
+		__builtin_prefetch(all.data + at);
+}
+
 /* Go on through what is hidden, from where the step before ended. */
 static int gather_hidden(struct trim *trim)
 {
@@ -197,18 +254,21 @@ static int gather_hidden(struct trim *trim)
 	uint64_t at = trim->pass->next, last = trim->state->position;
 	int rc = 0;
 
-	for (uint32_t looks = 0; rc == 0 && looks < TRIM_LOOKS_MAX && room_left(trim) > 0;
-	     looks++) {
+	for (size_t looks = 0; rc == 0 && !has_enough(trim, looks); looks++) {
 		struct span record;
 		uint64_t hash;
 
-		if (looks % LOOKS_AT_ONCE == 0)
+		if (looks % TRIM_RECORDS_AT_ONCE == 0)
 			trim_rest(trim);
 		at = hidden_next(hidden, at);
 		if (at > last)
 			break;
 		rc = block_reader_get(&trim->blocks, at, &record, &hash, trim->error);
 		if (rc == 0)
+			prefetch_behind(trim, record);
+		if (rc == 0 && ends_pass(trim, record))
+			at = last;
+		else if (rc == 0)
 			rc = look_at(trim, at, record);
 		else if (rc == -ENOENT)
 			rc = tables_damage(trim->read->kv, trim->error,
@@ -238,7 +298,7 @@ static int gather_erased(struct trim *trim)
 
 		rc = block_reader_get(&trim->blocks, position, &record, &hash, trim->error);
 		if (rc == 0 && erasure_takes(&erasure->places[i], record))
-			add_candidate(trim, i, position, false);
+			add_candidate(trim, i, position, TRIM_EMPTIED);
 		else if (rc == -ENOENT)
 			rc = tables_damage(trim->read->kv, trim->error,
 					   "the block around position %llu",
@@ -267,11 +327,12 @@ int trim_gather(struct trim *trim)
 		return gather_erased(trim);
 	}
 	int rc = gather_superseded(trim);
+	bool is_sorted = trim->candidates.size == 0; /* hidden ones come in their order */
 
 	if (rc == 0 && trim->state->level >= LEVEL_ENDS && hidden_count(trim->pass->hidden) > 0)
 		rc = gather_hidden(trim);
-	if (trim->candidates.size > 0)
-		qsort(trim->candidates.data, trim->candidates.size / sizeof(struct trim_candidate),
+	if (!is_sorted)
+		qsort(trim_candidates(trim), trim_candidate_count(trim),
 		      sizeof(struct trim_candidate), compare_candidates);
 	return rc;
 }

@@ -8,6 +8,8 @@
 #include "storage/tables/tables.h"
 #include "storage/trim.h"
 
+#define TRIM_RECORDS_AT_ONCE 16 /* between two rests */
+
 /* One stream that has something to drop. */
 struct trim_stream {
 	struct span name;          /* in the read transaction */
@@ -19,10 +21,17 @@ struct trim_stream {
 	uint64_t last_dropped;     /* position */
 };
 
+enum trim_fate {
+	TRIM_SUPERSEDED, /* a checkpoint: it goes */
+	TRIM_HIDDEN,     /* it goes, with its id. It was checked when it was gathered */
+	TRIM_EMPTIED, /* erased, or the last record of its stream: it stays, and loses what it says */
+};
+
 struct trim_candidate {
 	uint64_t position;
 	uint32_t stream; /* or the index of the erasure's position */
-	bool stays;      /* the last record of its stream: it only loses what it says */
+	enum trim_fate fate;
+	uint8_t id[UUID_BYTES]; /* TRIM_HIDDEN */
 };
 
 /* The id of a record that goes, where it waits. */
@@ -46,7 +55,10 @@ struct trim {
 	struct map touched[TABLES_LISTS]; /* names whose lists hold what was taken away */
 	size_t next;                      /* the first candidate that is not dropped yet */
 	uint32_t random_ids;              /* of the candidates */
+	uint64_t block;                   /* first position of the block of the last one */
+	size_t staying;                   /* bytes in their blocks that are to be written again */
 	bool more;                        /* the tables have more candidates than these */
+	bool hurries;                     /* something waits for this step */
 
 	struct block_reader blocks,
 		ahead; /* `ahead` reads the blocks behind the one that is rewritten */
@@ -65,15 +77,28 @@ static inline struct trim_stream *trim_streams(const struct trim *trim)
 	return (struct trim_stream *)(void *)trim->streams.data;
 }
 
-static inline void trim_rest(const struct trim *trim)
+static inline struct trim_candidate *trim_candidates(const struct trim *trim)
 {
-	if (trim->pass->rest != NULL && atomic_load(trim->pass->waits) == 0)
-		trim->pass->rest(trim->pass->rest_arg);
+	return (struct trim_candidate *)(void *)trim->candidates.data;
+}
+
+static inline size_t trim_candidate_count(const struct trim *trim)
+{
+	return trim->candidates.size / sizeof(struct trim_candidate);
+}
+
+/* Between two pieces of work, none of which may take long. */
+static inline void trim_rest(struct trim *trim)
+{
+	const struct trim_pass *pass = trim->pass;
+
+	trim->hurries =
+		atomic_load(pass->waits) > 0 || (pass->rest != NULL && !pass->rest(pass->rest_arg));
 }
 
 /* Gather what can be dropped, oldest first: superseded checkpoints, and records that are hidden for good. */
 int trim_gather(struct trim *trim);
-/* A record is taken away, or its tags are. */
+/* A record is to be taken away, or its tags are. */
 void trim_touch(struct trim *trim, struct span record, bool tags_only);
 /* After the blocks: the lists of all that was touched. */
 int trim_clean_lists(struct trim *trim);

@@ -6,7 +6,7 @@
 
 #include <errno.h>
 
-#define CHUNKS_MAX 16 /* of one list, in one step */
+#define CHUNKS_MAX 16 /* of one list, in one step, beside those that this step has killed */
 
 void trim_touch(struct trim *trim, struct span bytes, bool tags_only)
 {
@@ -30,16 +30,19 @@ struct cleaning {
 	struct trim *trim;
 	enum tables_list kind;
 	struct block_reader blocks;
+	size_t candidate; /* behind the one that was found last: often the next one of the list */
 	uint64_t positions[POSTING_COUNT_MAX];
 };
 
 /* Whether this step has taken the record away, or its tags. */
-static bool was_dropped(const struct trim *trim, enum tables_list kind, uint64_t position)
+static bool was_dropped(struct cleaning *cleaning, uint64_t position)
 {
-	const struct trim_candidate *all =
-		(const struct trim_candidate *)(const void *)trim->candidates.data;
+	const struct trim *trim = cleaning->trim;
+	const struct trim_candidate *all = trim_candidates(trim);
 	size_t low = 0, high = trim->erasure == NULL ? trim->next : 0, end = high;
 
+	if (cleaning->candidate < end && all[cleaning->candidate].position == position)
+		low = high = cleaning->candidate;
 	while (low < high) {
 		size_t middle = low + (high - low) / 2;
 
@@ -48,8 +51,9 @@ static bool was_dropped(const struct trim *trim, enum tables_list kind, uint64_t
 		else
 			high = middle;
 	}
+	cleaning->candidate = low + 1;
 	return low < end && all[low].position == position &&
-	       (kind == TABLES_TAGS || !all[low].stays);
+	       (cleaning->kind == TABLES_TAGS || all[low].fate != TRIM_EMPTIED);
 }
 
 static bool has_tags(struct span bytes)
@@ -71,7 +75,7 @@ static int is_dead(struct cleaning *cleaning, uint64_t position, bool *dead)
 	/* After a crash the commands behind the durable state are decided once more, by the tags as they were. */
 	*dead = cleaning->kind == TABLES_TAGS && is_hidden(&pass->erasures->untagged, position) &&
 		!erasures_come_later(pass->erasures, position, cleaning->trim->state->position);
-	*dead = *dead || was_dropped(cleaning->trim, cleaning->kind, position);
+	*dead = *dead || was_dropped(cleaning, position);
 	if (*dead || !is_hidden(pass->hidden, position))
 		return 0;
 	int rc = block_reader_get(&cleaning->blocks, position, &record, &hash,
@@ -104,7 +108,7 @@ static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64
 	bool dead = true;
 	int rc = 0;
 
-	for (int i = 0; rc == 0 && dead && i < CHUNKS_MAX; i++) {
+	for (int earlier = 0; rc == 0 && dead && earlier < CHUNKS_MAX;) {
 		struct span value, chunk;
 		struct tables_key key;
 		uint32_t count;
@@ -121,8 +125,12 @@ static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64
 			rc = are_dead(cleaning, chunk, &count, &dead);
 		if (rc == 0 && dead)
 			rc = kv_delete(trim->write, table, tables_key_span(&key), trim->error);
-		if (rc == 0 && dead)
+		if (rc == 0 && dead) {
 			row->facts.first_version += count;
+			earlier += count == 0 ||
+				   !was_dropped(cleaning, cleaning->positions[count - 1]);
+		}
+		trim_rest(trim);
 	}
 	*end = dead && row->facts.first_version == open_ordinal;
 	return rc;

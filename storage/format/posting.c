@@ -42,21 +42,43 @@ bool varint_read(struct span *bytes, uint64_t *value)
 
 size_t posting_pack(const uint64_t *positions, size_t count, size_t bytes_max, struct buffer *into)
 {
+	uint8_t *room = buffer_reserve(into, bytes_max + VARINT_BYTES_MAX);
 	uint64_t before = 0;
-	size_t used = 0;
+	size_t used = 0, packed = 0;
 
-	for (size_t i = 0; i < count; i++) {
-		uint8_t packed[VARINT_BYTES_MAX];
+	for (; packed < count; packed++) {
+		ASSERT(positions[packed] > before);
+		size_t size = varint_write(room + used, positions[packed] - before);
 
-		ASSERT(positions[i] > before);
-		size_t size = varint_write(packed, positions[i] - before);
 		if (used + size > bytes_max)
-			return i;
-		buffer_append(into, packed, size);
+			break;
 		used += size;
-		before = positions[i];
+		before = positions[packed];
 	}
-	return count;
+	into->size += used;
+	return packed;
+}
+
+/* As varint_read. Nearly all differences take one byte or two. */
+static inline bool read_difference(struct span *chunk, uint64_t *difference)
+{
+	const uint8_t *at = chunk->data;
+	size_t size = 1;
+
+	if (at[0] < 0x80) {
+		*difference = at[0];
+	} else if (chunk->size > 1 && at[1] < 0x80 && at[1] > 0) {
+		*difference = (at[0] & 0x7fu) | (uint64_t)at[1] << 7;
+		size = 2;
+	} else {
+		struct span rest = *chunk; /* so that `chunk` can stay in registers */
+
+		if (!varint_read(&rest, difference))
+			return false;
+		size = chunk->size - rest.size;
+	}
+	*chunk = span_of(at + size, chunk->size - size);
+	return true;
 }
 
 int posting_unpack(struct span chunk, uint64_t *positions, uint32_t *count)
@@ -69,7 +91,7 @@ int posting_unpack(struct span chunk, uint64_t *positions, uint32_t *count)
 	while (chunk.size > 0) {
 		uint64_t difference;
 
-		if (!varint_read(&chunk, &difference) || difference == 0 ||
+		if (!read_difference(&chunk, &difference) || difference == 0 ||
 		    difference > UINT64_MAX - position)
 			return -EBADMSG;
 		position += difference;

@@ -1,9 +1,9 @@
-/* When the trim passes through what is hidden again. */
+/* When the trim passes through what is hidden again, how far, and in which steps. */
 #include "base/clock.h"
 #include "base/level.h"
 #include "storage/format/retention_record.h"
 #include "storage/store_inside.h"
-#include "storage/trim.h"
+#include "storage/trim_inside.h"
 #include "tests/unit/storage/feed.h"
 
 #include <unistd.h>
@@ -43,7 +43,7 @@ static void keep_one(struct kept *kept)
 	uint8_t id[UUID_BYTES];
 
 	uuid7_generate(id);
-	retention_fields(RETENTION_STREAM, span_of_string("Sensor-1"), &retention, id, &text,
+	retention_fields(RETENTION_CATEGORY, span_of_string("Sensor"), &retention, id, &text,
 			 &fields);
 	any.stream = fields.stream;
 	size_t offset = command_item_begin(&item);
@@ -56,14 +56,19 @@ static void keep_one(struct kept *kept)
 	buffer_close(&item);
 }
 
-static void append(struct kept *kept)
+static void append_to(struct kept *kept, const char *stream)
 {
-	struct feed_append append = feed_single("Sensor-1", kept->applied + 1);
+	struct feed_append append = feed_single(stream, kept->applied + 1);
 	struct buffer item = {0};
 
 	feed_item(&item, &append);
 	apply(kept, &item);
 	buffer_close(&item);
+}
+
+static void append(struct kept *kept)
+{
+	append_to(kept, "Sensor-1");
 }
 
 static void trim_all(struct kept *kept)
@@ -111,13 +116,14 @@ static void only_looking_in_vain_delays_the_next_pass(void **state)
 	feed_place_close(&kept.place);
 }
 
-static void count(void *arg)
+static bool count(void *arg)
 {
 	(*(uint32_t *)arg)++;
+	return true;
 }
 
 /* Appends would notice it if a step took a processor for its whole length. */
-static void a_step_can_rest_at_each_record(void **state)
+static void a_step_can_rest_every_few_records(void **state)
 {
 	struct kept kept = {.now = HOUR};
 	struct store_status status;
@@ -135,7 +141,7 @@ static void a_step_can_rest_at_each_record(void **state)
 	trim_all(&kept);
 	store_get_status(kept.store, &status);
 	assert_int_equal(status.removed, EVENTS);
-	assert_true(rests >= EVENTS);
+	assert_true(rests >= 2 * EVENTS / TRIM_RECORDS_AT_ONCE); /* gathered, then written */
 	store_close(kept.store);
 	feed_place_close(&kept.place);
 }
@@ -154,15 +160,16 @@ static void *hold(void *arg)
 }
 
 /* A backup begins while a step rests for the first time. */
-static void begin_backup(void *arg)
+static bool begin_backup(void *arg)
 {
 	struct backup *backup = arg;
 
 	if (backup->rests++ > 0)
-		return;
+		return true;
 	assert_int_equal(pthread_create(&backup->thread, NULL, hold, backup->store), 0);
 	while (atomic_load(&backup->store->flush_waits) == 0)
 		usleep(100);
+	return true;
 }
 
 static void a_step_that_is_waited_for_does_not_rest(void **state)
@@ -193,12 +200,103 @@ static void a_step_that_is_waited_for_does_not_rest(void **state)
 	feed_place_close(&kept.place);
 }
 
+/* Under load the last hour is nearly all that is hidden, and a pass comes every minute. */
+static void a_pass_ends_where_ids_still_count(void **state)
+{
+	struct kept kept = {.now = HOUR};
+	struct store_status status;
+	uint32_t rests = 0;
+
+	(void)state;
+	feed_place_init(&kept.place, true);
+	kept.store = feed_store(&kept.place);
+	store_rest_in_trim(kept.store, count, &rests);
+	keep_one(&kept);
+	for (uint32_t i = 0; i < EVENTS; i++, kept.now++)
+		append(&kept);
+	trim_all(&kept);
+	store_get_status(kept.store, &status);
+	assert_int_equal(rests, 1);
+	assert_int_equal(status.oldest_hidden, HOUR);
+	assert_int_equal(atomic_load(&kept.store->trim_due), HOUR + LIMIT_ID_MEMORY_NS);
+	store_close(kept.store);
+	feed_place_close(&kept.place);
+}
+
+#define MANY_STREAMS 2000u
+#define MANY_EVENTS  (MANY_STREAMS * 25)
+
+static_assert(MANY_EVENTS - MANY_STREAMS > TRIM_CANDIDATES, "more than a step has for few streams");
+
+static bool refuse_rest(void *arg)
+{
+	(void)arg;
+	return false;
+}
+
+/* Many streams have old events. How many of them one step removes. */
+static uint64_t first_step_of_many(struct kept *kept, bool (*rest)(void *arg))
+{
+	struct store_status status;
+	struct error error;
+	char name[32];
+	bool again;
+
+	feed_place_init(&kept->place, true);
+	kept->store = feed_store(&kept->place);
+	store_rest_in_trim(kept->store, rest, NULL);
+	keep_one(kept);
+	for (uint32_t i = 0; i < MANY_EVENTS; i++) {
+		snprintf(name, sizeof name, "Sensor-%u", i % MANY_STREAMS);
+		append_to(kept, name);
+	}
+	kept->now += 2 * HOUR;
+	append_to(kept, "Other-1");
+	assert_ok(store_flush(kept->store, &error));
+	assert_ok(store_trim(kept->store, &again, &error));
+	store_get_status(kept->store, &status);
+	return status.removed;
+}
+
+static void a_step_takes_more_of_many_streams_and_of_their_category(void **state)
+{
+	struct kept kept = {.now = HOUR};
+	struct tables_key key;
+	struct tables_row row;
+	struct error error;
+	struct kv_txn *txn;
+
+	(void)state;
+	assert_int_equal(first_step_of_many(&kept, NULL), MANY_EVENTS - MANY_STREAMS);
+	assert_ok(kv_begin(kept.store->contents.kv, KV_READ, &txn, &error));
+	assert_ok(tables_get_row(txn, TABLES_CATEGORIES, span_of_string("Sensor"), &key, &row,
+				 &error));
+	assert_in_range(row.facts.version - row.facts.first_version + 1, MANY_STREAMS,
+			MANY_STREAMS + POSTING_COUNT_MAX);
+	kv_abort(txn);
+	store_close(kept.store);
+	feed_place_close(&kept.place);
+}
+
+static void a_step_that_holds_up_a_flush_stays_small(void **state)
+{
+	struct kept kept = {.now = HOUR};
+
+	(void)state;
+	assert_int_equal(first_step_of_many(&kept, refuse_rest), TRIM_CANDIDATES);
+	store_close(kept.store);
+	feed_place_close(&kept.place);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_looking_in_vain_delays_the_next_pass),
-		cmocka_unit_test(a_step_can_rest_at_each_record),
+		cmocka_unit_test(a_step_can_rest_every_few_records),
 		cmocka_unit_test(a_step_that_is_waited_for_does_not_rest),
+		cmocka_unit_test(a_pass_ends_where_ids_still_count),
+		cmocka_unit_test(a_step_takes_more_of_many_streams_and_of_their_category),
+		cmocka_unit_test(a_step_that_holds_up_a_flush_stays_small),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
