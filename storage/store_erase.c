@@ -26,26 +26,62 @@ static void add_place(struct buffer *places, uint64_t position, uint64_t from)
 	buffer_append(places, &place, sizeof place);
 }
 
+struct listed {
+	struct kv_txn *txn;
+	uint64_t before; /* later snapshots are in the tail, or came after the erasure */
+};
+
+static int list_in_tables(void *arg, struct span stream, uint64_t from, struct buffer *places,
+			  struct error *error)
+{
+	const struct listed *listed = arg;
+	struct list_reader list;
+	uint64_t position = 0;
+	struct buffer name;
+
+	buffer_init(&name);
+	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, stream, &name);
+	int rc = list_reader_open(&list, listed->txn, TABLES_STREAMS, buffer_span(&name), error);
+
+	buffer_close(&name);
+	if (rc != 0)
+		return rc == -ENOENT ? 0 : rc;
+	for (uint64_t version = list.row.facts.first_version;
+	     rc == 0 && version <= list.row.facts.version && position < listed->before; version++) {
+		rc = list_reader_get(&list, version, &position, error);
+		if (rc == 0 && position < listed->before)
+			add_place(places, position, from);
+	}
+	list_reader_close(&list);
+	return rc;
+}
+
+/* By positions: where records were taken over, versions may jump, and tell no longer where a record is listed. */
 static int list_at_head(void *arg, struct span stream, uint64_t from, struct buffer *places,
 			struct error *error)
 {
-	struct buffer name, positions;
 	struct store *store = arg;
-	struct stream_facts facts;
+	const struct tail *tail = &store->contents.tail;
+	const struct tail_generation *generations[] = {tail->frozen, tail->active};
+	struct listed tables = {.before = tail_first_position(tail)};
+	struct buffer name;
+	int rc = store_lookup_txn(store, &tables.txn, error);
 
+	if (rc == 0)
+		rc = list_in_tables(&tables, stream, from, places, error);
 	buffer_init(&name);
-	buffer_init(&positions);
 	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, stream, &name);
-	int rc = store_find_stream(store, buffer_span(&name), &facts, error);
+	for (size_t i = 0; rc == 0 && i < sizeof generations / sizeof generations[0]; i++) {
+		const struct tail_list *list =
+			generations[i] != NULL
+				? tail_find_list(generations[i], TABLES_STREAMS, buffer_span(&name))
+				: NULL;
 
-	if (rc == 0 && facts.state != STREAM_NONE)
-		rc = store_find_positions(store, buffer_span(&name), &facts, &positions, error);
-	const uint64_t *all = (const uint64_t *)(const void *)positions.data;
-
-	for (size_t i = 0; rc == 0 && i < positions.size / sizeof all[0]; i++)
-		add_place(places, all[i], from);
+		for (uint32_t at = 0; list != NULL && at < list->count; at++)
+			add_place(places, tail_position(generations[i], tail_places(list)[at]),
+				  from);
+	}
 	buffer_close(&name);
-	buffer_close(&positions);
 	return rc;
 }
 
@@ -96,37 +132,6 @@ int store_erase(struct store *store, const struct record *record, struct error *
 
 /* ---- at the start ---- */
 
-struct loading {
-	struct kv_txn *txn;
-	uint64_t before; /* snapshots that came after the erasure have nothing of it */
-};
-
-static int list_in_tables(void *arg, struct span stream, uint64_t from, struct buffer *places,
-			  struct error *error)
-{
-	const struct loading *loading = arg;
-	struct list_reader list;
-	uint64_t position = 0;
-	struct buffer name;
-
-	buffer_init(&name);
-	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, stream, &name);
-	int rc = list_reader_open(&list, loading->txn, TABLES_STREAMS, buffer_span(&name), error);
-
-	buffer_close(&name);
-	if (rc != 0)
-		return rc == -ENOENT ? 0 : rc;
-	for (uint64_t version = list.row.facts.first_version;
-	     rc == 0 && version <= list.row.facts.version && position < loading->before;
-	     version++) {
-		rc = list_reader_get(&list, version, &position, error);
-		if (rc == 0 && position < loading->before)
-			add_place(places, position, from);
-	}
-	list_reader_close(&list);
-	return rc;
-}
-
 static int load_one(struct store *store, struct block_reader *blocks, uint64_t position,
 		    struct error *error)
 {
@@ -144,11 +149,11 @@ static int load_one(struct store *store, struct block_reader *blocks, uint64_t p
 	if (rc != 0)
 		return rc;
 	bool is_done = record.version <= store->durable.erased;
-	struct loading loading = {.txn = blocks->txn, .before = position};
+	struct listed listed = {.txn = blocks->txn, .before = position};
 
 	buffer_init(&snapshots);
 	if (!is_done)
-		rc = each_stream(&erasure, list_in_tables, &loading, &snapshots, error);
+		rc = each_stream(&erasure, list_in_tables, &listed, &snapshots, error);
 	if (rc == 0)
 		erasures_add(&store->contents.erasures, &record, &erasure, buffer_span(&snapshots),
 			     is_done);

@@ -145,9 +145,6 @@ void store_know_count(const struct store *store, struct span stream,
 
 /* Whether the tables can be looked into without waiting for the disk: all of them are in memory. */
 bool store_can_look_up(struct store *store);
-/* Append the positions (u64) of all records of a stream that are there. */
-int store_find_positions(struct store *store, struct span stream, const struct stream_facts *facts,
-			 struct buffer *into, struct error *error);
 /* Hide or show versions of a stream. */
 int store_change_versions(struct store *store, struct span stream, uint64_t first, uint64_t last,
 			  bool hide, struct error *error);

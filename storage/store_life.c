@@ -20,8 +20,6 @@ struct versions {
 	struct span stream;
 	uint64_t next, last;
 	bool hide;
-	struct buffer *
-		into; /* gets their positions (u64) instead, of those that were not removed; NULL */
 };
 
 /* The positions that the reader has unpacked, from the next version on. */
@@ -34,11 +32,7 @@ static void change_unpacked(struct store *store, struct versions *versions,
 
 	if (count > left)
 		count = (uint32_t)left + 1;
-	if (versions->into != NULL)
-		buffer_append(versions->into, list->positions + from, count * sizeof(uint64_t));
-	else
-		hidden_change(&store->contents.hidden, list->positions + from, count,
-			      versions->hide);
+	hidden_change(&store->contents.hidden, list->positions + from, count, versions->hide);
 	versions->next += count;
 }
 
@@ -53,8 +47,6 @@ static int change_listed(struct store *store, struct versions *versions, struct 
 		rc = list_reader_open(&list, txn, TABLES_STREAMS, versions->stream, error);
 	if (rc != 0)
 		return rc == -ENOENT ? 0 : rc;
-	if (versions->into != NULL && versions->next < list.row.facts.first_version)
-		versions->next = list.row.facts.first_version;
 	while (versions->next <= versions->last && versions->next <= list.row.facts.version) {
 		rc = list_reader_get(&list, versions->next, &position, error);
 		if (rc != 0)
@@ -76,8 +68,6 @@ static int change_all(struct store *store, struct versions *versions, struct err
 	for (; rc == 0 && versions->next <= versions->last; versions->next++) {
 		const struct tail_record *record = tail_version(&tail, versions->next);
 
-		if (record == NULL && versions->into != NULL)
-			continue; /* it was removed where the others come from */
 		if (record == NULL)
 			return tables_damage(
 				store->contents.kv, error,
@@ -87,10 +77,7 @@ static int change_all(struct store *store, struct versions *versions, struct err
 				(const char *)versions->stream.data);
 		const uint64_t position = record_position(record->bytes);
 
-		if (versions->into != NULL)
-			buffer_append(versions->into, &position, sizeof position);
-		else
-			hidden_change(&store->contents.hidden, &position, 1, versions->hide);
+		hidden_change(&store->contents.hidden, &position, 1, versions->hide);
 	}
 	return rc;
 }
@@ -99,17 +86,6 @@ int store_change_versions(struct store *store, struct span stream, uint64_t firs
 			  bool hide, struct error *error)
 {
 	struct versions versions = {.stream = stream, .next = first, .last = last, .hide = hide};
-
-	return change_all(store, &versions, error);
-}
-
-int store_find_positions(struct store *store, struct span stream, const struct stream_facts *facts,
-			 struct buffer *into, struct error *error)
-{
-	struct versions versions = {.stream = stream,
-				    .next = facts->first_version,
-				    .last = facts->version,
-				    .into = into};
 
 	return change_all(store, &versions, error);
 }

@@ -192,9 +192,9 @@ static void check_all(struct store *store)
 }
 
 /* All that is read raw, as other nodes and backups get it. */
-static struct page read_raw(struct store *store)
+static struct page read_raw_from(struct store *store, uint64_t from)
 {
-	struct read_range range = {.from = 1, .limit = 1000, .bytes_max = 10 * MIB};
+	struct read_range range = {.from = from, .limit = 1000, .bytes_max = 10 * MIB};
 	struct page page = {0};
 	struct error error;
 
@@ -202,22 +202,35 @@ static struct page read_raw(struct store *store)
 	return page;
 }
 
-static void check_other_node(struct store *source)
+static struct page read_raw(struct store *store)
 {
-	struct page page = read_raw(source);
-	struct feed_place place;
+	return read_raw_from(store, 1);
+}
+
+/* All that the source has is durable. */
+static void pull(struct store *store, struct store *source)
+{
+	struct page page = read_raw_from(source, store_head(store) + 1);
 	struct manifest manifest;
 	struct error error;
 
-	feed_place_init(&place, true);
-	struct store *store = feed_store(&place);
 	assert_ok(store_ingest_begin(store, &error));
 	assert_ok(store_ingest(store, buffer_span(&page.records), &error));
 	store_get_manifest(source, &manifest);
 	assert_ok(store_ingest_end(store, &manifest, &error));
+	buffer_close(&page.records);
+}
+
+static void check_other_node(struct store *source)
+{
+	struct feed_place place;
+
+	feed_place_init(&place, true);
+	struct store *store = feed_store(&place);
+
+	pull(store, source);
 	check_all(store);
 	store_close(store);
-	buffer_close(&page.records);
 	feed_place_close(&place);
 }
 
@@ -594,6 +607,41 @@ static void snapshots_go_with_the_events(void **state)
 	}
 }
 
+/* The other node had removed them before the erasure, so the versions of the snapshots jump in what is pulled. */
+static void a_node_that_was_away_erases_snapshots_that_it_alone_has(void **state)
+{
+	const uint64_t positions[] = {1};
+	struct feed_place places[2];
+	struct error error;
+	uint64_t index = 0;
+
+	(void)state;
+	feed_place_init(&places[0], true);
+	feed_place_init(&places[1], true);
+	struct store *source = feed_store(&places[0]), *away = feed_store(&places[1]);
+
+	add_event(source, ++index);
+	add_snapshot(source, ++index, 1, "Bert");
+	assert_ok(store_flush(source, &error));
+	pull(away, source);
+	add_snapshot(source, ++index, 1, "Bert");
+	add_snapshot(source, ++index, 1, "Bert");
+	end_stream(source, ++index, "Customer-1", LIFE_TOMBSTONE, 0);
+	add_event_to(source, ++index, 2 * LIMIT_ID_MEMORY_NS, "Other-1");
+	assert_ok(store_flush(source, &error));
+	trim_all(source);
+	erase_with(source, ++index, positions, 1, ERASE_ALL, "Customer-1", 1);
+	assert_ok(store_flush(source, &error));
+	assert_true(is_told(away, "Bert"));
+	pull(away, source);
+	assert_false(is_told(away, "Bert"));
+	store_close(source);
+	store_close(away);
+	check_whole(&places[1]);
+	feed_place_close(&places[0]);
+	feed_place_close(&places[1]);
+}
+
 /* While events come in, and after some of them were erased, too. */
 static void a_store_scrubs_its_files(void **state)
 {
@@ -686,6 +734,7 @@ int main(void)
 		cmocka_unit_test(a_node_that_pulls_starts_again_after_each_record),
 		cmocka_unit_test(what_is_hidden_is_there_until_it_is_removed),
 		cmocka_unit_test(snapshots_go_with_the_events),
+		cmocka_unit_test(a_node_that_was_away_erases_snapshots_that_it_alone_has),
 		cmocka_unit_test(a_store_scrubs_its_files),
 		cmocka_unit_test(the_hashes_that_stay_tell_nothing),
 	};
