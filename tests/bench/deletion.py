@@ -23,18 +23,12 @@ sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 
 from annal_rpc import Connection, RpcError, event  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from three_nodes import measure  # noqa: E402
+from three_nodes import measure, new_id  # noqa: E402
 
 BATCH, IN_FLIGHT, EVENT_BYTES = 5000, 4, 100
 STREAM = "Big-1"
 SLOWER = 1.2
 REMOVE_SECONDS = 1800
-
-
-def new_id() -> bytes:
-    """Of version 7, as clients make them. Random ones go about ten times as slowly: each takes a page along."""
-    number = (time.time_ns() // 1_000_000) << 80 | int.from_bytes(os.urandom(10), "big")
-    return (number & ~(0xF << 76 | 0x3 << 62) | 0x7 << 76 | 0x2 << 62).to_bytes(16, "big")
 
 
 def fill(connection: Connection, stream: str, events: int) -> None:

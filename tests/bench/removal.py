@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
-"""What appends lose while a retention removes as many events as they bring: `make bench-removal PAIRS=60`.
+"""What appends lose while a retention removes as many events as they bring: `make bench-removal PAIRS=120`.
 
 Two clusters take single appends to 10,000 streams, 64 in flight, as fast as they can. In one the streams keep their
 last hundred events, or those of the last ten minutes; in the other they keep all. Nothing is removed in its first hour,
 so the time of day of all nodes goes 180 times as fast. The pairs count from when removal has begun.
 
-The clusters have the machine in turns of two seconds. The other one and its client are stopped meanwhile, so no work is
+The clusters have the machine in turns of a second. The other one and its client are stopped meanwhile, so no work is
 put off to a time in which nothing is measured. What a node does every so many seconds it thus does twice as often for
-each append. Removal comes in waves: the ratio is that of all events of all turns, with its standard error.
+each append. Removal comes in waves: so the pairs go on until about as much was removed in them as was appended, and the
+ratio is that of all their events, with its standard error.
 
 Fails when appends lose more than a twentieth, or when removal falls behind.
 """
@@ -28,14 +29,15 @@ from dataclasses import dataclass
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
 from cluster import Cluster, program  # noqa: E402
-from three_nodes import processor_seconds  # noqa: E402
+from three_nodes import fast_clock, processor_seconds  # noqa: E402
 
 RETENTIONS = {"max_count": 100, "max_age_s": 600}
 CLOCK_FACTOR = 180
-TURN_SECONDS = 2.0
-SETTINGS = ("election-timeout-ms=5000",)  # longer than a turn
+TURN_SECONDS = 1.0
+SETTINGS = ("election-timeout-ms=3000",)  # longer than a turn
 BEGUN_SECONDS = 180  # removal must have begun by then
-RATE_KEPT, KEEPS_UP = 0.95, 0.75  # of what was appended: the last wave may be to come
+RATE_KEPT = 0.95
+KEEPS_UP = 0.95  # removed records for each appended one
 
 
 @dataclass
@@ -79,20 +81,23 @@ def new_side(options: argparse.Namespace, retention: dict[str, int]) -> Iterator
     with contextlib.ExitStack() as stack:
         cluster = Cluster(3, SETTINGS, folder=tempfile.mkdtemp(prefix="annal-removal-", dir=options.dir))
         stack.callback(cluster.close)
-        cluster.environment = {
-            **os.environ,
-            "LD_PRELOAD": options.clock,
-            "FAST_CLOCK": f"{int(time.time())} {CLOCK_FACTOR}",
-        }
+        cluster.environment = fast_clock(CLOCK_FACTOR)
         cluster.start()
         if retention:
             cluster.leader().call("retention_put", {"category": "Bench", **retention})
         command = [program("annal"), "bench", "--rows", "append-64", "--seconds", "3600", "--url", cluster.url()]
-        client = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        # With the same clock, or its ids would be older than those that nodes draw, and be looked up.
+        client = stack.enter_context(
+            subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env=cluster.environment)
+        )
         stack.callback(client.kill)
         side = Side(cluster, client.pid)
         stack.callback(side.tell, signal.SIGCONT)
         yield side
+
+
+def keeps_up(pairs: list[tuple[Turn, Turn]]) -> bool:
+    return sum(turn.removed for _, turn in pairs) >= sum(turn.events for _, turn in pairs) * KEEPS_UP
 
 
 def take_pairs(options: argparse.Namespace, name: str) -> list[tuple[Turn, Turn]]:
@@ -107,7 +112,7 @@ def take_pairs(options: argparse.Namespace, name: str) -> list[tuple[Turn, Turn]
         # It begins late, or it would fill the memory of the machine sooner.
         with new_side(options, {}) as keeping:
             keeping.turn()
-            while len(pairs) < options.pairs:
+            while len(pairs) < options.pairs or (not keeps_up(pairs) and len(pairs) < 2 * options.pairs):
                 pairs.append((keeping.turn(), retaining.turn()))
                 rates = [f"{turn.events / turn.seconds:>8,.0f}" for turn in pairs[-1]]
                 told = f"{rates[0]} events/s without, {rates[1]} with; {pairs[-1][1].removed:>9,} removed"
@@ -129,13 +134,12 @@ def show(name: str, pairs: list[tuple[Turn, Turn]]) -> list[str]:
         flush=True,
     )
     problems = [f"{name}: appends keep {ratio:.2f} of their rate"] * (ratio < RATE_KEPT)
-    return problems + [f"{name}: removal falls behind"] * (removed < events * KEEPS_UP)
+    return problems + [f"{name}: removal falls behind"] * (not keeps_up(pairs))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--clock", required=True, help="the library of fast_clock.c")
-    parser.add_argument("--pairs", type=int, default=60)
+    parser.add_argument("--pairs", type=int, default=120)
     parser.add_argument("--only", choices=RETENTIONS)
     parser.add_argument("--dir", default=tempfile.gettempdir())
     options = parser.parse_args()

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Does the data folder stay as it is while streams keep a number of events? `make bench-retention SECONDS=7200`.
+"""Does the data folder stay as it is while streams have a retention? `make bench-retention SECONDS=3600`.
 
-Three nodes take events at a steady rate into 10,000 streams that keep their last hundred each. What the data folders
-take on the disk is printed every minute, with the slowest append of that minute. An event's id is kept for an hour, so
-the folders grow for that long: the run fails when they grow by more than a twentieth after it (after the first two
-thirds of a run of less than 90 minutes).
+Three nodes take events at a steady rate into 10,000 streams that keep their last twenty each, and as many that keep
+those of the last half hour. Every tenth stream has random ids. What the data folders take on the disk is printed every
+minute, with the slowest append of that minute.
+
+An event's id is kept for an hour, so the folders grow for that long. The time of day of the nodes goes twelve times as
+fast: they settle within twelve minutes. The run fails when they grow by over a twentieth in the SECONDS after that.
 """
 
 import argparse
@@ -12,6 +14,7 @@ import os
 import sys
 import tempfile
 import time
+import uuid
 from typing import Any
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -19,11 +22,13 @@ sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 
 from annal_rpc import Connection, event  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from three_nodes import measure  # noqa: E402
+from three_nodes import fast_clock, measure, new_id  # noqa: E402
 
-STREAMS, KEPT, EVENT_BYTES, EVENTS_EACH = 10_000, 100, 256, 10
+RETENTIONS = {"Counted": {"max_count": 20}, "Aged": {"max_age_s": 1800}}
+STREAMS, EVENT_BYTES, EVENTS_EACH = 10_000, 256, 10
 GROWTH = 1.05
-SETTLED_SECONDS = 75 * 60  # an hour for the ids, and time to remove them
+CLOCK_FACTOR = 12
+SETTLED_SECONDS = 12 * 60  # the hour for the ids, and time to remove them
 
 
 def disk_bytes(folder: str) -> int:
@@ -44,7 +49,8 @@ class Load:
         self.cluster, self.rate = cluster, rate
         self.appends = 0
         self.connection: Connection = cluster.leader().connect()
-        self.connection.call("retention_put", {"category": "Sensor", "max_count": KEPT})
+        for category, retention in RETENTIONS.items():
+            self.connection.call("retention_put", {"category": category, **retention})
 
     def run(self, seconds: float) -> float:
         """The time of the slowest append."""
@@ -54,8 +60,13 @@ class Load:
             if ahead > 0:
                 time.sleep(min(ahead, 0.1))
                 continue
-            stream = f"Sensor-{self.appends * 7919 % STREAMS}"
-            events: list[dict[str, Any]] = [event(data=os.urandom(EVENT_BYTES)) for _ in range(EVENTS_EACH)]
+            turn, which = divmod(self.appends, len(RETENTIONS))
+            number = turn * 7919 % STREAMS
+            stream = f"{list(RETENTIONS)[which]}-{number}"
+            events: list[dict[str, Any]] = [
+                event(data=os.urandom(EVENT_BYTES), id=new_id() if number % 10 else uuid.uuid4().bytes)
+                for _ in range(EVENTS_EACH)
+            ]
             sent = time.monotonic()
             self.connection.call(
                 "append", {"writes": [{"stream": stream, "expected_version": "any", "events": events}]}
@@ -68,29 +79,35 @@ class Load:
 def watch(cluster: Cluster, load: Load, seconds: int) -> str | None:
     """What is wrong, if anything is."""
     begun, settled, last = time.monotonic(), 0, 0
-    after = min(SETTLED_SECONDS, seconds * 2 / 3)
     print(f"{'min':>4} {'events':>12} {'MiB on the disk of each node':>36} {'slowest append':>16}")
-    while (passed := time.monotonic() - begun) < seconds:
-        slowest = load.run(min(60, seconds / 12))
+    while time.monotonic() - begun < SETTLED_SECONDS + seconds:
+        slowest = load.run(60)
+        passed = time.monotonic() - begun
         sizes = [disk_bytes(node.data) for node in cluster.nodes.values()]
         shown = "".join(f"{size / (1 << 20):>12,.0f}" for size in sizes)
         print(f"{passed / 60:>4.0f} {load.appends * EVENTS_EACH:>12,} {shown} {slowest * 1000:>13,.0f} ms", flush=True)
         last = max(sizes)
-        if passed >= after and settled == 0:
+        if passed >= SETTLED_SECONDS and settled == 0:
             settled = last
-    if last > settled * GROWTH:
-        grown = f"{settled / (1 << 20):,.0f} MiB after {after / 60:.0f} minutes, {last / (1 << 20):,.0f} at the end"
-        return f"the folders grow: {grown}"
-    return None
+    told = f"{settled / (1 << 20):,.0f} MiB after {SETTLED_SECONDS // 60} minutes, {last / (1 << 20):,.0f} at the end"
+    print(told, flush=True)
+    return f"the folders grow: {told}" if last > settled * GROWTH else None
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=int, default=7200)
+    parser.add_argument("--seconds", type=int, default=3600, help="after the folders have settled")
     parser.add_argument("--rate", type=int, default=3000, help="events a second")
     parser.add_argument("--dir", default=tempfile.gettempdir())
     options = parser.parse_args()
-    measure("retention", options.dir, lambda cluster: watch(cluster, Load(cluster, options.rate), options.seconds))
+    if options.seconds < 60:
+        parser.error("--seconds must be 60 or more")
+    measure(
+        "retention",
+        options.dir,
+        lambda cluster: watch(cluster, Load(cluster, options.rate), options.seconds),
+        environment=fast_clock(CLOCK_FACTOR),
+    )
 
 
 if __name__ == "__main__":

@@ -10,8 +10,8 @@
 #   make bench-peers     the same work on annal and on other stores, side by side: tests/bench/peers/README.md
 #                        PEERS="annal nats etcd"   ROWS="append-64 read-all"   SECONDS_PER_ROW=5
 #   make bench-conditions   what encryption costs, and a Prometheus and ten open pages: in turns with and without   PAIRS=40
-#   make bench-removal   what appends lose while a retention removes as many events as they bring   PAIRS=60
-#   make bench-retention  whether the disk stays as full as it is while streams keep a number of events   SECONDS=7200
+#   make bench-removal   what appends lose while a retention removes as many events as they bring   PAIRS=120
+#   make bench-retention  whether the disk stays as full as it is while streams keep a number of events, or an age   SECONDS=3600
 #   make bench-deletion  what appends notice when a stream of ten million events is deleted, and whether its room is used
 #                        again   EVENTS=10000000
 #   make bench-figures   what README.md and docs/performance.md quote: 13 minutes on a quiet machine
@@ -43,20 +43,20 @@ soak: deps-test
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/soak.py --seconds $(SOAK_SECONDS) \
 	    --plot $(B)/soak.svg --json $(B)/soak.json $(SOAK)
 
-# ---- streams that keep a number of events ----
-bench-retention: all
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/retention.py \
-	    --seconds $(if $(filter command%,$(origin SECONDS)),$(SECONDS),7200)
-.PHONY: bench-retention
-
+# ---- streams with a retention ----
 FAST_CLOCK := $(B)/bench/fast_clock.so
 $(FAST_CLOCK): $(B)/tests/bench/fast_clock.o
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"
 	@$(LINK) -shared -o $@ $^
 
+bench-retention: all $(FAST_CLOCK)
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/retention.py \
+	    $(if $(filter command%,$(origin SECONDS)),--seconds $(SECONDS))
+.PHONY: bench-retention
+
 bench-removal: all $(FAST_CLOCK)
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/removal.py --clock $(abspath $(FAST_CLOCK)) $(PAIRS:%=--pairs %)
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/removal.py $(PAIRS:%=--pairs %)
 .PHONY: bench-removal
 
 bench-deletion: all

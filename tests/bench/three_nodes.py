@@ -1,14 +1,29 @@
-"""A cluster of three nodes for one measurement that can fail."""
+"""What measurements on a cluster of three nodes share."""
 
 import os
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, program  # noqa: E402
+
+
+def new_id() -> bytes:
+    """Of version 7, as clients make them. Random ones go about ten times as slowly: each takes a page along."""
+    number = (time.time_ns() // 1_000_000) << 80 | int.from_bytes(os.urandom(10), "big")
+    return (number & ~(0xF << 76 | 0x3 << 62) | 0x7 << 76 | 0x2 << 62).to_bytes(16, "big")
+
+
+def fast_clock(factor: int) -> dict[str, str]:
+    """The environment of processes whose time of day goes so many times as fast from now on (fast_clock.c)."""
+    library = os.path.join(os.path.dirname(program("annald")), "bench", "fast_clock.so")
+    if not os.path.exists(library):
+        sys.exit(f"no {library}: `make bench-removal` and `make bench-retention` build it")
+    return {**os.environ, "LD_PRELOAD": library, "FAST_CLOCK": f"{int(time.time())} {factor}"}
 
 
 def processor_seconds(cluster: Cluster) -> float:
@@ -19,9 +34,16 @@ def processor_seconds(cluster: Cluster) -> float:
     return float(ticks / os.sysconf("SC_CLK_TCK"))
 
 
-def measure(name: str, folder: str, work: Callable[[Cluster], str | None], settings: tuple[str, ...] = ()) -> None:
+def measure(
+    name: str,
+    folder: str,
+    work: Callable[[Cluster], str | None],
+    settings: tuple[str, ...] = (),
+    environment: dict[str, str] | None = None,
+) -> None:
     """`work` returns what is wrong, if anything is: that ends the program with an error."""
     cluster = Cluster(3, settings, folder=tempfile.mkdtemp(prefix=f"annal-{name}-", dir=folder))
+    cluster.environment = environment
     problem: str | None = "it was cut off"
     try:
         cluster.start()
