@@ -24,8 +24,10 @@
 #define LEVEL_LIFE   UINT32_C(6) /* streams can be truncated, deleted and tombstoned */
 
 #define LEVEL_ENDS UINT32_C(7) /* retention, removal and erasure */
+#define LEVEL_TRUNCATIONS                                                                          \
+	UINT32_C(8) /* of the records that truncate a stream the last one is kept */
 
-#define LEVEL_HIGHEST LEVEL_ENDS /* that this version reads */
+#define LEVEL_HIGHEST LEVEL_TRUNCATIONS /* that this version reads */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)

@@ -28,6 +28,11 @@ struct aged {
 	/* Of a category: events up to here have been dealt with, since when. */
 	uint64_t after;
 	int64_t begun;
+	/*
+	 * Of a category whose streams take several looks: what was old at the first of them; 0: there is no such round. Else busy
+	 * streams would have old events again before the last one had its turn, and be truncated without an end.
+	 */
+	int64_t cutoff;
 };
 
 struct expiry {
@@ -238,6 +243,7 @@ static void rest(const struct expiry *expiry, struct aged *aged)
 {
 	int64_t late = aged->age / LATE_PART;
 
+	aged->cutoff = 0;
 	aged->due = expiry->now + (late < LATE_MIN ? LATE_MIN : late > LATE_MAX ? LATE_MAX : late);
 }
 
@@ -277,7 +283,7 @@ static int look_at_stream(struct expiry *expiry, struct aged *aged, struct span 
 static int take_page(struct expiry *expiry, struct aged *aged, const struct page *page, bool *done,
 		     struct error *error)
 {
-	int64_t cutoff = expiry->now - aged->age;
+	int64_t cutoff = aged->cutoff;
 	struct span left = buffer_span(&page->records);
 	struct record record;
 	int rc = 0;
@@ -308,6 +314,8 @@ static int look_at_category(struct expiry *expiry, struct aged *aged, struct spa
 	bool done = false;
 	int rc = 0;
 
+	if (aged->cutoff == 0)
+		aged->cutoff = expiry->now - aged->age;
 	query_init(&query);
 	query_add_item(&query);
 	query_add_name(&query, QUERY_CATEGORIES, category);

@@ -73,18 +73,19 @@ static int load_hidden(struct store *store, struct kv_txn *txn, struct error *er
 
 static int look_for_life(struct store *store, struct kv_txn *txn, struct error *error)
 {
+	static const char *const firsts[] = {ERASURE_STREAM, LIFE_PREFIX, LIFE_TRUNCATIONS_PREFIX};
 	struct kv_cursor *cursor;
 	struct kv_pair pair;
+	bool found = false;
 	int rc = kv_cursor_open(txn, KV_STREAM, &cursor, error);
 
 	if (rc != 0)
 		return rc;
-	rc = kv_cursor_seek(cursor, KV_AT_LEAST, span_of_string(ERASURE_STREAM), &pair, error);
-	bool found = rc == 0 && erasure_is_stream(pair.key);
-
-	if (rc == 0 && !found)
-		rc = kv_cursor_seek(cursor, KV_AT_LEAST, span_of_string(LIFE_PREFIX), &pair, error);
-	atomic_init(&store->has_life, found || (rc == 0 && life_is_stream(pair.key)));
+	for (size_t i = 0; rc == 0 && !found && i < sizeof firsts / sizeof firsts[0]; i++) {
+		rc = kv_cursor_seek(cursor, KV_AT_LEAST, span_of_string(firsts[i]), &pair, error);
+		found = rc == 0 && (erasure_is_stream(pair.key) || life_is_stream(pair.key));
+	}
+	atomic_init(&store->has_life, found);
 	kv_cursor_close(cursor);
 	return rc == -ENOENT ? 0 : rc;
 }

@@ -224,6 +224,18 @@ static int find_effect(struct store *store, const struct record *record, struct 
 	return rc;
 }
 
+/* A truncation takes the place of the one before it. */
+static int hide_superseded(struct store *store, struct span truncations, struct error *error)
+{
+	struct stream_facts facts;
+	int rc = store_find_stream(store, truncations, &facts, error);
+
+	if (rc != 0 || facts.state == STREAM_NONE)
+		return rc;
+	return store_change_versions(store, truncations, stream_first_visible(&facts),
+				     facts.version, true, error);
+}
+
 bool store_changes_life(struct span stream)
 {
 	enum retention_kind kind;
@@ -251,6 +263,8 @@ int store_life_begin(struct store *store, const struct record *record, struct li
 		if (counts_events(target))
 			effect->events_hidden += hidden_count(&store->contents.hidden) - hidden;
 	}
+	if (rc == 0 && life_is_truncations(record->stream))
+		rc = hide_superseded(store, record->stream, error);
 	return rc;
 }
 

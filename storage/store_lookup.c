@@ -41,10 +41,10 @@ void store_end_lookup(struct store *store)
 
 void store_know_count(const struct store *store, struct span stream, struct stream_facts *facts)
 {
-	if (facts->max_count_as_of == store->retentions.noted)
+	if (facts->max_count_as_of == store->retentions.noted + 1)
 		return;
 	facts->max_count = retentions_max_count(&store->retentions, stream);
-	facts->max_count_as_of = store->retentions.noted;
+	facts->max_count_as_of = store->retentions.noted + 1;
 }
 
 int store_find_stream(struct store *store, struct span name, struct stream_facts *facts,

@@ -93,7 +93,7 @@ int machine_tell_stored_checkpoint(struct machine *machine, struct outcome *outc
 
 /* ---- the life of a stream ---- */
 
-/* What was done to the stream last; action 0: nothing. */
+/* What was done to the stream last, which only an undelete asks; action 0: nothing. */
 static int find_last_life(struct machine *machine, struct life_record *last, struct error *error)
 {
 	const struct machine_target *target =
@@ -101,7 +101,7 @@ static int find_last_life(struct machine *machine, struct life_record *last, str
 	struct record record;
 
 	*last = (struct life_record){0};
-	if (target->facts.version == 0)
+	if (target->facts.version == 0 || machine->life.asked.action != LIFE_UNDELETE)
 		return 0;
 	buffer_clear(&machine->stored);
 	int rc = machine->view.read_version(machine->view.arg, target->name, target->facts.version,
@@ -147,8 +147,9 @@ int machine_decide_stored_life(struct machine *machine, struct outcome *outcome,
 				 "the index of event ids is damaged: it leads to position %llu",
 				 (unsigned long long)position);
 	*decided = true;
-	if (!span_equal(record.stream, buffer_span(&machine->life_name)) ||
-	    life_parse(&record, &life) != 0 || life.action != asked->action) {
+	/* The level may have risen since, and with it the stream of such records may be another one. */
+	if (life_parse(&record, &life) != 0 || life.action != asked->action ||
+	    !span_equal(life_stream(record.stream), asked->stream)) {
 		tell_conflict(&record, outcome);
 		return 0;
 	}

@@ -52,6 +52,7 @@ int life_parse(const struct record *record, struct life_record *life)
 		if (span_equal_string(record->type, types[action]))
 			life->action = (enum life_action)action;
 	if (life->action == 0 || !life_is_stream(record->stream) ||
+	    (life_is_truncations(record->stream) && life->action != LIFE_TRUNCATE) ||
 	    !msgpack_read_map(&reader, &pairs) || pairs != 3 || !read_name(&reader, "version") ||
 	    !msgpack_read_u64(&reader, &life->version) || !read_name(&reader, "first_version") ||
 	    !msgpack_read_u64(&reader, &life->first_version) || !read_name(&reader, "until") ||

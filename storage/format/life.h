@@ -11,6 +11,10 @@
  *   data           a msgpack map of 3 {version: u64, first_version: u64, until: i64}: of the stream, once that is done;
  *                  until: ns since 1970, 0 but for $deleted
  *
+ * A stream with a max_age is truncated again and again, and each of these records says all that those before it did. So from
+ * LEVEL_TRUNCATIONS on they have a stream of their own, `$truncated-<stream>`, which keeps its last record as if it had a
+ * max_count of 1: the others are hidden, and removed as events are.
+ *
  * What can be seen follows from these records and the events alone (life_change), so it is the same on every node at the
  * same position, on one that applied the commands and on one that took over the records.
  */
@@ -21,7 +25,8 @@
 #include "storage/format/record.h"
 #include "storage/format/stream.h"
 
-#define LIFE_PREFIX "$stream-"
+#define LIFE_PREFIX             "$stream-"
+#define LIFE_TRUNCATIONS_PREFIX "$truncated-"
 
 struct life_record {
 	enum life_action action;
@@ -29,17 +34,27 @@ struct life_record {
 	int64_t until;
 };
 
+static inline bool life_has_prefix(struct span stream, const char *prefix)
+{
+	return stream.size > strlen(prefix) && memcmp(stream.data, prefix, strlen(prefix)) == 0;
+}
+
+static inline bool life_is_truncations(struct span stream)
+{
+	return life_has_prefix(stream, LIFE_TRUNCATIONS_PREFIX);
+}
+
 /* True: records of this stream say what becomes of another one; life_stream() is its name. */
 static inline bool life_is_stream(struct span stream)
 {
-	return stream.size > sizeof LIFE_PREFIX - 1 &&
-	       memcmp(stream.data, LIFE_PREFIX, sizeof LIFE_PREFIX - 1) == 0;
+	return life_has_prefix(stream, LIFE_PREFIX) || life_is_truncations(stream);
 }
 
 static inline struct span life_stream(struct span stream)
 {
-	return span_of(stream.data + (sizeof LIFE_PREFIX - 1),
-		       stream.size - (sizeof LIFE_PREFIX - 1));
+	size_t prefix = strlen(life_is_truncations(stream) ? LIFE_TRUNCATIONS_PREFIX : LIFE_PREFIX);
+
+	return span_of(stream.data + prefix, stream.size - prefix);
 }
 
 /* Append the record with blanks. `stream`: with the prefix. */

@@ -16,7 +16,7 @@ struct stream_facts {
 	enum stream_state state;
 	/* So many events are kept, 0: all of them. Not stored here: whoever looks the facts up fills it in (retentions.h). */
 	uint64_t max_count;
-	uint64_t max_count_as_of; /* how many retentions had been noted then; 0: never */
+	uint64_t max_count_as_of; /* one more than retentions had been noted then; 0: never */
 };
 
 /* ---- record.c ---- */

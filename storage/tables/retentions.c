@@ -73,8 +73,6 @@ void retentions_copy(const struct retentions *retentions, struct retentions *int
 
 uint64_t retentions_find_count(const struct retentions *retentions, struct span stream)
 {
-	if (stream.data[0] == '$')
-		return 0;
 	uint64_t own = retentions_get(retentions, RETENTION_STREAM, stream).retention.max_count;
 	struct span category = text_category(stream);
 

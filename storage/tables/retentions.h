@@ -8,6 +8,7 @@
 #define STORAGE_RETENTIONS_H
 
 #include "base/map.h"
+#include "storage/format/life.h"
 #include "storage/format/retention_record.h"
 #include "storage/tables/kv.h"
 
@@ -40,6 +41,8 @@ uint64_t retentions_find_count(const struct retentions *retentions, struct span 
 /* How many events of a stream are kept; 0: all. */
 static inline uint64_t retentions_max_count(const struct retentions *retentions, struct span stream)
 {
+	if (stream.data[0] == '$')
+		return life_is_truncations(stream) ? 1 : 0;
 	return retentions->counts == 0 ? 0 : retentions_find_count(retentions, stream);
 }
 

@@ -34,6 +34,8 @@ static void name_stream(unsigned stream, char *text, size_t size)
 	if (stream < SIM_STREAMS)
 		snprintf(text, size, "%s%u%s", before[stream % 8], stream,
 			 stream % 8 == 3 ? "-a" : "");
+	else if (stream > SIM_ERASURES)
+		snprintf(text, size, "$truncated-%s", sim_stream_name(stream - SIM_ERASURES - 1));
 	else if (stream == SIM_ERASURES)
 		snprintf(text, size, ERASURE_STREAM);
 	else if (stream >= 4 * SIM_STREAMS + SIM_CONSUMERS)
@@ -112,6 +114,12 @@ unsigned sim_life_stream(unsigned stream)
 {
 	ASSERT(stream < SIM_STREAMS);
 	return 2 * SIM_STREAMS + SIM_CONSUMERS + stream;
+}
+
+unsigned sim_truncations_stream(unsigned stream)
+{
+	ASSERT(stream < SIM_STREAMS);
+	return SIM_ERASURES + 1 + stream;
 }
 
 unsigned sim_retention_stream(const struct sim_life *life)

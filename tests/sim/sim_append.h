@@ -17,8 +17,8 @@
 #define SIM_CONSUMERS  3
 #define SIM_CATEGORIES 4
 #define SIM_ERASURES   (4 * SIM_STREAMS + SIM_CONSUMERS + SIM_CATEGORIES) /* the stream of erasures */
-#define SIM_NAMES      (SIM_ERASURES + 1)
-#define SIM_TYPES      4 /* behind them those of system records */
+#define SIM_NAMES      (SIM_ERASURES + 1 + SIM_STREAMS) /* behind it those of truncations */
+#define SIM_TYPES      4                                /* behind them those of system records */
 #define SIM_TAGS       5
 #define SIM_EVENTS     6 /* of one append */
 #define SIM_EXPECTED   8
@@ -238,6 +238,7 @@ const char *sim_category_name(unsigned category);
 unsigned sim_snapshot_stream(unsigned stream);
 unsigned sim_checkpoint_stream(unsigned consumer);
 unsigned sim_life_stream(unsigned stream);
+unsigned sim_truncations_stream(unsigned stream);
 unsigned sim_retention_stream(const struct sim_life *life);
 static inline bool sim_keeps_checkpoints(unsigned stream)
 {

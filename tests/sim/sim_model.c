@@ -519,8 +519,6 @@ static void change_life(struct sim_model *model, const struct sim_life *life, in
 				: life->action == LIFE_UNDELETE ? STREAM_LIVE
 								: STREAM_TOMBSTONED;
 	stream->until = until;
-	stream->last = life->action;
-	stream->last_version = stream->version;
 	see_stream(model, life->stream);
 	see_stream(model, snapshots);
 }
@@ -597,6 +595,26 @@ static bool keeps_id(const struct sim_life *life, const struct sim_stream_model 
 	       (life->action != LIFE_TRUNCATE || life->number > stream->version + 1);
 }
 
+/* From level 8 on truncations have a stream of their own, which keeps the last one. */
+static void store_life(struct sim_model *model, const struct sim_life *life, uint32_t level)
+{
+	struct sim_stream_model *stream = &model->streams[life->stream];
+	bool is_apart = life->action == LIFE_TRUNCATE && level >= 8;
+	unsigned into =
+		is_apart ? sim_truncations_stream(life->stream) : sim_life_stream(life->stream);
+
+	store(model, (struct sim_stored){.stream = into,
+					 .type = SIM_TYPE_TRUNCATED + (unsigned)life->action -
+						 LIFE_TRUNCATE,
+					 .id = life->id});
+	if (is_apart) {
+		keep_last(model, into, 1);
+		return;
+	}
+	stream->last = life->action;
+	stream->last_version = stream->version;
+}
+
 static void live(struct sim *sim, const struct sim_life *life, int64_t created, uint32_t level,
 		 struct sim_decided *decided)
 {
@@ -613,12 +631,7 @@ static void live(struct sim *sim, const struct sim_life *life, int64_t created, 
 	decided->code = judge_life(life, stream, now, &writes);
 	if (writes || (decided->code == ANSWER_OK && keeps_id(life, stream, level))) {
 		model->created = decided->created = now;
-		store(model, (struct sim_stored){.stream = sim_life_stream(life->stream),
-						 .type = SIM_TYPE_TRUNCATED +
-							 (unsigned)life->action - LIFE_TRUNCATE,
-						 .id = life->id});
-		stream->last = life->action;
-		stream->last_version = stream->version;
+		store_life(model, life, level);
 	}
 	if (writes)
 		change_life(model, life, now);

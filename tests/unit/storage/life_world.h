@@ -17,7 +17,7 @@ static const char *const types[] = {"placed", "paid", "sent"};
 static const char *const tags[] = {"anna", "bert", "cleo", "dora"};
 
 struct model_record {
-	int stream; /* -1: a system record that nothing hides */
+	int stream; /* -1: another system record than a snapshot */
 	bool is_snapshot, hidden;
 	uint64_t version;
 	int type, tag;
@@ -30,7 +30,8 @@ struct model_stream {
 	enum stream_state state;
 	int64_t until;
 	bool just_undeleted;
-	uint64_t max_count; /* its own; 0: none */
+	uint64_t max_count;  /* its own; 0: none */
+	uint32_t truncation; /* position of the last one from LEVEL_TRUNCATIONS on; 0: none */
 };
 
 /* What a node is told of a decision. */
@@ -45,6 +46,7 @@ struct world {
 	struct feed_place places[STORES];
 	struct store *stores[STORES];
 	uint64_t applied;
+	uint32_t level;
 	uint32_t count;
 	struct model_record records[RECORDS_MAX + 1]; /* by position */
 	struct model_stream streams[STREAMS];

@@ -6,6 +6,7 @@
 
 #include "base/level.h"
 #include "storage/format/retention_record.h"
+#include "storage/tables/verify.h"
 #include "tests/unit/storage/feed.h"
 
 #define SECOND   INT64_C(1000000000)
@@ -23,6 +24,7 @@ struct world {
 	int64_t created[STREAMS][VERSIONS + 1];
 	uint64_t own_age[STREAMS], category_age[2]; /* seconds */
 	uint32_t looks, items;
+	void (*between_looks)(struct world *world); /* NULL: no time passes */
 };
 
 static uint32_t roll(struct world *world, uint32_t sides)
@@ -49,32 +51,36 @@ static void apply(struct world *world, const uint8_t *item, size_t size)
 	uint8_t *bytes = (uint8_t *)(uintptr_t)body.data;
 
 	buffer_close(&items);
-	command_header_set_level(bytes, LEVEL_ENDS);
+	command_header_set_level(bytes, LEVEL_HIGHEST);
 	world->applied++;
 	assert_ok(
 		store_apply(world->store, world->applied, bytes, body.size, NULL, &result, &error));
 }
 
-static void append(struct world *world)
+static void append_to(struct world *world, int stream)
 {
-	int stream = (int)roll(world, STREAMS);
 	struct feed_append append = feed_single(name_of(stream), world->applied + 1);
 	struct buffer item = {0};
 
-	if (world->version[stream] == VERSIONS)
-		return;
 	feed_item(&item, &append);
 	apply(world, item.data, item.size);
 	buffer_close(&item);
+}
+
+static void append(struct world *world)
+{
+	int stream = (int)roll(world, STREAMS);
+
+	if (world->version[stream] == VERSIONS)
+		return;
+	append_to(world, stream);
 	world->created[stream][++world->version[stream]] = world->now;
 }
 
-static void retain(struct world *world)
+/* `which`: a stream if it is its own age, else a category. */
+static void set_age(struct world *world, bool own, int which, uint64_t age_s)
 {
-	bool own = roll(world, 2) == 0;
-	int which = (int)roll(world, own ? STREAMS : 2);
-	const struct retention retention = {.max_age_s =
-						    roll(world, 4) == 0 ? 0 : 1 + roll(world, 60)};
+	const struct retention retention = {.max_age_s = age_s};
 	struct expectation any = {.kind = EXPECTATION_ANY, .written = true};
 	struct buffer text = {0}, item = {0};
 	struct record_fields fields;
@@ -101,6 +107,14 @@ static void retain(struct world *world)
 		world->category_age[which] = retention.max_age_s;
 }
 
+static void retain(struct world *world)
+{
+	bool own = roll(world, 2) == 0;
+	int which = (int)roll(world, own ? STREAMS : 2);
+
+	set_age(world, own, which, roll(world, 4) == 0 ? 0 : 1 + roll(world, 60));
+}
+
 /* `lose`: some items are never decided, as when another node leads. */
 static void expire(struct world *world, bool lose)
 {
@@ -125,6 +139,8 @@ static void expire(struct world *world, bool lose)
 			apply(world, items.data + all[i].offset, all[i].size);
 			world->items++;
 		}
+		if (world->between_looks != NULL)
+			world->between_looks(world);
 	}
 	buffer_close(&items);
 	buffer_close(&places);
@@ -261,12 +277,107 @@ static void entries_of_the_audit_go(void **state)
 	memory_free(world);
 }
 
+/* Each stream keeps a minute. */
+static struct world *new_aged_world(void)
+{
+	struct world *world = memory_zeroed(1, sizeof *world);
+
+	world->now = 1000 * SECOND;
+	feed_place_init(&world->place, true);
+	world->store = feed_store(&world->place);
+	world->expiry = expiry_new(world->store, 0);
+	set_age(world, false, 0, 60);
+	set_age(world, false, 1, 60);
+	return world;
+}
+
+static void free_world(struct world *world)
+{
+	expiry_free(world->expiry);
+	store_close(world->store);
+	feed_place_close(&world->place);
+	memory_free(world);
+}
+
+#define BUSY_STREAMS (4 * EXPIRY_STREAMS)
+
+static void write_for_a_second(struct world *world)
+{
+	assert_true(world->looks < 40);
+	world->now += SECOND;
+	for (int stream = 0; stream < (int)BUSY_STREAMS; stream++)
+		append_to(world, stream);
+}
+
+static void a_round_ends_although_events_get_old_meanwhile(void **state)
+{
+	struct world *world = new_aged_world();
+
+	(void)state;
+	for (int second = 0; second < 62; second++)
+		write_for_a_second(world);
+	world->between_looks = write_for_a_second;
+	expire(world, false);
+	assert_int_equal(world->items, BUSY_STREAMS);
+	free_world(world);
+}
+
+/* What is left in the tables after everything was removed that can be. The store starts anew. */
+static uint64_t records_left(struct world *world)
+{
+	static const struct verify_options options;
+	static struct verify_report report;
+	struct error error;
+	bool again = true;
+
+	assert_ok(store_flush(world->store, &error));
+	while (again)
+		assert_ok(store_trim(world->store, &again, &error));
+	expiry_free(world->expiry);
+	store_close(world->store);
+	struct kv *kv = feed_kv(&world->place);
+
+	assert_ok(verify_store(kv, &options, &report, &error));
+	if (report.problem_count > 0)
+		fail_msg("%s", report.problems[0]);
+	kv_close(kv);
+	world->store = feed_store(&world->place);
+	world->expiry = expiry_new(world->store, 0);
+	return report.records;
+}
+
+static void the_records_of_truncations_do_not_pile_up(void **state)
+{
+	struct world *world = new_aged_world();
+	uint64_t settled = 0;
+
+	(void)state;
+	for (int hour = 1; hour <= 4; hour++) {
+		for (int minute = 0; minute < 60; minute++) {
+			world->now += 60 * SECOND;
+			for (int stream = 0; stream < STREAMS; stream++)
+				append_to(world, stream);
+			expire(world, false);
+		}
+		if (hour <= 2)
+			settled = records_left(world);
+		else
+			assert_int_equal(records_left(world), settled);
+		assert_true(store_has_life(world->store));
+	}
+	assert_int_equal(world->items, STREAMS * (4 * 60 - 1));
+	assert_int_equal(settled, 2 + STREAMS * 2 * 61); /* the retentions, and the last hour */
+	free_world(world);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(nothing_stays_too_long_or_goes_too_early),
 		cmocka_unit_test(an_old_look_does_not_count_after_a_new_retention),
 		cmocka_unit_test(entries_of_the_audit_go),
+		cmocka_unit_test(a_round_ends_although_events_get_old_meanwhile),
+		cmocka_unit_test(the_records_of_truncations_do_not_pile_up),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -41,7 +41,7 @@ static struct told apply(struct world *world, const struct buffer *item)
 		uint8_t *bytes = (uint8_t *)(uintptr_t)body.data;
 		int rc = -EAGAIN;
 
-		command_header_set_level(bytes, LEVEL_ENDS);
+		command_header_set_level(bytes, world->level);
 		if (i == 0)
 			rc = store_try_apply(world->stores[i], world->applied, bytes, body.size,
 					     &sink, &result, &error);
@@ -375,6 +375,19 @@ static enum answer_code wanted_code(const struct model_stream *facts, enum life_
 	return ANSWER_OK;
 }
 
+static void add_life_record(struct world *world, struct model_stream *facts,
+			    enum life_action action)
+{
+	add_record(world, (struct model_record){.stream = -1});
+	if (action != LIFE_TRUNCATE || world->level < LEVEL_TRUNCATIONS) {
+		facts->just_undeleted = action == LIFE_UNDELETE;
+		return;
+	}
+	if (facts->truncation != 0)
+		world->records[facts->truncation].hidden = true;
+	facts->truncation = world->count;
+}
+
 static void live(struct world *world)
 {
 	static const enum life_action often[] = {LIFE_TRUNCATE, LIFE_TRUNCATE, LIFE_DELETE,
@@ -392,9 +405,8 @@ static void live(struct world *world)
 
 	assert_int_equal(told.code, wanted);
 	if (writes || keeps_id) {
-		add_record(world, (struct model_record){.stream = -1});
+		add_life_record(world, facts, action);
 		world->answered = told;
-		facts->just_undeleted = action == LIFE_UNDELETE;
 	}
 	if (!writes) {
 		assert_int_equal(told.position, world->count);
@@ -412,7 +424,6 @@ static void live(struct world *world)
 	facts->state = action == LIFE_DELETE      ? STREAM_DELETED
 		       : action == LIFE_TOMBSTONE ? STREAM_TOMBSTONED
 						  : STREAM_LIVE;
-	facts->just_undeleted = action == LIFE_UNDELETE;
 	if (action == LIFE_TRUNCATE) /* nobody is told it otherwise */
 		assert_int_equal(told.life_first_version, facts->first_version);
 	see_again(world, stream);
@@ -490,6 +501,7 @@ static void run(uint64_t seed, bool in_memory, uint32_t steps)
 	for (uint32_t step = 0; step < steps; step++) {
 		uint32_t what = roll(world, 100);
 
+		world->level = step < steps * (seed % 4) / 3 ? LEVEL_ENDS : LEVEL_TRUNCATIONS;
 		if (what < 4)
 			append_many(world);
 		else if (what < 8)
