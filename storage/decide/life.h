@@ -23,9 +23,10 @@
 struct life_ask {
 	const struct life_section *section;
 	const struct stream_facts *facts;
-	const struct life_record *last; /* of an undelete: the last record of `$stream-…`; action 0: none */
-	int64_t created;                /* of the record, if one is written */
-	bool by_id;                     /* ids are kept: from LEVEL_ENDS on */
+	const struct life_record
+		*last;   /* of an undelete: the last record of `$stream-…`; action 0: none */
+	int64_t created; /* of the record, if one is written */
+	bool by_id;      /* ids are kept: from LEVEL_ENDS on */
 };
 
 /* True: the record is to be written. Else the outcome says why not; OK: it is so already. */

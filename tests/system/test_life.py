@@ -457,6 +457,20 @@ class ToldTest(SharedCase):
             plain = connection.subscribe(query=query, after=start)
             self.assertEqual([record[1] for record in plain.until_caught_up()[0]], [4])
 
+    def test_history_has_the_last_truncation(self) -> None:
+        writer, stream = self.connect(), self.new_stream("Told")
+        writer.call("append", {"stream": stream, "events": [event() for _ in range(4)]})
+        first = {"stream": stream, "before": 2, "id": event()["id"]}
+        answer = writer.call(TRUNCATED, first)
+        writer.call(DELETED, {"stream": stream})
+        writer.call("stream_undelete", {"stream": stream})
+        last = writer.call(TRUNCATED, {"stream": stream, "before": 4})["position"]
+        self.assertEqual(writer.call(TRUNCATED, first)["position"], answer["position"])
+        wanted = [(stream, 4), ("deleted", stream, 4), ("undeleted", stream, 4), ("truncated", stream, 4)]
+        for connection in self.everywhere(last):
+            history = connection.subscribe(query=[{"streams": [stream]}], life=True, after=0)
+            self.assertEqual(self.told(history, 4), wanted)
+
     def test_not_with_a_stream(self) -> None:
         params = {"stream": "Told-1", "life": True}
         self.assert_error("INVALID_ARGUMENT", self.connect(), "subscribe", params, argument="life")
@@ -541,6 +555,7 @@ class ToolTest(ToolCase):
         self.assertIn("undelete_until", self.good("stream", "delete", stream, "--expect", 3).json())
         nothing = self.good("read", stream)
         self.assertEqual((nothing.out, "the stream is deleted" in nothing.err), ("", True))
+        self.assertIn("load: the stream is deleted", self.good("load", stream).err)
         info = self.good("stream", stream).json()
         self.assertEqual((info["state"], "undelete_until" in info), ("deleted", True))
         prefix = ["streams", "--prefix", stream]

@@ -197,25 +197,6 @@ done:
 	return code;
 }
 
-/* Nothing was printed: that should not look like a mistake. */
-static void tell_why_empty(struct tool *tool, const char *stream)
-{
-	struct annal_stream_info info;
-
-	if (annal_stream_info(tool->client, stream, &info) != ANNAL_OK || info.count > 0)
-		return;
-	if (info.state.size == strlen("deleted") && memcmp(info.state.data, "deleted", 7) == 0)
-		tool_complain(
-			"read: the stream is deleted; `annal stream undelete` may bring it back");
-	else if (info.state.size == strlen("tombstoned"))
-		tool_complain("read: the stream was ended for good");
-	else
-		tool_complain(
-			"read: the stream has no events any more: they were truncated, or are "
-			"past its retention. The next one gets version %" PRIu64,
-			info.version + 1);
-}
-
 /* Other stores read a category or a type as if it were a stream. */
 static enum tool_exit read_failed(struct tool *tool, const char *stream)
 {
@@ -245,7 +226,7 @@ static enum tool_exit run_read(struct tool *tool)
 	    print_all(tool, arguments, &written) != ANNAL_OK)
 		return read_failed(tool, arguments->stream);
 	if (arguments->stream != NULL && arguments->printed == 0)
-		tell_why_empty(tool, arguments->stream);
+		tool_tell_why_empty(tool, "read", arguments->stream);
 	return written ? TOOL_DONE : TOOL_REFUSED;
 }
 

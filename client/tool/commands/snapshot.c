@@ -4,6 +4,7 @@
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/output.h"
+#include "client/tool/shared/place.h"
 #include "client/tool/shared/time.h"
 
 #include <errno.h>
@@ -294,6 +295,8 @@ static enum tool_exit run_load(struct tool *tool)
 				       ? print_loaded_table(&loading, &written)
 				       : print_loaded_json(&loading, &written);
 
+	if (code == ANNAL_OK && aggregate->count == 0 && aggregate->snapshot == NULL)
+		tool_tell_why_empty(tool, "load", arguments->stream);
 	annal_iterator_free(loading.iterator);
 	annal_aggregate_free(aggregate);
 	if (code != ANNAL_OK)

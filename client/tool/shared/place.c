@@ -6,6 +6,7 @@
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/json.h"
 #include "client/tool/shared/time.h"
+#include <inttypes.h>
 #include <strings.h>
 
 static bool is_number(const char *text)
@@ -80,6 +81,24 @@ enum annal_code tool_find_end(struct annal_client *client, uint32_t timeout_ms, 
 	*position = (uint64_t)json_integer_value(json_object_get(list, "head"));
 	json_decref(list);
 	return ANNAL_OK;
+}
+
+void tool_tell_why_empty(const struct tool *tool, const char *command, const char *stream)
+{
+	struct annal_stream_info info;
+
+	if (annal_stream_info(tool->client, stream, &info) != ANNAL_OK || info.count > 0)
+		return;
+	if (info.state.size == strlen("deleted") && memcmp(info.state.data, "deleted", 7) == 0)
+		tool_complain(
+			"%s: the stream is deleted; `annal stream undelete` may bring it back",
+			command);
+	else if (info.state.size == strlen("tombstoned"))
+		tool_complain("%s: the stream was ended for good", command);
+	else
+		tool_complain("%s: the stream has no events any more: they were truncated, or are "
+			      "past its retention. The next one gets version %" PRIu64,
+			      command, info.version + 1);
 }
 
 void tool_tell_narrowed(const struct tool *tool)

@@ -30,6 +30,8 @@ enum annal_code tool_place_find(struct annal_client *client, const struct tool_p
 /* The last position of all that was acknowledged, once the node that is asked has it. `timeout_ms` 0: that of the client. */
 enum annal_code tool_find_end(struct annal_client *client, uint32_t timeout_ms, uint64_t *position);
 
+/* No event of a stream was printed. Says so if they are gone: that should not look like a mistake. */
+void tool_tell_why_empty(const struct tool *tool, const char *command, const char *stream);
 /* Says so when the user may read a part alone of what the query means. */
 void tool_tell_narrowed(const struct tool *tool);
 
