@@ -24,8 +24,8 @@
 #define LEVEL_LIFE   UINT32_C(6) /* streams can be truncated, deleted and tombstoned */
 
 #define LEVEL_ENDS UINT32_C(7) /* retention, removal and erasure */
-#define LEVEL_TRUNCATIONS                                                                          \
-	UINT32_C(8) /* of the records that truncate a stream the last one is kept */
+/* Of the records that truncate a stream the last one is kept. */
+#define LEVEL_TRUNCATIONS UINT32_C(8)
 
 #define LEVEL_HIGHEST LEVEL_TRUNCATIONS /* that this version reads */
 

@@ -57,7 +57,7 @@ struct flusher {
 	int64_t changed_ms; /* when the oldest change that is not durable was noticed; 0: all is durable */
 	int64_t rested_ms; /* when the next step of a trim or scrub may begin */
 	struct breath breath;
-	bool removes; /* the last step of a trim has removed something, and left something */
+	bool removes; /* the last step has removed something, and left something */
 	bool scrubs;  /* the last step was one of a scrub */
 	uint64_t flushed,
 		removed; /* records, as the store counts them: by the last flush, the last step */
@@ -223,7 +223,7 @@ static bool rest(struct flusher *flusher)
 	}
 }
 
-/* `more`: the trim has not come to its end. */
+/* `more`: it was a step of a trim, and not its last. */
 static void note_removed(struct flusher *flusher, bool more)
 {
 	struct store_status status;
@@ -321,8 +321,7 @@ static void take_steps(struct flusher *flusher)
 		flusher->failed = rc != 0;
 		if (rc != 0)
 			pthread_cond_broadcast(&flusher->done);
-		if (!flusher->scrubs)
-			note_removed(flusher, trims);
+		note_removed(flusher, trims && !flusher->scrubs);
 		rest_later(flusher, clock_monotonic_ms() - begun_ms);
 		if (due_in_ms(flusher) == 0)
 			return;

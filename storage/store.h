@@ -170,7 +170,7 @@ bool store_is_erasing(struct store *store); /* something that was erased is stil
 int store_trim(struct store *store, bool *again, struct error *error);
 /*
  * A step calls rest() every few records, and rest() may sleep: a step that worked through would take a processor for so long
- * that appends notice it. NULL: it does. When rest() says false, the step takes on no more than a small one does. Call this before
+ * that appends notice it. NULL: it does. When rest() says false, the step stops gathering once it has what a small one takes. Call this before
  * any step. rest() is not called while a flush or a backup waits for the step.
  */
 void store_rest_in_trim(struct store *store, bool (*rest)(void *arg), void *arg);

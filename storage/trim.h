@@ -32,7 +32,7 @@
 #define TRIM_CANDIDATES 32768
 /*
  * A step writes the row and the first chunk of each stream anew, for one record as for many. So it goes on until it has so
- * many candidates for each of its streams, unless something waits for it.
+ * many candidates for each of its streams, unless something waits for it, or it has TRIM_CANDIDATES lists to write.
  */
 #define TRIM_CANDIDATES_EACH 32
 #define TRIM_CANDIDATES_MAX  (8 * TRIM_CANDIDATES)

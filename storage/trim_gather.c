@@ -214,13 +214,16 @@ static int look_at(struct trim *trim, uint64_t position, struct span record)
 static bool has_enough(const struct trim *trim, size_t looks)
 {
 	size_t count = trim_candidate_count(trim), streams = trim->names.count;
+	size_t lists = streams;
 
+	for (int kind = 0; kind < TABLES_LISTS; kind++)
+		lists += trim->touched[kind].count;
 	if (looks >= count + TRIM_LOOKS_MAX || trim->random_ids >= RANDOM_IDS_MAX ||
 	    trim->staying >= TRIM_BYTES_MAX + trim->blocks.block.records.size)
 		return true;
 	return count >= TRIM_CANDIDATES &&
 	       (count >= TRIM_CANDIDATES_MAX || count >= streams * TRIM_CANDIDATES_EACH ||
-		streams >= TRIM_CANDIDATES || trim->hurries);
+		lists >= TRIM_CANDIDATES || trim->hurries);
 }
 
 /* Nothing behind this record is old enough to go, and the pass knows all that it is to tell. */

@@ -6,7 +6,18 @@
 
 #include <errno.h>
 
-#define CHUNKS_MAX 16 /* of one list, in one step, beside those that this step has killed */
+#define CHUNKS_EACH 16 /* that a step may take off each list */
+/*
+ * Beyond these all lists of a kind together lose so many times as many positions as the step has made dead in them. So a list
+ * catches up whose front was held by an event for a while.
+ */
+#define CATCH_UP_PART 2
+
+static void touch(struct trim *trim, enum tables_list kind, struct span name)
+{
+	map_put(&trim->touched[kind], name, 0);
+	trim->touches[kind]++;
+}
 
 void trim_touch(struct trim *trim, struct span bytes, bool tags_only)
 {
@@ -17,12 +28,12 @@ void trim_touch(struct trim *trim, struct span bytes, bool tags_only)
 	if (record.stream.data[0] == '$')
 		return;
 	for (uint32_t i = 0; i < record.tag_count; i++)
-		map_put(&trim->touched[TABLES_TAGS], record.tags[i], 0);
+		touch(trim, TABLES_TAGS, record.tags[i]);
 	if (tags_only)
 		return;
-	map_put(&trim->touched[TABLES_TYPES], record.type, 0);
+	touch(trim, TABLES_TYPES, record.type);
 	if (text_category(record.stream).size > 0)
-		map_put(&trim->touched[TABLES_CATEGORIES], text_category(record.stream), 0);
+		touch(trim, TABLES_CATEGORIES, text_category(record.stream));
 }
 
 /* A list of one kind, and the blocks as they were before this step. */
@@ -30,6 +41,7 @@ struct cleaning {
 	struct trim *trim;
 	enum tables_list kind;
 	struct block_reader blocks;
+	int64_t beyond;   /* positions that may still go, see CATCH_UP_PART */
 	size_t candidate; /* behind the one that was found last: often the next one of the list */
 	uint64_t positions[POSTING_COUNT_MAX];
 };
@@ -108,7 +120,7 @@ static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64
 	bool dead = true;
 	int rc = 0;
 
-	for (int earlier = 0; rc == 0 && dead && earlier < CHUNKS_MAX;) {
+	for (int i = 0; rc == 0 && dead && (i < CHUNKS_EACH || cleaning->beyond > 0); i++) {
 		struct span value, chunk;
 		struct tables_key key;
 		uint32_t count;
@@ -127,8 +139,7 @@ static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64
 			rc = kv_delete(trim->write, table, tables_key_span(&key), trim->error);
 		if (rc == 0 && dead) {
 			row->facts.first_version += count;
-			earlier += count == 0 ||
-				   !was_dropped(cleaning, cleaning->positions[count - 1]);
+			cleaning->beyond -= i < CHUNKS_EACH ? 0 : count;
 		}
 		trim_rest(trim);
 	}
@@ -179,6 +190,7 @@ int trim_clean_lists(struct trim *trim)
 		const struct map *touched = &trim->touched[kind];
 
 		cleaning.kind = (enum tables_list)kind;
+		cleaning.beyond = trim->touches[kind] * CATCH_UP_PART;
 		for (uint32_t i = 0; rc == 0 && i < touched->count; i++) {
 			trim_rest(trim);
 			rc = clean(&cleaning, map_key(touched, &touched->entries[i]));

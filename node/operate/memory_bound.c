@@ -79,5 +79,7 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 	    "subscription, at most 16,384. What the allocator keeps between used\nmemory is not in "
 	    "it. Neither are mapped pages of the tables: they are the kernel's page cache, which "
 	    "it "
-	    "takes back\nwhen memory is short.\n");
+	    "takes back\nwhen memory is short. Nor is what tells which events were truncated, "
+	    "deleted or are past a retention: a bit for\neach position among them, 120 MiB for a "
+	    "billion.\n");
 }

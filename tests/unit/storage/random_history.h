@@ -288,7 +288,7 @@ static inline void history_continue(struct history *history, struct store *store
 		add_item(history, store, &items);
 	struct span body = feed_command(&items, count, history->now);
 
-	command_header_set_level((uint8_t *)(uintptr_t)body.data, LEVEL_ENDS);
+	command_header_set_level((uint8_t *)(uintptr_t)body.data, LEVEL_HIGHEST);
 	buffer_append_span(&history->commands[history->count], body);
 	unit_free_exact(body);
 	buffer_close(&items);

@@ -16,6 +16,7 @@ struct kept {
 	struct store *store;
 	uint64_t applied;
 	int64_t now;
+	bool tagged; /* each event has a tag of its own */
 };
 
 static void apply(struct kept *kept, const struct buffer *item)
@@ -60,7 +61,11 @@ static void append_to(struct kept *kept, const char *stream)
 {
 	struct feed_append append = feed_single(stream, kept->applied + 1);
 	struct buffer item = {0};
+	char tag[32];
 
+	snprintf(tag, sizeof tag, "tag:%llu", (unsigned long long)kept->applied);
+	append.events[0].tags[0] = span_of_string(tag);
+	append.events[0].tag_count = kept->tagged;
 	feed_item(&item, &append);
 	apply(kept, &item);
 	buffer_close(&item);
@@ -234,56 +239,82 @@ static bool refuse_rest(void *arg)
 	return false;
 }
 
-/* Many streams have old events. How many of them one step removes. */
-static uint64_t first_step_of_many(struct kept *kept, bool (*rest)(void *arg))
+static void append_many(struct kept *kept)
 {
-	struct store_status status;
-	struct error error;
 	char name[32];
-	bool again;
 
-	feed_place_init(&kept->place, true);
-	kept->store = feed_store(&kept->place);
-	store_rest_in_trim(kept->store, rest, NULL);
-	keep_one(kept);
 	for (uint32_t i = 0; i < MANY_EVENTS; i++) {
 		snprintf(name, sizeof name, "Sensor-%u", i % MANY_STREAMS);
 		append_to(kept, name);
 	}
 	kept->now += 2 * HOUR;
 	append_to(kept, "Other-1");
-	assert_ok(store_flush(kept->store, &error));
-	assert_ok(store_trim(kept->store, &again, &error));
-	store_get_status(kept->store, &status);
+}
+
+/* Many streams have old events. How many of them one step removes. */
+static uint64_t first_step_of_many(bool (*rest)(void *arg), bool tagged)
+{
+	struct kept kept = {.now = HOUR, .tagged = tagged};
+	struct store_status status;
+	struct error error;
+	bool again;
+
+	feed_place_init(&kept.place, true);
+	kept.store = feed_store(&kept.place);
+	store_rest_in_trim(kept.store, rest, NULL);
+	keep_one(&kept);
+	append_many(&kept);
+	assert_ok(store_flush(kept.store, &error));
+	assert_ok(store_trim(kept.store, &again, &error));
+	store_get_status(kept.store, &status);
+	store_close(kept.store);
+	feed_place_close(&kept.place);
 	return status.removed;
 }
 
-static void a_step_takes_more_of_many_streams_and_of_their_category(void **state)
+static void a_step_takes_more_of_many_streams(void **state)
 {
-	struct kept kept = {.now = HOUR};
+	(void)state;
+	assert_int_equal(first_step_of_many(NULL, false), MANY_EVENTS - MANY_STREAMS);
+}
+
+static void a_step_stays_small_when_a_flush_waits_or_lists_are_many(void **state)
+{
+	(void)state;
+	assert_int_equal(first_step_of_many(refuse_rest, false), TRIM_CANDIDATES);
+	assert_int_equal(first_step_of_many(NULL, true), TRIM_CANDIDATES);
+}
+
+static uint64_t listed_in_category(struct kept *kept)
+{
 	struct tables_key key;
 	struct tables_row row;
 	struct error error;
 	struct kv_txn *txn;
 
-	(void)state;
-	assert_int_equal(first_step_of_many(&kept, NULL), MANY_EVENTS - MANY_STREAMS);
-	assert_ok(kv_begin(kept.store->contents.kv, KV_READ, &txn, &error));
+	assert_ok(kv_begin(kept->store->contents.kv, KV_READ, &txn, &error));
 	assert_ok(tables_get_row(txn, TABLES_CATEGORIES, span_of_string("Sensor"), &key, &row,
 				 &error));
-	assert_in_range(row.facts.version - row.facts.first_version + 1, MANY_STREAMS,
-			MANY_STREAMS + POSTING_COUNT_MAX);
 	kv_abort(txn);
-	store_close(kept.store);
-	feed_place_close(&kept.place);
+	return row.facts.version - row.facts.first_version + 1;
 }
 
-static void a_step_that_holds_up_a_flush_stays_small(void **state)
+static void a_list_catches_up_when_its_first_event_has_gone(void **state)
 {
 	struct kept kept = {.now = HOUR};
 
 	(void)state;
-	assert_int_equal(first_step_of_many(&kept, refuse_rest), TRIM_CANDIDATES);
+	feed_place_init(&kept.place, true);
+	kept.store = feed_store(&kept.place);
+	keep_one(&kept);
+	append_to(&kept, "Sensor-quiet");
+	append_many(&kept);
+	trim_all(&kept);
+	assert_int_equal(listed_in_category(&kept), 1 + MANY_EVENTS);
+	append_many(&kept);
+	append_to(&kept, "Sensor-quiet");
+	trim_all(&kept);
+	assert_in_range(listed_in_category(&kept), MANY_STREAMS, MANY_STREAMS + POSTING_COUNT_MAX);
 	store_close(kept.store);
 	feed_place_close(&kept.place);
 }
@@ -295,8 +326,9 @@ int main(void)
 		cmocka_unit_test(a_step_can_rest_every_few_records),
 		cmocka_unit_test(a_step_that_is_waited_for_does_not_rest),
 		cmocka_unit_test(a_pass_ends_where_ids_still_count),
-		cmocka_unit_test(a_step_takes_more_of_many_streams_and_of_their_category),
-		cmocka_unit_test(a_step_that_holds_up_a_flush_stays_small),
+		cmocka_unit_test(a_step_takes_more_of_many_streams),
+		cmocka_unit_test(a_step_stays_small_when_a_flush_waits_or_lists_are_many),
+		cmocka_unit_test(a_list_catches_up_when_its_first_event_has_gone),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
