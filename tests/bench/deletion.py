@@ -3,14 +3,15 @@
 `make bench-deletion EVENTS=10000000`.
 
 Three nodes take the events, with a time of two hours ago, so that they need not be kept an hour for their ids. Then
-one append after the other goes to other streams, first for a while with nothing else to do, then while the stream is
-deleted and its events are removed. Fails when the 99th percentile of the appends grows by more than a fifth, or when
-new events do not get the room of the old ones.
+one append after the other goes to another stream while this one is deleted and its events are removed, and in turns of
+two seconds to a second cluster with nothing else to do. The cluster whose turn it is not is stopped. Fails when the
+99th percentile of the appends grows by more than a fifth, or when new events do not get the room of the old ones.
 """
 
 import argparse
 import os
 import re
+import signal
 import sys
 import tempfile
 import threading
@@ -23,12 +24,12 @@ sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 
 from annal_rpc import Connection, RpcError, event  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from three_nodes import measure, new_id  # noqa: E402
+from three_nodes import PATIENT, measure, new_id, tell  # noqa: E402
 
 BATCH, IN_FLIGHT, EVENT_BYTES = 5000, 4, 100
 STREAM = "Big-1"
 SLOWER = 1.2
-REMOVE_SECONDS = 1800
+REMOVE_SECONDS, TURN_SECONDS = 1800, 2
 
 
 def fill(connection: Connection, stream: str, events: int) -> None:
@@ -108,46 +109,53 @@ def delete(cluster: Cluster) -> None:
         print(f"deleted in {(time.monotonic() - begun) * 1000:.0f} ms", flush=True)
 
 
-def run(cluster: Cluster, events: int, seconds: float) -> str | None:
+def remove_in_turns(cluster: Cluster, idle: Cluster, size: float) -> str | None:
+    """What is wrong, if anything is."""
+    connection, other = cluster.leader().connect(), idle.leader().connect()
+    alone: list[float] = []
+    meanwhile: list[float] = []
+    deletion = threading.Thread(target=delete, args=(cluster,))
+    tell(idle, signal.SIGSTOP)
+    deletion.start()
+    for took in range(TURN_SECONDS, REMOVE_SECONDS, TURN_SECONDS):
+        meanwhile += appends(connection, TURN_SECONDS)
+        deletion.join()
+        used, free = tables(cluster)
+        if free >= size * 0.8:
+            print(f"removed within {took} s: of {used:,.0f} MiB {free:,.0f} are free", flush=True)
+            slower = show("while it is deleted and removed", meanwhile) / show("in the other cluster", alone)
+            return f"appends wait {slower:.2f} times as long" if slower > SLOWER else None
+        if took % 30 == 0:
+            print(f"after {took} s {free:,.0f} MiB are free", file=sys.stderr, flush=True)
+        tell(cluster, signal.SIGSTOP)
+        tell(idle, signal.SIGCONT)
+        alone += appends(other, TURN_SECONDS)
+        tell(idle, signal.SIGSTOP)
+        tell(cluster, signal.SIGCONT)
+    return f"of {size:,.0f} MiB only {tables(cluster)[1]:,.0f} are free after {REMOVE_SECONDS} s"
+
+
+def run(cluster: Cluster, events: int, folder: str) -> str | None:
     """What is wrong, if anything is."""
     connection = cluster.leader().connect()
     fill(connection, STREAM, events)
     size = wait_for_tables(cluster)
     print(f"{events:,} events take {size:,.0f} MiB on each node", flush=True)
-    alone = appends(connection, seconds)
-    show("before", alone)
-    deletion = threading.Thread(target=delete, args=(cluster,))
-    deletion.start()
-    meanwhile = appends(connection, seconds)
-    deletion.join()
-    after = show("while it is deleted", meanwhile)
-    begun, removing = time.monotonic(), []
-    while tables(cluster)[1] < size * 0.8:
-        removing += appends(connection, 10)
-        if time.monotonic() - begun > REMOVE_SECONDS:
-            return f"of {size:,.0f} MiB only {tables(cluster)[1]:,.0f} are free after {REMOVE_SECONDS} s"
-    used, free = tables(cluster)
-    took = time.monotonic() - begun
-    print(f"removed within {took:.0f} s: of {used:,.0f} MiB {free:,.0f} are free", flush=True)
-    worst = max(after, show("while it is removed", removing))
-    before = show("before and afterwards", alone + appends(connection, seconds))
+    measure("idle", folder, lambda idle: remove_in_turns(cluster, idle, size), (PATIENT,))
+    used = tables(cluster)[0]
     fill(connection, "New-1", events // 2)
     grown = wait_for_tables(cluster)
     print(f"with {events // 2:,} new events: {grown:,.0f} MiB", flush=True)
-    if grown > max(size, used) * 1.05:
-        return "new events do not get the room of those that went"
-    return f"appends wait {worst / before:.2f} times as long" if worst > before * SLOWER else None
+    return "new events do not get the room of those that went" if grown > max(size, used) * 1.05 else None
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--events", type=int, default=10_000_000)
-    parser.add_argument("--seconds", type=float, default=30, help="of each measurement")
     parser.add_argument("--dir", default=tempfile.gettempdir())
     options = parser.parse_args()
-    measure(
-        "deletion", options.dir, lambda cluster: run(cluster, options.events, options.seconds), ("undelete-seconds=0",)
-    )
+    settings = ("undelete-seconds=0", PATIENT)
+    measure("deletion", options.dir, lambda cluster: run(cluster, options.events, options.dir), settings)
 
 
 if __name__ == "__main__":

@@ -29,12 +29,11 @@ from dataclasses import dataclass
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
 from cluster import Cluster, program  # noqa: E402
-from three_nodes import fast_clock, processor_seconds  # noqa: E402
+from three_nodes import PATIENT, fast_clock, processor_seconds, tell  # noqa: E402
 
 RETENTIONS = {"max_count": 100, "max_age_s": 600}
 CLOCK_FACTOR = 180
 TURN_SECONDS = 1.0
-SETTINGS = ("election-timeout-ms=3000",)  # longer than a turn
 BEGUN_SECONDS = 180  # removal must have begun by then
 RATE_KEPT = 0.95
 KEEPS_UP = 0.95  # removed records for each appended one
@@ -51,19 +50,27 @@ class Turn:
 class Side:
     """A cluster and its client, which run only in their turns."""
 
-    def __init__(self, cluster: Cluster, client: int) -> None:
-        self.cluster = cluster
+    def __init__(self, cluster: Cluster, client: subprocess.Popen[bytes]) -> None:
+        self.cluster, self.client = cluster, client
         self.leader = cluster.leader().connect()
-        self.processes = [*(node.pid() for node in cluster.running()), client]
         self.tell(signal.SIGSTOP)
 
     def tell(self, what: signal.Signals) -> None:
-        for process in self.processes:
-            os.kill(process, what)
+        tell(self.cluster, what)
+        self.client.send_signal(what)
 
     def look(self) -> Turn:
         stats = self.leader.call("stats")
         return Turn(time.monotonic(), stats["append_events"], stats["removed_records"], processor_seconds(self.cluster))
+
+    def check_streams(self) -> None:
+        """The client gives up a stream whose append has failed, and then goes round a part of the others only."""
+        self.tell(signal.SIGCONT)
+        listed = self.leader.call("stream_list", {"category": "Bench", "limit": 1000})["streams"]
+        versions = [version for _, version in listed]
+        self.tell(signal.SIGSTOP)
+        if min(versions) < max(versions) * 0.9:
+            sys.exit(f"FAILED: the streams were not written alike: from {min(versions)} to {max(versions)} events")
 
     def turn(self) -> Turn:
         self.tell(signal.SIGCONT)
@@ -71,27 +78,28 @@ class Side:
         time.sleep(TURN_SECONDS)
         after = self.look()
         self.tell(signal.SIGSTOP)
-        if after.events == before.events:
-            sys.exit("FAILED: nothing was appended in a whole turn")
+        if self.client.poll() is not None:
+            sys.exit("FAILED: `annal bench` has ended")
         return Turn(*(getattr(after, name) - getattr(before, name) for name in vars(after)))
 
 
 @contextlib.contextmanager
 def new_side(options: argparse.Namespace, retention: dict[str, int]) -> Iterator[Side]:
     with contextlib.ExitStack() as stack:
-        cluster = Cluster(3, SETTINGS, folder=tempfile.mkdtemp(prefix="annal-removal-", dir=options.dir))
+        cluster = Cluster(3, [PATIENT], folder=tempfile.mkdtemp(prefix="annal-removal-", dir=options.dir))
         stack.callback(cluster.close)
         cluster.environment = fast_clock(CLOCK_FACTOR)
         cluster.start()
         if retention:
             cluster.leader().call("retention_put", {"category": "Bench", **retention})
         command = [program("annal"), "bench", "--rows", "append-64", "--seconds", "3600", "--url", cluster.url()]
+        command += ["--timeout", "60000"]  # it is stopped while the other cluster starts
         # With the same clock, or its ids would be older than those that nodes draw, and be looked up.
         client = stack.enter_context(
             subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env=cluster.environment)
         )
         stack.callback(client.kill)
-        side = Side(cluster, client.pid)
+        side = Side(cluster, client)
         stack.callback(side.tell, signal.SIGCONT)
         yield side
 
@@ -117,6 +125,8 @@ def take_pairs(options: argparse.Namespace, name: str) -> list[tuple[Turn, Turn]
                 rates = [f"{turn.events / turn.seconds:>8,.0f}" for turn in pairs[-1]]
                 told = f"{rates[0]} events/s without, {rates[1]} with; {pairs[-1][1].removed:>9,} removed"
                 print(f"{name} {len(pairs):>3}/{options.pairs}: {told}", file=sys.stderr, flush=True)
+            keeping.check_streams()
+            retaining.check_streams()
     return pairs
 
 

@@ -1,6 +1,7 @@
 """What measurements on a cluster of three nodes share."""
 
 import os
+import signal
 import sys
 import tempfile
 import time
@@ -10,6 +11,9 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 
 from cluster import Cluster, program  # noqa: E402
+
+# A cluster that is stopped while another one has its turn keeps its leader.
+PATIENT = "election-timeout-ms=5000"
 
 
 def new_id() -> bytes:
@@ -24,6 +28,12 @@ def fast_clock(factor: int) -> dict[str, str]:
     if not os.path.exists(library):
         sys.exit(f"no {library}: `make bench-removal` and `make bench-retention` build it")
     return {**os.environ, "LD_PRELOAD": library, "FAST_CLOCK": f"{int(time.time())} {factor}"}
+
+
+def tell(cluster: Cluster, what: signal.Signals) -> None:
+    """To stop its nodes, or to let them go on: all at once."""
+    for process in [node.pid() for node in cluster.running()]:
+        os.kill(process, what)
 
 
 def processor_seconds(cluster: Cluster) -> float:
@@ -49,6 +59,7 @@ def measure(
         cluster.start()
         problem = work(cluster)
     finally:
+        tell(cluster, signal.SIGCONT)
         cluster.close()
     if problem:
         sys.exit(f"FAILED: {problem}")
