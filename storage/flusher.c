@@ -26,21 +26,25 @@
 #define BREATH_NS     200000
 #define BREATH_NS_MAX 1000000 /* who has worked longer was off the processor for a part of it */
 /*
- * So that removal keeps up with what comes, it does not rest until it has removed so many times as many records as flushes have
- * written meanwhile. For the last ones of these there is time enough with rests. Until then it only lets other threads go first,
- * after so long.
+ * So that removal keeps up with what comes, it does not rest between steps until it has removed so many times as many records as
+ * flushes have written meanwhile. For the last ones of these there is time enough with rests.
  */
-#define PACE_PART     2
-#define PACE_SPARED   8192
-#define PACE_YIELD_NS 20000
-#define LATE_PART     4 /* such a step keeps its pace until the tail has passed its mark by this part */
+#define PACE_PART   2
+#define PACE_SPARED 8192
+/*
+ * A node is busy when one flush calls for more than those. Rests within a step would then make it end early for the next flush,
+ * and small steps cost more for each record. So it only lets other threads go first, after so long, and may hold up a flush
+ * until the tail has passed its mark by this part.
+ */
+#define BUSY_YIELD_NS  20000
+#define BUSY_LATE_PART 4
 #define ERASING_MS                                                                                 \
 	1000 /* until it is looked again whether what was erased can be removed, or scrubbed */
 
 /* The rests within one step of a trim. Only the flush thread looks at it. */
 struct breath {
 	int64_t rested_ns; /* when the last one ended */
-	int64_t work_ns;   /* while removal owes: so long until the next one */
+	int64_t work_ns;   /* on a busy node: so long until the next one */
 	int64_t given_ns; /* so long others went first: no reason for a longer rest after the step */
 	int64_t asked_ns; /* when it was last asked whether the step … */
 	bool hurries;     /* … must do without them */
@@ -57,6 +61,7 @@ struct flusher {
 	int64_t changed_ms; /* when the oldest change that is not durable was noticed; 0: all is durable */
 	int64_t rested_ms; /* when the next step of a trim or scrub may begin */
 	struct breath breath;
+	bool is_busy; /* by the last flush, see BUSY_YIELD_NS */
 	bool removes; /* the last step has removed something, and left something */
 	bool scrubs;  /* the last step was one of a scrub */
 	uint64_t flushed,
@@ -176,9 +181,10 @@ static void note_flushed(struct flusher *flusher)
 	struct store_status status;
 
 	store_get_status(flusher->options.store, &status);
-	if (!flusher->removes)
-		flusher->owed = 0;
-	flusher->owed += (int64_t)(status.flushed_records - flusher->flushed) * PACE_PART;
+	int64_t more = (int64_t)(status.flushed_records - flusher->flushed) * PACE_PART;
+
+	flusher->owed = (flusher->removes ? flusher->owed : 0) + more;
+	flusher->is_busy = more > PACE_SPARED;
 	flusher->flushed = status.flushed_records;
 }
 
@@ -201,18 +207,13 @@ static void flush_now(struct flusher *flusher)
 	pthread_cond_broadcast(&flusher->done);
 }
 
-static bool owes(const struct flusher *flusher)
-{
-	return flusher->owed > PACE_SPARED;
-}
-
 /* Leaves the processor and the disk to others for a while after a step. False: a flush is due before the rest is over. */
 static bool rest(struct flusher *flusher)
 {
 	for (;;) {
 		int64_t due_ms = due_in_ms(flusher),
 			left_ms = flusher->rested_ms - clock_monotonic_ms();
-		bool rested = left_ms <= 0 || (flusher->removes && owes(flusher));
+		bool rested = left_ms <= 0 || (flusher->removes && flusher->owed > PACE_SPARED);
 
 		if (due_ms == 0 || rested || flusher->stopping)
 			return rested;
@@ -242,8 +243,8 @@ static bool must_hurry(struct flusher *flusher)
 
 	store_get_status(flusher->options.store, &status);
 	pthread_mutex_lock(&flusher->lock);
-	bool hurries = flusher->stopping || status.tail_bytes >= mark + mark / LATE_PART ||
-		       (!owes(flusher) && due_in_ms(flusher) == 0);
+	bool hurries = flusher->stopping || status.tail_bytes >= mark + mark / BUSY_LATE_PART ||
+		       (!flusher->is_busy && due_in_ms(flusher) == 0);
 	pthread_mutex_unlock(&flusher->lock);
 	return hurries;
 }
@@ -254,7 +255,7 @@ static void give_way(struct breath *breath, int64_t now_ns)
 	sched_yield();
 	breath->rested_ns = clock_monotonic_ns();
 	breath->given_ns += breath->rested_ns - now_ns;
-	breath->work_ns = PACE_YIELD_NS + (breath->rested_ns - now_ns) / REST_PART;
+	breath->work_ns = BUSY_YIELD_NS + (breath->rested_ns - now_ns) / REST_PART;
 }
 
 static void take_breath(struct breath *breath, int64_t worked_ns)
@@ -277,9 +278,9 @@ static bool breathe(void *arg)
 		breath->hurries = must_hurry(flusher);
 		breath->asked_ns = now_ns;
 	}
-	if (breath->hurries || worked_ns < (owes(flusher) ? breath->work_ns : BREATH_NS))
+	if (breath->hurries || worked_ns < (flusher->is_busy ? breath->work_ns : BREATH_NS))
 		return !breath->hurries;
-	if (owes(flusher))
+	if (flusher->is_busy)
 		give_way(breath, now_ns);
 	else
 		take_breath(breath, worked_ns);
@@ -309,7 +310,7 @@ static void take_steps(struct flusher *flusher)
 
 		flusher->scrubs = scrubs && !(trims && flusher->scrubs);
 		flusher->breath = (struct breath){.rested_ns = clock_monotonic_ns(),
-						  .work_ns = PACE_YIELD_NS};
+						  .work_ns = BUSY_YIELD_NS};
 		pthread_mutex_unlock(&flusher->lock);
 		int rc = flusher->scrubs
 				 ? store_scrub(store, flusher->options.room, &scrubs, &error)
