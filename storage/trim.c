@@ -7,8 +7,6 @@
 #include "base/seal.h"
 #include "storage/format/system_record.h"
 #include "storage/store_inside.h"
-#include "storage/tables/chunks.h"
-#include "storage/tables/list.h"
 #include "storage/tables/waiting_rows.h"
 
 #include <errno.h>
@@ -19,7 +17,7 @@ static const struct trim_candidate *next_candidate(const struct trim *trim)
 	return trim->next < trim_candidate_count(trim) ? &trim_candidates(trim)[trim->next] : NULL;
 }
 
-static int damaged_at(struct trim *trim, uint64_t position)
+int trim_damaged_at(struct trim *trim, uint64_t position)
 {
 	return tables_damage(trim->read->kv, trim->error, "the block around position %llu",
 			     (unsigned long long)position);
@@ -163,7 +161,7 @@ static int drop_record(struct trim *trim, struct span sealed, uint64_t hash_afte
 	} else if (span_equal(record_stream(seal_open(sealed).data), stream->name)) {
 		trim->state->superseded--;
 	} else {
-		return damaged_at(trim, candidate->position);
+		return trim_damaged_at(trim, candidate->position);
 	}
 	if (rc == 0)
 		rc = drop_time(trim, candidate->position, sealed);
@@ -211,7 +209,7 @@ static int take_entry(struct trim *trim, const struct block *block, const struct
 		return add_hole(trim, entry->last, hash);
 	if (!(is_candidate && candidate->fate == TRIM_HIDDEN) &&
 	    block_record(block, entry->index, &record, &hash) != 0)
-		return damaged_at(trim, entry->first);
+		return trim_damaged_at(trim, entry->first);
 	if (!is_candidate)
 		return add_record(trim, block_sealed(block, entry->index), hash);
 	return candidate->fate == TRIM_EMPTIED
@@ -230,13 +228,13 @@ static int take_block(struct trim *trim, const struct block *block)
 	tables_number_key(position, &key);
 	int rc = kv_delete(trim->write, KV_BLOCK, tables_key_span(&key), trim->error);
 	if (rc == -ENOENT || (rc == 0 && block->hash_before != trim->builder.hash))
-		return damaged_at(trim, position);
+		return trim_damaged_at(trim, position);
 	trim->took_last = trim->took_last || position == trim->state->last_block;
 	while (rc == 0 && position <= last) {
 		struct block_entry entry;
 
 		if (block_find(block, position, &entry) != 0)
-			return damaged_at(trim, position);
+			return trim_damaged_at(trim, position);
 		position = entry.last + 1;
 		if (entry.index % TRIM_RECORDS_AT_ONCE == 0)
 			trim_rest(trim);
@@ -266,7 +264,7 @@ static int begin_run(struct trim *trim, const struct block *block)
 		return 0;
 	int rc = block_reader_load(&trim->ahead, block->first_position - 1, trim->error);
 	if (rc == -ENOENT)
-		return damaged_at(trim, block->first_position - 1);
+		return trim_damaged_at(trim, block->first_position - 1);
 	if (rc != 0 || !is_small(&trim->ahead.block))
 		return rc;
 	block_builder_start(builder, trim->ahead.block.first_position,
@@ -325,129 +323,11 @@ static int rewrite_blocks(struct trim *trim)
 		    (rc == 0 &&
 		     candidate ==
 			     before)) /* there is no block, or the candidate is in a hole already */
-			return damaged_at(trim, before->position);
+			return trim_damaged_at(trim, before->position);
 	}
 	if (rc == 0)
 		rc = join_next(trim);
 	return rc == 0 ? end_run(trim) : rc;
-}
-
-/* ---- lists ---- */
-
-/* Find the time of the record that is now the first of its list. */
-static int find_created(struct trim *trim, struct span name, uint64_t ordinal, int64_t *created)
-{
-	struct list_reader list;
-	struct span record;
-	uint64_t position, hash;
-	int rc = list_reader_open(&list, trim->read, TABLES_STREAMS, name, trim->error);
-
-	if (rc != 0)
-		return rc;
-	rc = list_reader_get(&list, ordinal, &position, trim->error);
-	list_reader_close(&list);
-	if (rc == 0)
-		rc = block_reader_get(&trim->ahead, position, &record, &hash, trim->error);
-	if (rc == -ENOENT || rc == -ENODATA)
-		return damaged_at(trim, position);
-	if (rc == 0)
-		*created = record_created(record.data);
-	return rc;
-}
-
-static size_t count_up_to(const uint64_t *positions, size_t count, uint64_t last)
-{
-	size_t at = 0;
-
-	while (at < count && positions[at] <= last)
-		at++;
-	return at;
-}
-
-/* Take dropped records off the closed chunks. *dropped: how many. */
-static int drop_closed(struct trim *trim, const struct trim_stream *stream,
-		       const struct tables_row *row, uint32_t open_count, size_t *dropped)
-{
-	struct buffer positions;
-	struct chunks_taken taken = {.kind = TABLES_STREAMS,
-				     .number = row->number,
-				     .ordinal = row->facts.first_version,
-				     .end = row->facts.version - open_count + 1,
-				     .after = &positions};
-
-	buffer_init(&positions);
-	int rc = chunks_take(trim->write, &taken, stream->last_dropped, trim->error);
-	const uint64_t *all = (const uint64_t *)(const void *)positions.data;
-	size_t count = positions.size / sizeof all[0];
-
-	*dropped = count_up_to(all, count, stream->last_dropped);
-	if (rc == 0 && *dropped < count)
-		rc = chunks_put(trim->write, TABLES_STREAMS, row->number,
-				row->facts.first_version + *dropped, all + *dropped,
-				count - *dropped, trim->error);
-	buffer_close(&positions);
-	return rc;
-}
-
-int trim_put_row(struct trim *trim, enum tables_list kind, const struct tables_key *key,
-		 const struct tables_row *row)
-{
-	buffer_clear(&trim->value);
-	tables_row_encode(tables_key_span(key), row, &trim->value);
-	return kv_put(trim->write, tables_of_names(kind), tables_key_span(key),
-		      buffer_span(&trim->value), false, trim->error);
-}
-
-static int damaged_list(struct trim *trim)
-{
-	return tables_damage(trim->read->kv, trim->error, "the list of a stream");
-}
-
-static int drop_listed(struct trim *trim, const struct trim_stream *stream)
-{
-	uint64_t open[POSTING_COUNT_MAX];
-	struct tables_key key;
-	struct tables_row row = {0};
-	struct buffer chunk;
-	uint32_t count;
-	size_t closed;
-	int rc = tables_get_row(trim->write, TABLES_STREAMS, stream->name, &key, &row, trim->error);
-
-	if (rc == -ENOENT || (rc == 0 && posting_unpack(row.chunk, open, &count) != 0))
-		return damaged_list(trim);
-	if (rc == 0)
-		rc = drop_closed(trim, stream, &row, count, &closed);
-	if (rc != 0)
-		return rc;
-	size_t opened = count_up_to(open, count, stream->last_dropped);
-	if (closed + opened != stream->dropped)
-		return damaged_list(trim);
-	row.facts.first_version += stream->dropped;
-	rc = find_created(trim, stream->name, row.facts.first_version, &row.facts.created);
-	if (rc != 0)
-		return rc;
-	buffer_init(&chunk);
-	size_t packed = posting_pack(open + opened, count - opened, POSTING_OPEN_BYTES, &chunk);
-	ASSERT(packed == count - opened);
-	row.chunk = buffer_span(&chunk);
-	row.name = stream->name.size > TABLES_NAME_BYTES_MAX ? stream->name : span_of(NULL, 0);
-	rc = trim_put_row(trim, TABLES_STREAMS, &key, &row);
-	buffer_close(&chunk);
-	return rc;
-}
-
-static int drop_all_listed(struct trim *trim)
-{
-	const struct trim_stream *streams = trim_streams(trim);
-	size_t count = trim->streams.size / sizeof streams[0];
-	int rc = 0;
-
-	for (size_t i = 0; rc == 0 && i < count; i++) {
-		trim_rest(trim);
-		if (streams[i].dropped > 0)
-			rc = drop_listed(trim, &streams[i]);
-	}
-	return rc;
 }
 
 /* ---- the transaction ---- */
@@ -484,7 +364,7 @@ static int write_all(struct trim *trim)
 		return rc;
 	rc = rewrite_blocks(trim);
 	if (rc == 0)
-		rc = drop_all_listed(trim);
+		rc = trim_drop_listed(trim);
 	if (rc == 0)
 		rc = trim_clean_lists(trim);
 	if (rc == 0)

@@ -239,7 +239,7 @@ static bool ends_pass(struct trim *trim, struct span record)
 	return true;
 }
 
-/* These records were written an hour ago: no cache of the processor has them. */
+/* These records were written an hour ago: no cache of the processor has them, and none should keep them. */
 static void prefetch_behind(const struct trim *trim, struct span record)
 {
 	const struct span all = trim->blocks.block.records;
@@ -247,7 +247,7 @@ static void prefetch_behind(const struct trim *trim, struct span record)
 	       end = at + record.size + LINE_BYTES;
 
 	for (; at < end && at < all.size; at += LINE_BYTES)
-		__builtin_prefetch(all.data + at);
+		__builtin_prefetch(all.data + at, 0, 0);
 }
 
 /* Go on through what is hidden, from where the step before ended. */
@@ -274,9 +274,7 @@ static int gather_hidden(struct trim *trim)
 		else if (rc == 0)
 			rc = look_at(trim, at, record);
 		else if (rc == -ENOENT)
-			rc = tables_damage(trim->read->kv, trim->error,
-					   "the block around position %llu",
-					   (unsigned long long)at);
+			rc = trim_damaged_at(trim, at);
 		else if (rc == -ENODATA && (at = trim->blocks.hole.last) > 0)
 			rc = 0;
 		at++;
@@ -303,9 +301,7 @@ static int gather_erased(struct trim *trim)
 		if (rc == 0 && erasure_takes(&erasure->places[i], record))
 			add_candidate(trim, i, position, TRIM_EMPTIED);
 		else if (rc == -ENOENT)
-			rc = tables_damage(trim->read->kv, trim->error,
-					   "the block around position %llu",
-					   (unsigned long long)position);
+			rc = trim_damaged_at(trim, position);
 		else if (rc == -ENODATA)
 			rc = 0;
 	}

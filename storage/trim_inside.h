@@ -101,8 +101,11 @@ static inline void trim_rest(struct trim *trim)
 int trim_gather(struct trim *trim);
 /* A record is to be taken away, or its tags are. */
 void trim_touch(struct trim *trim, struct span record, bool tags_only);
+/* After the blocks: the lists of the streams that have lost records. */
+int trim_drop_listed(struct trim *trim);
 /* After the blocks: the lists of all that was touched. */
 int trim_clean_lists(struct trim *trim);
+int trim_damaged_at(struct trim *trim, uint64_t position);
 /* Its chunk may lie in the row that it replaces. */
 int trim_put_row(struct trim *trim, enum tables_list kind, const struct tables_key *key,
 		 const struct tables_row *row);

@@ -15,7 +15,11 @@
 
 static void touch(struct trim *trim, enum tables_list kind, struct span name)
 {
-	map_put(&trim->touched[kind], name, 0);
+	struct map *names = &trim->touched[kind];
+
+	/* Often there is just one type, or one category. */
+	if (names->count == 0 || !span_equal(map_key(names, &names->entries[0]), name))
+		map_put(names, name, 0);
 	trim->touches[kind]++;
 }
 
@@ -32,8 +36,10 @@ void trim_touch(struct trim *trim, struct span bytes, bool tags_only)
 	if (tags_only)
 		return;
 	touch(trim, TABLES_TYPES, record.type);
-	if (text_category(record.stream).size > 0)
-		touch(trim, TABLES_CATEGORIES, text_category(record.stream));
+	struct span category = text_category(record.stream);
+
+	if (category.size > 0)
+		touch(trim, TABLES_CATEGORIES, category);
 }
 
 /* A list of one kind, and the blocks as they were before this step. */

@@ -31,7 +31,8 @@ static int append_chunk(struct kv_txn *txn, const struct chunks_taken *taken,
 
 int chunks_take(struct kv_txn *txn, struct chunks_taken *taken, uint64_t last, struct error *error)
 {
-	while (taken->ordinal < taken->end) {
+	taken->behind = 0;
+	while (taken->ordinal < taken->end && taken->behind == 0) {
 		struct tables_key key;
 		uint32_t count;
 
@@ -41,6 +42,8 @@ int chunks_take(struct kv_txn *txn, struct chunks_taken *taken, uint64_t last, s
 			return rc;
 		const uint64_t *positions =
 			(const uint64_t *)(const void *)(taken->after->data + taken->after->size);
+		for (uint32_t i = count; i-- > 0 && positions[i] > last;)
+			taken->behind = positions[i];
 		if (positions[0] > last)
 			return 0;
 		taken->after->size += count * sizeof positions[0];
@@ -49,7 +52,7 @@ int chunks_take(struct kv_txn *txn, struct chunks_taken *taken, uint64_t last, s
 			return rc;
 		taken->ordinal += count;
 	}
-	return taken->ordinal == taken->end ? 0 : damaged(txn, taken, error);
+	return taken->ordinal <= taken->end ? 0 : damaged(txn, taken, error);
 }
 
 int chunks_put(struct kv_txn *txn, enum tables_list kind, uint64_t number, uint64_t ordinal,

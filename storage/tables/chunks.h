@@ -13,6 +13,8 @@ struct chunks_taken {
 	uint64_t ordinal;     /* of the first chunk to take; then of the next one */
 	uint64_t end;         /* ordinal of the open chunk */
 	struct buffer *after; /* positions (u64) are appended here */
+	uint64_t
+		behind; /* then the first position of the closed chunks that is behind `last`; 0: none is */
 };
 
 /* Take and delete the chunks that begin at position `last` or before it. 0, or an error with a message. */
