@@ -25,6 +25,7 @@
  */
 #define BREATH_NS     200000
 #define BREATH_NS_MAX 1000000 /* who has worked longer was off the processor for a part of it */
+#define YIELD_NS      20000   /* in between it lets other threads go first, after so long */
 /*
  * So that removal keeps up with what comes, it does not rest between steps until it has removed so many times as many records as
  * flushes have written meanwhile. For the last ones of these there is time enough with rests.
@@ -33,10 +34,9 @@
 #define PACE_SPARED 8192
 /*
  * A node is busy when one flush calls for more than those. Rests within a step would then make it end early for the next flush,
- * and small steps cost more for each record. So it only lets other threads go first, after so long, and may hold up a flush
+ * and small steps cost more for each record. So it only lets other threads go first, and may hold up a flush
  * until the tail has passed its mark by this part.
  */
-#define BUSY_YIELD_NS  20000
 #define BUSY_LATE_PART 4
 #define ERASING_MS                                                                                 \
 	1000 /* until it is looked again whether what was erased can be removed, or scrubbed */
@@ -44,7 +44,7 @@
 /* The rests within one step of a trim. Only the flush thread looks at it. */
 struct breath {
 	int64_t rested_ns; /* when the last one ended */
-	int64_t work_ns;   /* on a busy node: so long until the next one */
+	int64_t yield_ns;  /* when other threads may go first again */
 	int64_t given_ns; /* so long others went first: no reason for a longer rest after the step */
 	int64_t asked_ns; /* when it was last asked whether the step … */
 	bool hurries;     /* … must do without them */
@@ -61,7 +61,7 @@ struct flusher {
 	int64_t changed_ms; /* when the oldest change that is not durable was noticed; 0: all is durable */
 	int64_t rested_ms; /* when the next step of a trim or scrub may begin */
 	struct breath breath;
-	bool is_busy; /* by the last flush, see BUSY_YIELD_NS */
+	bool is_busy; /* by the last flush, see BUSY_LATE_PART */
 	bool removes; /* the last step has removed something, and left something */
 	bool scrubs;  /* the last step was one of a scrub */
 	uint64_t flushed,
@@ -253,9 +253,10 @@ static bool must_hurry(struct flusher *flusher)
 static void give_way(struct breath *breath, int64_t now_ns)
 {
 	sched_yield();
-	breath->rested_ns = clock_monotonic_ns();
-	breath->given_ns += breath->rested_ns - now_ns;
-	breath->work_ns = BUSY_YIELD_NS + (breath->rested_ns - now_ns) / REST_PART;
+	int64_t given_ns = clock_monotonic_ns() - now_ns;
+
+	breath->given_ns += given_ns;
+	breath->yield_ns = now_ns + given_ns + YIELD_NS + given_ns / REST_PART;
 }
 
 static void take_breath(struct breath *breath, int64_t worked_ns)
@@ -278,12 +279,12 @@ static bool breathe(void *arg)
 		breath->hurries = must_hurry(flusher);
 		breath->asked_ns = now_ns;
 	}
-	if (breath->hurries || worked_ns < (flusher->is_busy ? breath->work_ns : BREATH_NS))
-		return !breath->hurries;
-	if (flusher->is_busy)
-		give_way(breath, now_ns);
-	else
+	if (breath->hurries)
+		return false;
+	if (!flusher->is_busy && worked_ns >= BREATH_NS)
 		take_breath(breath, worked_ns);
+	else if (now_ns >= breath->yield_ns)
+		give_way(breath, now_ns);
 	return true;
 }
 
@@ -309,8 +310,7 @@ static void take_steps(struct flusher *flusher)
 		int64_t begun_ms = clock_monotonic_ms();
 
 		flusher->scrubs = scrubs && !(trims && flusher->scrubs);
-		flusher->breath = (struct breath){.rested_ns = clock_monotonic_ns(),
-						  .work_ns = BUSY_YIELD_NS};
+		flusher->breath = (struct breath){.rested_ns = clock_monotonic_ns()};
 		pthread_mutex_unlock(&flusher->lock);
 		int rc = flusher->scrubs
 				 ? store_scrub(store, flusher->options.room, &scrubs, &error)
