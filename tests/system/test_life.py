@@ -596,6 +596,8 @@ class ExportTest(ToolCase):
             )
         self.assertEqual(len(self.good("read", "--skip-erased", *query).lines()), 3)
         self.assertEqual([line.get("erased") for line in self.good("read", subject.name).lines()][3:5], [True, None])
+        loaded = self.good("load", subject.name).json()["events"]
+        self.assertEqual([line.get("erased") for line in loaded][3:5], [True, None])
         other = self.new_stream("LifeExport")
         for line in lines:
             line.update(stream=other, id=str(uuid.uuid4()))

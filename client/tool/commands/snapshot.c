@@ -3,6 +3,7 @@
 
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
+#include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 #include "client/tool/shared/time.h"
@@ -205,6 +206,7 @@ struct loading {
 	const struct annal_aggregate *aggregate;
 	struct annal_iterator *iterator;
 	size_t at;
+	bool erased; /* the last event was */
 };
 
 static enum annal_code next_event(struct loading *loading, const struct annal_event **event)
@@ -215,17 +217,20 @@ static enum annal_code next_event(struct loading *loading, const struct annal_ev
 	*event = NULL;
 	if (loading->at < aggregate->count) {
 		*event = &aggregate->events[loading->at++];
+		loading->erased = annal_aggregate_is_erased(aggregate, (*event)->position);
 		return ANNAL_OK;
 	}
 	if (aggregate->end)
 		return ANNAL_OK;
-	if (loading->iterator == NULL) {
-		const struct annal_read read = {.stream = arguments->stream,
-						.from = aggregate->next};
+	const struct annal_read read = {.stream = arguments->stream, .from = aggregate->next};
+	enum annal_code code = loading->iterator != NULL
+				       ? annal_iterator_next(loading->iterator, event)
+				       : tool_iterate_marked(loading->tool->client, &read, false,
+							     &loading->iterator, event);
 
-		loading->iterator = annal_iterate(loading->tool->client, &read);
-	}
-	return annal_iterator_next(loading->iterator, event);
+	loading->erased =
+		code == ANNAL_OK && *event != NULL && annal_iterator_is_erased(loading->iterator);
+	return code;
 }
 
 static enum annal_code print_loaded_table(struct loading *loading, bool *written)
@@ -238,8 +243,10 @@ static enum annal_code print_loaded_table(struct loading *loading, bool *written
 	if (loading->aggregate->snapshot != NULL)
 		print_table(loading->aggregate->snapshot);
 	tool_printer_begin(&printer, TOOL_FORMAT_TABLE);
-	while ((code = next_event(loading, &event)) == ANNAL_OK && event != NULL && *written)
+	while ((code = next_event(loading, &event)) == ANNAL_OK && event != NULL && *written) {
+		printer.erased = loading->erased;
 		*written = tool_print_event(&printer, event);
+	}
 	tool_printer_end(&printer);
 	return code;
 }
@@ -273,6 +280,8 @@ static enum annal_code print_loaded_json(struct loading *loading, bool *written)
 		append_text(&text, first ? "" : ",");
 		append_text(&text, compact ? "" : "\n");
 		tool_event_line(&text, event, TOOL_PAYLOAD_SHOWN);
+		if (loading->erased)
+			tool_mark_erased(&text);
 		*written = write_out(&text);
 	}
 	append_text(&text, "]}\n");
@@ -288,7 +297,7 @@ static enum tool_exit run_load(struct tool *tool)
 	struct annal_aggregate *aggregate;
 	bool written = true;
 
-	if (annal_load(tool->client, arguments->stream, &aggregate) != ANNAL_OK)
+	if (tool_load_marked(tool->client, arguments->stream, &aggregate) != ANNAL_OK)
 		return tool_failed(tool->client, "load");
 	struct loading loading = {.tool = tool, .aggregate = aggregate};
 	enum annal_code code = tool_format(tool) == TOOL_FORMAT_TABLE

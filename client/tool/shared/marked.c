@@ -18,3 +18,12 @@ enum annal_code tool_iterate_marked(struct annal_client *client, const struct an
 	*iterator = annal_iterate(client, read);
 	return annal_iterator_next(*iterator, event);
 }
+
+enum annal_code tool_load_marked(struct annal_client *client, const char *stream,
+				 struct annal_aggregate **aggregate)
+{
+	const struct annal_read_options options = {.size = sizeof options, .marks = true};
+	enum annal_code code = annal_load_with(client, stream, &options, aggregate);
+
+	return code == ANNAL_UNKNOWN_METHOD ? annal_load(client, stream, aggregate) : code;
+}

@@ -11,5 +11,8 @@
 enum annal_code tool_iterate_marked(struct annal_client *client, const struct annal_read *read,
 				    bool skip_erased, struct annal_iterator **iterator,
 				    const struct annal_event **event);
+/* The same of annal_load. */
+enum annal_code tool_load_marked(struct annal_client *client, const char *stream,
+				 struct annal_aggregate **aggregate);
 
 #endif
