@@ -174,6 +174,9 @@ int backup_erased_read(const char *path, const struct backup_header *older,
 	if (erased_list_is_one(path))
 		return read_list(path, older, erased, error);
 	int rc = backup_reader_open(&reader, path, error);
+	if (rc == -EBADMSG)
+		error_prefix(error,
+			     "a list of `annal erasures --export` is wanted, or a newer backup");
 	if (rc != 0)
 		return rc;
 	const struct backup_header *header = backup_reader_header(reader);

@@ -47,7 +47,7 @@ static int read_up_to(struct backup_reader *reader, uint8_t *into, size_t wanted
 static int cut_off(const struct backup_reader *reader, struct error *error, const char *where)
 {
 	return error_set(error, -EBADMSG, "%s is cut off: it ends at byte %" PRIu64 ", %s",
-			 reader->path, reader->at, where);
+			 reader->path, reader->report.file_bytes, where);
 }
 
 static int read_exactly(struct backup_reader *reader, uint8_t *into, size_t wanted,

@@ -48,6 +48,7 @@ class RestoreErasedTest(BackupCase):
         self.assertEqual((len(lines), [line for line in lines if MARKER.decode() in line]), (4, []))
         for name, content in (
             ("early", early),
+            ("prose", ["Neither a list nor a backup.\n" * 10]),
             ("other", [lines[0].replace('"cluster_id":"', '"cluster_id":"00')[:-2], *lines[1:]]),
             ("cut", [*lines[:-1], lines[-1][:-9]]),
             ("text", [*lines[:-1], lines[-1].replace("[9,10,11]", '"9,10"')]),

@@ -156,7 +156,7 @@ const struct tool_command tool_stream = {
 		   "nothing can be appended to it.\n\n"
 		   "Examples:\n"
 		   "  annal stream Order-42\n"
-		   "  annal stream truncate Order-42 --before 1",
+		   "  annal stream truncate Order-42 --before 2",
 	.options = options,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),

@@ -34,8 +34,9 @@ static const struct argp_option options[] = {
 	{"last", KEY_LAST, "N", 0, "Begin with the last N that there are", 0},
 	{"limit", 'n', "N", 0, "End after N events", 0},
 	{"life", KEY_LIFE, NULL, 0,
-	 "Tell what is done to streams, too: truncated, deleted, undeleted, tombstoned; and "
-	 "what is erased",
+	 "Tell what is done to streams, too: truncated (with the first version that is left), "
+	 "deleted, undeleted, "
+	 "tombstoned (with the last one); and what is erased",
 	 0},
 	{"skip-erased", KEY_SKIP_ERASED, NULL, 0, "Without events that were erased", 0},
 	{0},

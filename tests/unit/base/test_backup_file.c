@@ -365,7 +365,10 @@ static void a_file_that_is_cut_off_says_so(void **state)
 	for (size_t size = 0; size < bytes.size; size++) {
 		save(place, &bytes, size);
 		assert_int_equal(verify(place, &error), -EBADMSG);
-		assert_non_null(strstr(error.message, "cut off"));
+		char told[64];
+
+		snprintf(told, sizeof told, "cut off: it ends at byte %zu,", size);
+		assert_non_null(strstr(error.message, told));
 	}
 	buffer_append(&bytes, "x", 1);
 	save(place, &bytes, bytes.size);
