@@ -18,7 +18,8 @@
 
 #define REST_PART                                                                                  \
 	4 /* between two steps of a trim or scrub, so many times as long as the first of them took, its own rests included … */
-#define REST_MS 2000 /* … but no longer */
+#define REST_PART_LONG 12   /* … so many while much is removed that nobody waits for … */
+#define REST_MS        2000 /* … but no longer */
 /*
  * Within a step of a trim, too: after so long it rests so many times as long. With few processors an append would else wait until
  * the system takes it off one.
@@ -290,7 +291,10 @@ static bool breathe(void *arg)
 
 static void rest_later(struct flusher *flusher, int64_t step_ms)
 {
-	int64_t rest_ms = (step_ms - flusher->breath.given_ns / 1000000) * REST_PART;
+	bool has_time =
+		flusher->removes && !flusher->is_busy && !store_is_erasing(flusher->options.store);
+	int64_t rest_ms = (step_ms - flusher->breath.given_ns / 1000000) *
+			  (has_time ? REST_PART_LONG : REST_PART);
 
 	flusher->rested_ms = clock_monotonic_ms() + (rest_ms < REST_MS ? rest_ms : REST_MS);
 }
