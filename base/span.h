@@ -36,6 +36,18 @@ static inline int span_compare(struct span a, struct span b)
 	return order != 0 ? order : (a.size > b.size) - (a.size < b.size);
 }
 
+static inline bool span_begins_with(struct span name, struct span prefix)
+{
+	return name.size >= prefix.size &&
+	       (prefix.size == 0 || memcmp(name.data, prefix.data, prefix.size) == 0);
+}
+
+/* It begins so, and has more behind that. */
+static inline bool span_extends(struct span name, const char *prefix)
+{
+	return name.size > strlen(prefix) && span_begins_with(name, span_of_string(prefix));
+}
+
 /* Most names that are compared differ in their first byte. */
 static inline bool span_equal_string(struct span a, const char *text)
 {

@@ -15,7 +15,7 @@ static int refuse(struct error *error)
 	return error_set(error, -EBADMSG, "the record of an erasure cannot be parsed");
 }
 
-/* What each_stream calls: append where the snapshots of a stream are (struct erased_place). */
+/* What each_stream calls: append where the records of a stream of snapshots are (struct erased_place). */
 typedef int list_snapshots(void *arg, struct span stream, uint64_t from, struct buffer *places,
 			   struct error *error);
 
@@ -37,13 +37,8 @@ static int list_in_tables(void *arg, struct span stream, uint64_t from, struct b
 	const struct listed *listed = arg;
 	struct list_reader list;
 	uint64_t position = 0;
-	struct buffer name;
+	int rc = list_reader_open(&list, listed->txn, TABLES_STREAMS, stream, error);
 
-	buffer_init(&name);
-	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, stream, &name);
-	int rc = list_reader_open(&list, listed->txn, TABLES_STREAMS, buffer_span(&name), error);
-
-	buffer_close(&name);
 	if (rc != 0)
 		return rc == -ENOENT ? 0 : rc;
 	for (uint64_t version = list.row.facts.first_version;
@@ -64,24 +59,20 @@ static int list_at_head(void *arg, struct span stream, uint64_t from, struct buf
 	const struct tail *tail = &store->contents.tail;
 	const struct tail_generation *generations[] = {tail->frozen, tail->active};
 	struct listed tables = {.before = tail_first_position(tail)};
-	struct buffer name;
 	int rc = store_lookup_txn(store, &tables.txn, error);
 
 	if (rc == 0)
 		rc = list_in_tables(&tables, stream, from, places, error);
-	buffer_init(&name);
-	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, stream, &name);
 	for (size_t i = 0; rc == 0 && i < sizeof generations / sizeof generations[0]; i++) {
 		const struct tail_list *list =
 			generations[i] != NULL
-				? tail_find_list(generations[i], TABLES_STREAMS, buffer_span(&name))
+				? tail_find_list(generations[i], TABLES_STREAMS, stream)
 				: NULL;
 
 		for (uint32_t at = 0; list != NULL && at < list->count; at++)
 			add_place(places, tail_position(generations[i], tail_places(list)[at]),
 				  from);
 	}
-	buffer_close(&name);
 	return rc;
 }
 
@@ -104,10 +95,16 @@ static int each_stream(const struct erasure_record *erasure, list_snapshots *lis
 	struct msgpack_reader streams = msgpack_reader_of(erasure->snapshots);
 	struct span stream;
 	uint64_t from;
+	struct buffer name;
 	int rc = 0;
 
-	while (rc == 0 && erasure_next_snapshots(&streams, &stream, &from))
-		rc = list(arg, stream, from > 0 ? from : 1, places, error);
+	buffer_init(&name);
+	while (rc == 0 && erasure_next_snapshots(&streams, &stream, &from)) {
+		buffer_clear(&name);
+		system_stream_name(SYSTEM_SNAPSHOT_PREFIX, stream, &name);
+		rc = list(arg, buffer_span(&name), from > 0 ? from : 1, places, error);
+	}
+	buffer_close(&name);
 	return rc;
 }
 

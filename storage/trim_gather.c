@@ -95,8 +95,7 @@ static int gather_superseded(struct trim *trim)
 	if (rc != 0)
 		return rc;
 	rc = kv_cursor_seek(cursor, KV_AT_LEAST, prefix, &pair, trim->error);
-	while (rc == 0 && pair.key.size > prefix.size &&
-	       memcmp(pair.key.data, prefix.data, prefix.size) == 0 &&
+	while (rc == 0 && system_is_checkpoint_stream(pair.key) &&
 	       (room_left(trim) > 0 || !trim->more)) {
 		rc = gather_row(trim, &pair);
 		if (rc == 0)

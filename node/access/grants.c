@@ -123,12 +123,6 @@ void grants_close(struct grants *grants)
 
 /* ---- names ---- */
 
-static bool begins_with(struct span name, struct span prefix)
-{
-	return name.size >= prefix.size &&
-	       (prefix.size == 0 || memcmp(name.data, prefix.data, prefix.size) == 0);
-}
-
 static bool has(const struct grant *grant, enum method_needs verb)
 {
 	return (grant->verbs & 1u << verb) != 0;
@@ -147,7 +141,7 @@ static bool covers(const struct grant *grant, struct span name)
 
 	if (!grant->is_beginning)
 		return span_equal(name, grant->scope);
-	return begins_with(name, grant->scope) ||
+	return span_begins_with(name, grant->scope) ||
 	       (scope_category(grant, &category) && span_equal(name, category));
 }
 
@@ -175,7 +169,7 @@ bool grants_allow_beginning(const struct grants *grants, enum method_needs verb,
 		return grants_have(grants, NEEDS_USERS);
 	for (uint32_t i = 0; i < grants->count; i++)
 		if (has(&grants->list[i], verb) && grants->list[i].is_beginning &&
-		    begins_with(prefix, grants->list[i].scope))
+		    span_begins_with(prefix, grants->list[i].scope))
 			return true;
 	return false;
 }
@@ -282,7 +276,7 @@ static void add_streams(const struct cut *cut)
 		if (asked > 0 ? !grants_allow(grants, NEEDS_READ, stream)
 			      : !has(grant, NEEDS_READ) || grant->is_beginning)
 			continue;
-		if (!begins_with(stream, prefix_of(cut)) ||
+		if (!span_begins_with(stream, prefix_of(cut)) ||
 		    !is_category_asked(cut, text_category(stream)))
 			continue;
 		if (added++ == 0)
@@ -305,7 +299,7 @@ static void add_categories(const struct cut *cut)
 			category = name_of(cut, QUERY_CATEGORIES, i);
 		else if (!has(&grants->list[i], NEEDS_READ) ||
 			 !scope_category(&grants->list[i], &category) ||
-			 !begins_with(grants->list[i].scope, prefix_of(cut)))
+			 !span_begins_with(grants->list[i].scope, prefix_of(cut)))
 			continue;
 		if (!grants_allow_category(grants, NEEDS_READ, category))
 			continue;
@@ -325,7 +319,8 @@ static void add_beginnings(const struct cut *cut)
 		struct span category;
 
 		if (!has(grant, NEEDS_READ) || !grant->is_beginning ||
-		    scope_category(grant, &category) || !begins_with(grant->scope, prefix_of(cut)))
+		    scope_category(grant, &category) ||
+		    !span_begins_with(grant->scope, prefix_of(cut)))
 			continue;
 		if (count_of(cut, QUERY_CATEGORIES) > 0 &&
 		    (category.size == grant->scope.size || !is_category_asked(cut, category)))

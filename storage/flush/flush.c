@@ -63,12 +63,8 @@ struct name_order {
 static int compare_names(const void *a, const void *b)
 {
 	const struct name_order *left = a, *right = b;
-	size_t common = left->name.size < right->name.size ? left->name.size : right->name.size;
-	int order = memcmp(left->name.data, right->name.data, common);
 
-	return order != 0 ? order
-			  : (left->name.size > right->name.size) -
-				    (left->name.size < right->name.size);
+	return span_compare(left->name, right->name);
 }
 
 /*

@@ -34,20 +34,15 @@ struct life_record {
 	int64_t until;
 };
 
-static inline bool life_has_prefix(struct span stream, const char *prefix)
-{
-	return stream.size > strlen(prefix) && memcmp(stream.data, prefix, strlen(prefix)) == 0;
-}
-
 static inline bool life_is_truncations(struct span stream)
 {
-	return life_has_prefix(stream, LIFE_TRUNCATIONS_PREFIX);
+	return span_extends(stream, LIFE_TRUNCATIONS_PREFIX);
 }
 
 /* True: records of this stream say what becomes of another one; life_stream() is its name. */
 static inline bool life_is_stream(struct span stream)
 {
-	return life_has_prefix(stream, LIFE_PREFIX) || life_is_truncations(stream);
+	return span_extends(stream, LIFE_PREFIX) || life_is_truncations(stream);
 }
 
 static inline struct span life_stream(struct span stream)

@@ -99,11 +99,6 @@ static bool has_all_tags(const struct record *record, const struct span *tags, u
 	return true;
 }
 
-static bool begins_with(struct span name, struct span prefix)
-{
-	return name.size >= prefix.size && memcmp(name.data, prefix.data, prefix.size) == 0;
-}
-
 bool query_item_matches(const struct query *query, const struct query_item *item,
 			const struct record *record)
 {
@@ -124,7 +119,7 @@ bool query_item_matches(const struct query *query, const struct query_item *item
 	}
 	return has_all_tags(record, query_item_names(query, item, QUERY_TAGS),
 			    item->count[QUERY_TAGS]) &&
-	       (item->prefix.size == 0 || begins_with(record->stream, item->prefix));
+	       span_begins_with(record->stream, item->prefix);
 }
 
 bool query_matches(const struct query *query, const struct record *record)

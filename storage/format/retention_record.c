@@ -19,7 +19,7 @@ bool retention_is_stream(struct span stream, enum retention_kind *kind, struct s
 		const char *prefix = retention_prefix((enum retention_kind)i);
 		size_t size = strlen(prefix);
 
-		if (stream.size <= size || memcmp(stream.data, prefix, size) != 0)
+		if (!span_extends(stream, prefix))
 			continue;
 		*kind = (enum retention_kind)i;
 		*name = span_of(stream.data + size, stream.size - size);

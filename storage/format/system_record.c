@@ -11,21 +11,15 @@
 #define SNAPSHOT           "$snapshot"
 #define SNAPSHOT_DELETED   "$snapshot-deleted"
 
-static bool begins_with(struct span name, const char *prefix)
-{
-	size_t size = strlen(prefix);
-
-	return name.size > size && memcmp(name.data, prefix, size) == 0;
-}
-
 bool system_is_access_stream(struct span stream)
 {
-	return begins_with(stream, SYSTEM_USER_PREFIX) || begins_with(stream, SYSTEM_TOKEN_PREFIX);
+	return span_extends(stream, SYSTEM_USER_PREFIX) ||
+	       span_extends(stream, SYSTEM_TOKEN_PREFIX);
 }
 
 bool system_is_checkpoint_stream(struct span stream)
 {
-	return begins_with(stream, SYSTEM_CHECKPOINT_PREFIX);
+	return span_extends(stream, SYSTEM_CHECKPOINT_PREFIX);
 }
 
 bool system_is_checkpoint_record(const uint8_t *record)
@@ -35,7 +29,7 @@ bool system_is_checkpoint_record(const uint8_t *record)
 
 struct span system_name(struct span stream, const char *prefix)
 {
-	ASSERT(begins_with(stream, prefix));
+	ASSERT(span_extends(stream, prefix));
 	return span_of(stream.data + strlen(prefix), stream.size - strlen(prefix));
 }
 

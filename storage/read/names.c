@@ -54,15 +54,9 @@ static int compare_names(struct span left, struct span right)
 	return order != 0 ? order : span_compare(left, right);
 }
 
-static bool begins_with(struct span name, struct span prefix)
-{
-	return name.size >= prefix.size &&
-	       (prefix.size == 0 || memcmp(name.data, prefix.data, prefix.size) == 0);
-}
-
 static bool is_wanted(const struct name_range *range, struct span name)
 {
-	if (!begins_with(name, range->prefix))
+	if (!span_begins_with(name, range->prefix))
 		return false;
 	if (range->kind == NAMES_STREAMS && name.data[0] == '$' && range->prefix.size == 0)
 		return false;
@@ -320,7 +314,7 @@ static int gather_from(struct gathering *gathering, struct kv_cursor *cursor, st
 	uint32_t wanted = 0;
 	int rc = 0;
 
-	while (rc == 0 && begins_with(pair->key, start)) {
+	while (rc == 0 && span_begins_with(pair->key, start)) {
 		enum kv_seek how = KV_NEXT;
 
 		if (wanted > gathering->range->limit && !same_but_for_probe(pair->key, last))
@@ -392,7 +386,7 @@ static int gather_category(struct gathering *gathering, struct kv_txn *txn, stru
 	    (category.data[0] == '$' && prefix.size == 0))
 		return 0;
 	if (prefix.size > category.size)
-		return begins_with(prefix, category) && prefix.data[category.size] == '-'
+		return span_begins_with(prefix, category) && prefix.data[category.size] == '-'
 			       ? gather_rows(gathering, txn, key_start(prefix), error)
 			       : 0;
 	if (category.size >= TABLES_NAME_BYTES_MAX)
@@ -400,7 +394,7 @@ static int gather_category(struct gathering *gathering, struct kv_txn *txn, stru
 	memcpy(start, category.data, category.size);
 	start[category.size] = '-';
 	rc = gather_one(gathering, txn, category, error);
-	return rc == 0 && begins_with(category, prefix)
+	return rc == 0 && span_begins_with(category, prefix)
 		       ? gather_rows(gathering, txn, span_of(start, category.size + 1), error)
 		       : rc;
 }

@@ -58,12 +58,6 @@ static void matcher_check(const struct matcher *matcher)
 	       matcher->order.size / sizeof(uint32_t));
 }
 
-static bool begins_with(struct span name, struct span prefix)
-{
-	return name.size >= prefix.size &&
-	       (prefix.size == 0 || memcmp(name.data, prefix.data, prefix.size) == 0);
-}
-
 /* ---- opening: items to groups to lists ---- */
 
 static void begin_group(struct matcher *matcher, const struct matcher_item *planned)
@@ -135,7 +129,7 @@ static bool is_category_wanted(struct span category, struct span prefix)
 	bool goes_beyond = prefix.size > 0 && memchr(prefix.data, '-', prefix.size) != NULL;
 
 	return goes_beyond ? span_equal(category, prefix_category(prefix))
-			   : begins_with(category, prefix);
+			   : span_begins_with(category, prefix);
 }
 
 static bool is_stream_wanted(const struct query *query, const struct query_item *item,
@@ -147,7 +141,7 @@ static bool is_stream_wanted(const struct query *query, const struct query_item 
 
 	for (uint32_t i = 0; i < item->count[QUERY_CATEGORIES]; i++)
 		wanted = wanted || span_equal(categories[i], category);
-	return wanted && stream.data[0] != '$' && begins_with(stream, item->prefix);
+	return wanted && stream.data[0] != '$' && span_begins_with(stream, item->prefix);
 }
 
 /* Add one group for all that an item says of its streams, unless no list can answer it. */
@@ -504,7 +498,7 @@ static int look(struct matcher *matcher, const struct matcher_item *item, bool *
 	*next = item->key + 1;
 	if (rc != 0)
 		return rc;
-	*matches = begins_with(record_stream(record.data), item->prefix);
+	*matches = span_begins_with(record_stream(record.data), item->prefix);
 	matcher->looks -=
 		!matcher->decides || matcher->counts_all || !record_is_system(record.data);
 	return 0;

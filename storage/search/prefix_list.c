@@ -82,11 +82,6 @@ struct making {
 	uint32_t most;
 };
 
-static bool begins_with(struct span name, struct span prefix)
-{
-	return name.size >= prefix.size && memcmp(name.data, prefix.data, prefix.size) == 0;
-}
-
 static int add_stream(struct making *making, const struct kv_pair *pair, struct error *error)
 {
 	struct prefix_list *list = making->list;
@@ -96,7 +91,7 @@ static int add_stream(struct making *making, const struct kv_pair *pair, struct 
 	if (tables_row_decode(pair->key, pair->value, &row) != 0)
 		return tables_damage(making->tables.txn->kv, error, "a row of table %s",
 				     kv_table_name(KV_STREAM));
-	if (!begins_with(row.name.size > 0 ? row.name : pair->key, making->prefix))
+	if (!span_begins_with(row.name.size > 0 ? row.name : pair->key, making->prefix))
 		return 0;
 	int rc = list_cursor_open_row(&cursor, &making->tables, TABLES_STREAMS, &row,
 				      making->backward, error);
@@ -121,7 +116,7 @@ static int add_streams(struct making *making, uint64_t names, struct error *erro
 	if (rc != 0)
 		return rc;
 	rc = kv_cursor_seek(cursor, KV_AT_LEAST, start, &pair, error);
-	for (; rc == 0 && begins_with(pair.key, start); names--) {
+	for (; rc == 0 && span_begins_with(pair.key, start); names--) {
 		rc = names > 0 ? add_stream(making, &pair, error) : -E2BIG;
 		if (rc == 0)
 			rc = kv_cursor_seek(cursor, KV_NEXT, start, &pair, error);

@@ -130,8 +130,7 @@ static int read_kind(struct kv_txn *txn, struct kv_cursor *cursor, enum retentio
 	struct kv_pair pair;
 	int rc = kv_cursor_seek(cursor, KV_AT_LEAST, prefix, &pair, error);
 
-	while (rc == 0 && pair.key.size > prefix.size &&
-	       memcmp(pair.key.data, prefix.data, prefix.size) == 0) {
+	while (rc == 0 && span_extends(pair.key, retention_prefix(kind))) {
 		rc = read_one(txn, &pair, retentions, error);
 		if (rc == 0)
 			rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, error);
