@@ -10,64 +10,35 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "base/thread.h"
+#include "storage/pace.h"
 
 #include <errno.h>
-#include <sched.h>
 #include <stdatomic.h>
 #include <time.h>
 
-#define REST_PART                                                                                  \
-	4 /* between two steps of a trim or scrub, so many times as long as the first of them took, its own rests included … */
-#define REST_PART_LONG 12   /* … so many while much is removed that nobody waits for … */
-#define REST_MS        2000 /* … but no longer */
+/* Until it is looked again whether what was erased can be removed, or scrubbed. */
+#define ERASING_MS 1000
+#define HASTE_NS   200000 /* so often a step looks whether it holds up a flush */
 /*
- * Within a step of a trim, too: after so long it rests so many times as long. With few processors an append would else wait until
- * the system takes it off one.
+ * The tail, in hundredths of its mark. A busy node begins no step beyond EARLY: it would end small for the flush. Beyond URGENT
+ * the tail could be full before that flush has ended.
  */
-#define BREATH_NS     200000
-#define BREATH_NS_MAX 1000000 /* who has worked longer was off the processor for a part of it */
-#define YIELD_NS      20000   /* in between it lets other threads go first, after so long */
-/*
- * So that removal keeps up with what comes, it does not rest between steps until it has removed so many times as many records as
- * flushes have written meanwhile. For the last ones of these there is time enough with rests.
- */
-#define PACE_PART   2
-#define PACE_SPARED 8192
-/*
- * A node is busy when one flush calls for more than those. Rests within a step would then make it end early for the next flush,
- * and small steps cost more for each record. So it only lets other threads go first, and may hold up a flush
- * until the tail has passed its mark by this part.
- */
-#define BUSY_LATE_PART 4
-#define ERASING_MS                                                                                 \
-	1000 /* until it is looked again whether what was erased can be removed, or scrubbed */
-
-/* The rests within one step of a trim. Only the flush thread looks at it. */
-struct breath {
-	int64_t rested_ns; /* when the last one ended */
-	int64_t yield_ns;  /* when other threads may go first again */
-	int64_t given_ns; /* so long others went first: no reason for a longer rest after the step */
-	int64_t asked_ns; /* when it was last asked whether the step … */
-	bool hurries;     /* … must do without them */
-};
+#define TAIL_EARLY  50
+#define TAIL_URGENT 160
 
 struct flusher {
 	struct flusher_options options;
 	pthread_t thread;
+	/* Only the thread looks at these three. */
+	struct pace pace;
+	int64_t haste_ns;     /* when a step last looked whether it holds up a flush */
+	bool scrubs;          /* the last step was one of a scrub */
 	pthread_mutex_t lock; /* guards the fields below, except the atomic ones */
 	pthread_cond_t wake;  /* the flush thread waits for a reason to flush */
 	pthread_cond_t done;  /* callers of flusher_wait wait for their index */
 	bool stopping;
 	bool failed;
 	int64_t changed_ms; /* when the oldest change that is not durable was noticed; 0: all is durable */
-	int64_t rested_ms; /* when the next step of a trim or scrub may begin */
-	struct breath breath;
-	bool is_busy; /* by the last flush, see BUSY_LATE_PART */
-	bool removes; /* the last step has removed something, and left something */
-	bool scrubs;  /* the last step was one of a scrub */
-	uint64_t flushed,
-		removed; /* records, as the store counts them: by the last flush, the last step */
-	int64_t owed; /* records to remove without a rest, see PACE_PART; below 0: removal is ahead */
 	uint64_t requested; /* raft index */
 	uint64_t durable;   /* raft index */
 	/* flusher_notice reads these two without the lock. */
@@ -182,11 +153,7 @@ static void note_flushed(struct flusher *flusher)
 	struct store_status status;
 
 	store_get_status(flusher->options.store, &status);
-	int64_t more = (int64_t)(status.flushed_records - flusher->flushed) * PACE_PART;
-
-	flusher->owed = (flusher->removes ? flusher->owed : 0) + more;
-	flusher->is_busy = more > PACE_SPARED;
-	flusher->flushed = status.flushed_records;
+	pace_note_flush(&flusher->pace, status.flushed_records, clock_monotonic_ms());
 }
 
 /* The lock is held on entry and on return. */
@@ -208,16 +175,26 @@ static void flush_now(struct flusher *flusher)
 	pthread_cond_broadcast(&flusher->done);
 }
 
-/* Leaves the processor and the disk to others for a while after a step. False: a flush is due before the rest is over. */
+static bool tail_has(const struct flusher *flusher, uint64_t percent)
+{
+	struct store_status status;
+
+	store_get_status(flusher->options.store, &status);
+	return status.tail_bytes * 100 >= flusher->options.tail_bytes * percent;
+}
+
+/* Leaves the processor and the disk to others for a while after a step. False: a flush comes before the next one. */
 static bool rest(struct flusher *flusher)
 {
-	for (;;) {
-		int64_t due_ms = due_in_ms(flusher),
-			left_ms = flusher->rested_ms - clock_monotonic_ms();
-		bool rested = left_ms <= 0 || (flusher->removes && flusher->owed > PACE_SPARED);
+	for (bool has_waited = false;; has_waited = true) {
+		int64_t now_ms = clock_monotonic_ms(), due_ms = due_in_ms(flusher);
+		int64_t left_ms = pace_rest_ms(&flusher->pace, now_ms);
 
-		if (due_ms == 0 || rested || flusher->stopping)
-			return rested;
+		if (has_waited && due_ms >= 0 && pace_is_busy(&flusher->pace, now_ms) &&
+		    tail_has(flusher, TAIL_EARLY))
+			return false;
+		if (due_ms == 0 || left_ms == 0 || flusher->stopping)
+			return left_ms == 0;
 		struct timespec deadline =
 			deadline_after(due_ms > 0 && due_ms < left_ms ? due_ms : left_ms);
 
@@ -225,78 +202,45 @@ static bool rest(struct flusher *flusher)
 	}
 }
 
-/* `more`: it was a step of a trim, and not its last. */
-static void note_removed(struct flusher *flusher, bool more)
+/* On a busy node a flush that is due for its age, or for a snapshot, can wait for the step. */
+static enum pace_haste find_haste(struct flusher *flusher)
 {
-	struct store_status status;
+	bool is_busy = pace_is_busy(&flusher->pace, clock_monotonic_ms());
 
-	store_get_status(flusher->options.store, &status);
-	flusher->removes = more && status.removed > flusher->removed;
-	flusher->owed -= (int64_t)(status.removed - flusher->removed);
-	flusher->removed = status.removed;
-}
-
-/* Whether the step has held up a flush for long enough. */
-static bool must_hurry(struct flusher *flusher)
-{
-	uint64_t mark = flusher->options.tail_bytes;
-	struct store_status status;
-
-	store_get_status(flusher->options.store, &status);
 	pthread_mutex_lock(&flusher->lock);
-	bool hurries = flusher->stopping || status.tail_bytes >= mark + mark / BUSY_LATE_PART ||
-		       (!flusher->is_busy && due_in_ms(flusher) == 0);
+	bool stopping = flusher->stopping;
+	bool is_due = is_busy ? tail_has(flusher, 100) : due_in_ms(flusher) == 0;
 	pthread_mutex_unlock(&flusher->lock);
-	return hurries;
+	if (stopping || tail_has(flusher, TAIL_URGENT))
+		return PACE_URGENT;
+	return is_due ? PACE_ENDING : flusher->pace.haste;
 }
 
-/* On a processor that is always wanted, those who go first take long: the step then works the longer. */
-static void give_way(struct breath *breath, int64_t now_ns)
-{
-	sched_yield();
-	int64_t given_ns = clock_monotonic_ns() - now_ns;
-
-	breath->given_ns += given_ns;
-	breath->yield_ns = now_ns + given_ns + YIELD_NS + given_ns / REST_PART;
-}
-
-static void take_breath(struct breath *breath, int64_t worked_ns)
-{
-	int64_t rest_ns = (worked_ns < BREATH_NS_MAX ? worked_ns : BREATH_NS_MAX) * REST_PART;
-	const struct timespec time = {.tv_nsec = (long)rest_ns};
-
-	nanosleep(&time, NULL);
-	breath->rested_ns = clock_monotonic_ns();
-}
-
-/* Called by a step of a trim. False: it did not rest, and should end soon. */
+/* Called by a step of a trim. False: it should end soon. */
 static bool breathe(void *arg)
 {
 	struct flusher *flusher = arg;
-	struct breath *breath = &flusher->breath;
-	int64_t now_ns = clock_monotonic_ns(), worked_ns = now_ns - breath->rested_ns;
+	int64_t now_ns = clock_monotonic_ns();
 
-	if (!breath->hurries && now_ns - breath->asked_ns >= BREATH_NS) {
-		breath->hurries = must_hurry(flusher);
-		breath->asked_ns = now_ns;
+	if (flusher->pace.haste != PACE_URGENT && now_ns - flusher->haste_ns >= HASTE_NS) {
+		flusher->pace.haste = find_haste(flusher);
+		flusher->haste_ns = now_ns;
 	}
-	if (breath->hurries)
-		return false;
-	if (!flusher->is_busy && worked_ns >= BREATH_NS)
-		take_breath(breath, worked_ns);
-	else if (now_ns >= breath->yield_ns)
-		give_way(breath, now_ns);
-	return true;
+	pace_breathe(&flusher->pace, now_ns);
+	return flusher->pace.haste == PACE_CALM;
 }
 
-static void rest_later(struct flusher *flusher, int64_t step_ms)
+static void end_step(struct flusher *flusher, bool trims, bool scrubs)
 {
-	bool has_time =
-		flusher->removes && !flusher->is_busy && !store_is_erasing(flusher->options.store);
-	int64_t rest_ms = (step_ms - flusher->breath.given_ns / 1000000) *
-			  (has_time ? REST_PART_LONG : REST_PART);
+	struct store *store = flusher->options.store;
+	struct store_status status;
 
-	flusher->rested_ms = clock_monotonic_ms() + (rest_ms < REST_MS ? rest_ms : REST_MS);
+	store_get_status(store, &status);
+	const struct pace_step step = {.removed = status.removed,
+				       .has_left = trims && !flusher->scrubs,
+				       .is_awaited = scrubs || store_is_erasing(store)};
+
+	pace_end_step(&flusher->pace, &step, clock_monotonic_ns());
 }
 
 /*
@@ -311,10 +255,8 @@ static void take_steps(struct flusher *flusher)
 	struct error error;
 
 	while ((trims || scrubs) && !flusher->failed && rest(flusher) && !flusher->stopping) {
-		int64_t begun_ms = clock_monotonic_ms();
-
 		flusher->scrubs = scrubs && !(trims && flusher->scrubs);
-		flusher->breath = (struct breath){.rested_ns = clock_monotonic_ns()};
+		pace_begin_step(&flusher->pace, clock_monotonic_ns());
 		pthread_mutex_unlock(&flusher->lock);
 		int rc = flusher->scrubs
 				 ? store_scrub(store, flusher->options.room, &scrubs, &error)
@@ -326,8 +268,7 @@ static void take_steps(struct flusher *flusher)
 		flusher->failed = rc != 0;
 		if (rc != 0)
 			pthread_cond_broadcast(&flusher->done);
-		note_removed(flusher, trims && !flusher->scrubs);
-		rest_later(flusher, clock_monotonic_ms() - begun_ms);
+		end_step(flusher, trims, scrubs);
 		if (due_in_ms(flusher) == 0)
 			return;
 	}

@@ -44,10 +44,19 @@ void oldest_prefetch(const struct oldest *oldest, uint64_t hash, enum map_step s
 {
 	const uint64_t *number = map_prefetch(&oldest->names, hash, step);
 
+	if (number != NULL)
+		__builtin_prefetch(&get(oldest, *number)->version);
+}
+
+void oldest_prefetch_positions(const struct oldest *oldest, uint64_t hash)
+{
+	const uint64_t *number = map_prefetch(&oldest->names, hash, MAP_KEY);
+
 	if (number == NULL)
 		return;
 	const struct oldest_stream *stream = get(oldest, *number);
 
-	__builtin_prefetch(stream);
-	__builtin_prefetch((const uint8_t *)stream + 64);
+	__builtin_prefetch(&stream->positions[stream->version % OLDEST_POSITIONS]);
+	__builtin_prefetch(
+		&stream->positions[(stream->version + stream->count) % OLDEST_POSITIONS]);
 }

@@ -35,6 +35,8 @@ void oldest_close(struct oldest *oldest);
 struct oldest_stream *oldest_of(struct oldest *oldest, struct span stream);
 /* As map_prefetch. */
 void oldest_prefetch(const struct oldest *oldest, uint64_t hash, enum map_step step);
+/* A while after its last step: the position that goes next, and the place of the one that comes. */
+void oldest_prefetch_positions(const struct oldest *oldest, uint64_t hash);
 
 /* 0: not known. */
 static inline uint64_t oldest_position(const struct oldest_stream *stream, uint64_t version)

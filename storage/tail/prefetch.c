@@ -72,4 +72,6 @@ void prefetch_step(struct prefetch *ahead, uint32_t item)
 	}
 	prefetch(ahead, item + 2 * APART, MAP_ENTRY);
 	prefetch(ahead, item + APART, MAP_KEY);
+	if (item + 1 < ahead->seen)
+		oldest_prefetch_positions(ahead->oldest, ahead->hashes[(item + 1) % AHEAD_ITEMS]);
 }
