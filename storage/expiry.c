@@ -12,6 +12,13 @@
 #define LATE_PART 1024
 #define LATE_MIN  (10 * SECOND)
 #define LATE_MAX  (3600 * SECOND)
+/*
+ * A truncation costs what several appends do, for one event as for many. So the next ones wait until all before them have had
+ * so long each: thousands of busy streams are truncated less often, and by more.
+ */
+#define EACH_MS      3
+#define CROWDED_PART 10    /* but they wait no longer than this part of their age … */
+#define CROWDED_MS   60000 /* … or than this */
 #define ANEW                                                                                       \
 	(3600 *                                                                                    \
 	 SECOND) /* then a category is gone through from its beginning, for what was brought back */
@@ -25,6 +32,7 @@ struct aged {
 	uint32_t name_at, name_size; /* in expiry->names */
 	int64_t age;                 /* ns */
 	int64_t due;                 /* nothing is before */
+	int64_t due_ms;              /* nor before this, see EACH_MS */
 	/* Of a category: events up to here have been dealt with, since when. */
 	uint64_t after;
 	int64_t begun;
@@ -44,8 +52,9 @@ struct expiry {
 	struct buffer names;
 	struct buffer all;  /* struct aged */
 	struct map settled; /* streams that this look has an item for */
+	int64_t crowded_ms; /* until then the truncations so far have their time */
 	/* of a look */
-	int64_t now;
+	int64_t now, now_ms;
 	struct buffer *items, *places;
 };
 
@@ -167,6 +176,8 @@ static void add_item(struct expiry *expiry, struct span stream, uint64_t before,
 	command_item_end(expiry->items, place.offset);
 	place.size = expiry->items->size - place.offset;
 	buffer_append(expiry->places, &place, sizeof place);
+	if (expiry->crowded_ms < expiry->now_ms + CROWDED_MS)
+		expiry->crowded_ms += EACH_MS;
 }
 
 /* When this version of a stream was created. -EIDRM: it is gone meanwhile. */
@@ -242,7 +253,9 @@ static bool is_full(const struct expiry *expiry)
 static void rest(const struct expiry *expiry, struct aged *aged)
 {
 	int64_t late = aged->age / LATE_PART;
+	int64_t latest_ms = expiry->now_ms + aged->age / CROWDED_PART / (SECOND / 1000);
 
+	aged->due_ms = expiry->crowded_ms < latest_ms ? expiry->crowded_ms : latest_ms;
 	aged->cutoff = 0;
 	aged->due = expiry->now + (late < LATE_MIN ? LATE_MIN : late > LATE_MAX ? LATE_MAX : late);
 }
@@ -350,8 +363,13 @@ static int look_at(struct expiry *expiry, struct aged *aged, struct error *error
 	return look_at_category(expiry, aged, name, error);
 }
 
-int expiry_look(struct expiry *expiry, int64_t now, struct buffer *items, struct buffer *places,
-		bool *more, struct error *error)
+static bool is_due(const struct expiry *expiry, const struct aged *aged)
+{
+	return aged->due <= expiry->now && aged->due_ms <= expiry->now_ms;
+}
+
+int expiry_look(struct expiry *expiry, int64_t now, int64_t now_ms, struct buffer *items,
+		struct buffer *places, bool *more, struct error *error)
 {
 	int rc = 0;
 
@@ -359,6 +377,9 @@ int expiry_look(struct expiry *expiry, int64_t now, struct buffer *items, struct
 	if (store_level(expiry->store) < LEVEL_ENDS)
 		return 0;
 	expiry->now = now;
+	expiry->now_ms = now_ms;
+	if (expiry->crowded_ms < now_ms)
+		expiry->crowded_ms = now_ms;
 	expiry->items = items;
 	expiry->places = places;
 	map_clear(&expiry->settled);
@@ -366,9 +387,9 @@ int expiry_look(struct expiry *expiry, int64_t now, struct buffer *items, struct
 	struct aged *all = (struct aged *)(void *)expiry->all.data;
 
 	for (size_t i = 0; rc == 0 && i < expiry->all.size / sizeof *all; i++) {
-		if (all[i].due <= now && !is_full(expiry))
+		if (is_due(expiry, &all[i]) && !is_full(expiry))
 			rc = look_at(expiry, &all[i], error);
-		*more = *more || all[i].due <= now;
+		*more = *more || is_due(expiry, &all[i]);
 	}
 	return rc;
 }

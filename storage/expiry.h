@@ -7,7 +7,7 @@
  *                          passed over
  *
  * So nothing is gone through but what is due. Each setting has a time before which nothing of it can be: that of its oldest
- * event and the age, or some seconds after the last look.
+ * event and the age, or some seconds after the last look; up to a minute where thousands of streams were truncated.
  *
  *   settings ─► due? ─► oldest event ─► younger? ─► next look when it is old enough
  *                                       older? ───► truncate its stream behind the last event that is old, in one item
@@ -34,10 +34,10 @@ void expiry_free(struct expiry *expiry);
 /* Another node may have proposed something in the meantime, or not all items have been decided: everything is looked at anew. */
 void expiry_forget(struct expiry *expiry);
 /*
- * Looks for what is old at `now` (ns since 1970). Appends items, and where each is (struct expiry_item). *more: a part is left
- * for the next look.
+ * Looks for what is old at `now` (ns since 1970); `now_ms` is of the monotonic clock. Appends items, and where each is (struct
+ * expiry_item). *more: a part is left for the next look.
  */
-int expiry_look(struct expiry *expiry, int64_t now, struct buffer *items, struct buffer *places,
-		bool *more, struct error *error);
+int expiry_look(struct expiry *expiry, int64_t now, int64_t now_ms, struct buffer *items,
+		struct buffer *places, bool *more, struct error *error);
 
 #endif

@@ -120,8 +120,9 @@ static void run(struct work *work)
 {
 	struct expirer *expirer = CONTAINER_OF(work, struct expirer, work);
 
-	expirer->status = expiry_look(expirer->expiry, clock_realtime_ns(), &expirer->items,
-				      &expirer->places, &expirer->more, &expirer->error);
+	expirer->status =
+		expiry_look(expirer->expiry, clock_realtime_ns(), clock_monotonic_ms(),
+			    &expirer->items, &expirer->places, &expirer->more, &expirer->error);
 	node_post(expirer->node, &expirer->post);
 }
 

@@ -125,7 +125,8 @@ static void expire(struct world *world, bool lose)
 	while (more) {
 		buffer_clear(&items);
 		buffer_clear(&places);
-		assert_ok(expiry_look(world->expiry, world->now, &items, &places, &more, &error));
+		assert_ok(expiry_look(world->expiry, world->now, world->now / (SECOND / 1000),
+				      &items, &places, &more, &error));
 		const struct expiry_item *all = (const void *)places.data;
 		size_t count = places.size / sizeof *all;
 
@@ -226,7 +227,8 @@ static void an_old_look_does_not_count_after_a_new_retention(void **state)
 	while (world->own_age[0] == 0)
 		retain(world);
 	world->now += 100 * SECOND;
-	assert_ok(expiry_look(world->expiry, world->now, &items, &places, &more, &error));
+	assert_ok(expiry_look(world->expiry, world->now, world->now / (SECOND / 1000), &items,
+			      &places, &more, &error));
 	const struct expiry_item *all = (const void *)places.data;
 
 	assert_true(places.size > 0);
@@ -322,6 +324,39 @@ static void a_round_ends_although_events_get_old_meanwhile(void **state)
 	free_world(world);
 }
 
+#define CROWD 10000
+
+/* Seconds from one round of truncations to the next, when all streams have old events all the time. */
+static int seconds_between_rounds(uint64_t age_s, int streams)
+{
+	struct world *world = new_aged_world();
+	int seconds = 0;
+
+	set_age(world, false, 0, age_s);
+	for (int round = 0; round < 2; round++) {
+		for (int stream = 0; stream < streams; stream++)
+			append_to(world, 2 * stream);
+		world->now += SECOND;
+	}
+	world->now += ((int64_t)age_s - 2) * SECOND;
+	for (expire(world, false); world->items == (uint32_t)streams; expire(world, false)) {
+		world->now += SECOND;
+		assert_true(++seconds < 100);
+	}
+	assert_int_equal(world->items, 2 * streams);
+	free_world(world);
+	return seconds;
+}
+
+static void thousands_of_streams_are_truncated_less_often(void **state)
+{
+	(void)state;
+	assert_int_equal(seconds_between_rounds(3600, CROWD / 10), 10);
+	assert_int_equal(seconds_between_rounds(3600, CROWD), 30);
+	assert_int_equal(seconds_between_rounds(3600, 3 * CROWD), 60);
+	assert_int_equal(seconds_between_rounds(200, CROWD), 20);
+}
+
 /* What is left in the tables after everything was removed that can be. The store starts anew. */
 static uint64_t records_left(struct world *world)
 {
@@ -377,6 +412,7 @@ int main(void)
 		cmocka_unit_test(an_old_look_does_not_count_after_a_new_retention),
 		cmocka_unit_test(entries_of_the_audit_go),
 		cmocka_unit_test(a_round_ends_although_events_get_old_meanwhile),
+		cmocka_unit_test(thousands_of_streams_are_truncated_less_often),
 		cmocka_unit_test(the_records_of_truncations_do_not_pile_up),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
