@@ -16,12 +16,13 @@
  * A truncation costs what several appends do, for one event as for many. So the next ones wait until all before them have had
  * so long each: thousands of busy streams are truncated less often, and by more.
  */
-#define EACH_MS      3
+#define EACH_MS      5
 #define CROWDED_PART 10    /* but they wait no longer than this part of their age … */
 #define CROWDED_MS   60000 /* … or than this */
 #define ANEW                                                                                       \
 	(3600 *                                                                                    \
 	 SECOND) /* then a category is gone through from its beginning, for what was brought back */
+#define GUESSES     3 /* of where a stream has its first young event; then the rest is halved */
 #define PAGE_EVENTS 256u
 #define PAGE_BYTES  (256 * KIB)
 #define PAGES_MAX   16u /* of one category in one look */
@@ -195,35 +196,48 @@ static int read_created(struct expiry *expiry, struct span stream, uint64_t vers
 	return rc;
 }
 
-/* Find the first version that is younger than `cutoff`. The one before `version` is older. */
-static int find_younger(struct expiry *expiry, struct span stream, uint64_t *version,
-			uint64_t behind, int64_t cutoff, struct error *error)
+struct dated {
+	uint64_t version;
+	int64_t created;
+};
+
+/* The last version of `cutoff` or before if events came steadily, but one between the two. */
+static uint64_t guess(struct dated old, struct dated young, int64_t cutoff)
 {
-	uint64_t low = *version;
-	int rc = 0;
+	uint64_t apart = young.version - old.version;
+	double part = (double)(cutoff - old.created) / (double)(young.created - old.created);
+	uint64_t on = (uint64_t)(part * (double)apart);
 
-	while (rc == 0 && low < behind) {
-		uint64_t middle = low + (behind - low) / 2;
-		int64_t created = 0;
-
-		rc = read_created(expiry, stream, middle, &created, error);
-		if (rc == -EIDRM || (rc == 0 && created <= cutoff)) {
-			low = middle + 1;
-			rc = 0;
-		} else {
-			behind = middle;
-		}
-	}
-	*version = low;
-	return rc;
+	return old.version + (on < 1 ? 1 : on < apart ? on : apart - 1);
 }
 
-/* `version`: of an event that is old. */
-static int expire_stream(struct expiry *expiry, struct span stream, uint64_t version,
+/* Brings the two together, until `young` is the first version that is younger than `cutoff`. */
+static int find_younger(struct expiry *expiry, struct span stream, struct dated old,
+			struct dated *young, int64_t cutoff, struct error *error)
+{
+	for (int looks = 0; old.version + 1 < young->version; looks++) {
+		struct dated next = {
+			.version = looks < GUESSES
+					   ? guess(old, *young, cutoff)
+					   : old.version + (young->version - old.version) / 2,
+			.created = old.created};
+		int rc = read_created(expiry, stream, next.version, &next.created, error);
+
+		if (rc != 0 && rc != -EIDRM)
+			return rc;
+		if (next.created <= cutoff)
+			old = next;
+		else
+			*young = next;
+	}
+	return 0;
+}
+
+/* `old`: an event of `cutoff` or before. */
+static int expire_stream(struct expiry *expiry, struct span stream, struct dated old,
 			 int64_t cutoff, struct error *error)
 {
 	struct stream_status status;
-	uint64_t first = version + 1;
 
 	if (map_get(&expiry->settled, stream) != NULL)
 		return 0;
@@ -231,14 +245,16 @@ static int expire_stream(struct expiry *expiry, struct span stream, uint64_t ver
 
 	if (rc != 0 || status.state != STREAM_LIVE)
 		return rc;
-	if (status.updated <= cutoff)
-		first = status.version + 1;
+	struct dated young = {.version = status.version, .created = status.updated};
+
+	if (young.created <= cutoff)
+		young.version++;
 	else
-		rc = find_younger(expiry, stream, &first, status.version, cutoff, error);
+		rc = find_younger(expiry, stream, old, &young, cutoff, error);
 	if (rc != 0)
 		return rc;
 	map_put(&expiry->settled, stream, 1);
-	add_item(expiry, stream, first, first - version);
+	add_item(expiry, stream, young.version, young.version - old.version);
 	return 0;
 }
 
@@ -282,8 +298,9 @@ static int look_at_stream(struct expiry *expiry, struct aged *aged, struct span 
 	if (rc == 0 && page.count > 0)
 		created = record_created(page.records.data);
 	if (rc == 0 && created <= cutoff) {
-		rc = expire_stream(expiry, stream, record_version(page.records.data), cutoff,
-				   error);
+		const struct dated old = {record_version(page.records.data), created};
+
+		rc = expire_stream(expiry, stream, old, cutoff, error);
 		rest(expiry, aged);
 	} else if (rc == 0) {
 		wait_for(expiry, aged, created);
@@ -312,7 +329,9 @@ static int take_page(struct expiry *expiry, struct aged *aged, const struct page
 			return 0;
 		if (retentions_get(&expiry->retentions, RETENTION_STREAM, record.stream)
 			    .retention.max_age_s == 0)
-			rc = expire_stream(expiry, record.stream, record.version, cutoff, error);
+			rc = expire_stream(expiry, record.stream,
+					   (struct dated){record.version, record.created}, cutoff,
+					   error);
 		aged->after = record.position;
 	}
 	return rc;

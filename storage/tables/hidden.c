@@ -97,7 +97,9 @@ static void change(struct hidden *hidden, uint64_t word, uint64_t bits, bool hid
 	atomic_uint_fast64_t *at = &page->words[word % WORDS];
 	uint64_t before = atomic_load_explicit(at, memory_order_relaxed);
 	uint64_t changed = bits & (hide ? ~before : before);
-	uint64_t count = (uint64_t)__builtin_popcountll(changed);
+	/* Mostly one bit, and counting may be a call. */
+	uint64_t count =
+		(changed & (changed - 1)) == 0 ? 1 : (uint64_t)__builtin_popcountll(changed);
 
 	if (changed == 0)
 		return;

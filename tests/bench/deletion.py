@@ -2,10 +2,11 @@
 """What appends notice of it when a stream of ten million events is deleted, and what becomes of its room on the disk:
 `make bench-deletion EVENTS=10000000`.
 
-Three nodes take the events, with a time of two hours ago, so that they need not be kept an hour for their ids. Then
-one append after the other goes to another stream while this one is deleted and its events are removed, and in turns of
-two seconds to a second cluster with nothing else to do. The cluster whose turn it is not is stopped. Fails when the
-99th percentile of the appends grows by more than a fifth, or when new events do not get the room of the old ones.
+Two clusters take the events, with a time of two hours ago, so that they need not be kept an hour for their ids. In one
+the stream is deleted and its events are removed. The other stays as the first was before: with so large tables an
+append takes a little longer, deletion or not. One append after the other goes to another stream, in turns of two
+seconds to each cluster; the one whose turn it is not is stopped. Fails when the 99th percentile of the appends grows by
+more than a fifth, or when new events do not get the room of the old ones.
 """
 
 import argparse
@@ -109,9 +110,11 @@ def delete(cluster: Cluster) -> None:
         print(f"deleted in {(time.monotonic() - begun) * 1000:.0f} ms", flush=True)
 
 
-def remove_in_turns(cluster: Cluster, idle: Cluster, size: float) -> str | None:
+def remove_in_turns(cluster: Cluster, idle: Cluster, events: int, size: float) -> str | None:
     """What is wrong, if anything is."""
     connection, other = cluster.leader().connect(), idle.leader().connect()
+    fill(other, STREAM, events)
+    wait_for_tables(idle)
     alone: list[float] = []
     meanwhile: list[float] = []
     deletion = threading.Thread(target=delete, args=(cluster,))
@@ -124,12 +127,14 @@ def remove_in_turns(cluster: Cluster, idle: Cluster, size: float) -> str | None:
         if free >= size * 0.8:
             print(f"removed within {took} s: of {used:,.0f} MiB {free:,.0f} are free", flush=True)
             slower = show("while it is deleted and removed", meanwhile) / show("in the other cluster", alone)
+            print(f"the 99th percentile is {slower:.2f} times as high", flush=True)
             return f"appends wait {slower:.2f} times as long" if slower > SLOWER else None
         if took % 30 == 0:
             print(f"after {took} s {free:,.0f} MiB are free", file=sys.stderr, flush=True)
         tell(cluster, signal.SIGSTOP)
         tell(idle, signal.SIGCONT)
         alone += appends(other, TURN_SECONDS)
+        tables(idle)  # it costs the nodes something
         tell(idle, signal.SIGSTOP)
         tell(cluster, signal.SIGCONT)
     return f"of {size:,.0f} MiB only {tables(cluster)[1]:,.0f} are free after {REMOVE_SECONDS} s"
@@ -141,7 +146,7 @@ def run(cluster: Cluster, events: int, folder: str) -> str | None:
     fill(connection, STREAM, events)
     size = wait_for_tables(cluster)
     print(f"{events:,} events take {size:,.0f} MiB on each node", flush=True)
-    measure("idle", folder, lambda idle: remove_in_turns(cluster, idle, size), (PATIENT,))
+    measure("idle", folder, lambda idle: remove_in_turns(cluster, idle, events, size), (PATIENT,))
     used = tables(cluster)[0]
     fill(connection, "New-1", events // 2)
     grown = wait_for_tables(cluster)

@@ -352,8 +352,8 @@ static void thousands_of_streams_are_truncated_less_often(void **state)
 {
 	(void)state;
 	assert_int_equal(seconds_between_rounds(3600, CROWD / 10), 10);
-	assert_int_equal(seconds_between_rounds(3600, CROWD), 30);
-	assert_int_equal(seconds_between_rounds(3600, 3 * CROWD), 60);
+	assert_int_equal(seconds_between_rounds(3600, CROWD), 50);
+	assert_int_equal(seconds_between_rounds(3600, 2 * CROWD), 60);
 	assert_int_equal(seconds_between_rounds(200, CROWD), 20);
 }
 
