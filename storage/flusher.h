@@ -6,8 +6,8 @@
  *     little to replay, or
  *   - an index was asked for that is not durable (a snapshot of raft needs that).
  *
- * After a flush it drops superseded checkpoints, when enough have gathered (store_trim). Between flushes it makes the tables
- * anew when that is asked for (store_scrub).
+ * Between flushes it drops what nobody can read any more (store_trim), and makes the tables anew when that is asked for
+ * (store_scrub), in steps (pace.h). A flush that becomes due waits for the step that is under way.
  *
  * Threads: any, but for new and free. Callbacks come from the flush thread, without any lock held.
  */

@@ -26,6 +26,7 @@
  */
 #define OWED_PERCENT 150
 #define OWED_SPARED  8192
+#define AHEAD_MAX    262144 /* what was removed beyond that in quiet times counts for nothing */
 /*
  * A node is busy for a while after a flush of so many records; a snapshot may ask for a small one at any time. Sleeps would
  * make a step end early for the next flush, and small steps cost more for each record.
@@ -102,6 +103,8 @@ void pace_end_step(struct pace *pace, const struct pace_step *step, int64_t now_
 
 	pace->removes = step->has_left && step->removed > pace->removed;
 	pace->owed -= (int64_t)(step->removed - pace->removed);
+	if (pace->owed < -AHEAD_MAX)
+		pace->owed = -AHEAD_MAX;
 	pace->removed = step->removed;
 	bool has_time = pace->removes && !step->is_awaited;
 	int64_t took_ms = (now_ns - pace->begun_ns - pace->given_ns) / MS_NS;

@@ -17,7 +17,7 @@
 /* What a flush that waits means for the step. It only grows. */
 enum pace_haste {
 	PACE_CALM,
-	PACE_ENDING, /* it takes no more, and does not sleep */
+	PACE_ENDING, /* it stays small, and does not sleep */
 	PACE_URGENT, /* nobody goes first any more: appends would soon wait for the flush */
 };
 

@@ -158,11 +158,11 @@ void store_ingest_horizon(struct store *store, uint64_t horizon);
  */
 int store_ingest_end(struct store *store, const struct manifest *manifest, struct error *error);
 
-/* ---- dropping superseded checkpoints ---- */
+/* ---- dropping what nobody can read any more ---- */
 
 /*
- * store_trim drops superseded checkpoints (format/system_record.h) from the tables, in one step of
- * bounded length. Holes stand in their place. *again: there is more to drop. The flush thread calls
+ * store_trim drops superseded checkpoints and what is hidden for good (trim.h) from the tables, in one
+ * step of bounded length. Holes stand in their place. *again: there is more to drop. The flush thread calls
  * it after a flush if store_wants_trim, which is cheap, says so.
  */
 bool store_wants_trim(struct store *store);

@@ -105,7 +105,9 @@ class Requests:
         return self.call("retention_get", stream=request["stream"])
 
     def erase(self, request: Request) -> Any:
-        return self.call("erase", stream=request["stream"], versions=request["versions"])
+        found = self.call("erase", stream=request["stream"], versions=request["versions"])
+        nodes = self.call("erasure_status", erasure=found["erasure"])["erasures"][0]["nodes"]
+        return {**found, "hidden": all(node["hidden"] for node in nodes)}
 
     def follow(self, request: Request) -> None:
         params = {"query": json.dumps(request["query"])} if "query" in request else {"stream": request["stream"]}

@@ -1,6 +1,7 @@
 /* When the next step of a removal may begin, by the times and counts that the pace is told. */
 #include "storage/pace.h"
 
+#include "base/clock.h"
 #include "tests/unit/unit.h"
 
 #define MS_NS    INT64_C(1000000)
@@ -81,6 +82,36 @@ static void nothing_is_owed_for_a_time_with_nothing_to_remove(void **state)
 		    0);
 }
 
+static void what_went_in_quiet_times_does_not_put_off_removal_for_long(void **state)
+{
+	struct paced paced = {.now_ms = BEGUN_MS};
+
+	(void)state;
+	assert_true(step(&paced, 100, (struct pace_step){.removed = 100 * BUSY, .has_left = true}) >
+		    0);
+	flush(&paced, 5 * BUSY);
+	assert_int_equal(pace_rest_ms(&paced.pace, paced.now_ms), 0);
+}
+
+static void a_step_sleeps_only_on_a_quiet_node_where_no_flush_waits(void **state)
+{
+	(void)state;
+	for (int is_busy = 0; is_busy <= 1; is_busy++)
+		for (enum pace_haste haste = PACE_CALM; haste <= PACE_URGENT; haste++) {
+			int64_t now_ns = clock_monotonic_ns(), begun_ns = now_ns - MS_NS;
+			struct paced paced = {.now_ms = now_ns / MS_NS};
+			bool sleeps = !is_busy && haste == PACE_CALM;
+
+			flush(&paced, is_busy ? BUSY : 1);
+			pace_begin_step(&paced.pace, begun_ns);
+			paced.pace.haste = haste;
+			pace_breathe(&paced.pace, now_ns);
+			assert_int_equal(paced.pace.slept_ns > begun_ns, sleeps);
+			assert_int_equal(paced.pace.yield_ns > now_ns,
+					 !sleeps && haste != PACE_URGENT);
+		}
+}
+
 static void a_small_flush_leaves_a_node_busy(void **state)
 {
 	struct paced paced = {.now_ms = BEGUN_MS};
@@ -100,6 +131,8 @@ int main(void)
 		cmocka_unit_test(a_quiet_node_rests_longest_when_nobody_waits),
 		cmocka_unit_test(a_busy_node_removes_more_than_comes_and_not_in_waves),
 		cmocka_unit_test(nothing_is_owed_for_a_time_with_nothing_to_remove),
+		cmocka_unit_test(what_went_in_quiet_times_does_not_put_off_removal_for_long),
+		cmocka_unit_test(a_step_sleeps_only_on_a_quiet_node_where_no_flush_waits),
 		cmocka_unit_test(a_small_flush_leaves_a_node_busy),
 	};
 
