@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """What encryption costs, and what it costs that somebody looks: rows of `annal bench` in turns with and without.
 
-Usage: conditions.py encryption|watched [PAIRS] [SECONDS]      PAIRS of turns (12), SECONDS for each row (2)
+Usage: conditions.py encryption|watched|catch-up [PAIRS] [SECONDS]    PAIRS of turns (12), SECONDS for each row (2)
 
   encryption   a cluster with a cluster key beside one without; `catch-up` is a node that joins and pulls all events
   watched      each node is asked for /metrics every second, and one node what ten open pages ask: five of events, five
                of the cluster
+  catch-up     a node that joins, with this build beside the one in the folder $BEFORE
 
 Prints for each row the medians of the ratios, with over without: of events a second, with the quarters of the ratios
 around it, and of the processor time that all nodes use for an event. Others may use the machine: both sides of a pair
@@ -24,12 +25,13 @@ from collections.abc import Callable, Iterator
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
+from annal_rpc import event  # noqa: E402
 from cluster import Cluster, Node, program  # noqa: E402
-from three_nodes import processor_seconds  # noqa: E402
+from three_nodes import new_id, processor_seconds  # noqa: E402
 
 ROWS = ("append-1", "append-64", "append-256", "batch-100")
 PAIRS_OF_CLUSTERS = 4  # then new ones begin
-CATCH_UP_EVENTS = 300_000
+CATCH_UP_EVENTS, CATCH_UP_BATCH = 1_000_000, 100
 PAGES = ((2.0, ["v1/ping"]), (2.0, ["v1/cluster_status", "metrics"]))
 
 Measured = tuple[float, float]  # events a second, processor seconds of all nodes for an event
@@ -63,6 +65,7 @@ def catch_up(cluster: Cluster, number: int) -> Measured:
     remove = [program("annal"), "cluster", "remove", str(number), "--url", cluster.url()]
     subprocess.run(remove, check=True, capture_output=True, timeout=60)
     node.kill()
+    del cluster.nodes[number]  # a URL names only so many
     return head / took, used / head
 
 
@@ -141,14 +144,28 @@ def with_key(row: str, pairs: int, seconds: int) -> list[Measured]:
     return ratios
 
 
+def compare_catching_up(without: Cluster, with_it: Cluster, pairs: int) -> None:
+    """Both have as many events, so that what a start costs counts alike."""
+    for cluster in (without, with_it):
+        with cluster.leader().connect() as leader:
+            for number in range(CATCH_UP_EVENTS // CATCH_UP_BATCH):
+                events = [event(data=os.urandom(256), id=new_id()) for _ in range(CATCH_UP_BATCH)]
+                leader.call("append", {"stream": f"Bench-{number}", "events": events})
+    compare("catch-up", pairs, lambda n: catch_up(without, 4 + n), lambda n: catch_up(with_it, 4 + n))
+
+
 def encryption(pairs: int, seconds: int) -> None:
     for row in ROWS:
         show(row, with_key(row, pairs, seconds))
     with new_clusters(False, True) as (plain, secure):
-        for cluster in (plain, secure):
-            while cluster.leader().call("ping")["head"] < CATCH_UP_EVENTS:
-                bench(cluster, "batch-100", seconds)
-        compare("catch-up", min(pairs, 8), lambda n: catch_up(plain, 4 + n), lambda n: catch_up(secure, 4 + n))
+        compare_catching_up(plain, secure, min(pairs, 8))
+
+
+def other_build(pairs: int, _seconds: int) -> None:
+    folder = os.environ.get("BEFORE") or sys.exit("catch-up: set BEFORE to the folder with the other annald")
+    with new_clusters(False) as (this,), contextlib.closing(Cluster(3)) as other:
+        other.environment = {**os.environ, "ANNAL_BIN_DIR": folder}
+        compare_catching_up(other.start(), this, pairs)
 
 
 def watching(pairs: int, seconds: int) -> None:
@@ -168,7 +185,7 @@ def watching(pairs: int, seconds: int) -> None:
 
 
 if __name__ == "__main__":
-    wanted = {"encryption": encryption, "watched": watching}
+    wanted = {"encryption": encryption, "watched": watching, "catch-up": other_build}
     if len(sys.argv) < 2 or sys.argv[1] not in wanted:
         sys.exit(__doc__)
     numbers = [int(text) for text in sys.argv[2:]]
