@@ -26,8 +26,10 @@
 #define LEVEL_ENDS UINT32_C(7) /* retention, removal and erasure */
 /* Of the records that truncate a stream the last one is kept. */
 #define LEVEL_TRUNCATIONS UINT32_C(8)
+/* Where all positions of a page are hidden, the tables do without its bits. */
+#define LEVEL_FULL_PAGES UINT32_C(9)
 
-#define LEVEL_HIGHEST LEVEL_TRUNCATIONS /* that this version reads */
+#define LEVEL_HIGHEST LEVEL_FULL_PAGES /* that this version reads */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)

@@ -14,9 +14,9 @@
  *
  * What was erased (tables/erasures.h) goes first, in steps of its own: the records are written anew without it.
  *
- * The lists of categories, types and tags lose such positions at their front only, and a list that has no others goes whole.
- * A node that takes over holes does not have these positions at all. So nothing that all nodes decide alike may depend on
- * them.
+ * The lists of categories, types and tags lose such positions by and by (trim_lists.c), and a list that has no others goes
+ * whole. A node that takes over holes does not have these positions at all. So nothing that all nodes decide alike may depend
+ * on them.
  *
  * One step is one transaction, so after a crash all of it is there, or nothing. A step reads and writes a bounded amount,
  * so that a flush need not wait long for it.

@@ -52,8 +52,8 @@ struct trim {
 		erasure; /* the candidates are its positions, and lose what it names; NULL: they go */
 	struct buffer emptied;
 	struct buffer waiting;            /* struct trim_waiting, by position */
-	struct map touched[TABLES_LISTS]; /* names whose lists hold what was taken away */
-	int64_t touches[TABLES_LISTS];    /* positions of that in those lists */
+	struct map touched[TABLES_LISTS]; /* name → positions in its list that were taken away */
+	int64_t touches[TABLES_LISTS];    /* of all those lists */
 	size_t next;                      /* the first candidate that is not dropped yet */
 	uint32_t random_ids;              /* of the candidates */
 	uint64_t block;                   /* first position of the block of the last one */

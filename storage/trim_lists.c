@@ -1,8 +1,15 @@
-/* The lists of categories, types and tags of what a trim took away: what they hold in vain goes off their front. */
+/*
+ * The lists of categories, types and tags of what a trim took away: what they hold in vain goes off their front. Where events
+ * that stay hold the front, the list is *thinned* now and then: they move up to the rest of it, whose ordinals do not change.
+ *
+ *   a . . b . . . c . d e f g   ─►   a b c d e f g
+ */
 #include "storage/trim_inside.h"
 
 #include "base/assert.h"
+#include "base/hash.h"
 #include "base/text.h"
+#include "storage/tables/chunks.h"
 
 #include <errno.h>
 
@@ -12,14 +19,24 @@
  * catches up whose front was held by an event for a while.
  */
 #define CATCH_UP_PART 2
+/*
+ * A thinning looks at so many positions at most, and at so many on average for each one that has died. So it keeps up as long as
+ * no more than half a million events stay in the old part of a list.
+ */
+#define THIN_LOOKS_MAX     (UINT64_C(1) << 20)
+#define THIN_LOOKS_EACH    2
+#define THIN_LOOKS_AT_ONCE 64 /* between two rests */
+#define THIN_DEAD_PART     8  /* with less of them dead, or less than a chunk, nothing is written */
 
 static void touch(struct trim *trim, enum tables_list kind, struct span name)
 {
 	struct map *names = &trim->touched[kind];
 
 	/* Often there is just one type, or one category. */
-	if (names->count == 0 || !span_equal(map_key(names, &names->entries[0]), name))
-		map_put(names, name, 0);
+	if (names->count > 0 && span_equal(map_key(names, &names->entries[0]), name))
+		names->entries[0].value++;
+	else
+		++*map_put(names, name, 0);
 	trim->touches[kind]++;
 }
 
@@ -48,7 +65,9 @@ struct cleaning {
 	enum tables_list kind;
 	struct block_reader blocks;
 	int64_t beyond;   /* positions that may still go, see CATCH_UP_PART */
+	uint64_t looks;   /* of all thinnings */
 	size_t candidate; /* behind the one that was found last: often the next one of the list */
+	uint32_t count;   /* of the chunk that was unpacked last */
 	uint64_t positions[POSTING_COUNT_MAX];
 };
 
@@ -59,6 +78,8 @@ static bool was_dropped(struct cleaning *cleaning, uint64_t position)
 	const struct trim_candidate *all = trim_candidates(trim);
 	size_t low = 0, high = trim->erasure == NULL ? trim->next : 0, end = high;
 
+	if (end == 0 || position < all[0].position)
+		return false;
 	if (cleaning->candidate < end && all[cleaning->candidate].position == position)
 		low = high = cleaning->candidate;
 	while (low < high) {
@@ -103,65 +124,188 @@ static int is_dead(struct cleaning *cleaning, uint64_t position, bool *dead)
 	return rc == -ENODATA || rc == -ENOENT ? 0 : rc;
 }
 
-static int are_dead(struct cleaning *cleaning, struct span chunk, uint32_t *count, bool *dead)
+static int damaged_list(const struct cleaning *cleaning)
+{
+	return tables_damage(cleaning->trim->read->kv, cleaning->trim->error, "a list of table %s",
+			     kv_table_name(tables_of_names(cleaning->kind)));
+}
+
+static int unpack(struct cleaning *cleaning, struct span chunk)
+{
+	return posting_unpack(chunk, cleaning->positions, &cleaning->count) == 0
+		       ? 0
+		       : damaged_list(cleaning);
+}
+
+static int load_chunk(struct cleaning *cleaning, const struct tables_row *row, uint64_t ordinal)
 {
 	struct trim *trim = cleaning->trim;
+	struct span value, chunk;
+	struct tables_key key;
+
+	tables_chunk_key(row->number, ordinal, &key);
+	int rc = kv_get(trim->write, tables_of_chunks(cleaning->kind), tables_key_span(&key),
+			&value, trim->error);
+
+	if (rc != 0)
+		return rc == -ENOENT ? damaged_list(cleaning) : rc;
+	if (tables_chunk_open(tables_key_span(&key), value, &chunk) != 0 || chunk.size == 0)
+		return damaged_list(cleaning);
+	return unpack(cleaning, chunk);
+}
+
+/* The first chunk of the list, which was loaded. */
+static int delete_first(struct cleaning *cleaning, struct tables_row *row)
+{
+	struct tables_key key;
+
+	tables_chunk_key(row->number, row->facts.first_version, &key);
+	row->facts.first_version += cleaning->count;
+	return kv_delete(cleaning->trim->write, tables_of_chunks(cleaning->kind),
+			 tables_key_span(&key), cleaning->trim->error);
+}
+
+static int are_dead(struct cleaning *cleaning, bool *dead)
+{
 	int rc = 0;
 
-	if (posting_unpack(chunk, cleaning->positions, count) != 0)
-		return tables_damage(trim->read->kv, trim->error, "a list of table %s",
-				     kv_table_name(tables_of_names(cleaning->kind)));
 	*dead = true;
-	for (uint32_t i = 0; rc == 0 && *dead && i < *count; i++)
+	for (uint32_t i = 0; rc == 0 && *dead && i < cleaning->count; i++)
 		rc = is_dead(cleaning, cleaning->positions[i], dead);
 	return rc;
 }
 
-/* Drop closed chunks off the front while they are dead. *end: none is left. */
-static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal,
-		       bool *end)
+/* Drop closed chunks off the front while they are dead. */
+static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal)
 {
-	struct trim *trim = cleaning->trim;
-	enum kv_table table = tables_of_chunks(cleaning->kind);
 	bool dead = true;
 	int rc = 0;
 
 	for (int i = 0; rc == 0 && dead && (i < CHUNKS_EACH || cleaning->beyond > 0); i++) {
-		struct span value, chunk;
-		struct tables_key key;
-		uint32_t count;
-
 		if (row->facts.first_version == open_ordinal)
 			break;
-		tables_chunk_key(row->number, row->facts.first_version, &key);
-		rc = kv_get(trim->write, table, tables_key_span(&key), &value, trim->error);
-		if (rc == -ENOENT ||
-		    (rc == 0 && tables_chunk_open(tables_key_span(&key), value, &chunk) != 0))
-			return tables_damage(trim->read->kv, trim->error, "a list of table %s",
-					     kv_table_name(tables_of_names(cleaning->kind)));
+		rc = load_chunk(cleaning, row, row->facts.first_version);
 		if (rc == 0)
-			rc = are_dead(cleaning, chunk, &count, &dead);
-		if (rc == 0 && dead)
-			rc = kv_delete(trim->write, table, tables_key_span(&key), trim->error);
+			rc = are_dead(cleaning, &dead);
 		if (rc == 0 && dead) {
-			row->facts.first_version += count;
-			cleaning->beyond -= i < CHUNKS_EACH ? 0 : count;
+			rc = delete_first(cleaning, row);
+			cleaning->beyond -= i < CHUNKS_EACH ? 0 : cleaning->count;
 		}
-		trim_rest(trim);
+		trim_rest(cleaning->trim);
 	}
-	*end = dead && row->facts.first_version == open_ordinal;
 	return rc;
 }
 
+/* ---- thinning ---- */
+
+/*
+ * By lot, so that nothing has to be remembered of a list, and lists that grow alike do not all have their turn in one step.
+ * `died`: of its positions, in this step.
+ */
+static bool has_turn(const struct cleaning *cleaning, const struct tables_row *row, uint64_t died)
+{
+	const struct trim *trim = cleaning->trim;
+	const uint64_t lot[] = {row->number, trim->pass->removed, trim->state->position};
+	uint64_t listed = row->facts.version - row->facts.first_version + 1;
+
+	return listed > POSTING_COUNT_MAX && cleaning->looks < 2 * THIN_LOOKS_MAX &&
+	       hash64(lot, sizeof lot) % (listed < THIN_LOOKS_MAX ? listed : THIN_LOOKS_MAX) <
+		       died * THIN_LOOKS_EACH;
+}
+
+static int keep_living(struct cleaning *cleaning, struct buffer *living)
+{
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < cleaning->count; i++) {
+		bool dead;
+
+		if (i % THIN_LOOKS_AT_ONCE == 0)
+			trim_rest(cleaning->trim);
+		rc = is_dead(cleaning, cleaning->positions[i], &dead);
+		if (!dead)
+			buffer_append(living, &cleaning->positions[i], sizeof(uint64_t));
+	}
+	return rc;
+}
+
+/*
+ * Go through closed chunks as far as this step has come. *end: the ordinal behind them. The last position of a list stays, since
+ * its row has the time of it.
+ */
+static int find_living(struct cleaning *cleaning, const struct tables_row *row,
+		       uint64_t open_ordinal, struct buffer *living, uint64_t *end)
+{
+	const struct trim *trim = cleaning->trim;
+	uint64_t last = trim_candidates(trim)[trim->next - 1].position;
+	int rc = 0;
+
+	*end = row->facts.first_version;
+	while (rc == 0 && *end < open_ordinal && *end - row->facts.first_version < THIN_LOOKS_MAX) {
+		rc = load_chunk(cleaning, row, *end);
+		if (rc != 0 || cleaning->positions[0] > last ||
+		    *end + cleaning->count > row->facts.version)
+			break;
+		rc = keep_living(cleaning, living);
+		*end += cleaning->count;
+		cleaning->looks += cleaning->count;
+	}
+	return rc;
+}
+
+/* In the place of the chunks before ordinal `end`. */
+static int put_living(struct cleaning *cleaning, struct tables_row *row, struct span living,
+		      uint64_t end)
+{
+	struct trim *trim = cleaning->trim;
+	const uint64_t *positions = (const uint64_t *)(const void *)living.data;
+	size_t count = living.size / sizeof positions[0];
+	int rc = 0;
+
+	while (rc == 0 && row->facts.first_version < end) {
+		trim_rest(trim);
+		rc = load_chunk(cleaning, row, row->facts.first_version);
+		if (rc == 0)
+			rc = delete_first(cleaning, row);
+	}
+	row->facts.first_version = end - count;
+	for (size_t at = 0, packed; rc == 0 && at < count; at += packed) {
+		trim_rest(trim);
+		buffer_clear(&trim->value);
+		packed = posting_pack(positions + at, count - at, POSTING_CLOSED_BYTES,
+				      &trim->value);
+		rc = chunks_put(trim->write, cleaning->kind, row->number,
+				row->facts.first_version + at, positions + at, packed, trim->error);
+	}
+	return rc;
+}
+
+static int thin(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal)
+{
+	struct buffer living;
+	uint64_t end;
+
+	buffer_init(&living);
+	int rc = find_living(cleaning, row, open_ordinal, &living, &end);
+	uint64_t looks = end - row->facts.first_version;
+	uint64_t dead = looks - living.size / sizeof(uint64_t);
+
+	if (rc == 0 && dead >= POSTING_COUNT_MAX && dead >= looks / THIN_DEAD_PART)
+		rc = put_living(cleaning, row, buffer_span(&living), end);
+	buffer_close(&living);
+	return rc;
+}
+
+/* ---- all lists ---- */
+
 /* A list that is dead to its end goes with its name, but for a name that shares its key (tables.h). */
-static int clean(struct cleaning *cleaning, struct span name)
+static int clean(struct cleaning *cleaning, struct span name, uint64_t died)
 {
 	struct trim *trim = cleaning->trim;
 	uint8_t open[POSTING_OPEN_BYTES]; /* the transaction may move the row */
 	struct tables_row row = {0};
 	struct tables_key key;
-	uint32_t open_count;
-	bool open_dead = false, end = false;
+	bool open_dead = false;
 	int rc = tables_get_row(trim->write, cleaning->kind, name, &key, &row, trim->error);
 
 	if (rc != 0 || name.size > TABLES_NAME_BYTES_MAX)
@@ -170,12 +314,19 @@ static int clean(struct cleaning *cleaning, struct span name)
 
 	memcpy(open, row.chunk.data, row.chunk.size);
 	row.chunk.data = open;
-	rc = are_dead(cleaning, row.chunk, &open_count, &open_dead);
-	if (rc == 0)
-		rc = drop_chunks(cleaning, &row, row.facts.version - open_count + 1, &end);
+	rc = unpack(cleaning, row.chunk);
 	if (rc != 0)
 		return rc;
-	if (end && open_dead)
+	uint64_t open_ordinal = row.facts.version - cleaning->count + 1;
+
+	rc = are_dead(cleaning, &open_dead);
+	if (rc == 0)
+		rc = drop_chunks(cleaning, &row, open_ordinal);
+	if (rc == 0 && has_turn(cleaning, &row, died))
+		rc = thin(cleaning, &row, open_ordinal);
+	if (rc != 0)
+		return rc;
+	if (open_dead && row.facts.first_version == open_ordinal)
 		return kv_delete(trim->write, tables_of_names(cleaning->kind),
 				 tables_key_span(&key), trim->error);
 	return row.facts.first_version == first ? 0
@@ -199,7 +350,8 @@ int trim_clean_lists(struct trim *trim)
 		cleaning.beyond = trim->touches[kind] * CATCH_UP_PART;
 		for (uint32_t i = 0; rc == 0 && i < touched->count; i++) {
 			trim_rest(trim);
-			rc = clean(&cleaning, map_key(touched, &touched->entries[i]));
+			rc = clean(&cleaning, map_key(touched, &touched->entries[i]),
+				   touched->entries[i].value);
 		}
 	}
 	block_reader_close(&cleaning.blocks);

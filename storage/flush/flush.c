@@ -363,7 +363,8 @@ static int put_all(struct flush *flush)
 			rc = put_times(flush);
 	}
 	if (rc == 0)
-		rc = hidden_put(flush->txn, buffer_span(&flush->generation->hidden), flush->error);
+		rc = hidden_put(flush->txn, buffer_span(&flush->generation->hidden),
+				flush->state->level, flush->error);
 	return rc == 0 ? tables_put_state(flush->txn, flush->state, flush->error) : rc;
 }
 

@@ -11,12 +11,18 @@
 #define LEVELS      6u /* above the pages: 60 bits of a page's number */
 #define WORDS       (HIDDEN_PAGE_POSITIONS / 64)
 
+#define NO_NUMBER UINT64_MAX
+
 struct hidden_page {
-	uint64_t number;
+	atomic_uint_fast64_t uses;   /* grows before a page gets other words … */
+	atomic_uint_fast64_t number; /* … and this is NO_NUMBER until it has them */
 	bool is_changed;
-	struct hidden_page *next_changed;
+	struct hidden_page *next; /* of those that changed, or of the spare ones */
 	atomic_uint_fast64_t words[WORDS];
 };
+
+/* Its address stands in the tree for each page that has all its bits. */
+static struct hidden_page full;
 
 struct node {
 	_Atomic(void *) children[FANOUT];
@@ -40,7 +46,7 @@ static struct hidden_page *find_page(const struct hidden *hidden, uint64_t numbe
 	return at;
 }
 
-static struct hidden_page *make_page(struct hidden *hidden, uint64_t number)
+static _Atomic(void *) *make_place(struct hidden *hidden, uint64_t number)
 {
 	_Atomic(void *) *place = &hidden->root;
 
@@ -53,14 +59,47 @@ static struct hidden_page *make_page(struct hidden *hidden, uint64_t number)
 		}
 		place = &node->children[child_of(number, level)];
 	}
+	return place;
+}
+
+/* Not yet in the tree. A reader may still be in a spare one, see word_at. */
+static struct hidden_page *new_page(struct hidden *hidden, uint64_t number, uint64_t word)
+{
+	struct hidden_page *page = hidden->spare;
+
+	if (page == NULL)
+		page = memory_zeroed(1, sizeof *page);
+	hidden->spare = page->next;
+	page->next = NULL;
+	atomic_store(&page->number, NO_NUMBER);
+	atomic_fetch_add(&page->uses, 1);
+	for (uint32_t i = 0; i < WORDS; i++)
+		atomic_store_explicit(&page->words[i], word, memory_order_release);
+	atomic_store(&page->number, number);
+	return page;
+}
+
+/* To change its bits. NULL: they are to be set, and all are. */
+static struct hidden_page *make_page(struct hidden *hidden, uint64_t number, bool hide)
+{
+	_Atomic(void *) *place = make_place(hidden, number);
 	struct hidden_page *page = atomic_load_explicit(place, memory_order_relaxed);
 
-	if (page == NULL) {
-		page = memory_zeroed(1, sizeof *page);
-		page->number = number;
+	if (page == &full && hide)
+		return NULL;
+	if (page == NULL || page == &full) {
+		page = new_page(hidden, number, page == NULL ? 0 : UINT64_MAX);
 		atomic_store_explicit(place, page, memory_order_release);
 	}
 	return page;
+}
+
+static void mark_full(struct hidden *hidden, struct hidden_page *page)
+{
+	atomic_store_explicit(make_place(hidden, page->number), &full, memory_order_release);
+	page->next = hidden->spare;
+	hidden->spare = page;
+	hidden->last = NULL;
 }
 
 static void free_below(void *at, unsigned level)
@@ -68,12 +107,19 @@ static void free_below(void *at, unsigned level)
 	if (at != NULL && level > 0)
 		for (uint32_t i = 0; i < FANOUT; i++)
 			free_below(((struct node *)at)->children[i], level - 1);
-	memory_free(at);
+	if (at != &full)
+		memory_free(at);
 }
 
 void hidden_close(struct hidden *hidden)
 {
+	struct hidden_page *next;
+
 	free_below(hidden->root, LEVELS);
+	for (struct hidden_page *page = hidden->spare; page != NULL; page = next) {
+		next = page->next;
+		memory_free(page);
+	}
 	*hidden = (struct hidden){.count = 0};
 }
 
@@ -82,7 +128,7 @@ static void note_change(struct hidden *hidden, struct hidden_page *page)
 	if (page->is_changed)
 		return;
 	page->is_changed = true;
-	page->next_changed = hidden->changed;
+	page->next = hidden->changed;
 	hidden->changed = page;
 }
 
@@ -93,7 +139,9 @@ static void change(struct hidden *hidden, uint64_t word, uint64_t bits, bool hid
 	struct hidden_page *page = hidden->last;
 
 	if (page == NULL || page->number != number)
-		page = hidden->last = make_page(hidden, number);
+		page = hidden->last = make_page(hidden, number, hide);
+	if (page == NULL)
+		return;
 	atomic_uint_fast64_t *at = &page->words[word % WORDS];
 	uint64_t before = atomic_load_explicit(at, memory_order_relaxed);
 	uint64_t changed = bits & (hide ? ~before : before);
@@ -103,7 +151,7 @@ static void change(struct hidden *hidden, uint64_t word, uint64_t bits, bool hid
 
 	if (changed == 0)
 		return;
-	atomic_store_explicit(at, before ^ changed, memory_order_relaxed);
+	atomic_store_explicit(at, before ^ changed, memory_order_release);
 	/* Only this thread writes it, so it need not be one step. */
 	atomic_store_explicit(&hidden->count, hidden_count(hidden) + (hide ? count : 0 - count),
 			      memory_order_relaxed);
@@ -132,19 +180,29 @@ void hidden_clear(struct hidden *hidden, uint64_t position)
 	hidden_change(hidden, &position, 1, false);
 }
 
-void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t bits[HIDDEN_PAGE_BYTES])
+static bool is_full(const struct hidden_page *page)
 {
-	struct hidden_page *page = make_page(hidden, number);
+	for (uint32_t i = 0; i < WORDS; i++)
+		if (page->words[i] != UINT64_MAX)
+			return false;
+	return true;
+}
+
+void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t *bits)
+{
+	ASSERT(find_page(hidden, number) == NULL);
+	struct hidden_page *page = make_page(hidden, number, true);
 	uint64_t count = 0;
 
 	for (uint32_t i = 0; i < WORDS; i++) {
-		uint64_t word = bytes_le64(bits + (size_t)8 * i);
+		uint64_t word = bits == NULL ? UINT64_MAX : bytes_le64(bits + (size_t)8 * i);
 
-		ASSERT(page->words[i] == 0);
-		page->words[i] = word;
+		atomic_store_explicit(&page->words[i], word, memory_order_release);
 		count += (uint64_t)__builtin_popcountll(word);
 	}
 	hidden->count += count;
+	if (count == HIDDEN_PAGE_POSITIONS)
+		mark_full(hidden, page);
 }
 
 void hidden_take_changes(struct hidden *hidden, struct buffer *into)
@@ -156,24 +214,35 @@ void hidden_take_changes(struct hidden *hidden, struct buffer *into)
 			(struct hidden_change *)(void *)buffer_reserve(into, sizeof *taken);
 
 		taken->number = page->number;
+		taken->is_full = is_full(page);
 		for (uint32_t i = 0; i < WORDS; i++)
 			bytes_set_le64(taken->bits + (size_t)8 * i, page->words[i]);
 		into->size += sizeof *taken;
-		next = page->next_changed;
-		page->next_changed = NULL;
+		next = page->next;
+		page->next = NULL;
 		page->is_changed = false;
+		if (taken->is_full)
+			mark_full(hidden, page);
 	}
 	hidden->changed = NULL;
 }
 
 static uint64_t word_at(const struct hidden *hidden, uint64_t position)
 {
-	const struct hidden_page *page = find_page(hidden, position / HIDDEN_PAGE_POSITIONS);
+	uint64_t number = position / HIDDEN_PAGE_POSITIONS;
 
-	return page == NULL
-		       ? 0
-		       : atomic_load_explicit(&page->words[position % HIDDEN_PAGE_POSITIONS / 64],
-					      memory_order_relaxed);
+	for (;;) {
+		const struct hidden_page *page = find_page(hidden, number);
+
+		if (page == NULL || page == &full)
+			return page == NULL ? 0 : UINT64_MAX;
+		uint64_t uses = page->uses;
+		bool is_that = page->number == number;
+		uint64_t word = page->words[position % HIDDEN_PAGE_POSITIONS / 64];
+
+		if (is_that && page->uses == uses)
+			return word;
+	}
 }
 
 bool hidden_find(const struct hidden *hidden, uint64_t position)
@@ -204,7 +273,9 @@ static uint64_t next_below(void *at, unsigned level, uint64_t number)
 	if (at == NULL)
 		return UINT64_MAX;
 	if (level == 0)
-		return ((const struct hidden_page *)at)->number;
+		return number;
+	unsigned shift = (level - 1) * FANOUT_BITS;
+
 	for (uint32_t i = child_of(number, level - 1); i < FANOUT; i++) {
 		void *child = atomic_load_explicit(&((struct node *)at)->children[i],
 						   memory_order_acquire);
@@ -212,7 +283,7 @@ static uint64_t next_below(void *at, unsigned level, uint64_t number)
 
 		if (found != UINT64_MAX)
 			return found;
-		number = 0; /* the next child is behind it */
+		number = ((number >> shift) + 1) << shift; /* the first one of the next child */
 	}
 	return UINT64_MAX;
 }

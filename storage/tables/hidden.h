@@ -8,10 +8,12 @@
  *
  *   root ─► 1,024 nodes ─► … ─► pages of 8,192 positions, each made when its first bit is set
  *
- * A page that has changed is written by the next flush, in the transaction with what changed it (tables.h).
+ * A page that has changed is written by the next flush, in the transaction with what changed it (tables.h). If it has all its
+ * bits then, a mark takes its place, and its memory serves for another page. So what a retention has taken away whole costs a
+ * pointer for each page.
  *
- * Threads: one at a time changes bits, under the store's apply lock. Any may ask, without a lock. Nothing is freed before
- * hidden_close.
+ * Threads: one at a time changes bits, under the store's apply lock. Any may ask, without a lock: nothing is freed before
+ * hidden_close, and who finds that a page was used again meanwhile asks once more.
  */
 #ifndef STORAGE_HIDDEN_H
 #define STORAGE_HIDDEN_H
@@ -29,6 +31,7 @@ struct hidden {
 	_Atomic(void *) root;
 	atomic_uint_fast64_t count;
 	struct hidden_page *changed; /* since hidden_take_changes */
+	struct hidden_page *spare;   /* they were full */
 	struct hidden_page
 		*last; /* that was changed: the next change is mostly in it, too. NULL: none */
 };
@@ -36,6 +39,7 @@ struct hidden {
 /* A page as it is written: its number and its bits, little-endian. */
 struct hidden_change {
 	uint64_t number;
+	bool is_full; /* all bits are set */
 	uint8_t bits[HIDDEN_PAGE_BYTES];
 };
 
@@ -46,8 +50,8 @@ void hidden_close(struct hidden *hidden);
 void hidden_change(struct hidden *hidden, const uint64_t *positions, uint32_t count, bool hide);
 void hidden_set(struct hidden *hidden, uint64_t position);
 void hidden_clear(struct hidden *hidden, uint64_t position);
-/* A page as it was written. */
-void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t bits[HIDDEN_PAGE_BYTES]);
+/* A page as it was written. NULL: all its bits are set. */
+void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t *bits);
 /* Append the pages that changed since the last call (struct hidden_change). */
 void hidden_take_changes(struct hidden *hidden, struct buffer *into);
 

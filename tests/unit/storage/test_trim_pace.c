@@ -1,90 +1,11 @@
 /* When the trim passes through what is hidden again, how far, and in which steps. */
 #include "base/clock.h"
-#include "base/level.h"
-#include "storage/format/retention_record.h"
-#include "storage/store_inside.h"
 #include "storage/trim_inside.h"
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/kept.h"
 
 #include <unistd.h>
 
-#define HOUR   (3600 * INT64_C(1000000000))
 #define EVENTS 2000u
-
-struct kept {
-	struct feed_place place;
-	struct store *store;
-	uint64_t applied;
-	int64_t now;
-	bool tagged; /* each event has a tag of its own */
-};
-
-static void apply(struct kept *kept, const struct buffer *item)
-{
-	struct buffer items = {0};
-	struct apply_result result;
-	struct error error;
-
-	buffer_append_span(&items, buffer_span(item));
-	struct span body = feed_command(&items, 1, kept->now);
-	uint8_t *bytes = (uint8_t *)(uintptr_t)body.data;
-
-	buffer_close(&items);
-	command_header_set_level(bytes, LEVEL_ENDS);
-	assert_ok(
-		store_apply(kept->store, ++kept->applied, bytes, body.size, NULL, &result, &error));
-}
-
-static void keep_one(struct kept *kept)
-{
-	const struct retention retention = {.max_count = 1};
-	struct expectation any = {.kind = EXPECTATION_ANY, .written = true};
-	struct buffer text = {0}, item = {0};
-	struct record_fields fields;
-	uint8_t id[UUID_BYTES];
-
-	uuid7_generate(id);
-	retention_fields(RETENTION_CATEGORY, span_of_string("Sensor"), &retention, id, &text,
-			 &fields);
-	any.stream = fields.stream;
-	size_t offset = command_item_begin(&item);
-
-	command_item_add_expectation(&item, &any);
-	command_item_add_record(&item, &fields);
-	command_item_end(&item, offset);
-	apply(kept, &item);
-	buffer_close(&text);
-	buffer_close(&item);
-}
-
-static void append_to(struct kept *kept, const char *stream)
-{
-	struct feed_append append = feed_single(stream, kept->applied + 1);
-	struct buffer item = {0};
-	char tag[32];
-
-	snprintf(tag, sizeof tag, "tag:%llu", (unsigned long long)kept->applied);
-	append.events[0].tags[0] = span_of_string(tag);
-	append.events[0].tag_count = kept->tagged;
-	feed_item(&item, &append);
-	apply(kept, &item);
-	buffer_close(&item);
-}
-
-static void append(struct kept *kept)
-{
-	append_to(kept, "Sensor-1");
-}
-
-static void trim_all(struct kept *kept)
-{
-	struct error error;
-	bool again = true;
-
-	assert_ok(store_flush(kept->store, &error));
-	while (again)
-		assert_ok(store_trim(kept->store, &again, &error));
-}
 
 static int64_t rest_ms(const struct kept *kept)
 {
@@ -285,40 +206,6 @@ static void a_step_stays_small_when_a_flush_waits_or_lists_are_many(void **state
 	assert_int_equal(first_step_of_many(NULL, true), TRIM_CANDIDATES);
 }
 
-static uint64_t listed_in_category(struct kept *kept)
-{
-	struct tables_key key;
-	struct tables_row row;
-	struct error error;
-	struct kv_txn *txn;
-
-	assert_ok(kv_begin(kept->store->contents.kv, KV_READ, &txn, &error));
-	assert_ok(tables_get_row(txn, TABLES_CATEGORIES, span_of_string("Sensor"), &key, &row,
-				 &error));
-	kv_abort(txn);
-	return row.facts.version - row.facts.first_version + 1;
-}
-
-static void a_list_catches_up_when_its_first_event_has_gone(void **state)
-{
-	struct kept kept = {.now = HOUR};
-
-	(void)state;
-	feed_place_init(&kept.place, true);
-	kept.store = feed_store(&kept.place);
-	keep_one(&kept);
-	append_to(&kept, "Sensor-quiet");
-	append_many(&kept);
-	trim_all(&kept);
-	assert_int_equal(listed_in_category(&kept), 1 + MANY_EVENTS);
-	append_many(&kept);
-	append_to(&kept, "Sensor-quiet");
-	trim_all(&kept);
-	assert_in_range(listed_in_category(&kept), MANY_STREAMS, MANY_STREAMS + POSTING_COUNT_MAX);
-	store_close(kept.store);
-	feed_place_close(&kept.place);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -328,7 +215,6 @@ int main(void)
 		cmocka_unit_test(a_pass_ends_where_ids_still_count),
 		cmocka_unit_test(a_step_takes_more_of_many_streams),
 		cmocka_unit_test(a_step_stays_small_when_a_flush_waits_or_lists_are_many),
-		cmocka_unit_test(a_list_catches_up_when_its_first_event_has_gone),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
