@@ -2,8 +2,9 @@
 """Does the data folder stay as it is while streams have a retention? `make bench-retention SECONDS=3600`.
 
 Three nodes take events at a steady rate into 10,000 streams that keep their last twenty each, and as many that keep
-those of the last half hour. Every tenth stream has random ids. What the data folders take on the disk is printed every
-minute, with the slowest append of that minute.
+those of the last half hour. Every tenth stream has random ids. A hundred more fall silent after their first
+append, so that old events stay among those that go. What tables and raft log take on the disk is printed every minute,
+with the slowest append of that minute.
 
 An event's id is kept for an hour, so the folders grow for that long. The time of day of the nodes goes twelve times as
 fast: they settle within twelve minutes. The run fails when they grow by over a twentieth in the SECONDS after that.
@@ -26,6 +27,7 @@ from three_nodes import fast_clock, measure, new_id  # noqa: E402
 
 RETENTIONS = {"Counted": {"max_count": 20}, "Aged": {"max_age_s": 1800}}
 STREAMS, EVENT_BYTES, EVENTS_EACH = 10_000, 256, 10
+SILENT = 50  # streams of each retention
 GROWTH = 1.05
 CLOCK_FACTOR = 12
 SETTLED_SECONDS = 12 * 60  # the hour for the ids, and time to remove them
@@ -51,6 +53,18 @@ class Load:
         self.connection: Connection = cluster.leader().connect()
         for category, retention in RETENTIONS.items():
             self.connection.call("retention_put", {"category": category, **retention})
+            for number in range(SILENT):
+                self.append(f"{category}-silent{number}", random_ids=False)
+
+    def append(self, stream: str, random_ids: bool) -> float:
+        """How long it took."""
+        events: list[dict[str, Any]] = [
+            event(data=os.urandom(EVENT_BYTES), id=uuid.uuid4().bytes if random_ids else new_id())
+            for _ in range(EVENTS_EACH)
+        ]
+        sent = time.monotonic()
+        self.connection.call("append", {"writes": [{"stream": stream, "expected_version": "any", "events": events}]})
+        return time.monotonic() - sent
 
     def run(self, seconds: float) -> float:
         """The time of the slowest append."""
@@ -63,15 +77,7 @@ class Load:
             turn, which = divmod(self.appends, len(RETENTIONS))
             number = turn * 7919 % STREAMS
             stream = f"{list(RETENTIONS)[which]}-{number}"
-            events: list[dict[str, Any]] = [
-                event(data=os.urandom(EVENT_BYTES), id=new_id() if number % 10 else uuid.uuid4().bytes)
-                for _ in range(EVENTS_EACH)
-            ]
-            sent = time.monotonic()
-            self.connection.call(
-                "append", {"writes": [{"stream": stream, "expected_version": "any", "events": events}]}
-            )
-            slowest = max(slowest, time.monotonic() - sent)
+            slowest = max(slowest, self.append(stream, random_ids=number % 10 == 0))
             self.appends += 1
         return slowest
 
@@ -79,12 +85,13 @@ class Load:
 def watch(cluster: Cluster, load: Load, seconds: int) -> str | None:
     """What is wrong, if anything is."""
     begun, settled, last = time.monotonic(), 0, 0
-    print(f"{'min':>4} {'events':>12} {'MiB on the disk of each node':>36} {'slowest append':>16}")
+    print(f"{'min':>4} {'events':>12} {'MiB of each node: tables + log':>36} {'slowest append':>16}")
     while time.monotonic() - begun < SETTLED_SECONDS + seconds:
         slowest = load.run(60)
         passed = time.monotonic() - begun
         sizes = [disk_bytes(node.data) for node in cluster.nodes.values()]
-        shown = "".join(f"{size / (1 << 20):>12,.0f}" for size in sizes)
+        logs = [disk_bytes(os.path.join(node.data, "raft")) for node in cluster.nodes.values()]
+        shown = "".join(f"{(size - log) >> 20:>6} + {log >> 20:>3}" for size, log in zip(sizes, logs, strict=True))
         print(f"{passed / 60:>4.0f} {load.appends * EVENTS_EACH:>12,} {shown} {slowest * 1000:>13,.0f} ms", flush=True)
         last = max(sizes)
         if passed >= SETTLED_SECONDS and settled == 0:
