@@ -25,6 +25,7 @@ from ._address import Address, split_node
 from ._events import Event, Upcast
 from ._link import BAD_MESSAGE, RESPONSE, Link, Owner, Writer
 from ._node import FIRST_CALL, HELLO, Call, Node
+from ._secure import Untrusted
 
 if TYPE_CHECKING:
     from ._subscription import Subscription
@@ -103,7 +104,7 @@ class Machine:
             try:
                 data = link.secure.receive(data)
             except OSError as error:
-                self.lost(link, str(error))
+                self.lost(link, str(error), untrusted=isinstance(error, Untrusted))
                 return
             self.changed[link] = None  # a handshake answers
         try:
@@ -118,10 +119,14 @@ class Machine:
             if not link.closed:
                 link.owner.broken("what it sent is no message of annal")
 
-    def lost(self, link: Link, why: str) -> None:
+    def lost(self, link: Link, why: str, untrusted: bool = False) -> None:
         """The connection ended, or could not be made."""
-        if not link.closed:
-            link.owner.broken(why)
+        if link.closed:
+            return
+        link.owner.broken(why)
+        if untrusted and isinstance(link.owner, Node):
+            link.owner.untrusted = True
+            self._give_up_if_none_is_trusted()
 
     # ---- nodes ----
 
@@ -179,6 +184,12 @@ class Machine:
         for call in list(self.waiting) if refuses_everywhere(greeting_error) else ():
             del self.waiting[call]
             call.finish(error=errors.of_answer(greeting_error))
+
+    def _give_up_if_none_is_trusted(self) -> None:
+        """That does not mend itself."""
+        for call in list(self.waiting) if all(node.untrusted for node in self.nodes) else ():
+            del self.waiting[call]
+            call.finish(error=errors.Unavailable(f"no node is trusted: {self.problems()}"))
 
     def problems(self) -> str:
         return ", ".join(node.describe() for node in self.nodes)

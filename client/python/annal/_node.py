@@ -107,6 +107,7 @@ class Node(Owner):
         self.silent = False  # it owed an answer at the deadline of a call: others are asked first
         self.pinged = 0.0
         self.problem = ""  # why it was closed last
+        self.untrusted = False  # that was its certificate
 
     def usable(self) -> bool:
         return self.link is not None or self.retry_at <= self.machine.now
@@ -137,6 +138,7 @@ class Node(Owner):
         self.greeted = True
         self.failures = 0
         self.problem = ""
+        self.untrusted = False
         self.features = frozenset(answer.get("features") or ())
         self.version = str(answer.get("version"))
         self.message_bytes_max = (answer.get("limits") or {}).get("max_message", MESSAGE_BYTES_MAX)
@@ -150,7 +152,7 @@ class Node(Owner):
         if self.link is not None:
             machine.close(self.link)
             self.link = None
-        self.greeted = self.owes = self.silent = False
+        self.greeted = self.owes = self.silent = self.untrusted = False
         first, most = RETRY_SECONDS
         self.retry_at = machine.now + min(first * 2 ** min(self.failures, 6), most)
         self.failures += 1

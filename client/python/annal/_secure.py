@@ -64,6 +64,10 @@ class Trust:
         return Secure(self, host)
 
 
+class Untrusted(OSError):
+    """The node's certificate is refused."""
+
+
 class Secure:
     """One connection. What is sent before the node is known waits for that."""
 
@@ -88,7 +92,7 @@ class Secure:
         if self._trust.known:
             shown = hashlib.sha256(self._tls.getpeercert(binary_form=True) or b"").hexdigest()
             if shown not in self._trust.known:
-                raise OSError(
+                raise Untrusted(
                     f"the node shows the certificate {FINGERPRINT}{shown}, which is not that of this cluster: compare "
                     "with annald --print-connection there"
                 )
@@ -103,14 +107,14 @@ class Secure:
             self.out += self._to_node.read()
 
     def receive(self, data: bytes) -> bytes:
-        """What the node says by that; OSError when it is not to be trusted, or has ended the connection."""
+        """What the node says by that; Untrusted, or another OSError when it has ended the connection."""
         self._from_node.write(data)
         try:
             if not self._open:
                 self._shake_hands()
             return self._read() if self._open else b""
         except ssl.SSLCertVerificationError as error:
-            raise OSError(_sentence(error)) from error
+            raise Untrusted(_sentence(error)) from error
         except ssl.SSLError as error:
             if error.reason == "WRONG_VERSION_NUMBER":
                 raise OSError("the node does not encrypt: begin the address by annal://") from error

@@ -119,8 +119,13 @@ export class Machine {
   }
 
   /** The connection ended, or could not be made. */
-  lost(link: Link, why: string): void {
-    if (!link.closed) link.owner.broken(why);
+  lost(link: Link, why: string, untrusted = false): void {
+    if (link.closed) return;
+    link.owner.broken(why);
+    if (untrusted && link.owner instanceof Node) {
+      link.owner.untrusted = true;
+      this.giveUpIfNoneIsTrusted();
+    }
   }
 
   // ---- nodes ----
@@ -177,6 +182,14 @@ export class Machine {
     const calls = [...this.waiting];
     this.waiting.clear();
     for (const call of calls) call.fail(errorOfAnswer(greetingError));
+  }
+
+  /** That does not mend itself. */
+  private giveUpIfNoneIsTrusted(): void {
+    if (!this.nodes.every((node) => node.untrusted)) return;
+    const calls = [...this.waiting];
+    this.waiting.clear();
+    for (const call of calls) call.fail(new Unavailable(`no node is trusted: ${this.problems()}`));
   }
 
   private problems(): string {

@@ -93,6 +93,7 @@ export class Node implements Owner {
   silent = false; // it owed an answer at the deadline of a call: others are asked first
   private pinged = 0;
   private problem = ""; // why it was closed last
+  untrusted = false; // that was its certificate
 
   constructor(
     private readonly machine: Machine,
@@ -129,6 +130,7 @@ export class Node implements Owner {
     this.greeted = true;
     this.failures = 0;
     this.problem = "";
+    this.untrusted = false;
     this.features = new Set(Array.isArray(answer.features) ? answer.features : []);
     this.version = String(answer.version);
     const limits = answer.limits as { max_message?: unknown } | null | undefined;
@@ -147,7 +149,7 @@ export class Node implements Owner {
       machine.close(this.link);
       this.link = null;
     }
-    this.greeted = this.owes = this.silent = false;
+    this.greeted = this.owes = this.silent = this.untrusted = false;
     this.retryAt = machine.now + Math.min(RETRY_MS[0] * 2 ** Math.min(this.failures, 6), RETRY_MS[1]);
     this.failures += 1;
     this.problem = why;

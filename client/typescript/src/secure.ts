@@ -36,8 +36,31 @@ function certificatesIn(path: string): string[] {
   return found;
 }
 
+const OTHER_CLUSTER = "ANNAL_OTHER_CLUSTER";
+const UNSIGNED = [
+  "DEPTH_ZERO_SELF_SIGNED_CERT",
+  "SELF_SIGNED_CERT_IN_CHAIN",
+  "UNABLE_TO_GET_ISSUER_CERT_LOCALLY",
+  "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
+];
+const UNTRUSTED = [
+  ...UNSIGNED,
+  OTHER_CLUSTER,
+  "CERT_HAS_EXPIRED",
+  "CERT_NOT_YET_VALID",
+  "ERR_TLS_CERT_ALTNAME_INVALID",
+];
+
+/** Whether a connection was not made since the node's certificate is refused. */
+export function isUntrusted(error: NodeJS.ErrnoException): boolean {
+  return UNTRUSTED.includes(error.code ?? "");
+}
+
 /** Why a connection was not made, as a sentence. */
 export function whyNot(error: NodeJS.ErrnoException): string {
+  if (UNSIGNED.includes(error.code ?? "")) {
+    return `nobody who is trusted has signed the node's certificate (${error.message}): name it by ca= (annald --print-connection prints the address)`;
+  }
   switch (error.code) {
     case "CERT_HAS_EXPIRED":
     case "CERT_NOT_YET_VALID":
@@ -48,11 +71,6 @@ export function whyNot(error: NodeJS.ErrnoException): string {
       return "the node does not encrypt: begin the address by annal://";
     case "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED":
       return "this port is for the nodes of the cluster: name the one of client-listen";
-    case "DEPTH_ZERO_SELF_SIGNED_CERT":
-    case "SELF_SIGNED_CERT_IN_CHAIN":
-    case "UNABLE_TO_GET_ISSUER_CERT_LOCALLY":
-    case "UNABLE_TO_VERIFY_LEAF_SIGNATURE":
-      return `nobody who is trusted has signed the node's certificate (${error.message}): name it by ca= (annald --print-connection prints the address)`;
     default:
       return error.message || error.code || "the connection broke";
   }
@@ -95,11 +113,8 @@ export class Trust {
         known();
         return;
       }
-      socket.destroy(
-        new Error(
-          `the node shows the certificate ${FINGERPRINT}${shown}, which is not that of this cluster: compare with annald --print-connection there`,
-        ),
-      );
+      const message = `the node shows the certificate ${FINGERPRINT}${shown}, which is not that of this cluster: compare with annald --print-connection there`;
+      socket.destroy(Object.assign(new Error(message), { code: OTHER_CLUSTER }));
     });
     socket.setNoDelay(true);
     return socket;

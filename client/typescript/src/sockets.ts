@@ -7,7 +7,7 @@ import type { Batch } from "./events.js";
 import type { Link } from "./link.js";
 import type { Machine } from "./machine.js";
 import { type Call, CLOSED } from "./node.js";
-import { whyNot } from "./secure.js";
+import { isUntrusted, whyNot } from "./secure.js";
 import { Subscription } from "./subscription.js";
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -90,14 +90,16 @@ export class Sockets {
     link.trusted = trust === undefined;
     const socket: Socket = trust ? trust.connect(host, port, known) : connect({ host, port, noDelay: true });
     let why = CLOSED;
+    let untrusted = false;
     this.sockets.add(socket);
     socket.on("data", (data: Buffer) => this.tell(() => this.machine.received(link, data)));
     socket.on("error", (error) => {
       why = whyNot(error) || why;
+      untrusted ||= isUntrusted(error);
     });
     socket.on("close", () => {
       this.sockets.delete(socket);
-      this.tell(() => this.machine.lost(link, why));
+      this.tell(() => this.machine.lost(link, why, untrusted));
     });
     if (!this.awake) socket.unref();
     return socket;

@@ -51,7 +51,7 @@ class EncryptionTest(unittest.TestCase):
     def test_others_are_refused_by_a_sentence(self):
         for ca, words in (("sha256:" + "0" * 64, "shows the certificate sha256:"), ("", "nobody who is trusted")):
             with self.subTest(ca=ca), annal.connect(self.with_ca(ca)) as store:
-                self.assertRaisesRegex(annal.Unavailable, words, store.head)
+                self.assertRaisesRegex(annal.Unavailable, f"no node is trusted.*{words}", store.head)
         with annal.connect(self.with_ca("").replace("annals:", "annal:").replace("&ca=", "")) as store:
             self.assertRaisesRegex(annal.AnnalError, "annals://", store.head)
 

@@ -47,8 +47,11 @@ describe("encryption", () => {
   it("knows the cluster by its file, too", () => headOf(withCa(key)));
 
   it("refuses others by a sentence", async () => {
-    await assert.rejects(headOf(withCa(`sha256:${"0".repeat(64)}`)), /shows the certificate sha256:/);
-    await assert.rejects(headOf(withCa("")), /nobody who is trusted/);
+    await assert.rejects(
+      headOf(withCa(`sha256:${"0".repeat(64)}`)),
+      /no node is trusted.*shows the certificate sha256:/,
+    );
+    await assert.rejects(headOf(withCa("")), /no node is trusted.*nobody who is trusted/);
     await assert.rejects(headOf(withCa("").replace("annals:", "annal:").replace("&ca=", "")), /annals:\/\//);
   });
 
