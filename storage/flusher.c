@@ -19,12 +19,6 @@
 /* Until it is looked again whether what was erased can be removed, or scrubbed. */
 #define ERASING_MS 1000
 #define HASTE_NS   200000 /* so often a step looks whether it holds up a flush */
-/*
- * The tail, in hundredths of its mark. A busy node begins no step beyond EARLY: it would end small for the flush. Beyond URGENT
- * the tail could be full before that flush has ended.
- */
-#define TAIL_EARLY  50
-#define TAIL_URGENT 160
 
 struct flusher {
 	struct flusher_options options;
@@ -88,13 +82,11 @@ static bool is_requested(const struct flusher *flusher, const struct store_statu
 	return flusher->requested > flusher->durable && status->applied_index >= flusher->requested;
 }
 
-/* Milliseconds until a flush is due. 0: now; -1: there is no reason to flush. The lock is held. */
-static int64_t due_in_ms(const struct flusher *flusher)
+/* Milliseconds until a flush is due. 0: now; -1: there is no reason to flush. *status: what that goes by. The lock is held. */
+static int64_t due_in_ms(const struct flusher *flusher, struct store_status *status)
 {
-	struct store_status status;
-
-	store_get_status(flusher->options.store, &status);
-	if (status.tail_bytes >= flusher->options.tail_bytes || is_requested(flusher, &status))
+	store_get_status(flusher->options.store, status);
+	if (status->tail_bytes >= flusher->options.tail_bytes || is_requested(flusher, status))
 		return 0;
 	if (flusher->changed_ms == 0)
 		return -1;
@@ -116,7 +108,8 @@ static bool waits_in_vain(struct flusher *flusher)
 static void wait_for_reason(struct flusher *flusher)
 {
 	for (;;) {
-		int64_t due_ms = due_in_ms(flusher);
+		struct store_status status;
+		int64_t due_ms = due_in_ms(flusher, &status);
 
 		if (flusher->stopping || due_ms == 0 || store_wants_scrub(flusher->options.store))
 			return;
@@ -175,23 +168,21 @@ static void flush_now(struct flusher *flusher)
 	pthread_cond_broadcast(&flusher->done);
 }
 
-static bool tail_has(const struct flusher *flusher, uint64_t percent)
+static uint64_t tail_percent(const struct flusher *flusher, const struct store_status *status)
 {
-	struct store_status status;
-
-	store_get_status(flusher->options.store, &status);
-	return status.tail_bytes * 100 >= flusher->options.tail_bytes * percent;
+	return status->tail_bytes * 100 / flusher->options.tail_bytes;
 }
 
 /* Leaves the processor and the disk to others for a while after a step. False: a flush comes before the next one. */
 static bool rest(struct flusher *flusher)
 {
 	for (bool has_waited = false;; has_waited = true) {
-		int64_t now_ms = clock_monotonic_ms(), due_ms = due_in_ms(flusher);
+		struct store_status status;
+		int64_t now_ms = clock_monotonic_ms(), due_ms = due_in_ms(flusher, &status);
 		int64_t left_ms = pace_rest_ms(&flusher->pace, now_ms);
 
-		if (has_waited && due_ms >= 0 && pace_is_busy(&flusher->pace, now_ms) &&
-		    tail_has(flusher, TAIL_EARLY))
+		if (has_waited && due_ms >= 0 &&
+		    pace_awaits_flush(&flusher->pace, tail_percent(flusher, &status), now_ms))
 			return false;
 		if (due_ms == 0 || left_ms == 0 || flusher->stopping)
 			return left_ms == 0;
@@ -202,18 +193,16 @@ static bool rest(struct flusher *flusher)
 	}
 }
 
-/* On a busy node a flush that is due for its age, or for a snapshot, can wait for the step. */
-static enum pace_haste find_haste(struct flusher *flusher)
+static enum pace_haste find_haste(struct flusher *flusher, int64_t now_ms)
 {
-	bool is_busy = pace_is_busy(&flusher->pace, clock_monotonic_ms());
+	struct store_status status;
 
 	pthread_mutex_lock(&flusher->lock);
-	bool stopping = flusher->stopping;
-	bool is_due = is_busy ? tail_has(flusher, 100) : due_in_ms(flusher) == 0;
+	bool stopping = flusher->stopping, is_due = due_in_ms(flusher, &status) == 0;
 	pthread_mutex_unlock(&flusher->lock);
-	if (stopping || tail_has(flusher, TAIL_URGENT))
-		return PACE_URGENT;
-	return is_due ? PACE_ENDING : flusher->pace.haste;
+	return stopping ? PACE_URGENT
+			: pace_find_haste(&flusher->pace, tail_percent(flusher, &status), is_due,
+					  now_ms);
 }
 
 /* Called by a step of a trim. False: it should end soon. */
@@ -223,7 +212,7 @@ static bool breathe(void *arg)
 	int64_t now_ns = clock_monotonic_ns();
 
 	if (flusher->pace.haste != PACE_URGENT && now_ns - flusher->haste_ns >= HASTE_NS) {
-		flusher->pace.haste = find_haste(flusher);
+		flusher->pace.haste = find_haste(flusher, now_ns / 1000000);
 		flusher->haste_ns = now_ns;
 	}
 	pace_breathe(&flusher->pace, now_ns);
@@ -252,6 +241,7 @@ static void take_steps(struct flusher *flusher)
 {
 	struct store *store = flusher->options.store;
 	bool trims = store_wants_trim(store), scrubs = store_wants_scrub(store);
+	struct store_status status;
 	struct error error;
 
 	while ((trims || scrubs) && !flusher->failed && rest(flusher) && !flusher->stopping) {
@@ -269,7 +259,7 @@ static void take_steps(struct flusher *flusher)
 		if (rc != 0)
 			pthread_cond_broadcast(&flusher->done);
 		end_step(flusher, trims, scrubs);
-		if (due_in_ms(flusher) == 0)
+		if (due_in_ms(flusher, &status) == 0)
 			return;
 	}
 }

@@ -33,6 +33,12 @@
  */
 #define BUSY_RECORDS 4096
 #define BUSY_MS      4000
+/*
+ * The tail, in hundredths of its mark. A busy node begins no step beyond EARLY: it would end small for the flush. Beyond URGENT
+ * the tail could be full before that flush has ended.
+ */
+#define TAIL_EARLY  50
+#define TAIL_URGENT 160
 
 /* ---- between steps ---- */
 
@@ -58,7 +64,23 @@ int64_t pace_rest_ms(const struct pace *pace, int64_t now_ms)
 	return is_behind || now_ms >= pace->rested_ms ? 0 : pace->rested_ms - now_ms;
 }
 
+bool pace_awaits_flush(const struct pace *pace, uint64_t tail_percent, int64_t now_ms)
+{
+	return pace_is_busy(pace, now_ms) && tail_percent >= TAIL_EARLY;
+}
+
 /* ---- one step ---- */
+
+/* On a busy node a flush that is due for its age, or for a snapshot, can wait for the step. */
+enum pace_haste pace_find_haste(const struct pace *pace, uint64_t tail_percent, bool flush_is_due,
+				int64_t now_ms)
+{
+	if (tail_percent >= TAIL_URGENT)
+		return PACE_URGENT;
+	bool ends = pace_is_busy(pace, now_ms) ? tail_percent >= 100 : flush_is_due;
+
+	return ends ? PACE_ENDING : pace->haste;
+}
 
 void pace_begin_step(struct pace *pace, int64_t now_ns)
 {

@@ -47,8 +47,12 @@ void pace_note_flush(struct pace *pace, uint64_t flushed, int64_t now_ms);
 bool pace_is_busy(const struct pace *pace, int64_t now_ms);
 /* Until the next step may begin. 0: now. */
 int64_t pace_rest_ms(const struct pace *pace, int64_t now_ms);
+/* True: the next step begins only after the next flush. `tail_percent`: of the size at which that is due. */
+bool pace_awaits_flush(const struct pace *pace, uint64_t tail_percent, int64_t now_ms);
 
 void pace_begin_step(struct pace *pace, int64_t now_ns);
+enum pace_haste pace_find_haste(const struct pace *pace, uint64_t tail_percent, bool flush_is_due,
+				int64_t now_ms);
 /* Between two pieces of its work. May sleep. */
 void pace_breathe(struct pace *pace, int64_t now_ns);
 void pace_end_step(struct pace *pace, const struct pace_step *step, int64_t now_ns);

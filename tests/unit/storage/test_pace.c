@@ -125,6 +125,33 @@ static void a_small_flush_leaves_a_node_busy(void **state)
 	assert_false(pace_is_busy(&paced.pace, paced.now_ms + 10000));
 }
 
+static void only_a_busy_node_leaves_half_a_tail_to_the_flush(void **state)
+{
+	struct paced paced = {.now_ms = BEGUN_MS};
+
+	(void)state;
+	assert_false(pace_awaits_flush(&paced.pace, 90, paced.now_ms));
+	flush(&paced, BUSY);
+	assert_false(pace_awaits_flush(&paced.pace, 40, paced.now_ms));
+	assert_true(pace_awaits_flush(&paced.pace, 60, paced.now_ms));
+}
+
+static void a_step_hastens_as_the_tail_grows(void **state)
+{
+	struct paced paced = {.now_ms = BEGUN_MS};
+	struct pace *pace = &paced.pace;
+
+	(void)state;
+	assert_int_equal(pace_find_haste(pace, 10, false, paced.now_ms), PACE_CALM);
+	assert_int_equal(pace_find_haste(pace, 10, true, paced.now_ms), PACE_ENDING);
+	flush(&paced, BUSY);
+	assert_int_equal(pace_find_haste(pace, 90, true, paced.now_ms), PACE_CALM);
+	assert_int_equal(pace_find_haste(pace, 110, true, paced.now_ms), PACE_ENDING);
+	assert_int_equal(pace_find_haste(pace, 170, true, paced.now_ms), PACE_URGENT);
+	pace->haste = PACE_ENDING;
+	assert_int_equal(pace_find_haste(pace, 10, false, paced.now_ms), PACE_ENDING);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -134,6 +161,8 @@ int main(void)
 		cmocka_unit_test(what_went_in_quiet_times_does_not_put_off_removal_for_long),
 		cmocka_unit_test(a_step_sleeps_only_on_a_quiet_node_where_no_flush_waits),
 		cmocka_unit_test(a_small_flush_leaves_a_node_busy),
+		cmocka_unit_test(only_a_busy_node_leaves_half_a_tail_to_the_flush),
+		cmocka_unit_test(a_step_hastens_as_the_tail_grows),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
