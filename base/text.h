@@ -4,6 +4,12 @@
 
 #include "base/span.h"
 
+/*
+ * Nobody writes this stream. Whoever has logged in may list it, to learn how far the store is, and operators may ask whether an
+ * append could check it.
+ */
+#define TEXT_READY_STREAM "annal-ready"
+
 bool text_is_utf8(struct span text); /* well-formed: no surrogates, no overlong forms */
 
 /* NULL when the name is allowed, else what is wrong with it, as the end of a sentence. */

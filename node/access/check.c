@@ -122,9 +122,6 @@ static bool refuse_category(struct request *request, enum method_needs verb)
 
 /* ---- what takes no verb of its own ---- */
 
-/* Nobody writes it: `annal ready` and others ask for it, to learn how far the store is and whether it takes appends. */
-#define READY_STREAM "annal-ready"
-
 static bool asks_how_far_the_store_is(const struct request *request)
 {
 	const struct arguments *arguments = &request->arguments;
@@ -132,7 +129,8 @@ static bool asks_how_far_the_store_is(const struct request *request)
 
 	return request->method->needs == NEEDS_READ &&
 	       (request->method->flags & METHOD_LISTS) != 0 &&
-	       find_text(arguments, "prefix", &prefix) && span_equal_string(prefix, READY_STREAM) &&
+	       find_text(arguments, "prefix", &prefix) &&
+	       span_equal_string(prefix, TEXT_READY_STREAM) &&
 	       !arguments_find(arguments, "category", &raw);
 }
 
@@ -153,7 +151,7 @@ static bool asks_whether_appends_are_taken(const struct arguments *arguments)
 
 	return msgpack_read_array(&reader, &count) && count == 1 &&
 	       msgpack_read_raw(&reader, &map) && arguments_index(&check, map) &&
-	       find_text(&check, "stream", &stream) && span_equal_string(stream, READY_STREAM);
+	       find_text(&check, "stream", &stream) && span_equal_string(stream, TEXT_READY_STREAM);
 }
 
 /* Or ends a subscription to one, which has a number alone. */

@@ -2,6 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/msgpack.h"
+#include "base/text.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
@@ -41,7 +42,7 @@ static enum annal_code try_append(struct annal_client *client)
 	msgpack_write_array(&params, 1);
 	msgpack_write_map(&params, 2);
 	msgpack_write_string(&params, "stream");
-	msgpack_write_string(&params, TOOL_READY_STREAM);
+	msgpack_write_string(&params, TEXT_READY_STREAM);
 	msgpack_write_string(&params, "expected_version");
 	msgpack_write_string(&params, "no_stream");
 	enum annal_code code = annal_call(client, ANNAL_TARGET_READ, "append",

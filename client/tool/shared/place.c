@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/msgpack.h"
+#include "base/text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/json.h"
 #include "client/tool/shared/time.h"
@@ -61,7 +62,7 @@ enum annal_code tool_find_end(struct annal_client *client, uint32_t timeout_ms, 
 	buffer_init(&params);
 	msgpack_write_map(&params, timeout_ms > 0 ? 4 : 3);
 	msgpack_write_string(&params, "prefix");
-	msgpack_write_string(&params, TOOL_READY_STREAM);
+	msgpack_write_string(&params, TEXT_READY_STREAM);
 	msgpack_write_string(&params, "limit");
 	msgpack_write_u64(&params, 1);
 	msgpack_write_string(&params, "consistency");

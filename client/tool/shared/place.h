@@ -24,9 +24,6 @@ void tool_take_time(struct argp_state *state, const char *option, const char *te
 enum annal_code tool_place_find(struct annal_client *client, const struct tool_place *place,
 				uint64_t *position);
 
-/* Nobody writes this stream. Whoever has logged in may list it, and operators may ask whether an append could check it. */
-#define TOOL_READY_STREAM "annal-ready"
-
 /* The last position of all that was acknowledged, once the node that is asked has it. `timeout_ms` 0: that of the client. */
 enum annal_code tool_find_end(struct annal_client *client, uint32_t timeout_ms, uint64_t *position);
 
