@@ -106,6 +106,7 @@ static int add_hole(struct trim *trim, uint64_t last, uint64_t hash_after)
 {
 	int rc = block_builder_fits_hole(&trim->builder, last) ? 0 : put_block(trim);
 
+	trim_note_hole(trim, trim->builder.next_position, last);
 	if (rc == 0)
 		block_builder_add_hole(&trim->builder, last, hash_after);
 	return rc;
@@ -370,6 +371,7 @@ static int write_all(struct trim *trim)
 	if (rc == 0)
 		rc = forget_waiting(trim);
 	block_reader_close(&trim->ahead);
+	trim_find_empty_pages(trim);
 	trim->state->horizon = trim->state->position;
 	if (trim->took_last)
 		trim->state->last_block = trim->last_put;
@@ -456,6 +458,7 @@ static int trim_once(struct kv *kv, struct tables_state *state, struct trim_pass
 		map_close(&trim.touched[kind]);
 	block_builder_close(&trim.builder);
 	buffer_close(&trim.value);
+	buffer_close(&trim.holes);
 	buffer_close(&trim.emptied);
 	buffer_close(&trim.waiting);
 	buffer_close(&trim.streams);
@@ -526,7 +529,8 @@ bool store_is_erasing(struct store *store)
 	return erasures_next(&store->contents.erasures) != NULL;
 }
 
-static int trim_locked(struct store *store, bool *again, struct error *error)
+static int trim_locked(struct store *store, struct buffer *empty_pages, bool *again,
+		       struct error *error)
 {
 	struct tables_state state = store->durable;
 	struct trim_pass *pass = &store->trim_pass;
@@ -534,6 +538,7 @@ static int trim_locked(struct store *store, bool *again, struct error *error)
 	pass->hidden = &store->contents.hidden;
 	pass->erasures = &store->contents.erasures;
 	pass->waiting = &store->contents.waiting;
+	pass->empty_pages = empty_pages;
 	pass->waits = &store->flush_waits;
 	if (pass->begun_ms == 0) {
 		pass->begun_ms = clock_monotonic_ms();
@@ -552,6 +557,7 @@ static int trim_locked(struct store *store, bool *again, struct error *error)
 		pass->begun_ms = clock_monotonic_ms();
 	end_pass(store);
 	pthread_mutex_lock(&store->apply_lock);
+	trim_fill_pages(&store->contents.hidden, buffer_span(empty_pages));
 	pthread_rwlock_wrlock(&store->contents.tail.lock);
 	store->durable = state;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
@@ -567,14 +573,17 @@ void store_rest_in_trim(struct store *store, bool (*rest)(void *arg), void *arg)
 
 int store_trim(struct store *store, bool *again, struct error *error)
 {
+	struct buffer empty_pages;
 	int rc = 0;
 
 	*again = false;
+	buffer_init(&empty_pages);
 	pthread_mutex_lock(&store->flush_lock);
 	/* A flush that failed must be repeated first, because the state that it writes is from before this trim. */
 	if (atomic_load(&store->trim_holds) == 0 && store->contents.tail.frozen == NULL)
-		rc = trim_locked(store, again, error);
+		rc = trim_locked(store, &empty_pages, again, error);
 	pthread_mutex_unlock(&store->flush_lock);
+	buffer_close(&empty_pages);
 	return rc;
 }
 

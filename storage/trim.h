@@ -52,6 +52,8 @@ struct trim_pass {
 	const struct hidden *hidden;
 	struct erasures *erasures;
 	const struct waiting_ids *waiting;
+	struct buffer *
+		empty_pages; /* u64: pages of `hidden` that the last step has left without a record */
 	bool (*rest)(void *arg); /* see store_rest_in_trim */
 	void *rest_arg;
 	const atomic_uint_fast32_t *waits; /* no rest while it is not 0 */

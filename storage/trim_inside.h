@@ -65,9 +65,10 @@ struct trim {
 		ahead; /* `ahead` reads the blocks behind the one that is rewritten */
 	struct block_builder builder;
 	struct buffer value;
-	bool took_last;    /* the last block of the table went into the builder */
-	uint64_t last_put; /* first position of the block that was put last */
-	size_t written;    /* bytes of blocks, and of pages that lose a random id */
+	struct buffer holes; /* the long ones, see trim_hidden.c */
+	bool took_last;      /* the last block of the table went into the builder */
+	uint64_t last_put;   /* first position of the block that was put last */
+	size_t written;      /* bytes of blocks, and of pages that lose a random id */
 
 	/* The run whose entry in table time was dropped and not replaced yet; 0: there is none. */
 	uint64_t open_run; /* number + 1 */
@@ -105,6 +106,11 @@ void trim_touch(struct trim *trim, struct span record, bool tags_only);
 int trim_drop_listed(struct trim *trim);
 /* After the blocks: the lists of all that was touched. */
 int trim_clean_lists(struct trim *trim);
+/* These positions are a hole in a block that is written. They come in their order. */
+void trim_note_hole(struct trim *trim, uint64_t first, uint64_t last);
+/* After the blocks: into pass->empty_pages. Their bits are set after the commit, under the apply lock. */
+void trim_find_empty_pages(struct trim *trim);
+void trim_fill_pages(struct hidden *hidden, struct span numbers);
 int trim_damaged_at(struct trim *trim, uint64_t position);
 /* Its chunk may lie in the row that it replaces. */
 int trim_put_row(struct trim *trim, enum tables_list kind, const struct tables_key *key,

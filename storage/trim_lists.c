@@ -21,12 +21,14 @@
 #define CATCH_UP_PART 2
 /*
  * A thinning looks at so many positions at most, and at so many on average for each one that has died. So it keeps up as long as
- * no more than half a million events stay in the old part of a list.
+ * no more than a quarter of a million events stay in the old part of a list, and writes no more than the blocks of a step may.
  */
-#define THIN_LOOKS_MAX     (UINT64_C(1) << 20)
-#define THIN_LOOKS_EACH    2
+#define THIN_LOOKS_MAX     (3 * TRIM_CANDIDATES_MAX)
+#define THIN_LOOKS_EACH    3
 #define THIN_LOOKS_AT_ONCE 64 /* between two rests */
-#define THIN_DEAD_PART     8  /* with less of them dead, or less than a chunk, nothing is written */
+#define THIN_BLOCKS_MAX                                                                            \
+	1024 /* that a step reads for it while a flush waits: they may have to come from the disk */
+#define THIN_DEAD_PART 8 /* with less of them dead, or less than a chunk, nothing is written */
 
 static void touch(struct trim *trim, enum tables_list kind, struct span name)
 {
@@ -64,8 +66,8 @@ struct cleaning {
 	struct trim *trim;
 	enum tables_list kind;
 	struct block_reader blocks;
-	int64_t beyond;   /* positions that may still go, see CATCH_UP_PART */
-	uint64_t looks;   /* of all thinnings */
+	int64_t beyond;       /* positions that may still go, see CATCH_UP_PART */
+	uint64_t blocks_read; /* by all thinnings */
 	size_t candidate; /* behind the one that was found last: often the next one of the list */
 	uint32_t count;   /* of the chunk that was unpacked last */
 	uint64_t positions[POSTING_COUNT_MAX];
@@ -205,10 +207,11 @@ static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64
 static bool has_turn(const struct cleaning *cleaning, const struct tables_row *row, uint64_t died)
 {
 	const struct trim *trim = cleaning->trim;
-	const uint64_t lot[] = {row->number, trim->pass->removed, trim->state->position};
+	const uint64_t lot[] = {cleaning->kind, row->number, trim->pass->removed,
+				trim->state->position};
 	uint64_t listed = row->facts.version - row->facts.first_version + 1;
 
-	return listed > POSTING_COUNT_MAX && cleaning->looks < 2 * THIN_LOOKS_MAX &&
+	return listed > POSTING_COUNT_MAX &&
 	       hash64(lot, sizeof lot) % (listed < THIN_LOOKS_MAX ? listed : THIN_LOOKS_MAX) <
 		       died * THIN_LOOKS_EACH;
 }
@@ -218,11 +221,13 @@ static int keep_living(struct cleaning *cleaning, struct buffer *living)
 	int rc = 0;
 
 	for (uint32_t i = 0; rc == 0 && i < cleaning->count; i++) {
+		uint64_t block = cleaning->blocks.block.first_position;
 		bool dead;
 
 		if (i % THIN_LOOKS_AT_ONCE == 0)
 			trim_rest(cleaning->trim);
 		rc = is_dead(cleaning, cleaning->positions[i], &dead);
+		cleaning->blocks_read += cleaning->blocks.block.first_position != block;
 		if (!dead)
 			buffer_append(living, &cleaning->positions[i], sizeof(uint64_t));
 	}
@@ -244,11 +249,11 @@ static int find_living(struct cleaning *cleaning, const struct tables_row *row,
 	while (rc == 0 && *end < open_ordinal && *end - row->facts.first_version < THIN_LOOKS_MAX) {
 		rc = load_chunk(cleaning, row, *end);
 		if (rc != 0 || cleaning->positions[0] > last ||
-		    *end + cleaning->count > row->facts.version)
+		    *end + cleaning->count > row->facts.version ||
+		    (trim->hurries && cleaning->blocks_read >= THIN_BLOCKS_MAX))
 			break;
 		rc = keep_living(cleaning, living);
 		*end += cleaning->count;
-		cleaning->looks += cleaning->count;
 	}
 	return rc;
 }

@@ -1,6 +1,6 @@
 /*
  * Taking closed chunks off the front of a list, in a write transaction. The flush and the trim do
- * so, and put back the positions that are to stay.
+ * so, and put back the positions that are to stay, before those that were not taken.
  */
 #ifndef STORAGE_CHUNKS_H
 #define STORAGE_CHUNKS_H

@@ -90,8 +90,8 @@ void erasures_add(struct erasures *erasures, const struct record *record,
 	erasure->replacement = memory_copy(asked->replacement.data, asked->replacement.size);
 	erasure->replacement_bytes = asked->replacement.size;
 	read_places(erasure, asked, snapshots);
-	note_events(erasures, asked);
 	if (is_done) {
+		note_events(erasures, asked);
 		free_one(erasure);
 		return;
 	}
@@ -101,6 +101,8 @@ void erasures_add(struct erasures *erasures, const struct record *record,
 	*end = erasure;
 	mark(erasures, erasure);
 	pthread_rwlock_unlock(&erasures->lock);
+	/* Last: a trim that finds a position untagged must find its erasure, too, see erasures_come_later. */
+	note_events(erasures, asked);
 }
 
 static const struct erased_place *find(const struct erasure *erasure, uint64_t position)

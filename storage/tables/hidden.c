@@ -180,6 +180,20 @@ void hidden_clear(struct hidden *hidden, uint64_t position)
 	hidden_change(hidden, &position, 1, false);
 }
 
+void hidden_fill(struct hidden *hidden, uint64_t number)
+{
+	ASSERT(number > 0);
+	for (uint64_t i = 0; i < WORDS; i++)
+		change(hidden, number * WORDS + i, UINT64_MAX, true);
+}
+
+bool hidden_has_bits(const struct hidden *hidden, uint64_t number)
+{
+	const struct hidden_page *page = find_page(hidden, number);
+
+	return page != NULL && page != &full;
+}
+
 static bool is_full(const struct hidden_page *page)
 {
 	for (uint32_t i = 0; i < WORDS; i++)

@@ -4,7 +4,7 @@
  * Records of the log say what is truncated, deleted or brought back (storage/format/life.h), and the store sets and clears
  * the bits when it applies them. So they are the same on every node at the same position, and lists of positions need not
  * change: whoever goes through one leaves out what is hidden. The records of a stream are hidden when stream_first_visible()
- * says so, and no others are.
+ * says so, and no others are. Where records were removed, nodes may differ (trim_hidden.c).
  *
  *   root ─► 1,024 nodes ─► … ─► pages of 8,192 positions, each made when its first bit is set
  *
@@ -50,6 +50,7 @@ void hidden_close(struct hidden *hidden);
 void hidden_change(struct hidden *hidden, const uint64_t *positions, uint32_t count, bool hide);
 void hidden_set(struct hidden *hidden, uint64_t position);
 void hidden_clear(struct hidden *hidden, uint64_t position);
+void hidden_fill(struct hidden *hidden, uint64_t number); /* all positions of a page */
 /* A page as it was written. NULL: all its bits are set. */
 void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t *bits);
 /* Append the pages that changed since the last call (struct hidden_change). */
@@ -66,6 +67,9 @@ static inline bool is_hidden(const struct hidden *hidden, uint64_t position)
 {
 	return hidden_count(hidden) > 0 && hidden_find(hidden, position);
 }
+
+/* Whether the page takes memory: it has or had bits, and is not marked as full. */
+bool hidden_has_bits(const struct hidden *hidden, uint64_t number);
 
 /* The first position from this one on whose page has or had bits; UINT64_MAX: there is none. */
 uint64_t hidden_next_page(const struct hidden *hidden, uint64_t position);

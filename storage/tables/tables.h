@@ -15,7 +15,8 @@
  *                (posting.h), then its checksum
  *
  * The ordinal of a record in a list counts from 1; for a stream it is the version. System records
- * (streams with '$') are listed by stream only, so that the other lists hold events alone.
+ * (streams with '$') are listed by stream only, so that the other lists hold events alone. In those the ordinals of old
+ * events grow when later ones are removed (trim_lists.c): they count within one transaction.
  *
  * Superseded records of checkpoints are dropped (trim.h): they are holes in the blocks (block.h) and
  * off the front of their list, whose ordinals go on. While ingesting from a peer that dropped some

@@ -3,8 +3,8 @@
 
 Three nodes take events at a steady rate into 10,000 streams that keep their last twenty each, and as many that keep
 those of the last half hour. Every tenth stream has random ids. A hundred more fall silent after their first
-append, so that old events stay among those that go. What tables and raft log take on the disk is printed every minute,
-with the slowest append of that minute.
+append, so that old events stay among those that go, and a consumer stores checkpoints. What tables and raft log take on
+the disk is printed every minute, with the slowest append of that minute.
 
 An event's id is kept for an hour, so the folders grow for that long. The time of day of the nodes goes twelve times as
 fast: they settle within twelve minutes. The run fails when they grow by over a twentieth in the SECONDS after that.
@@ -28,6 +28,7 @@ from three_nodes import fast_clock, measure, new_id  # noqa: E402
 RETENTIONS = {"Counted": {"max_count": 20}, "Aged": {"max_age_s": 1800}}
 STREAMS, EVENT_BYTES, EVENTS_EACH = 10_000, 256, 10
 SILENT = 50  # streams of each retention
+CHECKPOINT_EACH = 100  # appends
 GROWTH = 1.05
 CLOCK_FACTOR = 12
 SETTLED_SECONDS = 12 * 60  # the hour for the ids, and time to remove them
@@ -79,6 +80,8 @@ class Load:
             stream = f"{list(RETENTIONS)[which]}-{number}"
             slowest = max(slowest, self.append(stream, random_ids=number % 10 == 0))
             self.appends += 1
+            if self.appends % CHECKPOINT_EACH == 0:
+                self.connection.call("checkpoint_put", {"consumer": "report", "position": self.appends})
         return slowest
 
 

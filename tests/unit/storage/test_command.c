@@ -91,7 +91,7 @@ static void what_is_unknown_is_refused(void **state)
 		const char *says;
 	} cases[] = {
 		{0, 0, "unknown kind 0"},         {0, 3, "unknown kind 3"},
-		{0, COMMAND_TERM, "term marker"}, {1, 9, "unknown level 9"},
+		{0, COMMAND_TERM, "term marker"}, {1, 99, "unknown level 99"},
 		{2, 1, "unknown level"},          {4, 1, "behind the last item"},
 		{4, 3, "ends before item 2"},     {7, 0xff, "ends before item 2"},
 		{19, 1, "item 0 of 2 has"},       {20, 0, "tag 0"},

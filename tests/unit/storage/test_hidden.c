@@ -4,6 +4,9 @@
 #include "tests/unit/unit.h"
 
 #include <pthread.h>
+#include <semaphore.h>
+#include <signal.h>
+#include <unistd.h>
 
 #define PAGE ((uint64_t)HIDDEN_PAGE_POSITIONS)
 
@@ -90,37 +93,59 @@ static void the_memory_of_a_full_page_serves_the_next(void **state)
 	hidden_close(&hidden);
 }
 
-struct asking {
+static struct {
 	struct hidden hidden;
 	atomic_uint_fast64_t known; /* this position is hidden, for ever */
+	atomic_uint_fast64_t asked, wrong;
 	atomic_bool ends;
-	uint64_t wrong;
-};
+	sem_t has_stopped, goes_on;
+} asking = {.known = 1};
 
 static void *ask(void *arg)
 {
-	struct asking *asking = arg;
-
-	while (!atomic_load(&asking->ends))
-		asking->wrong += !hidden_find(&asking->hidden, atomic_load(&asking->known));
+	(void)arg;
+	while (!asking.ends) {
+		if (!hidden_find(&asking.hidden, asking.known))
+			asking.wrong++;
+		atomic_store_explicit(&asking.asked, asking.asked + 1, memory_order_relaxed);
+	}
 	return NULL;
 }
 
+static void stop_here(int number)
+{
+	(void)number;
+	sem_post(&asking.has_stopped);
+	sem_wait(&asking.goes_on);
+}
+
+/* A signal stops the reader wherever it is, often within the page. Meanwhile that becomes another one. */
 static void a_reader_does_not_take_one_page_for_another(void **state)
 {
-	static struct asking asking = {.known = 1};
+	const struct sigaction action = {.sa_handler = stop_here};
 	struct hidden_change change;
 	pthread_t thread;
 
 	(void)state;
+	sem_init(&asking.has_stopped, 0, 0);
+	sem_init(&asking.goes_on, 0, 0);
+	sigaction(SIGUSR1, &action, NULL);
 	hidden_set(&asking.hidden, 1);
-	assert_int_equal(pthread_create(&thread, NULL, ask, &asking), 0);
-	for (uint64_t number = 1; number < 5000; number++) {
+	assert_int_equal(pthread_create(&thread, NULL, ask, NULL), 0);
+	for (uint64_t number = 1; number <= 1000; number++) {
 		hide_page(&asking.hidden, number);
-		atomic_store(&asking.known, number * PAGE);
+		asking.known = number * PAGE;
+		for (uint64_t before = asking.asked; asking.asked < before + 2;)
+			usleep(10);
+		pthread_kill(thread, SIGUSR1);
+		sem_wait(&asking.has_stopped);
 		take(&asking.hidden, &change);
+		hidden_set(&asking.hidden, (number + 1) * PAGE + 1);
+		sem_post(&asking.goes_on);
+		for (uint64_t before = asking.asked; asking.asked < before + 2;)
+			usleep(10);
 	}
-	atomic_store(&asking.ends, true);
+	asking.ends = true;
 	pthread_join(thread, NULL);
 	assert_int_equal(asking.wrong, 0);
 	hidden_close(&asking.hidden);

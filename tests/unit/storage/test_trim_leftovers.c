@@ -12,6 +12,7 @@
 struct mixed {
 	struct kept kept;
 	uint32_t count;
+	bool has_checkpoints;
 	uint64_t lasting[LASTING_MAX + BUSY]; /* positions */
 };
 
@@ -45,6 +46,8 @@ static void run_round(struct mixed *mixed, uint32_t each)
 	for (uint32_t i = 0; i < ROUND_SIZE; i++) {
 		if (each > 0 && i % each == 0)
 			append_lasting(mixed);
+		if (mixed->has_checkpoints && i % 10 == 0 && i < ROUND_SIZE - BUSY)
+			feed_checkpoint(mixed->kept.store, ++mixed->kept.applied, "report", i);
 		if (i == ROUND_SIZE - BUSY) /* all before these are old enough */
 			mixed->kept.now += 2 * HOUR;
 		snprintf(name, sizeof name, "Sensor-%u", i % BUSY);
@@ -111,7 +114,7 @@ static void check_found(struct mixed *mixed, enum query_part part, const char *n
 static void begin(struct mixed *mixed, uint32_t level)
 {
 	*mixed = (struct mixed){.kept = {.now = HOUR, .level = level}};
-	feed_place_init(&mixed->kept.place, true);
+	feed_place_init(&mixed->kept.place, false);
 	mixed->kept.store = feed_store(&mixed->kept.place);
 	keep_one(&mixed->kept);
 }
@@ -175,6 +178,48 @@ static void events_that_stay_among_those_that_go_are_all_found(void **state)
 	check_and_end(&mixed);
 }
 
+static void append_sixteen(struct kept *kept, const char *stream)
+{
+	struct feed_append append = feed_single(stream, 1);
+	struct buffer item = {0};
+
+	for (append.event_count = 0; append.event_count < 16; append.event_count++) {
+		struct feed_event *event = &append.events[append.event_count];
+
+		*event = feed_single(stream, 1).events[0];
+		uuid7_generate(event->id);
+		event->tags[event->tag_count++] = span_of_string("site:north");
+	}
+	feed_item(&item, &append);
+	apply(kept, &item);
+	buffer_close(&item);
+}
+
+/* As many as the manual promises. They have the type and the tag of those that go. */
+static void lists_keep_up_behind_a_quarter_of_a_million_events(void **state)
+{
+	const uint64_t lasting = 250000, round = 100000;
+	struct kept kept = {.now = HOUR};
+
+	(void)state;
+	feed_place_init(&kept.place, false);
+	kept.store = feed_store(&kept.place);
+	keep_one(&kept);
+	for (uint64_t i = 0; i < lasting; i += 16)
+		append_sixteen(&kept, "Other-1");
+	for (uint32_t rounds = 0; rounds < 25; rounds++) {
+		for (uint64_t i = 0; i < round; i += 16)
+			append_sixteen(&kept, "Sensor-1");
+		kept.now += 2 * HOUR;
+		append_sixteen(&kept, "Sensor-1");
+		trim_all(&kept);
+	}
+	assert_in_range(listed(&kept, TABLES_TYPES, "happened"), lasting, lasting + 12 * round);
+	assert_in_range(listed(&kept, TABLES_TAGS, "site:north"), lasting, lasting + 12 * round);
+	store_close(kept.store);
+	feed_place_close(&kept.place);
+}
+
 /* ---- bits ---- */
 
 /* Of the rows of what is hidden, how many have bits. */
@@ -196,13 +241,18 @@ static uint32_t rows_with_bits(struct kept *kept)
 	return count;
 }
 
-static uint32_t rows_after_two_rounds(uint32_t level)
+static uint32_t rows_after_two_rounds(uint32_t first_level, uint32_t level, bool has_checkpoints)
 {
 	static struct mixed mixed;
 
-	begin(&mixed, level);
+	begin(&mixed, first_level);
+	mixed.has_checkpoints = has_checkpoints;
 	run_round(&mixed, 0);
+	mixed.kept.level = level;
 	run_round(&mixed, 0);
+	feed_checkpoint(mixed.kept.store, mixed.kept.applied + 1, "other",
+			1); /* something to flush */
+	trim_all(&mixed.kept);
 	uint32_t rows = rows_with_bits(&mixed.kept);
 
 	check_and_end(&mixed);
@@ -212,14 +262,20 @@ static uint32_t rows_after_two_rounds(uint32_t level)
 static void only_pages_with_something_to_see_keep_their_bits(void **state)
 {
 	(void)state;
-	assert_int_equal(rows_after_two_rounds(LEVEL_FULL_PAGES), 2); /* the first and the last */
+	/* The first and the last. */
+	assert_int_equal(rows_after_two_rounds(LEVEL_FULL_PAGES, LEVEL_FULL_PAGES, false), 2);
+	assert_int_equal(rows_after_two_rounds(LEVEL_FULL_PAGES, LEVEL_FULL_PAGES, true), 2);
 }
 
-static void before_their_level_all_pages_keep_their_bits(void **state)
+static void pages_that_are_full_before_their_level_keep_their_bits(void **state)
 {
+	const uint32_t before = LEVEL_FULL_PAGES - 1;
+
 	(void)state;
-	assert_int_equal(rows_after_two_rounds(LEVEL_FULL_PAGES - 1),
+	assert_int_equal(rows_after_two_rounds(before, before, false),
 			 2 * ROUND_SIZE / HIDDEN_PAGE_POSITIONS + 1);
+	assert_int_equal(rows_after_two_rounds(before, LEVEL_FULL_PAGES, false),
+			 ROUND_SIZE / HIDDEN_PAGE_POSITIONS + 1);
 }
 
 int main(void)
@@ -227,8 +283,9 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(one_quiet_stream_does_not_let_the_lists_grow),
 		cmocka_unit_test(events_that_stay_among_those_that_go_are_all_found),
+		cmocka_unit_test(lists_keep_up_behind_a_quarter_of_a_million_events),
 		cmocka_unit_test(only_pages_with_something_to_see_keep_their_bits),
-		cmocka_unit_test(before_their_level_all_pages_keep_their_bits),
+		cmocka_unit_test(pages_that_are_full_before_their_level_keep_their_bits),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
