@@ -6,8 +6,10 @@ those of the last half hour. Every tenth stream has random ids. A hundred more f
 append, so that old events stay among those that go, and a consumer stores checkpoints. What tables and raft log take on
 the disk is printed every minute, with the slowest append of that minute.
 
-An event's id is kept for an hour, so the folders grow for that long. The time of day of the nodes goes twelve times as
-fast: they settle within twelve minutes. The run fails when they grow by over a twentieth in the SECONDS after that.
+An event's id is kept for an hour, so the tables grow for that long. For a few hours more they grow a little, by gaps
+that are too small for a block of events. The time of day of the nodes goes twelve times as fast: they settle within
+half an hour. The run fails when in the SECONDS after that the largest tables grow by over a fiftieth, or the largest
+folder by over a twentieth: after a late cut the raft log keeps one more file.
 """
 
 import argparse
@@ -29,9 +31,10 @@ RETENTIONS = {"Counted": {"max_count": 20}, "Aged": {"max_age_s": 1800}}
 STREAMS, EVENT_BYTES, EVENTS_EACH = 10_000, 256, 10
 SILENT = 50  # streams of each retention
 CHECKPOINT_EACH = 100  # appends
-GROWTH = 1.05
+GROWTH = {"tables": 1.02, "folders": 1.05}
+MIB = 1 << 20
 CLOCK_FACTOR = 12
-SETTLED_SECONDS = 12 * 60  # the hour for the ids, and time to remove them
+SETTLED_SECONDS = 30 * 60
 
 
 def disk_bytes(folder: str) -> int:
@@ -85,23 +88,36 @@ class Load:
         return slowest
 
 
+def sizes_of(cluster: Cluster) -> dict[str, list[int]]:
+    folders = [node.data for node in cluster.nodes.values()]
+    return {
+        "tables": [disk_bytes(os.path.join(folder, "store")) for folder in folders],
+        "logs": [disk_bytes(os.path.join(folder, "raft")) for folder in folders],
+        "folders": [disk_bytes(folder) for folder in folders],
+    }
+
+
 def watch(cluster: Cluster, load: Load, seconds: int) -> str | None:
     """What is wrong, if anything is."""
-    begun, settled, last = time.monotonic(), 0, 0
+    begun = time.monotonic()
+    settled: dict[str, list[int]] = {}
     print(f"{'min':>4} {'events':>12} {'MiB of each node: tables + log':>36} {'slowest append':>16}")
     while time.monotonic() - begun < SETTLED_SECONDS + seconds:
         slowest = load.run(60)
         passed = time.monotonic() - begun
-        sizes = [disk_bytes(node.data) for node in cluster.nodes.values()]
-        logs = [disk_bytes(os.path.join(node.data, "raft")) for node in cluster.nodes.values()]
-        shown = "".join(f"{(size - log) >> 20:>6} + {log >> 20:>3}" for size, log in zip(sizes, logs, strict=True))
+        sizes = sizes_of(cluster)
+        pairs = zip(sizes["tables"], sizes["logs"], strict=True)
+        shown = "".join(f"{tables / MIB:>6.0f} + {log / MIB:>3.0f}" for tables, log in pairs)
         print(f"{passed / 60:>4.0f} {load.appends * EVENTS_EACH:>12,} {shown} {slowest * 1000:>13,.0f} ms", flush=True)
-        last = max(sizes)
-        if passed >= SETTLED_SECONDS and settled == 0:
-            settled = last
-    told = f"{settled / (1 << 20):,.0f} MiB after {SETTLED_SECONDS // 60} minutes, {last / (1 << 20):,.0f} at the end"
-    print(told, flush=True)
-    return f"the folders grow: {told}" if last > settled * GROWTH else None
+        if passed >= SETTLED_SECONDS and not settled:
+            settled = sizes
+    problems = []
+    for what, most in GROWTH.items():
+        first, last = max(settled[what]) / MIB, max(sizes[what]) / MIB
+        print(f"{what}: {first:,.0f} MiB after {SETTLED_SECONDS // 60} minutes, {last:,.0f} at the end", flush=True)
+        if last > first * most:
+            problems.append(f"the {what} grow by {last / first - 1:.1%}, where {most - 1:.0%} are allowed")
+    return "; ".join(problems) or None
 
 
 def main() -> None:
