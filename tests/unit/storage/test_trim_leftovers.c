@@ -119,18 +119,12 @@ static void begin(struct mixed *mixed, uint32_t level)
 	keep_one(&mixed->kept);
 }
 
-/* After a start, so that it is all as the tables have it. */
-static void check_and_end(struct mixed *mixed)
+static void verify_and_end(struct mixed *mixed)
 {
 	static const struct verify_options options;
 	static struct verify_report report;
 	struct error error;
 
-	store_close(mixed->kept.store);
-	mixed->kept.store = feed_store(&mixed->kept.place);
-	check_found(mixed, QUERY_CATEGORIES, "Sensor");
-	check_found(mixed, QUERY_TYPES, "happened");
-	check_found(mixed, QUERY_TAGS, "site:north");
 	store_close(mixed->kept.store);
 	struct kv *kv = feed_kv(&mixed->kept.place);
 
@@ -139,6 +133,17 @@ static void check_and_end(struct mixed *mixed)
 		fail_msg("%s", report.problems[0]);
 	kv_close(kv);
 	feed_place_close(&mixed->kept.place);
+}
+
+/* After a start, so that it is all as the tables have it. */
+static void check_and_end(struct mixed *mixed)
+{
+	store_close(mixed->kept.store);
+	mixed->kept.store = feed_store(&mixed->kept.place);
+	check_found(mixed, QUERY_CATEGORIES, "Sensor");
+	check_found(mixed, QUERY_TYPES, "happened");
+	check_found(mixed, QUERY_TAGS, "site:north");
+	verify_and_end(mixed);
 }
 
 static void check_thinned(struct mixed *mixed)
@@ -176,6 +181,29 @@ static void events_that_stay_among_those_that_go_are_all_found(void **state)
 		check_thinned(&mixed);
 	}
 	check_and_end(&mixed);
+}
+
+/* Its row has the time of that one. So many are listed that the open chunk is empty. */
+static void a_list_keeps_its_last_position(void **state)
+{
+	static struct mixed mixed;
+	struct buffer item = {0};
+
+	(void)state;
+	begin(&mixed, 0);
+	append_lasting(&mixed);
+	for (uint32_t i = 0; i < 5 * POSTING_COUNT_MAX / 2; i++, mixed.kept.now++)
+		append_tagged(&mixed.kept, "Sensor-1");
+	struct feed_append other = feed_single("Sensor-1", mixed.kept.applied + 1);
+
+	other.events[0].type = span_of_string("ended");
+	feed_item(&item, &other);
+	mixed.kept.now += 2 * HOUR;
+	apply(&mixed.kept, &item);
+	buffer_close(&item);
+	trim_all(&mixed.kept);
+	assert_in_range(listed(&mixed.kept, TABLES_TYPES, "happened"), 2, POSTING_COUNT_MAX);
+	verify_and_end(&mixed);
 }
 
 static void append_sixteen(struct kept *kept, const char *stream)
@@ -283,6 +311,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(one_quiet_stream_does_not_let_the_lists_grow),
 		cmocka_unit_test(events_that_stay_among_those_that_go_are_all_found),
+		cmocka_unit_test(a_list_keeps_its_last_position),
 		cmocka_unit_test(lists_keep_up_behind_a_quarter_of_a_million_events),
 		cmocka_unit_test(only_pages_with_something_to_see_keep_their_bits),
 		cmocka_unit_test(pages_that_are_full_before_their_level_keep_their_bits),
