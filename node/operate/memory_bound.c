@@ -81,5 +81,5 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 	    "it "
 	    "takes back\nwhen memory is short. Nor is what tells which events were truncated, "
 	    "deleted or are past a retention: a bit for\neach position among them, 120 MiB for a "
-	    "billion.\n");
+	    "billion at most.\n");
 }
