@@ -16,7 +16,7 @@ static int put_one(struct kv_txn *txn, const struct hidden_change *change, uint3
 	struct tables_key key;
 
 	memcpy(value, change->bits, size);
-	bytes_set_le64(value + size, checksum64_seeded(value, size, change->number));
+	bytes_set_le64(value + size, checksum64_seeded(change->bits, size, change->number));
 	tables_hidden_key(change->number, &key);
 	/* LMDB joins pages that have become nearly empty only when a row is deleted. */
 	int rc = size == 0 ? kv_delete(txn, KV_META, tables_key_span(&key), error) : 0;
