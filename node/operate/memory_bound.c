@@ -72,14 +72,11 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 #undef X
 	add(into, "| **in all** | | **%llu** |\n\n",
 	    (unsigned long long)(memory_bound(settings) / MIB));
-	add(into,
-	    "Each connection adds up to 256 KiB of what it sends, and 64 KiB of answers, once "
-	    "those "
-	    "of the node are used up; some\n300 bytes and the name of its stream for each "
-	    "subscription, at most 16,384. What the allocator keeps between used\nmemory is not in "
-	    "it. Neither are mapped pages of the tables: they are the kernel's page cache, which "
-	    "it "
-	    "takes back\nwhen memory is short. Nor is what tells which events were truncated, "
-	    "deleted or are past a retention: a bit for\neach position among them, 120 MiB for a "
-	    "billion at most.\n");
+	add(into, "Each connection adds up to 256 KiB of what it sends, and 64 KiB of answers, "
+		  "once those of the node are used up; some\n300 bytes and the name of its stream "
+		  "for each subscription, at most 16,384. What the allocator keeps between used\n");
+	add(into, "memory is not in it. Neither are mapped pages of the tables: they are the "
+		  "kernel's page cache, which it takes back\nwhen memory is short. Nor is what "
+		  "tells which events were truncated, deleted or are past a retention: a bit for\n"
+		  "each position among them, 120 MiB for a billion at most.\n");
 }
