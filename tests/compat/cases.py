@@ -24,18 +24,11 @@ BATCH = (
     '{"stream":"Tool-3","type":"B","data_text":"plain","metadata":{"by":"hand"},"tags":["x"]}\n'
     '{"stream":"Tool-2","type":"C","data_base64":"/w=="}\n'
 )
-IMPORT = (
-    BATCH.replace("Tool-", "Imported-")
-    .replace('"expected_version":"no_stream",', "")
-    .replace("0123", "1123")
-)
+IMPORT = BATCH.replace("Tool-", "Imported-").replace('"expected_version":"no_stream",', "").replace("0123", "1123")
 # (arguments, standard input)
 TOOL: list[tuple[str, str]] = [
     (
-        (
-            "append Tool-1 --type T --data '{\"n\":1}' --metadata '{}' --tag a --tags b,c"
-            " --expect no_stream"
-        ),
+        ("append Tool-1 --type T --data '{\"n\":1}' --metadata '{}' --tag a --tags b,c --expect no_stream"),
         "",
     ),
     ("append Tool-1 --type T --id 01234567-89ab-7cde-8f01-23456789ab00 --data -", "text"),
@@ -96,6 +89,53 @@ TOOL: list[tuple[str, str]] = [
     ("backup {dir}/tool.annal", ""),
     ("verify {dir}/tool.annal", ""),
     ("verify {dir}/events.ndjson.zst", ""),
+    ("append Moved-1 --type T --created 2020-01-01 --first-version 5 --refuse-duplicate", ""),
+    ("append Moved-1 --type T --checkpoint moved=3 --if-position 0", ""),
+    ("read Order-1 --since 2020-01-01 --until 2200-01-01 --skip-erased", ""),
+    ("read Order-1 --to 2", ""),
+    ("read Customer-1", ""),
+    ("read Deleted-1", ""),
+    ("read Tombstoned-1", ""),
+    ("tail Order-1 --from 2 --life --skip-erased --limit 1", ""),
+    ("tail Order-1 --last 1 --limit 1", ""),
+    ("tail Order-1 --since 2020-01-01 --limit 1", ""),
+    ("stream truncate Moved-1 --before 6 --expect 6", ""),
+    ("stream delete Moved-1", ""),
+    ("streams --deleted --prefix Moved", ""),
+    ("stream undelete Moved-1", ""),
+    ("stream tombstone Moved-1", ""),
+    ("stream Moved-1", ""),
+    ("append Moved-1 --type T", ""),
+    ("retention put Tool-3 --max-count 10 --max-age 30d --if-revision 0", ""),
+    ("retention put Session --category --max-count 3", ""),
+    ("retention get Tool-3", ""),
+    ("retention remove Tool-3", ""),
+    ("checkpoint put moved 4 --advance", ""),
+    ("checkpoint wait moved 4", ""),
+    ("checkpoint claim moved first --ttl 600", ""),
+    ("checkpoint claim moved second", ""),
+    ("checkpoint release moved first", ""),
+    (
+        "import - --map name=stream --drop color --keep created --source other",
+        '{"name":"Mapped-1","type":"T","color":"red","created":"2020-01-01T00:00:00Z"}\n',
+    ),
+    ("erase --category Tool --prefix Tool-2 --tag a --type A --dry-run", ""),
+    ("erase --query 'stream=Mapped-1' --until 1500 --dry-run", ""),
+    ("erase --position 1500 --dry-run", ""),
+    ("erase --id 01234567-89ab-7cde-8f01-23456789ab00 --reason request --yes", ""),
+    ("erase Tool-2 --versions 1 --fields data --replace '{}' --keep-snapshots --yes", ""),
+    ("erasures --before 3 --limit 1", ""),
+    ("erasures 1", ""),
+    ("erasures --export", ""),
+    ("user put tool reader:* --password -", "correct horse"),
+    ("user list", ""),
+    ("user delete tool", ""),
+    ("token make tool writer:Order-* --expires 90d", ""),
+    ("token list", ""),
+    ("token revoke tool", ""),
+    ("audit --limit 2", ""),
+    ("backup --to {dir} --keep 2", ""),
+    ("ready --write", ""),
     ("status", ""),
     ("status -o json", ""),
     ("cluster status -o json", ""),
@@ -115,7 +155,10 @@ TOOL: list[tuple[str, str]] = [
 # Of all commands; the tests give the URL by the environment.
 COMMON = {"--help", "--usage", "--version", "--output", "--timeout", "--url"}
 # They kill and restart nodes, or need their folders.
-UNTRIED = {"bench": {"--backup-dir", "--cluster-dir", "--file", "--kill", "--restart", "--times"}}
+UNTRIED = {
+    "bench": {"--backup-dir", "--cluster-dir", "--file", "--kill", "--restart", "--times"},
+    "erasures": {"--erasures"},  # not a flag of this command: its help text mentions it
+}
 
 
 def addresses(number: int) -> dict[str, str]:
@@ -143,9 +186,7 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
         {
             "stream": "Method-1",
             "expected_version": "no_stream",
-            "events": [
-                {"type": "T", "data": b"1", "id": b"m" * 16, "metadata": b"{}", "tags": ["a"]}
-            ],
+            "events": [{"type": "T", "data": b"1", "id": b"m" * 16, "metadata": b"{}", "tags": ["a"]}],
             "forward": True,
         },
     ),
@@ -246,6 +287,36 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("subscribe", {"query": "all", "after": "end", "system": True}),
     ("unsubscribe", {"subscription": 1}),
     ("unsubscribe", {"subscription": 99}),
+    ("claim", {"consumer": "claimed", "holder": "first", "ttl_ms": 600000}),
+    ("claim", {"consumer": "claimed", "holder": "second", "ttl_ms": 600000}),
+    ("release", {"consumer": "claimed", "holder": "first"}),
+    ("checkpoint_wait", {"consumer": "billing", "position": 1}),
+    ("stream_truncate", {"stream": "Method-1", "before": 2, "expected_version": 2, "id": b"t" * 16}),
+    ("stream_delete", {"stream": "Method-1", "expected_version": 2, "id": b"d" * 16}),
+    ("stream_truncate", {"stream": "Method-1", "before": 3}),
+    ("stream_undelete", {"stream": "Method-1", "id": b"u" * 16}),
+    ("stream_undelete", {"stream": "Order-1"}),
+    ("stream_tombstone", {"stream": "Method-1", "expected_version": 2, "id": b"x" * 16}),
+    ("append", {"stream": "Method-1", "events": [{"type": "T", "data": b""}]}),
+    ("retention_put", {"stream": "Method-2", "max_age_s": 9999, "max_count": 5, "if_revision": 0}),
+    ("retention_put", {"category": "Method", "max_age_s": None, "max_count": 9, "id": b"r" * 16}),
+    ("retention_get", {"stream": "Method-2"}),
+    ("retention_get", {"category": "Method"}),
+    ("erase", {"stream": "Method-2", "versions": [1], "dry_run": True}),
+    ("erase", {"stream": "Method-2", "versions": [1], "fields": ["data"], "reason": "request"}),
+    ("erase", {"query": [{"streams": ["Method-4"]}], "until": 1500}),
+    ("erasure_status", {"erasure": 1}),
+    ("erasure_status", {"limit": 1, "before": 3}),
+    ("erasure_status", {"erasure": 99}),
+    ("user_put", {"user": "method", "password": "correct horse", "grants": ["reader:*"]}),
+    ("user_list", {"after": "a", "limit": 10}),
+    ("user_delete", {"user": "method"}),
+    ("user_delete", {"user": "method"}),
+    ("token_make", {"token": "method", "grants": ["reader:*"], "expires": 7 * 10**18}),
+    ("token_list", {"after": "a", "limit": 10}),
+    ("token_revoke", {"token": "method"}),
+    ("token_revoke", {"token": "method"}),
+    ("cluster_move", {"id": 97, **addresses(97)}),
     ("cluster_status", {}),
     ("cluster_add", {"id": 1, **addresses(1), "role": "spare"}),
     ("cluster_add", {"id": 98, **addresses(98), "timeout_ms": 10000}),
@@ -256,6 +327,7 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("digest", {"position": 1500}),
     ("backup", {"path": "{dir}/method.annal", "timeout_ms": 20000}),
     ("backup", {"path": "{dir}/method.annal"}),
+    ("backup_read", {"offset": 0, "limit": 100}),
     ("no_such_method", {}),
     ("cluster_transfer", {"id": 99}),
     ("cluster_transfer", {"timeout_ms": 20000}),
@@ -288,6 +360,17 @@ SETTINGS: dict[str, tuple[str, str]] = {
     "segment-bytes": ("8M", "much"),
     "disk-free-bytes": ("1M", "much"),
     "read-threads": ("2", "none"),
+    "log-format": ("text", "verse"),
+    "http-listen": ("127.73.4.7:18607", "nowhere"),
+    "http-hosts": ("annal.example", ""),
+    "http-origins": ("https://shop.example", ""),
+    "cluster-key-file": ("{key}", ""),
+    "tls-cert-file": ("{key}", ""),
+    "tls-key-file": ("{key}", ""),
+    "allow-plain": ("yes", "perhaps"),
+    "reset-login": ("yes", "perhaps"),
+    "undelete-seconds": ("3600", "soon"),
+    "audit-days": ("30", "none"),
 }
 
 
@@ -305,9 +388,7 @@ def documents(text: str) -> list[Any]:
 
 
 def ask_tool(build: str, url: str, arguments: str, stdin: str, folder: str) -> dict[str, Any]:
-    done = run_tool(
-        build, *shlex.split(arguments.replace("{dir}", folder)), url=url, stdin=stdin.encode()
-    )
+    done = run_tool(build, *shlex.split(arguments.replace("{dir}", folder)), url=url, stdin=stdin.encode())
     printed = documents(done.stdout.decode(errors="replace"))
     return {"code": done.returncode, "prints": union([shape(one) for one in printed])}
 
@@ -322,14 +403,9 @@ def until_caught_up(subscription: Any) -> dict[str, Shape]:
             return {name: union(shapes) for name, shapes in found.items()}
 
 
-def ask_method(
-    connection: Any, method: str, params: dict[str, Any], folder: str
-) -> dict[str, Shape]:
+def ask_method(connection: Any, method: str, params: dict[str, Any], folder: str) -> dict[str, Shape]:
     """The shapes of the result or the error, and of the notifications of a subscription."""
-    filled = {
-        name: part.replace("{dir}", folder) if name == "path" else part
-        for name, part in params.items()
-    }
+    filled = {name: part.replace("{dir}", folder) if name == "path" else part for name, part in params.items()}
     # A node numbers the subscriptions of all connections; the cases speak of the first one of theirs.
     if filled.get("subscription") == 1:
         filled["subscription"] = connection.first_subscription
@@ -359,9 +435,7 @@ def commands_of(build: str) -> list[str]:
 
 def flags_of(build: str, command: str) -> list[str]:
     """`-d, --data=DATA` as "-d --data=", in the order of their names."""
-    found = re.findall(
-        r"^ +(?:(-\S), )?(--[a-z-]+)(\[?=)?", help_of(build, "annal", command), re.MULTILINE
-    )
+    found = re.findall(r"^ +(?:(-\S), )?(--[a-z-]+)(\[?=)?", help_of(build, "annal", command), re.MULTILINE)
     return sorted(f"{short or '  '} {name}{value}" for short, name, value in found)
 
 

@@ -15,9 +15,21 @@ from nodes import PASSING, annal_rpc
 SUPERSEDED = 1400  # more than a trim waits for
 CONSUMERS = ("billing", "mail", "Konsument-ä")
 # So little log that some of it is cut.
-SETTINGS = ("log-retained-bytes=1M", "log-trailing-bytes=256K", "segment-bytes=10M")
+SETTINGS = ("log-retained-bytes=1M", "log-trailing-bytes=256K", "segment-bytes=10M", "undelete-seconds=315360000")
 LONG_STREAM = "Long-" + "n" * 1015  # with the number behind it 1,024 bytes
 ALL_BYTES = bytes(range(256))
+CENTURY_SECONDS = 100 * 365 * 86400
+LIFECYCLE_STREAMS = (
+    "Truncated-1",
+    "Deleted-1",
+    "Undeleted-1",
+    "Recreated-1",
+    "Tombstoned-1",
+    "Retained-1",
+    "Capped-1",
+)
+CUSTOMERS = ("Customer-1", "Customer-2", "Customer-3")
+PERSONAL = b"personal-data"
 
 
 class Filler:
@@ -35,9 +47,7 @@ class Filler:
         deadline = time.monotonic() + 60
         while True:
             try:
-                return self.cluster.leader().call(
-                    method, {"timeout_ms": 10000, **params}, timeout=20
-                )
+                return self.cluster.leader().call(method, {"timeout_ms": 10000, **params}, timeout=20)
             except PASSING:
                 if time.monotonic() > deadline:
                     raise
@@ -49,15 +59,11 @@ class Filler:
 
 def store_events(filler: Filler) -> None:
     event = filler.event
-    order = event(
-        "OrderPlaced", b'{"total": 12}', tags=["customer:7", "land:ch"], metadata=b'{"by": "shop"}'
-    )
+    order = event("OrderPlaced", b'{"total": 12}', tags=["customer:7", "land:ch"], metadata=b'{"by": "shop"}')
     filler.append("Order-1", order, expected_version="no_stream")
     filler.append("Order-1", event("OrderPaid"), event("OrderSent", b"by hand"), expected_version=1)
     filler.append("einsam", event("NoCategory", "über".encode()))
-    filler.append(
-        "Bytes-1", event("Bytes", ALL_BYTES, metadata=ALL_BYTES[::-1]), event("Bytes", b"\0")
-    )
+    filler.append("Bytes-1", event("Bytes", ALL_BYTES, metadata=ALL_BYTES[::-1]), event("Bytes", b"\0"))
     filler.append("Tags-1", event("Tagged", tags=[f"tag:{number}" for number in range(32)]))
     filler.append("Tags-1", event("T" * 255, b"[]", tags=["g" * 255, "grün", "a,b c"]))
     for number in range(1000, 1004):
@@ -108,12 +114,54 @@ def store_snapshots(filler: Filler) -> None:
     filler.call("snapshot_delete", stream="Order-2")
 
 
+def store_lifecycles(filler: Filler) -> None:
+    """Stores one stream in each lifecycle state, retention policies and a claim."""
+    for stream in LIFECYCLE_STREAMS:
+        events = [filler.event("Lived", b"%d" % number, tags=["life"]) for number in range(5)]
+        filler.append(stream, *events)
+        filler.call("snapshot_put", stream=stream, version=4, data=b"4")
+    filler.call("stream_truncate", stream="Truncated-1", before=3)
+    for stream in ("Deleted-1", "Undeleted-1", "Recreated-1"):
+        filler.call("stream_delete", stream=stream)
+    filler.call("stream_undelete", stream="Undeleted-1")
+    filler.append("Recreated-1", filler.event("Lived", b"again"), expected_version="no_stream")
+    filler.call("stream_tombstone", stream="Tombstoned-1")
+    filler.call("retention_put", stream="Retained-1", max_count=2)
+    filler.call("retention_put", category="Capped", max_count=3, max_age_s=CENTURY_SECONDS)
+    filler.append("Capped-1", filler.event("Lived", b"5"))
+    filler.call("claim", consumer="claimed-once", holder="worker-1", ttl_ms=600000)
+    filler.call("release", consumer="claimed-once", holder="worker-1")
+
+
+def store_customers(filler: Filler) -> None:
+    """Stores personal data. Every part that is erased later contains PERSONAL."""
+    for number, stream in enumerate(CUSTOMERS):
+        secret = PERSONAL + b"-%d" % number
+        tags = [secret.decode()]
+        events = [filler.event("Registered", secret, metadata=secret, tags=tags) for _ in range(2)]
+        filler.append(stream, *events)
+        filler.call("snapshot_put", stream=stream, version=2, data=secret)
+    filler.append("Partly-1", filler.event("Registered", PERSONAL, metadata=b"kept", tags=["kept"]))
+    filler.append("Partly-1", filler.event("Registered", b"kept"))
+
+
+def erase_before_backup(filler: Filler) -> None:
+    filler.call("erase", stream="Customer-1", versions=[1, 2], reason="before the backup")
+
+
+def erase_after_backup(filler: Filler) -> None:
+    """Erases data that the backup still contains, so that a restore needs the erasure list."""
+    head = filler.call("ping")["head"]
+    filler.call("erase", query=[{"tags": [PERSONAL.decode() + "-1"]}], until=head, reason="by tag")
+    filler.call("erase", stream="Partly-1", versions=[1], fields=["data"], replacement=b"replaced")
+    events = filler.call("read_stream", stream="Customer-3")["events"]
+    filler.call("erase", positions=[event[0] for event in events])
+
+
 def store_last(filler: Filler) -> None:
     """Little: it is in the log alone, packed and not, where a node is killed behind it."""
     event = filler.event
-    filler.append(
-        "Last-1", *(event("Last", str(number).encode(), tags=["last"]) for number in range(20))
-    )
+    filler.append("Last-1", *(event("Last", str(number).encode(), tags=["last"]) for number in range(20)))
     filler.append("Last-1", event("Packed", b"again and " * 1000))
     filler.call("checkpoint_put", consumer="billing", position=2000, epoch=9)
     filler.call("snapshot_put", stream="Last-1", version=20, type="Last", data=b"20")

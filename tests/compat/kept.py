@@ -7,9 +7,7 @@ from typing import Any
 
 def to_json(value: Any) -> Any:
     if isinstance(value, bytes):
-        return (
-            {"zeros": len(value)} if len(value) > 100 and not any(value) else {"hex": value.hex()}
-        )
+        return {"zeros": len(value)} if len(value) > 100 and not any(value) else {"hex": value.hex()}
     if isinstance(value, (list, tuple)):
         return [to_json(part) for part in value]
     if isinstance(value, dict):

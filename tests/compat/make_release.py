@@ -38,7 +38,8 @@ def show(name: str, path: str) -> str:
     )
     # Those below tests/ are of earlier releases.
     files = [one for one in tree.stdout.splitlines() if not one.startswith("tests/")]
-    found = next(one for one in files if one.endswith("/" + path))
+    # The deepest match is the file itself; a shallower one is a symbolic link to it.
+    found = max((one for one in files if one.endswith("/" + path)), key=len)
     return subprocess.run(
         ["git", "-C", ROOT, "show", f"{name}:{found}"], capture_output=True, text=True, check=True
     ).stdout
@@ -48,21 +49,12 @@ def without_case(build: str, name: str) -> list[str]:
     """What the release has and cases.py lacks."""
     missing = [f"setting {one}" for one in cases.settings_of(build) if one not in cases.SETTINGS]
     methods = re.findall(r"^#### `([a-z_]+)`", show(name, "protocol.md"), re.MULTILINE)
-    missing += [
-        f"method {one}" for one in methods if one not in {method for method, _ in cases.METHODS}
-    ]
+    missing += [f"method {one}" for one in methods if one not in {method for method, _ in cases.METHODS}]
     for command, flags in cases.options_of(build).items():
-        asked = [
-            word
-            for arguments, _ in cases.TOOL
-            if arguments.split()[0] == command
-            for word in arguments.split()
-        ]
+        asked = [word for arguments, _ in cases.TOOL if arguments.split()[0] == command for word in arguments.split()]
         names = [re.sub(r".* |\[?=", "", flag) for flag in flags]
         untried = {*cases.COMMON, *cases.UNTRIED.get(command, ())}
-        missing += [
-            f"annal {command} {name}" for name in names if name not in asked and name not in untried
-        ]
+        missing += [f"annal {command} {name}" for name in names if name not in asked and name not in untried]
         missing += [] if asked else [f"annal {command}"]
     return missing
 
@@ -72,6 +64,9 @@ def fill(cluster: Any) -> contents.Filler:
     contents.store_checkpoints(filler)
     contents.store_events(filler)
     contents.store_steps(filler)
+    contents.store_lifecycles(filler)
+    contents.store_customers(filler)
+    contents.erase_before_backup(filler)
     contents.replace_member(cluster)
     contents.store_snapshots(filler)
     # A stop flushes, and superseded checkpoints are dropped behind a flush.
@@ -92,6 +87,7 @@ def write_data(release: Release, build: str, work: str) -> None:
         backup = filler.call("backup", path=os.path.join(work, "backup.annal"))
         backup_hash = filler.call("digest", position=backup["position"])["hash"]
         shutil.move(backup["path"], release.path("backup.annal"))
+        contents.erase_after_backup(filler)
         contents.store_last(filler)
         cluster.wait_converged()
         cluster.followers()[0].kill()
@@ -100,13 +96,14 @@ def write_data(release: Release, build: str, work: str) -> None:
         level = filler.call("hello").get("max_level", 1)
         leader = cluster.leader().address
         exported = run_tool(build, "export", "-", url=f"annal://{leader}")
-        answers = [
-            (method, params, filler.call(method, **params)) for method, params in all_reads()
-        ]
+        erasures = run_tool(build, "erasures", "--export", url=f"annal://{leader}")
+        answers = [(method, params, filler.call(method, **params)) for method, params in all_reads()]
     finally:
         cluster.stop()
     with open(release.path("events.ndjson.zst"), "wb") as file:
         file.write(compressed(exported.stdout))
+    with open(release.path("erasures.list"), "wb") as file:
+        file.write(erasures.stdout)
     release.write_lines(
         "reads.ndjson.zst",
         ({"method": m, "params": p, "result": answer_of(r)} for m, p, r in answers),
@@ -118,9 +115,7 @@ def write_data(release: Release, build: str, work: str) -> None:
         # What its nodes can read of what others write. The first release does not say.
         "level": level,
     }
-    release.write(
-        "about.json", {**about, "backup": {"position": backup["position"], "hash": backup_hash}}
-    )
+    release.write("about.json", {**about, "backup": {"position": backup["position"], "hash": backup_hash}})
     shutil.rmtree(os.path.join(cluster.folder, "node-3"))
     release.pack_cluster(cluster.folder)
 

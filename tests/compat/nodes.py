@@ -52,9 +52,7 @@ class Addresses:
         self.reservation.close()
 
 
-def make_cluster(
-    folder: str, numbers: tuple[int, ...] = (1, 2, 3), settings: tuple[str, ...] = ()
-) -> Any:
+def make_cluster(folder: str, numbers: tuple[int, ...] = (1, 2, 3), settings: tuple[str, ...] = ()) -> Any:
     """A Cluster of tests/system in that folder, at the kept addresses. `start` makes it, or finds
     it there."""
     cluster = cluster_module.Cluster(len(numbers), settings, folder, HOSTS)
@@ -81,9 +79,7 @@ def digest_at(node: Any, position: int, timeout: float = 30) -> str:
             time.sleep(0.1)
 
 
-def run_tool(
-    build: str, *arguments: str, url: str, stdin: bytes = b""
-) -> subprocess.CompletedProcess[bytes]:
+def run_tool(build: str, *arguments: str, url: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     return subprocess.run(
         [os.path.join(build, "annal"), *arguments],
         input=stdin,

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from contents import CONSUMERS, LONG_STREAM
+from contents import CONSUMERS, CUSTOMERS, LIFECYCLE_STREAMS, LONG_STREAM
 from kept import to_json
 
 # These go on with what is stored later.
 GROWING = {"head", "next"}
+GONE = ("Deleted-1", "Tombstoned-1")
 STREAMS = [
     "Order-1",
     "Order-2",
@@ -19,6 +20,9 @@ STREAMS = [
     "Random-1",
     "Last-1",
     LONG_STREAM + "1002",
+    "Partly-1",
+    *CUSTOMERS,
+    *(one for one in LIFECYCLE_STREAMS if one not in GONE),
 ]
 QUERIES: list[Any] = [
     "all",
@@ -26,6 +30,8 @@ QUERIES: list[Any] = [
     [{"tags": ["g" * 255]}, {"types": ["T" * 255]}],
     [{"categories": ["Order"], "types": ["OrderPaid", "OrderSent"]}],
     [{"stream_prefix": "Many-1"}],
+    [{"tags": ["life"]}],
+    [{"types": ["Registered"]}],
     [{"streams": ["einsam", "Last-1"], "tags": ["last"]}],
 ]
 
@@ -45,7 +51,11 @@ def all_reads() -> list[tuple[str, dict[str, Any]]]:
         reads.append(("checkpoint_list", {"prefix": prefix}))
     for stream, version in (("Order-1", 1), ("Order-1", 9), ("Account-8", 9), ("Last-1", 20)):
         reads.append(("snapshot_get", {"stream": stream, "max_version": version}))
+    reads += [("stream_info", {"stream": stream}) for stream in GONE]
     reads += [
+        ("retention_get", {"stream": "Retained-1"}),
+        ("retention_get", {"category": "Capped"}),
+        ("stream_list", {"deleted": True}),
         ("stream_list", {}),
         ("stream_list", {"prefix": "$"}),
         ("category_list", {}),
@@ -64,9 +74,5 @@ def holds(then: Any, now: Any) -> bool:
         return all(name in now and holds(part, now[name]) for name, part in then.items())
     if isinstance(then, list) and isinstance(now, list):
         is_event = len(then) == 9 and isinstance(then[0], int)
-        return (
-            (is_event or len(then) == len(now))
-            and len(now) >= len(then)
-            and all(map(holds, then, now))
-        )
+        return (is_event or len(then) == len(now)) and len(now) >= len(then) and all(map(holds, then, now))
     return bool(then == now)

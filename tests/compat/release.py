@@ -29,9 +29,7 @@ NUMBERS = (1, 2, 4)  # node 3 was replaced
 
 
 def compressed(source: bytes) -> bytes:
-    return subprocess.run(
-        ["zstd", "-qc", "-19"], input=source, check=True, capture_output=True
-    ).stdout
+    return subprocess.run(["zstd", "-qc", "-19"], input=source, check=True, capture_output=True).stdout
 
 
 def expanded(path: str) -> bytes:
@@ -53,6 +51,10 @@ class Release:
     def path(self, name: str) -> str:
         return os.path.join(self.folder, name)
 
+    def has(self, name: str) -> bool:
+        """Returns False for a file that covers a feature which this release lacks."""
+        return os.path.exists(self.path(name))
+
     def read(self, name: str) -> Any:
         with open(self.path(name), encoding="utf-8") as file:
             return json.load(file)
@@ -68,9 +70,7 @@ class Release:
             file.write(json.dumps(value, indent=1, sort_keys=True, ensure_ascii=False) + "\n")
 
     def write_lines(self, name: str, values: Iterable[Any]) -> None:
-        text = "".join(
-            json.dumps(one, sort_keys=True, ensure_ascii=False) + "\n" for one in values
-        ).encode()
+        text = "".join(json.dumps(one, sort_keys=True, ensure_ascii=False) + "\n" for one in values).encode()
         with open(self.path(name), "wb") as file:
             file.write(compressed(text) if name.endswith(".zst") else text)
 
@@ -113,8 +113,4 @@ class Release:
 
 
 def all_releases() -> list[Release]:
-    return [
-        Release(name)
-        for name in sorted(os.listdir(RELEASES))
-        if os.path.isdir(os.path.join(RELEASES, name))
-    ]
+    return [Release(name) for name in sorted(os.listdir(RELEASES)) if os.path.isdir(os.path.join(RELEASES, name))]

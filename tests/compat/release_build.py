@@ -31,9 +31,7 @@ def unpack_source(commit: str, folder: str) -> None:
             f" git says: {known.stderr.strip()}"
         )
     os.makedirs(folder, exist_ok=True)
-    archive = subprocess.run(
-        ["git", "-C", ROOT, "archive", commit], capture_output=True, check=True
-    )
+    archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True, check=True)
     subprocess.run(["tar", "--extract", "--directory", folder], input=archive.stdout, check=True)
 
 
@@ -68,6 +66,4 @@ def make(folder: str) -> None:
         check=False,
     )
     if done.returncode != 0:
-        raise AssertionError(
-            f"the release does not build:\n{done.stdout[-2000:]}{done.stderr[-4000:]}"
-        )
+        raise AssertionError(f"the release does not build:\n{done.stdout[-2000:]}{done.stderr[-4000:]}")

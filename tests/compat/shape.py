@@ -37,9 +37,7 @@ def kind(value: Any, path: str, name: str) -> list[str]:
 def union(shapes: list[Shape]) -> Shape:
     """Of answers that may all occur."""
     paths = sorted({path for one in shapes for path in one})
-    return {
-        path: sorted({part for one in shapes for part in one.get(path, [ABSENT])}) for path in paths
-    }
+    return {path: sorted({part for one in shapes for part in one.get(path, [ABSENT])}) for path in paths}
 
 
 def shape(value: Any, path: str = "", name: str = "") -> Shape:

@@ -44,9 +44,7 @@ def exported(url: str) -> list[dict[str, Any]]:
 
 class DataTest(ReleasedCase):
     def annald(self, *arguments: str) -> str:
-        done = subprocess.run(
-            [program("annald"), *arguments], capture_output=True, text=True, check=False
-        )
+        done = subprocess.run([program("annald"), *arguments], capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
@@ -77,9 +75,7 @@ class DataTest(ReleasedCase):
         again = leader.call("append", {"stream": "Order-1", "events": [event]})
         self.assertTrue(again["duplicate"])
         self.assertEqual(again["position"], order["position"])
-        new = leader.call(
-            "append", {"stream": "Order-1", "events": [annal_rpc.event()], "expected_version": 3}
-        )
+        new = leader.call("append", {"stream": "Order-1", "events": [annal_rpc.event()], "expected_version": 3})
         self.assertGreater(new["position"], release.read("about.json")["position"])
         cluster.wait_converged()
 
@@ -111,9 +107,7 @@ class DataTest(ReleasedCase):
         cluster.start()
         reads = release.lines("reads.ndjson.zst")
         for node in cluster.nodes.values():
-            self.assertEqual(
-                digest_at(node, about["position"]), about["hash"], f"node {node.number}"
-            )
+            self.assertEqual(digest_at(node, about["position"]), about["hash"], f"node {node.number}")
             self.assert_reads(reads, node, about["position"])
         self.assert_events(self.events(release), exported(cluster.url()))
         self.assert_takes_appends(release, cluster)
@@ -173,7 +167,10 @@ class DataTest(ReleasedCase):
         cluster = self.one_node()
         cluster[1].stop()
         cluster[1].wipe()
-        self.annald("restore", backup, "--data", cluster[1].data, "--config", cluster[1].conf)
+        target = ["--data", cluster[1].data, "--config", cluster[1].conf]
+        if release.has("erasures.list"):
+            target += ["--erasures", release.path("erasures.list")]
+        self.annald("restore", backup, *target)
         cluster[1].restart()
         cluster.wait_writable()
         self.assertEqual(digest_at(cluster[1], about["position"]), about["hash"])

@@ -37,9 +37,7 @@ class InterfaceTest(ReleasedCase):
                     self.check_command(case, cluster.url(), folder)
             with cluster.leader().connect() as connection:
                 for case in release.lines("methods.ndjson"):
-                    with self.subTest(
-                        release.name, method=case["method"], params=str(case["params"])[:200]
-                    ):
+                    with self.subTest(release.name, method=case["method"], params=str(case["params"])[:200]):
                         self.check_method(case, connection, folder)
             for number, how in ((6, "shared"), (7, "static")):
                 with self.subTest(release.name, library=how):
@@ -82,9 +80,7 @@ class InterfaceTest(ReleasedCase):
             text = file.read()
         for release in all_releases():
             with open(release.path("annal.h"), encoding="utf-8") as file:
-                functions = re.findall(
-                    r"^ANNAL_API [^;]*?\b(annal_\w+)\(", file.read(), re.MULTILINE
-                )
+                functions = re.findall(r"^ANNAL_API [^;]*?\b(annal_\w+)\(", file.read(), re.MULTILINE)
             self.assertGreater(len(functions), 50)
             self.assertEqual([one for one in functions if one + "(" not in text], [])
 
@@ -97,6 +93,4 @@ class InterfaceTest(ReleasedCase):
             now = cases.options_of(BUILD)
             for command, flags in release.read("options.json").items():
                 with self.subTest(release.name, command=command):
-                    self.assertEqual(
-                        [flag for flag in flags if flag not in now.get(command, [])], []
-                    )
+                    self.assertEqual([flag for flag in flags if flag not in now.get(command, [])], [])

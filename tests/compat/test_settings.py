@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import tempfile
 import time
 from typing import Any
 
@@ -25,25 +26,18 @@ class SettingsTest(ReleasedCase):
     def launch(self, source: str, settings: dict[str, tuple[str, str]]) -> subprocess.Popen[str]:
         """annald with these, of which each is (section, value)."""
         command = [program("annald")]
-        environment = {
-            name: value for name, value in os.environ.items() if not name.startswith("ANNAL_")
-        }
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("ANNAL_")}
         if source == "file":
             path = os.path.join(self.work, "annald.conf")
             with open(path, "w", encoding="utf-8") as file:
-                file.writelines(
-                    f"[{section}]\n{name} = {value}\n"
-                    for name, (section, value) in settings.items()
-                )
+                file.writelines(f"[{section}]\n{name} = {value}\n" for name, (section, value) in settings.items())
             command += ["--config", path]
         elif source == "environment":
             environment.update({variable(name): value for name, (_, value) in settings.items()})
         else:
             for name, (_, value) in settings.items():
                 command += ["--" + name, value]
-        return subprocess.Popen(
-            command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-        )
+        return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def ended(self, process: subprocess.Popen[str]) -> str:
         """What it has said. One that does not end is killed."""
@@ -77,8 +71,11 @@ class SettingsTest(ReleasedCase):
                     self.check_node(release, source)
 
     def check_node(self, release: Release, source: str) -> None:
+        folder = tempfile.mkdtemp(dir=self.work)
+        key = os.path.join(folder, "cluster.key")
+        subprocess.run([program("annald"), "--make-cluster-key", key], check=True, capture_output=True)
         settings = {
-            name: (section, value.replace("{dir}", os.path.join(self.work, source)))
+            name: (section, value.format(dir=folder, key=key))
             for name, (section, value, _) in release.read("settings.json").items()
         }
         process = self.launch(source, settings)

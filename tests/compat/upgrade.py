@@ -47,20 +47,14 @@ class Importer(threading.Thread):
         while not self.stopping.wait(IMPORT_PAUSE_SECONDS):
             ids = [str(uuid.uuid4()) for _ in range(CHUNK)]
             stream = f"Import-{ids[0]}"
-            lines = [
-                json.dumps({"stream": stream, "type": "T", "id": one, "data": 1}) for one in ids
-            ]
-            done = run_tool(
-                self.build, "import", "-", url=self.url, stdin="\n".join(lines).encode()
-            )
+            lines = [json.dumps({"stream": stream, "type": "T", "id": one, "data": 1}) for one in ids]
+            done = run_tool(self.build, "import", "-", url=self.url, stdin="\n".join(lines).encode())
             self.ids += ids
             # What was stored at the first attempt and acknowledged at the second is there already.
             told = json.loads(done.stdout or "{}")
             stored = told.get("new", 0) + told.get("already_there", 0)
             if done.returncode != 0 or stored != CHUNK:
-                self.failures.append(
-                    f"{self.name}: exit {done.returncode}: {done.stdout!r} {done.stderr!r}"
-                )
+                self.failures.append(f"{self.name}: exit {done.returncode}: {done.stdout!r} {done.stderr!r}")
 
 
 class Upgrade:
@@ -75,12 +69,8 @@ class Upgrade:
         self.versions = dict.fromkeys(self.cluster.nodes, "old")
         self.led: set[tuple[str, str]] = set()  # (versions of all nodes, that of the leader)
         self.world = workload.World(self.cluster, seed)
-        self.importers = [
-            Importer(name, build, self.cluster.url()) for name, build in self.builds.items()
-        ]
-        self.subscribers = [
-            workload.Subscriber(self.world, number) for number in self.cluster.nodes
-        ]
+        self.importers = [Importer(name, build, self.cluster.url()) for name, build in self.builds.items()]
+        self.subscribers = [workload.Subscriber(self.world, number) for number in self.cluster.nodes]
         self.clients = self.some_clients()
         for thread in [*self.importers, *self.subscribers, *self.clients]:
             thread.start()
@@ -89,9 +79,7 @@ class Upgrade:
         """Several that contend for the same locks: nodes of two versions must decide alike. The
         others are slower than in failover runs, as it matters what happens, not how often."""
         kinds = [contenders.Locker] * 4 + [workload.Client] * 2 + [contenders.Worker] * 2
-        clients = [
-            kind(self.world, number) for number, kind in enumerate([*kinds, contenders.Reader])
-        ]
+        clients = [kind(self.world, number) for number, kind in enumerate([*kinds, contenders.Reader])]
         for client in clients[4:]:
             client.pause_seconds = max(client.pause_seconds, 0.03)
         return clients
