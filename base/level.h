@@ -29,7 +29,10 @@
 /* Where all positions of a page are hidden, the tables do without its bits. */
 #define LEVEL_FULL_PAGES UINT32_C(9)
 
-#define LEVEL_HIGHEST LEVEL_FULL_PAGES /* that this version reads */
+/* An erasure states its scope, and no decision depends on a node's garbage collection. */
+#define LEVEL_SCOPES UINT32_C(10)
+
+#define LEVEL_HIGHEST LEVEL_SCOPES /* the highest level that this version supports */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)

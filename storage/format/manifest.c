@@ -13,7 +13,7 @@
 #define MAGIC_BYTES     7
 #define CHECKSUM_OFFSET 56
 
-static_assert(LEVEL_HIGHEST <= 9, "a level is one digit");
+static_assert('0' + LEVEL_HIGHEST <= UINT8_MAX, "the level is stored in one byte, as '0' + level");
 static_assert(CHECKSUM_OFFSET + 8 == MANIFEST_BYTES, "the checksum comes last");
 
 void manifest_encode(const struct manifest *manifest, uint8_t into[MANIFEST_BYTES])

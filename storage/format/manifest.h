@@ -3,7 +3,7 @@
  * the data itself is fetched from peers when a node lacks it.
  *
  *   offset bytes (little-endian)
- *        0     8  "ANNALMF", and the level (base/level.h) as a digit
+ *        0     8  "ANNALMF", then the byte '0' + level (base/level.h); level 10 is "ANNALMF:"
  *        8    16  cluster id
  *       24     8  applied raft index
  *       32     8  last position
