@@ -1,6 +1,6 @@
 /*
  * Answers: the outcomes of a request that are no operating errors. One table feeds the enum, the
- * names on the wire and the documentation (docs/protocol.md, section "Errors").
+ * names on the wire and the documentation (docs/reference/protocol.md, "Errors").
  */
 #ifndef BASE_ANSWER_H
 #define BASE_ANSWER_H

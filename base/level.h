@@ -7,8 +7,8 @@
  *   The leader raises the level as soon as every member has said in `hello` that it can read it (node/leader/level_watch.h).
  *   A level is never lowered. A node that cannot read it is not added, and stops if it meets it.
  *
- * To add a rule: give it the next number here and describe it in docs/format.md. Decide by the new rule where
- * `level >= LEVEL_…`, and by the old one otherwise, for ever. Teach both models (tests/sim) the same.
+ * To add a rule: give it the next number here and describe it in docs/internals/file-formats.md. Decide by the new rule
+ * where `level >= LEVEL_…`, and by the old one otherwise, for ever. Teach both models (tests/sim) the same.
  */
 #ifndef BASE_LEVEL_H
 #define BASE_LEVEL_H

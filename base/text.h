@@ -1,4 +1,4 @@
-/* What names may look like (docs/protocol.md). Nodes and clients use the same rules. */
+/* What names may look like (docs/reference/protocol.md). Nodes and clients use the same rules. */
 #ifndef BASE_TEXT_H
 #define BASE_TEXT_H
 

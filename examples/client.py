@@ -19,7 +19,7 @@ TRY_AGAIN = {"NO_LEADER", "NOT_READY", "OVERLOADED", "SHUTTING_DOWN", "TIMEOUT"}
 
 
 class Refused(Exception):
-    """`error` is the map that docs/protocol.md describes under "Errors"."""
+    """`error` is the map that docs/reference/protocol.md describes under "Errors"."""
 
     def __init__(self, error):
         super().__init__(f"{error['code']}: {error['message']}")

@@ -106,7 +106,7 @@ static bool handle_command(int argc, char **argv, int *code)
 	return false;
 }
 
-/* docs/settings.md. */
+/* docs/reference/configuration.md. */
 static void print_settings(struct buffer *into)
 {
 	struct node_settings *settings = memory_zeroed(1, sizeof *settings);
@@ -220,7 +220,7 @@ static int print_connection(const struct node_settings *settings)
 	return complain(NODE_EXIT_USAGE, &error);
 }
 
-/* Signals that would end the process without a word, and mean nothing here: docs/operating.md has a table. */
+/* Signals that would end the process without a word, and mean nothing here: docs/operations/upgrades.md has a table. */
 static void prepare_signals(void)
 {
 	static const int harmless[] = {SIGPIPE, SIGUSR1,   SIGUSR2, SIGXFSZ, SIGXCPU, SIGALRM,

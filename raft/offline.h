@@ -6,7 +6,7 @@
  * must never be told of by a log that begins at index 1: a node that is added later would apply that log
  * to an empty store. So the directory gets a snapshot instead of entries: it holds the store's manifest and
  * a configuration with this node as the only voter, at an index that the store has reached. Whoever is
- * added gets that snapshot first, and pulls the records (docs/decisions/0005).
+ * added gets that snapshot first, and pulls the records (docs/internals/decisions/0005).
  *
  * The caller holds the lock of the directory, and keeps a mark in it until all is done. Each function may
  * be called again after a crash at any moment. Blocking; one thread.

@@ -1,5 +1,5 @@
-# Alerts on what a cluster tells at /metrics, for `rule_files` of Prometheus. docs/operating.md says what to do about each.
-# All nodes of a cluster are targets of one job.
+# Alerts on what a cluster tells at /metrics, for `rule_files` of Prometheus. docs/operations/monitoring.md says what to
+# do about each. All nodes of a cluster are targets of one job.
 groups:
   - name: annal
     rules:

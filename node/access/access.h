@@ -1,6 +1,6 @@
 /*
- * Login and rights of one node (docs/access.md). A node without a cluster key has no struct access, and its sessions may
- * do everything: that is one comparison for each request.
+ * Login and rights of one node (docs/operations/authentication.md). A node without a cluster key has no struct access,
+ * and its sessions may do everything: that is one comparison for each request.
  *
  *   hello {user, password} ─► worker: scrypt ─┐
  *   hello {token} ──────────► worker: SHA-256 ┴─► principal ─► of the session, until its connection ends

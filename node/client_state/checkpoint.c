@@ -1,6 +1,6 @@
 /*
- * Checkpoints: how far consumers have come (docs/protocol.md; storage/format/system_record.h). They are written as
- * node/write/pending_write.h says, and read as node/read/read_job.h says.
+ * Checkpoints: how far consumers have come (docs/reference/protocol.md; storage/format/system_record.h). They are
+ * written as node/write/pending_write.h says, and read as node/read/read_job.h says.
  */
 #include "node/client_state/checkpoint.h"
 

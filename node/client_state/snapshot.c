@@ -1,7 +1,7 @@
 /*
- * Snapshots of streams: what their clients made of the events up to a version, kept beside them (docs/protocol.md;
- * storage/format/system_record.h). They are written as node/write/pending_write.h says, and read as node/read/read_job.h
- * says.
+ * Snapshots of streams: what their clients made of the events up to a version, kept beside them
+ * (docs/reference/protocol.md; storage/format/system_record.h). They are written as node/write/pending_write.h says,
+ * and read as node/read/read_job.h says.
  *
  * The machine has no rule that tells whether there is a snapshot to delete. So a worker looks first, and the answer, be it
  * to delete or to say NOT_FOUND, holds only if the stream of snapshots is still at the version that the worker saw. If it

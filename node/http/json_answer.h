@@ -1,5 +1,5 @@
 /*
- * What a session answers, from MessagePack to JSON. Names and values are those of docs/protocol.md, but:
+ * What a session answers, from MessagePack to JSON. Names and values are those of docs/reference/protocol.md, but:
  *
  *   an event   {"position", "version", "created", "id", "stream", "type", "data", "metadata", "tags"}
  *   an id      the text of a UUID

@@ -1,6 +1,6 @@
 /*
- * The params of a request as JSON, made into MessagePack. Names and values are those of docs/protocol.md, but bytes are
- * written differently, since JSON has none:
+ * The params of a request as JSON, made into MessagePack. Names and values are those of docs/reference/protocol.md, but
+ * bytes are written differently, since JSON has none:
  *
  *   "data": <any JSON>       the JSON is stored as it was written; so are strings, quotes and all
  *   "data_base64": "…"       any other bytes

@@ -1,4 +1,4 @@
-/* Which address means what (docs/http.md). Loop thread. */
+/* Which address means what (docs/reference/http.md). Loop thread. */
 #ifndef NODE_HTTP_ROUTES_H
 #define NODE_HTTP_ROUTES_H
 

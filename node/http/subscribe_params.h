@@ -4,7 +4,7 @@
  *   ?stream=Order-1&after=7                     one stream; `after` is a version
  *   ?type=OrderPaid&type=OrderPlaced&tag=vip    events that match all kinds of parts, with any of the types, categories and
  *                                               streams, and with all of the tags
- *   ?query=[{"types":["OrderPaid"]}]            a query as docs/protocol.md writes it, as JSON
+ *   ?query=[{"types":["OrderPaid"]}]            a query as docs/reference/protocol.md writes it, as JSON
  *   (nothing)                                   all events
  *
  * Pure; any thread.

@@ -1,6 +1,7 @@
 /*
- * Entries of the audit that no leader has taken for a while, in the file `audit` of the data folder (docs/format.md): a node
- * that is killed hands them over when it is started again. A worker writes the file. Loop thread.
+ * Entries of the audit that no leader has taken for a while, in the file `audit` of the data folder
+ * (docs/internals/file-formats.md): a node that is killed hands them over when it is started again. A worker writes the
+ * file. Loop thread.
  */
 #ifndef NODE_AUDIT_KEPT_H
 #define NODE_AUDIT_KEPT_H

@@ -1,5 +1,5 @@
 /*
- * "backup": everything that this node's store holds, in one file on its disk (docs/protocol.md;
+ * "backup": everything that this node's store holds, in one file on its disk (docs/reference/protocol.md;
  * base/backup/backup_file.h). "backup_read" gives the bytes of such a file to a client instead, piece by piece, and
  * writes none (backup_pipe.h).
  *

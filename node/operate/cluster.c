@@ -1,6 +1,6 @@
 /*
- * What a node says of itself and of its cluster: hello, ping, cluster_status (docs/protocol.md). The handlers are
- * declared in node/request/methods.h.
+ * What a node says of itself and of its cluster: hello, ping, cluster_status (docs/reference/protocol.md). The handlers
+ * are declared in node/request/methods.h.
  */
 #include "base/address.h"
 #include "base/clock.h"

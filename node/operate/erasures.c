@@ -1,5 +1,5 @@
 /*
- * erasure_status: how far the nodes are with erasures (docs/protocol.md).
+ * erasure_status: how far the nodes are with erasures (docs/reference/protocol.md).
  *
  *   request ─► `$erased` to each member ─► `$erasures` is read ─► answered
  *

@@ -1,5 +1,5 @@
 /*
- * Lets events go that are past their age (docs/stream-life.md). The node that leads does:
+ * Lets events go that are past their age (docs/guides/deletion-and-retention.md). The node that leads does:
  *
  *   each 10 s ─► look (worker: storage/expiry.h) ─► items ─► some are proposed at once ─► decided ─┐
  *                  ▲                                                ▲                             │

@@ -1,6 +1,7 @@
 /*
- * Changes of the cluster's members, which the leader makes (docs/protocol.md): the methods cluster_add, cluster_move,
- * cluster_assign, cluster_remove and cluster_transfer. The handlers are declared in node/request/methods.h.
+ * Changes of the cluster's members, which the leader makes (docs/reference/protocol.md): the methods cluster_add,
+ * cluster_move, cluster_assign, cluster_remove and cluster_transfer. The handlers are declared in
+ * node/request/methods.h.
  *
  * To become a voter a member needs all records first, which takes minutes where there are many. Meanwhile it is a standby,
  * and other changes go on:

@@ -1,4 +1,4 @@
-/* The parts of the bound, and their table in docs/settings.md. */
+/* The parts of the bound, and their table in docs/reference/configuration.md. */
 #include "node/operate/memory_bound.h"
 
 #include "base/assert.h"

@@ -1,5 +1,6 @@
 /*
- * user_put, user_delete, token_make, token_revoke: changes of users and tokens (docs/access.md), on the node that leads.
+ * user_put, user_delete, token_make, token_revoke: changes of users and tokens (docs/operations/authentication.md), on
+ * the node that leads.
  *
  *   look (worker): what is stored; a password is hashed ─► propose: is it still that? ─ yes ─► answered
  *        └─────────────────────────────── no ◄──────────────────────────┘

@@ -1,4 +1,5 @@
-/* user_list, token_list: who may log in, a page at a time (docs/access.md). See node/read/read_job.h. */
+/* user_list, token_list: who may log in, a page at a time (docs/operations/authentication.md). See
+ * node/read/read_job.h. */
 #include "base/assert.h"
 #include "node/access/accounts.h"
 #include "node/read/read_job.h"

@@ -1,6 +1,6 @@
 /*
- * The arguments `query` and `fail_if` (docs/protocol.md, section 2): "all", or a non-empty array of maps, each with
- * any of `types`, `tags`, `categories`, `streams` and `stream_prefix`. Pure, but for query_from_request.
+ * The arguments `query` and `fail_if` (docs/reference/protocol.md, "Queries"): "all", or a non-empty array of maps,
+ * each with any of `types`, `tags`, `categories`, `streams` and `stream_prefix`. Pure, but for query_from_request.
  */
 #ifndef NODE_QUERY_DECODE_H
 #define NODE_QUERY_DECODE_H

@@ -1,6 +1,6 @@
 /*
- * Subscriptions (docs/protocol.md, "Subscribe"): a cursor that reads history in pages and goes live exactly where
- * history ends.
+ * Subscriptions (docs/reference/protocol.md, "Subscribe"): a cursor that reads history in pages and goes live exactly
+ * where history ends.
  *
  *                       ┌───────────────── more ─────────────────┐
  *              subscribe▼              page                      │

@@ -1,6 +1,6 @@
 /*
- * The answers to an append, and to other writes that are refused (docs/protocol.md, section 3 and `append`). Any
- * thread.
+ * The answers to an append, and to other writes that are refused (docs/reference/protocol.md, "Errors" and `append`).
+ * Any thread.
  */
 #ifndef NODE_APPEND_ANSWER_H
 #define NODE_APPEND_ANSWER_H

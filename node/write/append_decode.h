@@ -1,7 +1,7 @@
 /*
  * From the arguments of `append` to the command item that is proposed (storage/format/command.h), in one pass over
- * the events, with every bound checked (docs/protocol.md, `append`). No I/O; an event without an id gets one, and each a
- * salt.
+ * the events, with every bound checked (docs/reference/protocol.md, `append`). No I/O; an event without an id gets one,
+ * and each a salt.
  */
 #ifndef NODE_APPEND_DECODE_H
 #define NODE_APPEND_DECODE_H

@@ -1,6 +1,6 @@
 /*
- * erase: events lose their data, metadata and tags, everywhere and for good (docs/protocol.md, docs/erasure.md;
- * storage/format/erasure.h).
+ * erase: events lose their data, metadata and tags, everywhere and for good (docs/reference/protocol.md,
+ * docs/guides/erasure.md; storage/format/erasure.h).
  *
  * The node that leads finds out which events are meant, and writes their positions into the log. So all nodes erase the same.
  *

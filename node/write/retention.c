@@ -1,7 +1,7 @@
 /*
  * retention_put, retention_get: how many events of a stream, or of each stream of a category, are kept, and for how long
- * (docs/protocol.md; storage/format/retention_record.h). They are written as pending_write.h says, and read as
- * node/read/read_job.h says.
+ * (docs/reference/protocol.md; storage/format/retention_record.h). They are written as pending_write.h says, and read
+ * as node/read/read_job.h says.
  */
 #include "base/assert.h"
 #include "base/level.h"

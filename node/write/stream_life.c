@@ -1,6 +1,6 @@
 /*
- * stream_truncate, stream_delete, stream_undelete, stream_tombstone: what becomes of a stream (docs/protocol.md;
- * storage/decide/life.h has who is told what). They are written as pending_write.h says.
+ * stream_truncate, stream_delete, stream_undelete, stream_tombstone: what becomes of a stream
+ * (docs/reference/protocol.md; storage/decide/life.h has who is told what). They are written as pending_write.h says.
  */
 #include "base/assert.h"
 #include "base/level.h"

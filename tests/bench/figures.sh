@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The figures that README.md and docs/performance.md quote: `make bench-figures` builds, measures and pastes.
+# The figures that README.md and docs/reference/benchmarks.md quote: `make bench-figures` builds, measures and pastes.
 #
 # Usage: tests/bench/figures.sh measure    on a machine that does nothing else; at most 13 minutes
 #        tests/bench/figures.sh paste      put what was measured last into the two pages
@@ -33,7 +33,7 @@ measure() {
 # What did not come to its end stays as it is in the pages, and is named.
 paste() {
 	local status=0
-	tests/bench/peers/table.py --paste docs/performance.md &&
+	tests/bench/peers/table.py --paste docs/reference/benchmarks.md &&
 		tests/bench/peers/table.py --ratios --paste README.md || status=1
 	if [[ -s $alone ]]; then
 		tests/bench/readme.py $alone || status=1
@@ -41,7 +41,7 @@ paste() {
 		printf 'figures.sh: there is no %s\n' $alone >&2 && status=1
 	fi
 	if [[ -s $boundaries ]]; then
-		/usr/bin/python3 tests/bench/page.py docs/performance.md boundaries <$boundaries || status=1
+		/usr/bin/python3 tests/bench/page.py docs/reference/benchmarks.md boundaries <$boundaries || status=1
 	else
 		printf 'figures.sh: there is no %s\n' $boundaries >&2 && status=1
 	fi

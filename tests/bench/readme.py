@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The figures of `make bench`, put where they are read: some into README.md, all into docs/performance.md.
+"""The figures of `make bench`, put where they are read: some into README.md, all into docs/reference/benchmarks.md.
 
 Usage: readme.py FILE [PAGE]    FILE: build/release/bench.json; PAGE: all of them into this page instead
 
@@ -81,7 +81,7 @@ def main():
         return 0 if sys.argv[1:] in (["-h"], ["--help"]) else 2
     with open(sys.argv[1], encoding="utf-8") as file:
         rows = {row["row"]: row for row in json.load(file)["rows"]}
-    page = sys.argv[2] if len(sys.argv) == 3 else "docs/performance.md"
+    page = sys.argv[2] if len(sys.argv) == 3 else "docs/reference/benchmarks.md"
     paste(page, MARK, f"{table(rows, APPENDS | SECONDS)}\n\n{written(rows)}")
     if len(sys.argv) == 2:
         paste("README.md", MARK, table(rows, HEADLINES))

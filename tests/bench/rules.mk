@@ -1,11 +1,11 @@
 # Benchmarks: programs that measure one layer by itself. Run them on an otherwise idle machine.
 #
 #   make bench-store     appends, flushes and reads of the store   BENCH_ARGS="--streams 1000000 --uniform"
-#   make bench-scale     as the store grows: tables into tests/bench/README.md, pictures into docs/
+#   make bench-scale     as the store grows: tables into tests/bench/README.md, pictures into docs/images/
 #                        SCALE="--sizes 1000000,10000000 --ids v7 --only store --resume --dir DIR"
 #   make soak            memory of three nodes at full load   SECONDS=600   SOAK="--set tail-bytes=16M"
 #   make bench-profile   what appends cost the nodes, by stage of the data path   ROWS="append-256 batch-100"
-#                        PROFILE="--seconds 20 --flames docs --paste tests/bench/profile/README.md"
+#                        PROFILE="--seconds 20 --flames docs/images --paste tests/bench/profile/README.md"
 #   make bench-calls     functions and files on the way of one append   CALLS="--files"
 #   make bench-peers     the same work on annal and on other stores, side by side: tests/bench/peers/README.md
 #                        PEERS="annal nats etcd"   ROWS="append-64 read-all"   SECONDS_PER_ROW=5
@@ -14,7 +14,7 @@
 #   make bench-retention  whether the disk stays as full as it is while streams keep a number of events, or an age   SECONDS=3600
 #   make bench-deletion  what appends notice when a stream of ten million events is deleted, and whether its room is used
 #                        again   EVENTS=10000000
-#   make bench-figures   what README.md and docs/performance.md quote: 13 minutes on a quiet machine
+#   make bench-figures   what README.md and docs/reference/benchmarks.md quote: 13 minutes on a quiet machine
 
 BENCH_ARGS ?=
 
@@ -32,7 +32,7 @@ bench-scale: deps-build $(B)/bench/scale_store
 	@cluster/install-packages.sh gnuplot-nox
 	@$(MAKE) --no-print-directory -j2 all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/scale.py --scale-store $(abspath $(B))/bench/scale_store $(SCALE)
-	@$(PYTHON) tests/bench/scale_page.py --plots docs --paste tests/bench/README.md
+	@$(PYTHON) tests/bench/scale_page.py --plots docs/images --paste tests/bench/README.md
 	@$(PYTHON) tests/bench/scale_page.py
 
 # ---- memory under load ----
@@ -121,7 +121,7 @@ bench-peers: deps-build peer-stores
 	    SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FAILOVERS="$(FAILOVERS)" FILL_STREAMS="$(FILL_STREAMS)" \
 	    MINUTES="$(MINUTES)" $(PYTHON) tests/bench/peers/run.py --json $(PEER_RESULTS)
 
-# What README.md and docs/performance.md quote, in at most 13 minutes on a machine that does nothing else.
+# What README.md and docs/reference/benchmarks.md quote, in at most 13 minutes on a machine that does nothing else.
 bench-figures: deps-build peer-stores build/frameworks/.complete
 	@$(MAKE) --no-print-directory -j2 all
 	@$(MAKE) --no-print-directory -k -j2 peer-programs || true

@@ -16,7 +16,7 @@ import unittest
 
 from cluster import ROOT, Cluster
 
-PAGES = ("exactly-once", "decide", "coming-from")
+PAGES = ("exactly-once", "conditional-appends", "migrating")
 # By client: the column of its code in a table, and how a block of it begins.
 LANGUAGES = {"python": (1, "python"), "typescript": (2, "ts")}
 PRINTED = re.compile(r"(?:print|console\.log)\(.*?\).*?(?:#|//) (.+)$", re.M)
@@ -110,7 +110,7 @@ const show = async (value: unknown) => console.log(JSON.stringify(await plain(va
 
 
 def read(page):
-    with open(os.path.join(ROOT, "docs", page + ".md"), encoding="utf-8") as file:
+    with open(os.path.join(ROOT, "docs", "guides", page + ".md"), encoding="utf-8") as file:
         return file.read()
 
 

@@ -259,7 +259,7 @@ class ProtocolTest(test_protocol.ProtocolTest):
         self.client = client
 
     def __str__(self):
-        return f"{self.client}: the examples of docs/protocol.md"
+        return f"{self.client}: the examples of docs/reference/protocol.md"
 
     def run_page(self):
         leader = self.cluster.leader().address

@@ -185,7 +185,7 @@ class RollingRestart(Fault):
 
 class Upgrade(Fault):
     name = "upgrade"
-    about = "as operating.md tells it: restart the followers, then the leader, each when lag is 0"
+    about = "as upgrades.md tells it: restart the followers, then the leader, each when lag is 0"
     rest = (1, 3)
 
     def strike(self):

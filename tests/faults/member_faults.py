@@ -90,7 +90,7 @@ def wait_for(fault, condition, seconds=CHANGE_SECONDS):
 
 
 def replace(fault, number):
-    """As operating.md tells it: a node whose data is gone comes back under a new id."""
+    """As membership.md tells it: a node whose data is gone comes back under a new id."""
     if fault.cluster[number].pid() is not None:
         fault.cluster[number].kill()
     if not remove_member(fault, number):

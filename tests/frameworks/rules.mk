@@ -26,7 +26,7 @@ check-moving: all $(FRAMEWORKS)/.complete
 	@ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || cluster/install-packages.sh postgresql
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(FRAMEWORKS)/bin/python tests/frameworks/test_postgres.py $(TESTS)
 
-# The figure of docs/moving.md.
+# The figure of docs/guides/migrating.md.
 bench-moving: all $(FRAMEWORKS)/.complete
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(FRAMEWORKS)/bin/python tests/frameworks/bench_postgres.py
 

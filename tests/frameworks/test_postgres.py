@@ -331,14 +331,14 @@ class MovingOut(Case):
 
 
 class Page(Case):
-    """The commands of docs/moving.md, in their order."""
+    """The commands of docs/guides/migrating.md, in their order."""
 
     def is_written(self):
         made = self.sql.execute("SELECT to_regclass('history')").fetchone() != (None,)
         return made and self.sql.execute("SELECT count(*) FROM history").fetchone() == (1,)
 
     def test_page(self):
-        with open(os.path.join(ROOT, "docs", "moving.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "guides", "migrating.md"), encoding="utf-8") as file:
             blocks = re.findall(r"^```\n(.*?)^```$", file.read(), re.M | re.S)
         commands = [line.split("#")[0].strip() for block in blocks for line in block.splitlines()]
         self.assertGreater(len(commands), 4)

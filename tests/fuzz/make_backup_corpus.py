@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Writes the seeds of fuzz_backup_file: small files with every checksum zero (the target mends them), as
-docs/format.md tells. A running hash that must be right is only that of an empty file or of holes alone."""
+docs/internals/file-formats.md tells. A running hash that must be right is only that of an empty file or of holes
+alone."""
 import os
 import struct
 import subprocess

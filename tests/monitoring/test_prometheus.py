@@ -181,7 +181,7 @@ class ScrapeTest(unittest.TestCase):
 
 
 class EncryptedTest(unittest.TestCase):
-    """As docs/operating.md says how to scrape an encrypted cluster; and each alert finds its figures."""
+    """As docs/operations/monitoring.md says how to scrape an encrypted cluster; and each alert finds its figures."""
 
     def setUp(self) -> None:
         self.cluster = Cluster(3, secure=True)

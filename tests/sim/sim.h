@@ -534,7 +534,7 @@ void sim_damage_started(struct sim_node *node, int status);
 bool sim_damage_met(struct sim_node *node, const struct error *error);
 /*
  * An id is stored, a flipped key keeps it from being found, and nothing around the place where it is looked for
- * tells of that: ids of later events stand there (docs/decisions/0006). It is counted.
+ * tells of that: ids of later events stand there (docs/internals/decisions/0006). It is counted.
  */
 bool sim_damage_hides(struct sim_node *node, uint64_t id);
 

@@ -35,7 +35,7 @@ def annald(*arguments):
 
 
 def frames_of(data):
-    """(place, bytes) of each frame of a backup, as docs/format.md tells."""
+    """(place, bytes) of each frame of a backup, as docs/internals/file-formats.md tells."""
     place = HEADER_BYTES
     while data[place : place + 4] == b"ANBF":
         packed = struct.unpack_from("<I", data, place + 8)[0]
@@ -53,7 +53,7 @@ def records_in(path):
     plain = subprocess.run(["zstd", "-dc"], input=packed, stdout=subprocess.PIPE, check=True).stdout
     unpacker = msgpack.Unpacker(max_buffer_size=0)
     unpacker.feed(plain)
-    # A record may stand behind its salt: docs/format.md.
+    # A record may stand behind its salt: docs/internals/file-formats.md.
     return [item[1] if len(item) == 2 else item for item in unpacker]
 
 

@@ -18,10 +18,10 @@ class DocsTest(unittest.TestCase):
             self.assertIn(printed.stdout, file.read(), f"make docs/{page} anew with annald {flag}")
 
     def test_settings(self):
-        self.assert_page_shows("settings.md", "--print-settings-markdown")
+        self.assert_page_shows("reference/configuration.md", "--print-settings-markdown")
 
     def test_stats(self):
-        self.assert_page_shows("stats.md", "--print-stats-markdown")
+        self.assert_page_shows("reference/metrics.md", "--print-stats-markdown")
 
     def test_codes_of_errors(self):
         text = {}
@@ -54,7 +54,7 @@ class DocsTest(unittest.TestCase):
 
     def test_tests_that_pages_name_are_there(self):
         there = set(self.tests_there_are())
-        with open(os.path.join(ROOT, "docs", "consistency.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "reference", "guarantees.md"), encoding="utf-8") as file:
             text = file.read()
         named = {name for name in re.findall(r"\btest_\w+(?:\.\w+)*", text) if not name.endswith(".c")}
         files = set(re.findall(r"\btests/[\w/]+(?:\.[a-z]+)?", text))
@@ -62,7 +62,7 @@ class DocsTest(unittest.TestCase):
         self.assertEqual([path for path in files if not os.path.exists(os.path.join(ROOT, path))], [])
 
     def test_the_functions_to_read_are_where_the_page_says(self):
-        with open(os.path.join(ROOT, "docs", "architecture.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "internals", "architecture.md"), encoding="utf-8") as file:
             rows = re.findall(r"^\| (`\w+`(?:, `\w+`)*) \| `([\w/]+\.c)` \|", file.read(), re.M)
         self.assertGreater(len(rows), 5)
         for functions, path in rows:

@@ -70,13 +70,13 @@ class ExamplesTest(SharedCase):
 
 
 class PageForCTest(unittest.TestCase):
-    """The pieces of docs/c.md make one program."""
+    """The pieces of docs/guides/c-client.md make one program."""
 
     def test_it_does_what_the_page_says(self):
         cluster = Cluster(1)
         self.addCleanup(cluster.close)
         cluster.start()
-        with open(os.path.join(ROOT, "docs", "c.md"), encoding="utf-8") as page:
+        with open(os.path.join(ROOT, "docs", "guides", "c-client.md"), encoding="utf-8") as page:
             pieces = re.findall(r"^```c\n(.*?)^```", page.read(), re.MULTILINE | re.DOTALL)
         folder = tempfile.mkdtemp()
         self.addCleanup(shutil.rmtree, folder)

@@ -1,4 +1,4 @@
-"""HTTP on the client port: the examples of docs/http.md, and what clients of every kind send."""
+"""HTTP on the client port: the examples of docs/reference/http.md, and what clients of every kind send."""
 
 import base64
 import contextlib
@@ -117,7 +117,7 @@ class PageTest(ClusterCase):
             self.assertTrue(matches(parse(wanted[brace:]), json.loads(line[brace:])), f"{wanted}\n{line}")
 
     def test_every_example(self) -> None:
-        with open(os.path.join(ROOT, "docs", "http.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "reference", "http.md"), encoding="utf-8") as file:
             blocks = BLOCK.findall(file.read())
         self.assertGreater(len(blocks), 3)
         for block in blocks:

@@ -1,5 +1,5 @@
 """Streams that are truncated, past their max_count, deleted, brought back and tombstoned: who sees what, row by row of
-docs/stream-life.md, on every node; and after a restart, a backup, and on a node that joins."""
+docs/guides/deletion-and-retention.md, on every node; and after a restart, a backup, and on a node that joins."""
 
 import json
 import os

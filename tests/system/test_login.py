@@ -67,7 +67,7 @@ class FirstAdministratorTest(LoginCase):
     nodes = 1
 
     def test_the_commands_of_the_page_work_one_after_the_other(self):
-        with open(os.path.join(SOURCES, "docs", "access.md"), encoding="utf-8") as page:
+        with open(os.path.join(SOURCES, "docs", "operations", "authentication.md"), encoding="utf-8") as page:
             section = page.read().split("## The first administrator")[1].split("\n## ")[0]
         commands = "".join(re.findall(r"^```\n(.*?)^```", section, re.MULTILINE | re.DOTALL))
         for shown, here in (

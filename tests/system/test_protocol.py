@@ -1,4 +1,4 @@
-"""The examples of docs/protocol.md are what a node answers, in the order of the page.
+"""The examples of docs/reference/protocol.md are what a node answers, in the order of the page.
 
     call METHOD {params}        or  notify METHOD [params]
     → {result}                      the answer, or
@@ -129,7 +129,7 @@ class ProtocolTest(unittest.TestCase):
         self.backup = os.path.join(self.cluster.folder, "orders.annal")
 
     def page(self):
-        with open(os.path.join(ROOT, "docs", "protocol.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "reference", "protocol.md"), encoding="utf-8") as file:
             return file.read()
 
     def places(self):

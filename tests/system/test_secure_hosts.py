@@ -1,5 +1,5 @@
-"""The commands of docs/security.md, word by word, on three hosts: each has a network, a name, /etc, /usr/local and
-/var/lib of its own. `scp` copies between them, and `systemctl` runs what the installed unit says, as its user."""
+"""Runs the setup commands of docs/operations/tls.md verbatim on three hosts, each with its own network, name, /etc,
+/usr/local and /var/lib. `scp` copies between them, and `systemctl` runs the installed unit's command as its user."""
 
 import os
 import re
@@ -84,7 +84,7 @@ def why_not():
 @unittest.skipIf(why_not(), why_not())
 class SecureHostsTest(unittest.TestCase):
     def test_the_page_makes_a_secure_cluster(self):
-        with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "operations", "tls.md"), encoding="utf-8") as file:
             steps = STEP.findall(SECTION.search(file.read())[1])
         self.assertEqual(len(steps), 4)
         folder = tempfile.mkdtemp(prefix="annal-test-")

@@ -192,8 +192,8 @@ class AsyncClient:
         needs: str = "",
         timeout: float | None = None,
     ) -> Any:
-        """Call any method of docs/protocol.md. Say `write` when it changes something: then it is not sent again
-        while its outcome is unknown. `needs` names a feature: a node that does not tell it in `hello` is not sent
+        """Call any method of docs/reference/protocol.md. Say `write` when it changes something: then it is not sent
+        again while its outcome is unknown. `needs` names a feature: a node that does not tell it in `hello` is not sent
         the call."""
         return await self._call(method, dict(params), timeout, writes=write, repeatable=not write, needs=needs)
 

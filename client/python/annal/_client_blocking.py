@@ -74,8 +74,8 @@ class Client:
         needs: str = "",
         timeout: float | None = None,
     ) -> Any:
-        """Call any method of docs/protocol.md. Say `write` when it changes something: then it is not sent again
-        while its outcome is unknown. `needs` names a feature: a node that does not tell it in `hello` is not sent
+        """Call any method of docs/reference/protocol.md. Say `write` when it changes something: then it is not sent
+        again while its outcome is unknown. `needs` names a feature: a node that does not tell it in `hello` is not sent
         the call."""
         return run(self._client.call(method, params, write=write, needs=needs, timeout=timeout))
 

@@ -304,7 +304,7 @@ static void print_differing(const struct row *rows, size_t count)
 		if (differs(&rows[i], reference) || &rows[i] == reference)
 			printf("  node %" PRIu64 " counts %s\n", rows[i].id, rows[i].members);
 	printf("Any change of members puts it right: add a spare and remove it "
-	       "(docs/operating.md).\n");
+	       "(docs/operations/disaster-recovery.md).\n");
 }
 
 static void print_status(const struct tool *tool, struct annal_client *client,

@@ -152,7 +152,7 @@ interface Write {
   expected_version?: number | bigint | string;
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: answers of nodes, as docs/protocol.md has them
+// biome-ignore lint/suspicious/noExplicitAny: answers of nodes, as docs/reference/protocol.md has them
 type Answer = any;
 type Params = Record<string, unknown>;
 
@@ -278,9 +278,9 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Call any method of docs/protocol.md. Say `write` when it changes something: then it is not sent again while its
-   * outcome is unknown. `needs` names a feature: a node that does not tell it in `hello` is not sent the call. Whole
-   * numbers in the answer are bigint where no number is exact.
+   * Call any method of docs/reference/protocol.md. Say `write` when it changes something: then it is not sent again
+   * while its outcome is unknown. `needs` names a feature: a node that does not tell it in `hello` is not sent the
+   * call. Whole numbers in the answer are bigint where no number is exact.
    */
   call(
     method: string,

@@ -1,7 +1,7 @@
 """To which stage of the data path a sample belongs: by the thread, and by the frames on its stack.
 
 The first rule that has one of its frames on the stack counts, wherever it is; the last one of a thread takes
-what is left. docs/architecture.md says what the stages do.
+what is left. docs/internals/architecture.md says what the stages do.
 """
 
 FRESH = ("memory touched for the first time (page faults)", ("asm_exc_page_fault",))

@@ -1,6 +1,7 @@
 /*
- * In the end some streams are truncated, deleted, brought back, begun anew and tombstoned (docs/stream-life.md). After all
- * nodes have started again, each of them shows what is left, and no more.
+ * In the end some streams are truncated, deleted, brought back, begun anew and tombstoned
+ * (docs/guides/deletion-and-retention.md). After all nodes have started again, each of them shows what is left, and no
+ * more.
  */
 #include "tests/sim/whole/whole.h"
 

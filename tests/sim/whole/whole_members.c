@@ -1,8 +1,8 @@
 /*
  * An operator: hands the lead over, takes the vote of a member for a while, and replaces members by new nodes under new
- * ids, the leader too, as docs/operating.md says, while clients go on. A member may be replaced because its disk is lost,
- * or because the operator likes to; the new node comes before the old one goes, or behind it. One thing at a time. What
- * has an unknown outcome is asked for again: the answer is what the operator goes by.
+ * ids, the leader too, as docs/operations/membership.md says, while clients go on. A member may be replaced because its
+ * disk is lost, or because the operator likes to; the new node comes before the old one goes, or behind it. One thing
+ * at a time. What has an unknown outcome is asked for again: the answer is what the operator goes by.
  */
 #include "tests/sim/whole/whole.h"
 

@@ -1,8 +1,8 @@
 /*
- * How many events are kept (docs/stream-life.md). One program sets it under faults, of a stream and of a category, to numbers
- * that no stream comes to: each is set once, however often it was sent, and each node has the last one in the end.
- * After everything was read and judged it is set to a few, all nodes start again, some events are appended, and each node must
- * show the last few of them and no others.
+ * How many events are kept (docs/guides/deletion-and-retention.md). One program sets it under faults, of a stream and
+ * of a category, to numbers that no stream comes to: each is set once, however often it was sent, and each node has the
+ * last one in the end. After everything was read and judged it is set to a few, all nodes start again, some events are
+ * appended, and each node must show the last few of them and no others.
  */
 #include "tests/sim/whole/whole.h"
 

@@ -1,4 +1,4 @@
-"""python -m annal.postgres import|export: docs/moving.md."""
+"""python -m annal.postgres import|export: docs/guides/migrating.md."""
 
 from __future__ import annotations
 

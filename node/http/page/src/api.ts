@@ -1,4 +1,4 @@
-/** The methods of docs/protocol.md over HTTP: the names are the same. */
+/** The methods of docs/reference/protocol.md over HTTP: the names are the same. */
 import { isRecord, parseJson, writeJson } from "./json";
 
 /** An event as the node gives it. Data that is not JSON comes as base64. */
