@@ -84,6 +84,14 @@ check_raft() {
 
 # ---- whole nodes ----
 
+first_seed_is_random() {
+	local first second
+	first=$("$sim" --count 1 --seconds 1 --faults none | sed -n 1p)
+	second=$("$sim" --count 1 --seconds 1 --faults none | sed -n 1p)
+	printf '%s\n%s\n' "$first" "$second"
+	[[ $first == seeds* && $first != "$second" ]]
+}
+
 check_whole() {
 	local nodes seed cause
 	expect "8 seeds of whole nodes and clients hold" "$sim" --seeds 1-8 --seconds 5
@@ -94,6 +102,7 @@ check_whole() {
 	expect "a seed of 3 nodes runs the same way twice" same_twice 21 --seconds 2
 	expect "a seed of 5 nodes runs the same way twice" same_twice 22 --seconds 2
 	expect "another seed is another run" other_seed_differs 11 13 --seconds 1
+	expect "without --seeds, the first seed differs between runs" first_seed_is_random
 }
 
 "check_$what"

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -369,7 +369,8 @@ static void draw_seeds(struct arguments *arguments)
 {
 	uint32_t drawn;
 
-	if (getrandom(&drawn, sizeof drawn, 0) != sizeof drawn)
+	/* getrandom() is simulated in this program, so ask the kernel directly. */
+	if (os_real(SYS_getrandom, &drawn, sizeof drawn, 0) != sizeof drawn)
 		abort();
 	arguments->first = FRESH_FROM + drawn % FRESH_SPAN;
 	arguments->last = arguments->first + arguments->count - 1;
