@@ -100,6 +100,7 @@ struct os {
 	bool tracing;
 	bool violated;
 	char message[OS_MESSAGE_BYTES]; /* the first violation */
+	int files_end; /* no descriptor from OS_FIRST_FD + files_end on was ever used */
 	struct os_profile profile;
 	struct os_counters counters;
 	struct os_process processes[OS_PROCESSES];

@@ -210,6 +210,8 @@ int os_file_new(enum os_file_kind kind, int flags)
 		if (files[i].kind != OS_FILE_FREE)
 			continue;
 		files[i] = (struct os_file){.kind = kind, .process = os_current(), .flags = flags};
+		if (i >= os.files_end)
+			os.files_end = i + 1;
 		return i + OS_FIRST_FD;
 	}
 	errno = EMFILE;
@@ -220,7 +222,7 @@ unsigned os_process_files(const struct os_process *process)
 {
 	unsigned count = 0;
 
-	for (int i = 0; i < OS_FILES; i++)
+	for (int i = 0; i < os.files_end; i++)
 		count += files[i].kind != OS_FILE_FREE && files[i].process == process;
 	return count;
 }

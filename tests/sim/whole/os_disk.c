@@ -33,6 +33,11 @@ struct entry {
 	struct os_inode *inode; /* NULL: free */
 };
 
+struct names {
+	unsigned end; /* all entries from this index on are free */
+	struct entry entries[ENTRIES_MAX];
+};
+
 enum change { CHANGE_MAKE, CHANGE_REMOVE, CHANGE_RENAME };
 
 struct journal {
@@ -52,7 +57,7 @@ struct os_write {
 };
 
 struct os_disk {
-	struct entry now[ENTRIES_MAX], durable[ENTRIES_MAX];
+	struct names now, durable;
 	struct journal journal[JOURNAL_MAX]; /* what leads from durable to now */
 	unsigned journal_count;
 	struct os_inode *inodes;
@@ -117,38 +122,42 @@ int os_disk_problem(struct os_disk *disk, bool needs_room)
 
 /* ---- names ---- */
 
-static struct entry *find(struct entry *entries, const char *path)
+static struct entry *find(struct names *names, const char *path)
 {
-	for (unsigned i = 0; i < ENTRIES_MAX; i++)
+	struct entry *entries = names->entries;
+
+	for (unsigned i = 0; i < names->end; i++)
 		if (entries[i].inode != NULL && strcmp(entries[i].path, path) == 0)
 			return &entries[i];
 	return NULL;
 }
 
-static void put(struct entry *entries, const char *path, struct os_inode *inode)
+static void put(struct names *names, const char *path, struct os_inode *inode)
 {
-	struct entry *entry = find(entries, path);
+	struct entry *entry = find(names, path);
 
-	for (unsigned i = 0; entry == NULL && i < ENTRIES_MAX; i++)
-		if (entries[i].inode == NULL)
-			entry = &entries[i];
+	for (unsigned i = 0; entry == NULL && i < names->end; i++)
+		if (names->entries[i].inode == NULL)
+			entry = &names->entries[i];
+	if (entry == NULL && names->end < ENTRIES_MAX)
+		entry = &names->entries[names->end++];
 	ASSERT(entry != NULL && strlen(path) < PATH_BYTES);
 	snprintf(entry->path, sizeof entry->path, "%s", path);
 	entry->inode = inode;
 }
 
-static void apply(struct entry *entries, const struct journal *change)
+static void apply(struct names *names, const struct journal *change)
 {
-	struct entry *entry = find(entries, change->path);
+	struct entry *entry = find(names, change->path);
 
 	if (change->change == CHANGE_MAKE) {
-		put(entries, change->path, change->inode);
+		put(names, change->path, change->inode);
 		return;
 	}
 	ASSERT(entry != NULL);
 	entry->inode = NULL;
 	if (change->change == CHANGE_RENAME)
-		put(entries, change->to, change->inode);
+		put(names, change->to, change->inode);
 }
 
 static void change(struct os_disk *disk, enum change kind, const char *path, const char *to,
@@ -160,12 +169,12 @@ static void change(struct os_disk *disk, enum change kind, const char *path, con
 	*journal = (struct journal){.change = kind, .inode = inode};
 	snprintf(journal->path, sizeof journal->path, "%s", path);
 	snprintf(journal->to, sizeof journal->to, "%s", to);
-	apply(disk->now, journal);
+	apply(&disk->now, journal);
 }
 
 struct os_inode *os_disk_find(struct os_disk *disk, const char *path)
 {
-	struct entry *entry = find(disk->now, path);
+	struct entry *entry = find(&disk->now, path);
 
 	return entry == NULL ? NULL : entry->inode;
 }
@@ -186,7 +195,7 @@ struct os_inode *os_disk_make(struct os_disk *disk, const char *path, bool direc
 
 bool os_disk_remove(struct os_disk *disk, const char *path)
 {
-	struct entry *entry = find(disk->now, path);
+	struct entry *entry = find(&disk->now, path);
 
 	if (entry == NULL)
 		return false;
@@ -196,7 +205,7 @@ bool os_disk_remove(struct os_disk *disk, const char *path)
 
 bool os_disk_rename(struct os_disk *disk, const char *from, const char *to)
 {
-	struct entry *entry = find(disk->now, from);
+	struct entry *entry = find(&disk->now, from);
 
 	if (entry == NULL)
 		return false;
@@ -208,8 +217,8 @@ const char *os_disk_list(struct os_disk *disk, const char *directory, unsigned *
 {
 	size_t size = strlen(directory);
 
-	while (*cursor < ENTRIES_MAX) {
-		const struct entry *entry = &disk->now[(*cursor)++];
+	while (*cursor < disk->now.end) {
+		const struct entry *entry = &disk->now.entries[(*cursor)++];
 
 		if (entry->inode == NULL || strncmp(entry->path, directory, size) != 0 ||
 		    entry->path[size] != '/' || strchr(entry->path + size + 1, '/') != NULL)
@@ -219,17 +228,26 @@ const char *os_disk_list(struct os_disk *disk, const char *directory, unsigned *
 	return NULL;
 }
 
+static void copy_names(struct names *to, const struct names *from)
+{
+	to->end = from->end;
+	memcpy(to->entries, from->entries, from->end * sizeof from->entries[0]);
+}
+
+static void count_names(const struct names *names)
+{
+	for (unsigned i = 0; i < names->end; i++)
+		if (names->entries[i].inode != NULL)
+			names->entries[i].inode->names++;
+}
+
 /* What no name leads to, and nobody has open, is gone. */
 static void forget_inodes(struct os_disk *disk)
 {
 	for (struct os_inode *inode = disk->inodes; inode != NULL; inode = inode->next)
 		inode->names = 0;
-	for (unsigned i = 0; i < ENTRIES_MAX; i++) {
-		if (disk->now[i].inode != NULL)
-			disk->now[i].inode->names++;
-		if (disk->durable[i].inode != NULL)
-			disk->durable[i].inode->names++;
-	}
+	count_names(&disk->now);
+	count_names(&disk->durable);
 	for (struct os_inode **at = &disk->inodes; *at != NULL;) {
 		struct os_inode *inode = *at;
 
@@ -250,7 +268,7 @@ void os_disk_sync_names(struct os_disk *disk)
 	if (disk->journal_count == 0)
 		return;
 	disk->journal_count = 0;
-	memcpy(disk->durable, disk->now, sizeof disk->durable);
+	copy_names(&disk->durable, &disk->now);
 	forget_inodes(disk);
 }
 
@@ -517,11 +535,11 @@ static void cut_names(struct os_disk *disk)
 	unsigned kept = (unsigned)os_between(0, disk->journal_count);
 
 	os.counters.lost_names += disk->journal_count - kept;
-	memcpy(disk->now, disk->durable, sizeof disk->now);
+	copy_names(&disk->now, &disk->durable);
 	for (unsigned i = 0; i < kept; i++)
-		apply(disk->now, &disk->journal[i]);
+		apply(&disk->now, &disk->journal[i]);
 	disk->journal_count = 0;
-	memcpy(disk->durable, disk->now, sizeof disk->durable);
+	copy_names(&disk->durable, &disk->now);
 }
 
 void os_disk_power_cut(struct os_disk *disk)
@@ -541,8 +559,8 @@ static const struct entry *pick_file(const struct os_disk *disk)
 	const struct entry *picked = NULL;
 	unsigned files = 0;
 
-	for (unsigned i = 0; i < ENTRIES_MAX; i++) {
-		const struct entry *entry = &disk->now[i];
+	for (unsigned i = 0; i < disk->now.end; i++) {
+		const struct entry *entry = &disk->now.entries[i];
 
 		if (entry->inode != NULL && entry->inode->now.size > 0 &&
 		    os_between(0, files++) == 0)
@@ -587,8 +605,7 @@ struct os_disk *os_disk_new(void)
 
 void os_disk_wipe(struct os_disk *disk)
 {
-	memset(disk->now, 0, sizeof disk->now);
-	memset(disk->durable, 0, sizeof disk->durable);
+	disk->now.end = disk->durable.end = 0;
 	disk->journal_count = 0;
 	end_writes(disk, draw_all);
 	forget_inodes(disk);

@@ -503,7 +503,7 @@ unsigned os_process_fibers(const struct os_process *process)
 
 static void close_files(struct os_process *process)
 {
-	for (int fd = OS_FIRST_FD; fd < OS_FIRST_FD + OS_FILES; fd++) {
+	for (int fd = OS_FIRST_FD; fd < OS_FIRST_FD + os.files_end; fd++) {
 		struct os_file *file = os_file(fd);
 
 		if (file != NULL && file->process == process)

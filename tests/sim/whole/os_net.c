@@ -46,6 +46,7 @@ struct os_stream {
 	bool closed; /* by its process: nobody has it any more */
 	bool sent_end, got_end;
 	struct buffer in;
+	size_t in_read;        /* bytes at the start of `in` that the process has read */
 	size_t on_its_way;     /* bytes sent, not yet in the peer's buffer */
 	struct segment *first; /* sent by it, on their way */
 	struct segment **last;
@@ -123,9 +124,14 @@ static struct segment *send_segment(struct os_stream *stream, enum segment_kind 
 	return segment;
 }
 
+static size_t unread_bytes(const struct os_stream *stream)
+{
+	return stream->in.size - stream->in_read;
+}
+
 static size_t room(const struct os_stream *stream)
 {
-	size_t used = stream->on_its_way + (stream->peer == NULL ? 0 : stream->peer->in.size);
+	size_t used = stream->on_its_way + (stream->peer == NULL ? 0 : unread_bytes(stream->peer));
 
 	return used < os.profile.window_bytes ? os.profile.window_bytes - used : 0;
 }
@@ -164,10 +170,15 @@ ssize_t os_stream_receive(struct os_stream *stream, void *into, size_t size)
 	size_t most = size < os.profile.read_bytes ? size : os.profile.read_bytes;
 
 	if (stream->in.size > 0) {
-		if (most > stream->in.size)
-			most = stream->in.size;
-		memcpy(into, stream->in.data, most);
-		buffer_consume(&stream->in, most);
+		if (most > unread_bytes(stream))
+			most = unread_bytes(stream);
+		memcpy(into, stream->in.data + stream->in_read, most);
+		stream->in_read += most;
+		/* Moving the rest after every small read would take quadratic time. */
+		if (stream->in_read >= unread_bytes(stream)) {
+			buffer_consume(&stream->in, stream->in_read);
+			stream->in_read = 0;
+		}
 		if (stream->peer != NULL && !stream->peer->closed)
 			os_io_changed(stream->peer->process);
 		return (ssize_t)most;
@@ -235,6 +246,7 @@ void os_stream_close(struct os_stream *stream)
 
 	stream->closed = true;
 	buffer_close(&stream->in);
+	stream->in_read = 0;
 	if (stream->state == STREAM_OPEN && unread)
 		send_segment(stream, SEGMENT_RESET, 0);
 	else if (stream->state == STREAM_OPEN && !stream->sent_end)

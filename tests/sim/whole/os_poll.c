@@ -170,7 +170,7 @@ int epoll_pwait(int epoll_fd, struct epoll_event *events, int room, int timeout_
 
 static void forget(const struct os_process *process, int fd)
 {
-	for (int i = OS_FIRST_FD; i < OS_FIRST_FD + OS_FILES; i++) {
+	for (int i = OS_FIRST_FD; i < OS_FIRST_FD + os.files_end; i++) {
 		struct os_file *file = os_file(i);
 
 		if (file == NULL || file->kind != OS_FILE_EPOLL || file->process != process)
