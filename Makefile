@@ -176,7 +176,8 @@ all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape node-preact libc6-dev libuv1-dev liblmdb-dev libxxhash-dev \
                   libhttp-parser-dev libjansson-dev liblz4-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring \
                   $(shell grep -qs '^VERSION_CODENAME=bookworm' /etc/os-release && echo libraft-dev)
-PACKAGES_TEST  := libcmocka-dev libinih-dev libmsgpack-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl
+PACKAGES_TEST  := libcmocka-dev libinih-dev libmsgpack-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
+                  systemd libseccomp2
 deps: deps-build deps-test
 deps-build:
 	@cluster/install-packages.sh $(PACKAGES_BUILD)

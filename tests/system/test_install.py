@@ -1,5 +1,6 @@
 """What `make install` puts in place works from there: programs, library, the unit of the service."""
 
+import glob
 import json
 import os
 import pwd
@@ -46,6 +47,12 @@ def settings_of(path):
         return dict(pairs)
 
 
+def install(*variables):
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
+    command = ["make", "--no-print-directory", "-C", ROOT, "--assume-old=all", "install", *variables]
+    subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=True)
+
+
 @unittest.skipUnless(BUILT, "make install takes what is in build/release")
 class InstallTest(unittest.TestCase):
     @classmethod
@@ -53,18 +60,12 @@ class InstallTest(unittest.TestCase):
         cls.prefix = tempfile.mkdtemp(prefix="annal-install-")
         cls.addClassCleanup(shutil.rmtree, cls.prefix)
         os.chmod(cls.prefix, 0o755)  # the service has a user of its own
-        cls.install(f"PREFIX={cls.prefix}")
+        install(f"PREFIX={cls.prefix}")
         cls.unit = os.path.join(cls.prefix, "lib/systemd/system/annald.service")
-
-    @staticmethod
-    def install(*variables):
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
-        command = ["make", "--no-print-directory", "-C", ROOT, "--assume-old=all", "install", *variables]
-        subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=True)
 
     def test_destdir_is_not_in_the_unit(self):
         with tempfile.TemporaryDirectory() as folder:
-            self.install(f"DESTDIR={folder}", "PREFIX=/opt/annal")
+            install(f"DESTDIR={folder}", "PREFIX=/opt/annal")
             unit = settings_of(os.path.join(folder, "opt/annal/lib/systemd/system/annald.service"))
             self.assertEqual(unit["ExecStart"].split()[0], "/opt/annal/bin/annald")
             self.assertTrue(os.access(os.path.join(folder, "opt/annal/bin/annald"), os.X_OK))
@@ -113,12 +114,13 @@ class InstallTest(unittest.TestCase):
         self.check_user(os.path.join(build, "with-annal"), shared=True)
         self.check_user(os.path.join(build, "with-static"), shared=False)
 
-    @unittest.skipUnless(shutil.which("systemd-analyze"), "systemd is not installed")
-    def test_systemd_finds_nothing_wrong_with_the_unit(self):
+    def test_systemd_finds_nothing_wrong_with_the_units(self):
+        units = glob.glob(os.path.join(os.path.dirname(self.unit), "*"))
+        self.assertEqual(len(units), 3)
         done = subprocess.run(
-            ["systemd-analyze", "verify", "--man=no", self.unit], capture_output=True, text=True, check=False
+            ["systemd-analyze", "verify", "--man=no", *units], capture_output=True, text=True, check=False
         )
-        about = [line for line in done.stderr.splitlines() if "annald" in line]
+        about = [line for line in done.stderr.splitlines() if "annal" in line]
         self.assertEqual((done.returncode, about), (0, []), done.stderr)
 
     def test_the_journal_shows_why_a_start_was_refused_among_the_errors(self):
