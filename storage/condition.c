@@ -48,10 +48,6 @@ static int open_tables(struct deciding *deciding, struct error *error)
 	struct kv_txn *txn;
 	int rc = store_lookup_txn(store, &txn, error);
 
-	store->matcher.decides = true;
-	store->matcher.counts_all = deciding->budget->counts_all;
-	store->matcher.hidden = &store->contents.hidden;
-	store->matcher.untagged = &store->contents.erasures.untagged;
 	return rc == 0 ? matcher_open_tables(&store->matcher, &deciding->item, txn, false, error)
 		       : rc;
 }
@@ -60,10 +56,6 @@ static void open_tail(struct deciding *deciding)
 {
 	struct store *store = deciding->store;
 
-	store->matcher.decides = true;
-	store->matcher.counts_all = deciding->budget->counts_all;
-	store->matcher.hidden = &store->contents.hidden;
-	store->matcher.untagged = &store->contents.erasures.untagged;
 	matcher_open_tail(&store->matcher, &deciding->item, &store->contents.tail, false);
 }
 
@@ -286,6 +278,11 @@ int store_find_match(struct store *store, const struct query *query, uint64_t af
 	uint64_t found = 0;
 	int rc = 0;
 
+	store->matcher.decides = true;
+	store->matcher.counts_all = budget->counts_all;
+	store->matcher.events_only = budget->events_only;
+	store->matcher.hidden = &store->contents.hidden;
+	store->matcher.untagged = &store->contents.erasures.untagged;
 	if (after < store->last_event)
 		rc = query_is_all(query) ? find_first_event(&deciding, &found, error)
 					 : decide_items(&deciding, query, &found, error);

@@ -348,6 +348,18 @@ bool machine_expectation_holds(const struct expectation *expectation,
 	return false;
 }
 
+/*
+ * A tombstone keeps its stream's version but destroys the events that the client based its decision on. Lifecycle changes
+ * are exempt, so that a tombstone can be repeated.
+ */
+static bool checks_tombstoned_version(const struct machine *machine,
+				      const struct expectation *expectation,
+				      const struct stream_facts *facts)
+{
+	return facts->state == STREAM_TOMBSTONED && expectation->kind == EXPECTATION_VERSION &&
+	       machine->level >= LEVEL_SCOPES && !machine->life.present;
+}
+
 static bool find_violations(struct machine *machine, struct outcome *outcome)
 {
 	const struct machine_target *targets = ARRAY(machine->targets, struct machine_target);
@@ -361,7 +373,8 @@ static bool find_violations(struct machine *machine, struct outcome *outcome)
 					      .actual = facts->version,
 					      .state = facts->state};
 
-		if (!machine_expectation_holds(&expectations[i], facts))
+		if (!machine_expectation_holds(&expectations[i], facts) ||
+		    checks_tombstoned_version(machine, &expectations[i], facts))
 			buffer_append(&machine->violations, &violation, sizeof violation);
 	}
 	outcome->violation_count = COUNT(machine->violations, struct violation);
@@ -385,7 +398,8 @@ static struct match_budget make_budget(const struct machine *machine)
 		names += query_name_count(&queries[i]);
 	return (struct match_budget){.looks = LIMIT_CONDITION_SCAN,
 				     .depth = LIMIT_CONDITION_SEEKS / (names > 0 ? names : 1),
-				     .counts_all = machine->level < LEVEL_ENDS};
+				     .counts_all = machine->level < LEVEL_ENDS,
+				     .events_only = machine->level >= LEVEL_SCOPES};
 }
 
 /* Rule 6. */

@@ -21,6 +21,8 @@
  * When several conditions fail, the answer names the first of them in the order of the item. A condition whose search
  * would take too long (struct match_budget) gives INVALID_ARGUMENT instead.
  *
+ * From LEVEL_SCOPES on, a check for an exact version fails if its stream is tombstoned (rule 5).
+ *
  * A checkpoint that was never stored, or was deleted, counts as position 0 with epoch 0. Deleting one needs no epoch,
  * since it ends a fencing. Each record of a checkpoint gets a new id, so rules 2 to 4 leave it out: the ids of the events
  * say whether an append was stored before, and a checkpoint without events may simply be stored again.
@@ -57,13 +59,19 @@
  * The items of a query are searched in their order, each only up to the match that was found
  * before.
  *
- * Only events that can be seen count, since nodes remove the others in their own time. Below LEVEL_ENDS nothing but
- * checkpoints is removed, and all records count: hidden ones, and with "all" those of the system and dropped ones, too.
+ * Only readable events cost anything, because each node removes other records at its own pace and may receive a hole in their
+ * place. Older levels keep their rules:
+ *
+ *   below LEVEL_SCOPES  once no looks are left, a prefix scan is also rejected at any other position that is not marked as
+ *                       hidden: a system record, or a hole
+ *   below LEVEL_ENDS    only checkpoints are removed, and all records count: hidden ones, and with "all" also system records
+ *                       and holes
  */
 struct match_budget {
 	uint64_t looks; /* how many are left */
 	uint64_t depth;
-	bool counts_all;
+	bool counts_all;  /* below LEVEL_ENDS */
+	bool events_only; /* from LEVEL_SCOPES on */
 };
 
 /* All that the machine may look at. Each function returns 0 or an operating error with a message. */

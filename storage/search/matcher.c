@@ -536,12 +536,31 @@ static bool skip_hidden(struct matcher *matcher, const struct matcher_item *item
 	return true;
 }
 
-static bool is_without_looks(const struct matcher *matcher, const struct matcher_item *item)
+/* Finds out whether the candidate is an event, as opposed to a system record or a hole. */
+static int is_event(struct matcher *matcher, uint64_t position, bool *event, struct error *error)
 {
+	struct span record;
+	struct hole hole;
+	int rc = get_record(matcher, position, &record, &hole, error);
+
+	*event = rc == 0 && !record_is_system(record.data);
+	return rc == -ENODATA ? 0 : rc;
+}
+
+/* Finds out whether the search ends at this candidate because no looks are left. */
+static int check_looks(struct matcher *matcher, const struct matcher_item *item, bool *exhausted,
+		       struct error *error)
+{
+	*exhausted = false;
+	if (matcher->looks > 0)
+		return 0;
 	uint64_t position = list_key(item->key, matcher->backward);
 	bool hidden = matcher->hidden != NULL && is_hidden(matcher->hidden, position);
 
-	return matcher->looks == 0 && (hidden ? matcher->counts_all : item->must_look);
+	*exhausted = hidden ? matcher->counts_all : item->must_look;
+	/* A hole is marked as hidden on some nodes only, so it must not end a condition's search. */
+	return *exhausted && matcher->events_only ? is_event(matcher, position, exhausted, error)
+						  : 0;
 }
 
 /* ---- the query ---- */
@@ -559,7 +578,7 @@ int matcher_next(struct matcher *matcher, uint64_t *key, enum matcher_result *re
 	while (rc == 0) {
 		struct matcher_item *item = lowest_item(matcher);
 		uint64_t next = item != NULL ? item->key : 0;
-		bool matches = false;
+		bool matches = false, exhausted;
 
 		*result = MATCHER_END;
 		if (item == NULL)
@@ -567,8 +586,9 @@ int matcher_next(struct matcher *matcher, uint64_t *key, enum matcher_result *re
 		*key = item->key;
 		if (item->is_candidate) {
 			*result = MATCHER_NO_LOOKS;
-			if (is_without_looks(matcher, item))
-				return 0;
+			rc = check_looks(matcher, item, &exhausted, error);
+			if (rc != 0 || exhausted)
+				return rc;
 			*result = MATCHER_FOUND;
 			if (!skip_hidden(matcher, item, &next)) {
 				if (!item->must_look)

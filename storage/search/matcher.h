@@ -48,6 +48,7 @@ struct matcher {
 	uint64_t rounds;   /* how many more rounds through an item's groups */
 	bool decides;      /* the query is a condition: groups without lists stay */
 	bool counts_all;   /* a condition below LEVEL_ENDS: machine.h, struct match_budget */
+	bool events_only;  /* a condition from LEVEL_SCOPES on: see the same */
 
 	struct buffer items;   /* struct matcher_item */
 	struct buffer groups;  /* struct matcher_group, by item */

@@ -201,7 +201,8 @@ static bool holds(const struct sim_expectation *expectation, const struct sim_st
 	case EXPECTATION_ANY:
 		return true;
 	case EXPECTATION_VERSION:
-		return version == expectation->version;
+		return version == expectation->version &&
+		       (stream->state != STREAM_TOMBSTONED || level < 10);
 	case EXPECTATION_NO_STREAM:
 		return !live;
 	case EXPECTATION_STREAM_EXISTS:

@@ -171,7 +171,8 @@ static inline bool holds(const struct oracle *oracle, const struct ask_expectati
 	enum stream_state state = oracle->streams[number_of(expectation->stream)].state;
 
 	if (expectation->kind == EXPECTATION_VERSION)
-		return version == expectation->version;
+		return version == expectation->version &&
+		       (state != STREAM_TOMBSTONED || oracle->level < 10);
 	if (expectation->kind == EXPECTATION_NO_STREAM)
 		return state != STREAM_LIVE;
 	if (expectation->kind == EXPECTATION_STREAM_EXISTS)

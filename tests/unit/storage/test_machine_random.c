@@ -18,13 +18,14 @@ static void change_a_stream(uint64_t *random, struct world *world, struct oracle
 
 static void run_world(uint64_t seed, uint32_t seen[ANSWER_COUNT + 1])
 {
+	static const uint32_t levels[] = {LEVEL_FIRST, LEVEL_FULL_PAGES, LEVEL_HIGHEST};
 	static struct oracle oracle;
 	struct world world;
 	uint64_t random = seed;
 
 	oracle = (struct oracle){0};
 	world_init(&world);
-	oracle.level = world.level = seed % 2 == 0 ? LEVEL_FIRST : LEVEL_HIGHEST;
+	oracle.level = world.level = levels[seed % COUNT_OF(levels)];
 	for (uint32_t i = 0; i < APPENDS; i++) {
 		struct ask ask = oracle_make_ask(&random, &oracle);
 

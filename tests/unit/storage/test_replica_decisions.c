@@ -1,0 +1,100 @@
+/* Decisions that must not depend on what a node has removed or has received as a hole. */
+#include "tests/unit/storage/replicas.h"
+
+static enum answer_code append_unless_prefix(struct replicas *replicas, const char *prefix)
+{
+	struct buffer item = {0};
+	size_t offset = replicas_begin_append(&item, "Invoice-1");
+	struct query query;
+
+	query_init(&query);
+	query_add_item(&query);
+	query_set_prefix(&query, span_of_string(prefix));
+	command_item_add_condition(&item, 0, 0, &query);
+	query_close(&query);
+	replicas_add_event(replicas, &item, "Invoice-1", "Paid");
+	command_item_end(&item, offset);
+	return replicas_apply(replicas, &item);
+}
+
+static void fill_scan_limit(struct replicas *replicas)
+{
+	for (uint32_t done = 0; done < LIMIT_CONDITION_SCAN; done += 1024)
+		replicas_append(replicas, "Order-1", "Placed", 1024);
+}
+
+static void only_readable_events_count_toward_the_scan_limit(void **state)
+{
+	struct replicas replicas;
+
+	(void)state;
+	replicas_open(&replicas, LEVEL_SCOPES);
+	fill_scan_limit(&replicas);
+	replicas_append(&replicas, "Trial-1", "Tried", 2);
+	replicas_checkpoint(&replicas);
+	replicas_keep_last(&replicas, "Sensor-1", 1);
+	replicas_append(&replicas, "Trial-1", "Tried", 2);
+	replicas_change_life(&replicas, "Trial-1", LIFE_TOMBSTONE, 0);
+	replicas.now += 2 * HOUR_NS;
+	replicas_checkpoint(&replicas);
+	replicas_drift_apart(&replicas);
+	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), ANSWER_OK);
+	/* That append is one readable event too many. */
+	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), ANSWER_INVALID_ARGUMENT);
+	replicas_close(&replicas);
+}
+
+static void level_9_keeps_its_scan_limit(void **state)
+{
+	struct replicas replicas;
+
+	(void)state;
+	replicas_open(&replicas, LEVEL_FULL_PAGES);
+	fill_scan_limit(&replicas);
+	replicas_checkpoint(&replicas);
+	replicas_append(&replicas, "Trial-1", "Tried", 1);
+	replicas_change_life(&replicas, "Trial-1", LIFE_TOMBSTONE, 0);
+	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), ANSWER_INVALID_ARGUMENT);
+	replicas_close(&replicas);
+}
+
+static enum answer_code append_with_check(struct replicas *replicas, enum expectation_kind kind,
+					  uint64_t version)
+{
+	const struct expectation check = {
+		.kind = kind, .version = version, .stream = span_of_string("Trial-1")};
+	struct buffer item = {0};
+	size_t offset = replicas_begin_append(&item, "Order-1");
+
+	command_item_add_expectation(&item, &check);
+	replicas_add_event(replicas, &item, "Order-1", "Placed");
+	command_item_end(&item, offset);
+	return replicas_apply(replicas, &item);
+}
+
+static void a_version_check_on_a_tombstoned_stream_fails_from_level_10(void **state)
+{
+	struct replicas replicas;
+
+	(void)state;
+	replicas_open(&replicas, LEVEL_FULL_PAGES);
+	replicas_append(&replicas, "Trial-1", "Tried", 2);
+	replicas_change_life(&replicas, "Trial-1", LIFE_TOMBSTONE, 0);
+	assert_int_equal(append_with_check(&replicas, EXPECTATION_VERSION, 2), ANSWER_OK);
+	replicas.level = LEVEL_SCOPES;
+	assert_int_equal(append_with_check(&replicas, EXPECTATION_VERSION, 2),
+			 ANSWER_WRONG_EXPECTED_VERSION);
+	assert_int_equal(append_with_check(&replicas, EXPECTATION_NO_STREAM, 0), ANSWER_OK);
+	replicas_close(&replicas);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(only_readable_events_count_toward_the_scan_limit),
+		cmocka_unit_test(level_9_keeps_its_scan_limit),
+		cmocka_unit_test(a_version_check_on_a_tombstoned_stream_fails_from_level_10),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
