@@ -1,6 +1,7 @@
 #include "node/http/event_stream.h"
 
 #include "base/msgpack.h"
+#include "base/text.h"
 #include "node/http/json_answer.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -63,6 +64,29 @@ static void write_state(struct buffer *into, struct span method, struct msgpack_
 		append(into, span_equal_string(method, "life") ? ",\"life\":" : ",\"error\":");
 		json_answer_write(into, &error);
 	}
+	append(into, "}\n\n");
+}
+
+bool event_stream_is_accepted(struct span accept)
+{
+	return text_is_in(span_of_string(EVENT_STREAM_TYPE), accept);
+}
+
+void event_stream_begin(struct buffer *into, struct span id)
+{
+	append(into, "retry: 1000\n");
+	if (id.size > 0) {
+		append(into, "id: ");
+		buffer_append_span(into, id);
+		append(into, "\n");
+	}
+	append(into, "\n");
+}
+
+void event_stream_write_failure(struct buffer *into, struct span error)
+{
+	append(into, "event: dropped\ndata: {\"error\":");
+	buffer_append_span(into, text_trim(error));
 	append(into, "}\n\n");
 }
 

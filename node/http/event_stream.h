@@ -15,7 +15,15 @@
 
 #include "base/buffer.h"
 
-/* False: the subscription is over. */
+#define EVENT_STREAM_TYPE "text/event-stream"
+
+/* Returns whether an Accept header names the media type of server-sent events. */
+bool event_stream_is_accepted(struct span accept);
+/* Writes the start of a stream: the reconnection delay and, unless `id` is empty, the ID to resume after. */
+void event_stream_begin(struct buffer *into, struct span id);
+/* Writes a `dropped` event for a subscription that could not start. `error` is one line of JSON. */
+void event_stream_write_failure(struct buffer *into, struct span error);
+/* Writes one notification. Returns false if it ends the subscription. */
 bool event_stream_write(struct buffer *into, struct span method, struct span params,
 			bool by_stream);
 

@@ -59,6 +59,44 @@ static void end(struct http_exchange *exchange)
 	exchange->way.close(exchange->way.arg);
 }
 
+static void write_head(struct http_exchange *exchange, struct http_head head)
+{
+	const struct http_request *request = &exchange->reader.request;
+	struct buffer out;
+
+	head.is_http_1_0 = request->is_http_1_0;
+	if (exchange->is_allowed)
+		head.allowed = buffer_span(&request->origin);
+	buffer_init(&out);
+	http_head_write(&out, &head);
+	write_out(exchange, &out);
+}
+
+/* Sends the head of an event stream and, unless the method is HEAD, its first `events`, which it takes. */
+static void begin_stream(struct http_exchange *exchange, struct buffer *events)
+{
+	write_head(exchange, (struct http_head){.status = 200,
+						.type = EVENT_STREAM_TYPE,
+						.endless = true,
+						.more = "X-Accel-Buffering: no\r\n"});
+	if (exchange->reader.request.method != HTTP_HEAD)
+		write_out(exchange, events);
+	buffer_close(events);
+}
+
+/* Sends an event stream that reports `error` and ends, so that the EventSource reconnects. */
+static void reply_dropped(struct http_exchange *exchange, struct buffer *error)
+{
+	struct buffer events;
+
+	buffer_init(&events);
+	event_stream_begin(&events, buffer_span(&exchange->reader.request.last_event_id));
+	event_stream_write_failure(&events, buffer_span(error));
+	buffer_close(error);
+	begin_stream(exchange, &events);
+	end(exchange);
+}
+
 void http_exchange_reply(struct http_exchange *exchange, unsigned status, const char *type,
 			 struct buffer *body, const char *more)
 {
@@ -69,13 +107,12 @@ void http_exchange_reply(struct http_exchange *exchange, unsigned status, const 
 				 .keep_alive = request->keep_alive && exchange->reader.whole &&
 					       !exchange->way.refused,
 				 .more = more};
-	struct buffer out;
 
-	buffer_init(&out);
-	if (exchange->is_allowed)
-		head.allowed = buffer_span(&request->origin);
-	http_head_write(&out, &head);
-	write_out(exchange, &out);
+	if (exchange->is_event_source && status >= 500) {
+		reply_dropped(exchange, body);
+		return;
+	}
+	write_head(exchange, head);
 	if (request->method != HTTP_HEAD && body->size > 0)
 		write_out(exchange, body);
 	buffer_close(body);
@@ -85,6 +122,8 @@ void http_exchange_reply(struct http_exchange *exchange, unsigned status, const 
 	}
 	move_to(exchange, EXCHANGE_READING);
 	http_reader_next(&exchange->reader);
+	exchange->is_allowed = false;
+	exchange->is_event_source = false;
 }
 
 void http_exchange_refuse(struct http_exchange *exchange, enum answer_code code,
@@ -322,22 +361,31 @@ static size_t holds(const struct translator *translator)
 	return translator->exchange.later.size;
 }
 
-void http_exchange_stream(struct http_exchange *exchange)
+/*
+ * The stream begins with the ID that a reconnect must resume after. Without it, a client that subscribed with
+ * after=end would subscribe from the new end and miss the events in between.
+ */
+void http_exchange_stream(struct http_exchange *exchange, struct span result)
 {
 	const struct http_request *request = &exchange->reader.request;
-	struct http_head head = {.status = 200,
-				 .type = "text/event-stream",
-				 .endless = true,
-				 .more = "X-Accel-Buffering: no\r\n"};
-	struct buffer out;
+	struct arguments fields;
+	struct buffer id, events;
+	struct span after;
 
-	buffer_init(&out);
-	if (exchange->is_allowed)
-		head.allowed = buffer_span(&request->origin);
-	http_head_write(&out, &head);
-	buffer_append_span(&out, span_of_string("retry: 1000\n\n"));
-	write_out(exchange, &out);
-	move_to(exchange, EXCHANGE_STREAMING);
+	buffer_init(&id);
+	if (arguments_index(&fields, result) && arguments_find(&fields, "after", &after)) {
+		struct msgpack_reader reader = msgpack_reader_of(after);
+
+		json_answer_write(&id, &reader);
+	}
+	buffer_init(&events);
+	event_stream_begin(&events, buffer_span(id.size > 0 ? &id : &request->last_event_id));
+	buffer_close(&id);
+	begin_stream(exchange, &events);
+	if (request->method == HTTP_HEAD)
+		end(exchange);
+	else
+		move_to(exchange, EXCHANGE_STREAMING);
 }
 
 /* ---- what the client says ---- */
@@ -372,7 +420,6 @@ static size_t read_requests(struct http_exchange *exchange, const uint8_t *bytes
 			write_out(exchange, &go_on);
 		} else if (found == HTTP_READ_WHOLE) {
 			move_to(exchange, EXCHANGE_SERVING);
-			exchange->is_allowed = false;
 			http_serve(exchange);
 		}
 	}

@@ -57,6 +57,7 @@ struct http_exchange {
 	bool spoilt;     /* the session is not to be used for another request */
 	bool by_stream;  /* ids of streamed events are versions */
 	bool is_allowed; /* the origin of the request may read the answer from a page of its own */
+	bool is_event_source;  /* the request subscribes and accepts server-sent events */
 	uint32_t quiet_checks; /* since the node has said something */
 };
 
@@ -64,7 +65,10 @@ extern const struct translation http_translation;
 
 /* ---- for what serves a request: one of these, once ---- */
 
-/* Takes what is in `body`, which may be empty. `more`: further headers, each with its end of line; NULL: none. */
+/*
+ * Sends a response and takes the contents of `body`, which may be empty. `more` is NULL or further header lines. An
+ * EventSource never reconnects after an error status, so it gets a 5xx error as a `dropped` event with status 200.
+ */
 void http_exchange_reply(struct http_exchange *exchange, unsigned status, const char *type,
 			 struct buffer *body, const char *more);
 /* {"code", "message"}, with the status of the code. */
@@ -75,7 +79,7 @@ void http_exchange_call(struct http_exchange *exchange, struct span method, stru
 			exchange_answered *answered);
 /* An answered() that replies with the answer as JSON, an error with its status. */
 void http_exchange_reply_json(struct http_exchange *exchange, bool failed, struct span answer);
-/* For the answered() of `subscribe`: from now on each notification goes out as server-sent events. */
-void http_exchange_stream(struct http_exchange *exchange);
+/* Responds to `subscribe`, whose result is given. Each later notification is sent as server-sent events. */
+void http_exchange_stream(struct http_exchange *exchange, struct span result);
 
 #endif

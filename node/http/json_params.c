@@ -65,22 +65,30 @@ static struct span take_string(struct writer *writer)
 	return inner;
 }
 
-static bool write_string(struct writer *writer, struct span inner)
+/* Reads a string into *text. If it has escapes, *text points into `scratch`. */
+static bool take_text(struct writer *writer, struct buffer *scratch, struct span *text)
 {
-	struct buffer text;
-	bool whole = true;
-
-	if (inner.size == 0 || memchr(inner.data, '\\', inner.size) == NULL) {
-		msgpack_write_str(writer->into, inner);
+	*text = take_string(writer);
+	if (text->size == 0 || memchr(text->data, '\\', text->size) == NULL)
 		return true;
-	}
-	buffer_init(&text);
-	whole = scan_unescape(inner, &text);
-	if (whole)
-		msgpack_write_str(writer->into, buffer_span(&text));
-	buffer_close(&text);
-	return whole ||
-	       refuse(writer, "a string has half of a surrogate pair, which is no character");
+	if (!scan_unescape(*text, scratch))
+		return refuse(writer, "a string contains an unpaired surrogate");
+	*text = buffer_span(scratch);
+	return true;
+}
+
+static bool write_string(struct writer *writer)
+{
+	struct buffer scratch;
+	struct span text;
+
+	buffer_init(&scratch);
+	bool valid = take_text(writer, &scratch, &text);
+
+	if (valid)
+		msgpack_write_str(writer->into, text);
+	buffer_close(&scratch);
+	return valid;
 }
 
 static bool write_number(struct writer *writer, struct span number)
@@ -114,7 +122,7 @@ static bool write_scalar(struct writer *writer)
 {
 	switch (next_byte(writer)) {
 	case '"':
-		return write_string(writer, take_string(writer));
+		return write_string(writer);
 	case 'n':
 		msgpack_write_nil(writer->into);
 		break;
@@ -131,20 +139,24 @@ static bool write_scalar(struct writer *writer)
 
 /* ---- bytes ---- */
 
-static bool write_base64(struct writer *writer)
+static bool write_base64(struct writer *writer, const char *name)
 {
-	struct span text = next_byte(writer) == '"' ? take_string(writer) : (struct span){0};
-	struct buffer bytes;
-	bool whole;
+	struct buffer scratch, bytes;
+	struct span text;
 
+	buffer_init(&scratch);
 	buffer_init(&bytes);
-	whole = text.data != NULL && base64_decode((const char *)text.data, text.size, &bytes);
-	if (whole)
+	bool valid = next_byte(writer) == '"' && take_text(writer, &scratch, &text) &&
+		     base64_decode((const char *)text.data, text.size, &bytes);
+
+	if (valid)
 		msgpack_write_bin(writer->into, buffer_span(&bytes));
+	else
+		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
+			 "%s_base64 must be a string of standard base64, with padding", name);
+	buffer_close(&scratch);
 	buffer_close(&bytes);
-	return whole ||
-	       refuse(writer, "data_base64, metadata_base64 and replacement_base64 must be "
-			      "strings of base64 with its padding");
+	return valid;
 }
 
 enum payload { PAYLOAD_NONE = 0, PAYLOAD_DATA = 1, PAYLOAD_METADATA = 2, PAYLOAD_REPLACEMENT = 4 };
@@ -175,28 +187,35 @@ static size_t find_payload(struct span key, bool *base64)
 	return i;
 }
 
-/* `had`: those that the map has had already. One of two would be dropped. */
-static bool write_payload(struct writer *writer, size_t which, bool base64, unsigned *had)
+/* The state of a map that is being written. */
+struct members {
+	uint32_t count;
+	unsigned payloads; /* those that were written */
+	bool has_null_data;
+};
+
+/* Skips a null, because serializers write one for each unset field of a class. */
+static bool write_payload(struct writer *writer, size_t which, bool base64, struct members *members)
 {
 	enum payload payload = payloads[which].payload;
 	const char *name = payloads[which].name;
 
-	if ((*had & payload) != 0) {
+	if (next_byte(writer) == 'n') {
+		take_value(writer);
+		members->has_null_data |= payload == PAYLOAD_DATA && !base64;
+		return true;
+	}
+	if ((members->payloads & payload) != 0) {
 		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
-			 "one object has `%s`, or `%s_base64`, twice: give one of them", name,
-			 name);
+			 "an object may have only one `%s` or `%s_base64`", name, name);
 		return false;
 	}
-	*had |= payload;
+	members->payloads |= payload;
+	members->count++;
 	msgpack_write_string(writer->into, name);
 	if (base64)
-		return write_base64(writer);
-	struct span json = take_value(writer);
-
-	if (payload != PAYLOAD_DATA && span_equal_string(json, "null"))
-		msgpack_write_nil(writer->into);
-	else
-		msgpack_write_bin(writer->into, json);
+		return write_base64(writer, name);
+	msgpack_write_bin(writer->into, take_value(writer));
 	return true;
 }
 
@@ -216,8 +235,8 @@ static size_t begin_header(struct writer *writer, uint8_t kind)
 	return place;
 }
 
-/* Whether an element follows; false: the bracket is taken. */
-static bool has_next(struct writer *writer, uint32_t count, uint8_t bracket)
+/* Returns whether an element follows. Consumes the comma before it, or the closing bracket. */
+static bool has_next(struct writer *writer, uint8_t bracket)
 {
 	uint8_t byte = next_byte(writer);
 
@@ -225,7 +244,7 @@ static bool has_next(struct writer *writer, uint32_t count, uint8_t bracket)
 		writer->at++;
 		return false;
 	}
-	writer->at += count > 0; /* the comma */
+	writer->at += byte == ',';
 	return true;
 }
 
@@ -234,7 +253,7 @@ static bool write_array(struct writer *writer, enum role role)
 	size_t header = begin_header(writer, 0xdd);
 	uint32_t count = 0;
 
-	while (has_next(writer, count, ']')) {
+	while (has_next(writer, ']')) {
 		if (!write_value(writer, role))
 			return false;
 		count++;
@@ -243,40 +262,52 @@ static bool write_array(struct writer *writer, enum role role)
 	return true;
 }
 
-static bool write_member(struct writer *writer, unsigned *had)
+static bool write_named(struct writer *writer, struct span key, struct members *members)
 {
-	struct span key;
 	bool base64 = false;
-
-	(void)next_byte(writer);
-	key = take_string(writer);
-	(void)next_byte(writer);
-	writer->at++; /* the colon */
 	size_t payload = find_payload(key, &base64);
 
 	if (payload < PAYLOADS)
-		return write_payload(writer, payload, base64, had);
-	return write_string(writer, key) &&
-	       write_value(writer, span_equal_string(key, "events") ? ROLE_EVENT : ROLE_ANY);
+		return write_payload(writer, payload, base64, members);
+	members->count++;
+	msgpack_write_str(writer->into, key);
+	return write_value(writer, span_equal_string(key, "events") ? ROLE_EVENT : ROLE_ANY);
+}
+
+static bool write_member(struct writer *writer, struct members *members)
+{
+	struct buffer scratch;
+	struct span key;
+
+	buffer_init(&scratch);
+	(void)next_byte(writer);
+	bool written = take_text(writer, &scratch, &key);
+
+	if (written) {
+		(void)next_byte(writer);
+		writer->at++; /* the colon */
+		written = write_named(writer, key, members);
+	}
+	buffer_close(&scratch);
+	return written;
 }
 
 static bool write_map(struct writer *writer, enum role role)
 {
 	size_t header = begin_header(writer, 0xdf);
-	unsigned had = PAYLOAD_NONE;
-	uint32_t count = 0;
+	struct members members = {0};
 
-	while (has_next(writer, count, '}')) {
-		if (!write_member(writer, &had))
+	while (has_next(writer, '}'))
+		if (!write_member(writer, &members))
 			return false;
-		count++;
-	}
-	if (role == ROLE_EVENT && (had & PAYLOAD_DATA) == 0) {
+	if ((members.payloads & PAYLOAD_DATA) == 0 &&
+	    (role == ROLE_EVENT || members.has_null_data)) {
 		msgpack_write_string(writer->into, "data");
-		msgpack_write_bin(writer->into, (struct span){0});
-		count++;
+		msgpack_write_bin(writer->into,
+				  span_of_string(members.has_null_data ? "null" : ""));
+		members.count++;
 	}
-	bytes_set_be32(writer->into->data + header + 1, count);
+	bytes_set_be32(writer->into->data + header + 1, members.count);
 	return true;
 }
 

@@ -6,7 +6,8 @@
  *   "data_base64": "…"       any other bytes
  *   neither, in an event     no data
  *
- * `metadata` and `replacement` go like `data`, but null is none there. Pure; any thread.
+ * `metadata` and `replacement` follow the same rules. A null counts as absent, except that `"data": null` stores the JSON
+ * value null unless `data_base64` is given. Pure; any thread.
  */
 #ifndef NODE_JSON_PARAMS_H
 #define NODE_JSON_PARAMS_H

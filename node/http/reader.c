@@ -54,6 +54,9 @@ static int on_name(http_parser *parser, const char *at, size_t size)
 	reader->in_value = false;
 	if (!fits_head(reader, size))
 		return refuse(reader, 431, "the headers are longer than 16384 bytes");
+	/* http-parser allows this, but a proxy may read such a header differently (RFC 9112, 5.1). */
+	if (memchr(at, ' ', size) != NULL)
+		return refuse(reader, 400, "a header name must not contain or end with a space");
 	for (size_t i = 0; i < size; i++, reader->name_bytes++)
 		if (reader->name_bytes < sizeof reader->name)
 			reader->name[reader->name_bytes] = (char)tolower((unsigned char)at[i]);
@@ -64,7 +67,7 @@ static struct buffer *find_field(struct http_reader *reader)
 {
 	struct span name = span_of(reader->name, reader->name_bytes);
 
-	if (reader->name_bytes > sizeof reader->name)
+	if (reader->in_body || reader->name_bytes > sizeof reader->name)
 		return NULL;
 #define X(field, text)                                                                             \
 	if (span_equal_string(name, text))                                                         \
@@ -74,51 +77,93 @@ static struct buffer *find_field(struct http_reader *reader)
 	return NULL;
 }
 
+/* Returns the separator that joins repeated lines of the current header, or NULL if it may appear only once. */
+static const char *separator_of(const struct http_reader *reader)
+{
+	if (reader->value == &reader->request.cookie)
+		return "; ";
+	return reader->value == &reader->request.accept ? ", " : NULL;
+}
+
 static int on_value(http_parser *parser, const char *at, size_t size)
 {
 	struct http_reader *reader = reader_of(parser);
 
 	if (!reader->in_value) {
 		reader->value = find_field(reader);
-		if (reader->value != NULL && reader->value->size > 0)
-			return refuse(reader, 400,
-				      "a header is there twice that may be there once");
+		if (reader->value != NULL && reader->value->size > 0) {
+			if (separator_of(reader) == NULL)
+				return refuse(reader, 400,
+					      "a header that may appear only once is repeated");
+			buffer_append_span(reader->value, span_of_string(separator_of(reader)));
+		}
 	}
 	reader->in_value = true;
 	if (!fits_head(reader, size))
 		return refuse(reader, 431, "the headers are longer than 16384 bytes");
 	if (reader->value == NULL)
 		return 0;
-	if (reader->value != &reader->request.cookie &&
-	    reader->value->size + size > HTTP_FIELD_BYTES)
+	if (separator_of(reader) == NULL && reader->value->size + size > HTTP_FIELD_BYTES)
 		return refuse(reader, 431, "a header is longer than 2048 bytes");
 	buffer_append(reader->value, at, size);
 	return 0;
 }
 
-static bool asks_before_body(const struct http_request *request)
+/* Removes trailing whitespace. http-parser has skipped the leading whitespace. */
+static void trim(struct buffer *value)
 {
-	static const char wanted[] = "100-continue";
+	while (value->size > 0 && isblank(value->data[value->size - 1]))
+		value->size--;
+}
 
-	return request->expect.size == sizeof wanted - 1 &&
-	       strncasecmp((const char *)request->expect.data, wanted, sizeof wanted - 1) == 0;
+static bool equals_ignoring_case(const struct buffer *value, const char *text)
+{
+	return value->size == strlen(text) &&
+	       strncasecmp((const char *)value->data, text, value->size) == 0;
+}
+
+/* Rejects a body that is too large, or whose encoding a proxy could read differently (RFC 9112, 6.1). */
+static int check_framing(struct http_reader *reader)
+{
+	const struct http_request *request = &reader->request;
+	const http_parser *parser = &reader->parser;
+
+	if (parser->content_length != UINT64_MAX && parser->content_length > reader->body_bytes_max)
+		return refuse(reader, 413, "the body is longer than max-message allows");
+	if (request->transfer_encoding.size == 0)
+		return 0;
+	if (request->is_http_1_0)
+		return refuse(reader, 400,
+			      "HTTP/1.0 has no Transfer-Encoding: send Content-Length");
+	if (!equals_ignoring_case(&request->transfer_encoding, "chunked"))
+		return refuse(reader, (parser->flags & F_CHUNKED) != 0 ? 501 : 400,
+			      "the only supported Transfer-Encoding is chunked");
+	return 0;
 }
 
 static int on_head(http_parser *parser)
 {
 	struct http_reader *reader = reader_of(parser);
-	bool has_length = parser->content_length != UINT64_MAX;
+	struct http_request *request = &reader->request;
 
-	reader->request.method = (enum http_method)parser->method;
-	reader->request.keep_alive = http_should_keep_alive(parser) != 0;
+	reader->in_body = true;
+#define X(field, text) trim(&request->field);
+	HTTP_FIELDS(X)
+#undef X
+	request->method = (enum http_method)parser->method;
+	request->keep_alive = http_should_keep_alive(parser) != 0;
+	request->is_http_1_0 = parser->http_minor == 0;
+	if (parser->http_major != 1)
+		return refuse(reader, 505, "only HTTP/1.0 and HTTP/1.1 are supported");
 	if (parser->method == HTTP_CONNECT)
-		return refuse(reader, 405, "this is no proxy");
-	parser->upgrade = 0; /* whoever offers another protocol takes this one, too */
-	if (has_length && parser->content_length > reader->body_bytes_max)
-		return refuse(reader, 413, "the body is longer than max-message allows");
-	if (parser->http_major == 1 && parser->http_minor == 1 && reader->request.host.size == 0)
-		return refuse(reader, 400, "HTTP/1.1 wants a header Host");
-	reader->asks = asks_before_body(&reader->request);
+		return refuse(reader, 405, "CONNECT is not supported: this node is not a proxy");
+	parser->upgrade = 0; /* a client that offers another protocol also accepts HTTP/1 */
+	if (check_framing(reader) != 0)
+		return -1;
+	if (!request->is_http_1_0 && request->host.size == 0)
+		return refuse(reader, 400, "HTTP/1.1 requires a Host header");
+	reader->asks =
+		!request->is_http_1_0 && equals_ignoring_case(&request->expect, "100-continue");
 	return 0;
 }
 
@@ -170,6 +215,8 @@ void http_reader_next(struct http_reader *reader)
 #define X(field, text) clear(&request->field);
 	HTTP_FIELDS(X)
 #undef X
+	request->method = HTTP_GET; /* an error response must not be taken for a response to HEAD */
+	reader->in_body = false;
 	reader->whole = false;
 	reader->begun = false;
 	reader->head_bytes = 0;

@@ -19,12 +19,14 @@
 	X(host, "host")                                                                            \
 	X(origin, "origin")                                                                        \
 	X(authorization, "authorization")                                                          \
+	X(accept, "accept")                                                                        \
 	X(cookie, "cookie")                                                                        \
 	X(user_agent, "user-agent")                                                                \
+	X(transfer_encoding, "transfer-encoding")                                                  \
 	X(expect, "expect")                                                                        \
 	X(last_event_id, "last-event-id")
 
-/* One request. What was not there is an empty buffer. */
+/* One request. Header values are trimmed, and an absent header is an empty buffer. Trailers are ignored. */
 struct http_request {
 	enum http_method method;
 	struct buffer target;
@@ -32,7 +34,8 @@ struct http_request {
 	HTTP_FIELDS(X)
 #undef X
 	struct buffer body;
-	bool keep_alive; /* the client wants to send another one */
+	bool keep_alive;  /* the client wants to send another request */
+	bool is_http_1_0; /* keep-alive is not the default, and there are no interim responses */
 };
 
 enum http_reading {
@@ -49,7 +52,8 @@ struct http_reader {
 	char name[24];        /* of that header, in small letters, as far as it fits */
 	size_t name_bytes;
 	bool in_value;
-	bool begun; /* a request is not whole */
+	bool in_body; /* the headers are complete, so any further field is a trailer */
+	bool begun;   /* a request is not whole */
 	bool whole, asks;
 	size_t head_bytes; /* of the request so far */
 	uint64_t body_bytes_max;

@@ -26,8 +26,10 @@ static const struct {
 	{421, "Misdirected Request"},
 	{431, "Request Header Fields Too Large"},
 	{500, "Internal Server Error"},
+	{501, "Not Implemented"},
 	{503, "Service Unavailable"},
 	{504, "Gateway Timeout"},
+	{505, "HTTP Version Not Supported"},
 };
 
 /* Those that are not here say that the request cannot be done as it is: 400. */
@@ -112,6 +114,8 @@ void http_head_write(struct buffer *into, const struct http_head *head)
 	}
 	if (!head->keep_alive)
 		append(into, "Connection: close\r\n");
+	else if (head->is_http_1_0)
+		append(into, "Connection: keep-alive\r\n");
 	if (head->status == 401)
 		append(into, "WWW-Authenticate: Bearer\r\n");
 	if (head->status == 503)
@@ -119,7 +123,7 @@ void http_head_write(struct buffer *into, const struct http_head *head)
 	if (head->allowed.size > 0) {
 		append(into, "Access-Control-Allow-Origin: ");
 		buffer_append_span(into, head->allowed);
-		append(into, "\r\nVary: Origin\r\n");
+		append(into, "\r\nAccess-Control-Allow-Credentials: true\r\nVary: Origin\r\n");
 	}
 	append(into, head->more != NULL ? head->more : "");
 	append(into, "\r\n");

@@ -16,6 +16,7 @@ struct http_head {
 	bool endless;     /* the body ends with the connection */
 	size_t body_bytes;
 	bool keep_alive;
+	bool is_http_1_0; /* of the request: the client must be told that the connection stays open */
 	const char *more;    /* further headers, each with its end of line; "" for none */
 	struct span allowed; /* the origin whose pages may read this; empty: no other's */
 };

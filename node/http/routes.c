@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "node/core/core.h"
+#include "node/http/event_stream.h"
 #include "node/http/exchange.h"
 #include "node/http/health.h"
 #include "node/http/json_params.h"
@@ -93,7 +94,7 @@ static void on_subscribed(struct http_exchange *exchange, bool failed, struct sp
 	if (failed)
 		http_exchange_reply_json(exchange, true, answer);
 	else
-		http_exchange_stream(exchange);
+		http_exchange_stream(exchange, answer);
 }
 
 static void serve_subscribe(struct http_exchange *exchange, struct http_target target)
@@ -203,16 +204,18 @@ static bool accepts(const struct route *route, enum http_method method)
 	return method == route->method || (method == HTTP_HEAD && route->method == HTTP_GET);
 }
 
-/* NULL: nothing is there. *wrong_method: something is, but not for this method. */
-static const struct route *find(struct span path, enum http_method method, bool *wrong_method)
+/* Returns the route for a request, or NULL. *other is set to the first route with that path and another method. */
+static const struct route *find(struct span path, enum http_method method,
+				const struct route **other)
 {
-	*wrong_method = false;
+	*other = NULL;
 	for (size_t i = 0; i < sizeof routes / sizeof routes[0]; i++) {
 		if (!leads_to(&routes[i], path))
 			continue;
 		if (accepts(&routes[i], method))
 			return &routes[i];
-		*wrong_method = true;
+		if (*other == NULL)
+			*other = &routes[i];
 	}
 	return NULL;
 }
@@ -272,19 +275,22 @@ void http_serve(struct http_exchange *exchange)
 {
 	const struct http_request *request = &exchange->reader.request;
 	struct http_target target = http_target_of(buffer_span(&request->target));
-	bool wrong_method;
-	const struct route *route = find(target.path, request->method, &wrong_method);
+	const struct route *other;
+	const struct route *route = find(target.path, request->method, &other);
 
 	bool is_free = route != NULL && (route->flags & ROUTE_FREE) != 0;
 
 	ASSERT(exchange->state == EXCHANGE_SERVING);
+	exchange->is_event_source = route != NULL && route->serve == serve_subscribe &&
+				    event_stream_is_accepted(buffer_span(&request->accept));
+	/* The origin is checked first, because a browser needs the CORS headers to read any error. */
+	if (!is_free && refuse_site(exchange))
+		return;
 	if (!is_free && exchange->way.refused) {
 		http_exchange_refuse(exchange, ANSWER_OVERLOADED,
 				     "this node has as many connections as it may have");
 		return;
 	}
-	if (!is_free && refuse_site(exchange))
-		return;
 	if (exchange->way.figures_only && (route == NULL || (route->flags & ROUTE_FIGURES) == 0)) {
 		http_exchange_refuse(exchange, ANSWER_ACCESS_DENIED,
 				     "this port has /livez, /readyz and /metrics alone: all else "
@@ -295,10 +301,12 @@ void http_serve(struct http_exchange *exchange)
 		reply_preflight(exchange);
 	else if (route != NULL)
 		route->serve(exchange, target);
-	else if (wrong_method)
+	else if (other != NULL)
 		reply_text(exchange, 405, ANSWER_INVALID_ARGUMENT,
-			   "methods of the protocol are called by POST, all else by GET",
-			   "Allow: GET, HEAD, POST, OPTIONS\r\n");
+			   other->method == HTTP_GET ? "this path requires GET"
+						     : "this path requires POST",
+			   other->method == HTTP_GET ? "Allow: GET, HEAD, OPTIONS\r\n"
+						     : "Allow: POST, OPTIONS\r\n");
 	else
 		reply_text(exchange, 404, ANSWER_NOT_FOUND,
 			   "nothing is here: POST /v1/METHOD, GET /v1/subscribe, /livez, /readyz "

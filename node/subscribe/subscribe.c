@@ -246,9 +246,9 @@ static void begin(struct request *request, const struct subscribe_arguments *arg
 	subscription->skip_erased = arguments->skip_erased;
 	subscription->need_leader = arguments->need_leader;
 	subscription->narrowed = arguments->narrowed;
+	subscription->at_end = at_end;
 	if (subscription->live_stream != NULL && (at_end || arguments->after > 0)) {
 		subscription->version = arguments->after;
-		subscription->at_end = at_end;
 		subscription->sure = arguments->sure;
 		subscription_locate(subscription, request, begin_beyond);
 		return;

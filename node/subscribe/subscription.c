@@ -455,11 +455,16 @@ void subscription_answer(const struct subscription *subscription, struct request
 	struct buffer *message = &subscription->notifier->message;
 
 	buffer_clear(message);
-	msgpack_write_map(message, 2 + subscription->narrowed);
+	msgpack_write_map(message, 2u + subscription->narrowed + subscription->at_end);
 	msgpack_write_string(message, "subscription");
 	msgpack_write_u64(message, subscription->number);
 	msgpack_write_string(message, "head");
 	msgpack_write_u64(message, head);
+	if (subscription->at_end) {
+		msgpack_write_string(message, "after");
+		msgpack_write_u64(message,
+				  subscription->live_stream != NULL ? subscription->version : head);
+	}
 	if (subscription->narrowed) {
 		msgpack_write_string(message, "narrowed");
 		msgpack_write_bool(message, true);
@@ -482,12 +487,13 @@ static void take_place(struct subscription *subscription, struct history_page *p
 			page->beyond(page->request, sure, true, page->stream.version);
 		return;
 	}
+	if (subscription->at_end)
+		subscription->version = page->stream.version;
 	subscription_answer(subscription, page->request, page->stream.head);
 	if (!subscription->at_end) {
 		subscription_begin(subscription);
 		return;
 	}
-	subscription->version = page->stream.version;
 	subscription->position = page->stream.head;
 	subscription->last_reported = subscription->position;
 	cross(subscription);

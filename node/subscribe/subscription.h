@@ -64,8 +64,8 @@ struct subscription {
 	bool narrowed;    /* the answer says so */
 	bool need_leader; /* it ends when this node hears no leader */
 	bool cut_off;     /* LIVE: its client was told that this node hears no leader */
-	bool at_end; /* LOCATING: begin behind the stream's last version, whatever it is; else `version` must exist */
-	bool sure; /* the same: see subscription_beyond */
+	bool at_end;      /* `after` was "end"; otherwise a stream must have reached `version` */
+	bool sure;        /* the same: see subscription_beyond */
 };
 static_assert(sizeof(struct subscription) <= 200, "ten thousand of them are cheap");
 
@@ -183,7 +183,7 @@ void progress_moved(struct progress *progress);            /* `seen` has changed
  */
 struct subscription *subscription_new(struct notifier *notifier, struct session *session,
 				      struct span stream, const struct query *query);
-/* The answer of `subscribe`. */
+/* Responds to `subscribe`. With `at_end`, `after` in the result says where the subscription starts. */
 void subscription_answer(const struct subscription *subscription, struct request *request,
 			 uint64_t head);
 /* From NEW: reads history from its version or position on; or goes live at its position, which is the head. */
