@@ -1,12 +1,4 @@
-/*
- * annald: one node in a process.
- *
- *   exit code   0 stopped as asked        3 data folder unreadable or in use
- *               1 usage, configuration    4 the data is damaged, not whole, or gone
- *               2 port cannot be had      5 the data is of another cluster or node, or not annal's
- *              70 out of memory          71 stopped by an error it cannot go on after
- *             130 ended by a second signal
- */
+/* annald: runs one node. `exit_codes` below lists how it can end. */
 #include "base/file.h"
 #include "base/memory.h"
 #include "base/service.h"
@@ -54,14 +46,18 @@ static const char usage[] =
 
 static const char exit_codes[] =
 	"\n"
-	"Exit codes: 0 stopped as asked; 1 usage or configuration; 2 a "
-	"port cannot be had; 3 the data\n"
-	"folder is unreadable or in use; 4 the data is damaged, not whole, "
-	"or gone; 5 the data is of\n"
-	"another cluster or node, or not annal's; 70 out of memory; 71 an "
-	"error it cannot go on after;\n"
-	"130 a second signal. To start it again mends nothing after 1, 4 "
-	"and 5.\n";
+	"Exit codes:\n"
+	"    0  stopped on request\n"
+	"    1  invalid usage or configuration\n"
+	"    2  cannot listen on a port\n"
+	"    3  the data directory is unreadable or in use\n"
+	"    4  the data is corrupt, incomplete or missing, has diverged from the\n"
+	"       majority, or requires a newer version\n"
+	"    5  the data belongs to another cluster, node or program\n"
+	"   70  out of memory\n"
+	"   71  a fatal error while running\n"
+	"  130  stopped by a second signal\n"
+	"A restart does not help after 1, 4 or 5.\n";
 
 static int print(struct buffer *text)
 {

@@ -34,10 +34,12 @@
 #include "node/operate/audit.h"
 #include "node/operate/backup.h"
 #include "node/operate/contact.h"
+#include "node/operate/disk_pressure.h"
+#include "node/operate/divergence.h"
 #include "node/operate/encryption.h"
 #include "node/operate/expirer.h"
 #include "node/operate/inquiry.h"
-#include "node/operate/make_way.h"
+#include "node/operate/member_monitor.h"
 #include "node/operate/scrubber.h"
 #include "node/operate/survey.h"
 #include "node/read/read_queue.h"
@@ -176,7 +178,8 @@ static enum node_exit bind_ports(const struct node_settings *settings,
 
 static enum node_exit exit_of_store(int status)
 {
-	return status == -EBADMSG ? NODE_EXIT_DAMAGE : NODE_EXIT_DIRECTORY;
+	/* -ENOTSUP: the data is of a newer feature level. A restart does not help. */
+	return status == -EBADMSG || status == -ENOTSUP ? NODE_EXIT_DAMAGE : NODE_EXIT_DIRECTORY;
 }
 
 static enum node_exit exit_of_replica(int status)
@@ -292,7 +295,9 @@ static void begin_services(struct node *node)
 	node->catch_up = catch_up_new(node);
 	node->backup = backup_service_new(node);
 	node->contact = contact_new(node);
-	node->make_way = make_way_new(node);
+	node->member_monitor = member_monitor_new(node);
+	node->disk_pressure = disk_pressure_new(node);
+	node->divergence = divergence_new(node);
 	node->survey = survey_new(node);
 	node->encryption = encryption_new(node);
 	node->expirer = expirer_new(node);
@@ -472,7 +477,9 @@ static void take_down(struct node *node)
 	expirer_free(node->expirer);
 	scrubber_free(node->scrubber);
 	contact_free(node->contact);
-	make_way_free(node->make_way);
+	member_monitor_free(node->member_monitor);
+	disk_pressure_free(node->disk_pressure);
+	divergence_free(node->divergence);
 	survey_free(node->survey);
 	encryption_free(node->encryption);
 	catch_up_free(node->catch_up);

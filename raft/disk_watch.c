@@ -64,6 +64,20 @@ static void warn_of_scarce(struct disk_watch *watch)
 	watch->scarce = scarce;
 }
 
+static void judge_reserve(struct disk_watch *watch)
+{
+	uint64_t quarter = watch->floor_bytes / 4;
+	uint64_t last_bytes = quarter < DISK_WATCH_LAST_BYTES ? quarter : DISK_WATCH_LAST_BYTES;
+	bool exhausted = disk_watch_judge(watch->exhausted, watch->found_bytes, last_bytes);
+
+	if (exhausted && !watch->exhausted)
+		log_error("disk",
+			  "the disk reserve is exhausted: all writes are rejected until you free "
+			  "space",
+			  "path=%s free=%" PRIu64, watch->path, watch->found_bytes);
+	watch->exhausted = exhausted;
+}
+
 static void take_what_was_found(struct disk_watch *watch)
 {
 	bool low = disk_watch_judge(watch->low, watch->found_bytes, watch->floor_bytes);
@@ -73,11 +87,12 @@ static void take_what_was_found(struct disk_watch *watch)
 		watch->size_bytes = watch->found_size_bytes;
 	}
 	warn_of_scarce(watch);
+	judge_reserve(watch);
 	if (low == watch->low)
 		return;
 	watch->low = low;
 	if (low)
-		log_error("disk", "free space below the floor: appends and entries are refused",
+		log_error("disk", "free space is below disk-free-bytes: this node rejects appends",
 			  "path=%s free=%" PRIu64 " floor=%" PRIu64, watch->path,
 			  watch->found_bytes, watch->floor_bytes);
 	else

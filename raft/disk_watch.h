@@ -1,7 +1,11 @@
 /*
- * Free space under a directory, looked up at the start, and each second off the loop. libraft 0.15 must never meet
- * a full disk, so a node refuses writes before that: appends as a leader, entries as a follower. Space is low from
- * the floor down, and stays low until there is an eighth more than the floor.
+ * Checks the free space under a directory, at the start and then once per second off the loop. libraft 0.15 must never meet a
+ * full disk, so a node rejects writes earlier, in two steps:
+ *
+ *   low        below the floor: the rest is a reserve for elections and for an operator's remedies
+ *   exhausted  below a quarter of the floor, or DISK_WATCH_LAST_BYTES if that is less: no new entries at all
+ *
+ * Each state lasts until there is an eighth more space than its threshold.
  *
  * The watch also looks whether a file that the node needs is still there: what a node writes into a folder that was
  * removed is lost, though it was acknowledged. Loop thread.
@@ -13,7 +17,8 @@
 #include <stdint.h>
 #include <uv.h>
 
-#define DISK_WATCH_MS 1000
+#define DISK_WATCH_MS         1000
+#define DISK_WATCH_LAST_BYTES (UINT64_C(128) << 20) /* for a flush and new log segments */
 
 struct disk_watch {
 	uv_timer_t timer;
@@ -26,7 +31,7 @@ struct disk_watch {
 	uint64_t found_bytes, found_size_bytes; /* set by the worker */
 	uint64_t free_bytes,
 		size_bytes; /* what it found last, of the file system; 0: nothing yet */
-	bool low;
+	bool low, exhausted;
 	bool scarce; /* less than twice the floor */
 	bool working, timer_closed;
 	void (*gone)(void *arg); /* called once */

@@ -41,7 +41,7 @@ struct replica_status {
 	enum replica_role role;
 	bool removed; /* this node is no member any more, so no leader will send it anything */
 	bool ready; /* as a leader: everything of earlier terms is applied, so appends are decided at once */
-	bool disk_full; /* below options.disk_free_bytes: the node takes no appends and no new entries */
+	bool disk_full; /* below options.disk_free_bytes: only the reserve is left */
 	uint64_t disk_free_bytes,
 		disk_size_bytes; /* of the file system of data_dir; 0: not known yet */
 	uint64_t term;
@@ -107,6 +107,12 @@ uint64_t replica_term(const struct replica *replica);
  * calls.
  */
 enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal);
+
+/*
+ * Says whether the cluster lacks a majority of voters with disk space. While it does, the leader accepts only proposals that
+ * may use the reserve, and a follower below its floor stores entries until its reserve is exhausted.
+ */
+void replica_set_disk_shortage(struct replica *replica, bool has_shortage);
 
 /* In PULLING: the store has all that the manifest speaks of. */
 void replica_resume(struct replica *replica);

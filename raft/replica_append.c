@@ -46,6 +46,11 @@ bool replica_is_leader(const struct replica *replica)
 	       !replica->pull_wanted && replica->state == REPLICA_RUNNING;
 }
 
+void replica_set_disk_shortage(struct replica *replica, bool has_shortage)
+{
+	replica->disk_shortage = has_shortage;
+}
+
 enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal)
 {
 	uint64_t waiting = replica->propose.queue_bytes + proposal->item.size;
@@ -57,7 +62,8 @@ enum propose_refusal replica_propose(struct replica *replica, struct proposal *p
 		return PROPOSE_NOT_LEADER;
 	if (waiting + apply_backlog_bytes(replica->apply) > LIMIT_PROPOSE_QUEUE_BYTES)
 		return PROPOSE_OVERLOADED_QUEUE;
-	if (replica->disk.low)
+	if (proposal->uses_reserve ? replica->disk.exhausted
+				   : replica->disk.low || replica->disk_shortage)
 		return PROPOSE_OVERLOADED_DISK;
 	if (store_is_full(replica->options.store))
 		return PROPOSE_OVERLOADED_STORE;

@@ -115,6 +115,7 @@ struct replica {
 	struct barrier barrier;
 	struct members members;
 	struct disk_watch disk;
+	bool disk_shortage; /* see replica_set_disk_shortage() */
 	struct witness witness;
 	int lock; /* the lock on the data directory; -1: none */
 

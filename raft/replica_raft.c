@@ -107,9 +107,12 @@ static bool on_accepts_entries(void *arg)
 {
 	struct replica *replica = arg;
 
+	/* The reserve is kept for the time when no majority can commit without it. */
+	if (replica->disk_shortage ? replica->disk.exhausted : replica->disk.low)
+		return false;
 	if (witness_runs(replica))
-		return !replica->disk.low && witness_accepts_entries(replica);
-	return !replica->disk.low && apply_backlog_bytes(replica->apply) < APPLY_BACKLOG_BYTES &&
+		return witness_accepts_entries(replica);
+	return apply_backlog_bytes(replica->apply) < APPLY_BACKLOG_BYTES &&
 	       !store_is_full(replica->options.store);
 }
 

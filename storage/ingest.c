@@ -22,6 +22,7 @@ static void set_ingesting(struct store *store, bool ingesting, uint64_t applied_
 	pthread_rwlock_wrlock(&store->contents.tail.lock);
 	store->ingesting = ingesting;
 	store->applied_index = applied_index;
+	store->applied_position = store->contents.head.position;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 }
 

@@ -167,6 +167,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	store->contents.head = (struct machine_head){
 		.position = durable->position, .created = durable->created, .hash = durable->hash};
 	store->applied_index = durable->applied_index;
+	store->applied_position = durable->position;
 	store->stream_count = durable->lists[TABLES_STREAMS];
 	store->contents.event_count = durable->events;
 	store->last_event = durable->last_event;
@@ -273,6 +274,7 @@ void store_get_status(struct store *store, struct store_status *status)
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
 	*status = (struct store_status){
 		.applied_index = store->applied_index,
+		.applied_position = store->applied_position,
 		.head = store->contents.head.position,
 		.created = store->contents.head.created,
 		.hash = store->contents.head.hash,

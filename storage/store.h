@@ -36,6 +36,8 @@ struct store_options {
 struct store_status {
 	uint64_t applied_index; /* raft index of the last command applied */
 	uint64_t head;          /* last position applied; 0: none */
+	/* The head after that command, while `head` may include part of the next one. Not valid while ingesting. */
+	uint64_t applied_position;
 	int64_t created;        /* of the record at head */
 	uint64_t hash;          /* running hash at head */
 	uint64_t durable_index; /* as of the last flush */

@@ -222,6 +222,7 @@ static int finish(struct batch *batch, uint64_t index, int rc, struct error *err
 	store_raise_level(store, batch->command.level);
 	pthread_rwlock_wrlock(&store->contents.tail.lock);
 	store->applied_index = index;
+	store->applied_position = store->contents.head.position;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	return 0;
 }

@@ -53,12 +53,12 @@ struct store {
 	struct buffer counts;   /* of conditions, see condition.c */
 	bool failed;            /* an error left a command half applied: the store is stopped */
 
-	uint64_t applied_index; /* apply */
-	uint64_t stream_count;  /* apply */
-	uint64_t last_event;    /* apply: position of the last record outside of system streams */
-	bool ingesting;         /* apply */
-	uint64_t horizon;       /* apply: as store_ingest_horizon told it */
-	bool has_identity;      /* apply */
+	uint64_t applied_index, applied_position; /* apply */
+	uint64_t stream_count;                    /* apply */
+	uint64_t last_event; /* apply: position of the last record outside of system streams */
+	bool ingesting;      /* apply */
+	uint64_t horizon;    /* apply: as store_ingest_horizon told it */
+	bool has_identity;   /* apply */
 	struct store_identity identity; /* apply */
 	struct tables_state durable;    /* apply: as of the last flush or trim */
 	struct id_filter known_ids;     /* apply: a copy of that below, once it is whole */

@@ -18,6 +18,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the leader has not heard of node {{ $labels.peer }} for {{ $value | humanizeDuration }}"
+      - alert: AnnalDiverged
+        expr: max by (job) (annal_diverged_members) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: the event logs of two nodes differ; replace the node that has diverged"
       - alert: AnnalDiskLow
         expr: annal_disk_free_bytes / annal_disk_size_bytes < 0.15
         for: 1m

@@ -23,7 +23,9 @@ struct inquiry;
 struct contact;
 struct encryption;
 struct expirer;
-struct make_way;
+struct disk_pressure;
+struct divergence;
+struct member_monitor;
 struct survey;
 struct node_inside;
 struct catch_up;
@@ -73,7 +75,9 @@ struct node {
 	struct backup_service *backup;
 	struct inquiry *inquiries; /* node/operate/inquiry.c */
 	struct contact *contact;
-	struct make_way *make_way;
+	struct member_monitor *member_monitor;
+	struct disk_pressure *disk_pressure;
+	struct divergence *divergence;
 	struct access *access; /* NULL: nobody has to log in */
 	struct survey *survey; /* node/operate/ */
 	struct encryption *encryption;
@@ -83,7 +87,6 @@ struct node {
 	void (*applied)(void *node, uint64_t first, uint64_t last);
 	struct awaited_by awaited_by;
 	uint64_t applied_position; /* what applied() has told last; 0: nothing yet */
-	uint8_t cluster_id[CLUSTER_ID_BYTES];
 	int64_t started_ms;
 	bool stopping;
 	bool leaderless;           /* no leader heard for long; node/operate/contact.c says so */
@@ -114,7 +117,7 @@ enum node_exit {
 	NODE_EXIT_USAGE = 1,     /* flags, environment, configuration */
 	NODE_EXIT_PORT = 2,      /* an address cannot be listened on */
 	NODE_EXIT_DIRECTORY = 3, /* the data folder cannot be had now: unreadable, in use */
-	NODE_EXIT_DAMAGE = 4,    /* the data is damaged, not whole, gone, or of a later version */
+	NODE_EXIT_DAMAGE = 4,    /* the data is corrupt, incomplete, missing, diverged or too new */
 	NODE_EXIT_OTHER = 5,     /* the data is another cluster's or node's, or not annal's */
 	NODE_EXIT_FAILED = 71,   /* while running: an error after which nothing may be written */
 	NODE_EXIT_SIGNAL = 130,  /* a second signal */

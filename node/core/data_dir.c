@@ -175,9 +175,39 @@ int data_dir_check_marked(const char *path, const char *cluster_name, const char
 	return lock_file(lock_path, 0, lock_fd, error);
 }
 
+static int check_not_diverged(const char *path, struct error *error)
+{
+	char mark_path[PATH_BYTES], evidence[160];
+
+	path_in(path, "diverged", mark_path);
+	if (access(mark_path, F_OK) != 0)
+		return 0;
+	int status = read_line(mark_path, evidence, sizeof evidence, error);
+
+	if (status != 0)
+		return status;
+	return error_set(
+		error, -EUCLEAN,
+		"%s: this node has diverged from the majority (%s): keep a copy of its data "
+		"directory and replace the node",
+		mark_path, evidence);
+}
+
 int data_dir_check(const char *path, const char *cluster_name, int *lock_fd, struct error *error)
 {
-	return data_dir_check_marked(path, cluster_name, NULL, lock_fd, error);
+	int status = check_not_diverged(path, error);
+
+	*lock_fd = -1;
+	return status != 0 ? status
+			   : data_dir_check_marked(path, cluster_name, NULL, lock_fd, error);
+}
+
+int data_dir_mark_diverged(const char *path, const char *evidence, struct error *error)
+{
+	char mark_path[PATH_BYTES];
+
+	path_in(path, "diverged", mark_path);
+	return file_replace(mark_path, span_of_string(evidence), error);
 }
 
 int data_dir_lock_to_read(const char *path, int *lock_fd, struct error *error)

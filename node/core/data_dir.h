@@ -1,10 +1,11 @@
 /*
- * The data directory of a node: who may use it. At the start only; touches files.
+ * The data directory of a node: who may use it. All functions block on file I/O.
  *
  *   DIR/lock      locked as long as a node runs; holds its process id
  *   DIR/cluster   the name of the cluster, so that a node is not started for another one by mistake
  *   DIR/store     the tables (LMDB)
  *   DIR/raft, DIR/hardstate, DIR/peers   the replica's
+ *   DIR/diverged  exists if the node's log differs from the majority's, and says how; no node starts on it
  *   DIR/unfinished   what is being done to it while no node runs: no node starts on it meanwhile, nor
  *                    after that was cut off
  */
@@ -19,11 +20,14 @@
 /*
  * Look at the directory without changing anything: 0 when it may be used or made. *lock_fd is the lock,
  * or -1 when there is none yet. -ENOTDIR, -EACCES; -EEXIST: it is somebody else's; -EBUSY: another
- * process uses it; -EXDEV: it is of a cluster of another name.
+ * process uses it; -EXDEV: it is of a cluster of another name; -EUCLEAN: it is incomplete or has diverged.
  */
 int data_dir_check(const char *path, const char *cluster_name, int *lock_fd, struct error *error);
 /* Makes what is missing, and locks the folder if *lock_fd is -1. */
 int data_dir_make(const char *path, const char *cluster_name, int *lock_fd, struct error *error);
+
+/* Durably records that the node has diverged from the majority. `evidence` is one line of text. */
+int data_dir_mark_diverged(const char *path, const char *evidence, struct error *error);
 
 /* To whom the files of a data folder belong. */
 struct data_dir_owner {

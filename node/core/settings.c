@@ -136,7 +136,8 @@ static const struct setting rows[] = {
 	BYTES("limits", "segment-bytes", segment_bytes, "16M", MIB, GIB,
 	      "The size of one file of the raft log; larger than the largest append."),
 	BYTES("limits", "disk-free-bytes", disk_free_bytes, "512M", 0, 0,
-	      "Appends are refused while the file system of data-dir has less free space."),
+	      "Appends are rejected while the file system of data-dir has less free space. The "
+	      "rest is reserved for elections and operator actions."),
 	NUMBER("limits", "read-threads", read_threads, "4", 1, 256, "COUNT",
 	       "Threads that read from the tables."),
 	NUMBER("limits", "undelete-seconds", undelete_seconds, "604800", 0, 315360000, "SECONDS",

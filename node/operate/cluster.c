@@ -56,13 +56,13 @@ static void write_text_or_nil(struct buffer *into, const char *name, bool known,
  */
 static void write_cluster_id(struct buffer *into, struct node *node)
 {
-	char text[2 * CLUSTER_ID_BYTES + 1] = "";
+	char text[CLUSTER_ID_TEXT_BYTES] = "";
 	struct store_identity identity;
 	struct error error;
 	bool known = store_get_identity(node->store, &identity, &error) == 0;
 
-	for (size_t i = 0; known && i < CLUSTER_ID_BYTES; i++)
-		snprintf(text + 2 * i, 3, "%02x", identity.cluster_id[i]);
+	if (known)
+		cluster_id_format(identity.cluster_id, text);
 	write_text_or_nil(into, "cluster_id", known, text);
 }
 

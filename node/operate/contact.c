@@ -6,10 +6,9 @@
 #include "base/hash_table.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/msgpack.h"
 #include "node/core/core.h"
-#include "node/leader/peer_client.h"
 #include "node/leader/route.h"
+#include "node/operate/member_monitor.h"
 #include "node/subscribe/notify.h"
 
 #include <stdio.h>
@@ -22,25 +21,9 @@
 #define WARN_AGAIN  (60000u / TICK_MS)
 #define NAMES_BYTES 256
 
-/* Each member is asked for its time once in a round. */
-#define ROUND_TICKS   (60000u / TICK_MS)
-#define ROUND_BEGINS  (10000u / TICK_MS)
-#define MEMBER_TICKS  2u
-#define PING_TICKS    6u /* for the answer */
 #define CLOCK_DIFF_NS INT64_C(1000000000)
 #define AHEAD_NS      (60 * CLOCK_DIFF_NS)
-static_assert(ROUND_BEGINS + MEMBER_TICKS * LIMIT_MEMBERS < ROUND_TICKS, "all get their turn");
-
-/* A question for the time of one member. */
-struct clock_question {
-	struct peer_client *client; /* NULL: no question since the last answer */
-	struct peer_call call;
-	bool asked;
-	uint64_t peer;
-	uint32_t tick;
-	int64_t wall_ns, begun_ns;
-	uint32_t ahead_until; /* tick: that of this node is ahead of a member's */
-};
+#define CLOCK_KEPT_MS 120000 /* how long the last reading of a silent member's clock counts */
 
 struct contact {
 	struct node *node;
@@ -48,8 +31,8 @@ struct contact {
 	/* Ticks without a leader are counted, not time: a process that was frozen has not listened. */
 	uint32_t silent_ticks;
 	uint32_t ticks;
-	struct clock_question clock;
-	uint64_t leader_id; /* the last one known */
+	uint32_t next_clock_warning; /* tick */
+	uint64_t leader_id;          /* the last one known */
 };
 
 static uint32_t cut_off_ticks(const struct node *node)
@@ -101,75 +84,25 @@ static void warn_of_silence(const struct contact *contact, const struct replica_
 
 /* ---- clocks ---- */
 
-static bool find_time(struct span result, int64_t *time_ns)
-{
-	struct msgpack_reader reader = msgpack_reader_of(result);
-	struct span key;
-	uint32_t pairs;
-
-	if (!msgpack_read_map(&reader, &pairs))
-		return false;
-	while (pairs-- > 0 && msgpack_read_str(&reader, &key)) {
-		if (span_equal_string(key, "time"))
-			return msgpack_read_i64(&reader, time_ns);
-		if (!msgpack_read_skip(&reader))
-			return false;
-	}
-	return false;
-}
-
-/* The answer was made at some moment between question and answer, so half of that time is uncertain. */
-static void on_time(struct peer_call *call, enum peer_result result, struct span error,
-		    struct span value)
-{
-	struct clock_question *clock = CONTAINER_OF(call, struct clock_question, call);
-	int64_t half_ns = (clock_monotonic_ns() - clock->begun_ns) / 2, time_ns;
-
-	clock->asked = false;
-	if (result != PEER_ANSWERED || error.size > 0 || !find_time(value, &time_ns))
-		return;
-	int64_t ahead_ns = time_ns - clock->wall_ns - half_ns;
-
-	if (-ahead_ns - half_ns > AHEAD_NS)
-		clock->ahead_until = clock->tick + 2 * ROUND_TICKS;
-	if (llabs(ahead_ns) - half_ns > CLOCK_DIFF_NS)
-		log_warn("contact",
-			 "the clocks of two nodes differ: events get the time of whichever leads, "
-			 "and "
-			 "none go by their age while that one is a minute ahead",
-			 "peer=%llu ahead_ms=%lld", (unsigned long long)clock->peer,
-			 (long long)(ahead_ns / 1000000));
-}
-
-static void ask_time(struct contact *contact, const struct member *member)
-{
-	static const uint8_t empty_map[] = {0x80};
-	struct clock_question *clock = &contact->clock;
-
-	clock->client = peer_client_new(contact->node->loop, contact->node->identity,
-					member->client_address);
-	clock->peer = member->id;
-	clock->tick = contact->ticks;
-	clock->asked = true;
-	clock->wall_ns = clock_realtime_ns();
-	clock->begun_ns = clock_monotonic_ns();
-	clock->call.done = on_time;
-	peer_client_call(clock->client, &clock->call, "ping", span_of(empty_map, sizeof empty_map));
-}
-
 static void compare_clocks(struct contact *contact, const struct replica_status *status)
 {
-	struct clock_question *clock = &contact->clock;
-	uint32_t place = (contact->ticks % ROUND_TICKS - ROUND_BEGINS) / MEMBER_TICKS;
+	if (contact->ticks < contact->next_clock_warning)
+		return;
+	for (uint32_t i = 0; i < status->member_count; i++) {
+		uint64_t id = status->members[i].id;
+		const struct member_report *report =
+			member_monitor_report(contact->node->member_monitor, id);
 
-	if (clock->client != NULL &&
-	    (!clock->asked || contact->ticks - clock->tick >= PING_TICKS)) {
-		peer_client_free(clock->client);
-		clock->client = NULL;
+		if (!report->is_current || llabs(report->clock_offset_ns) <= CLOCK_DIFF_NS)
+			continue;
+		contact->next_clock_warning = contact->ticks + WARN_AGAIN;
+		log_warn(
+			"contact",
+			"the clocks of two nodes differ: synchronize them. Events get the leader's "
+			"time, and none expire while the leader's clock is a minute ahead",
+			"peer=%llu ahead_ms=%lld", (unsigned long long)id,
+			(long long)(report->clock_offset_ns / 1000000));
 	}
-	if (clock->client == NULL && contact->ticks % MEMBER_TICKS == 0 &&
-	    place < status->member_count && status->members[place].reached)
-		ask_time(contact, &status->members[place]);
 }
 
 static void tick(uv_timer_t *timer)
@@ -223,7 +156,17 @@ void contact_changed(struct contact *contact)
 
 bool contact_clock_is_ahead(const struct contact *contact)
 {
-	return contact->ticks < contact->clock.ahead_until;
+	const struct replica_status *status = node_replica_status(contact->node);
+
+	for (uint32_t i = 0; i < status->member_count; i++) {
+		const struct member_report *report =
+			member_monitor_report(contact->node->member_monitor, status->members[i].id);
+
+		if (report->clock_offset_ns < -AHEAD_NS &&
+		    clock_monotonic_ms() - report->received_ms < CLOCK_KEPT_MS)
+			return true;
+	}
+	return false;
 }
 
 static void timer_closed(uv_handle_t *handle)
@@ -235,7 +178,5 @@ void contact_free(struct contact *contact)
 {
 	if (contact == NULL)
 		return;
-	if (contact->clock.client != NULL)
-		peer_client_free(contact->clock.client);
 	uv_close((uv_handle_t *)&contact->timer, timer_closed);
 }

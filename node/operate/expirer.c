@@ -83,6 +83,7 @@ static bool propose(struct expirer *expirer, const struct expiry_item *place)
 
 	*expiring = (struct expiring){
 		.proposal = {.item = span_of(expirer->items.data + place->offset, place->size),
+			     .uses_reserve = true,
 			     .decided = on_decided,
 			     .done = on_done},
 		.expirer = expirer};

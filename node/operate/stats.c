@@ -10,6 +10,7 @@
 #include "node/net/input_budget.h"
 #include "node/net/listener.h"
 #include "node/operate/backup.h"
+#include "node/operate/divergence.h"
 #include "node/operate/encryption.h"
 #include "node/operate/memory_bound.h"
 #include "node/operate/survey.h"
@@ -22,7 +23,7 @@
 /* What the gauges are taken from. */
 struct stats_now {
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
-	uint64_t rss_max_bytes, cpu_ms, memory_bound;
+	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members;
 	struct store_status store;
 	const struct replica_status *replica;
 	const struct input_budget *input;
@@ -61,6 +62,7 @@ static void take_now(struct node *node, struct stats_now *now)
 	}
 	now->unsent_bytes = node->unsent_bytes;
 	now->input = node->input;
+	now->diverged_members = divergence_member_count(node->divergence);
 	take_usage(now);
 	now->memory_bound = memory_bound(&node->settings);
 	store_get_status(node->store, &now->store);

@@ -58,6 +58,7 @@ struct request;
 	X(disk_size_bytes, now->replica->disk_size_bytes, "size of that file system")              \
 	X(propose_queue_bytes, now->replica->queued_bytes, "appends that wait to be proposed")     \
 	X(entries_in_flight, now->replica->entries_in_flight, "raft entries not yet committed")    \
+	X(diverged_members, now->diverged_members, "members whose log differs from this node's")   \
 	X(catch_up_active, now->catch_up.active ? 1u : 0u, "1 while records are pulled")           \
 	X(catch_up_wanted, now->catch_up.wanted, "position at which pulling ends")                 \
 	X(catch_up_records_per_second, now->catch_up.records_per_second,                           \

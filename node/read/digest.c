@@ -1,7 +1,7 @@
 /*
  * digest: the running hash up to a position, as 16 hexadecimal digits. A position that this node has not applied
  * yet is waited for, and answered NOT_READY {head, wanted} if it does not come in time. Then a worker reads the
- * hash.
+ * hash. The response also has the applied Raft index and the head at that index, which other members compare with their own.
  */
 #include "base/assert.h"
 #include "base/hash_table.h"
@@ -20,6 +20,7 @@ struct digest {
 	struct waiter waiter;    /* waits until the work is submitted */
 	struct request *request; /* one reference */
 	uint64_t position, hash;
+	struct store_status store;
 	int status;
 	struct error error;
 };
@@ -31,11 +32,17 @@ static void answer_digest(struct request *request, const struct digest *digest)
 
 	snprintf(hash, sizeof hash, "%016" PRIx64, digest->hash);
 	buffer_init(&result);
-	msgpack_write_map(&result, 2);
+	msgpack_write_map(&result, digest->store.ingesting ? 2 : 4);
 	msgpack_write_string(&result, "position");
 	msgpack_write_u64(&result, digest->position);
 	msgpack_write_string(&result, "hash");
 	msgpack_write_string(&result, hash);
+	if (!digest->store.ingesting) {
+		msgpack_write_string(&result, "applied_index");
+		msgpack_write_u64(&result, digest->store.applied_index);
+		msgpack_write_string(&result, "applied_position");
+		msgpack_write_u64(&result, digest->store.applied_position);
+	}
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
 }
@@ -65,6 +72,7 @@ static void run_digest(struct work *work)
 
 	digest->status =
 		store_digest(node->store, &digest->position, &digest->hash, &digest->error);
+	store_get_status(node->store, &digest->store);
 	digest->post.run = on_digest;
 	node_post(node, &digest->post);
 }

@@ -306,6 +306,28 @@ bool arguments_find(const struct arguments *arguments, const char *name, struct 
 	return false;
 }
 
+bool arguments_find_u64(const struct arguments *arguments, const char *name, uint64_t *value)
+{
+	struct span raw;
+
+	if (!arguments_find(arguments, name, &raw))
+		return false;
+	struct msgpack_reader reader = msgpack_reader_of(raw);
+
+	return msgpack_read_u64(&reader, value);
+}
+
+bool arguments_find_str(const struct arguments *arguments, const char *name, struct span *value)
+{
+	struct span raw;
+
+	if (!arguments_find(arguments, name, &raw))
+		return false;
+	struct msgpack_reader reader = msgpack_reader_of(raw);
+
+	return msgpack_read_str(&reader, value);
+}
+
 void arguments_find_all(const struct arguments *arguments, const char *const *names,
 			struct span *values)
 {

@@ -73,7 +73,10 @@ bool arguments_pass_over(struct span key, const char *const *known, bool strict,
  * name that occurs twice the last one counts.
  */
 bool arguments_find(const struct arguments *arguments, const char *name, struct span *value);
-/* The same for several names at once (the last is NULL): values[i] is that of names[i], or has no data. */
+/* Like arguments_find, for a value of one type. Returns false if the value is absent or has another type. */
+bool arguments_find_u64(const struct arguments *arguments, const char *name, uint64_t *value);
+bool arguments_find_str(const struct arguments *arguments, const char *name, struct span *value);
+/* Like arguments_find, for several names at once (the last is NULL): values[i] is that of names[i], or has no data. */
 void arguments_find_all(const struct arguments *arguments, const char *const *names,
 			struct span *values);
 /* An event's id: 16 bytes, as bin or as the str that some libraries make of bytes, or the text of a UUID. */

@@ -19,6 +19,8 @@ enum method_flag {
 		64, /* lists names that begin with `prefix`: who reads all of them may call it */
 	METHOD_AUDITED =
 		256, /* changes who may do what, the cluster, or what is kept: told in the audit */
+	/* Its writes may use the space below disk-free-bytes, as those of every audited method may. */
+	METHOD_USES_RESERVE = 1024,
 	METHOD_OF_ALL = 128, /* tells of all streams at once: for who may read all of them */
 };
 
@@ -102,13 +104,14 @@ enum common_argument {
 	  "after", "limit", "consistency")                                                         \
 	X("checkpoint_list", method_checkpoint_list, NEEDS_CHECKPOINT,                             \
 	  METHOD_READS | METHOD_LISTS, "prefix", "after", "limit", "consistency")                  \
-	X("checkpoint_delete", method_checkpoint_delete, NEEDS_CHECKPOINT, METHOD_BEGINS,          \
-	  "consumer")                                                                              \
+	X("checkpoint_delete", method_checkpoint_delete, NEEDS_CHECKPOINT,                         \
+	  METHOD_BEGINS | METHOD_USES_RESERVE, "consumer")                                         \
 	X("snapshot_put", method_snapshot_put, NEEDS_SNAPSHOT, METHOD_BEGINS, "stream", "version", \
 	  "type", "data")                                                                          \
 	X("snapshot_get", method_snapshot_get, NEEDS_READ, METHOD_READS, "stream", "max_version",  \
 	  "consistency")                                                                           \
-	X("snapshot_delete", method_snapshot_delete, NEEDS_SNAPSHOT, METHOD_BEGINS, "stream")      \
+	X("snapshot_delete", method_snapshot_delete, NEEDS_SNAPSHOT,                               \
+	  METHOD_BEGINS | METHOD_USES_RESERVE, "stream")                                           \
 	X("stream_truncate", method_stream_life, NEEDS_DELETE,                                     \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "before", "expected_version",   \
 	  "id")                                                                                    \
@@ -140,10 +143,11 @@ enum common_argument {
 	  "consistency")                                                                           \
 	X("token_revoke", method_token_revoke, NEEDS_USERS, METHOD_BEGINS | METHOD_AUDITED,        \
 	  "token")                                                                                 \
-	X("$audit", method_audit, NEEDS_NODE, METHOD_PRIVATE | METHOD_BEGINS | METHOD_BY_ID,       \
-	  "events")                                                                                \
+	X("$audit", method_audit, NEEDS_NODE,                                                      \
+	  METHOD_PRIVATE | METHOD_BEGINS | METHOD_BY_ID | METHOD_USES_RESERVE, "events")           \
 	X("stats", method_stats, NEEDS_OPERATE, 0, NULL)                                           \
 	X("digest", method_digest, NEEDS_OPERATE, METHOD_READS, "position", "consistency")         \
+	X("$diverged", method_diverged, NEEDS_NODE, METHOD_PRIVATE, "id", "index")                 \
 	X("cluster_status", method_cluster_status, NEEDS_OPERATE, 0, "of_leader", "figures")       \
 	X("cluster_add", method_cluster_add, NEEDS_OPERATE,                                        \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_UNORDERED, "id", "peer_address",                 \

@@ -5,6 +5,7 @@
 #include "base/limits.h"
 #include "base/memory.h"
 #include "node/leader/route.h"
+#include "node/request/methods.h"
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -95,11 +96,11 @@ static void refuse_overload(struct request *request, const char *reason, const c
 
 static void refuse_full_disk(struct request *request)
 {
-	char message[160];
+	char message[200];
 
 	snprintf(message, sizeof message,
-		 "the disk has too little free space, less than disk-free-bytes (%" PRIu64
-		 " MiB): make room",
+		 "the leader or a majority of the voters has too little free space, less than "
+		 "disk-free-bytes (%" PRIu64 " MiB): free disk space or add nodes",
 		 (request->node->settings.disk_free_bytes + MIB - 1) / MIB);
 	refuse_overload(request, "disk", message);
 }
@@ -141,6 +142,8 @@ void write_propose(struct pending_write *write, bool made)
 	}
 	ASSERT(write->item.size > 0 && write->answer.size == 0);
 	write->proposal.item = buffer_span(&write->item);
+	write->proposal.uses_reserve =
+		(write->request->method->flags & (METHOD_AUDITED | METHOD_USES_RESERVE)) != 0;
 	write->proposal.decided = kind->decided;
 	write->proposal.done = kind->done != NULL ? kind->done : write_done;
 	enum propose_refusal refusal =

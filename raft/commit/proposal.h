@@ -14,7 +14,8 @@ enum proposal_result {
 
 /* One append; embedded in the request that it belongs to, which must live until done(). */
 struct proposal {
-	struct span item; /* a command item (storage/format/command.h), borrowed until done() */
+	struct span item;  /* a command item (storage/format/command.h), borrowed until done() */
+	bool uses_reserve; /* a small write that may use the space below the disk's floor */
 	/*
 	 * On the apply thread or the loop (raft/commit/apply.h). The outcome is valid during the call: encode
 	 * the answer here.
@@ -29,7 +30,7 @@ enum propose_refusal {
 	PROPOSE_NOT_LEADER,
 	PROPOSE_OVERLOADED_QUEUE, /* too many bytes wait */
 	PROPOSE_OVERLOADED_STORE, /* the tail is full: the disk does not keep up */
-	PROPOSE_OVERLOADED_DISK,  /* free space below the floor */
+	PROPOSE_OVERLOADED_DISK,  /* this node, or a majority, is short of disk space */
 	PROPOSE_STOPPING,
 };
 

@@ -8,6 +8,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <stdio.h>
 
 #define MAGIC           "ANNALMF"
 #define MAGIC_BYTES     7
@@ -48,4 +49,10 @@ int manifest_decode(struct span bytes, struct manifest *manifest, struct error *
 	manifest->created = (int64_t)bytes_le64(bytes.data + 40);
 	manifest->hash = bytes_le64(bytes.data + 48);
 	return 0;
+}
+
+void cluster_id_format(const uint8_t id[CLUSTER_ID_BYTES], char text[CLUSTER_ID_TEXT_BYTES])
+{
+	for (size_t i = 0; i < CLUSTER_ID_BYTES; i++)
+		snprintf(text + 2 * i, 3, "%02x", id[i]);
 }

@@ -17,8 +17,9 @@
 #include "base/error.h"
 #include "base/span.h"
 
-#define MANIFEST_BYTES   64
-#define CLUSTER_ID_BYTES 16
+#define MANIFEST_BYTES        64
+#define CLUSTER_ID_BYTES      16
+#define CLUSTER_ID_TEXT_BYTES (2 * CLUSTER_ID_BYTES + 1)
 
 struct manifest {
 	uint8_t cluster_id[CLUSTER_ID_BYTES];
@@ -38,5 +39,7 @@ struct store_identity {
 void manifest_encode(const struct manifest *manifest, uint8_t into[MANIFEST_BYTES]);
 int manifest_decode(struct span bytes, struct manifest *manifest,
 		    struct error *error); /* -EBADMSG */
+/* Writes a cluster id as hexadecimal digits. */
+void cluster_id_format(const uint8_t id[CLUSTER_ID_BYTES], char text[CLUSTER_ID_TEXT_BYTES]);
 
 #endif

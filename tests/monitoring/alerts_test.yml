@@ -15,6 +15,9 @@ tests:
       - {series: 'up{job="something else", instance="c"}', values: "0x400"}
       - {series: 'annal_peer_last_contact_seconds{job="bad", instance="a", peer="2"}', values: "0x5 1+10x400"}
       - {series: 'annal_peer_last_contact_seconds{job="bad", instance="a", peer="3"}', values: "0.05x400"}
+      - {series: 'annal_diverged_members{job="good", instance="a"}', values: "0x400"}
+      - {series: 'annal_diverged_members{job="bad", instance="a"}', values: "0x5 1x400"}
+      - {series: 'annal_diverged_members{job="bad", instance="b"}', values: "0x400"}
       - {series: 'annal_disk_free_bytes{instance="a"}', values: "16x400"}
       - {series: 'annal_disk_size_bytes{instance="a"}', values: "100x400"}
       - {series: 'annal_disk_free_bytes{instance="b"}', values: "14x400"}
@@ -48,6 +51,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: bad, peer: "2"}
             exp_annotations: {summary: "bad: the leader has not heard of node 2 for 1m 1s"}
+      - alertname: AnnalDiverged
+        eval_time: 60s
+        exp_alerts:
+          - exp_labels: {severity: page, job: bad}
+            exp_annotations: {summary: "bad: the event logs of two nodes differ; replace the node that has diverged"}
       - alertname: AnnalDiskLow
         eval_time: 3600s
         exp_alerts:

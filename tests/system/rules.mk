@@ -4,7 +4,16 @@
 #         ARGS='--seconds 600 --nodes 5 --seed 7'
 PYTHON ?= /usr/bin/python3
 
-system: all
+# A node with a bug that makes it diverge, for test_divergence.
+MUTANT_ANNALD := $(B)/mutant/annald
+$(MUTANT_ANNALD): $(B)/tests/system/mutant/diverging.o $(B)/node/main.o $(B)/version.o $(WITH_node)
+	@mkdir -p $(@D)
+	@echo "  LINK  $@"
+	@$(LINK) -Wl,--wrap=machine_decide -o $@ $^ $(LIBS_node)
+
+system-programs: all $(MUTANT_ANNALD)
+
+system: system-programs
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/run.py $(TESTS)
 
 # With instrumented nodes and tools: what one of them finds fails the run, whether a test notices or not. To copy an event
@@ -23,4 +32,4 @@ system-sanitized: all
 failover: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/failover.py $(ARGS)
 
-.PHONY: system system-sanitized failover
+.PHONY: system system-programs system-sanitized failover

@@ -89,6 +89,7 @@ static const struct {
 	{"erase", "{}", "----++"},
 	{"erasure_status", "{}", "----++"},
 	{"$erased", "{}", "-----+"},
+	{"$diverged", "{}", "-----+"},
 	{"user_put", "{}", "----++"},
 	{"user_list", "{}", "----++"},
 	{"user_delete", "{}", "----++"},
