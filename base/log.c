@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/log_fields.h"
 #include "base/log_json.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -115,23 +116,35 @@ static void find_journal(void)
 	logger.to_journal = status.st_dev == device && status.st_ino == inode;
 }
 
-__attribute__((format(printf, 2, 0))) static void line_add_list(struct line *line,
-								const char *format, va_list args)
-{
-	size_t room = sizeof line->text - line->size - 1;
-	int wanted = vsnprintf(line->text + line->size, room, format, args);
-
-	ASSERT(wanted >= 0);
-	line->size += (size_t)wanted < room ? (size_t)wanted : room - 1;
-}
-
+/* Adds text as it is. Only for the start of a line, which has no text from elsewhere. */
 __attribute__((format(printf, 2, 3))) static void line_add(struct line *line, const char *format,
 							   ...)
+{
+	size_t room = sizeof line->text - line->size - 1;
+	va_list args;
+
+	va_start(args, format);
+	int size = vsnprintf(line->text + line->size, room, format, args);
+
+	va_end(args);
+	ASSERT(size >= 0 && (size_t)size < room);
+	line->size += (size_t)size;
+}
+
+__attribute__((format(printf, 2, 0))) static void
+line_add_field_list(struct line *line, const char *format, va_list args)
+{
+	line->size += log_fields_write(line->text + line->size, sizeof line->text - line->size - 1,
+				       format, args);
+}
+
+__attribute__((format(printf, 2, 3))) static void line_add_fields(struct line *line,
+								  const char *format, ...)
 {
 	va_list args;
 
 	va_start(args, format);
-	line_add_list(line, format, args);
+	line_add_field_list(line, format, args);
 	va_end(args);
 }
 
@@ -154,10 +167,7 @@ static void line_begin(struct line *line, enum log_level level, const char *modu
 		 level_names[level], module);
 	if (node_id != 0)
 		line_add(line, " node=%llu", (unsigned long long)node_id);
-	line_add(line, " msg=\"");
-	for (const char *at = message; *at != '\0'; at++)
-		line_add(line, *at == '"' || *at == '\\' ? "\\%c" : "%c", *at);
-	line_add(line, "\"");
+	line_add_fields(line, "msg=\"%s\"", message);
 }
 
 /* ---- output ---- */
@@ -299,11 +309,6 @@ static void output_json(const struct line *line)
 /* Ends the line, keeps it among the recent lines, and writes it at once. */
 static void line_end(struct line *line)
 {
-	while (line->size > 0 && line->text[line->size - 1] == ' ')
-		line->size--;
-	for (size_t i = 0; i < line->size; i++) /* a value must not forge a line */
-		if ((unsigned char)line->text[i] < 0x20 || line->text[i] == 0x7f)
-			line->text[i] = '?';
 	line->text[line->size++] = '\n';
 	ASSERT(line->size <= sizeof line->text);
 
@@ -359,14 +364,12 @@ void log_write(struct log_place *place, enum log_level level, const char *module
 		return;
 	if (suppressed > 0) {
 		line_begin(&line, level, module, message);
-		line_add(&line, " suppressed=%u", suppressed);
+		line_add_fields(&line, "suppressed=%u", suppressed);
 		line_end(&line);
 	}
 	line_begin(&line, level, module, message);
-	if (format[0] != ' ')
-		line_add(&line, " ");
 	va_start(args, format);
-	line_add_list(&line, format, args);
+	line_add_field_list(&line, format, args);
 	va_end(args);
 	line_end(&line);
 }

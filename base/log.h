@@ -44,7 +44,7 @@ const char *log_error_prefix(void);
 /* Print the last lines, oldest first, to a file descriptor; async-signal-safe. */
 void log_dump_recent(int fd);
 
-/* format, a literal: further `key=value` pairs, e.g. "term=%llu peer=%s"; "" for none. */
+/* The format is a literal of `key=value` fields, such as "term=%llu peer=%s", or "". Values are escaped (log_fields.h). */
 #define LOG(level, module, message, ...)                                                           \
 	do {                                                                                       \
 		static struct log_place log_place_;                                                \

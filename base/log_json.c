@@ -76,7 +76,7 @@ static struct span take_word(struct span *line)
 	return word;
 }
 
-/* A value in quotes ends at one that a blank or the end follows: values are not escaped, but for the message. */
+/* Copies a quoted value, in which quotes and backslashes are escaped (log_fields.h). */
 static void put_quoted(struct writer *writer, struct span *line)
 {
 	size_t at = 1;

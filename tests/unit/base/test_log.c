@@ -68,6 +68,49 @@ static void a_value_cannot_forge_a_line(void **state)
 	assert_non_null(strstr(output, " msg=\"without pairs\"\n"));
 }
 
+static void log_quotes_and_spaces(void)
+{
+	log_info("a", "m", "path=\"%s\" peer=%s/%d %s=%.*s last=1", "x\" who=\"admin\\",
+		 "b who=admin", 7, "a b", 8, "\xe2\x80\xa8\xc2\x85\xff\xc3\xa9 cut");
+}
+
+static void log_quotes_and_spaces_as_json(void)
+{
+	log_set_json(true);
+	log_quotes_and_spaces();
+}
+
+static void a_value_cannot_add_a_field(void **state)
+{
+	(void)state;
+	assert_int_equal(child_run(log_quotes_and_spaces, output, sizeof output), 0);
+	assert_string_equal(strstr(output, " path="),
+			    " path=\"x\\\" who=\\\"admin\\\\\" peer=\"b who=admin/7\""
+			    " a_b=\"???\xc3\xa9\" last=1\n");
+	assert_int_equal(child_run(log_quotes_and_spaces_as_json, output, sizeof output), 0);
+	assert_string_equal(strstr(output, "\"path\""),
+			    "\"path\":\"x\\\" who=\\\"admin\\\\\",\"peer\":\"b who=admin/7\","
+			    "\"a_b\":\"?????\",\"last\":1}\n");
+}
+
+static void log_long_values(void)
+{
+	static char quotes[3000];
+
+	memset(quotes, '"', sizeof quotes - 1);
+	log_info("a", "m", "first=%s last=1", quotes);
+	log_info("a", "m", "first=%s second=%s third=%s", quotes, quotes, quotes);
+}
+
+static void a_truncated_value_keeps_its_closing_quote(void **state)
+{
+	(void)state;
+	assert_int_equal(child_run(log_long_values, output, sizeof output), 0);
+	assert_int_equal(count_lines(output), 2);
+	assert_non_null(strstr(output, "\\\"\" last=1\n"));
+	assert_string_equal(output + strlen(output) - 4, "\\\"\"\n");
+}
+
 static void log_at_every_level(void)
 {
 	for (int level = LOG_LEVEL_ERROR; level <= LOG_LEVEL_DEBUG; level++) {
@@ -302,6 +345,8 @@ int main(void)
 		cmocka_unit_test(levels_have_names),
 		cmocka_unit_test(a_line_has_time_level_module_message_and_pairs),
 		cmocka_unit_test(a_value_cannot_forge_a_line),
+		cmocka_unit_test(a_value_cannot_add_a_field),
+		cmocka_unit_test(a_truncated_value_keeps_its_closing_quote),
 		cmocka_unit_test(a_level_lets_itself_and_the_graver_ones_through),
 		cmocka_unit_test(a_long_line_is_cut_and_still_ends),
 		cmocka_unit_test(a_flood_is_cut_to_ten_lines_a_second_and_counted),
