@@ -1,4 +1,5 @@
 # lint: what is wrong, by file and line.   format: rewrite what clang-format would write otherwise.
+# lint-c: clang-tidy alone.   TIDY_SOURCES=FILE checks one file.
 # Tools that find other things in each version are installed into build/lint-tools, in the versions of requirements.txt.
 PYTHON     ?= /usr/bin/python3
 LINT_TOOLS := build/lint-tools
@@ -10,14 +11,21 @@ PYTHON_ADAPTERS = client/python/annal/eventsourcing.py $(wildcard client/python/
 PYTHON_SOURCES = $(shell git ls-files --cached --others --exclude-standard -- '*.py' ':!tests' ':!examples' 2>/dev/null)
 
 $(LINT_TOOLS)/.complete: tests/lint/requirements.txt
-	@echo "  FETCH clang-format, mypy and ruff into $(LINT_TOOLS)"
+	@echo "  FETCH clang-format, clang-tidy, mypy and ruff into $(LINT_TOOLS)"
 	@{ $(PYTHON) -m venv --clear $(LINT_TOOLS) && $(LINT_TOOLS)/bin/pip install --quiet --requirement $<; } || \
 	    { echo "lint: they could not be installed: is there a network, and the package python3-venv?" >&2; exit 1; }
 	@touch $@
 lint-tools: $(LINT_TOOLS)/.complete
 	@:
 
-lint: lint-tools
+TIDY_SOURCES = $(filter-out $(shell grep -v '^\#' tests/lint/untidied.txt), \
+               $(wildcard $(shell git ls-files --cached --others --exclude-standard -- '*.c' 2>/dev/null)))
+
+lint-c: lint-tools $(LIBRAFT_READY)
+	@printf '%s\n' $(TIDY_SOURCES) | xargs -r -P 2 -I FILE $(LINT_TOOLS)/bin/clang-tidy --quiet FILE -- \
+	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
+
+lint: lint-tools lint-c
 	@$(PYTHON) tests/lint/test_lint.py --quiet
 	@$(PYTHON) tests/lint/lint.py
 	@$(PYTHON) tests/defects/defects.py check
@@ -33,4 +41,4 @@ format: lint-tools
 	@$(BIOME) check --write
 	@tests/page/lint.sh check --write
 
-.PHONY: lint lint-tools format
+.PHONY: lint lint-c lint-tools format
