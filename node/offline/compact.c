@@ -13,6 +13,7 @@
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"
 #include "storage/tables/kv.h"
+#include "storage/tables/tables.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -73,6 +74,20 @@ static void remove_copy(const struct compacting *compacting)
 	rmdir(compacting->copy);
 }
 
+/* A newer feature level may have tables that this version does not know, and would not copy. */
+static int check_level(struct kv *kv, struct error *error)
+{
+	struct tables_state state;
+	struct kv_txn *txn;
+	int rc = kv_begin(kv, KV_READ, &txn, error);
+
+	if (rc != 0)
+		return rc;
+	rc = tables_get_state(txn, &state, error);
+	kv_abort(txn);
+	return rc == -ENOTSUP ? rc : 0;
+}
+
 static int copy_tables(struct compacting *compacting, struct error *error)
 {
 	const struct kv_lmdb_options old = {.path = compacting->store, .read_only = true};
@@ -82,7 +97,9 @@ static int copy_tables(struct compacting *compacting, struct error *error)
 
 	if (rc != 0)
 		return rc;
-	rc = kv_lmdb_open(&to, &new, error);
+	rc = check_level(from, error);
+	if (rc == 0)
+		rc = kv_lmdb_open(&to, &new, error);
 	if (rc == 0) {
 		rc = kv_copy(from, to, print_progress, compacting, error);
 		kv_close(to);

@@ -67,7 +67,9 @@ static const char usage[] =
 
 static int complain(int status, const struct error *error)
 {
-	return subcommand_complain(status == -EBADMSG ? NODE_EXIT_DAMAGE : NODE_EXIT_DIRECTORY,
+	bool is_permanent = status == -EBADMSG || status == -ENOTSUP;
+
+	return subcommand_complain(is_permanent ? NODE_EXIT_DAMAGE : NODE_EXIT_DIRECTORY,
 				   error->message);
 }
 
