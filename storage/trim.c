@@ -375,7 +375,8 @@ static int write_all(struct trim *trim)
 	trim->state->horizon = trim->state->position;
 	if (trim->took_last)
 		trim->state->last_block = trim->last_put;
-	if (trim->erasure != NULL && erased_so_far(trim) == trim->erasure->count)
+	if (trim->erasure != NULL && erased_so_far(trim) == trim->erasure->count &&
+	    hidden_count(trim->pass->hidden) == 0) /* no pass is needed */
 		trim->state->erased = trim->erasure->version;
 	return rc == 0 ? tables_put_state(trim->write, trim->state, trim->error) : rc;
 }
@@ -513,20 +514,75 @@ static bool wants_pass(struct store *store)
 		store->durable.created > atomic_load(&store->trim_due));
 }
 
+/* Returns true if the records that an erasure lists are emptied, and its pass has not ended yet. */
+static bool awaits_pass(struct store *store, const struct tables_state *state)
+{
+	return atomic_load(&store->contents.erasures.emptied) > state->erased;
+}
+
 bool store_wants_trim(struct store *store)
 {
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
 	const struct erasure *erasure = erasures_next(&store->contents.erasures);
 	bool due = trim_is_due(&store->durable) ||
 		   (erasure != NULL && erasure->record <= store->durable.position) ||
-		   wants_pass(store);
+		   awaits_pass(store, &store->durable) || wants_pass(store);
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	return due && atomic_load(&store->trim_holds) == 0;
 }
 
 bool store_is_erasing(struct store *store)
 {
-	return erasures_next(&store->contents.erasures) != NULL;
+	pthread_rwlock_rdlock(&store->contents.tail.lock);
+	bool erasing = erasures_next(&store->contents.erasures) != NULL ||
+		       awaits_pass(store, &store->durable);
+
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+	return erasing;
+}
+
+/* Restart the pass from the first position if erasures are waiting for one. */
+static void begin_erasure_pass(struct store *store, const struct tables_state *state)
+{
+	struct erasures *erasures = &store->contents.erasures;
+	struct trim_pass *pass = &store->trim_pass;
+	const struct erasure *next = erasures_next(erasures);
+	uint64_t emptied = atomic_load(&erasures->emptied);
+
+	if (pass->erasure != 0 || !awaits_pass(store, state))
+		return;
+	if (next != NULL && next->record <= state->position &&
+	    emptied - state->erased < TRIM_ERASURES_PER_PASS)
+		return;
+	pass->erasure = emptied;
+	pass->erasure_record = erasures->emptied_record;
+	pass->next = 1;
+	pass->ended = false;
+	pass->begun_ms = 0;
+}
+
+static int put_state(struct kv_txn *txn, void *arg, struct error *error)
+{
+	return tables_put_state(txn, arg, error);
+}
+
+/* Complete the erasures of the pass once it has visited every hidden record that precedes them. */
+static int end_erasure_pass(struct store *store, struct tables_state *state, struct error *error)
+{
+	struct trim_pass *pass = &store->trim_pass;
+	struct tables_state completed = *state;
+
+	if (pass->erasure == 0 ||
+	    (!pass->ended && pass->next <= pass->erasure_record && hidden_count(pass->hidden) > 0))
+		return 0;
+	completed.erased = pass->erasure;
+	int rc = kv_write(store->contents.kv, put_state, &completed, error);
+
+	if (rc == 0) {
+		*state = completed;
+		pass->erasure = 0;
+	}
+	return rc;
 }
 
 static int trim_locked(struct store *store, struct buffer *empty_pages, bool *again,
@@ -540,6 +596,7 @@ static int trim_locked(struct store *store, struct buffer *empty_pages, bool *ag
 	pass->waiting = &store->contents.waiting;
 	pass->empty_pages = empty_pages;
 	pass->waits = &store->flush_waits;
+	begin_erasure_pass(store, &state);
 	if (pass->begun_ms == 0) {
 		pass->begun_ms = clock_monotonic_ms();
 		pass->oldest = 0;
@@ -555,6 +612,9 @@ static int trim_locked(struct store *store, struct buffer *empty_pages, bool *ag
 	}
 	if (pass->removed > atomic_exchange(&store->removed, pass->removed))
 		pass->begun_ms = clock_monotonic_ms();
+	rc = end_erasure_pass(store, &state, error);
+	if (rc != 0)
+		error_prefix(error, "trim");
 	end_pass(store);
 	pthread_mutex_lock(&store->apply_lock);
 	trim_fill_pages(&store->contents.hidden, buffer_span(empty_pages));
@@ -562,7 +622,11 @@ static int trim_locked(struct store *store, struct buffer *empty_pages, bool *ag
 	store->durable = state;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	pthread_mutex_unlock(&store->apply_lock);
-	return 0;
+	const struct erasure *next = erasures_next(pass->erasures);
+
+	*again = *again || awaits_pass(store, &state) ||
+		 (next != NULL && next->record <= state.position);
+	return rc;
 }
 
 void store_rest_in_trim(struct store *store, bool (*rest)(void *arg), void *arg)

@@ -12,7 +12,10 @@
  * A pass goes through what is hidden in the order of positions, which is that of time. It ends at the first record whose id
  * still counts.
  *
- * What was erased (tables/erasures.h) goes first, in steps of its own: the records are written anew without it.
+ * An erasure (tables/erasures.h) is completed in two phases. First, steps of its own rewrite the records that it lists. It
+ * cannot list records that the leader had already collected, but this node may still hold those. Whether a record can be
+ * collected depends on the log alone, so a full pass that starts after the erasure is durable collects them here too. Only
+ * then does `erased` advance in the durable state. Erasures that arrive close together share one pass.
  *
  * The lists of categories, types and tags lose such positions by and by (trim_lists.c), and a list that has no others goes
  * whole. A node that takes over holes does not have these positions at all. So nothing that all nodes decide alike may depend
@@ -46,6 +49,8 @@
 	4 /* … and so many times as long as the last one looked on, rests included, after it had removed the last record */
 /* So much longer if nothing was hidden since, and nothing is due by its time: a stream that has begun anew is found so. */
 #define TRIM_IDLE_MS (3600 * 1000)
+/* Under a steady stream of erasures, their pass starts once this many are waiting for it. */
+#define TRIM_ERASURES_PER_PASS 64
 
 /* A pass through all that is hidden, step by step. */
 struct trim_pass {
@@ -59,7 +64,9 @@ struct trim_pass {
 	const atomic_uint_fast32_t *waits; /* no rest while it is not 0 */
 	uint64_t next;                     /* position to go on from */
 	bool ended;
-	int64_t begun_ms; /* or when it last removed something; 0: none is under way */
+	uint64_t erasure;        /* the last erasure that this pass completes; 0: none */
+	uint64_t erasure_record; /* position of its record */
+	int64_t begun_ms;        /* or when it last removed something; 0: none is under way */
 	uint64_t removed; /* hidden records, by all passes: they went, or lost what they said */
 	int64_t due; /* nothing of what is left can be removed before the store is behind this time */
 	int64_t oldest; /* when the first record was created that stays with what it says; 0: there is none */

@@ -320,7 +320,8 @@ int trim_gather(struct trim *trim)
 {
 	struct erasure *erasure = erasures_next(trim->pass->erasures);
 
-	if (erasure != NULL && erasure->record <= trim->state->position) {
+	if (erasure != NULL && erasure->record <= trim->state->position &&
+	    trim->pass->erasure == 0) {
 		trim->erasure = erasure;
 		return gather_erased(trim);
 	}

@@ -112,17 +112,19 @@ static int is_dead(struct cleaning *cleaning, uint64_t position, bool *dead)
 	const struct trim_pass *pass = cleaning->trim->pass;
 	struct span record;
 	uint64_t hash;
+	bool is_tag = cleaning->kind == TABLES_TAGS;
 
-	/* After a crash the commands behind the durable state are decided once more, by the tags as they were. */
-	*dead = cleaning->kind == TABLES_TAGS && is_hidden(&pass->erasures->untagged, position) &&
-		!erasures_come_later(pass->erasures, position, cleaning->trim->state->position);
-	*dead = *dead || was_dropped(cleaning, position);
-	if (*dead || !is_hidden(pass->hidden, position))
+	/* Only durable erasures count: after a crash, later commands are decided again and must find the tags. */
+	*dead = (is_tag &&
+		 erasures_untagged_by(pass->erasures, position, cleaning->trim->state->position)) ||
+		was_dropped(cleaning, position);
+	if (*dead || !(is_hidden(pass->hidden, position) ||
+		       (is_tag && is_hidden(&pass->erasures->untagged, position))))
 		return 0;
 	int rc = block_reader_get(&cleaning->blocks, position, &record, &hash,
 				  cleaning->trim->error);
 
-	*dead = rc == -ENODATA || (rc == 0 && cleaning->kind == TABLES_TAGS && !has_tags(record));
+	*dead = rc == -ENODATA || (rc == 0 && is_tag && !has_tags(record));
 	return rc == -ENODATA || rc == -ENOENT ? 0 : rc;
 }
 
@@ -177,13 +179,15 @@ static int are_dead(struct cleaning *cleaning, bool *dead)
 	return rc;
 }
 
-/* Drop closed chunks off the front while they are dead. */
-static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal)
+/* Drop dead closed chunks from the front of the list. `unlimited`: ignore the budget of this step. */
+static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal,
+		       bool unlimited)
 {
 	bool dead = true;
 	int rc = 0;
 
-	for (int i = 0; rc == 0 && dead && (i < CHUNKS_EACH || cleaning->beyond > 0); i++) {
+	for (int i = 0; rc == 0 && dead && (unlimited || i < CHUNKS_EACH || cleaning->beyond > 0);
+	     i++) {
 		if (row->facts.first_version == open_ordinal)
 			break;
 		rc = load_chunk(cleaning, row, row->facts.first_version);
@@ -325,8 +329,10 @@ static int clean(struct cleaning *cleaning, struct span name, uint64_t died)
 	uint64_t open_ordinal = row.facts.version - cleaning->count + 1;
 
 	rc = are_dead(cleaning, &open_dead);
+	/* A tag may be personal data, and no later step visits a list whose last position has died. */
 	if (rc == 0)
-		rc = drop_chunks(cleaning, &row, open_ordinal);
+		rc = drop_chunks(cleaning, &row, open_ordinal,
+				 open_dead && cleaning->kind == TABLES_TAGS);
 	if (rc == 0 && has_turn(cleaning, &row, died))
 		rc = thin(cleaning, &row, open_ordinal);
 	if (rc != 0)

@@ -16,6 +16,7 @@
 #include "node/operate/backup_pipe.h"
 #include "node/request/methods.h"
 #include "storage/backup.h"
+#include "storage/format/erasure.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -33,6 +34,7 @@
 #define IO_PRIORITY_OF   1         /* IOPRIO_WHO_PROCESS; 0: this thread */
 #define IO_CLASS_IDLE    (3 << 13) /* IOPRIO_CLASS_IDLE: when nobody else wants the disk */
 #define FREE_MORE_BYTES  (64 * MIB)
+#define ERASURE_POLL_US  20000
 #define PACE_REST        3
 #define PACE_REST_MAX_US 100000
 #define FETCH_IDLE_MS    300000 /* a client that asks for no further piece is waited for so long */
@@ -139,6 +141,24 @@ static bool is_cancelled(struct backup_service *service)
 	return atomic_load(&service->phase) == BACKUP_CANCELLED;
 }
 
+/*
+ * Wait until the first `count` erasures are complete on this node. Until then it may hold records that an erasure covers but
+ * does not list (storage/trim.h), and the backup would copy them.
+ */
+static int await_erasures(struct backup_service *service, uint64_t count)
+{
+	struct store_status status;
+
+	for (;;) {
+		store_get_status(service->node->store, &status);
+		if (status.erased >= count)
+			return 0;
+		if (is_cancelled(service))
+			return -ECANCELED;
+		usleep(ERASURE_POLL_US);
+	}
+}
+
 /* The node stops taking appends when its disk is nearly full, and a backup must not be what fills it. */
 static bool leaves_room(struct backup_service *service)
 {
@@ -225,10 +245,16 @@ static int run(struct backup_service *service, struct error *error)
 					       .go_on = go_on,
 					       .publish = publish,
 					       .arg = service};
+	struct stream_status erasures = {0};
 	int rc = service->fetched ? 0 : check_place(service, error);
 
 	if (rc == 0)
+		rc = store_stream_status(service->node->store, span_of_string(ERASURE_STREAM),
+					 &erasures, error);
+	if (rc == 0)
 		rc = flush_first(service, error);
+	if (rc == 0)
+		rc = await_erasures(service, erasures.version);
 	if (rc == 0)
 		rc = backup_write(service->node->store, &options, &service->progress, error);
 	return rc;

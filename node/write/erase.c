@@ -2,18 +2,20 @@
  * erase: events lose their data, metadata and tags, everywhere and for good (docs/reference/protocol.md,
  * docs/guides/erasure.md; storage/format/erasure.h).
  *
- * The node that leads finds out which events are meant, and writes their positions into the log. So all nodes erase the same.
+ * The leader finds the events and writes their positions into the log, so that all nodes erase the same ones. It first waits for
+ * a read barrier: a new leader may not have applied every acknowledged event yet.
  *
- *   arguments ─► plan (worker, step by step: erasure_plan.h) ─┬─ dry_run, or nothing to erase ─► answered
- *        ▲                                                    ├─ stored under this id before ──► answered as then
- *        │                                                    └─► propose ─► answered
- *        └────────── duplicate: the same request was proposed meanwhile ◄───────┘
+ *   arguments ─► read barrier ─► plan (worker: erasure_plan.h) ─┬─ dry_run, or nothing to erase ─► response
+ *        ▲                                                      ├─ already stored under this id ─► the first response
+ *        │                                                      └─► propose ─► response
+ *        └────────── duplicate: the same request was proposed meanwhile ◄─────────┘
  */
 #include "base/assert.h"
 #include "base/level.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/text.h"
+#include "node/leader/read_point.h"
 #include "node/leader/route.h"
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
@@ -30,6 +32,7 @@ struct erase_write {
 	struct erasure_plan *plan;  /* NULL once it is proposed */
 	struct span answer;         /* pairs of it that are known before; the request keeps them */
 	uint32_t pairs;
+	struct waiter barrier;
 	bool dry_run, duplicate;
 	/* By the worker. */
 	int status;
@@ -395,14 +398,53 @@ static void on_step(struct node_post *post)
 		propose(erase);
 }
 
+static void on_barrier(struct waiter *waiter, bool reached)
+{
+	struct erase_write *erase = CONTAINER_OF(waiter, struct erase_write, barrier);
+
+	erase->write.request->ended = NULL;
+	erase->write.request->handler = NULL;
+	if (reached)
+		write_on_worker(&erase->write, run_step);
+	else
+		end(erase);
+}
+
+/* The deadline has passed, or the client has disconnected, before the barrier was reached. */
+static void on_ended(struct request *request)
+{
+	struct erase_write *erase = request->handler;
+
+	request->ended = NULL;
+	request->handler = NULL;
+	if (!request->answered)
+		(void)request_answer_if_unsure(request);
+	read_points_give_up(request->node->read_points, &erase->barrier);
+	end(erase);
+}
+
+static void await_barrier(struct erase_write *erase)
+{
+	const struct consistency linearizable = {.kind = CONSISTENCY_LINEARIZABLE};
+	struct request *request = erase->write.request;
+
+	erase->barrier = (struct waiter){.request = request, .done = on_barrier};
+	request->handler = erase;
+	request->ended = on_ended;
+	if (read_points_add(request->node->read_points, &erase->barrier, linearizable))
+		on_barrier(&erase->barrier, true);
+}
+
 static void plan_anew(struct erase_write *erase)
 {
 	erase->plan = memory_alloc(sizeof *erase->plan);
 	erasure_plan_init(erase->plan);
-	if (get_arguments(erase))
+	if (!get_arguments(erase))
+		end(erase);
+	else if (erase->duplicate) /* the stored erasure has just been applied here */
 		write_on_worker(&erase->write, run_step);
 	else
-		end(erase);
+		await_barrier(erase);
 }
 
 static void erase_here(struct request *request)

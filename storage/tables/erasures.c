@@ -101,7 +101,7 @@ void erasures_add(struct erasures *erasures, const struct record *record,
 	*end = erasure;
 	mark(erasures, erasure);
 	pthread_rwlock_unlock(&erasures->lock);
-	/* Last: a trim that finds a position untagged must find its erasure, too, see erasures_come_later. */
+	/* Last: a trim that finds a position untagged must find its erasure, too, see erasures_untagged_by. */
 	note_events(erasures, asked);
 }
 
@@ -168,17 +168,22 @@ bool erasures_apply(struct erasures *erasures, struct span bytes, uint64_t head,
 	return fields != 0;
 }
 
-bool erasures_come_later(struct erasures *erasures, uint64_t position, uint64_t head)
+bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t head)
 {
-	bool found = false;
-
-	if (!erasures_has(erasures, position))
+	if (!is_hidden(&erasures->untagged, position))
 		return false;
+	if (!erasures_has(erasures, position))
+		return true;
 	pthread_rwlock_rdlock(&erasures->lock);
-	for (const struct erasure *at = erasures->first; at != NULL && !found; at = at->next)
-		found = at->record > head && find(at, position) != NULL;
+	const struct erasure *first = erasures->first;
+
+	while (first != NULL &&
+	       ((first->fields & ERASE_TAGS) == 0 || find(first, position) == NULL))
+		first = first->next;
+	bool untagged = first == NULL || first->record <= head;
+
 	pthread_rwlock_unlock(&erasures->lock);
-	return found;
+	return untagged;
 }
 
 /* ---- out of the tables ---- */
@@ -218,8 +223,11 @@ void erasures_done(struct erasures *erasures, struct erasure *erasure, uint32_t 
 	pthread_rwlock_wrlock(&erasures->lock);
 	ASSERT(at >= erasure->at && at <= erasure->count);
 	erasure->at = at;
-	if (at == erasure->count)
+	if (at == erasure->count) {
 		erasure->done_ms = now_ms;
+		erasures->emptied_record = erasure->record;
+		atomic_store(&erasures->emptied, erasure->version);
+	}
 	forget(erasures, now_ms);
 	pthread_rwlock_unlock(&erasures->lock);
 }

@@ -44,6 +44,9 @@ struct erasures {
 	struct hidden pending;  /* positions that reads must look for in `first` */
 	struct hidden untagged; /* without the lock, as what is hidden */
 	struct hidden erased;   /* the same: all positions that lost anything */
+	/* The last erasure whose listed records were emptied in the database since the store was opened. */
+	atomic_uint_fast64_t emptied;
+	uint64_t emptied_record; /* position of its record; flush thread only */
 };
 
 void erasures_init(struct erasures *erasures);
@@ -64,8 +67,11 @@ static inline bool erasures_has(const struct erasures *erasures, uint64_t positi
 
 /* Whether the tables lose anything of this record, which stands at one of the places of the erasure. */
 bool erasure_takes(const struct erased_place *place, struct span record);
-/* Whether an erasure behind `head` is about this position. */
-bool erasures_come_later(struct erasures *erasures, uint64_t position, uint64_t head);
+/*
+ * Returns true if an erasure at or before `head` is known to have removed the event's tags. If a later erasure removes them too,
+ * an earlier one that is already forgotten is not recognized.
+ */
+bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t head);
 
 /* The oldest one that is still to be taken out of the tables, or NULL. Flush thread. */
 struct erasure *erasures_next(struct erasures *erasures);

@@ -1,111 +1,8 @@
 /* Erasures: what is gone cannot be read, by whichever way, and all else is as it was. */
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/erasure_feed.h"
 
-#include "base/level.h"
-#include "base/msgpack.h"
 #include "base/seal.h"
-#include "storage/format/erasure.h"
 #include "storage/format/system_record.h"
-#include "storage/tables/kv.h"
-#include "storage/tables/verify.h"
-
-#define EVENTS 60
-#define MARKER "Anna Schmidt"
-
-static int apply_items_at(struct store *store, uint64_t index, int64_t created,
-			  const struct buffer *items)
-{
-	struct span body = feed_command(items, 1, created);
-	struct apply_result result;
-	struct error error;
-
-	command_header_set_level((uint8_t *)(uintptr_t)body.data, LEVEL_ENDS);
-	return store_apply(store, index, (uint8_t *)(uintptr_t)body.data, body.size, NULL, &result,
-			   &error);
-}
-
-static int apply_items(struct store *store, uint64_t index, const struct buffer *items)
-{
-	return apply_items_at(store, index, (int64_t)index * 1000, items);
-}
-
-static void add_event_to(struct store *store, uint64_t index, int64_t created, const char *stream)
-{
-	struct expectation any = {.written = true, .stream = span_of_string(stream)};
-	struct record_fields fields = {.stream = any.stream,
-				       .type = span_of_string("Registered"),
-				       .data = span_of_string("{\"name\": \"" MARKER "\"}"),
-				       .metadata = span_of_string("{\"by\": \"" MARKER "\"}"),
-				       .tag_count = 2};
-	uint8_t id[UUID_BYTES] = {0};
-	struct buffer items;
-
-	bytes_set_be64(id, index << 16 | 0x7000);
-	fields.id = id;
-	fields.tags[0] = span_of_string("email:anna");
-	fields.tags[1] = span_of_string(index % 2 == 0 ? "even" : "odd");
-	buffer_init(&items);
-	size_t item = command_item_begin(&items);
-	command_item_add_expectation(&items, &any);
-	command_item_add_salted(&items, &fields, index * 77777);
-	command_item_end(&items, item);
-	assert_int_equal(apply_items_at(store, index, created, &items), 0);
-	buffer_close(&items);
-}
-
-static void add_event(struct store *store, uint64_t index)
-{
-	add_event_to(store, index, (int64_t)index * 1000, "Customer-1");
-}
-
-static void add_system(struct store *store, uint64_t index, const char *stream, const char *type,
-		       struct span data)
-{
-	struct expectation any = {.written = true, .stream = span_of_string(stream)};
-	struct record_fields record = {
-		.stream = any.stream, .type = span_of_string(type), .data = data};
-	uint8_t id[UUID_BYTES] = {0};
-	struct buffer items;
-
-	buffer_init(&items);
-	bytes_set_be64(id, index << 16 | 0x7000);
-	record.id = id;
-	size_t item = command_item_begin(&items);
-	command_item_add_expectation(&items, &any);
-	command_item_add_salted(&items, &record, index);
-	command_item_end(&items, item);
-	assert_int_equal(apply_items(store, index, &items), 0);
-	buffer_close(&items);
-}
-
-/* `snapshots`: of this stream go, too, from that version on; NULL: none do. */
-static void erase_with(struct store *store, uint64_t index, const uint64_t *positions,
-		       uint32_t count, unsigned fields, const char *snapshots, uint64_t version)
-{
-	struct erasure_record erasure = {.positions = positions,
-					 .count = count,
-					 .fields = fields,
-					 .replacement = span_of_string("{}"),
-					 .reason = span_of_string("asked for"),
-					 .snapshot_count = snapshots != NULL};
-	struct buffer names, data;
-
-	buffer_init(&names);
-	buffer_init(&data);
-	if (snapshots != NULL)
-		erasure_add_snapshots(&names, span_of_string(snapshots), version);
-	erasure.snapshots = buffer_span(&names);
-	erasure_encode(&erasure, &data);
-	add_system(store, index, ERASURE_STREAM, ERASURE_TYPE, buffer_span(&data));
-	buffer_close(&names);
-	buffer_close(&data);
-}
-
-static void erase(struct store *store, uint64_t index, const uint64_t *positions, uint32_t count,
-		  unsigned fields)
-{
-	erase_with(store, index, positions, count, fields, NULL, 0);
-}
 
 static bool is_erased(uint64_t position)
 {
@@ -191,22 +88,6 @@ static void check_all(struct store *store)
 	assert_int_equal(find_tagged(store, 2), 4);
 }
 
-/* All that is read raw, as other nodes and backups get it. */
-static struct page read_raw_from(struct store *store, uint64_t from)
-{
-	struct read_range range = {.from = from, .limit = 1000, .bytes_max = 10 * MIB};
-	struct page page = {0};
-	struct error error;
-
-	assert_ok(store_read_raw(store, &range, &page, &error));
-	return page;
-}
-
-static struct page read_raw(struct store *store)
-{
-	return read_raw_from(store, 1);
-}
-
 /* All that the source has is durable. */
 static void pull(struct store *store, struct store *source)
 {
@@ -232,28 +113,6 @@ static void check_other_node(struct store *source)
 	check_all(store);
 	store_close(store);
 	feed_place_close(&place);
-}
-
-static void check_whole(struct feed_place *place)
-{
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct kv *kv = feed_kv(place);
-	struct error error;
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
-}
-
-static void trim_all(struct store *store)
-{
-	struct error error;
-	bool again = true;
-
-	while (again)
-		assert_ok(store_trim(store, &again, &error));
 }
 
 static void run(bool in_memory, bool flush_first)
@@ -352,25 +211,6 @@ static void a_copy_of_the_tables_has_nothing_of_it(void **state)
 	check_whole(&copied);
 	feed_place_close(&place);
 	feed_place_close(&copied);
-}
-
-static void end_stream(struct store *store, uint64_t index, const char *stream,
-		       enum life_action action, uint64_t number)
-{
-	struct expectation any = {.stream = span_of_string(stream)};
-	struct life_section section = {.action = action, .number = number, .stream = any.stream};
-	uint8_t id[UUID_BYTES] = {0};
-	struct buffer items;
-
-	bytes_set_be64(id, index << 16 | 0x7000);
-	section.id = id;
-	buffer_init(&items);
-	size_t item = command_item_begin(&items);
-	command_item_add_expectation(&items, &any);
-	command_item_add_life(&items, &section);
-	command_item_end(&items, item);
-	assert_int_equal(apply_items(store, index, &items), 0);
-	buffer_close(&items);
 }
 
 /* Its version must be known for ever, and so must a place for it. Not so what it said. */
@@ -520,15 +360,6 @@ static void what_is_hidden_is_there_until_it_is_removed(void **state)
 	feed_place_close(&place);
 }
 
-static bool is_told(struct store *store, const char *text)
-{
-	struct page page = read_raw(store);
-	bool told = memmem(page.records.data, page.records.size, text, strlen(text)) != NULL;
-
-	buffer_close(&page.records);
-	return told;
-}
-
 static void add_snapshot(struct store *store, uint64_t index, uint64_t version, const char *data)
 {
 	struct system_snapshot snapshot = {
@@ -541,27 +372,6 @@ static void add_snapshot(struct store *store, uint64_t index, uint64_t version, 
 	system_snapshot_fields(span_of_string("Customer-1"), &snapshot, id, &text, &fields);
 	add_system(store, index, "$snapshot-Customer-1", "$snapshot", fields.data);
 	buffer_close(&text);
-}
-
-static bool tables_have(struct feed_place *place, const char *text)
-{
-	struct kv *kv = feed_kv(place);
-	struct kv_cursor *cursor;
-	struct kv_pair pair;
-	struct kv_txn *txn;
-	struct error error;
-	bool found = false;
-
-	assert_ok(kv_begin(kv, KV_READ, &txn, &error));
-	assert_ok(kv_cursor_open(txn, KV_BLOCK, &cursor, &error));
-	for (int rc = kv_cursor_seek(cursor, KV_FIRST, span_of(NULL, 0), &pair, &error); rc == 0;
-	     rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, &error))
-		found = found ||
-			memmem(pair.value.data, pair.value.size, text, strlen(text)) != NULL;
-	kv_cursor_close(cursor);
-	kv_abort(txn);
-	kv_close(kv);
-	return found;
 }
 
 /*
