@@ -11,6 +11,7 @@
 #include "node/net/session.h"
 #include "node/operate/stats.h"
 #include "node/request/methods.h"
+#include "node/request/unset.h"
 #include "node/subscribe/subscribe.h"
 #include <stdio.h>
 
@@ -157,6 +158,8 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 	    has_too_many_pairs(request))
 		return true;
 	if (request->node->access != NULL && access_refuses(request))
+		return true;
+	if (request->method->handle == method_erase && unset_rejects_erasure(request))
 		return true;
 	if (request->node->stopping && (request->method->flags & METHOD_BEGINS) != 0) {
 		request_answer_error(request, ANSWER_SHUTTING_DOWN,

@@ -86,6 +86,29 @@ static uint32_t write_how(struct buffer *into, const struct annal_erase *erase)
 	return pairs;
 }
 
+/* A part is left out by zeroing it. An empty list or a NULL name usually comes from an unset variable. */
+static bool is_unset(struct annal_strings part)
+{
+	if ((part.items == NULL) != (part.count == 0))
+		return true;
+	for (size_t i = 0; i < part.count; i++)
+		if (part.items[i] == NULL)
+			return true;
+	return false;
+}
+
+static bool has_unset_part(const struct annal_query *query)
+{
+	for (size_t i = 0; query != NULL && i < query->count; i++) {
+		const struct annal_query_item *item = &query->items[i];
+
+		if (is_unset(item->types) || is_unset(item->tags) || is_unset(item->categories) ||
+		    is_unset(item->streams))
+			return true;
+	}
+	return false;
+}
+
 /* What is wrong with it; NULL: nothing that the client can tell. */
 static const char *problem_of(const struct annal_erase *erase)
 {
@@ -96,6 +119,9 @@ static const char *problem_of(const struct annal_erase *erase)
 		return "one of positions, ids, versions and a query is wanted";
 	if ((erase->stream != NULL) != (erase->versions != NULL))
 		return "a stream and versions go together";
+	if (has_unset_part(erase->query))
+		return "a part of the query is an empty list or has a NULL name, which would widen "
+		       "the erasure: give it names, or set it to {NULL, 0}";
 	return erase->fields > 7 ? "fields must be of enum annal_erased_field" : NULL;
 }
 

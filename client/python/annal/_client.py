@@ -46,7 +46,7 @@ from ._io import Io
 from ._machine import Machine
 from ._node import Call
 from ._process import Process
-from ._query import Names, Query, check_query, name_list
+from ._query import Names, Query, check_erasable, check_query, name_list
 from ._writes import expect_of, to_writes
 
 URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
@@ -509,7 +509,7 @@ class AsyncClient:
         ids: Sequence[UUID] | None = None,
         stream: str | None = None,
         versions: Sequence[int] | None = None,
-        fields: Sequence[str] | None = None,
+        fields: Sequence[str] = ("data", "metadata", "tags"),
         replacement: Any = None,
         reason: str | None = None,
         keep_snapshots: bool = False,
@@ -522,9 +522,12 @@ class AsyncClient:
         the calls which a query may take."""
         if query is not None and not isinstance(query, Query):
             raise TypeError(f"query is {query!r}: query(streams=…) is wanted, or `stream` with `versions`")
+        if fields is None:
+            raise ValueError("fields is None: name the fields to erase, or leave it out to erase all three")
         lists = {"positions": positions, "versions": versions, "fields": fields}
         request: dict[str, Any] = {name: list(each) for name, each in lists.items() if each is not None}
         if query is not None:
+            check_erasable(query)
             request |= _target(query)
         if ids is not None:
             request["ids"] = [event_id.bytes if isinstance(event_id, UUID) else event_id for event_id in ids]

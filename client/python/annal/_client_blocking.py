@@ -256,7 +256,7 @@ class Client:
         ids: Sequence[UUID] | None = None,
         stream: str | None = None,
         versions: Sequence[int] | None = None,
-        fields: Sequence[str] | None = None,
+        fields: Sequence[str] = ("data", "metadata", "tags"),
         replacement: Any = None,
         reason: str | None = None,
         keep_snapshots: bool = False,

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Union
 
 Names = Union[str, Iterable[str]]
+OMITTED: Any = ...
+"""The default of each query part, which tells an omitted argument from None."""
 
 
 def name_list(names: Names, what: str) -> list[str]:
@@ -24,16 +26,17 @@ def name_list(names: Names, what: str) -> list[str]:
 class Query:
     """Made by query(). `a | b` matches what either of them matches."""
 
-    __slots__ = ("items",)
+    __slots__ = ("_unset", "items")
 
-    def __init__(self, items: tuple[dict[str, Any], ...]) -> None:
+    def __init__(self, items: tuple[dict[str, Any], ...], _unset: tuple[str, ...] = ()) -> None:
+        self._unset = _unset  # the parts that were given as None
         self.items = items
         """As on the wire; without any, all events match."""
 
     def __or__(self, other: Query) -> Query:
         if not isinstance(other, Query):
             return NotImplemented
-        return Query(self.items + other.items if self.items and other.items else ())
+        return Query(self.items + other.items if self.items and other.items else (), self._unset + other._unset)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Query) and self.items == other.items
@@ -54,18 +57,25 @@ def check_query(given: object) -> None:
         raise TypeError(f"{given!r} is no query: query(types=…, tags=…, streams=…) makes one")
 
 
+def check_erasable(given: Query) -> None:
+    """Raises ValueError if a part was given as None. A read ignores such a part, but it would widen an erasure."""
+    if given._unset:
+        raise ValueError(f"{given._unset[0]} is None, which would widen the erasure: give it a value, or leave it out")
+
+
 def query(
     *,
-    types: Names | None = None,
-    tags: Names | None = None,
-    categories: Names | None = None,
-    streams: Names | None = None,
-    stream_prefix: str | None = None,
+    types: Names | None = OMITTED,
+    tags: Names | None = OMITTED,
+    categories: Names | None = OMITTED,
+    streams: Names | None = OMITTED,
+    stream_prefix: str | None = OMITTED,
 ) -> Query:
     """Events for which all of these hold: the type is one of `types`, all `tags` are on it, the category is one
     of `categories`, the stream one of `streams`, its name begins with `stream_prefix`. Without any: all events."""
-    parts = {"types": types, "tags": tags, "categories": categories, "streams": streams}
-    item: dict[str, Any] = {name: name_list(names, name) for name, names in parts.items() if names is not None}
-    if stream_prefix is not None:
-        item["stream_prefix"] = name_list(stream_prefix, "stream_prefix")[0]
-    return Query((item,) if item else ())
+    parts = {"types": types, "tags": tags, "categories": categories, "streams": streams, "stream_prefix": stream_prefix}
+    given = {name: names for name, names in parts.items() if names is not OMITTED}
+    item: dict[str, Any] = {name: name_list(names, name) for name, names in given.items() if names is not None}
+    if "stream_prefix" in item:
+        item["stream_prefix"] = item["stream_prefix"][0]
+    return Query((item,) if item else (), tuple(name for name, names in given.items() if names is None))

@@ -311,7 +311,7 @@ static struct annal_strings gather(struct tool_query *query, uint32_t item,
 		if (query->values[i].item == item && query->values[i].part == part)
 			query->names[(*used)++] = query->values[i].text;
 	strings.count = (size_t)(&query->names[*used] - strings.items);
-	return strings;
+	return strings.count > 0 ? strings : (struct annal_strings){0};
 }
 
 int tool_query_build(struct tool_query *query, struct annal_query *into, struct error *error)

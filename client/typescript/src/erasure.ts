@@ -2,7 +2,7 @@
 
 import { idFromBytes, idToBytes, toBytes } from "./events.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
-import { type Query, queryParam } from "./query.js";
+import { checkErasable, type Query, queryParam } from "./query.js";
 
 /**
  * Which events: those that match a query, up to the position `until`, which a dry run says; or single ones by their
@@ -85,9 +85,13 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
   }
   refuseUnknown(how, ["fields", "replacement", "reason", "keepSnapshots", "dryRun"], "erase()");
   const { fields, reason, keepSnapshots, dryRun } = how;
+  if ("fields" in how && !Array.isArray(fields)) {
+    throw new TypeError(`fields is ${fields}: name the fields in an array, or leave it out to erase all three`);
+  }
   const replacement = how.replacement === undefined ? undefined : toBytes(how.replacement);
   const request = { fields, replacement, reason, keep_snapshots: keepSnapshots, dry_run: dryRun };
   if ("query" in which) {
+    checkErasable(which.query);
     const until = which.until === undefined ? undefined : wholeNumber(which.until, "until");
     return { ...request, ...queryParam(which.query), until };
   }

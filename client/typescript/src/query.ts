@@ -20,6 +20,8 @@ export interface QueryItem<Type extends string = string> {
 /** Events that one item matches, or any of several. */
 export type Query<Type extends string = string> = QueryItem<Type> | readonly QueryItem<Type>[];
 
+const PARTS = ["types", "tags", "categories", "streams", "streamPrefix"] as const;
+
 /** @internal */
 export function nameList(names: Names, what: string): string[] {
   if (typeof names !== "string" && typeof names?.[Symbol.iterator] !== "function") {
@@ -39,8 +41,9 @@ function itemToWire(item: QueryItem): Record<string, unknown> {
   if (typeof item !== "object" || item === null) {
     throw new TypeError(`${JSON.stringify(item)} is no query: { types, tags, streams } is one`);
   }
-  refuseUnknown(item, ["types", "tags", "categories", "streams", "streamPrefix"], "a query");
-  const { streamPrefix, ...lists } = item;
+  refuseUnknown(item, PARTS, "a query");
+  const { types, tags, categories, streams, streamPrefix } = item;
+  const lists = { types, tags, categories, streams };
   const wire: Record<string, unknown> = {};
   for (const [name, names] of Object.entries(lists)) {
     if (names !== undefined) wire[name] = nameList(names, name);
@@ -54,6 +57,19 @@ export function queryToWire(query: Query): "all" | Record<string, unknown>[] {
   const items = (Array.isArray(query) ? query : [query]).map(itemToWire);
   if (items.length === 0) throw new TypeError("the query has no item: leave it out for all events");
   return items.some((item) => Object.keys(item).length === 0) ? "all" : items;
+}
+
+/**
+ * Throws if a part is present but undefined. A read ignores such a part, but it would widen an erasure.
+ * @internal
+ */
+export function checkErasable(query: Query): void {
+  for (const item of [query].flat()) {
+    const unset = PARTS.find((name) => name in Object(item) && item[name] === undefined);
+    if (unset !== undefined) {
+      throw new TypeError(`${unset} is undefined, which would widen the erasure: give it a value, or leave it out`);
+    }
+  }
 }
 
 /** @internal */
