@@ -14,6 +14,9 @@
 #define SCHEME           "annal://"
 #define ENCRYPTED_SCHEME "annals://"
 #define SHAPE            "annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE[&...]]"
+#define WITHHELD                                                                                   \
+	"It is not shown because it may contain a secret. In a password, write / ? & @ as %%2F "   \
+	"%%3F %%26 %%40"
 
 typedef int option_parse(struct uri *uri, const char *value, struct error *error);
 
@@ -154,17 +157,25 @@ static bool cut(const char *text, size_t size, char part[URI_TEXT_BYTES + ADDRES
 static int parse_options(struct uri *uri, const char *text, struct error *error)
 {
 	char part[URI_TEXT_BYTES + ADDRESS_TEXT_BYTES];
+	bool after_secret = false;
 
 	while (*text != '\0') {
 		size_t size = strcspn(text, "&"), name = strcspn(text, "=&");
+		int status =
+			cut(text, size, part)
+				? parse_option(uri, part, error)
+				: error_set(error, -EINVAL, "option '%.*s' is longer than %d bytes",
+					    name < 40 ? (int)name : 40, text, URI_TEXT_BYTES - 1);
 
-		if (!cut(text, size, part))
-			return error_set(error, -EINVAL, "option '%.*s' is longer than %d bytes",
-					 name < 40 ? (int)name : 40, text, URI_TEXT_BYTES - 1);
-		int status = parse_option(uri, part, error);
-
+		/* The option may be the rest of a secret that contains an unescaped '&'. */
+		if (status != 0 && after_secret)
+			return error_set(
+				error, -EINVAL,
+				"an option after password= or token= is invalid. " WITHHELD);
 		if (status != 0)
 			return status;
+		after_secret |= strncmp(text, "password=", strlen("password=")) == 0 ||
+				strncmp(text, "token=", strlen("token=")) == 0;
 		text += size + (text[size] == '&');
 	}
 	return 0;
@@ -313,7 +324,9 @@ static int parse_bare(const char *text, struct uri *uri, struct error *error)
 		status = parse_login(&parsed, &hosts, &hosts_size, error);
 	if (status == 0)
 		status = parse_hosts(&parsed, hosts, hosts_size, error);
-
+	/* Without an '@', the text may be credentials whose host is missing. */
+	if (status != 0 && encrypted && strchr(text, '@') == NULL)
+		error_set(error, status, "annals://[CREDENTIALS@]HOST:PORT is expected. " WITHHELD);
 	if (status == 0)
 		status = check_plain_login(&parsed, error);
 	if (status == 0 && *rest == '/')
@@ -333,6 +346,14 @@ static int parse_bare(const char *text, struct uri *uri, struct error *error)
 	return 0;
 }
 
+/* An '@' after the first '?' may end a password that contains a '?', and any part of the URL may belong to that password. */
+static bool is_ambiguous(const char *text)
+{
+	const char *question = strchr(text, '?');
+
+	return question != NULL && strchr(question, '@') != NULL;
+}
+
 int uri_parse(const char *text, struct uri *uri, struct error *error)
 {
 	ASSERT(text != NULL && uri != NULL);
@@ -343,6 +364,8 @@ int uri_parse(const char *text, struct uri *uri, struct error *error)
 	bare[trimmed.size] = '\0';
 	int status = parse_bare(bare, uri, error);
 
+	if (status != 0 && is_ambiguous(bare))
+		error_set(error, status, "URL: " SHAPE " is expected. " WITHHELD);
 	memory_free(bare);
 	return status;
 }

@@ -15,6 +15,7 @@ SHAPE = "annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE[&...]]"
 NODE = re.compile(r"(\[[^\[\]\s]+\]|[^\[\]\s:;/@]+):([0-9]{1,5})")
 VARIABLE = "ANNAL_URL"
 MISSPELT = ("ANNAL_URLS", "ANNAL_URI", "ANNAL_ULR", "ANNAL_UR", "ANNALURL")
+WITHHELD = "It is not shown because it may contain a secret. In a password, write / ? & @ as %2F %3F %26 %40"
 OPTIONS = ("timeout_ms", "read_from", "session", "follow", "client", "user", "password", "token", "ca")
 
 
@@ -61,9 +62,9 @@ def _is_here(host: str) -> bool:
 
 def _without_login(url: str) -> str:
     """Errors end up in logs, so they never show what stands before an @."""
-    place, _, rest = url.partition("?")
+    place = url.partition("?")[0]
     _, at, hosts = place.rpartition("@")
-    return f"...{hosts}" if at else "..." if "@" in rest else place
+    return f"...{hosts}" if at else place
 
 
 def _bare(text: str) -> str:
@@ -81,19 +82,38 @@ def of_environment(environment: Mapping[str, str]) -> str | None:
     return url
 
 
+def _secret_in_doubt(url: str) -> bool:
+    """Returns True if an unescaped character may have moved part of a secret into another part of the URL."""
+    place, _, options = url.partition("?")
+    if "@" in options or re.search(r"(^|&)(password|token)=.*&", options, re.DOTALL):
+        return True
+    if "@" in place or not place.lower().startswith(ENCRYPTED):
+        return False
+    # Without an @, the text may be credentials whose host is missing.
+    return not all(NODE.fullmatch(node.strip()) for node in place[len(ENCRYPTED) :].rstrip("/").split(","))
+
+
 def parse(url: str) -> Address:
-    """What the address says; ValueError with a sentence when it is none."""
+    """Parses a cluster URL. Raises ValueError, whose message never contains a password or token."""
     if not isinstance(url, str):
         raise TypeError(f"an address of a cluster is a text: {SHAPE}")
     url = _bare(url)
+    try:
+        return _parse(url)
+    except ValueError:
+        if not _secret_in_doubt(url):
+            raise
+    # Raised outside of the handler, so that the original error is not attached as context.
+    raise ValueError(f"the URL is invalid: {SHAPE} is expected. {WITHHELD}")
+
+
+def _parse(url: str) -> Address:
     encrypted = url.lower().startswith(ENCRYPTED)
     if not encrypted and not url.lower().startswith(SCHEME):
         raise ValueError(
             f"'{_without_login(url)}' is no address of a cluster: {SHAPE} is wanted, with {ENCRYPTED} where it encrypts"
         )
     hosts, _, options = url[len(ENCRYPTED if encrypted else SCHEME) :].partition("?")
-    if "@" in options.partition("=")[0]:  # it would be taken for a host, and shown
-        raise ValueError("what stands before the @ has a ?: write it as %3F")
     login, _, hosts = hosts.rpartition("@")
     nodes = [node.strip() for node in hosts.rstrip("/").split(",")]
     for node in nodes:

@@ -4,6 +4,8 @@ import { Trust } from "./secure.js";
 
 const SCHEME = /^annal(s?):\/\//i;
 const SHAPE = "annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE[&...]]";
+const WITHHELD = "It is not shown because it may contain a secret. In a password, write / ? & @ as %2F %3F %26 %40";
+const NODE = /^(\[[^[\]\s]+\]|[^[\]\s:;/@]+):(\d{1,5})$/;
 const GREETING = ["client", "user", "password", "token"];
 const OPTIONS = ["timeout_ms", "read_from", "session", "follow", ...GREETING, "ca"];
 
@@ -24,7 +26,7 @@ export interface Address {
 
 /** "[::1]:7001" → ["::1", 7001] */
 export function splitNode(text: string): [host: string, port: number] {
-  const [, host, port] = /^(\[[^[\]\s]+\]|[^[\]\s:;/@]+):(\d{1,5})$/.exec(text) ?? [];
+  const [, host, port] = NODE.exec(text) ?? [];
   if (!host || !port || Number(port) < 1 || Number(port) > 65535) {
     throw new TypeError(`'${text}' is no HOST:PORT with a port from 1 to 65535`);
   }
@@ -67,9 +69,8 @@ function isHere(host: string): boolean {
 }
 
 /** Errors end up in logs, so they never show what stands before an @. */
-function withoutLogin(place: string, options = ""): string {
-  if (place.includes("@")) return `...${place.slice(place.lastIndexOf("@") + 1)}`;
-  return options.includes("@") ? "..." : place;
+function withoutLogin(place: string): string {
+  return place.includes("@") ? `...${place.slice(place.lastIndexOf("@") + 1)}` : place;
 }
 
 const VARIABLE = "ANNAL_URL";
@@ -89,18 +90,31 @@ function bare(text: string): string {
   return /^(["']).*\1$/s.test(trimmed) ? trimmed.slice(1, -1).trim() : trimmed;
 }
 
-/** What the address says; TypeError with a sentence when it is none. */
+/** Returns true if an unescaped character may have moved part of a secret into another part of the URL. */
+function isSecretInDoubt(place: string, options = ""): boolean {
+  if (options.includes("@") || /(^|&)(password|token)=.*&/s.test(options)) return true;
+  // Without an @, the text may be credentials whose host is missing.
+  const hosts = /^annals:\/\/([^@]*?)\/*$/i.exec(place)?.[1];
+  return hosts?.split(",").some((node) => !NODE.test(node.trim())) ?? false;
+}
+
+/** Parses a cluster URL. Throws a TypeError, whose message never contains a password or token. */
 export function parseAddress(url: string): Address {
   const [place = "", options] = bare(url).split(/\?(.*)/s, 2);
+  try {
+    return parseParts(place, options);
+  } catch (error) {
+    if (!isSecretInDoubt(place, options)) throw error;
+    throw new TypeError(`the URL is invalid: ${SHAPE} is expected. ${WITHHELD}`);
+  }
+}
+
+function parseParts(place: string, options: string | undefined): Address {
   const scheme = SCHEME.exec(place);
   if (!scheme) {
     throw new TypeError(
-      `'${withoutLogin(place, options)}' is no address of a cluster: ${SHAPE} is wanted, with annals:// where it encrypts`,
+      `'${withoutLogin(place)}' is no address of a cluster: ${SHAPE} is wanted, with annals:// where it encrypts`,
     );
-  }
-  // It would be taken for a host, and shown.
-  if (options?.split("=")[0]?.includes("@")) {
-    throw new TypeError("what stands before the @ has a ?: write it as %3F");
   }
   const [, login = "", hosts = ""] = /^(?:(.*)@)?(.*?)\/*$/s.exec(place.slice(scheme[0].length)) ?? [];
   const nodes = [...new Set(hosts.split(",").map((node) => node.trim()))];

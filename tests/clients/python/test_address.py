@@ -48,6 +48,22 @@ class AddressTest(unittest.TestCase):
             with self.subTest(name), self.assertRaisesRegex(ValueError, f"{name} is not known: is it ANNAL_URL"):
                 of_environment({name: "annal://a:1"})
 
+    def test_an_unescaped_secret_appears_in_no_error(self):
+        for url in (
+            "annals://anna:SECRET?x=1@db1:7001",
+            "annals://anna:7?SECRET=1@db1:7001",
+            "annals://anna:a@SECRET?x=1@db1:7001",
+            "https://anna:a@SECRET?x@db1:7001",
+            "annals://db1:7001?password=a&SECRET",
+            "annals://db1:7001?token=a&SECRET=1",
+            "annals://anna:SECRET",
+            "annals://SECRET",
+        ):
+            with self.subTest(url):
+                with self.assertRaises(ValueError) as caught:
+                    parse(url)
+                self.assertNotIn("SECRET", repr((caught.exception, caught.exception.__context__)))
+
     def test_an_option_may_have_an_at(self):
         self.assertEqual(parse("annal://db1:7001?user=a@b").greeting, (("user", "a@b"),))
 

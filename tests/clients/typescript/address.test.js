@@ -33,6 +33,25 @@ it("blanks and quotes around it are no part of it", () => {
   }
 });
 
+it("an unescaped secret appears in no error", () => {
+  for (const url of [
+    "annals://anna:SECRET?x=1@db1:7001",
+    "annals://anna:7?SECRET=1@db1:7001",
+    "annals://anna:a@SECRET?x=1@db1:7001",
+    "https://anna:a@SECRET?x@db1:7001",
+    "annals://db1:7001?password=a&SECRET",
+    "annals://db1:7001?token=a&SECRET=1",
+    "annals://anna:SECRET",
+    "annals://SECRET",
+  ]) {
+    assert.throws(
+      () => parseAddress(url),
+      (error) => error instanceof TypeError && !error.stack.includes("SECRET"),
+      url,
+    );
+  }
+});
+
 it("a host is one host", () => {
   for (const url of ["annal://a:1;b:2", "annal://::1:7001", "annal://a:1,annal://b:2", "annal://a b:1"]) {
     assert.throws(() => parseAddress(url), /HOST:PORT/, url);

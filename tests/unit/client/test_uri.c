@@ -117,6 +117,14 @@ static void errors_show_no_secrets(void **state)
 		"annals://SECRET@db1",
 		"annals://SEC%RET@db1:7001",
 		"annals://db1:7001?password=SECRET%",
+		"annals://anna:SECRET?x=1@db1:7001",
+		"annals://anna:7?SECRET=1@db1:7001",
+		"annals://anna:a@SECRET?x=1@db1:7001",
+		"https://anna:a@SECRET?x@db1:7001",
+		"annals://db1:7001?password=a&SECRET",
+		"annals://db1:7001?token=a&SECRET=1",
+		"annals://anna:SECRET",
+		"annals://SECRET",
 	};
 
 	(void)state;
