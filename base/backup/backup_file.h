@@ -80,6 +80,12 @@ struct backup_report {
 int backup_file_verify(const char *path, void (*progress)(void *arg, uint64_t bytes, uint64_t all),
 		       void *arg, struct backup_report *report, struct error *error);
 
+/*
+ * Reads the header, and checks that the file ends with a matching trailer. Takes constant time: it detects a truncated file,
+ * but not corruption inside a frame.
+ */
+int backup_file_peek(const char *path, struct backup_header *header, struct error *error);
+
 /* ---- read ---- */
 
 struct backup_reader;

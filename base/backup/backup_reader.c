@@ -136,6 +136,37 @@ void backup_reader_close(struct backup_reader *reader)
 	memory_free(reader);
 }
 
+static bool ends_with_trailer(const struct backup_reader *reader)
+{
+	const struct backup_report *report = &reader->report;
+	uint8_t bytes[BACKUP_TRAILER_BYTES];
+	struct backup_trailer trailer;
+
+	if (report->file_bytes < BACKUP_HEADER_BYTES + sizeof bytes ||
+	    pread(reader->file, bytes, sizeof bytes, (off_t)(report->file_bytes - sizeof bytes)) !=
+		    (ssize_t)sizeof bytes)
+		return false;
+	/* The checksum is chained through all frames, so only the fields are compared. */
+	(void)backup_trailer_decode(bytes, 0, &trailer);
+	return memcmp(bytes, BACKUP_TRAILER_MAGIC, BACKUP_MAGIC_BYTES) == 0 &&
+	       trailer.file_bytes == report->file_bytes &&
+	       trailer.position == report->header.position && trailer.hash == report->header.hash;
+}
+
+int backup_file_peek(const char *path, struct backup_header *header, struct error *error)
+{
+	struct backup_reader *reader = NULL;
+	int rc = backup_reader_open(&reader, path, error);
+
+	if (rc != 0)
+		return rc;
+	*header = reader->report.header;
+	if (!ends_with_trailer(reader))
+		rc = cut_off(reader, error, "without a trailer");
+	backup_reader_close(reader);
+	return rc;
+}
+
 /* ---- frames ---- */
 
 /* Reports damage in the frame that is being read. */

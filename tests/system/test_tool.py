@@ -703,7 +703,7 @@ class LostNodesTest(Tool, OwnCase):
         states = [node["state"] == "unreachable" for node in result.json()["nodes"]]
         self.assertEqual(states, [True, True, False])
 
-    def test_backup_without_a_leader_has_what_the_node_has(self):
+    def test_backup_without_a_leader_requires_allow_stale(self):
         position = self.event(self.new_stream())["position"]
         node = self.cluster.followers()[0]
         self.good("digest", "--position", position, url="annal://" + node.address)
@@ -711,8 +711,10 @@ class LostNodesTest(Tool, OwnCase):
             if other is not node:
                 other.kill()
         path = os.path.join(self.folder(), "backup")
-        result = self.good("backup", path, url="annal://" + node.address)
-        self.assertIn("cannot tell whether it has all", result.err)
+        self.bad(UNREACHABLE, "--allow-stale", "backup", path, "--timeout", 1000, url="annal://" + node.address)
+        self.assertFalse(os.path.exists(path))
+        result = self.good("backup", path, "--allow-stale", url="annal://" + node.address)
+        self.assertIn("may be missing", result.err)
         self.assertGreaterEqual(result.json()["position"], position)
         self.good("verify", path)
 

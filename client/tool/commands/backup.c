@@ -10,18 +10,26 @@
 #include "client/tool/shared/place.h"
 #include "client/tool/shared/progress.h"
 
-#define BACKUP_MS   (3600u * 1000u)
-#define CATCH_UP_MS 10000u
+#include <inttypes.h>
+
+#define KEY_ALLOW_STALE 256
+#define BACKUP_MS       (3600u * 1000u)
+#define CATCH_UP_MS     10000u
 
 struct arguments {
 	const char *path;
 	const char *folder; /* instead of a path */
 	uint64_t keep;      /* 0: all */
+	bool allow_stale;
+	uint64_t head; /* the backup must reach this position */
 	char named[PATH_MAX];
 };
 
 static const struct argp_option options[] = {
-	{"keep", 'k', "N", 0, "With --to: remove all but the last N backups there", 0},
+	{"allow-stale", KEY_ALLOW_STALE, NULL, 0,
+	 "Back up a node that cannot reach a leader; acknowledged events may be missing", 0},
+	{"keep", 'k', "N", 0, "With --to: remove all but the last N backups of this cluster there",
+	 0},
 	{"to", 'T', "DIR", 0,
 	 "Instead of PATH: a folder on this machine, where the node runs; the file is named by its "
 	 "time, and read back",
@@ -36,6 +44,9 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 	switch (key) {
 	case 'k':
 		arguments->keep = tool_number(state, "--keep", argument, 1, 1000000);
+		return 0;
+	case KEY_ALLOW_STALE:
+		arguments->allow_stale = true;
 		return 0;
 	case 'T':
 		arguments->folder = argument;
@@ -55,6 +66,9 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 					  "or --to DIR, or - for standard output");
 		if (arguments->keep > 0 && arguments->folder == NULL)
 			argp_error(state, "--keep goes with --to DIR");
+		if (arguments->keep > 0 && arguments->allow_stale)
+			argp_error(state, "--keep cannot be combined with --allow-stale: a stale "
+					  "backup must not replace older ones");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -66,6 +80,7 @@ struct backing_up {
 	bool done;
 	enum tool_exit outcome;
 	int64_t begin_ns;
+	uint64_t position;
 	json_t *result; /* NULL: it failed */
 };
 
@@ -83,6 +98,7 @@ static void backup_done(void *arg, enum annal_code code, const struct annal_back
 		backing_up->outcome = tool_exit_for(code);
 		return;
 	}
+	backing_up->position = backup->position;
 	backing_up->result = json_pack("{s:s%, s:I, s:I, s:f}", "path", backup->path.data,
 				       backup->path.size, "position", (json_int_t)backup->position,
 				       "bytes", (json_int_t)backup->bytes, "seconds", seconds);
@@ -107,20 +123,51 @@ static void look(struct backing_up *backing_up)
 }
 
 /*
- * A follower is a moment behind the leader, and the file must have everything that was acknowledged
- * before the backup was asked for. So the client learns the leader's head first. False: no node
- * answers. Without a leader, a node still backs up what it has.
+ * Waits until the node has every event that was acknowledged before now. Only a leader can confirm that, so this fails on a
+ * node that was removed, is partitioned, or has lost its quorum.
  */
-static bool wait_for_head(struct tool *tool)
+static enum tool_exit wait_for_head(struct tool *tool, struct arguments *arguments)
 {
-	uint64_t end;
-	enum annal_code code = tool_find_end(tool->client, CATCH_UP_MS, &end);
+	uint32_t wait_ms = tool->timeout_ms > 0 && tool->timeout_ms < CATCH_UP_MS ? tool->timeout_ms
+										  : CATCH_UP_MS;
+	enum annal_code code = tool_find_end(tool->client, wait_ms, &arguments->head);
 
-	if (code != ANNAL_OK && code != ANNAL_UNREACHABLE)
-		tool_complain("backup: the node cannot tell whether it has all that was "
-			      "acknowledged (%s): the file will have what it has",
-			      annal_code_name(code));
-	return code != ANNAL_UNREACHABLE;
+	if (code == ANNAL_OK)
+		return TOOL_DONE;
+	if (code == ANNAL_UNREACHABLE || tool_exit_for(code) != TOOL_UNREACHABLE)
+		return tool_failed(tool->client, "backup");
+	if (arguments->allow_stale) {
+		tool_complain(
+			"backup: warning: the node cannot confirm that it is current (%s), so "
+			"acknowledged events may be missing",
+			annal_code_name(code));
+		return TOOL_DONE;
+	}
+	tool_complain(
+		"backup: the node cannot confirm that it is current (%s): it was removed from "
+		"the cluster, is catching up, or cannot reach a leader. No backup was "
+		"written. Use another node, or --allow-stale to back up what this node has",
+		annal_code_name(code));
+	return TOOL_UNREACHABLE;
+}
+
+/* With several nodes in the URL, the backup may come from another node than the one that was waited for. */
+static enum tool_exit check_position(const struct arguments *arguments, uint64_t position)
+{
+	if (position >= arguments->head || arguments->allow_stale)
+		return TOOL_DONE;
+	tool_complain("backup: the backup is stale: it ends at position %" PRIu64
+		      ", but the cluster had reached %" PRIu64 ". Run the command again",
+		      position, arguments->head);
+	return TOOL_REFUSED;
+}
+
+static enum tool_exit write_to_stdout(struct tool *tool)
+{
+	uint64_t position = 0;
+	enum tool_exit outcome = backup_output_write(tool, &position);
+
+	return outcome == TOOL_DONE ? check_position(tool->arguments, position) : outcome;
 }
 
 /* Nothing older goes before the new backup has been read back. */
@@ -131,7 +178,8 @@ static enum tool_exit tidy_folder(const struct arguments *arguments, json_t *res
 	int status = backup_folder_verify(arguments->path, &error);
 
 	if (status == 0 && arguments->keep > 0)
-		status = backup_folder_trim(arguments->folder, arguments->keep, &removed, &error);
+		status = backup_folder_trim(arguments->folder, arguments->path, arguments->keep,
+					    &removed, &error);
 	if (status != 0) {
 		tool_complain("backup: %s", error.message);
 		return TOOL_REFUSED;
@@ -148,7 +196,8 @@ static enum tool_exit finish(struct backing_up *backing_up)
 
 	if (backing_up->result == NULL)
 		return backing_up->outcome;
-	if (arguments->folder != NULL)
+	backing_up->outcome = check_position(arguments, backing_up->position);
+	if (backing_up->outcome == TOOL_DONE && arguments->folder != NULL)
 		backing_up->outcome = tidy_folder(arguments, backing_up->result);
 	tool_print_object(tool, backing_up->result);
 	return backing_up->outcome;
@@ -169,10 +218,12 @@ static enum tool_exit run_backup(struct tool *tool)
 	}
 	if (strcmp(arguments->path, "-") == 0 && !backup_output_is_fit())
 		return TOOL_USAGE;
-	if (!wait_for_head(tool))
-		return tool_failed(tool->client, "backup");
+	enum tool_exit waited = wait_for_head(tool, arguments);
+
+	if (waited != TOOL_DONE)
+		return waited;
 	if (strcmp(arguments->path, "-") == 0)
-		return backup_output_write(tool);
+		return write_to_stdout(tool);
 	struct backing_up backing_up = {.tool = tool, .begin_ns = clock_monotonic_ns()};
 	int64_t look_ms = clock_monotonic_ms() + tool_progress_ms();
 

@@ -1,13 +1,15 @@
 #include "client/tool/commands/backup_folder.h"
 
 #include "base/backup/backup_file.h"
+#include "base/memory.h"
+#include "client/tool/shared/tool.h"
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -58,28 +60,89 @@ static int is_backup(const struct dirent *entry)
 	return end != NULL && *end == '\0';
 }
 
-int backup_folder_trim(const char *folder, uint64_t keep, uint64_t *removed, struct error *error)
+struct superseded {
+	const char *name;
+	struct backup_header header;
+};
+
+/* Orders by contents first: names and clocks can be wrong. */
+static int compare_newest_first(const void *left, const void *right)
+{
+	const struct superseded *a = left, *b = right;
+
+	if (a->header.position != b->header.position)
+		return a->header.position > b->header.position ? -1 : 1;
+	if (a->header.created != b->header.created)
+		return a->header.created > b->header.created ? -1 : 1;
+	return strcmp(b->name, a->name);
+}
+
+static bool is_superseded(const char *path, const struct backup_header *newest,
+			  struct backup_header *header)
+{
+	struct error error;
+	struct stat file;
+
+	if (lstat(path, &file) != 0 || !S_ISREG(file.st_mode))
+		tool_complain("backup: --keep skips %s: it is not a regular file", path);
+	else if (backup_file_peek(path, header, &error) != 0)
+		tool_complain("backup: --keep skips a file: %s", error.message);
+	else if (memcmp(header->cluster_id, newest->cluster_id, sizeof header->cluster_id) != 0)
+		tool_complain("backup: --keep skips %s: it is from another cluster, or from before "
+			      "a restore",
+			      path);
+	else if (header->position > newest->position)
+		tool_complain("backup: --keep skips %s: it has later events than the new backup",
+			      path);
+	else
+		return true;
+	return false;
+}
+
+static int trim_entries(const char *folder, struct dirent **entries, size_t count,
+			const char *new_path, uint64_t keep, uint64_t *removed, struct error *error)
+{
+	struct backup_header newest;
+	char path[PATH_MAX + NAME_MAX + 2];
+	size_t found = 0;
+	int status = backup_file_peek(new_path, &newest, error);
+
+	if (status != 0)
+		return status;
+	struct superseded *older = memory_zeroed(count + 1, sizeof *older);
+
+	for (size_t i = 0; i < count; i++) {
+		older[found].name = entries[i]->d_name;
+		snprintf(path, sizeof path, "%s/%s", folder, entries[i]->d_name);
+		if (strcmp(entries[i]->d_name, basename(new_path)) != 0 &&
+		    is_superseded(path, &newest, &older[found].header))
+			found++;
+	}
+	qsort(older, found, sizeof *older, compare_newest_first);
+	for (size_t i = keep - 1; status == 0 && i < found; i++) {
+		snprintf(path, sizeof path, "%s/%s", folder, older[i].name);
+		if (unlink(path) == 0)
+			++*removed;
+		else
+			status = error_set_errno(error, errno, "cannot remove %s", path);
+	}
+	memory_free(older);
+	return status;
+}
+
+int backup_folder_trim(const char *folder, const char *path, uint64_t keep, uint64_t *removed,
+		       struct error *error)
 {
 	struct dirent **entries;
-	int status = 0, count = scandir(folder, &entries, is_backup, alphasort);
-	int directory = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int count = scandir(folder, &entries, is_backup, alphasort);
 
 	*removed = 0;
-	if (count < 0 || directory < 0)
-		status = error_set_errno(error, errno, "%s", folder);
-	for (int i = 0; i < count; i++) {
-		if (status == 0 && (uint64_t)(count - i) > keep) {
-			if (unlinkat(directory, entries[i]->d_name, 0) == 0)
-				++*removed;
-			else
-				status = error_set_errno(error, errno, "cannot remove %s/%s",
-							 folder, entries[i]->d_name);
-		}
+	if (count < 0)
+		return error_set_errno(error, errno, "%s", folder);
+	int status = trim_entries(folder, entries, (size_t)count, path, keep, removed, error);
+
+	for (int i = 0; i < count; i++)
 		free(entries[i]);
-	}
-	if (count >= 0)
-		free(entries);
-	if (directory >= 0)
-		close(directory);
+	free(entries);
 	return status;
 }

@@ -66,7 +66,7 @@ static enum tool_exit read_failed(struct tool *tool, uint64_t offset)
 	return outcome;
 }
 
-enum tool_exit backup_output_write(struct tool *tool)
+enum tool_exit backup_output_write(struct tool *tool, uint64_t *position)
 {
 	uint32_t timeout_ms = tool->timeout_ms > 0 ? tool->timeout_ms : PIECE_MS;
 	int64_t show_ms = clock_monotonic_ms() + tool_progress_ms();
@@ -92,5 +92,6 @@ enum tool_exit backup_output_write(struct tool *tool)
 	tool_progress_clear();
 	tool_complain("backup: whole, %" PRIu64 " bytes, everything up to position %" PRIu64,
 		      offset, piece.position);
+	*position = piece.position;
 	return TOOL_DONE;
 }

@@ -6,7 +6,7 @@
 
 /* False with a message: it is a terminal. */
 bool backup_output_is_fit(void);
-/* TOOL_DONE: all of it was taken by standard output. */
-enum tool_exit backup_output_write(struct tool *tool);
+/* Returns TOOL_DONE once standard output has taken the complete backup, and sets its last position. */
+enum tool_exit backup_output_write(struct tool *tool, uint64_t *position);
 
 #endif
