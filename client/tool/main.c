@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "base/version.h"
 #include "client/tool/misspelt.h"
+#include "client/tool/repeated.h"
 #include "client/tool/shared/arguments.h"
 #include <errno.h>
 #include <jansson.h>
@@ -29,6 +30,9 @@ static const struct tool_command *const commands[] = {
 	&tool_audit,  &tool_retention,  &tool_erase,      &tool_erasures, &tool_bench,
 };
 #define COMMANDS_COUNT (sizeof commands / sizeof commands[0])
+
+/* Spans both passes over the command line: options before the command's name, and after it. */
+static struct repeated repeated;
 
 /* ---- options of all commands ---- */
 
@@ -77,6 +81,8 @@ static error_t parse_common(int key, char *argument, struct argp_state *state)
 {
 	struct tool *tool = state->input;
 
+	if (repeated_is_duplicate(&repeated, common_options, key, argument, state))
+		return 0;
 	switch (key) {
 	case 'u':
 		tool->url = bare_url(argument);
@@ -170,6 +176,15 @@ struct first_word {
 	int at; /* its index in argv; 0: there is no command */
 };
 
+/* Errors about an unexpected operand quote it, which must not happen to a URL with credentials. */
+static void reject_url_operand(struct argp_state *state, const char *operand)
+{
+	if (strncasecmp(operand, "annals://", strlen("annals://")) == 0 ||
+	    (strncasecmp(operand, "annal://", strlen("annal://")) == 0 &&
+	     strpbrk(operand, "@?") != NULL))
+		argp_error(state, "a URL is not an operand: give it with --url or in ANNAL_URL");
+}
+
 static error_t parse_first(int key, char *argument, struct argp_state *state)
 {
 	struct first_word *first = state->input;
@@ -179,7 +194,7 @@ static error_t parse_first(int key, char *argument, struct argp_state *state)
 		state->child_inputs[0] = first->tool;
 		return 0;
 	case ARGP_KEY_ARG:
-		(void)argument;
+		reject_url_operand(state, argument);
 		first->at = state->next - 1;
 		state->next = state->argc; /* the rest is the command's */
 		return 0;
@@ -247,6 +262,10 @@ static error_t parse_command(int key, char *argument, struct argp_state *state)
 		if (tool->command->takes_query)
 			state->child_inputs[1] = tool;
 	}
+	if (repeated_is_duplicate(&repeated, tool->command->options, key, argument, state))
+		return 0;
+	if (key == ARGP_KEY_ARG && state->quoted == 0)
+		reject_url_operand(state, argument);
 	if (tool->command->parse != NULL)
 		return tool->command->parse(key, argument, state);
 	if (key == ARGP_KEY_ARG && tool->command->takes_query)
@@ -370,18 +389,25 @@ static enum tool_exit run_command(struct tool *tool)
 }
 
 /*
- * Turns `annal help COMMAND` into `annal COMMAND --help`. `annal help` prints the list of commands
- * and does not return.
+ * Turns `annal help COMMAND` into `annal COMMAND --help`. The common options may stand
+ * anywhere. Without a command, prints the list of commands and does not return.
  */
-static void help(int argc, char **argv, struct first_word *first)
+static void help(int *argc, char **argv, struct first_word *first)
 {
 	static char program[] = "annal", option[] = "--help";
 	char *alone[] = {program, option, NULL};
+	struct first_word topic = {.tool = first->tool};
+	char **rest = argv + first->at;
 
-	if (argc < 2)
+	rest[0] = program;
+	parse(&first_argp, *argc - first->at, rest, ARGP_IN_ORDER, &topic);
+	if (topic.at == 0 || strcmp(rest[topic.at], "help") == 0 ||
+	    strcmp(rest[topic.at], "version") == 0)
 		parse(&first_argp, 2, alone, ARGP_IN_ORDER, first);
-	argv[0] = argv[1];
-	argv[1] = option;
+	rest[0] = rest[topic.at];
+	rest[1] = option;
+	rest[2] = NULL;
+	*argc = first->at + 2;
 }
 
 int main(int argc, char **argv)
@@ -414,12 +440,13 @@ int main(int argc, char **argv)
 		return TOOL_DONE;
 	}
 	if (strcmp(argv[first.at], "help") == 0)
-		help(argc - first.at, argv + first.at, &first);
+		help(&argc, argv, &first);
 	tool.command = find_command(argv[first.at]);
 	if (tool.command == NULL)
 		return TOOL_USAGE;
 	tool.arguments = memory_zeroed(1, tool.command->arguments_size);
 	parse_command_line(&tool, argc - first.at, argv + first.at);
+	repeated_close(&repeated);
 	if (tool.url == url_default && !tool.command->offline && !misspelt_check_environment())
 		return TOOL_USAGE;
 	enum tool_exit status = run_command(&tool);

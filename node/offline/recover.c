@@ -344,6 +344,8 @@ int recover_command(int argc, char **argv)
 
 	if (subcommand_help(argc, argv, usage))
 		return NODE_EXIT_OK;
+	if (subcommand_check_repeated(argc, argv, &error) != 0)
+		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	recovery.inspect = subcommand_take_flag(&argc, argv, "--inspect");
 	recovery.accepted = subcommand_take_flag(&argc, argv, "--accept-loss");
 	recovery.data_dir = subcommand_take_folder(&argc, argv);

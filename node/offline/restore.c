@@ -241,6 +241,8 @@ int restore_command(int argc, char **argv)
 
 	if (subcommand_help(argc, argv, usage))
 		return NODE_EXIT_OK;
+	if (subcommand_check_repeated(argc, argv, &error) != 0)
+		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	if (argc < 1 || argv[0][0] == '-')
 		return subcommand_complain(NODE_EXIT_USAGE, usage);
 	restore.file = argv[0];

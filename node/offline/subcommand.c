@@ -55,6 +55,50 @@ const char *subcommand_take_folder(int *argc, char **argv)
 	return folder != NULL ? folder : subcommand_take_value(argc, argv, "--data-dir");
 }
 
+struct given_flag {
+	struct span name; /* empty: the argument is not a flag */
+	const char *value;
+};
+
+static struct given_flag flag_at(int argc, char **argv, int at)
+{
+	struct given_flag flag = {span_of_string(""), ""};
+
+	if (strncmp(argv[at], "--", 2) != 0)
+		return flag;
+	const char *name = argv[at] + 2, *equals = strchr(name, '=');
+
+	flag.name = span_of(name, strcspn(name, "="));
+	if (span_equal_string(flag.name, "data"))
+		flag.name = span_of_string("data-dir");
+	if (equals != NULL)
+		flag.value = equals + 1;
+	else if (at + 1 < argc && strncmp(argv[at + 1], "--", 2) != 0)
+		flag.value = argv[at + 1];
+	return flag;
+}
+
+int subcommand_check_repeated(int argc, char **argv, struct error *error)
+{
+	for (int i = 0; i < argc; i++) {
+		struct given_flag flag = flag_at(argc, argv, i);
+
+		if (flag.name.size == 0 || span_equal_string(flag.name, "config"))
+			continue;
+		for (int k = 0; k < i; k++) {
+			struct given_flag earlier = flag_at(argc, argv, k);
+
+			if (span_equal(earlier.name, flag.name) &&
+			    strcmp(earlier.value, flag.value) != 0)
+				return error_set(
+					error, -EINVAL,
+					"--%.*s is given twice with different values: give it once",
+					(int)flag.name.size, (const char *)flag.name.data);
+		}
+	}
+	return 0;
+}
+
 int subcommand_read_settings(int argc, char **argv, const char *data_dir,
 			     struct node_settings *settings, struct error *error)
 {

@@ -20,6 +20,11 @@ const char *subcommand_take_folder(int *argc, char **argv);
  */
 int subcommand_read_settings(int argc, char **argv, const char *data_dir,
 			     struct node_settings *settings, struct error *error);
+/*
+ * Looks for a flag that is given twice with different values, of which one would be dropped. Returns -EINVAL with a message
+ * that names the flag. Several --config files add up.
+ */
+int subcommand_check_repeated(int argc, char **argv, struct error *error);
 /* Prints the text if `--help` or `-h` is there, and says so. */
 bool subcommand_help(int argc, char **argv, const char *text);
 /* Prints the message; returns the code. */

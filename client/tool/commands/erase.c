@@ -3,6 +3,7 @@
 
 #include "base/msgpack.h"
 #include "client/tool/shared/arguments.h"
+#include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
 
 #include <string.h>
@@ -34,13 +35,15 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"position", KEY_POSITION, "N[,N...]", 0, "The events at these positions", 0},
-	{"id", KEY_ID, "ID[,ID...]", 0, "The events with these ids", 0},
-	{"versions", KEY_VERSION, "N[,N...]", 0, "Only these events of STREAM", 0},
+	{"position", KEY_POSITION, "N[,N...]", TOOL_OPTION_ADDS_UP, "The events at these positions",
+	 0},
+	{"id", KEY_ID, "ID[,ID...]", TOOL_OPTION_ADDS_UP, "The events with these ids", 0},
+	{"versions", KEY_VERSION, "N[,N...]", TOOL_OPTION_ADDS_UP, "Only these events of STREAM",
+	 0},
 	{"version", KEY_VERSION, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
 	{"until", KEY_UNTIL, "POSITION", 0,
 	 "With a stream or query: no event behind it (default: the last one now)", 0},
-	{"fields", KEY_FIELDS, "NAME[,NAME...]", 0,
+	{"fields", KEY_FIELDS, "NAME[,NAME...]", TOOL_OPTION_ADDS_UP,
 	 "What is erased of them: data, metadata, tags (default: all three)", 0},
 	{"replace", KEY_REPLACE, "DATA", 0,
 	 "New data, instead of none: text, @FILE, or - for standard input", 0},
@@ -130,7 +133,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		erase->until = tool_number(state, "--until", argument, 1, UINT64_MAX);
 		return 0;
 	case KEY_FIELDS:
-		erase->fields = take_fields(state, argument);
+		erase->fields |= take_fields(state, argument);
 		return 0;
 	case KEY_REPLACE:
 		tool_take_payload(state, argument, &arguments->replacement);
@@ -264,7 +267,6 @@ static void print(struct tool *tool, struct sum *sum, bool dry_run)
 static bool is_sure(const struct sum *sum)
 {
 	json_t *streams = names_of(sum->streams);
-	char answer[16] = "";
 
 	if (isatty(STDIN_FILENO) != 1) {
 		tool_complain(
@@ -284,10 +286,8 @@ static bool is_sure(const struct sum *sum)
 		fprintf(stderr, "  %s\n", json_string_value(json_array_get(streams, i)));
 	if (json_array_size(streams) > 10)
 		fprintf(stderr, "  ... (--dry-run names more)\n");
-	fprintf(stderr, "Erase them? Nothing brings them back. [yes/no] ");
 	json_decref(streams);
-	return fgets(answer, sizeof answer, stdin) != NULL &&
-	       (strcasecmp(answer, "yes\n") == 0 || strcasecmp(answer, "y\n") == 0);
+	return tool_confirm("Erase them? Nothing brings them back.");
 }
 
 /* ---- the command ---- */

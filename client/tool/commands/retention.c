@@ -1,17 +1,22 @@
 /* `annal retention`: how many events are kept, and for how long. */
 #include "client/tool/commands/commands.h"
 
+#include "client/tool/commands/retention_loss.h"
 #include "client/tool/shared/arguments.h"
+#include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/time.h"
+
+#include <inttypes.h>
 
 #define KEY_AGE      256
 #define KEY_COUNT    257
 #define KEY_REVISION 258
+#define KEY_YES      259
 
 struct arguments {
 	struct tool_words words; /* a verb and a name */
-	bool of_category, has_revision;
+	bool of_category, has_revision, yes;
 	struct annal_retention retention;
 	uint64_t revision;
 };
@@ -22,6 +27,8 @@ static const struct argp_option options[] = {
 	{"max-count", KEY_COUNT, "N", 0, "Of `put`: the last N events; else any number", 0},
 	{"if-revision", KEY_REVISION, "N", 0,
 	 "Of `put` and `remove`: only if nobody has changed it since `get` said revision N", 0},
+	{"yes", KEY_YES, NULL, 0,
+	 "With `put` and `remove`: do not ask for confirmation on a terminal", 0},
 	{0},
 };
 
@@ -71,6 +78,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		arguments->has_revision = true;
 		arguments->revision = tool_number(state, "--if-revision", argument, 0, UINT64_MAX);
 		return 0;
+	case KEY_YES:
+		arguments->yes = true;
+		return 0;
 	case ARGP_KEY_ARG:
 		tool_take_word(state, &arguments->words, argument);
 		return 0;
@@ -103,6 +113,50 @@ static enum tool_exit run_get(struct tool *tool, const char *stream, const char 
 	return TOOL_DONE;
 }
 
+static void show_loss(const char *stream, const char *category, const struct retention_loss *loss)
+{
+	if (stream != NULL)
+		tool_complain("this permanently deletes %" PRIu64 " of the %" PRIu64
+			      " events of %s",
+			      loss->lost, loss->events, stream);
+	else
+		tool_complain("this permanently deletes up to %" PRIu64 " of the %" PRIu64
+			      " events in %s%" PRIu64 " streams of the category %s%s",
+			      loss->lost, loss->events, loss->incomplete ? "the first " : "",
+			      loss->streams, category,
+			      loss->incomplete ? "; its other streams were not counted" : "");
+}
+
+/*
+ * Shows what the change would delete, and asks. Returns TOOL_DONE to proceed. Removing a stream's policy deletes events too,
+ * if its category has a stricter one.
+ */
+static enum tool_exit confirm_change(struct tool *tool, const char *stream, const char *category)
+{
+	const struct arguments *arguments = tool->arguments;
+	bool removes = strcmp(arguments->words.at[0], "remove") == 0;
+	struct retention_loss loss;
+
+	if (arguments->yes || !tool_is_interactive() || (removes && category != NULL))
+		return TOOL_DONE;
+	enum annal_code code =
+		retention_loss_find(tool->client, stream, category, &arguments->retention, &loss);
+
+	if (code == ANNAL_ACCESS_DENIED)
+		tool_complain("this may permanently delete events; counting them requires read "
+			      "permission");
+	else if (code != ANNAL_OK)
+		return tool_failed(tool->client, "retention");
+	else if (removes && loss.lost == 0)
+		return TOOL_DONE;
+	else
+		show_loss(stream, category, &loss);
+	return tool_confirm(removes ? "Remove the policy? The category's policy then applies."
+				    : "Set the policy? It also applies to all future events.")
+		       ? TOOL_DONE
+		       : TOOL_REFUSED;
+}
+
 static enum tool_exit run(struct tool *tool)
 {
 	const struct arguments *arguments = tool->arguments;
@@ -113,6 +167,10 @@ static enum tool_exit run(struct tool *tool)
 
 	if (strcmp(verb, "get") == 0)
 		return run_get(tool, stream, category);
+	enum tool_exit confirmed = confirm_change(tool, stream, category);
+
+	if (confirmed != TOOL_DONE)
+		return confirmed;
 	if (annal_retention_put(tool->client, stream, category, &arguments->retention,
 				arguments->has_revision ? &arguments->revision : NULL,
 				&revision) != ANNAL_OK)

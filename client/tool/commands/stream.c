@@ -2,18 +2,24 @@
 #include "client/tool/commands/commands.h"
 
 #include "client/tool/shared/arguments.h"
+#include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/time.h"
+
+#include <inttypes.h>
+
+#define KEY_YES 256
 
 struct arguments {
 	struct tool_words words; /* a verb and a stream, or a stream alone */
 	uint64_t before, expected_version;
-	bool has_expected_version;
+	bool has_expected_version, yes;
 };
 
 static const struct argp_option options[] = {
 	{"before", 'b', "VERSION", 0, "Of `truncate`: the first version that stays", 0},
 	{"expect", 'e', "VERSION", 0, "Only if the stream is at this version", 0},
+	{"yes", KEY_YES, NULL, 0, "With `tombstone`: do not ask for confirmation on a terminal", 0},
 	{0},
 };
 
@@ -21,7 +27,7 @@ static const struct tool_verb verbs[] = {
 	{"truncate", 1, 1, "stream truncate NAME --before VERSION [--expect VERSION]"},
 	{"delete", 1, 1, "stream delete NAME [--expect VERSION]"},
 	{"undelete", 1, 1, "stream undelete NAME"},
-	{"tombstone", 1, 1, "stream tombstone NAME [--expect VERSION]"},
+	{"tombstone", 1, 1, "stream tombstone NAME [--expect VERSION] [--yes]"},
 };
 
 static void check_words(struct argp_state *state, const struct arguments *arguments)
@@ -51,6 +57,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		arguments->has_expected_version = true;
 		arguments->expected_version =
 			tool_number(state, "--expect", argument, 0, UINT64_MAX);
+		return 0;
+	case KEY_YES:
+		arguments->yes = true;
 		return 0;
 	case ARGP_KEY_ARG:
 		tool_take_word(state, &arguments->words, argument);
@@ -126,13 +135,66 @@ static enum annal_code change(struct tool *tool, struct annal_stream_life *life)
 	return annal_stream_tombstone(tool->client, stream, expected, life);
 }
 
+static void show_tombstone_loss(struct tool *tool, const char *stream,
+				const struct annal_stream_info *info)
+{
+	int64_t until_ns = 0;
+
+	if (info->count > 0)
+		tool_complain("tombstoning %s permanently deletes %" PRIu64
+			      " event%s (versions %" PRIu64 " to %" PRIu64 ") and its snapshots",
+			      stream, info->count, info->count == 1 ? "" : "s", info->first_version,
+			      info->version);
+	else if (annal_stream_undelete_until(tool->client, stream, &until_ns) == ANNAL_OK &&
+		 until_ns != 0)
+		tool_complain(
+			"%s is soft-deleted; tombstoning it permanently deletes its events up "
+			"to version %" PRIu64 ", which can still be undeleted",
+			stream, info->version);
+	else
+		tool_complain("%s has no events", stream);
+}
+
+/* Shows what a tombstone would delete, and asks. Returns TOOL_DONE to proceed. */
+static enum tool_exit confirm_tombstone(struct tool *tool, struct arguments *arguments)
+{
+	const char *stream = arguments->words.at[1];
+	struct annal_stream_info info;
+	enum annal_code code = annal_stream_info(tool->client, stream, &info);
+
+	if (code == ANNAL_ACCESS_DENIED) {
+		tool_complain("tombstoning %s permanently deletes all its events; counting them "
+			      "requires read permission",
+			      stream);
+	} else if (code != ANNAL_OK) {
+		return tool_failed(tool->client, "stream");
+	} else {
+		show_tombstone_loss(tool, stream, &info);
+	}
+	/* Events that are appended while the question is open were not shown, so they must survive. */
+	if (code == ANNAL_OK && !arguments->has_expected_version) {
+		arguments->has_expected_version = true;
+		arguments->expected_version = info.version;
+	}
+	return tool_confirm("Tombstone the stream? Its name can never be used again.")
+		       ? TOOL_DONE
+		       : TOOL_REFUSED;
+}
+
 static enum tool_exit run(struct tool *tool)
 {
-	const struct arguments *arguments = tool->arguments;
+	struct arguments *arguments = tool->arguments;
 	struct annal_stream_life life;
 
 	if (arguments->words.count == 1)
 		return run_info(tool, arguments->words.at[0]);
+	if (strcmp(arguments->words.at[0], "tombstone") == 0 && !arguments->yes &&
+	    tool_is_interactive()) {
+		enum tool_exit confirmed = confirm_tombstone(tool, arguments);
+
+		if (confirmed != TOOL_DONE)
+			return confirmed;
+	}
 	if (change(tool, &life) != ANNAL_OK)
 		return tool_failed(tool->client, "stream");
 	json_t *object = json_pack("{s:s, s:s}", "stream", arguments->words.at[1],

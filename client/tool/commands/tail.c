@@ -65,6 +65,12 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 				  "begin");
 }
 
+static void reject_second_start(struct argp_state *state, const struct arguments *arguments)
+{
+	if (arguments->from.given)
+		argp_error(state, "--from cannot be combined with --since");
+}
+
 static error_t parse(int key, char *argument, struct argp_state *state)
 {
 	struct arguments *arguments = ((struct tool *)state->input)->arguments;
@@ -79,9 +85,11 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 			tool_take_place(state, "--after", argument, 0, &arguments->after);
 		return 0;
 	case KEY_FROM:
+		reject_second_start(state, arguments);
 		tool_take_place(state, "--from", argument, 1, &arguments->from);
 		return 0;
 	case KEY_SINCE:
+		reject_second_start(state, arguments);
 		tool_take_time(state, "--since", argument, &arguments->from);
 		return 0;
 	case KEY_LAST:

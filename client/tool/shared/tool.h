@@ -34,6 +34,9 @@ struct tool {
 	struct annal_client *client;
 };
 
+/* A flag of struct argp_option: the option may be repeated, and all its values count. argp ignores this bit. */
+#define TOOL_OPTION_ADDS_UP 0x1000
+
 struct tool_command {
 	const char *name;
 	const char *operands; /* "STREAM" */

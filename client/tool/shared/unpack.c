@@ -6,12 +6,19 @@
 #include "base/memory.h"
 #include <errno.h>
 
-#define ZSTD_MAGIC 0xfd2fb528u
 #define ROOM_BYTES (256 * KIB)
 
 static bool is_gzip(struct span head)
 {
 	return head.size >= 2 && head.data[0] == 0x1f && head.data[1] == 0x8b;
+}
+
+/* A zstd file may start with a skippable frame; pzstd, for example, writes one. */
+static bool is_zstd(struct span head)
+{
+	return head.size >= TOOL_UNPACK_MAGIC_BYTES &&
+	       (bytes_le32(head.data) == ZSTD_MAGICNUMBER ||
+		(bytes_le32(head.data) & ZSTD_MAGIC_SKIPPABLE_MASK) == ZSTD_MAGIC_SKIPPABLE_START);
 }
 
 static voidpf zlib_alloc(voidpf unused, uInt count, uInt size)
@@ -29,7 +36,7 @@ static void zlib_free(voidpf unused, voidpf block)
 void tool_unpack_begin(struct tool_unpack *unpack, struct span head)
 {
 	*unpack = (struct tool_unpack){0};
-	if (head.size >= TOOL_UNPACK_MAGIC_BYTES && bytes_le32(head.data) == ZSTD_MAGIC)
+	if (is_zstd(head))
 		unpack->zstd = memory_or_stop(ZSTD_createDStream());
 	if (!is_gzip(head))
 		return;

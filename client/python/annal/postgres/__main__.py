@@ -32,6 +32,25 @@ def names(text: str) -> list[str]:
     return text.split(",")
 
 
+class Repeatable(argparse.Action):
+    """Stores an option without ever dropping a value: lists and mappings add up, and other repetitions must agree."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, value: Any, option: str | None = None
+    ) -> None:
+        before = getattr(namespace, self.dest)
+        seen = vars(namespace).setdefault("_seen", set())
+        if self.dest not in seen:
+            seen.add(self.dest)
+        elif isinstance(value, list):
+            value = before + value
+        elif isinstance(value, dict) and all(before.get(name, new) == new for name, new in value.items()):
+            value = before | value
+        elif value != before:
+            parser.error(f"{option} is given twice with conflicting values")
+        setattr(namespace, self.dest, value)
+
+
 def parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(
         prog="python -m annal.postgres", description="Events from PostgreSQL to annal, and back."
@@ -40,6 +59,7 @@ def parser() -> argparse.ArgumentParser:
     into = commands.add_parser("import", help="from a table into annal", description=IMPORT)
     out = commands.add_parser("export", help="from annal into a table", description=EXPORT)
     for one in (into, out):
+        one.register("action", None, Repeatable)
         one.add_argument(
             "database", nargs="?", default="", help="postgresql://USER@HOST/DATABASE; else PGHOST, PGDATABASE …"
         )

@@ -1,0 +1,23 @@
+#include "client/tool/shared/confirm.h"
+
+#include "client/tool/shared/tool.h"
+
+#include <strings.h>
+#include <unistd.h>
+
+bool tool_is_interactive(void)
+{
+	return isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1;
+}
+
+bool tool_confirm(const char *question)
+{
+	char reply[16];
+
+	fprintf(stderr, "%s [yes/no] ", question);
+	if (fgets(reply, sizeof reply, stdin) != NULL &&
+	    (strcasecmp(reply, "yes\n") == 0 || strcasecmp(reply, "y\n") == 0))
+		return true;
+	tool_complain("canceled: nothing was changed");
+	return false;
+}
