@@ -33,8 +33,7 @@ measure() {
 # What did not come to its end stays as it is in the pages, and is named.
 paste() {
 	local status=0
-	tests/bench/peers/table.py --paste docs/reference/benchmarks.md &&
-		tests/bench/peers/table.py --ratios --paste README.md || status=1
+	tests/bench/peers/table.py --paste docs/reference/benchmarks.md || status=1
 	if [[ -s $alone ]]; then
 		tests/bench/readme.py $alone || status=1
 	else

@@ -8,43 +8,43 @@ In each page they stand between two `<!-- bench -->` lines.
 
 import json
 import sys
+from pathlib import Path
 
 from page import paste
 
-# row of `annal bench` -> what it is called, with the ratio to what it is compared with
+# Labels by workload of `annal bench`. {ratio} is the throughput relative to the workload's baseline.
 APPENDS = {
-    "append-1": "appends of 256 bytes, exact version, 1 in flight",
-    "append-16": "16 in flight",
-    "append-64": "64 in flight",
-    "append-256": "256 in flight",
-    "condition": "64 in flight, each on condition that no newer event has a tag that 1,000,000 older ones have "
-    "({ratio} of the rate without a condition)",
-    "idle": "64 in flight, while 10,000 subscriptions are idle on the leader ({ratio} of the rate without them)",
-    "backup": "64 in flight, while a backup is made ({ratio} of the rate without)",
-    "batch-100": "batches of 100 events, 16 in flight: events",
-    "read-stream": "reading streams of 100 events that were just written, one after the other",
-    "read-stream-16": "the same, 16 in flight",
-    "linearizable": "linearizable reads on a follower, 64 in flight",
-    "python-append-64": "the Python client (`AsyncClient`), 64 in flight",
-    "python-follow": "the same client: events followed",
-    "typescript-append-64": "the TypeScript client, 64 in flight",
-    "typescript-follow": "the same client: events followed",
-    "subscribe": "acknowledged to delivered on another node",
-    "read-all": "reading all events, of 256 bytes, from a follower",
-    "read-tag": "reading, of events of 32 bytes, only those with a tag that every tenth has "
-    "({ratio} of the rate of reading all of them)",
-    "read-type": "the same by a type that every tenth has ({ratio})",
+    "append-1": "256-byte appends with an expected version, 1 in flight",
+    "append-16": "Appends, 16 in flight",
+    "append-64": "Appends, 64 in flight",
+    "append-256": "Appends, 256 in flight",
+    "condition": "Appends, 64 in flight, with a condition on a tag that 1,000,000 older events have "
+    "({ratio} × the rate without)",
+    "idle": "Appends, 64 in flight, with 10,000 idle subscriptions on the leader ({ratio} × the rate without)",
+    "backup": "Appends, 64 in flight, during a backup ({ratio} × the rate without)",
+    "batch-100": "Appends in batches of 100, 16 in flight",
+    "read-stream": "Reads of recently written 100-event streams, 1 in flight (reads/s)",
+    "read-stream-16": "Reads of recently written 100-event streams, 16 in flight (reads/s)",
+    "linearizable": "Linearizable reads on a follower, 64 in flight (reads/s)",
+    "python-append-64": "Python `AsyncClient`: appends, 64 in flight",
+    "python-follow": "Python `AsyncClient`: subscription",
+    "typescript-append-64": "TypeScript client: appends, 64 in flight",
+    "typescript-follow": "TypeScript client: subscription",
+    "subscribe": "Acknowledgment to delivery on another node",
+    "read-all": "Sequential read of 256-byte events from a follower",
+    "read-tag": "Read of 32-byte events by a tag that 10% have ({ratio} × the unfiltered rate)",
+    "read-type": "Read of 32-byte events by a type that 10% have ({ratio} × the unfiltered rate)",
 }
 SECONDS = {
-    "failover": "leader killed to the next acknowledged append, {samples} times",
-    "restart": "restart until caught up, {samples} times",
+    "failover": "Failover: leader killed to next acknowledged append ({samples} runs)",
+    "restart": "Restart until caught up ({samples} runs)",
 }
 HEADLINES = {
-    "append-1": "appends, 1 in flight",
-    "append-64": "appends, 64 in flight",
-    "batch-100": "events in batches of 100",
-    "read-all": "events read from a follower",
-    "failover": "leader killed to next acknowledged append",
+    "append-1": "Appends, 1 in flight",
+    "append-64": "Appends, 64 in flight",
+    "batch-100": "Appends in batches of 100",
+    "read-all": "Sequential read from a follower",
+    "failover": "Failover: leader killed to next acknowledged append",
 }
 EVENTS_IN_STREAM = 100
 MARK = "<!-- bench -->"
@@ -63,7 +63,7 @@ def line(row, text, unit="ms"):
 
 
 def table(rows, texts):
-    lines = ["| work | a second | p50 | p99 | max |", "|---|--:|--:|--:|--:|"]
+    lines = ["| Workload | Events/s | p50 latency | p99 latency | Max latency |", "|---|--:|--:|--:|--:|"]
     for name, text in texts.items():
         if name in rows:
             lines.append(line(rows[name], text, "s" if name in SECONDS else "ms"))
@@ -72,7 +72,16 @@ def table(rows, texts):
 
 def written(rows):
     single, batches = (rows[name]["written_bytes_per_event_and_node"] for name in ("append-64", "batch-100"))
-    return f"Nodes wrote {single:,.0f} bytes for each event at 64 in flight, {batches:,.0f} in batches."
+    return f"Each node wrote {single:,.0f} bytes per event with 64 appends in flight, and {batches:,.0f} with batches."
+
+
+def provenance(results):
+    """Names the commit of the build whose directory holds the results."""
+    version = Path(results).with_name("version")
+    build = version.read_text(encoding="utf-8").strip().partition("+")[2] if version.exists() else ""
+    if not build:
+        return "Measured on an unknown commit."
+    return f"Measured on commit {build.replace('.changed', ' with uncommitted changes')}."
 
 
 def main():
@@ -82,9 +91,9 @@ def main():
     with open(sys.argv[1], encoding="utf-8") as file:
         rows = {row["row"]: row for row in json.load(file)["rows"]}
     page = sys.argv[2] if len(sys.argv) == 3 else "docs/reference/benchmarks.md"
-    paste(page, MARK, f"{table(rows, APPENDS | SECONDS)}\n\n{written(rows)}")
+    paste(page, MARK, f"{table(rows, APPENDS | SECONDS)}\n\n{written(rows)}\n\n{provenance(sys.argv[1])}")
     if len(sys.argv) == 2:
-        paste("README.md", MARK, table(rows, HEADLINES))
+        paste("README.md", MARK, f"{table(rows, HEADLINES)}\n\n{provenance(sys.argv[1])}")
     return 0
 
 

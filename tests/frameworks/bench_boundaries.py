@@ -119,7 +119,7 @@ def postgres() -> Iterator[dict[str, str]]:
 
 def main() -> None:
     seconds = float(sys.argv[1]) if len(sys.argv) > 1 else 5.0
-    print("| store | operations a second | a join, p50 |\n|---|--:|--:|", flush=True)
+    print("| Store | Operations/s | p50 latency of an enrollment |\n|---|--:|--:|", flush=True)
     for name, store in (
         ("annal, three nodes", annal(3)),
         ("annal, one node", annal(1)),

@@ -343,7 +343,7 @@ def main() -> int:
 
     results = measure_all(settings, Programs(os.path.join(ROOT, "build", "peers")), keep)
     print()
-    print(table.markdown(results))
+    print(table.markdown(results), table.diagnostics(results), sep="\n\n")
     return 1 if any("problem" in row for store in results["stores"] for row in store["rows"].values()) else 0
 
 

@@ -11,7 +11,7 @@ from store import NODES, ROOT, Programs, Store, StoreError, free_ports
 
 class Annal(Store):
     name = program = "annal"
-    promise = "synced on a majority before the answer (raft); expected version; all indexes"
+    promise = "Synced on a majority (Raft), with an expected version checked and all indexes updated"
     lacks = ("batch-100-packed",)
 
     def __init__(self, programs: Programs, folder: str) -> None:

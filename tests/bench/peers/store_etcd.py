@@ -12,8 +12,8 @@ from store import NODES, Store, wait_until
 class Etcd(Store):
     name = program = "etcd"
     promise = (
-        "synced on a majority before the answer (raft); read in the order of keys, history only until it is "
-        "compacted; keeps everything in memory maps of one file"
+        "Synced on a majority (Raft). Reads are in key order, history lasts only until compaction, and all data is in "
+        "one memory-mapped file"
     )
     first_survives = True
     lacks = ("batch-100-packed",)

@@ -46,8 +46,8 @@ class Kafka(Store):
     name = "kafka"
     program = "kafka"
     promise = (
-        "in the memory of all replicas in sync (`acks=all`, at least two), synced when the kernel wants; idempotent "
-        "producer; **expects nothing of a stream**, and cannot read one"
+        "In the memory of all in-sync replicas (`acks=all`, at least two), with an idempotent producer. **No expected "
+        "version**, and no reads by stream"
     )
     warm_up_seconds = 20  # until its code is compiled
     lacks = ("read-stream-1", "read-stream-16", "failover")
@@ -150,7 +150,7 @@ class Kafka(Store):
 
 class KafkaSynced(Kafka):
     name = "kafka-sync"
-    promise = "the same with `log.flush.interval.messages=1`: every replica syncs before it says that it has a record"
+    promise = "As for kafka, but synced on each replica (`log.flush.interval.messages=1`)"
     same_as = "kafka"
     same_rows = ("read-all",)
     more_settings = {"log.flush.interval.messages": 1}

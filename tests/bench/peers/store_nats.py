@@ -13,7 +13,7 @@ from store import NODES, Store, wait_until
 class Nats(Store):
     name = "nats"
     program = "nats"
-    promise = "raft, three replicas; as shipped it answers before anything is synced (every 2 minutes)"
+    promise = "Replicated with Raft on three nodes, but not yet synced; by default, NATS syncs every 2 minutes"
     first_survives = True
     settings = ""  # of its files
 
@@ -100,7 +100,7 @@ class Nats(Store):
 
 class NatsSynced(Nats):
     name = "nats-sync"
-    promise = "the same with `sync_interval: always`: every write is synced before the answer"
+    promise = "Replicated with Raft and synced (`sync_interval: always`)"
     same_as = "nats"
     same_rows = ("read-all", "read-stream-1", "read-stream-16")
     settings = ", sync_interval: always"

@@ -71,8 +71,8 @@ class Postgres(Store):
     name = program = "postgres"
     lacks = ("batch-100-packed",)
     promise = (
-        "synced on the primary and one standby before the answer; nobody takes over by "
-        "himself; positions may become visible out of order, so one who polls can miss some"
+        "Synced on the primary and one standby. No automatic failover. Positions can become visible out of order, so "
+        "a polling reader can miss events"
     )
 
     def __init__(self, programs: Programs, folder: str) -> None:

@@ -16,9 +16,8 @@ class Redis(Store):
     name = program = "redis"
     lacks = ("batch-100-packed",)
     promise = (
-        "synced on the primary; one replica has it in memory (WAIT 1), perhaps not on disk; "
-        "no consensus: nobody takes over by himself, and what was acknowledged can be lost; "
-        "everything must fit into memory"
+        "Synced on the primary and in the memory of one replica (`WAIT 1`). No consensus or automatic failover, so "
+        "acknowledged writes can be lost. All data must fit in memory"
     )
 
     def version(self) -> str:

@@ -9,10 +9,7 @@ from store import Store, wait_until
 
 class UmaDb(Store):
     name = program = "umadb"
-    promise = (
-        "**one node**: synced on its disk alone before the answer; no newer event with the stream's tag; indexes of "
-        "tags and types"
-    )
+    promise = "Synced on **a single node**, with a condition on the stream's tag and indexes for tags and types"
     nodes = (0,)
     lacks = ("batch-100-packed", "failover")
 

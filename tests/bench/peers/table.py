@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""The results of run.py as a page of markdown.
+"""Formats the results of run.py as Markdown.
 
-Usage: table.py [--ratios] [FILE]               print it       (default: tests/bench/results/peers.json)
-       table.py [--ratios] --paste PAGE [FILE]  put it into PAGE, between its two `<!-- peers -->` lines
+Usage: table.py [FILE]               print them, with diagnostics   (default: tests/bench/results/peers.json)
+       table.py --paste PAGE [FILE]  write them between the two `<!-- peers -->` lines of PAGE; print the diagnostics
 
-With --ratios only how many times better annal is, in some rows. Else a ratio stands behind each figure of
-another store and says that. Above 1 annal is ahead, whether more or less is better in that row.
+Each result of another store is followed by annal's advantage as a factor: above 1, annal is better.
 """
 
 from __future__ import annotations
@@ -61,24 +60,17 @@ LINES = [
     Line("catch-up read of everything: events/s", "read-all", "events_per_s", count, True),
     Line("100-event streams, 1 in flight: reads/s", "read-stream-1", "operations_per_s", count, True),
     Line("100-event streams, 16 in flight: reads/s", "read-stream-16", "operations_per_s", count, True),
-    Line("append to delivered on another node, 1,000/s: p50 ms", "deliver", "p50_us", milliseconds, False),
-    Line("append to delivered on another node, 1,000/s: p99 ms", "deliver", "p99_us", milliseconds, False),
+    Line("append to delivery on another node, 1,000/s: p50 ms", "deliver", "p50_us", milliseconds, False),
+    Line("append to delivery on another node, 1,000/s: p99 ms", "deliver", "p99_us", milliseconds, False),
     Line("leader killed to next acknowledged append: p50 ms", "failover", "p50_ms", count, False),
     Line("leader killed to next acknowledged append: p99 ms", "failover", "p99_ms", count, False),
     Line("acknowledged events lost in these", "failover", "acknowledged_lost", count, None),
-    Line("CPU s of all nodes for 1 M events, 64 in flight", "append-64", "servers_cpu_s_per_million", seconds, False),
-    Line("CPU s of all nodes for 1 M events, batches", "batch-100", "servers_cpu_s_per_million", seconds, False),
-    Line("CPU s of the client for 1 M events, 64 in flight", "append-64", "client_cpu_s_per_million", seconds, False),
-    Line("bytes written for an event and node, 64 in flight", "append-64", "written_bytes_per_event", count, False),
-    Line("bytes written for an event and node, batches", "batch-100", "written_bytes_per_event", count, False),
+    Line("node CPU s per million events, 64 in flight", "append-64", "servers_cpu_s_per_million", seconds, False),
+    Line("node CPU s per million events, batches", "batch-100", "servers_cpu_s_per_million", seconds, False),
+    Line("client CPU s per million events, 64 in flight", "append-64", "client_cpu_s_per_million", seconds, False),
+    Line("bytes written per event and node, 64 in flight", "append-64", "written_bytes_per_event", count, False),
+    Line("bytes written per event and node, batches", "batch-100", "written_bytes_per_event", count, False),
 ]
-HEADLINES = {
-    ("append-1", "p50_us"): "one append after the other, p50",
-    ("append-64", "events_per_s"): "64 appends in flight",
-    ("batch-100", "events_per_s"): "batches of 100 events",
-    ("read-stream-16", "operations_per_s"): "streams of 100 events read, 16 in flight",
-    ("deliver", "p50_us"): "append to delivered on another node, p50",
-}
 MARK = "<!-- peers -->"
 
 
@@ -119,21 +111,9 @@ def ratio(line: Line, own: float | None, value: float | None) -> str:
     return f"×{times:.2g}" if times < 10 else f"×{times:,.0f}"
 
 
-def ratios(results: Row) -> str:
-    others = [store for store in results["stores"] if store["rows"] and store["name"] != "annal"]
-    lines = ["| work | " + " | ".join(store["version"] for store in others) + " |", "|---|" + "--:|" * len(others)]
-    for line in LINES:
-        title = HEADLINES.get((line.row, line.field))
-        own = reference(results, line)
-        if title and own:
-            cells = [ratio(line, own, value_of(store, line.row, line.field)) or "–" for store in others]
-            lines.append(f"| {title} | " + " | ".join(cells) + " |")
-    return "\n".join(lines)
-
-
 def table_lines(results: Row) -> Iterator[str]:
     shown = [store for store in results["stores"] if store["rows"]]
-    yield "| work | " + " | ".join(store["name"] for store in shown) + " |"
+    yield "| Workload | " + " | ".join(store["name"] for store in shown) + " |"
     yield "|---|" + "--:|" * len(shown)
     for line in LINES:
         own = reference(results, line)
@@ -201,7 +181,7 @@ def troubles(store: str, name: str, row: Row) -> Iterator[str]:
 
 
 def promises(results: Row) -> Iterator[str]:
-    yield "| store | version | what an acknowledged append means |"
+    yield "| Store | Version | What an acknowledgment means |"
     yield "|---|---|---|"
     for store in results["stores"]:
         missing = f"; **left out:** {store['missing']}" if "missing" in store else ""
@@ -215,14 +195,19 @@ def markdown(results: Row) -> str:
     if rows & {"read-all", "read-stream-1", "read-stream-16"}:
         more += f", {results['read_events']:,} events to read"
     head = (
-        f"{results['when']}; {computer['processors']} processors ({computer['processor']}), "
-        f"{computer['memory_gib']} GiB, Linux {computer['kernel']}, {computer['file_system']}; "
-        f"{results['seconds_per_row']} s for each row{more}; load before: {computer['load_before']:.2f}."
+        f"Measured on {results['when']} with {computer['processors']} CPUs ({computer['processor']}), "
+        f"{computer['memory_gib']} GiB, Linux {computer['kernel']} and {computer['file_system']}; "
+        f"{results['seconds_per_row']} s per workload{more}."
     )
     parts = [head, "\n".join(table_lines(results))]
     if others := "\n".join(behind(results)):
-        parts.append(f"Others are ahead of annal in:\n{others}")
-    parts += [*noise(results), "\n".join(promises(results))]
+        parts.append(f"Other stores are ahead of annal in these workloads:\n\n{others}")
+    return "\n\n".join([*parts, "\n".join(promises(results))])
+
+
+def diagnostics(results: Row) -> str:
+    """Returns what helps to judge whether a run is fit to publish."""
+    parts = [f"Load before the run: {results['machine']['load_before']:.2f}.", *noise(results)]
     for store in results["stores"]:
         for name, row in store["rows"].items():
             parts += troubles(store["name"], name, row)
@@ -240,18 +225,18 @@ def in_a_line(row: Row) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n\n", maxsplit=1)[0])
     parser.add_argument("--paste", metavar="PAGE")
-    parser.add_argument("--ratios", action="store_true")
     parser.add_argument("file", nargs="?", default=DEFAULT)
     arguments = parser.parse_args()
     try:
         with open(arguments.file, encoding="utf-8") as file:
-            text = (ratios if arguments.ratios else markdown)(json.load(file))
+            results = json.load(file)
     except OSError as problem:
         sys.exit(f"table.py: {problem}: `make bench-peers` writes it")
     if arguments.paste:
-        paste(arguments.paste, MARK, text)
+        paste(arguments.paste, MARK, markdown(results))
     else:
-        print(text)
+        print(markdown(results), end="\n\n")
+    print(diagnostics(results))
 
 
 if __name__ == "__main__":
