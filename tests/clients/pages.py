@@ -35,7 +35,7 @@ RESULTS = {
     "tombstone": 2,
     "`StartStream`": {"Cart-1": 2},
     "`FetchForWriting`, `SaveChanges`": {"Cart-1": 3},
-    "`FetchStream`, from a version on": [["Cart-1", 2, 4], ["Cart-1", 3, 7]],
+    "`FetchStream` from a version": [["Cart-1", 2, 4], ["Cart-1", 3, 7]],
     "tags (DCB)": {"Cart-2": 1},
     "masked data": 1,
     "send with a key": {"Sensor-7": 1},
@@ -55,7 +55,7 @@ RESULTS = {
     "`INSERT`, with `UNIQUE (stream, version)`": {"Parcel-1": 1},
     "`INSERT` of two streams in a transaction": {"Parcel-1": 2, "Parcel-2": 1},
     "`WHERE stream = 'Parcel-1' ORDER BY version`": [["Parcel-1", 1, 9], ["Parcel-1", 2, None]],
-    "`WHERE id > 3 ORDER BY id`, again and again": [["Parcel-1", 1, 9], ["Parcel-2", 1, 5]],
+    "`WHERE id > 3 ORDER BY id`, polled": [["Parcel-1", 1, 9], ["Parcel-2", 1, 5]],
 }
 
 PYTHON_ROWS = """

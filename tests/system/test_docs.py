@@ -4,8 +4,10 @@ import ast
 import glob
 import os
 import re
+import runpy
 import subprocess
 import unittest
+from pathlib import Path
 
 from cluster import ROOT, program
 
@@ -23,6 +25,12 @@ class DocsTest(unittest.TestCase):
     def test_stats(self):
         self.assert_page_shows("reference/metrics.md", "--print-stats-markdown")
 
+    def test_generated_pages_are_up_to_date(self):
+        pages = runpy.run_path(os.path.join(ROOT, "docs", "generate.py"))["pages"]
+        for page, text in pages(Path(program("annal")).parent).items():
+            with self.subTest(page=page.name):
+                self.assertEqual(page.read_text(encoding="utf-8"), text, "run `make docs`")
+
     def test_codes_of_errors(self):
         text = {}
         for folder, name in (("base", "answer.h"), ("docs", "protocol.md"), ("client/c", "annal.h")):
@@ -31,12 +39,12 @@ class DocsTest(unittest.TestCase):
                 text[name] = file.read()
         codes = re.findall(r"\bX\(([A-Z_]+),\s", text["answer.h"])
         self.assertGreater(len(codes), 15)
-        table = text["protocol.md"].split("## 3. Errors")[1].split("## 4.")[0]
+        table = text["protocol.md"].split("\n## Errors")[1].split("\n## ")[0]
         described = re.findall(r"`([A-Z_]+)`", "\n".join(re.findall(r"^\|([^|]*)\|", table, re.M)))
         self.assertEqual(sorted(described), sorted(codes))
         self.assertEqual([code for code in codes if f"ANNAL_{code}," not in text["annal.h"]], [])
 
-    def tests_there_are(self):
+    def system_test_names(self):
         """test_file, test_file.Class and test_file.Class.test_name of all system tests."""
         folder = os.path.join(ROOT, "tests", "system")
         for name in os.listdir(folder):
@@ -53,11 +61,12 @@ class DocsTest(unittest.TestCase):
                                 yield f"{module}.{part.name}.{one.name}"
 
     def test_tests_that_pages_name_are_there(self):
-        there = set(self.tests_there_are())
-        with open(os.path.join(ROOT, "docs", "reference", "guarantees.md"), encoding="utf-8") as file:
-            text = file.read()
+        there = set(self.system_test_names())
+        with open(os.path.join(ROOT, "docs", "internals", "testing.md"), encoding="utf-8") as file:
+            text = file.read().split("\n## How each guarantee is tested")[1]
         named = {name for name in re.findall(r"\btest_\w+(?:\.\w+)*", text) if not name.endswith(".c")}
         files = set(re.findall(r"\btests/[\w/]+(?:\.[a-z]+)?", text))
+        self.assertGreater(len(named), 30)
         self.assertEqual(named - there, set())
         self.assertEqual([path for path in files if not os.path.exists(os.path.join(ROOT, path))], [])
 

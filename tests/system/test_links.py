@@ -11,6 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 FROZEN = "tests/compat/releases/"  # copies of released files, which never change
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.M | re.S)
 LINK = re.compile(r"\]\(([^)\s]+)\)")
+PAGE_PATH = re.compile(r"(?<![\w/.])docs/[\w/-]+\.(?:md|svg|png)\b")
 
 
 @functools.cache
@@ -60,6 +61,15 @@ class LinksTest(unittest.TestCase):
             if not target.exists() or (anchor and target.suffix == ".md" and anchor not in anchors(target))
         ]
         self.assertEqual(broken, [])
+
+    def test_pages_named_in_sources_exist(self):
+        missing = [
+            f"{path.relative_to(ROOT)}: {page}"
+            for path in source_files()
+            for page in PAGE_PATH.findall(path.read_text(encoding="utf-8", errors="replace"))
+            if not (ROOT / page).exists()
+        ]
+        self.assertEqual(missing, [])
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
-"""Runs the setup commands of docs/operations/tls.md verbatim on three hosts, each with its own network, name, /etc,
-/usr/local and /var/lib. `scp` copies between them, and `systemctl` runs the installed unit's command as its user."""
+"""Runs the setup commands of docs/operations/deployment.md verbatim on three hosts, each with its own network, name,
+/etc, /usr/local and /var/lib. `scp` copies between them, and `systemctl` runs the unit's command as its user."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from cluster import ROOT
 
 HOSTS = ("db1", "db2", "db3")
 PLACES = ("etc", "usr/local", "var/lib")
-SECTION = re.compile(r"## A secure cluster on three hosts\n(.*?)\n## ", re.DOTALL)
+SECTION = re.compile(r"## Set up a three-node cluster\n(.*?)\n## ", re.DOTALL)
 STEP = re.compile(r"^On (each host|`db1`)[^\n]*:\n\n```\n(.*?)\n```", re.DOTALL | re.MULTILINE)
 
 SHIMS = """
@@ -84,7 +84,7 @@ def why_not():
 @unittest.skipIf(why_not(), why_not())
 class SecureHostsTest(unittest.TestCase):
     def test_the_page_makes_a_secure_cluster(self):
-        with open(os.path.join(ROOT, "docs", "operations", "tls.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "operations", "deployment.md"), encoding="utf-8") as file:
             steps = STEP.findall(SECTION.search(file.read())[1])
         self.assertEqual(len(steps), 4)
         folder = tempfile.mkdtemp(prefix="annal-test-")
