@@ -43,6 +43,8 @@ def pages(programs: Path) -> dict[Path, str]:
     annal, annald = programs / "annal", programs / "annald"
     generated = {
         REFERENCE / "cli.md": cli_reference(annal, annald),
+        REFERENCE / "configuration.md": output(annald, "--print-settings-markdown"),
+        REFERENCE / "metrics.md": output(annald, "--print-stats-markdown"),
     }
     updated = {}
     for page, text in generated.items():

@@ -7,23 +7,23 @@
 
 /* X(name, what it counts since the start of the process) */
 #define NODE_COUNTERS(X)                                                                           \
-	X(requests, "requests that have come in")                                                  \
-	X(errors, "requests answered with an error")                                               \
-	X(timeouts, "requests that were not answered in time")                                     \
-	X(appends, "appends decided here, duplicates included")                                    \
-	X(append_events, "events in these appends")                                                \
-	X(append_bytes, "data and metadata of these events")                                       \
-	X(append_duplicates, "appends that were stored before")                                    \
-	X(append_conflicts, "appends refused: expectations, conditions, ids, checkpoints")         \
-	X(append_overloads, "appends refused before they were proposed")                           \
-	X(forwarded, "requests sent on to the leader")                                             \
-	X(forwarded_again, "appends sent to a later leader, too, for want of an answer")           \
-	X(bytes_in, "bytes received from clients")                                                 \
-	X(bytes_out, "bytes sent to clients")                                                      \
-	X(connections_accepted, "connections of clients")                                          \
-	X(connections_refused, "connections beyond max-connections, or without a file for them")   \
-	X(connections_cut, "connections ended for bad bytes, or for being stuck")                  \
-	X(leader_changes, "how often this node has heard of another leader")
+	X(requests, "Requests received")                                                           \
+	X(errors, "Requests that returned an error")                                               \
+	X(timeouts, "Requests that timed out")                                                     \
+	X(appends, "Appends decided on this node, including duplicates")                           \
+	X(append_events, "Events in decided appends")                                              \
+	X(append_bytes, "Bytes of data and metadata in decided appends")                           \
+	X(append_duplicates, "Appends that were already stored")                                   \
+	X(append_conflicts, "Appends rejected by a version, condition, ID or checkpoint conflict") \
+	X(append_overloads, "Appends rejected because of overload")                                \
+	X(forwarded, "Requests forwarded to the leader")                                           \
+	X(forwarded_again, "Appends forwarded again after a leader change")                        \
+	X(bytes_in, "Bytes received from clients")                                                 \
+	X(bytes_out, "Bytes sent to clients")                                                      \
+	X(connections_accepted, "Client connections accepted")                                     \
+	X(connections_refused, "Connections rejected by max-connections or the open file limit")   \
+	X(connections_cut, "Connections closed for invalid input or lack of progress")             \
+	X(leader_changes, "Leader changes seen by this node")
 
 /* Of one method, from the request to its answer. */
 struct method_counters {

@@ -42,111 +42,101 @@
 
 static const struct setting rows[] = {
 	NUMBER("node", "node-id", node_id, "1", 1, INT64_MAX, "ID",
-	       "The number of this node in its cluster. Never give it to another node, nor to the "
-	       "same "
-	       "one after it has lost its data."),
+	       "The node's ID within the cluster. Never reuse an ID, even for a node that has lost "
+	       "its data."),
 	LITERAL("node", "cluster-name", cluster_name, "annal", "NAME",
-		"The name of the cluster, the same on all of its nodes: nodes of differently named "
-		"clusters refuse to talk to each other."),
+		"The cluster's name. It must be the same on all nodes; nodes with different names "
+		"reject each other."),
 	LITERAL("node", "data-dir", data_dir, NULL, "DIR",
-		"The folder of this node's data, made when it is not there. It belongs to this "
-		"node "
-		"alone."),
+		"The node's data directory. It is created if it does not exist, and must not be "
+		"shared."),
 	TEXT("node", "log-level", log_level, "info", "LEVEL", true,
-	     "What is logged to standard error: error, warn, info or debug."),
+	     "The minimum level of messages logged to standard error: error, warn, info or debug."),
 	TEXT("node", "log-format", log_format, "text", "FORMAT", true,
-	     "How lines of the log are written: text (key=value), or json."),
+	     "The log format: text (key=value) or json."),
 	TEXT("client", "client-listen", client_listen, "127.0.0.1:7001", "HOST:PORT", true,
-	     "Where clients connect, and other nodes that forward requests or catch up."),
+	     "The address to listen on for clients. Other nodes also use it to forward requests "
+	     "and catch up."),
 	TEXT("client", "client-advertise", client_advertise, NULL, "HOST:PORT", false,
-	     "The address by which clients and other nodes reach client-listen. Default: the "
-	     "same."),
+	     "The client address to announce to clients and other nodes. Defaults to "
+	     "client-listen."),
 	NUMBER("client", "max-connections", max_connections, "4096", 1, 1000000, "COUNT",
-	       "Client connections at a time; further ones are told OVERLOADED and closed. Fewer "
-	       "where "
-	       "the system's limit of open files is low: up to 256 files are kept for the node "
-	       "itself."),
+	       "The maximum number of client connections. Further connections are rejected with "
+	       "OVERLOADED. A low limit on open files reduces it, because the node reserves up to "
+	       "256 files."),
 	TEXT("http", "http-listen", http_listen, NULL, "HOST:PORT", false,
-	     "A port that has /livez, /readyz and /metrics alone, for those who may see figures "
-	     "but "
-	     "not the client port, which has them, too."),
+	     "An additional address that serves only /livez, /readyz and /metrics, for monitoring "
+	     "systems without access to the client port."),
 	TEXT("http", "http-hosts", http_hosts, NULL, "NAMES", false,
-	     "Names, with commas between them, by which browsers and HTTP clients reach this node, "
-	     "beside addresses, localhost, and what client-listen, client-advertise and "
-	     "http-listen "
-	     "name."),
+	     "Comma-separated host names to accept in the HTTP Host header. IP addresses, "
+	     "localhost and the names in client-listen, client-advertise and http-listen are "
+	     "always accepted."),
 	TEXT("http", "http-origins", http_origins, NULL, "ORIGINS", false,
-	     "Other sites whose pages may ask this node and read the answers, such as "
-	     "https://shop.example, with commas between them."),
+	     "Comma-separated origins that may make cross-origin (CORS) requests, such as "
+	     "https://shop.example."),
 	TEXT("peer", "peer-listen", peer_listen, "127.0.0.1:7101", "HOST:PORT", true,
-	     "Where the other nodes of the cluster connect."),
+	     "The address to listen on for Raft traffic from other nodes."),
 	TEXT("peer", "peer-advertise", peer_advertise, NULL, "HOST:PORT", false,
-	     "The address by which other nodes reach peer-listen. Default: the same."),
+	     "The peer address to announce to other nodes. Defaults to peer-listen."),
 	TEXT("peer", "initial-members", initial_members, NULL, "MEMBERS", false,
-	     "The nodes that make a new cluster, the same text on each of them: "
-	     "ID=PEERHOST:PORT/CLIENTHOST:PORT,… Empty: a cluster of this node alone. Looked at "
-	     "only "
-	     "while the data folder is new."),
+	     "The members of a new cluster, identical on each of them: "
+	     "ID=PEERHOST:PORT/CLIENTHOST:PORT,… If empty, the node forms a single-node cluster. "
+	     "Ignored once the data directory is initialized."),
 	NUMBER("peer", "election-timeout-ms", election_timeout_ms, "500", 50, 60000, "MS",
-	       "Milliseconds without a word from the leader after which a node stands for "
-	       "election; at least three times heartbeat-ms."),
+	       "Milliseconds without contact from the leader before a node starts an election. "
+	       "Must be at least three times heartbeat-ms."),
 	NUMBER("peer", "heartbeat-ms", heartbeat_ms, "50", 10, 20000, "MS",
-	       "Milliseconds between two messages of an idle leader."),
+	       "Milliseconds between the heartbeats of an idle leader."),
 	SWITCH("peer", "pack-log", pack_log, "yes",
-	       "Whether this node, when it leads, packs what it writes to the log by LZ4 where "
-	       "that "
-	       "makes it smaller. All nodes unpack. No: while a node of a version without this "
-	       "setting "
-	       "is in the cluster."),
+	       "Whether to compress Raft log entries with LZ4 while this node is the leader. Every "
+	       "node can decompress them, regardless of this setting."),
 	TEXT("security", "cluster-key-file", cluster_key_file, NULL, "FILE", false,
-	     "The file that annald --make-cluster-key has made, the same on all nodes. With it, "
-	     "both ports want encrypted connections. Empty: nothing is encrypted."),
+	     "The cluster key created by annald --make-cluster-key, identical on all nodes. It "
+	     "enables TLS on both ports and requires clients to authenticate."),
 	TEXT("security", "tls-cert-file", tls_cert_file, NULL, "FILE", false,
-	     "A certificate for clients, with those behind it that lead to who has signed it, as "
-	     "PEM. Empty: the one in cluster-key-file. Nodes go on to show each other that one."),
+	     "A PEM certificate to present to clients, followed by any intermediate certificates. "
+	     "Defaults to the certificate in cluster-key-file, which nodes always use with each "
+	     "other."),
 	TEXT("security", "tls-key-file", tls_key_file, NULL, "FILE", false,
-	     "The private key of tls-cert-file, as PEM. Default: the same file."),
+	     "The PEM private key for tls-cert-file. Defaults to the same file."),
 	SWITCH("security", "allow-plain", allow_plain, "no",
-	       "Whether both ports take connections without encryption, too, although there is a "
-	       "cluster-key-file: while nodes and clients are moved from one to the other."),
+	       "Whether to accept plaintext connections and unauthenticated clients despite "
+	       "cluster-key-file. Use it only while enabling or disabling TLS."),
 	SWITCH("security", "reset-login", reset_login, "no",
-	       "Whether this node takes the first token of the cluster-key-file again, although "
-	       "there "
-	       "is an administrator: for when nobody knows the password of one any more."),
+	       "Whether to accept the bootstrap token even though an administrator exists. Use it "
+	       "to recover from lost credentials."),
 	BYTES("limits", "max-message", max_message, "16M", 64 * KIB, GIB,
-	      "The largest message that a client may send; at least twice max-append."),
+	      "The maximum size of a client message. Must be at least twice max-append."),
 	BYTES("limits", "max-append", max_append, "8M", 4 * KIB, LIMIT_APPEND_BYTES,
-	      "The largest append: data and metadata of all of its events."),
+	      "The maximum total size of the data and metadata in one append."),
 	BYTES("limits", "max-event", max_event, "4M", KIB, LIMIT_EVENT_BYTES,
-	      "The largest event: its data and metadata together."),
+	      "The maximum total size of the data and metadata of one event."),
 	BYTES("limits", "out-queue-bytes", out_queue_bytes, "8M", 64 * KIB, GIB,
-	      "Answers that may wait for one connection to read them; above, the connection is not "
-	      "read, and cut off after 5 seconds without progress."),
+	      "The maximum size of unsent responses per connection. Above it, the node stops "
+	      "reading requests, and closes the connection after 5 seconds without progress."),
 	NUMBER("limits", "timeout-ms", timeout_ms, "5000", 1, LIMIT_TIMEOUT_MS_MAX, "MS",
-	       "Milliseconds within which a request is answered that does not say timeout_ms."),
+	       "The timeout in milliseconds for requests that do not set timeout_ms."),
 	BYTES("limits", "tail-bytes", tail_bytes, "64M", MIB, 16 * GIB,
-	      "Records in memory that are not yet in the tables; above, appends are refused until "
-	      "the "
-	      "disk has caught up."),
+	      "The maximum size of the records in memory that are not yet flushed to the database. "
+	      "Above it, appends are rejected until the flush catches up."),
 	BYTES("limits", "log-retained-bytes", log_retained_bytes, "48M", MIB, GIB,
-	      "Raft log to keep before it is cut. All of it is read at the start."),
+	      "The size at which the Raft log is compacted. The whole Raft log is read at "
+	      "startup."),
 	BYTES("limits", "log-trailing-bytes", log_trailing_bytes, "16M", 256 * KIB, GIB,
-	      "Raft log that stays when it is cut, so that a node that was away for a moment finds "
-	      "what it lacks; less than log-retained-bytes."),
+	      "How much of the Raft log to keep after compaction, for followers that lag briefly. "
+	      "Must be less than log-retained-bytes."),
 	BYTES("limits", "segment-bytes", segment_bytes, "16M", MIB, GIB,
-	      "The size of one file of the raft log; larger than the largest append."),
+	      "The size of each Raft log file. Must be larger than max-append."),
 	BYTES("limits", "disk-free-bytes", disk_free_bytes, "512M", 0, 0,
 	      "Appends are rejected while the file system of data-dir has less free space. The "
 	      "rest is reserved for elections and operator actions."),
 	NUMBER("limits", "read-threads", read_threads, "4", 1, 256, "COUNT",
-	       "Threads that read from the tables."),
+	       "The number of threads that read from the database."),
 	NUMBER("limits", "undelete-seconds", undelete_seconds, "604800", 0, 315360000, "SECONDS",
-	       "Seconds within which a deleted stream can be brought back. The setting of the "
-	       "node that leads counts, at the time of the deletion."),
+	       "Seconds for which a deleted stream can be undeleted. The leader's value at the "
+	       "time of the deletion applies."),
 	NUMBER("limits", "audit-days", audit_days, "400", 0, 36500, "DAYS",
-	       "Days after which an entry of the audit goes; 0: never. The setting of the node "
-	       "that "
-	       "leads counts."),
+	       "Days to keep audit log entries; 0 keeps them forever. The leader's value applies."),
 };
 
 const struct settings_table node_settings_table = {rows, sizeof rows / sizeof rows[0], "ANNAL_"};

@@ -5,7 +5,6 @@ import glob
 import os
 import re
 import runpy
-import subprocess
 import unittest
 from pathlib import Path
 
@@ -13,18 +12,6 @@ from cluster import ROOT, program
 
 
 class DocsTest(unittest.TestCase):
-    def assert_page_shows(self, page, flag):
-        printed = subprocess.run([program("annald"), flag], capture_output=True, text=True, timeout=10)
-        self.assertEqual(printed.returncode, 0, printed.stderr)
-        with open(os.path.join(ROOT, "docs", page), encoding="utf-8") as file:
-            self.assertIn(printed.stdout, file.read(), f"make docs/{page} anew with annald {flag}")
-
-    def test_settings(self):
-        self.assert_page_shows("reference/configuration.md", "--print-settings-markdown")
-
-    def test_stats(self):
-        self.assert_page_shows("reference/metrics.md", "--print-stats-markdown")
-
     def test_generated_pages_are_up_to_date(self):
         pages = runpy.run_path(os.path.join(ROOT, "docs", "generate.py"))["pages"]
         for page, text in pages(Path(program("annal")).parent).items():
