@@ -178,6 +178,8 @@ static enum node_exit bind_ports(const struct node_settings *settings,
 
 static enum node_exit exit_of_store(int status)
 {
+	if (status == -ELIBBAD) /* the data is intact, but this program uses the wrong LMDB */
+		return NODE_EXIT_USAGE;
 	/* -ENOTSUP: the data is of a newer feature level. A restart does not help. */
 	return status == -EBADMSG || status == -ENOTSUP ? NODE_EXIT_DAMAGE : NODE_EXIT_DIRECTORY;
 }

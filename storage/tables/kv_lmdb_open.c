@@ -13,6 +13,7 @@
 #define READERS_MAX    512
 #define MAP_BYTES_MIN  (64 * MIB)
 #define PATH_BYTES     4096
+#define LMDB_MAGIC     0xbeefc0deu
 #define FILE_MODE      0600
 #define DIRECTORY_MODE 0700
 
@@ -154,6 +155,52 @@ static int open_env(struct lmdb_kv *kv, const struct kv_lmdb_options *options, u
 	return rc;
 }
 
+/*
+ * LMDB 1.0 has a new file format, and each series reports the other's files as "not an LMDB file". Both begin with a
+ * page header, a magic number and the format version, but the page header of 1.0 is one word longer.
+ */
+static const struct lmdb_format {
+	const char *series;
+	off_t magic_offset;
+	uint32_t version;
+} formats[] = {{"0.9", sizeof(size_t) + 8, 1}, {"1.0", 2 * sizeof(size_t) + 8, 3}};
+
+static bool has_format(const struct lmdb_kv *kv, const struct lmdb_format *format)
+{
+	const uint32_t expected[] = {LMDB_MAGIC, format->version};
+	uint32_t found[2];
+	char path[PATH_BYTES];
+
+	snprintf(path, sizeof path, "%s/data.mdb", kv->path);
+	int file = open(path, O_RDONLY | O_CLOEXEC);
+
+	if (file < 0)
+		return false;
+	bool matches = pread(file, found, sizeof found, format->magic_offset) == sizeof found &&
+		       memcmp(found, expected, sizeof found) == 0;
+
+	close(file);
+	return matches;
+}
+
+/* Explains why LMDB does not recognize the file: either the other series wrote it, or it is corrupt. */
+static int explain_invalid(const struct lmdb_kv *kv, struct error *error)
+{
+	int major, minor, patch;
+
+	(void)mdb_version(&major, &minor, &patch);
+	const struct lmdb_format *other = &formats[major == 0 ? 1 : 0];
+
+	if (!has_format(kv, other))
+		return lmdb_failed(kv, MDB_INVALID, "open", error);
+	return error_set(
+		error, -ELIBBAD,
+		"%s/data.mdb is in the file format of LMDB %s, which LMDB %d.%d.%d in this "
+		"annald cannot read. Do not delete it: run an annald that uses LMDB %s. To "
+		"change the format, restore a backup or add a new node",
+		kv->path, other->series, major, minor, patch, other->series);
+}
+
 /* Open the largest map that can be reserved: first the size that was asked for, then smaller ones. */
 static int open_largest(struct lmdb_kv *kv, const struct kv_lmdb_options *options,
 			struct error *error)
@@ -165,6 +212,8 @@ static int open_largest(struct lmdb_kv *kv, const struct kv_lmdb_options *option
 		map_bytes /= 2;
 		rc = open_env(kv, options, map_bytes);
 	}
+	if (rc == MDB_INVALID)
+		return explain_invalid(kv, error);
 	return rc == 0 ? 0 : lmdb_failed(kv, rc, "open", error);
 }
 

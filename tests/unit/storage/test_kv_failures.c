@@ -146,6 +146,28 @@ static void a_file_that_is_no_store_is_damage(void **state)
 	}
 }
 
+static void a_file_of_lmdb_1_0_is_not_reported_as_corrupt(void **state)
+{
+	/* The start of a file that LMDB 1.0.2 wrote on x86-64: page header, magic number, format version. */
+	static const uint8_t header[32] = {[18] = 8, [24] = 0xde, 0xc0, 0xef, 0xbe, 3};
+	struct feed_place place;
+	struct error error;
+	struct kv *kv;
+	char path[96];
+
+	(void)state;
+	feed_place_init(&place, false);
+	const struct kv_lmdb_options options = {.path = place.path, .create = true};
+
+	kv_close(feed_kv(&place));
+	data_path(&place, path);
+	for (size_t i = 0; i < sizeof header; i++)
+		overwrite(path, (off_t)i, header[i]);
+	assert_int_equal(kv_lmdb_open(&kv, &options, &error), -ELIBBAD);
+	assert_non_null(strstr(error.message, "LMDB 1.0"));
+	feed_place_close(&place);
+}
+
 static void places_that_cannot_hold_a_store_are_refused(void **state)
 {
 	static char too_long[4200];
@@ -235,6 +257,7 @@ static void more_readers_than_there_is_room_for_are_told(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_file_of_lmdb_1_0_is_not_reported_as_corrupt),
 		cmocka_unit_test(places_that_cannot_hold_a_store_are_refused),
 		cmocka_unit_test(a_file_that_is_no_store_is_damage),
 		cmocka_unit_test(more_readers_than_there_is_room_for_are_told),
