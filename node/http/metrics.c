@@ -177,7 +177,6 @@ static void write_members(struct buffer *into, struct node *node)
 static void write_consumers(struct buffer *into, const struct survey_found *found)
 {
 	const struct survey_consumer *consumers = (const void *)found->consumers.data;
-	int64_t now_ns = clock_realtime_ns();
 
 	begin(into, "annal_consumer_lag_positions", "gauge",
 	      "from a consumer's checkpoint to the last event; only on the leader");
@@ -190,12 +189,10 @@ static void write_consumers(struct buffer *into, const struct survey_found *foun
 	begin(into, "annal_consumer_lag_seconds", "gauge",
 	      "since the first event behind a consumer's checkpoint was stored; 0: there is none");
 	for (uint32_t i = 0; i < found->count; i++) {
-		int64_t lag_ns = consumers[i].since_ns > 0 ? now_ns - consumers[i].since_ns : 0;
-
 		line(into, "annal_consumer_lag_seconds");
 		write_label(into, "consumer",
 			    span_of(found->names.data + consumers[i].offset, consumers[i].size));
-		line(into, " %.3f\n", lag_ns > 0 ? (double)lag_ns / 1e9 : 0);
+		line(into, " %.3f\n", (double)consumers[i].lag_ns / 1e9);
 	}
 	gauge(into, "annal_consumers_left_out",
 	      "consumers whose lag is not told: there are too many", found->left_out);
@@ -219,7 +216,9 @@ static void write_survey(struct buffer *into, struct node *node)
 	gauge(into, "process_virtual_memory_bytes", "address space, mostly that of the tables",
 	      (double)found->address_bytes);
 	gauge(into, "process_open_fds", "open files and connections", (double)found->open_files);
-	write_consumers(into, found);
+	/* An outdated lag could raise or hide an alert, so it is left out. */
+	if (clock_monotonic_ms() - found->begun_ms < SURVEY_MS)
+		write_consumers(into, found);
 }
 
 /* ---- this process ---- */

@@ -1,14 +1,14 @@
 /*
- * The figures of this node as Prometheus reads them (text format 0.0.4). Those that `stats` has, too, come from its table;
- * here are those with labels. Names are a contract. Nothing is looked up for it, so it is quick whatever the node does. Loop
- * thread.
+ * This node's metrics in the Prometheus text format 0.0.4: those of `stats`, and further ones with labels. The names are
+ * a public contract. Writing them does no I/O; it uses the last survey (node/operate/survey.h). Loop thread.
  */
 #ifndef NODE_HTTP_METRICS_H
 #define NODE_HTTP_METRICS_H
 
 #include "base/buffer.h"
 
-#define METRICS_TYPE "text/plain; version=0.0.4; charset=utf-8"
+#define METRICS_TYPE    "text/plain; version=0.0.4; charset=utf-8"
+#define METRICS_WAIT_MS 2000u /* how long a scrape waits for a new survey */
 
 struct node;
 

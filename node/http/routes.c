@@ -80,13 +80,20 @@ static void on_stats(struct http_exchange *exchange, bool failed, struct span an
 	http_exchange_reply(exchange, 200, METRICS_TYPE, &body, NULL);
 }
 
+/* If the survey takes longer than METRICS_WAIT_MS, `stats` responds without waiting for it. */
 static void serve_metrics(struct http_exchange *exchange, struct http_target target)
 {
-	static const uint8_t no_params[] = {0x80};
+	struct buffer params;
 
 	(void)target;
-	http_exchange_call(exchange, span_of_string("stats"), span_of(no_params, sizeof no_params),
-			   on_stats);
+	buffer_init(&params);
+	msgpack_write_map(&params, 2);
+	msgpack_write_string(&params, "fresh");
+	msgpack_write_bool(&params, true);
+	msgpack_write_string(&params, "timeout_ms");
+	msgpack_write_u64(&params, METRICS_WAIT_MS);
+	http_exchange_call(exchange, span_of_string("stats"), buffer_span(&params), on_stats);
+	buffer_close(&params);
 }
 
 static void on_subscribed(struct http_exchange *exchange, bool failed, struct span answer)

@@ -167,7 +167,7 @@ bool stats_metric_name(const struct stats_figure *figure, char name[STATS_METRIC
 	return true;
 }
 
-void method_stats(struct request *request)
+static void respond_with_stats(struct request *request)
 {
 	struct stats_figure figures[STATS_FIGURES];
 	struct buffer result;
@@ -182,6 +182,18 @@ void method_stats(struct request *request)
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
 	request_release(request);
+}
+
+void method_stats(struct request *request)
+{
+	bool fresh = false;
+
+	if (!request_arg_bool(request, "fresh", &fresh))
+		request_release(request);
+	else if (fresh)
+		survey_await(request->node->survey, request, respond_with_stats);
+	else
+		respond_with_stats(request);
 }
 
 void stats_print_markdown(struct buffer *into)

@@ -6,6 +6,7 @@
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"
 #include "node/core/core.h"
+#include "node/request/request.h"
 #include "storage/format/record.h"
 #include "storage/format/system_record.h"
 #include <dirent.h>
@@ -13,12 +14,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+struct survey_waiter {
+	struct request *request;
+	void (*respond)(struct request *request);
+	uint64_t round; /* the survey that it waits for */
+	struct survey_waiter *next, **link;
+};
+
 struct survey {
 	struct node *node;
 	struct work work;
 	struct node_post post;
 	bool working, with_consumers;
-	int64_t begun_ms; /* 0: never */
+	uint64_t round; /* surveys started so far */
+	struct survey_waiter *waiters;
 	struct survey_found found;
 	struct survey_found next; /* the worker's, while it works */
 };
@@ -109,11 +118,15 @@ static void add_consumer(struct store *store, struct survey_found *found, struct
 	struct survey_consumer consumer = {.offset = (uint32_t)found->names.size,
 					   .size = (uint32_t)name.size};
 
-	if (last > checkpoint.position)
-		consumer.since_ns = first_unseen(store, checkpoint.position);
-	if (consumer.since_ns !=
-	    0) /* else the events since then were deleted, or are past their retention */
+	int64_t since_ns =
+		last > checkpoint.position ? first_unseen(store, checkpoint.position) : 0;
+	int64_t now_ns = clock_realtime_ns();
+
+	/* Later events that were deleted or have expired are no lag. */
+	if (since_ns != 0) {
 		consumer.positions = last - checkpoint.position;
+		consumer.lag_ns = now_ns > since_ns ? now_ns - since_ns : 0;
+	}
 	buffer_append_span(&found->names, name);
 	buffer_append(&found->consumers, &consumer, sizeof consumer);
 	found->count++;
@@ -166,29 +179,90 @@ static void clear(struct survey_found *found)
 	*found = (struct survey_found){0};
 }
 
+static void start(struct survey *survey)
+{
+	struct node *node = survey->node;
+
+	survey->working = true;
+	survey->round++;
+	survey->next.begun_ms = clock_monotonic_ms();
+	survey->with_consumers = node_replica_status(node)->role == REPLICA_LEADER;
+	workers_submit(node->workers, &survey->work);
+}
+
+static void end_wait(struct request *request)
+{
+	struct survey_waiter *waiter = request->handler;
+	void (*respond)(struct request * request) = waiter->respond;
+
+	*waiter->link = waiter->next;
+	if (waiter->next != NULL)
+		waiter->next->link = waiter->link;
+	memory_free(waiter);
+	request->handler = NULL;
+	request->ended = NULL;
+	if (request->answered)
+		request_release(request);
+	else
+		respond(request);
+}
+
+/* Returns a waiter that the last survey satisfies, or NULL. A stopping node starts no further survey. */
+static struct survey_waiter *find_satisfied(const struct survey *survey)
+{
+	struct survey_waiter *waiter = survey->waiters;
+
+	while (waiter != NULL && waiter->round > survey->round && !survey->node->stopping)
+		waiter = waiter->next;
+	return waiter;
+}
+
 static void on_found(struct node_post *post)
 {
 	struct survey *survey = CONTAINER_OF(post, struct survey, post);
+	struct survey_waiter *waiter;
 
 	clear(&survey->found);
 	survey->found = survey->next;
 	survey->next = (struct survey_found){0};
+	while ((waiter = find_satisfied(survey)) != NULL)
+		end_wait(waiter->request);
 	survey->working = false;
+	if (survey->waiters != NULL)
+		start(survey);
 }
 
 const struct survey_found *survey_get(struct survey *survey)
 {
-	struct node *node = survey->node;
-	int64_t now_ms = clock_monotonic_ms();
-	bool due = survey->begun_ms == 0 || now_ms - survey->begun_ms >= SURVEY_MS;
+	const struct survey_found *found = &survey->found;
+	bool due = !found->known || clock_monotonic_ms() - found->begun_ms >= SURVEY_MS;
 
-	if (due && !survey->working && !node->stopping) {
-		survey->working = true;
-		survey->begun_ms = now_ms;
-		survey->with_consumers = node_replica_status(node)->role == REPLICA_LEADER;
-		workers_submit(node->workers, &survey->work);
+	if (due && !survey->working && !survey->node->stopping)
+		start(survey);
+	return found;
+}
+
+void survey_await(struct survey *survey, struct request *request,
+		  void (*respond)(struct request *request))
+{
+	if (survey->node->stopping) {
+		respond(request);
+		return;
 	}
-	return &survey->found;
+	struct survey_waiter *waiter = memory_zeroed(1, sizeof *waiter);
+
+	*waiter = (struct survey_waiter){.request = request,
+					 .respond = respond,
+					 .round = survey->round + 1,
+					 .next = survey->waiters,
+					 .link = &survey->waiters};
+	if (waiter->next != NULL)
+		waiter->next->link = &waiter->next;
+	survey->waiters = waiter;
+	request->handler = waiter;
+	request->ended = end_wait;
+	if (!survey->working)
+		start(survey);
 }
 
 struct survey *survey_new(struct node *node)
@@ -203,7 +277,7 @@ struct survey *survey_new(struct node *node)
 
 void survey_free(struct survey *survey)
 {
-	ASSERT(!survey->working);
+	ASSERT(!survey->working && survey->waiters == NULL);
 	clear(&survey->found);
 	memory_free(survey);
 }

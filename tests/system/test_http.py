@@ -468,7 +468,7 @@ class HealthTest(ClusterCase):
 
 
 class MetricsTest(ClusterCase):
-    LINE = re.compile(r'([a-z_]+)(\{(?:[a-z_]+="(?:[^"\\\\]|\\\\.)*",?)+\})? [-+.e0-9]+')
+    LINE = re.compile(r'([a-z_]+)(\{(?:[a-z_]+="(?:[^"\\]|\\.)*",?)+\})? [-+.e0-9]+')
 
     def read(self) -> dict[str, float]:
         status, text = get(self.address, "/metrics")
