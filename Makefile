@@ -184,6 +184,7 @@ deps-build:
 	@$(MAKE) --no-print-directory libraft
 deps-test:
 	@cluster/install-packages.sh $(PACKAGES_BUILD) $(PACKAGES_TEST)
+	@tests/system/fetch-nginx.sh build/nginx
 	@$(MAKE) --no-print-directory libraft lint-tools
 
 # ---- the commands of the README ----
