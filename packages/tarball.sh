@@ -11,13 +11,12 @@ rm -rf "$tree"
 mkdir -p "$tree/bin" "$tree/man" "$tree/systemd"
 install -s "$programs/annald" "$programs/annal" "$tree/bin"
 packages/man.sh "$programs" "$tree/man"
-cp packages/annald.conf packages/annal.bash LICENSE "$tree"
+cp packages/annald.conf packages/annal.bash cluster/nginx.conf LICENSE "$tree"
 cp packages/tarball.md "$tree/README.md"
 for unit in annald.service annal-backup.service annal-backup.timer; do
 	sed 's|@PREFIX@|/usr/local|' "cluster/$unit" >"$tree/systemd/$unit"
 done
-packages/notices.sh libraft-dev libuv1-dev liblmdb-dev liblz4-dev libjansson-dev libxxhash-dev libzstd-dev zlib1g-dev \
-	>"$tree/THIRD-PARTY"
+packages/notices.sh libuv1-dev liblmdb-dev liblz4-dev libjansson-dev libxxhash-dev libzstd-dev zlib1g-dev >"$tree/THIRD-PARTY"
 tar --owner=0 --group=0 --sort=name -C "$into" -czf "$into/$name.tar.gz" "$name"
 rm -rf "$tree"
 echo "$into/$name.tar.gz"

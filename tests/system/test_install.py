@@ -4,9 +4,11 @@ import glob
 import json
 import os
 import pwd
+import re
 import resource
 import shutil
 import subprocess
+import tarfile
 import tempfile
 import time
 import unittest
@@ -122,6 +124,17 @@ class InstallTest(unittest.TestCase):
         )
         about = [line for line in done.stderr.splitlines() if "annal" in line]
         self.assertEqual((done.returncode, about), (0, []), done.stderr)
+
+    def test_the_tarball_has_the_notices_of_all_code_inside(self):
+        with tempfile.TemporaryDirectory() as folder:
+            command = [os.path.join(ROOT, "packages/tarball.sh"), "0", os.path.join(self.prefix, "bin"), folder]
+            with tarfile.open(subprocess.check_output(command, text=True).strip()) as archive:
+                name = next(name for name in archive.getnames() if name.endswith("/THIRD-PARTY"))
+                notices = archive.extractfile(name).read().decode()
+        sections = set(re.findall(r"^==== (.*) ====$", notices, re.M))
+        # d3-color is imported only by other d3 modules.
+        expected = {"libraft", "libhttp-parser", "liblmdb", "node-preact", "node-d3-scale", "node-d3-color"}
+        self.assertLessEqual(expected | set(re.findall(r"common-licenses/([\w.-]*\w)", notices)), sections)
 
     def test_the_journal_shows_why_a_start_was_refused_among_the_errors(self):
         with tempfile.TemporaryFile("w+") as journal:
