@@ -13,7 +13,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = os.path.join(HERE, "annal", "_client.py")
 TARGET = os.path.join(HERE, "annal", "_client_blocking.py")
 
-HEAD = '''"""Client: AsyncClient for programs that wait. Written by generate.py, from _client.py."""
+HEAD = '''"""Client, the blocking counterpart of AsyncClient. Generated from _client.py by generate.py."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CLASS = '''
 
 class Client:
     """
-    A client of a store, for any number of threads. Connections are made when they are needed.
+    A blocking client that is safe to share between threads. It opens connections on demand.
 
     {more}
     """

@@ -1,4 +1,4 @@
-"""Client of annal, a replicated event store: connect() gives a Client; AsyncClient has the same names."""
+"""The Python client for annal, a replicated event store. Use connect(), or AsyncClient with asyncio."""
 
 from __future__ import annotations
 
@@ -56,8 +56,10 @@ __version__ = "0.1.0"
 
 
 def connect(url: str | None = None, *, upcast: Mapping[str, Upcast] = {}) -> Client:
-    """A client of the store at `url`: annal://HOST:PORT,… Without one that of ANNAL_URL, else of this machine.
-    `upcast`: by the type of an event, what makes data of an earlier form into that of today."""
+    """Return a client for the cluster at `url`, such as annal://HOST:PORT,…
+
+    The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast` maps event types to functions that
+    convert old data to its current form."""
     return Client(url, upcast=upcast)
 
 

@@ -1,4 +1,4 @@
-"""Client: AsyncClient for programs that wait. Written by generate.py, from _client.py."""
+"""Client, the blocking counterpart of AsyncClient. Generated from _client.py by generate.py."""
 
 from __future__ import annotations
 
@@ -30,17 +30,16 @@ from ._query import Names, Query
 
 class Client:
     """
-    A client of a store, for any number of threads. Connections are made when they are needed.
+    A blocking client that is safe to share between threads. It opens connections on demand.
 
-    Every call ends by its deadline: `timeout` in seconds, 5 unless the address says otherwise. Until then it is tried
-    again on other nodes when that is safe. Events keep their ids, so none is stored twice. Reads see what this client
-    has written.
+    Every call has a deadline: `timeout` in seconds, by default 5 or the value in the URL. Until then, the client
+    retries on other nodes when that is safe. Events keep their IDs across retries, so none is stored twice. Reads
+    include this client's earlier writes.
     """
 
     def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = {}) -> None:
-        """`url` is annal://HOST:PORT,…; without it ANNAL_URL is taken, else the ports 7001 to 7003 of this machine.
-        `upcast` has a function for each type of event whose data has changed its form: from the old form to the
-        new."""
+        """`url` is annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast`
+        maps event types to functions that convert old data to its current form."""
         self._client = AsyncClient(url, upcast=upcast, _io=BlockingIo)
 
     def __enter__(self) -> Client:
@@ -52,17 +51,17 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Close all connections. Calls and subscriptions that are under way end."""
+        """Close all connections, ending any calls and subscriptions in progress."""
         run(self._client.close())
 
     @property
     def position(self) -> int:
-        """The highest position that this client has seen. Another client that is given it by observe() reads
-        everything up to there."""
+        """The highest position that this client has seen. Pass it to another client's observe() to let that client read
+        this one's writes."""
         return self._client.position
 
     def observe(self, position: int) -> None:
-        """Reads see everything up to that position from now on."""
+        """Make later reads include everything up to this position."""
         self._client.observe(position)
 
     def call(
@@ -74,9 +73,9 @@ class Client:
         needs: str = "",
         timeout: float | None = None,
     ) -> Any:
-        """Call any method of docs/reference/protocol.md. Say `write` when it changes something: then it is not sent
-        again while its outcome is unknown. `needs` names a feature: a node that does not tell it in `hello` is not sent
-        the call."""
+        """Call any method of docs/reference/protocol.md. Set `write` if it changes anything, so that it is not retried
+        after an unknown outcome. `needs` names a feature that the node must list in `hello`; otherwise the call is not
+        sent."""
         return run(self._client.call(method, params, write=write, needs=needs, timeout=timeout))
 
     def append(
@@ -87,27 +86,30 @@ class Client:
         checkpoint: Checkpoint | None = None,
         timeout: float | None = None,
     ) -> Appended:
-        """Append all of these events in one atomic step, or none of them.
+        """Append the events atomically.
 
-        `expect` is what the stream must be: its version, "no_stream" or "stream_exists". For several streams it is
-        {stream: version}; streams that are not written may be among them. Otherwise WrongExpectedVersion is raised.
-        `condition` is a query, or Condition(query, after): ConditionFailed is raised when an event matches it.
-        `checkpoint` is stored in the same step."""
+        `expect` is the stream's expected version: a number, "no_stream" or "stream_exists". For several streams, pass
+        {stream: version}, which may include streams that are not written. A mismatch raises WrongExpectedVersion.
+
+        `condition` is a query or Condition(query, after). If any event matches, ConditionFailed is raised. `checkpoint`
+        is stored atomically with the events."""
         return run(
             self._client.append(*events, expect=expect, condition=condition, checkpoint=checkpoint, timeout=timeout)
         )
 
     def unique(self, tags: Names, *events: NewEvents, timeout: float | None = None) -> Appended:
-        """Append events with a tag that no event has yet: `unique("email:a@b.example", new(…))`. The tag is added to
-        the events. When an event has it already, ConditionFailed is raised with that event."""
+        """Append events with a tag that no event has yet, such as "email:ada@example.org". The tag is added to the
+        events. If it is taken, ConditionFailed is raised with the event that has it."""
         return run(self._client.unique(tags, *events, timeout=timeout))
 
     def decide(
         self, query: Query, decision: Callable[[list[Event]], Made], *, timeout: float | None = None
     ) -> Appended | None:
-        """Read the events that match, pass them to `decision`, and append the events that it returns, on condition
-        that no new event matches. When one does, `decision` is called again with it; ConditionFailed is raised when
-        the time is over. Returns None when `decision` returned no event."""
+        """Read the matching events, pass them to `decision`, and append its result on the condition that no new event
+        matches.
+
+        After a conflict, `decision` is called again with the new events included. ConditionFailed is raised if the
+        conflicts continue until the timeout. Returns None if `decision` returns no event."""
         return run(self._client.decide(query, decision, timeout=timeout))
 
     def update(
@@ -121,12 +123,12 @@ class Client:
         snapshot_type: str = "",
         timeout: float | None = None,
     ) -> Appended | None:
-        """Like decide(), for one stream: `fold` makes a state of its events, `decision` makes new events of the
-        state, and they are appended on condition that the stream has not changed. Events of other streams may be
-        among them.
+        """Like decide(), for one stream. `fold` computes the state from the stream's events, and `decision` returns new
+        events for that state. They are appended on the condition that the stream has not changed, and may include
+        events for other streams.
 
-        With `snapshot_every` the state is stored as JSON after so many events, and the next update begins there.
-        Change `snapshot_type` whenever you change `fold`: snapshots of another type are not used."""
+        With `snapshot_every`, the state is stored as a JSON snapshot after that many events, and later updates start
+        from it. Change `snapshot_type` whenever you change `fold`; snapshots of other types are ignored."""
         return run(
             self._client.update(
                 stream,
@@ -152,11 +154,13 @@ class Client:
         consistency: Consistency | None = None,
         timeout: float | None = None,
     ) -> Iterator[Event]:
-        """The events of a stream, of a query, or all. Only those behind `after`, up to and with `to`: versions for a
-        stream, positions otherwise. A stream that does not exist has no events. `timeout` holds for each page.
+        """Iterate over the events of a stream, a query, or the whole log.
 
-        With `marks`, `event.erased` tells which events were erased; `skip_erased` leaves them out, but not of a
-        stream, which has all its versions."""
+        `after` (exclusive) and `to` (inclusive) are versions for a stream, and positions otherwise. A stream that does
+        not exist yields no events. `timeout` applies to each page.
+
+        With `marks`, `event.erased` identifies erased events. `skip_erased` omits them, but is not available for a
+        stream."""
         return iterate(
             self._client.read(
                 what,
@@ -180,41 +184,43 @@ class Client:
         version: int | None = None,
         timeout: float | None = None,
     ) -> Event:
-        """One event, by its position, its id, or stream and version; else NotFound."""
+        """Return one event by position, by ID, or by stream and version. Raises NotFound if there is none."""
         return run(self._client.event(position=position, id=id, stream=stream, version=version, timeout=timeout))
 
     def count(self, query: Query | None = None, *, timeout: float | None = None) -> int:
-        """How many events match."""
+        """Return the number of matching events."""
         return run(self._client.count(query, timeout=timeout))
 
     def head(self, *, timeout: float | None = None) -> int:
-        """The last position of the store at this moment. follow(…, after=head()) gives only new events."""
+        """Return the store's last position. Use follow(…, after=head()) to receive only new events."""
         return run(self._client.head(timeout=timeout))
 
     def position_at(self, time: int | datetime, *, timeout: float | None = None) -> int:
-        """The first position that is not before that time; a number is in nanoseconds since 1970 UTC."""
+        """Return the first position at or after a time. A number means nanoseconds since the Unix epoch."""
         return run(self._client.position_at(time, timeout=timeout))
 
     def stream_info(self, stream: str, *, timeout: float | None = None) -> StreamInfo:
-        """Versions, count and times of a stream; StreamNotFound for one that never existed."""
+        """Return a stream's versions, event count and timestamps. Raises StreamNotFound if it has never existed."""
         return run(self._client.stream_info(stream, timeout=timeout))
 
     def stream_truncate(
         self, stream: str, before: int, *, expect: int | None = None, timeout: float | None = None
     ) -> int:
-        """Events before that version go, for everybody. The first version that is left."""
+        """Permanently delete the events before a version. Returns the first remaining version."""
         return run(self._client.stream_truncate(stream, before, expect=expect, timeout=timeout))
 
     def stream_delete(self, stream: str, *, expect: int | None = None, timeout: float | None = None) -> int:
-        """All events of a stream go, until `stream_undelete` or a new event with the next version. Its version."""
+        """Soft-delete a stream. It can be undeleted until an append recreates it or the undelete period ends. Returns
+        its version."""
         return run(self._client.stream_delete(stream, expect=expect, timeout=timeout))
 
     def stream_undelete(self, stream: str, *, timeout: float | None = None) -> int:
-        """Bring a deleted stream back; NotFound when it is not deleted, or was too long ago. Its version."""
+        """Restore a deleted stream and return its version. Raises NotFound if it is not deleted or can no longer be
+        restored."""
         return run(self._client.stream_undelete(stream, timeout=timeout))
 
     def stream_tombstone(self, stream: str, *, expect: int | None = None, timeout: float | None = None) -> int:
-        """All events of a stream go for good, and nobody can append to it any more. Its version."""
+        """Permanently delete a stream and reject all future appends to it. Returns its version."""
         return run(self._client.stream_tombstone(stream, expect=expect, timeout=timeout))
 
     def retention_put(
@@ -227,9 +233,9 @@ class Client:
         if_revision: int | None = None,
         timeout: float | None = None,
     ) -> int:
-        """Keep only events that are not older than so many seconds, and only the last so many: of a stream, or of
-        each stream of a category. What is said of a stream counts before what is said of its category, value by value;
-        None says nothing. WrongExpectedVersion when it is not at `if_revision`. The new revision."""
+        """Set the retention policy of a stream, or of each stream in a category. A stream's policy overrides its
+        category's, and a limit that is not set is inherited. Returns the new revision. Raises WrongExpectedVersion if
+        the policy is not at `if_revision`."""
         return run(
             self._client.retention_put(
                 stream,
@@ -244,7 +250,7 @@ class Client:
     def retention_get(
         self, stream: str | None = None, *, category: str | None = None, timeout: float | None = None
     ) -> Retention:
-        """What is kept of a stream, or of the streams of a category that say nothing themselves."""
+        """Return the effective retention policy of a stream, or the policy of a category."""
         return run(self._client.retention_get(stream, category=category, timeout=timeout))
 
     def erase(
@@ -263,10 +269,11 @@ class Client:
         dry_run: bool = False,
         timeout: float | None = None,
     ) -> Erasure:
-        """Events lose their data, metadata and tags, or those of `fields`, on all nodes and for good: those that match
-        a query up to the position `until`, or those at `positions`, with `ids`, or with `versions` of `stream`. A dry
-        run only says which, and has an `until`. `replacement` is new data, as of an event. `timeout` is that of each of
-        the calls which a query may take."""
+        """Permanently remove the data, metadata and tags of events, or only `fields`, on all nodes.
+
+        Select the events by a query and `until`, by `positions`, by `ids`, or by `stream` and `versions`. A dry run
+        only reports them, and returns a value for `until`. `replacement` is new data for the events. A query can take
+        several requests, and `timeout` applies to each."""
         return run(
             self._client.erase(
                 query,
@@ -292,59 +299,60 @@ class Client:
         limit: int | None = None,
         timeout: float | None = None,
     ) -> list[ErasureStatus]:
-        """The last erasures, or one, and how far each node is: it is hidden there, then removed, then scrubbed."""
+        """Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed."""
         return run(self._client.erasures(erasure, before=before, limit=limit, timeout=timeout))
 
     def streams(
         self, prefix: str | None = None, *, category: str | None = None, deleted: bool = False
     ) -> Iterator[tuple[str, int]]:
-        """Names and versions of streams, by name; with `deleted` also of those that can be brought back."""
+        """Iterate over stream names and versions, by name. With `deleted`, include streams that can be undeleted."""
         return iterate(self._client.streams(prefix, category=category, deleted=deleted))
 
     def categories(self, prefix: str | None = None) -> Iterator[tuple[str, int]]:
-        """Names of categories and how many events they have."""
+        """Iterate over category names and their event counts."""
         return iterate(self._client.categories(prefix))
 
     def types(self, prefix: str | None = None) -> Iterator[tuple[str, int]]:
-        """Types of events and how many there are."""
+        """Iterate over event types and their event counts."""
         return iterate(self._client.types(prefix))
 
     def follow(
         self, what: None | str | Query = None, *, after: int = 0, life: bool = False, skip_erased: bool = False
     ) -> Iterator[Batch]:
-        """Batches of events behind `after`: first history, then new events as they come. When a node is lost, frozen
-        or removed, it goes on at another one without a gap or a repeat. Store `batch.position` together with what
-        you make of the batch, and pass it as `after` the next time. While nothing matches, batches without events
-        move it on. OtherStore is raised when the store was restored from a backup or made anew meanwhile.
+        """Subscribe to the events after `after`, and yield them in batches: first history, then new events.
 
-        With `life`, batches also tell when streams are truncated or deleted (`batch.life`), in order among the events.
-        With `skip_erased`, events that were erased before they come are left out. With either of them `after` is a
-        position for a stream, too."""
+        If a node fails, the subscription resumes on another one without gaps or repeats. Store `batch.position`
+        together with the results of the batch, and pass it as `after` to resume. Empty batches advance the position
+        while nothing matches. OtherStore is raised if the store is restored or recreated.
+
+        With `life`, batches also report lifecycle changes in `batch.life`, in order among the events. `skip_erased`
+        omits erased events. With either option, `after` is a position even for a stream."""
         return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased))
 
     def process(self, name: str, query: Query) -> Callable[[HandlerT], HandlerT]:
-        """Decorate a function that run() calls with each event that matches. It returns events to append, or None.
+        """Register the decorated function as a handler that run() calls for each matching event. It returns the events
+        to append, or None.
 
-        The events that it returns for one event are stored exactly once, however many programs run the process and
-        whatever fails. They are stored in one step with the checkpoint `name`, on condition that no other program was
-        ahead; where nodes know claims, one program works and the others wait. The function may be called again for an
-        event whose results were not stored, so what it does outside the store may happen twice. The new events get
-        their ids, correlation_id and causation_id from the event that caused them."""
+        Its results are stored exactly once, despite crashes and concurrent instances, because they are appended
+        atomically with the checkpoint `name`. One instance works while the others wait, if the nodes support claims.
+        The handler is called again for an event whose results were not stored, so external side effects can happen
+        twice. New events derive their IDs, correlation_id and causation_id from the handled event."""
         return self._client.process(name, query)
 
     def run(self, *names: str) -> None:
-        """Run the processes of these names, or all, until stop(). When one raises an error, all end, and it is
-        raised. Ctrl-C and SIGTERM end the program when the events in hand are done, a second time at once."""
+        """Run the named processes, or all of them, until stop() is called. If one raises an error, all stop and the
+        error is raised. Ctrl-C or SIGTERM ends the program after the current events; a second signal ends it
+        immediately."""
         run(self._client.run(*names))
 
     def stop(self) -> None:
-        """End run() when the events in hand are done. May be called from any thread and from signal handlers."""
+        """Make run() return after the current events. Safe to call from any thread and from signal handlers."""
         self._client.stop()
 
     def checkpoint_get(
         self, consumer: str, *, consistency: Consistency | None = None, timeout: float | None = None
     ) -> Checkpoint | None:
-        """How far a consumer has come; None when nothing is stored."""
+        """Return a consumer's checkpoint, or None if it has none."""
         return run(self._client.checkpoint_get(consumer, consistency=consistency, timeout=timeout))
 
     def checkpoint_put(
@@ -356,46 +364,46 @@ class Client:
         if_position: int | None = None,
         timeout: float | None = None,
     ) -> None:
-        """Store how far a consumer has come. CheckpointConflict when the stored position is not `if_position`, or
-        has a higher epoch."""
+        """Store a consumer's position. Raises CheckpointConflict if the stored position is not `if_position`, or the
+        stored epoch is higher."""
         run(self._client.checkpoint_put(consumer, position, epoch=epoch, if_position=if_position, timeout=timeout))
 
     def checkpoint_advance(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
-        """Store how far a consumer has come, unless a higher position is stored. Returns the stored position. Any
-        node can do it: it is a checkpoint_get and a checkpoint_put with `if_position`."""
+        """Store a consumer's position unless a higher one is stored. Returns the stored position. It uses a read and a
+        compare-and-set, so it works with every server version."""
         return run(self._client.checkpoint_advance(consumer, position, timeout=timeout))
 
     def checkpoint_wait(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
-        """Wait until a consumer has come to that position: then its read model shows what was written there. Returns
-        how far it is. Timeout is raised when it does not come in time. Nodes without the feature `checkpoint_wait`
-        are asked every 20 ms."""
+        """Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns
+        the checkpoint's position, or raises Timeout. Nodes without the `checkpoint_wait` feature are polled every 20
+        ms."""
         return run(self._client.checkpoint_wait(consumer, position, timeout=timeout))
 
     def checkpoint_delete(self, consumer: str, *, timeout: float | None = None) -> None:
-        """Forget how far a consumer has come; NotFound when nothing is stored."""
+        """Delete a consumer's checkpoint. Raises NotFound if it has none."""
         run(self._client.checkpoint_delete(consumer, timeout=timeout))
 
     def checkpoints(self, prefix: str | None = None) -> Iterator[Checkpoint]:
-        """All that are stored, by consumer."""
+        """Iterate over the stored checkpoints, by consumer name."""
         return iterate(self._client.checkpoints(prefix))
 
     def load(self, stream: str, *, marks: bool = False, timeout: float | None = None) -> Loaded:
-        """The last snapshot of a stream and the events behind it. With `marks`, `event.erased` tells which of them were
-        erased."""
+        """Return a stream's latest snapshot and the events after it. With `marks`, `event.erased` identifies erased
+        events."""
         return run(self._client.load(stream, marks=marks, timeout=timeout))
 
     def snapshot_put(
         self, stream: str, version: int, data: Any, type: str = "", *, timeout: float | None = None
     ) -> None:
-        """Store what was made of the first `version` events of a stream: bytes, or anything that JSON has."""
+        """Store a stream's state as of `version`, as bytes or any JSON-serializable value."""
         run(self._client.snapshot_put(stream, version, data, type, timeout=timeout))
 
     def snapshot_get(
         self, stream: str, max_version: int | None = None, *, timeout: float | None = None
     ) -> Snapshot | None:
-        """The last snapshot, of those with a version of at most `max_version`; None when there is none."""
+        """Return the latest snapshot with a version up to `max_version`, or None if there is none."""
         return run(self._client.snapshot_get(stream, max_version, timeout=timeout))
 
     def snapshot_delete(self, stream: str, *, timeout: float | None = None) -> None:
-        """Delete all snapshots of a stream; NotFound when it has none."""
+        """Delete all snapshots of a stream. Raises NotFound if it has none."""
         run(self._client.snapshot_delete(stream, timeout=timeout))

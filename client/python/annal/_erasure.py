@@ -1,4 +1,4 @@
-"""Erasures: what was erased, and how far the nodes are with it."""
+"""The results and status of erasures."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from uuid import UUID
 
 
 class Erasure(NamedTuple):
-    """What was erased, or would be, after a dry run."""
+    """What was erased, or what a dry run would erase."""
 
     erasures: tuple[int, ...]
     """Their numbers: of several for a query that matches thousands of events, of none after a dry run."""
@@ -27,7 +27,7 @@ class Erasure(NamedTuple):
 
 
 class ErasureNode(NamedTuple):
-    """How far a node is with an erasure; None: it has not answered."""
+    """One node's progress with an erasure. The fields are None if the node did not respond."""
 
     id: int
     hidden: bool | None
@@ -58,7 +58,7 @@ def _names(answers: Sequence[Mapping[str, Any]], kind: str) -> tuple[str, ...]:
 
 
 def read_erasure(answers: Sequence[Mapping[str, Any]]) -> Erasure:
-    """Of all the calls that a query took."""
+    """Combine the responses to all requests of one erase() call."""
     missing = [UUID(bytes=each) if isinstance(each, bytes) else each for each in answers[0].get("missing", ())]
     return Erasure(
         tuple(answer["erasure"] for answer in answers if answer["erasure"] is not None),

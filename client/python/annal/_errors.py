@@ -1,4 +1,4 @@
-"""What can go wrong, as classes. `code` is the name on the wire; `fields` has all that the node said."""
+"""The error classes. `code` is the protocol's error code, and `fields` holds all fields of the node's error."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 class Violation(NamedTuple):
-    """One expectation that failed."""
+    """An expectation that failed."""
 
     stream: str
     expected: int | str
@@ -21,7 +21,7 @@ class Violation(NamedTuple):
 
 
 class AnnalError(Exception):
-    """Any error of a node or of this client."""
+    """The base class of all errors from a node or from this client."""
 
     code = "ERROR"
     outcome_unknown = False
@@ -47,7 +47,7 @@ class AnnalError(Exception):
 
 
 class InvalidArgument(AnnalError, ValueError):
-    """The request is malformed; nothing happened. `argument` is a path: "events[2].type"."""
+    """The request is invalid and had no effect. `argument` is a path, such as "events[2].type"."""
 
     code = "INVALID_ARGUMENT"
 
@@ -57,25 +57,25 @@ class InvalidArgument(AnnalError, ValueError):
 
 
 class TooLarge(AnnalError, ValueError):
-    """An event, an append or a message is over its limit; nothing happened."""
+    """An event, append or message exceeds its size limit. Nothing was written."""
 
     code = "TOO_LARGE"
 
 
 class Unsupported(AnnalError):
-    """The node does not know what was asked for; nothing was sent."""
+    """The node does not support this feature. The request was not sent."""
 
     code = "UNSUPPORTED"
 
 
 class Refused(AnnalError):
-    """A write was decided against; nothing was written."""
+    """The base class of rejected writes. Nothing was written."""
 
     code = "REFUSED"
 
 
 class WrongExpectedVersion(Refused):
-    """A stream was not as expected. `violations` has all that failed, `events` what you have not seen."""
+    """A stream is not at the expected version. `violations` lists the mismatches, and `events` the unseen events."""
 
     code = "WRONG_EXPECTED_VERSION"
 
@@ -88,13 +88,13 @@ class WrongExpectedVersion(Refused):
 
 
 class ConditionFailed(Refused):
-    """An event matches that must not be there: at `position`, first of `events`."""
+    """An event matches the append's condition. It is at `position`, and is the first of `events`."""
 
     code = "CONDITION_FAILED"
 
     @property
     def index(self) -> int:
-        """Which of the conditions."""
+        """The index of the condition that failed."""
         return self._int("index")
 
     @property
@@ -103,13 +103,13 @@ class ConditionFailed(Refused):
 
 
 class EventIdConflict(Refused):
-    """Some ids of this append are in the store, but not all, or in another order or stream."""
+    """Only some of the append's IDs are already stored, or they are stored in another order or stream."""
 
     code = "EVENT_ID_CONFLICT"
 
 
 class CheckpointConflict(Refused):
-    """The stored checkpoint is not the expected one, or has a higher epoch."""
+    """The stored checkpoint is not at the expected position, or has a higher epoch."""
 
     code = "CHECKPOINT_CONFLICT"
 
@@ -127,19 +127,19 @@ class CheckpointConflict(Refused):
 
 
 class ClaimHeld(Refused):
-    """Another one processes this consumer's events."""
+    """Another process has claimed this consumer."""
 
     code = "CLAIM_HELD"
 
 
 class Unauthenticated(AnnalError, PermissionError):
-    """Nobody has logged in, or the user, password or token in the address is not right, or not any more."""
+    """The URL has no credentials, or they are no longer valid."""
 
     code = "UNAUTHENTICATED"
 
 
 class AccessDenied(AnnalError, PermissionError):
-    """Who has logged in lacks the grant `needs`, for that stream or consumer if one is named."""
+    """The caller lacks the grant `needs` for the named stream or consumer."""
 
     code = "ACCESS_DENIED"
 
@@ -157,7 +157,7 @@ class AccessDenied(AnnalError, PermissionError):
 
 
 class NotFound(AnnalError, LookupError):
-    """There is no such event, checkpoint, snapshot, stream or node."""
+    """The event, checkpoint, snapshot, stream or node does not exist."""
 
     code = "NOT_FOUND"
 
@@ -175,7 +175,7 @@ class StreamDeleted(StreamNotFound):
 
 
 class Unavailable(AnnalError):
-    """No answer for now: try again later. See `outcome_unknown`."""
+    """The cluster is temporarily unavailable. Check `outcome_unknown`, and retry later."""
 
     code = "UNREACHABLE"
 
@@ -191,13 +191,13 @@ class Unavailable(AnnalError):
 
 
 class Timeout(Unavailable, TimeoutError):
-    """The deadline of the call has passed."""
+    """The call's deadline has passed."""
 
     code = "TIMEOUT"
 
 
 class NoLeader(Unavailable):
-    """The cluster has no leader: a majority is not there, or is voting."""
+    """The cluster has no leader, because a majority is unreachable or an election is in progress."""
 
     code = "NO_LEADER"
 
@@ -207,13 +207,13 @@ class Overloaded(Unavailable):
 
 
 class NotReady(Unavailable):
-    """No node had come to the position asked for in time."""
+    """No node reached the requested position in time."""
 
     code = "NOT_READY"
 
 
 class OtherStore(AnnalError):
-    """The store was restored from a backup or made anew: positions that were kept from before mean nothing."""
+    """The store was restored or recreated, so earlier positions are no longer valid."""
 
     code = "OTHER_STORE"
 
@@ -254,6 +254,6 @@ _CLASSES.update(
 
 
 def of_answer(fields: Mapping[str, Any], events: Sequence[Event] = ()) -> AnnalError:
-    """The error that a node answered."""
+    """Convert a node's error to an exception."""
     kind = _CLASSES.get(str(fields.get("code")), AnnalError)
     return kind(str(fields.get("message", fields.get("code"))), fields, events)

@@ -1,4 +1,4 @@
-"""Events as they are read and as they are appended, and the other small things that calls take and give."""
+"""Events, and the other types that calls accept and return."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def _plain(value: object) -> Any:
 
 
 def to_bytes(value: Any) -> bytes:
-    """Bytes as they are, None as no bytes, everything else as JSON."""
+    """Encode a payload: bytes are unchanged, None is empty, and anything else becomes JSON."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return bytes(value)
     if value is None:
@@ -59,7 +59,7 @@ def from_bytes(value: bytes, what: str) -> Any:
 
 
 class Event:
-    """An event of the store."""
+    """A stored event."""
 
     __slots__ = ("_data", "_erased", "_raw", "_upcast")
 
@@ -69,17 +69,17 @@ class Event:
 
     @property
     def position(self) -> int:
-        """Its place in the store: 1, 2, 3, … with gaps."""
+        """The event's position in the log: 1, 2, 3, … with gaps."""
         return self._raw[0]  # type: ignore[no-any-return]
 
     @property
     def version(self) -> int:
-        """Its place in its stream: 1, 2, 3, …"""
+        """The event's version in its stream: 1, 2, 3, …"""
         return self._raw[1]  # type: ignore[no-any-return]
 
     @property
     def created_ns(self) -> int:
-        """Nanoseconds since 1970 UTC."""
+        """The timestamp, in nanoseconds since the Unix epoch."""
         return self._raw[2]  # type: ignore[no-any-return]
 
     @property
@@ -96,7 +96,7 @@ class Event:
 
     @property
     def category(self) -> str:
-        """The name of the stream before the first "-"."""
+        """The part of the stream name before the first "-"."""
         return self.stream.partition("-")[0]
 
     @property
@@ -105,7 +105,7 @@ class Event:
 
     @property
     def data(self) -> Any:
-        """From JSON, and as the upcaster of its type makes it. None when it is empty."""
+        """The data, parsed as JSON and passed through the type's upcaster. None if it is empty."""
         try:
             return self._data
         except AttributeError:
@@ -116,12 +116,12 @@ class Event:
 
     @property
     def data_bytes(self) -> bytes:
-        """As stored."""
+        """The data as stored."""
         return self._raw[6]  # type: ignore[no-any-return]
 
     @property
     def metadata(self) -> Any:
-        """From JSON. None when it is empty."""
+        """The metadata, parsed as JSON. None if it is empty."""
         return from_bytes(self._raw[7], f"the metadata of {self!r}")
 
     @property
@@ -134,7 +134,7 @@ class Event:
 
     @property
     def erased(self) -> bool:
-        """It has lost what it said, by an erasure. Only reads with `marks` tell it."""
+        """Whether the event was erased. Only reads with `marks` set this."""
         try:
             return self._erased
         except AttributeError:
@@ -154,7 +154,7 @@ class Event:
 
 
 class Life(NamedTuple):
-    """Something was done to a stream, or to events."""
+    """A lifecycle notification: a stream was truncated, deleted, undeleted or tombstoned, or events were erased."""
 
     what: str
     """ "truncated", "deleted", "undeleted" or "tombstoned"; "erased": events have lost what they say."""
@@ -166,8 +166,8 @@ class Life(NamedTuple):
 
 
 class Batch(list[Event]):
-    """Events that came together, perhaps none. Store `position` with what you make of them: follow(…, after=position)
-    goes on behind them."""
+    """Zero or more events from a subscription. Store `position` together with their results, and resume with follow(…,
+    after=position)."""
 
     def __init__(self, events: Iterable[Event], position: int, live: bool, life: Life | None = None) -> None:
         super().__init__(events)
@@ -199,15 +199,15 @@ def to_nanoseconds(time: int | datetime, what: str) -> int:
 
 
 def new_id() -> UUID:
-    """A UUID of version 7: by time, then random."""
+    """Return a new time-ordered UUID (version 7)."""
     number = (time.time_ns() // 1_000_000) << 80 | int.from_bytes(os.urandom(10), "big")
     number = number & ~(0xF << 76) | 0x7 << 76
     return UUID(int=number & ~(0x3 << 62) | 0x2 << 62)
 
 
 class NewEvent:
-    """An event to append, made by new(). It gets its id when it is first appended, and keeps it: the same object
-    appended again is the same event, stored once."""
+    """An event to append, created by new(). It gets its ID when it is first appended, so appending the same object
+    again stores it only once."""
 
     __slots__ = ("_stream", "data", "id", "metadata", "tags", "type")
 
@@ -261,8 +261,10 @@ def new(
     metadata: Any = None,
     id: UUID | None = None,
 ) -> NewEvent:
-    """An event to append. `data` and `metadata` are bytes, or anything that JSON has. Who thinks in tags alone gives
-    None as `stream`: then it is that of the first tag ("course:7": "course-7"), without tags one of its own."""
+    """Create an event to append. `data` and `metadata` are bytes or JSON-serializable values.
+
+    If `stream` is None, the name is derived from the first tag ("course:7" becomes "course-7"). Without tags, the event
+    gets its own stream."""
     return NewEvent(stream, type, data, tags, metadata, id)
 
 
@@ -283,7 +285,7 @@ def event_list(events: None | NewEvents) -> list[NewEvent]:
 
 
 class Condition(NamedTuple):
-    """The append fails when an event behind `after` matches."""
+    """Fails an append if an event after the position `after` matches the query."""
 
     fail_if: Query
     after: int = 0
@@ -307,7 +309,7 @@ def condition_list(conditions: Conditions) -> list[dict[str, Any]]:
 
 
 class Appended(NamedTuple):
-    """Where the events are."""
+    """The result of an append."""
 
     first_position: int
     position: int
@@ -321,7 +323,7 @@ class Appended(NamedTuple):
 
     @property
     def version(self) -> int:
-        """Of the one stream that was written."""
+        """The new version of the stream, if only one was written."""
         if len(self.versions) != 1:
             raise ValueError(f"{len(self.versions)} streams were written: see versions")
         return next(iter(self.versions.values()))
@@ -331,7 +333,7 @@ class Appended(NamedTuple):
 
 
 class Checkpoint(NamedTuple):
-    """How far a consumer has come. In an append it is stored in the same step as the events."""
+    """A consumer's progress. As part of an append, it is stored atomically with the events."""
 
     consumer: str
     position: int
@@ -345,7 +347,7 @@ class Checkpoint(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """What was made of a stream up to a version."""
+    """The application's state for a stream, as of a version."""
 
     version: int
     type: str
@@ -357,7 +359,7 @@ class Snapshot(NamedTuple):
 
 
 class Loaded(NamedTuple):
-    """A stream as its last snapshot and the events behind it."""
+    """A stream's latest snapshot and the events after it."""
 
     snapshot: Snapshot | None
     events: list[Event]
@@ -366,7 +368,7 @@ class Loaded(NamedTuple):
 
 
 class Retention(NamedTuple):
-    """What is kept of a stream, or of each stream of a category; None: no bound."""
+    """The retention policy of a stream or category. None means no limit."""
 
     max_age_s: int | None
     max_count: int | None

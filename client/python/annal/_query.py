@@ -1,4 +1,4 @@
-"""Which events are meant: `query(types="OrderPlaced", tags=["customer:7"]) | query(categories="Invoice")`."""
+"""Event queries: `query(types="OrderPlaced", tags=["customer:7"]) | query(categories="Invoice")`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def name_list(names: Names, what: str) -> list[str]:
 
 
 class Query:
-    """Made by query(). `a | b` matches what either of them matches."""
+    """A query, created by query(). `a | b` matches the events that match either one."""
 
     __slots__ = ("_unset", "items")
 
@@ -71,8 +71,9 @@ def query(
     streams: Names | None = OMITTED,
     stream_prefix: str | None = OMITTED,
 ) -> Query:
-    """Events for which all of these hold: the type is one of `types`, all `tags` are on it, the category is one
-    of `categories`, the stream one of `streams`, its name begins with `stream_prefix`. Without any: all events."""
+    """Create a query for the events that satisfy all given arguments: the type is one of `types`, the event has all
+    `tags`, the category is one of `categories`, the stream is one of `streams`, and its name starts with
+    `stream_prefix`. Without arguments, the query matches all events."""
     parts = {"types": types, "tags": tags, "categories": categories, "streams": streams, "stream_prefix": stream_prefix}
     given = {name: names for name, names in parts.items() if names is not OMITTED}
     item: dict[str, Any] = {name: name_list(names, name) for name, names in given.items() if names is not None}

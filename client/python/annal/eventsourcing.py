@@ -1,15 +1,14 @@
-"""
-Applications of the framework eventsourcing keep their events in annal: PERSISTENCE_MODULE=annal.eventsourcing.
+"""The adapter for the eventsourcing framework. Enable it with PERSISTENCE_MODULE=annal.eventsourcing.
 
-    event of an aggregate     an event of the stream NAME-ID, where NAME is that of the application. Originator versions
-                              may begin at 0, versions at 1: version = originator version + 1
-    notification              an event of the category NAME; its id is its position, so ids have gaps
-    tracking of UPSTREAM      the checkpoint NAME/UPSTREAM, stored in one step with the events
-    snapshot                  a snapshot of the aggregate's stream
-    event with tags alone     an event of the stream NAME-TAG, TAG being its first one
+    aggregate event         an event in the stream NAME-ID, where NAME is the application's name;
+                            version = originator version + 1
+    notification            an event in the category NAME; its ID is its position, so IDs have gaps
+    tracking of UPSTREAM    the checkpoint NAME/UPSTREAM, stored atomically with the events
+    snapshot                a snapshot of the aggregate's stream
+    DCB event               an event in the stream NAME-TAG, where TAG is its first tag
 
-An insert is one append. It says which version each stream's first event must get, and which tracking it follows, so
-the store itself refuses what is taken.
+Each insert is one append. It carries the first version for each stream and the previous tracking position, so the
+store itself rejects conflicts.
 """
 
 from __future__ import annotations
@@ -81,7 +80,7 @@ def _reads_like_uuid(text: str) -> bool:
 
 
 class AnnalRecorder(es.Recorder):
-    """What all recorders of one application share."""
+    """The base class of an application's recorders."""
 
     def __init__(self, store: Client, name: str = "") -> None:
         self.store = store
@@ -116,8 +115,9 @@ class AnnalRecorder(es.Recorder):
         tracking: es.Tracking | None = None,
         first_versions: Mapping[str, int] = {},
     ) -> int:
-        """All in one step, or nothing. `first_versions` says of streams which version their first event must get.
-        Returns the position of the first event. A view that is a tracking recorder stores its state by this."""
+        """Store everything atomically, and return the position of the first event. `first_versions` maps streams to the
+        version that their first event must get. A view that is a tracking recorder stores its state through this
+        method."""
         writes, first = to_writes(events), dict(first_versions)
         for write in writes:  # what a stream gets later in this append is behind that
             if write["stream"] in first:
@@ -174,7 +174,7 @@ class AnnalTrackingRecorder(AnnalRecorder, es.TrackingRecorder):
         timeout: float = 1.0,
         interrupt: Interrupt | None = None,
     ) -> None:
-        """Ends as soon as it is tracked: the store says so."""
+        """Return as soon as the store reports that the notification is tracked."""
         deadline = monotonic() + timeout
         while notification_id is not None:
             left = max(deadline - monotonic(), 0.001)
@@ -237,7 +237,7 @@ class AnnalAggregateRecorder(AnnalRecorder, es.AggregateRecorder):
 
 
 class AnnalSnapshotRecorder(AnnalRecorder, es.AggregateRecorder):
-    """Snapshots may leave out versions. One that is taken again takes the place of the one before."""
+    """Stores snapshots. Versions may be skipped, and a second snapshot of a version replaces the first."""
 
     @_translated()
     def insert_events(self, stored_events: Sequence[es.StoredEvent], **kwargs: Any) -> Sequence[int] | None:
@@ -363,7 +363,7 @@ class AnnalSubscription(es.Subscription[AnnalApplicationRecorder]):
 
 
 class AnnalDCBRecorder(AnnalRecorder, DCBRecorder):
-    """The events of an application that thinks in tags: its name is their category."""
+    """Stores the tagged events of a DCB application, using the application's name as their category."""
 
     def _query(self, wanted: DCBQuery | None) -> Query:
         found = [
@@ -399,8 +399,9 @@ def _sequenced(event: Event) -> DCBSequencedEvent:
 
 
 class AnnalReadResponse(DCBReadResponse):
-    """Page by page. `head` is known from the first page on, and nothing behind it is read: what is decided on these
-    events can be appended on condition that nothing behind `head` matches. With a limit it is the last event read."""
+    """Reads events page by page. The first page fixes `head`, and nothing after it is read, so a decision can be
+    appended on the condition that nothing after `head` matches. With a limit, `head` is the position of the last event
+    read."""
 
     def __init__(self, store: Client, wanted: Query, after: int, limit: int | None) -> None:
         self._store = store
@@ -466,7 +467,7 @@ TClass = TypeVar("TClass", bound=AnnalRecorder)
 
 
 class AnnalFactory(es.InfrastructureFactory[AnnalTrackingRecorder], DCBInfrastructureFactory[AnnalTrackingRecorder]):
-    """ANNAL_URL is the address of the store; NAME_ANNAL_URL that for the application NAME alone."""
+    """Connects to ANNAL_URL, or to NAME_ANNAL_URL for the application called NAME."""
 
     def __init__(self, env: Environment | EnvType | None) -> None:
         super().__init__(env)

@@ -1,4 +1,4 @@
-"""A store for tests: `with annal.testing.node() as url: store = annal.connect(url)`."""
+"""A temporary store for tests: `with annal.testing.node() as url: store = annal.connect(url)`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PORTS = range(10000, 20000)
 
 
 def find_program(name: str = "annald") -> str:
-    """In ANNAL_BIN_DIR, else built in the repository that this file is in, else in the PATH."""
+    """Look for a program in ANNAL_BIN_DIR, then in this repository's build directory, then in PATH."""
     asked = os.environ.get("ANNAL_BIN_DIR")
     built = os.path.join(os.path.dirname(__file__), "..", "..", "..", "build", "release")
     path = os.path.join(asked or built, name)
@@ -90,8 +90,7 @@ def _running(command: list[str], folder: str, log: str) -> Iterator[subprocess.P
 
 @contextmanager
 def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
-    """The address of a new store of one node, which is gone afterwards with all that is in it. `settings`: of
-    annald, by name."""
+    """Start a single-node store, yield its URL, and delete it afterward. `settings` are annald settings."""
     program = find_program()
     folder = tempfile.mkdtemp(prefix="annal-testing-")
     client, peer = _free_addresses(2)

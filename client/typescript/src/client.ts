@@ -1,4 +1,4 @@
-/** What a client can do. */
+/** The Client class and its options. */
 
 import { inspect } from "node:util";
 import { parseAddress, urlOfEnvironment } from "./address.js";
@@ -74,75 +74,75 @@ const TIMEOUT_MS_MAX = 3_600_000; // as nodes have it
 const EXPECTATIONS: readonly unknown[] = ["any", "no_stream", "stream_exists"];
 const EACH = ["timeoutMs", "signal"];
 
-/** Of each call. */
+/** Options that every call accepts. */
 export interface Options {
-  /** When it ends at the latest, in milliseconds: 5000 unless the address says otherwise. */
+  /** The call's timeout in milliseconds. The default is 5000, or the value in the URL. */
   timeoutMs?: number | undefined;
   /**
-   * Ends it earlier. The promise is rejected with the signal's reason; whether a write has happened is unknown then:
-   * append the same event objects again, and they are stored once.
+   * Aborts the call, rejecting it with the signal's reason. The outcome of an aborted write is unknown. You can safely
+   * append the same event objects again.
    */
   signal?: AbortSignal | undefined;
 }
 
 /**
- * What a read must see. Without one: everything that this client has written or seen. "local": what the node has.
- * "linearizable": everything that was acknowledged to any client. A position: everything up to there.
+ * What a read must include. By default: everything that this client has written or seen. "local": whatever the node
+ * has. "linearizable": every write acknowledged to any client. A number: everything up to that position.
  */
 export type Consistency = "local" | "linearizable" | number;
 
 export interface AppendOptions<Events = AnyEvents> extends Options {
   /**
-   * What the stream must be: its version, "no_stream" or "stream_exists". For several streams { stream: version };
-   * streams that are not written may be among them. Otherwise WrongExpectedVersion is thrown.
+   * The stream's expected version: a number, "no_stream" or "stream_exists". For several streams, pass { stream:
+   * version }, which may include streams that are not written. A mismatch throws WrongExpectedVersion.
    */
   expect?: Expected | Readonly<Record<string, Expected>> | undefined;
-  /** ConditionFailed is thrown when an event matches. */
+  /** If any event matches this condition, the append throws ConditionFailed. */
   condition?: Condition<TypeOf<Events>> | readonly Condition<TypeOf<Events>>[] | undefined;
-  /** Stored in the same step. */
+  /** A checkpoint to store atomically with the events. */
   checkpoint?: NewCheckpoint | undefined;
 }
 
-/** Only what is behind `after`, up to and with `to`: versions for a stream, positions otherwise. */
+/** `after` (exclusive) and `to` (inclusive) are versions for a stream, and positions otherwise. */
 export interface ReadOptions extends Options {
   after?: number | undefined;
   to?: number | undefined;
   backward?: boolean | undefined;
   limit?: number | undefined;
-  /** Tell which events were erased: `event.erased`. */
+  /** Sets `event.erased` on erased events. */
   marks?: boolean | undefined;
-  /** Leave out events that were erased, but not of a stream, which has all its versions. */
+  /** Omits erased events. Not available when reading a stream. */
   skipErased?: boolean | undefined;
   consistency?: Consistency | undefined;
 }
 
 export interface CheckpointOptions extends Options {
   epoch?: number | undefined;
-  /** Store it only when this is the stored position; 0: none is stored. */
+  /** Stores the checkpoint only if this is the stored position. 0 means that none is stored. */
   ifPosition?: number | undefined;
 }
 
 export interface FollowOptions {
-  /** Where to go on: the `position` of the last batch that was handled. */
+  /** Where to resume: the `position` of the last batch handled. */
   after?: number | undefined;
-  /** Ends the loop. */
+  /** Ends the subscription. */
   signal?: AbortSignal | undefined;
   /**
-   * Tell when streams are truncated or deleted, too (`batch.life`), in order among the events. Then `after` is a position
-   * for a stream, too.
+   * Also reports lifecycle changes in `batch.life`, in order among the events. `after` is then a position even for a
+   * stream.
    */
   life?: boolean | undefined;
-  /** Leave out events that were erased before they come. `after` is a position then, too. */
+  /** Omits erased events. `after` is then a position even for a stream. */
   skipErased?: boolean | undefined;
 }
 
-/** How a state is made of the events of a stream. */
+/** How to compute a state from the events of a stream. */
 export interface Fold<State, Event> {
   initial: State;
   fold: (state: State, event: Event) => State;
-  /** Store the state as JSON after so many events; the next update begins there. */
+  /** Stores the state as a JSON snapshot after this many events. Later updates start from it. */
   snapshotEvery?: number | undefined;
-  /** Change it whenever you change `fold`: snapshots of another type are not used. */
+  /** Change this whenever you change `fold`. Snapshots of other types are ignored. */
   snapshotType?: string | undefined;
 }
 
@@ -200,11 +200,10 @@ function listOf<Item>(items: Item | readonly Item[] | undefined): readonly Item[
 }
 
 /**
- * A client of a store, made by connect(). Connections are made when they are needed, and keep no program running that
- * waits for nothing.
+ * A client, created by connect(). It opens connections on demand, and idle connections do not keep the process alive.
  *
- * Every call ends by its deadline. Until then it is tried again on other nodes when that is safe. Events keep their
- * ids, so none is stored twice. Reads see what this client has written.
+ * Every call has a deadline. Until then, the client retries on other nodes when that is safe. Events keep their IDs
+ * across retries, so none is stored twice. Reads include this client's earlier writes.
  */
 export class Client<Events = AnyEvents> {
   private readonly machine: Machine;
@@ -218,7 +217,7 @@ export class Client<Events = AnyEvents> {
     this.io = new Sockets(this.machine);
   }
 
-  /** Close all connections. Calls and loops that are under way end. */
+  /** Close all connections, ending any calls and subscriptions in progress. */
   async close(): Promise<void> {
     this.stop();
     await this.io.close();
@@ -229,14 +228,14 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * The highest position that this client has seen. Another client that is given it by observe() reads everything up
-   * to there.
+   * The highest position that this client has seen. Pass it to another client's observe() to let that client read this
+   * one's writes.
    */
   get position(): number {
     return this.machine.position;
   }
 
-  /** Reads see everything up to that position from now on. */
+  /** Make later reads include everything up to this position. */
   observe(position: number): void {
     this.machine.observe(position);
   }
@@ -278,9 +277,9 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Call any method of docs/reference/protocol.md. Say `write` when it changes something: then it is not sent again
-   * while its outcome is unknown. `needs` names a feature: a node that does not tell it in `hello` is not sent the
-   * call. Whole numbers in the answer are bigint where no number is exact.
+   * Call any method of docs/reference/protocol.md. Set `write` if it changes anything, so that it is not retried after
+   * an unknown outcome. `needs` names a feature that the node must list in `hello`; otherwise the call is not sent.
+   * Integers beyond the safe range are returned as bigint.
    */
   call(
     method: string,
@@ -300,7 +299,7 @@ export class Client<Events = AnyEvents> {
 
   // ---- append ----
 
-  /** Append all of these events in one atomic step, or none of them. */
+  /** Append the events atomically. */
   async append(events: NewEvents<Events>, options: AppendOptions<Events> = {}): Promise<Appended> {
     const listed = eventList(events);
     refuseUnknown(options, [...EACH, "expect", "condition", "checkpoint"], "append()");
@@ -347,8 +346,8 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Append events with a tag that no event has yet: unique("email:a@b.example", { … }). The tag is added to the events.
-   * When an event has it already, ConditionFailed is thrown with that event.
+   * Append events with a tag that no event has yet, such as "email:ada@example.org". The tag is added to the events. If
+   * it is taken, ConditionFailed is thrown with the event that has it.
    */
   async unique(tags: Names, events: NewEvents<Events>, options: Options = {}): Promise<Appended> {
     refuseUnknown(options, EACH, "unique()");
@@ -360,9 +359,11 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Read the events that match, pass them to `decision`, and append the events that it returns, on condition that no new
-   * event matches. When one does, `decision` is called again with it; ConditionFailed is thrown when the time is over.
-   * Returns null when `decision` returned no event.
+   * Read the matching events, pass them to `decision`, and append its result on the condition that no new event
+   * matches.
+   *
+   * After a conflict, `decision` is called again with the new events included. ConditionFailed is thrown if the
+   * conflicts continue until the timeout. Returns null if `decision` returns no event.
    */
   async decide<const Asking extends Query<TypeOf<Events>>>(
     query: Asking,
@@ -399,8 +400,9 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Like decide(), for one stream: `how.fold` makes a state of its events, `decision` makes new events of the state, and
-   * they are appended on condition that the stream has not changed. Events of other streams may be among them.
+   * Like decide(), for one stream. `how.fold` computes the state from the stream's events, and `decision` returns new
+   * events for that state. They are appended on the condition that the stream has not changed, and may include events
+   * for other streams.
    */
   async update<State>(
     stream: string,
@@ -470,8 +472,8 @@ export class Client<Events = AnyEvents> {
   // ---- read ----
 
   /**
-   * The events of a stream (its name), of a query, or all. A stream that does not exist has no events. `timeoutMs`
-   * holds for each page.
+   * Iterate over the events of a stream (given by name), a query, or the whole log. A stream that does not exist yields
+   * no events. `timeoutMs` applies to each page.
    */
   async *read<const Asking extends Query<TypeOf<Events>>>(
     what?: string | Asking,
@@ -513,7 +515,7 @@ export class Client<Events = AnyEvents> {
     }
   }
 
-  /** One event, by its position, its id, or stream and version; else NotFound. */
+  /** Return one event by position, by ID, or by stream and version. Throws NotFound if there is none. */
   async event(
     which: { position: number } | { id: string } | { stream: string; version: number },
     options: Options = {},
@@ -527,20 +529,20 @@ export class Client<Events = AnyEvents> {
     return this.readAll([answer.event])[0] as StoredEvent<Events>;
   }
 
-  /** How many events match. */
+  /** Return the number of matching events. */
   async count(query?: Query<TypeOf<Events>>, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "count()");
     return (await this.query("count", queryParam(query), options)).count;
   }
 
-  /** The last position of the store at this moment. follow(…, { after: await head() }) gives only new events. */
+  /** Return the store's last position. Use follow(…, { after: await head() }) to receive only new events. */
   async head(options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "head()");
     const request = { direction: "backward", limit: 1 };
     return (await this.query("read_all", request, { ...options, consistency: "linearizable" })).head;
   }
 
-  /** The first position that is not before that time, given as Date or in nanoseconds since 1970 UTC. */
+  /** Return the first position at or after a time, given as a Date or in nanoseconds since the Unix epoch. */
   async positionAt(time: Date | bigint, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "positionAt()");
     if (typeof time !== "bigint" && !(time instanceof Date)) {
@@ -550,7 +552,7 @@ export class Client<Events = AnyEvents> {
     return (await this.query("position_at", { time: ns }, options)).position;
   }
 
-  /** Versions, count and times of a stream; StreamNotFound for one that never existed. */
+  /** Return a stream's versions, event count and timestamps. Throws StreamNotFound if it has never existed. */
   async streamInfo(stream: string, options: Options = {}): Promise<StreamInfo> {
     refuseUnknown(options, EACH, "streamInfo()");
     const answer = await this.query("stream_info", { stream }, options);
@@ -565,27 +567,29 @@ export class Client<Events = AnyEvents> {
     };
   }
 
-  /** Events before that version go, for everybody. Returns the first version that is left. */
+  /** Permanently delete the events before a version. Returns the first remaining version. */
   async streamTruncate(stream: string, before: number, options: Options & { expect?: number } = {}): Promise<number> {
     return (await this.end("stream_truncate", { stream, before: wholeNumber(before, "before") }, options))
       .first_version;
   }
 
   /**
-   * All events of a stream go, until `streamUndelete` or a new event, which gets the next version. Returns the version of
-   * the stream, as the two methods behind this one do.
+   * Soft-delete a stream. It can be undeleted until an append recreates it or the undelete period ends. Returns its
+   * version.
    */
   async streamDelete(stream: string, options: Options & { expect?: number } = {}): Promise<number> {
     return (await this.end("stream_delete", { stream }, options)).version;
   }
 
-  /** Bring a deleted stream back; NotFound when it is not deleted, or was too long ago. */
+  /**
+   * Restore a deleted stream and return its version. Throws NotFound if it is not deleted or can no longer be restored.
+   */
   async streamUndelete(stream: string, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "streamUndelete()");
     return (await this.end("stream_undelete", { stream }, options)).version;
   }
 
-  /** All events of a stream go for good, and nobody can append to it any more. */
+  /** Permanently delete a stream and reject all future appends to it. Returns its version. */
   async streamTombstone(stream: string, options: Options & { expect?: number } = {}): Promise<number> {
     return (await this.end("stream_tombstone", { stream }, options)).version;
   }
@@ -600,9 +604,9 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Keep only events that are not older than so many seconds, and only the last so many: of a stream, or of each stream
-   * of a category. What is said of a stream counts before what is said of its category, value by value. Returns the new
-   * revision; WrongExpectedVersion when it is not at `ifRevision`.
+   * Set the retention policy of a stream, or of each stream in a category. A stream's policy overrides its category's,
+   * and a limit that is not set is inherited. Returns the new revision. Throws WrongExpectedVersion if the policy is
+   * not at `ifRevision`.
    */
   async retentionPut(
     whose: { stream: string } | { category: string },
@@ -622,7 +626,7 @@ export class Client<Events = AnyEvents> {
     return (await this.end("retention_put", request, options, "retention")).revision;
   }
 
-  /** What is kept of a stream, or of the streams of a category that say nothing themselves. */
+  /** Return the effective retention policy of a stream, or the policy of a category. */
   async retentionGet(whose: { stream: string } | { category: string }, options: Options = {}): Promise<Retention> {
     refuseUnknown(whose, ["stream", "category"], "retentionGet()");
     refuseUnknown(options, EACH, "retentionGet()");
@@ -636,8 +640,8 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Events lose their data, metadata and tags, or some of these, on all nodes and for good. A query may take several calls,
-   * each of which has its own time.
+   * Permanently remove the data, metadata and tags of events, or only some of these fields, on all nodes. A query can
+   * take several requests, and the timeout applies to each.
    */
   async erase(which: ToErase, how: HowToErase = {}, options: Options = {}): Promise<Erasure> {
     const request = eraseToWire(which, how);
@@ -649,7 +653,7 @@ export class Client<Events = AnyEvents> {
     return readErasure(answers);
   }
 
-  /** The last erasures, or one, and how far each node is: what was erased is hidden, removed and scrubbed there. */
+  /** Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed. */
   async erasures(
     which: { erasure?: number; before?: number; limit?: number } = {},
     options: Options = {},
@@ -660,7 +664,7 @@ export class Client<Events = AnyEvents> {
     return answer.erasures.map(readErasureStatus);
   }
 
-  /** Names and versions of streams, by name; with `deleted` also of those that can be brought back. */
+  /** Iterate over stream names and versions, by name. With `deleted`, include streams that can be undeleted. */
   streams(
     which: { prefix?: string; category?: string; deleted?: boolean } & Options = {},
   ): AsyncGenerator<[name: string, version: number]> {
@@ -669,13 +673,13 @@ export class Client<Events = AnyEvents> {
     return this.list("stream_list", "streams", request);
   }
 
-  /** Names of categories and how many events they have. */
+  /** Iterate over category names and their event counts. */
   categories(which: { prefix?: string } & Options = {}): AsyncGenerator<[name: string, events: number]> {
     refuseUnknown(which, [...EACH, "prefix"], "categories()");
     return this.list("category_list", "categories", which);
   }
 
-  /** Types of events and how many there are. */
+  /** Iterate over event types and their event counts. */
   types(which: { prefix?: string } & Options = {}): AsyncGenerator<[type: string, events: number]> {
     refuseUnknown(which, [...EACH, "prefix"], "types()");
     return this.list("type_list", "types", which);
@@ -694,10 +698,11 @@ export class Client<Events = AnyEvents> {
   // ---- follow ----
 
   /**
-   * Batches of events behind `after`: first history, then new events as they come. When a node is lost, frozen or
-   * removed, it goes on at another one without a gap or a repeat. Store `batch.position` together with what you make of
-   * the batch, and pass it as `after` the next time. While nothing matches, batches without events move it on.
-   * OtherStore is thrown when the store was restored from a backup or made anew meanwhile.
+   * Subscribe to the events after `after`, and yield them in batches: first history, then new events.
+   *
+   * If a node fails, the subscription resumes on another one without gaps or repeats. Store `batch.position` together
+   * with the results of the batch, and pass it as `after` to resume. Empty batches advance the position while nothing
+   * matches. OtherStore is thrown if the store is restored or recreated.
    */
   async *follow<const Asking extends Query<TypeOf<Events>>>(
     what?: string | Asking,
@@ -726,13 +731,12 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Have run() call `handler` with each event that matches. It returns events to append, or nothing.
+   * Register a handler that run() calls for each matching event. It returns the events to append, or nothing.
    *
-   * The events that it returns for one event are stored exactly once, however many programs run the process and whatever
-   * fails. They are stored in one step with the checkpoint `name`, on condition that no other program was ahead; where
-   * nodes know claims, one program works and the others wait. The handler may be called again for an event whose results
-   * were not stored, so what it does outside the store may happen twice. The new events get their ids, correlation_id
-   * and causation_id from the event that caused them.
+   * Its results are stored exactly once, despite crashes and concurrent instances, because they are appended atomically
+   * with the checkpoint `name`. One instance works while the others wait, if the nodes support claims. The handler is
+   * called again for an event whose results were not stored, so external side effects can happen twice. New events
+   * derive their IDs, correlation_id and causation_id from the handled event.
    */
   process<const Asking extends Query<TypeOf<Events>>>(
     name: string,
@@ -747,9 +751,9 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Run the processes of these names, or all, until stop() or the signal; then the events in hand are done first. When
-   * one throws an error, all end, and it is thrown. Ctrl-C and SIGTERM end the program when the events in hand are done,
-   * a second time at once.
+   * Run the named processes, or all of them, until stop() is called or the signal aborts. The current events are
+   * finished first. If one process throws, all stop and the error is thrown. Ctrl-C or SIGTERM ends the program after
+   * the current events; a second signal ends it immediately.
    */
   async run(options: { names?: readonly string[]; signal?: AbortSignal } = {}): Promise<void> {
     refuseUnknown(options, ["names", "signal"], "run()");
@@ -777,14 +781,14 @@ export class Client<Events = AnyEvents> {
     }
   }
 
-  /** End run() when the events in hand are done. */
+  /** Make run() return after the current events. */
   stop(): void {
     for (const process of this.processes.values()) process.stop();
   }
 
   // ---- checkpoints ----
 
-  /** How far a consumer has come; null when nothing is stored. */
+  /** Return a consumer's checkpoint, or null if it has none. */
   async checkpointGet(
     consumer: string,
     options: Options & { consistency?: Consistency } = {},
@@ -804,8 +808,8 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Store how far a consumer has come. CheckpointConflict when the stored position is not `ifPosition`, or has a higher
-   * epoch.
+   * Store a consumer's position. Throws CheckpointConflict if the stored position is not `ifPosition`, or the stored
+   * epoch is higher.
    */
   async checkpointPut(consumer: string, position: number, options: CheckpointOptions = {}): Promise<void> {
     refuseUnknown(options, [...EACH, "epoch", "ifPosition"], "checkpointPut()");
@@ -814,7 +818,7 @@ export class Client<Events = AnyEvents> {
     await this.send("checkpoint_put", request, options, { toLeader: true });
   }
 
-  /** Store how far a consumer has come, unless a higher position is stored. Returns the stored position. */
+  /** Store a consumer's position unless a higher one is stored. Returns the stored position. */
   async checkpointAdvance(consumer: string, position: number, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "checkpointAdvance()");
     const [, deadline] = this.deadlineOf(options);
@@ -832,9 +836,8 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Wait until a consumer has come to that position: then its read model shows what was written there. Returns how far
-   * it is. Timeout is thrown when it does not come in time. Nodes without the feature `checkpoint_wait` are asked every
-   * 20 ms.
+   * Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns the
+   * checkpoint's position, or throws Timeout. Nodes without the `checkpoint_wait` feature are polled every 20 ms.
    */
   async checkpointWait(consumer: string, position: number, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "checkpointWait()");
@@ -856,12 +859,12 @@ export class Client<Events = AnyEvents> {
     }
   }
 
-  /** Forget how far a consumer has come; NotFound when nothing is stored. */
+  /** Delete a consumer's checkpoint. Throws NotFound if it has none. */
   async checkpointDelete(consumer: string, options: Options = {}): Promise<void> {
     await this.delete("checkpoint_delete", { consumer }, options);
   }
 
-  /** All that are stored, by consumer. */
+  /** Iterate over the stored checkpoints, by consumer name. */
   async *checkpoints(which: { prefix?: string } & Options = {}): AsyncGenerator<StoredCheckpoint, void, undefined> {
     refuseUnknown(which, [...EACH, "prefix"], "checkpoints()");
     for await (const one of this.list("checkpoint_list", "checkpoints", which)) yield readCheckpoint(one.consumer, one);
@@ -869,7 +872,7 @@ export class Client<Events = AnyEvents> {
 
   // ---- snapshots ----
 
-  /** The last snapshot of a stream and the events behind it. */
+  /** Return a stream's latest snapshot and the events after it. */
   async load(stream: string, options: Options & { marks?: boolean } = {}): Promise<Loaded<StoredEvent<Events>>> {
     refuseUnknown(options, [...EACH, "marks"], "load()");
     const [, deadline] = this.deadlineOf(options);
@@ -885,7 +888,7 @@ export class Client<Events = AnyEvents> {
     return { snapshot, events, version: events.at(-1)?.version ?? answer.version };
   }
 
-  /** Store what was made of the first `version` events of a stream: bytes, or anything that JSON has. */
+  /** Store a stream's state as of `version`, as bytes or any JSON-serializable value. */
   async snapshotPut(
     stream: string,
     version: number,
@@ -897,7 +900,7 @@ export class Client<Events = AnyEvents> {
     await this.send("snapshot_put", request, options, { toLeader: true });
   }
 
-  /** The last snapshot, of those with a version of at most `maxVersion`; null when there is none. */
+  /** Return the latest snapshot with a version up to `maxVersion`, or null if there is none. */
   async snapshotGet(stream: string, options: Options & { maxVersion?: number } = {}): Promise<Snapshot | null> {
     refuseUnknown(options, [...EACH, "maxVersion"], "snapshotGet()");
     const { maxVersion } = options;
@@ -906,7 +909,7 @@ export class Client<Events = AnyEvents> {
     return answer && readSnapshot(answer);
   }
 
-  /** Delete all snapshots of a stream; NotFound when it has none. */
+  /** Delete all snapshots of a stream. Throws NotFound if it has none. */
   async snapshotDelete(stream: string, options: Options = {}): Promise<void> {
     await this.delete("snapshot_delete", { stream }, options);
   }
@@ -923,13 +926,13 @@ export class Client<Events = AnyEvents> {
 
 export interface ConnectOptions<Events = AnyEvents> {
   url?: string | undefined;
-  /** By the type of an event: makes data of an earlier form into that of today. */
+  /** Maps event types to functions that convert old data to its current form. */
   upcast?: Upcasters<Events> | undefined;
 }
 
 /**
- * A client of the store at annal://HOST:PORT,… Without an address ANNAL_URL is taken, else the ports 7001 to 7003 of this
- * machine. `Events` maps the types of events to their data.
+ * Return a client for the cluster at annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this
+ * machine. `Events` maps event types to the types of their data.
  */
 export function connect<Events = AnyEvents>(to?: string | ConnectOptions<Events>): Client<Events>;
 export function connect<Events = AnyEvents>(to: string | ConnectOptions<Events> = {}, more?: unknown): Client<Events> {

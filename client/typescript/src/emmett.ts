@@ -1,4 +1,4 @@
-/** Emmett on annal: `const eventStore = getAnnalEventStore(connect());` */
+/** The Emmett adapter: `const eventStore = getAnnalEventStore(connect());` */
 
 import {
   type AggregateStreamOptions,
@@ -38,7 +38,7 @@ export interface AnnalEventStore extends EventStore<Metadata> {
     events: EventType[],
     options?: Appending<EventType, EventPayloadType>,
   ): Promise<AppendToStreamResultWithGlobalPosition>;
-  /** Processors that get the events of the store as they come. */
+  /** Creates a consumer, which feeds new events to its processors. */
   consumer(options?: AnnalConsumerOptions): AnnalConsumer<AnnalEventStore>;
 }
 
@@ -164,7 +164,7 @@ class Store implements AnnalEventStore {
     new Consumer<AnnalEventStore>(this.client, this, options);
 }
 
-/** An event store of Emmett whose events are where that client is connected to. Close the client in the end. */
+/** Returns an Emmett event store that uses this client. Close the client when you are done. */
 export function getAnnalEventStore(client: Client): AnnalEventStore {
   return new Store(client);
 }

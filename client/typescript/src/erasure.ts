@@ -5,8 +5,8 @@ import { refuseUnknown, wholeNumber } from "./options.js";
 import { checkErasable, type Query, queryParam } from "./query.js";
 
 /**
- * Which events: those that match a query, up to the position `until`, which a dry run says; or single ones by their
- * positions, ids, or versions in a stream.
+ * Selects the events to erase: by a query and the position `until`, which a dry run supplies, or by positions, IDs, or
+ * versions of a stream.
  */
 export type ToErase =
   | { query: Query; until?: number }
@@ -17,43 +17,43 @@ export type ToErase =
 export type ErasedField = "data" | "metadata" | "tags";
 
 export interface HowToErase {
-  /** All three unless given. */
+  /** The fields to erase. The default is all three. */
   fields?: readonly ErasedField[];
-  /** New data instead of none, as of an event. */
+  /** New data for the events, instead of empty data. */
   replacement?: unknown;
-  /** Kept with the erasure: name nobody in it. */
+  /** Stored permanently, so it must not contain personal data. */
   reason?: string;
-  /** Of the streams; else they go, too, since they may hold the same. */
+  /** Keeps the streams' snapshots. By default they are erased too, because they may contain the same data. */
   keepSnapshots?: boolean;
-  /** Only say what would be erased. */
+  /** Only reports what would be erased. */
   dryRun?: boolean;
 }
 
-/** What was erased, or would be, after a dry run. */
+/** What was erased, or what a dry run would erase. */
 export interface Erasure {
-  /** Their numbers: of several for a query that matches thousands of events, of none after a dry run. */
+  /** The erasures' numbers. A query that matches thousands of events creates several, and a dry run none. */
   erasures: number[];
   events: number;
-  /** Of how many streams the snapshots went, too. */
+  /** The number of streams whose snapshots were erased. */
   snapshots: number;
-  /** From there on nobody sees it; 0: nothing was erased. */
+  /** The position at which the erasure takes effect, or 0 if nothing was erased. */
   position: number;
-  /** Of a query: no event behind this position is meant. */
+  /** For a query: the last position that it covers. */
   until: number | undefined;
-  /** Names that stay: look whether they say something. Up to 100 for each erasure. */
+  /** Names that stay readable, up to 100 per erasure. Check them for personal data. */
   streams: string[];
   types: string[];
-  /** What was named, and is no event that can be read. */
+  /** The requested events that do not exist. */
   missing: (number | string)[];
 }
 
-/** How far a node is with an erasure; undefined: it has not answered. */
+/** One node's progress with an erasure. The fields are undefined if the node did not respond. */
 export interface ErasureNode {
   id: number;
   hidden: boolean | undefined;
   removed: boolean | undefined;
   scrubbed: boolean | undefined;
-  /** When it said so, in nanoseconds since 1970. */
+  /** When the node responded, in nanoseconds since the Unix epoch. */
   atNs: bigint | undefined;
 }
 
@@ -66,9 +66,9 @@ export interface ErasureStatus {
   fields: ErasedField[];
   reason: string;
   nodes: ErasureNode[];
-  /** Those that nodes know of, and that still have what was erased. */
+  /** Known backups that still contain the erased data. */
   olderBackups: { node: number; position: number; atNs: bigint }[];
-  /** Of the events, when one erasure is asked for. */
+  /** The positions of the erased events. Set only if you request a single erasure. */
   positions: number[] | undefined;
 }
 

@@ -1,33 +1,33 @@
-/** What can go wrong, as classes. `code` is the name on the wire; `fields` has all that the node said. */
+/** The error classes. `code` is the protocol's error code, and `fields` holds all fields of the node's error. */
 
 import type { StoredEvent } from "./events.js";
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** One expectation that failed. */
+/** An expectation that failed. */
 export interface Violation {
   stream: string;
   expected: number | string;
-  /** The version of the stream, 0 when it has no events. */
+  /** The stream's version, or 0 if it has no events. */
   actual: number;
   state: "none" | "live" | "deleted" | "tombstoned";
 }
 
-/** Any error of a node or of this client. */
+/** The base class of all errors from a node or from this client. */
 export class AnnalError extends Error {
   /** @internal */
   static readonly code: string = "ERROR";
   readonly code: string;
   /**
-   * True when a write may have happened, or may still happen. Append the same event objects again: they keep their
-   * ids, and are stored once.
+   * True if the write may have been stored, or may still be. You can safely append the same event objects again,
+   * because they keep their IDs.
    */
   outcomeUnknown: boolean;
 
   constructor(
     message: string,
     readonly fields: Fields = {},
-    /** With WrongExpectedVersion and ConditionFailed: the events that stood in the way, oldest first, at most 64 KiB. */
+    /** For WrongExpectedVersion and ConditionFailed: the conflicting events, oldest first, up to 64 KiB. */
     readonly events: readonly StoredEvent[] = [],
   ) {
     super(message);
@@ -46,35 +46,35 @@ export class AnnalError extends Error {
   }
 }
 
-/** The request is malformed; nothing happened. */
+/** The request is invalid and had no effect. */
 export class InvalidArgument extends AnnalError {
   /** @internal */
   static override readonly code: string = "INVALID_ARGUMENT";
-  /** A path: "events[2].type". */
+  /** The path of the invalid argument, such as "events[2].type". */
   get argument(): string {
     return this.text("argument");
   }
 }
 
-/** An event, an append or a message is over its limit; nothing happened. */
+/** An event, append or message exceeds its size limit. Nothing was written. */
 export class TooLarge extends AnnalError {
   /** @internal */
   static override readonly code: string = "TOO_LARGE";
 }
 
-/** The node does not know what was asked for; nothing was sent. */
+/** The node does not support this feature. The request was not sent. */
 export class Unsupported extends AnnalError {
   /** @internal */
   static override readonly code: string = "UNSUPPORTED";
 }
 
-/** A write was decided against; nothing was written. */
+/** The base class of rejected writes. Nothing was written. */
 export class Refused extends AnnalError {
   /** @internal */
   static override readonly code: string = "REFUSED";
 }
 
-/** A stream was not as expected. `violations` has all that failed, `events` what you have not seen. */
+/** A stream is not at the expected version. `violations` lists the mismatches, and `events` the unseen events. */
 export class WrongExpectedVersion extends Refused {
   /** @internal */
   static override readonly code: string = "WRONG_EXPECTED_VERSION";
@@ -83,11 +83,11 @@ export class WrongExpectedVersion extends Refused {
   }
 }
 
-/** An event matches that must not be there: at `position`, first of `events`. */
+/** An event matches the append's condition. It is at `position`, and is the first of `events`. */
 export class ConditionFailed extends Refused {
   /** @internal */
   static override readonly code: string = "CONDITION_FAILED";
-  /** Which of the conditions. */
+  /** The index of the condition that failed. */
   get index(): number {
     return this.number("index");
   }
@@ -96,13 +96,13 @@ export class ConditionFailed extends Refused {
   }
 }
 
-/** Some ids of this append are in the store, but not all, or in another order or stream. */
+/** Only some of the append's IDs are already stored, or they are stored in another order or stream. */
 export class EventIdConflict extends Refused {
   /** @internal */
   static override readonly code: string = "EVENT_ID_CONFLICT";
 }
 
-/** The stored checkpoint is not the expected one, or has a higher epoch. */
+/** The stored checkpoint is not at the expected position, or has a higher epoch. */
 export class CheckpointConflict extends Refused {
   /** @internal */
   static override readonly code: string = "CHECKPOINT_CONFLICT";
@@ -117,19 +117,19 @@ export class CheckpointConflict extends Refused {
   }
 }
 
-/** Another one processes this consumer's events. */
+/** Another process has claimed this consumer. */
 export class ClaimHeld extends Refused {
   /** @internal */
   static override readonly code: string = "CLAIM_HELD";
 }
 
-/** Nobody has logged in, or the user, password or token in the address is not right, or not any more. */
+/** The URL has no credentials, or they are no longer valid. */
 export class Unauthenticated extends AnnalError {
   /** @internal */
   static override readonly code: string = "UNAUTHENTICATED";
 }
 
-/** Who has logged in lacks the grant `needs`, for that stream or consumer if one is named. */
+/** The caller lacks the grant `needs` for the named stream or consumer. */
 export class AccessDenied extends AnnalError {
   /** @internal */
   static override readonly code: string = "ACCESS_DENIED";
@@ -144,7 +144,7 @@ export class AccessDenied extends AnnalError {
   }
 }
 
-/** There is no such event, checkpoint, snapshot, stream or node. */
+/** The event, checkpoint, snapshot, stream or node does not exist. */
 export class NotFound extends AnnalError {
   /** @internal */
   static override readonly code: string = "NOT_FOUND";
@@ -163,7 +163,7 @@ export class StreamDeleted extends StreamNotFound {
   static override readonly code: string = "STREAM_DELETED";
 }
 
-/** No answer for now: try again later. See `outcomeUnknown`. */
+/** The cluster is temporarily unavailable. Check `outcomeUnknown`, and retry later. */
 export class Unavailable extends AnnalError {
   /** @internal */
   static override readonly code: string = "UNREACHABLE";
@@ -173,13 +173,13 @@ export class Unavailable extends AnnalError {
   }
 }
 
-/** The deadline of the call has passed. */
+/** The call's deadline has passed. */
 export class Timeout extends Unavailable {
   /** @internal */
   static override readonly code: string = "TIMEOUT";
 }
 
-/** The cluster has no leader: a majority is not there, or is voting. */
+/** The cluster has no leader, because a majority is unreachable or an election is in progress. */
 export class NoLeader extends Unavailable {
   /** @internal */
   static override readonly code: string = "NO_LEADER";
@@ -190,13 +190,13 @@ export class Overloaded extends Unavailable {
   static override readonly code: string = "OVERLOADED";
 }
 
-/** No node had come to the position asked for in time. */
+/** No node reached the requested position in time. */
 export class NotReady extends Unavailable {
   /** @internal */
   static override readonly code: string = "NOT_READY";
 }
 
-/** The store was restored from a backup or made anew: positions that were kept from before mean nothing. */
+/** The store was restored or recreated, so earlier positions are no longer valid. */
 export class OtherStore extends AnnalError {
   /** @internal */
   static override readonly code: string = "OTHER_STORE";

@@ -1,16 +1,16 @@
-/** Events as they are read and as they are appended, and the other small things that calls take and give. */
+/** Events, and the other types that calls accept and return. */
 
 import { createHash, randomFillSync } from "node:crypto";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { type Names, nameList, type Query, queryToWire } from "./query.js";
 
-/** Types of events and the data of each; without one, all types with any data. */
+/** Maps event types to the types of their data. This default allows any type with any data. */
 // biome-ignore lint/suspicious/noExplicitAny: data of events that nobody has described
 export type AnyEvents = Record<string, any>;
 export type TypeOf<Events> = keyof Events & string;
-/** A version, or what the stream must be. */
+/** An expected version or state of a stream. */
 export type Expected = number | "any" | "no_stream" | "stream_exists";
-/** By the type of an event: makes data of an earlier form into that of today. */
+/** Maps event types to functions that convert old data to its current form. */
 // biome-ignore lint/suspicious/noExplicitAny: earlier forms have no type any more
 export type Upcasters<Events = AnyEvents> = { [Type in TypeOf<Events>]?: (data: any) => Events[Type] };
 
@@ -29,7 +29,7 @@ function refuseLost(_name: string, value: unknown): unknown {
   return value;
 }
 
-/** Bytes as they are, null and undefined as no bytes, everything else as JSON. */
+/** Encodes a payload: bytes are unchanged, null and undefined are empty, and anything else becomes JSON. */
 export function toBytes(value: unknown): Uint8Array {
   if (value instanceof Uint8Array) return value;
   if (value === undefined || value === null) return NO_BYTES;
@@ -69,7 +69,7 @@ function stamp(bytes: Buffer, version: number): string {
 const random = Buffer.alloc(4096); // drawn together, which is quicker
 let drawn = random.length;
 
-/** A UUID of version 7: by time, then random. */
+/** Return a new time-ordered UUID (version 7). */
 export function newId(): string {
   if (drawn === random.length) {
     randomFillSync(random);
@@ -81,41 +81,41 @@ export function newId(): string {
   return stamp(bytes, 7);
 }
 
-/** A UUID of version 5: the same for the same name. */
+/** Return the UUID (version 5) for a name. The same name always gives the same UUID. */
 export function idFromName(namespace: string, name: string): string {
   return stamp(createHash("sha1").update(idToBytes(namespace)).update(name).digest(), 5);
 }
 
 // ---- read ----
 
-/** An event of the store, of one type. */
+/** A stored event of one type. */
 export interface EventOf<Type extends string, Data> {
-  /** Its place in the store: 1, 2, 3, … with gaps. */
+  /** The event's position in the log: 1, 2, 3, … with gaps. */
   readonly position: number;
-  /** Its place in its stream: 1, 2, 3, … */
+  /** The event's version in its stream: 1, 2, 3, … */
   readonly version: number;
   readonly created: Date;
-  /** Nanoseconds since 1970 UTC. */
+  /** The timestamp, in nanoseconds since the Unix epoch. */
   readonly createdNs: bigint;
   readonly id: string;
   readonly stream: string;
-  /** The name of the stream before the first "-". */
+  /** The part of the stream name before the first "-". */
   readonly category: string;
   readonly type: Type;
-  /** From JSON, and as the upcaster of its type makes it. null when it is empty. */
+  /** The data, parsed as JSON and passed through the type's upcaster. null if it is empty. */
   readonly data: Data;
-  /** As stored. They share the memory of the events that came with them: copy what you keep for long. */
+  /** The data as stored. It shares memory with the rest of its page, so copy it if you keep it for long. */
   readonly dataBytes: Uint8Array;
-  /** From JSON. null when it is empty. */
+  /** The metadata, parsed as JSON. null if it is empty. */
   // biome-ignore lint/suspicious/noExplicitAny: whatever the writer put there
   readonly metadata: any;
   readonly metadataBytes: Uint8Array;
   readonly tags: readonly string[];
-  /** It has lost what it said, by an erasure. Only reads with `marks` tell it. */
+  /** Whether the event was erased. Only reads with `marks` set this. */
   readonly erased?: boolean;
 }
 
-/** An event of the store: `type` tells what `data` is. */
+/** A stored event. Its `type` determines the type of its `data`. */
 export type StoredEvent<Events = AnyEvents, Type extends TypeOf<Events> = TypeOf<Events>> = {
   [Name in Type]: EventOf<Name, Events[Name]>;
 }[Type];
@@ -219,42 +219,45 @@ export function readEvent(raw: RawEvent, upcasters: Upcasters, erased = false): 
   return new ReadEvent(raw, upcasters, erased);
 }
 
-/** Something was done to a stream, or to events. */
+/** A lifecycle notification: a stream was truncated, deleted, undeleted or tombstoned, or events were erased. */
 export interface Life {
-  /** "erased": events have lost what they say. */
+  /** The operation that was performed. */
   readonly what: "truncated" | "deleted" | "undeleted" | "tombstoned" | "erased";
   readonly stream: string;
-  /** Of the first event that is left, if it was truncated; else of the last one there was. */
+  /** The first remaining version of a truncated stream, and otherwise the stream's version. */
   readonly version: number;
-  /** Of the events that were erased, in any stream: read them again, or forget what was made of them. */
+  /** The positions of erased events, in any stream. Reread them, or discard what you derived from them. */
   readonly positions?: readonly number[];
 }
 
-/** Events that came together, perhaps none. */
+/** Zero or more events from a subscription. */
 export interface Batch<Event = StoredEvent> {
   readonly events: Event[];
-  /** Every event up to there has come: follow(…, { after: position }) goes on behind it. For a stream, a version. */
+  /** Resume from here with follow(…, { after: position }). For a stream, this is a version. */
   readonly position: number;
-  /** All of history has come; these events are new. */
+  /** True once the subscription has caught up. */
   readonly live: boolean;
-  /** What was done to a stream, if follow() was asked for it: then there are no events. */
+  /** A lifecycle notification, if you requested them. A batch that has one has no events. */
   readonly life?: Life;
 }
 
 // ---- append ----
 
 interface NewEventFields<Type extends string> {
-  /** Without one it is that of the first tag ("course:7": "course-7"), without tags one of its own. */
+  /**
+   * By default, derived from the first tag ("course:7" becomes "course-7"). Without tags, the event gets its own
+   * stream.
+   */
   stream?: string | undefined;
   type: Type;
   tags?: Names | undefined;
-  /** Bytes, or anything that JSON has. */
+  /** Bytes or any JSON-serializable value. */
   metadata?: unknown;
-  /** A UUID; without one it is drawn. An event whose id is stored already is not stored again. */
+  /** A UUID, generated if it is absent. An event whose ID is already stored is not stored again. */
   id?: string | undefined;
 }
 
-/** An event to append. `data` is bytes, or anything that JSON has. */
+/** An event to append. `data` is bytes or any JSON-serializable value. */
 export type NewEventOf<Type extends string, Data> = NewEventFields<Type> &
   (undefined extends Data
     ? { data?: Data | Uint8Array }
@@ -320,7 +323,7 @@ export function readyEvent(event: NewEvent, moreTags: readonly string[] = []): R
   return { stream, id, tags, wire };
 }
 
-/** The append fails when an event behind `after` matches. */
+/** Fails an append if an event after the position `after` matches the query. */
 export interface Condition<Type extends string = string> {
   failIf: Query<Type>;
   after?: number | undefined;
@@ -331,33 +334,36 @@ export function conditionToWire(condition: Condition): Record<string, unknown> {
   return { fail_if: queryToWire(condition.failIf), after: wholeNumber(condition.after ?? 0, "after") };
 }
 
-/** Where the events are. */
+/** The result of an append. */
 export interface Appended {
   firstPosition: number;
   position: number;
-  /** Of the stream of the last event, that of this event. */
+  /** The version of the last event. */
   version: number;
-  /** Of each stream, that of its last event. */
+  /** The new version of each stream. */
   versions: Record<string, number>;
-  /** They were stored before: this is the answer from then. */
+  /** True if the events were already stored. This is then the original result. */
   duplicate: boolean;
   createdNs: bigint;
-  /** What is stored, when the append had one and the node tells it: of a duplicate perhaps another one. */
+  /**
+   * The stored checkpoint, if the append had one and the node reports it. After a duplicate, it can differ from the one
+   * sent.
+   */
   checkpoint?: Checkpoint;
 }
 
 // ---- what clients keep beside events ----
 
-/** How far a consumer has come. In an append it is stored in the same step as the events. */
+/** A consumer's progress. As part of an append, it is stored atomically with the events. */
 export interface Checkpoint {
   consumer: string;
   position: number;
-  /** One lower than the stored epoch is refused. */
+  /** A fencing token. The write is rejected if the stored epoch is higher. */
   epoch?: number | undefined;
 }
 
 export interface NewCheckpoint extends Checkpoint {
-  /** Store it only when this is the stored position; 0: none is stored. */
+  /** Stores the checkpoint only if this is the stored position. 0 means that none is stored. */
   ifPosition?: number | undefined;
 }
 
@@ -384,11 +390,11 @@ export function readCheckpoint(consumer: string, answer: Record<string, unknown>
   };
 }
 
-/** What was made of a stream up to a version. */
+/** The application's state for a stream, as of a version. */
 export interface Snapshot {
   version: number;
   type: string;
-  /** From JSON. */
+  /** The state, parsed as JSON. */
   // biome-ignore lint/suspicious/noExplicitAny: whatever the writer put there
   readonly data: any;
   dataBytes: Uint8Array;
@@ -406,7 +412,7 @@ export function readSnapshot({ version, type, data }: any): Snapshot {
   };
 }
 
-/** A stream as its last snapshot and the events behind it. */
+/** A stream's latest snapshot and the events after it. */
 export interface Loaded<Event = StoredEvent> {
   snapshot: Snapshot | null;
   events: Event[];
@@ -414,13 +420,13 @@ export interface Loaded<Event = StoredEvent> {
   version: number;
 }
 
-/** What is kept of a stream, or of each stream of a category; undefined: no bound. */
+/** The retention policy of a stream or category. An undefined limit means unlimited. */
 export interface Retention {
   maxAgeS: number | undefined;
   maxCount: number | undefined;
-  /** How often it was set for the stream, or category, itself. */
+  /** How often the policy was set on this stream or category itself. */
   revision: number;
-  /** Who says so. */
+  /** The source of the policy. */
   from: "stream" | "category" | "none";
 }
 
@@ -431,6 +437,6 @@ export interface StreamInfo {
   events: number;
   createdNs: bigint;
   updatedNs: bigint;
-  /** Of a deleted stream, while it can be brought back. */
+  /** For a deleted stream: the deadline for undeleting it. */
   undeleteUntilNs: bigint | undefined;
 }

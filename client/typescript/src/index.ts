@@ -1,4 +1,4 @@
-/** Client of annal, a replicated event store: connect() gives a Client. */
+/** The TypeScript client for annal, a replicated event store. Start with connect(). */
 
 export {
   type AppendOptions,

@@ -1,23 +1,23 @@
-/** Which events are meant: `{ types: "OrderPlaced", tags: ["customer:7"] }`. */
+/** Event queries: `{ types: "OrderPlaced", tags: ["customer:7"] }`. */
 
 import { refuseUnknown } from "./options.js";
 
 /** One name, or several. */
 export type Names<Name extends string = string> = Name | readonly Name[];
 
-/** Events for which all of these hold. Without any: all events. */
+/** Matches the events that satisfy all given fields. An empty item matches all events. */
 export interface QueryItem<Type extends string = string> {
   /** The type is one of these. */
   types?: Names<Type> | undefined;
-  /** All of these tags are on it. */
+  /** The event has all of these tags. */
   tags?: Names | undefined;
-  /** The name of the stream before the first "-" is one of these. */
+  /** The category (the stream name before the first "-") is one of these. */
   categories?: Names | undefined;
   streams?: Names | undefined;
   streamPrefix?: string | undefined;
 }
 
-/** Events that one item matches, or any of several. */
+/** One query item, or several of which any can match. */
 export type Query<Type extends string = string> = QueryItem<Type> | readonly QueryItem<Type>[];
 
 const PARTS = ["types", "tags", "categories", "streams", "streamPrefix"] as const;

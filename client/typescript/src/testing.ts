@@ -1,4 +1,4 @@
-/** A store for tests: `await using node = await startNode(); const store = connect(node.url);` */
+/** A temporary store for tests: `await using node = await startNode(); const store = connect(node.url);` */
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
@@ -53,7 +53,7 @@ async function freeAddresses(count: number): Promise<string[]> {
 // Reads the end of its input when the program that wanted the node is gone, however it ended: then the node goes, too.
 const GUARD = 'read -r _ && exit; kill -KILL "$1"; sleep 0.1; rm -rf -- "$2"';
 
-/** A node of its own, with nothing in it. It keeps no program running. */
+/** An empty single-node store. It does not keep the process alive. */
 export class TestNode {
   /** @internal */
   constructor(
@@ -63,7 +63,7 @@ export class TestNode {
     private readonly folder: string,
   ) {}
 
-  /** End it, and delete all that is in it. */
+  /** Stop the node and delete its data. */
   async stop(): Promise<void> {
     const ended = this.node.exitCode !== null || this.node.signalCode !== null;
     const end = ended ? undefined : new Promise((resolve) => this.node.once("exit", resolve));
@@ -99,7 +99,7 @@ async function waitForWrites(node: TestNode, process: ChildProcess, log: string)
   }
 }
 
-/** A new store of one node. `settings`: of annald, by name. */
+/** Start a single-node store. `settings` are annald settings. */
 export async function startNode(settings: Readonly<Record<string, string>> = {}): Promise<TestNode> {
   const program = findProgram("annald");
   const [client, peer] = (await freeAddresses(2)) as [string, string];
