@@ -257,6 +257,17 @@ tarball: deps-build
 	@packages/tarball.sh $(VERSION) $(TAR_IN) build/packages
 .PHONY: deb tarball
 
+# ---- for contributors ----
+docs: $(ANNALD) $(ANNAL)
+	@/usr/bin/python3 docs/generate.py $(B)
+
+# For clangd and similar tools: every C file, with the flags of the chosen build.
+compile_commands.json: always | $(LIBRAFT_READY)
+	@find $(MODULES) examples tests -name '*.c' | sort | awk -v dir='$(CURDIR)' -v cc='$(COMPILE) -Iclient/c' \
+	    '{ printf "%s\n{\"directory\": \"%s\", \"file\": \"%s\", \"command\": \"%s -c %s\"}", \
+	       NR == 1 ? "[" : ",", dir, $$0, cc, $$0 } END { print "\n]" }' >$@
+.PHONY: docs
+
 clean:
 	rm -rf build
 
@@ -291,6 +302,8 @@ help:
 	@echo "make cov        which branches the tests take; build/cov/index.html"
 	@echo "make install    DESTDIR=, PREFIX=/usr/local"
 	@echo "make deb        Debian packages of node, tool and library; make tarball: for other systems"
+	@echo "make docs       update the generated reference pages"
+	@echo "make compile_commands.json   write a compilation database for clangd"
 	@echo "make deps       install the Debian packages that are missing"
 
 include $(wildcard tests/*/*.mk) tests/sim/whole/rules.mk
