@@ -263,7 +263,8 @@ docs: $(ANNALD) $(ANNAL)
 
 # For clangd and similar tools: every C file, with the flags of the chosen build.
 compile_commands.json: always | $(LIBRAFT_READY)
-	@find $(MODULES) examples tests -name '*.c' | sort | awk -v dir='$(CURDIR)' -v cc='$(COMPILE) -Iclient/c' \
+	@find $(MODULES) examples tests -name '*.c' | sort | awk -v dir='$(CURDIR)' \
+	    -v cc='$(filter-out $(NO_REP),$(COMPILE)) -Iclient/c' \
 	    '{ printf "%s\n{\"directory\": \"%s\", \"file\": \"%s\", \"command\": \"%s -c %s\"}", \
 	       NR == 1 ? "[" : ",", dir, $$0, cc, $$0 } END { print "\n]" }' >$@
 .PHONY: docs
