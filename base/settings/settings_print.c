@@ -131,8 +131,9 @@ static void print_help(const struct settings_table *table, const struct setting 
 
 void settings_print_help(const struct settings_table *table, struct buffer *into)
 {
-	add(into, "Settings: a flag wins over the environment, that over the configuration file\n"
-		  "(--config FILE: [section] and name = value), that over the default.\n");
+	add(into,
+	    "Settings: flags override environment variables, which override the configuration\n"
+	    "file (--config FILE, with [section] and name = value lines).\n");
 	for_each_by_section(table, into, NULL, begin_help, print_help);
 }
 

@@ -38,13 +38,12 @@ static struct repeated repeated;
 
 static const struct argp_option common_options[] = {
 	{"url", 'u', "URL", 0,
-	 "The cluster: annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE...], or what "
-	 "`annald --print-connection` prints where it is encrypted "
-	 "(else ANNAL_URL, else " URL_DEFAULT ")",
+	 "The cluster's URL: annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE...], or the output of "
+	 "`annald --print-connection` (default: ANNAL_URL, or " URL_DEFAULT ")",
 	 10},
 	{"timeout", 't', "MS", 0,
-	 "How long a request may take, in milliseconds (default 5000; of `status`, "
-	 "`ping` and `ready` 2000, of `cluster` 60000, of `backup` 3600000)",
+	 "The request timeout in milliseconds (default 5000; 2000 for `status`, `ping` and "
+	 "`ready`, 60000 for `cluster`, 3600000 for `backup`)",
 	 10},
 	{"output", 'o', "FORMAT", 0,
 	 "table, json or ndjson (default: table on a terminal, ndjson otherwise)", 10},
@@ -111,13 +110,16 @@ enum {
 };
 
 static const struct argp_option query_options[] = {
-	{"type", KEY_QUERY_TYPE, "TYPE", 0, "Of that type; given again: or of that", 5},
-	{"tag", KEY_QUERY_TAG, "TAG", 0, "With that tag; given again: and with that", 5},
-	{"category", KEY_QUERY_CATEGORY, "NAME", 0, "Of streams NAME-...; given again: or of that",
+	{"type", KEY_QUERY_TYPE, "TYPE", 0, "Events of this type; repeat to match any of several",
 	 5},
+	{"tag", KEY_QUERY_TAG, "TAG", 0, "Events with this tag; repeat to require all of several",
+	 5},
+	{"category", KEY_QUERY_CATEGORY, "NAME", 0,
+	 "Events in this category; repeat to match any of several", 5},
 	{"prefix", KEY_QUERY_PREFIX, "TEXT", 0,
-	 "Of streams whose names begin with it; given again: or with that", 5},
-	{"query", KEY_QUERY, "QUERY", 0, "Instead of these: what `annal --help` calls a QUERY", 5},
+	 "Events of streams whose names start with TEXT; repeat to match any of several", 5},
+	{"query", KEY_QUERY, "QUERY", 0,
+	 "Events that match QUERY (see `annal --help`), instead of the other filters", 5},
 	{0},
 };
 
@@ -222,7 +224,9 @@ static char *list_commands(int key, const char *before, void *input)
 		buffer_append(&text, line, (size_t)written);
 	}
 	buffer_append_span(
-		&text, span_of_string("\n`annal help COMMAND` says more.\n\n" TOOL_QUERY_SYNTAX));
+		&text,
+		span_of_string("\n"
+			       "Run `annal help COMMAND` for details.\n\n" TOOL_QUERY_SYNTAX));
 	buffer_append(&text, "", 1);
 	return (char *)buffer_take(&text, &size); /* argp frees it */
 }
@@ -314,7 +318,7 @@ static void parse_command_line(struct tool *tool, int argc, char **argv)
 		command->options, common_options, command->takes_query ? query_options : NULL};
 	const struct argp_child children[] = {{&common_argp, 0, "Options of all commands:", 10},
 					      {command->takes_query ? &tool_query_argp : NULL, 0,
-					       "Which events of the whole store:", 5},
+					       "Filters for the whole log:", 5},
 					      {0}};
 	struct argp argp = {.options = command->options,
 			    .parser = parse_command,

@@ -25,10 +25,10 @@
 #define PROGRESS_MS 1000
 #define PATH_BYTES  (SETTING_TEXT_BYTES + 32)
 
-static const char usage[] =
-	"usage: annald compact DIR\n"
-	"Makes the tables in the data folder DIR of a node that does not run anew: without free\n"
-	"space, and without anything that was removed or erased. Needs room for the copy.";
+static const char usage[] = "usage: annald compact DIR\n"
+			    "Rebuilds the database in the data directory DIR of a stopped node, "
+			    "dropping free space and\n"
+			    "any traces of removed or erased data. Needs disk space for a copy.";
 
 struct compacting {
 	char store[PATH_BYTES], copy[PATH_BYTES];

@@ -19,13 +19,15 @@
 static const char usage[] =
 	"usage: annald restore FILE --data DIR [--erasures NEWER | --join] [--config FILE]\n"
 	"                           [--SETTING VALUE]...\n"
-	"Makes the data folder DIR from a backup, for a node that is then started with the same\n"
-	"settings (node-id, cluster-name, peer-advertise, client-advertise …).\n"
-	"  without --join  a new cluster of this node alone; add others to it, with empty folders\n"
-	"  --erasures NEWER   leave out what was erased since, as a newer backup of the cluster "
-	"tells it,\n"
-	"                     or a list that `annal erasures --export` has written\n"
-	"  --join          for a new node of the same cluster: start it, and add it to the cluster";
+	"Creates the data directory DIR from a backup. Pass the settings that the node will run "
+	"with\n"
+	"(node-id, cluster-name, peer-advertise, client-advertise). By default, the node forms a "
+	"new\n"
+	"single-node cluster, to which you can add empty nodes.\n"
+	"  --erasures NEWER  omit data that was erased after the backup; NEWER is a later backup "
+	"of\n"
+	"                    the cluster, or the output of `annal erasures --export`\n"
+	"  --join            prepare a new node to be added to the existing cluster";
 
 struct restore {
 	const char *file;

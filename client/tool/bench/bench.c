@@ -59,22 +59,24 @@ enum {
 };
 
 static const struct argp_option options[] = {
-	{"rows", KEY_ROWS, "NAME,...", 0, "Only these rows", 0},
-	{"seconds", 's', "N", 0, "How long each timed row runs (5)", 0},
-	{"streams", KEY_STREAMS, "N", 0, "Streams that single appends go to (10000)", 0},
-	{"file", KEY_FILE, "FILE", 0, "Row `import`: the file", 0},
+	{"rows", KEY_ROWS, "NAME,...", 0, "Run only these workloads", 0},
+	{"seconds", 's', "N", 0, "Duration of each timed workload (default 5)", 0},
+	{"streams", KEY_STREAMS, "N", 0, "Number of streams for single appends (default 10000)", 0},
+	{"file", KEY_FILE, "FILE", 0, "With `import`: the file to import", 0},
 	{"cluster-dir", KEY_DIR, "DIR", 0,
-	 "Memory and bytes written of the nodes DIR/node-N (annald.pid), on this machine", 0},
-	{"kill", KEY_KILL, "COMMAND", 0, "Row `failover`: kills the node whose id is added", 0},
+	 "Measure the memory and disk writes of the local nodes in DIR/node-N", 0},
+	{"kill", KEY_KILL, "COMMAND", 0,
+	 "With `failover`: a command that kills a node; its ID is appended", 0},
 	{"restart", KEY_RESTART, "COMMAND", 0,
-	 "Rows `failover` and `restart`: starts the node whose id is added", 0},
-	{"times", KEY_TIMES, "N", 0, "Failovers and restarts (20)", 0},
+	 "With `failover` and `restart`: a command that starts a node; its ID is appended", 0},
+	{"times", KEY_TIMES, "N", 0, "Number of failovers and restarts (default 20)", 0},
 	{"tagged", KEY_TAGGED, "N", 0,
-	 "Rows `condition`, `read-tag` and the like: events with the tag (1000000)", 0},
+	 "Number of tagged events for the condition and tag workloads (default 1000000)", 0},
 	{"backup-dir", KEY_BACKUP, "DIR", 0,
-	 "Row `backup`: absolute path of a folder of the nodes, on this machine (--cluster-dir)",
+	 "With `backup`: the absolute path of a local directory that the nodes can write to "
+	 "(default: --cluster-dir)",
 	 0},
-	{"json", KEY_JSON, "FILE", 0, "Write the rows to FILE as JSON, too", 0},
+	{"json", KEY_JSON, "FILE", 0, "Also write the results to FILE as JSON", 0},
 	{0},
 };
 
@@ -358,15 +360,15 @@ static enum tool_exit run(struct tool *tool)
 
 const struct tool_command tool_bench = {
 	.name = "bench",
-	.summary = "Measure a running cluster.",
+	.summary = "Benchmark a running cluster.",
 	.details =
-		"Rows: idle, append-1, append-16, append-64, append-256 (256-byte events, exact "
+		"Workloads: idle, append-1, append-16, append-64, append-256 (256-byte events with "
 		"expected versions), batch-100, read-all, read-stream, read-stream-16, subscribe, "
 		"import, failover, restart, condition, condition-and, read-tag, read-type, "
-		"linearizable, backup. Spread: largest difference between five parts of the row, "
-		"in "
-		"percent of their mean; idle and steal: of this machine's processors, "
-		"meanwhile.\n\n"
+		"linearizable, backup. In the results, spread is the largest difference between "
+		"five "
+		"intervals of a run, as a percentage of their mean. Idle and steal refer to this "
+		"machine's CPUs.\n\n"
 		"Example:\n"
 		"  annal bench --rows append-1,append-64 --seconds 10",
 	.options = options,

@@ -49,16 +49,17 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_at = {
 	.name = "at",
 	.operands = "TIME",
-	.summary = "Say which position is the first of that time, or after it.",
-	.details = "TIME: 2026-01-31T12:00:00Z, 2026-01-31T13:00:00+01:00, 2026-01-31 (without a "
-		   "zone: "
-		   "UTC), @1767225600 (seconds since 1970), now, or so long ago: -90s, -1h30m, -2d "
-		   "(s m "
-		   "h d w). A position behind the head: nothing is that young. `read`, `tail` and "
-		   "`export` take a TIME themselves.\n\n"
-		   "Examples:\n"
-		   "  annal at -1h\n"
-		   "  annal read --all --from -1h",
+	.summary = "Find the first position at or after a time.",
+	.details =
+		"TIME is a timestamp (2026-01-31T12:00:00Z, 2026-01-31T13:00:00+01:00), a date "
+		"(2026-01-31), Unix seconds (@1767225600), now, or a relative time (-90s, -1h30m, "
+		"-2d; units s m h d w). The default time zone is UTC. If no event is that recent, "
+		"the"
+		" result is the position after the head. `read`, `tail` and `export` also accept a "
+		"TIME.\n\n"
+		"Examples:\n"
+		"  annal at -1h\n"
+		"  annal read --all --from -1h",
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
 	.takes_time = true,

@@ -14,7 +14,7 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"limit", 'n', "N", 0, "The last N entries (default 50)", 0},
+	{"limit", 'n', "N", 0, "Show the last N entries (default 50)", 0},
 	{0},
 };
 
@@ -89,8 +89,9 @@ static enum tool_exit run(struct tool *tool)
 
 const struct tool_command tool_audit = {
 	.name = "audit",
-	.summary = "Show who logged in, changed users or the cluster, or was refused.",
-	.details = "Oldest first. It takes the grant `users`.\n\nExample:\n"
+	.summary = "Show the audit log.",
+	.details = "Lists entries oldest first. Requires the `users` grant.\n\n"
+		   "Example:\n"
 		   "  annal audit --limit 100",
 	.options = options,
 	.parse = parse,

@@ -28,11 +28,10 @@ struct arguments {
 static const struct argp_option options[] = {
 	{"allow-stale", KEY_ALLOW_STALE, NULL, 0,
 	 "Back up a node that cannot reach a leader; acknowledged events may be missing", 0},
-	{"keep", 'k', "N", 0, "With --to: remove all but the last N backups of this cluster there",
-	 0},
+	{"keep", 'k', "N", 0, "With --to: keep only this cluster's newest N backups in DIR", 0},
 	{"to", 'T', "DIR", 0,
-	 "Instead of PATH: a folder on this machine, where the node runs; the file is named by its "
-	 "time, and read back",
+	 "Write a file named after the current time to DIR, and verify it; the node must run on "
+	 "this machine",
 	 0},
 	{0},
 };
@@ -243,15 +242,15 @@ static enum tool_exit run_backup(struct tool *tool)
 const struct tool_command tool_backup = {
 	.name = "backup",
 	.operands = "PATH\n-\n--to DIR",
-	.summary = "Let a node write all it keeps into one file, while it works.",
+	.summary = "Back up a running node to a single file.",
 	.details =
-		"PATH is on the disk of the node, the first one in the URL that answers. "
-		"Interrupted, "
-		"it leaves no file. `annal verify PATH` checks the file, `annald restore` makes a "
-		"node of it.\n\n"
-		"With - the same bytes come over the network to standard output, and the node "
-		"writes "
-		"nothing. Only exit code 0 says that they are whole.\n\n"
+		"PATH is on the machine of the first node in the URL that responds. An interrupted "
+		"backup leaves no file. Use `annal verify` to check the file, and `annald restore` "
+		"to"
+		" restore it.\n\n"
+		"With -, the backup is downloaded to standard output instead. It is complete only "
+		"if "
+		"the exit code is 0.\n\n"
 		"Examples:\n"
 		"  annal backup \"$PWD/monday.backup\"\n"
 		"  annal backup --to /var/backups/annal --keep 7\n"

@@ -17,12 +17,14 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"if-position", 'i', "N", 0, "Of `put`: only when the stored position is N (none: 0)", 0},
-	{"epoch", 'e', "N", 0, "Of `put`: refused when a higher one is stored", 0},
-	{"advance", 'a', NULL, 0, "Of `put`: only forwards; prints the stored position", 0},
+	{"if-position", 'i', "N", 0,
+	 "With `put`: fail unless the stored position is N (0 if there is none)", 0},
+	{"epoch", 'e', "N", 0, "With `put`: fail if the stored epoch is higher than N", 0},
+	{"advance", 'a', NULL, 0, "With `put`: only move forward, and print the stored position",
+	 0},
 	{"ttl", KEY_TTL, "SECONDS", 0,
-	 "Of `claim`: how long it holds without being renewed (default 30)", 0},
-	{"prefix", 'p', "TEXT", 0, "Of `list`: only consumers whose names begin with it", 0},
+	 "With `claim`: how long the claim lasts unless renewed (default 30)", 0},
+	{"prefix", 'p', "TEXT", 0, "With `list`: only consumers whose names start with TEXT", 0},
 	{0},
 };
 
@@ -202,7 +204,7 @@ const struct tool_command tool_checkpoint = {
 	.operands = "get CONSUMER\nput CONSUMER POSITION\nlist\ndelete CONSUMER\nwait CONSUMER "
 		    "POSITION\n"
 		    "claim CONSUMER HOLDER\nrelease CONSUMER HOLDER",
-	.summary = "Look at, and set, how far consumers have come.",
+	.summary = "Manage consumer checkpoints and claims.",
 	.details = "Example:\n"
 		   "  annal checkpoint put mailer 1 --if-position 0 --epoch 3",
 	.options = options,

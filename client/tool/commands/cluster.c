@@ -407,9 +407,10 @@ static enum tool_exit run_status(struct tool *tool)
 
 const struct tool_command tool_status = {
 	.name = "status",
-	.summary = "Show the cluster as a table; asks every node.",
-	.details = "Exit code 1 when a node does not answer or has a full disk, there is no "
-		   "leader, or the nodes differ about who the members are.\n\n"
+	.summary = "Show the status of every node in the cluster.",
+	.details = "Exits with code 1 if a node does not respond or has a full disk, there is no "
+		   "leader,"
+		   " or the nodes disagree about the membership.\n\n"
 		   "Example:\n"
 		   "  annal status --url annal://127.0.0.1:7001",
 	.timeout_ms = 2000,
@@ -425,7 +426,7 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"role", 'r', "ROLE", 0, "Of `add`: voter, standby or spare", 0},
+	{"role", 'r', "ROLE", 0, "With `add`: voter (default), standby or spare", 0},
 	{0},
 };
 
@@ -613,11 +614,12 @@ const struct tool_command tool_cluster = {
 	.operands = "status\nadd ID PEER_ADDRESS CLIENT_ADDRESS\n"
 		    "move ID PEER_ADDRESS CLIENT_ADDRESS\nwait ID\nassign ID ROLE\nremove ID\n"
 		    "transfer [ID]",
-	.summary = "Look after the cluster's members.",
+	.summary = "Manage the cluster's membership and leadership.",
 	.details =
-		"`add` and `wait` return when the node has everything that was committed at that "
-		"moment. Without --timeout, `add` and `assign` wait for a new voter as long as it "
-		"gets on. `move` tells the members that a node runs at another address now.\n\n"
+		"`add` and `wait` return once the node has caught up. Without --timeout, `add` and "
+		"`assign` wait for a new voter as long as it makes progress. `move` tells the "
+		"cluster"
+		" that a node has a new address.\n\n"
 		"Examples:\n"
 		"  annal cluster status\n"
 		"  annal cluster add 4 10.0.0.4:7101 10.0.0.4:7001 --role standby",

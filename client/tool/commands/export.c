@@ -25,8 +25,8 @@ struct arguments {
 
 static const struct argp_option options[] = {
 	{"from", 'f', "N", 0,
-	 "First position wanted; with --stream, first version; or a TIME, as of `annal at`", 0},
-	{"stream", 's', "NAME", 0, "That stream alone instead of the whole store", 0},
+	 "The first position (with --stream: version), or a TIME as for `annal at`", 0},
+	{"stream", 's', "NAME", 0, "Export only this stream", 0},
 	{0},
 };
 
@@ -250,10 +250,10 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_export = {
 	.name = "export",
 	.operands = "[FILE]",
-	.summary = "Write events, all or some, as NDJSON; compressed into FILE.zst.",
-	.details = "The file can be imported again, here or elsewhere: each stream keeps its "
-		   "order, the "
-		   "streams among each other need not.\n\n"
+	.summary = "Export events as NDJSON, compressed if FILE ends in .zst.",
+	.details = "`annal import` reads the file into any cluster. It preserves the order within "
+		   "each "
+		   "stream, but not necessarily across streams.\n\n"
 		   "Examples:\n"
 		   "  annal export events.ndjson.zst\n"
 		   "  annal export orders.ndjson --category Order",

@@ -16,17 +16,16 @@
 enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE };
 
 static const struct argp_option options[] = {
-	{"rate", 'r', "N", 0, "At most N events a second", 0},
-	{"skip-bad", 's', NULL, 0, "Tell bad lines and events, and go on without them", 0},
-	{"map", KEY_MAP, "NAME=FIELD,...", TOOL_OPTION_ADDS_UP,
-	 "Fields of the file that have other names", 0},
+	{"rate", 'r', "N", 0, "Import at most N events per second", 0},
+	{"skip-bad", 's', NULL, 0, "Report and skip invalid lines and events", 0},
+	{"map", KEY_MAP, "NAME=FIELD,...", TOOL_OPTION_ADDS_UP, "Rename fields of the file", 0},
 	{"keep", KEY_KEEP, "NAME,...", TOOL_OPTION_ADDS_UP,
-	 "Fields that have no place in an event go into its metadata: created, position, others",
-	 0},
-	{"drop", KEY_DROP, "NAME,...", TOOL_OPTION_ADDS_UP, "Fields that are left out", 0},
+	 "Move these fields into the event's metadata", 0},
+	{"drop", KEY_DROP, "NAME,...", TOOL_OPTION_ADDS_UP, "Ignore these fields", 0},
 	{"source", KEY_SOURCE, "NAME", 0,
-	 "Of events without ids: they are new ones, but stored once for each NAME", 0},
-	{"give-up", 'g', "SECONDS", 0, "End when nothing was acknowledged for so long (60)", 0},
+	 "Treat events without IDs as new, and store them once per NAME", 0},
+	{"give-up", 'g', "SECONDS", 0, "Stop if nothing is acknowledged for this long (default 60)",
+	 0},
 	{0},
 };
 
@@ -332,15 +331,14 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_import = {
 	.name = "import",
 	.operands = "FILE",
-	.summary = "Append the events of a file, NDJSON or an array.",
+	.summary = "Import events from an NDJSON or JSON file.",
 	.details = "An event is {\"stream\":TEXT, \"type\":TEXT, \"id\":UUID, \"data\":JSON, "
-		   "\"metadata\":JSON, \"tags\":[TEXT...]}; what is no JSON stands in data_text, "
-		   "or in "
-		   "data_base64, and so does metadata. Each stream keeps the order of the file; "
-		   "events "
-		   "of different streams that stand near each other may change places. Safe to run "
-		   "again "
-		   "after any interruption: what is there already is not stored again.\n\n"
+		   "\"metadata\":JSON, \"tags\":[TEXT...]}. For a payload that is not JSON, use "
+		   "data_text or data_base64, and likewise for metadata. Each stream keeps the "
+		   "order of "
+		   "the file, but nearby events of different streams can be reordered. You can "
+		   "rerun an "
+		   "interrupted import without creating duplicates.\n\n"
 		   "Examples:\n"
 		   "  annal import events.ndjson.zst --rate 5000\n"
 		   "  annal import other.json --map streamId=stream,eventType=type --keep created",

@@ -13,18 +13,18 @@ struct arguments {
 };
 
 static const struct argp_option stream_options[] = {
-	{"prefix", 'p', "TEXT", 0, "Only names that begin with it", 0},
-	{"category", 'c', "NAME", 0, "Only streams of that category", 0},
-	{"after", 'f', "NAME", 0, "Only names behind that one, in order of their bytes", 0},
-	{"limit", 'n', "N", 0, "No more than N", 0},
-	{"deleted", 'd', NULL, 0, "Deleted ones, too, that can be brought back", 0},
+	{"prefix", 'p', "TEXT", 0, "Only names that start with TEXT", 0},
+	{"category", 'c', "NAME", 0, "Only streams in this category", 0},
+	{"after", 'f', "NAME", 0, "Start after this name, in byte order", 0},
+	{"limit", 'n', "N", 0, "List at most N names", 0},
+	{"deleted", 'd', NULL, 0, "Include deleted streams that can be undeleted", 0},
 	{0},
 };
 
 static const struct argp_option other_options[] = {
-	{"prefix", 'p', "TEXT", 0, "Only names that begin with it", 0},
-	{"after", 'f', "NAME", 0, "Only names behind that one, in order of their bytes", 0},
-	{"limit", 'n', "N", 0, "No more than N", 0},
+	{"prefix", 'p', "TEXT", 0, "Only names that start with TEXT", 0},
+	{"after", 'f', "NAME", 0, "Start after this name, in byte order", 0},
+	{"limit", 'n', "N", 0, "List at most N names", 0},
 	{0},
 };
 
@@ -138,7 +138,7 @@ const struct tool_command tool_streams = {
 
 const struct tool_command tool_categories = {
 	.name = "categories",
-	.summary = "List categories with their numbers of events.",
+	.summary = "List categories with their event counts.",
 	.details = "Example:\n"
 		   "  annal categories",
 	.options = other_options,
@@ -149,7 +149,7 @@ const struct tool_command tool_categories = {
 
 const struct tool_command tool_types = {
 	.name = "types",
-	.summary = "List event types with their numbers of events.",
+	.summary = "List event types with their event counts.",
 	.details = "Example:\n"
 		   "  annal types --prefix Order",
 	.options = other_options,
@@ -176,7 +176,7 @@ static enum tool_exit run_count(struct tool *tool)
 
 const struct tool_command tool_count = {
 	.name = "count",
-	.summary = "Count events, all or some.",
+	.summary = "Count all events, or those that match a query.",
 	.details = "Example:\n"
 		   "  annal count --type OrderPlaced --tag customer:7",
 	.takes_query = true,

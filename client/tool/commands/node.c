@@ -35,7 +35,7 @@ static enum tool_exit run_ping(struct tool *tool)
 
 const struct tool_command tool_ping = {
 	.name = "ping",
-	.summary = "Ask a node whether it is there, and how long that takes.",
+	.summary = "Check that a node responds, and show the latency.",
 	.details = "Example:\n"
 		   "  annal ping --url annal://127.0.0.1:7001",
 	.timeout_ms = 2000,
@@ -76,7 +76,7 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"position", 'p', "N", 0, "Up to that position (default: the last)", 0},
+	{"position", 'p', "N", 0, "The position to hash up to (default: the head)", 0},
 	{0},
 };
 
@@ -160,7 +160,7 @@ static enum tool_exit run_digest(struct tool *tool)
 
 const struct tool_command tool_digest = {
 	.name = "digest",
-	.summary = "Show the running hash over all records: equal on all nodes.",
+	.summary = "Show the running hash, which is equal on all nodes.",
 	.details = "Example:\n"
 		   "  annal digest --position 1",
 	.options = options,

@@ -27,18 +27,17 @@ struct read_arguments {
 enum { KEY_SYSTEM = 256, KEY_SINCE, KEY_UNTIL, KEY_TO, KEY_SKIP_ERASED };
 
 static const struct argp_option read_options[] = {
-	{"all", 'a', NULL, 0, "The whole store instead of a stream", 0},
+	{"all", 'a', NULL, 0, "Use the whole log instead of one stream", 0},
 	{"from", 'f', "N", 0,
-	 "First version wanted; of the whole store, first position; or a TIME, as of `annal at`",
-	 0},
-	{"to", KEY_TO, "N", 0, "The last one: a version of the stream, or a position", 0},
-	{"since", KEY_SINCE, "TIME", 0, "Nothing older, such as 1h", 0},
-	{"until", KEY_UNTIL, "TIME", 0, "Nothing of that time or younger", 0},
+	 "The first version (for the whole log: position), or a TIME as for `annal at`", 0},
+	{"to", KEY_TO, "N", 0, "The last version or position, inclusive", 0},
+	{"since", KEY_SINCE, "TIME", 0, "Only events since this time, such as 1h", 0},
+	{"until", KEY_UNTIL, "TIME", 0, "Only events before this time", 0},
 	{"backward", 'b', NULL, 0, "Newest first", 0},
-	{"limit", 'n', "N", 0, "No more than N events", 0},
-	{"system", KEY_SYSTEM, NULL, 0, "With --all: system records too", 0},
-	{"skip-erased", KEY_SKIP_ERASED, NULL, 0, "Without events that were erased", 0},
-	{"linearizable", 'l', NULL, 0, "See every append acknowledged before, on any node", 0},
+	{"limit", 'n', "N", 0, "Read at most N events", 0},
+	{"system", KEY_SYSTEM, NULL, 0, "With --all: include system records", 0},
+	{"skip-erased", KEY_SKIP_ERASED, NULL, 0, "Omit erased events", 0},
+	{"linearizable", 'l', NULL, 0, "Include every append acknowledged before the read", 0},
 	{0},
 };
 
@@ -233,7 +232,7 @@ static enum tool_exit run_read(struct tool *tool)
 const struct tool_command tool_read = {
 	.name = "read",
 	.operands = "STREAM\n--all\n--type TYPE ...",
-	.summary = "Read events of a stream, or of the whole store.",
+	.summary = "Read events from a stream or the whole log.",
 	.details = "Examples:\n"
 		   "  annal read Order-42 --backward --limit 10\n"
 		   "  annal read --all --since 1h\n"

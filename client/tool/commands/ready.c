@@ -11,7 +11,7 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"write", 'w', NULL, 0, "Also: an append would be taken now", 0},
+	{"write", 'w', NULL, 0, "Also check that an append would be accepted", 0},
 	{0},
 };
 
@@ -95,13 +95,13 @@ static enum tool_exit run(struct tool *tool)
 
 const struct tool_command tool_ready = {
 	.name = "ready",
-	.summary = "Tell whether a node can be used now: for health checks.",
-	.details =
-		"Exit code 0 when the node hears a leader and has all that was acknowledged when "
-		"it "
-		"was asked; else 1, and the reason on stderr. Waits for that up to --timeout.\n\n"
-		"Example:\n"
-		"  annal ready --write --url annal://127.0.0.1:7001",
+	.summary = "Check whether a node is ready to serve requests.",
+	.details = "Exits with code 0 if the node is in contact with a leader and has every write "
+		   "acknowledged so far. Otherwise waits up to --timeout, prints the reason to "
+		   "stderr, "
+		   "and exits with code 1.\n\n"
+		   "Example:\n"
+		   "  annal ready --write --url annal://127.0.0.1:7001",
 	.options = options,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),

@@ -22,11 +22,13 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"category", 'c', NULL, 0, "NAME is a category: for each of its streams by itself", 0},
-	{"max-age", KEY_AGE, "TIME", 0, "Of `put`: 30d, 12h, 1d12h (s m h d w); else any age", 0},
-	{"max-count", KEY_COUNT, "N", 0, "Of `put`: the last N events; else any number", 0},
+	{"category", 'c', NULL, 0, "NAME is a category; the limits apply to each of its streams",
+	 0},
+	{"max-age", KEY_AGE, "TIME", 0,
+	 "With `put`: the maximum age, such as 30d or 1d12h (units s m h d w)", 0},
+	{"max-count", KEY_COUNT, "N", 0, "With `put`: keep the newest N events", 0},
 	{"if-revision", KEY_REVISION, "N", 0,
-	 "Of `put` and `remove`: only if nobody has changed it since `get` said revision N", 0},
+	 "With `put` and `remove`: fail unless the policy is at revision N", 0},
 	{"yes", KEY_YES, NULL, 0,
 	 "With `put` and `remove`: do not ask for confirmation on a terminal", 0},
 	{0},
@@ -188,10 +190,10 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_retention = {
 	.name = "retention",
 	.operands = "get NAME\nput NAME\nremove NAME",
-	.summary = "Say how many events of a stream are kept, and for how long.",
+	.summary = "Manage retention policies of streams and categories.",
 	.details =
-		"What is older, or one too many, goes by itself, on all nodes alike. What is said "
-		"of a stream counts before what is said of its category.\n\n"
+		"Events beyond the age or count limit are deleted automatically. A stream's policy "
+		"overrides its category's. `put` replaces the whole policy.\n\n"
 		"Examples:\n"
 		"  annal retention put Order-42 --max-count 1000\n"
 		"  annal retention put Session --category --max-age 30d\n"

@@ -20,10 +20,11 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"data", 'd', "DATA", 0, "Of `put`: the state, text, @FILE, or - for stdin; required", 0},
-	{"type", 'T', "TYPE", 0, "Of `put`: what kind of state it is", 0},
-	{"max-version", 'm', "N", 0, "Of `get`: the last one of a version up to N", 0},
-	{"raw", 'r', NULL, 0, "Of `get`: the data alone, byte by byte", 0},
+	{"data", 'd', "DATA", 0, "With `put`: the state as text, @FILE, or - for stdin (required)",
+	 0},
+	{"type", 'T', "TYPE", 0, "With `put`: a label for the state's format", 0},
+	{"max-version", 'm', "N", 0, "With `get`: the latest snapshot up to version N", 0},
+	{"raw", 'r', NULL, 0, "With `get`: print only the raw data", 0},
 	{0},
 };
 
@@ -177,7 +178,7 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_snapshot = {
 	.name = "snapshot",
 	.operands = "get STREAM\nput STREAM VERSION --data DATA\ndelete STREAM",
-	.summary = "Keep what a stream comes to, so that it loads faster.",
+	.summary = "Store, fetch or delete stream snapshots.",
 	.details = "Example:\n"
 		   "  annal snapshot put Order-42 1 --type Order --data '{\"total\":12}'",
 	.options = options,
@@ -316,7 +317,7 @@ static enum tool_exit run_load(struct tool *tool)
 const struct tool_command tool_load = {
 	.name = "load",
 	.operands = "STREAM",
-	.summary = "Show a stream as its last snapshot and the events behind that.",
+	.summary = "Show a stream's latest snapshot and the events after it.",
 	.details = "Example:\n"
 		   "  annal load Order-42 -o json",
 	.parse = parse_load,

@@ -17,8 +17,8 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"before", 'b', "VERSION", 0, "Of `truncate`: the first version that stays", 0},
-	{"expect", 'e', "VERSION", 0, "Only if the stream is at this version", 0},
+	{"before", 'b', "VERSION", 0, "With `truncate`: the first version to keep", 0},
+	{"expect", 'e', "VERSION", 0, "Fail unless the stream is at this version", 0},
 	{"yes", KEY_YES, NULL, 0, "With `tombstone`: do not ask for confirmation on a terminal", 0},
 	{0},
 };
@@ -213,9 +213,10 @@ const struct tool_command tool_stream = {
 	.name = "stream",
 	.operands = "NAME\ntruncate NAME --before VERSION\ndelete NAME\nundelete NAME\n"
 		    "tombstone NAME",
-	.summary = "Say what there is of a stream, or end it or a part of it.",
-	.details = "A deleted stream can be brought back for a while, a tombstoned one never, and "
-		   "nothing can be appended to it.\n\n"
+	.summary = "Show, truncate, delete, undelete or tombstone a stream.",
+	.details = "A deleted stream can be undeleted for a limited time. A tombstone is "
+		   "permanent, and "
+		   "rejects all future appends to the stream.\n\n"
 		   "Examples:\n"
 		   "  annal stream Order-42\n"
 		   "  annal stream truncate Order-42 --before 2",

@@ -25,20 +25,19 @@ struct arguments {
 enum { KEY_FROM = 256, KEY_SINCE, KEY_LAST, KEY_LIFE, KEY_SKIP_ERASED };
 
 static const struct argp_option options[] = {
-	{"all", 'a', NULL, 0, "The whole store instead of a stream", 0},
+	{"all", 'a', NULL, 0, "Use the whole log instead of one stream", 0},
 	{"after", 'f', "N", 0,
-	 "Begin behind that version (of the whole store: position), or `end`: only new events", 0},
+	 "Start after this version (for the whole log: position), or `end` for only new events", 0},
 	{"from", KEY_FROM, "N", 0,
-	 "Begin with that version or position, or a TIME, as of `annal at`", 0},
-	{"since", KEY_SINCE, "TIME", 0, "Begin with the first event of that time, such as 1h", 0},
-	{"last", KEY_LAST, "N", 0, "Begin with the last N that there are", 0},
-	{"limit", 'n', "N", 0, "End after N events", 0},
+	 "Start at this version or position, or at a TIME as for `annal at`", 0},
+	{"since", KEY_SINCE, "TIME", 0, "Start at this time, such as 1h", 0},
+	{"last", KEY_LAST, "N", 0, "Start with the last N existing events", 0},
+	{"limit", 'n', "N", 0, "Exit after N events", 0},
 	{"life", KEY_LIFE, NULL, 0,
-	 "Tell what is done to streams, too: truncated (with the first version that is left), "
-	 "deleted, undeleted, "
-	 "tombstoned (with the last one); and what is erased",
+	 "Also report erasures, and streams that are truncated (with the first remaining version), "
+	 "deleted, undeleted or tombstoned (with the last version)",
 	 0},
-	{"skip-erased", KEY_SKIP_ERASED, NULL, 0, "Without events that were erased", 0},
+	{"skip-erased", KEY_SKIP_ERASED, NULL, 0, "Omit erased events", 0},
 	{0},
 };
 
@@ -267,7 +266,7 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_tail = {
 	.name = "tail",
 	.operands = "STREAM\n--all\n--type TYPE ...",
-	.summary = "Follow a stream, or the whole store, until interrupted.",
+	.summary = "Follow a stream or the whole log until interrupted.",
 	.details = "Examples:\n"
 		   "  annal tail --all --after end\n"
 		   "  annal tail Order-42 --last 10\n"

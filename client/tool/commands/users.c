@@ -28,16 +28,15 @@ struct arguments {
 
 static const struct argp_option user_options[] = {
 	{"password", KEY_PASSWORD, "@FILE", 0,
-	 "Of `put`: a new password, from a file, or `-`: from standard input. Without it, `put` "
-	 "asks "
-	 "when one is needed",
+	 "With `put`: read the new password from a file, or - for stdin (default: prompt if "
+	 "needed)",
 	 0},
 	{0},
 };
 
 static const struct argp_option token_options[] = {
 	{"expires", KEY_EXPIRES, "TIME", 0,
-	 "Of `make`: when it ends: 90d, 12h (s m h d w), or a date", 0},
+	 "With `make`: a lifetime such as 90d or 12h (units s m h d w), or a date", 0},
 	{0},
 };
 
@@ -385,15 +384,15 @@ static enum tool_exit run_token(struct tool *tool)
 }
 
 #define GRANTS_HELP                                                                                \
-	"A GRANT is a word and mostly a scope: reader:* writer:Order-* operator admin, or single " \
-	"verbs: read append delete erase snapshot checkpoint with a scope, operate and users "     \
-	"without."
+	"A GRANT is a role (reader:SCOPE, writer:SCOPE, operator, admin) or a permission. The"     \
+	" permissions read, append, delete, erase, snapshot and checkpoint take a scope, such"     \
+	" as read:Order-*; operate and users do not."
 
 const struct tool_command tool_user = {
 	.name = "user",
 	.operands = "put NAME [GRANT...]\nlist\ndelete NAME",
-	.summary = "Make and change users, who log in by a password.",
-	.details = "`put` makes a user, or gives one other grants or another password. " GRANTS_HELP
+	.summary = "Manage users, who authenticate with a password.",
+	.details = "`put` creates a user, or changes a user's grants or password. " GRANTS_HELP
 		   "\n\nExample:\n"
 		   "  annal user put anna writer:Order-* reader:*",
 	.options = user_options,
@@ -405,8 +404,8 @@ const struct tool_command tool_user = {
 const struct tool_command tool_token = {
 	.name = "token",
 	.operands = "make NAME GRANT...\nlist\nrevoke NAME",
-	.summary = "Make and revoke tokens, by which programs log in.",
-	.details = "`make` prints the token, once. " GRANTS_HELP "\n\nExample:\n"
+	.summary = "Manage tokens, with which applications authenticate.",
+	.details = "`make` prints the new token only once. " GRANTS_HELP "\n\nExample:\n"
 		   "  annal token make checkout writer:Order-* --expires 90d",
 	.options = token_options,
 	.parse = parse,

@@ -73,8 +73,10 @@ static enum tool_exit run_verify(struct tool *tool)
 const struct tool_command tool_verify = {
 	.name = "verify",
 	.operands = "FILE",
-	.summary = "Check a backup file: checksums, positions, running hash.",
-	.details = "Needs no cluster. A data directory is checked by `annald verify`.\n\n"
+	.summary = "Verify the integrity of a backup file.",
+	.details = "Checks the checksums, positions and running hash, without a cluster. To check "
+		   "a data"
+		   " directory, use `annald verify`.\n\n"
 		   "Example:\n"
 		   "  annal verify monday.backup",
 	.parse = parse_verify,

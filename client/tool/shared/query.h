@@ -20,10 +20,11 @@
 #include "client/c/annal.h"
 
 #define TOOL_QUERY_SYNTAX                                                                          \
-	"A QUERY says which events are meant: items separated by `;`, of which one must fit; an "  \
-	"item is parts separated by spaces, which must all fit. Parts: type=A,B category=A,B "     \
-	"stream=A,B prefix=A,B (one of the values) and tag=A,B (all of them). What is not plain "  \
-	"stands in \"quotes\" or behind a backslash. `all` means every event.\n"                   \
+	"A QUERY says which events to select. It is a list of items separated by `;`, and an "     \
+	"event must match at least one. An item is a list of parts separated by spaces, and "      \
+	"an event must match all of them. The parts type=A,B category=A,B stream=A,B and "         \
+	"prefix=A,B match any listed value; tag=A,B requires all. Use \"quotes\" or a "            \
+	"backslash for special characters. `all` selects every event.\n"                           \
 	"Example: 'type=OrderPlaced,OrderPaid tag=customer:7; category=Refund'"
 
 enum tool_query_part {
