@@ -1,0 +1,134 @@
+"""Steps that make backups and lists of erasures, and restore them."""
+
+import os
+import pickle
+import shutil
+from dataclasses import dataclass
+
+import erasures
+from cluster import NODES_MAX
+from expect import expect, require
+from testbed import Testbed
+
+
+@dataclass
+class Backup:
+    path: str
+    cluster: str  # the directory of the cluster that made it
+    state: bytes  # the model at that time, pickled
+    position: int
+    erasure_count: int
+
+
+def new_path(session, kind):
+    session.counts[kind] += 1
+    return os.path.join(session.directory, f"{kind}-{session.counts[kind]}")
+
+
+def download(bed, node, path):
+    with open(path, "wb") as file:
+        while not (response := bed.result(node, "backup_read", offset=file.tell()))["end"]:
+            file.write(response["piece"])
+    return response
+
+
+def back_up(session):
+    bed, state, node, path = session.bed, session.state, session.any_node(), new_path(session, "backups")
+    bed.result(node, "digest", **session.at_head())
+    session.note(f"node {node.number}: backup to {path}")
+    if session.draw.chance(0.3):
+        response = download(bed, node, path)
+    else:
+        response = bed.result(node, "backup", path=path, timeout_ms=60000)
+    expect({"position": state.head}, response)
+    bed.must_run("annal", "verify", path)
+    session.search(node, path, is_complete=True)
+    session.backups.append(Backup(path, bed.cluster.folder, pickle.dumps(state), state.head, len(state.erasures)))
+    return session.backups[-1]
+
+
+def export_erasures(session):
+    """Returns the path of a new list of erasures, and the number of erasures on it."""
+    path, node = new_path(session, "lists"), session.any_node()
+    session.bed.result(node, "digest", **session.at_head())
+    with open(path, "wb") as file:
+        file.write(session.bed.must_run("annal", "erasures", "--export", "--url", f"annal://{node.address}"))
+    session.search(node, path)
+    session.erasure_lists.append((path, len(session.state.erasures)))
+    return session.erasure_lists[-1]
+
+
+def choose_erasures(session):
+    """Returns the path to pass as --erasures, or None, and the number of erasures that it knows."""
+    kind = session.random.choice(("list", "list", "list", "old list", "backup", "none"))
+    if kind == "none":
+        return None, 0
+    if kind == "backup":
+        newer = back_up(session)
+        return newer.path, newer.erasure_count
+    if kind == "old list" and session.erasure_lists:
+        return session.random.choice(session.erasure_lists)
+    return export_erasures(session)
+
+
+def check_cut_list(session, node, backup, path):
+    """A list that lacks its last line must be rejected."""
+    with open(path, "rb") as file:
+        lines = file.readlines()
+    with open(f"{path}.cut", "wb") as file:
+        file.writelines(lines[:-1])
+    target = f"{path}.restored"
+    done = session.bed.run(
+        "annald", "restore", backup.path, "--erasures", f"{path}.cut", "--data", target, "--config", node.conf
+    )
+    shutil.rmtree(target, ignore_errors=True)
+    with session.checking(node, "restore", f"{path}.cut"):
+        require(done.returncode != 0, "an incomplete list of erasures was accepted")
+
+
+def start_restored(session, backup, path, count):
+    """Replaces the session's cluster and model with those that a restore yields."""
+    later = session.state.erasures[backup.erasure_count : count]
+    session.bed = bed = Testbed(session.directory, session.bed.library, 1, session.bed.offsets_s[0])
+    session.state, session.subscribers = pickle.loads(backup.state), []
+    erasures.restore(session.state, later)
+    session.release_claims()
+    node = bed.cluster.start()[1]
+    bed.stop([node], kill=True)
+    shutil.rmtree(node.data)
+    if path and "lists-" in path:
+        check_cut_list(session, node, backup, path)
+    options = ("--erasures", path) if path else ()
+    bed.must_run("annald", "restore", backup.path, *options, "--data", node.data, "--config", node.conf)
+    session.search(node, node.data, is_complete=True)
+    bed.must_run("annald", "verify", node.data)
+    bed.start([node])
+    session.await_expiry()
+    session.tick()
+    session.compare_all()
+
+
+def restore(session, backup=None, source=None):
+    """Restores a backup as a new cluster. The run sometimes continues on that cluster."""
+    backup = backup or session.random.choice(session.backups or [back_up(session)])
+    path, count = source or choose_erasures(session)
+    session.note(f"restoring {backup.path} with the erasures of {path}")
+    session.counts["restores"] += 1
+    old = (session.bed, session.state, session.subscribers)
+    adopts = session.draw.chance(0.35) or max(session.bed.cluster.nodes) == NODES_MAX
+    try:
+        start_restored(session, backup, path, count)
+    finally:
+        new = (session.bed, session.state, session.subscribers)
+        session.bed, session.state, session.subscribers = new if adopts else old
+        bed, _, subscribers = old if adopts else new
+        for subscriber in subscribers:
+            subscriber.close()
+        bed.close()
+    session.note(f"the run continues on the {'restored' if adopts else 'original'} cluster")
+    if adopts:
+        # Later backups and all lists describe a history that this cluster does not share.
+        session.backups = [one for one in session.backups if one.position <= backup.position]
+        session.erasure_lists = []
+        for number in (2, 3):
+            session.bed.add(session.bed.cluster.add(number))

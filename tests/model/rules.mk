@@ -1,0 +1,18 @@
+# model: seeded operations and faults on real processes, compared with an independent model (README.md).
+#         ARGS='--seed 7 --steps 200'   ARGS='--seeds 20'   ARGS='--help'
+# model-long: more and longer seeds; a part of check-long.
+SHIFTED_CLOCK := $(B)/model/shifted_clock.so
+MODEL = ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/model/run --clock $(abspath $(SHIFTED_CLOCK))
+
+$(SHIFTED_CLOCK): $(B)/tests/model/shifted_clock.o
+	@mkdir -p $(@D)
+	@echo "  LINK  $@"
+	@$(LINK) -shared -o $@ $^
+
+model: all $(SHIFTED_CLOCK)
+	@$(MODEL) $(ARGS)
+
+model-long: all $(SHIFTED_CLOCK)
+	@$(MODEL) --seeds 6 --steps 60 --heavy
+
+.PHONY: model model-long
