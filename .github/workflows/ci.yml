@@ -13,7 +13,8 @@ jobs:
     runs-on: ubuntu-latest
     container:
       image: debian:12
-      options: --init # reaps the nodes that tests kill
+      # --init reaps the nodes that tests kill. Some tests create network and mount namespaces, which needs --privileged.
+      options: --init --privileged
     timeout-minutes: 60
     steps:
       # Without git, the checkout would have no history, which the compatibility tests need to build earlier releases.

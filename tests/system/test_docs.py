@@ -12,6 +12,8 @@ from cluster import ROOT, program
 
 
 class DocsTest(unittest.TestCase):
+    maxDiff = None
+
     def test_generated_pages_are_up_to_date(self):
         pages = runpy.run_path(os.path.join(ROOT, "docs", "generate.py"))["pages"]
         for page, text in pages(Path(program("annal")).parent).items():
@@ -30,6 +32,16 @@ class DocsTest(unittest.TestCase):
         described = re.findall(r"`([A-Z_]+)`", "\n".join(re.findall(r"^\|([^|]*)\|", table, re.M)))
         self.assertEqual(sorted(described), sorted(codes))
         self.assertEqual([code for code in codes if f"ANNAL_{code}," not in text["annal.h"]], [])
+
+    def test_messages_quoted_in_troubleshooting_exist(self):
+        layers = ("base", "storage", "raft", "node", "client/c", "client/tool")
+        sources = "".join(path.read_text("utf-8") for layer in layers for path in Path(ROOT, layer).rglob("*.[ch]"))
+        strings = re.sub(r'"[\s\\]+"', "", sources)  # joins adjacent string literals
+        page = Path(ROOT, "docs", "operations", "troubleshooting.md").read_text("utf-8")
+        rows = [row for row in page.splitlines() if row.startswith("|") and "4bef205" not in row]
+        quoted = [part for row in rows for quote in re.findall(r'"(.+?)"', row) for part in quote.split(" … ")]
+        self.assertGreater(len(quoted), 25)
+        self.assertEqual([part for part in quoted if part not in strings], [])
 
     def system_test_names(self):
         """test_file, test_file.Class and test_file.Class.test_name of all system tests."""
