@@ -233,7 +233,7 @@ void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t 
 				erasure_empty(&record, ERASE_ALL, span_of(NULL, 0), &emptied);
 		}
 		if (emptied.size > 0)
-			seal_write_emptied(into, buffer_span(&emptied), *hash);
+			seal_write_emptied(into, buffer_span(&emptied), *hash, seal_date(items));
 		else
 			buffer_append(into, items.data, size);
 	}

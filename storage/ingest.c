@@ -176,18 +176,23 @@ static int add_event(struct store *store, const struct taken *taken, struct erro
 	const struct record *record = &taken->record;
 	uint64_t hidden = hidden_count(&store->contents.hidden);
 	struct stream_facts before = {0};
-	int rc = 0;
 
-	if (taken->facts.max_count > 0)
-		rc = store_find_stream(store, record->stream, &before, error);
-	/* Behind a hole the versions before are hidden already. */
-	if (rc == 0 && taken->facts.max_count > 0 && record->version == before.version + 1)
+	if (taken->facts.max_count == 0) {
+		add_record(store, taken, NULL, 0);
+		return 0;
+	}
+	pthread_rwlock_wrlock(&store->contents.sight);
+	int rc = store_find_stream(store, record->stream, &before, error);
+
+	/* After a hole, the earlier versions are hidden already. */
+	if (rc == 0 && record->version == before.version + 1)
 		rc = store_retain(store, record->stream, stream_first_visible(&before),
 				  &taken->facts, record->version, error);
 	if (rc == 0)
 		add_record(store, taken, NULL, hidden_count(&store->contents.hidden) - hidden);
 	else
 		store->failed = true;
+	pthread_rwlock_unlock(&store->contents.sight);
 	return rc;
 }
 
@@ -206,7 +211,7 @@ static int take_record(struct store *store, struct span left, size_t *size, stru
 	added->size = (uint32_t)record->bytes.size;
 	int rc = check_record(store, record, &taken.facts, &taken.is_new, error);
 	/* The erasure that has emptied it comes later. */
-	if (rc == 0 && added->seal == SEAL_EMPTIED_BYTES && record->stream.data[0] != '$')
+	if (rc == 0 && seal_is_emptied(added->seal) && record->stream.data[0] != '$')
 		hidden_set(&store->contents.erasures.erased, record->position);
 	if (rc == 0 && erasure_is_stream(record->stream))
 		rc = store_erase(store, record, error);
@@ -292,7 +297,7 @@ static int add_records(struct store *store, struct span left, struct error *erro
 	return 0;
 }
 
-void store_ingest_horizon(struct store *store, uint64_t horizon)
+static void raise_horizon(struct store *store, uint64_t horizon)
 {
 	pthread_mutex_lock(&store->apply_lock);
 	pthread_rwlock_wrlock(&store->contents.tail.lock);
@@ -300,6 +305,25 @@ void store_ingest_horizon(struct store *store, uint64_t horizon)
 		store->horizon = horizon;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	pthread_mutex_unlock(&store->apply_lock);
+}
+
+void store_ingest_horizon(struct store *store, uint64_t horizon)
+{
+	if (horizon > store->contents.complete_from)
+		store->contents.complete_from = horizon;
+	raise_horizon(store, horizon);
+}
+
+uint64_t store_complete_from(struct store *store)
+{
+	return store->contents.complete_from;
+}
+
+bool store_is_complete(struct store *store)
+{
+	uint64_t head = store_head(store);
+
+	return store_complete_from(store) <= head;
 }
 
 static int ingest_locked(struct store *store, struct span records, struct error *error)
@@ -384,9 +408,8 @@ int store_ingest_end(struct store *store, const struct manifest *manifest, struc
 	pthread_mutex_unlock(&store->apply_lock);
 	if (rc != 0)
 		return rc;
-	store_ingest_horizon(
-		store,
-		manifest->position); /* the other node may have sent holes without telling its horizon */
+	/* The other node may have sent holes without reporting its horizon. */
+	raise_horizon(store, manifest->position);
 	rc = store_flush(store, error);
 	if (rc != 0) {
 		pthread_mutex_lock(&store->apply_lock);

@@ -157,21 +157,41 @@ static int erase(struct batch *batch, const struct machine_decision *decision, s
 	return store_erase(batch->store, &record, error);
 }
 
+/* Events of a stream with a max_count hide older ones. A read must see both changes or neither. */
+static int publish_retained(struct batch *batch, const struct machine_decision *decision,
+			    struct error *error)
+{
+	pthread_rwlock_t *sight = &batch->store->contents.sight;
+	uint64_t hidden = 0;
+
+	pthread_rwlock_wrlock(sight);
+	int rc = store_retain_all(batch->store, decision, &hidden, error);
+
+	if (rc == 0)
+		publish(batch, decision, NULL, hidden);
+	pthread_rwlock_unlock(sight);
+	return rc;
+}
+
+static bool has_max_count(const struct machine_decision *decision)
+{
+	for (uint32_t i = 0; i < decision->target_count; i++)
+		if (decision->targets[i].facts.max_count > 0)
+			return true;
+	return false;
+}
+
 static int publish_item(struct batch *batch, const struct machine_decision *decision,
 			struct error *error)
 {
-	uint64_t hidden = 0;
-	int rc = 0;
-
 	struct span first = decision->targets[decision->writes[0].target].name;
 
 	if (decision->write_count == 1 && first.data[0] == '$' && store_changes_life(first))
 		return publish_life(batch, decision, error);
-	if (batch->store->retentions.counts > 0)
-		rc = store_retain_all(batch->store, decision, &hidden, error);
-	if (rc == 0)
-		publish(batch, decision, NULL, hidden);
-	return rc;
+	if (batch->store->retentions.counts > 0 && has_max_count(decision))
+		return publish_retained(batch, decision, error);
+	publish(batch, decision, NULL, 0);
+	return 0;
 }
 
 static int apply_items(struct batch *batch, const struct apply_sink *sink, struct error *error)

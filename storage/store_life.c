@@ -2,13 +2,11 @@
  * What a record of a stream's life (format/life.h), or its retention, does to the other records, while it is applied or
  * ingested: the facts of its stream change, and positions are hidden or come back.
  *
- *   store_life_begin   finds the positions and changes their bits (tables/hidden.h). A read that is under way may already
- *                      leave out what is hidden from the next position on
+ *   store_life_begin   finds the positions and changes their bits (tables/hidden.h)
  *   store_life_take    with the record itself, under the tail's lock
  *   store_life_end
  *
- * What comes back must come back at once: a read that saw a part of it would take the rest for gone. So contents.sight is
- * held until the end, and reads that go by these bits hold it, too.
+ * contents.sight is held from the first to the last, so that no read opens a snapshot of bits that are ahead of the head.
  */
 #include "base/assert.h"
 #include "storage/store_inside.h"
@@ -135,14 +133,6 @@ int store_skip_versions(struct store *store, struct span stream, uint64_t next,
 	return rc;
 }
 
-static void lock_sight(struct store *store, struct life_effect *effect)
-{
-	/* Readers that hold the lock may wait for a map that grows, which waits for this transaction to end. */
-	store_end_lookup(store);
-	pthread_rwlock_wrlock(&store->contents.sight);
-	effect->holds_sight = true;
-}
-
 /* What is done to a stream does not count the events of other streams. */
 static bool counts_events(const struct life_target *target)
 {
@@ -217,11 +207,7 @@ static int find_effect(struct store *store, const struct record *record, struct 
 			   &effect->snapshots_name);
 	effect->targets[0].name = life_stream(record->stream);
 	effect->targets[1].name = buffer_span(&effect->snapshots_name);
-	int rc = find_life(store, &life, effect, error);
-
-	if (rc == 0 && life.action == LIFE_UNDELETE)
-		lock_sight(store, effect);
-	return rc;
+	return find_life(store, &life, effect, error);
 }
 
 /* A truncation takes the place of the one before it. */
@@ -253,6 +239,7 @@ int store_life_begin(struct store *store, const struct record *record, struct li
 	buffer_init(&effect->snapshots_name);
 	int rc = find_effect(store, record, effect, error);
 
+	pthread_rwlock_wrlock(&store->contents.sight);
 	for (int i = 0; rc == 0 && i < 2; i++) {
 		const struct life_target *target = &effect->targets[i];
 		uint64_t hidden = hidden_count(&store->contents.hidden);
@@ -288,7 +275,6 @@ void store_life_end(struct store *store, struct life_effect *effect)
 		if (effect->targets[i].name.size > 0)
 			stream_cache_put(&store->cache, effect->targets[i].name,
 					 &effect->targets[i].after);
-	if (effect->holds_sight)
-		pthread_rwlock_unlock(&store->contents.sight);
+	pthread_rwlock_unlock(&store->contents.sight);
 	buffer_close(&effect->snapshots_name);
 }

@@ -162,11 +162,28 @@ static int view_read(void *arg, uint64_t position, struct buffer *into, struct e
 	return rc;
 }
 
+/* The record must exist. */
+static int find_written(struct store *store, uint64_t position, int64_t *written,
+			struct error *error)
+{
+	const struct tail_record *record = tail_find(&store->contents.tail, position);
+	struct kv_txn *txn;
+
+	if (record != NULL) {
+		*written = record_written(tail_sealed(record));
+		return 0;
+	}
+	int rc = store_lookup_txn(store, &txn, error);
+
+	return rc == 0 ? block_read_written(txn, position, written, error) : rc;
+}
+
 int store_is_forgotten(struct store *store, uint64_t position, int64_t now, bool *forgotten,
 		       struct error *error)
 {
 	struct stream_facts facts;
 	struct buffer record;
+	int64_t written = 0;
 
 	*forgotten = false;
 	if (!is_hidden(&store->contents.hidden, position))
@@ -176,8 +193,10 @@ int store_is_forgotten(struct store *store, uint64_t position, int64_t now, bool
 	if (rc == 0)
 		rc = store_find_stream(store, record_stream(record.data), &facts, error);
 	if (rc == 0)
-		*forgotten = record_created(record.data) < now - LIMIT_ID_MEMORY_NS &&
-			     stream_has_lost(&facts, record_version(record.data), now);
+		rc = find_written(store, position, &written, error);
+	if (rc == 0)
+		*forgotten =
+			stream_has_forgotten(&facts, record_version(record.data), written, now);
 	buffer_close(&record);
 	return rc;
 }

@@ -179,8 +179,9 @@ static void empty_wholly(struct span bytes, struct buffer *into)
 }
 
 /* The record stays in its place, without what was erased, or without all that it said. */
-static int empty_record(struct trim *trim, struct span record, uint64_t hash_after)
+static int empty_record(struct trim *trim, struct span sealed, uint64_t hash_after)
 {
+	struct span record = seal_open(sealed);
 	struct buffer emptied;
 
 	buffer_init(&emptied);
@@ -193,7 +194,7 @@ static int empty_record(struct trim *trim, struct span record, uint64_t hash_aft
 		(void)erasures_apply(trim->pass->erasures, record, trim->state->position, &emptied);
 	if (emptied.size > 0)
 		record = buffer_span(&emptied);
-	seal_write_emptied(&trim->emptied, record, hash_after);
+	seal_write_emptied(&trim->emptied, record, hash_after, seal_date(sealed));
 	buffer_close(&emptied);
 	trim->next++;
 	return add_record(trim, buffer_span(&trim->emptied), hash_after);
@@ -214,7 +215,7 @@ static int take_entry(struct trim *trim, const struct block *block, const struct
 	if (!is_candidate)
 		return add_record(trim, block_sealed(block, entry->index), hash);
 	return candidate->fate == TRIM_EMPTIED
-		       ? empty_record(trim, record, hash)
+		       ? empty_record(trim, block_sealed(block, entry->index), hash)
 		       : drop_record(trim, block_sealed(block, entry->index), hash);
 }
 

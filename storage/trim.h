@@ -54,7 +54,7 @@
 
 /* A pass through all that is hidden, step by step. */
 struct trim_pass {
-	const struct hidden *hidden;
+	struct hidden *hidden;
 	struct erasures *erasures;
 	const struct waiting_ids *waiting;
 	struct buffer *

@@ -150,7 +150,7 @@ static bool says_something(struct span bytes)
 static void note_left(struct trim *trim, const struct trim_stream *stream, uint64_t version,
 		      struct span record)
 {
-	int64_t forgotten = record_created(record.data) + LIMIT_ID_MEMORY_NS;
+	int64_t forgotten = record_written(trim->blocks.sealed) + LIMIT_ID_MEMORY_NS;
 	int64_t lost = stream_loses_at(&stream->facts, version);
 	int64_t due = lost > forgotten ? lost : forgotten;
 
@@ -188,8 +188,9 @@ static void judge(struct trim *trim, uint32_t number, uint64_t position, struct 
 	uint64_t version =
 		is_last ? stream->facts.version : stream->facts.first_version + stream->gathered;
 
-	if ((stream->is_closed && !is_last) || !is_old(trim, record.data) ||
-	    !stream_has_lost(&stream->facts, version, trim->state->created)) {
+	if ((stream->is_closed && !is_last) ||
+	    !stream_has_forgotten(&stream->facts, version, record_written(trim->blocks.sealed),
+				  trim->state->created)) {
 		stream->is_closed = stream->is_closed || !is_last;
 		note_left(trim, stream, version, record);
 	} else if (!is_last || says_something(record)) {
@@ -249,11 +250,19 @@ static void prefetch_behind(const struct trim *trim, struct span record)
 		__builtin_prefetch(all.data + at, 0, 0);
 }
 
-/* Go on through what is hidden, from where the step before ended. */
+/* Returns whether a read that is still running may need a record that is old enough to be removed. */
+static bool is_being_read(const struct trim *trim, uint64_t position, struct span record)
+{
+	return is_old(trim, record.data) &&
+	       hidden_is_pinned(trim->pass->hidden, position, trim->state->position);
+}
+
+/* Continues the pass through the hidden records. It pauses at one that is being read, until the next flush. */
 static int gather_hidden(struct trim *trim)
 {
 	const struct hidden *hidden = trim->pass->hidden;
 	uint64_t at = trim->pass->next, last = trim->state->position;
+	bool pauses = false;
 	int rc = 0;
 
 	for (size_t looks = 0; rc == 0 && !has_enough(trim, looks); looks++) {
@@ -266,6 +275,9 @@ static int gather_hidden(struct trim *trim)
 		if (at > last)
 			break;
 		rc = block_reader_get(&trim->blocks, at, &record, &hash, trim->error);
+		pauses = rc == 0 && is_being_read(trim, at, record);
+		if (pauses)
+			break;
 		if (rc == 0)
 			prefetch_behind(trim, record);
 		if (rc == 0 && ends_pass(trim, record))
@@ -280,7 +292,7 @@ static int gather_hidden(struct trim *trim)
 	}
 	trim->pass->next = at > last ? 1 : at;
 	trim->pass->ended = at > last;
-	trim->more = trim->more || at <= last;
+	trim->more = trim->more || (at <= last && !pauses);
 	return rc;
 }
 

@@ -109,7 +109,7 @@ int pull_page_cut(const struct pull_page *page, uint64_t from, uint64_t to, uint
 					 (unsigned long long)next, (unsigned long long)item.first);
 		if (begin == NULL && item.last > head)
 			begin = left.data;
-		bool lacks = is_hole || seal_size(left) == SEAL_EMPTIED_BYTES;
+		bool lacks = is_hole || seal_is_emptied(seal_size(left));
 
 		*has_hole = *has_hole || (lacks && begin != NULL);
 		next = item.last + 1;

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/clock.h"
 #include "base/text.h"
 #include "node/access/access.h"
 #include "node/core/page_pool.h"
@@ -10,6 +11,7 @@
 #include "node/read/page_end.h"
 #include "node/request/methods.h"
 #include "node/request/query_decode.h"
+#include "storage/transfer.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -57,13 +59,19 @@ void result_place(struct buffer *into, const struct page *page)
 	result_u64(into, "head", page->head);
 }
 
+/* The store judges by the time of its last record, which stands still while nothing is written. */
+static bool can_undelete(const struct stream_status *status)
+{
+	return status->undelete_until != 0 && status->undelete_until >= clock_realtime_ns();
+}
+
 uint32_t result_state(struct buffer *into, const struct stream_status *status)
 {
 	msgpack_write_string(into, "state");
 	msgpack_write_string(into, stream_state_name(status->state));
 	result_u64(into, "version", status->version);
 	result_u64(into, "first_version", status->first_version);
-	if (status->undelete_until == 0)
+	if (!can_undelete(status))
 		return 3;
 	msgpack_write_string(into, "undelete_until");
 	msgpack_write_i64(into, status->undelete_until);
@@ -150,36 +158,27 @@ static bool run_stream_at_once(struct read_job *job, struct store *store)
 	return true;
 }
 
-/*
- * A page for another node: records as they are stored, with holes in place of what was dropped. The manifest is
- * read after the horizon, and the horizon after the page, so that each of them covers what was read before it.
- */
+/* A page for another node: records as they are stored, with holes in place of what was removed (storage/transfer.h). */
 static int run_raw(struct read_job *job, struct store *store)
 {
 	uint8_t bytes[MANIFEST_BYTES];
-	struct manifest manifest;
-	struct store_status status;
+	struct transfer transfer;
 	struct page page = {0};
 
 	result_page_begin(job, &page);
-	int rc = store_read_raw(store, &job->range, &page, &job->error);
+	int rc = store_read_transfer(store, &job->range, &page, &transfer, &job->error);
 	if (rc != 0) {
 		buffer_close(&page.records);
 		return rc;
 	}
-	store_get_status(store, &status);
-	store_get_manifest(store, &manifest);
 	result_place(&page.records, &page);
-	result_u64(&page.records, "horizon", status.horizon);
-	bool was_ingesting = status.ingesting;
-
-	store_get_status(store, &status);
+	result_u64(&page.records, "horizon", transfer.horizon);
 	msgpack_write_string(&page.records, "manifest");
-	manifest_encode(&manifest, bytes);
-	if (was_ingesting || status.ingesting) /* its index does not tell how far the records go */
-		msgpack_write_nil(&page.records);
-	else
+	manifest_encode(&transfer.manifest, bytes);
+	if (transfer.has_manifest)
 		msgpack_write_bin(&page.records, span_of(bytes, sizeof bytes));
+	else
+		msgpack_write_nil(&page.records);
 	result_page_end(job, &page, 6);
 	return 0;
 }
@@ -247,17 +246,20 @@ static int run_info(struct read_job *job, struct store *store)
 {
 	struct buffer *result = &job->result;
 	struct stream_status status;
-	int rc = store_stream_status(store, job->stream, &status, &job->error);
+	int64_t created;
+	int rc = store_stream_info(store, job->stream, &status, &created, &job->error);
 
 	if (rc == 0 && status.state == STREAM_NONE)
 		rc = -ENOENT;
 	if (rc != 0)
 		return rc;
-	msgpack_write_map(result, status.undelete_until == 0 ? 7 : 8);
-	(void)result_state(result, &status);
+	msgpack_write_map(result, 4);
+	uint32_t pairs = 4 + result_state(result, &status);
+
+	result->data[0] = (uint8_t)(0x80u | pairs);
 	result_u64(result, "count", status.count);
 	msgpack_write_string(result, "created");
-	msgpack_write_i64(result, status.created);
+	msgpack_write_i64(result, created);
 	msgpack_write_string(result, "updated");
 	msgpack_write_i64(result, status.updated);
 	result_u64(result, "head", status.head);

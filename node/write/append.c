@@ -99,8 +99,10 @@ static bool make_item(struct append *append)
 	struct buffer *item = &append->write.item;
 	struct append_problem problem;
 
-	request->node->appends->decoder.salts.wanted =
-		store_level(request->node->store) >= LEVEL_ENDS;
+	uint32_t level = store_level(request->node->store);
+
+	request->node->appends->decoder.salts.wanted = level >= LEVEL_ENDS;
+	request->node->appends->decoder.salts.dates = level >= LEVEL_SCOPES;
 	/* Records name their stream and have blanks: mostly less than a quarter more than was sent. */
 	buffer_reserve(item, request->params.size + request->params.size / 4 + 256);
 	if (append_decode(&request->node->appends->decoder, &request->arguments, item,

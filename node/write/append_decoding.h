@@ -34,6 +34,7 @@ struct decode {
 	uint64_t ids;   /* given so far */
 	uint32_t names; /* in the queries of conditions so far */
 	uint32_t times; /* in `created`, when that is an array */
+	int64_t date;   /* the current time if `created` is given, for the seals; else 0 */
 	uint8_t first_id[UUID_BYTES];
 	uint32_t streams; /* mentioned so far, in writes and checks */
 	struct span first_stream;

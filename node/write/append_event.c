@@ -185,7 +185,8 @@ static bool count_bytes(struct decode *decode, const struct record_fields *field
 	return true;
 }
 
-void salts_add_record(struct salts *salts, struct buffer *item, const struct record_fields *fields)
+static void add_sealed(struct salts *salts, struct buffer *item, const struct record_fields *fields,
+		       int64_t date)
 {
 	if (!salts->wanted) {
 		command_item_add_record(item, fields);
@@ -197,8 +198,13 @@ void salts_add_record(struct salts *salts, struct buffer *item, const struct rec
 	}
 	uint64_t *salt = &salts->drawn[--salts->left];
 
-	command_item_add_salted(item, fields, *salt);
+	command_item_add_dated(item, fields, *salt, salts->dates ? date : 0);
 	*salt = 0; /* it is to be in the log alone */
+}
+
+void salts_add_record(struct salts *salts, struct buffer *item, const struct record_fields *fields)
+{
+	add_sealed(salts, item, fields, 0);
 }
 
 /* The event at the reader becomes a record of the item. */
@@ -222,7 +228,7 @@ static bool decode_event(struct decode *decode, struct span stream, struct msgpa
 	    !read_id(decode, parts.id, id) || !read_tags(decode, parts.tags, &fields) ||
 	    !count_bytes(decode, &fields))
 		return false;
-	salts_add_record(&decode->decoder->salts, decode->item, &fields);
+	add_sealed(&decode->decoder->salts, decode->item, &fields, decode->date);
 	return true;
 }
 

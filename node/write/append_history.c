@@ -51,6 +51,7 @@ bool decode_created(struct decode *decode, struct span raw)
 						"the append has too many times");
 		decode->times = count;
 	}
+	decode->date = now;
 	buffer_clear(times);
 	for (uint32_t i = 0; i < count; i++) {
 		if (!read_time(decode, &reader, now, &created))

@@ -8,6 +8,7 @@
 
 struct salts {
 	bool wanted; /* all members read level LEVEL_ENDS */
+	bool dates;  /* all members read level LEVEL_SCOPES */
 	uint32_t left;
 	uint64_t drawn[SALTS_DRAWN];
 };

@@ -166,7 +166,7 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 	struct record record;
 
 	if (record_parse(bare, &record) != 0 || record.bytes.size != bare.size ||
-	    seal == SEAL_EMPTIED_BYTES)
+	    seal_is_emptied(seal) || (seal_is_dated(seal) && machine->level < LEVEL_SCOPES))
 		return error_set(error, -EBADMSG, "command: a malformed record of %zu bytes",
 				 content.size);
 	if (record.stream.data[0] == '$' && system_is_checkpoint_stream(record.stream))

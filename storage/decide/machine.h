@@ -28,7 +28,7 @@
  * say whether an append was stored before, and a checkpoint without events may simply be stored again.
  *
  * An event that was truncated, or deleted for good, keeps its id for an hour after it was written. After that it may be
- * removed, and its id counts as not stored.
+ * removed, and its id counts as not stored. For an event with a time of its own, the hour starts at its seal's date.
  *
  * Rule 3 also holds for events that are an unbroken part of an older, longer append: they are stored as asked, which is
  * all that a client that tries again wants to know.

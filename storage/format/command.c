@@ -121,8 +121,15 @@ void command_item_add_record(struct buffer *buffer, const struct record_fields *
 void command_item_add_salted(struct buffer *buffer, const struct record_fields *fields,
 			     uint64_t salt)
 {
+	command_item_add_dated(buffer, fields, salt, 0);
+}
+
+void command_item_add_dated(struct buffer *buffer, const struct record_fields *fields,
+			    uint64_t salt, int64_t date)
+{
 	size_t section = section_begin(buffer, COMMAND_RECORD);
 
+	seal_write_date(buffer, date);
 	seal_write_salt(buffer, salt);
 	record_encode(buffer, fields);
 	section_end(buffer, section);

@@ -142,6 +142,9 @@ void command_item_add_record(struct buffer *buffer, const struct record_fields *
 /* The same with a salt; from level 7 on. */
 void command_item_add_salted(struct buffer *buffer, const struct record_fields *fields,
 			     uint64_t salt);
+/* The same with a date, unless that is 0 (base/seal.h); from level 10 on. */
+void command_item_add_dated(struct buffer *buffer, const struct record_fields *fields,
+			    uint64_t salt, int64_t date);
 /* `count`: 1, for all events of the item, or as many as there are. */
 void command_item_add_created(struct buffer *buffer, const int64_t *created, uint32_t count);
 void command_item_add_life(struct buffer *buffer, const struct life_section *life);

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/msgpack.h"
+#include "base/seal.h"
 #include "storage/format/stream.h"
 
 #include <errno.h>
@@ -245,6 +246,20 @@ bool record_is_system(const uint8_t *record)
 }
 
 /* ---- in a stream ---- */
+
+int64_t record_written(struct span sealed)
+{
+	int64_t created = record_created(seal_open(sealed).data);
+
+	return seal_is_dated(seal_size(sealed)) && seal_date(sealed) > created ? seal_date(sealed)
+									       : created;
+}
+
+bool stream_has_forgotten(const struct stream_facts *facts, uint64_t version, int64_t written,
+			  int64_t now)
+{
+	return written < now - LIMIT_ID_MEMORY_NS && stream_has_lost(facts, version, now);
+}
 
 void stream_keep_last(struct stream_facts *facts)
 {

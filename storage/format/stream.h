@@ -31,6 +31,13 @@ uint64_t stream_first_kept(const struct stream_facts *facts);
 uint64_t stream_first_visible(const struct stream_facts *facts);
 
 /*
+ * Returns whether a record has lost its id, which is when any node may remove it: it is hidden permanently, and was written
+ * (record_written) more than LIMIT_ID_MEMORY_NS before `now`, the time of the last record in the log.
+ */
+bool stream_has_forgotten(const struct stream_facts *facts, uint64_t version, int64_t written,
+			  int64_t now);
+
+/*
  * Records of the stream were removed elsewhere, and the next one that is known has this version. What they did to the facts
  * follows all the same. The ordinals of what is listed here go on with the version.
  */

@@ -16,7 +16,7 @@
 
 struct store;
 
-/* All but `kv` and `wide_prefix` changes under the tail's lock held for writing. */
+/* All but `kv` and the atomic fields changes under the tail's lock held for writing. */
 struct contents {
 	struct kv *kv;
 	struct tail tail;
@@ -25,8 +25,9 @@ struct contents {
 	struct hidden hidden;
 	struct erasures erasures;
 	struct waiting_ids waiting; /* ids that are not in the tables yet; as of the last flush */
-	pthread_rwlock_t
-		sight; /* held by reads that ask `hidden`, for a page; see store_inside.h */
+	/* Held for writing from a change of `hidden` until the head has its cause; for reading while a snapshot is opened. */
+	pthread_rwlock_t sight;
+	_Atomic uint64_t complete_from; /* see store_complete_from */
 	/* Checksum of the prefix that was last found to have more than LIMIT_LISTED_NAMES streams; 0: none. */
 	_Atomic uint64_t wide_prefix;
 };

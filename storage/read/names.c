@@ -29,7 +29,8 @@ struct gathering {
 	const struct name_range *range;
 	enum tables_list kind;
 	uint64_t head;
-	int64_t now;         /* the time of the record at the head */
+	int64_t now;         /* of the range, or of the record at the head if that is later */
+	bool has_hidden;     /* at the head */
 	struct buffer found; /* struct found */
 	struct buffer text, other_text;
 	uint32_t sorted; /* so many of them, at the front, are in order */
@@ -237,7 +238,9 @@ static bool gather_tail(struct gathering *gathering, struct contents *contents)
 	gathering->bounded = false;
 	gathering->sorted = 0;
 	gathering->head = contents->head.position;
-	gathering->now = contents->head.created;
+	gathering->now = contents->head.created > gathering->range->now ? contents->head.created
+									: gathering->range->now;
+	gathering->has_hidden = hidden_count(&contents->hidden) > 0;
 	gathering->has_frozen = now.frozen != NULL;
 	gathering->frozen_last = now.active_first - 1;
 	for (int i = 0; i < 2; i++) {
@@ -462,91 +465,146 @@ static bool has_ended(const struct found *found)
 	return found->ends[IN_TABLES];
 }
 
-/* The names that were found, but for deleted streams. *last: the last one that was looked at. */
-static void fill_page(const struct gathering *gathering, struct name_page *page, struct span *last)
+/* The state of one call of store_list_names. */
+struct listing {
+	struct contents *contents;
+	struct gathering gathering;
+	struct name_range rest;
+	struct buffer after;
+	struct name_page *page;
+};
+
+/* Gathers the names that follow those of the previous gathering. */
+static int gather_next(struct listing *listing, struct error *error)
 {
-	uint32_t limit = gathering->range->limit, count = found_count(gathering);
+	struct gathering *gathering = &listing->gathering;
+	uint32_t limit = listing->rest.limit;
 
-	page->count = 0;
-	page->end = count <= limit;
-	page->head = gathering->head;
-	for (uint32_t i = 0; i < count && i < limit; i++) {
-		const struct found *found = &found_of(gathering)[i];
-		struct name_entry entry = {.offset = (uint32_t)page->text.size,
-					   .size = found->size,
-					   .count = total(gathering, found)};
-
-		*last = found_name(gathering, found);
-		if (has_ended(found))
-			continue;
-		buffer_append(&page->entries, &entry, sizeof entry);
-		buffer_append_span(&page->text, *last);
-		page->count++;
+	if (found_count(gathering) > 0) {
+		ASSERT(found_count(gathering) > limit);
+		buffer_clear(&listing->after);
+		buffer_append_span(&listing->after,
+				   found_name(gathering, &found_of(gathering)[limit - 1]));
+		listing->rest.after = buffer_span(&listing->after);
 	}
+	int rc = gather_all(gathering, listing->contents, error);
+
+	if (rc == 0)
+		sort_out(gathering);
+	return rc;
 }
 
-/* The lists of categories and types keep what is hidden, so it is taken off. */
-static int count_visible(struct store *store, enum query_part part, struct name_page *page,
-			 struct error *error)
+static void add_entry(struct name_page *page, struct span name, uint64_t count)
 {
-	struct name_entry *entries = (struct name_entry *)(void *)page->entries.data;
+	const struct name_entry entry = {
+		.offset = (uint32_t)page->text.size, .size = (uint32_t)name.size, .count = count};
+
+	buffer_append(&page->entries, &entry, sizeof entry);
+	buffer_append_span(&page->text, name);
+	page->count++;
+}
+
+/* Lists streams. One gathering may yield no name, if all its streams were deleted recently. */
+static int list_streams(struct listing *listing, struct error *error)
+{
+	struct gathering *gathering = &listing->gathering;
+	struct name_page *page = listing->page;
+
+	while (page->count == 0 && !page->end) {
+		int rc = gather_next(listing, error);
+
+		if (rc != 0)
+			return rc;
+		page->head = gathering->head;
+		page->end = found_count(gathering) <= listing->rest.limit;
+		for (uint32_t i = 0; i < found_count(gathering) && i < listing->rest.limit; i++) {
+			const struct found *found = &found_of(gathering)[i];
+
+			if (!has_ended(found))
+				add_entry(page, found_name(gathering, found),
+					  total(gathering, found));
+		}
+	}
+	return 0;
+}
+
+/*
+ * Adds the gathered categories or types that have readable events. The others are left out, because their lists disappear
+ * whenever this node's garbage collection gets to them. *full: a name did not fit.
+ */
+static int add_counted(struct listing *listing, const struct hidden_snapshot *snapshot,
+		       uint32_t limit, bool *full, struct error *error)
+{
+	const struct gathering *gathering = &listing->gathering;
 	struct query query;
 	int rc = 0;
 
 	query_init(&query);
-	for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
-		struct query_tally tally = {.next = 1, .head = page->head};
+	for (uint32_t i = 0;
+	     rc == 0 && !*full && i < found_count(gathering) && i < listing->rest.limit; i++) {
+		struct span name = found_name(gathering, &found_of(gathering)[i]);
+		uint64_t count = total(gathering, &found_of(gathering)[i]);
 
-		query_clear(&query);
-		query_add_item(&query);
-		query_add_name(&query, part,
-			       span_of(page->text.data + entries[i].offset, entries[i].size));
-		while (rc == 0 && !tally.end)
-			rc = store_count(store, &query, &tally, error);
-		entries[i].count = tally.count;
+		if (snapshot != NULL) {
+			query_clear(&query);
+			query_add_item(&query);
+			query_add_name(&query,
+				       gathering->kind == TABLES_TYPES ? QUERY_TYPES
+								       : QUERY_CATEGORIES,
+				       name);
+			rc = contents_count(listing->contents, snapshot, &query, &count, error);
+		}
+		*full = count > 0 && listing->page->count == limit;
+		if (count > 0 && !*full)
+			add_entry(listing->page, name, count);
 	}
 	query_close(&query);
 	return rc;
 }
 
-static int list_some(struct store *store, struct gathering *gathering, struct name_page *page,
-		     struct buffer *after, struct error *error)
+/* Lists categories or types. While nothing is hidden, the lengths of their lists are their counts. */
+static int list_counted(struct listing *listing, struct error *error)
 {
-	struct span last = {0};
-	int rc = gather_all(gathering, contents_of(store), error);
+	const struct gathering *gathering = &listing->gathering;
+	struct name_page *page = listing->page;
+	uint32_t limit = listing->rest.limit;
+	struct hidden_snapshot snapshot;
+	bool full = false;
 
-	if (rc != 0)
-		return rc;
-	sort_out(gathering);
-	fill_page(gathering, page, &last);
-	buffer_clear(after);
-	buffer_append_span(after, last);
-	return 0;
+	contents_lock_snapshot(listing->contents, &snapshot);
+	pthread_rwlock_unlock(&listing->contents->tail.lock);
+	listing->rest.limit = limit + SPARE;
+	int rc = gather_next(listing, error);
+	bool counts = gathering->has_hidden || hidden_count(&snapshot.hidden) > 0;
+
+	page->head = counts ? snapshot.head : gathering->head;
+	while (rc == 0) {
+		rc = add_counted(listing, counts ? &snapshot : NULL, limit, &full, error);
+		if (rc != 0 || full || found_count(gathering) <= listing->rest.limit)
+			break;
+		rc = gather_next(listing, error);
+	}
+	page->end = !full;
+	contents_close_snapshot(listing->contents, &snapshot);
+	return rc;
 }
 
 int store_list_names(struct store *store, const struct name_range *range, struct name_page *page,
 		     struct error *error)
 {
 	static const enum tables_list kinds[] = {TABLES_STREAMS, TABLES_CATEGORIES, TABLES_TYPES};
-	struct name_range rest = *range;
-	struct gathering gathering = {.range = &rest, .kind = kinds[range->kind]};
-	struct buffer after;
-	int rc;
+	struct listing listing = {.contents = contents_of(store), .rest = *range, .page = page};
 
 	ASSERT(range->limit >= 1 && range->limit <= LIMIT_NAMES);
-	buffer_init(&after);
-	do { /* a page may come out empty, when all its streams were deleted lately */
-		rc = list_some(store, &gathering, page, &after, error);
-		rest.after = buffer_span(&after);
-	} while (rc == 0 && page->count == 0 && !page->end);
-	if (rc == 0 && range->kind != NAMES_STREAMS &&
-	    hidden_count(&contents_of(store)->hidden) > 0)
-		rc = count_visible(store,
-				   range->kind == NAMES_TYPES ? QUERY_TYPES : QUERY_CATEGORIES,
-				   page, error);
-	buffer_close(&after);
-	buffer_close(&gathering.found);
-	buffer_close(&gathering.text);
-	buffer_close(&gathering.other_text);
+	listing.gathering = (struct gathering){.range = &listing.rest, .kind = kinds[range->kind]};
+	page->count = 0;
+	page->end = false;
+	int rc = range->kind == NAMES_STREAMS ? list_streams(&listing, error)
+					      : list_counted(&listing, error);
+
+	buffer_close(&listing.after);
+	buffer_close(&listing.gathering.found);
+	buffer_close(&listing.gathering.text);
+	buffer_close(&listing.gathering.other_text);
 	return rc;
 }

@@ -103,12 +103,25 @@ bool filling_add_raw(struct filling *filling, struct span bytes, uint64_t after)
 	buffer_init(&sealed);
 	bool erased = erasures_apply(filling->erasures, record, filling->as_of, &emptied);
 	if (erased)
-		seal_write_emptied(&sealed, buffer_span(&emptied), after);
+		seal_write_emptied(&sealed, buffer_span(&emptied), after, seal_date(bytes));
 	bool added = add(filling, erased ? buffer_span(&sealed) : bytes);
 
 	buffer_close(&emptied);
 	buffer_close(&sealed);
 	return added;
+}
+
+void contents_lock_snapshot(struct contents *contents, struct hidden_snapshot *snapshot)
+{
+	pthread_rwlock_rdlock(&contents->sight);
+	pthread_rwlock_rdlock(&contents->tail.lock);
+	hidden_open_snapshot(&contents->hidden, snapshot, contents->head.position);
+	pthread_rwlock_unlock(&contents->sight);
+}
+
+void contents_close_snapshot(struct contents *contents, struct hidden_snapshot *snapshot)
+{
+	hidden_close_snapshot(&contents->hidden, snapshot);
 }
 
 int contents_begin_read(struct contents *contents, struct kv_txn **txn, bool *again,

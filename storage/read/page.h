@@ -43,6 +43,22 @@ bool filling_add(struct filling *filling, struct span record);
 bool filling_add_raw(struct filling *filling, struct span bytes, uint64_t after);
 
 /*
+ * Takes the tail's lock for reading and opens a snapshot of what is hidden at the head. The caller releases the lock, and later
+ * calls contents_close_snapshot. Until then garbage collection keeps every record that the snapshot shows.
+ */
+void contents_lock_snapshot(struct contents *contents, struct hidden_snapshot *snapshot);
+void contents_close_snapshot(struct contents *contents, struct hidden_snapshot *snapshot);
+/*
+ * Looks up a stream's facts, with the position and time of the head at the same moment (read_stream.c). The tail's lock is held
+ * on entry and on return, but not all the time in between.
+ */
+int contents_find_facts(struct contents *contents, struct span name, struct stream_facts *facts,
+			uint64_t *head, int64_t *now, struct error *error);
+/* Counts the events of a snapshot that match a query other than "all" (read_query.c). */
+int contents_count(struct contents *contents, const struct hidden_snapshot *snapshot,
+		   const struct query *query, uint64_t *count, struct error *error);
+
+/*
  * Begin a read transaction while the caller holds the tail's lock for reading. *again true: the
  * lock had to be given up for a while, so there is no transaction, and the caller must look at the
  * tail again.

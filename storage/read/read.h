@@ -1,7 +1,9 @@
 /*
  * All reads of a store: pages of the log, of a stream and of a query, counts, names, single records.
  *
- * Every answer is of one moment: the head of that moment is in it, and nothing beyond that head is.
+ * Every result is a snapshot at the head that it reports: it has no later record, and no later record hides or restores any of
+ * its events. Only erasures take effect at once. No result depends on how far this node's garbage collection has come, except
+ * that superseded checkpoints can be read until they are removed.
  *
  * Threads: any. A read never waits for the disk while it holds a lock, and never holds one for longer than it
  * takes to copy a page.
@@ -18,7 +20,17 @@
 #include "storage/format/query.h"
 #include "storage/format/stream.h"
 
+struct hidden_snapshot;
 struct store;
+
+/*
+ * A store that catches up receives holes and emptied records before the records that explain them. Until its head reaches the
+ * position that this returns, it shows a state that the log never had. So a result is valid only if that position, asked for
+ * after the read, is not beyond the head from before the read. Raw pages are always valid. One atomic load.
+ */
+uint64_t store_complete_from(struct store *store);
+/* Returns whether the head has reached that position. */
+bool store_is_complete(struct store *store);
 
 /* ---- pages ---- */
 
@@ -52,8 +64,7 @@ struct stream_status {
 	uint64_t
 		first_version; /* of the first event that can be read; above version: there is none */
 	uint64_t count;        /* readable events */
-	int64_t created,
-		updated; /* ns: of the first and of the last event, whether they can be read or not */
+	int64_t updated;       /* ns: of the last event, whether it can be read or not */
 	int64_t undelete_until; /* STREAM_DELETED: ns; 0: that cannot be undone any more */
 	uint64_t head;
 };
@@ -69,6 +80,9 @@ bool store_read_stream_at_once(struct store *store, struct span stream,
 			       struct stream_status *status);
 int store_stream_status(struct store *store, struct span stream, struct stream_status *status,
 			struct error *error);
+/* Also finds *created: the time of the first readable event, or status->updated if there is none. */
+int store_stream_info(struct store *store, struct span stream, struct stream_status *status,
+		      int64_t *created, struct error *error);
 /*
  * The log. `with_system`: records of `$` streams are in the page, too. Without them a page can be empty
  * although more follows, when LIMIT_SCAN_RECORDS were skipped: read on from page->next.
@@ -95,6 +109,7 @@ int store_read_raw(struct store *store, const struct read_range *range, struct p
 struct query_tally {
 	uint64_t count, next, head;
 	bool end;
+	struct hidden_snapshot *snapshot; /* owned until the count ends, fails or is canceled */
 };
 /*
  * Count the events that match, in steps of bounded length, so that the caller can stop in between. The caller begins
@@ -103,6 +118,8 @@ struct query_tally {
  */
 int store_count(struct store *store, const struct query *query, struct query_tally *tally,
 		struct error *error);
+/* Releases a count that the caller gives up before its end. Does nothing for any other tally. */
+void store_cancel_count(struct store *store, struct query_tally *tally);
 
 /* ---- names ---- */
 
@@ -114,12 +131,13 @@ struct name_range {
 	struct span category; /* NAMES_STREAMS: only streams of this category; empty: of all */
 	struct span after;    /* the last name of the page before; empty: from the first name on */
 	bool with_deleted;    /* NAMES_STREAMS: deleted ones, too, as long as that can be undone */
-	uint32_t limit;       /* 1 to LIMIT_NAMES */
+	int64_t now;    /* with_deleted: the current time, if it is later than that of the head */
+	uint32_t limit; /* 1 to LIMIT_NAMES */
 };
 
 struct name_entry {
 	uint32_t offset, size; /* of the name in name_page.text */
-	uint64_t count;        /* a stream's version; the events of a category or type */
+	uint64_t count; /* a stream's version; the readable events of a category or type, never 0 */
 };
 
 /* Names in the order of their bytes. Names over 400 bytes come in the order of their keys (tables/tables.h). */
@@ -137,6 +155,7 @@ int store_list_names(struct store *store, const struct name_range *range, struct
 
 int store_read_position(struct store *store, uint64_t position, struct buffer *into,
 			struct error *error);
+/* Returns -ENOENT for a deleted event that has lost its id (stream_has_forgotten), whether or not this node still has it. */
 int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buffer *into,
 		  struct error *error);
 int store_read_version(struct store *store, struct span stream, uint64_t version,
@@ -163,7 +182,7 @@ bool store_has_erased(struct store *store, struct span record);
 
 /* ---- positions ---- */
 
-/* The first position whose record was created at that time (ns) or later; head + 1 if there is none. */
+/* Finds the first readable record, other than a checkpoint, that was created at that time (ns) or later; else head + 1. */
 int store_position_at(struct store *store, int64_t created, uint64_t *position,
 		      struct error *error);
 /*

@@ -25,9 +25,11 @@ static struct span record_span(const struct tail_record *record)
 struct reading_all {
 	struct contents *contents;
 	struct filling filling;
+	struct hidden_snapshot snapshot;
 	bool with_system;
-	bool raw;          /* holes and seals are in the page, too */
-	uint64_t position; /* the next one to look at; 0: a backward read is done */
+	bool skips_checkpoints; /* all other records are wanted */
+	bool raw;               /* holes and seals are in the page, too */
+	uint64_t position;      /* the next one to look at; 0: a backward read is done */
 	uint64_t scanned;
 };
 
@@ -43,7 +45,9 @@ static bool done_all(const struct reading_all *reading)
 /* Add the record if it is wanted, and go on to the next position. False: the page was full already. */
 static bool take_record(struct reading_all *reading, struct span record, uint64_t hash)
 {
-	bool wanted = reading->with_system || !record_is_system(record.data);
+	bool wanted = reading->skips_checkpoints
+			      ? !system_is_checkpoint_stream(record_stream(record.data))
+			      : reading->with_system || !record_is_system(record.data);
 
 	if (wanted && !(reading->raw ? filling_add_raw(&reading->filling, record, hash)
 				     : filling_add(&reading->filling, record)))
@@ -76,7 +80,7 @@ static void skip_hidden(struct reading_all *reading)
 
 	if (reading->raw)
 		return;
-	reading->position = hidden_skip(&reading->contents->hidden, reading->position, backward);
+	reading->position = hidden_skip(&reading->snapshot.hidden, reading->position, backward);
 	if (!backward && reading->position > behind)
 		reading->position = behind;
 }
@@ -161,14 +165,13 @@ static int read_page(struct reading_all *reading, const struct read_range *range
 	struct contents *contents = reading->contents;
 	int rc = 0;
 
-	pthread_rwlock_rdlock(&contents->sight);
-	pthread_rwlock_rdlock(&contents->tail.lock);
-	page->head = contents->head.position;
+	contents_lock_snapshot(contents, &reading->snapshot);
+	page->head = reading->snapshot.head;
 	reading->position = range_first_position(range, page->head);
 	while (rc == 0 && !done_all(reading))
 		rc = turn_all(reading, error);
 	pthread_rwlock_unlock(&contents->tail.lock);
-	pthread_rwlock_unlock(&contents->sight);
+	contents_close_snapshot(contents, &reading->snapshot);
 	page->next = reading->position;
 	page->end = range->backward ? reading->position == 0 : reading->position > page->head;
 	return rc;
@@ -198,46 +201,76 @@ int store_read_raw(struct store *store, const struct read_range *range, struct p
 
 /* ---- single records ---- */
 
-/*
- * Get the record at *position or, unless `id` is NULL, the one with that id, whose position is then
- * in *position. -ENODATA: the position lies in *hole. The lock is held on entry, and not on return.
- */
-static int get_one(struct contents *contents, const uint8_t *id, uint64_t *position,
-		   struct buffer *into, uint64_t *hash, struct hole *hole, struct error *error)
+/* A lookup of one record. */
+struct lookup {
+	const uint8_t *id;   /* NULL: by position */
+	uint64_t position;   /* given, or found by the id */
+	struct buffer *into; /* the record is appended, unless this is NULL */
+	uint64_t hash;       /* running hash after the record */
+	int64_t written;     /* record_written() */
+	struct hole hole;    /* after -ENODATA */
+};
+
+static void take_one(struct lookup *lookup, struct span sealed, uint64_t hash)
+{
+	if (lookup->into != NULL)
+		buffer_append_span(lookup->into, seal_open(sealed));
+	lookup->hash = hash;
+	lookup->written = record_written(sealed);
+}
+
+static int get_one_from_tables(struct kv_txn *txn, struct lookup *lookup, struct error *error)
+{
+	struct block_reader blocks;
+	struct span record;
+	uint64_t hash;
+	int rc = lookup->id != NULL && lookup->position == 0
+			 ? tables_get_id(txn, lookup->id, &lookup->position, error)
+			 : 0;
+
+	if (rc == 0)
+		rc = block_reader_open(&blocks, txn, error);
+	if (rc != 0)
+		return rc;
+	rc = block_reader_get(&blocks, lookup->position, &record, &hash, error);
+	if (rc == 0)
+		take_one(lookup, blocks.sealed, hash);
+	if (rc == -ENODATA)
+		lookup->hole = blocks.hole;
+	block_reader_close(&blocks);
+	return rc;
+}
+
+/* Looks up one record. Returns -ENODATA if its position lies in a hole. The lock is held on entry, and not on return. */
+static int get_one(struct contents *contents, struct lookup *lookup, struct error *error)
 {
 	struct kv_txn *txn;
 	bool again = true;
 	int rc = 0;
 
-	/* What waits is looked for with the lock that the transaction is begun with: a flush takes an id from the one to the other. */
+	/* A flush moves staged ids into the database, so they are searched under the lock that the transaction begins with. */
 	while (rc == 0 && again) {
-		if (id != NULL)
-			*position = tail_find_id(&contents->tail, id);
-		const struct tail_record *record = tail_find(&contents->tail, *position);
+		if (lookup->id != NULL)
+			lookup->position = tail_find_id(&contents->tail, lookup->id);
+		const struct tail_record *record = tail_find(&contents->tail, lookup->position);
+		const struct hole *hole = tail_find_hole(&contents->tail, lookup->position);
 
-		const struct hole *found = tail_find_hole(&contents->tail, *position);
-
-		if (record != NULL && into != NULL)
-			buffer_append(into, record->bytes, record->size);
 		if (record != NULL)
-			*hash = record->hash;
-		if (found != NULL)
-			*hole = *found;
-		if (record != NULL || found != NULL) {
+			take_one(lookup, tail_sealed(record), record->hash);
+		if (hole != NULL)
+			lookup->hole = *hole;
+		if (record != NULL || hole != NULL) {
 			pthread_rwlock_unlock(&contents->tail.lock);
 			return record != NULL ? 0 : -ENODATA;
 		}
 		rc = contents_begin_read(contents, &txn, &again, error);
-		if (rc == 0 && !again && id != NULL)
-			*position = waiting_ids_find(&contents->waiting, id);
+		if (rc == 0 && !again && lookup->id != NULL)
+			lookup->position = waiting_ids_find(&contents->waiting, lookup->id);
 	}
 	pthread_rwlock_unlock(&contents->tail.lock);
 	if (rc != 0)
 		return rc;
-	if (id != NULL && *position == 0)
-		rc = tables_get_id(txn, id, position, error);
-	if (rc == 0)
-		rc = block_read_one(txn, *position, into, hash, hole, error);
+	rc = get_one_from_tables(txn, lookup, error);
 	kv_abort(txn);
 	return rc;
 }
@@ -289,9 +322,8 @@ int store_read_position(struct store *store, uint64_t position, struct buffer *i
 			struct error *error)
 {
 	struct contents *contents = contents_of(store);
+	struct lookup lookup = {.position = position, .into = into};
 	size_t start = into->size;
-	struct hole hole;
-	uint64_t hash;
 
 	pthread_rwlock_rdlock(&contents->tail.lock);
 	if (position == 0 || position > contents->head.position) {
@@ -303,7 +335,7 @@ int store_read_position(struct store *store, uint64_t position, struct buffer *i
 		pthread_rwlock_unlock(&contents->tail.lock);
 		return refuse_gone(error, position);
 	}
-	int rc = get_one(contents, NULL, &position, into, &hash, &hole, error);
+	int rc = get_one(contents, &lookup, error);
 	if (rc == 0)
 		empty_appended(contents, into, start);
 	if (rc == -ENODATA)
@@ -327,30 +359,48 @@ static int check_id(struct contents *contents, const uint8_t *id, const struct b
 			     (unsigned long long)record_position(into->data + start));
 }
 
+/* Returns -EIDRM for a hidden record, or -ENOENT once it has lost its id: other nodes may have removed it by then. */
+static int reject_hidden(struct contents *contents, const struct lookup *lookup,
+			 const uint8_t *record, struct error *error)
+{
+	struct stream_facts facts;
+	uint64_t head;
+	int64_t now;
+
+	pthread_rwlock_rdlock(&contents->tail.lock);
+	int rc = contents_find_facts(contents, record_stream(record), &facts, &head, &now, error);
+
+	pthread_rwlock_unlock(&contents->tail.lock);
+	if (rc != 0)
+		return rc;
+	if (stream_has_forgotten(&facts, record_version(record), lookup->written, now))
+		return error_set(error, -ENOENT, "there is no record with that id");
+	return refuse_gone(error, lookup->position);
+}
+
 int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buffer *into,
 		  struct error *error)
 {
 	struct contents *contents = contents_of(store);
-	uint64_t position = 0, hash;
+	struct lookup lookup = {.id = id, .into = into};
 	size_t start = into->size;
-	struct hole hole;
 
 	pthread_rwlock_rdlock(&contents->tail.lock);
-	int rc = get_one(contents, id, &position, into, &hash, &hole, error);
+	int rc = get_one(contents, &lookup, error);
+	if (rc == -ENODATA || (rc == -ENOENT && lookup.position != 0))
+		return tables_damage(contents->kv, error,
+				     "table event_id: it points to position %llu; it",
+				     (unsigned long long)lookup.position);
+	if (rc == -ENOENT)
+		return error_set(error, -ENOENT, "there is no record with that id");
 	if (rc == 0)
 		rc = check_id(contents, id, into, start, error);
 	if (rc == 0)
 		empty_appended(contents, into, start);
-	if (rc == 0 && is_hidden(&contents->hidden, position)) {
+	if (rc == 0 && is_hidden(&contents->hidden, lookup.position)) {
+		rc = reject_hidden(contents, &lookup, into->data + start, error);
 		into->size = start;
-		rc = refuse_gone(error, position);
 	}
-	if (rc == -ENODATA || (rc == -ENOENT && position != 0))
-		rc = tables_damage(contents->kv, error,
-				   "table event_id: it points to position %llu; it",
-				   (unsigned long long)position);
-	if (rc == -ENOENT)
-		rc = error_set(error, -ENOENT, "there is no record with that id");
 	return rc;
 }
 
@@ -405,21 +455,21 @@ int store_read_kept(struct store *store, const struct record_place *place, struc
 		    struct error *error)
 {
 	struct contents *contents = contents_of(store);
-	uint64_t position = place->position, hash;
+	struct lookup lookup = {.id = place->id, .position = place->position, .into = into};
 	size_t start = into->size;
-	struct hole hole;
-	int rc = place->stream.size > 0
-			 ? find_version(contents, place->stream, place->version, &position, error)
-			 : 0;
+	int rc = place->stream.size > 0 ? find_version(contents, place->stream, place->version,
+						       &lookup.position, error)
+					: 0;
 
 	if (rc != 0)
 		return rc;
 	pthread_rwlock_rdlock(&contents->tail.lock);
-	if (place->id == NULL && (position == 0 || position > contents->head.position)) {
+	if (place->id == NULL &&
+	    (lookup.position == 0 || lookup.position > contents->head.position)) {
 		pthread_rwlock_unlock(&contents->tail.lock);
 		return error_set(error, -ENOENT, "there is no such record");
 	}
-	rc = get_one(contents, place->id, &position, into, &hash, &hole, error);
+	rc = get_one(contents, &lookup, error);
 	if (rc == 0 && place->id != NULL)
 		rc = check_id(contents, place->id, into, start, error);
 	if (rc == 0)
@@ -470,7 +520,7 @@ static int digest_in_hole(const struct hole *hole, uint64_t position, uint64_t *
 int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct error *error)
 {
 	struct contents *contents = contents_of(store);
-	struct hole hole;
+	struct lookup lookup = {.position = *position};
 
 	pthread_rwlock_rdlock(&contents->tail.lock);
 	uint64_t head = contents->head.position;
@@ -486,9 +536,11 @@ int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct
 		return error_set(error, -ENOENT, "position %llu is beyond the head %llu",
 				 (unsigned long long)*position, (unsigned long long)head);
 	}
-	int rc = get_one(contents, NULL, position, NULL, hash, &hole, error);
+	int rc = get_one(contents, &lookup, error);
+	if (rc == 0)
+		*hash = lookup.hash;
 	if (rc == -ENODATA)
-		return digest_in_hole(&hole, *position, hash, error);
+		return digest_in_hole(&lookup.hole, *position, hash, error);
 	if (rc == -ENOENT)
 		rc = tables_damage(contents->kv, error, "the block table: position %llu",
 				   (unsigned long long)*position);
@@ -587,9 +639,10 @@ static int find_time_in_tables(struct kv_txn *txn, int64_t created, uint64_t las
 	return rc;
 }
 
-int store_position_at(struct store *store, int64_t created, uint64_t *position, struct error *error)
+/* Finds a position such that all records before it, and none from it on, were created before that time. */
+static int find_time(struct contents *contents, int64_t created, uint64_t *position,
+		     struct error *error)
 {
-	struct contents *contents = contents_of(store);
 	struct kv_txn *txn;
 	bool again = true;
 	uint64_t last = 0, found = 0;
@@ -615,6 +668,28 @@ int store_position_at(struct store *store, int64_t created, uint64_t *position, 
 	kv_abort(txn);
 	if (rc == 0)
 		*position = found;
+	return rc;
+}
+
+/* Hidden records and checkpoints are skipped, because each node removes them at its own pace. */
+int store_position_at(struct store *store, int64_t created, uint64_t *position, struct error *error)
+{
+	struct read_range range = {.limit = 1, .bytes_max = RECORD_BYTES_MAX};
+	struct contents *contents = contents_of(store);
+	struct page page = {0};
+	int rc = find_time(contents, created, &range.from, error);
+
+	while (rc == 0 && page.count == 0 && !page.end) {
+		struct reading_all reading = {.contents = contents,
+					      .filling = filling_begin(contents, &range, &page),
+					      .skips_checkpoints = true};
+
+		rc = read_page(&reading, &range, &page, error);
+		range.from = page.next;
+	}
+	if (rc == 0)
+		*position = page.count > 0 ? record_position(page.records.data) : page.head + 1;
+	buffer_close(&page.records);
 	return rc;
 }
 

@@ -10,6 +10,7 @@
  */
 #include "base/assert.h"
 #include "base/checksum.h"
+#include "base/memory.h"
 #include "storage/read/page.h"
 #include "storage/search/matcher.h"
 
@@ -26,6 +27,7 @@ struct reading_query {
 	const struct query *query;
 	struct matcher matcher;
 	bool backward;
+	const struct hidden *hidden; /* as of `head` */
 	uint64_t head;
 	uint64_t position;       /* the next one to look at; 0: a backward read is done */
 	uint64_t looks;          /* how many are left */
@@ -118,7 +120,7 @@ static int take_rank(struct reading_query *reading, struct list_cursor *list, ui
 static int take_visible(struct reading_query *reading, struct list_cursor *list, uint64_t high,
 			uint64_t *steps, struct error *error)
 {
-	const struct hidden *hidden = &reading->contents->hidden;
+	const struct hidden *hidden = reading->hidden;
 	uint64_t position = reading->position;
 	int rc = 0;
 
@@ -138,7 +140,7 @@ static int take_visible(struct reading_query *reading, struct list_cursor *list,
 static int take_list(struct reading_query *reading, struct list_cursor *list, uint64_t high,
 		     uint64_t steps, struct error *error)
 {
-	const struct hidden *hidden = &reading->contents->hidden;
+	const struct hidden *hidden = reading->hidden;
 	int rc = 0;
 
 	while (rc == 0 && reading->position <= high && steps > 0) {
@@ -195,7 +197,7 @@ static int turn(struct reading_query *reading, struct error *error)
 	struct kv_txn *txn;
 	bool again;
 
-	reading->matcher.hidden = &contents->hidden;
+	reading->matcher.hidden = reading->hidden;
 	reading->matcher.untagged = &contents->erasures.untagged;
 	reading->matcher.listed = NULL;
 	reading->matcher.finds_hidden =
@@ -235,19 +237,21 @@ static int read_page(struct reading_query *reading, struct error *error)
 {
 	struct contents *contents = reading->contents;
 	struct page *page = reading->filling->page;
+	struct hidden_snapshot snapshot;
 	int rc = 0;
 
 	reading->looks = LIMIT_SCAN_RECORDS;
 	reading->stopped = false;
-	pthread_rwlock_rdlock(&contents->sight);
-	pthread_rwlock_rdlock(&contents->tail.lock);
-	page->head = contents->head.position;
+	contents_lock_snapshot(contents, &snapshot);
+	page->head = snapshot.head;
+	reading->hidden = &snapshot.hidden;
 	reading->head = page->head;
 	reading->position = range_first_position(reading->filling->range, page->head);
 	while (rc == 0 && !reading->stopped && !is_through(reading))
 		rc = turn(reading, error);
 	pthread_rwlock_unlock(&contents->tail.lock);
-	pthread_rwlock_unlock(&contents->sight);
+	reading->hidden = reading->matcher.hidden = NULL;
+	contents_close_snapshot(contents, &snapshot);
 	page->next = reading->position;
 	page->end = is_through(reading);
 	return rc;
@@ -333,36 +337,84 @@ int store_read_query(struct store *store, const struct query *query, const struc
 	return rc;
 }
 
-int store_count(struct store *store, const struct query *query, struct query_tally *tally,
-		struct error *error)
+/* ---- counts ---- */
+
+/* Counts on from tally->next for a bounded time. The tail's lock is held on entry, and not on return. */
+static int count_step(struct contents *contents, const struct hidden_snapshot *snapshot,
+		      const struct query *query, struct query_tally *tally, struct error *error)
 {
-	struct contents *contents = contents_of(store);
 	struct reading_query reading = {.contents = contents,
 					.query = query,
-					.position = tally->next,
+					.hidden = &snapshot->hidden,
+					.head = snapshot->head,
+					.position = tally->next > 0 ? tally->next : 1,
 					.looks = LIMIT_SCAN_RECORDS,
 					.tally = tally};
 	int rc = 0;
 
-	ASSERT(!tally->end);
-	pthread_rwlock_rdlock(&contents->sight);
-	pthread_rwlock_rdlock(&contents->tail.lock);
-	if (tally->next == 0) {
-		tally->head = contents->head.position;
-		reading.position = 1;
-	}
-	reading.head = tally->head;
-	if (query_is_all(query)) {
-		tally->count = contents->event_count;
-		reading.position = tally->head + 1;
-	}
 	for (uint32_t i = 0; rc == 0 && i < COUNT_TURNS; i++)
 		if (!reading.stopped && !is_through(&reading))
 			rc = turn(&reading, error);
 	pthread_rwlock_unlock(&contents->tail.lock);
-	pthread_rwlock_unlock(&contents->sight);
 	matcher_free(&reading.matcher);
+	tally->head = snapshot->head;
 	tally->next = reading.position;
 	tally->end = is_through(&reading);
 	return rc;
+}
+
+int contents_count(struct contents *contents, const struct hidden_snapshot *snapshot,
+		   const struct query *query, uint64_t *count, struct error *error)
+{
+	struct query_tally tally = {0};
+	int rc = 0;
+
+	while (rc == 0 && !tally.end) {
+		pthread_rwlock_rdlock(&contents->tail.lock);
+		rc = count_step(contents, snapshot, query, &tally, error);
+	}
+	*count = tally.count;
+	return rc;
+}
+
+static void count_all(struct contents *contents, struct query_tally *tally)
+{
+	pthread_rwlock_rdlock(&contents->tail.lock);
+	*tally = (struct query_tally){.count = contents->event_count,
+				      .next = contents->head.position + 1,
+				      .head = contents->head.position,
+				      .end = true};
+	pthread_rwlock_unlock(&contents->tail.lock);
+}
+
+int store_count(struct store *store, const struct query *query, struct query_tally *tally,
+		struct error *error)
+{
+	struct contents *contents = contents_of(store);
+
+	ASSERT(!tally->end);
+	if (query_is_all(query)) {
+		count_all(contents, tally);
+		return 0;
+	}
+	if (tally->snapshot == NULL) {
+		tally->snapshot = memory_alloc(sizeof *tally->snapshot);
+		contents_lock_snapshot(contents, tally->snapshot);
+	} else {
+		pthread_rwlock_rdlock(&contents->tail.lock);
+	}
+	int rc = count_step(contents, tally->snapshot, query, tally, error);
+
+	if (rc != 0 || tally->end)
+		store_cancel_count(store, tally);
+	return rc;
+}
+
+void store_cancel_count(struct store *store, struct query_tally *tally)
+{
+	if (tally->snapshot == NULL)
+		return;
+	contents_close_snapshot(contents_of(store), tally->snapshot);
+	memory_free(tally->snapshot);
+	tally->snapshot = NULL;
 }

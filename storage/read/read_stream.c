@@ -86,7 +86,6 @@ static void know_first_version(struct reading_stream *reading, const struct stre
 		return;
 	facts->first_version = stored->first_version <= facts->version ? stored->first_version
 								       : facts->version + 1;
-	facts->created = stored->created;
 	if (!reading->filling.range->backward && reading->version < facts->first_version)
 		reading->version = facts->first_version;
 }
@@ -168,13 +167,11 @@ static int turn_stream(struct reading_stream *reading, struct error *error)
 }
 
 /*
- * Look up the facts of a stream and the head of the same moment. For a stream that is not in the
- * tail, a transaction that is begun under the lock shows the facts as of this head. The transaction
- * also shows how much of a checkpoint's stream was dropped, which the tail does not know. The lock
- * is held on entry and on return, but not all the time in between.
+ * For a stream that is not in the tail, a transaction that begins under the lock shows the facts as of this head. It also
+ * shows how much of a checkpoint's stream was dropped, which the tail does not know.
  */
-static int find_facts(struct contents *contents, struct span name, struct stream_facts *facts,
-		      uint64_t *head, int64_t *now, struct error *error)
+int contents_find_facts(struct contents *contents, struct span name, struct stream_facts *facts,
+			uint64_t *head, int64_t *now, struct error *error)
 {
 	bool is_checkpoint = system_is_checkpoint_stream(name), in_tail = false;
 	struct kv_txn *txn;
@@ -197,12 +194,10 @@ static int find_facts(struct contents *contents, struct span name, struct stream
 	rc = tables_get_row(txn, TABLES_STREAMS, name, &key, &row, error);
 	kv_abort(txn);
 	pthread_rwlock_rdlock(&contents->tail.lock);
-	if (!in_tail) {
+	if (!in_tail)
 		*facts = row.facts;
-	} else if (row.facts.first_version > facts->first_version) {
+	else if (row.facts.first_version > facts->first_version)
 		facts->first_version = row.facts.first_version;
-		facts->created = row.facts.created;
-	}
 	return rc == -ENOENT ? 0 : rc;
 }
 
@@ -220,7 +215,6 @@ static void tell_status(const struct stream_facts *facts, uint64_t head, int64_t
 		.state = facts->state,
 		.version = facts->version,
 		.first_version = facts->first_version,
-		.created = facts->created,
 		.updated = facts->updated,
 		.undelete_until = facts->undelete_until >= now ? facts->undelete_until : 0,
 		.head = head,
@@ -312,7 +306,8 @@ int store_read_stream(struct store *store, struct span stream, const struct read
 	int rc = read_settled(&reading, &settled, error);
 
 	while (rc == 0 && !settled) {
-		rc = find_facts(contents, stream, &reading.facts, &page->head, &reading.now, error);
+		rc = contents_find_facts(contents, stream, &reading.facts, &page->head,
+					 &reading.now, error);
 		hide_deleted(&reading.facts);
 		reading.version = first_version(range, &reading.facts);
 		while (rc == 0 && !done_stream(&reading))
@@ -444,10 +439,24 @@ int store_stream_status(struct store *store, struct span stream, struct stream_s
 	int64_t now;
 
 	pthread_rwlock_rdlock(&contents->tail.lock);
-	int rc = find_facts(contents, stream, &facts, &head, &now, error);
+	int rc = contents_find_facts(contents, stream, &facts, &head, &now, error);
 	pthread_rwlock_unlock(&contents->tail.lock);
 	hide_deleted(&facts);
 	if (rc == 0)
 		tell_status(&facts, head, now, status);
+	return rc;
+}
+
+/* The stored `created` is that of the first record that this node still has, so the event itself is read. */
+int store_stream_info(struct store *store, struct span stream, struct stream_status *status,
+		      int64_t *created, struct error *error)
+{
+	const struct read_range range = {.limit = 1, .bytes_max = RECORD_BYTES_MAX};
+	struct page page = {0};
+	int rc = store_read_stream(store, stream, &range, &page, status, error);
+
+	if (rc == 0)
+		*created = page.count > 0 ? record_created(page.records.data) : status->updated;
+	buffer_close(&page.records);
 	return rc;
 }

@@ -96,3 +96,19 @@ int block_read_one(struct kv_txn *txn, uint64_t position, struct buffer *into, u
 	block_reader_close(&blocks);
 	return rc;
 }
+
+int block_read_written(struct kv_txn *txn, uint64_t position, int64_t *written, struct error *error)
+{
+	struct block_reader blocks;
+	struct span record;
+	uint64_t hash;
+	int rc = block_reader_open(&blocks, txn, error);
+
+	if (rc != 0)
+		return rc;
+	rc = block_reader_get(&blocks, position, &record, &hash, error);
+	if (rc == 0)
+		*written = record_written(blocks.sealed);
+	block_reader_close(&blocks);
+	return rc;
+}

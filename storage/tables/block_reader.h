@@ -31,5 +31,8 @@ int block_reader_load(struct block_reader *reader, uint64_t position, struct err
  */
 int block_read_one(struct kv_txn *txn, uint64_t position, struct buffer *into, uint64_t *hash,
 		   struct hole *hole, struct error *error);
+/* Finds the record_written() of one record. Errors are those of block_reader_get. */
+int block_read_written(struct kv_txn *txn, uint64_t position, int64_t *written,
+		       struct error *error);
 
 #endif

@@ -17,6 +17,7 @@ struct hidden_page {
 	atomic_uint_fast64_t uses;   /* grows before a page gets other words … */
 	atomic_uint_fast64_t number; /* … and this is NO_NUMBER until it has them */
 	bool is_changed;
+	uint64_t saved; /* snapshots up to this number have a copy of the page, or are closed */
 	struct hidden_page *next; /* of those that changed, or of the spare ones */
 	atomic_uint_fast64_t words[WORDS];
 };
@@ -62,7 +63,7 @@ static _Atomic(void *) *make_place(struct hidden *hidden, uint64_t number)
 	return place;
 }
 
-/* Not yet in the tree. A reader may still be in a spare one, see word_at. */
+/* Not yet in the tree. A reader may still be in a spare one, see live_word_at. */
 static struct hidden_page *new_page(struct hidden *hidden, uint64_t number, uint64_t word)
 {
 	struct hidden_page *page = hidden->spare;
@@ -71,6 +72,7 @@ static struct hidden_page *new_page(struct hidden *hidden, uint64_t number, uint
 		page = memory_zeroed(1, sizeof *page);
 	hidden->spare = page->next;
 	page->next = NULL;
+	page->saved = 0;
 	atomic_store(&page->number, NO_NUMBER);
 	atomic_fetch_add(&page->uses, 1);
 	for (uint32_t i = 0; i < WORDS; i++)
@@ -115,6 +117,7 @@ void hidden_close(struct hidden *hidden)
 {
 	struct hidden_page *next;
 
+	ASSERT(hidden->oldest == NULL);
 	free_below(hidden->root, LEVELS);
 	for (struct hidden_page *page = hidden->spare; page != NULL; page = next) {
 		next = page->next;
@@ -131,6 +134,79 @@ static void note_change(struct hidden *hidden, struct hidden_page *page)
 	page->next = hidden->changed;
 	hidden->changed = page;
 }
+
+/* ---- snapshots ---- */
+
+void hidden_open_snapshot(struct hidden *hidden, struct hidden_snapshot *snapshot, uint64_t head)
+{
+	*snapshot = (struct hidden_snapshot){
+		.hidden = {.count = hidden_count(hidden), .live = hidden}, .head = head};
+	pthread_mutex_lock(&hidden->lock);
+	snapshot->older = hidden->newest;
+	if (snapshot->older != NULL) {
+		ASSERT(snapshot->older->head <= head);
+		snapshot->older->newer = snapshot;
+	} else {
+		hidden->oldest = snapshot;
+		hidden->oldest_next = head + 1;
+	}
+	hidden->newest = snapshot;
+	hidden->opened++;
+	pthread_mutex_unlock(&hidden->lock);
+}
+
+void hidden_close_snapshot(struct hidden *hidden, struct hidden_snapshot *snapshot)
+{
+	ASSERT(snapshot->hidden.live == hidden);
+	pthread_mutex_lock(&hidden->lock);
+	if (snapshot->newer != NULL)
+		snapshot->newer->older = snapshot->older;
+	else
+		hidden->newest = snapshot->older;
+	if (snapshot->older != NULL) {
+		snapshot->older->newer = snapshot->newer;
+	} else {
+		hidden->oldest = snapshot->newer;
+		hidden->oldest_next = snapshot->newer != NULL ? snapshot->newer->head + 1 : 0;
+	}
+	pthread_mutex_unlock(&hidden->lock);
+	hidden_close(&snapshot->hidden);
+}
+
+bool hidden_is_pinned(struct hidden *hidden, uint64_t position, uint64_t hidden_at)
+{
+	uint64_t oldest_next = hidden->oldest_next;
+	bool pinned = false;
+
+	if (oldest_next == 0 || oldest_next > hidden_at)
+		return false;
+	pthread_mutex_lock(&hidden->lock);
+	for (const struct hidden_snapshot *at = hidden->oldest;
+	     at != NULL && at->head < hidden_at && !pinned; at = at->newer)
+		pinned = !is_hidden(&at->hidden, position);
+	pthread_mutex_unlock(&hidden->lock);
+	return pinned;
+}
+
+/* Gives each open snapshot a copy of a page that is about to change. If one has a copy already, all older ones have, too. */
+static void save_page(struct hidden *hidden, struct hidden_page *page)
+{
+	pthread_mutex_lock(&hidden->lock);
+	for (struct hidden_snapshot *at = hidden->newest;
+	     at != NULL && find_page(&at->hidden, page->number) == NULL; at = at->older) {
+		struct hidden_page *copy = memory_zeroed(1, sizeof *copy);
+
+		atomic_init(&copy->number, page->number);
+		for (uint32_t i = 0; i < WORDS; i++)
+			atomic_init(&copy->words[i], page->words[i]);
+		atomic_store_explicit(make_place(&at->hidden, page->number), copy,
+				      memory_order_release);
+	}
+	page->saved = hidden->opened;
+	pthread_mutex_unlock(&hidden->lock);
+}
+
+/* ---- changes ---- */
 
 /* `word`: position / 64. */
 static void change(struct hidden *hidden, uint64_t word, uint64_t bits, bool hide)
@@ -151,6 +227,8 @@ static void change(struct hidden *hidden, uint64_t word, uint64_t bits, bool hid
 
 	if (changed == 0)
 		return;
+	if (page->saved != hidden->opened)
+		save_page(hidden, page);
 	atomic_store_explicit(at, before ^ changed, memory_order_release);
 	/* Only this thread writes it, so it need not be one step. */
 	atomic_store_explicit(&hidden->count, hidden_count(hidden) + (hide ? count : 0 - count),
@@ -241,7 +319,9 @@ void hidden_take_changes(struct hidden *hidden, struct buffer *into)
 	hidden->changed = NULL;
 }
 
-static uint64_t word_at(const struct hidden *hidden, uint64_t position)
+/* ---- lookups ---- */
+
+static uint64_t live_word_at(const struct hidden *hidden, uint64_t position)
 {
 	uint64_t number = position / HIDDEN_PAGE_POSITIONS;
 
@@ -257,6 +337,17 @@ static uint64_t word_at(const struct hidden *hidden, uint64_t position)
 		if (is_that && page->uses == uses)
 			return word;
 	}
+}
+
+/* A snapshot reads the live word first: if it finds no copy afterwards, the word had not changed yet. */
+static uint64_t word_at(const struct hidden *hidden, uint64_t position)
+{
+	if (hidden->live == NULL)
+		return live_word_at(hidden, position);
+	uint64_t word = live_word_at(hidden->live, position);
+	const struct hidden_page *copy = find_page(hidden, position / HIDDEN_PAGE_POSITIONS);
+
+	return copy != NULL ? copy->words[position % HIDDEN_PAGE_POSITIONS / 64] : word;
 }
 
 bool hidden_find(const struct hidden *hidden, uint64_t position)
@@ -305,8 +396,9 @@ static uint64_t next_below(void *at, unsigned level, uint64_t number)
 uint64_t hidden_next_page(const struct hidden *hidden, uint64_t position)
 {
 	uint64_t number = position / HIDDEN_PAGE_POSITIONS;
-	uint64_t found = next_below(atomic_load_explicit(&hidden->root, memory_order_acquire),
-				    LEVELS, number);
+	const struct hidden *live = hidden->live != NULL ? hidden->live : hidden;
+	uint64_t found =
+		next_below(atomic_load_explicit(&live->root, memory_order_acquire), LEVELS, number);
 
 	if (found == UINT64_MAX)
 		return UINT64_MAX;

@@ -12,6 +12,10 @@
  * bits then, a mark takes its place, and its memory serves for another page. So what a retention has taken away whole costs a
  * pointer for each page.
  *
+ * A read must see the bits as they were at its head, however long it takes. So it opens a *snapshot*: before a page changes,
+ * each open snapshot gets a copy of it, and a snapshot reads all other pages from the live set. A snapshot costs no memory
+ * until a page changes, and at most as much as the live set.
+ *
  * Threads: one at a time changes bits, under the store's apply lock. Any may ask, without a lock: nothing is freed before
  * hidden_close, and who finds that a page was used again meanwhile asks once more.
  */
@@ -20,12 +24,14 @@
 
 #include "base/buffer.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 #define HIDDEN_PAGE_POSITIONS 8192u
 #define HIDDEN_PAGE_BYTES     (HIDDEN_PAGE_POSITIONS / 8)
 
 struct hidden_page;
+struct hidden_snapshot;
 
 struct hidden {
 	_Atomic(void *) root;
@@ -34,6 +40,18 @@ struct hidden {
 	struct hidden_page *spare;   /* they were full */
 	struct hidden_page
 		*last; /* that was changed: the next change is mostly in it, too. NULL: none */
+
+	const struct hidden *live; /* of a snapshot: has the pages that `root` lacks; else NULL */
+	pthread_mutex_t lock;      /* guards the list of open snapshots */
+	struct hidden_snapshot *oldest, *newest;
+	atomic_uint_fast64_t opened;      /* snapshots so far */
+	atomic_uint_fast64_t oldest_next; /* the oldest open snapshot's head + 1; 0: none is open */
+};
+
+struct hidden_snapshot {
+	struct hidden hidden; /* for all functions that take a const pointer */
+	uint64_t head;
+	struct hidden_snapshot *older, *newer;
 };
 
 /* A page as it is written: its number and its bits, little-endian. */
@@ -55,6 +73,15 @@ void hidden_fill(struct hidden *hidden, uint64_t number); /* all positions of a 
 void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t *bits);
 /* Append the pages that changed since the last call (struct hidden_change). */
 void hidden_take_changes(struct hidden *hidden, struct buffer *into);
+
+/*
+ * Opens a snapshot of the bits, which must be those of `head`: the caller keeps changes out meanwhile. The snapshot must stay
+ * at its address until it is closed. Any thread.
+ */
+void hidden_open_snapshot(struct hidden *hidden, struct hidden_snapshot *snapshot, uint64_t head);
+void hidden_close_snapshot(struct hidden *hidden, struct hidden_snapshot *snapshot);
+/* Returns whether an open snapshot still shows a position that was hidden at or before `hidden_at`. Any thread. */
+bool hidden_is_pinned(struct hidden *hidden, uint64_t position, uint64_t hidden_at);
 
 static inline uint64_t hidden_count(const struct hidden *hidden)
 {

@@ -55,7 +55,7 @@ static uint64_t check_cut(struct span items, uint64_t head, uint64_t to, bool ha
 			ASSERT(record_parse(seal_open(items), &record) == 0);
 			item.first = item.last = record.position;
 			bytes = seal_size(items) + record.bytes.size;
-			holes += seal_size(items) == SEAL_EMPTIED_BYTES;
+			holes += seal_is_emptied(seal_size(items));
 		}
 		ASSERT(next == 0 ? item.first <= head + 1 && item.last > head : item.first == next);
 		ASSERT(item.first <= to);

@@ -5,6 +5,7 @@
 #include "tests/unit/storage/feed.h"
 
 #include "base/level.h"
+#include "storage/format/erasure.h"
 #include "storage/format/retention_record.h"
 
 #define HOUR_NS (3600 * INT64_C(1000000000))
@@ -163,6 +164,26 @@ static inline void replicas_keep_last(struct replicas *replicas, const char *str
 	command_item_end(&item, offset);
 	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
 	buffer_close(&text);
+}
+
+static inline void replicas_erase(struct replicas *replicas, uint64_t position)
+{
+	const struct erasure_record erasure = {
+		.positions = &position, .count = 1, .fields = ERASE_ALL};
+	uint8_t id[UUID_BYTES];
+	struct record_fields fields = {.id = id,
+				       .stream = span_of_string(ERASURE_STREAM),
+				       .type = span_of_string(ERASURE_TYPE)};
+	struct buffer data = {0}, item = {0};
+	size_t offset = replicas_begin_append(&item, ERASURE_STREAM);
+
+	replicas_id(++replicas->last_id, id);
+	erasure_encode(&erasure, &data);
+	fields.data = buffer_span(&data);
+	command_item_add_record(&item, &fields);
+	command_item_end(&item, offset);
+	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	buffer_close(&data);
 }
 
 static inline void replicas_collect(struct store *store)

@@ -88,12 +88,58 @@ static void a_version_check_on_a_tombstoned_stream_fails_from_level_10(void **st
 	replicas_close(&replicas);
 }
 
+/* Imports an event that is `age` old and was accepted at `date`. Returns true if it was a duplicate. */
+static bool import_event(struct replicas *replicas, uint64_t number, int64_t date, int64_t age)
+{
+	uint8_t id[UUID_BYTES];
+	const struct record_fields fields = {.id = id,
+					     .stream = span_of_string("Price-1"),
+					     .type = span_of_string("Set"),
+					     .data = span_of_string("payload")};
+	struct buffer item = {0};
+	size_t offset = replicas_begin_append(&item, "Price-1");
+	int64_t created = date - age;
+
+	replicas_id(1000 + number, id);
+	command_item_add_created(&item, &created, 1);
+	command_item_add_dated(&item, &fields, number, date);
+	command_item_end(&item, offset);
+	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	return replicas->outcome.duplicate;
+}
+
+static void an_imported_event_keeps_its_id_for_an_hour_after_its_import(void **state)
+{
+	struct replicas replicas;
+
+	(void)state;
+	replicas_open(&replicas, LEVEL_SCOPES);
+	int64_t date = replicas.now;
+
+	assert_false(import_event(&replicas, 1, date, 72 * HOUR_NS));
+	assert_false(import_event(&replicas, 2, date, 48 * HOUR_NS));
+	assert_false(import_event(&replicas, 3, date, 24 * HOUR_NS));
+	replicas_erase(&replicas, 2);
+	replicas_drift_apart(&replicas);
+	replicas.now += HOUR_NS;
+	replicas_change_life(&replicas, "Price-1", LIFE_TRUNCATE, 3);
+	replicas_drift_apart(&replicas);
+	assert_true(import_event(&replicas, 1, replicas.now, 73 * HOUR_NS));
+	assert_true(import_event(&replicas, 2, replicas.now, 49 * HOUR_NS));
+	replicas.now++;
+	replicas_checkpoint(&replicas);
+	replicas_drift_apart(&replicas);
+	assert_false(import_event(&replicas, 1, replicas.now, 73 * HOUR_NS));
+	replicas_close(&replicas);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_readable_events_count_toward_the_scan_limit),
 		cmocka_unit_test(level_9_keeps_its_scan_limit),
 		cmocka_unit_test(a_version_check_on_a_tombstoned_stream_fails_from_level_10),
+		cmocka_unit_test(an_imported_event_keeps_its_id_for_an_hour_after_its_import),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -293,7 +293,7 @@ static void check_stream(struct history *history, struct span name, bool backwar
 	struct stream_status status;
 	struct error error;
 	uint64_t version = 0, first = 0, count = 0, last = 0;
-	int64_t created = 0;
+	int64_t created = 0, found;
 
 	for (uint32_t i = 0; i < history->count; i++) {
 		if (!span_equal(stream_of(history, i), name))
@@ -316,8 +316,8 @@ static void check_stream(struct history *history, struct span name, bool backwar
 		return;
 	assert_int_equal(status.first_version, first);
 	assert_int_equal(status.count, count);
-	assert_int_equal(status.created, created);
-	assert_ok(store_stream_status(history->store, name, &status, &error));
+	assert_ok(store_stream_info(history->store, name, &status, &found, &error));
+	assert_int_equal(found, created);
 	assert_int_equal(status.first_version, first);
 	assert_int_equal(status.count, count);
 }
@@ -331,7 +331,7 @@ static void check_times(struct history *history)
 		uint64_t found, wanted = 1;
 
 		while (wanted <= history->count &&
-		       (!history->kept[wanted - 1] ||
+		       (system_is_checkpoint_record(history->records[wanted - 1].data) ||
 			record_created(history->records[wanted - 1].data) < created))
 			wanted++;
 		assert_ok(store_position_at(history->store, created, &found, &error));
