@@ -147,6 +147,8 @@ enum node_exit subcommand_exit_of(int status)
 {
 	switch (status) {
 	case -EBADMSG:
+	case -EUCLEAN:
+	case -ENOTSUP: /* data of a newer feature level */
 		return NODE_EXIT_DAMAGE;
 	case -EXDEV:
 		return NODE_EXIT_OTHER;
