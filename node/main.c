@@ -8,6 +8,7 @@
 #include "node/offline/connection_text.h"
 #include "node/offline/recover.h"
 #include "node/offline/restore.h"
+#include "node/offline/subcommand.h"
 #include "node/offline/verify.h"
 #include "node/operate/memory_bound.h"
 #include "node/operate/stats.h"
@@ -272,6 +273,10 @@ int main(int argc, char **argv)
 	log_set_level(settings.level);
 	log_set_json(strcmp(settings.log_format, "json") == 0);
 	log_set_node(settings.node_id);
+	/* Service files override a flag by repeating it, so a node must still start. */
+	if (subcommand_check_repeated(argc, argv, &error) != 0)
+		log_warn("settings", "a repeated flag overrides an earlier one", "reason=\"%s\"",
+			 error.message);
 	code = (int)node_start(&node, &settings, &error);
 	if (code != NODE_EXIT_OK)
 		return complain(code, &error);

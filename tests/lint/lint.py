@@ -149,6 +149,8 @@ def check_function_length(_root, source):
 
 
 def check_file_length(_root, source):
+    if source.path.startswith("tests/compat/releases/"):  # frozen copies
+        return
     most = LONG_FILES.get(source.path, FILE_LINES_MAX)
     if source.path.endswith((".c", ".h", ".py", ".sh")) and len(source.lines) > most:
         yield (

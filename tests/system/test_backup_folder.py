@@ -6,10 +6,10 @@ import subprocess
 import time
 import urllib.request
 
-from case import OwnCase, SharedCase
+from case import OwnCase, SharedCase, shared_cluster
 from cluster import program
 
-USAGE = 2
+USAGE, UNREACHABLE = 2, 3
 
 
 class BackupFolderTest(SharedCase):
@@ -44,6 +44,26 @@ class BackupFolderTest(SharedCase):
         self.assertEqual(self.backups(), sorted([*made[2:], *others[:2]]))
         self.assertTrue(os.path.exists(os.path.join(self.folder, others[2])))
 
+    def backup_named(self, name, node=None):
+        """Writes a backup whose name claims that time, and returns its path."""
+        path = os.path.join(self.folder, f"{name}T000000Z.annal")
+        (node or self.leader).call("backup", {"path": path, "timeout_ms": 30000}, 40)
+        return path
+
+    def test_only_superseded_backups_of_this_cluster_are_counted_and_removed(self):
+        other_cluster = self.backup_named("2001-01-01", shared_cluster(1).leader())
+        oldest = self.backup_named("2999-01-01")
+        self.append(self.client, self.new_stream())
+        previous = self.backup_named("2002-01-01")
+        truncated = self.backup_named("2003-01-01")
+        os.truncate(truncated, os.path.getsize(truncated) - 1)
+        link = os.path.join(self.folder, "2004-01-01T000000Z.annal")
+        os.symlink(previous, link)
+        done = self.annal("backup", "--to", self.folder, "--keep", "2")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        kept = [other_cluster, previous, truncated, link, json.loads(done.stdout)["path"]]
+        self.assertEqual(self.backups(), sorted(map(os.path.basename, kept)), f"only {oldest} goes")
+
     def test_nothing_is_removed_when_there_is_no_new_one(self):
         self.assertEqual(self.annal("backup", "--to", self.folder).returncode, 0)
         before = self.backups()
@@ -57,8 +77,25 @@ class BackupFolderTest(SharedCase):
         self.assertIn(f"{self.folder}/none", done.stderr)
 
     def test_options_that_do_not_fit(self):
-        for arguments in ((), ("/tmp/x", "--to", self.folder), ("/tmp/x", "--keep", "3")):
+        stale = ("--to", self.folder, "--keep", "1", "--allow-stale")
+        for arguments in ((), ("/tmp/x", "--to", self.folder), ("/tmp/x", "--keep", "3"), stale):
             self.assertEqual(self.annal("backup", *arguments).returncode, USAGE, arguments)
+
+
+class RemovedNodeTest(OwnCase):
+    def test_a_removed_node_writes_no_backup_and_removes_none(self):
+        node, folder = self.cluster.followers()[0], os.path.join(self.cluster.parent, "backups")
+        os.mkdir(folder)
+        command = [program("annal"), "--url", f"annal://{node.address}", "backup"]
+        nightly = ["--to", folder, "--keep", "1"]
+        subprocess.run([*command, *nightly], capture_output=True, check=True, timeout=60)
+        before = os.listdir(folder)
+        self.cluster.leader().call("cluster_remove", {"id": node.number, "timeout_ms": 30000}, 40)
+        self.append(self.connect(), self.new_stream())
+        for target in (nightly, ["-"]):
+            done = subprocess.run([*command, *target, "-t", "1000"], capture_output=True, check=False, timeout=60)
+            self.assertEqual((done.returncode, done.stdout), (UNREACHABLE, b""), done.stderr)
+        self.assertEqual(os.listdir(folder), before)
 
 
 class LastBackupTest(OwnCase):

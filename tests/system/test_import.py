@@ -217,6 +217,8 @@ class FormTest(ImportCase):
             "over many lines": "\n".join(json.dumps(event, indent=2) for event in events).encode(),
             "gzip": gzip.compress(text.encode()),
             "gzip in two parts": b"".join(gzip.compress(lines_of(event)) for event in events),
+            "zstd after a skippable frame": b"\x53\x2a\x4d\x18\x02\0\0\0ab"
+            + subprocess.run(["zstd", "-c"], input=text.encode(), capture_output=True, check=True).stdout,
             "zstd": subprocess.run(["zstd", "-c"], input=text.encode(), capture_output=True, check=True).stdout,
         }
 

@@ -105,6 +105,9 @@ class EventTest(Case):
         store = annal.connect("annal://127.0.0.1:1")  # nobody is there
         for error, call in (
             (ValueError, lambda: store.append()),
+            (ValueError, lambda: store.erase(query(types="T", tags=None), until=1)),
+            (ValueError, lambda: store.erase(query(tags="a") | query(types="T", stream_prefix=None), until=1)),
+            (ValueError, lambda: store.erase(positions=[1], fields=None)),
             (ValueError, lambda: store.append(new("A-1", "T"), expect=-1)),
             (ValueError, lambda: store.append(new("A-1", "T"), expect="nostream")),
             (ValueError, lambda: store.append(new("A-1", "T"), new("B-1", "T"), expect=1)),

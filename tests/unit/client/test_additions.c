@@ -174,6 +174,27 @@ static void a_lost_deletion_is_asked_for_again(void **state)
 	}
 }
 
+static void an_erasure_with_an_unset_part_is_not_sent(void **state)
+{
+	static const char *const names[] = {"T", NULL};
+	const struct annal_strings unset[] = {{names, 0}, {names + 1, 1}, {NULL, 1}};
+	struct script script = {0};
+	struct peers peers;
+	struct annal_client *client = begin(&peers, &script, "erase");
+	struct annal_erasure erasure;
+
+	(void)state;
+	for (size_t i = 0; i < sizeof unset / sizeof unset[0]; i++) {
+		const struct annal_query_item item = {.types = {names, 1}, .tags = unset[i]};
+		const struct annal_query query = {&item, 1};
+		const struct annal_erase erase = {.query = &query, .until = 1};
+
+		assert_int_equal(annal_erase(client, &erase, &erasure), ANNAL_INVALID_ARGUMENT);
+	}
+	end(&peers, client);
+	assert_int_equal(script.requests, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -182,6 +203,7 @@ int main(void)
 		cmocka_unit_test(a_checkpoint_goes_forwards),
 		cmocka_unit_test(the_size_of_options_tells_their_version),
 		cmocka_unit_test(a_lost_deletion_is_asked_for_again),
+		cmocka_unit_test(an_erasure_with_an_unset_part_is_not_sent),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
