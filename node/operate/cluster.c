@@ -12,6 +12,7 @@
 #include "node/net/session.h"
 #include "node/operate/self_report.h"
 #include "node/request/methods.h"
+#include "node/request/misspelled.h"
 #include <errno.h>
 #include <stdio.h>
 
@@ -141,7 +142,7 @@ void method_hello(struct request *request)
 	struct span client = {0};
 	bool strict = session_is_strict(request->session);
 
-	if (!request_arg_str(request, "client", &client) ||
+	if (misspelled_in_hello(request) || !request_arg_str(request, "client", &client) ||
 	    !request_arg_bool(request, "strict", &strict)) {
 		request_release(request);
 		return;

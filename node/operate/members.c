@@ -23,6 +23,7 @@
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
+#include "node/request/misspelled.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -479,5 +480,8 @@ void method_cluster_remove(struct request *request)
 
 void method_cluster_transfer(struct request *request)
 {
-	route_to_leader(request, transfer_here);
+	if (misspelled_in_transfer(request))
+		request_release(request);
+	else
+		route_to_leader(request, transfer_here);
 }

@@ -48,6 +48,14 @@ class UnknownKeysTest(SharedCase):
             ("after_position", "after", {"query": "all", "after_position": 1}, "subscribe"),
             ("querry", "query", {"querry": "all"}, "count"),
             ("timeout", "timeout_ms", {"timeout": 5}, "ping"),
+            ("tokn", "token", {"tokn": "x"}, "hello"),
+            ("accessToken", "token", {"accessToken": "x"}, "hello"),
+            ("username", "user", {"username": "anna"}, "hello"),
+            ("passwd", "password", {"passwd": "x"}, "hello"),
+            ("Strict", "strict", {"Strict": True}, "hello"),
+            ("node_id", "id", {"node_id": 2}, "cluster_transfer"),
+            ("to", "id", {"to": 2}, "cluster_transfer"),
+            ("targetId", "id", {"targetId": 2}, "cluster_transfer"),
             ("Limit", "limit", {"Limit": 5}, "read_all"),
             ("if_positon", "if_position", {"consumer": "c", "position": 1, "if_positon": 1}, "checkpoint_put"),
         ]
@@ -102,7 +110,7 @@ class UnknownKeysTest(SharedCase):
         connection = self.connect()
         request = {"stream": self.new_stream(), "events": [{**ONE, "colour": 1}], "trace": "x"}
         connection.call("append", request)
-        connection.call("hello", {"strict": True, "colour": "x"})
+        connection.call("hello", {"strict": True, "colour": "x", "client_version": "1", "user_agent": "x"})
         self.assert_error("INVALID_ARGUMENT", connection, "append", request, argument="trace")
         del request["trace"]
         self.assert_error("INVALID_ARGUMENT", connection, "append", request, argument="events[0].colour")
