@@ -4,6 +4,7 @@ import json
 
 from markers import new_marker
 from query_model import category_of
+from rules import remembered_events
 from state import FIELDS, MINUTE
 
 # Clocks jump by multiples of TIME_STEP, and every time limit lies halfway between two multiples. A seed runs for less
@@ -143,6 +144,17 @@ class Requests:
         params = {"checks": [{"stream": name, "expected_version": self.expectation(name)}]}
         return "append", {**params, **self.some(0.5, condition=[self.condition()], checkpoint=[self.checkpoint()])}
 
+    def append_without_id(self):
+        event = self.event()
+        del event["id"]
+        return "append", {"stream": self.name(), "events": [event]}
+
+    def stale_append(self):
+        """Returns an append that is a few versions behind, and asks for the events that it has not seen."""
+        name = self.name()
+        expected = max(0, self.state.stream(name).version - self.random.randint(1, 4))
+        return "append", {**self.write(name), "expected_version": expected, "on_conflict": "events"}
+
     def history(self):
         """Returns an append of imported events. Times before the end of the log are moved up to it by the cluster."""
         name = self.name() if self.chance(0.6) else self.new_name()
@@ -158,6 +170,8 @@ class Requests:
         method, params = self.random.choice(self.repeatable[-self.random.choice((3, 30, 1000)) :])
         if "events" in params and self.chance(0.15):  # only some of the ids are known
             return method, {"stream": params["stream"], "events": [*params["events"], self.event()]}
+        if method == "append" and any(remembered_events(self.state, params, self.session.bed.now())):
+            return method, {**params, **self.some(0.15, on_duplicate=["refuse"])}
         return method, params
 
     def checkpoint_put(self):
@@ -242,6 +256,7 @@ class Requests:
             self.append: 36, self.append_without_events: 2, self.history: 3, self.retry: 10, self.checkpoint_put: 4,
             self.consumer_change: 4, self.snapshot_put: 9, self.snapshot_delete: 1, self.truncate: 7, self.delete: 4,
             self.undelete: 3, self.tombstone: 1.5, self.retention: 3, self.erase: 5, self.login_change: 1,
+            self.append_without_id: 1.5, self.stale_append: 1.5,
         }  # fmt: skip
         return self.random.choices(list(weights), list(weights.values()))[0]()
 

@@ -22,7 +22,7 @@ class Outcome:
     received: int
     is_resent: bool = False  # by the client or by a follower, after an unknown outcome
     is_lost: bool = False  # no response came, but the log shows that the request wrote a record
-    record: list = None  # of an erasure
+    record: list = None  # of an erasure, or of an event whose id the cluster chose
 
     def time(self):
         return Chosen(self.sent, self.received)

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import erasures
 import msgpack
+from annal_rpc import CREATED, ID
 from expect import Between, Chosen, expect, require
 from markers import markers_in
 from outcome import Notice, Rejected
@@ -63,6 +64,10 @@ def check_expectations(state, params):
                 violations.append(violation(index, stream))
         elif not holds(stream, expected):
             violations.append(violation(index, stream, expected=expected))
+    if violations and "on_conflict" in params:
+        stream, expected = state.stream(params["stream"]), params["expected_version"]
+        unseen = [event.record() for event in stream.readable() if event.version > expected]
+        raise Rejected("WRONG_EXPECTED_VERSION", violations=violations, events=unseen)
     if violations:
         raise Rejected("WRONG_EXPECTED_VERSION", violations=violations)
 
@@ -173,9 +178,12 @@ def append(state, params, outcome):
 
     given = [(write, event) for write in writes_of(params) for event in write["events"]]
     times, response = params.get("created"), {}
+    if outcome.record:
+        given = [(write, {**event, "id": outcome.record[ID]}) for write, event in given]
     if given and times is None:
-        times = outcome.response.get("created")
-        expect({"created": Between(max(outcome.sent, state.last_created), outcome.received)}, outcome.response)
+        times = outcome.record[CREATED] if outcome.record else outcome.response.get("created")
+        require("code" not in outcome.response, f"the append was rejected: {outcome.response}")
+        expect({"created": Between(max(outcome.sent, state.last_created), outcome.received)}, {"created": times})
     if given:
         times = times if isinstance(times, list) else [times] * len(given)
         events = [add_event(state, *pair, time, outcome.sent) for pair, time in zip(given, times)]

@@ -14,7 +14,7 @@ from draw import Requests
 from expect import Violation, brief, expect, require
 from outcome import Outcome
 from state import State
-from testbed import NOT_PROPOSED, TRANSIENT, Testbed
+from testbed import NOT_PROPOSED, PATIENCE_S, TRANSIENT, Testbed
 
 HOUR_S = 3600
 DAY_S = 24 * HOUR_S
@@ -22,7 +22,9 @@ DAY_S = 24 * HOUR_S
 
 def has_id(method, params):
     """Tells whether the request is safe to send again after an unknown outcome."""
-    return "id" in params or "dry_run" in params or (method == "append" and bool(rules.writes_of(params)))
+    if method == "append":
+        return any("id" in event for write in rules.writes_of(params) for event in write["events"])
+    return "id" in params or "dry_run" in params
 
 
 @contextlib.contextmanager
@@ -44,6 +46,7 @@ class Session:
         self.subscribers = []
         self.backups = []  # of this cluster's history, oldest first
         self.erasure_lists = []
+        self.searched = {}  # node: the last scrubbed erasure for which its files were searched
         self.term = 0
         self.counts = collections.Counter()
         self.findings = tolerated  # a list collects wrong reads, instead of ending the run at the first one
@@ -93,8 +96,9 @@ class Session:
             # A follower forwards a request again when the leader changes.
             term, self.term = self.term, self.bed.result(node, "cluster_status")["term"]
             outcome.is_resent |= term != self.term
-        if method == "erase" and outcome.has_written(self.state):
-            position = outcome.response["position"]
+        is_unnamed = method == "append" and "events" in params and not has_id(method, params)
+        if (method == "erase" or is_unnamed) and outcome.has_written(self.state):
+            position = outcome.response.get("position", self.state.head + 1)
             consistency = {"at_least": position}
             outcome.record = self.bed.result(node, "read_event", position=position, consistency=consistency)["event"]
         return outcome
@@ -126,7 +130,7 @@ class Session:
         observed = self.check_observed(observed)
         if not self.state.overdue(self.bed.now()):
             require(not observed, f"a read saw a state in the middle of a write: {brief(observed)}")
-        if has_id(method, params) and len(params.get("events", ())) < 10:
+        if has_id(method, params) and len(params.get("events", ())) < 10 and "on_duplicate" not in params:
             self.draw.repeatable.append((method, params))
         self.await_expiry()
         return outcome.response
@@ -242,6 +246,8 @@ class Session:
     def compare_all(self):
         self.compare()
         self.compare_subscriptions()
+        if self.state.erasures and len(self.bed.up) == len(self.bed.members):
+            self.search_scrubbed()
         self.counts["comparisons"] += 1
 
     # ---- files ----
@@ -258,17 +264,24 @@ class Session:
             require(not missing, f"readable markers are in no file: {brief(missing)}")
             self.counts["markers searched"] += len(forbidden)
 
-    def await_scrub(self, is_idle=False):
-        """Searches each node's files as soon as it reports the last erasure as scrubbed. An idle cluster is slower."""
-        number, waiting, hurried_at = len(self.state.erasures), list(self.bed.up), 0
-        for waited in self.bed.attempts(f"erasure {number} is scrubbed", 0.2) if number else ():
-            status = self.bed.result(self.any_up(), "erasure_status", erasure=number, **self.at_head())
-            stages = {one["id"]: one for one in status["erasures"][0]["nodes"]}
-            for node in [node for node in waiting if stages[node.number]["scrubbed"]]:
+    def search_scrubbed(self):
+        """Searches the files of each node that reports a further erasure as scrubbed."""
+        statuses = self.bed.result(self.any_up(), "erasure_status", limit=20, **self.at_head())["erasures"]
+        for node in self.bed.up:
+            stages = [(status["erasure"], one) for status in statuses for one in status["nodes"]]
+            number = max((number for number, one in stages if one["id"] == node.number and one["scrubbed"]), default=0)
+            if number > self.searched.get(node, 0):
                 self.note(f"node {node.number} has scrubbed erasure {number}")
-                waiting.remove(node)
+                self.searched[node] = number
                 self.search(node, node.data, number)
-            if not waiting:
+
+    def await_scrub(self, is_idle=False, seconds=None):
+        """Waits until all nodes have scrubbed the last erasure, or for `seconds`. An idle cluster takes longer."""
+        number, hurried_at = len(self.state.erasures), 0
+        for waited in self.bed.attempts(f"erasure {number} is scrubbed", 0.15) if number else ():
+            self.search_scrubbed()
+            waiting = [node for node in self.bed.up if self.searched.get(node, 0) < number]
+            if not waiting or waited > (seconds or PATIENCE_S):
                 return
             if not is_idle:
                 self.tick(self.any_up())

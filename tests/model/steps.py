@@ -165,6 +165,17 @@ def restart(session):
     start(session, [node])
 
 
+def interrupted_scrub(session):
+    """Kills a node at some point between an erasure and the end of its scrub."""
+    session.write(*session.draw.erase_stream(new_stream(session)))
+    session.await_scrub(seconds=session.random.uniform(0.1, 4))
+    node = session.any_node()
+    stop(session, [node])
+    inspect_stopped(session, node)
+    start(session, [node])
+    session.await_scrub()
+
+
 def crash(session):
     """Kills the leader or all nodes, and erases what was just written as soon as there is a new leader."""
     bulk = fill(session, session.random.choice((1, 8192)))
@@ -313,10 +324,28 @@ def long_catch_up(session):
     session.jump(2 * STEP_S)
     collect_garbage(session, session.bed.up, 6)
     catch_up(session, node, query=[{"categories": ["Customer"]}], after=start_position)
+    session.compare_subscriptions()
     for offset in (0, 1):  # one event more than a condition may scan, then exactly the limit
         condition = {"fail_if": [{"stream_prefix": "Nothing"}], "after": after + offset}
         session.write("append", {"stream": bulk, "events": [session.draw.event()], "condition": condition})
     session.compare([("digest", {})])
+    end(session, bulk)
+
+
+def catch_up_under_erasures(session):
+    """Erases one event after the other until a node that was away has caught up."""
+    node = session.any_node()
+    stop(session, [node])
+    bulk = fill(session, 100000)
+    positions = [event.position for event in session.state.stream(bulk).events]
+    session.write("erase", {"positions": positions[::2000], "id": session.draw.new_id()})
+    overflow_raft_log(session)
+    peer = session.any_up()
+    start(session, [node])
+    for _ in session.bed.attempts(f"node {node.number} has caught up"):
+        if session.bed.result(node, "ping")["head"] >= positions[-1]:
+            break
+        session.write("erase", {"positions": [session.random.choice(positions)], "id": session.draw.new_id()}, peer)
     end(session, bulk)
 
 
@@ -338,9 +367,10 @@ def slow_collector(session):
 WEIGHTS = {
     random_writes: 14, jump_clock: 5, collect_garbage: 4, scrub: 2, restart: 3, crash: 1.5, transfer: 1, absence: 3,
     replace: 1.5, burst: 1, restores.back_up: 2, restores.restore: 2, late_erasure: 1.5, repeated_erasures: 0.5,
+    interrupted_scrub: 1,
 }  # fmt: skip
 # These write tens of thousands of events.
-HEAVY_WEIGHTS = {busy_reads: 0.3, long_catch_up: 0.3, slow_collector: 0.3}
+HEAVY_WEIGHTS = {busy_reads: 0.3, long_catch_up: 0.3, catch_up_under_erasures: 0.2, slow_collector: 0.3}
 STEPS = {step.__name__: step for step in (*WEIGHTS, *HEAVY_WEIGHTS)}
 
 
