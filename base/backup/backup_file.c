@@ -18,7 +18,7 @@
 #define RECORD_FIRST_BYTE      0x99
 #define RECORD_POSITION_OFFSET 2
 #define RECORD_BYTES_MIN       46
-#define ITEM_DEPTH_MAX         3 /* the tags of a record behind a seal */
+#define ITEM_DEPTH_MAX         4 /* the tags of a record inside a dated seal */
 
 #define HEADER_CHECKSUM  (BACKUP_HEADER_BYTES - 8)
 #define FRAME_CHECKSUM   (BACKUP_FRAME_HEADER_BYTES - 8)
