@@ -117,15 +117,19 @@ static void on_digest_ended(struct request *request)
 
 void method_digest(struct request *request)
 {
+	struct consistency consistency;
 	uint64_t position = 0;
 
-	if (!request_arg_u64(request, "position", 1, UINT64_MAX, &position)) {
+	if (!request_arg_u64(request, "position", 1, UINT64_MAX, &position) ||
+	    !consistency_from_request(request, &consistency)) {
 		request_release(request);
 		return;
 	}
 	struct digest *digest = memory_zeroed(1, sizeof *digest);
-	const struct consistency consistency = {.kind = CONSISTENCY_AT_LEAST, .position = position};
 
+	/* The hash at a given position never changes, so only that position has to be waited for. */
+	if (position > 0)
+		consistency = (struct consistency){CONSISTENCY_AT_LEAST, position};
 	digest->request = request;
 	digest->position = position;
 	digest->work.run = run_digest;

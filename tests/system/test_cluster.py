@@ -46,6 +46,12 @@ class ClusterTest(SharedCase):
         self.assertGreaterEqual(last["position"], answer["position"])
         self.assertEqual(last, self.client.call("digest", {"position": last["position"]}))
 
+    def test_digest_waits_as_its_consistency_requires(self):
+        ahead = self.append(self.client, self.new_stream())[0]["position"] + 10**6
+        with self.assertRaises(RpcError) as raised:
+            self.client.call("digest", {"consistency": {"at_least": ahead}, "timeout_ms": 200})
+        self.assertEqual((raised.exception.code, raised.exception.fields["wanted"]), ("NOT_READY", ahead))
+
     def test_stats_are_numbers_with_names(self):
         for node in self.cluster.nodes.values():
             stats = node.call("stats")
