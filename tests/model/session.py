@@ -213,14 +213,18 @@ class Session:
                 raise Violation(f"differs from node {other.number}: {violation}") from None
 
     def read_each(self, node, requests):
+        """Returns a node's responses. The node may be behind, so each read has to wait by itself."""
         consistency = self.random.choice(("linearizable", {"at_least": self.state.head}))
-        self.bed.result(node, "count", query=[{"types": ["None"]}], consistency=consistency)
-        waits = [self.bed.begin(node, *request) for request in requests]
-        responses = [wait() for wait in waits]
-        return [
-            self.bed.call(node, *request) if response.get("code") in TRANSIENT else response
-            for request, response in zip(requests, responses)
-        ]
+        requests = [(method, {**params, "consistency": consistency}) for method, params in requests]
+        # checkpoint_wait has no `consistency`, so it is sent when the others are done.
+        waits = [method != "checkpoint_wait" and self.bed.begin(node, method, params) for method, params in requests]
+        responses = [wait and wait() for wait in waits]
+        for index, (method, params) in enumerate(requests):
+            if method == "checkpoint_wait":
+                self.bed.result(node, "digest", consistency=params.pop("consistency"))
+            if not responses[index] or responses[index].get("code") in TRANSIENT:
+                responses[index] = self.bed.call(node, method, params)
+        return responses
 
     def compare_subscriptions(self):
         params = self.draw.subscription()

@@ -312,7 +312,7 @@ def busy_reads(session):
 
 def long_catch_up(session):
     """Lets a node catch up over many records, with events before and after them that its peers have removed."""
-    node, start_position = session.any_node(), session.state.head
+    node = session.any_node()
     session.bed.result(node, "digest", **session.at_head())
     stop(session, [node])
     names = [new_stream(session)]
@@ -323,7 +323,7 @@ def long_catch_up(session):
         end(session, name)
     session.jump(2 * STEP_S)
     collect_garbage(session, session.bed.up, 6)
-    catch_up(session, node, query=[{"categories": ["Customer"]}], after=start_position)
+    catch_up(session, node, query=[{"categories": ["Customer"]}], after=0)
     session.compare_subscriptions()
     for offset in (0, 1):  # one event more than a condition may scan, then exactly the limit
         condition = {"fail_if": [{"stream_prefix": "Nothing"}], "after": after + offset}
