@@ -434,7 +434,7 @@ static uint64_t take_oldest(struct wal_files *files, uint64_t index, uint64_t be
 	const struct wal_segment *oldest = files->segments;
 
 	if (files->segment_count > 1 && (oldest->last_index <= index || oldest->number < before)) {
-		number = oldest->number;
+		number = files->dropping = oldest->number;
 		files->segment_count--;
 		memmove(files->segments, files->segments + 1,
 			files->segment_count * sizeof *files->segments);
@@ -450,6 +450,10 @@ static int drop_all(struct wal_files *files, uint64_t index, uint64_t before, st
 
 	while (status == 0 && (number = take_oldest(files, index, before)) != 0) {
 		status = drop(files, number, error);
+		pthread_mutex_lock(&files->lock);
+		if (status == 0)
+			files->dropping = 0;
+		pthread_mutex_unlock(&files->lock);
 		/* That may take a while, and the writer may wait for the next segment. */
 		if (wal_files_is_old(files, number))
 			wal_files_prepare(files);
@@ -495,6 +499,10 @@ uint64_t wal_files_old_index(struct wal_files *files)
 		else if (segment->last_index >= index)
 			index = segment->last_index > 0 ? segment->last_index : 1;
 	}
+	/* These two are not in the list. The next segment may be a spare file that still has its former entries. */
+	if (wal_files_is_old(files, files->next_number) ||
+	    (files->dropping != 0 && wal_files_is_old(files, files->dropping)))
+		index = UINT64_MAX;
 	pthread_mutex_unlock(&files->lock);
 	return index;
 }

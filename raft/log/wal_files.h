@@ -48,6 +48,7 @@ struct wal_files {
 	/* Oldest first. The last one is being written, and what it holds is not known here yet. */
 	struct wal_segment *segments;
 	uint32_t segment_count, segment_room;
+	uint64_t dropping; /* a segment that has left the list, but not yet the disk; 0: none */
 	uint64_t next_number;
 	int ready;  /* the next segment, open for writing; -1: not yet */
 	int status; /* of making the next segment: 0, or a negative errno */
@@ -115,7 +116,10 @@ static inline bool wal_files_is_old(struct wal_files *files, uint64_t number)
 {
 	return number <= atomic_load_explicit(&files->old, memory_order_relaxed);
 }
-/* The last index in an old segment. 0: none is left; UINT64_MAX: one of them is still written. */
+/*
+ * Returns the last index in an old segment, or 0 if no old segment is left on the disk. Returns UINT64_MAX while an old
+ * segment is being written or dropped, or is the next one to be written.
+ */
 uint64_t wal_files_old_index(struct wal_files *files);
 /* Drop all segments before this number. */
 int wal_files_drop_before(struct wal_files *files, uint64_t number, struct error *error);

@@ -270,6 +270,32 @@ static void a_renewal_sees_to_the_next_segment(void **state)
 	model_remove_directory(driver.directory);
 }
 
+/* The log has no segment after a start that found only an empty one, and its next segment is made from a spare file. */
+static void a_renewal_of_a_log_without_segments_waits_for_the_next_one(void **state)
+{
+	static struct wal_files files;
+	struct error error;
+	int file = -1;
+
+	(void)state;
+	driver_init(&driver, SEGMENT_BYTES);
+	wal_files_open(&files, driver.directory, SEGMENT_BYTES);
+	wal_files_prepare(&files);
+	assert_int_equal(wal_files_old_index(&files), 0);
+	assert_int_equal(wal_files_renew(&files, &error), 0);
+	for (uint64_t index = 1; index <= 2; index++) {
+		assert_int_equal(wal_files_old_index(&files), UINT64_MAX);
+		wal_files_prepare(&files);
+		assert_int_equal(wal_files_take(&files, &file, &error), index);
+		wal_files_note_end(&files, index, WAL_BLOCK_BYTES);
+		close(file);
+	}
+	assert_int_equal(wal_files_drop(&files, 1, &error), 0);
+	assert_int_equal(wal_files_old_index(&files), 0);
+	wal_files_close(&files);
+	model_remove_directory(driver.directory);
+}
+
 static uint64_t bytes_of_segments(const char *directory)
 {
 	struct wal_listing listing;
@@ -550,6 +576,7 @@ int main(void)
 		cmocka_unit_test(a_snapshot_drops_as_much_as_was_said),
 		cmocka_unit_test(what_was_there_before_a_renewal_leaves_the_disk),
 		cmocka_unit_test(a_renewal_sees_to_the_next_segment),
+		cmocka_unit_test(a_renewal_of_a_log_without_segments_waits_for_the_next_one),
 		cmocka_unit_test(a_start_takes_no_segment_for_good),
 		cmocka_unit_test(the_loop_does_not_wait_for_the_end),
 		cmocka_unit_test(a_start_leaves_nothing_in_memory_that_is_written_past),
