@@ -7,6 +7,7 @@ Without files it looks at every file that git tracks.
 """
 
 import argparse
+import glob
 import os
 import re
 import shutil
@@ -20,8 +21,11 @@ FILE_LINES_MAX = 800
 # Programs include one header, and read it as the manual that it is.
 LONG_FILES = {"client/c/annal.h": 1200, "client/annal.h": 1200}  # the second leads to the first
 # Of the version that the sources are formatted with: others write some lines otherwise.
-CLANG_FORMAT = os.path.join(
-    os.path.dirname(os.path.abspath(__file__)), "../../build/lint-tools/bin/clang-format"
+TOOLS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../build/lint-tools")
+# Run the binary itself: the launcher in bin/ starts a Python interpreter for every file.
+CLANG_FORMAT = next(
+    glob.iglob(os.path.join(TOOLS, "lib/python*/site-packages/clang_format/data/bin/clang-format")),
+    os.path.join(TOOLS, "bin/clang-format"),
 )
 
 UNFINISHED = re.compile(r"\b(" + "|".join(("TO" + "DO", "FIX" + "ME", "X" * 3)) + r")\b")
