@@ -158,9 +158,9 @@ static void print_facts(const struct recovery *recovery)
 {
 	const struct offline_facts *facts = offline_facts(recovery->offline);
 	const struct store_status *status = &recovery->status;
-	char cluster[SUBCOMMAND_CLUSTER_TEXT_BYTES];
+	char cluster[CLUSTER_ID_TEXT_BYTES];
 
-	subcommand_cluster_text(facts->cluster_id, cluster);
+	cluster_id_format(facts->cluster_id, cluster);
 	printf("node: %" PRIu64 "\ncluster_name: %s\ncluster: %s\n", recovery->node_id,
 	       recovery->settings.cluster_name, cluster);
 	printf("term: %" PRIu64 "\nlast_term: %" PRIu64 "\nlast_index: %" PRIu64

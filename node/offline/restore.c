@@ -46,11 +46,11 @@ struct restore {
 static void print_header(const struct restore *restore)
 {
 	const struct backup_header *header = &restore->header;
-	char cluster[SUBCOMMAND_CLUSTER_TEXT_BYTES], made[32];
+	char cluster[CLUSTER_ID_TEXT_BYTES], made[32];
 	time_t seconds = (time_t)(header->created / 1000000000);
 	struct tm utc;
 
-	subcommand_cluster_text(header->cluster_id, cluster);
+	cluster_id_format(header->cluster_id, cluster);
 	strftime(made, sizeof made, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&seconds, &utc));
 	printf("%s: made %s by node %" PRIu64 " of cluster %s, position %" PRIu64
 	       ", hash %016" PRIx64 "\n",
@@ -174,9 +174,9 @@ static int make(struct restore *restore, struct error *error)
 static void print_done(const struct restore *restore)
 {
 	const struct node_settings *settings = &restore->settings;
-	char cluster[SUBCOMMAND_CLUSTER_TEXT_BYTES];
+	char cluster[CLUSTER_ID_TEXT_BYTES];
 
-	subcommand_cluster_text(restore->manifest.cluster_id, cluster);
+	cluster_id_format(restore->manifest.cluster_id, cluster);
 	printf("%s holds everything up to position %" PRIu64 " (%.1f s)\n", settings->data_dir,
 	       restore->manifest.position,
 	       (double)(clock_monotonic_ms() - restore->began_ms) / 1000);

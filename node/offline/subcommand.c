@@ -158,10 +158,3 @@ enum node_exit subcommand_exit_of(int status)
 		return NODE_EXIT_DIRECTORY;
 	}
 }
-
-void subcommand_cluster_text(const uint8_t cluster_id[CLUSTER_ID_BYTES],
-			     char text[SUBCOMMAND_CLUSTER_TEXT_BYTES])
-{
-	for (size_t i = 0; i < CLUSTER_ID_BYTES; i++)
-		snprintf(text + 2 * i, 3, "%02x", cluster_id[i]);
-}

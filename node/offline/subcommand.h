@@ -31,9 +31,5 @@ bool subcommand_help(int argc, char **argv, const char *text);
 int subcommand_complain(enum node_exit code, const char *message);
 /* The exit code for what an operating error is about. */
 enum node_exit subcommand_exit_of(int status);
-/* A cluster's id as hexadecimal digits. */
-#define SUBCOMMAND_CLUSTER_TEXT_BYTES (2 * CLUSTER_ID_BYTES + 1)
-void subcommand_cluster_text(const uint8_t cluster_id[CLUSTER_ID_BYTES],
-			     char text[SUBCOMMAND_CLUSTER_TEXT_BYTES]);
 
 #endif
