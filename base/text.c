@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/limits.h"
 
+#include <ctype.h>
 #include <string.h>
 
 #define HIGH_BITS UINT64_C(0x8080808080808080)
@@ -288,4 +289,35 @@ bool text_is_in(struct span text, struct span bytes)
 		bytes = span_of(bytes.data + size, bytes.size - size);
 	}
 	return false;
+}
+
+static bool introduces_public_hash(struct span before)
+{
+	static const char fingerprint[] = "sha256:";
+	const size_t size = sizeof fingerprint - 1;
+
+	return (before.size > 0 && before.data[before.size - 1] == '-') ||
+	       (before.size >= size &&
+		memcmp(before.data + before.size - size, fingerprint, size) == 0);
+}
+
+static void mask_runs(uint8_t *text, size_t size, size_t shortest, bool spare_hashes)
+{
+	for (size_t start = 0, end; start < size; start = end + 1) {
+		for (end = start; end < size && isxdigit(text[end]);)
+			end++;
+		if (end - start >= shortest &&
+		    !(spare_hashes && introduces_public_hash(span_of(text, start))))
+			memset(text + start, '*', end - start);
+	}
+}
+
+void text_mask_tokens(uint8_t *text, size_t size)
+{
+	mask_runs(text, size, 33, true);
+}
+
+void text_mask_hex(uint8_t *text, size_t size)
+{
+	mask_runs(text, size, 16, false);
 }

@@ -32,6 +32,14 @@ void text_copy_printable(struct span from, char *into, size_t size);
 /* A name as a message shows it: whole characters, as many as fit with "…" behind them, and '?' for control characters. */
 void text_copy_name(struct span name, char *into, size_t size);
 
+/*
+ * Overwrites with '*' what looks like the secret of a token, even if it is cut short: more hexadecimal digits in a row than a UUID
+ * has. Digits after '-' or "sha256:" stay, because they are the ID in a stream name or a fingerprint.
+ */
+void text_mask_tokens(uint8_t *text, size_t size);
+/* Overwrites every run of 16 or more hexadecimal digits. Use it where a token is likely to be pasted by mistake. */
+void text_mask_hex(uint8_t *text, size_t size);
+
 /* Whether bytes have a text of 1 to TEXT_SEARCHED_BYTES in them, letters of ASCII in capitals or not. */
 #define TEXT_SEARCHED_BYTES 255u
 bool text_is_in(struct span text, struct span bytes);

@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "node/access/access.h"
 #include "node/core/core.h"
+#include "node/leader/admission.h"
 #include "node/leader/read_point.h"
 #include "node/net/session.h"
 #include "node/operate/stats.h"
@@ -157,16 +158,27 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 	if (refuse_unknown_key(request, given) || !read_common_arguments(request, given) ||
 	    has_too_many_pairs(request))
 		return true;
-	if (request->node->access != NULL && access_refuses(request))
-		return true;
-	if (request->method->handle == method_erase && unset_rejects_erasure(request))
-		return true;
-	if (request->node->stopping && (request->method->flags & METHOD_BEGINS) != 0) {
-		request_answer_error(request, ANSWER_SHUTTING_DOWN,
-				     "this node is stopping; nothing was proposed");
-		return true;
-	}
 	return false;
+}
+
+static bool refuse_while_stopping(struct request *request)
+{
+	if (!request->node->stopping || (request->method->flags & METHOD_BEGINS) == 0)
+		return false;
+	request_answer_error(request, ANSWER_SHUTTING_DOWN,
+			     "this node is stopping; nothing was proposed");
+	return true;
+}
+
+void dispatch_admitted(struct request *request)
+{
+	struct node *node = request->node;
+
+	if ((node->access != NULL && access_refuses(request)) || refuse_while_stopping(request))
+		request_release(request);
+	else if ((request->method->flags & METHOD_READS) == 0 ||
+		 !read_points_await_own_writes(node->read_points, request))
+		request->method->handle(request);
 }
 
 static void dispatch_request(struct node *node, struct session *session, uint32_t msgid,
@@ -183,10 +195,8 @@ static void dispatch_request(struct node *node, struct session *session, uint32_
 		return;
 	}
 	deadlines_add(node->deadlines, &request->deadline);
-	if ((request->method->flags & METHOD_READS) != 0 &&
-	    read_points_await_own_writes(node->read_points, request))
-		return;
-	request->method->handle(request);
+	if (node->admission == NULL || !admission_parks(node->admission, request))
+		dispatch_admitted(request);
 }
 
 /*

@@ -9,4 +9,7 @@
 
 extern const struct session_handlers dispatch_handlers;
 
+/* Authorizes a request whose common arguments are valid, and passes it to its method. Takes the reference. */
+void dispatch_admitted(struct request *request);
+
 #endif

@@ -25,6 +25,7 @@
 #include "node/core/page_pool.h"
 #include "node/dispatch.h"
 #include "node/http/exchange.h"
+#include "node/leader/admission.h"
 #include "node/leader/level_watch.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
@@ -134,14 +135,13 @@ static void on_applied(void *arg, uint64_t first, uint64_t last)
 	struct node *node = arg;
 
 	node->applied_position = last;
+	access_applied(node->access); /* first: it ends subscriptions that must not get these */
 	if (node->awaited_by.reads)
 		read_points_advance(node->read_points, last);
 	if (node->awaited_by.subscriptions)
 		notifier_applied(node->notifier, first, last);
 	if (node->awaited_by.checkpoints)
 		checkpoint_waits_applied(node->checkpoint_waits);
-	if (node->access != NULL)
-		access_applied(node->access);
 }
 
 static void on_pull(void *arg, const struct manifest *manifest)
@@ -322,9 +322,11 @@ static int start_access(struct node *node, struct error *error)
 		return 0;
 	int status = access_new(&node->access, node, &options, error);
 
-	if (status == 0)
-		node->inside->audit = audit_writer_new(node);
-	return status;
+	if (status != 0)
+		return status;
+	node->admission = admission_new(node, dispatch_admitted);
+	node->inside->audit = audit_writer_new(node);
+	return 0;
 }
 
 static int start_replica(struct node *node, struct error *error)
@@ -387,12 +389,13 @@ static enum node_exit start_locked(struct node *node, struct listener_sockets *c
 		return NODE_EXIT_FAILED;
 	}
 	begin_services(node);
-	if (start_access(node, error) != 0) {
-		listener_close_sockets(clients);
-		return give_up(node, NODE_EXIT_USAGE);
-	}
-	int status = start_replica(node, error);
+	int status = start_access(node, error);
 
+	if (status != 0) {
+		listener_close_sockets(clients);
+		return give_up(node, status == -ENOSYS ? NODE_EXIT_USAGE : exit_of_store(status));
+	}
+	status = start_replica(node, error);
 	if (status != 0) {
 		listener_close_sockets(clients);
 		return give_up(node, exit_of_replica(status));
@@ -468,6 +471,7 @@ static void take_down(struct node *node)
 	move_to(node, NODE_GONE);
 	connections_kill_all(listener_connections(node->listener));
 	audit_writer_free(node->inside->audit);
+	admission_free(node->admission);
 	workers_free(node->workers);
 	access_stop(node->access);
 	backup_service_stop(node->backup);

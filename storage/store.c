@@ -234,9 +234,8 @@ void store_note_system(struct store *store, struct span record)
 	enum retention_kind kind;
 	struct record parsed;
 
-	if (system_is_access_stream(stream))
-		atomic_store_explicit(&store->access_position, record_position(record.data),
-				      memory_order_release);
+	if (store->account_watcher != NULL && system_is_access_stream(stream))
+		store->account_watcher(store->account_watcher_arg, record);
 	if (life_is_stream(stream) || erasure_is_stream(stream))
 		atomic_store_explicit(&store->has_life, true, memory_order_release);
 	if (!retention_is_stream(stream, &kind, &name) || record_parse(record, &parsed) != 0)
@@ -250,9 +249,13 @@ bool store_has_life(struct store *store)
 	return atomic_load_explicit(&store->has_life, memory_order_acquire);
 }
 
-uint64_t store_access_position(struct store *store)
+void store_watch_accounts(struct store *store, void (*watcher)(void *arg, struct span record),
+			  void *arg)
 {
-	return atomic_load_explicit(&store->access_position, memory_order_acquire);
+	pthread_rwlock_wrlock(&store->contents.tail.lock);
+	store->account_watcher = watcher;
+	store->account_watcher_arg = arg;
+	pthread_rwlock_unlock(&store->contents.tail.lock);
 }
 
 void store_check(const struct store *store)

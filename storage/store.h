@@ -71,10 +71,11 @@ uint64_t store_id_bytes(struct store *store);
 uint64_t store_last_event(
 	struct store *store); /* its position: the last record but for those of the system */
 /*
- * The position of the last user or token (format/access_record.h) that was applied since the start; 0: none was. So
- * another value says that rights may have changed. One atomic load.
+ * Sets the function that gets each record of a user or token (format/access_record.h) before any reader can see it, or NULL. It
+ * runs on the thread that applies or ingests, under the tail's lock, and must not call the store.
  */
-uint64_t store_access_position(struct store *store);
+void store_watch_accounts(struct store *store, void (*watcher)(void *arg, struct span record),
+			  void *arg);
 /* Whether anything was ever done to a stream (format/life.h). One atomic load. */
 bool store_has_life(struct store *store);
 uint32_t store_level(struct store *store); /* the same; see base/level.h */

@@ -78,9 +78,9 @@ struct store {
 	uint32_t level_highest;     /* that this node reads; never changes */
 	atomic_uint_fast32_t level; /* the highest of all applied commands, see base/level.h */
 	atomic_uint_fast64_t head_position; /* a copy of the head's, for store_head */
-	atomic_uint_fast64_t
-		access_position; /* of the last user or token applied since the start */
-	atomic_bool has_life;    /* there are records of streams' lives, or of erasures */
+	void (*account_watcher)(void *arg, struct span record); /* under the tail's lock */
+	void *account_watcher_arg;
+	atomic_bool has_life; /* there are records of streams' lives, or of erasures */
 	atomic_uint_fast64_t retention_position; /* of the last retention applied since the start */
 	atomic_int_fast64_t trim_due_ms;         /* when the next pass of the trim may begin */
 	atomic_int_fast64_t trim_due;            /* as the last pass has found it (trim.h) */

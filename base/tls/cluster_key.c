@@ -56,8 +56,8 @@ static bool fill_certificate(X509 *certificate, EVP_PKEY *key)
 	uint64_t serial;
 	X509_NAME *name = openssl.X509_get_subject_name(certificate);
 
-	secret_random((uint8_t *)&serial, sizeof serial);
-	return openssl.X509_set_version(certificate, X509_VERSION_3) == 1 &&
+	return secret_random((uint8_t *)&serial, sizeof serial) &&
+	       openssl.X509_set_version(certificate, X509_VERSION_3) == 1 &&
 	       openssl.ASN1_INTEGER_set_uint64(openssl.X509_get_serialNumber(certificate),
 					       serial >> 1 | 1) == 1 &&
 	       openssl.X509_gmtime_adj(openssl.X509_getm_notBefore(certificate), -EARLIER_S) !=
@@ -167,10 +167,17 @@ static int derive_token(struct cluster_pair *pair, struct error *error)
 	int bytes = openssl.BN_bn2binpad(secret, number, sizeof number);
 
 	openssl.BN_clear_free(secret);
-	ASSERT(bytes == (int)sizeof number);
-	openssl.HMAC(openssl.EVP_sha256(), number, sizeof number, (const unsigned char *)TOKEN_INFO,
-		     sizeof TOKEN_INFO - 1, token, NULL);
+	bool derived = bytes == (int)sizeof number &&
+		       openssl.HMAC(openssl.EVP_sha256(), number, sizeof number,
+				    (const unsigned char *)TOKEN_INFO, sizeof TOKEN_INFO - 1, token,
+				    NULL) != NULL;
+
 	openssl.OPENSSL_cleanse(number, sizeof number);
+	if (!derived)
+		return error_set(
+			error, -EINVAL,
+			"OpenSSL cannot derive the bootstrap token from its private key: %s",
+			openssl_reason());
 	secret_text(token, pair->token);
 	return 0;
 }
@@ -184,11 +191,11 @@ static int add_pair(struct cluster_key *key, struct pem *pem, uint32_t at, struc
 	if (own == NULL)
 		return error_set(error, -EINVAL,
 				 "certificate %u in it has no private key beside it", at + 1);
+	if (openssl.X509_digest(pem->certificates[at], openssl.EVP_sha256(), pair->hash, NULL) != 1)
+		return error_set(error, -EINVAL, "OpenSSL cannot hash certificate %u in it: %s",
+				 at + 1, openssl_reason());
 	pair->key = own;
 	pair->certificate = pem->certificates[at];
-	int done = openssl.X509_digest(pair->certificate, openssl.EVP_sha256(), pair->hash, NULL);
-
-	ASSERT(done == 1);
 	secret_text(pair->hash, text);
 	snprintf(pair->fingerprint, sizeof pair->fingerprint, "sha256:%s", text);
 	int status = derive_token(pair, error);
@@ -294,9 +301,8 @@ bool cluster_key_is_token_hash(const struct cluster_key *key, const uint8_t hash
 	uint8_t own[SECRET_BYTES];
 	bool found = false;
 
-	for (uint32_t i = 0; i < key->count; i++) {
-		secret_hash(span_of_string(key->pairs[i].token), own);
-		found |= secret_equal(span_of(own, sizeof own), span_of(hash, SECRET_BYTES));
-	}
+	for (uint32_t i = 0; i < key->count; i++)
+		found |= secret_hash(span_of_string(key->pairs[i].token), own) &&
+			 secret_equal(span_of(own, sizeof own), span_of(hash, SECRET_BYTES));
 	return found;
 }

@@ -193,14 +193,16 @@ void tls_files_hash(const struct tls_files *files, uint8_t hash[SECRET_BYTES])
 		if (paths[i][0] == '\0')
 			continue;
 		if (pem_load(paths[i], &text, &error) == 0)
-			secret_hash(buffer_span(&text), hashes[i]);
+			(void)secret_hash(buffer_span(&text), hashes[i]);
 		else
-			secret_hash(span_of_string(error.message), hashes[i]);
+			(void)secret_hash(span_of_string(error.message), hashes[i]);
 		if (text.size > 0)
 			openssl.OPENSSL_cleanse(text.data, text.size);
 	}
 	buffer_close(&text);
-	secret_hash(span_of(hashes, sizeof hashes), hash);
+	/* The hash only detects changed files. Without SHA-256 no new key could be loaded anyway. */
+	if (!secret_hash(span_of(hashes, sizeof hashes), hash))
+		memset(hash, 0, SECRET_BYTES);
 }
 
 const struct cluster_key *tls_identity_key(const struct tls_identity *identity)

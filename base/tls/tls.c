@@ -198,12 +198,12 @@ void tls_set_host(struct tls *tls, const char *host)
 	snprintf(tls->host, sizeof tls->host, "%s", host);
 	openssl.X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS |
 							       X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
-	if (openssl.X509_VERIFY_PARAM_set1_ip_asc(param, host) != 1) {
-		int done = openssl.X509_VERIFY_PARAM_set1_host(param, host, 0);
-
-		ASSERT(done == 1 && host[0] != '\0'); /* else no name would be checked */
+	if (openssl.X509_VERIFY_PARAM_set1_ip_asc(param, host) == 1)
+		return;
+	if (host[0] != '\0' && openssl.X509_VERIFY_PARAM_set1_host(param, host, 0) == 1)
 		tls_ask_for(tls, host);
-	}
+	else
+		tls->judge = TLS_JUDGE_PINS; /* no name would be checked, so no issuer is trusted */
 }
 
 void tls_ask_for(struct tls *tls, const char *name)

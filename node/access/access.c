@@ -1,14 +1,8 @@
-/*
- * Who has logged in, and what they may do as of now.
- *
- * A principal is read from the store when somebody logs in, and again whenever a user or token was changed on any node. So
- * a change counts here as soon as its record is applied here and a worker has read it.
- */
+/* Principals: who has authenticated, and their permissions according to the account records that this node has applied. */
 #include "node/access/access_inside.h"
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/hash_table.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/tls/identity.h"
@@ -16,259 +10,242 @@
 
 #include <stdio.h>
 
-#define TICK_MS  250
-#define REPLACED "is that of a key which was replaced"
-
-/* ---- what is stored ---- */
-
-void rights_from_account(struct rights *rights, const struct account_found *found)
-{
-	const struct account *account = &found->account;
-
-	rights->ended = account->deleted ? "is not there any more" : NULL;
-	if (account->deleted)
-		return;
-	ASSERT(account->secret.size == SECRET_BYTES);
-	memcpy(rights->secret, account->secret.data, SECRET_BYTES);
-	buffer_append_span(&rights->grants, account->grants);
-	rights->expires = account->expires;
-}
-
-void rights_of_first_token(struct rights *rights, struct node *node, bool again)
-{
-	bool have = false;
-
-	if (!again)
-		rights->status = accounts_have_admin(node->store, clock_realtime_ns(), &have,
-						     &rights->error);
-	if (have)
-		rights->ended = "has ended, since there is an administrator: log in as one, or "
-				"start the node with --reset-login";
-	msgpack_write_array(&rights->grants, 1);
-	msgpack_write_string(&rights->grants, "admin");
-}
+#define TICK_MS 250
 
 /* ---- principals ---- */
 
-/* The key from which this first token follows was replaced. */
-static bool is_replaced(const struct principal *principal)
+static void mark_changed(struct principal *principal)
 {
-	const struct tls_identity *identity = principal->access->node->identity;
-
-	return principal->kind == PRINCIPAL_FIRST_TOKEN && identity != NULL &&
-	       !cluster_key_is_token_hash(tls_identity_key(identity), principal->secret);
+	principal->generation = ++principal->access->generation;
 }
 
-static void take_rights(struct principal *principal, const struct rights *rights)
+static void detach_from_account(struct principal *principal)
+{
+	if (principal->entry != NULL)
+		principal->entry->principal = NULL;
+	principal->entry = NULL;
+}
+
+static void end_principal(struct principal *principal, const char *why)
+{
+	snprintf(principal->ended, sizeof principal->ended, "%s %s", principal->who, why);
+	grants_close(&principal->grants);
+	detach_from_account(principal);
+	mark_changed(principal);
+}
+
+static void set_grants(struct principal *principal, struct span grants)
 {
 	struct error error;
 
 	grants_close(&principal->grants);
-	principal->ended = rights->ended;
-	principal->expires = rights->expires;
-	if (rights->ended == NULL && memcmp(principal->secret, rights->secret, SECRET_BYTES) != 0)
-		principal->ended = "has another secret now: log in with that";
-	if (principal->ended == NULL && is_replaced(principal))
-		principal->ended = REPLACED;
-	if (principal->ended != NULL ||
-	    grants_parse(&principal->grants, buffer_span(&rights->grants), &error) == 0)
+	if (grants_parse(&principal->grants, grants, &error) == 0)
 		return;
 	log_error("access", "grants that this version does not know", "who=\"%s\" reason=\"%s\"",
 		  principal->who, error.message);
-	principal->ended = "has grants that this version does not know";
+	end_principal(principal, "has grants that this version does not know");
 }
 
-static struct principal *find_principal(struct access *access, enum principal_kind kind,
-					const char *name, const struct rights *rights)
+struct principal *principal_new(struct access *access, const char *who, struct span grants)
 {
-	for (struct principal *found = access->principals; found != NULL; found = found->next)
-		if (found->kind == kind && strcmp(found->name, name) == 0 && found->ended == NULL &&
-		    memcmp(found->secret, rights->secret, SECRET_BYTES) == 0)
-			return found;
-	return NULL;
-}
+	struct principal *principal = memory_zeroed(1, sizeof *principal);
 
-void principal_write_who(enum principal_kind kind, const char *name, char who[PRINCIPAL_WHO_BYTES])
-{
-	static const char *const before[] = {"", "token ", "the first token"};
-
-	snprintf(who, PRINCIPAL_WHO_BYTES, "%s%s", before[kind], name);
-}
-
-struct principal *principal_hold(struct access *access, enum principal_kind kind, const char *name,
-				 const struct rights *rights)
-{
-	struct principal *principal = find_principal(access, kind, name, rights);
-
-	if (principal == NULL) {
-		principal = memory_zeroed(1, sizeof *principal);
-		principal->access = access;
-		principal->kind = kind;
-		snprintf(principal->name, sizeof principal->name, "%s", name);
-		principal_write_who(kind, name, principal->who);
-		memcpy(principal->secret, rights->secret, SECRET_BYTES);
-		take_rights(principal, rights);
-		principal->next = access->principals;
-		principal->link = &access->principals;
-		if (principal->next != NULL)
-			principal->next->link = &principal->next;
-		access->principals = principal;
-	}
-	principal->references++;
+	principal->access = access;
+	snprintf(principal->who, sizeof principal->who, "%s", who);
+	set_grants(principal, grants);
+	principal->next = access->principals;
+	principal->link = &access->principals;
+	if (principal->next != NULL)
+		principal->next->link = &principal->next;
+	access->principals = principal;
 	return principal;
 }
 
-static void free_principal(struct principal *principal)
+struct principal *principal_of_account(struct access *access, struct account_entry *entry)
 {
-	ASSERT(principal->references == 0);
-	*principal->link = principal->next;
-	if (principal->next != NULL)
-		principal->next->link = principal->link;
-	grants_close(&principal->grants);
-	memory_free(principal);
-}
+	const struct account *account = &entry->account;
 
-static bool is_kept(const struct principal *principal, int64_t now_ms)
-{
-	return principal->references > 0 ||
-	       (principal->ended == NULL && principal->known_until_ms > now_ms);
-}
+	if (entry->principal != NULL)
+		return entry->principal;
+	struct principal *principal = principal_new(access, entry->who, account->grants);
 
-void principal_release(struct principal *principal)
-{
-	ASSERT(principal->references > 0);
-	principal->references--;
-	if (principal->access->stopped || !is_kept(principal, clock_monotonic_ms()))
-		free_principal(principal);
-}
-
-void principals_forget(struct access *access, int64_t now_ms)
-{
-	struct principal *principal = access->principals, *next;
-
-	for (; principal != NULL; principal = next) {
-		next = principal->next;
-		if (!is_kept(principal, now_ms))
-			free_principal(principal);
+	ASSERT(!account->deleted && account->secret.size == SECRET_BYTES);
+	memcpy(principal->secret, account->secret.data, SECRET_BYTES);
+	principal->expires = account->expires;
+	if (!principal_has_ended(principal)) {
+		principal->entry = entry;
+		entry->principal = principal;
 	}
+	return principal;
 }
 
-/* ---- reading them again ---- */
-
-struct refresh {
-	struct work work;
-	struct node_post post;
-	struct principal *principal; /* one reference; the worker reads kind and name alone */
-	struct rights rights;
-};
-
-static void on_refreshed(struct node_post *post)
+struct principal *principal_of_bootstrap(struct access *access, const uint8_t hash[SECRET_BYTES])
 {
-	struct refresh *refresh = CONTAINER_OF(post, struct refresh, post);
-	struct principal *principal = refresh->principal;
-	struct access *access = principal->access;
+	struct principal *principal;
 
-	principal->refreshing = false;
-	if (refresh->rights.status == 0)
-		take_rights(principal, &refresh->rights);
-	else
-		log_error("access", "cannot read a user or token", "who=\"%s\" reason=\"%s\"",
-			  principal->who, refresh->rights.error.message);
-	buffer_close(&refresh->rights.grants);
-	memory_free(refresh);
-	if (!access->stopped && access->options.changed != NULL)
-		access->options.changed(access->node);
-	if (principal->refresh_again && !access->stopped)
-		principal_refresh(principal);
-	principal_release(principal);
+	for (principal = access->principals; principal != NULL; principal = principal->next)
+		if (principal->is_bootstrap && !principal_has_ended(principal) &&
+		    memcmp(principal->secret, hash, SECRET_BYTES) == 0)
+			return principal;
+	principal = principal_new(access, ACCOUNT_BOOTSTRAP_WHO,
+				  span_of_string("\x91\xa5"
+						 "admin"));
+	principal->is_bootstrap = true;
+	memcpy(principal->secret, hash, SECRET_BYTES);
+	return principal;
 }
 
-static void run_refresh(struct work *work)
+void principal_attach(struct principal *principal, struct session *session)
 {
-	struct refresh *refresh = CONTAINER_OF(work, struct refresh, work);
-	const struct principal *principal = refresh->principal;
-	struct node *node = principal->access->node;
-	struct rights *rights = &refresh->rights;
-	struct account_found found;
-
-	buffer_init(&found.record);
-	if (principal->kind == PRINCIPAL_FIRST_TOKEN) {
-		memcpy(rights->secret, principal->secret, SECRET_BYTES);
-		rights_of_first_token(rights, node, principal->access->options.first_again);
-	} else {
-		rights->status = account_find(
-			node->store,
-			principal->kind == PRINCIPAL_USER ? ACCOUNT_USER : ACCOUNT_TOKEN,
-			span_of_string(principal->name), &found, &rights->error);
-		if (rights->status == 0)
-			rights_from_account(rights, &found);
-	}
-	buffer_close(&found.record);
-	node_post(node, &refresh->post);
-}
-
-void principal_refresh(struct principal *principal)
-{
-	principal->refresh_again = principal->refreshing;
-	if (principal->refreshing)
-		return;
-	struct refresh *refresh = memory_zeroed(1, sizeof *refresh);
-
-	principal->refreshing = true;
+	access_end_session(session);
 	principal->references++;
-	refresh->principal = principal;
-	refresh->work.run = run_refresh;
-	refresh->post.run = on_refreshed;
-	buffer_init(&refresh->rights.grants);
-	workers_submit(principal->access->node->workers, &refresh->work);
+	principal->access->sessions++;
+	session_set_principal(session, principal);
+	/* The session may have requests or subscriptions that another identity started. */
+	if (*session_subscriptions(session) != NULL || session_requests_in_flight(session) > 1)
+		mark_changed(principal);
+}
+
+void access_end_session(struct session *session)
+{
+	struct principal *principal = session_principal(session);
+
+	if (principal == NULL)
+		return;
+	ASSERT(principal->references > 0);
+	session_set_principal(session, NULL);
+	principal->references--;
+	principal->access->sessions--;
+}
+
+static void free_unused_principals(struct access *access, int64_t now_ms)
+{
+	struct principal *next;
+
+	for (struct principal *principal = access->principals; principal != NULL;
+	     principal = next) {
+		next = principal->next;
+		if (principal->references > 0 ||
+		    (!principal_has_ended(principal) && principal->known_until_ms > now_ms))
+			continue;
+		*principal->link = next;
+		if (next != NULL)
+			next->link = principal->link;
+		detach_from_account(principal);
+		grants_close(&principal->grants);
+		memory_free(principal);
+	}
+}
+
+/* ---- changes of accounts ---- */
+
+const char *access_bootstrap_problem(const struct access *access)
+{
+	int64_t until = access->accounts.admin_until;
+
+	if (access->options.first_again || until == 0 || until <= clock_realtime_ns())
+		return NULL;
+	return "has ended, since there is an administrator: log in as one, or start the node with "
+	       "--reset-login";
+}
+
+static void end_bootstrap_principals(struct access *access)
+{
+	const char *problem = access_bootstrap_problem(access);
+
+	for (struct principal *principal = access->principals; problem != NULL && principal != NULL;
+	     principal = principal->next)
+		if (principal->is_bootstrap && !principal_has_ended(principal))
+			end_principal(principal, problem);
+}
+
+static void on_account_changed(void *arg, struct account_entry *entry)
+{
+	const struct account *account = &entry->account;
+	struct principal *principal = entry->principal;
+
+	if (entry->admin_until != 0)
+		end_bootstrap_principals(arg);
+	if (principal == NULL)
+		return;
+	if (account->deleted) {
+		end_principal(principal, "was revoked or deleted");
+	} else if (!span_equal(account->secret, span_of(principal->secret, SECRET_BYTES))) {
+		end_principal(principal, "has another secret now: log in with that");
+	} else {
+		principal->expires = account->expires;
+		set_grants(principal, account->grants);
+		mark_changed(principal);
+	}
+}
+
+void access_update(struct access *access)
+{
+	account_table_update(&access->accounts, on_account_changed, access);
 }
 
 void access_applied(struct access *access)
 {
 	if (access == NULL || access->stopped)
 		return;
-	uint64_t position = store_access_position(access->node->store);
+	access_update(access);
+	/* Ending a subscription can respond to a request, which can apply further records. */
+	while (access->notified != access->generation) {
+		uint64_t generation = access->generation;
 
-	if (position == access->seen)
-		return;
-	access->seen = position;
-	for (struct principal *principal = access->principals; principal != NULL;
-	     principal = principal->next)
-		principal_refresh(principal);
+		if (access->options.changed != NULL)
+			access->options.changed(access->node);
+		access->notified = generation;
+	}
+}
+
+bool access_has_changed(const struct session *session)
+{
+	const struct principal *principal = session_principal(session);
+
+	return principal != NULL && principal->generation > principal->access->notified;
+}
+
+uint64_t access_position(struct access *access)
+{
+	access_update(access);
+	return access->accounts.position;
 }
 
 /* ---- time ---- */
 
-/* Requests are refused by themselves once their user has expired; subscriptions are told. */
-static void end_expired(struct access *access)
+void principal_end_if_expired(struct principal *principal)
 {
-	int64_t now = clock_realtime_ns();
-	bool any = false;
+	if (principal->expires != 0 && !principal_has_ended(principal) &&
+	    principal->expires <= clock_realtime_ns())
+		end_principal(principal, "has expired");
+}
 
-	for (struct principal *principal = access->principals; principal != NULL;
-	     principal = principal->next) {
-		if (principal->ended != NULL)
-			continue;
-		if (principal->expires != 0 && principal->expires <= now)
-			principal->ended = "has expired";
-		else if (is_replaced(principal))
-			principal->ended = REPLACED;
-		any |= principal->ended != NULL;
-	}
-	if (any && access->options.changed != NULL)
-		access->options.changed(access->node);
+static void end_if_key_was_replaced(struct principal *principal)
+{
+	const struct tls_identity *identity = principal->access->node->identity;
+
+	if (principal->is_bootstrap && !principal_has_ended(principal) && identity != NULL &&
+	    !cluster_key_is_token_hash(tls_identity_key(identity), principal->secret))
+		end_principal(principal, "is that of a key which was replaced");
 }
 
 static void on_tick(uv_timer_t *timer)
 {
 	struct access *access = CONTAINER_OF(timer, struct access, tick);
 
-	end_expired(access);
+	for (struct principal *principal = access->principals; principal != NULL;
+	     principal = principal->next) {
+		principal_end_if_expired(principal);
+		end_if_key_was_replaced(principal);
+	}
+	access_applied(access);
 	logins_answer_late(access, clock_monotonic_ms());
-	principals_forget(access, clock_monotonic_ms());
+	free_unused_principals(access, clock_monotonic_ms());
+	audit_tick(access);
 }
 
-/* ---- doors ---- */
+/* ---- lifecycle ---- */
 
 int access_new(struct access **access, struct node *node, const struct access_options *options,
 	       struct error *error)
@@ -279,12 +256,20 @@ int access_new(struct access **access, struct node *node, const struct access_op
 		return status;
 	struct access *made = memory_zeroed(1, sizeof *made);
 
+	if (!secret_random(made->salt, sizeof made->salt)) {
+		memory_free(made);
+		return error_set(error, -ENOSYS, SECRET_NO_RANDOM);
+	}
+	status = account_table_init(&made->accounts, node->store, error);
+	if (status != 0) {
+		account_table_close(&made->accounts);
+		memory_free(made);
+		return status;
+	}
 	made->node = node;
 	made->options = *options;
 	made->late_last = &made->late;
-	secret_random(made->salt, sizeof made->salt);
 	made->workers = workers_new(LIMIT_LOGIN_THREADS, "annal-login");
-	made->seen = store_access_position(node->store);
 	uv_timer_init(node->loop, &made->tick);
 	uv_timer_start(&made->tick, on_tick, TICK_MS, TICK_MS);
 	*access = made;
@@ -312,19 +297,10 @@ void access_free(struct access *access)
 	ASSERT(access->stopped);
 	logins_stop(access);
 	buffer_close(&access->audit.entries);
-	principals_forget(access, INT64_MAX);
+	free_unused_principals(access, INT64_MAX);
 	ASSERT(access->principals == NULL);
+	account_table_close(&access->accounts);
 	uv_close((uv_handle_t *)&access->tick, on_tick_closed);
-}
-
-void access_end_session(struct session *session)
-{
-	struct principal *principal = session_principal(session);
-
-	if (principal == NULL)
-		return;
-	session_set_principal(session, NULL);
-	principal_release(principal);
 }
 
 bool access_is_stranger(const struct access *access, const struct session *session)
@@ -332,7 +308,7 @@ bool access_is_stranger(const struct access *access, const struct session *sessi
 	const struct principal *principal = session_principal(session);
 
 	return !access->options.open && !session_is_peer(session) &&
-	       (principal == NULL || principal->ended != NULL);
+	       (principal == NULL || principal_has_ended(principal));
 }
 
 const char *access_who(const struct session *session)

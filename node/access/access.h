@@ -1,16 +1,16 @@
 /*
- * Login and rights of one node (docs/operations/authentication.md). A node without a cluster key has no struct access,
- * and its sessions may do everything: that is one comparison for each request.
+ * Authentication and authorization on one node. A node without a cluster key has no struct access, and its sessions may do
+ * everything.
  *
  *   hello {user, password} ─► worker: scrypt ─┐
- *   hello {token} ──────────► worker: SHA-256 ┴─► principal ─► of the session, until its connection ends
+ *   hello {token} ──────────► SHA-256 ────────┴─► the session's principal
  *
- *   request ─► access_refuses: the verb of its method, for the names in its arguments ─► handler
+ *   request ─► access_refuses: checks the method's verb for the names in the arguments ─► handler
  *
- *   a user or token was changed (on any node) ─► worker reads it ─► principal changes ─► subscriptions are asked again
+ *   an account record is applied ─► its principal changes ─► subscriptions and unanswered reads are checked again
  *
- * Requests that another node sends on were checked there, and come from a session that has shown the cluster's certificate.
- * Loop thread, unless said otherwise.
+ * Every decision uses all account records that this node has applied. node/leader/admission.h makes sure that those are
+ * current. A forwarded request names its client, and the leader authorizes it again. Loop thread.
  */
 #ifndef NODE_ACCESS_H
 #define NODE_ACCESS_H
@@ -24,50 +24,75 @@ struct access;
 struct session;
 
 struct access_options {
-	bool open; /* who does not log in may do everything: while a cluster moves to having logins */
-	bool first_again; /* the first token counts, although there is an administrator */
-	/* Rights of sessions have changed: subscriptions are to be asked again. */
+	bool open; /* anonymous sessions may do everything, while a cluster migrates to authentication */
+	bool first_again; /* the bootstrap token is valid although there is an administrator */
+	/* Permissions have changed: the subscriptions of sessions for which access_has_changed holds must be checked. */
 	void (*changed)(struct node *node);
 };
 
-/* 0, or -ENOSYS: OpenSSL is not on this machine. */
+/* Returns 0, -ENOSYS if OpenSSL is unavailable, or the error of reading the accounts. Call it before records are applied. */
 int access_new(struct access **access, struct node *node, const struct access_options *options,
 	       struct error *error);
-/* Waits for passwords that are being checked; node_run_posts follows. NULL is allowed, here and below. */
+/* Waits for passwords that are being checked; node_run_posts must follow. Accepts NULL, as the next two do. */
 void access_stop(struct access *access);
-/* Sessions are gone. libuv's handles close later. */
+/* All sessions must be gone. The libuv handles close later. */
 void access_free(struct access *access);
-/* Records were applied. */
+/* Ends the subscriptions that applied account records forbid. Call it before sending records to subscribers. */
 void access_applied(struct access *access);
-/* The session ends. */
 void access_end_session(struct session *session);
-/* A login is wanted, and the session has none that counts. */
+/* Returns whether the session must authenticate and has no valid identity. */
 bool access_is_stranger(const struct access *access, const struct session *session);
+/* Returns the position of the newest account record that this node has applied, or 0. */
+uint64_t access_position(struct access *access);
 
-/* ---- for requests ---- */
+/* ---- requests ---- */
+
+/* How current the node's accounts must be before a request is authorized. */
+enum access_freshness {
+	ACCESS_ANY_STATE, /* the decision does not depend on replicated accounts, or it is a rejection */
+	ACCESS_LEASE,   /* confirmed by the leader shortly before the request arrived */
+	ACCESS_BARRIER, /* confirmed by the leader after the request arrived: authentication */
+};
+enum access_freshness access_freshness_of(const struct request *request);
+/* Responds NO_LEADER or NOT_READY: the node cannot confirm that its accounts are current. */
+void access_answer_unconfirmed(struct request *request);
 
 /*
- * For `hello`: checks the name and secret that it brings. then(request) is called now or later, once the session is that
- * of the user, or when the request brings none; it gets the caller's reference. Else the request is answered.
+ * Checks the credentials of a `hello`. If they are valid or absent, calls then(request), now or later, which takes the caller's
+ * reference. Otherwise responds with an error and releases the request.
  */
 void access_login(struct request *request, void (*then)(struct request *request));
-/* Asked once for each request, before its method gets it. True: it was answered UNAUTHENTICATED or ACCESS_DENIED. */
+/* Authorizes a request before its handler runs. Returns true if it has responded with an error. */
 bool access_refuses(struct request *request);
+/* Authorizes a request again after it has waited for a leader. Returns true if it has responded with an error. */
+bool access_refuses_again(struct request *request);
 /*
- * Cuts a query of this request down to what its session may read. False: that is nothing, and the request was answered.
- * The names that are left live as long as the request. *narrowed: something was left out.
+ * Narrows a query to what the request's session may read, and sets *narrowed if that removes anything. Returns false if nothing
+ * is left, after responding. The remaining names live as long as the request; `query` must live until the result is sent.
  */
 bool access_narrow(struct request *request, struct query *query, bool *narrowed);
-/* Whether the request's session may read the stream of this record. */
+/* Returns whether the request's session may read the record's stream or, if `record` is NULL, every stream. */
 bool access_may_read_record(const struct request *request, const uint8_t *record);
 
-/* ---- for subscriptions ---- */
+/* ---- forwarding ---- */
 
-/* `stream` is empty: the query, "all" included. */
-bool access_may_follow(const struct session *session, struct span stream, const struct query *query,
-		       bool with_system);
+/*
+ * Writes the value of `forward_by` for a request whose session is authenticated: [who, fingerprint of the secret]. Leaders below
+ * LEVEL_SCOPES expect a plain string in changes of accounts, and ignore the value in other methods.
+ */
+void access_write_client(struct buffer *into, const struct request *request);
+/* Returns the name of the request's client, also if another node has forwarded the request. Empty if there is none. */
+struct span access_client_of(const struct request *request);
 
-/* Who the session is, for logs, the audit and made_by: "anna", "token billing"; "": nobody has logged in. */
+/* ---- subscriptions ---- */
+
+/* Returns NULL if the session may follow the stream or (if `stream` is empty) the query. Otherwise returns why it may not. */
+const char *access_follow_problem(const struct session *session, struct span stream,
+				  const struct query *query, bool with_system);
+/* Returns whether the session's permissions have changed since the previous call of options.changed. */
+bool access_has_changed(const struct session *session);
+
+/* Returns the session's name for logs and the audit log: "anna", "token billing", or "" if it is not authenticated. */
 const char *access_who(const struct session *session);
 
 #endif

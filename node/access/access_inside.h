@@ -5,34 +5,37 @@
 #include "base/tls/secret.h"
 #include "base/workers.h"
 #include "node/access/access.h"
-#include "node/access/accounts.h"
+#include "node/access/account_table.h"
 #include "node/access/audit.h"
 #include "node/access/grants.h"
 #include "node/core/core.h"
 
 #include <uv.h>
 
-enum principal_kind { PRINCIPAL_USER, PRINCIPAL_TOKEN, PRINCIPAL_FIRST_TOKEN };
+#define PRINCIPAL_PROBLEM_BYTES (ACCOUNT_WHO_BYTES + 128)
 
-#define PRINCIPAL_WHO_BYTES (LIMIT_ACCOUNT_NAME_BYTES + 16)
-
-/* Who has logged in. Sessions that logged in by the same name and secret share one. */
+/* An authenticated identity. Sessions that authenticated with the same name and secret share one. */
 struct principal {
 	struct principal *next, **link;
 	struct access *access;
-	uint32_t references; /* one for each session, one for a refresh that is under way */
-	enum principal_kind kind;
-	char name[LIMIT_ACCOUNT_NAME_BYTES + 1];
-	char who[PRINCIPAL_WHO_BYTES];
-	/* As it is stored: when another one is, this one has ended. Of the first token: its hash. */
-	uint8_t secret[SECRET_BYTES];
-	uint8_t known[SECRET_BYTES]; /* of a user: login_known of the password */
+	struct account_entry *entry; /* NULL for the bootstrap token, and once it has ended */
+	uint32_t references;         /* one for each session */
+	bool is_bootstrap;
+	char who[ACCOUNT_WHO_BYTES];
+	uint8_t secret[SECRET_BYTES]; /* the stored hash; the principal ends when it changes */
+	uint8_t known[SECRET_BYTES];  /* of a user: a fast hash of the password (login.c) */
 	struct grants grants;
-	int64_t expires;   /* ns since 1970; 0: never */
-	const char *ended; /* the end of a sentence that says why; NULL: it has not */
-	bool refreshing, refresh_again;
-	int64_t known_until_ms; /* kept so long when no session is left, for who logs in again soon */
+	uint64_t generation; /* access->generation when the permissions last changed */
+	int64_t expires;     /* ns since 1970; 0: never */
+	/* Why the principal is no longer valid, as a message; empty while it is valid. A principal never becomes valid again. */
+	char ended[PRINCIPAL_PROBLEM_BYTES];
+	int64_t known_until_ms; /* without sessions, it is kept until then */
 };
+
+static inline bool principal_has_ended(const struct principal *principal)
+{
+	return principal->ended[0] != '\0';
+}
 
 /* Logins that have failed, by the address that they came from. */
 struct failed_logins {
@@ -48,7 +51,10 @@ struct access {
 	struct node *node;
 	struct access_options options;
 	struct principal *principals;
-	uint64_t seen;              /* store_access_position when the principals were last read */
+	struct account_table accounts;
+	uint64_t generation;        /* counts changes of principals */
+	uint64_t notified;          /* `generation` when options.changed was last called */
+	uint32_t sessions;          /* that have a principal */
 	uint8_t salt[SECRET_BYTES]; /* of login_known; drawn at the start */
 	struct workers *workers;    /* for passwords */
 	uint32_t passwords;         /* that they have */
@@ -62,32 +68,44 @@ struct access {
 
 /* ---- access.c ---- */
 
-/* What a worker has read of a name: `text` is its grants as stored. */
-struct rights {
-	int status; /* 0, or a negative errno */
-	struct error error;
-	const char *ended; /* NULL: the grants hold */
-	uint8_t secret[SECRET_BYTES];
-	struct buffer grants;
-	int64_t expires;
-};
+/* Applies new account records to the principals. Unlike access_applied, it is safe inside any callback. */
+void access_update(struct access *access);
+/* Returns why the bootstrap token is not valid, as the end of a sentence, or NULL if it is valid. */
+const char *access_bootstrap_problem(const struct access *access);
+/* Principals start without references, and a timer frees those that have none. `grants` is a msgpack array. */
+struct principal *principal_new(struct access *access, const char *who, struct span grants);
+/* Returns the principal of an account that is not deleted. */
+struct principal *principal_of_account(struct access *access, struct account_entry *entry);
+/* Returns the principal of the bootstrap token with this hash. */
+struct principal *principal_of_bootstrap(struct access *access, const uint8_t hash[SECRET_BYTES]);
+void principal_end_if_expired(struct principal *principal);
+/* Makes the principal the session's identity, replacing any other. */
+void principal_attach(struct principal *principal, struct session *session);
 
-/* On a worker. For a user or token `found` has been read; for the first token the store is looked at. */
-void rights_from_account(struct rights *rights, const struct account_found *found);
-void rights_of_first_token(struct rights *rights, struct node *node, bool again);
-/* "anna", "token billing", "the first token" */
-void principal_write_who(enum principal_kind kind, const char *name, char who[PRINCIPAL_WHO_BYTES]);
-/* The one that is there, or a new one, with a reference for the caller. */
-struct principal *principal_hold(struct access *access, enum principal_kind kind, const char *name,
-				 const struct rights *rights);
-void principal_release(struct principal *principal);
-/* Frees those that nobody has logged in as for a while. */
-void principals_forget(struct access *access, int64_t now_ms);
-/* Reads it again, since the store may have changed. */
-void principal_refresh(struct principal *principal);
+/* ---- forwarded.c ---- */
+
+/*
+ * Finds the client of a request from another node. Returns false if the client's credentials are no longer valid, after
+ * responding. Otherwise sets *principal, to NULL if the request names no client whose grants are limited.
+ */
+bool forwarded_find_principal(struct request *request, struct principal **principal);
+/* Returns the account that a request from another node names, or NULL. */
+struct account_entry *forwarded_account(const struct request *request);
+
+/* ---- redact.c ---- */
+
+/* For request->hide: writes the error without what the client may not read. Returns false if there is nothing to remove. */
+bool redact_error(const struct request *request, struct span answer, struct buffer *into);
+
+/* ---- check.c ---- */
+
+/* Finds a text argument as methods read it. Returns false if it is absent or of another type. */
+bool access_find_text(const struct arguments *arguments, const char *key, struct span *text);
 
 /* ---- login.c ---- */
 
+/* Returns whether a `hello` carries credentials whose validity depends on the replicated accounts. */
+bool login_needs_accounts(const struct request *request);
 void logins_answer_late(struct access *access, int64_t now_ms);
 void logins_stop(struct access *access);
 

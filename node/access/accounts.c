@@ -1,7 +1,6 @@
 #include "node/access/accounts.h"
 
 #include "base/assert.h"
-#include "node/access/grants.h"
 
 #include <errno.h>
 
@@ -60,42 +59,34 @@ int account_find(struct store *store, enum account_kind kind, struct span name,
 	return rc;
 }
 
-/* ---- whether there is an administrator ---- */
+/* ---- all accounts ---- */
 
-static bool is_admin(const struct account *account, int64_t now)
-{
-	struct grants grants;
-	struct error error;
+struct visitor {
+	void (*visit)(void *arg, struct span record);
+	void *arg;
+};
 
-	if (account->deleted || (account->expires != 0 && account->expires <= now) ||
-	    grants_parse(&grants, account->grants, &error) != 0)
-		return false;
-	bool admin = grants_have(&grants, NEEDS_USERS);
-
-	grants_close(&grants);
-	return admin;
-}
-
-static int look_at_page(struct store *store, const struct name_page *page, int64_t now, bool *have,
-			struct error *error)
+static int visit_page(struct store *store, const struct name_page *page,
+		      const struct visitor *visitor, struct error *error)
 {
 	const struct name_entry *entries = (const void *)page->entries.data;
 	struct account_found found;
 	int rc = 0;
 
 	buffer_init(&found.record);
-	for (uint32_t i = 0; rc == 0 && !*have && i < page->count; i++) {
+	for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
 		struct span stream = span_of(page->text.data + entries[i].offset, entries[i].size);
 
 		rc = read_last(store, stream, &found, error);
-		*have = rc == 0 && is_admin(&found.account, now);
+		if (rc == 0 && found.version > 0)
+			visitor->visit(visitor->arg, buffer_span(&found.record));
 	}
 	buffer_close(&found.record);
 	return rc;
 }
 
-static int look_at_all(struct store *store, enum account_kind kind, int64_t now, bool *have,
-		       struct error *error)
+static int visit_kind(struct store *store, enum account_kind kind, const struct visitor *visitor,
+		      struct error *error)
 {
 	struct name_range range = {.kind = NAMES_STREAMS,
 				   .prefix = span_of_string(account_stream_prefix(kind)),
@@ -111,7 +102,7 @@ static int look_at_all(struct store *store, enum account_kind kind, int64_t now,
 		page.count = 0;
 		rc = store_list_names(store, &range, &page, error);
 		if (rc == 0)
-			rc = look_at_page(store, &page, now, have, error);
+			rc = visit_page(store, &page, visitor, error);
 		if (rc == 0 && page.count > 0) {
 			const struct name_entry *last =
 				(const struct name_entry *)(const void *)page.entries.data +
@@ -121,17 +112,18 @@ static int look_at_all(struct store *store, enum account_kind kind, int64_t now,
 			buffer_append(&after, page.text.data + last->offset, last->size);
 			range.after = buffer_span(&after);
 		}
-	} while (rc == 0 && !*have && !page.end);
+	} while (rc == 0 && !page.end);
 	buffer_close(&page.entries);
 	buffer_close(&page.text);
 	buffer_close(&after);
 	return rc;
 }
 
-int accounts_have_admin(struct store *store, int64_t now, bool *have, struct error *error)
+int accounts_visit(struct store *store, void (*visit)(void *arg, struct span record), void *arg,
+		   struct error *error)
 {
-	*have = false;
-	int rc = look_at_all(store, ACCOUNT_USER, now, have, error);
+	const struct visitor visitor = {visit, arg};
+	int rc = visit_kind(store, ACCOUNT_USER, &visitor, error);
 
-	return rc != 0 || *have ? rc : look_at_all(store, ACCOUNT_TOKEN, now, have, error);
+	return rc != 0 ? rc : visit_kind(store, ACCOUNT_TOKEN, &visitor, error);
 }

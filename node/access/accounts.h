@@ -19,8 +19,9 @@ struct account_found {
 /* 0, or a negative errno with a message. */
 int account_find(struct store *store, enum account_kind kind, struct span name,
 		 struct account_found *found, struct error *error);
-/* Whether any user or token that has not expired by `now` may change users. */
-int accounts_have_admin(struct store *store, int64_t now, bool *have, struct error *error);
+/* Calls `visit` with the last record of every user and token, including deleted ones. Returns 0 or a negative errno. */
+int accounts_visit(struct store *store, void (*visit)(void *arg, struct span record), void *arg,
+		   struct error *error);
 
 /* NULL when a user or token may be called so, else what is wrong with it, as the end of a sentence. */
 const char *account_name_problem(struct span name);

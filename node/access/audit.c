@@ -4,28 +4,18 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/json/write.h"
-#include "base/log.h"
-#include "base/text.h"
 #include "base/uuid.h"
 #include "node/access/access_inside.h"
+#include "node/access/audit_about.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
 #include <inttypes.h>
 #include <stdio.h>
 
-#define MINUTE_MS      60000
-#define HOUR_MS        (60 * MINUTE_MS)
-#define WAITING_MAX    1000u /* entries that wait while there is no leader */
-#define VALUE_BYTES    2048u /* a longer argument is left out */
-#define VALUE_ELEMENTS 64u
-
-/* Arguments that say what a request was about. No password is among them; `token` is the name of one here. */
-static const char *const told[] = {
-	"user",           "token",   "grants",   "before",    "expires",
-	"stream",         "version", "id",       "role",      "peer_address",
-	"client_address", "path",    "category", "max_age_s", "max_count",
-	"positions",      "ids",     "versions", "until",     "fields",
-	"reason",         "dry_run", NULL};
+#define MINUTE_MS   60000
+#define HOUR_MS     (60 * MINUTE_MS)
+#define WAITING_MAX 1000u /* entries that wait or are promised */
+#define BATCH_BYTES (256 * KIB)
 
 /* ---- one entry ---- */
 
@@ -37,80 +27,7 @@ static void write_pair(struct buffer *json, const char *name, struct span text)
 	buffer_append(json, ", ", 2);
 }
 
-/* Whoever sends bytes that are no text must not make an entry that nobody can read. */
-static void write_bytes(struct buffer *json, struct span bytes)
-{
-	char text[VALUE_BYTES + 1];
-
-	if (text_is_utf8(bytes)) {
-		json_write_string(json, bytes);
-		return;
-	}
-	if (bytes.size == UUID_BYTES)
-		uuid_format(bytes.data, text);
-	else
-		text_copy_printable(bytes, text, sizeof text);
-	json_write_string(json, span_of_string(text));
-}
-
-static void write_single(struct buffer *json, struct msgpack_reader *reader)
-{
-	char number[32];
-	struct span text;
-	uint64_t value;
-	bool is_true;
-
-	if (msgpack_read_bytes(reader, &text)) {
-		write_bytes(json, text);
-	} else if (msgpack_read_u64(reader, &value)) {
-		int size = snprintf(number, sizeof number, "%" PRIu64, value);
-
-		buffer_append(json, number, (size_t)size);
-	} else if (msgpack_read_bool(reader, &is_true)) {
-		buffer_append_span(json, span_of_string(is_true ? "true" : "false"));
-	} else {
-		buffer_append(json, "null", 4);
-	}
-}
-
-static void write_value(struct buffer *json, struct msgpack_reader *reader)
-{
-	uint32_t count;
-
-	if (!msgpack_read_array(reader, &count)) {
-		write_single(json, reader);
-		return;
-	}
-	buffer_append(json, "[", 1);
-	for (uint32_t i = 0; i < count && i < VALUE_ELEMENTS; i++) {
-		if (i > 0)
-			buffer_append(json, ", ", 2);
-		write_single(json, reader);
-	}
-	buffer_append_span(json, span_of_string(count > VALUE_ELEMENTS ? ", \"…\"]" : "]"));
-}
-
-static void write_arguments(struct buffer *json, const struct request *request)
-{
-	const char *before = "\"about\": {";
-	struct span raw;
-
-	for (size_t i = 0; told[i] != NULL; i++) {
-		if (!arguments_find(&request->arguments, told[i], &raw) || raw.size > VALUE_BYTES)
-			continue;
-		struct msgpack_reader reader = msgpack_reader_of(raw);
-
-		buffer_append_span(json, span_of_string(before));
-		json_write_string(json, span_of_string(told[i]));
-		buffer_append(json, ": ", 2);
-		write_value(json, &reader);
-		before = ", ";
-	}
-	if (before[0] == ',')
-		buffer_append(json, "}, ", 3);
-}
-
-/* `json` has pairs, each with ", " behind it. */
+/* `json` holds members, each followed by ", ". `session` is NULL for an entry that the node makes itself. */
 static void add_entry(struct access *access, const struct session *session, const char *type,
 		      struct buffer *json, const char *who, const char *outcome)
 {
@@ -119,16 +36,11 @@ static void add_entry(struct access *access, const struct session *session, cons
 	uint8_t id[UUID_BYTES];
 	char end[64];
 
-	if (audit->count >= WAITING_MAX) {
-		audit->lost++;
-		log_warn("audit", "entries are lost: there is no leader to write them", "lost=%u",
-			 audit->lost);
-		return;
-	}
 	buffer_init(&data);
 	buffer_append(&data, "{", 1);
 	write_pair(&data, "who", span_of_string(who));
-	write_pair(&data, "from", span_of_string(session_peer_name(session)));
+	write_pair(&data, "from",
+		   span_of_string(session != NULL ? session_peer_name(session) : ""));
 	buffer_append_span(&data, buffer_span(json));
 	write_pair(&data, "outcome", span_of_string(outcome));
 	int size =
@@ -152,30 +64,46 @@ static void add_entry(struct access *access, const struct session *session, cons
 
 /* ---- limits ---- */
 
-/* The last refusal that is told in a minute says that there may be more. */
-static bool may_tell_refusal(struct audit_window *audit, bool *last)
+bool audit_has_room(const struct access *access)
 {
-	int64_t now_ms = clock_monotonic_ms();
+	return access->audit.count + access->audit.promised < WAITING_MAX;
+}
 
-	if (audit->since_ms == 0 || now_ms - audit->since_ms >= MINUTE_MS) {
-		audit->since_ms = now_ms;
-		audit->refusals = 0;
-	}
-	audit->refusals++;
-	*last = audit->refusals == LIMIT_AUDIT_REFUSALS;
-	return audit->refusals <= LIMIT_AUDIT_REFUSALS;
+void audit_tick(struct access *access)
+{
+	struct audit_window *audit = &access->audit;
+	int64_t now_ms = clock_monotonic_ms();
+	struct buffer json;
+	char count[64];
+
+	if (audit->since_ms != 0 && now_ms - audit->since_ms < MINUTE_MS)
+		return;
+	audit->since_ms = 0;
+	audit->refusals = 0;
+	if (audit->omitted == 0 || audit->count >= WAITING_MAX)
+		return;
+	snprintf(count, sizeof count, "\"about\": {\"omitted\": %" PRIu64 "}, ", audit->omitted);
+	audit->omitted = 0;
+	buffer_init(&json);
+	buffer_append_span(&json, span_of_string(count));
+	add_entry(access, NULL, "refused", &json, "", answer_name(ANSWER_ACCESS_DENIED));
+	buffer_close(&json);
 }
 
 static void add_refusal(struct access *access, const struct session *session, const char *type,
 			struct buffer *json, const char *who, const char *outcome)
 {
-	bool last;
+	struct audit_window *audit = &access->audit;
 
-	if (!may_tell_refusal(&access->audit, &last))
+	if (audit->since_ms == 0)
+		audit->since_ms = clock_monotonic_ms();
+	if (audit->refusals >= LIMIT_AUDIT_REFUSALS || audit->count >= WAITING_MAX) {
+		audit->omitted++;
 		return;
-	if (last)
+	}
+	if (++audit->refusals == LIMIT_AUDIT_REFUSALS)
 		write_pair(json, "note",
-			   span_of_string("further refusals of this minute are left out"));
+			   span_of_string("further refusals of this minute are only counted"));
 	add_entry(access, session, type, json, who, outcome);
 }
 
@@ -197,7 +125,7 @@ static bool was_told(struct audit_window *audit, const struct session *session, 
 	return told_before;
 }
 
-/* ---- doors ---- */
+/* ---- entries ---- */
 
 void audit_login(struct access *access, const struct session *session, const char *who,
 		 const char *error)
@@ -214,31 +142,53 @@ void audit_login(struct access *access, const struct session *session, const cha
 	buffer_close(&json);
 }
 
-void audit_refusal(struct request *request, enum answer_code code)
+void audit_refusal(struct request *request, const char *who, enum answer_code code)
 {
 	struct buffer json;
 
+	if (request->told != NULL) /* the request has an entry of its own */
+		return;
 	buffer_init(&json);
 	write_pair(&json, "method", span_of_string(request->method->name));
-	write_arguments(&json, request);
-	add_refusal(request->node->access, request->session, "refused", &json,
-		    access_who(request->session), answer_name(code));
+	audit_about_write(&json, request, span_of(NULL, 0));
+	add_refusal(request->node->access, request->session, "refused", &json, who,
+		    answer_name(code));
 	buffer_close(&json);
 }
 
-static void on_told(struct request *request, const char *outcome)
+/* `annal user put` first tries without a password, and prompts for one if the user is new. That attempt is not an event. */
+static bool only_lacks_password(const struct request *request, struct span error)
 {
+	struct arguments fields;
+	struct span argument, raw;
+
+	return request->method->handle == method_user_put &&
+	       !arguments_find(&request->arguments, "password", &raw) &&
+	       arguments_index(&fields, error) &&
+	       access_find_text(&fields, "argument", &argument) &&
+	       span_equal_string(argument, "password");
+}
+
+static void on_told(struct request *request, const char *outcome, struct span response)
+{
+	struct access *access = request->node->access;
+	bool succeeded = strcmp(outcome, answer_name(ANSWER_OK)) == 0;
 	struct buffer json;
 
+	ASSERT(access->audit.promised > 0);
+	access->audit.promised--;
+	if (!succeeded && only_lacks_password(request, response))
+		return;
 	buffer_init(&json);
-	write_arguments(&json, request);
-	add_entry(request->node->access, request->session, request->method->name, &json,
+	audit_about_write(&json, request, succeeded ? response : span_of(NULL, 0));
+	add_entry(access, request->session, request->method->name, &json,
 		  access_who(request->session), outcome);
 	buffer_close(&json);
 }
 
 void audit_request(struct request *request)
 {
+	request->node->access->audit.promised++;
 	request->told = on_told;
 }
 
@@ -253,13 +203,33 @@ const struct audit_window *audit_get(const struct access *access)
 	return &access->audit;
 }
 
-uint32_t audit_take(struct access *access, struct buffer *into)
+uint32_t audit_write_batch(const struct access *access, struct span *entries, struct buffer *into)
+{
+	uint64_t half = access->node->settings.max_message / 2;
+	size_t most = half < BATCH_BYTES ? half : BATCH_BYTES, size = 0;
+	struct msgpack_reader reader = msgpack_reader_of(*entries);
+	struct span entry;
+	uint32_t count = 0;
+
+	while (size < entries->size && msgpack_read_raw(&reader, &entry) &&
+	       (count == 0 || size + entry.size <= most)) {
+		size += entry.size;
+		count++;
+	}
+	ASSERT(count > 0);
+	msgpack_write_array(into, count);
+	buffer_append(into, entries->data, size);
+	*entries = span_of(entries->data + size, entries->size - size);
+	return count;
+}
+
+void audit_take(struct access *access, struct buffer *into)
 {
 	struct audit_window *audit = &access->audit;
-	uint32_t count = audit->count;
+	struct span rest = buffer_span(&audit->entries);
 
-	buffer_append_span(into, buffer_span(&audit->entries));
-	buffer_clear(&audit->entries);
-	audit->count = 0;
-	return count;
+	if (audit->count == 0)
+		return;
+	audit->count -= audit_write_batch(access, &rest, into);
+	buffer_consume(&audit->entries, audit->entries.size - rest.size);
 }

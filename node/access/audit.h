@@ -1,11 +1,12 @@
 /*
- * What the audit gets: logins, refusals, and requests that change who may do what, the cluster, or what is kept. Each is an
- * event with JSON as its data:
+ * Creates audit entries for authentication, rejected requests, and requests that change permissions, the cluster or the data that
+ * is kept. Each entry is an event with JSON data:
  *
- *   type "login", "refused" or the method; {who, from, about: {some arguments}, outcome, node}
+ *   type "login", "refused" or the method; {who, from, about: {some arguments and results}, outcome, node}
  *
- * Entries wait here until operate/audit.c writes them into the stream `$audit`. Refusals are limited for each minute, and the
- * same login is told once in an hour, so that nobody can flood the log. Loop thread.
+ * Entries wait here until operate/audit.c stores them in the stream `$audit`. An entry of an audited request is never dropped:
+ * the request waits until there is room (node/leader/admission.h). Rejections, which anyone can cause, are recorded up to a limit
+ * per minute and counted beyond it. A login is recorded once per hour for each identity and address. Loop thread.
  */
 #ifndef NODE_AUDIT_H
 #define NODE_AUDIT_H
@@ -16,28 +17,35 @@ struct access;
 
 struct audit_window {
 	int64_t since_ms;
-	uint32_t refusals; /* of this minute, those that were left out included */
-	uint64_t logins[LIMIT_LOGIN_ADDRESSES];   /* hashes of who and from where ... */
-	int64_t logins_ms[LIMIT_LOGIN_ADDRESSES]; /* ... and when they were told */
+	uint32_t refusals;                        /* recorded in this minute */
+	uint64_t omitted;                         /* rejections that no entry mentions yet */
+	uint64_t logins[LIMIT_LOGIN_ADDRESSES];   /* hashes of identity and address ... */
+	int64_t logins_ms[LIMIT_LOGIN_ADDRESSES]; /* ... and when they were recorded */
 	uint32_t count;                           /* entries that wait */
-	uint64_t noted;        /* entries since the start, those that were taken, too */
-	uint32_t lost;         /* for want of room */
-	struct buffer entries; /* one map each: {id, type, data}, as events of an append are */
+	uint32_t promised;                        /* audited requests without a response */
+	uint64_t noted;                           /* entries since the start */
+	struct buffer entries; /* one map each: {id, type, data}, like the events of an append */
 	void (*wakes)(void *arg);
 	void *wakes_arg;
 };
 
-/* Somebody has logged in, or failed to: then `error` says why, and `who` is the name that was given. */
+/* Records a login. If it failed, `error` is the error code and `who` the name that was given. */
 void audit_login(struct access *access, const struct session *session, const char *who,
 		 const char *error);
-/* The request was refused for want of rights. */
-void audit_refusal(struct request *request, enum answer_code code);
-/* The request will be told when its answer is known. */
+/* Records that a request was rejected for lack of permissions. */
+void audit_refusal(struct request *request, const char *who, enum answer_code code);
+/* Returns whether another audited request may start. */
+bool audit_has_room(const struct access *access);
+/* Arranges for the request to be recorded once its outcome is known. */
 void audit_request(struct request *request);
-/* For who takes the entries. `wakes` is called when there is a new one; NULL: not any more. */
+/* Records the number of omitted rejections when their minute is over. Call it periodically. */
+void audit_tick(struct access *access);
+/* Sets the function that is called when there is a new entry, or NULL. */
 void audit_follow(struct access *access, void (*wakes)(void *arg), void *arg);
 const struct audit_window *audit_get(const struct access *access);
-/* Moves what waits into the buffer; returns how many there are. */
-uint32_t audit_take(struct access *access, struct buffer *into);
+/* Appends a msgpack array of the first of `entries`, as many as one request can carry, and removes them from the span. */
+uint32_t audit_write_batch(const struct access *access, struct span *entries, struct buffer *into);
+/* Moves the oldest waiting entries into the buffer as one such array. Appends nothing if none waits. */
+void audit_take(struct access *access, struct buffer *into);
 
 #endif

@@ -9,7 +9,6 @@
 #include "base/text.h"
 #include "node/net/error_answer.h"
 #include "node/net/session.h"
-#include "node/request/query_decode.h"
 
 #include <stdio.h>
 
@@ -48,13 +47,13 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 		snprintf(message, sizeof message, "this is for the nodes of the cluster alone");
 	else if (field == NULL)
 		snprintf(message, sizeof message, "%s may not do that: it takes the grant '%s'",
-			 access_who(request->session), needs);
+			 request->principal->who, needs);
 	else
 		snprintf(message, sizeof message,
 			 "%s may not do that: it takes the grant '%s' for the %s '%s'",
-			 access_who(request->session), needs, field, shown);
+			 request->principal->who, needs, field, shown);
 	buffer_init(&error);
-	audit_refusal(request, ANSWER_ACCESS_DENIED);
+	audit_refusal(request, request->principal->who, ANSWER_ACCESS_DENIED);
 	error_answer_begin(&error, field != NULL ? 2 : 1, ANSWER_ACCESS_DENIED, message);
 	msgpack_write_string(&error, "needs");
 	msgpack_write_string(&error, needs);
@@ -69,8 +68,7 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 
 /* ---- names ---- */
 
-/* Text as all methods read it. False: there is none, or the method refuses it. */
-static bool find_text(const struct arguments *arguments, const char *key, struct span *text)
+bool access_find_text(const struct arguments *arguments, const char *key, struct span *text)
 {
 	struct span raw;
 
@@ -97,21 +95,21 @@ static bool is_true(const struct arguments *arguments, const char *key)
 static bool refuse_named(struct request *request, const struct arguments *arguments,
 			 enum method_needs verb, const char *field)
 {
-	const struct grants *grants = &session_principal(request->session)->grants;
+	const struct grants *grants = &request->principal->grants;
 	struct span name;
 
-	return find_text(arguments, field, &name) && !grants_allow(grants, verb, name) &&
+	return access_find_text(arguments, field, &name) && !grants_allow(grants, verb, name) &&
 	       deny(request, verb, field, name);
 }
 
 /* The same for all streams of a category. */
 static bool refuse_category(struct request *request, enum method_needs verb)
 {
-	const struct grants *grants = &session_principal(request->session)->grants;
+	const struct grants *grants = &request->principal->grants;
 	char scope[LIMIT_STREAM_NAME_BYTES + 3];
 	struct span category;
 
-	if (!find_text(&request->arguments, "category", &category) ||
+	if (!access_find_text(&request->arguments, "category", &category) ||
 	    grants_allow_category(grants, verb, category))
 		return false;
 	if (category.size > LIMIT_STREAM_NAME_BYTES)
@@ -129,7 +127,7 @@ static bool asks_how_far_the_store_is(const struct request *request)
 
 	return request->method->needs == NEEDS_READ &&
 	       (request->method->flags & METHOD_LISTS) != 0 &&
-	       find_text(arguments, "prefix", &prefix) &&
+	       access_find_text(arguments, "prefix", &prefix) &&
 	       span_equal_string(prefix, TEXT_READY_STREAM) &&
 	       !arguments_find(arguments, "category", &raw);
 }
@@ -151,7 +149,8 @@ static bool asks_whether_appends_are_taken(const struct arguments *arguments)
 
 	return msgpack_read_array(&reader, &count) && count == 1 &&
 	       msgpack_read_raw(&reader, &map) && arguments_index(&check, map) &&
-	       find_text(&check, "stream", &stream) && span_equal_string(stream, TEXT_READY_STREAM);
+	       access_find_text(&check, "stream", &stream) &&
+	       span_equal_string(stream, TEXT_READY_STREAM);
 }
 
 /* Or ends a subscription to one, which has a number alone. */
@@ -161,14 +160,15 @@ static bool names_system_streams(const struct arguments *arguments)
 
 	if (arguments_find(arguments, "subscription", &raw))
 		return true;
-	return (find_text(arguments, "stream", &name) || find_text(arguments, "prefix", &name)) &&
+	return (access_find_text(arguments, "stream", &name) ||
+		access_find_text(arguments, "prefix", &name)) &&
 	       name.size > 0 && name.data[0] == '$';
 }
 
 /* Operators may ask whether appends are taken; those with `users` read what no scope covers. */
 static bool is_free_of_verb(const struct request *request)
 {
-	const struct grants *grants = &session_principal(request->session)->grants;
+	const struct grants *grants = &request->principal->grants;
 
 	switch (request->method->needs) {
 	case NEEDS_APPEND:
@@ -187,14 +187,14 @@ static bool is_free_of_verb(const struct request *request)
 
 static bool refuse_list(struct request *request, enum method_needs verb, const char *field)
 {
-	const struct grants *grants = &session_principal(request->session)->grants;
+	const struct grants *grants = &request->principal->grants;
 	struct span prefix = {0}, category;
 	char beginning[LIMIT_STREAM_NAME_BYTES + 2];
 
-	(void)find_text(&request->arguments, "prefix", &prefix);
+	(void)access_find_text(&request->arguments, "prefix", &prefix);
 	if (grants_allow_beginning(grants, verb, prefix) || asks_how_far_the_store_is(request))
 		return false;
-	if (find_text(&request->arguments, "category", &category) && category.size > 0 &&
+	if (access_find_text(&request->arguments, "category", &category) && category.size > 0 &&
 	    grants_allow_category(grants, verb, category) &&
 	    (prefix.size == 0 || prefix.data[0] != '$'))
 		return false;
@@ -247,140 +247,11 @@ static bool refuse_append(struct request *request)
 	       refuse_list_of(request, "checks", NEEDS_READ) || refuse_checkpoint(request);
 }
 
-/* ---- what an append may tell of others' events ---- */
-
-/* Whether all that the condition with this number can match may be read. */
-static bool may_read_condition(const struct request *request, uint64_t index)
-{
-	const struct grants *grants = &session_principal(request->session)->grants;
-	struct span raw = {0}, condition = {0}, fail_if;
-	struct arguments parts;
-	struct query query, left;
-	struct query_problem problem;
-	uint32_t count = 1;
-
-	(void)arguments_find(&request->arguments, "condition", &raw);
-	struct msgpack_reader reader = msgpack_reader_of(raw);
-
-	if (msgpack_read_type(&reader) == MSGPACK_TYPE_ARRAY)
-		(void)msgpack_read_array(&reader, &count);
-	for (uint64_t i = 0; i <= index && i < count; i++)
-		if (!msgpack_read_raw(&reader, &condition))
-			return false;
-	query_init(&query);
-	query_init(&left);
-	bool may = arguments_index(&parts, condition) &&
-		   arguments_find(&parts, "fail_if", &fail_if) &&
-		   query_decode(fail_if, "fail_if", false, &query, &problem) &&
-		   grants_narrow(grants, &query, &left) == NARROWING_NONE;
-
-	query_close(&query);
-	query_close(&left);
-	return may;
-}
-
-static bool code_is(const struct arguments *error, enum answer_code code)
-{
-	struct span text;
-
-	return find_text(error, "code", &text) && span_equal_string(text, answer_name(code));
-}
-
-static void hide_position(const struct arguments *error, struct buffer *into)
-{
-	struct span index;
-
-	error_answer_begin(into, 1, ANSWER_CONDITION_FAILED,
-			   "an event matches the condition; this user may not read all that it "
-			   "could be, so its place is not told");
-	msgpack_write_string(into, "index");
-	if (arguments_find(error, "index", &index))
-		buffer_append_span(into, index);
-	else
-		msgpack_write_u64(into, 0);
-}
-
-static void hide_stream(const struct arguments *error, struct buffer *into)
-{
-	struct span id;
-
-	error_answer_begin(into, 1, ANSWER_EVENT_ID_CONFLICT,
-			   "an id of this append is stored already, where this user does not read");
-	msgpack_write_string(into, "id");
-	if (arguments_find(error, "id", &id))
-		buffer_append_span(into, id);
-	else
-		msgpack_write_nil(into);
-}
-
-/* With `on_conflict`, the events behind an expected version are sent along: not to who appends alone. */
-static bool may_read_events(const struct request *request, const struct arguments *error)
-{
-	const struct grants *grants = &session_principal(request->session)->grants;
-	struct span raw, record;
-	uint32_t count;
-
-	if (!arguments_find(error, "events", &raw))
-		return true;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
-
-	if (!msgpack_read_array(&reader, &count))
-		return false;
-	for (uint32_t i = 0; i < count; i++)
-		if (!msgpack_read_raw(&reader, &record) || record.size <= RECORD_STREAM_OFFSET ||
-		    !grants_allow(grants, NEEDS_READ, record_stream(record.data)))
-			return false;
-	return true;
-}
-
-static void hide_events(const struct arguments *error, struct buffer *into)
-{
-	struct span violations;
-
-	error_answer_begin(into, 1, ANSWER_WRONG_EXPECTED_VERSION,
-			   answer_meaning(ANSWER_WRONG_EXPECTED_VERSION));
-	msgpack_write_string(into, "violations");
-	if (arguments_find(error, "violations", &violations))
-		buffer_append_span(into, violations);
-	else
-		msgpack_write_array(into, 0);
-}
-
-/* Conditions and ids are decided over all events, also those that the user may not read. */
-static bool hide_in_append(const struct request *request, struct span answer, struct buffer *into)
-{
-	struct arguments error;
-	struct span raw, stream;
-	uint64_t index = 0;
-
-	if (session_principal(request->session) == NULL || !arguments_index(&error, answer))
-		return false;
-	if (code_is(&error, ANSWER_CONDITION_FAILED)) {
-		struct msgpack_reader reader = msgpack_reader_of(
-			arguments_find(&error, "index", &raw) ? raw : (struct span){0});
-
-		(void)msgpack_read_u64(&reader, &index);
-		if (may_read_condition(request, index))
-			return false;
-		hide_position(&error, into);
-		return true;
-	}
-	if (code_is(&error, ANSWER_WRONG_EXPECTED_VERSION) && !may_read_events(request, &error)) {
-		hide_events(&error, into);
-		return true;
-	}
-	if (!code_is(&error, ANSWER_EVENT_ID_CONFLICT) || !find_text(&error, "stream", &stream) ||
-	    grants_allow(&session_principal(request->session)->grants, NEEDS_READ, stream))
-		return false;
-	hide_stream(&error, into);
-	return true;
-}
-
 /* ---- by names ---- */
 
 static bool refuse_unless_all(struct request *request)
 {
-	const struct grants *grants = &session_principal(request->session)->grants;
+	const struct grants *grants = &request->principal->grants;
 
 	return !grants_allow_beginning(grants, NEEDS_READ, span_of(NULL, 0)) &&
 	       deny(request, NEEDS_READ, "stream", span_of_string("*"));
@@ -390,7 +261,7 @@ static bool refuse_unless_all(struct request *request)
 static bool refuse_system(struct request *request)
 {
 	const struct arguments *arguments = &request->arguments;
-	const struct grants *grants = &session_principal(request->session)->grants;
+	const struct grants *grants = &request->principal->grants;
 
 	if (!is_true(arguments, "raw") && !is_true(arguments, "system"))
 		return false;
@@ -415,10 +286,10 @@ static bool refuse_read(struct request *request)
 /* Without the name of a stream, it may be any event's. */
 static bool refuse_erase(struct request *request)
 {
-	const struct grants *grants = &session_principal(request->session)->grants;
+	const struct grants *grants = &request->principal->grants;
 	struct span stream;
 
-	if (find_text(&request->arguments, "stream", &stream))
+	if (access_find_text(&request->arguments, "stream", &stream))
 		return refuse_named(request, &request->arguments, NEEDS_ERASE, "stream");
 	return !grants_allow_beginning(grants, NEEDS_ERASE, span_of(NULL, 0)) &&
 	       deny(request, NEEDS_ERASE, "stream", span_of_string("*"));
@@ -432,7 +303,6 @@ static bool refuse_by_names(struct request *request)
 	case NEEDS_READ:
 		return refuse_read(request);
 	case NEEDS_APPEND:
-		request->hide = hide_in_append;
 		return refuse_append(request);
 	case NEEDS_CHECKPOINT:
 		return (method->flags & METHOD_LISTS) != 0
@@ -462,13 +332,11 @@ static bool refuse_without_verb(struct request *request)
 	       (!is_free_of_verb(request) && deny(request, needs, NULL, span_of(NULL, 0)));
 }
 
-/* ---- the door ---- */
+/* ---- authorization ---- */
 
-static bool refuse_stranger(struct request *request)
+static bool refuse_stranger(struct request *request, const struct principal *principal)
 {
-	const struct principal *principal = session_principal(request->session);
-
-	audit_refusal(request, ANSWER_UNAUTHENTICATED);
+	audit_refusal(request, principal != NULL ? principal->who : "", ANSWER_UNAUTHENTICATED);
 	if (principal == NULL)
 		request_answer_error(
 			request, ANSWER_UNAUTHENTICATED,
@@ -476,39 +344,152 @@ static bool refuse_stranger(struct request *request)
 			"the client connects to, or in hello; by HTTP a token, in the header "
 			"Authorization: Bearer TOKEN");
 	else
-		request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s %s", principal->who,
-				     principal->ended);
+		request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s", principal->ended);
 	return true;
 }
 
-static bool refuse_by_rights(struct request *request)
+static bool refuse_principal(struct request *request, struct principal *principal)
 {
-	const struct access *access = request->node->access;
-	const struct principal *principal = session_principal(request->session);
 	enum method_needs needs = request->method->needs;
 
-	if (principal == NULL && access->options.open)
-		return false;
-	if (principal == NULL || principal->ended != NULL)
-		return refuse_stranger(request);
+	if (principal != NULL)
+		principal_end_if_expired(principal);
+	if (principal == NULL || principal_has_ended(principal))
+		return refuse_stranger(request, principal);
+	request->principal = principal;
 	if (needs == NEEDS_NODE || !grants_have(&principal->grants, needs))
 		return refuse_without_verb(request);
 	return refuse_by_names(request);
 }
 
-/* What is refused is told by audit_refusal alone, which has a limit: who has not logged in must not fill the disk. */
+static void deny_query(struct request *request, const struct query *query);
+
+static bool may_read_query(const struct principal *principal, const struct query *query)
+{
+	struct query left;
+
+	query_init(&left);
+	bool may = grants_narrow(&principal->grants, query, &left) == NARROWING_NONE;
+
+	query_close(&left);
+	return may;
+}
+
+/* Returns the session's principal if its permissions have changed since the request was authorized, or else NULL. */
+static struct principal *changed_principal(const struct request *request)
+{
+	struct principal *principal =
+		request->session != NULL ? session_principal(request->session) : NULL;
+
+	access_update(request->node->access);
+	return principal != NULL && principal->generation > request->authorized_at ? principal
+										   : NULL;
+}
+
+/* For request->withhold: a read may have waited, and may have seen records that follow a change of its permissions. */
+static bool withhold_response(struct request *request, bool is_result)
+{
+	struct principal *principal = changed_principal(request);
+
+	if (principal == NULL)
+		return false;
+	if (refuse_principal(request, principal))
+		return true;
+	if (!is_result || request->query == NULL || may_read_query(principal, request->query))
+		return false;
+	deny_query(request, request->query);
+	return true;
+}
+
+bool access_refuses_again(struct request *request)
+{
+	struct principal *principal = changed_principal(request);
+
+	if (principal == NULL)
+		return false;
+	/* An earlier leader may have committed the request, so a rejection must not claim that nothing happened. */
+	return request_answer_if_unsure(request) || refuse_principal(request, principal);
+}
+
+static bool refuse_forwarded(struct request *request)
+{
+	struct principal *principal;
+
+	if (!forwarded_find_principal(request, &principal))
+		return true;
+	if (principal == NULL)
+		return false;
+	request->hide = redact_error;
+	return refuse_principal(request, principal);
+}
+
+/* Rejected requests are recorded only by audit_refusal, which is rate-limited, so that strangers cannot fill the disk. */
 bool access_refuses(struct request *request)
 {
 	const struct method *method = request->method;
+	struct access *access = request->node->access;
+	struct principal *principal = session_principal(request->session);
 
-	ASSERT(request->node->access != NULL && method->needs >= NEEDS_NOTHING);
-	if (method->needs == NEEDS_NOTHING || session_is_peer(request->session))
+	ASSERT(access != NULL && method->needs >= NEEDS_NOTHING);
+	if (method->needs == NEEDS_NOTHING)
 		return false;
-	if (refuse_by_rights(request))
+	access_update(access);
+	request->authorized_at = access->generation;
+	if (session_is_peer(request->session))
+		return refuse_forwarded(request);
+	if ((principal != NULL || !access->options.open) && refuse_principal(request, principal))
 		return true;
 	if ((method->flags & METHOD_AUDITED) != 0)
 		audit_request(request);
+	if (principal == NULL)
+		return false;
+	if ((method->flags & METHOD_BEGINS) == 0 || method->handle == method_checkpoint_wait)
+		request->withhold = withhold_response;
+	else
+		request->hide = redact_error;
 	return false;
+}
+
+enum access_freshness access_freshness_of(const struct request *request)
+{
+	const struct principal *principal = session_principal(request->session);
+
+	if (request->method->needs == NEEDS_NOTHING)
+		return request->method->handle == method_hello && login_needs_accounts(request)
+			       ? ACCESS_BARRIER
+			       : ACCESS_ANY_STATE;
+	if (principal == NULL || principal_has_ended(principal) ||
+	    session_is_peer(request->session) ||
+	    (principal->is_bootstrap && principal->access->options.first_again))
+		return ACCESS_ANY_STATE;
+	return ACCESS_LEASE;
+}
+
+void access_answer_unconfirmed(struct request *request)
+{
+	const struct replica_status *status = node_replica_status(request->node);
+	bool is_read = (request->method->flags & METHOD_READS) != 0;
+	const char *outside = status->removed ? NODE_REMOVED_MESSAGE : NODE_FORMING_MESSAGE;
+
+	if (!status->removed && status->state != REPLICA_FORMING) {
+		if (request->standing == REQUEST_NO_QUORUM)
+			request_answer_retry(
+				request, ANSWER_NO_LEADER, NULL,
+				"this node cannot confirm credentials and permissions without a "
+				"leader; until there is one, it only reports its status to "
+				"operators");
+		else
+			request_answer_not_ready(
+				request, 0,
+				"this node is catching up and cannot confirm "
+				"credentials and permissions yet; use another node");
+	} else if (is_read) {
+		request_answer_not_ready(request, 0, outside);
+	} else {
+		request_answer_retry(request, ANSWER_NO_LEADER,
+				     status->removed ? NODE_REMOVED_REASON : NODE_FORMING_REASON,
+				     outside);
+	}
 }
 
 /* ---- queries and records ---- */
@@ -569,6 +550,8 @@ bool access_narrow(struct request *request, struct query *query, bool *narrowed)
 	*narrowed = false;
 	if (principal == NULL) /* nobody has to log in, or a node asks */
 		return true;
+	request->principal = principal;
+	request->query = query;
 	query_init(&left);
 	enum narrowing narrowing = grants_narrow(&principal->grants, query, &left);
 
@@ -595,26 +578,26 @@ bool access_may_read_record(const struct request *request, const uint8_t *record
 	const struct principal *principal =
 		request->session != NULL ? session_principal(request->session) : NULL;
 
-	return principal == NULL ||
-	       grants_allow(&principal->grants, NEEDS_READ, record_stream(record));
-}
-
-bool access_may_follow(const struct session *session, struct span stream, const struct query *query,
-		       bool with_system)
-{
-	const struct principal *principal = session_principal(session);
-	struct query left;
-
 	if (principal == NULL)
 		return true;
-	if (principal->ended != NULL ||
-	    (with_system && !grants_have(&principal->grants, NEEDS_USERS)))
-		return false;
-	if (stream.size > 0)
-		return grants_allow(&principal->grants, NEEDS_READ, stream);
-	query_init(&left);
-	bool may = grants_narrow(&principal->grants, query, &left) == NARROWING_NONE;
+	access_update(principal->access);
+	if (record == NULL)
+		return grants_allow_beginning(&principal->grants, NEEDS_READ, span_of(NULL, 0));
+	return grants_allow(&principal->grants, NEEDS_READ, record_stream(record));
+}
 
-	query_close(&left);
-	return may;
+const char *access_follow_problem(const struct session *session, struct span stream,
+				  const struct query *query, bool with_system)
+{
+	const struct principal *principal = session_principal(session);
+
+	if (principal == NULL)
+		return NULL;
+	if (principal_has_ended(principal))
+		return principal->ended;
+	if ((!with_system || grants_have(&principal->grants, NEEDS_USERS)) &&
+	    (stream.size > 0 ? grants_allow(&principal->grants, NEEDS_READ, stream)
+			     : may_read_query(principal, query)))
+		return NULL;
+	return "your permissions have changed and no longer cover this subscription";
 }

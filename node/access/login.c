@@ -1,10 +1,10 @@
 /*
  * The secrets that `hello` brings, from the arguments to the session's principal:
  *
- *   access_login ─► PASSWORD: one of a few threads, since scrypt takes long ─┐
- *                ─► TOKEN: a thread that reads the store ────────────────────┴─► on_checked ─► answered
- *                                                                                     │ many have failed from there
- *                                                                                     └─► LATE: a second later
+ *   access_login ─► password: hashed on a worker, because scrypt is slow ─┐
+ *                ─► token, or a password that was recently correct ───────┴─► on_hashed ─► compared with the account
+ *                                                                                 │ many failures from this address
+ *                                                                                 └─► a second later
  *
  * An unknown user takes as long as a wrong password. Nobody is locked out: who knows the secret gets in, if late. But from an
  * address where many have failed, passwords are checked one at a time: it can neither guess by many connections at once, nor
@@ -21,6 +21,7 @@
 #include "base/text.h"
 #include "base/thread.h"
 #include "base/tls/identity.h"
+#include "node/net/listener.h"
 #include "node/net/session.h"
 
 #include <ctype.h>
@@ -29,23 +30,24 @@
 #define MINUTE_MS    60000
 #define TOKEN_DIGITS (2 * SECRET_BYTES)
 
+enum login_kind { LOGIN_USER, LOGIN_TOKEN, LOGIN_BOOTSTRAP };
+
 struct login {
 	struct work work;
 	struct node_post post;
 	struct access *access;
 	struct request *request; /* the caller's reference; its params live as long */
 	void (*then)(struct request *request);
-	enum principal_kind kind;
-	char name[LIMIT_ACCOUNT_NAME_BYTES + 1];
-	uint64_t address; /* the hash of where it comes from */
+	enum login_kind kind;
+	char who[ACCOUNT_WHO_BYTES];
+	char shown[ACCOUNT_WHO_BYTES]; /* `who` for logs, without anything that may be a secret */
+	uint64_t address;              /* the hash of where it comes from */
 	struct span secret;
-	bool right;
+	uint8_t salt[SECRET_SALT_BYTES];
+	uint8_t hash[SECRET_BYTES];             /* of the secret, as accounts store it */
+	bool hashed;                            /* false: OpenSSL failed */
 	struct login *next_guess, **guess_link; /* in access->guesses; NULL: not there */
-	/* By the worker. */
-	struct rights rights;
-	uint64_t as_of; /* store_access_position before the store was read */
-	/* Late. */
-	int64_t due_ms;
+	int64_t due_ms;                         /* of a delayed response */
 	struct login *next;
 };
 
@@ -93,69 +95,50 @@ static void list_guess(struct access *access, struct login *login)
 	access->guesses = login;
 }
 
-/* ---- on a worker ---- */
+/* ---- secrets ---- */
 
-/* Without an account the same work is done, so that the time does not tell which users there are. */
-static bool is_password(const struct login *login, const struct account *account)
+/* Returns the account with the login's name, or NULL if there is none or it was deleted. */
+static struct account_entry *account_of(const struct login *login)
 {
-	static const uint8_t none[SECRET_BYTES];
-	uint8_t hash[SECRET_BYTES];
-	bool usable = !account->deleted && account->secret_kind == ACCOUNT_SCRYPT &&
-		      account->salt.size == SECRET_SALT_BYTES &&
-		      account->secret.size == SECRET_BYTES;
+	access_update(login->access);
+	struct account_entry *entry =
+		account_table_find(&login->access->accounts, span_of_string(login->who));
 
-	secret_of_password(login->secret, usable ? account->salt.data : none, hash);
-	return secret_equal(span_of(hash, sizeof hash),
-			    usable ? account->secret : span_of(none, sizeof none)) &&
-	       usable;
+	return entry != NULL && !entry->account.deleted ? entry : NULL;
 }
 
-static bool is_token(const struct login *login, const struct account *account)
+static bool is_bootstrap_token(const struct node *node, struct span token)
 {
-	uint8_t hash[SECRET_BYTES];
-
-	secret_hash(login->secret, hash);
-	return !account->deleted && account->secret_kind == ACCOUNT_SHA256 &&
-	       secret_equal(span_of(hash, sizeof hash), account->secret);
+	if (node->identity == NULL)
+		return span_equal_string(token, node->settings.simulated_token);
+	return cluster_key_is_token(tls_identity_key(node->identity), token);
 }
 
-static void check_account(struct login *login)
+/* Compares with the account as it is now, since it may have changed while the password was hashed. */
+static bool is_correct(const struct login *login)
 {
-	struct node *node = login->access->node;
-	bool user = login->kind == PRINCIPAL_USER;
-	struct rights *rights = &login->rights;
-	struct account_found found;
+	if (!login->hashed)
+		return false;
+	if (login->kind == LOGIN_BOOTSTRAP)
+		return is_bootstrap_token(login->access->node, login->secret);
+	const struct account_entry *entry = account_of(login);
 
-	buffer_init(&found.record);
-	rights->status = account_find(node->store, user ? ACCOUNT_USER : ACCOUNT_TOKEN,
-				      span_of_string(login->name), &found, &rights->error);
-	if (rights->status == 0) {
-		login->right =
-			user ? is_password(login, &found.account) : is_token(login, &found.account);
-		if (login->right)
-			rights_from_account(rights, &found);
-	}
-	buffer_close(&found.record);
+	return entry != NULL &&
+	       entry->account.secret_kind ==
+		       (login->kind == LOGIN_USER ? ACCOUNT_SCRYPT : ACCOUNT_SHA256) &&
+	       secret_equal(span_of(login->hash, SECRET_BYTES), entry->account.secret);
 }
 
-static void run_login(struct work *work)
+static void hash_password(struct work *work)
 {
 	struct login *login = CONTAINER_OF(work, struct login, work);
-	struct access *access = login->access;
 
-	login->as_of = store_access_position(access->node->store);
-	if (login->kind == PRINCIPAL_USER)
-		thread_give_way(); /* scrypt takes a processor for long: appends come first */
-	if (login->kind != PRINCIPAL_FIRST_TOKEN) {
-		check_account(login);
-	} else if (login->right) {
-		secret_hash(login->secret, login->rights.secret);
-		rights_of_first_token(&login->rights, access->node, access->options.first_again);
-	}
-	node_post(access->node, &login->post);
+	thread_give_way(); /* scrypt occupies a CPU for a long time, and appends come first */
+	login->hashed = secret_of_password(login->secret, login->salt, login->hash);
+	node_post(login->access->node, &login->post);
 }
 
-/* ---- the answer ---- */
+/* ---- the response ---- */
 
 static void free_login(struct login *login)
 {
@@ -164,7 +147,6 @@ static void free_login(struct login *login)
 		if (login->next_guess != NULL)
 			login->next_guess->guess_link = login->guess_link;
 	}
-	buffer_close(&login->rights.grants);
 	memory_free(login);
 }
 
@@ -180,7 +162,7 @@ static bool is_of_the_form(struct span token)
 
 static const char *why_not(const struct login *login)
 {
-	if (login->kind == PRINCIPAL_USER)
+	if (login->kind == LOGIN_USER)
 		return "the user or the password is wrong";
 	if (is_of_the_form(login->secret))
 		return "there is no such token, or it was revoked";
@@ -188,27 +170,33 @@ static const char *why_not(const struct login *login)
 	       "logs in by name and password";
 }
 
-static void refuse(struct login *login, const char *why)
+static void record_refusal(const struct login *login, enum answer_code code)
+{
+	const struct session *session = login->request->session;
+
+	log_warn("access", "a login was refused", "who=\"%s\" from=%s", login->shown,
+		 session_peer_name(session));
+	audit_login(login->access, session, login->shown, answer_name(code));
+}
+
+/* `why` completes "the user" or "the token"; NULL means that the secret is wrong. */
+static void refuse(const struct login *login, const char *why)
 {
 	struct request *request = login->request;
-	const char *what = login->kind == PRINCIPAL_USER ? "user" : "token";
-	char who[PRINCIPAL_WHO_BYTES];
 
-	principal_write_who(login->kind, login->name, who);
-	log_warn("access", "a login was refused", "who=\"%s\" from=%s", who,
-		 session_peer_name(request->session));
-	audit_login(login->access, request->session, who, answer_name(ANSWER_UNAUTHENTICATED));
+	record_refusal(login, ANSWER_UNAUTHENTICATED);
 	if (why != NULL)
-		request_answer_error(request, ANSWER_UNAUTHENTICATED, "the %s %s", what, why);
+		request_answer_error(request, ANSWER_UNAUTHENTICATED, "the %s %s",
+				     login->kind == LOGIN_USER ? "user" : "token", why);
 	else
 		request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s", why_not(login));
 }
 
 /*
- * A password that was right lately is told by a hash that takes no time: a program that opens many connections does not wait
- * for scrypt each time. It is in memory alone, with a salt of this process.
+ * Computes a fast hash of a password, so that a program that opens many connections does not wait for scrypt each time. The hash
+ * stays in memory and is salted per process.
  */
-static void hash_known(const struct access *access, struct span password,
+static bool hash_known(const struct access *access, struct span password,
 		       uint8_t known[SECRET_BYTES])
 {
 	uint8_t bytes[SECRET_BYTES + LIMIT_PASSWORD_BYTES];
@@ -217,81 +205,127 @@ static void hash_known(const struct access *access, struct span password,
 	memcpy(bytes, access->salt, SECRET_BYTES);
 	if (password.size > 0)
 		memcpy(bytes + SECRET_BYTES, password.data, password.size);
-	secret_hash(span_of(bytes, SECRET_BYTES + password.size), known);
+	bool hashed = secret_hash(span_of(bytes, SECRET_BYTES + password.size), known);
+
 	explicit_bzero(bytes, sizeof bytes);
+	return hashed;
 }
 
-/* Takes over the principal that the session had; another hello may bring another name. */
-static void log_in(struct login *login)
+/* Returns why a correct secret is not accepted, as the end of a sentence, or NULL. */
+static const char *problem_of(const struct login *login)
 {
-	struct session *session = login->request->session;
-	struct access *access = login->access;
-	struct principal *principal =
-		principal_hold(access, login->kind, login->name, &login->rights);
-
-	if (login->kind == PRINCIPAL_USER) {
-		hash_known(access, login->secret, principal->known);
-		principal->known_until_ms = clock_monotonic_ms() + LIMIT_LOGIN_KNOWN_MS;
+	if (login->kind == LOGIN_BOOTSTRAP) {
+		access_update(login->access);
+		return access_bootstrap_problem(login->access);
 	}
+	int64_t expires = account_of(login)->account.expires;
 
-	access_end_session(session);
-	session_set_principal(session, principal);
-	audit_login(access, session, principal->who, NULL);
-	if (store_access_position(access->node->store) != login->as_of)
-		principal_refresh(principal);
+	return expires != 0 && expires <= clock_realtime_ns() ? "has expired" : NULL;
 }
 
-static const char *ended_of(const struct rights *rights)
+/*
+ * A node that cannot confirm its accounts still admits those who must inspect it: operators while it has no quorum, and the holder
+ * of the cluster key before there is an administrator. node/leader/admission.h limits such sessions to reading the status.
+ */
+static bool may_inspect(const struct request *request, const struct principal *principal)
 {
-	if (rights->ended != NULL)
-		return rights->ended;
-	return rights->expires != 0 && rights->expires <= clock_realtime_ns() ? "has expired"
-									      : NULL;
+	return principal->is_bootstrap || (request->standing == REQUEST_NO_QUORUM &&
+					   grants_have(&principal->grants, NEEDS_OPERATE));
+}
+
+/* Operators and administrators may also use half of the reserved connections. The other half stays free for nodes. */
+static bool has_room(const struct login *login, const struct principal *principal)
+{
+	const struct access *access = login->access;
+	struct listener_limits limits = listener_limits_of(access->node);
+	bool privileged = grants_have(&principal->grants, NEEDS_OPERATE) ||
+			  grants_have(&principal->grants, NEEDS_USERS);
+
+	return session_principal(login->request->session) != NULL ||
+	       session_is_peer(login->request->session) ||
+	       access->sessions < limits.clients + (privileged ? limits.reserved / 2 : 0);
+}
+
+/* Returns the principal of the login, or NULL after responding with an error. */
+static struct principal *judge(const struct login *login)
+{
+	struct request *request = login->request;
+	struct access *access = login->access;
+	bool correct = is_correct(login);
+	const char *problem = correct ? problem_of(login) : NULL;
+	struct principal *principal = NULL;
+
+	if (correct && problem == NULL)
+		principal = login->kind == LOGIN_BOOTSTRAP
+				    ? principal_of_bootstrap(access, login->hash)
+				    : principal_of_account(access, account_of(login));
+	if (request->standing != REQUEST_CONFIRMED &&
+	    (principal == NULL || !may_inspect(request, principal))) {
+		if (principal == NULL)
+			record_refusal(login, request->standing == REQUEST_NO_QUORUM
+						      ? ANSWER_NO_LEADER
+						      : ANSWER_NOT_READY);
+		access_answer_unconfirmed(request);
+	} else if (principal == NULL) {
+		refuse(login, problem);
+	} else if (!has_room(login, principal)) {
+		access->node->counters->connections_refused++;
+		request_answer_retry(request, ANSWER_OVERLOADED, "connections",
+				     "this node has reached max-connections; the remaining "
+				     "connections are reserved for administrators and nodes");
+	} else {
+		return principal;
+	}
+	return NULL;
+}
+
+/* Returns false after responding with an error. */
+static bool log_in(const struct login *login)
+{
+	struct request *request = login->request;
+
+	if (!login->hashed) {
+		const char *message = login->kind == LOGIN_USER ? SECRET_NO_SCRYPT : SECRET_NO_HASH;
+
+		log_error("access", "cannot check a secret", "reason=\"%s\"", message);
+		request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s", message);
+		return false;
+	}
+	struct principal *principal = judge(login);
+
+	if (principal == NULL)
+		return false;
+	if (login->kind == LOGIN_USER && hash_known(login->access, login->secret, principal->known))
+		principal->known_until_ms = clock_monotonic_ms() + LIMIT_LOGIN_KNOWN_MS;
+	principal_attach(principal, request->session);
+	audit_login(login->access, request->session, principal->who, NULL);
+	return true;
 }
 
 /* Frees the login. */
 static void answer(struct login *login)
 {
 	struct request *request = login->request;
-	const char *ended = ended_of(&login->rights);
 
 	if (request->session != NULL)
 		session_hold(request->session, false);
-
-	if (request->answered || request->session == NULL) {
-		request_release(request);
-	} else if (login->rights.status != 0) {
-		log_error("access", "cannot read a user or token", "reason=\"%s\"",
-			  login->rights.error.message);
-		request_answer_error(request, ANSWER_INTERNAL, "%s", login->rights.error.message);
-		request_release(request);
-	} else if (!login->right || ended != NULL) {
-		refuse(login, login->right ? ended : NULL);
-		request_release(request);
-	} else {
-		log_in(login);
+	if (!request->answered && log_in(login))
 		login->then(request);
-	}
+	else
+		request_release(request);
 	free_login(login);
 }
 
-static void count_outcome(struct failed_logins *failed, const struct login *login)
+static void on_hashed(struct login *login)
 {
-	if (!login->right && login->rights.status == 0)
-		failed->count++;
-	else if (login->kind == PRINCIPAL_USER && failed->guesses > 0)
-		failed->guesses--;
-}
-
-static void on_checked(struct node_post *post)
-{
-	struct login *login = CONTAINER_OF(post, struct login, post);
 	struct access *access = login->access;
+	struct failed_logins *failed = failures_of(access, login->address);
+	bool waits = login->request->session != NULL || login->kind == LOGIN_USER;
 
-	access->passwords -= login->kind == PRINCIPAL_USER;
-	count_outcome(failures_of(access, login->address), login);
-	bool waits = login->request->session != NULL || login->kind == PRINCIPAL_USER;
-
+	if (login->hashed && !is_correct(login))
+		failed->count++;
+	else if (login->kind == LOGIN_USER && failed->guesses > 0)
+		failed->guesses--;
 	if (access->stopped || !waits || !is_late(access, login->address)) {
 		answer(login);
 		return;
@@ -299,6 +333,14 @@ static void on_checked(struct node_post *post)
 	login->due_ms = clock_monotonic_ms() + LIMIT_LOGIN_LATE_MS;
 	*access->late_last = login;
 	access->late_last = &login->next;
+}
+
+static void on_password_hashed(struct node_post *post)
+{
+	struct login *login = CONTAINER_OF(post, struct login, post);
+
+	login->access->passwords--;
+	on_hashed(login);
 }
 
 static struct login *take_late(struct access *access)
@@ -329,33 +371,25 @@ void logins_stop(struct access *access)
 }
 
 /*
- * True: it is the password of a user who is logged in, or was lately, and the session is theirs now. An address whose last passwords were
- * not right, or are not checked yet, is not answered here: it could guess as fast as it can ask.
+ * Returns whether the password was recently correct, and sets the login's hash if so. An address whose last passwords were wrong
+ * or are still unchecked does not get this shortcut, because it could guess as fast as it can ask.
  */
-static bool is_known(struct access *access, struct session *session, struct span user,
-		     struct span password)
+static bool is_known(struct login *login)
 {
-	uint64_t address = address_of(session);
+	struct failed_logins *failed = failures_of(login->access, login->address);
+	const struct account_entry *entry = account_of(login);
 	uint8_t known[SECRET_BYTES];
 
-	if (failures_of(access, address)->guesses++ >= LIMIT_FAILED_LOGINS)
+	if (failed->guesses++ >= LIMIT_FAILED_LOGINS ||
+	    !hash_known(login->access, login->secret, known) || entry == NULL ||
+	    entry->principal == NULL ||
+	    !secret_equal(span_of(known, SECRET_BYTES),
+			  span_of(entry->principal->known, SECRET_BYTES)))
 		return false;
-	hash_known(access, password, known);
-	for (struct principal *found = access->principals; found != NULL; found = found->next) {
-		if (found->kind != PRINCIPAL_USER || found->ended != NULL ||
-		    !span_equal_string(user, found->name) ||
-		    !secret_equal(span_of(known, sizeof known),
-				  span_of(found->known, sizeof found->known)))
-			continue;
-		failures_of(access, address)->guesses--;
-		found->references++;
-		found->known_until_ms = clock_monotonic_ms() + LIMIT_LOGIN_KNOWN_MS;
-		access_end_session(session);
-		session_set_principal(session, found);
-		audit_login(access, session, found->who, NULL);
-		return true;
-	}
-	return false;
+	failed->guesses--;
+	memcpy(login->hash, entry->principal->secret, SECRET_BYTES);
+	login->hashed = true;
+	return true;
 }
 
 /* ---- the arguments ---- */
@@ -371,45 +405,42 @@ static bool get_secret(struct request *request, const char *name, size_t bytes_m
 	return false;
 }
 
-/* A token is its name, a dot and its secret; the first one has no dot. A name that no account has is not looked for. */
+/* A token is its name, a dot and its secret; the bootstrap token has no dot. Returns false if no account can have the name. */
 static bool take_name(struct login *login, struct span user, struct span token)
 {
 	const uint8_t *dot = token.size > 0 ? memrchr(token.data, '.', token.size) : NULL;
-	struct span name = user;
+	struct span name = dot != NULL ? span_of(token.data, (size_t)(dot - token.data)) : user;
+	bool valid = account_name_problem(name) == NULL;
 
-	if (token.size > 0)
-		name = dot != NULL ? span_of(token.data, (size_t)(dot - token.data))
-				   : span_of(NULL, 0);
-	login->kind = user.size > 0 ? PRINCIPAL_USER
-		      : dot != NULL ? PRINCIPAL_TOKEN
-				    : PRINCIPAL_FIRST_TOKEN;
-	if (login->kind != PRINCIPAL_FIRST_TOKEN && account_name_problem(name) != NULL)
-		return false;
-	text_copy_printable(name, login->name, sizeof login->name);
-	return true;
+	login->kind = user.size > 0 ? LOGIN_USER : dot != NULL ? LOGIN_TOKEN : LOGIN_BOOTSTRAP;
+	if (login->kind == LOGIN_BOOTSTRAP)
+		snprintf(login->who, sizeof login->who, ACCOUNT_BOOTSTRAP_WHO);
+	else
+		account_write_who(login->kind == LOGIN_USER ? ACCOUNT_USER : ACCOUNT_TOKEN,
+				  valid ? name : span_of(NULL, 0), login->who);
+	memcpy(login->shown, login->who, sizeof login->shown);
+	if (account_table_find(&login->access->accounts, span_of_string(login->who)) == NULL) {
+		/* A password that is given as a token would otherwise be logged up to its last dot. */
+		if (login->kind == LOGIN_TOKEN && !is_of_the_form(token))
+			snprintf(login->shown, sizeof login->shown, "token ");
+		text_mask_hex((uint8_t *)login->shown, strlen(login->shown));
+	}
+	return valid || login->kind == LOGIN_BOOTSTRAP;
 }
 
-static bool is_first_token(const struct node *node, struct span token)
-{
-	if (node->identity == NULL)
-		return span_equal_string(token, node->settings.simulated_token);
-	return cluster_key_is_token(tls_identity_key(node->identity), token);
-}
-
-static void submit(struct login *login)
+/* An unknown user costs the same work as a wrong password, so that timing does not reveal which users exist. */
+static void submit_password(struct login *login)
 {
 	struct access *access = login->access;
+	const struct account_entry *entry = account_of(login);
 
-	/* The key belongs to the loop, since it may be replaced. */
-	if (login->kind == PRINCIPAL_FIRST_TOKEN)
-		login->right = is_first_token(access->node, login->secret);
-	session_hold(login->request->session, true);
-	if (login->kind != PRINCIPAL_USER) {
-		workers_submit(access->node->workers, &login->work);
-		return;
-	}
+	if (entry != NULL && entry->account.salt.size == SECRET_SALT_BYTES)
+		memcpy(login->salt, entry->account.salt.data, SECRET_SALT_BYTES);
+	login->work.run = hash_password;
+	login->post.run = on_password_hashed;
 	access->passwords++;
 	list_guess(access, login);
+	session_hold(login->request->session, true);
 	workers_submit(access->workers, &login->work);
 }
 
@@ -419,27 +450,43 @@ static void begin(struct request *request, void (*then)(struct request *request)
 	struct access *access = request->node->access;
 	struct login *login = memory_zeroed(1, sizeof *login);
 
-	login->work.run = run_login;
-	login->post.run = on_checked;
 	login->access = access;
 	login->request = request;
 	login->then = then;
 	login->address = address_of(request->session);
 	login->secret = user.size > 0 ? password : token;
-	buffer_init(&login->rights.grants);
 	if (!take_name(login, user, token)) {
 		failures_of(access, login->address)->count++;
 		refuse(login, NULL);
-	} else if (login->kind == PRINCIPAL_USER && (access->passwords >= LIMIT_LOGINS_WAITING ||
-						     !may_guess(access, login->address))) {
+	} else if (login->kind != LOGIN_USER) {
+		login->hashed = secret_hash(token, login->hash);
+		session_hold(request->session, true);
+		on_hashed(login);
+		return;
+	} else if (is_known(login)) {
+		answer(login);
+		return;
+	} else if (access->passwords < LIMIT_LOGINS_WAITING && may_guess(access, login->address)) {
+		submit_password(login);
+		return;
+	} else {
 		request_answer_retry(request, ANSWER_OVERLOADED, "logins",
 				     "too many passwords wait to be checked: a token takes less");
-	} else {
-		submit(login);
-		return;
 	}
 	free_login(login);
 	request_release(request);
+}
+
+bool login_needs_accounts(const struct request *request)
+{
+	struct span user = {0}, token = {0};
+
+	(void)access_find_text(&request->arguments, "user", &user);
+	(void)access_find_text(&request->arguments, "token", &token);
+	if (token.size == 0)
+		return user.size > 0;
+	return !request->node->access->options.first_again ||
+	       !is_bootstrap_token(request->node, token);
 }
 
 void access_login(struct request *request, void (*then)(struct request *request))
@@ -462,8 +509,6 @@ void access_login(struct request *request, void (*then)(struct request *request)
 	}
 	if (!right)
 		request_release(request);
-	else if (user.size > 0 && is_known(request->node->access, request->session, user, password))
-		then(request);
 	else if (user.size > 0 || token.size > 0)
 		begin(request, then, user, password, token);
 	else

@@ -17,6 +17,7 @@
 
 struct uv_loop_s;
 struct access;
+struct admission;
 struct append_service;
 struct backup_service;
 struct inquiry;
@@ -78,8 +79,9 @@ struct node {
 	struct member_monitor *member_monitor;
 	struct disk_pressure *disk_pressure;
 	struct divergence *divergence;
-	struct access *access; /* NULL: nobody has to log in */
-	struct survey *survey; /* node/operate/ */
+	struct access *access;       /* NULL: nobody has to log in */
+	struct admission *admission; /* NULL if `access` is */
+	struct survey *survey;       /* node/operate/ */
 	struct encryption *encryption;
 	struct expirer *expirer;
 	struct scrubber *scrubber;

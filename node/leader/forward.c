@@ -16,7 +16,7 @@ void forward_write(struct buffer *into, const struct request *request, uint64_t 
 
 	ASSERT(is_map);
 	buffer_clear(into);
-	bool names_who = request->method->needs == NEEDS_USERS && request->session != NULL;
+	bool names_who = request->session != NULL && session_principal(request->session) != NULL;
 
 	msgpack_write_map(into, pairs + 4u + request->arguments.strict + names_who);
 	buffer_append(into, reader.at, (size_t)(reader.end - reader.at));
@@ -34,21 +34,9 @@ void forward_write(struct buffer *into, const struct request *request, uint64_t 
 	}
 	if (names_who) {
 		msgpack_write_string(into, "forward_by");
-		msgpack_write_string(into, access_who(request->session));
+		access_write_client(into, request);
 	}
 	ASSERT(into->size <= request->params.size + LIMIT_FORWARD_BYTES);
-}
-
-bool forward_who_of(const struct request *request, struct span *who)
-{
-	struct span raw;
-
-	if (!session_is_peer(request->session) ||
-	    !arguments_find(&request->arguments, "forward_by", &raw))
-		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
-
-	return msgpack_read_str(&reader, who);
 }
 
 static uint64_t number_at(const struct request *request, enum common_argument argument)

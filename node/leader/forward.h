@@ -7,7 +7,7 @@
  *   forward_turn          the request's epoch: see node/leader/route.h
  *   forward_term          the term in which the other node leads: in any other it refuses. So a request is proposed in
  *                         the term that it was sent for or never, however late it is read
- *   forward_by            who asks, of a change of users and tokens: the other node writes it into their records
+ *   forward_by            the authenticated client, whom the leader authorizes again (node/access/forwarded.c)
  *   strict: true          only if the client's connection is strict: no unknown key is passed over there either
  *
  * Pure functions. Loop thread.
@@ -30,8 +30,6 @@ void forward_write(struct buffer *into, const struct request *request, uint64_t 
 		   uint64_t term);
 uint64_t forward_epoch_of(const struct request *request); /* 0: none */
 uint64_t forward_term_of(const struct request *request);  /* 0: any */
-/* False: it came from no other node, or that node does not say it. */
-bool forward_who_of(const struct request *request, struct span *who);
 enum forward_verdict forward_verdict_of(struct span error);
 
 /*

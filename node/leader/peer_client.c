@@ -20,6 +20,7 @@
 #include "base/memory.h"
 #include "base/msgpack.h"
 #include "base/tls/identity.h"
+#include "node/net/session.h"
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
@@ -448,7 +449,7 @@ static int write_output(struct peer_link *link)
  */
 static int say_what_we_are(struct peer_link *link)
 {
-	static const uint8_t notification[] = "\x93\x02\xa5$node\x90";
+	static const uint8_t notification[] = SESSION_NODE_GREETING;
 
 	if (link->tls == NULL)
 		return write_first(link, span_of(notification, sizeof notification - 1));

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/hash_table.h"
 #include "base/memory.h"
+#include "node/access/access.h"
 #include "node/core/core.h"
 #include "node/leader/peer_client.h"
 #include "node/net/error_answer.h"
@@ -366,12 +367,13 @@ static void question_failed(struct read_points *read_points)
 	wake_in(read_points, RETRY_MS);
 }
 
-static void question_answered(struct read_points *read_points, uint64_t position)
+static void question_answered(struct read_points *read_points, uint64_t position, uint64_t accounts)
 {
 	struct waiter *waiter;
 
 	while ((waiter = queue_take(&read_points->asking)) != NULL)
-		waiter_set_position(read_points, waiter, position);
+		waiter_set_position(read_points, waiter,
+				    waiter->accounts_only ? accounts : position);
 	ask(read_points);
 }
 
@@ -395,21 +397,24 @@ static void answered_here(void *arg, uint64_t position)
 	if (position == REPLICA_NOT_LEADER)
 		question_failed(read_points);
 	else
-		question_answered(read_points, position);
+		question_answered(read_points, position, position);
 }
 
 static void answered_elsewhere(struct peer_call *call, enum peer_result result, struct span error,
 			       struct span value)
 {
 	struct read_points *read_points = question_end(CONTAINER_OF(call, struct question, call));
-	uint64_t position;
+	uint64_t position, accounts;
 
 	if (read_points == NULL)
 		return;
-	if (result == PEER_ANSWERED && error.size == 0 && find_u64(value, "position", &position))
-		question_answered(read_points, position);
-	else
+	if (result != PEER_ANSWERED || error.size > 0 || !find_u64(value, "position", &position)) {
 		question_failed(read_points);
+		return;
+	}
+	if (!find_u64(value, "accounts", &accounts)) /* an older leader */
+		accounts = position;
+	question_answered(read_points, position, accounts);
 }
 
 static void ask_elsewhere(struct read_points *read_points, const struct replica_status *status)
@@ -528,13 +533,15 @@ void read_points_free(struct read_points *read_points)
 bool read_points_add(struct read_points *read_points, struct waiter *waiter,
 		     struct consistency consistency)
 {
-	bool barrier = consistency.kind == CONSISTENCY_LINEARIZABLE;
+	bool barrier = consistency.kind == CONSISTENCY_LINEARIZABLE ||
+		       consistency.kind == CONSISTENCY_ACCOUNTS;
 
 	read_points_check(read_points);
 	if (consistency.kind == CONSISTENCY_LOCAL ||
 	    (!barrier && store_head(read_points->node->store) >= consistency.position))
 		return true;
 	waiter->asking = false;
+	waiter->accounts_only = consistency.kind == CONSISTENCY_ACCOUNTS;
 	waiter->position = barrier ? 0 : consistency.position;
 	if (!barrier) {
 		heap_add(read_points, waiter);
@@ -653,15 +660,18 @@ bool read_points_refuse_outside(struct request *request)
 static void barrier_ready(void *arg, uint64_t position)
 {
 	struct request *request = arg;
+	struct access *access = request->node->access;
 	struct buffer result;
 
 	if (position == REPLICA_NOT_LEADER) {
 		request_answer_error(request, ANSWER_NOT_LEADER, "this node leads no more");
 	} else {
 		buffer_init(&result);
-		msgpack_write_map(&result, 1);
+		msgpack_write_map(&result, 2);
 		msgpack_write_string(&result, "position");
 		msgpack_write_u64(&result, position);
+		msgpack_write_string(&result, "accounts");
+		msgpack_write_u64(&result, access != NULL ? access_position(access) : position);
 		request_answer_result(request, buffer_span(&result));
 		buffer_close(&result);
 	}

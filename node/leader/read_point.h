@@ -22,7 +22,12 @@
 
 struct read_points;
 
-enum consistency_kind { CONSISTENCY_LOCAL, CONSISTENCY_AT_LEAST, CONSISTENCY_LINEARIZABLE };
+enum consistency_kind {
+	CONSISTENCY_LOCAL,
+	CONSISTENCY_AT_LEAST,
+	CONSISTENCY_LINEARIZABLE,
+	CONSISTENCY_ACCOUNTS, /* linearizable for users and tokens only; events may lag */
+};
 
 struct consistency {
 	enum consistency_kind kind;
@@ -41,8 +46,14 @@ struct waiter {
 	uint64_t position;              /* 0: waits for a barrier */
 	size_t place;                   /* in the heap */
 	struct waiter *next, *previous; /* among those that wait for a barrier */
-	bool asking;
+	bool asking, accounts_only;
 };
+
+/* Returns whether the waiter knows its position, and only waits for this node to reach it. */
+static inline bool waiter_has_position(const struct waiter *waiter)
+{
+	return waiter->position > 0;
+}
 
 struct read_points *read_points_new(struct node *node);
 /* Requests that wait are answered SHUTTING_DOWN. The memory goes when the loop has closed its timer. */
@@ -73,7 +84,7 @@ bool read_points_await_own_writes(struct read_points *read_points, struct reques
  */
 bool read_points_refuse_outside(struct request *request);
 
-/* "$read_barrier" {} → {position}: asked by followers; NOT_LEADER elsewhere. */
+/* "$read_barrier" {} → {position, accounts: the position of the newest user or token record}: asked by followers; NOT_LEADER elsewhere. */
 void method_read_barrier(struct request *request);
 
 #endif

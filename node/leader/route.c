@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "node/access/access.h"
 #include "node/core/core.h"
 #include "node/leader/forward.h"
 #include "node/leader/peer_client.h"
@@ -603,18 +604,30 @@ static void send_on(struct route_target *target, struct route *route, uint64_t t
 			 route->request->method->name, buffer_span(&router->scratch));
 }
 
+/* A new leader knows the current permissions only once it has applied the entries of earlier terms. */
+static bool may_handle_here(struct node *node)
+{
+	return replica_is_leader(node->replica) &&
+	       (node->access == NULL || node_replica_status(node)->ready);
+}
+
 /* Handles the queue on this node. Requests that come back meanwhile wait for the next time. */
 static void pump_here(struct router *router)
 {
 	uint64_t until = router->next_number;
 
 	while (router->first != NULL && router->first->number <= until &&
-	       replica_is_leader(router->node->replica)) {
+	       may_handle_here(router->node)) {
 		struct route *route = router->first;
 		void (*here)(struct request *) = route->here;
 
 		unlink_route(route);
-		here(free_route(route));
+		struct request *request = free_route(route);
+
+		if (router->node->access != NULL && access_refuses_again(request))
+			request_release(request);
+		else
+			here(request);
 	}
 }
 

@@ -145,7 +145,8 @@ static void hear_refused(struct connection *connection, const uint8_t *bytes, si
 	bool encrypts =
 		connection->connections->node->identity != NULL && bytes[0] == TLS_FIRST_BYTE;
 
-	if (!encrypts && !speaks_http(connection, bytes[0])) {
+	if (!encrypts && !speaks_http(connection, bytes[0]) &&
+	    !connection_admit_as_node(connection, bytes, size)) {
 		tell_refusal(connection);
 		return;
 	}
@@ -707,16 +708,10 @@ void connections_open(struct connections *connections, int fd, bool http_only)
 	set_reading(connection, true);
 }
 
-/* The first ones in the list are the newest. */
 bool connections_make_room(struct connections *connections)
 {
-	struct connection *oldest = NULL;
+	struct connection *oldest = connections_find_dispensable(connections);
 
-	for (struct connection *connection = connections->first; connection != NULL;
-	     connection = connection->next)
-		if (!connection->refused && (connection->state == CONNECTION_LINGERING ||
-					     connection_is_stranger(connection)))
-			oldest = connection;
 	if (oldest == NULL)
 		return false;
 	connections->node->counters->connections_cut++;

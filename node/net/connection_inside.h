@@ -76,5 +76,12 @@ bool connection_is_refused_and_silent(const struct connection *connection, int64
 /* A login is wanted, and nobody has logged in; and that for too long. */
 bool connection_is_stranger(const struct connection *connection);
 bool connection_is_login_overdue(struct connection *connection, int64_t now_ms);
+/* Gives a rejected connection a reserved place if its first bytes are a node's greeting. Returns whether it did. */
+bool connection_admit_as_node(struct connection *connection, const uint8_t *bytes, size_t size);
+/*
+ * Returns the oldest connection that is closing or has not authenticated, or NULL. A connection whose `hello` is being checked is
+ * chosen only if there is no other.
+ */
+struct connection *connections_find_dispensable(const struct connections *connections);
 
 #endif

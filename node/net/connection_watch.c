@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "base/tls/tls.h"
 #include "node/core/core.h"
+#include "node/net/listener.h"
 #include "node/net/session.h"
 #include <uv.h>
 
@@ -80,4 +81,38 @@ bool connection_is_login_overdue(struct connection *connection, int64_t now_ms)
 		connection->stranger_since_ms = now_ms;
 	return now_ms - connection->stranger_since_ms >= LIMIT_HANDSHAKE_MS &&
 	       session_requests_in_flight(connection->session) == 0;
+}
+
+bool connection_admit_as_node(struct connection *connection, const uint8_t *bytes, size_t size)
+{
+	struct connections *connections = connection->connections;
+	struct listener_limits limits = listener_limits_of(connections->node);
+
+	if (size < sizeof SESSION_NODE_GREETING - 1 ||
+	    memcmp(bytes, SESSION_NODE_GREETING, sizeof SESSION_NODE_GREETING - 1) != 0 ||
+	    connection->http_only || connections->count >= limits.clients + limits.reserved)
+		return false;
+	connection->refused = false;
+	connections->refused--;
+	connections->count++;
+	return true;
+}
+
+/* The list starts with the newest connection. */
+struct connection *connections_find_dispensable(const struct connections *connections)
+{
+	struct connection *oldest = NULL, *oldest_waiting = NULL;
+
+	for (struct connection *connection = connections->first; connection != NULL;
+	     connection = connection->next) {
+		bool lingers = connection->state == CONNECTION_LINGERING;
+
+		if (connection->refused || (!lingers && !connection_is_stranger(connection)))
+			continue;
+		if (lingers || session_requests_in_flight(connection->session) == 0)
+			oldest = connection;
+		else
+			oldest_waiting = connection;
+	}
+	return oldest != NULL ? oldest : oldest_waiting;
 }

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/msgpack.h"
+#include "base/text.h"
 
 void error_answer_begin(struct buffer *into, uint32_t extra, enum answer_code code,
 			const char *message)
@@ -13,6 +14,8 @@ void error_answer_begin(struct buffer *into, uint32_t extra, enum answer_code co
 	msgpack_write_string(into, answer_name(code));
 	msgpack_write_string(into, "message");
 	msgpack_write_string(into, message);
+	/* Messages quote arguments, and end up in the logs of applications. */
+	text_mask_tokens(into->data + into->size - strlen(message), strlen(message));
 }
 
 void error_answer_absent(struct buffer *into, const char *message, const char *what,

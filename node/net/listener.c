@@ -18,6 +18,7 @@
 #define BACKLOG        1024
 #define ACCEPT_AT_ONCE 64 /* then the loop handles what else there is */
 #define PAUSE_MS       100
+#define RESERVED       64u /* connections beyond max-connections; they use the files that are kept back */
 
 struct listener {
 	struct node *node;
@@ -153,6 +154,16 @@ void listener_warn_of_few_files(const struct node_settings *settings)
 			 (unsigned long long)settings->max_connections, limit);
 }
 
+struct listener_limits listener_limits_of(const struct node *node)
+{
+	uint32_t limit = files_limit(), kept = files_kept(limit);
+	uint64_t wanted = node->settings.max_connections;
+
+	return (struct listener_limits){.clients = wanted < limit - kept ? (uint32_t)wanted
+									 : limit - kept,
+					.reserved = kept / 4 < RESERVED ? kept / 4 : RESERVED};
+}
+
 /* ---- accepting ---- */
 
 static void on_acceptable(uv_poll_t *poll, int status, int events);
@@ -187,32 +198,31 @@ static void pause_accepting(struct listener *listener, int problem)
 }
 
 /*
- * True: there are too many connections already, and the socket was taken to say so. Who has not logged in where that is
- * wanted keeps nobody out.
+ * Returns true if there are too many connections, after taking the socket to say so. Where clients must authenticate, the reserve
+ * is open to everyone until `hello` shows who they are (node/access/login.c), and unauthenticated connections give way.
  */
 static bool refuse_beyond_limits(struct listener *listener, int fd, bool http_only)
 {
 	struct node *node = listener->node;
+	struct listener_limits limits = listener_limits_of(node);
 	uint32_t count = connections_count(listener->connections), limit = files_limit();
-	uint32_t kept = files_kept(limit);
+	bool authenticates = node->access != NULL && !node->settings.allow_plain;
 
-	if ((count >= node->settings.max_connections || count >= limit - kept) &&
+	if (count < limits.clients + (authenticates ? limits.reserved : 0) ||
 	    connections_make_room(listener->connections))
 		return false;
 	if (count >= node->settings.max_connections)
 		log_warn("listener", "more connections than max-connections", "max=%llu",
 			 (unsigned long long)node->settings.max_connections);
-	else if (count >= limit - kept)
+	else
 		log_warn("listener", "more connections than the limit of open files allows",
 			 "connections=%u open-files=%u", count, limit);
-	else
-		return false;
 	node->counters->connections_refused++;
 	/*
 	 * A refusal holds a file until the client has read it, so refusals get a part of the files that are kept
 	 * back.
 	 */
-	connections_refuse(listener->connections, fd, kept / 4, http_only);
+	connections_refuse(listener->connections, fd, files_kept(limit) / 4, http_only);
 	return true;
 }
 

@@ -37,6 +37,14 @@ int listener_new(struct listener **listener, struct node *node, struct listener_
 		 struct error *error);
 /* Warns when the limit of open files allows fewer connections than max-connections. */
 void listener_warn_of_few_files(const struct node_settings *settings);
+/*
+ * `clients` is max-connections, or less if the process may not open enough files. `reserved` further connections are accepted for
+ * operators and other nodes, so that applications cannot lock them out.
+ */
+struct listener_limits {
+	uint32_t clients, reserved;
+};
+struct listener_limits listener_limits_of(const struct node *node);
 struct connections *listener_connections(struct listener *listener);
 /* Accepts no more connections; those that are open stay. */
 void listener_stop(struct listener *listener);

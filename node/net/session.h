@@ -20,6 +20,9 @@ struct principal;
 struct session;
 struct request;
 
+/* The notification [2, "$node", []], with which a node starts each connection to another node's client port. */
+#define SESSION_NODE_GREETING "\x93\x02\xa5$node\x90"
+
 struct session_transport {
 	void *arg;
 	/*
@@ -93,6 +96,9 @@ struct session_requests {
 	struct request *answered; /* a method still works for them */
 	uint32_t count;           /* of those that wait */
 	size_t bytes;             /* of their params */
+	/* These belong to node/leader/admission.c. */
+	uint32_t parked;
+	uint64_t blocked_in_pass;
 };
 struct session_requests *session_requests(struct session *session);
 uint32_t session_requests_in_flight(const struct session *session);

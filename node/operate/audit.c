@@ -107,15 +107,17 @@ struct audit_writer {
 	uv_timer_t tick;
 	struct buffer
 		events; /* an array: what was sent to the leader and is not stored for sure; empty: none */
-	int64_t events_ms;  /* since when */
-	struct buffer left; /* further arrays, which were kept when this node was killed */
+	int64_t events_ms;      /* since when */
+	struct buffer left;     /* further arrays, which were kept when this node was killed */
+	struct buffer unstored; /* everything that was not stored when the writer was freed */
 	bool asked;
+	bool backs_off; /* the last attempt failed, so the next one waits for the tick */
 	struct audit_kept kept;
 	uint64_t taken,
 		kept_state; /* arrays that were stored; state_of() when the file was written */
 };
 
-/* An answer: [1, msgid, error, result]. */
+/* Receives a response: [1, msgid, error, result]. */
 static void on_answer(void *arg, struct buffer *out)
 {
 	struct audit_writer *writer = arg;
@@ -126,6 +128,7 @@ static void on_answer(void *arg, struct buffer *out)
 		    msgpack_read_u64(&reader, &msgid) && msgpack_read_nil(&reader);
 
 	writer->asked = false;
+	writer->backs_off = !done;
 	if (done) {
 		buffer_clear(&writer->events);
 		writer->taken++;
@@ -148,13 +151,12 @@ static void on_close(void *arg)
 }
 
 /*
- * All that waits goes together. What was kept goes as it was then, since it may have been stored: ids that are sent again in
- * another company are refused.
+ * Takes the next batch. A batch from the file is sent unchanged: it may have been stored, and a retry is recognized only if it has
+ * the same IDs.
  */
 static void take_events(struct audit_writer *writer)
 {
 	struct msgpack_reader left = msgpack_reader_of(buffer_span(&writer->left));
-	struct buffer entries;
 	struct span array;
 
 	writer->events_ms = clock_monotonic_ms();
@@ -163,14 +165,7 @@ static void take_events(struct audit_writer *writer)
 		buffer_consume(&writer->left, array.size);
 		return;
 	}
-	buffer_init(&entries);
-	uint32_t count = audit_take(writer->node->access, &entries);
-
-	if (count > 0) {
-		msgpack_write_array(&writer->events, count);
-		buffer_append_span(&writer->events, buffer_span(&entries));
-	}
-	buffer_close(&entries);
+	audit_take(writer->node->access, &writer->events);
 }
 
 static void send_events(struct audit_writer *writer)
@@ -211,9 +206,19 @@ static uint64_t state_of(const struct audit_writer *writer)
 	return writer->taken + audit_get(writer->node->access)->noted;
 }
 
+static void write_unstored(const struct audit_writer *writer, struct buffer *into)
+{
+	const struct access *access = writer->node->access;
+	struct span entries = buffer_span(&audit_get(access)->entries);
+
+	buffer_append_span(into, buffer_span(&writer->events));
+	buffer_append_span(into, buffer_span(&writer->left));
+	while (entries.size > 0)
+		(void)audit_write_batch(access, &entries, into);
+}
+
 static void keep(struct audit_writer *writer)
 {
-	const struct audit_window *audit = audit_get(writer->node->access);
 	bool waits = writer->events.size > 0 && clock_monotonic_ms() - writer->events_ms >= TICK_MS;
 	struct buffer all;
 
@@ -221,12 +226,7 @@ static void keep(struct audit_writer *writer)
 	    (!waits && writer->kept.is_empty))
 		return;
 	buffer_init(&all);
-	buffer_append_span(&all, buffer_span(&writer->events));
-	buffer_append_span(&all, buffer_span(&writer->left));
-	if (audit->count > 0) {
-		msgpack_write_array(&all, audit->count);
-		buffer_append_span(&all, buffer_span(&audit->entries));
-	}
+	write_unstored(writer, &all);
 	writer->kept_state = state_of(writer);
 	audit_kept_save(&writer->kept, buffer_span(&all));
 	buffer_close(&all);
@@ -241,19 +241,23 @@ static void on_tick(uv_timer_t *timer)
 	keep(writer);
 }
 
-/* In the next turn: whoever notes an entry is in the middle of a request. */
+/* Runs for a new entry or a response. It defers the work, because the caller is in the middle of a request. */
 static void on_entry(void *arg)
 {
 	struct audit_writer *writer = arg;
 
-	uv_timer_start(&writer->tick, on_tick, 0, TICK_MS);
+	if (!writer->backs_off)
+		uv_timer_start(&writer->tick, on_tick, 0, TICK_MS);
 }
 
 struct audit_writer *audit_writer_new(struct node *node)
 {
 	struct audit_writer *writer = memory_zeroed(1, sizeof *writer);
-	const struct session_transport transport = {
-		.arg = writer, .write = on_answer, .pause = on_pause, .close = on_close};
+	const struct session_transport transport = {.arg = writer,
+						    .write = on_answer,
+						    .pause = on_pause,
+						    .close = on_close,
+						    .dirty = on_entry};
 
 	ASSERT(node->access != NULL);
 	writer->node = node;
@@ -270,7 +274,8 @@ static void on_closed(uv_handle_t *handle)
 {
 	struct audit_writer *writer = CONTAINER_OF((uv_timer_t *)handle, struct audit_writer, tick);
 
-	audit_kept_close(&writer->kept);
+	audit_kept_close(&writer->kept, buffer_span(&writer->unstored));
+	buffer_close(&writer->unstored);
 	memory_free(writer);
 }
 
@@ -280,6 +285,7 @@ void audit_writer_free(struct audit_writer *writer)
 		return;
 	audit_follow(writer->node->access, NULL, NULL);
 	session_free(writer->session);
+	write_unstored(writer, &writer->unstored);
 	buffer_close(&writer->events);
 	buffer_close(&writer->left);
 	uv_close((uv_handle_t *)&writer->tick, on_closed);

@@ -5,7 +5,7 @@
  *      ▲                                                                    │
  *      └────── no leader, no answer in time: again, with the same ids ◄─────┘
  *
- * What a leader has not taken within a tick is kept on disk (audit_kept.h), for a node that is killed meanwhile.
+ * What a leader has not taken within a tick is kept on disk (audit_kept.h), as is anything left when the node stops.
  * Loop thread.
  */
 #ifndef NODE_AUDIT_WRITER_H

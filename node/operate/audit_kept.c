@@ -16,9 +16,8 @@ static void write_path(const struct node *node, char path[PATH_MAX])
 	snprintf(path, PATH_MAX, "%s/audit", node->settings.data_dir);
 }
 
-static void save(struct work *work)
+static void write_file(const struct audit_kept *kept)
 {
-	struct audit_kept *kept = CONTAINER_OF(work, struct audit_kept, work);
 	char path[PATH_MAX];
 	struct error error;
 
@@ -26,6 +25,13 @@ static void save(struct work *work)
 	if (file_replace(path, buffer_span(&kept->file), &error) != 0)
 		log_warn("audit", "entries that wait for a leader cannot be kept on disk",
 			 "reason=\"%s\"", error.message);
+}
+
+static void save(struct work *work)
+{
+	struct audit_kept *kept = CONTAINER_OF(work, struct audit_kept, work);
+
+	write_file(kept);
 	node_post(kept->node, &kept->post);
 }
 
@@ -37,15 +43,20 @@ static void on_saved(struct node_post *post)
 	buffer_close(&kept->file);
 }
 
-void audit_kept_save(struct audit_kept *kept, struct span entries)
+static void set_contents(struct audit_kept *kept, struct span entries)
 {
 	ASSERT(!kept->working);
-	kept->working = true;
 	kept->is_empty = entries.size == 0;
 	if (entries.size > 0) {
 		buffer_append_le64(&kept->file, checksum64(entries.data, entries.size));
 		buffer_append_span(&kept->file, entries);
 	}
+}
+
+void audit_kept_save(struct audit_kept *kept, struct span entries)
+{
+	set_contents(kept, entries);
+	kept->working = true;
 	workers_submit(kept->node->workers, &kept->work);
 }
 
@@ -75,8 +86,12 @@ void audit_kept_load(struct audit_kept *kept, struct node *node, struct buffer *
 	buffer_close(&read);
 }
 
-void audit_kept_close(struct audit_kept *kept)
+void audit_kept_close(struct audit_kept *kept, struct span entries)
 {
-	ASSERT(!kept->working);
+	bool was_empty = kept->is_empty;
+
+	set_contents(kept, entries);
+	if (!was_empty || !kept->is_empty)
+		write_file(kept);
 	buffer_close(&kept->file);
 }

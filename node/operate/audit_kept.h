@@ -23,7 +23,7 @@ struct audit_kept {
 void audit_kept_load(struct audit_kept *kept, struct node *node, struct buffer *into);
 /* Keeps these bytes in place of what was kept; none: nothing more is to be kept. Not while `working`. */
 void audit_kept_save(struct audit_kept *kept, struct span entries);
-/* The worker has ended. */
-void audit_kept_close(struct audit_kept *kept);
+/* Writes the file a last time and waits for it. The worker must have ended. */
+void audit_kept_close(struct audit_kept *kept, struct span entries);
 
 #endif

@@ -16,7 +16,6 @@
 #include "node/access/access.h"
 #include "node/access/accounts.h"
 #include "node/access/grants.h"
-#include "node/leader/forward.h"
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
@@ -80,6 +79,10 @@ static bool get_name(struct request *request, enum account_kind kind, struct spa
 	if (!request_arg_str(request, key, name))
 		return false;
 	wrong = account_name_problem(*name);
+	if (wrong != NULL && kind == ACCOUNT_TOKEN && name->size > 2 * SECRET_BYTES)
+		wrong = "must be a name of at most 64 characters, not the token itself: the name "
+			"is "
+			"the part before the last dot";
 	if (wrong != NULL)
 		request_answer_invalid(request, key, "%s %s", key, wrong);
 	return wrong == NULL;
@@ -138,24 +141,38 @@ static bool get_arguments(struct change *change)
 
 /* ---- on a worker ---- */
 
-/* Once: another look does not take the time of a password again. */
-static void make_secret(struct change *change)
+static int make_token(struct change *change)
 {
 	char text[SECRET_TEXT_BYTES];
 
+	if (!secret_random(change->secret, SECRET_BYTES))
+		return error_set(&change->error, -ENOSYS, SECRET_NO_RANDOM);
+	secret_text(change->secret, text);
+	snprintf(change->token, sizeof change->token, "%.*s.%s", (int)change->name.size,
+		 (const char *)change->name.data, text);
+	if (!secret_hash(span_of_string(change->token), change->secret))
+		return error_set(&change->error, -ENOSYS, SECRET_NO_HASH);
+	return 0;
+}
+
+static int hash_password(struct change *change)
+{
+	if (!secret_random(change->salt, sizeof change->salt))
+		return error_set(&change->error, -ENOSYS, SECRET_NO_RANDOM);
+	if (!secret_of_password(change->password, change->salt, change->secret))
+		return error_set(&change->error, -ENOSYS, SECRET_NO_SCRYPT);
+	return 0;
+}
+
+/* Makes the secret only once, so that a retry does not hash the password again. */
+static int make_secret(struct change *change)
+{
 	if (change->has_secret)
-		return;
+		return 0;
 	change->has_secret = true;
-	if (change->kind == CHANGE_MAKE) {
-		secret_random(change->secret, SECRET_BYTES);
-		secret_text(change->secret, text);
-		snprintf(change->token, sizeof change->token, "%.*s.%s", (int)change->name.size,
-			 (const char *)change->name.data, text);
-		secret_hash(span_of_string(change->token), change->secret);
-	} else if (change->password.data != NULL) {
-		secret_random(change->salt, sizeof change->salt);
-		secret_of_password(change->password, change->salt, change->secret);
-	}
+	if (change->kind == CHANGE_MAKE)
+		return make_token(change);
+	return change->password.data != NULL ? hash_password(change) : 0;
 }
 
 static void on_looked(struct node_post *post);
@@ -169,7 +186,7 @@ static void run_look(struct work *work)
 		change->status = account_find(change->write.request->node->store, change->account,
 					      change->name, &change->found, &change->error);
 	if (change->status == 0)
-		make_secret(change);
+		change->status = make_secret(change);
 	write_come_back(&change->write, on_looked);
 }
 
@@ -197,20 +214,10 @@ static bool judge(struct change *change)
 	return change->refusal == NULL;
 }
 
-/* Who asked the node that the request came to. */
-static struct span made_by(const struct request *request)
-{
-	struct span who = {0};
-
-	if (request->session == NULL)
-		return who;
-	return forward_who_of(request, &who) ? who : span_of_string(access_who(request->session));
-}
-
 static struct account wanted_account(const struct change *change)
 {
 	struct account account = {.deleted = change->kind == CHANGE_DELETE,
-				  .made_by = made_by(change->write.request),
+				  .made_by = access_client_of(change->write.request),
 				  .grants = change->grants,
 				  .expires = change->expires,
 				  .secret_kind = change->kind == CHANGE_MAKE ? ACCOUNT_SHA256

@@ -152,6 +152,10 @@ static void read_job_answer(struct read_job *job)
 	if (job->status == 0 && job->record_at > 0 &&
 	    !access_may_read_record(job->request, job->result.data + job->record_at))
 		job->status = -ENOENT;
+	/* The stream of a removed event is unknown, unless the request names it. */
+	if (job->status == -EIDRM && job->record_at > 0 && job->stream.size == 0 &&
+	    !access_may_read_record(job->request, NULL))
+		job->status = -ENOENT;
 	if (job->status != 0) {
 		answer_failure(job);
 		return;

@@ -163,14 +163,17 @@ static void count_answer(const struct request *request, enum answer_code code)
 		durations_add(&counters->commits, taken_ns > 0 ? taken_ns : 0);
 }
 
-/* False: the request was answered before, or its session has gone. */
-static bool take_answer(struct request *request, enum answer_code code)
+/* Returns false if the response must not be sent: the request has been answered, or its session has gone. */
+static bool take_answer(struct request *request, enum answer_code code, struct span response)
 {
+	bool (*withhold)(struct request *, bool) = request->withhold;
+
 	request_check(request);
-	if (request->answered)
+	request->withhold = NULL;
+	if (request->answered || (withhold != NULL && withhold(request, code == ANSWER_OK)))
 		return false;
 	if (request->told != NULL)
-		request->told(request, answer_name(code));
+		request->told(request, answer_name(code), response);
 	request->answered = true;
 	count_answer(request, code);
 	deadlines_remove(request->node->deadlines, &request->deadline);
@@ -183,14 +186,14 @@ static bool take_answer(struct request *request, enum answer_code code)
 void request_answer_result(struct request *request, struct span result)
 {
 	ASSERT(result.size > 0);
-	if (take_answer(request, ANSWER_OK))
+	if (take_answer(request, ANSWER_OK, result))
 		session_answer_result(request->session, request->msgid, result);
 }
 
 void request_answer_page(struct request *request, struct buffer *page)
 {
 	ASSERT(page->size > SESSION_PAGE_HEADROOM);
-	if (take_answer(request, ANSWER_OK))
+	if (take_answer(request, ANSWER_OK, span_of(NULL, 0)))
 		session_answer_page(request->session, request->msgid, page);
 }
 
@@ -199,7 +202,7 @@ void request_answer_error_map(struct request *request, struct span error)
 	struct buffer hidden;
 
 	ASSERT(error.size > 0);
-	if (!take_answer(request, error_answer_code(error)))
+	if (!take_answer(request, error_answer_code(error), error))
 		return;
 	request->node->counters->errors++;
 	buffer_init(&hidden);
@@ -390,7 +393,7 @@ static void abandon(struct request *request)
 {
 	ASSERT(!request->answered && request->session != NULL);
 	if (request->told != NULL)
-		request->told(request, "UNKNOWN");
+		request->told(request, "UNKNOWN", span_of(NULL, 0));
 	request_hold(request);
 	deadlines_remove(request->node->deadlines, &request->deadline);
 	link_as_answered(request);

@@ -12,8 +12,17 @@
 #include "node/request/deadline.h"
 
 struct node;
+struct principal;
+struct query;
 struct session;
 struct request;
+
+/* Whether the node has confirmed that its accounts are current enough for a request (node/leader/admission.h). */
+enum request_standing {
+	REQUEST_CONFIRMED,
+	REQUEST_NO_QUORUM, /* the node is a running member, but no leader has confirmed anything */
+	REQUEST_STALE,     /* the node is catching up, joining or removed */
+};
 
 struct request {
 	struct node *node;
@@ -41,9 +50,19 @@ struct request {
 	void (*left)(struct request *request);
 	/* Writes what the client may know of an error, if that is less than all of it. NULL: it may know all. */
 	bool (*hide)(const struct request *request, struct span error, struct buffer *into);
-	/* Told once how the request was answered: "OK", a code, or "UNKNOWN" when nobody waits for it any more. */
-	void (*told)(struct request *request, const char *outcome);
-	void *kept; /* memory of memory_alloc that goes with the request */
+	/*
+	 * Called once with the outcome and the response. The outcome is "OK", an error code, or "UNKNOWN" if the session has gone.
+	 * The response is empty in that case, and for pages.
+	 */
+	void (*told)(struct request *request, const char *outcome, struct span response);
+	/* Called before the response is sent. Returns true if it has responded with an error instead. May be NULL. */
+	bool (*withhold)(struct request *request, bool is_result);
+	enum request_standing standing;
+	/* These belong to node/access. */
+	uint64_t authorized_at;
+	const struct principal *principal; /* valid only while the request is being authorized */
+	const struct query *query;         /* narrowed; valid only until a result is sent */
+	void *kept;                        /* memory of memory_alloc that goes with the request */
 	struct request *session_next, **session_link; /* private to request.c */
 	struct arguments arguments; /* last: most of its places are never touched */
 };

@@ -60,6 +60,8 @@ static void page_arrived(struct node_post *post)
 	struct notifier *notifier = page->notifier;
 	int rc = page->status;
 
+	/* The page can reach beyond what on_applied has reported. */
+	access_applied(notifier->node->access);
 	notifier->page = NULL;
 	if (rc == 0) {
 		feed_begin(notifier);
@@ -202,17 +204,20 @@ void notifier_cut_off(struct notifier *notifier, bool cut_off)
 		}
 }
 
-static bool may_go_on(const struct subscription *subscription)
+/* Returns why the subscription's session may no longer follow it, or NULL. */
+static const char *access_problem_of(const struct subscription *subscription)
 {
+	const struct session *session = subscription->subscriber->session;
 	const struct live_stream *live_stream = subscription->live_stream;
 	const struct live_query *live_query = subscription->live_query;
 	struct query all;
 
+	if (!access_has_changed(session))
+		return NULL;
 	query_init(&all);
-	return access_may_follow(subscription->subscriber->session,
-				 live_stream != NULL ? live_stream->name : span_of(NULL, 0),
-				 live_query != NULL ? &live_query->query : &all,
-				 subscription->with_system);
+	return access_follow_problem(
+		session, live_stream != NULL ? live_stream->name : span_of(NULL, 0),
+		live_query != NULL ? &live_query->query : &all, subscription->with_system);
 }
 
 void notifier_rights_changed(struct notifier *notifier)
@@ -224,11 +229,11 @@ void notifier_rights_changed(struct notifier *notifier)
 		     at = next) {
 			struct subscription *subscription =
 				CONTAINER_OF(at, struct subscription, link);
+			const char *problem = access_problem_of(subscription);
 
 			next = at->next;
-			if (!may_go_on(subscription))
-				subscription_drop(subscription, ANSWER_ACCESS_DENIED,
-						  SUBSCRIPTION_DENIED);
+			if (problem != NULL)
+				subscription_drop(subscription, ANSWER_ACCESS_DENIED, problem);
 		}
 }
 

@@ -217,10 +217,12 @@ static void begin_beyond(struct request *request, bool sure, bool of_stream, uin
 /* The rights may have changed while the request waited. */
 static bool may_follow(struct request *request, const struct subscribe_arguments *arguments)
 {
-	if (access_may_follow(request->session, arguments->stream, &arguments->query,
-			      arguments->system))
+	const char *problem = access_follow_problem(request->session, arguments->stream,
+						    &arguments->query, arguments->system);
+
+	if (problem == NULL)
 		return true;
-	request_answer_error(request, ANSWER_ACCESS_DENIED, SUBSCRIPTION_DENIED);
+	request_answer_error(request, ANSWER_ACCESS_DENIED, "%s", problem);
 	return false;
 }
 

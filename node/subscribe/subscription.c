@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "node/access/access.h"
 #include "node/request/request.h"
 #include "node/subscribe/history_page.h"
 #include "node/subscribe/life.h"
@@ -523,6 +524,9 @@ static void page_arrived(struct node_post *post)
 {
 	struct history_page *page = CONTAINER_OF(post, struct history_page, post);
 	struct notifier *notifier = page->notifier;
+
+	/* The page can contain records that follow a change of permissions, which ends the subscription. */
+	access_applied(notifier->node->access);
 	struct subscription *subscription = page->subscription;
 
 	ASSERT(notifier->pages > 0);

@@ -25,9 +25,6 @@ enum subscription_state {
 struct history_page;
 struct request;
 
-#define SUBSCRIPTION_DENIED                                                                        \
-	"the rights of this user have changed: it does not read all of this any more"
-
 /* What the subscriptions of one session share; freed with the last of them. */
 struct subscriber {
 	struct session *session;

@@ -117,7 +117,7 @@ class EveryNodeTest(LoginCase):
         for attempt in range(3):
             with self.assertRaises(RpcError) as caught:
                 self.log_in(alone.address, user=f"ghost-{attempt}", password="who knows")
-            self.assertEqual(caught.exception.code, "UNAUTHENTICATED")
+            self.assertEqual(caught.exception.code, "NO_LEADER")
             time.sleep(0.4)
         alone.kill()
         self.assertGreater(os.path.getsize(os.path.join(alone.data, "audit")), 0)

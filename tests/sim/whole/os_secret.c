@@ -16,10 +16,11 @@ int secret_prepare(struct error *error)
 	return 0;
 }
 
-void secret_random(uint8_t *into, size_t size)
+bool secret_random(uint8_t *into, size_t size)
 {
 	for (size_t i = 0; i < size; i++)
 		into[i] = (uint8_t)os_random();
+	return true;
 }
 
 void secret_text(const uint8_t secret[SECRET_BYTES], char text[SECRET_TEXT_BYTES])
@@ -34,15 +35,17 @@ static void hash(struct span data, uint64_t seed, uint8_t into[SECRET_BYTES])
 		bytes_set_le64(into + i, checksum64_seeded(data.data, data.size, seed + i));
 }
 
-void secret_hash(struct span data, uint8_t into[SECRET_BYTES])
+bool secret_hash(struct span data, uint8_t into[SECRET_BYTES])
 {
 	hash(data, 1, into);
+	return true;
 }
 
-void secret_of_password(struct span password, const uint8_t salt[SECRET_SALT_BYTES],
+bool secret_of_password(struct span password, const uint8_t salt[SECRET_SALT_BYTES],
 			uint8_t into[SECRET_BYTES])
 {
 	hash(password, bytes_le64(salt), into);
+	return true;
 }
 
 bool secret_equal(struct span a, struct span b)

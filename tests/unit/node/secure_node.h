@@ -9,6 +9,7 @@
 #include "base/level.h"
 #include "base/tls/identity.h"
 #include "node/access/access_inside.h"
+#include "node/leader/admission.h"
 #include "tests/unit/node/notation.h"
 #include "tests/unit/node/whole_node.h"
 
@@ -26,8 +27,8 @@ static inline void on_changed(struct node *node)
 
 static inline void on_applied(void *arg, uint64_t first, uint64_t last)
 {
-	whole_applied(arg, first, last);
 	access_applied(((struct node *)arg)->access);
+	whole_applied(arg, first, last);
 }
 
 static inline struct tls_identity *make_identity(void)
@@ -56,22 +57,34 @@ static inline struct world *open_world(void)
 
 	whole_node_init(&world->whole);
 	world->whole.node.settings.timeout_ms = 60000; /* a busy machine checks passwords late */
+	/* The audit writer saves unstored entries there. */
+	snprintf(world->whole.node.settings.data_dir, sizeof world->whole.node.settings.data_dir,
+		 "/tmp/annal-node-XXXXXX");
+	assert_non_null(mkdtemp(world->whole.node.settings.data_dir));
 	world->whole.node.identity = make_identity();
 	world->key = tls_identity_key(world->whole.node.identity);
 
 	assert_int_equal(
 		access_new(&world->whole.node.access, &world->whole.node, &options, &error), 0);
 	world->whole.node.applied = on_applied;
+	world->whole.node.admission = admission_new(&world->whole.node, dispatch_admitted);
+	world->whole.has_barriers = true;
 	return world;
 }
 
 static inline void close_world(struct world *world)
 {
+	char audit[SETTING_TEXT_BYTES + 8];
+
+	admission_free(world->whole.node.admission);
 	access_stop(world->whole.node.access);
 	whole_node_run_posts(&world->whole);
 	access_free(world->whole.node.access);
 	whole_node_close(&world->whole);
 	tls_identity_free(world->whole.node.identity);
+	snprintf(audit, sizeof audit, "%s/audit", world->whole.node.settings.data_dir);
+	unlink(audit);
+	assert_int_equal(rmdir(world->whole.node.settings.data_dir), 0);
 	memory_free(world);
 }
 

@@ -112,19 +112,23 @@ static const struct {
 
 /* ---- tests ---- */
 
+static void give_grants(struct world *world, struct session *session, const char *notation)
+{
+	struct buffer grants = {0};
+
+	notation_append(&grants, notation);
+	principal_attach(principal_new(world->whole.node.access, "anna", buffer_span(&grants)),
+			 session);
+	buffer_close(&grants);
+}
+
 static void begin_role(struct world *world, struct session *session, int role)
 {
-	struct rights rights = {0};
-	char name[] = {'r', (char)('0' + role), '\0'};
-
 	if (role == NODE)
 		session_set_peer(session);
 	if (grants_of[role] == NULL)
 		return;
-	notation_append(&rights.grants, grants_of[role]);
-	session_set_principal(
-		session, principal_hold(world->whole.node.access, PRINCIPAL_USER, name, &rights));
-	buffer_close(&rights.grants);
+	give_grants(world, session, grants_of[role]);
 }
 
 static bool may_call(struct world *world, struct fake_client *client, const char *method,
@@ -152,12 +156,8 @@ static const char *refusal(struct world *world, const char *grants, const char *
 			   const char *arguments)
 {
 	struct fake_client *client = connect_client(world);
-	struct rights rights = {0};
 
-	notation_append(&rights.grants, grants);
-	session_set_principal(client->session, principal_hold(world->whole.node.access,
-							      PRINCIPAL_USER, grants, &rights));
-	buffer_close(&rights.grants);
+	give_grants(world, client->session, grants);
 	const char *text = call(world, client, method, arguments);
 
 	disconnect(client);
@@ -238,14 +238,8 @@ static void a_backup_over_the_network_needs_users_and_all_streams(void **state)
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct fake_client *client = connect_client(world);
-		struct rights rights = {0};
-		char name[] = {'u', (char)('0' + i), '\0'};
 
-		notation_append(&rights.grants, cases[i].grants);
-		session_set_principal(
-			client->session,
-			principal_hold(world->whole.node.access, PRINCIPAL_USER, name, &rights));
-		buffer_close(&rights.grants);
+		give_grants(world, client->session, cases[i].grants);
 		if (may_call(world, client, "backup_read", "{}") != cases[i].may)
 			fail_msg("%s", cases[i].grants);
 		session_flush(client->session);

@@ -60,8 +60,6 @@ static void the_first_token_ends_with_the_first_administrator(void **state)
 	assert_says(call(world, first, "user_put",
 			 "{user: 'anna', password: 'long enough', grants: ['admin']}"),
 		    "log_position");
-	for (int i = 0; i < 60000 && !has(call(world, first, "read_all", "{}"), "has ended"); i++)
-		usleep(1000);
 	assert_says(call(world, first, "read_all", "{}"), "has ended");
 	snprintf(arguments, sizeof arguments, "{token: '%s'}", cluster_key_token(world->key));
 	assert_says(call(world, first, "hello", arguments), "--reset-login");
@@ -108,8 +106,6 @@ static void tokens_are_told_once_and_can_be_revoked(void **state)
 	assert_says(conflict, "violations");
 	assert_false(has(conflict, "events"));
 	call(world, admin, "token_revoke", "{token: 'shop'}");
-	for (int i = 0; i < 60000 && has(call(world, client, "count", "{}"), "DENIED"); i++)
-		usleep(1000);
 	assert_says(call(world, client, "count", "{}"), "UNAUTHENTICATED");
 	arguments[sizeof "{token: 'shop.'" - 1] ^= 1;
 	assert_says(call(world, client, "hello", arguments), "UNAUTHENTICATED");
@@ -143,7 +139,6 @@ static void many_connections_do_not_guess_faster(void **state)
 	struct world *world = open_world();
 	struct fake_client *clients[CONNECTIONS], *client = connect_client(world);
 	struct buffer hello = {0};
-	uint32_t refused = 0;
 
 	(void)state;
 	notation_append(&hello, "[0, 1, 'hello', [{user: 'anna', password: 'a guess'}]]");
@@ -152,11 +147,9 @@ static void many_connections_do_not_guess_faster(void **state)
 	for (size_t i = 0; i < CONNECTIONS; i++) {
 		clients[i] = connect_client(world);
 		session_receive(clients[i]->session, hello.data, hello.size);
-		session_flush(clients[i]->session);
-		refused += memmem(clients[i]->out.data, clients[i]->out.size, "OVERLOADED", 10) !=
-			   NULL;
 	}
-	assert_int_equal(refused, CONNECTIONS - 1);
+	for (size_t i = 1; i < CONNECTIONS; i++)
+		settle_for(world, clients[i], "OVERLOADED");
 	settle_for(world, clients[0], "UNAUTHENTICATED");
 	assert_says(call(world, clients[1], "hello", "{user: 'anna', password: 'a guess'}"),
 		    "UNAUTHENTICATED");
@@ -167,19 +160,20 @@ static void many_connections_do_not_guess_faster(void **state)
 	close_world(world);
 }
 
-/* Whether the answer is there at once, which no check of a password is. */
+/* Returns whether the password is accepted without scrypt, whose threads get no work while the queue counts as full. */
 static bool is_known_at_once(struct world *world, const char *hello)
 {
+	struct access *access = world->whole.node.access;
 	struct fake_client *client = connect_client(world);
 	struct buffer bytes = {0};
 
 	notation_append(&bytes, hello);
+	access->passwords += LIMIT_LOGINS_WAITING;
 	session_receive(client->session, bytes.data, bytes.size);
-	session_flush(client->session);
+	assert_true(fake_client_settle(client, &world->whole));
+	access->passwords -= LIMIT_LOGINS_WAITING;
 	bool known = memmem(client->out.data, client->out.size, "server", 6) != NULL;
 
-	if (!known)
-		settle_for(world, client, "UNAUTHENTICATED");
 	disconnect(client);
 	buffer_close(&bytes);
 	return known;
@@ -200,10 +194,6 @@ static void a_password_is_known_for_a_while(void **state)
 		is_known_at_once(world, "[0, 1, 'hello', [{user: 'anna', password: 'a guess'}]]"));
 	assert_true(is_known_at_once(world, hello));
 	call(world, admin, "user_put", "{user: 'anna', password: 'another one', grants: []}");
-	for (int i = 0; i < 60000 && is_known_at_once(world, hello); i++) {
-		whole_node_turn(&world->whole);
-		usleep(1000);
-	}
 	assert_false(is_known_at_once(world, hello));
 	disconnect(admin);
 	close_world(world);

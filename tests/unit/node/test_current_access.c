@@ -1,0 +1,286 @@
+/* Authorization uses current accounts, errors and the audit log reveal no secrets, and the audit log loses nothing. */
+#include "tests/unit/node/secure_node.h"
+
+#include "node/operate/audit.h"
+
+#define APPEND "stream: 'Order-1', events: [{type: 'T', data: ''}]"
+
+struct fixture {
+	struct world *world;
+	struct fake_client *admin, *client; /* `client` uses the token `shop` */
+	char token[80];
+};
+
+static void make_token(struct fixture *fixture, const char *grants)
+{
+	char arguments[256];
+
+	snprintf(arguments, sizeof arguments, "{token: 'shop', %s}", grants);
+	const char *token =
+		strstr(call(fixture->world, fixture->admin, "token_make", arguments), "shop.");
+
+	assert_non_null(token);
+	snprintf(fixture->token, sizeof fixture->token, "%.69s", token);
+}
+
+static void open_fixture(struct fixture *fixture, const char *grants)
+{
+	char arguments[160];
+
+	fixture->world = open_world();
+	fixture->admin = first_admin(fixture->world);
+	raise_level(fixture->world);
+	make_token(fixture, grants);
+	snprintf(arguments, sizeof arguments, "{token: '%s'}", fixture->token);
+	fixture->client = log_in(fixture->world, arguments);
+}
+
+static void close_fixture(struct fixture *fixture)
+{
+	disconnect(fixture->client);
+	disconnect(fixture->admin);
+	close_world(fixture->world);
+}
+
+static void send_message(struct fake_client *client, const char *notation)
+{
+	struct buffer bytes = {0};
+
+	notation_append(&bytes, notation);
+	session_receive(client->session, bytes.data, bytes.size);
+	buffer_close(&bytes);
+}
+
+static bool contains(const struct buffer *bytes, const char *text)
+{
+	return bytes->size > 0 && memmem(bytes->data, bytes->size, text, strlen(text)) != NULL;
+}
+
+/* Sends an append as a follower would forward it for the fixture's client. */
+static const char *forward(struct fixture *fixture, uint64_t fingerprint, const char *arguments)
+{
+	struct fake_client *peer = connect_client(fixture->world);
+	char text[256];
+
+	session_set_peer(peer->session);
+	snprintf(text, sizeof text, "{%s, forward: false, forward_by: ['token shop', %llu]}",
+		 arguments, (unsigned long long)fingerprint);
+	const char *response = call(fixture->world, peer, "append", text);
+
+	disconnect(peer);
+	return response;
+}
+
+static void the_leader_authorizes_forwarded_requests(void **state)
+{
+	struct fixture fixture;
+
+	(void)state;
+	open_fixture(&fixture, "grants: ['append:Order-*']");
+	uint64_t fingerprint = bytes_le64(session_principal(fixture.client->session)->secret);
+
+	assert_says(forward(&fixture, fingerprint, APPEND), "position");
+	assert_says(
+		forward(&fixture, fingerprint, "stream: 'Bill-1', events: [{type: 'T', data: ''}]"),
+		"ACCESS_DENIED");
+	call(fixture.world, fixture.admin, "token_revoke", "{token: 'shop'}");
+	assert_says(forward(&fixture, fingerprint, APPEND), "UNAUTHENTICATED");
+	make_token(&fixture, "grants: ['append:Order-*']");
+	assert_says(forward(&fixture, fingerprint, APPEND), "UNAUTHENTICATED");
+	close_fixture(&fixture);
+}
+
+static void a_new_leader_writes_only_after_applying_its_log(void **state)
+{
+	struct fixture fixture;
+
+	(void)state;
+	open_fixture(&fixture, "grants: ['append:Order-*']");
+	fixture.world->whole.status.ready = false;
+	assert_says(call(fixture.world, fixture.client, "append", "{" APPEND ", timeout_ms: 50}"),
+		    "NO_LEADER");
+	fixture.world->whole.status.ready = true;
+	assert_says(call(fixture.world, fixture.admin, "stream_info", "{stream: 'Order-1'}"),
+		    "STREAM_NOT_FOUND");
+	close_fixture(&fixture);
+}
+
+static void a_waiting_read_is_checked_against_narrowed_grants(void **state)
+{
+	static const char *const reads[] = {"'read_all', [{", "'count', [{",
+					    "'read_stream', [{stream: 'Order-1', "};
+	struct fixture fixture;
+	char text[160];
+
+	(void)state;
+	open_fixture(&fixture, "grants: []");
+	struct world *world = fixture.world;
+
+	call(world, fixture.admin, "user_put",
+	     "{user: 'anna', password: 'long enough', grants: []}");
+	struct fake_client *anna = log_in(world, "{user: 'anna', password: 'long enough'}");
+
+	for (size_t i = 0; i < COUNT_OF(reads); i++) {
+		call(world, fixture.admin, "user_put", "{user: 'anna', grants: ['read:*']}");
+		call(world, anna, "count", "{}");
+		buffer_clear(&anna->out);
+		snprintf(text, sizeof text, "[0, 7, %sconsistency: {at_least: %llu}}]]", reads[i],
+			 (unsigned long long)store_head(world->whole.node.store) + 2);
+		send_message(anna, text);
+		call(world, fixture.admin, "user_put", "{user: 'anna', grants: ['read:Bill-*']}");
+		call(world, fixture.admin, "append", "{" APPEND "}");
+		assert_true(fake_client_settle(anna, &world->whole));
+		assert_true(contains(&anna->out, "ACCESS_DENIED"));
+	}
+	disconnect(anna);
+	close_fixture(&fixture);
+}
+
+static void a_subscription_is_told_that_its_token_has_expired(void **state)
+{
+	struct fixture fixture;
+
+	(void)state;
+	open_fixture(&fixture, "grants: ['read:*']");
+	call(fixture.world, fixture.client, "subscribe", "{query: 'all'}");
+	session_principal(fixture.client->session)->expires = 1;
+	settle_for(fixture.world, fixture.client, "has expired");
+	close_fixture(&fixture);
+}
+
+static void no_error_reveals_a_foreign_event(void **state)
+{
+	static const char *const calls[][2] = {
+		{"stream_truncate", "before: 1"},
+		{"retention_put", "max_count: 9"},
+		{"erase", "versions: [1]"},
+		{"stream_delete", "forward: true"},
+		{"stream_tombstone", "forward: true"},
+	};
+	struct fixture fixture;
+	char arguments[128];
+
+	(void)state;
+	open_fixture(&fixture, "grants: ['writer:Order-*', 'delete:Order-*', 'erase:Order-*']");
+	struct world *world = fixture.world;
+
+	call(world, fixture.admin, "append", "{" APPEND "}");
+	call(world, fixture.admin, "append",
+	     "{stream: 'Salary-1', events: [{type: 'T', data: '', id: b'a' * 16}]}");
+	for (size_t i = 0; i < COUNT_OF(calls); i++) {
+		snprintf(arguments, sizeof arguments, "{stream: 'Order-1', id: b'a' * 16, %s}",
+			 calls[i][1]);
+		const char *error = call(world, fixture.client, calls[i][0], arguments);
+
+		assert_says(error, "EVENT_ID_CONFLICT");
+		assert_false(has(error, "Salary"));
+	}
+	call(world, fixture.admin, "stream_delete", "{stream: 'Salary-1'}");
+	assert_says(call(world, fixture.admin, "read_event", "{id: b'a' * 16}"), "gone");
+	assert_false(has(call(world, fixture.client, "read_event", "{id: b'a' * 16}"), "gone"));
+	close_fixture(&fixture);
+}
+
+static void a_misplaced_secret_is_neither_recorded_nor_quoted(void **state)
+{
+	static const char *const calls[][3] = {
+		{"token_revoke", "token: '", "'"},   {"user_delete", "user: '", "'"},
+		{"stream_delete", "stream: '", "'"}, {"token_make", "token: 'a', grants: ['", "']"},
+		{"hello", "token: '", "0'"},
+	};
+	struct fixture fixture;
+	char arguments[256], secret[33];
+
+	(void)state;
+	open_fixture(&fixture, "grants: []");
+	snprintf(secret, sizeof secret, "%.32s", fixture.token + strlen("shop."));
+	for (size_t i = 0; i < COUNT_OF(calls); i++) {
+		snprintf(arguments, sizeof arguments, "{%s%s%s}", calls[i][1], fixture.token,
+			 calls[i][2]);
+		const char *error = call(fixture.world, fixture.admin, calls[i][0], arguments);
+		const char *quoted = strstr(error, secret), *field = strstr(error, "stream");
+
+		assert_says(error, "message");
+		/* The field `stream` returns the argument to its sender; the message must not. */
+		assert_true(quoted == NULL ||
+			    (field != NULL && strstr(quoted + 1, secret) == NULL));
+	}
+	call(fixture.world, fixture.admin, "user_put", "{user: 'anna', grants: ['a password']}");
+	call(fixture.world, fixture.admin, "user_put", "{user: 'newcomer', grants: []}");
+	const struct buffer *entries = &audit_get(fixture.world->whole.node.access)->entries;
+
+	assert_true(contains(entries, "token_revoke"));
+	assert_false(contains(entries, secret));
+	assert_false(contains(entries, "a password"));
+	assert_false(
+		contains(entries, "newcomer")); /* the CLI's probe before its password prompt */
+	close_fixture(&fixture);
+}
+
+static void the_entry_of_an_erasure_names_it_and_its_stream(void **state)
+{
+	struct fixture fixture;
+
+	(void)state;
+	open_fixture(&fixture, "grants: []");
+	call(fixture.world, fixture.admin, "append",
+	     "{stream: 'Order-1', events: [{type: 'T', data: 'x', tags: ['name:anna']}]}");
+	assert_says(call(fixture.world, fixture.admin, "erase",
+			 "{query: [{tags: ['name:anna']}], until: 2}"),
+		    "remains");
+	const struct buffer *entries = &audit_get(fixture.world->whole.node.access)->entries;
+
+	assert_true(contains(entries, "\"erasure\": 1"));
+	assert_true(contains(entries, "\"streams\": [\"Order-1\"]"));
+	assert_false(contains(entries, "name:anna"));
+	close_fixture(&fixture);
+}
+
+static void audited_requests_wait_for_room_in_the_audit_log(void **state)
+{
+	enum { REQUESTS = 2500 };
+	struct fixture fixture;
+
+	(void)state;
+	open_fixture(&fixture, "grants: ['delete:*']");
+	struct node *node = &fixture.world->whole.node;
+	const struct audit_window *audit = audit_get(node->access);
+	uint64_t expected = audit->noted + REQUESTS;
+
+	node->settings.max_message = 128 * KIB; /* less than the entries that wait */
+	for (int i = 0; i < REQUESTS; i++)
+		send_message(fixture.client, "[0, 7, 'stream_delete', [{stream: 'Cart-1'}]]");
+	assert_says(call(fixture.world, fixture.admin, "stream_delete",
+			 "{stream: 'Cart-1', timeout_ms: 50}"),
+		    "OVERLOADED");
+	struct audit_writer *writer = audit_writer_new(node);
+	struct stream_status stored = {0};
+	struct error error;
+
+	assert_true(fake_client_settle(fixture.client, &fixture.world->whole));
+	for (int i = 0; i < 60000 && stored.version < expected; i++, usleep(1000)) {
+		whole_node_turn(&fixture.world->whole);
+		assert_int_equal(
+			store_stream_status(node->store, span_of_string("$audit"), &stored, &error),
+			0);
+	}
+	assert_int_equal(stored.version, expected);
+	audit_writer_free(writer);
+	close_fixture(&fixture);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(the_leader_authorizes_forwarded_requests),
+		cmocka_unit_test(a_new_leader_writes_only_after_applying_its_log),
+		cmocka_unit_test(a_waiting_read_is_checked_against_narrowed_grants),
+		cmocka_unit_test(a_subscription_is_told_that_its_token_has_expired),
+		cmocka_unit_test(no_error_reveals_a_foreign_event),
+		cmocka_unit_test(a_misplaced_secret_is_neither_recorded_nor_quoted),
+		cmocka_unit_test(the_entry_of_an_erasure_names_it_and_its_stream),
+		cmocka_unit_test(audited_requests_wait_for_room_in_the_audit_log),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
