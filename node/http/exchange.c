@@ -198,16 +198,19 @@ static void log_in(struct http_exchange *exchange)
 /* Requests of several users may come on one connection, from a proxy. Each user has a session of his own. */
 static void see_to_session(struct http_exchange *exchange)
 {
-	const struct http_request *request = &exchange->reader.request;
-	struct span token = http_login_token(request);
+	struct buffer token;
 
-	if (!exchange->spoilt && span_equal(token, buffer_span(&exchange->token)))
+	buffer_init(&token);
+	http_login_token(exchange, &token);
+	if (!exchange->spoilt && span_equal(buffer_span(&token), buffer_span(&exchange->token))) {
+		buffer_close(&token);
 		return;
+	}
 	if (exchange->spoilt || exchange->token.size > 0)
 		exchange->session = exchange->way.renew(exchange->way.arg);
 	exchange->spoilt = false;
-	buffer_clear(&exchange->token);
-	buffer_append_span(&exchange->token, token);
+	buffer_close(&exchange->token);
+	exchange->token = token;
 	if (token.size > 0)
 		log_in(exchange);
 }

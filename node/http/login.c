@@ -1,13 +1,109 @@
 #include "node/http/login.h"
 
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "base/hash.h"
+#include "base/tls/identity.h"
+#include "base/tls/secret.h"
+#include "node/core/core.h"
 #include "node/http/json_params.h"
 #include "node/request/arguments.h"
+#include <ctype.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <strings.h>
 
 #define SCHEME      "Bearer "
-#define COOKIE      "annal-token="
+#define COOKIE      "annal-token"
 #define TOKEN_BYTES 512u
+
+/* An encrypted cookie is SEALED, then in hexadecimal a nonce, and the encryption of CHECK_BYTES zeros and the token. */
+#define SEALED            '~'
+#define NONCE_BYTES       16u
+#define CHECK_BYTES       8u
+#define SEALED_BYTES      (NONCE_BYTES + CHECK_BYTES + TOKEN_BYTES)
+#define COOKIE_NAME_BYTES 32u
+
+/* ---- the cookie ---- */
+
+/* Each key has its own cookie, so that the web UIs of two nodes on one host do not overwrite each other's. */
+static void write_cookie_name(const struct http_request *request, char name[COOKIE_NAME_BYTES])
+{
+	const struct buffer *key = &request->cookie_key;
+
+	if (key->size == 0)
+		snprintf(name, COOKIE_NAME_BYTES, COOKIE "=");
+	else
+		snprintf(name, COOKIE_NAME_BYTES,
+			 COOKIE "-%04x=", (unsigned)(hash64(key->data, key->size) & 0xffff));
+}
+
+/* Encrypts or decrypts what follows the nonce, with SHA-256 in counter mode. Returns false if the node has no cluster key. */
+static bool apply_key_stream(const struct http_exchange *exchange, uint8_t *sealed, size_t size)
+{
+	const struct tls_identity *identity = exchange->node->identity;
+	uint8_t block[SECRET_BYTES];
+	struct buffer input;
+	bool done = true;
+
+	if (identity == NULL)
+		return false;
+	buffer_init(&input);
+	buffer_append_le64(&input, 0);
+	buffer_append_span(&input, span_of_string(cluster_key_token(tls_identity_key(identity))));
+	buffer_append(&input, sealed, NONCE_BYTES);
+	buffer_append_le64(&input, exchange->reader.request.cookie_key.size);
+	buffer_append_span(&input, buffer_span(&exchange->reader.request.cookie_key));
+	for (size_t at = NONCE_BYTES; done && at < size; at += SECRET_BYTES) {
+		bytes_set_le64(input.data, at);
+		done = secret_hash(buffer_span(&input), block);
+		for (size_t i = 0; done && i < SECRET_BYTES && at + i < size; i++)
+			sealed[at + i] ^= block[i];
+	}
+	explicit_bzero(input.data, input.size);
+	buffer_close(&input);
+	return done;
+}
+
+/* Appends the cookie's value. Returns false if OpenSSL fails. */
+static bool seal(const struct http_exchange *exchange, struct span token, struct buffer *value)
+{
+	uint8_t sealed[SEALED_BYTES] = {0};
+	size_t size = NONCE_BYTES + CHECK_BYTES + token.size;
+	char digits[3] = {SEALED};
+
+	ASSERT(size <= sizeof sealed);
+	memcpy(sealed + NONCE_BYTES + CHECK_BYTES, token.data, token.size);
+	if (!secret_random(sealed, NONCE_BYTES) || !apply_key_stream(exchange, sealed, size))
+		return false;
+	buffer_append(value, digits, 1);
+	for (size_t i = 0; i < size; i++) {
+		snprintf(digits, sizeof digits, "%02x", sealed[i]);
+		buffer_append(value, digits, 2);
+	}
+	return true;
+}
+
+/* Appends the token, or nothing if the cookie is malformed or was encrypted with other keys. */
+static void unseal(const struct http_exchange *exchange, struct span hex, struct buffer *token)
+{
+	static const uint8_t zeros[CHECK_BYTES];
+	const size_t start = NONCE_BYTES + CHECK_BYTES, size = hex.size / 2;
+	uint8_t sealed[SEALED_BYTES];
+
+	if (size <= start || size > sizeof sealed)
+		return;
+	for (size_t i = 0; i < size; i++) {
+		const char digits[] = {(char)hex.data[2 * i], (char)hex.data[2 * i + 1], '\0'};
+
+		if (!isxdigit(hex.data[2 * i]) || !isxdigit(hex.data[2 * i + 1]))
+			return;
+		sealed[i] = (uint8_t)strtoul(digits, NULL, 16);
+	}
+	if (apply_key_stream(exchange, sealed, size) &&
+	    secret_equal(span_of(sealed + NONCE_BYTES, CHECK_BYTES), span_of(zeros, CHECK_BYTES)))
+		buffer_append(token, sealed + start, size - start);
+}
 
 /* ---- the token of a request ---- */
 
@@ -23,14 +119,14 @@ static struct span rest_of(struct span text, size_t from)
 	return span_of(text.data + from, text.size - from);
 }
 
-static struct span cookie_of(struct span cookies)
+static struct span cookie_of(struct span cookies, const char *name)
 {
 	while (cookies.size > 0) {
 		const uint8_t *end = memchr(cookies.data, ';', cookies.size);
 		size_t size = end == NULL ? cookies.size : (size_t)(end - cookies.data);
 
-		if (begins_with(span_of(cookies.data, size), COOKIE))
-			return span_of(cookies.data + strlen(COOKIE), size - strlen(COOKIE));
+		if (begins_with(span_of(cookies.data, size), name))
+			return span_of(cookies.data + strlen(name), size - strlen(name));
 		cookies = rest_of(cookies, size);
 		while (cookies.size > 0 && (cookies.data[0] == ';' || cookies.data[0] == ' '))
 			cookies = rest_of(cookies, 1);
@@ -38,10 +134,12 @@ static struct span cookie_of(struct span cookies)
 	return (struct span){0};
 }
 
-/* Other schemes than Bearer are a proxy's business. */
-struct span http_login_token(const struct http_request *request)
+/* Schemes other than Bearer are meant for a proxy. Earlier versions set a cookie with the plain token, which is still accepted. */
+void http_login_token(const struct http_exchange *exchange, struct buffer *token)
 {
+	const struct http_request *request = &exchange->reader.request;
 	struct span text = buffer_span(&request->authorization);
+	char name[COOKIE_NAME_BYTES];
 
 	if (begins_with(text, SCHEME)) {
 		text = rest_of(text, strlen(SCHEME));
@@ -49,24 +147,56 @@ struct span http_login_token(const struct http_request *request)
 			text = rest_of(text, 1);
 		while (text.size > 0 && text.data[text.size - 1] == ' ')
 			text.size--;
-		return text;
+		buffer_append_span(token, text);
+		return;
 	}
-	return cookie_of(buffer_span(&request->cookie));
+	if (request->cookie.size == 0)
+		return;
+	write_cookie_name(request, name);
+	text = cookie_of(buffer_span(&request->cookie), name);
+	if (text.size > 0 && text.data[0] == SEALED)
+		unseal(exchange, rest_of(text, 1), token);
+	else
+		buffer_append_span(token, text);
 }
 
 /* ---- POST /login ---- */
 
+/* An empty value deletes the cookie. */
+static void add_cookie(const struct http_exchange *exchange, struct buffer *headers,
+		       const char *name, struct span value)
+{
+	buffer_append_span(headers, span_of_string("Set-Cookie: "));
+	buffer_append_span(headers, span_of_string(name));
+	buffer_append_span(headers, value);
+	buffer_append_span(headers, span_of_string("; Path=/; HttpOnly; SameSite=Strict"));
+	if (exchange->way.encrypted)
+		buffer_append_span(headers, span_of_string("; Secure"));
+	buffer_append_span(headers, span_of_string(value.size == 0 ? "; Max-Age=0\r\n" : "\r\n"));
+}
+
+/* A node without a cluster key ignores tokens, so its cookie holds none. */
 static void reply_with_cookie(struct http_exchange *exchange, struct span token)
 {
-	char cookie[TOKEN_BYTES + 128];
-	struct buffer none;
+	const struct http_request *request = &exchange->reader.request;
+	struct buffer value = {0}, headers = {0}, none = {0};
+	char name[COOKIE_NAME_BYTES];
 
-	buffer_init(&none);
-	snprintf(cookie, sizeof cookie,
-		 "Set-Cookie: " COOKIE "%.*s; Path=/; HttpOnly; SameSite=Strict%s%s\r\n",
-		 (int)token.size, (const char *)token.data,
-		 exchange->way.encrypted ? "; Secure" : "", token.size == 0 ? "; Max-Age=0" : "");
-	http_exchange_reply(exchange, 204, NULL, &none, cookie);
+	if (token.size > 0 && exchange->node->identity == NULL) {
+		buffer_append(&value, (const char[]){SEALED}, 1);
+	} else if (token.size > 0 && !seal(exchange, token, &value)) {
+		http_exchange_refuse(exchange, ANSWER_INTERNAL,
+				     "OpenSSL cannot encrypt the cookie");
+		return;
+	}
+	write_cookie_name(request, name);
+	add_cookie(exchange, &headers, name, buffer_span(&value));
+	if (request->cookie_key.size > 0) /* an earlier version's web UI may have left this one */
+		add_cookie(exchange, &headers, COOKIE "=", span_of(NULL, 0));
+	buffer_append(&headers, "", 1);
+	http_exchange_reply(exchange, 204, NULL, &none, (const char *)headers.data);
+	buffer_close(&value);
+	buffer_close(&headers);
 }
 
 /* Nothing in it may end the header, or the cookie. */

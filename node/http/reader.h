@@ -20,6 +20,7 @@
 	X(origin, "origin")                                                                        \
 	X(authorization, "authorization")                                                          \
 	X(accept, "accept")                                                                        \
+	X(cookie_key, "annal-cookie-key")                                                          \
 	X(cookie, "cookie")                                                                        \
 	X(user_agent, "user-agent")                                                                \
 	X(transfer_encoding, "transfer-encoding")                                                  \

@@ -129,6 +129,18 @@ class SecureTest(Case):
             self.assertIn(word, cookie[2])
         with_cookie = [*to, "--cookie", f"other=1; {cookie[1]}", "--data", "{}"]
         self.assertEqual(self.curl(*with_cookie, f"{page}/v1/read_all")[0], 200)
+        self.assertNotIn(self.cluster.token(), head)
+        key = ["--header", "Annal-Cookie-Key: known to this origin only"]
+        _, head, _ = self.curl(*to, *key, "--data", login, f"{page}/login")
+        name, value = re.search("Set-Cookie: ([^=]*)=([^;]*)", head).groups()
+        for expected, cookie, header in (
+            (200, f"{name}={value}", key),
+            (401, f"{name}={value}", []),
+            (401, f"annal-token={value}", []),
+            (200, f"annal-token={self.cluster.token()}", []),
+        ):
+            status, _, _ = self.curl(*to, *header, "--cookie", cookie, "--data", "{}", f"{page}/v1/count")
+            self.assertEqual(status, expected, cookie)
         status, head, _ = self.curl(f"http://{self.cluster[1].address}/")
         self.assertEqual(status, 307)
         self.assertIn(f"Location: https://{self.cluster[1].address}/", head)

@@ -84,6 +84,24 @@ export class Refused extends Error {
 /** Told to the window when the cluster wants a login first. */
 export const NO_LOGIN = "annal-no-login";
 
+const COOKIE_KEY = "annal-cookie-key";
+
+/**
+ * Returns the key without which the login cookie is useless. Browsers send cookies to every port of a host, but only this
+ * origin can read its local storage.
+ */
+function cookieKey(): string {
+  const fresh = crypto.getRandomValues(new Uint32Array(8)).join("-");
+  try {
+    if (localStorage.getItem(COOKIE_KEY) === null) localStorage.setItem(COOKIE_KEY, fresh);
+    return localStorage.getItem(COOKIE_KEY) ?? fresh;
+  } catch {
+    return fresh; // Storage is blocked, so the login lasts until the page is reloaded.
+  }
+}
+
+const AUTHENTICATION = { "Annal-Cookie-Key": cookieKey() };
+
 function refusal(response: Response, text: string): Refused {
   const answer = text === "" ? null : parseJson(text);
   const fields = isRecord(answer) ? answer : {};
@@ -93,7 +111,7 @@ function refusal(response: Response, text: string): Refused {
 async function post(path: string, params: object): Promise<unknown> {
   const response = await fetch(path, {
     method: "POST",
-    headers: { "Content-Type": "application/json" },
+    headers: { ...AUTHENTICATION, "Content-Type": "application/json" },
     body: writeJson(params),
   }).catch(() => {
     throw new Refused("UNREACHABLE", "This node does not answer. The page goes on when it does.", {});
@@ -114,7 +132,7 @@ export async function call<T>(method: string, params: object = {}): Promise<T> {
 
 /** What /metrics tells of the node, by name, labels included. */
 export async function figures(): Promise<Record<string, number>> {
-  const response = await fetch("metrics").catch(() => null);
+  const response = await fetch("metrics", { headers: AUTHENTICATION }).catch(() => null);
   if (!response?.ok) return {};
   const lines = (await response.text()).split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   return Object.fromEntries(
@@ -154,7 +172,7 @@ export function follow(
   const listen = async (): Promise<void> => {
     const search = new URLSearchParams({ after });
     if (query.length > 0) search.set("query", JSON.stringify(query));
-    const response = await fetch(`v1/subscribe?${search}`, { signal: ended.signal });
+    const response = await fetch(`v1/subscribe?${search}`, { headers: AUTHENTICATION, signal: ended.signal });
     if (response.status === 401) window.dispatchEvent(new Event(NO_LOGIN));
     if (!response.ok) throw refusal(response, await response.text());
     const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
