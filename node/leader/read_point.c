@@ -10,6 +10,7 @@
 #include "node/net/error_answer.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
+#include "node/request/misspelled.h"
 
 #include <uv.h>
 
@@ -92,7 +93,8 @@ bool consistency_from_request(struct request *request, struct consistency *consi
 	struct span raw = {0};
 
 	*consistency = (struct consistency){.kind = CONSISTENCY_LOCAL};
-	if (!request_arg_raw(request, "consistency", &raw))
+	if (!request_arg_raw(request, "consistency", &raw) ||
+	    (raw.size > 0 && misspelled_in_consistency(request, raw)))
 		return false;
 	if (raw.size == 0 || read_consistency(raw, consistency))
 		return true;

@@ -87,6 +87,13 @@ class UnknownKeysTest(SharedCase):
                 self.assert_error("INVALID_ARGUMENT", connection, method, params, argument=argument)
         self.assert_error("STREAM_NOT_FOUND", connection, "stream_info", {"stream": write["stream"]})
 
+    def test_consistency_has_no_unknown_keys(self) -> None:
+        for method in ("count", "read_all", "subscribe"):
+            for key in ("atLeast", "linearizable", "color"):
+                with self.subTest(method=method, key=key):
+                    params = {"query": "all", "consistency": {"at_least": 0, key: 1}}
+                    self.assert_error("INVALID_ARGUMENT", self.client, method, params, argument=f"consistency.{key}")
+
     def test_a_guard_that_another_one_of_its_name_would_drop_is_refused(self) -> None:
         """Ruby, for one, has `condition:` and "condition" in one map."""
         connection = self.connect()
