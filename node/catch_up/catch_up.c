@@ -356,8 +356,9 @@ static void ask_what_is_wanted(struct catch_up *catch_up)
 /* ---- work, on a worker ---- */
 
 /*
- * A hole may lack what was the last checkpoint as of the manifest. Then the manifest that came with the page, which
- * is of the peer's horizon or later, takes its place. -EAGAIN: the peer has none to offer.
+ * Holes and emptied records are explained by later records, up to the peer's horizon. If that is beyond the manifest, the page's
+ * manifest takes its place. A peer of an earlier release sends its durable manifest, which lags behind every new erasure: then
+ * the records up to the horizon are taken first, and a later page brings the manifest. Returns -EAGAIN if the page is of no use.
  */
 static int look_at_horizon(struct catch_up *catch_up, const struct pull_page *page, bool has_hole)
 {
@@ -372,15 +373,30 @@ static int look_at_horizon(struct catch_up *catch_up, const struct pull_page *pa
 	if (needed <= catch_up->manifest.position)
 		return 0;
 	const struct manifest *newer = &page->manifest;
-	if (!page->has_manifest || newer->position < needed ||
-	    newer->applied_index < catch_up->manifest.applied_index ||
-	    memcmp(newer->cluster_id, catch_up->manifest.cluster_id, CLUSTER_ID_BYTES) != 0)
-		return error_set(&catch_up->error, -EAGAIN,
-				 "the peer has no manifest of position %llu or later",
-				 (unsigned long long)needed);
-	catch_up->newer = *newer;
-	catch_up->has_newer = true;
-	return 0;
+	bool is_ours =
+		page->has_manifest &&
+		memcmp(newer->cluster_id, catch_up->manifest.cluster_id, CLUSTER_ID_BYTES) == 0;
+
+	if (is_ours && newer->position >= needed &&
+	    newer->applied_index >= catch_up->manifest.applied_index) {
+		catch_up->newer = *newer;
+		catch_up->has_newer = true;
+		return 0;
+	}
+	if (is_ours && status.head < needed)
+		return 0;
+	return error_set(&catch_up->error, -EAGAIN,
+			 "the peer has no manifest of position %llu or later",
+			 (unsigned long long)needed);
+}
+
+/* Returns the last position that the store may take, once look_at_horizon has seen the page. */
+static uint64_t last_to_take(const struct catch_up *catch_up)
+{
+	if (catch_up->has_newer)
+		return catch_up->newer.position;
+	return catch_up->worker_needed > last_wanted(catch_up) ? catch_up->worker_needed
+							       : last_wanted(catch_up);
 }
 
 /* A whole page can go beyond the manifest, where the store must end: cuts off what is behind. */
@@ -418,7 +434,7 @@ static int ingest_slot(struct catch_up *catch_up, struct slot *slot)
 		rc = look_at_horizon(catch_up, &page, has_hole);
 	if (rc != 0)
 		return rc;
-	uint64_t wanted = catch_up->has_newer ? catch_up->newer.position : last_wanted(catch_up);
+	uint64_t wanted = last_to_take(catch_up);
 
 	if (wanted < slot->to)
 		rc = cut_behind(catch_up, &page, slot, wanted, &items);

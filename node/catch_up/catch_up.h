@@ -10,10 +10,9 @@
  * is verified and ingested on a worker, one at a time. A page that was cut short, by its bytes or by the peer's head, is
  * asked for again from where it ended.
  *
- * Pages are raw: where the peer has dropped superseded checkpoints, a hole takes their place. What a hole lacks may have
- * been the last checkpoint of a consumer as of the manifest. Then the peer's own manifest, which comes with each page,
- * becomes the one to reach (pull_page.h), and the hard state notes that the store goes beyond what raft knows of
- * (replica_note_pulled).
+ * Pages are raw: they have holes and emptied records, which only later records explain (storage/transfer.h). If those lie
+ * beyond the manifest, the peer's own manifest, which comes with each page, becomes the one to reach, and the hard state notes
+ * that the store is ahead of what Raft knows (replica_note_pulled).
  *
  * A peer is left for the next one, followers first, when it cannot be reached, does not answer, answers with an error, does
  * not have the records yet, or sends records that do not parse or do not follow the head. When all have been tried there is

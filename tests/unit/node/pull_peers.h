@@ -32,7 +32,9 @@ static struct kv_memory_disk *source_disk;
 static struct store *source; /* what every peer has, up to its head */
 static uint64_t source_index;
 static uint64_t source_manifest_from; /* before this position, peers tell no manifest */
-static struct peer_client *clients;   /* open ones, newest first */
+static uint64_t
+	source_erased_at; /* peers report at least this horizon, as after an erasure there */
+static struct peer_client *clients; /* open ones, newest first */
 static uint64_t peer_head[PEERS];
 static enum badness peer_badness[PEERS];
 static uint32_t connections;
@@ -171,7 +173,8 @@ static void write_source(struct buffer *into)
 	else
 		msgpack_write_bin(into, span_of(bytes, sizeof bytes));
 	msgpack_write_string(into, "horizon");
-	msgpack_write_u64(into, status.horizon);
+	msgpack_write_u64(into,
+			  status.horizon > source_erased_at ? status.horizon : source_erased_at);
 }
 
 /* What a peer whose head is `head` answers. */

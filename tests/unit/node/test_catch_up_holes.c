@@ -143,6 +143,32 @@ static void a_source_that_drops_before_each_answer_is_caught_up_with(void **stat
 	assert_is_the_sources();
 }
 
+static void flush_and_erase(void)
+{
+	struct error error;
+
+	assert_int_equal(store_flush(source, &error), 0);
+	source_append(1);
+	source_erased_at = store_head(source);
+	for (int i = 0; i < PEERS; i++)
+		peer_head[i] = store_head(source);
+}
+
+/* Earlier releases send their durable manifest, which never reaches the horizon while events are being erased. */
+static void a_peer_whose_manifest_always_lags_is_caught_up_with(void **state)
+{
+	(void)state;
+	source_commit_some(500);
+	source_trim();
+	struct manifest manifest = source_manifest();
+
+	before_answer = flush_and_erase;
+	pull(&manifest);
+	before_answer = NULL;
+	source_erased_at = 0;
+	assert_is_the_sources();
+}
+
 static void it_waits_for_a_peer_that_tells_a_manifest(void **state)
 {
 	(void)state;
@@ -227,6 +253,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(holes_are_pulled),
 		TEST(a_manifest_that_is_too_old_is_replaced),
+		TEST(a_peer_whose_manifest_always_lags_is_caught_up_with),
 		TEST(a_source_that_drops_before_each_answer_is_caught_up_with),
 		TEST(it_waits_for_a_peer_that_tells_a_manifest),
 		TEST(the_source_goes_on_meanwhile),

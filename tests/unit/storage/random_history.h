@@ -120,9 +120,13 @@ static inline void add_append(struct history *history, uint64_t head, struct buf
 	struct expectation expectation = make_expectation(history);
 	struct record_fields fields = {
 		.stream = expectation.stream, .data = span_of_string("{}"), .tag_count = 1};
+	int64_t created = history->now - roll(history, 20000) * SECOND;
+	int64_t date = one_in(history, 4) ? history->now : 0;
 	uint8_t id[UUID_BYTES];
 
 	fields.id = id;
+	if (date != 0) /* an import */
+		command_item_add_created(items, &created, 1);
 	command_item_add_expectation(items, &expectation);
 	if (one_in(history, 2))
 		add_condition(history, head, items);
@@ -133,7 +137,7 @@ static inline void add_append(struct history *history, uint64_t head, struct buf
 			make_new_id(history, id);
 		fields.type = PICK(history, types);
 		fields.tags[0] = PICK(history, tags);
-		command_item_add_salted(items, &fields, unit_random(&history->seed));
+		command_item_add_dated(items, &fields, unit_random(&history->seed), date);
 	}
 }
 
@@ -199,6 +203,19 @@ static inline void add_snapshot(struct history *history, struct buffer *items)
 	make_new_id(history, id); /* instead of a random one */
 	command_item_add_expectation(items, &has_version);
 	add_system_record(history, &fields, items);
+	buffer_close(&text);
+}
+
+static inline void add_checkpoint(struct history *history, struct buffer *items)
+{
+	const struct system_checkpoint checkpoint = {.position = 1};
+	struct record_fields fields;
+	struct buffer text = {0};
+	uint8_t id[UUID_BYTES];
+
+	system_checkpoint_fields(span_of_string("reader"), &checkpoint, id, &text, &fields);
+	make_new_id(history, id); /* instead of a random one */
+	command_item_add_checkpoint(items, NULL, &fields);
 	buffer_close(&text);
 }
 
@@ -270,6 +287,8 @@ static inline void add_item(struct history *history, struct store *store, struct
 		add_retention(history, items);
 	else if (percent < 40)
 		add_life(history, items);
+	else if (percent < 46)
+		add_checkpoint(history, items);
 	else
 		add_append(history, store_head(store), items);
 	command_item_end(items, item);

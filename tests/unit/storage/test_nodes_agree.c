@@ -6,6 +6,7 @@
  */
 #include "tests/unit/storage/random_history.h"
 
+#include "storage/store_inside.h"
 #include "storage/tables/verify.h"
 
 #include <signal.h>
@@ -232,8 +233,14 @@ static void compare_streams(struct store *store, struct store *other)
 		struct span name = span_of_string(streams[i]);
 		struct stream_status status, wanted;
 		struct page page = {0}, wanted_page = {0};
+		int64_t created, wanted_created;
 		struct error error;
 
+		assert_ok(store_stream_info(other, name, &wanted, &wanted_created, &error));
+		assert_ok(store_stream_info(store, name, &status, &created, &error));
+		assert_int_equal(created, wanted_created);
+		assert_int_equal(status.updated, wanted.updated);
+		assert_int_equal(status.undelete_until, wanted.undelete_until);
 		assert_ok(store_read_stream(other, name, &range, &wanted_page, &wanted, &error));
 		assert_ok(store_read_stream(store, name, &range, &page, &status, &error));
 		assert_int_equal(status.state, wanted.state);
@@ -307,6 +314,91 @@ static void compare_queries(struct history *history, struct store *store, struct
 	query_close(&query);
 }
 
+static void compare_names(struct store *store, struct store *other)
+{
+	for (enum name_kind kind = NAMES_STREAMS; kind <= NAMES_TYPES; kind++) {
+		const struct name_range range = {.kind = kind, .with_deleted = true, .limit = 100};
+		struct name_page page = {0}, wanted = {0};
+		struct error error;
+
+		assert_ok(store_list_names(store, &range, &page, &error));
+		assert_ok(store_list_names(other, &range, &wanted, &error));
+		assert_true(span_equal(buffer_span(&page.text), buffer_span(&wanted.text)));
+		assert_true(span_equal(buffer_span(&page.entries), buffer_span(&wanted.entries)));
+		buffer_close(&page.entries);
+		buffer_close(&page.text);
+		buffer_close(&wanted.entries);
+		buffer_close(&wanted.text);
+	}
+}
+
+static void compare_lookups(struct history *history, struct store *store, struct store *other)
+{
+	for (int i = 0; i < 10; i++) {
+		int64_t time = history->now - roll(history, 100000) * SECOND;
+		struct buffer record = {0}, wanted_record = {0};
+		uint64_t position, wanted;
+		uint8_t id[UUID_BYTES];
+		struct error error;
+
+		assert_ok(store_position_at(store, time, &position, &error));
+		assert_ok(store_position_at(other, time, &wanted, &error));
+		assert_int_equal(position, wanted);
+		make_used_id(history, id);
+		assert_int_equal(store_read_id(store, id, &record, &error),
+				 store_read_id(other, id, &wanted_record, &error));
+		assert_true(span_equal(buffer_span(&record), buffer_span(&wanted_record)));
+		buffer_close(&record);
+		buffer_close(&wanted_record);
+	}
+}
+
+/* Returns the match, or UINT64_MAX if the condition is too expensive. */
+static uint64_t find_match(struct store *store, const struct query *query, uint64_t after,
+			   struct match_budget *budget)
+{
+	struct error error;
+	uint64_t position;
+
+	pthread_mutex_lock(&store->apply_lock);
+	int rc = store_find_match(store, query, after, budget, &position, &error);
+
+	store_end_lookup(store);
+	pthread_mutex_unlock(&store->apply_lock);
+	assert_true(rc == 0 || rc == -E2BIG);
+	return rc == 0 ? position : UINT64_MAX;
+}
+
+/* A history is too short to reach the real limits of a condition, so these get small ones. */
+static void compare_costs(struct history *history, struct store *store, struct store *other)
+{
+	static const char *const scanned[] = {"Nothing", "Car", "Order-3"};
+	struct query query;
+
+	query_init(&query);
+	for (int i = 0; i < 40; i++) {
+		struct match_budget budget = {
+			.looks = roll(history, 4), .depth = roll(history, 4), .events_only = true};
+		struct match_budget wanted = budget;
+		uint64_t after = roll(history, (uint32_t)store_head(other) + 1);
+
+		query_clear(&query);
+		for (uint32_t items = 1 + roll(history, 2); items > 0; items--) {
+			query_add_item(&query);
+			if (one_in(history, 3))
+				query_add_name(&query, QUERY_TYPES, PICK(history, types));
+			if (one_in(history, 2))
+				query_add_name(&query, QUERY_TAGS, PICK(history, tags));
+			query_set_prefix(&query, PICK(history, scanned));
+		}
+		uint64_t match = find_match(other, &query, after, &wanted);
+
+		assert_int_equal(find_match(store, &query, after, &budget), match);
+		assert_true(match == UINT64_MAX || budget.looks == wanted.looks);
+	}
+	query_close(&query);
+}
+
 static void compare(struct cluster *cluster, struct node *node)
 {
 	struct store *other = cluster->nodes[KEEPS].store;
@@ -316,6 +408,9 @@ static void compare(struct cluster *cluster, struct node *node)
 	store_get_status(other, &wanted);
 	assert_int_equal(status.event_count, wanted.event_count);
 	compare_streams(node->store, other);
+	compare_names(node->store, other);
+	compare_lookups(&cluster->history, node->store, other);
+	compare_costs(&cluster->history, node->store, other);
 	compare_queries(&cluster->history, node->store, other);
 }
 

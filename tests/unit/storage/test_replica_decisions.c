@@ -133,6 +133,36 @@ static void an_imported_event_keeps_its_id_for_an_hour_after_its_import(void **s
 	replicas_close(&replicas);
 }
 
+static void a_page_for_a_backup_has_the_same_running_hash_without_dates(void **state)
+{
+	const struct read_range range = {.limit = 10, .bytes_max = 1 * MIB, .undated = true};
+	struct replicas replicas;
+	struct manifest manifest;
+	struct page page = {0};
+	struct error error;
+	uint8_t date[8];
+
+	(void)state;
+	replicas_open(&replicas, LEVEL_SCOPES);
+	bytes_set_be64(date, (uint64_t)replicas.now);
+	for (uint64_t number = 1; number <= 3; number++)
+		import_event(&replicas, number, replicas.now, HOUR_NS);
+	replicas.now++;
+	replicas_erase(&replicas, 1);
+	replicas_collect(replicas.stores[COLLECTOR]);
+	replicas_erase(&replicas, 2);
+	assert_ok(store_flush(replicas.stores[COLLECTOR], &error));
+	store_get_manifest(replicas.stores[COLLECTOR], &manifest);
+	assert_ok(store_read_raw(replicas.stores[COLLECTOR], &range, &page, &error));
+	assert_null(memmem(page.records.data, page.records.size, date, sizeof date));
+	struct store *restored = replicas_renew_receiver(&replicas);
+
+	assert_ok(store_ingest(restored, buffer_span(&page.records), &error));
+	assert_ok(store_ingest_end(restored, &manifest, &error));
+	buffer_close(&page.records);
+	replicas_close(&replicas);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -140,6 +170,7 @@ int main(void)
 		cmocka_unit_test(level_9_keeps_its_scan_limit),
 		cmocka_unit_test(a_version_check_on_a_tombstoned_stream_fails_from_level_10),
 		cmocka_unit_test(an_imported_event_keeps_its_id_for_an_hour_after_its_import),
+		cmocka_unit_test(a_page_for_a_backup_has_the_same_running_hash_without_dates),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
