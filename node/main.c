@@ -28,22 +28,18 @@
 
 static const char usage[] =
 	"Usage: annald [--config FILE] [--SETTING VALUE]...\n"
-	"       annald verify DIR            check the data of a node that does not run\n"
-	"       annald compact DIR           make its tables anew, without free space\n"
+	"       annald verify DIR            check the data of a stopped node\n"
+	"       annald compact DIR           shrink the database of a stopped node\n"
 	"       annald restore FILE --data DIR [--join] [--SETTING VALUE]...\n"
-	"                                    make the data of a node from a backup\n"
+	"                                    create a data directory from a backup\n"
 	"       annald recover --data DIR [--inspect | --accept-loss] [--SETTING VALUE]...\n"
-	"                                    go on with one node when most are gone for good\n"
+	"                                    recover from the permanent loss of a majority\n"
 	"       annald verify|compact|restore|recover --help\n"
-	"       annald --make-cluster-key FILE   make the key of a cluster, for all of its nodes\n"
+	"       annald --make-cluster-key FILE   generate a cluster key for all nodes\n"
 	"       annald --print-connection [--config FILE] [--SETTING VALUE]...\n"
-	"                                    the address for clients, with the first token\n"
-	"       annald --version | --help | --print-settings-markdown | --print-stats-markdown\n"
-	"\n"
-	"Runs a node of an annal cluster until SIGTERM or SIGINT. Every setting can be given in "
-	"the\n"
-	"configuration file, as an environment variable, and as a flag; the last of them counts.\n"
-	"\n";
+	"                                    print the client URL with the bootstrap token\n"
+	"       annald --version | --help | --print-settings-markdown | --print-stats-markdown\n\n"
+	"Runs a node of an annal cluster until it receives SIGTERM or SIGINT.\n\n";
 
 static const char exit_codes[] =
 	"\n"

@@ -16,12 +16,11 @@
 static const char usage[] =
 	"usage: annald recover --data DIR [--inspect | --accept-loss] [--config FILE] [--SETTING "
 	"VALUE]...\n"
-	"When most voters of a cluster are gone for good: makes a new cluster of the node with "
-	"the\n"
-	"data folder DIR alone. The node does not run.\n"
-	"  --inspect      print how far this folder goes, to choose the node with the most\n"
-	"  --accept-loss  do it; what other nodes have and this one has not is lost\n"
-	"  without both   print what would be done";
+	"Turns the data directory DIR of a stopped node into a new single-node cluster. Use it "
+	"only\n"
+	"if a majority of the voters is permanently lost. Without an option, it shows a preview.\n"
+	"  --inspect      show how much of the log this node has, to choose the best survivor\n"
+	"  --accept-loss  perform the recovery; writes that this node never received are lost";
 
 struct recovery {
 	const char *data_dir;

@@ -63,7 +63,7 @@ static int check_folder(const char *path, const char *store)
 
 static const char usage[] =
 	"usage: annald verify DIR\n"
-	"Checks every record, index and hash in the data folder DIR of a node that does not run.";
+	"Checks every record, index and hash in the data directory DIR of a stopped node.";
 
 static int complain(int status, const struct error *error)
 {
