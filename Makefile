@@ -54,17 +54,17 @@ $$(B)/$(1).a: $$(OBJECTS_$(1))
 	@rm -f $$@
 	@ar qcs $$@ $$^
 endef
-# The page that a node shows to browsers: TypeScript made into one script, and put into the program as it is.
+# The files that a node serves are linked into it: the web UI, bundled into one script, and the API description.
 PAGE_SOURCES := $(wildcard node/http/page/src/* node/http/page/*.html node/http/page/*.css node/http/page/*.svg)
 OBJECTS_node := $(B)/node/http/page_files.o
-$(B)/node/http/page_files.o: $(PAGE_SOURCES)
+$(B)/node/http/page_files.o: $(PAGE_SOURCES) node/http/openapi.json
 	@mkdir -p $(B)/page $(@D)
 	@echo "  PAGE  $@"
 	@NODE_PATH=/usr/share/nodejs esbuild node/http/page/src/main.tsx --bundle --minify --jsx-factory=h --target=es2021 \
 	    --main-fields=module,main --log-level=warning --outfile=$(B)/page/page.js
 	@esbuild node/http/page/style.css --minify --log-level=warning --outfile=$(B)/page/page.css
-	@cp node/http/page/index.html node/http/page/page.svg $(B)/page
-	@cd $(B)/page && ld -r -b binary -z noexecstack -o ../node/http/page_files.o index.html page.js page.css page.svg
+	@cp node/http/page/index.html node/http/page/page.svg node/http/openapi.json $(B)/page
+	@cd $(B)/page && ld -r -b binary -z noexecstack -o ../node/http/page_files.o index.html page.js page.css page.svg openapi.json
 
 $(foreach module,$(MODULES),$(eval $(call module_rules,$(module))))
 
@@ -197,7 +197,7 @@ check: deps-test
 
 # All to their ends, whatever the first ones find.
 check-all:
-	@status=0; for part in check check-long check-frameworks; do $(MAKE) $$part || status=1; done; exit $$status
+	@status=0; for part in check check-long check-frameworks check-openapi; do $(MAKE) $$part || status=1; done; exit $$status
 
 bench: deps-build
 	@$(MAKE) --no-print-directory -j2 all
@@ -294,7 +294,8 @@ help:
 	@echo "make monitoring  a real Prometheus, with the alerts and the dashboard of cluster/monitoring"
 	@echo "make check-long what takes longer than check: eight cells of faults, upgrades with killed nodes"
 	@echo "make check-frameworks  the test suites of frameworks, against the adapters to them; wants the network"
-	@echo "make check-all  check, check-long and check-frameworks"
+	@echo "make check-openapi  Schemathesis and a generated client against a real node; needs the network   SEED=1"
+	@echo "make check-all  check, check-long, check-frameworks and check-openapi"
 	@echo "make fuzz       every fuzz target              FUZZ_SECONDS=60 FUZZ='fuzz_wire …'"
 	@echo "make check-clients  one set of cases for all clients     CLIENT=python CASES='lost frozen'"
 	@echo "make lint       dependencies, format, function length    make format"

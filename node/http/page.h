@@ -1,11 +1,11 @@
-/* The page that shows the store in a browser: files that are part of the program. page/ has their sources. */
+/* Serves the files that are linked into the program: the web UI (built from page/) and openapi.json. */
 #ifndef NODE_HTTP_PAGE_H
 #define NODE_HTTP_PAGE_H
 
 #include "node/http/exchange.h"
 #include "node/http/target.h"
 
-/* For "/", the page itself, and /page.js, /page.css, /page.svg. */
+/* The path must be "/", /page.js, /page.css, /page.svg or /openapi.json. */
 void http_page_serve(struct http_exchange *exchange, struct http_target target);
 
 #endif

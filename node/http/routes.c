@@ -196,6 +196,7 @@ static const struct route {
 	{"/page.js", HTTP_GET, 0, http_page_serve},
 	{"/page.css", HTTP_GET, 0, http_page_serve},
 	{"/page.svg", HTTP_GET, 0, http_page_serve},
+	{"/openapi.json", HTTP_GET, 0, http_page_serve},
 };
 
 static bool leads_to(const struct route *route, struct span path)
@@ -316,7 +317,5 @@ void http_serve(struct http_exchange *exchange)
 						     : "Allow: POST, OPTIONS\r\n");
 	else
 		reply_text(exchange, 404, ANSWER_NOT_FOUND,
-			   "nothing is here: POST /v1/METHOD, GET /v1/subscribe, /livez, /readyz "
-			   "and /metrics are",
-			   NULL);
+			   "there is no such path: GET /openapi.json describes the API", NULL);
 }
