@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/log_fields.h"
 #include "base/log_json.h"
+#include "base/text.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -309,6 +310,7 @@ static void output_json(const struct line *line)
 /* Ends the line, keeps it among the recent lines, and writes it at once. */
 static void line_end(struct line *line)
 {
+	text_mask_tokens((uint8_t *)line->text, line->size); /* fields quote clients' text */
 	line->text[line->size++] = '\n';
 	ASSERT(line->size <= sizeof line->text);
 

@@ -291,14 +291,15 @@ bool text_is_in(struct span text, struct span bytes)
 	return false;
 }
 
-static bool introduces_public_hash(struct span before)
+/* A run after '/' is part of a path, unless it is the credentials of a URL. */
+static bool is_public_hash(struct span text, size_t start, size_t end)
 {
 	static const char fingerprint[] = "sha256:";
 	const size_t size = sizeof fingerprint - 1;
+	uint8_t before = start > 0 ? text.data[start - 1] : 0;
 
-	return (before.size > 0 && before.data[before.size - 1] == '-') ||
-	       (before.size >= size &&
-		memcmp(before.data + before.size - size, fingerprint, size) == 0);
+	return before == '-' || (before == '/' && (end == text.size || text.data[end] != '@')) ||
+	       (start >= size && memcmp(text.data + start - size, fingerprint, size) == 0);
 }
 
 static void mask_runs(uint8_t *text, size_t size, size_t shortest, bool spare_hashes)
@@ -307,7 +308,7 @@ static void mask_runs(uint8_t *text, size_t size, size_t shortest, bool spare_ha
 		for (end = start; end < size && isxdigit(text[end]);)
 			end++;
 		if (end - start >= shortest &&
-		    !(spare_hashes && introduces_public_hash(span_of(text, start))))
+		    !(spare_hashes && is_public_hash(span_of(text, size), start, end)))
 			memset(text + start, '*', end - start);
 	}
 }

@@ -34,7 +34,7 @@ void text_copy_name(struct span name, char *into, size_t size);
 
 /*
  * Overwrites with '*' what looks like the secret of a token, even if it is cut short: more hexadecimal digits in a row than a UUID
- * has. Digits after '-' or "sha256:" stay, because they are the ID in a stream name or a fingerprint.
+ * has. The ID in a stream name, a component of a path and a "sha256:" fingerprint stay.
  */
 void text_mask_tokens(uint8_t *text, size_t size);
 /* Overwrites every run of 16 or more hexadecimal digits. Use it where a token is likely to be pasted by mistake. */

@@ -51,7 +51,7 @@ uint64_t access_position(struct access *access);
 enum access_freshness {
 	ACCESS_ANY_STATE, /* the decision does not depend on replicated accounts, or it is a rejection */
 	ACCESS_LEASE,   /* confirmed by the leader shortly before the request arrived */
-	ACCESS_BARRIER, /* confirmed by the leader after the request arrived: authentication */
+	ACCESS_BARRIER, /* confirmed by the leader after the request arrived, as for authentication */
 };
 enum access_freshness access_freshness_of(const struct request *request);
 /* Responds NO_LEADER or NOT_READY: the node cannot confirm that its accounts are current. */

@@ -5,6 +5,7 @@
 #include "node/access/access_inside.h"
 
 #include "base/assert.h"
+#include "base/level.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "node/net/error_answer.h"
@@ -462,6 +463,11 @@ enum access_freshness access_freshness_of(const struct request *request)
 	    session_is_peer(request->session) ||
 	    (principal->is_bootstrap && principal->access->options.first_again))
 		return ACCESS_ANY_STATE;
+	/* No leader authorizes a backup again, and below LEVEL_SCOPES the leader may be too old to do so for any request. */
+	if (request->method->handle == method_backup ||
+	    ((request->method->flags & METHOD_AUDITED) != 0 &&
+	     store_level(request->node->store) < LEVEL_SCOPES))
+		return ACCESS_BARRIER;
 	return ACCESS_LEASE;
 }
 

@@ -232,9 +232,34 @@ static void a_text_is_found_wherever_it_stands(void **state)
 	assert_false(text_is_in(text, span_of(NULL, 0)));
 }
 
+#define DIGITS "0123456789abcdef0123456789abcdef01234567"
+#define STARS  "****************************************"
+
+static void tokens_are_masked_and_public_hashes_are_not(void **state)
+{
+	static const char *const cases[][2] = {
+		{DIGITS, STARS},
+		{"no token 'shop." DIGITS "'", "no token 'shop." STARS "'"},
+		{"annals://" DIGITS "@host", "annals://" STARS "@host"},
+		{"File-" DIGITS, "File-" DIGITS},
+		{"/volumes/" DIGITS "/data", "/volumes/" DIGITS "/data"},
+		{"sha256:" DIGITS, "sha256:" DIGITS},
+		{"id=0123456789abcdef0123456789abcdef", "id=0123456789abcdef0123456789abcdef"},
+	};
+	char text[128];
+
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		memcpy(text, cases[i][0], strlen(cases[i][0]) + 1);
+		text_mask_tokens((uint8_t *)text, strlen(text));
+		assert_string_equal(text, cases[i][1]);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(tokens_are_masked_and_public_hashes_are_not),
 		cmocka_unit_test(well_formed_text_is_told_from_the_rest),
 		cmocka_unit_test(every_code_point_but_surrogates_is_well_formed),
 		cmocka_unit_test(stream_names_are_refused_with_the_reason),
