@@ -297,6 +297,7 @@ static void fill_from_raft(struct replica *replica, struct replica_status *statu
 	status->role = role_of(replica);
 	status->ready = replica_is_ready(replica);
 	status->term = raft->current_term;
+	status->has_applied_term = replica->applied_term == raft->current_term;
 	status->commit_index = raft->commit_index;
 	status->last_index = raft_last_index(raft);
 	status->snapshot_index = instance_snapshot_index(replica->instance);

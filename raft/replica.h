@@ -41,7 +41,8 @@ struct replica_status {
 	enum replica_role role;
 	bool removed; /* this node is no member any more, so no leader will send it anything */
 	bool ready; /* as a leader: everything of earlier terms is applied, so appends are decided at once */
-	bool disk_full; /* below options.disk_free_bytes: only the reserve is left */
+	bool has_applied_term; /* an entry of the current term was applied since Raft started here */
+	bool disk_full;        /* below options.disk_free_bytes: only the reserve is left */
 	uint64_t disk_free_bytes,
 		disk_size_bytes; /* of the file system of data_dir; 0: not known yet */
 	uint64_t term;

@@ -9,6 +9,31 @@
 	"level %u, and the cluster is at level %u: it is raised once all nodes run a version "     \
 	"that reads it"
 
+/*
+ * Asks the client to retry if this node's level may be out of date: after a restart or during catch-up, the command that raised
+ * the level may not be applied yet. Returns true if it has responded.
+ */
+static bool defer_while_behind(struct request *request)
+{
+	const struct replica_status *status = node_replica_status(request->node);
+	bool is_replaying = !status->has_applied_term && status->applied_index < status->last_index;
+	const char *reason = status->state == REPLICA_FORMING ? NODE_FORMING_REASON : NULL;
+
+	if (status->removed || status->leader_id == 0)
+		request_answer_retry(
+			request, ANSWER_NO_LEADER, status->removed ? NODE_REMOVED_REASON : reason,
+			"this node cannot tell the cluster's feature level without a leader; "
+			"nothing was proposed");
+	else if (status->state != REPLICA_RUNNING || is_replaying)
+		request_answer_retry(
+			request, ANSWER_OVERLOADED, "catching_up",
+			"this node cannot tell the cluster's feature level until it has caught "
+			"up; nothing was proposed");
+	else
+		return false;
+	return true;
+}
+
 bool request_method_needs_level(struct request *request, uint32_t level)
 {
 	uint32_t now = store_level(request->node->store);
@@ -16,6 +41,8 @@ bool request_method_needs_level(struct request *request, uint32_t level)
 
 	if (now >= level)
 		return true;
+	if (defer_while_behind(request))
+		return false;
 	snprintf(message, sizeof message, "'%s' begins with " WHEN, request->method->name, level,
 		 now);
 	request_answer_error_about(request, ANSWER_UNKNOWN_METHOD, message, "method",
@@ -25,6 +52,8 @@ bool request_method_needs_level(struct request *request, uint32_t level)
 
 bool request_refuse_level(struct request *request, const char *name, uint32_t level)
 {
+	if (defer_while_behind(request))
+		return false;
 	request_answer_invalid(request, name, "%s begins with " WHEN, name, level,
 			       store_level(request->node->store));
 	return false;

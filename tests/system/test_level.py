@@ -93,6 +93,12 @@ class LevelTest(OwnCase):
         for node in self.cluster.nodes.values():
             self.assertEqual(level_of(node), LEVEL)
 
+    def test_a_node_that_does_not_know_the_level_asks_for_a_retry(self) -> None:
+        connection = self.connect(self.cluster.add(4))
+        self.assert_error("NO_LEADER", connection, "stream_delete", {"stream": "Order-1"})
+        history = {"stream": "Order-1", "events": [event()], "first_version": 5}
+        self.assert_error("NO_LEADER", connection, "append", history)
+
 
 @unittest.skipUnless(RELEASED, "RELEASED_DIR is not set")
 class UpgradeTest(unittest.TestCase):
