@@ -141,12 +141,14 @@ def check_list(key, rows, params, response):
     names = sorted(rows, key=str.encode)
     names = [name for name in names if name.startswith(params.get("prefix", ""))]
     names = [name for name in names if name.encode() > params.get("after", "").encode()]
-    page = names[: params.get("limit", 100)]
-    expect({key: [rows[name] for name in page]}, response)
-    if len(names) > len(page):
-        expect({"end": False, "next": page[-1]}, response)
-    elif len(page) < params.get("limit", 100):
-        expect({"end": True, "next": None}, response)
+    expect({}, response)
+    if response["end"]:
+        expect({"next": None}, response)
+    else:  # a page may be shorter than its limit
+        require(response["next"].encode() > params.get("after", "").encode(), "`next` does not advance")
+        names = [name for name in names if name.encode() <= response["next"].encode()]
+    expect({key: [rows[name] for name in names]}, response)
+    require(len(names) <= params.get("limit", len(names)), "the page exceeds its limit")
 
 
 def stream_list(state, params, response, now):
@@ -254,7 +256,9 @@ def node_independent(method, response):
         return [record for record in response["events"] if not record[STREAM].startswith("$checkpoint-")]
     if method == "read_all":
         return None
-    return {key: value for key, value in response.items() if key not in ("message", "applied_index")}
+    if method == "digest":
+        return {"hash": response.get("hash")}
+    return {key: value for key, value in response.items() if key != "message"}
 
 
 def read_methods(path):

@@ -139,6 +139,9 @@ class Session:
         """Checks the reads that were answered at the model's head. Returns those of other heads."""
         for node, method, params, response in observed:
             if response.get("head") == self.state.head:
+                # A node takes `last_event` before it reads the page, so a concurrent write may fall in between.
+                if response.get("last_event", self.state.last_event) < self.state.last_event:
+                    response = {**response, "last_event": self.state.last_event}
                 with self.checking(node, method, params):
                     reads.CHECKS[method](self.state, params, response, self.bed.now())
         return [read for read in observed if read[3].get("head", self.state.head) != self.state.head]
