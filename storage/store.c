@@ -173,6 +173,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	store->last_event = durable->last_event;
 	store->ingesting = durable->ingesting;
 	store->horizon = durable->horizon;
+	atomic_init(&store->contents.complete_from, durable->ingesting ? durable->horizon : 0);
 	atomic_init(&store->level, level_of(durable->level));
 	store->level_highest = options->level_highest > 0 ? options->level_highest : LEVEL_HIGHEST;
 	atomic_init(&store->head_position, durable->position);

@@ -6,7 +6,7 @@
  *
  *   flush_lock           one flush, trim or write of the identity at a time
  *   apply_lock           one thread applies or ingests at a time
- *   contents.sight       reads that go by what is hidden share it; held for writing while hidden records come back
+ *   contents.sight       held for writing while `hidden` is ahead of the head; reads share it to open a snapshot
  *   contents.tail.lock   readers share it; whoever changes what they see holds it for writing
  *
  * A field marked "apply" changes only while apply_lock is held and the tail's lock is held for writing. So a thread
@@ -116,7 +116,6 @@ struct life_effect {
 		[2]; /* the stream and its snapshots; the latter may have state STREAM_NONE */
 	struct buffer snapshots_name;
 	uint64_t events_hidden; /* modulo 2^64: events that came back count below 0 */
-	bool holds_sight;
 };
 
 /* True: a record of this stream changes what can be seen of another one. */
@@ -184,8 +183,8 @@ int store_find_stream(struct store *store, struct span name, struct stream_facts
 int store_find_id(struct store *store, const uint8_t id[UUID_BYTES], uint64_t *position,
 		  struct error *error);
 /*
- * Whether the event at this position has lost its id: it is hidden for good, and was written LIMIT_ID_MEMORY_NS before
- * `now`, the time of the last record. Then it may have been removed on some nodes already, and an append with its id is a new one on all of them.
+ * Finds out whether the event at this position has lost its id as of `now`, the time of the last record (stream_has_forgotten).
+ * Some nodes may have removed it already, so an append with its id is a new one on all of them.
  */
 int store_is_forgotten(struct store *store, uint64_t position, int64_t now, bool *forgotten,
 		       struct error *error);

@@ -210,12 +210,25 @@ static void read_points_check(const struct read_points *read_points)
 /* ---- waiters ---- */
 
 /*
+ * Returns the position that the head must reach for a waiter. A store that is catching up may have passed the wanted position
+ * and still lack what the log had there. Users and tokens are never removed, so they are never missing.
+ */
+static uint64_t position_needed(const struct read_points *read_points, const struct waiter *waiter,
+				uint64_t wanted)
+{
+	uint64_t complete_from = store_complete_from(read_points->node->store);
+
+	return wanted < complete_from && !waiter->accounts_only ? complete_from : wanted;
+}
+
+/*
  * The leader has told the position that a linearizable read must see. It is reached already, or waited for like any
  * other position.
  */
 static void waiter_set_position(struct read_points *read_points, struct waiter *waiter,
 				uint64_t position)
 {
+	position = position_needed(read_points, waiter, position);
 	if (store_head(read_points->node->store) >= position) {
 		waiter->done(waiter, true);
 		return;
@@ -539,11 +552,12 @@ bool read_points_add(struct read_points *read_points, struct waiter *waiter,
 		       consistency.kind == CONSISTENCY_ACCOUNTS;
 
 	read_points_check(read_points);
+	waiter->accounts_only = consistency.kind == CONSISTENCY_ACCOUNTS;
+	consistency.position = position_needed(read_points, waiter, consistency.position);
 	if (consistency.kind == CONSISTENCY_LOCAL ||
 	    (!barrier && store_head(read_points->node->store) >= consistency.position))
 		return true;
 	waiter->asking = false;
-	waiter->accounts_only = consistency.kind == CONSISTENCY_ACCOUNTS;
 	waiter->position = barrier ? 0 : consistency.position;
 	if (!barrier) {
 		heap_add(read_points, waiter);
@@ -562,7 +576,11 @@ void read_points_advance(struct read_points *read_points, uint64_t head)
 		struct waiter *waiter = read_points->heap[0];
 
 		heap_remove(read_points, waiter);
-		waiter->done(waiter, true);
+		waiter->position = position_needed(read_points, waiter, waiter->position);
+		if (waiter->position <= head)
+			waiter->done(waiter, true);
+		else
+			heap_add(read_points, waiter);
 	}
 }
 

@@ -20,8 +20,6 @@ static int run_count(struct read_job *job, struct store *store)
 
 	if (rc != 0)
 		return rc;
-	if (!tally->end && atomic_load(&job->given_up))
-		store_cancel_count(store, tally);
 	if (!tally->end)
 		return READ_JOB_AGAIN;
 	msgpack_write_map(&job->result, 2 + job->narrowed);

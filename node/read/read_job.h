@@ -57,8 +57,9 @@ struct read_job {
 	/* bytes_max: the most that the result may come to; 0: that of one record */
 	struct read_range range;
 	struct query query;
-	uint64_t to; /* page_end.h */
-	bool with_system;
+	uint64_t to;          /* page_end.h */
+	uint64_t head_before; /* the store's head when the job was queued */
+	bool with_system, is_raw;
 	bool marks;    /* the answer names the events that were erased */
 	bool narrowed; /* the query was cut down to what the session may read */
 	struct span stream;

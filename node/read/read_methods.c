@@ -368,6 +368,7 @@ static bool get_raw(struct read_job *job)
 	if (!raw)
 		return true;
 	job->kind = &raw_kind;
+	job->is_raw = true;
 	if (!job->range.backward && query_is_all(&job->query) && job->range.text.size == 0)
 		return true;
 	request_answer_invalid(job->request, "raw",

@@ -137,9 +137,23 @@ static void read_job_free(struct read_job *job)
 	job->request->ended = NULL;
 	job->request->handler = NULL;
 	request_release(job->request);
+	store_cancel_count(job->queue->node->store, &job->tally);
 	query_close(&job->query);
 	page_pool_give(job->queue->node->page_pool, &job->result);
 	memory_free(job);
+}
+
+/* Returns true, after responding, if the job may have seen a store that catch-up had left incomplete. */
+static bool reject_incomplete(struct read_job *job)
+{
+	uint64_t complete_from = store_complete_from(job->queue->node->store);
+
+	if (job->is_raw || complete_from <= job->head_before)
+		return false;
+	request_answer_not_ready(job->request, complete_from,
+				 "this node is catching up and has no consistent state yet; use "
+				 "another node, or try again later");
+	return true;
 }
 
 static void read_job_answer(struct read_job *job)
@@ -148,6 +162,8 @@ static void read_job_answer(struct read_job *job)
 
 	if (job->status ==
 	    READ_JOB_AGAIN) /* it was given up half way, and its request has been answered */
+		return;
+	if (reject_incomplete(job))
 		return;
 	if (job->status == 0 && job->record_at > 0 &&
 	    !access_may_read_record(job->request, job->result.data + job->record_at))
@@ -419,6 +435,7 @@ static bool answer_at_once(struct read_job *job)
 
 static void read_job_enqueue(struct read_job *job)
 {
+	job->head_before = store_head(job->queue->node->store);
 	if (answer_at_once(job))
 		return;
 	struct session_reads *reads = session_reads_of(job->queue, job->request->session);

@@ -28,6 +28,7 @@ struct history_page {
 	struct live_stream *live_stream;   /* one of these is held; neither: all records */
 	struct live_query *live_query;
 	struct read_range range;
+	uint64_t head_before; /* the store's head when the page was requested */
 	bool with_system, life;
 	struct page page;
 	struct stream_status stream;

@@ -18,6 +18,7 @@ struct feed_page {
 	struct node_post post;
 	struct notifier *notifier;
 	struct read_range range;
+	uint64_t head_before; /* the store's head when the page was requested */
 	struct page page;
 	int status;
 	struct error error;
@@ -63,7 +64,7 @@ static void page_arrived(struct node_post *post)
 	/* The page can reach beyond what on_applied has reported. */
 	access_applied(notifier->node->access);
 	notifier->page = NULL;
-	if (rc == 0) {
+	if (rc == 0 && store_complete_from(notifier->node->store) <= page->head_before) {
 		feed_begin(notifier);
 		rc = feed_records(notifier, buffer_span(&page->page.records));
 		if (rc == 0)
@@ -94,6 +95,7 @@ static void page_start(struct notifier *notifier)
 
 	ASSERT(notifier->page == NULL);
 	page->notifier = notifier;
+	page->head_before = store_head(notifier->node->store);
 	page->work.run = page_run;
 	page->post.run = page_arrived;
 	page->range = (struct read_range){
@@ -121,6 +123,8 @@ static void pump(struct notifier *notifier)
 			notifier->seen = notifier->target;
 			return;
 		}
+		if (!store_is_complete(notifier->node->store))
+			return;
 		uint64_t last = piece_end(notifier);
 
 		feed_begin(notifier);
@@ -162,6 +166,8 @@ void notifier_applied(struct notifier *notifier, uint64_t first, uint64_t last)
 	if (last > notifier->target)
 		notifier->target = last;
 	pump(notifier);
+	if (notifier->paused)
+		subscriptions_resume(notifier);
 }
 
 void notifier_see_applied(struct notifier *notifier)

@@ -36,7 +36,7 @@ static void leave_live(struct subscription *subscription)
 
 	ASSERT(notifier->live_count > 0);
 	if (--notifier->live_count == 0)
-		notifier->node->awaited_by.subscriptions = false;
+		notifier->node->awaited_by.subscriptions = notifier->paused;
 	subscription->cut_off = false;
 	progress_leave(subscription);
 	if (subscribers != NULL) {
@@ -365,7 +365,8 @@ static void cross(struct subscription *subscription)
 	if (notifier->live_count == 0)
 		notifier_see_applied(notifier);
 	/* The live subscriptions wait for a page. Nobody has caught up before they have. */
-	if (notifier->target > notifier->seen && notifier->target > subscription->position) {
+	if ((notifier->target > notifier->seen && notifier->target > subscription->position) ||
+	    !store_is_complete(notifier->node->store)) {
 		move(subscription, SUBSCRIPTION_QUEUED);
 		return;
 	}
@@ -537,6 +538,8 @@ static void page_arrived(struct node_post *post)
 		subscription->page = NULL;
 		if (page->request != NULL)
 			take_place(subscription, page);
+		else if (store_complete_from(notifier->node->store) > page->head_before)
+			move(subscription, SUBSCRIPTION_QUEUED);
 		else
 			take_page(subscription, page);
 	}
@@ -567,6 +570,7 @@ static void page_start(struct subscription *subscription, struct request *reques
 	page->notifier = notifier;
 	page->subscription = subscription;
 	page->request = request;
+	page->head_before = store_head(notifier->node->store);
 	if (subscription->live_stream != NULL)
 		page->live_stream = live_stream_hold(notifier, subscription->live_stream->name);
 	else if (subscription->live_query != NULL)
@@ -594,6 +598,10 @@ static void queue_run(struct notifier *notifier)
 	while (notifier->pages < LIMIT_SUBSCRIPTION_PAGES && notifier->queue.first != NULL) {
 		struct subscription *subscription = notifier->queue.first;
 
+		if (!store_is_complete(notifier->node->store)) {
+			notifier->paused = notifier->node->awaited_by.subscriptions = true;
+			return;
+		}
 		if (is_over_share(subscription)) {
 			move(subscription, SUBSCRIPTION_DRAINING);
 			continue;
@@ -601,6 +609,13 @@ static void queue_run(struct notifier *notifier)
 		move(subscription, SUBSCRIPTION_READING);
 		page_start(subscription, NULL);
 	}
+}
+
+void subscriptions_resume(struct notifier *notifier)
+{
+	notifier->paused = false;
+	notifier->node->awaited_by.subscriptions = notifier->live_count > 0;
+	queue_run(notifier);
 }
 
 static void drained(struct session_drain *drain)

@@ -121,6 +121,7 @@ struct notifier {
 	struct buffer message;
 	uint64_t events, bytes, fell_behind;
 	bool cut_off; /* this node hears no leader */
+	bool paused;  /* the queue waits until catch-up has made the store complete */
 };
 
 /* ---- subscribers.c: where subscriptions are found ---- */
@@ -194,6 +195,8 @@ typedef void subscription_beyond(struct request *request, bool sure, bool of_str
 /* From NEW, for a stream: finds its end, answers the request, which is held meanwhile, and goes on from there. */
 void subscription_locate(struct subscription *subscription, struct request *request,
 			 subscription_beyond *beyond);
+/* Continues with the queue after a pause, if the store is complete by now. */
+void subscriptions_resume(struct notifier *notifier);
 void subscription_credit(struct subscription *subscription, uint64_t count);
 /* LIVE: sends what the feed has for it. */
 void subscription_feed(struct subscription *subscription);

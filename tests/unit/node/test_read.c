@@ -245,6 +245,29 @@ static void reads_wait_for_their_position_in_any_order(void **state)
 		      (const uint64_t[]){1, 2, 3, 4, 5, 6, 7, 8, 9}, 9);
 }
 
+static void no_read_is_served_from_a_store_that_catch_up_left_incomplete(void **state)
+{
+	struct answer answer;
+	uint64_t msgid;
+
+	(void)state;
+	harness_append(&harness, "a", 1);
+	client_send(&client, "read_all", at_least(2, 60000));
+	store_ingest_horizon(harness.node.store, 3);
+	client_send(&client, "read_all", at_least(1, 60000));
+	harness_append(&harness, "a", 1);
+	assert_error(call("read_stream", params_format(&params, "{ss", 1, "stream", "a")),
+		     "NOT_READY");
+	answer = call("read_all", params_format(&params, "{sb", 1, "raw", true));
+	assert_int_equal(map_u64(answer.result, "head"), 2);
+	harness_append(&harness, "a", 1);
+	harness_settle(&harness);
+	for (int i = 0; i < 2; i++) {
+		assert_true(take_answer(&answer, &msgid));
+		assert_int_equal(map_u64(answer.result, "head"), 3);
+	}
+}
+
 static void wait_for_answer(struct answer *answer)
 {
 	uint64_t msgid;
@@ -670,6 +693,7 @@ int main(void)
 		TEST(what_is_wrong_is_named),
 		TEST(info_of_a_stream),
 		TEST(reads_wait_for_their_position_in_any_order),
+		TEST(no_read_is_served_from_a_store_that_catch_up_left_incomplete),
 		TEST(a_position_that_does_not_come_is_not_ready),
 		TEST(one_barrier_serves_all_that_came_before_it_was_asked_for),
 		TEST(a_lost_barrier_is_asked_for_again),

@@ -39,6 +39,29 @@ static void a_stream_that_does_not_exist_yet(void **state)
 	assert_int_equal(follower->events, 3);
 }
 
+static void subscriptions_pause_while_catch_up_leaves_the_store_incomplete(void **state)
+{
+	(void)state;
+	struct follower *live = follow(&subscribers[0], -1, false, 0, 500, UINT64_MAX);
+
+	settle();
+	store_ingest_horizon(harness.node.store, 5);
+	append(0, 4, 10);
+	tell();
+	struct follower *late = follow(&subscribers[1], 0, false, 0, 500, UINT64_MAX);
+
+	settle();
+	assert_int_equal(live->events + late->events + late->caught_up_times, 0);
+	assert_true(harness.node.awaited_by.subscriptions);
+	append(0, 1, 10);
+	tell();
+	settle();
+	assert_int_equal(live->events, 5);
+	assert_int_equal(late->events, 5);
+	assert_complete(live);
+	assert_complete(late);
+}
+
 static void after_the_end_only_new_ones(void **state)
 {
 	(void)state;
@@ -485,6 +508,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(history_then_caught_up_then_live),
 		TEST(a_stream_that_does_not_exist_yet),
+		TEST(subscriptions_pause_while_catch_up_leaves_the_store_incomplete),
 		TEST(after_the_end_only_new_ones),
 		TEST(a_window_bounds_history_and_live),
 		TEST(a_window_of_nothing_learns_that_there_is_nothing),

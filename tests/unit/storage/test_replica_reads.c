@@ -290,11 +290,16 @@ static struct transfer send_page(struct replicas *replicas, uint32_t limit)
 static void a_store_is_incomplete_until_it_reaches_the_horizon(void **state)
 {
 	struct replicas replicas;
+	struct error error;
 
 	(void)state;
 	open_truncated(&replicas);
 	assert_true(store_is_complete(replicas_renew_receiver(&replicas)));
 	send_page(&replicas, 2);
+	assert_false(store_is_complete(replicas.stores[RECEIVER]));
+	assert_ok(store_flush(replicas.stores[RECEIVER], &error));
+	store_close(replicas.stores[RECEIVER]);
+	replicas.stores[RECEIVER] = feed_store(&replicas.places[RECEIVER]);
 	assert_false(store_is_complete(replicas.stores[RECEIVER]));
 	send_page(&replicas, 100);
 	assert_true(store_is_complete(replicas.stores[RECEIVER]));
