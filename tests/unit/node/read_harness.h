@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/msgpack.h"
+#include "node/access/access.h"
 #include "node/catch_up/catch_up.h"
 #include "node/core/core.h"
 #include "node/core/page_pool.h"
@@ -147,6 +148,50 @@ static inline void harness_answer_barriers(struct harness *harness, uint64_t pos
 	harness->barrier_count = 0;
 	for (uint32_t i = 0; i < count; i++)
 		barriers[i].ready(barriers[i].arg, position);
+}
+
+/* ---- access control: every session may read everything ---- */
+
+void access_applied(struct access *access)
+{
+	assert_null(access);
+}
+
+uint64_t access_position(struct access *access)
+{
+	assert_null(access);
+	return 0;
+}
+
+bool access_narrow(struct request *request, struct query *query, bool *narrowed)
+{
+	(void)request;
+	(void)query;
+	*narrowed = false;
+	return true;
+}
+
+bool access_may_read_record(const struct request *request, const uint8_t *record)
+{
+	(void)request;
+	(void)record;
+	return true;
+}
+
+const char *access_follow_problem(const struct session *session, struct span stream,
+				  const struct query *query, bool with_system)
+{
+	(void)session;
+	(void)stream;
+	(void)query;
+	(void)with_system;
+	return NULL;
+}
+
+bool access_has_changed(const struct session *session)
+{
+	(void)session;
+	return false;
 }
 
 /* ---- what dispatch does ---- */
