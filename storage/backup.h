@@ -40,11 +40,21 @@ int backup_write(struct store *store, const struct backup_options *options,
 /* What a backup says that it holds. */
 void backup_manifest(const struct backup_header *header, struct manifest *manifest);
 
-struct backup_erased; /* what a newer backup says that was erased, or a list (erased_list.h) */
+struct backup_erased; /* the erasures that came after a backup */
 
-/* -EINVAL: that file is of another cluster than `older`, or not newer. Free it in any case. */
-int backup_erased_read(const char *path, const struct backup_header *older,
-		       struct backup_erased **erased, struct error *error);
+struct backup_erased_summary {
+	uint32_t missed; /* erasures that the backup does not have */
+	bool is_older;   /* the list was written before the backup */
+	bool lacks_count; /* the list is in the first format, in which truncation cannot be detected */
+};
+
+/*
+ * Load the erasures for the backup file `backup`, which has this header, from `path`: a list (erased_list.h) or a newer backup.
+ * Returns -EINVAL if `path` is from another history or is an older backup. Free *result in any case.
+ */
+int backup_erased_read(const char *path, const char *backup, const struct backup_header *header,
+		       struct backup_erased **result, struct error *error);
+const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased);
 void backup_erased_free(struct backup_erased *erased); /* NULL: nothing */
 
 /*

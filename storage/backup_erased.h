@@ -10,7 +10,7 @@ struct backup_erased;
 void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t *hash,
 		      struct buffer *into);
 /* When the store has all that the manifest speaks of: add the records of the erasures. The manifest has them then, too. */
-int backup_add_erasures(struct store *store, const struct backup_erased *erased,
+int backup_add_erasures(struct store *store, struct backup_erased *erased,
 			struct manifest *manifest, struct error *error);
 
 #endif

@@ -4,15 +4,18 @@
 #include "base/json/write.h"
 #include "base/msgpack.h"
 #include "base/uuid.h"
+#include "storage/format/anchor.h"
+#include "storage/format/erasure_scope.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 struct line {
 	struct span cluster_id, erasure, position, created, fields, snapshots, positions,
-		replacement;
+		replacement, count, scope, anchors;
 };
 
 bool erased_list_is_one(const char *path)
@@ -81,6 +84,28 @@ static bool read_cluster_id(struct span json, uint8_t id[CLUSTER_ID_BYTES])
 	return uuid_parse(digits, id);
 }
 
+/* Append the bytes of a hexadecimal string. An absent value is valid, and appends nothing. */
+static bool read_hex(struct span json, struct buffer *into)
+{
+	static const char digits[16] = {'0', '1', '2', '3', '4', '5', '6', '7',
+					'8', '9', 'a', 'b', 'c', 'd', 'e', 'f'};
+	struct span text = inner(json);
+
+	if (json.size > 0 && (json.data[0] != '"' || text.size % 2 != 0))
+		return false;
+	for (size_t i = 0; i < text.size; i += 2) {
+		const char *high = memchr(digits, text.data[i], sizeof digits);
+		const char *low = memchr(digits, text.data[i + 1], sizeof digits);
+
+		if (high == NULL || low == NULL)
+			return false;
+		const uint8_t byte = (uint8_t)((high - digits) * 16 + (low - digits));
+
+		buffer_append(into, &byte, 1);
+	}
+	return true;
+}
+
 static bool read_fields(struct span array, unsigned *fields)
 {
 	struct span name;
@@ -104,6 +129,8 @@ static bool read_positions(struct span array, struct erasure_record *erasure, st
 	uint64_t position, last = 0;
 	struct span number;
 
+	if (array.size == 0 || array.data[0] != '[')
+		return false;
 	while (next_element(&array, &number)) {
 		if (!read_number(number, &position) || position <= last ||
 		    ++erasure->count > ERASURE_POSITIONS_MAX)
@@ -112,7 +139,7 @@ static bool read_positions(struct span array, struct erasure_record *erasure, st
 		last = position;
 	}
 	erasure->packed = buffer_span(packed);
-	return erasure->count > 0;
+	return true;
 }
 
 /* ---- lines ---- */
@@ -126,7 +153,9 @@ static bool read_members(struct span json, struct line *line)
 		{"cluster_id", &line->cluster_id}, {"erasure", &line->erasure},
 		{"position", &line->position},     {"created", &line->created},
 		{"fields", &line->fields},         {"snapshots", &line->snapshots},
-		{"positions", &line->positions},   {"replacement_base64", &line->replacement}};
+		{"positions", &line->positions},   {"replacement_base64", &line->replacement},
+		{"erasures", &line->count},        {"scope", &line->scope},
+		{"anchors", &line->anchors}};
 	struct scan_object object = {.at = json.data, .end = json.data + json.size};
 	struct scan_problem problem;
 	struct span key, value;
@@ -139,58 +168,92 @@ static bool read_members(struct span json, struct line *line)
 	return rc == 0;
 }
 
-static bool take_erasure(const struct erased_list *list, const struct line *line)
+static bool take_header(struct erased_list *list, const struct line *line)
+{
+	list->has_count = line->count.size > 0;
+	return read_cluster_id(line->cluster_id, list->cluster_id) &&
+	       read_number(line->position, &list->position) &&
+	       (!list->has_count || read_number(line->count, &list->count));
+}
+
+/* *number: that of the erasure. */
+static bool take_erasure(const struct erased_list *list, const struct line *line, uint64_t *number)
 {
 	struct erasure_record erasure = {0};
+	struct erasure_scope parsed;
 	struct record record = {0};
-	struct buffer packed, replacement;
+	struct buffer packed = {0}, replacement = {0}, scope = {0};
 	struct span text = inner(line->replacement);
 	uint64_t snapshots = 0, created = 0;
+	bool valid = read_number(line->erasure, number) &&
+		     read_number(line->position, &record.position) &&
+		     read_number(line->created, &created) &&
+		     read_number(line->snapshots, &snapshots) &&
+		     read_fields(line->fields, &erasure.fields) &&
+		     read_positions(line->positions, &erasure, &packed) &&
+		     (text.size == 0 ||
+		      base64_decode((const char *)text.data, text.size, &replacement)) &&
+		     replacement.size <= ERASURE_DATA_BYTES_MAX && read_hex(line->scope, &scope) &&
+		     scope.size <= LIMIT_EVENT_BYTES / 2 &&
+		     (scope.size > 0 ? erasure_scope_parse(buffer_span(&scope), &parsed)
+				     : erasure.count > 0);
 
-	buffer_init(&packed);
-	buffer_init(&replacement);
-	bool right =
-		read_number(line->erasure, &record.version) &&
-		read_number(line->position, &record.position) &&
-		read_number(line->created, &created) && read_number(line->snapshots, &snapshots) &&
-		read_fields(line->fields, &erasure.fields) &&
-		read_positions(line->positions, &erasure, &packed) &&
-		(text.size == 0 || base64_decode((const char *)text.data, text.size, &replacement));
-
+	record.version = *number;
 	record.created = (int64_t)created;
 	erasure.replacement = buffer_span(&replacement);
 	erasure.snapshot_count = (uint32_t)snapshots;
-	if (right)
+	erasure.scope = buffer_span(&scope);
+	if (valid)
 		list->take(list->arg, &record, &erasure);
 	buffer_close(&packed);
 	buffer_close(&replacement);
-	return right;
+	buffer_close(&scope);
+	return valid;
+}
+
+/* Line 0 is the header, and line N must be erasure N. */
+static int take_line(struct erased_list *list, const char *path, uint64_t index, struct span text,
+		     struct error *error)
+{
+	struct line line = {0};
+	uint64_t number = 0;
+
+	if (!read_members(text, &line) || !read_hex(line.anchors, list->anchors) ||
+	    list->anchors->size % ANCHOR_BYTES != 0 ||
+	    !(index == 0 ? take_header(list, &line) : take_erasure(list, &line, &number)))
+		return error_set(error, -EBADMSG,
+				 "line %" PRIu64 " of %s is malformed or truncated: write the list "
+				 "again with `annal erasures --export`",
+				 index + 1, path);
+	if (number != index)
+		return error_set(error, -EBADMSG,
+				 "line %" PRIu64 " of %s has erasure %" PRIu64
+				 " instead of %" PRIu64
+				 ": write the list again with `annal erasures --export`",
+				 index + 1, path, number, index);
+	return 0;
 }
 
 static int read_lines(FILE *file, const char *path, struct erased_list *list, struct error *error)
 {
 	char *text = NULL;
-	size_t capacity = 0, number = 0;
-	bool right = true;
+	size_t capacity = 0;
+	uint64_t lines = 0;
 	ssize_t size;
+	int rc = 0;
 
-	while (right && (size = getline(&text, &capacity, file)) > 0) {
-		struct line line = {0};
-
-		number++;
-		right = read_members(span_of(text, (size_t)size), &line);
-		if (right && number == 1)
-			right = read_cluster_id(line.cluster_id, list->cluster_id) &&
-				read_number(line.position, &list->position);
-		else if (right)
-			right = take_erasure(list, &line);
-	}
+	while (rc == 0 && (size = getline(&text, &capacity, file)) > 0)
+		rc = take_line(list, path, lines++, span_of(text, (size_t)size), error);
 	free(text);
-	return right && number > 0
-		       ? 0
-		       : error_set(error, -EBADMSG,
-				   "line %zu of %s is none that `annal erasures --export` writes",
-				   number, path);
+	if (rc == 0 && (ferror(file) || lines == 0))
+		return error_set(error, -EIO, "%s cannot be read to its end", path);
+	if (rc == 0 && list->has_count && lines - 1 != list->count)
+		return error_set(error, -EBADMSG,
+				 "%s has %" PRIu64
+				 " erasures, but its first line announces %" PRIu64
+				 ": write the list again with `annal erasures --export`",
+				 path, lines - 1, list->count);
+	return rc;
 }
 
 int erased_list_read(const char *path, struct erased_list *list, struct error *error)

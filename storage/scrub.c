@@ -74,6 +74,8 @@ static int renew(struct store *store, uint64_t room, struct error *error)
 	struct kv *kv = store->contents.kv;
 	int rc = 0;
 
+	if (!store->trim_pass.tags_swept)
+		return store_sweep_tags(store, error);
 	if (kv->renewal == NULL) {
 		store->scrubbing = atomic_load(&store->scrub_wanted);
 		store->scrub_begun_ms = clock_monotonic_ms();

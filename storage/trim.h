@@ -64,13 +64,20 @@ struct trim_pass {
 	const atomic_uint_fast32_t *waits; /* no rest while it is not 0 */
 	uint64_t next;                     /* position to go on from */
 	bool ended;
-	uint64_t erasure;        /* the last erasure that this pass completes; 0: none */
-	uint64_t erasure_record; /* position of its record */
-	int64_t begun_ms;        /* or when it last removed something; 0: none is under way */
+	uint64_t erasure;           /* the last erasure that this pass completes; 0: none */
+	uint64_t erasure_record;    /* position of its record */
+	struct tables_key next_tag; /* where the sweep for dead tags continues */
+	bool tags_swept;            /* since the store was opened */
+	int64_t begun_ms;           /* or when it last removed something; 0: none is under way */
 	uint64_t removed; /* hidden records, by all passes: they went, or lost what they said */
 	int64_t due; /* nothing of what is left can be removed before the store is behind this time */
 	int64_t oldest; /* when the first record was created that stays with what it says; 0: there is none */
 };
+
+struct store;
+
+/* Run one step of the sweep for dead tags (trim_tags.c). The caller holds the store's flush lock. */
+int store_sweep_tags(struct store *store, struct error *error);
 
 /* True: enough superseded records have gathered for the streams that a trim must look at. */
 bool trim_is_due(const struct tables_state *state);

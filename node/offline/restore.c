@@ -58,6 +58,27 @@ static void print_header(const struct restore *restore)
 	fflush(stdout);
 }
 
+static void print_erasures(const struct restore *restore)
+{
+	const struct backup_erased_summary *summary = backup_erased_summary(restore->erased);
+
+	printf("%s: erasures made after the backup: %" PRIu32 "\n", restore->newer,
+	       summary->missed);
+	fflush(stdout);
+	if (summary->is_older)
+		fprintf(stderr,
+			"annald: warning: %s is older than the backup. If anything was erased "
+			"after "
+			"the backup, restore again with a newer list\n",
+			restore->newer);
+	if (summary->lacks_count)
+		fprintf(stderr,
+			"annald: warning: %s was written by an earlier version and does not state "
+			"its "
+			"length, so missing lines at its end cannot be detected\n",
+			restore->newer);
+}
+
 static void print_progress(void *arg, const struct backup_progress *progress)
 {
 	struct restore *restore = arg;
@@ -216,14 +237,16 @@ static int run(struct restore *restore)
 	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	status = check_header(restore, &error);
 	if (status == 0 && restore->newer != NULL)
-		status = backup_erased_read(restore->newer, &restore->header, &restore->erased,
-					    &error);
+		status = backup_erased_read(restore->newer, restore->file, &restore->header,
+					    &restore->erased, &error);
 	if (status != 0) {
 		backup_erased_free(restore->erased);
 		backup_reader_close(restore->reader);
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	}
 	print_header(restore);
+	if (restore->erased != NULL)
+		print_erasures(restore);
 	status = make(restore, &error);
 	backup_erased_free(restore->erased);
 	backup_reader_close(restore->reader);

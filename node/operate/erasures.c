@@ -18,6 +18,7 @@
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
 #include "storage/format/erasure.h"
+#include "storage/format/erasure_scope.h"
 
 #include <errno.h>
 
@@ -145,17 +146,6 @@ static void on_answer(struct inquiry *inquiry, uint32_t member, uint32_t method,
 
 /* ---- the list, on a worker ---- */
 
-static void write_fields(struct buffer *into, unsigned fields)
-{
-	static const char *const names[] = {"data", "metadata", "tags"};
-
-	msgpack_write_string(into, "fields");
-	msgpack_write_array(into, (uint32_t)__builtin_popcount(fields));
-	for (unsigned i = 0; i < 3; i++)
-		if ((fields & 1u << i) != 0)
-			msgpack_write_string(into, names[i]);
-}
-
 static void write_stage(struct buffer *into, const char *name, const struct erased *erased,
 			bool reached)
 {
@@ -187,12 +177,15 @@ static void write_nodes(struct buffer *into, const struct erasure_inquiry *inqui
 	}
 }
 
-/* A backup that ends before this has nothing of what was erased: snapshots come behind the events that they stand for. */
+/* Returns the lowest position that the erasure may cover. Snapshots come after their events, so they do not lower it. */
 static uint64_t first_erased(const struct erasure_record *erasure)
 {
 	struct msgpack_reader positions = msgpack_reader_of(erasure->packed);
+	struct erasure_scope scope;
 	uint64_t first = 0;
 
+	if (erasure_scope_parse(erasure->scope, &scope) && scope.terms.size > 0)
+		return scope.from;
 	if (erasure->count > 0)
 		(void)msgpack_read_u64(&positions, &first);
 	return first;
@@ -238,7 +231,8 @@ static int write_erasure(struct read_job *job, const struct record *record)
 	write_i64(into, "created", record->created);
 	result_u64(into, "events", erasure.count);
 	result_u64(into, "snapshots", erasure.snapshot_count);
-	write_fields(into, erasure.fields);
+	msgpack_write_string(into, "fields");
+	erasure_write_fields(into, erasure.fields);
 	msgpack_write_string(into, "reason");
 	msgpack_write_str(into, erasure.reason);
 	if (inquiry->erasure > 0) {

@@ -131,6 +131,7 @@ enum common_argument {
 	  "consistency")                                                                           \
 	X("erasure_status", method_erasure_status, NEEDS_ERASE, METHOD_READS, "erasure", "before", \
 	  "limit", "consistency")                                                                  \
+	X("erasure_list", method_erasure_list, NEEDS_ERASE, METHOD_READS, "from", "consistency")   \
 	X("$erased", method_erased, NEEDS_NODE, METHOD_PRIVATE, NULL)                              \
 	X("user_put", method_user_put, NEEDS_USERS, METHOD_BEGINS | METHOD_AUDITED, "user",        \
 	  "password", "grants")                                                                    \

@@ -385,14 +385,14 @@ static void on_step(struct node_post *post)
 	}
 	const struct erasure_plan *plan = erase->plan;
 
-	if (erasure_plan_count(plan) == 0 && plan->missing_count > 0) {
+	if (erasure_plan_is_empty(plan) && plan->missing_count > 0) {
 		request_answer_not_found(request, "event",
 					 "none of these is an event that can be read");
 		end(erase);
 		return;
 	}
 	keep_answer(erase);
-	if (erase->dry_run || plan->erasure.position > 0 || erasure_plan_count(plan) == 0)
+	if (erase->dry_run || plan->erasure.position > 0 || erasure_plan_is_empty(plan))
 		answer_now(erase);
 	else
 		propose(erase);

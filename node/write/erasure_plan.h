@@ -1,10 +1,12 @@
 /*
- * What an erasure is to take: the events that a request means, found in steps on a worker.
- *
- * Events that were truncated or deleted are taken, too, until they are removed: their bytes are still there.
+ * Plans an erasure: finds the events that a request covers, in steps on a worker. The store must be current.
  *
  *   positions, ids, versions of a stream ─┐
- *   a query, up to a position ────────────┴─► positions in order; streams that have snapshots; what stays of the events
+ *   a query, up to a position ────────────┴─► sorted positions; streams with snapshots; the scope; the names that remain
+ *
+ * Truncated and deleted events are listed too, until they are garbage-collected. Collected events may still be in backups, so
+ * from LEVEL_SCOPES on the plan describes them in a scope (storage/format/erasure_scope.h). The scope has terms only if the
+ * request may cover such events, because a digest allows a guessed name to be confirmed.
  *
  * An erasure that is stored under the id of the request already is told again, as it was decided then.
  *
@@ -17,6 +19,7 @@
 #include "base/map.h"
 #include "base/msgpack.h"
 #include "storage/format/erasure.h"
+#include "storage/format/erasure_scope.h"
 #include "storage/format/query.h"
 #include "storage/store.h"
 
@@ -44,9 +47,14 @@ struct erasure_plan {
 		missing; /* msgpack: values of `wanted` that are no event, or one that is gone */
 	uint32_t missing_count;
 	struct map streams, types; /* of the events; streams with the first version that goes */
-	struct map snapshots;      /* those of the streams whose snapshots go, too */
+	struct map snapshots;      /* stream → first version whose snapshots are erased */
 	size_t snapshot_bytes;     /* of their names */
 	uint32_t snapshot_count;
+	struct erasure_scope scope;
+	bool has_scope;               /* the feature level allows one */
+	bool may_have_collected;      /* the cluster may have garbage-collected events */
+	struct buffer terms;          /* of the scope: those that match events */
+	struct buffer snapshot_terms; /* of the scope: SCOPE_SNAPSHOTS */
 	bool more;             /* one record does not hold all that match: go on from `from` */
 	struct buffer stored;  /* the record that the id has */
 	struct record erasure; /* parsed, or all zeros */
@@ -70,6 +78,11 @@ int erasure_plan_step(struct erasure_plan *plan, struct store *store, bool *agai
 static inline uint32_t erasure_plan_count(const struct erasure_plan *plan)
 {
 	return (uint32_t)(plan->positions.size / sizeof(uint64_t));
+}
+/* Returns true if the finished plan erases nothing, neither now nor in a restore. */
+static inline bool erasure_plan_is_empty(const struct erasure_plan *plan)
+{
+	return plan->positions.size == 0 && plan->terms.size == 0;
 }
 /* The data of the record that is to be written. */
 void erasure_plan_encode(const struct erasure_plan *plan, struct buffer *into);

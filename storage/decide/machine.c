@@ -176,7 +176,8 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 		struct erasure_record erasure;
 
 		if (machine->level < LEVEL_ENDS || machine->writes.size > 0 ||
-		    erasure_parse(&record, &erasure) != 0)
+		    erasure_parse(&record, &erasure) != 0 ||
+		    (erasure.scope.size > 0 && machine->level < LEVEL_SCOPES))
 			return error_set(error, -EBADMSG, "command: a malformed erasure");
 		machine->erases = true;
 	}

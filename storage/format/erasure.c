@@ -2,13 +2,16 @@
 
 #include "base/assert.h"
 #include "base/msgpack.h"
+#include "storage/format/erasure_scope.h"
 
 #include <errno.h>
 
 void erasure_encode(const struct erasure_record *erasure, struct buffer *into)
 {
-	ASSERT(erasure->count >= 1 && erasure->count <= ERASURE_POSITIONS_MAX);
-	msgpack_write_map(into, 5);
+	bool has_scope = erasure->scope.size > 0;
+
+	ASSERT((erasure->count >= 1 || has_scope) && erasure->count <= ERASURE_POSITIONS_MAX);
+	msgpack_write_map(into, has_scope ? 6 : 5);
 	msgpack_write_string(into, "positions");
 	msgpack_write_array(into, erasure->count);
 	for (uint32_t i = 0; i < erasure->count; i++)
@@ -22,6 +25,20 @@ void erasure_encode(const struct erasure_record *erasure, struct buffer *into)
 	msgpack_write_string(into, "snapshots");
 	msgpack_write_array(into, erasure->snapshot_count);
 	buffer_append_span(into, erasure->snapshots);
+	if (has_scope) {
+		msgpack_write_string(into, "scope");
+		msgpack_write_bin(into, erasure->scope);
+	}
+}
+
+void erasure_write_fields(struct buffer *into, unsigned fields)
+{
+	static const char *const names[] = {"data", "metadata", "tags"};
+
+	msgpack_write_array(into, (uint32_t)__builtin_popcount(fields));
+	for (unsigned i = 0; i < 3; i++)
+		if ((fields & 1u << i) != 0)
+			msgpack_write_string(into, names[i]);
 }
 
 static bool read_name(struct msgpack_reader *reader, const char *name)
@@ -78,6 +95,14 @@ static bool read_snapshots(struct msgpack_reader *reader, struct erasure_record 
 	return true;
 }
 
+static bool read_scope(struct msgpack_reader *reader, struct erasure_record *erasure)
+{
+	struct erasure_scope scope;
+
+	return read_name(reader, "scope") && msgpack_read_bin(reader, &erasure->scope) &&
+	       erasure_scope_parse(erasure->scope, &scope);
+}
+
 int erasure_parse(const struct record *record, struct erasure_record *erasure)
 {
 	struct msgpack_reader reader = msgpack_reader_of(record->data);
@@ -86,13 +111,13 @@ int erasure_parse(const struct record *record, struct erasure_record *erasure)
 
 	*erasure = (struct erasure_record){0};
 	if (!erasure_is_stream(record->stream) || !span_equal_string(record->type, ERASURE_TYPE) ||
-	    !msgpack_read_map(&reader, &pairs) || pairs != 5 || !read_name(&reader, "positions") ||
-	    !read_positions(&reader, erasure) || !read_name(&reader, "fields") ||
-	    !msgpack_read_u64(&reader, &fields) || fields == 0 || fields > ERASE_ALL ||
-	    !read_name(&reader, "replacement") ||
+	    !msgpack_read_map(&reader, &pairs) || pairs < 5 || pairs > 6 ||
+	    !read_name(&reader, "positions") || !read_positions(&reader, erasure) ||
+	    !read_name(&reader, "fields") || !msgpack_read_u64(&reader, &fields) || fields == 0 ||
+	    fields > ERASE_ALL || !read_name(&reader, "replacement") ||
 	    !msgpack_read_bin(&reader, &erasure->replacement) || !read_name(&reader, "reason") ||
 	    !msgpack_read_str(&reader, &erasure->reason) || !read_name(&reader, "snapshots") ||
-	    !read_snapshots(&reader, erasure))
+	    !read_snapshots(&reader, erasure) || (pairs == 6 && !read_scope(&reader, erasure)))
 		return -EBADMSG;
 	erasure->fields = (unsigned)fields;
 	return 0;

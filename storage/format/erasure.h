@@ -3,12 +3,16 @@
  * its version is the number of the erasure.
  *
  *   type   $erased
- *   data   a msgpack map of 5, in this order: {positions: [u64, …], increasing; fields: u64, of enum erasure_field;
- *          replacement: bin, the new data; reason: str; snapshots: [[str, u64], …]: of these streams the snapshots of that
- *          version or a later one go, too: they may hold the same}
+ *   data   a msgpack map, in this order:
+ *            positions     [u64, …], ascending: the events
+ *            fields        u64, a set of enum erasure_field
+ *            replacement   bin: the new data
+ *            reason        str
+ *            snapshots     [[stream, version], …]: snapshots of that version or later are erased too
+ *            scope         bin (erasure_scope.h); optional, and only from LEVEL_SCOPES on. With it, `positions` may be empty
  *
- * From that record on every node shows the events without the fields. Each node takes them out of its tables in its own
- * time (trim.h).
+ * From this record on, every node returns the listed events without the fields. Each node rewrites its database in the
+ * background (trim.h). The scope never changes what a running cluster returns: it covers records that were unreadable already.
  */
 #ifndef STORAGE_ERASURE_H
 #define STORAGE_ERASURE_H
@@ -32,6 +36,7 @@ struct erasure_record {
 	struct span replacement, reason;
 	uint32_t snapshot_count;
 	struct span snapshots; /* msgpack: so many pairs */
+	struct span scope;     /* encoded; empty: the record has none */
 };
 
 static inline bool erasure_is_stream(struct span stream)
@@ -43,6 +48,8 @@ static inline bool erasure_is_stream(struct span stream)
 void erasure_encode(const struct erasure_record *erasure, struct buffer *into);
 /* 0, or -EBADMSG: it is no such record. Spans point into the record. */
 int erasure_parse(const struct record *record, struct erasure_record *erasure);
+/* Append the names of a set of enum erasure_field as a msgpack array. */
+void erasure_write_fields(struct buffer *into, unsigned fields);
 /* Append a pair of `snapshots`, and read the next one. False: there is none, or it is malformed. */
 void erasure_add_snapshots(struct buffer *into, struct span stream, uint64_t version);
 bool erasure_next_snapshots(struct msgpack_reader *reader, struct span *stream, uint64_t *version);

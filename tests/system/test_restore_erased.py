@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 
@@ -47,7 +48,8 @@ class RestoreErasedTest(BackupCase):
         lines = self.list_erasures("list")
         self.assertEqual((len(lines), [line for line in lines if MARKER.decode() in line]), (4, []))
         for name, content in (
-            ("early", early),
+            ("short", lines[:-1]),
+            ("gap", [lines[0].replace('"erasures":3,', ""), lines[1], lines[3]]),
             ("prose", ["Neither a list nor a backup.\n" * 10]),
             ("other", [lines[0].replace('"cluster_id":"', '"cluster_id":"00')[:-2], *lines[1:]]),
             ("cut", [*lines[:-1], lines[-1][:-9]]),
@@ -61,6 +63,9 @@ class RestoreErasedTest(BackupCase):
             code, output = annald("restore", self.path("old"), *options)
             self.assertEqual((code, "erasures" in output), (1, True), (name, output))
             self.assertFalse(os.path.exists(self.path("x")))
+        options = ("--erasures", self.path("early"), "--data", self.path("x"), "--config", node.conf)
+        code, output = annald("restore", self.path("old"), *options)
+        self.assertEqual((code, "warning" in output), (0, True), output)
         node.stop()
         self.replace_data(node, self.path("old"), "--erasures", self.path("list"))
         self.assertEqual([name for name in files_with(node.data, MARKER) if name != "data.mdb"], [])
@@ -78,6 +83,34 @@ class RestoreErasedTest(BackupCase):
         node.stop()
         code, output = annald("verify", node.data)
         self.assertEqual(code, 0, output)
+
+    def test_the_list_of_a_restored_cluster_fits_only_the_common_history(self) -> None:
+        node = self.cluster[1]
+        self.cluster.wait_writable()
+        for name in ("earlier", "fork", "later"):
+            node.call("append", {"stream": "Customer-1", "events": [event(data=MARKER)]})
+            node.call("snapshot_put", {"stream": "Customer-1", "version": 1, "data": MARKER})
+            self.backup(node, name)
+        node.stop()
+        self.replace_data(node, self.path("fork"))
+        node.restart()
+        self.cluster.wait_writable()
+        head = node.call("append", {"stream": "Customer-1", "events": [event(data=MARKER), event()]})["position"]
+        node.call("erase", {"query": [{"streams": ["Customer-1"]}], "until": head})
+        self.list_erasures("list")
+        self.backup(node, "new")
+        other = self.other_cluster()
+        other[1].restart()
+        other.wait_writable()
+        other[1].call("append", {"stream": "Customer-1", "events": [event(data=MARKER)]})
+        self.backup(other[1], "foreign")
+        for erasures in ("list", "new"):
+            for backup, fits in (("earlier", True), ("fork", True), ("later", False), ("foreign", False)):
+                data = self.path(f"{backup}-{erasures}")
+                options = ("--erasures", self.path(erasures), "--data", data, "--config", node.conf)
+                code, output = annald("restore", self.path(backup), *options)
+                self.assertEqual((code, os.path.exists(data)), (0 if fits else 1, fits), (backup, output))
+                self.assertEqual(files_with(data, MARKER), [])
 
     def list_erasures(self, name: str) -> list[str]:
         command = [program("annal"), "--url", self.cluster.url(), "erasures", "--export"]
@@ -116,3 +149,19 @@ class RestoreErasedTest(BackupCase):
         self.assertEqual(restored.call("digest", {"position": 3})["hash"], digest)
         self.assertEqual(restored.call("count", {"query": [{"tags": ["email:anna"]}]})["count"], 0)
         self.assertEqual(restored.call("count", {"query": [{"tags": ["kept"]}]})["count"], 1)
+
+
+class ExportTest(BackupCase):
+    def test_the_list_can_be_exported_without_a_majority(self) -> None:
+        leader = self.cluster.leader()
+        with leader.connect() as connection:
+            last = connection.call("append", {"stream": "Customer-1", "events": [event() for _ in range(5000)]})
+            for size in (4096, 1) * 8:  # more than one page
+                connection.call("erase", {"positions": list(range(last["position"] - size + 1, last["position"] + 1))})
+        for node in self.cluster.followers():
+            node.kill()
+        command = [program("annal"), "--url", f"annal://{leader.address}", "erasures", "--export"]
+        done = subprocess.run(command, capture_output=True, text=True, check=True)
+        header, *lines = map(json.loads, done.stdout.splitlines())
+        self.assertEqual((header["erasures"], [line["erasure"] for line in lines]), (16, list(range(1, 17))))
+        self.assertEqual([len(line["positions"]) for line in lines], [4096, 1] * 8)

@@ -290,6 +290,18 @@ static bool is_sure(const struct sum *sum)
 	return tool_confirm("Erase them? Nothing brings them back.");
 }
 
+static void print_notes(const struct annal_erase *erase, const struct sum *sum)
+{
+	if (erase->until > sum->until)
+		tool_complain(
+			"erase: note: the log ends at position %llu, so the erasure ends there",
+			(unsigned long long)sum->until);
+	if (sum->events == 0 && sum->first_position > 0)
+		tool_complain(
+			"erase: note: no stored event matches; check the spelling. The erasure "
+			"still applies to deleted events in backups and in leftover files");
+}
+
 /* ---- the command ---- */
 
 static enum tool_exit choose(struct tool *tool, struct arguments *arguments)
@@ -330,11 +342,15 @@ static enum tool_exit run(struct tool *tool)
 	if (status != TOOL_DONE)
 		return status;
 	erase->dry_run = true;
-	if (erase_all(tool, *erase, &sum) != ANNAL_OK) {
+	enum annal_code code = erase_all(tool, *erase, &sum);
+
+	if (code == ANNAL_OK)
+		print_notes(erase, &sum);
+	if (code != ANNAL_OK) {
 		status = tool_failed(tool->client, "erase");
 	} else if (arguments->dry_run) {
 		print(tool, &sum, true);
-	} else if (sum.events == 0) {
+	} else if (sum.first_position == 0) {
 		tool_complain("erase: no event matches, so there is nothing to erase");
 		status = TOOL_REFUSED;
 	} else if (!arguments->yes && !is_sure(&sum)) {

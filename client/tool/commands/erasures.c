@@ -1,7 +1,7 @@
 /* `annal erasures`: what was erased, how far each node is with it, and which backups still have it. */
 #include "client/tool/commands/commands.h"
 
-#include "base/json/write.h"
+#include "client/tool/commands/erasures_export.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/time.h"
@@ -20,8 +20,8 @@ static const struct argp_option options[] = {
 	{"limit", 'l', "N", 0, "The last N (default 10, at most 100)", 0},
 	{"before", 'b', "NUMBER", 0, "Those before the erasure of this number", 0},
 	{"export", KEY_EXPORT, NULL, 0,
-	 "All of them, as a list for `annald restore --erasures`. It has positions, and nothing "
-	 "personal",
+	 "Write all erasures as a list for `annald restore --erasures`. It contains positions and "
+	 "hashes, but no names or tags",
 	 0},
 	{0},
 };
@@ -144,73 +144,6 @@ static json_t *status_json(const struct annal_erasure_status *status)
 		nodes_json(status), "older_backups", backups_json(status));
 }
 
-/* ---- the list for a restore: storage/erased_list.h ---- */
-
-static void print_line(json_t *object)
-{
-	json_dumpf(object, stdout, JSON_COMPACT);
-	putchar('\n');
-	json_decref(object);
-}
-
-static void export_one(const struct annal_erasure_status *status)
-{
-	const struct annal_bytes positions = status->positions, data = status->replacement;
-	struct buffer text;
-
-	buffer_init(&text);
-	base64_encode(&text, span_of(data.data, data.size));
-	print_line(json_pack(
-		"{s:o, s:o, s:I, s:o, s:o, s:o, s:o*}", "erasure",
-		tool_json_number(status->erasure), "position", tool_json_number(status->position),
-		"created", (json_int_t)status->created_ns, "fields", fields_json(status->fields),
-		"snapshots", tool_json_number(status->snapshots), "positions",
-		tool_json_from_msgpack(span_of(positions.data, positions.size)),
-		"replacement_base64",
-		data.size > 0 ? json_stringn((const char *)text.data, text.size) : NULL));
-	buffer_close(&text);
-}
-
-/* *last: the number of the last erasure; 0: there is none. */
-static enum annal_code begin_export(struct annal_client *client, uint64_t *last)
-{
-	struct annal_cluster_identity identity;
-	struct annal_erasures *erasures;
-	struct annal_pong pong;
-	enum annal_code code = annal_ping(client, &pong);
-
-	if (code != ANNAL_OK)
-		return code;
-	annal_client_observe(client, pong.head); /* the list has all erasures up to there */
-	code = annal_cluster_identity(client, &identity);
-	if (code != ANNAL_OK)
-		return code;
-	print_line(json_pack("{s:s%, s:o}", "cluster_id", identity.id.data, identity.id.size,
-			     "position", tool_json_number(pong.head)));
-	code = annal_erasure_status(client, 0, 0, 1, &erasures);
-	if (code != ANNAL_OK)
-		return code;
-	*last = erasures->count > 0 ? erasures->items[0].erasure : 0;
-	annal_erasures_free(erasures);
-	return ANNAL_OK;
-}
-
-static enum tool_exit run_export(struct tool *tool)
-{
-	struct annal_erasures *erasures;
-	uint64_t last = 0;
-	enum annal_code code = begin_export(tool->client, &last);
-
-	for (uint64_t number = 1; code == ANNAL_OK && number <= last; number++) {
-		code = annal_erasure_status(tool->client, number, 0, 0, &erasures);
-		if (code == ANNAL_OK) {
-			export_one(&erasures->items[0]);
-			annal_erasures_free(erasures);
-		}
-	}
-	return code == ANNAL_OK ? TOOL_DONE : tool_failed(tool->client, "erasures");
-}
-
 static enum tool_exit run(struct tool *tool)
 {
 	static const struct tool_column columns[] = {
@@ -224,7 +157,7 @@ static enum tool_exit run(struct tool *tool)
 	struct tool_rows rows;
 
 	if (arguments->exports)
-		return run_export(tool);
+		return erasures_export(tool);
 	if (annal_erasure_status(tool->client, arguments->erasure, arguments->before,
 				 arguments->limit, &erasures) != ANNAL_OK)
 		return tool_failed(tool->client, "erasures");

@@ -88,6 +88,7 @@ static const struct {
 	{"erase", "{stream: 'Order-1'}", "----++"},
 	{"erase", "{}", "----++"},
 	{"erasure_status", "{}", "----++"},
+	{"erasure_list", "{}", "----++"},
 	{"$erased", "{}", "-----+"},
 	{"$diverged", "{}", "-----+"},
 	{"user_put", "{}", "----++"},

@@ -103,12 +103,65 @@ static void a_tag_leaves_the_index_however_long_its_list_is(void **state)
 	feed_place_close(&place);
 }
 
+/* Copy the index row of the tag out of the database, or back into it. */
+static void copy_row(struct feed_place *place, struct buffer *row, bool back)
+{
+	const struct span tag = span_of_string("email:anna");
+	struct kv *kv = feed_kv(place);
+	struct kv_txn *txn;
+	struct error error;
+	struct span value;
+
+	assert_ok(kv_begin(kv, KV_WRITE, &txn, &error));
+	if (back) {
+		assert_ok(kv_put(txn, KV_TAG, tag, buffer_span(row), false, &error));
+	} else {
+		assert_ok(kv_get(txn, KV_TAG, tag, &value, &error));
+		buffer_append_span(row, value);
+	}
+	assert_ok(kv_commit(txn, &error));
+	kv_close(kv);
+}
+
+static void a_scrub_deletes_a_dead_tag_that_an_earlier_version_left(void **state)
+{
+	const uint64_t position = 1;
+	struct feed_place place;
+	struct buffer row = {0};
+	struct error error;
+
+	(void)state;
+	feed_place_init(&place, false);
+	struct store *store = feed_store(&place);
+
+	add_event(store, 1);
+	assert_ok(store_flush(store, &error));
+	store_close(store);
+	copy_row(&place, &row, false);
+	store = feed_store(&place);
+	erase(store, 2, &position, 1, ERASE_ALL);
+	assert_ok(store_flush(store, &error));
+	trim_all(store);
+	store_close(store);
+	copy_row(&place, &row, true);
+	store = feed_store(&place);
+	store_ask_scrub(store, 1);
+	for (bool again = true; again;)
+		assert_ok(store_scrub(store, 0, &again, &error));
+	store_close(store);
+	assert_false(table_has(&place, KV_TAG, "email:anna"));
+	check_whole(&place);
+	buffer_close(&row);
+	feed_place_close(&place);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(an_erasure_is_complete_only_after_unlisted_garbage_is_collected),
 		cmocka_unit_test(a_tag_that_is_erased_twice_leaves_the_index),
 		cmocka_unit_test(a_tag_leaves_the_index_however_long_its_list_is),
+		cmocka_unit_test(a_scrub_deletes_a_dead_tag_that_an_earlier_version_left),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,193 @@
+/*
+ * The list is read page by page with `erasure_list`. The first page is linearizable, so that the list has every acknowledged
+ * erasure. A list is needed most when the cluster has lost its majority, so the export then falls back to one node's own state,
+ * with a warning. Nodes that do not have `erasure_list` are asked for one erasure at a time.
+ */
+#include "client/tool/commands/erasures_export.h"
+
+#include "base/json/write.h"
+#include "client/c/decode.h"
+#include "client/tool/shared/output.h"
+
+#define BARRIER_TIMEOUT_MS 5000
+
+struct exporter {
+	struct annal_client *client;
+	json_t *cluster_id;
+	uint64_t head;
+	uint64_t count; /* of all erasures up to the head */
+	uint64_t next;  /* number of the next erasure to print */
+	bool is_malformed;
+};
+
+static void print_line(json_t *object)
+{
+	json_dumpf(object, stdout, JSON_COMPACT);
+	putchar('\n');
+	json_decref(object);
+}
+
+/* `anchors`: a msgpack value, or empty. */
+static void print_header(const struct exporter *exporter, struct span anchors)
+{
+	print_line(json_pack("{s:O, s:o, s:o, s:o*}", "cluster_id", exporter->cluster_id,
+			     "position", tool_json_number(exporter->head), "erasures",
+			     tool_json_number(exporter->count), "anchors",
+			     anchors.size > 0 ? tool_json_from_msgpack(anchors) : NULL));
+}
+
+/* Returns false if the map is not the next erasure. */
+static bool print_erasure(struct exporter *exporter, struct span map)
+{
+	static const char *const keys[] = {"erasure",   "position",  "created", "fields",
+					   "snapshots", "positions", "scope",   "anchors"};
+	struct annal_bytes replacement = {0};
+	uint64_t number = 0;
+	const struct decode_field fields[] = {{"erasure", DECODE_U64, &number},
+					      {"replacement", DECODE_BIN, &replacement}};
+	struct buffer text;
+
+	if (!DECODE_FIELDS(map, fields) || number != exporter->next)
+		return false;
+	json_t *all = tool_json_from_msgpack(map), *line = json_object();
+
+	for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++) {
+		json_t *value = json_object_get(all, keys[i]);
+
+		if (value != NULL && !(json_is_string(value) && json_string_length(value) == 0))
+			json_object_set(line, keys[i], value);
+	}
+	json_decref(all);
+	buffer_init(&text);
+	base64_encode(&text, span_of(replacement.data, replacement.size));
+	if (text.size > 0)
+		json_object_set_new(line, "replacement_base64",
+				    json_stringn((const char *)text.data, text.size));
+	buffer_close(&text);
+	print_line(line);
+	exporter->next++;
+	return true;
+}
+
+static void print_page(struct exporter *exporter, struct annal_bytes result)
+{
+	struct span array = {0}, map;
+	const struct decode_field fields[] = {{"erasures", DECODE_RAW, &array}};
+	bool valid = DECODE_FIELDS(span_of(result.data, result.size), fields) && array.size > 0;
+	struct msgpack_reader reader = msgpack_reader_of(array);
+	uint32_t count = 0;
+
+	valid = valid && msgpack_read_array(&reader, &count) &&
+		(count > 0 || exporter->next > exporter->count);
+	for (uint32_t i = 0; valid && i < count && exporter->next <= exporter->count; i++)
+		valid = msgpack_read_raw(&reader, &map) && print_erasure(exporter, map);
+	exporter->is_malformed = !valid;
+}
+
+/* Call a method with the next erasure's number under `key`. If `linearizable` is false, read at the head or later. */
+static enum annal_code fetch(const struct exporter *exporter, const char *method, const char *key,
+			     bool linearizable, struct annal_bytes *result)
+{
+	struct buffer params;
+
+	buffer_init(&params);
+	msgpack_write_map(&params, 1u + (linearizable ? 2 : exporter->head > 0));
+	msgpack_write_string(&params, key);
+	msgpack_write_u64(&params, exporter->next);
+	if (linearizable) {
+		msgpack_write_string(&params, "consistency");
+		msgpack_write_string(&params, "linearizable");
+		msgpack_write_string(&params, "timeout_ms");
+		msgpack_write_u64(&params, BARRIER_TIMEOUT_MS);
+	} else if (exporter->head > 0) {
+		msgpack_write_string(&params, "consistency");
+		msgpack_write_map(&params, 1);
+		msgpack_write_string(&params, "at_least");
+		msgpack_write_u64(&params, exporter->head);
+	}
+	enum annal_code code = annal_call(exporter->client, ANNAL_TARGET_READ, method,
+					  (struct annal_bytes){params.data, params.size}, result);
+
+	buffer_close(&params);
+	return code;
+}
+
+static enum annal_code print_first_page(struct exporter *exporter)
+{
+	struct span anchors = {0};
+	const struct decode_field fields[] = {{"head", DECODE_U64, &exporter->head},
+					      {"count", DECODE_U64, &exporter->count},
+					      {"anchors", DECODE_RAW, &anchors}};
+	struct annal_bytes result;
+	enum annal_code code = fetch(exporter, "erasure_list", "from", true, &result);
+
+	if (code == ANNAL_NO_LEADER || code == ANNAL_TIMEOUT || code == ANNAL_NOT_READY) {
+		tool_complain(
+			"erasures: warning: no leader confirmed that this node is current, so "
+			"the list may lack the latest erasures");
+		code = fetch(exporter, "erasure_list", "from", false, &result);
+	}
+	if (code != ANNAL_OK)
+		return code;
+	exporter->is_malformed = !DECODE_FIELDS(span_of(result.data, result.size), fields);
+	if (!exporter->is_malformed) {
+		print_header(exporter, anchors);
+		print_page(exporter, result);
+	}
+	return ANNAL_OK;
+}
+
+static enum annal_code print_header_of_older_node(struct exporter *exporter)
+{
+	struct annal_erasures *erasures;
+	struct annal_pong pong;
+	enum annal_code code = annal_ping(exporter->client, &pong);
+
+	if (code != ANNAL_OK)
+		return code;
+	exporter->head = pong.head;
+	annal_client_observe(exporter->client, pong.head);
+	code = annal_erasure_status(exporter->client, 0, 0, 1, &erasures);
+	if (code != ANNAL_OK)
+		return code;
+	exporter->count = erasures->count > 0 ? erasures->items[0].erasure : 0;
+	annal_erasures_free(erasures);
+	print_header(exporter, (struct span){0});
+	return ANNAL_OK;
+}
+
+static enum annal_code print_list(struct exporter *exporter)
+{
+	struct annal_bytes result;
+	enum annal_code code = print_first_page(exporter);
+	bool is_older_node = code == ANNAL_UNKNOWN_METHOD;
+
+	if (is_older_node)
+		code = print_header_of_older_node(exporter);
+	while (code == ANNAL_OK && !exporter->is_malformed && exporter->next <= exporter->count) {
+		code = is_older_node ? fetch(exporter, "erasure_status", "erasure", false, &result)
+				     : fetch(exporter, "erasure_list", "from", false, &result);
+		if (code == ANNAL_OK)
+			print_page(exporter, result);
+	}
+	return code;
+}
+
+enum tool_exit erasures_export(struct tool *tool)
+{
+	struct exporter exporter = {.client = tool->client, .next = 1};
+	struct annal_cluster_identity identity;
+
+	if (annal_cluster_identity(tool->client, &identity) != ANNAL_OK)
+		return tool_failed(tool->client, "erasures");
+	exporter.cluster_id = json_stringn((const char *)identity.id.data, identity.id.size);
+	enum annal_code code = print_list(&exporter);
+
+	json_decref(exporter.cluster_id);
+	if (code != ANNAL_OK)
+		return tool_failed(tool->client, "erasures");
+	if (!exporter.is_malformed)
+		return TOOL_DONE;
+	tool_complain("erasures: the node's response is malformed, so the list is incomplete");
+	return TOOL_REFUSED;
+}

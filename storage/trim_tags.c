@@ -1,0 +1,97 @@
+/*
+ * A sweep over the tag index that deletes tags which no event has any more. Garbage collection does so as it goes, but versions
+ * before LEVEL_SCOPES could leave such a tag behind, and a tag may be personal data. So a node sweeps before its first scrub.
+ */
+#include "storage/store_inside.h"
+#include "storage/trim_inside.h"
+
+#include <errno.h>
+
+#define ROWS_PER_STEP 16384u
+#define TAGS_PER_STEP 256u /* that may be dead; each can cost a page read and a page write */
+
+struct sweep_step {
+	struct store *store;
+	struct tables_key next; /* the key to continue at */
+	bool ended;
+};
+
+/* A dead list ends in a position that is logically deleted or has lost its tags. An empty open chunk tells nothing. */
+static int note_if_suspect(struct trim *trim, const struct kv_pair *pair)
+{
+	uint64_t positions[POSTING_COUNT_MAX];
+	struct tables_row row;
+	uint32_t count = 0;
+
+	if (tables_row_decode(pair->key, pair->value, &row) != 0 ||
+	    posting_unpack(row.chunk, positions, &count) != 0)
+		return tables_damage(trim->read->kv, trim->error, "a row of table tag");
+	if (count == 0 || is_hidden(trim->pass->hidden, positions[count - 1]) ||
+	    is_hidden(&trim->pass->erasures->untagged, positions[count - 1]))
+		(void)map_put(&trim->touched[TABLES_TAGS], pair->key, 0);
+	return 0;
+}
+
+static int find_suspects(struct trim *trim, struct sweep_step *step)
+{
+	struct span from = tables_key_span(&step->store->trim_pass.next_tag);
+	struct kv_cursor *cursor;
+	struct kv_pair pair;
+	int rc = kv_cursor_open(trim->read, KV_TAG, &cursor, trim->error);
+
+	if (rc != 0)
+		return rc;
+	rc = kv_cursor_seek(cursor, from.size > 0 ? KV_AT_LEAST : KV_FIRST, from, &pair,
+			    trim->error);
+	for (uint32_t rows = 0;
+	     rc == 0 && rows < ROWS_PER_STEP && trim->touched[TABLES_TAGS].count < TAGS_PER_STEP;
+	     rows++) {
+		rc = note_if_suspect(trim, &pair);
+		if (rc == 0)
+			rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, trim->error);
+	}
+	if (rc == 0 && pair.key.size > sizeof step->next.bytes)
+		rc = tables_damage(trim->read->kv, trim->error, "a key of table tag");
+	if (rc == 0) {
+		memcpy(step->next.bytes, pair.key.data, pair.key.size);
+		step->next.size = pair.key.size;
+	}
+	kv_cursor_close(cursor);
+	step->ended = rc == -ENOENT;
+	return step->ended ? 0 : rc;
+}
+
+static int sweep(struct kv_txn *txn, void *arg, struct error *error)
+{
+	struct sweep_step *step = arg;
+	struct store *store = step->store;
+	struct tables_state state = store->durable;
+	struct trim_pass pass = {.hidden = &store->contents.hidden,
+				 .erasures = &store->contents.erasures,
+				 .waits = &store->flush_waits};
+	struct trim trim = {.write = txn, .state = &state, .pass = &pass, .error = error};
+	int rc = kv_begin(store->contents.kv, KV_READ, &trim.read, error);
+
+	if (rc != 0)
+		return rc;
+	map_init(&trim.touched[TABLES_TAGS]);
+	rc = find_suspects(&trim, step);
+	if (rc == 0)
+		rc = trim_clean_lists(&trim);
+	kv_abort(trim.read);
+	map_close(&trim.touched[TABLES_TAGS]);
+	buffer_close(&trim.value);
+	return rc;
+}
+
+int store_sweep_tags(struct store *store, struct error *error)
+{
+	struct sweep_step step = {.store = store};
+	int rc = kv_write(store->contents.kv, sweep, &step, error);
+
+	if (rc == 0) {
+		store->trim_pass.next_tag = step.next;
+		store->trim_pass.tags_swept = step.ended;
+	}
+	return rc;
+}

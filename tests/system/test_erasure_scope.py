@@ -1,0 +1,139 @@
+"""An erasure also covers events that were garbage-collected before it: in snapshots, in backups and after a restore."""
+
+from __future__ import annotations
+
+import json
+import os
+import pathlib
+import struct
+import subprocess
+import time
+from typing import Any
+
+from annal_rpc import event
+from cluster import program
+from test_backup import BackupCase
+from test_restore_erased import files_with
+
+TAG = "email:anna@example.org"
+
+
+def secret(stream: str) -> bytes:
+    return f"<secret of {stream}>".encode()
+
+
+class ScopeTest(BackupCase):
+    nodes = 1
+
+    def call(self, method: str, **params: Any) -> Any:
+        return self.cluster[1].call(method, params)
+
+    def tool(self, *words: str) -> subprocess.CompletedProcess[str]:
+        command = [program("annal"), "--url", self.cluster.url(), *words]
+        return subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)
+
+    def fill(self, stream: str, **fields: Any) -> dict[str, Any]:
+        """Appends two events with a secret and a snapshot of them, then a harmless event."""
+        events = [event(data=secret(stream), **fields) for _ in range(2)]
+        last = self.call("append", stream=stream, events=events)["position"]
+        self.call("snapshot_put", stream=stream, version=2, data=secret(stream))
+        self.call("append", stream=stream, events=[event(data=b"harmless")])
+        return {"ids": [each["id"] for each in events], "positions": [last - 1, last]}
+
+    def collect_garbage(self) -> None:
+        """Restarts the node two hours later. It completes an erasure only after a full collection."""
+        clock = pathlib.Path(self.path("clock"))
+        clock.write_bytes(struct.pack("16q", 7200, *[0] * 15))
+        library = os.path.join(os.path.dirname(program("annald")), "model", "shifted_clock.so")
+        self.cluster[1].stop()
+        self.cluster.environment = {**os.environ, "LD_PRELOAD": library, "SHIFTED_CLOCK": str(clock)}
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        position = self.call("append", stream="Tick", events=[event()])["position"]
+        erasure = self.call("erase", positions=[position])["erasure"]
+        deadline = time.monotonic() + 60
+        while not self.call("erasure_status", erasure=erasure)["erasures"][0]["nodes"][0]["removed"]:
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.05)
+
+    def erase(self, **item: Any) -> Any:
+        return self.call("erase", query=[item], until=self.call("ping")["head"])
+
+    def export(self, name: str) -> str:
+        done = self.tool("erasures", "--export")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        pathlib.Path(self.path(name)).write_text(done.stdout, encoding="utf-8")
+        return done.stdout
+
+    def restore(self, backup: str, erasures: str, texts: list[bytes]) -> list[bytes]:
+        """Replaces the node's data. Returns the texts that its files contain."""
+        node = self.cluster[1]
+        node.stop()
+        self.replace_data(node, self.path(backup), "--erasures", self.path(erasures))
+        found = [text for text in texts if files_with(node.data, text)]
+        node.restart()
+        self.cluster.wait_writable()
+        return found
+
+    def test_a_restore_erases_what_the_leader_had_collected(self) -> None:
+        tagged = {"Tag-1": [TAG, "other"], "Both-1": ["a", "b"], "Half-1": ["a"], "Untagged-1": ["gone"]}
+        erased = ["Stream-1", "Tag-1", "Both-1", "Category-1", "Prefix-ab", "Type-1"]
+        erased += ["Ids-1", "Positions-1", "Versions-1"]
+        kept = ["Stream-2", "Half-1", "Prefix-b", "Untagged-1"]
+        named = {
+            stream: self.fill(stream, tags=tagged.get(stream, []), type="Private" if stream == "Type-1" else "T")
+            for stream in erased + kept
+        }
+        self.backup(self.cluster[1], "old")
+        self.call("erase", positions=named["Untagged-1"]["positions"], fields=["tags"], keep_snapshots=True)
+        for stream in named:
+            self.call("stream_tombstone", stream=stream)
+        self.collect_garbage()
+
+        self.assertEqual(self.erase(streams=["Never-1"])["erasure"], None)
+        by_tag = self.tool("erase", "--tag", TAG, "--yes", "--output", "json")
+        self.assertEqual((by_tag.returncode, json.loads(by_tag.stdout)["events"]), (0, 0), by_tag.stderr)
+        self.erase(streams=["Stream-1"])
+        self.erase(tags=["a", "b"])
+        self.erase(tags=["gone"])  # these events no longer had the tag
+        self.erase(categories=["Category"])
+        self.erase(stream_prefix="Prefix-a")
+        self.erase(types=["Private", "Unused"])
+        by_ids = self.call("erase", ids=named["Ids-1"]["ids"])
+        self.assertEqual((by_ids["events"], by_ids["missing"]), (0, named["Ids-1"]["ids"]))
+        self.call("erase", positions=named["Positions-1"]["positions"])
+        self.call("erase", stream="Versions-1", versions=[1, 2])
+
+        listed = self.export("list")
+        for name in (TAG, "Stream-1", "Private"):
+            self.assertNotIn(name, listed)
+            self.assertNotIn(name.encode().hex(), listed)
+        self.backup(self.cluster[1], "new")
+        texts = [TAG.encode(), *map(secret, named)]
+        for erasures in ("new", "list"):
+            self.assertEqual(self.restore("old", erasures, texts), [secret(stream) for stream in kept], erasures)
+        marked = self.call("read_stream", stream="Tag-1", marks=True)
+        self.assertEqual(marked["erased"], named["Tag-1"]["positions"])
+        self.assertEqual(marked["events"][2][6], b"harmless")
+        self.export("second")  # from the restored cluster, which has another id
+        self.assertEqual(self.restore("old", "second", texts), [secret(stream) for stream in kept])
+
+    def test_snapshots_of_collected_events_are_erased(self) -> None:
+        erased, kept = ["Stream-1", "Category-1", "Until-1", "Versions-1"], ["Last-1", "Later-1", "Kept-1"]
+        named = {stream: self.fill(stream) for stream in erased + kept}
+        for stream in named:
+            self.call("stream_truncate", stream=stream, before=3)
+        self.call("append", stream="Later-1", events=[event(tags=["later"])])
+        self.collect_garbage()
+        self.backup(self.cluster[1], "old")  # it has the snapshots, but not their events
+
+        self.assertEqual(self.erase(streams=["Stream-1"])["snapshots"], 1)
+        self.erase(categories=["Category"])
+        self.call("erase", query=[{"streams": ["Until-1"]}], until=named["Until-1"]["positions"][1])
+        self.call("erase", stream="Versions-1", versions=[2])
+        self.call("erase", stream="Last-1", versions=[3])
+        self.erase(tags=["later"])
+        self.call("erase", query=[{"streams": ["Kept-1"]}], until=self.call("ping")["head"], keep_snapshots=True)
+        self.assertEqual([stream for stream in named if self.call("load", stream=stream)["snapshot"]], kept)
+        self.export("list")
+        self.assertEqual(self.restore("old", "list", [*map(secret, named)]), [secret(stream) for stream in kept])
