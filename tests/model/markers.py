@@ -1,7 +1,8 @@
 """Markers are unique words in the data, metadata and tags of events and in snapshots. This module finds them in files.
 
 The search does not depend on a file's structure, so it also covers free pages, spare segments and partly overwritten
-data. It decompresses whatever looks like a compressed Raft entry or a zstd frame (docs/format.md).
+data. It decompresses whatever looks like a compressed Raft entry or a zstd frame
+(docs/internals/file-formats.md).
 """
 
 import contextlib

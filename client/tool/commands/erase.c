@@ -35,22 +35,23 @@ struct arguments {
 };
 
 static const struct argp_option options[] = {
-	{"position", KEY_POSITION, "N[,N...]", TOOL_OPTION_ADDS_UP, "The events at these positions",
-	 0},
-	{"id", KEY_ID, "ID[,ID...]", TOOL_OPTION_ADDS_UP, "The events with these ids", 0},
-	{"versions", KEY_VERSION, "N[,N...]", TOOL_OPTION_ADDS_UP, "Only these events of STREAM",
-	 0},
+	{"position", KEY_POSITION, "N[,N...]", TOOL_OPTION_ADDS_UP,
+	 "Erase the events at these positions", 0},
+	{"id", KEY_ID, "ID[,ID...]", TOOL_OPTION_ADDS_UP, "Erase the events with these IDs", 0},
+	{"versions", KEY_VERSION, "N[,N...]", TOOL_OPTION_ADDS_UP,
+	 "Erase only these versions of STREAM", 0},
 	{"version", KEY_VERSION, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
 	{"until", KEY_UNTIL, "POSITION", 0,
-	 "With a stream or query: no event behind it (default: the last one now)", 0},
+	 "With a stream or query: the last position to erase (default: the head)", 0},
 	{"fields", KEY_FIELDS, "NAME[,NAME...]", TOOL_OPTION_ADDS_UP,
-	 "What is erased of them: data, metadata, tags (default: all three)", 0},
+	 "The fields to erase: data, metadata, tags (default: all three)", 0},
 	{"replace", KEY_REPLACE, "DATA", 0,
-	 "New data, instead of none: text, @FILE, or - for standard input", 0},
-	{"reason", KEY_REASON, "TEXT", 0, "Kept with the erasure: name nobody in it", 0},
+	 "Replace the data instead of emptying it: text, @FILE, or - for stdin", 0},
+	{"reason", KEY_REASON, "TEXT", 0,
+	 "A reason, stored permanently; do not include personal data", 0},
 	{"keep-snapshots", KEY_KEEP, NULL, 0,
-	 "Of the streams; else they go, too, since they may hold the same", 0},
-	{"dry-run", KEY_DRY_RUN, NULL, 0, "Only say what would be erased", 0},
+	 "Keep the streams' snapshots, which are otherwise erased too", 0},
+	{"dry-run", KEY_DRY_RUN, NULL, 0, "Only show what would be erased", 0},
 	{"yes", KEY_YES, NULL, 0, "Do not ask", 0},
 	{0},
 };
@@ -372,12 +373,13 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_erase = {
 	.name = "erase",
 	.operands = "STREAM [--versions N,...]\n--type TYPE ...\n--position N,...\n--id ID,...",
-	.summary = "Erase data, metadata and tags of events, on all nodes, for good.",
-	.details = "The events stay in their places, with type, id and time. First it says what it "
-		   "would take, and asks.\n\n"
-		   "Examples:\n"
-		   "  annal erase Customer-7 --reason 'request 2026-118'\n"
-		   "  annal erase --tag email:anna@example.org --dry-run",
+	.summary = "Permanently erase the data, metadata and tags of events.",
+	.details =
+		"The events keep their position, stream, type, ID and timestamp. The command shows "
+		"what it would erase and asks for confirmation.\n\n"
+		"Examples:\n"
+		"  annal erase Customer-7 --reason 'request 2026-118'\n"
+		"  annal erase --tag email:anna@example.org --dry-run",
 	.options = options,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),

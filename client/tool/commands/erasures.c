@@ -17,8 +17,8 @@ struct arguments {
 enum { KEY_EXPORT = 256 };
 
 static const struct argp_option options[] = {
-	{"limit", 'l', "N", 0, "The last N (default 10, at most 100)", 0},
-	{"before", 'b', "NUMBER", 0, "Those before the erasure of this number", 0},
+	{"limit", 'l', "N", 0, "Show the last N erasures (default 10, at most 100)", 0},
+	{"before", 'b', "NUMBER", 0, "Show erasures before this number", 0},
 	{"export", KEY_EXPORT, NULL, 0,
 	 "Write all erasures as a list for `annald restore --erasures`. It contains positions and "
 	 "hashes, but no names or tags",
@@ -182,13 +182,14 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_erasures = {
 	.name = "erasures",
 	.operands = "[NUMBER]\n--export",
-	.summary = "Say what was erased, where, and which backups still have it.",
-	.details = "Hidden: nobody can read it there. Removed: it is out of the tables. Scrubbed:\n"
-		   "the files have nothing of it any more.\n\n"
-		   "Examples:\n"
-		   "  annal erasures\n"
-		   "  annal erasures 3\n"
-		   "  annal erasures --export > erasures.list",
+	.summary = "List erasures, their progress, and affected backups.",
+	.details =
+		"Each node reports three stages. Hidden: clients cannot read the data. Removed:\n"
+		"it is not in the database. Scrubbed: it is in none of the node's files.\n\n"
+		"Examples:\n"
+		"  annal erasures\n"
+		"  annal erasures 3\n"
+		"  annal erasures --export > erasures.list",
 	.options = options,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
