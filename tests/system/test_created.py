@@ -2,6 +2,7 @@
 
 import json
 import time
+import uuid
 from typing import Any
 
 from annal_rpc import RpcError, event
@@ -12,7 +13,7 @@ from test_claim import CLAIM_LEVEL
 from test_cluster_life import SMALL_LOG
 from test_level import wait_level
 
-HISTORY_LEVEL = 4
+HISTORY_LEVEL, SCOPES_LEVEL = 4, 10
 YEAR = 365 * 24 * 3600 * 10**9
 CREATED, METADATA = 2, 7
 
@@ -54,6 +55,16 @@ class CreatedTest(OwnCase):
         self.cluster.nodes[1].restart()
         again = self.connect().call("read_stream", {"stream": "Old-1"})["events"]
         self.assertEqual(again, stored)
+
+    def test_an_imported_event_is_not_stored_twice_after_it_was_truncated(self) -> None:
+        wait_level(self.cluster.leader(), SCOPES_LEVEL)
+        client = self.connect()
+        old = {"stream": "Price-1", "events": [{**event(), "id": uuid.uuid4().bytes}], "created": time.time_ns() - YEAR}
+        client.call("append", old)
+        kept = client.call("append", {"stream": "Price-1", "events": [event()]})
+        client.call("stream_truncate", {"stream": "Price-1", "before": 2})
+        self.assertTrue(client.call("append", old)["duplicate"])
+        self.assertEqual(client.call("stream_info", {"stream": "Price-1"})["created"], kept["created"])
 
 
 class HistoryTest(BackupCase):

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from annal_rpc import Connection, RpcError, event
-from case import SharedCase
+from case import OwnCase, SharedCase
 from cluster import Node, program
 from test_backup import BackupCase
 from test_tool import REFUSED, USAGE, ToolCase
@@ -124,7 +124,8 @@ class TableTest(SharedCase):
                 ("type_list", "types", f"{subject.name}!"),
                 ("category_list", "categories", subject.category),
             ):
-                self.assertEqual(connection.call(method, {"prefix": name})[key], [[name, len(subject.left)]])
+                expected = [[name, len(subject.left)]] if subject.left else []
+                self.assertEqual(connection.call(method, {"prefix": name})[key], expected)
 
     def test_expected_version(self) -> None:
         writer = self.connect()
@@ -400,6 +401,18 @@ class UndeleteTest(SharedCase):
         writer.call("stream_undelete", {"stream": subject.name})
         loaded = writer.call("load", {"stream": subject.name})
         self.assertEqual((loaded["snapshot"], versions(loaded)), (None, [8]))
+
+
+class UndeleteDeadlineTest(OwnCase):
+    nodes = 1
+    settings = ("undelete-seconds=1",)
+
+    def test_the_deadline_passes_while_nothing_is_written(self) -> None:
+        client = self.connect()
+        subject = Subject(client, "Idle-1", DELETED)
+        self.until(lambda: not client.call("stream_list", {"deleted": True})["streams"], "the stream is still listed")
+        self.assertNotIn("undelete_until", client.call("stream_info", {"stream": subject.name}))
+        self.assert_error("NOT_FOUND", client, "stream_undelete", {"stream": subject.name})
 
 
 class ToldTest(SharedCase):
