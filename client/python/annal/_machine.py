@@ -38,7 +38,7 @@ ABSENT_SECONDS = 0.2  # nobody has looked at what came for so long: that is no s
 NODES_MAX = 32
 
 WRITES = (
-    *("append", "checkpoint_put", "checkpoint_delete", "snapshot_put", "snapshot_delete"),
+    *("append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"),
     *("stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"),
 )
 REFUSED_EVERYWHERE = ("UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT")

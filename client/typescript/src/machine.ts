@@ -38,7 +38,7 @@ const ABSENT_MS = 200; // nobody has looked at what came for so long: that is no
 const NODES_MAX = 32;
 
 const WRITES = [
-  ...["append", "checkpoint_put", "checkpoint_delete", "snapshot_put", "snapshot_delete"],
+  ...["append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"],
   ...["stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"],
 ];
 const REFUSED_EVERYWHERE = ["UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT"];
