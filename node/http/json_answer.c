@@ -127,6 +127,13 @@ static void write_array(struct buffer *into, struct msgpack_reader *reader, bool
 	append(into, "]");
 }
 
+/* Returns whether a member is always base64. Other values of 16 bytes are IDs. */
+static bool is_opaque(struct span name)
+{
+	return span_equal_string(name, "piece") || span_equal_string(name, "scope") ||
+	       span_equal_string(name, "anchors");
+}
+
 /* The value of a member, by its name where that means more than the value's own type. */
 static void write_named(struct buffer *into, struct span name, struct msgpack_reader *reader)
 {
@@ -137,7 +144,7 @@ static void write_named(struct buffer *into, struct span name, struct msgpack_re
 		write_array(into, reader, true);
 	else if (is_array && span_equal_string(name, "event"))
 		json_answer_write_event(into, reader);
-	else if (span_equal_string(name, "piece") && msgpack_read_bin(reader, &bytes))
+	else if (is_opaque(name) && msgpack_read_bin(reader, &bytes))
 		write_base64(into, bytes);
 	else
 		json_answer_write(into, reader);

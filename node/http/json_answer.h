@@ -4,7 +4,7 @@
  *   an event   {"position", "version", "created", "id", "stream", "type", "data", "metadata", "tags"}
  *   an id      the text of a UUID
  *   data       as it is where it is JSON, else `data_base64`; nothing when it is empty. So is `metadata`
- *   piece      of a backup: base64
+ *   piece      of a backup: base64, as are `scope` and `anchors` of an erasure
  *
  * There is no end of a line in what is written. Pure; any thread.
  */

@@ -240,18 +240,26 @@ static void reply_text(struct http_exchange *exchange, unsigned status, enum ans
 	http_exchange_reply(exchange, status, HTTP_JSON, &body, more);
 }
 
-/* A browser asks first whether a page of http-origins may do what it wants to. */
-static void reply_preflight(struct http_exchange *exchange)
+/* Returns the Allow header of a route. */
+static const char *allow_of(const struct route *route)
 {
+	return route->method == HTTP_GET ? "Allow: GET, HEAD, OPTIONS\r\n"
+					 : "Allow: POST, OPTIONS\r\n";
+}
+
+/* Responds to OPTIONS, which a browser sends before a request from one of http-origins. `route` may be NULL. */
+static void reply_preflight(struct http_exchange *exchange, const struct route *route)
+{
+	char headers[256];
 	struct buffer none;
 
+	snprintf(headers, sizeof headers,
+		 "%sAccess-Control-Allow-Methods: GET, POST\r\n"
+		 "Access-Control-Allow-Headers: Authorization, Content-Type, Last-Event-ID\r\n"
+		 "Access-Control-Max-Age: 600\r\n",
+		 route != NULL ? allow_of(route) : "");
 	buffer_init(&none);
-	http_exchange_reply(exchange, 204, NULL, &none,
-			    "Allow: GET, HEAD, POST, OPTIONS\r\n"
-			    "Access-Control-Allow-Methods: GET, POST\r\n"
-			    "Access-Control-Allow-Headers: Authorization, Content-Type, "
-			    "Last-Event-ID\r\n"
-			    "Access-Control-Max-Age: 600\r\n");
+	http_exchange_reply(exchange, 204, NULL, &none, headers);
 }
 
 static bool refuse_site(struct http_exchange *exchange)
@@ -306,15 +314,14 @@ void http_serve(struct http_exchange *exchange)
 		return;
 	}
 	if (request->method == HTTP_OPTIONS)
-		reply_preflight(exchange);
+		reply_preflight(exchange, other);
 	else if (route != NULL)
 		route->serve(exchange, target);
 	else if (other != NULL)
 		reply_text(exchange, 405, ANSWER_INVALID_ARGUMENT,
 			   other->method == HTTP_GET ? "this path requires GET"
 						     : "this path requires POST",
-			   other->method == HTTP_GET ? "Allow: GET, HEAD, OPTIONS\r\n"
-						     : "Allow: POST, OPTIONS\r\n");
+			   allow_of(other));
 	else
 		reply_text(exchange, 404, ANSWER_NOT_FOUND,
 			   "there is no such path: GET /openapi.json describes the API", NULL);

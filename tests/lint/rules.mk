@@ -28,6 +28,8 @@ lint-c: lint-tools $(LIBRAFT_READY)
 lint: lint-tools lint-c
 	@$(PYTHON) tests/lint/test_lint.py --quiet
 	@$(PYTHON) tests/lint/lint.py
+	@$(PYTHON) tests/lint/test_api_lint.py --quiet
+	@$(PYTHON) tests/lint/api_lint.py
 	@$(PYTHON) tests/defects/defects.py check
 	@$(LINT_TOOLS)/bin/ruff check --quiet --output-format concise
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/ruff format --check $(PYTHON_SOURCES))

@@ -5,8 +5,10 @@ import glob
 import os
 import re
 import runpy
+import sys
 import unittest
 from pathlib import Path
+from unittest import mock
 
 from cluster import ROOT, program
 
@@ -15,7 +17,8 @@ class DocsTest(unittest.TestCase):
     maxDiff = None
 
     def test_generated_pages_are_up_to_date(self):
-        pages = runpy.run_path(os.path.join(ROOT, "docs", "generate.py"))["pages"]
+        with mock.patch.object(sys, "path", [os.path.join(ROOT, "docs"), *sys.path]):
+            pages = runpy.run_path(os.path.join(ROOT, "docs", "generate.py"))["pages"]
         for page, text in pages(Path(program("annal")).parent).items():
             with self.subTest(page=page.name):
                 self.assertEqual(page.read_text(encoding="utf-8"), text, "run `make docs`")

@@ -1,0 +1,102 @@
+"""Reads the API description, node/http/openapi.json, and writes the protocol reference's parameter tables from it."""
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+Schema = dict[str, Any]
+
+DESCRIPTION_PATH = "node/http/openapi.json"
+BLOCK = re.compile(r"(<!-- Generated from openapi\.json: (\w+) -->\n).*?(<!-- End of generated text -->\n)", re.S)
+# The reference explains these once, for all methods.
+COMMON_PARAMETERS = ("timeout_ms", "forward")
+# Higher maximums are those of the integer type, which the tables leave out.
+LARGEST_SHOWN = 2**53
+
+
+class Api:
+    def __init__(self, root: Path) -> None:
+        self.description: Schema = json.loads((root / DESCRIPTION_PATH).read_text(encoding="utf-8"))
+        posts = (item["post"] for item in self.description["paths"].values() if "post" in item)
+        self.methods: dict[str, Schema] = {post["operationId"]: post for post in posts}
+        self.methods.update(self.description["x-protocol-methods"])
+        self.error_codes: list[str] = self.description["components"]["schemas"]["ErrorCode"]["enum"]
+
+    def resolve(self, schema: Schema) -> Schema:
+        """Returns the schema with its reference followed. Keys next to `$ref` override those of the target."""
+        if "$ref" not in schema:
+            return schema
+        target = self.description["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
+        return {**target, **{key: value for key, value in schema.items() if key != "$ref"}}
+
+    def request(self, method: str) -> Schema:
+        return self.resolve(self.methods[method]["requestBody"]["content"]["application/json"]["schema"])
+
+    def parameters(self, method: str) -> dict[str, Schema]:
+        """Returns the parameters of the MessagePack protocol, which needs no base64."""
+        properties = self.request(method)["properties"].items()
+        return {name: self.resolve(schema) for name, schema in properties if not name.endswith("_base64")}
+
+    def type_text(self, schema: Schema) -> str:
+        schema = self.resolve(schema)
+        if "x-label" in schema:
+            return str(schema["x-label"])
+        if "anyOf" in schema:
+            return " or ".join(self.type_text(part) for part in schema["anyOf"] if part != {"type": "null"})
+        if "enum" in schema:
+            return " or ".join(f'`"{value}"`' for value in schema["enum"] if value is not None)
+        kind = schema["type"] if isinstance(schema["type"], str) else schema["type"][0]
+        if kind == "integer":
+            return integer_text(schema)
+        if kind == "string" and "maxLength" in schema:
+            return f"string of {range_text(schema.get('minLength', 0), schema['maxLength'])} bytes"
+        if kind == "array":
+            item = re.sub(r"^(integer|string)\b.*", r"\1", self.type_text(schema["items"]))  # without its bounds
+            if "maxItems" not in schema:
+                return f"array of {item}"
+            return f"array of {item} ({range_text(schema.get('minItems', 0), schema['maxItems'])} elements)"
+        if kind == "object":
+            return "`{" + ", ".join(marked(name, schema) for name in schema["properties"]) + "}`"
+        return str(kind)
+
+    def table(self, method: str) -> str:
+        rows = [
+            f"| `{marked(name, self.request(method))}` | {self.type_text(schema)} | {description_text(schema)} |\n"
+            for name, schema in self.parameters(method).items()
+            if name not in COMMON_PARAMETERS
+        ]
+        table = "".join(["| Parameter | Type | Description |\n|---|---|---|\n", *rows, "\n"]) if rows else ""
+        grant = self.methods[method]["x-grant"]
+        required = f"Required grant: `{grant}`." if grant else "No grant is required."
+        details = self.methods[method].get("x-grant-details")
+        return table + (f"{required} {details}\n" if details else f"{required}\n")
+
+    def with_tables(self, page: str) -> str:
+        """Returns the text of the protocol reference with all generated blocks up to date."""
+        return BLOCK.sub(lambda block: f"{block[1]}\n{self.table(block[2])}\n{block[3]}", page)
+
+
+def marked(name: str, parent: Schema) -> str:
+    return name if name in parent.get("required", ()) else f"{name}?"
+
+
+def range_text(low: int, high: int) -> str:
+    return f"{low:,} to {high:,}" if low else f"up to {high:,}"
+
+
+def integer_text(schema: Schema) -> str:
+    low, high = schema.get("minimum", 0), schema["maximum"]
+    if high <= LARGEST_SHOWN:
+        return f"integer, {low:,} to {high:,}"
+    return f"integer, at least {low}" if low > 0 else "integer"
+
+
+def description_text(schema: Schema) -> str:
+    sentences = [schema["description"]]
+    if "default" in schema:
+        default = schema["default"]
+        sentences.append(f"Defaults to {default:,}." if isinstance(default, int) else f'Defaults to `"{default}"`.')
+    if "x-manual" in schema:
+        sentences.append(f"[Details](../{schema['x-manual']}).")
+    return " ".join(sentences).removesuffix(".")

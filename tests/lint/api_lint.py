@@ -1,0 +1,113 @@
+#!/usr/bin/env python3
+"""Checks that node/http/openapi.json agrees with the node's tables, the clients' lists and the protocol reference.
+
+Prints each difference, and exits with 1 if there is any. It reads sources only; `make check-openapi` tests a real node.
+"""
+
+import re
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "docs"))
+
+from api import BLOCK, DESCRIPTION_PATH, Api  # noqa: E402
+
+METHODS_H = "node/request/methods.h"
+PROTOCOL = "docs/reference/protocol.md"
+# Only a node that is catching up may send it.
+NODE_PARAMETERS = {"raw"}
+# They are rejected on a stopping node, like writes, but change nothing in the cluster.
+BEGIN_WITHOUT_WRITING = {"checkpoint_wait", "backup"}
+# For each client: the file with its error classes, the file with WRITES, and all of its sources.
+CLIENTS = [
+    ("client/python/annal/_errors.py", "client/python/annal/_machine.py", "client/python/annal/*.py"),
+    ("client/typescript/src/errors.ts", "client/typescript/src/machine.ts", "client/typescript/src/*.ts"),
+]
+# Errors that those clients raise themselves, and base classes.
+CLIENT_CODES = {"ERROR", "UNSUPPORTED", "REFUSED", "UNREACHABLE", "OTHER_STORE", "CLOSED"}
+# The clients report it with their base class.
+GENERIC_CODES = {"INTERNAL"}
+
+
+def read(root, path):
+    return (root / path).read_text(encoding="utf-8")
+
+
+def differences(path, what, found, described):
+    for name in sorted(set(found) - set(described)):
+        yield f"{path}: {what} {name} is not in {DESCRIPTION_PATH}"
+    for name in sorted(set(described) - set(found)):
+        yield f"{path}: {what} {name} of {DESCRIPTION_PATH} is missing"
+
+
+def method_table(root):
+    """Returns the grant, flags and parameters of each public method."""
+    text = read(root, METHODS_H).replace("\\\n", " ")
+    append_names = re.search(r"#define APPEND_ARGUMENT_NAMES(.*)", text)[1]
+    table = re.search(r"#define METHOD_TABLE\(X\)(.*)", text)[1].replace("APPEND_ARGUMENT_NAMES", append_names)
+    return {
+        name: (None if needs == "NOTHING" else needs.lower(), flags, re.findall(r'"(\w+)"', parameters))
+        for name, needs, flags, parameters in re.findall(r'X\("(\w+)",\s*\w+,\s*NEEDS_(\w+),([^,]*),([^)]*)\)', table)
+    }
+
+
+def check_methods(root, api):
+    table = method_table(root)
+    yield from differences(METHODS_H, "method", table, api.methods)
+    for name in sorted(table.keys() & api.methods.keys()):
+        grant, flags, parameters = table[name]
+        writes = "METHOD_BEGINS" in flags and "METHOD_READS" not in flags and name not in BEGIN_WITHOUT_WRITING
+        parameters = {*parameters, "timeout_ms", *["forward"] * writes} - NODE_PARAMETERS
+        yield from differences(METHODS_H, f"{name}: parameter", parameters, api.parameters(name))
+        for key, value in (("x-grant", grant), ("x-write", writes)):
+            if api.methods[name][key] != value:
+                yield f"{METHODS_H}: {name}: {key} in {DESCRIPTION_PATH} must be {value}"
+
+
+def check_errors(root, api):
+    codes = re.findall(r'\bX\(([A-Z_]+),[\s\\]*"', read(root, "base/answer.h"))
+    yield from differences("base/answer.h", "error", codes, api.error_codes)
+    given = re.findall(r"\[ANSWER_(\w+)\] = (\d+)", read(root, "node/http/reply.c"))
+    statuses = dict.fromkeys(codes, "400") | dict(given)
+    for code, status in api.description["x-common-errors"].items():
+        if statuses.get(code) != str(status):
+            yield f"node/http/reply.c: {code} does not have status {status}, as {DESCRIPTION_PATH} says"
+    for path, item in api.description["paths"].items():
+        if "post" in item:
+            expected = {"200", "400", "default", *(statuses.get(code, code) for code in item["post"]["x-errors"])}
+            yield from differences("node/http/reply.c", f"{path}: status", expected, item["post"]["responses"])
+
+
+def check_clients(root, api):
+    writes = {name for name, method in api.methods.items() if method["x-write"]}
+    for errors, machine, sources in CLIENTS:
+        codes = re.findall(r'(?:"|^ +)([A-Z_]{4,})(?:"|=)', read(root, errors), re.M)
+        known = set(codes) - CLIENT_CODES | GENERIC_CODES
+        yield from differences(errors, "error", known, api.error_codes)
+        listed = re.search(r"\bWRITES = [(\[](.*?)^[)\]]", read(root, machine), re.S | re.M)[1]
+        named = {name for path in root.glob(sources) for name in re.findall(r'"(\w+)"', read(root, path))}
+        yield from differences(machine, "write method", re.findall(r'"(\w+)"', listed), writes & named)
+    public_codes = re.findall(r"^\tANNAL_(\w+),", read(root, "client/c/annal.h"), re.M)
+    yield from differences("client/c/annal.h", "error", set(public_codes) & set(api.error_codes), api.error_codes)
+    for path in sorted(root.glob("client/c/*.c")):
+        forwardable = set(re.findall(r'wire_request_begin\([^,]*,\s*"(\w+)",[^;]*\btrue\);', read(root, path)))
+        yield from differences(path.relative_to(root), "write method", forwardable, forwardable & writes)
+
+
+def check_reference(root, api):
+    page = read(root, PROTOCOL)
+    blocks = [block[2] for block in BLOCK.finditer(page)]
+    yield from differences(PROTOCOL, "generated block for", blocks, api.methods)
+    if set(blocks) <= api.methods.keys() and api.with_tables(page) != page:
+        yield f"{PROTOCOL}: the parameter tables differ from {DESCRIPTION_PATH}: run `make docs`"
+
+
+def findings(root):
+    api = Api(root)
+    checks = (check_methods, check_errors, check_clients, check_reference)
+    return [finding for check in checks for finding in check(root, api)]
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(findings(ROOT)) or 0)

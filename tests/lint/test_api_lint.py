@@ -1,0 +1,51 @@
+"""api_lint.py notices a change on either side of each comparison."""
+
+import shutil
+import tempfile
+import unittest
+from pathlib import Path
+
+from api_lint import CLIENTS, DESCRIPTION_PATH, METHODS_H, PROTOCOL, ROOT, findings
+
+SOURCES = [DESCRIPTION_PATH, METHODS_H, PROTOCOL, "base/answer.h", "node/http/reply.c", "client/c/*.[ch]"]
+(PYTHON_ERRORS, PYTHON_MACHINE, _), (TYPESCRIPT_ERRORS, TYPESCRIPT_MACHINE, _) = CLIENTS
+# The file to change, the old and new text, and a word that the finding must contain.
+CHANGES = [
+    (METHODS_H, 'X("count"', 'X("tally"', "tally"),
+    (METHODS_H, '"max_version"', '"top_version"', "top_version"),
+    (METHODS_H, "method_count, NEEDS_READ", "method_count, NEEDS_OPERATE", "x-grant"),
+    (METHODS_H, "method_ping, NEEDS_NOTHING, 0", "method_ping, NEEDS_NOTHING, METHOD_BEGINS", "x-write"),
+    ("base/answer.h", "X(CLAIM_HELD", "X(LEASE_HELD", "LEASE_HELD"),
+    ("node/http/reply.c", "[ANSWER_CLAIM_HELD] = 409", "[ANSWER_CLAIM_HELD] = 423", "423"),
+    ("node/http/reply.c", "[ANSWER_TIMEOUT] = 504", "[ANSWER_TIMEOUT] = 503", "TIMEOUT"),
+    (PYTHON_ERRORS, '"CLAIM_HELD"', '"LEASE_HELD"', "CLAIM_HELD"),
+    (TYPESCRIPT_ERRORS, '"STREAM_TOMBSTONED"', '"STREAM_GONE"', "STREAM_GONE"),
+    (PYTHON_MACHINE, '"snapshot_put", ', "", "snapshot_put"),
+    (TYPESCRIPT_MACHINE, '"snapshot_put", ', '"snapshot_put", "count", ', "count"),
+    ("client/c/annal.h", "\tANNAL_NO_LEADER,", "", "NO_LEADER"),
+    ("client/c/snapshot.c", '"snapshot_delete", 1, true', '"snapshot_get", 1, true', "snapshot_get"),
+    (DESCRIPTION_PATH, '"maximum": 1048576', '"maximum": 1048577', "make docs"),
+    (PROTOCOL, "openapi.json: ping -->", "openapi.json: pong -->", "ping"),
+]
+
+
+class ApiLintTest(unittest.TestCase):
+    def test_each_change_is_found(self):
+        root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for pattern in (*SOURCES, *(sources for _, _, sources in CLIENTS)):
+            for path in ROOT.glob(pattern):
+                copy = root / path.relative_to(ROOT)
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy(path, copy)
+        before = set(findings(root))
+        for name, old, new, word in CHANGES:
+            with self.subTest(name=name, new=new):
+                text = (root / name).read_text(encoding="utf-8")
+                (root / name).write_text(text.replace(old, new), encoding="utf-8")
+                found = set(findings(root)) - before
+                (root / name).write_text(text, encoding="utf-8")
+                self.assertIn(word, "\n".join(found))
+
+
+if __name__ == "__main__":
+    unittest.main()
