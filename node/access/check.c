@@ -460,7 +460,7 @@ enum access_freshness access_freshness_of(const struct request *request)
 			       ? ACCESS_BARRIER
 			       : ACCESS_ANY_STATE;
 	if (principal == NULL || principal_has_ended(principal) ||
-	    session_is_peer(request->session) ||
+	    session_is_peer(request->session) || request->method->handle == method_unsubscribe ||
 	    (principal->is_bootstrap && principal->access->options.first_again))
 		return ACCESS_ANY_STATE;
 	/* No leader authorizes a backup again, and below LEVEL_SCOPES the leader may be too old to do so for any request. */
