@@ -1,0 +1,52 @@
+"""A new leader erases every acknowledged event, including those that it has not applied yet."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from annal_rpc import ConnectionLost, RpcError, event
+from cluster import Node
+from test_backup import BackupCase
+
+TRANSIENT = ("NO_LEADER", "NOT_READY", "TIMEOUT", "OVERLOADED")
+
+
+def erase_stream(node: Node, stream: str, until: int) -> Any:
+    """Retries through the election, so that the request reaches the new leader at once."""
+    request = {"query": [{"streams": [stream]}], "until": until, "id": uuid.uuid4().bytes}
+    deadline = time.monotonic() + 60
+    while True:
+        try:
+            return node.call("erase", request, 30)
+        except (RpcError, ConnectionLost, OSError) as error:
+            if getattr(error, "code", "NO_LEADER") not in TRANSIENT or time.monotonic() > deadline:
+                raise
+        time.sleep(0.002)
+
+
+class ElectionTest(BackupCase):
+    def test_an_erasure_during_an_election_finds_the_last_events(self) -> None:
+        nodes = list(self.cluster.nodes.values())
+        self.cluster.leader().call("append", {"stream": "Other-1", "events": [event()]})
+        self.cluster.wait_converged()
+        for node in nodes:  # a backup makes the feature level durable, so `erase` is known right after a crash
+            self.backup(node, f"backup-{node.number}")
+        streams = [f"Customer-{node.number}" for node in nodes]
+        writes = [{"stream": "Other-1", "events": [event() for _ in range(9000)]}]  # slow to apply
+        writes += [{"stream": stream, "events": [event(data=b"Anna")]} for stream in streams]
+        pids = [node.pid() for node in nodes]
+        until = self.cluster.leader().call("append", {"writes": writes}, 30)["position"]
+        for pid in pids:
+            os.kill(pid, signal.SIGKILL)
+        with ThreadPoolExecutor(len(nodes)) as pool:
+            results = pool.map(erase_stream, nodes, streams, [until] * len(nodes))
+            for node in nodes:
+                node.restart()
+            self.assertEqual([result["events"] for result in results], [1, 1, 1])
+        head = self.cluster.leader().call("ping")["head"]
+        self.assertEqual(erase_stream(self.cluster.leader(), "Nobody-1", head + 1000)["until"], head)
