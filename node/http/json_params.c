@@ -106,6 +106,8 @@ static bool write_number(struct writer *writer, struct span number)
 			msgpack_write_i64(writer->into, value);
 			return true;
 		}
+		if (*behind == '\0') /* as a double, it could be rounded into the valid range */
+			return refuse(writer, "a negative integer does not fit in 64 bits");
 	} else {
 		unsigned long long value = strtoull(text, &behind, 10);
 
