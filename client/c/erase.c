@@ -86,13 +86,11 @@ static uint32_t write_how(struct buffer *into, const struct annal_erase *erase)
 	return pairs;
 }
 
-/* A part is left out by zeroing it. An empty list or a NULL name usually comes from an unset variable. */
+/* A count of 0 leaves the part out. A NULL where names are announced usually comes from an unset variable. */
 static bool is_unset(struct annal_strings part)
 {
-	if ((part.items == NULL) != (part.count == 0))
-		return true;
 	for (size_t i = 0; i < part.count; i++)
-		if (part.items[i] == NULL)
+		if (part.items == NULL || part.items[i] == NULL)
 			return true;
 	return false;
 }
@@ -120,8 +118,8 @@ static const char *problem_of(const struct annal_erase *erase)
 	if ((erase->stream != NULL) != (erase->versions != NULL))
 		return "a stream and versions go together";
 	if (has_unset_part(erase->query))
-		return "a part of the query is an empty list or has a NULL name, which would widen "
-		       "the erasure: give it names, or set it to {NULL, 0}";
+		return "a part of the query has a NULL name: give it a value, or set the part's "
+		       "count to 0";
 	return erase->fields > 7 ? "fields must be of enum annal_erased_field" : NULL;
 }
 

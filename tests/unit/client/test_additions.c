@@ -177,7 +177,7 @@ static void a_lost_deletion_is_asked_for_again(void **state)
 static void an_erasure_with_an_unset_part_is_not_sent(void **state)
 {
 	static const char *const names[] = {"T", NULL};
-	const struct annal_strings unset[] = {{names, 0}, {names + 1, 1}, {NULL, 1}};
+	const struct annal_strings unset[] = {{names, 2}, {names + 1, 1}, {NULL, 1}};
 	struct script script = {0};
 	struct peers peers;
 	struct annal_client *client = begin(&peers, &script, "erase");
