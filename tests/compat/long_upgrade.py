@@ -33,6 +33,8 @@ class LongUpgradeTest(unittest.TestCase):
                 self.one_step(upgrade, chance)
             for number in upgrade.cluster.nodes:
                 upgrade.replace(number, "new", kill=True)
+            upgrade.wait_for_new_level()
+            upgrade.wait_for_churn()
             wrong = upgrade.end()
             print(f"    {release.name}: {upgrade.report()}", flush=True)
         finally:

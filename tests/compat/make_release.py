@@ -22,10 +22,14 @@ from typing import Any
 
 import cases
 import contents
+import http_cases
+from client_apis import python_api_of, typescript_api_of
 from kept import to_json
 from nodes import ROOT, Addresses, make_cluster, run_tool
 from reads import all_reads, answer_of
 from release import Release, compressed
+from release_build import source_of
+from secure import write_secure
 
 
 def show(name: str, path: str) -> str:
@@ -144,8 +148,13 @@ def write_cases(release: Release, build: str, work: str) -> None:
                 }
                 for one, params in cases.METHODS
             ]
+        leader = http_cases.prepare(cluster, folder)
+        requests = [{"request": one, "response": http_cases.ask(leader, *one)} for one in http_cases.REQUESTS]
+        metrics = http_cases.metrics_of(leader)
     finally:
         cluster.stop()
+    release.write_lines("http.ndjson", requests)
+    release.write("metrics.json", sorted(metrics))
     release.write_lines("tool.ndjson", tool)
     release.write_lines("methods.ndjson", methods)
     release.write("options.json", cases.options_of(build))
@@ -172,10 +181,12 @@ def main() -> int:
     release = Release(arguments.name)
     os.makedirs(release.folder, exist_ok=True)
     addresses = Addresses()
-    for write in (write_data, write_cases):
+    for write in (write_data, write_cases, write_secure):
         with tempfile.TemporaryDirectory(prefix="annal-release-") as work:
             write(release, arguments.build, work)
     addresses.close()
+    release.write_lines("python.ndjson", sorted(python_api_of(source_of(release)).items()))
+    release.write_lines("typescript.ndjson", sorted(typescript_api_of(source_of(release)).items()))
     with open(release.path("annal.h"), "w", encoding="utf-8") as file:
         file.write(show(release.name, "annal.h"))
     return 0

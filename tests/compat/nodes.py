@@ -33,6 +33,9 @@ def program(name: str) -> str:
     return str(cluster_module.program(name))
 
 
+BUILD = os.path.dirname(program("annald"))
+
+
 class Addresses:
     """Nobody else on this machine has the clusters' addresses while this object is open."""
 

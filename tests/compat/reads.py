@@ -68,6 +68,19 @@ def answer_of(result: dict[str, Any]) -> Any:
     return to_json({name: part for name, part in result.items() if name not in GROWING})
 
 
+def promised(read: dict[str, Any]) -> Any:
+    """Returns the recorded response without the parts in which the release was wrong."""
+    result = read["result"]
+    # Up to level 9, `created` of a stream that had lost events depended on the node's garbage collection.
+    if read["method"] == "stream_info" and (result["first_version"] > 1 or result["count"] == 0):
+        return {name: part for name, part in result.items() if name != "created"}
+    # Names without events were listed until garbage collection removed them.
+    for method, key in (("category_list", "categories"), ("type_list", "types")):
+        if read["method"] == method:
+            return {**result, key: [entry for entry in result[key] if entry[1] > 0]}
+    return result
+
+
 def holds(then: Any, now: Any) -> bool:
     """Everything of then is there: a map may have more keys, an event more elements."""
     if isinstance(then, dict) and isinstance(now, dict):

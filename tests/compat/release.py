@@ -1,15 +1,22 @@
-"""A set of files that an earlier release has written, in releases/NAME.
+"""The files that a release wrote, in releases/NAME. A release has only those for the features that it had.
 
-cluster.tar.zst    data directories of three nodes, one of them killed, and their configuration
-backup.annal       what `annal backup` wrote, while the cluster worked
-events.ndjson.zst  what `annal export` wrote
-reads.ndjson.zst   reads of the store, with the answers of then
-about.json         what the data has to come to: positions and running hashes
-annal.h            the header that programs of then were compiled with
-tool.ndjson        commands of `annal`, what they printed and how they ended
-methods.ndjson     methods of the protocol and their answers
-options.json       flags of all commands
-settings.json      settings of `annald`, with a value that it took and one that it refused
+cluster.tar.zst    data directories and configuration of three nodes, one of them killed
+backup.annal       a backup, taken while the cluster was running
+erasures.list      the output of `annal erasures --export`; some erasures are newer than the backup
+events.ndjson.zst  the output of `annal export`
+reads.ndjson.zst   reads and their responses
+about.json         commit, feature level, and the expected positions and running hashes
+secure.tar.zst     data directories of a cluster with users and tokens, without its key
+secure.json        its tokens, account listings, audit log and running hash
+annal.h            the C header
+python.ndjson      the Python API
+typescript.ndjson  the TypeScript API
+tool.ndjson        CLI commands, with their exit codes and the shapes of their output
+methods.ndjson     protocol methods and the shapes of their responses
+http.ndjson        HTTP requests and the shapes of their responses
+metrics.json       metric names, types and labels
+options.json       the flags of all commands
+settings.json      the settings of `annald`, each with a valid and an invalid value
 """
 
 from __future__ import annotations
@@ -25,7 +32,6 @@ from nodes import HERE, make_cluster
 
 RELEASES = os.path.join(HERE, "releases")
 PLACE = "@FOLDER@"  # of the cluster, in configuration files
-NUMBERS = (1, 2, 4)  # node 3 was replaced
 
 
 def compressed(source: bytes) -> bytes:
@@ -74,11 +80,11 @@ class Release:
         with open(self.path(name), "wb") as file:
             file.write(compressed(text) if name.endswith(".zst") else text)
 
-    def pack_cluster(self, folder: str) -> None:
+    def pack_cluster(self, folder: str, name: str = "cluster.tar.zst") -> None:
         """The folder of a cluster whose nodes have ended."""
         for path in glob.glob(f"{folder}/node-*/annald.conf"):
             replace_in(path, folder, PLACE)
-        command = ["tar", "--create", "--file", self.path("cluster.tar.zst"), "--directory", folder]
+        command = ["tar", "--create", "--file", self.path(name), "--directory", folder]
         command += [
             "--sparse",
             "--sort=name",
@@ -93,7 +99,7 @@ class Release:
         ]
         subprocess.run([*command, "--exclude=annald.pid", "."], check=True)
 
-    def unpack_cluster(self, parent: str) -> Any:
+    def unpack_cluster(self, parent: str, name: str = "cluster.tar.zst") -> Any:
         """The cluster of then in a folder below `parent`. It does not run yet."""
         folder = os.path.join(parent, "cluster")
         os.mkdir(folder)
@@ -101,7 +107,7 @@ class Release:
             "tar",
             "--extract",
             "--file",
-            self.path("cluster.tar.zst"),
+            self.path(name),
             "--directory",
             folder,
         ]
@@ -109,8 +115,13 @@ class Release:
         subprocess.run(command, check=True)
         for path in glob.glob(f"{folder}/node-*/annald.conf"):
             replace_in(path, PLACE, folder)
-        return make_cluster(parent, NUMBERS)
+        numbers = sorted(int(path.rpartition("-")[2]) for path in glob.glob(f"{folder}/node-*"))
+        return make_cluster(parent, tuple(numbers))
 
 
 def all_releases() -> list[Release]:
     return [Release(name) for name in sorted(os.listdir(RELEASES)) if os.path.isdir(os.path.join(RELEASES, name))]
+
+
+def releases_with(name: str) -> list[Release]:
+    return [release for release in all_releases() if release.has(name)]

@@ -1,5 +1,4 @@
-"""Builds a release from the repository itself, to run its nodes and its tool beside those of
-today."""
+"""Builds a release from the repository, to run its nodes and clients next to the current ones."""
 
 from __future__ import annotations
 
@@ -7,12 +6,14 @@ import fcntl
 import os
 import subprocess
 import unittest
+from collections.abc import Callable
 
 from nodes import ROOT
 from release import Release
 
-# Compilers of today may warn of what was fine then, and less optimized it is there sooner.
-FLAGS = ("WARNINGS=-w", "FLAGS_release=-O1")
+# Newer compilers may have new warnings, and an unoptimized build takes a fraction of the time.
+FLAGS = ("WARNINGS=-w", "FLAGS_release=-O0")
+TARGETS = ("annald", "annal", "libannal.a")
 # What the Makefile hands on: where this system has its compiler and libraries.
 HANDED_ON = ("CC", "CFLAGS", "LDFLAGS", "LIBS_base", "LIBS_library")
 
@@ -35,31 +36,49 @@ def unpack_source(commit: str, folder: str) -> None:
     subprocess.run(["tar", "--extract", "--directory", folder], input=archive.stdout, check=True)
 
 
-def build_of(release: Release) -> str:
-    """The folder with its annald and annal. Built once, and kept below build/."""
-    commit = str(release.read("about.json")["commit"])
-    folder = os.path.join(ROOT, "build", "compat", release.name)
-    programs = os.path.join(folder, "build", "release")
-    done = os.path.join(folder, "built")
+def run_once(folder: str, step: str, work: Callable[[], None]) -> None:
+    """Does the work unless an earlier run, or one in another process, has completed it."""
+    done = os.path.join(folder, step)
     os.makedirs(os.path.dirname(folder), exist_ok=True)
     with open(folder + ".lock", "w", encoding="ascii") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not os.path.exists(done):
-            unpack_source(commit, folder)
-            make(folder)
-            with open(done, "w", encoding="ascii") as file:
-                file.write(commit + "\n")
-    return programs
+            work()
+            open(done, "wb").close()
+
+
+def source_of(release: Release) -> str:
+    """Returns the release's source tree, which is kept below build/."""
+    folder = os.path.join(ROOT, "build", "compat", release.name)
+    run_once(folder, "unpacked", lambda: unpack_source(release.read("about.json")["commit"], folder))
+    return folder
+
+
+def build_of(release: Release) -> str:
+    """Returns the directory with the release's annald, annal and libannal.a."""
+    folder = source_of(release)
+    run_once(folder, "compiled", lambda: make(folder))
+    return os.path.join(folder, "build", "release")
+
+
+def compile_program(path: str, *arguments: str) -> None:
+    """Compiles and links a program that uses libannal."""
+    command = [*os.environ.get("CC", "gcc").split(), "-std=c11", "-Wall", "-Wextra", "-Werror", "-o", path, *arguments]
+    for variable, default in (("LDFLAGS", ""), ("LIBS_library", "-lxxhash")):
+        command += os.environ.get(variable, default).split()
+    done = subprocess.run([*command, "-pthread"], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise AssertionError(f"{path} does not compile:\n{done.stderr[-4000:]}")
 
 
 def make(folder: str) -> None:
     handed = [f"{name}={os.environ[name]}" for name in HANDED_ON if os.environ.get(name)]
-    command = ["nice", "make", "-j2", "-C", folder, *FLAGS, *handed]
+    command = ["make", "-j2", "-C", folder, *FLAGS, *handed]
     # Those are of the make that runs this.
     inherited = ("MAKEFLAGS", "MFLAGS", "MAKELEVEL", "FLAVOUR", *HANDED_ON)
     environment = {name: value for name, value in os.environ.items() if name not in inherited}
     done = subprocess.run(
-        [*command, "build/release/annald", "build/release/annal"],
+        [*command, *(f"build/release/{name}" for name in TARGETS)],
         env=environment,
         capture_output=True,
         text=True,

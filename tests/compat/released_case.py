@@ -7,7 +7,7 @@ import tempfile
 import unittest
 from typing import Any
 
-from nodes import Addresses
+from nodes import Addresses, annal_rpc
 from release import Release
 
 
@@ -27,6 +27,11 @@ class ReleasedCase(unittest.TestCase):
             print(f"logs and data are kept in {self.work}", flush=True)
         else:
             shutil.rmtree(self.work)
+
+    def assert_error(self, code: str, call: Any, *arguments: Any, **options: Any) -> None:
+        with self.assertRaises(annal_rpc.RpcError) as caught:
+            call(*arguments, **options)
+        self.assertEqual(caught.exception.code, code)
 
     def of_release(self, release: Release) -> Any:
         """The three nodes of the set, not started."""

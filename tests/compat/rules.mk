@@ -1,6 +1,6 @@
 # compat: what was released keeps working: its data, programs, commands, settings, and nodes beside new ones.
 #         TESTS='test_data test_upgrade.UpgradeTest' runs these alone.
-# compat-long: upgrades whose nodes are killed, for ANNAL_COMPAT_SECONDS=120; a part of check-long.
+# compat-long: upgrades whose nodes are killed, for ANNAL_COMPAT_SECONDS=120, and mixed clients under faults; a part of check-long.
 # compat-release: the set of files that later versions are tested with.
 #         NAME=v1.0 BUILD=DIR   with annald and annal built from that commit or tag
 #
@@ -16,11 +16,11 @@ compat: all
 	@$(COMPAT) $(TESTS)
 
 compat-long: all
-	@$(COMPAT) long_upgrade
+	@$(COMPAT) long_upgrade long_clients
 
 check-long: compat-long
 
 compat-release:
-	@$(PYTHON) tests/compat/make_release.py $(BUILD) $(NAME)
+	@ANNAL_BIN_DIR=$(abspath $(BUILD)) $(PYTHON) tests/compat/make_release.py $(BUILD) $(NAME)
 
 .PHONY: compat compat-long compat-release

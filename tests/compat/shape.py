@@ -21,6 +21,7 @@ Shape = dict[str, list[str]]
 
 # Programs branch on what these say.
 WORDS = {"code", "argument", "what", "outcome", "server", "protocol", "duplicate", "end", "reason"}
+PROSE = {"checks[].reason"}  # sentences for people, under a key that elsewhere holds a word
 STREAM_STATES = {"live", "deleted", "tombstoned", "none"}
 # What a node knows of another one depends on the moment.
 OF_THE_MOMENT = {"nodes[].match", "nodes[].head", "nodes[].lag", "nodes[].last_contact_ms"}
@@ -28,7 +29,7 @@ ABSENT = "absent"
 
 
 def kind(value: Any, path: str, name: str) -> list[str]:
-    if name in WORDS or (name == "state" and value in STREAM_STATES):
+    if (name in WORDS and path not in PROSE) or (name == "state" and value in STREAM_STATES):
         return [f"={value}"]
     found = "null" if value is None else type(value).__name__.replace("tuple", "list")
     return sorted({found, "null"}) if path in OF_THE_MOMENT else [found]

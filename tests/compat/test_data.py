@@ -7,11 +7,13 @@ import os
 import re
 import subprocess
 import tempfile
+from pathlib import Path
 from typing import Any
 
+from contents import CUSTOMERS, PERSONAL
 from kept import from_json
-from nodes import annal_rpc, digest_at, make_cluster, program, run_tool
-from reads import answer_of, holds
+from nodes import annal_rpc, cluster_module, digest_at, make_cluster, program, run_tool
+from reads import answer_of, holds, promised
 from release import Release, all_releases, expanded
 from released_case import ReleasedCase
 
@@ -53,7 +55,7 @@ class DataTest(ReleasedCase):
             for read in reads:
                 params = {**from_json(read["params"]), "consistency": {"at_least": position}}
                 answer = answer_of(connection.call(read["method"], params, 20))
-                if not holds(read["result"], answer):
+                if not holds(promised(read), answer):
                     asked = f"node {node.number}: {read['method']} {read['params']}"
                     self.fail(f"{asked}: {answer}, not {read['result']}")
 
@@ -78,6 +80,46 @@ class DataTest(ReleasedCase):
         new = leader.call("append", {"stream": "Order-1", "events": [annal_rpc.event()], "expected_version": 3})
         self.assertGreater(new["position"], release.read("about.json")["position"])
         cluster.wait_converged()
+
+    def assert_lifecycles_continue(self, leader: Any) -> None:
+        """Deleted events can be undeleted, a tombstone still holds, and retention policies still apply."""
+        leader.call("stream_undelete", {"stream": "Deleted-1"})
+        self.assertEqual(len(leader.call("read_stream", {"stream": "Deleted-1"})["events"]), 5)
+        append = {"stream": "Tombstoned-1", "events": [annal_rpc.event()]}
+        self.assert_error("STREAM_TOMBSTONED", leader.call, "append", append)
+        for stream, kept in (("Retained-1", 2), ("Capped-1", 3)):
+            leader.call("append", {"stream": stream, "events": [annal_rpc.event()]})
+            self.assertEqual(leader.call("stream_info", {"stream": stream})["count"], kept)
+
+    def assert_new_list_applies_to_released_backup(self, release: Release, cluster: Any) -> None:
+        """After an upgrade, the list has erasures of both versions, and the backup may still be the release's."""
+        cluster.leader().call("erase", {"stream": "Random-1", "versions": [1]})
+        listed = run_tool(TOOL_FOLDER, "erasures", "--export", url=cluster.url())
+        self.assertEqual(listed.returncode, 0, listed.stderr)
+        path = Path(tempfile.mkdtemp(dir=self.work), "erasures.list")
+        path.write_bytes(listed.stdout)
+        restored = cluster_module.Cluster(1, folder=str(path.parent)).start()
+        self.addCleanup(restored.stop)
+        self.restore(restored, release.path("backup.annal"), "--erasures", str(path))
+        self.assert_erased(restored[1])
+        self.assertEqual(restored[1].call("read_stream", {"stream": "Random-1"})["events"][0][annal_rpc.DATA], b"")
+        restored.stop()
+
+    def restore(self, cluster: Any, backup: str, *options: str) -> None:
+        cluster[1].stop()
+        cluster[1].wipe()
+        self.annald("restore", backup, "--data", cluster[1].data, "--config", cluster[1].conf, *options)
+        cluster[1].restart()
+        cluster.wait_writable()
+
+    def assert_erased(self, node: Any) -> None:
+        """No event, snapshot or tag index still has the personal data."""
+        records = node.cluster.read_all(node, system=True)
+        self.assertEqual([record for record in records if PERSONAL.decode() in repr(record)], [])
+        query = [{"tags": [f"{PERSONAL.decode()}-{number}"]} for number in range(len(CUSTOMERS))]
+        self.assertEqual(node.call("count", {"query": query})["count"], 0)
+        for stream in CUSTOMERS:
+            self.assert_error("NOT_FOUND", node.call, "snapshot_get", {"stream": stream})
 
     def assert_joins_by_backup(self, release: Release, cluster: Any) -> None:
         """A node that is made from the backup belongs to the cluster of then."""
@@ -111,6 +153,9 @@ class DataTest(ReleasedCase):
             self.assert_reads(reads, node, about["position"])
         self.assert_events(self.events(release), exported(cluster.url()))
         self.assert_takes_appends(release, cluster)
+        if release.has("erasures.list"):
+            self.assert_lifecycles_continue(cluster.leader())
+            self.assert_new_list_applies_to_released_backup(release, cluster)
         self.assert_joins_by_backup(release, cluster)
         cluster.stop()
         for node in cluster.nodes.values():
@@ -165,14 +210,11 @@ class DataTest(ReleasedCase):
         self.assertEqual(verified.returncode, 0, verified.stderr)
         self.assertEqual(json.loads(verified.stdout)["position"], about["position"])
         cluster = self.one_node()
-        cluster[1].stop()
-        cluster[1].wipe()
-        target = ["--data", cluster[1].data, "--config", cluster[1].conf]
         if release.has("erasures.list"):
-            target += ["--erasures", release.path("erasures.list")]
-        self.annald("restore", backup, *target)
-        cluster[1].restart()
-        cluster.wait_writable()
+            self.restore(cluster, backup, "--erasures", release.path("erasures.list"))
+            self.assert_erased(cluster[1])
+        else:
+            self.restore(cluster, backup)
         self.assertEqual(digest_at(cluster[1], about["position"]), about["hash"])
         then = [one for one in self.events(release) if one["position"] <= about["position"]]
         self.assert_events(then, exported(cluster.url()))

@@ -6,48 +6,93 @@ import os
 import re
 import subprocess
 import tempfile
+import time
+from pathlib import Path
 from typing import Any
 
 import cases
+import http_cases
 from kept import from_json
-from nodes import HERE, program
+from nodes import BUILD, HERE, ROOT, program, use_build
 from release import Release, all_releases
+from release_build import build_of, compile_program
 from released_case import ReleasedCase
 from shape import differences
 
-BUILD = os.path.dirname(program("annal"))
 # All options that a URL could have.
 ALLOWED = ("timeout_ms=20000", "read_from=any", "session=on", "follow=on", "client=uses%20all")
 URL_OPTIONS = "?" + "&".join([*ALLOWED, "user=u", "password=p", "token=t"])
-LIBRARIES = os.environ.get("LIBS_library", "-lxxhash").split()
+# The C programs, each with the feature level of the first release that can compile it.
+PROGRAMS = {"uses_all": 1, "uses_level_9": 9}
+
+
+def programs_of(release: Release) -> list[str]:
+    return [name for name, level in PROGRAMS.items() if level <= release.read("about.json")["level"]]
 
 
 class InterfaceTest(ReleasedCase):
-    """One cluster for all that is asked: on the data of the release, as it was when the answers
-    were noted."""
+    """Each test starts on the release's data, as it was when the responses were recorded."""
 
-    def test_on_a_cluster(self) -> None:
+    def test_new_clients_with_new_nodes(self) -> None:
         for release in all_releases():
-            cluster = self.of_release(release)
-            cluster.start()
-            cluster.add(5)
-            folder = tempfile.mkdtemp(dir=self.work)
-            for case in release.lines("tool.ndjson"):
-                with self.subTest(release.name, annal=case["annal"]):
-                    self.check_command(case, cluster.url(), folder)
+            cluster, folder = self.start(release, BUILD)
+            self.check_commands(release, BUILD, cluster, folder)
             with cluster.leader().connect() as connection:
                 for case in release.lines("methods.ndjson"):
                     with self.subTest(release.name, method=case["method"], params=str(case["params"])[:200]):
                         self.check_method(case, connection, folder)
-            for number, how in ((6, "shared"), (7, "static")):
-                with self.subTest(release.name, library=how):
-                    self.check_program(release, cluster, number, how)
+            if release.has("http.ndjson"):
+                self.check_http(release, http_cases.prepare(cluster, folder))
+            self.check_programs(release, cluster, 6, os.path.join(BUILD, "libannal.so"))
+            self.check_programs(release, cluster, 7, os.path.join(BUILD, "libannal.a"))
             cluster.stop()
 
-    def check_command(self, case: dict[str, Any], url: str, folder: str) -> None:
-        now = cases.ask_tool(BUILD, url, case["annal"], case["stdin"], folder)
-        self.assertEqual(now["code"], case["code"])
-        self.assertEqual(differences(case["prints"], now["prints"]), [])
+    def test_released_clients_with_new_nodes(self) -> None:
+        for release in all_releases():
+            self.check_mixed(release, clients=build_of(release), nodes=BUILD)
+
+    def test_new_clients_with_released_nodes(self) -> None:
+        for release in all_releases():
+            self.check_mixed(release, clients=BUILD, nodes=build_of(release))
+
+    def start(self, release: Release, nodes: str) -> tuple[Any, str]:
+        cluster = self.of_release(release)
+        use_build(cluster, nodes)
+        cluster.start()
+        cluster.add(5)
+        return cluster, tempfile.mkdtemp(dir=self.work)
+
+    def check_mixed(self, release: Release, clients: str, nodes: str) -> None:
+        cluster, folder = self.start(release, nodes)
+        # A CLI cannot read a backup of a feature level that it does not know.
+        reads_backups = () if clients == BUILD else ("verify {dir}/tool.annal", "backup --to")
+        self.check_commands(release, clients, cluster, folder, skipped=("bench", *reads_backups))
+        cluster.leader().call("cluster_remove", {"id": 5, "timeout_ms": 30000}, 40)
+        self.check_programs(release, cluster, 6, os.path.join(clients, "libannal.a"))
+        cluster.stop()
+
+    def check_commands(
+        self, release: Release, build: str, cluster: Any, folder: str, skipped: tuple[str, ...] = ()
+    ) -> None:
+        for case in release.lines("tool.ndjson"):
+            if not case["annal"].startswith(skipped):
+                with self.subTest(release.name, annal=case["annal"]):
+                    now = cases.ask_tool(build, cluster.url(), case["annal"], case["stdin"], folder)
+                    self.assertEqual(now["code"], case["code"])
+                    self.assertEqual(differences(case["prints"], now["prints"]), [])
+
+    def check_http(self, release: Release, address: str) -> None:
+        for case in release.lines("http.ndjson"):
+            with self.subTest(release.name, request=case["request"]):
+                then, now = case["response"], http_cases.ask(address, *case["request"])
+                self.assertEqual((now["status"], now["type"]), (then["status"], then["type"]))
+                self.assertEqual(differences(then["body"], now["body"]), [])
+        with self.subTest(release.name, part="metrics"):
+            expected, deadline = set(release.read("metrics.json")), time.monotonic() + 20
+            # Some metrics come from a survey that runs in the background.
+            while (missing := expected - http_cases.metrics_of(address)) and time.monotonic() < deadline:
+                time.sleep(0.2)
+            self.assertEqual(missing, set())
 
     def check_method(self, case: dict[str, Any], connection: Any, folder: str) -> None:
         now = cases.ask_method(connection, case["method"], from_json(case["params"]), folder)
@@ -55,30 +100,31 @@ class InterfaceTest(ReleasedCase):
             self.assertIn(part, now)
             self.assertEqual(differences(then, now[part]), [])
 
-    def check_program(self, release: Release, cluster: Any, number: int, how: str) -> None:
-        """Compiled with the header of then, it runs with the library of today."""
+    def check_programs(self, release: Release, cluster: Any, number: int, library: str) -> None:
+        """Compiles the C programs with the release's header, and runs them with `library`."""
         folder = tempfile.mkdtemp(dir=self.work)
-        used = os.path.join(folder, "uses_all")
-        linked = [os.path.join(BUILD, "libannal.a")]
-        if how == "shared":
-            os.symlink(os.path.join(BUILD, "libannal.so"), os.path.join(folder, "libannal.so.0"))
-            linked = [os.path.join(BUILD, "libannal.so"), f"-Wl,-rpath,{folder}"]
-        command = [*os.environ.get("CC", "gcc").split(), "-std=c11", "-Wall", "-Wextra", "-Werror"]
-        command += ["-I", release.folder, os.path.join(HERE, "uses_all.c"), *linked, "-o", used]
-        command += [*os.environ.get("LDFLAGS", "").split(), *LIBRARIES, "-pthread"]
-        self.run_well(command)
-        new = cluster.add(number)
-        url = cluster.url() + (URL_OPTIONS if how == "shared" else "")
-        self.run_well([used, url, folder, str(number), new.peer_address, new.address])
+        linked, url, new = [library], cluster.url(), cluster.add(number)
+        if not library.startswith(BUILD):  # the first release's library has more dependencies
+            linked += os.environ.get("LIBS_base", "-linih").split()
+        if library.endswith(".so"):
+            os.symlink(library, os.path.join(folder, "libannal.so.0"))
+            linked.append(f"-Wl,-rpath,{folder}")
+            url += URL_OPTIONS
+        for name in programs_of(release):
+            with self.subTest(release.name, program=name, library=library):
+                path = os.path.join(folder, name)
+                compile_program(path, "-iquote", ROOT, "-I", release.folder, os.path.join(HERE, f"{name}.c"), *linked)
+                more = [folder, str(number), new.peer_address, new.address] if name == "uses_all" else []
+                self.run_well([path, url, *more])
 
     def run_well(self, command: list[str]) -> None:
         done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
     def test_program_uses_every_function(self) -> None:
-        with open(os.path.join(HERE, "uses_all.c"), encoding="utf-8") as file:
-            text = file.read()
         for release in all_releases():
+            sources = ["uses.h", *(f"{name}.c" for name in programs_of(release))]
+            text = "".join(Path(HERE, name).read_text(encoding="utf-8") for name in sources)
             with open(release.path("annal.h"), encoding="utf-8") as file:
                 functions = re.findall(r"^ANNAL_API [^;]*?\b(annal_\w+)\(", file.read(), re.MULTILINE)
             self.assertGreater(len(functions), 50)

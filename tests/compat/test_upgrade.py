@@ -10,7 +10,7 @@ from nodes import digest_at, program, use_build
 from release import Release, all_releases
 from release_build import build_of
 from released_case import ReleasedCase
-from upgrade import Upgrade, level_of
+from upgrade import Upgrade, max_level_of
 
 # (node, the version that it gets), from 3 × old to 3 × new
 STEPS = [(1, "new"), (2, "new"), (1, "old"), (3, "new"), (1, "new")]
@@ -35,6 +35,10 @@ class UpgradeTest(unittest.TestCase):
             for number, version in STEPS:
                 upgrade.replace(number, version)
                 upgrade.lead_by_each_version()
+                if (number, version) == (2, "new"):
+                    upgrade.wait_for_churn()
+            upgrade.wait_for_new_level()
+            upgrade.wait_for_churn()
             if upgrade.may_go_back():
                 for number in (1, 2, 3):
                     upgrade.replace(number, "old")
@@ -66,7 +70,7 @@ class PullTest(ReleasedCase):
         about, cluster = release.read("about.json"), self.of_release(release)
         use_build(cluster, serving)
         cluster.start()
-        if level_of(cluster) > about["level"]:
+        if max_level_of(cluster.leader()) > about["level"]:
             print(f"    {release.name}: today's nodes write what it cannot read", flush=True)
             cluster.stop()
             return

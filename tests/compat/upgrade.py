@@ -4,19 +4,24 @@ long_upgrade.py share.
 Clients and subscribers are those of the failover runs, and their checker decides whether anything
 was lost, doubled or misplaced. Beside them `annal import` of the release and of today store events
 without a break; the library in them tries again, so none of their appends may fail.
+
+If the release has authentication, the cluster is secure, and the clients of churn.py erase, delete and change tokens.
 """
 
 from __future__ import annotations
 
 import importlib
+import itertools
 import json
 import threading
 import time
 import uuid
 from typing import Any
 
-from nodes import PASSING, cluster_module, run_tool, use_build
+import churn
+from nodes import PASSING, annal_rpc, cluster_module, run_tool, use_build
 from release import Release
+from secure import url_with, use_token
 
 checker: Any = importlib.import_module("checker")
 contenders: Any = importlib.import_module("contenders")
@@ -27,10 +32,36 @@ IMPORT_PAUSE_SECONDS = 0.1
 LEAD_SECONDS = 0.3  # of load with one leader
 
 
-def level_of(cluster: Any) -> int:
-    """What the nodes can read, and write once all members can read it. The first release does not
-    say."""
-    return int(cluster.leader().call("hello").get("max_level", 1))
+# The categories that the failover checker knows. It cannot judge streams that lose events.
+CHECKED = [{"categories": ["Shared", "Fresh", "Lock", "Work", "Import"]}]
+
+
+def max_level_of(node: Any) -> int:
+    """Returns the highest feature level that the node supports. The first release reports none."""
+    return int(node.call("hello").get("max_level", 1))
+
+
+def level_of(node: Any) -> int:
+    """Returns the cluster's feature level as the node knows it."""
+    return int(node.call("cluster_status").get("level", 1))
+
+
+def is_checked(record: list[Any]) -> bool:
+    category = record[annal_rpc.STREAM].partition("-")[0]
+    return category == "$checkpoint" or category in CHECKED[0]["categories"]
+
+
+class SecureNode(cluster_module.Node):  # type: ignore[misc]
+    def connect(self, **options: Any) -> Any:
+        """Reports a node that cannot authenticate yet like one that is down, so that clients try another."""
+        try:
+            return super().connect(**options)
+        except (annal_rpc.ConnectionLost, annal_rpc.NoAnswer) as error:
+            raise ConnectionError(error) from error
+        except annal_rpc.RpcError as error:
+            if error.code in (*workload.SAFE_TO_RETRY, "TIMEOUT", "NOT_READY"):
+                raise ConnectionError(error) from error
+            raise
 
 
 class Importer(threading.Thread):
@@ -63,17 +94,30 @@ class Upgrade:
     def __init__(self, release: Release, old: str, new: str, seed: int) -> None:
         self.builds = {"old": old, "new": new}
         self.level = release.read("about.json")["level"]
-        self.cluster = cluster_module.Cluster(3)
+        self.cluster = cluster_module.Cluster(3, secure=release.has("secure.json"))
         use_build(self.cluster, old)
         self.cluster.start()
+        url = self.create_tokens() if self.cluster.secure else self.cluster.url()
         self.versions = dict.fromkeys(self.cluster.nodes, "old")
         self.led: set[tuple[str, str]] = set()  # (versions of all nodes, that of the leader)
         self.world = workload.World(self.cluster, seed)
-        self.importers = [Importer(name, build, self.cluster.url()) for name, build in self.builds.items()]
-        self.subscribers = [workload.Subscriber(self.world, number) for number in self.cluster.nodes]
-        self.clients = self.some_clients()
+        self.importers = [Importer(name, build, url) for name, build in self.builds.items()]
+        query = CHECKED if self.cluster.secure else None
+        self.subscribers = [workload.Subscriber(self.world, number, query=query) for number in self.cluster.nodes]
+        kinds = [churn.Destroyer, churn.Administrator] if self.cluster.secure else []
+        self.churners = [kind(self.world, 0) for kind in kinds]
+        self.clients = [*self.some_clients(), *self.churners]
         for thread in [*self.importers, *self.subscribers, *self.clients]:
             thread.start()
+
+    def create_tokens(self) -> str:
+        """Replaces the bootstrap token with a stored one. Returns the URL for importers, with a narrow token."""
+        self.cluster.nodes = {number: SecureNode(self.cluster, number) for number in self.cluster.nodes}
+        leader = self.cluster.leader()
+        importer = leader.call("token_make", {"token": "importer", "grants": ["writer:Import-*"]})["token"]
+        use_token(self.cluster, leader.call("token_make", {"token": "admin", "grants": ["admin"]})["token"])
+        self.cluster.wait_converged()
+        return url_with(self.cluster, importer)
 
     def some_clients(self) -> list[Any]:
         """Several that contend for the same locks: nodes of two versions must decide alike. The
@@ -94,6 +138,8 @@ class Upgrade:
             node.kill()
         else:
             node.stop()
+        if "old" in self.versions.values():
+            self.check_level_is_unchanged()
         use_build(self.cluster, self.builds[version])
         node.restart()
         self.versions[number] = version
@@ -123,9 +169,34 @@ class Upgrade:
         for number in [*of_version.values(), next(iter(of_version.values()))]:
             self.lead(number)
 
+    def check_level_is_unchanged(self) -> None:
+        """While a member has the released version, even a stopped one, the level must not rise."""
+        self.cluster.wait_writable()
+        levels = {node.number: level_of(node) for node in self.cluster.running()}
+        if max(levels.values()) > self.level:
+            self.world.problem("level-raised-early", f"levels {levels} with versions {self.versions}")
+
+    def wait_for_new_level(self) -> None:
+        """Waits until every node has reached the new version's level. The load continues meanwhile."""
+        deadline = time.monotonic() + 60
+        for node in self.cluster.nodes.values():
+            while level_of(node) < max_level_of(node):
+                if time.monotonic() > deadline:
+                    raise AssertionError(f"node {node.number} stays at level {level_of(node)}")
+                time.sleep(0.05)
+
+    def wait_for_churn(self) -> None:
+        """Waits until each kind of erasure and deletion has been done once more."""
+        if not self.churners:
+            return
+        destroyer = self.churners[0]
+        wanted = len(destroyer.done) + len(churn.OUTCOMES)
+        while len(destroyer.done) < wanted and destroyer.is_alive():
+            time.sleep(0.05)
+
     def may_go_back(self) -> bool:
-        """Once all nodes are new, they may begin to write what the release cannot read."""
-        return bool(level_of(self.cluster) <= self.level)
+        """Returns False if the new version has a level that the release cannot read."""
+        return bool(max_level_of(self.cluster.leader()) <= self.level)
 
     # ---- what came of it ----
 
@@ -139,9 +210,15 @@ class Upgrade:
         logs, digests = workload.collect(self.world, self.subscribers)
         contenders.read_last_checkpoints(self.world)
         histories = workload.histories(self.world, self.subscribers)
+        if self.churners:
+            logs = {number: list(filter(is_checked, log)) for number, log in logs.items()}
+            histories["reads"] = [read for read in histories["reads"] if read.stream is not None]
         found = checker.check(self.world.appends, logs, digests, **histories)
+        found = [one for one in found if not self.churners or one.kind != "position-gap"]
         wrong = [f"{kind}: {detail}" for kind, detail in self.world.problems]
         wrong += [str(violation) for violation in found]
+        for churner, node in itertools.product(self.churners, self.cluster.nodes.values()):
+            wrong += churner.verify(node)
         return wrong + self.lost_imports(next(iter(logs.values()), []))
 
     def lost_imports(self, log: list[Any]) -> list[str]:
@@ -158,6 +235,10 @@ class Upgrade:
     def report(self) -> str:
         counts = " ".join(f"{name} {count}" for name, count in self.world.counts.items())
         imported = ", ".join(f"{len(one.ids)} by {one.name}" for one in self.importers)
+        if self.churners:
+            imported += (
+                f"; {len(self.churners[0].done)} streams erased or deleted, {len(self.churners[1].tokens)} tokens"
+            )
         return f"appends: {counts}; longest gap {self.world.longest_gap:.2f} s; imported {imported}"
 
     def close(self, failed: bool) -> None:

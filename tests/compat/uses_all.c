@@ -1,78 +1,14 @@
 /*
- * Uses every function of annal.h, as programs do that were written for a release: compiled with its
- * header, linked with the library of today. Ends with 0 when each did what it did then.
+ * Calls every function of the first release's annal.h. Exits with 0 if each behaves as it did then.
  *
- * usage: uses_all URL FOLDER ID PEER_ADDRESS CLIENT_ADDRESS     (a node with that ID can be added)
- *
- * A library that knows more fields than the header of then would read or write behind a struct. So
- * all that it gets to see lie between marks: behind what it reads there are ones, and behind what
- * it writes the marks must be as they were.
+ * usage: uses_all URL DIRECTORY ID PEER_ADDRESS CLIENT_ADDRESS     (a node with that ID can be added)
  */
-#include <annal.h>
+#include "tests/compat/uses.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
-#define MARK  0xff
-#define MARKS 256
-
-/* A struct, `it`, with marks behind it. */
-#define MARKED(type)                                                                               \
-	struct {                                                                                   \
-		struct type it;                                                                    \
-		unsigned char marks[MARKS];                                                        \
-	}
-#define MARK_BEHIND(place) memset((place).marks, MARK, MARKS)
-#define MUST(condition)                                                                            \
-	do {                                                                                       \
-		if (!(condition))                                                                  \
-			fail(__LINE__, #condition);                                                \
-	} while (0)
-#define OK(call) MUST((call) == ANNAL_OK)
-/* The call succeeds, and writes into that struct alone. */
-#define WRITES(place, call)                                                                        \
-	do {                                                                                       \
-		memset(&(place), MARK, sizeof(place));                                             \
-		OK(call);                                                                          \
-		MUST(is_marked((place).marks));                                                    \
-	} while (0)
-
-static struct annal_client *client;
 static char stream[80], path[512];
 static uint8_t first_id[ANNAL_ID_BYTES];
 static const char *const tags[] = {"compat:1", "compat:2"};
 static const char *const types[] = {"First"};
-static int called_back;
-
-static void fail(int line, const char *condition)
-{
-	const struct annal_error *error = client ? annal_client_error(client) : NULL;
-
-	fprintf(stderr, "line %d: %s: %s\n", line, condition, error ? error->message : "");
-	exit(1);
-}
-
-static bool is_marked(const unsigned char *marks)
-{
-	for (size_t i = 0; i < MARKS; i++)
-		if (marks[i] != MARK)
-			return false;
-	return true;
-}
-
-static bool is_text(struct annal_bytes bytes, const char *text)
-{
-	return bytes.size == strlen(text) && memcmp(bytes.data, text, bytes.size) == 0;
-}
-
-static void wait_for(int callbacks)
-{
-	called_back = 0;
-	while (called_back < callbacks)
-		annal_poll(client, 100);
-	MUST(annal_in_flight(client) == 0);
-}
 
 static void use_ids(void)
 {

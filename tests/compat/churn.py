@@ -1,0 +1,160 @@
+"""Load for rolling upgrades of secure clusters: erasures, deletions, and tokens that are created and revoked.
+
+Each client remembers what was acknowledged, and `verify` then checks it on a node.
+"""
+
+from __future__ import annotations
+
+import importlib
+import time
+from typing import Any
+
+from nodes import annal_rpc
+from secure import PASSWORD, connect_as
+
+workload: Any = importlib.import_module("workload")
+
+CATEGORY = "Churn"
+GIVE_UP_SECONDS = 90
+PERSONAL = b"personal"
+# What is done to a stream of three events and a snapshot, and then (state, data of its events, has a snapshot).
+OUTCOMES: dict[str, tuple[str, list[bytes], bool]] = {
+    "erase by version": ("live", [b"", PERSONAL, PERSONAL], False),
+    "truncate": ("live", [PERSONAL], True),
+    "erase by tag": ("live", [b""] * 3, False),
+    "delete": ("deleted", [], False),
+    "undelete": ("live", [PERSONAL] * 3, True),
+    "erase while deleted": ("live", [b""] * 3, False),
+    "tombstone": ("tombstoned", [], False),
+    "retention": ("live", [PERSONAL] * 2, True),
+}
+
+
+class Persistent(workload.Client):  # type: ignore[misc]
+    """Repeats each request, through any node, until its outcome is known."""
+
+    pause_seconds = 0.1
+
+    def outcome_of_error(self, error: Any) -> str:
+        return "unknown" if error.code in (*workload.SAFE_TO_RETRY, "TIMEOUT", "NOT_READY") else "rejected"
+
+    def request(self, method: str, **params: Any) -> Any:
+        deadline = time.monotonic() + GIVE_UP_SECONDS
+        while True:
+            self.disconnect()
+            attempt = self.attempt({**params, "timeout_ms": workload.CALL_TIMEOUT_MS}, method)
+            if attempt.outcome in ("ok", "rejected"):
+                return attempt
+            if time.monotonic() > deadline:
+                raise AssertionError(f"{method} {params}: {attempt}")
+            time.sleep(0.05)
+
+    def must(self, method: str, **params: Any) -> Any:
+        attempt = self.request(method, **params)
+        if attempt.outcome != "ok":
+            raise AssertionError(f"{method} {params} on node {self.node}: {attempt.error}")
+        return attempt.answer
+
+
+class Destroyer(Persistent):
+    kind = "destroyer"
+
+    def __init__(self, world: Any, number: int) -> None:
+        super().__init__(world, number)
+        self.done: dict[str, str] = {}
+
+    def change(self, method: str, **params: Any) -> Any:
+        return self.must(method, id=annal_rpc.new_id(), **params)
+
+    def erase(self, **params: Any) -> None:
+        """A released leader that has not applied its log finds no events. It says so, and the erasure is sent again."""
+        for _ in range(100):
+            attempt = self.request("erase", id=annal_rpc.new_id(), **params)
+            if attempt.outcome == "ok" and attempt.answer["events"] > 0:
+                return
+            time.sleep(0.1)
+        raise AssertionError(f"erase {params}: {attempt}")
+
+    def one_turn(self) -> None:
+        stream = f"{CATEGORY}-{len(self.done)}"
+        action = list(OUTCOMES)[len(self.done) % len(OUTCOMES)]
+        events = [annal_rpc.event("Registered", PERSONAL, tags=[stream]) for _ in range(3)]
+        until = self.must("append", stream=stream, events=events)["position"]
+        self.must("snapshot_put", stream=stream, version=3, data=PERSONAL)
+        if action in ("delete", "undelete", "erase while deleted"):
+            self.change("stream_delete", stream=stream)
+        if action == "erase by version":
+            self.erase(stream=stream, versions=[1])
+        elif action in ("erase by tag", "erase while deleted"):
+            self.erase(query=[{"tags": [stream]}], until=until)
+        elif action == "truncate":
+            self.change("stream_truncate", stream=stream, before=3)
+        elif action == "tombstone":
+            self.change("stream_tombstone", stream=stream)
+        elif action == "retention":
+            self.change("retention_put", stream=stream, max_count=2)
+        if action in ("undelete", "erase while deleted"):
+            self.change("stream_undelete", stream=stream)
+        self.done[stream] = action
+
+    def verify(self, node: Any) -> list[str]:
+        wrong = [] if len(self.done) >= len(OUTCOMES) else [f"only {len(self.done)} streams were changed"]
+        with node.connect() as connection:
+            for stream, action in self.done.items():
+                page = connection.call("read_stream", {"stream": stream, "consistency": "linearizable"})
+                data = [event[annal_rpc.DATA] for event in page["events"]]
+                found = (page["state"], data, error_of(connection.call, "snapshot_get", {"stream": stream}) is None)
+                if found != OUTCOMES[action]:
+                    wrong.append(f"node {node.number}: {stream} after {action}: {found}")
+        return wrong
+
+
+class Administrator(Persistent):
+    """Creates tokens, and revokes every second one."""
+
+    kind = "administrator"
+    pause_seconds = 0.4
+
+    def __init__(self, world: Any, number: int) -> None:
+        super().__init__(world, number)
+        self.attempts = 0
+        self.tokens: dict[str, bool] = {}  # whether each is still valid
+
+    def one_turn(self) -> None:
+        if self.attempts == 0:
+            self.must("user_put", user="clerk", password=PASSWORD, grants=[f"reader:{CATEGORY}-*"])
+        self.attempts += 1
+        name = f"token-{self.attempts}"
+        made = self.request("token_make", token=name, grants=[f"reader:{CATEGORY}-*"])
+        if made.outcome != "ok":  # an attempt whose response was lost took the name
+            return
+        valid = len(self.tokens) % 2 == 0
+        if not valid:
+            revoked = self.request("token_revoke", token=name)
+            if revoked.outcome != "ok" and revoked.error["code"] != "NOT_FOUND":
+                raise AssertionError(f"token_revoke {name}: {revoked.error}")
+        self.tokens[made.answer["token"]] = valid
+
+    def verify(self, node: Any) -> list[str]:
+        wrong = [] if len(self.tokens) >= 2 else [f"only {len(self.tokens)} tokens were created"]
+        logins = [({"user": "clerk", "password": PASSWORD}, True)]
+        logins += [({"token": token}, valid) for token, valid in self.tokens.items()]
+        # Few rejections are tried, because a node slows down after many of them.
+        for credentials, valid in [*logins[:5], *logins[5:][-4:]]:
+            found = error_of(read_outside_grants, node, credentials)
+            if found != ("ACCESS_DENIED" if valid else "UNAUTHENTICATED"):
+                wrong.append(f"node {node.number}: {credentials}, valid: {valid}, got {found}")
+        return wrong
+
+
+def read_outside_grants(node: Any, credentials: dict[str, str]) -> None:
+    with connect_as(node, **credentials) as connection:
+        connection.call("read_stream", {"stream": "Shared-1"})
+
+
+def error_of(call: Any, *arguments: Any) -> str | None:
+    try:
+        call(*arguments)
+    except annal_rpc.RpcError as error:
+        return str(error.code)
+    return None

@@ -1,0 +1,52 @@
+"""Runs a release's own client cases (tests/clients/cases) with a client library and nodes of different versions.
+
+usage: client_cases.py SOURCE quick|all CLIENT...
+
+SOURCE is the release's source tree. Its driver programs stand for applications that were written for the release.
+The environment chooses the rest: ANNAL_BIN_DIR has annald, annal and client-c; CLIENT_PYTHON and CLIENT_NODE are the
+module paths of the two other clients. `quick` leaves out the cases that inject faults or measure time.
+"""
+
+from __future__ import annotations
+
+import importlib
+import os
+import sys
+import unittest
+from typing import Any
+
+
+def is_quick(case: dict[str, Any]) -> bool:
+    return not any("fault" in step or "within_ms" in step for step in case["steps"])
+
+
+def without_corrected(case: dict[str, Any]) -> dict[str, Any]:
+    """Drops the steps that expect a name with a count of 0. Listings included them only until garbage collection."""
+    steps = [step for step in case["steps"] if not (step.get("do") == "names" and has_empty_name(step))]
+    return {**case, "steps": steps}
+
+
+def has_empty_name(step: dict[str, Any]) -> bool:
+    return any(count == 0 for _, count in step.get("result", []))
+
+
+def main(source: str, extent: str, *clients: str) -> int:
+    sys.path.insert(0, os.path.join(source, "tests", "clients"))
+    runner: Any = importlib.import_module("run")
+    runner.PYTHON_PATH["PYTHONPATH"] = os.environ["CLIENT_PYTHON"]
+    runner.NODE_PATH["NODE_PATH"] = os.environ["CLIENT_NODE"]
+    suite = unittest.TestSuite(
+        runner.CaseTest(client, without_corrected(case))
+        for client in clients
+        for case in runner.cases()
+        if client in case.get("clients", runner.LIBRARIES) and (extent == "all" or is_quick(case))
+    )
+    try:
+        result = unittest.TextTestRunner().run(suite)
+    finally:
+        runner.close_stores()
+    return 0 if result.wasSuccessful() and result.testsRun > len(result.skipped) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))
