@@ -13,6 +13,8 @@
 
 #define JOBS_MAX       16
 #define SHOWN_FAILURES 12
+#define COVERAGE_RUNS  100 /* in so many runs every kind of fault, call and response must occur */
+#define METHOD_RUNS    12  /* in so many runs every method that changes state must succeed */
 /* Seeds that nobody names are drawn from here on: what is below is kept for what must stay the same. */
 #define FRESH_FROM 10000u
 #define FRESH_SPAN 2000000000u
@@ -24,7 +26,7 @@ struct arguments {
 	unsigned seconds, clients, jobs;
 	unsigned limit_seconds; /* 0: all seeds; else as many as are begun in that time */
 	uint64_t kinds;
-	bool one, shrink, trace, expect_violation;
+	bool one, shrink, no_shrink, trace, expect_violation;
 };
 
 struct job {
@@ -69,6 +71,7 @@ enum {
 	KEY_COUNT,
 	KEY_CLIENTS,
 	KEY_SHRINK,
+	KEY_NO_SHRINK,
 	KEY_FAULTS,
 	KEY_TRACE,
 	KEY_EXPECT,
@@ -128,6 +131,9 @@ static error_t on_argument(int key, char *value, struct argp_state *state)
 		if (!seed_parse_range(value, &arguments->first, &ignored))
 			argp_error(state, "\"%s\" is no seed", value);
 		return 0;
+	case KEY_NO_SHRINK:
+		arguments->no_shrink = true;
+		return 0;
 	case KEY_TRACE:
 		arguments->trace = true;
 		return 0;
@@ -153,6 +159,7 @@ static const struct argp_option options[] = {
 	{"one", KEY_ONE, "SEED", 0, "run this seed alone, and print its trace hash", 0},
 	{"shrink", KEY_SHRINK, "SEED", 0,
 	 "find a smaller form of this seed that fails in the same way", 0},
+	{"no-shrink", KEY_NO_SHRINK, NULL, 0, "do not shrink the first seed that fails", 0},
 	{"clients", KEY_CLIENTS, "COUNT", 0, "programs with libannal that append (4)", 0},
 	{"faults", KEY_FAULTS, "KIND,...", 0,
 	 "these kinds in each seed, by their names; none (each seed draws its own)", 0},
@@ -213,6 +220,8 @@ static void add(struct totals *totals, const struct whole_outcome *outcome)
 	}
 	for (unsigned i = 0; i < WHOLE_SEEN_COUNT; i++)
 		sum->seen[i] += outcome->seen[i];
+	for (unsigned i = 0; i < WHOLE_METHODS_MAX; i++)
+		sum->succeeded[i] += outcome->succeeded[i];
 	if (outcome->converged_ns > totals->slowest_ns) {
 		totals->slowest_ns = outcome->converged_ns;
 		totals->slowest_seed = outcome->seed;
@@ -322,10 +331,31 @@ static void print_totals(const struct totals *totals, double seconds)
 	printf("\nwhat clients and nodes did\n");
 	for (unsigned i = 0; i < WHOLE_SEEN_COUNT; i++)
 		print_line(whole_seen_name(i), sum->seen[i]);
+	printf("\nchanges that succeeded under faults\n");
+	for (unsigned i = 0; i < WHOLE_METHODS_MAX; i++)
+		if (whole_changing_method(i) != NULL)
+			print_line(whole_changing_method(i), sum->succeeded[i]);
 	printf("\n");
 	printf("%-40s %12.3f   s, by seed %" PRIu64 "\n", "slowest to serve all when calm",
 	       (double)totals->slowest_ns / 1e9, totals->slowest_seed);
 	print_line("VIOLATIONS", totals->violations);
+}
+
+static bool all_methods_succeeded(const struct arguments *arguments, const struct totals *totals)
+{
+	bool all = true;
+
+	if (totals->runs < METHOD_RUNS || arguments->kinds != WHOLE_KINDS_DRAWN)
+		return true;
+	for (unsigned i = 0; i < WHOLE_METHODS_MAX; i++) {
+		if (whole_changing_method(i) == NULL || totals->sum.succeeded[i] > 0)
+			continue;
+		printf("%s changes state, but never succeeded under faults in %" PRIu64
+		       " runs: add it to the workload\n",
+		       whole_changing_method(i), totals->runs);
+		all = false;
+	}
+	return all;
 }
 
 /* Chosen kinds of faults are not all that there are. */
@@ -341,7 +371,7 @@ static bool all_seen(const struct arguments *arguments, const struct totals *tot
 			{"names of files taken back", &sum->lost_names}};
 	bool all = true;
 
-	if (totals->runs < 20 || arguments->kinds != WHOLE_KINDS_DRAWN)
+	if (totals->runs < COVERAGE_RUNS || arguments->kinds != WHOLE_KINDS_DRAWN)
 		return true;
 	for (unsigned i = 0; i < WHOLE_SEEN_COUNT; i++) {
 		if (totals->sum.seen[i] > 0)
@@ -433,7 +463,7 @@ int main(int argc, char **argv)
 
 	run_all(&arguments, &totals);
 	print_totals(&totals, seed_now_seconds() - begin);
-	if (totals.violations > 0 && !arguments.expect_violation) {
+	if (totals.violations > 0 && !arguments.expect_violation && !arguments.no_shrink) {
 		struct whole_options form = options_of(&arguments, totals.failed.seed);
 
 		printf("seed %" PRIu64 ", %u nodes, is made smaller:\n", form.seed, form.nodes);
@@ -441,5 +471,8 @@ int main(int argc, char **argv)
 	}
 	if (arguments.expect_violation)
 		return totals.violations > 0 ? 0 : 1;
-	return totals.violations == 0 && all_seen(&arguments, &totals) ? 0 : 1;
+	bool covered = all_seen(&arguments, &totals);
+
+	covered &= all_methods_succeeded(&arguments, &totals);
+	return totals.violations == 0 && covered ? 0 : 1;
 }

@@ -100,7 +100,8 @@ struct os {
 	bool tracing;
 	bool violated;
 	char message[OS_MESSAGE_BYTES]; /* the first violation */
-	int files_end; /* no descriptor from OS_FIRST_FD + files_end on was ever used */
+	int64_t wall_jump_ns; /* by which the wall clocks of all hosts have jumped ahead */
+	int files_end;        /* no descriptor from OS_FIRST_FD + files_end on was ever used */
 	struct os_profile profile;
 	struct os_counters counters;
 	struct os_process processes[OS_PROCESSES];
@@ -271,6 +272,7 @@ uint64_t os_disk_draw_delay(struct os_disk *disk);
 
 bool os_inode_is_directory(const struct os_inode *inode);
 size_t os_inode_size(const struct os_inode *inode);
+struct span os_inode_bytes(const struct os_inode *inode); /* valid until the file changes */
 size_t os_inode_read(const struct os_inode *inode, uint64_t at, void *into, size_t size);
 void os_inode_write(struct os_inode *inode, uint64_t at, const void *bytes, size_t size);
 void os_inode_truncate(struct os_inode *inode, uint64_t size);

@@ -89,7 +89,7 @@ int clock_gettime(clockid_t clock, struct timespec *time)
 	int64_t ns = os_monotonic_ns(process);
 
 	if (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)
-		ns += WALL_BEGIN_NS + process->clock_offset_ns;
+		ns += WALL_BEGIN_NS + os.wall_jump_ns + process->clock_offset_ns;
 	time->tv_sec = ns / 1000000000;
 	time->tv_nsec = ns % 1000000000;
 	return 0;

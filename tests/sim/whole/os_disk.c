@@ -320,6 +320,11 @@ size_t os_inode_size(const struct os_inode *inode)
 	return inode->now.size;
 }
 
+struct span os_inode_bytes(const struct os_inode *inode)
+{
+	return buffer_span(&inode->now);
+}
+
 size_t os_inode_read(const struct os_inode *inode, uint64_t at, void *into, size_t size)
 {
 	if (at >= inode->now.size)

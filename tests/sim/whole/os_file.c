@@ -243,6 +243,13 @@ int fdatasync(int fd)
 	return fsync(fd);
 }
 
+/* It only starts writing, and promises nothing after a power cut. */
+int sync_file_range(int fd, off64_t at, off64_t size, unsigned flags)
+{
+	(void)at, (void)size, (void)flags;
+	return disk_file(fd) != NULL ? 0 : fail(EBADF);
+}
+
 int flock(int fd, int operation)
 {
 	struct os_file *file = disk_file(fd);
@@ -311,6 +318,15 @@ int rename(const char *from, const char *to)
 	if (!is_ours(from) || !os_disk_rename(disk(), from, to))
 		return fail(ENOENT);
 	return 0;
+}
+
+int renameat2(int from_directory, const char *from, int to_directory, const char *to,
+	      unsigned flags)
+{
+	(void)from_directory, (void)to_directory;
+	if ((flags & RENAME_NOREPLACE) != 0 && access(to, F_OK) == 0)
+		return fail(EEXIST);
+	return rename(from, to);
 }
 
 int access(const char *path, int mode)

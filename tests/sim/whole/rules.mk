@@ -14,8 +14,9 @@ $(B)/tests/sim/whole/plain.o: $(SIM_WHOLE_PLAIN)
 	@ld -r -o $@ $^
 	@objcopy --keep-global-symbol=whole_plain_start --keep-global-symbol=whole_window_start $@
 
-# What whole_raft.c looks at on its way.
-SIM_WHOLE_WATCHED := -Wl,--wrap=guard_new,--wrap=founding_judge
+# Calls that the simulator observes or adjusts; see WHOLE_WRAP in whole.h, and whole_raft.c.
+SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge machine_decide store_find_match \
+                     store_wants_trim tail_add_hole request_answer_result)
 
 # -rdynamic: libuv and libraft get the simulated functions, too.
 # The programs use libannal as its users get it; the nodes use parts of the same sources.

@@ -7,16 +7,28 @@
 
 #include "client/c/annal.h"
 #include "tests/sim/whole/os.h"
+#include "tests/sim/whole/whole_model.h"
 
 #define WHOLE_NODES_MAX   9 /* with those that join */
 #define WHOLE_CLIENTS     4
 #define WHOLE_READERS     2 /* clients that only read */
 #define WHOLE_PLAIN       1 /* programs that append without libannal */
 #define WHOLE_WRITERS     (WHOLE_CLIENTS + WHOLE_READERS + WHOLE_PLAIN)
+#define WHOLE_CHANGERS    3 /* clients that delete, erase and change everything else */
+#define WHOLE_GUESTS      2 /* clients that use accounts while those are changed */
 #define WHOLE_SUBSCRIBERS 3
 #define WHOLE_TICKETS     6 /* subscriptions on one connection without libannal */
 #define WHOLE_CLIENT_PORT 7001
 #define WHOLE_PEER_PORT   7101
+#define WHOLE_METHODS_MAX 128
+
+/*
+ * Declares wrap_NAME, which the linker calls in the place of the node's function NAME, and real_NAME, which is that
+ * function. NAME must be listed in rules.mk.
+ */
+#define WHOLE_WRAP(name)                                                                           \
+	__typeof__(name) real_##name __asm__("__real_" #name), wrap_##name __asm__("__"            \
+										   "wrap_" #name)
 
 struct node;
 struct kv_memory_disk;
@@ -92,8 +104,21 @@ const char *whole_fault_name(unsigned fault);
 	X(CLAIMED, "consumers claimed anew")                                                       \
 	X(HELD, "claims refused: another one holds it")                                            \
 	X(FENCED, "holders that were overtaken, and refused")                                      \
-	X(ACCOUNT, "users and tokens changed")                                                     \
-	X(RETENTION, "numbers of kept events set")                                                 \
+	X(AT_SCAN_LIMIT, "conditions decided at the scan limit")                                   \
+	X(AT_SEEK_LIMIT, "conditions decided at the seek limit")                                   \
+	X(TOO_COSTLY, "conditions rejected for their cost")                                        \
+	X(IDS_EXPIRED, "retries decided after their ids expired")                                  \
+	X(EXPIRED, "streams truncated by age")                                                     \
+	X(COLLECTED, "records removed by garbage collection")                                      \
+	X(HOLE, "holes received by catching up")                                                   \
+	X(LOOKUP, "reads without a page")                                                          \
+	X(SNAPSHOT_READ, "snapshots read")                                                         \
+	X(READ_ERASED, "erased events read")                                                       \
+	X(ERASED_REMOVED, "events erased after their removal")                                     \
+	X(SCRUBBED, "nodes searched after scrubbing")                                              \
+	X(TAG_SCRUBBED, "nodes searched for erased tags")                                          \
+	X(GUEST_DENIED, "requests denied to guests")                                               \
+	X(GUEST_DROPPED, "subscriptions of guests ended")                                          \
 	X(SMALL_TAIL, "runs with the smallest tail")                                               \
 	X(SMALL_LOG, "runs with the smallest log")                                                 \
 	X(SMALL_QUEUE, "runs with the smallest output queue")                                      \
@@ -130,7 +155,17 @@ struct whole_outcome {
 	struct os_counters counters;
 	uint64_t planned[WHOLE_FAULT_COUNT], struck[WHOLE_FAULT_COUNT];
 	uint64_t seen[WHOLE_SEEN_COUNT];
+	uint64_t succeeded[WHOLE_METHODS_MAX]; /* calls under faults, by method */
 };
+
+/* Returns the name of the method with this index if it changes state, or NULL (whole_methods.c). */
+const char *whole_changing_method(unsigned index);
+
+uint64_t whole_pick(const uint64_t *values, size_t count);
+/* Returns one of its arguments at random. */
+#define WHOLE_PICK(...)                                                                            \
+	whole_pick((const uint64_t[]){__VA_ARGS__},                                                \
+		   sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
 void whole_run(const struct whole_options *options, struct whole_outcome *outcome);
 
@@ -157,6 +192,8 @@ struct whole_node {
 	uint64_t excused_until;       /* 0: it still fails */
 	bool pulling;                 /* when it was looked at last */
 	uint64_t seen_at, head, hash; /* when it was looked at last */
+	uint64_t removed, erased, scrubbed;    /* likewise */
+	uint64_t collect_pause_ns, collect_at; /* its pace of garbage collection */
 };
 
 /* Settings and habits that a seed draws. */
@@ -169,16 +206,25 @@ struct whole_limits {
 	uint64_t payload_bytes, streams;
 	uint64_t fault_low_ns, fault_high_ns; /* between two faults */
 	uint64_t fault_lasts_ns;
+	uint64_t change_ns; /* the longest pause of a changer between two calls */
+	uint64_t jump_ns;   /* the longest time between two jumps of all wall clocks */
+	uint64_t undelete_s;
+	uint64_t imports; /* thousandths of appends that give their own time */
+	uint64_t condition_scans, condition_seeks; /* in the place of the real limits */
 };
 
 struct whole {
 	struct whole_options options;
 	struct whole_limits limits;
 	struct whole_outcome *outcome;
-	bool login;           /* clients must log in: whole_access.c */
+	bool login; /* clients must log in: whole_access.c */
+	uint32_t
+		first_level; /* the highest that the first nodes support until they restart; 0: all */
+	bool under_faults;
 	unsigned nodes_count; /* that were ever made */
 	struct whole_node nodes[WHOLE_NODES_MAX];
-	struct os_process *clients[WHOLE_CLIENTS + WHOLE_READERS];
+	struct os_process *clients[WHOLE_CLIENTS + WHOLE_READERS + WHOLE_CHANGERS];
+	struct os_process *guests[WHOLE_GUESTS];
 	struct os_process *subscribers[WHOLE_SUBSCRIBERS];
 	struct os_process *plain[WHOLE_PLAIN];
 	struct os_process *window, *operator;
@@ -222,81 +268,11 @@ bool whole_raft_was_removed(unsigned node);
 bool whole_raft_was_member(unsigned node); /* it may still be */
 unsigned whole_raft_voters(void);
 
-/* ---- whole_model.c: what was asked for, and what was answered ---- */
+/* ---- whole_garbage.c, whole_scrub.c ---- */
 
-#define WHOLE_EVENTS_MAX   200000u
-#define WHOLE_APPENDS_MAX  100000u
-#define WHOLE_WRITES       3
-#define WHOLE_WRITE_EVENTS 4
-#define WHOLE_STREAMS_MAX  20
-#define WHOLE_TYPES        3
-#define WHOLE_TAGS         4
-#define WHOLE_QUERIES      6 /* kinds; 0: everything */
-#define WHOLE_QUERY_STREAM 4 /* of one stream */
-
-/* An event that a client made up; its number is in its data. */
-struct whole_event {
-	uint8_t id[ANNAL_ID_BYTES];         /* zero: the node draws it */
-	uint32_t append, stream, type, tag; /* tag WHOLE_TAGS: none */
-	uint32_t size;                      /* of the data */
-};
-
-struct whole_write {
-	uint32_t stream, first_event, events;
-	struct annal_expect expect;
-};
-
-enum whole_result { WHOLE_OPEN, WHOLE_OK, WHOLE_REFUSED, WHOLE_UNKNOWN };
-
-struct whole_append {
-	uint32_t client, writes_count;
-	uint32_t connection; /* on which it was sent, once and in order; 0: not known */
-	struct whole_write writes[WHOLE_WRITES];
-	unsigned query; /* of its condition; 0: none */
-	uint32_t query_name;
-	uint64_t query_after;
-	enum whole_result result;
-	bool once_unknown;
-	bool is_stored;   /* it was refused for that */
-	uint64_t sent_at; /* first */
-	uint64_t floor;   /* highest position acknowledged to anybody before */
-	uint64_t first_position, position, first_version, version;
-	uint64_t conflict; /* position that met its condition, as it was told; 0: none */
-};
-
-struct whole_model {
-	uint32_t events_count, appends_count;
-	struct whole_event *events;
-	struct whole_append *appends;
-	uint64_t floor; /* the highest position that was acknowledged, or read linearizably */
-	uint64_t acknowledged;                    /* position */
-	uint64_t stream_floor[WHOLE_STREAMS_MAX]; /* versions acknowledged */
-	uint32_t *at; /* position → number of the event + 1 that was seen there */
-	uint64_t *version_at;
-	uint64_t positions;
-	uint32_t *place; /* number of the event → position in the final log */
-};
-
-extern struct whole_model model;
-
-void model_begin(void);
-void model_stream_name(uint32_t stream, char name[32]);
-const char *model_type_name(uint32_t type);
-const char *model_tag_name(uint32_t tag);
-/* The query of that kind; what it points to is static, until the next call. */
-const struct annal_query *model_query(unsigned kind, uint32_t name);
-bool model_matches(unsigned kind, uint32_t name, const struct whole_event *event);
-/* The number of an event that somebody got; checks that it is what was appended, and what others saw. */
-uint32_t model_check_event(const char *who, const struct annal_event *event);
-size_t model_fill_data(uint32_t number, uint8_t *into); /* of that event; its size */
-/* A range of positions that was read: what is missing in it is found at the end. */
-void model_note_range(unsigned kind, uint32_t name, uint64_t from, uint64_t to, uint32_t count,
-		      const char *who);
-/* How many the final log has. */
-uint32_t model_count(unsigned kind, uint32_t name, uint64_t from, uint64_t to);
-/* Of the final log, ascending; then everything that must hold of it. */
-void model_final_event(const struct annal_event *event);
-void model_check_all(uint64_t head);
+void whole_garbage_step(void); /* lets the wall clocks jump when it is time */
+/* Checks that the node has nothing left of the erasures up to this number. */
+void whole_check_scrubbed(const struct whole_node *node, uint64_t scrubbed);
 
 /* ---- whole_feed.c: what a subscription delivers ---- */
 
@@ -311,28 +287,26 @@ struct whole_feed {
 	unsigned kind;
 	uint32_t query_name;
 	bool of_stream;
-	char stream[32];
+	const char *stream;
 	uint64_t place; /* version or position of the last event */
 	uint64_t position;
-	uint64_t *positions; /* of all that was delivered */
+	uint64_t checked; /* nothing up to this position is still to be delivered */
 	uint32_t count;
 	bool caught_up;
 	unsigned node;            /* that serves it; 0: none, or not known */
 	struct whole_heads heads; /* before it was asked for */
 	uint64_t end_seen;
-	uint32_t wanted; /* of the whole log, once that is known */
 };
 
 void whole_heads_note(struct whole_heads *heads);
 void whole_feed_init(struct whole_feed *feed, const char *name, unsigned kind, bool of_stream);
-void whole_feed_close(struct whole_feed *feed);
 void whole_feed_begin(struct whole_feed *feed,
 		      unsigned node); /* it is asked for, behind its place */
 void whole_feed_event(struct whole_feed *feed, const struct annal_event *event);
 /* With the position that it is told; 0: it says nothing of the log. */
 void whole_feed_caught_up(struct whole_feed *feed, uint64_t position);
 void whole_feed_fell_behind(struct whole_feed *feed, uint64_t position);
-void whole_feed_checkpoint(const struct whole_feed *feed, uint64_t position);
+void whole_feed_checkpoint(struct whole_feed *feed, uint64_t position);
 bool whole_feed_is_done(struct whole_feed *feed);
 
 /* ---- the programs ---- */
@@ -349,6 +323,7 @@ struct whole_client {
 	unsigned unsure_count;
 	bool calm; /* had one acknowledged since it is calm */
 	bool reads_only;
+	bool final; /* it checks one node at the end, so no call may fail */
 	bool hasty; /* none of its calls lasts as long as the client library stays with a silent node */
 	unsigned home; /* the node that the second one knows */
 };
@@ -365,42 +340,46 @@ void client_take_outcome(struct whole_client *client, uint32_t number, enum anna
 void client_append(struct whole_client *client);       /* one, or one again */
 void client_append_burst(struct whole_client *client); /* several in flight */
 void client_read(struct whole_client *client);
-void client_claim(struct whole_client *client);                  /* whole_claim.c */
+void client_read_all(struct whole_client *client); /* the log and every stream */
+void client_look_up(struct whole_client *client);  /* whole_lookup.c */
+void client_look_up_all(struct whole_client *client);
+void client_get_retention(struct whole_client *client, uint32_t stream);
+void client_get_snapshot(struct whole_client *client, uint32_t stream);
+void client_get_checkpoint(struct whole_client *client, uint32_t any);
+
+/* Each of these makes one random change and checks the response. */
+void client_change_lifecycle(struct whole_client *client);
+void client_change_retention(struct whole_client *client);
+void client_change_snapshot(struct whole_client *client);
+void client_change_checkpoint(struct whole_client *client);
+void client_change_account(struct whole_client *client);
+void client_erase(struct whole_client *client);
+void client_operate(struct whole_client *client); /* whole_members.c */
+
+#define WHOLE_CLAIMED_CONSUMER "work"
+void client_claim(struct whole_client *client); /* whole_claim.c */
+void client_release(struct whole_client *client, const char *holder, uint64_t epoch);
+
+/* Returns whether faults explain this code. */
+bool whole_is_transient(enum annal_code code);
 struct annal_client *client_handle(struct whole_client *client); /* any of its two */
 uint32_t client_draw_timeout(const struct whole_client *client); /* NULL: as for most */
 /* A client of all nodes (node 0), or of one alone. */
 struct annal_client *whole_connect(unsigned node, const char *read_from);
-struct annal_client *whole_log_in(unsigned node, const char *read_from, const char *token);
+/* `login` is empty, or further options of the URL such as "&token=SECRET". */
+struct annal_client *whole_log_in(unsigned node, const char *read_from, const char *login);
 
 /* ---- whole_access.c: users and tokens ---- */
 
-#define WHOLE_TOKEN "simulated" /* by which all log in, where they must */
-void client_change_account(struct whole_client *client);
-/* What the changes have come to, on that node, of which `client` is one. */
-void whole_check_accounts(struct annal_client *client, unsigned node);
-
-/* ---- whole_retention.c: how many events are kept ---- */
-
-void client_change_retention(struct whole_client *client);
-void whole_check_retentions(struct annal_client *client, unsigned node);
-/* In the end, as `reader`: keep a few, and then look whether each node does. */
-void whole_keeper_start(bool check);
-
-/* ---- whole_ends.c: streams that end, in the end ---- */
-
-void whole_end_streams(struct annal_client *client);
-void whole_check_ended(struct annal_client *client, unsigned node);
-
-/* ---- whole_erasure.c: a stream whose events lose what they say, in the end ---- */
-
-void whole_erase_stream(struct annal_client *client);
-void whole_check_erased(struct annal_client *client, unsigned node);
+#define WHOLE_TOKEN "simulated" /* the bootstrap token */
+void whole_guests_start(void);
+void client_check_accounts(struct whole_client *client); /* at the end */
 
 void whole_clients_start(void);
 void whole_subscribers_start(void);
 void whole_plain_start(void);  /* whole_plain_append.c */
 void whole_window_start(void); /* whole_window.c */
-void whole_reader_start(void); /* reads every node's log into the model; then `reader` ends */
+void whole_reader_start(void); /* compares every node with the model; then `reader` ends */
 /* A call began then and may take so long: a violation when it took longer. */
 void whole_check_time(const char *call, uint64_t began, uint32_t timeout_ms);
 

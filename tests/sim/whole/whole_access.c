@@ -1,185 +1,329 @@
 /*
- * In some seeds clients must log in. All of them do so by the first token, and one makes, changes and ends users and tokens,
- * one after the other. What it was told is what each node has in the end, in its lists and for those who log in.
+ * In some runs clients must authenticate. Most programs use the bootstrap token, and some of them create, change and remove
+ * users and tokens. A guest uses those accounts meanwhile, on any node, and must get exactly the access that the log allows.
  */
-#include "tests/sim/whole/whole.h"
-
-#include "base/msgpack.h"
+#include "storage/format/access_record.h"
+#include "tests/sim/whole/whole_call.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#define NAMES       4
+#define NAMES       2           /* of users, and of tokens */
+#define ACCOUNTS    (2 * NAMES) /* the users first */
+#define PASSWORD    "long-enough"
 #define TOKEN_BYTES 160
-#define END_MS      20000
+#define NAME_BYTES  16
+#define VISIT_NS    (2 * OS_SECOND)
+#define GUEST_MS    1000
 
-/* Whether there is one of that name; not known after a change whose outcome is not. */
-enum known { KNOWN_ABSENT, KNOWN_THERE, KNOWN_NOT };
+enum permission { PERMITS_NOTHING, PERMITS_ORDERS, PERMITS_ALL };
 
-static struct account {
-	enum known known;
-	char token[TOKEN_BYTES]; /* as it was told; empty: not told, or a user */
-} users[NAMES], tokens[NAMES];
+struct account_state {
+	uint64_t since;
+	enum permission permission;
+};
 
-static void write_name(struct buffer *params, const char *key, unsigned number)
+/* What a guest authenticates with. */
+struct credential {
+	uint32_t account;
+	uint64_t
+		created_at; /* the position of a token; a later token of that name is another one */
+	char token[TOKEN_BYTES];
+};
+
+static struct buffer histories[ACCOUNTS]; /* struct account_state */
+static struct buffer credentials;         /* struct credential */
+
+static bool is_token(uint32_t account)
 {
-	char name[16];
-
-	snprintf(name, sizeof name, "name-%u", number);
-	msgpack_write_string(params, key);
-	msgpack_write_string(params, name);
+	return account >= NAMES;
 }
 
-static void write_grants(struct buffer *params)
+static const char *name_of(uint32_t account)
 {
-	msgpack_write_string(params, "grants");
-	msgpack_write_array(params, 1);
-	msgpack_write_string(params, "reader:*");
+	static const char *const names[ACCOUNTS] = {"anna", "ben", "billing", "mailer"};
+
+	return names[account];
 }
 
-static enum annal_code call(struct annal_client *client, const char *method,
-			    const struct buffer *params, struct annal_bytes *result)
+/* ---- the model ---- */
+
+static struct account_state account_at(uint32_t account, uint64_t head)
 {
-	return annal_call(client, ANNAL_TARGET_LEADER, method,
-			  (struct annal_bytes){params->data, params->size}, result);
+	const struct account_state *history = WHOLE_ITEMS(histories[account], struct account_state);
+
+	for (size_t i = WHOLE_COUNT(histories[account], struct account_state); i > 0; i--)
+		if (history[i - 1].since <= head)
+			return history[i - 1];
+	return (struct account_state){0};
 }
 
-/* `already` is what is answered when it was so before. */
-static void note(struct annal_client *client, struct account *account, enum annal_code code,
-		 enum annal_code already, enum known wanted)
+void account_take_record(const struct record *record)
 {
-	bool was_other = account->known != KNOWN_NOT && account->known != wanted;
+	static const char all[] = "reader:*";
+	struct account_state state = {.since = record->position};
+	struct account stored;
+	char stream[2 * NAME_BYTES];
+	int status = account_parse(record, &stored);
 
-	os_trace("a %s is to be %s: %s",
-		 account >= users && account < users + NAMES ? "user" : "token",
-		 wanted == KNOWN_THERE ? "there" : "absent", annal_code_name(code));
-
-	if (code == ANNAL_OK)
-		whole_saw(WHOLE_SEEN_ACCOUNT);
-	if (code != ANNAL_OK && code == already && was_other)
-		os_violation("a user or token was made or ended by nobody");
-	/* What is there already may still change, when an earlier request has not been given up everywhere. */
-	if (code == ANNAL_OK || (code == already && account->known != KNOWN_NOT))
-		account->known = wanted;
-	else if (annal_client_error(client)->outcome_unknown)
-		account->known = KNOWN_NOT;
-}
-
-static void take_token(struct account *account, struct annal_bytes result)
-{
-	struct msgpack_reader reader = msgpack_reader_of(span_of(result.data, result.size));
-	struct span key, token;
-	uint32_t pairs;
-
-	if (!msgpack_read_map(&reader, &pairs) || !msgpack_read_str(&reader, &key) ||
-	    !msgpack_read_str(&reader, &token) || token.size >= TOKEN_BYTES) {
-		os_violation("token_make answers no token");
-		return;
+	ASSERT(status == 0);
+	if (!stored.deleted)
+		state.permission = memmem(stored.grants.data, stored.grants.size, all, strlen(all))
+					   ? PERMITS_ALL
+					   : PERMITS_ORDERS;
+	for (uint32_t i = 0; i < ACCOUNTS; i++) {
+		snprintf(stream, sizeof stream, "$%s-%s", is_token(i) ? "token" : "user",
+			 name_of(i));
+		if (span_equal_string(record->stream, stream))
+			buffer_append(&histories[i], &state, sizeof state);
 	}
-	memcpy(account->token, token.data, token.size);
-	account->token[token.size] = '\0';
 }
 
-static void change_token(struct annal_client *client, unsigned number, struct buffer *params)
+/* The least and the most that a credential permitted at any head from some position on. */
+struct permissions {
+	enum permission least, most;
+};
+
+static struct permissions permissions_since(const struct credential *credential, uint64_t from)
 {
-	struct account *account = &tokens[number];
-	struct annal_bytes result;
+	struct permissions found = {PERMITS_ALL, PERMITS_NOTHING};
 
-	if (account->known != KNOWN_ABSENT) {
-		msgpack_write_map(params, 1);
-		write_name(params, "token", number);
-		note(client, account, call(client, "token_revoke", params, &result),
-		     ANNAL_NOT_FOUND, KNOWN_ABSENT);
-		return;
+	for (uint64_t head = model.head;;) {
+		struct account_state state = account_at(credential->account, head);
+
+		if (is_token(credential->account) && state.since != credential->created_at)
+			state.permission = PERMITS_NOTHING;
+		found.least = state.permission < found.least ? state.permission : found.least;
+		found.most = state.permission > found.most ? state.permission : found.most;
+		if (state.since <= from)
+			return found;
+		head = state.since - 1;
 	}
-	account->token[0] = '\0';
-	msgpack_write_map(params, 2);
-	write_name(params, "token", number);
-	write_grants(params);
-	enum annal_code code = call(client, "token_make", params, &result);
-
-	note(client, account, code, ANNAL_INVALID_ARGUMENT, KNOWN_THERE);
-	if (code == ANNAL_OK)
-		take_token(account, result);
 }
 
-static void change_user(struct annal_client *client, unsigned number, struct buffer *params)
-{
-	struct account *account = &users[number];
-	struct annal_bytes result;
+/* ---- changing accounts ---- */
 
-	if (account->known != KNOWN_ABSENT) {
-		msgpack_write_map(params, 1);
-		write_name(params, "user", number);
-		note(client, account, call(client, "user_delete", params, &result), ANNAL_NOT_FOUND,
-		     KNOWN_ABSENT);
-		return;
-	}
-	msgpack_write_map(params, 3);
-	write_name(params, "user", number);
-	write_grants(params);
-	msgpack_write_string(params, "password");
-	msgpack_write_string(params, "long enough");
-	note(client, account, call(client, "user_put", params, &result), ANNAL_OK, KNOWN_THERE);
+static bool is_rejected(const struct call *call, const void *arg, uint64_t head)
+{
+	bool exists = account_at(*(const uint32_t *)arg, head).permission != PERMITS_NOTHING;
+
+	if (strcmp(call->method, "token_make") == 0)
+		return call->code == ANNAL_INVALID_ARGUMENT && exists;
+	return call->code == ANNAL_NOT_FOUND && !exists;
+}
+
+static void keep_credential(const struct call *call, uint32_t account, uint64_t position)
+{
+	struct credential credential = {.account = account, .created_at = position};
+	struct span token = field_bytes(call->result, "token");
+
+	if (is_token(account))
+		snprintf(credential.token, sizeof credential.token, "%.*s", (int)token.size,
+			 (const char *)token.data);
+	buffer_append(&credentials, &credential, sizeof credential);
 }
 
 void client_change_account(struct whole_client *client)
 {
-	struct buffer params;
+	uint32_t account = (uint32_t)os_between(0, ACCOUNTS - 1);
+	bool exists = account_at(account, model.floor).permission != PERMITS_NOTHING;
+	enum permission wanted = (enum permission)os_between(PERMITS_ORDERS, PERMITS_ALL);
+	struct call call;
 
-	buffer_init(&params);
-	if (os_chance(500))
-		change_token(client->handles[0], (unsigned)os_between(0, NAMES - 1), &params);
+	if (exists && os_chance(is_token(account) ? 900 : 400)) {
+		wanted = PERMITS_NOTHING;
+		call_init(&call, client, is_token(account) ? "token_revoke" : "user_delete");
+	} else {
+		call_init(&call, client, is_token(account) ? "token_make" : "user_put");
+		msgpack_write_array(call_add(&call, "grants"), 2);
+		msgpack_write_string(&call.arguments,
+				     wanted == PERMITS_ALL ? "reader:*" : "reader:Order-*");
+		msgpack_write_string(&call.arguments, "checkpoint:guest");
+		if (!is_token(account))
+			call_add_text(&call, "password", PASSWORD);
+	}
+	call_add_text(&call, is_token(account) ? "token" : "user", name_of(account));
+	if (!call_write(&call))
+		return;
+	if (call.code != ANNAL_OK) {
+		call_check_rejection(&call, is_rejected, &account);
+		return;
+	}
+	uint64_t position = field_number(call.result, "log_position");
+	struct account_state state = account_at(account, position);
+
+	if (position <= call.floor || state.since != position || state.permission != wanted)
+		os_violation("%s reports success at position %" PRIu64 ", which is not its record",
+			     call.method, position);
+	if (wanted != PERMITS_NOTHING)
+		keep_credential(&call, account, position);
+}
+
+/* ---- the guest ---- */
+
+static void check_received(const struct credential *credential, const struct annal_event *event)
+{
+	const struct whole_record *record = model_check_event("a guest", event, 0);
+
+	if (record == NULL)
+		return;
+	bool is_order = record->event->stream % WHOLE_CATEGORIES == 0;
+
+	if (permissions_since(credential, event->position).most <
+	    (is_order ? PERMITS_ORDERS : PERMITS_ALL))
+		os_violation("%s got position %" PRIu64 ", which was written after it lost access",
+			     name_of(credential->account), event->position);
+}
+
+/* Checks the outcome of a request that was sent after position `floor` was acknowledged. */
+static void check_outcome(const struct credential *credential, const char *what,
+			  enum annal_code code, uint64_t floor)
+{
+	struct permissions permissions = permissions_since(credential, floor);
+
+	if (code == ANNAL_OK && permissions.most == PERMITS_NOTHING)
+		os_violation(
+			"%s of %s succeeds, although its access ended before position %" PRIu64,
+			what, name_of(credential->account), floor);
+	if (code == ANNAL_UNAUTHENTICATED || code == ANNAL_ACCESS_DENIED)
+		whole_saw(WHOLE_SEEN_GUEST_DENIED);
+}
+
+/* The first request of a connection. Returns whether it succeeded. */
+static bool guest_read(struct annal_client *handle, const struct credential *credential)
+{
+	const struct annal_read read = {.backward = true,
+					.limit = 8,
+					.consistency = ANNAL_CONSISTENCY_LOCAL,
+					.timeout_ms = GUEST_MS};
+	uint64_t floor = model.floor;
+	struct annal_page *page = NULL;
+	enum annal_code code = annal_read(handle, &read, &page);
+
+	check_outcome(credential, "the first read", code, floor);
+	if (code == ANNAL_UNAUTHENTICATED &&
+	    permissions_since(credential, floor).least != PERMITS_NOTHING)
+		os_violation("%s cannot authenticate, although its account exists",
+			     name_of(credential->account));
+	for (size_t i = 0; code == ANNAL_OK && i < page->count; i++)
+		check_received(credential, &page->events[i]);
+	annal_page_free(page);
+	return code == ANNAL_OK;
+}
+
+static void guest_write(struct annal_client *handle, const struct credential *credential)
+{
+	struct whole_client client = {.handles = {handle, handle}};
+	struct call call;
+
+	call_init(&call, &client, "checkpoint_put");
+	call_add_text(&call, "consumer", "guest");
+	call_add_number(&call, "position", 1);
+	if (call_write(&call))
+		check_outcome(credential, "a write", call.code, call.floor);
+}
+
+static void guest_follow(struct annal_client *handle, const struct credential *credential)
+{
+	const struct annal_subscribe request = {.from_end = true, .timeout_ms = GUEST_MS};
+	struct annal_subscription *subscription = NULL;
+	struct annal_item item;
+	uint64_t until = os.now + os_between(0, VISIT_NS);
+
+	if (annal_subscribe(handle, &request, &subscription) != ANNAL_OK)
+		return;
+	while (os.now < until && !whole.ending && !os.violated) {
+		if (annal_subscription_next(subscription, GUEST_MS / 10, &item) != ANNAL_OK) {
+			whole_saw(WHOLE_SEEN_GUEST_DROPPED);
+			break;
+		}
+		if (item.kind == ANNAL_ITEM_EVENT)
+			check_received(credential, &item.event);
+	}
+	annal_subscription_free(subscription);
+}
+
+static struct annal_client *guest_connect(unsigned node, const struct credential *credential)
+{
+	char login[2 * TOKEN_BYTES];
+
+	if (is_token(credential->account))
+		snprintf(login, sizeof login, "&token=%s", credential->token);
 	else
-		change_user(client->handles[0], (unsigned)os_between(0, NAMES - 1), &params);
-	buffer_close(&params);
+		snprintf(login, sizeof login, "&user=%s&password=%s", name_of(credential->account),
+			 PASSWORD);
+	return whole_log_in(node, "any", login);
 }
 
-/* ---- in the end ---- */
-
-static void check_list(struct annal_client *client, unsigned node, const char *method,
-		       const struct account *accounts)
+static void visit(void)
 {
-	struct annal_bytes result;
-	char name[16];
+	size_t count = WHOLE_COUNT(credentials, struct credential);
+	size_t recent = count < ACCOUNTS ? count : ACCOUNTS;
+	struct credential credential =
+		WHOLE_ITEMS(credentials, struct credential)[count - os_between(1, recent)];
+	struct annal_client *handle = guest_connect(whole_pick_node(), &credential);
 
-	if (annal_call(client, ANNAL_TARGET_READ, method, (struct annal_bytes){0}, &result) !=
-	    ANNAL_OK) {
-		os_violation("%s of node %u at the end: %.200s", method, node,
-			     annal_client_error(client)->message);
-		return;
+	if (guest_read(handle, &credential)) {
+		guest_follow(handle, &credential);
+		guest_write(handle, &credential);
 	}
-	for (unsigned i = 0; i < NAMES; i++) {
-		snprintf(name, sizeof name, "name-%u", i);
-		bool there = memmem(result.data, result.size, name, strlen(name)) != NULL;
+	annal_client_free(handle);
+}
 
-		if (accounts[i].known != KNOWN_NOT && there != (accounts[i].known == KNOWN_THERE))
-			os_violation("%s of node %u %s %s", method, node, there ? "has" : "lacks",
-				     name);
+static void *run_guest(void *arg)
+{
+	(void)arg;
+	while (!whole.ending && !os.violated) {
+		if (credentials.size > 0)
+			visit();
+		os_sleep(os_between(10, 200) * OS_MS);
+	}
+	whole.appending--;
+	os_process_exit(0);
+}
+
+void whole_guests_start(void)
+{
+	for (unsigned i = 0; whole.login && i < WHOLE_GUESTS; i++) {
+		whole.appending++;
+		os_process_start(whole.guests[i], run_guest, NULL);
 	}
 }
 
-static void check_login(unsigned node, const struct account *account)
-{
-	struct annal_client *client = whole_log_in(node, "any", account->token);
-	uint64_t count;
-	enum annal_code code = annal_count(client, NULL, &count);
+/* ---- at the end ---- */
 
-	if (account->known == KNOWN_THERE && code != ANNAL_OK)
-		os_violation("node %u refuses a token that there is: %.200s", node,
-			     annal_client_error(client)->message);
-	if (account->known == KNOWN_ABSENT && code != ANNAL_UNAUTHENTICATED)
-		os_violation("node %u takes a token that was revoked", node);
-	annal_client_free(client);
+static void check_list(struct whole_client *client, bool tokens)
+{
+	struct call call;
+
+	call_init(&call, client, tokens ? "token_list" : "user_list");
+	if (!call_read(&call))
+		return;
+	for (uint32_t i = 0; i < NAMES; i++) {
+		uint32_t account = tokens ? NAMES + i : i;
+		const char *name = name_of(account);
+		bool listed = call.code == ANNAL_OK && memmem(call.result.data, call.result.size,
+							      name, strlen(name)) != NULL;
+
+		if (listed != (account_at(account, model.head).permission != PERMITS_NOTHING))
+			os_violation("%s of node %u %s %s", call.method, client->home,
+				     listed ? "has" : "lacks", name);
+	}
 }
 
-void whole_check_accounts(struct annal_client *client, unsigned node)
+void client_check_accounts(struct whole_client *client)
 {
-	if (!whole.login)
+	size_t count = WHOLE_COUNT(credentials, struct credential);
+
+	if (count == 0)
 		return;
-	check_list(client, node, "user_list", users);
-	check_list(client, node, "token_list", tokens);
-	for (unsigned i = 0; i < NAMES && !os.violated; i++)
-		if (tokens[i].token[0] != '\0')
-			check_login(node, &tokens[i]);
+	check_list(client, false);
+	check_list(client, true);
+	for (size_t i = count > ACCOUNTS ? count - ACCOUNTS : 0; i < count && !os.violated; i++) {
+		struct credential credential = WHOLE_ITEMS(credentials, struct credential)[i];
+		struct annal_client *handle = guest_connect(client->home, &credential);
+
+		(void)guest_read(handle, &credential);
+		annal_client_free(handle);
+	}
 }

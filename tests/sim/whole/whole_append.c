@@ -3,13 +3,14 @@
  * and many in flight; what has no outcome is sent again with the same ids, often through another node;
  * what was acknowledged is sent again now and then, and must be answered as before.
  */
+#include "base/level.h"
 #include "tests/sim/whole/whole.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #define BURST_MAX  12
 #define UNSURE_MAX 16
+#define COPIES_MAX 3 /* after which an old append is not sent again */
 
 /* ---- making one up ---- */
 
@@ -39,9 +40,25 @@ static void draw_events(uint32_t append, struct whole_write *write)
 		event->append = append;
 		event->stream = write->stream;
 		event->type = (uint32_t)os_between(0, WHOLE_TYPES - 1);
-		event->tag = (uint32_t)os_between(0, WHOLE_TAGS);
-		event->size = (uint32_t)os_between(4, 4 + whole.limits.payload_bytes);
+		event->tag = (uint32_t)os_between(0, WHOLE_TAG_OWNER);
+		event->size =
+			(uint32_t)(WHOLE_MARKER_BYTES + os_between(0, whole.limits.payload_bytes));
 	}
+}
+
+static void draw_check(struct whole_append *append)
+{
+	uint32_t stream = model_draw_stream(700);
+	uint64_t version = model_state(stream, model.floor)->version;
+
+	for (uint32_t i = 0; i < append->writes_count; i++)
+		if (append->writes[i].stream == stream)
+			return;
+	append->check.stream = stream;
+	append->check.expect.kind =
+		(enum annal_expect_kind)os_between(ANNAL_EXPECT_NO_STREAM, ANNAL_EXPECT_VERSION);
+	if (append->check.expect.kind == ANNAL_EXPECT_VERSION)
+		append->check.expect.version = version;
 }
 
 uint32_t client_draw_append(struct whole_client *client)
@@ -53,26 +70,24 @@ uint32_t client_draw_append(struct whole_client *client)
 	*append = (struct whole_append){.client = client->number, .sent_at = os.now};
 	append->writes_count = os_chance(800) ? 1 : (uint32_t)os_between(2, WHOLE_WRITES);
 	append->floor = model.acknowledged;
+	if (append->writes_count > whole.limits.streams)
+		append->writes_count = (uint32_t)whole.limits.streams;
+	uint64_t slot = os_between(0, whole.limits.streams - 1);
+
 	for (uint32_t i = 0; i < append->writes_count; i++) {
 		struct whole_write *write = &append->writes[i];
-		uint64_t streams = whole.limits.streams;
 
-		/* Different streams: the first is drawn, the others follow it. */
-		write->stream = i == 0 ? (uint32_t)os_between(0, streams - 1)
-				       : (append->writes[0].stream + i) % (uint32_t)streams;
-		if (i >= streams) {
-			append->writes_count = i;
-			break;
-		}
+		write->stream = append->writes_count == 1
+					? model_draw_stream(20)
+					: model.slots[(slot + i) % whole.limits.streams];
 		write->events = (uint32_t)os_between(1, WHOLE_WRITE_EVENTS);
 		draw_expectation(client, write);
 		draw_events(number, write);
 	}
-	if (os_chance(200)) {
-		append->query = (unsigned)os_between(1, WHOLE_QUERIES - 1);
-		append->query_name = (uint32_t)os_between(0, 19);
-		append->query_after = os_chance(800) ? model.floor : client->floor;
-	}
+	if (os_chance(80))
+		draw_check(append);
+	if (os_chance(250))
+		model_draw_condition(append, client->floor);
 	return number;
 }
 
@@ -83,8 +98,8 @@ struct request {
 	struct annal_write writes[WHOLE_WRITES];
 	struct annal_new_event events[WHOLE_WRITES * WHOLE_WRITE_EVENTS];
 	const char *tags[WHOLE_WRITES * WHOLE_WRITE_EVENTS];
-	char streams[WHOLE_WRITES][32];
-	uint8_t data[WHOLE_WRITES * WHOLE_WRITE_EVENTS][4096];
+	uint8_t data[WHOLE_WRITES * WHOLE_WRITE_EVENTS][WHOLE_DATA_BYTES];
+	struct annal_check check;
 	struct annal_condition condition;
 };
 
@@ -95,10 +110,10 @@ static void make_event(struct request *request, uint32_t at, uint32_t number)
 
 	*made = (struct annal_new_event){.id = event->id, .type = model_type_name(event->type)};
 	made->data.data = request->data[at];
-	made->data.size = model_fill_data(number, request->data[at]);
-	if (event->tag == WHOLE_TAGS)
+	made->data.size = model_fill_data(event, request->data[at]);
+	if (event->tag == WHOLE_TAG_NONE)
 		return;
-	request->tags[at] = model_tag_name(event->tag);
+	request->tags[at] = model_tag_name(event);
 	made->tags = &request->tags[at];
 	made->tags_count = 1;
 }
@@ -114,14 +129,18 @@ struct annal_append *client_make_request(const struct whole_append *append, unsi
 	for (uint32_t i = 0; i < append->writes_count; i++) {
 		const struct whole_write *write = &append->writes[i];
 
-		model_stream_name(write->stream, request->streams[i]);
-		request->writes[i] = (struct annal_write){.stream = request->streams[i],
-							  .expect = write->expect,
-							  .events = &request->events[at],
-							  .events_count = write->events};
+		request->writes[i] =
+			(struct annal_write){.stream = model.streams[write->stream].name,
+					     .expect = write->expect,
+					     .events = &request->events[at],
+					     .events_count = write->events};
 		for (uint32_t j = 0; j < write->events; j++)
 			make_event(request, at++, write->first_event + j);
 	}
+	request->check = (struct annal_check){model.streams[append->check.stream].name,
+					      append->check.expect};
+	request->append.checks = &request->check;
+	request->append.checks_count = append->check.expect.kind != ANNAL_EXPECT_ANY;
 	if (append->query == 0)
 		return &request->append;
 	request->condition =
@@ -144,24 +163,28 @@ static void learn_version(struct whole_client *client, uint32_t stream, uint64_t
 			*floors[i] = version;
 }
 
-static void learn_versions(struct whole_client *client, const struct whole_append *append,
-			   const struct annal_append_result *result)
+/* Checks the version that a response reports for a stream, and remembers it. */
+static void take_version(struct whole_client *client, uint32_t stream, uint64_t version,
+			 uint64_t position)
 {
-	char name[32];
+	if (stream == WHOLE_STREAMS_MAX || version != model_state(stream, position)->version)
+		os_violation("an append at position %" PRIu64
+			     " was acknowledged with the wrong version %" PRIu64,
+			     position, version);
+	else
+		learn_version(client, stream, version);
+}
 
-	if (append->writes_count == 1) {
-		learn_version(client, append->writes[0].stream, result->version);
-		return;
-	}
-	for (size_t i = 0; i < result->versions_count; i++)
-		for (uint32_t j = 0; j < append->writes_count; j++) {
-			const struct annal_stream_version *version = &result->versions[i];
+static bool is_stored_at(const struct whole_append *append,
+			 const struct annal_append_result *result)
+{
+	const struct whole_write *last = &append->writes[append->writes_count - 1];
+	uint64_t events = last->first_event + last->events - append->writes[0].first_event;
 
-			model_stream_name(append->writes[j].stream, name);
-			if (version->stream.size == strlen(name) &&
-			    memcmp(version->stream.data, name, version->stream.size) == 0)
-				learn_version(client, append->writes[j].stream, version->version);
-		}
+	for (uint32_t i = 0; i < append->copies_count; i++)
+		if (append->copies[i] == result->first_position)
+			return result->position == result->first_position + events - 1;
+	return false;
 }
 
 static void acknowledged(struct whole_client *client, uint32_t number,
@@ -169,27 +192,26 @@ static void acknowledged(struct whole_client *client, uint32_t number,
 {
 	struct whole_append *append = &model.appends[number];
 
-	if (append->is_stored && !result->duplicate)
-		os_violation(
-			"append %u was refused since it was stored, and then stored at %" PRIu64,
-			number, result->position);
-	if (append->result == WHOLE_OK &&
-	    (append->first_position != result->first_position ||
-	     append->position != result->position || !result->duplicate))
-		os_violation("append %u was acknowledged at position %" PRIu64
-			     ", and when sent again at %" PRIu64,
-			     number, append->position, result->position);
+	if (!is_stored_at(append, result)) {
+		os_violation("append %u was acknowledged at position %" PRIu64 " and is not there",
+			     number, result->position);
+		return;
+	}
+	if (append->result == WHOLE_OK && append->copies_count == 1 && !result->duplicate)
+		os_violation("append %u was acknowledged twice as new", number);
 	append->result = WHOLE_OK;
-	append->first_position = result->first_position;
-	append->position = result->position;
-	append->version = result->version;
-	learn_versions(client, append, result);
-	if (model.floor < result->position)
-		model.floor = result->position;
-	if (model.acknowledged < result->position)
-		model.acknowledged = result->position;
-	if (client->floor < result->position)
-		client->floor = result->position;
+	if (append->writes_count == 1)
+		take_version(client, append->writes[0].stream, result->version, result->position);
+	for (size_t i = 0; i < result->versions_count; i++) {
+		const struct annal_stream_version *version = &result->versions[i];
+
+		take_version(client,
+			     model_find_stream(span_of(version->stream.data, version->stream.size)),
+			     version->version, result->position);
+	}
+	whole_raise(&model.floor, result->position);
+	whole_raise(&model.acknowledged, result->position);
+	whole_raise(&client->floor, result->position);
 	whole_saw(WHOLE_SEEN_ACKNOWLEDGED);
 	if (result->duplicate)
 		whole_saw(WHOLE_SEEN_DUPLICATE);
@@ -217,30 +239,63 @@ static void check_violation(uint32_t number, const struct annal_violation *viola
 			     number, violation->actual);
 }
 
+/* Returns whether some node has decided the append with this code. The model has checked that decision. */
+static bool was_decided(const struct whole_append *append, enum annal_code code)
+{
+	for (unsigned i = 0; i < ANSWER_COUNT; i++)
+		if ((append->rejections >> i & 1) != 0 &&
+		    strcmp(answer_name((enum answer_code)i), annal_code_name(code)) == 0)
+			return true;
+	return false;
+}
+
 static void refused(struct whole_client *client, uint32_t number, const struct annal_error *error,
 		    const uint64_t *floors)
 {
 	struct whole_append *append = &model.appends[number];
 
-	if (append->result == WHOLE_OK || append->is_stored)
+	if (append->result == WHOLE_OK && !append->retry_rejected)
 		os_violation("append %u was stored, and refused when sent again: %s", number,
 			     annal_code_name(error->code));
-	append->result = WHOLE_REFUSED;
+	if (append->result != WHOLE_OK)
+		append->result = WHOLE_REFUSED;
 	for (size_t i = 0; i < error->violations_count; i++) {
+		struct annal_bytes stream = error->violations[i].stream;
+
+		if (append->check.expect.kind != ANNAL_EXPECT_ANY &&
+		    model_find_stream(span_of(stream.data, stream.size)) == append->check.stream)
+			continue;
 		check_violation(number, &error->violations[i], floors);
 		client->guess[append->writes[error->violations[i].index].stream] =
 			error->violations[i].actual;
 	}
-	if (error->code == ANNAL_CONDITION_FAILED)
-		append->conflict = error->position;
-	whole_saw(error->code == ANNAL_CONDITION_FAILED ? WHOLE_SEEN_CONDITION
-							: WHOLE_SEEN_REFUSED);
+	if (error->code == ANNAL_CONDITION_FAILED &&
+	    (error->position <= append->query_after || error->position > model.head ||
+	     !model_matches(append->query, append->query_name, error->position, 0)))
+		os_violation("append %u was refused for position %" PRIu64
+			     ", which does not meet its condition",
+			     number, error->position);
+	if (error->code == ANNAL_INVALID_ARGUMENT)
+		whole_saw(WHOLE_SEEN_TOO_COSTLY);
+	else
+		whole_saw(error->code == ANNAL_CONDITION_FAILED ? WHOLE_SEEN_CONDITION
+								: WHOLE_SEEN_REFUSED);
 }
 
 static void keep_unsure(struct whole_client *client, uint32_t number)
 {
 	if (client->unsure != NULL && client->unsure_count < UNSURE_MAX)
 		client->unsure[client->unsure_count++] = number;
+}
+
+/* A leader that has not applied its log yet may not know that the cluster has the level for an argument. */
+static bool is_below_level(const struct annal_error *error)
+{
+	struct span argument = span_of(error->argument.data, error->argument.size);
+
+	return error->code == ANNAL_INVALID_ARGUMENT &&
+	       (span_equal_string(argument, "created") ||
+		span_equal_string(argument, "on_duplicate"));
 }
 
 /* No answer of the store: whether it happened, the client says. */
@@ -250,19 +305,9 @@ static void failed(struct whole_client *client, uint32_t number, const struct an
 
 	if (strstr(error->message, "too little free space") != NULL)
 		whole_saw(WHOLE_SEEN_NO_SPACE);
-	switch (error->code) {
-	case ANNAL_TIMEOUT:
-	case ANNAL_UNREACHABLE:
-	case ANNAL_NO_LEADER:
-	case ANNAL_NOT_LEADER:
-	case ANNAL_NOT_READY:
-	case ANNAL_OVERLOADED:
-	case ANNAL_SHUTTING_DOWN:
-		break;
-	default:
+	if (!whole_is_transient(error->code) && !is_below_level(error))
 		os_violation("append %u failed with %s: %.200s", number,
 			     annal_code_name(error->code), error->message);
-	}
 	if (append->result == WHOLE_OK)
 		return;
 	append->once_unknown |= error->outcome_unknown;
@@ -282,9 +327,10 @@ void client_take_outcome(struct whole_client *client, uint32_t number, enum anna
 		 code == ANNAL_OK ? result->position : 0,
 		 code != ANNAL_OK && error->outcome_unknown ? " (unknown)" : "");
 	os_record(code == ANNAL_OK ? result->position : (uint64_t)code << 32);
+	model.appends[number].active_head = model.head;
 	if (code == ANNAL_OK)
 		acknowledged(client, number, result);
-	else if (code == ANNAL_WRONG_EXPECTED_VERSION || code == ANNAL_CONDITION_FAILED)
+	else if (was_decided(&model.appends[number], code))
 		refused(client, number, error, floors);
 	else
 		failed(client, number, error);
@@ -309,16 +355,17 @@ static void refused_as_stored(uint32_t number)
 {
 	struct whole_append *append = &model.appends[number];
 
-	if (append->result != WHOLE_OK && !append->once_unknown)
-		os_violation("append %u was refused as stored, and was never sent", number);
-	append->is_stored = true;
+	if (append->copies_count == 0)
+		os_violation("append %u was refused as stored, and is not", number);
+	append->once_unknown = true;
 	whole_saw(WHOLE_SEEN_REFUSED_DUPLICATE);
 }
 
 static void run_once(struct whole_client *client, uint32_t number, bool refuse_duplicate)
 {
 	const struct annal_append_options options = {.size = sizeof options,
-						     .refuse_duplicate = refuse_duplicate};
+						     .refuse_duplicate = refuse_duplicate,
+						     .created_ns = model.appends[number].created};
 	struct annal_append *append = client_make_request(&model.appends[number], client->number);
 	struct annal_client *handle = client_handle(client);
 	struct annal_append_result result;
@@ -335,7 +382,8 @@ static void run_once(struct whole_client *client, uint32_t number, bool refuse_d
 		run_once(client, number, false);
 		return;
 	}
-	if (refuse_duplicate && code == ANNAL_INVALID_ARGUMENT) { /* below its level */
+	if (refuse_duplicate && code != ANNAL_OK && is_below_level(annal_client_error(handle))) {
+		model.appends[number].once_unknown |= annal_client_error(handle)->outcome_unknown;
 		run_once(client, number, false);
 		return;
 	}
@@ -350,8 +398,24 @@ static void run_append(struct whole_client *client, uint32_t number)
 	run_once(client, number, refuses_duplicate(number));
 }
 
+/* Sends an old append again, whose events may have been deleted and whose ids may have expired since. */
+static void repeat_old_append(struct whole_client *client)
+{
+	uint32_t number = os_chance(400) ? model.last_backdated
+					 : (uint32_t)os_between(0, model.appends_count - 1);
+	struct whole_append *append = &model.appends[number];
+
+	if (append->result != WHOLE_OK || append->connection != 0 ||
+	    append->copies_count >= COPIES_MAX)
+		return;
+	append->once_unknown = true;
+	run_append(client, number);
+}
+
 void client_append(struct whole_client *client)
 {
+	if (model.appends_count > 0 && os_chance(150))
+		repeat_old_append(client);
 	if (client->unsure_count > 0 && os_chance(600)) {
 		uint32_t number = client->unsure[--client->unsure_count];
 
@@ -361,6 +425,8 @@ void client_append(struct whole_client *client)
 	}
 	uint32_t number = client_draw_append(client);
 
+	if (model.level >= LEVEL_SCOPES && os_chance((unsigned)whole.limits.imports))
+		model.appends[number].created = model.latest_ns - 2 * WHOLE_HOUR_NS;
 	run_append(client, number);
 	if (model.appends[number].result == WHOLE_OK && os_chance(30))
 		run_append(client, number);

@@ -6,7 +6,6 @@
 
 #include <stdio.h>
 
-#define CONSUMER    "work"
 #define EPOCHS_MAX  4096u
 #define HOLDER_ROOM 16
 
@@ -37,8 +36,9 @@ static void note(unsigned holder, uint64_t epoch)
 
 static void store(struct annal_client *handle, const struct annal_claim *claim)
 {
-	const struct annal_checkpoint checkpoint = {
-		.consumer = CONSUMER, .position = claim->position + 1, .epoch = claim->epoch};
+	const struct annal_checkpoint checkpoint = {.consumer = WHOLE_CLAIMED_CONSUMER,
+						    .position = claim->position + 1,
+						    .epoch = claim->epoch};
 	uint64_t newest = given.newest, stored = 0;
 	enum annal_code code = annal_checkpoint_advance(handle, &checkpoint, &stored);
 
@@ -62,14 +62,16 @@ void client_claim(struct whole_client *client)
 	char holder[HOLDER_ROOM];
 
 	snprintf(holder, sizeof holder, "client-%u", client->number);
-	enum annal_code code =
-		annal_claim(handle, CONSUMER, holder, (uint32_t)os_between(50, 3000), &claim);
+	enum annal_code code = annal_claim(handle, WHOLE_CLAIMED_CONSUMER, holder,
+					   (uint32_t)os_between(50, 3000), &claim);
 
 	if (code == ANNAL_CLAIM_HELD)
 		whole_saw(WHOLE_SEEN_HELD);
 	if (code != ANNAL_OK)
 		return;
 	note(client->number, claim.epoch);
-	os_sleep(os_between(0, 2000) * OS_MS);
+	os_sleep(os_between(0, 1500) * OS_MS);
 	store(handle, &claim);
+	if (os_chance(600))
+		client_release(client, holder, claim.epoch);
 }

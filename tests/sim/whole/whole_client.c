@@ -1,6 +1,6 @@
 /*
- * Programs that use libannal: some append and read, some subscribe (whole_subscribe.c), and in the end one reads
- * everything from every node.
+ * The programs that use libannal to append, read and change things, and the one that compares every node with the model at
+ * the end. Subscribers are in whole_subscribe.c.
  */
 #include "tests/sim/whole/whole.h"
 
@@ -9,8 +9,6 @@
 
 #define SLACK_NS    (100 * OS_MS) /* that a call may take beyond its time */
 #define UNSURE_ROOM 16
-#define READER_PAGE 500
-#define READER_MS   20000
 
 void whole_check_time(const char *call, uint64_t began, uint32_t timeout_ms)
 {
@@ -19,6 +17,22 @@ void whole_check_time(const char *call, uint64_t began, uint32_t timeout_ms)
 	if (took > timeout_ms * OS_MS + SLACK_NS)
 		os_violation("%s with a timeout of %u ms took %" PRIu64 " ms", call, timeout_ms,
 			     took / OS_MS);
+}
+
+bool whole_is_transient(enum annal_code code)
+{
+	switch (code) {
+	case ANNAL_TIMEOUT:
+	case ANNAL_UNREACHABLE:
+	case ANNAL_NO_LEADER:
+	case ANNAL_NOT_LEADER:
+	case ANNAL_NOT_READY:
+	case ANNAL_OVERLOADED:
+	case ANNAL_SHUTTING_DOWN:
+		return true;
+	default:
+		return false;
+	}
 }
 
 uint32_t client_draw_timeout(const struct whole_client *client)
@@ -30,10 +44,10 @@ uint32_t client_draw_timeout(const struct whole_client *client)
 
 struct annal_client *whole_connect(unsigned node, const char *read_from)
 {
-	return whole_log_in(node, read_from, whole.login ? WHOLE_TOKEN : "");
+	return whole_log_in(node, read_from, whole.login ? "&token=" WHOLE_TOKEN : "");
 }
 
-struct annal_client *whole_log_in(unsigned node, const char *read_from, const char *token)
+struct annal_client *whole_log_in(unsigned node, const char *read_from, const char *login)
 {
 	char url[512] = "annal://", message[256];
 	unsigned first = node > 0 ? node : 1, last = node > 0 ? node : whole.nodes_count;
@@ -46,8 +60,8 @@ struct annal_client *whole_log_in(unsigned node, const char *read_from, const ch
 			 WHOLE_CLIENT_PORT);
 		between = ",";
 	}
-	snprintf(url + strlen(url), sizeof url - strlen(url), "/?read_from=%s&follow=%s%s%s",
-		 read_from, node > 0 ? "off" : "on", token[0] != '\0' ? "&token=" : "", token);
+	snprintf(url + strlen(url), sizeof url - strlen(url), "/?read_from=%s&follow=%s%s",
+		 read_from, node > 0 ? "off" : "on", login);
 	struct annal_client *client = annal_client_new(url, message, sizeof message);
 
 	if (client == NULL)
@@ -80,32 +94,62 @@ static void connect_handles(struct whole_client *client)
 	connect_to_one(client);
 }
 
+static void append_or_read(struct whole_client *client)
+{
+	unsigned what = (unsigned)os_between(client->reads_only ? 55 : 0, 99);
+
+	/* After the faults an append must succeed soon, so nothing else may hold the client up. */
+	if (os.now > whole.calm_at && !client->calm && !client->reads_only)
+		what = 0;
+	if (what < 45)
+		client_append(client);
+	else if (what < 55)
+		client_append_burst(client);
+	else if (what < 85)
+		client_read(client);
+	else if (what < 98)
+		client_look_up(client);
+	else
+		client_claim(client);
+	os_sleep(os_between(whole.limits.think_low_ns, whole.limits.think_high_ns));
+}
+
+static void change(struct whole_client *client)
+{
+	unsigned what = (unsigned)os_between(0, whole.login ? 129 : 99);
+
+	if (what < 35)
+		client_change_lifecycle(client);
+	else if (what < 47)
+		client_change_retention(client);
+	else if (what < 65)
+		client_erase(client);
+	else if (what < 85)
+		client_change_snapshot(client);
+	else if (what < 97)
+		client_change_checkpoint(client);
+	else if (what < 100)
+		client_operate(client);
+	else
+		client_change_account(client);
+	os_sleep(os_between(0, whole.limits.change_ns));
+}
+
 static void *run_client(void *arg)
 {
 	struct whole_client *client = arg;
 
 	connect_handles(client);
 	while (!whole.ending) {
-		unsigned what = (unsigned)os_between(client->reads_only ? 55 : 0, 99);
-
-		if (whole.login && client->number == 0 && what >= 90)
-			client_change_account(client);
-		else if (client->number + 1 == whole.options.clients && what >= 90 && what < 96)
-			client_change_retention(client);
-		else if (what < 45)
-			client_append(client);
-		else if (what < 55)
-			client_append_burst(client);
-		else if (what < 96)
-			client_read(client);
-		else if (what != 98)
-			client_claim(client);
-		if (what == 98 || !whole_node_in_use(&whole.nodes[client->home - 1])) {
-			/* As a program that starts anew: it knows nothing of its session. */
+		if (client->number < WHOLE_CLIENTS + WHOLE_READERS)
+			append_or_read(client);
+		else
+			change(client);
+		if (os_chance(10) || !whole_node_in_use(&whole.nodes[client->home - 1])) {
+			/* Like a program that restarts, the new client knows nothing of the session. */
 			annal_client_free(client->handles[1]);
 			connect_to_one(client);
 		}
-		os_sleep(os_between(whole.limits.think_low_ns, whole.limits.think_high_ns));
 	}
 	while (client->unsure_count > 0 && !os.violated)
 		client_append(client);
@@ -121,7 +165,7 @@ static void *run_client(void *arg)
 
 void whole_clients_start(void)
 {
-	for (unsigned i = 0; i < WHOLE_CLIENTS + WHOLE_READERS; i++) {
+	for (unsigned i = 0; i < WHOLE_CLIENTS + WHOLE_READERS + WHOLE_CHANGERS; i++) {
 		if (i >= whole.options.clients && i < WHOLE_CLIENTS)
 			continue;
 		struct whole_client *client = memory_zeroed(1, sizeof *client);
@@ -136,68 +180,25 @@ void whole_clients_start(void)
 	}
 }
 
-/* ---- the reader of everything ---- */
-
-/* The log of one node; the first one is the model's, the others must be the same. */
-static uint64_t read_all(struct annal_client *client, unsigned node, bool first, uint32_t *count)
-{
-	struct annal_read read = {.from = 1,
-				  .limit = READER_PAGE,
-				  .consistency = ANNAL_CONSISTENCY_LOCAL,
-				  .timeout_ms = READER_MS};
-	struct annal_page *page;
-	uint64_t head = 0;
-
-	for (bool end = false; !end && !os.violated;) {
-		if (annal_read(client, &read, &page) != ANNAL_OK) {
-			os_violation("node %u cannot be read at the end: %.200s", node,
-				     annal_client_error(client)->message);
-			return 0;
-		}
-		for (size_t i = 0; i < page->count && !os.violated; i++) {
-			if (first)
-				model_final_event(&page->events[i]);
-			else
-				model_check_event("a reader at the end", &page->events[i]);
-			++*count;
-		}
-		end = page->end;
-		head = page->head;
-		read.from = page->next;
-		annal_page_free(page);
-	}
-	return head;
-}
+/* ---- the final comparison ---- */
 
 static void *run_reader(void *arg)
 {
-	unsigned first = 0;
-	uint64_t first_head = 0;
-	uint32_t first_count = 0;
-
 	(void)arg;
 	for (unsigned node = 1; node <= whole.nodes_count && !os.violated; node++) {
 		if (!whole_node_in_use(&whole.nodes[node - 1]))
 			continue;
-		struct annal_client *client = whole_connect(node, "any");
-		uint32_t count = 0;
-		uint64_t head = read_all(client, node, first == 0, &count);
+		struct annal_client *handle = whole_connect(node, "any");
+		struct whole_client client = {.handles = {handle, handle},
+					      .floor = whole.end_head,
+					      .final = true,
+					      .home = node};
 
-		whole_check_accounts(client, node);
-		whole_check_retentions(client, node);
-		annal_client_free(client);
-		/* Each login is told in the audit, which takes positions. */
-		if (first > 0 && ((head != first_head && !whole.login) || count != first_count))
-			os_violation("node %u has %u events up to %" PRIu64
-				     ", node %u has %u up to %" PRIu64,
-				     node, count, head, first, first_count, first_head);
-		first = first == 0 ? node : first;
-		first_head = head;
-		first_count = count;
+		client_read_all(&client);
+		client_look_up_all(&client);
+		client_check_accounts(&client);
+		annal_client_free(handle);
 	}
-	if (!os.violated)
-		model_check_all(first_head);
-	whole.end_head = first_head;
 	os_process_exit(0);
 }
 

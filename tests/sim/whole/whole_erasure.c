@@ -1,184 +1,330 @@
 /*
- * In the end the events of one stream are erased. Soon all nodes say that their files have nothing of it, and no raft log has.
- * After they have started again, each of them has these events in their places, and none says anything, however it is read.
+ * Erases events by stream, tag, version, position and id, including events that some nodes have already removed.
+ *
+ * The model works out from the request what an erasure covers. The erasure's record must list everything covered that can
+ * still be read or restored by an undelete, and nothing else. whole_scrub.c checks that the rest leaves the disks too.
  */
-#include "tests/sim/whole/whole.h"
+#include "base/level.h"
+#include "storage/format/erasure.h"
+#include "tests/sim/whole/whole_call.h"
 
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#define SCRUB_SECONDS  240u
-#define STRIKE_SECONDS 60u
-#define FILE_BYTES     (64u * 1024 * 1024)
-#define CALL_MS        20000u
-#define PAGE_EVENTS    10000u
+#define REQUESTS_MAX 16384U
+#define ATTEMPTS     3
+#define NAMED_MAX    4   /* events that one request names */
+#define RANGE_MAX    200 /* positions in which a shared tag is erased */
 
-static const char *const erased_stream = "Order-2";
-static struct {
-	uint64_t events, first_position, position;
-} erased;
+enum selector { BY_QUERY, BY_VERSIONS, BY_POSITIONS, BY_IDS };
 
-/* ---- what is left of it ---- */
-
-static bool is_scrubbed(struct annal_client *client, uint64_t erasure)
-{
-	struct annal_erasures *erasures;
-
-	if (annal_erasure_status(client, erasure, 0, 0, &erasures) != ANNAL_OK)
-		return false;
-	bool scrubbed = erasures->count == 1;
-
-	for (size_t i = 0; scrubbed && i < erasures->items[0].nodes_count; i++)
-		scrubbed = erasures->items[0].nodes[i].scrubbed;
-	annal_erasures_free(erasures);
-	return scrubbed;
-}
-
-/* A file of a raft log with these bytes, or NULL. */
-static const char *find_in_log(const struct whole_node *node, const uint8_t *bytes, size_t size)
-{
-	struct os_disk *disk = node->process->disk;
-	static char path[160];
-	char directory[64];
-	unsigned cursor = 0;
-	const char *name, *found = NULL;
-	uint8_t *content = malloc(FILE_BYTES);
-
-	snprintf(directory, sizeof directory, "/annal/%u/raft", node->process->number);
-	while (found == NULL && (name = os_disk_list(disk, directory, &cursor)) != NULL) {
-		snprintf(path, sizeof path, "%s/%s", directory, name);
-		const struct os_inode *inode = os_disk_find(disk, path);
-		size_t got = inode != NULL ? os_inode_read(inode, 0, content, FILE_BYTES) : 0;
-
-		if (memmem(content, got, bytes, size) != NULL)
-			found = path;
-	}
-	free(content);
-	return found;
-}
-
-/* While its files are made anew a node loses its power, and starts again. */
-static void strike_one(void)
-{
-	struct whole_node *node = &whole.nodes[os_between(0, whole.nodes_count - 1)];
-
-	if (!whole_node_in_use(node) || !whole_node_serves(node))
-		return;
-	os_trace("power cut while scrubbing: %s", node->process->name);
-	os_process_power_cut(node->process);
-	whole_node_gone(node);
-	os_sleep(os_between(1, 2000) * OS_MS);
-	whole_node_start(node);
-}
-
-static void check_scrubbed(struct annal_client *client, uint64_t erasure, const uint8_t *id)
-{
-	unsigned seconds = 0;
-
-	while (!is_scrubbed(client, erasure) && seconds++ < SCRUB_SECONDS) {
-		os_sleep(os_between(1, 1000) * OS_MS);
-		if (seconds < STRIKE_SECONDS && os_chance(300))
-			strike_one();
-	}
-	if (seconds > SCRUB_SECONDS)
-		os_violation("%u seconds after an erasure some node still has something of it",
-			     SCRUB_SECONDS);
-	os_trace("scrubbed after %u seconds", seconds);
-	for (unsigned i = 0; i < whole.nodes_count && !os.violated; i++) {
-		const struct whole_node *node = &whole.nodes[i];
-		const char *path =
-			whole_node_in_use(node) ? find_in_log(node, id, ANNAL_ID_BYTES) : NULL;
-
-		if (path != NULL)
-			os_violation("%s has an event that was erased and scrubbed", path);
-	}
-}
-
-static bool find_first_id(struct annal_client *client, uint8_t id[ANNAL_ID_BYTES])
-{
-	const struct annal_read read = {.stream = erased_stream, .limit = 1, .timeout_ms = CALL_MS};
-	struct annal_page *page;
-
-	if (annal_read(client, &read, &page) != ANNAL_OK)
-		return false;
-	bool found = page->count == 1;
-
-	if (found)
-		memcpy(id, page->events[0].id, ANNAL_ID_BYTES);
-	annal_page_free(page);
-	return found;
-}
-
-/* ---- the erasure ---- */
-
-void whole_erase_stream(struct annal_client *client)
-{
-	const struct annal_query_item item = {.streams = {.items = &erased_stream, .count = 1}};
-	const struct annal_query query = {.items = &item, .count = 1};
-	struct annal_erase erase = {.query = &query, .dry_run = true};
-	struct annal_erasure erasure = {0};
+struct erase_request {
 	uint8_t id[ANNAL_ID_BYTES];
-	uint64_t last = 0;
-	enum annal_code code = annal_erase(client, &erase, &erasure);
+	enum selector by;
+	unsigned kind;   /* of the query */
+	uint32_t stream; /* or the name of the query */
+	uint64_t from, until;
+	uint64_t named[NAMED_MAX]; /* positions */
+	uint32_t named_count;
+	unsigned fields;
+	bool keep_snapshots;
+	uint64_t floor; /* when it was first sent */
+	uint32_t level; /* likewise */
+	bool rejected;  /* its program was told that it did not take effect */
+	/* Once it is stored. */
+	uint64_t position, number;
+};
 
-	if (code == ANNAL_UNKNOWN_METHOD) /* some node still runs an older program */
-		return;
-	erase.dry_run = false;
-	erase.until = erasure.until;
-	while (code == ANNAL_OK) {
-		code = annal_erase(client, &erase, &erasure);
-		erased.events += code == ANNAL_OK ? erasure.events : 0;
-		if (erase.from == 0)
-			erased.first_position = erasure.first_position;
-		erased.position = erasure.position;
-		last = erasure.erasure > 0 ? erasure.erasure : last;
-		erase.from = erasure.next;
-		if (erase.from == 0)
-			break;
-	}
-	if (code != ANNAL_OK)
-		os_violation("a stream cannot be erased in the end: %.200s",
-			     annal_client_error(client)->message);
-	os_trace("%" PRIu64 " events are erased", erased.events);
-	if (erased.events > 0 && !os.violated && find_first_id(client, id))
-		check_scrubbed(client, last, id);
+static struct erase_request requests[REQUESTS_MAX];
+static uint32_t requests_count;
+
+/* ---- what a request covers ---- */
+
+/* Returns whether the request covers the event with the tags that it has at `head`. */
+static bool covers(const struct erase_request *request, uint64_t position, uint64_t head)
+{
+	if (request->by == BY_QUERY)
+		return position >= request->from && position <= request->until &&
+		       model_matches(request->kind, request->stream, position, head);
+	for (uint32_t i = 0; i < request->named_count; i++)
+		if (request->named[i] == position)
+			return true;
+	return false;
 }
 
-static void check_page(struct annal_client *client, unsigned node, const struct annal_read *read)
+/* A concurrent erasure may have taken the tag since the leader looked, and an expired id may have been used again. */
+static bool may_cover(const struct erase_request *request, uint64_t position)
 {
-	struct annal_page *page;
-	size_t telling = 0;
-
-	if (annal_read(client, read, &page) != ANNAL_OK) {
-		os_violation("an erased stream cannot be read from node %u: %.200s", node,
-			     annal_client_error(client)->message);
-		return;
-	}
-	for (size_t i = 0; i < page->count; i++)
-		telling += page->events[i].data.size > 0 || page->events[i].metadata.size > 0 ||
-			   page->events[i].tags_count > 0;
-	if (telling > 0 || page->count != erased.events ||
-	    page->events[0].position != erased.first_position)
-		os_violation("node %u has %zu events of an erased stream, where %" PRIu64
-			     " were; %zu of them still say something",
-			     node, page->count, erased.events, telling);
-	annal_page_free(page);
+	for (uint32_t i = 0; request->by == BY_IDS && i < request->named_count; i++)
+		if (model.records[request->named[i]].event == model.records[position].event)
+			return true;
+	return covers(request, position, request->floor);
 }
 
-void whole_check_erased(struct annal_client *client, unsigned node)
+/* An erasure lists only what the leader still has. */
+static bool must_cover(const struct erase_request *request, uint64_t position)
 {
-	const struct annal_query_item item = {.streams = {.items = &erased_stream, .count = 1}};
-	const struct annal_query query = {.items = &item, .count = 1};
-	const struct annal_read by_stream = {
-		.stream = erased_stream, .limit = PAGE_EVENTS, .timeout_ms = CALL_MS};
-	const struct annal_read by_query = {
-		.query = &query, .limit = PAGE_EVENTS, .timeout_ms = CALL_MS};
+	return covers(request, position, model.head) && !model_is_collectable(position, model.head);
+}
 
-	if (erased.events == 0 || erased.events > PAGE_EVENTS)
+static void set_once(uint64_t *field, uint64_t value)
+{
+	if (*field == 0)
+		*field = value;
+}
+
+/* ---- records ---- */
+
+static void take_positions(const struct erase_request *request,
+			   const struct erasure_record *erasure)
+{
+	struct msgpack_reader listed = msgpack_reader_of(erasure->packed);
+	uint64_t next = 0;
+
+	(void)msgpack_read_u64(&listed, &next);
+	for (uint64_t position = 1; position < model.head && !os.violated; position++) {
+		struct whole_record *record = &model.records[position];
+		bool is_listed = position == next;
+		bool is_covered = covers(request, position, model.head);
+
+		if (is_listed ? !may_cover(request, position)
+			      : is_covered && !model_is_collectable(position, model.head))
+			os_violation("erasure %" PRIu64 " %s the event at position %" PRIu64,
+				     request->number, is_listed ? "wrongly takes" : "misses",
+				     position);
+		if (is_covered && !is_listed)
+			whole_saw(WHOLE_SEEN_ERASED_REMOVED);
+		if ((is_listed || is_covered) && (request->fields & ERASE_DATA) != 0)
+			set_once(&record->data_erasure, request->number);
+		if ((is_listed || is_covered) && (request->fields & ERASE_TAGS) != 0)
+			set_once(&record->tags_erasure, request->number);
+		if (!is_listed)
+			continue;
+		if ((request->fields & ERASE_DATA) != 0)
+			set_once(&record->data_erased_at, model.head);
+		if ((request->fields & ERASE_TAGS) != 0)
+			set_once(&record->tags_erased_at, model.head);
+		(void)msgpack_read_u64(&listed, &next);
+	}
+}
+
+/* The lowest versions of a stream's snapshots that an erasure must take and may take; UINT64_MAX: none. */
+struct reach {
+	uint64_t must, may;
+};
+
+static struct reach reach_of(const struct erase_request *request, uint32_t stream)
+{
+	struct reach reach = {UINT64_MAX, UINT64_MAX};
+	bool in_query = request->by == BY_QUERY &&
+			(request->kind != WHOLE_QUERY_STREAM || request->stream == stream);
+
+	for (uint64_t version = model_state(stream, model.head)->version;
+	     version > 0 && !request->keep_snapshots; version--) {
+		uint64_t position = model_position(stream, version);
+		bool removable = model_is_collectable(position, model.head);
+
+		/* Nobody can tell any more which stream a removed position or id belonged to. */
+		if (must_cover(request, position) && (!removable || request->by <= BY_VERSIONS))
+			reach.must = version;
+		/* Nor whether a removed event matched a query. */
+		if (may_cover(request, position) || (in_query && removable))
+			reach.may = version;
+	}
+	return reach;
+}
+
+/* Returns the lowest version of the stream's snapshots that the record takes, or UINT64_MAX. */
+static uint64_t listed_version(const struct erasure_record *erasure, uint32_t stream)
+{
+	struct msgpack_reader reader = msgpack_reader_of(erasure->snapshots);
+	struct span name;
+	uint64_t version = 0;
+
+	while (erasure_next_snapshots(&reader, &name, &version))
+		if (span_equal_string(name, model.streams[stream].name))
+			return version;
+	return UINT64_MAX;
+}
+
+/* A snapshot of events that can never be read again is garbage, which each node removes itself. */
+static bool is_garbage(const struct whole_snapshot *snapshot)
+{
+	const struct whole_state *state = model_state(snapshot->stream, model.head);
+
+	return snapshot->version < state->begun_at ||
+	       (state->life != WHOLE_LIVE &&
+		state->undelete_until < model.records[model.head].created);
+}
+
+static void take_snapshot(const struct erase_request *request, const struct erasure_record *erasure,
+			  struct whole_snapshot *snapshot)
+{
+	struct reach reach = reach_of(request, snapshot->stream);
+	bool is_listed = snapshot->version >= listed_version(erasure, snapshot->stream);
+	/* One that was stored during the request may have been made from events read earlier. */
+	bool is_covered = snapshot->version >= reach.must && snapshot->position <= request->floor;
+
+	if (is_listed ? snapshot->version < reach.may : is_covered && !is_garbage(snapshot))
+		os_violation("erasure %" PRIu64 " %s the snapshot of %s at position %" PRIu64,
+			     request->number, is_listed ? "wrongly takes" : "misses",
+			     model.streams[snapshot->stream].name, snapshot->position);
+	if (is_listed)
+		snapshot->erased_at = model.head;
+	if (is_listed || (is_covered && request->level >= LEVEL_SCOPES))
+		set_once(&snapshot->erasure, request->number);
+}
+
+void erasure_take_record(const struct record *record)
+{
+	struct erase_request *request = requests;
+	struct erasure_record erasure;
+
+	while (request < requests + requests_count &&
+	       memcmp(request->id, record->id, sizeof request->id) != 0)
+		request++;
+	if (request == requests + requests_count || request->position != 0 || request->rejected ||
+	    erasure_parse(record, &erasure) != 0 || erasure.fields != request->fields) {
+		os_violation("an erasure must not take effect at position %" PRIu64, model.head);
 		return;
-	annal_client_observe(client, erased.position);
-	check_page(client, node, &by_stream);
-	if (!os.violated)
-		check_page(client, node, &by_query);
+	}
+	request->position = record->position;
+	request->number = ++model.erasures;
+	os_trace("position %" PRIu64 ": erasure %" PRIu64 " by %d, query %u/%u, %" PRIu64
+		 " to %" PRIu64 ", fields %u, %u events",
+		 request->position, request->number, (int)request->by, request->kind,
+		 request->stream, request->from, request->until, request->fields, erasure.count);
+	take_positions(request, &erasure);
+	for (uint32_t i = 0; snapshot_of_number(i) != NULL; i++)
+		if (snapshot_of_number(i)->position != 0 && snapshot_of_number(i)->erased_at == 0)
+			take_snapshot(request, &erasure, snapshot_of_number(i));
+}
+
+uint64_t erasure_position(uint64_t number)
+{
+	for (uint32_t i = 0; i < requests_count; i++)
+		if (requests[i].number == number)
+			return requests[i].position;
+	return 0;
+}
+
+/* ---- requests ---- */
+
+static void add_events(struct call *call, const struct erase_request *request)
+{
+	static const char *const names[] = {
+		[BY_VERSIONS] = "versions", [BY_POSITIONS] = "positions", [BY_IDS] = "ids"};
+
+	if (request->by == BY_QUERY) {
+		call_add_query(call, request->kind, request->stream);
+		call_add_number(call, "from", request->from);
+		call_add_number(call, "until", request->until);
+		return;
+	}
+	if (request->by == BY_VERSIONS)
+		call_add_text(call, "stream", model.streams[request->stream].name);
+	struct buffer *into = call_add(call, names[request->by]);
+
+	msgpack_write_array(into, request->named_count);
+	for (uint32_t i = 0; i < request->named_count; i++) {
+		const struct whole_record *record = &model.records[request->named[i]];
+
+		if (request->by == BY_IDS)
+			msgpack_write_bin(into, span_of(record->event->id, ANNAL_ID_BYTES));
+		else
+			msgpack_write_u64(into, request->by == BY_VERSIONS ? record->version
+									   : request->named[i]);
+	}
+}
+
+static void check_response(const struct call *call, const struct erase_request *request)
+{
+	if (call->code != ANNAL_OK && call->code != ANNAL_NOT_FOUND) {
+		os_violation("erase fails: %.200s", call->error->message);
+		return;
+	}
+	if (field_number(call->result, "erasure") != 0) {
+		call_expect(call, "erasure", request->number);
+		call_expect(call, "position", request->position);
+		return;
+	}
+	for (uint64_t position = 1; position <= request->floor; position++)
+		if (must_cover(request, position))
+			os_violation("erase finds nothing to erase, but covers position %" PRIu64,
+				     position);
+}
+
+/* Returns false if the outcome is unknown. */
+static bool send_request(struct whole_client *client, struct erase_request *request, bool is_retry)
+{
+	struct call call;
+
+	call_init(&call, client, "erase");
+	msgpack_write_bin(call_add(&call, "id"), span_of(request->id, sizeof request->id));
+	add_events(&call, request);
+	msgpack_write_bool(call_add(&call, "keep_snapshots"), request->keep_snapshots);
+	if (request->fields != ERASE_ALL) {
+		msgpack_write_array(call_add(&call, "fields"), 1);
+		msgpack_write_string(&call.arguments,
+				     request->fields == ERASE_DATA ? "data" : "tags");
+	}
+	if (call_write(&call))
+		check_response(&call, request);
+	request->rejected = call.code != ANNAL_OK && !call.unknown && !is_retry;
+	if (request->rejected && request->position != 0)
+		os_violation("erase was reported as failed and is stored at position %" PRIu64,
+			     request->position);
+	return !call.unknown;
+}
+
+/* ---- the workload ---- */
+
+static void draw_named(struct erase_request *request, uint64_t last_version)
+{
+	request->by = (enum selector)os_between(BY_VERSIONS, BY_IDS);
+	request->named_count = (uint32_t)os_between(1, NAMED_MAX);
+	for (uint32_t i = 0; i < request->named_count; i++) {
+		uint64_t version = os_chance(300) ? last_version : os_between(1, last_version);
+		uint64_t position = model_position(request->stream, version);
+
+		request->named[i] = position;
+		if (request->by == BY_IDS &&
+		    model.appends[model.records[position].event->append].connection != 0)
+			request->by = BY_POSITIONS; /* only the node knows this id */
+	}
+}
+
+static void draw_query(struct erase_request *request)
+{
+	request->kind = (unsigned)WHOLE_PICK(WHOLE_QUERY_STREAM, WHOLE_QUERY_STREAM,
+					     WHOLE_QUERY_OWNER, WHOLE_QUERY_OWNER, WHOLE_QUERY_TAG);
+	request->until = os_chance(800) ? model.floor : os_between(1, model.floor);
+	request->from = 1;
+	if (request->kind == WHOLE_QUERY_TAG && request->until > RANGE_MAX)
+		request->from = request->until - RANGE_MAX;
+}
+
+void client_erase(struct whole_client *client)
+{
+	uint32_t stream = model_draw_stream(600);
+	uint64_t version = model_state(stream, model.floor)->version;
+	struct erase_request *request = &requests[requests_count];
+
+	if (version == 0)
+		return;
+	requests_count++;
+	ASSERT(requests_count < REQUESTS_MAX);
+	annal_new_id(request->id);
+	request->stream = stream;
+	request->floor = model.floor;
+	request->level = model.level;
+	request->fields =
+		(unsigned)WHOLE_PICK(ERASE_ALL, ERASE_ALL, ERASE_ALL, ERASE_DATA, ERASE_TAGS);
+	request->keep_snapshots = os_chance(150);
+	if (os_chance(400))
+		draw_named(request, version);
+	else
+		draw_query(request);
+	for (unsigned i = 0; i < ATTEMPTS && !os.violated; i++)
+		if (send_request(client, request, i > 0) && (request->rejected || os_chance(900)))
+			return;
 }

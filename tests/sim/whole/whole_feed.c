@@ -1,13 +1,11 @@
 /*
- * What a subscription delivers, whoever receives it: the log's events, each one once and in order, and what
- * it is told of its place must be true. Parts of the log that must have been delivered by then are
- * counted when the whole log is known.
+ * Checks what a subscription delivers, whichever program receives it: the matching events in order and once each, and true
+ * statements about its place. It may skip an event only if that event has been deleted or has lost its tag, and it must skip
+ * one that was gone before the subscription began.
  */
 #include "tests/sim/whole/whole.h"
 
-#include <stdio.h>
-
-#define END_MS 40000 /* from when the log is known to have all of it */
+#define END_MS 40000 /* from the end of all writing until everything is delivered */
 
 void whole_heads_note(struct whole_heads *heads)
 {
@@ -22,16 +20,10 @@ void whole_heads_note(struct whole_heads *heads)
 void whole_feed_init(struct whole_feed *feed, const char *name, unsigned kind, bool of_stream)
 {
 	*feed = (struct whole_feed){.name = name, .kind = kind, .of_stream = of_stream};
-	feed->query_name = (uint32_t)os_between(0, whole.limits.streams - 1);
 	if (of_stream)
 		feed->kind = WHOLE_QUERY_STREAM;
-	model_stream_name(feed->query_name, feed->stream);
-	feed->positions = memory_zeroed(WHOLE_EVENTS_MAX, sizeof *feed->positions);
-}
-
-void whole_feed_close(struct whole_feed *feed)
-{
-	memory_free(feed->positions);
+	feed->query_name = model_draw_query_name(feed->kind);
+	feed->stream = model.streams[feed->query_name].name;
 }
 
 void whole_feed_begin(struct whole_feed *feed, unsigned node)
@@ -41,56 +33,79 @@ void whole_feed_begin(struct whole_feed *feed, unsigned node)
 	whole_heads_note(&feed->heads);
 }
 
-static uint32_t delivered_up_to(const struct whole_feed *feed, uint64_t position)
+/* Returns the head that the serving node had before it was asked, or 0 if that is unknown. */
+static uint64_t floor_of(const struct whole_feed *feed)
 {
-	uint32_t count = feed->count;
+	unsigned node = feed->node;
 
-	while (count > 0 && feed->positions[count - 1] > position)
-		count--;
-	return count;
+	if (node == 0 || whole.nodes[node - 1].process->starts != feed->heads.starts[node - 1])
+		return 0;
+	return feed->heads.head[node - 1];
 }
 
-/* Everything up to there was delivered, it says. */
-static void claim(const struct whole_feed *feed, uint64_t position, const char *who)
+/* Returns the first position up to `last` that is still to be delivered, or 0. */
+static uint64_t first_owed(struct whole_feed *feed, uint64_t last)
 {
-	if (position > 0)
-		model_note_range(feed->kind, feed->query_name, 1, position,
-				 delivered_up_to(feed, position), who);
+	for (; feed->checked < last && feed->checked < model.head; feed->checked++) {
+		uint64_t position = feed->checked + 1;
+
+		if (model.records[position].hidden_at == 0 &&
+		    model_matches(feed->kind, feed->query_name, position, model.head))
+			return position;
+	}
+	return 0;
+}
+
+/* The subscription has said that everything up to `position` was delivered. */
+static void check_delivered(struct whole_feed *feed, uint64_t position, const char *how)
+{
+	uint64_t owed = first_owed(feed, position);
+
+	if (owed != 0)
+		os_violation("%s, of query %u/%u, never got position %" PRIu64 ", but %s %" PRIu64,
+			     feed->name, feed->kind, feed->query_name, owed, how, position);
+}
+
+static bool was_visible_since(uint64_t position, uint64_t floor)
+{
+	for (uint64_t head = floor; head <= model.head; head++)
+		if (model_is_visible(position, head))
+			return true;
+	return false;
 }
 
 void whole_feed_event(struct whole_feed *feed, const struct annal_event *event)
 {
-	uint32_t number = model_check_event(feed->name, event);
-	uint64_t place = feed->of_stream ? event->version : event->position;
+	uint64_t floor = floor_of(feed);
 
-	if (!model_matches(feed->kind, feed->query_name, &model.events[number]))
-		os_violation("%s got event %u, which it did not ask for", feed->name, number);
-	if (feed->of_stream ? place != feed->place + 1 : place <= feed->place)
-		os_violation("%s got %" PRIu64 " behind %" PRIu64, feed->name, place, feed->place);
+	if (model_check_event(feed->name, event, floor) == NULL)
+		return;
+	if (!model_matches(feed->kind, feed->query_name, event->position, floor))
+		os_violation("%s got position %" PRIu64 ", which it did not ask for", feed->name,
+			     event->position);
+	if (event->position <= floor && !was_visible_since(event->position, floor))
+		os_violation("%s got position %" PRIu64 ", which was gone before it subscribed",
+			     feed->name, event->position);
 	if (event->position <= feed->position)
-		os_violation("%s got position %" PRIu64 " behind %" PRIu64, feed->name,
+		os_violation("%s got position %" PRIu64 " after %" PRIu64, feed->name,
 			     event->position, feed->position);
-	feed->place = place;
+	check_delivered(feed, event->position - 1, "got the one after");
+	feed->place = feed->of_stream ? event->version : event->position;
 	feed->position = event->position;
-	ASSERT(feed->count < WHOLE_EVENTS_MAX);
-	feed->positions[feed->count++] = event->position;
+	whole_raise(&feed->checked, event->position);
+	feed->count++;
 	os_record(event->position);
 	whole_saw(WHOLE_SEEN_DELIVERED);
 }
 
-/* History is done: nothing is missing that the node had before it was asked, nor up to where it says. */
 void whole_feed_caught_up(struct whole_feed *feed, uint64_t position)
 {
-	unsigned node = feed->node;
-
 	if (feed->caught_up)
 		os_violation("%s is told twice that it has caught up", feed->name);
 	feed->caught_up = true;
 	whole_saw(WHOLE_SEEN_CAUGHT_UP);
-	claim(feed, position, "a subscription that was told where it had caught up");
-	if (node != 0 && whole.nodes[node - 1].process->starts == feed->heads.starts[node - 1])
-		claim(feed, feed->heads.head[node - 1],
-		      "a subscription that was told it had caught up");
+	check_delivered(feed, position, "has caught up at");
+	check_delivered(feed, floor_of(feed), "has caught up with a node that had");
 }
 
 void whole_feed_fell_behind(struct whole_feed *feed, uint64_t position)
@@ -99,30 +114,26 @@ void whole_feed_fell_behind(struct whole_feed *feed, uint64_t position)
 		os_violation("%s is told that it fell behind, but never that it had caught up",
 			     feed->name);
 	feed->caught_up = false;
-	claim(feed, position, "a subscription that was told where it fell behind");
+	check_delivered(feed, position, "fell behind at");
 	whole_saw(WHOLE_SEEN_FELL_BEHIND);
 }
 
-void whole_feed_checkpoint(const struct whole_feed *feed, uint64_t position)
+void whole_feed_checkpoint(struct whole_feed *feed, uint64_t position)
 {
-	claim(feed, position, "a subscription's checkpoint");
+	check_delivered(feed, position, "got a checkpoint at");
 }
 
-/* All that the log has was delivered, and nothing follows. */
 bool whole_feed_is_done(struct whole_feed *feed)
 {
 	if (whole.end_head == 0)
 		return false;
-	if (feed->end_seen == 0) {
+	if (feed->end_seen == 0)
 		feed->end_seen = os.now;
-		feed->wanted = model_count(feed->kind, feed->query_name, 1, whole.end_head);
-	}
-	uint32_t wanted = feed->wanted;
+	uint64_t owed = first_owed(feed, whole.end_head);
 
-	if (feed->count > wanted)
-		os_violation("%s got %u events, the log has %u", feed->name, feed->count, wanted);
-	if (feed->count < wanted && os.now > feed->end_seen + END_MS * OS_MS)
-		os_violation("%s got %u events of %u, %d ms after all was written", feed->name,
-			     feed->count, wanted, END_MS);
-	return feed->count == wanted && os.now > feed->end_seen + OS_SECOND;
+	if (owed != 0 && os.now > feed->end_seen + END_MS * OS_MS)
+		os_violation("%s lacks position %" PRIu64 ", %d ms after everything was written",
+			     feed->name, owed, END_MS);
+	/* It stays a little longer, in case something is delivered twice. */
+	return owed == 0 && os.now > feed->end_seen + OS_SECOND / 2;
 }

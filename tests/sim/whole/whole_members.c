@@ -4,7 +4,7 @@
  * disk is lost, or because the operator likes to; the new node comes before the old one goes, or behind it. One thing
  * at a time. What has an unknown outcome is asked for again: the answer is what the operator goes by.
  */
-#include "tests/sim/whole/whole.h"
+#include "tests/sim/whole/whole_call.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -192,6 +192,32 @@ static void hand_over(struct annal_client *client)
 		 code == ANNAL_OK ? "done" : annal_client_error(client)->message);
 	if (code == ANNAL_OK)
 		whole.outcome->struck[WHOLE_FAULT_TRANSFER]++;
+}
+
+/* ---- calls that leave the members as they are ---- */
+
+/* A backup also holds up garbage collection on its node. */
+void client_operate(struct whole_client *client)
+{
+	char text[ANNAL_ADDRESS_BYTES];
+	struct call call;
+
+	if (os_chance(500)) {
+		snprintf(text, sizeof text, "/annal/backup-%" PRIu64, os.now);
+		call_init(&call, client, "backup");
+		call_add_text(&call, "path", text);
+	} else {
+		unsigned node = whole_pick_node();
+
+		call_init(&call, client, "cluster_move");
+		call_add_number(&call, "id", node);
+		snprintf(text, sizeof text, "10.0.0.%u:%u", node, WHOLE_PEER_PORT);
+		call_add_text(&call, "peer_address", text);
+		snprintf(text, sizeof text, "10.0.0.%u:%u", node, WHOLE_CLIENT_PORT);
+		call_add_text(&call, "client_address", text);
+	}
+	/* Faults make these fail in many ways; the checks of Raft and of the nodes cover their effects. */
+	(void)call_write(&call);
 }
 
 /* ---- the program ---- */

@@ -582,8 +582,9 @@ bool nemesis_step(bool ending)
 	if (ending && all_struck() && whole_members_settled())
 		return false;
 	if (os.now >= nemesis.next_at) {
-		nemesis.next_at =
-			os.now + os_between(whole.limits.fault_low_ns, whole.limits.fault_high_ns);
+		uint64_t pause = os_between(whole.limits.fault_low_ns, whole.limits.fault_high_ns);
+
+		nemesis.next_at = os.now + (ending ? pause / 2 : pause);
 		strike();
 	}
 	return true;
@@ -597,7 +598,7 @@ void nemesis_begin(void)
 		for (unsigned i = 0; i < WHOLE_FAULT_COUNT; i++) {
 			unsigned *count = &planned;
 
-			if (whole.outcome->planned[i] > 0 || !os_chance(is_frequent(i) ? 850 : 600))
+			if (whole.outcome->planned[i] > 0 || !os_chance(is_frequent(i) ? 800 : 400))
 				continue;
 			whole.outcome->planned[i] = 1;
 			++*count;

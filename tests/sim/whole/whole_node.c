@@ -2,7 +2,6 @@
  * A node: as annald starts it, on a host of its own. What main() does beside that, signals among it, is left
  * out. The tables are the key-value store in memory, whose commits take as long as a disk does.
  */
-#include "base/level.h"
 #include "base/log.h"
 #include "node/node.h"
 #include "tests/kv/kv_memory.h"
@@ -83,21 +82,27 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	set(settings, "max-event", "", 32 * 1024, "");
 	set(settings, "out-queue-bytes", "", limits->out_queue_bytes, "");
 	set(settings, "tail-bytes", "", limits->tail_bytes, "");
-	set(settings, "log-retained-bytes", "", limits->log_bytes, "");
+	set(settings, "log-retained-bytes", "",
+	    limits->log_bytes < 1 << 20 ? 1 << 20 : limits->log_bytes, "");
 	set(settings, "log-trailing-bytes", "", limits->trailing_bytes, "");
 	set(settings, "segment-bytes", "", 2304 * 1024, "");
 	set(settings, "read-threads", "", limits->read_threads, "");
+	set(settings, "undelete-seconds", "", limits->undelete_s, "");
 	set_members(node, settings);
 	int status = node_settings_prepare(settings, &error);
 
 	if (status != 0)
 		os_violation("settings of a node: %s", error.message);
 	settings->segment_bytes = limits->segment_bytes; /* smaller than a setting may be */
+	if (limits->log_bytes < 1 << 20) {
+		settings->log_retained_bytes = limits->log_bytes;
+		settings->log_trailing_bytes = limits->log_bytes / 4;
+	}
 	settings->simulated_token = whole.login ? WHOLE_TOKEN : NULL;
-	/* In every second seed an older program, which the first nodes leave at one of their starts. */
-	if (whole.options.seed % 2 == 0 && node->process->number <= whole.options.nodes &&
+	/* In some runs the first nodes are an older release, until they are upgraded at a restart. */
+	if (whole.first_level != 0 && node->process->number <= whole.options.nodes &&
 	    node->process->starts <= 1 + node->process->number % 2)
-		settings->level_highest = LEVEL_FIRST;
+		settings->level_highest = whole.first_level;
 }
 
 /* ---- its life ---- */
@@ -151,6 +156,7 @@ void whole_node_start(struct whole_node *node)
 	os_trace("%s starts", node->process->name);
 	node->node = NULL;
 	node->stopping = node->serving = false;
+	node->removed = 0;
 	os_process_start(node->process, run_node, node);
 }
 
@@ -163,11 +169,9 @@ void whole_node_gone(struct whole_node *node)
 
 /* ---- looking at it ---- */
 
-#define SEEN_MAX 65536
 #define TERM_MAX 65536
 
 static struct {
-	uint64_t hash[SEEN_MAX]; /* by head, of all nodes; 0: not seen */
 	uint64_t leader[TERM_MAX];
 } seen;
 
@@ -182,12 +186,20 @@ static void check_digest(struct whole_node *node, const struct store_status *sta
 	node->hash = status->hash;
 	node->seen_at = os.now;
 	os_record(status->hash);
-	if (status->ingesting || status->head >= SEEN_MAX)
-		return;
-	if (seen.hash[status->head] != 0 && seen.hash[status->head] != status->hash)
+	if (status->head > model.head ||
+	    (status->head > 0 && model.records[status->head].hash != status->hash))
 		os_violation("%s has another digest at position %" PRIu64 " than others",
 			     node->process->name, status->head);
-	seen.hash[status->head] = status->hash;
+}
+
+static void check_removal(struct whole_node *node, const struct store_status *status)
+{
+	whole.outcome->seen[WHOLE_SEEN_COLLECTED] += status->removed - node->removed;
+	node->removed = status->removed;
+	if (status->scrubbed > node->scrubbed)
+		whole_check_scrubbed(node, status->scrubbed);
+	node->erased = status->erased;
+	node->scrubbed = status->scrubbed;
 }
 
 static void check_leader(const struct whole_node *node, const struct replica_status *status)
@@ -234,6 +246,7 @@ static void look(struct node_post *post)
 		return;
 	store_get_status(node->node->store, &status);
 	check_digest(node, &status);
+	check_removal(node, &status);
 	note_pulling(node, node_replica_status(node->node));
 	check_leader(node, node_replica_status(node->node));
 }

@@ -99,7 +99,8 @@ static void send_append(struct program *program, struct plain_call *call)
 	uint32_t number = client_draw_append(&program->writer);
 	const struct whole_append *append = &model.appends[number];
 	struct wire_request request;
-	bool anonymous = append->writes_count == 1 && append->query == 0 && os_chance(800);
+	bool anonymous = append->writes_count == 1 && append->query == 0 &&
+			 append->check.expect.kind == ANNAL_EXPECT_ANY && os_chance(800);
 
 	if (anonymous) {
 		make_anonymous(number);
@@ -140,20 +141,11 @@ static void mistake_answered(const struct program *program, bool failed)
 		os_violation("a node that there is not was removed");
 		return;
 	}
-	switch (error->code) {
-	case ANNAL_INVALID_ARGUMENT:
-	case ANNAL_NOT_FOUND:
+	if (error->code == ANNAL_INVALID_ARGUMENT || error->code == ANNAL_NOT_FOUND)
 		whole_saw(WHOLE_SEEN_MISTAKE);
-		return;
-	case ANNAL_TIMEOUT:
-	case ANNAL_NO_LEADER:
-	case ANNAL_OVERLOADED:
-	case ANNAL_SHUTTING_DOWN:
-		return;
-	default:
+	else if (!whole_is_transient(error->code))
 		os_violation("an operator's mistake was answered with %s: %.200s",
 			     annal_code_name(error->code), error->message);
-	}
 }
 
 static void append_answered(struct program *program, const struct plain_call *call,

@@ -1,8 +1,8 @@
-/* Reads: of everything, by query, of a stream; in a session, linearizable, or whatever a node has. */
+/* Reads pages of the log and of streams with each consistency. A page must be exactly what the model has at its head. */
 #include "tests/sim/whole/whole.h"
 
-#include <stdio.h>
-#include <string.h>
+#define FINAL_PAGE 500
+#define FINAL_MS   20000
 
 /* What a page must not be behind. */
 struct floors {
@@ -18,7 +18,7 @@ static enum annal_consistency draw_consistency(const struct whole_client *client
 	return kinds[os_between(client->reads_only ? 1 : 0, client->reads_only ? 2 : 3)];
 }
 
-/* Those that only read come often: nothing of theirs may wait for long. */
+/* Clients that only read do so often, so none of their calls may wait for long. */
 static uint32_t draw_timeout(const struct whole_client *client)
 {
 	return client->reads_only ? (uint32_t)os_between(30, 300) : client_draw_timeout(client);
@@ -36,24 +36,14 @@ static const char *name_of(enum annal_consistency consistency)
 							       : "a local read";
 }
 
-static void note_floors(const struct whole_client *client, enum annal_consistency consistency,
-			uint32_t stream, struct floors *floors)
+static struct floors floors_of(const struct whole_client *client,
+			       enum annal_consistency consistency, uint32_t stream)
 {
-	*floors = (struct floors){0};
-	if (consistency == ANNAL_CONSISTENCY_SESSION) {
-		floors->head = client->floor;
-		floors->version = client->stream_floor[stream];
-	}
-	if (consistency == ANNAL_CONSISTENCY_LINEARIZABLE) {
-		floors->head = model.floor;
-		floors->version = model.stream_floor[stream];
-	}
-}
-
-static void raise(uint64_t *floor, uint64_t to)
-{
-	if (*floor < to)
-		*floor = to;
+	if (consistency == ANNAL_CONSISTENCY_SESSION)
+		return (struct floors){client->floor, client->stream_floor[stream]};
+	if (consistency == ANNAL_CONSISTENCY_LINEARIZABLE)
+		return (struct floors){model.floor, model.stream_floor[stream]};
+	return (struct floors){0};
 }
 
 static void learn(struct whole_client *client, enum annal_consistency consistency, uint64_t head)
@@ -66,180 +56,191 @@ static void learn(struct whole_client *client, enum annal_consistency consistenc
 
 	whole_saw(seen[consistency]);
 	if (consistency != ANNAL_CONSISTENCY_LOCAL)
-		raise(&client->floor, head);
+		whole_raise(&client->floor, head);
 	if (consistency == ANNAL_CONSISTENCY_LINEARIZABLE)
-		raise(&model.floor, head);
+		whole_raise(&model.floor, head);
 }
 
-static void read_failed(const struct annal_error *error)
+static void read_failed(const struct whole_client *client, const struct annal_error *error)
 {
-	switch (error->code) {
-	case ANNAL_TIMEOUT:
-	case ANNAL_UNREACHABLE:
-	case ANNAL_NO_LEADER:
-	case ANNAL_NOT_LEADER:
-	case ANNAL_NOT_READY:
-	case ANNAL_OVERLOADED:
-	case ANNAL_SHUTTING_DOWN:
+	if (whole_is_transient(error->code) && !client->final)
 		whole_saw(WHOLE_SEEN_READ_FAILED);
-		return;
-	default:
+	else
 		os_violation("a read failed with %s: %.200s", annal_code_name(error->code),
 			     error->message);
-	}
 }
 
-static void check_head(const char *who, uint64_t head, const struct floors *floors)
+static bool check_head(const char *who, uint64_t head, const struct floors *floors)
 {
-	if (head < floors->head)
+	if (head < floors->head || head > model.head)
 		os_violation("%s is of position %" PRIu64 ", but %" PRIu64
-			     " had been seen before it was sent",
-			     who, head, floors->head);
+			     " had been seen before it was sent and the log ends at %" PRIu64,
+			     who, head, floors->head, model.head);
+	return !os.violated;
 }
 
-/* ---- everything, or by query ---- */
+/* ---- the whole log, or a query ---- */
 
 static void check_log_page(const struct annal_read *read, unsigned kind, uint32_t name,
 			   const struct annal_page *page, const char *who)
 {
-	uint64_t before = 0;
+	uint64_t head = page->head;
+	uint64_t low = read->from;
+	uint64_t high = page->end ? head : page->next - 1;
+	size_t taken = 0;
 
-	for (size_t i = 0; i < page->count; i++) {
-		const struct annal_event *event = &page->events[i];
-		uint32_t number = model_check_event(who, event);
-
-		if (i > 0 && (event->position > before) == read->backward)
-			os_violation("%s: position %" PRIu64 " follows %" PRIu64, who,
-				     event->position, before);
-		if (!model_matches(kind, name, &model.events[number]))
-			os_violation("%s got event %u, which its query does not match", who,
-				     number);
-		if (event->position > page->head)
-			os_violation("%s got position %" PRIu64 " with a head of %" PRIu64, who,
-				     event->position, page->head);
-		before = event->position;
+	if (read->backward) {
+		low = page->end ? 1 : page->next + 1;
+		high = read->from == 0 || read->from > head ? head : read->from;
 	}
-	if (!read->backward)
-		model_note_range(kind, name, read->from, page->end ? page->head : page->next - 1,
-				 (uint32_t)page->count, who);
-	else
-		model_note_range(kind, name, page->end ? 0 : page->next + 1,
-				 read->from == 0 ? page->head : read->from, (uint32_t)page->count,
-				 who);
+	for (uint64_t i = low; i <= high && i <= head && !os.violated; i++) {
+		uint64_t position = read->backward ? high - (i - low) : i;
+		bool is_next = taken < page->count && page->events[taken].position == position;
+		bool is_readable = model_matches(kind, name, position, head) &&
+				   model_is_visible(position, head);
+
+		if (is_next && is_readable)
+			model_check_event(who, &page->events[taken++], head);
+		else if (is_next)
+			break;
+		/* An erasure after the head may already have taken the tag. */
+		else if (is_readable && model_matches(kind, name, position, model.head))
+			os_violation("%s of query %u/%u at head %" PRIu64
+				     " lacks position %" PRIu64,
+				     who, kind, name, head, position);
+	}
+	if (taken < page->count)
+		os_violation("%s of query %u/%u at head %" PRIu64 " has position %" PRIu64
+			     ", which does not belong there",
+			     who, kind, name, head, page->events[taken].position);
 }
 
-static void read_log(struct whole_client *client)
+/* Returns where the next page begins, or 0 if there is none. */
+static uint64_t read_log(struct whole_client *client, const struct annal_read *read, unsigned kind,
+			 uint32_t name)
 {
-	unsigned kind = os_chance(400) ? 0 : (unsigned)os_between(1, WHOLE_QUERIES - 1);
-	uint32_t name = (uint32_t)os_between(0, 19);
-	struct annal_read read = {
-		.query = model_query(kind, name),
-		.backward = os_chance(500),
-		.limit = draw_limit(client),
-		.consistency = draw_consistency(client),
-		.timeout_ms = draw_timeout(client),
-	};
 	struct annal_client *handle = client_handle(client);
-	struct annal_page *page;
-	struct floors floors;
+	struct floors floors = floors_of(client, read->consistency, 0);
+	const char *who = name_of(read->consistency);
 	uint64_t began = os.now;
-	const char *who = name_of(read.consistency);
+	struct annal_page *page = NULL;
+	enum annal_code code = annal_read(handle, read, &page);
 
-	if (!read.backward)
-		read.from = os_between(1, client->floor + 1);
-	else if (os_chance(500))
-		read.from = os_between(1, client->floor + 1);
-	note_floors(client, read.consistency, 0, &floors);
-	enum annal_code code = annal_read(handle, &read, &page);
-
-	whole_check_time(who, began, read.timeout_ms);
+	whole_check_time(who, began, read->timeout_ms);
 	os_record(code == ANNAL_OK ? page->head : (uint64_t)code << 32);
 	if (code != ANNAL_OK) {
-		read_failed(annal_client_error(handle));
-		return;
+		read_failed(client, annal_client_error(handle));
+		return 0;
 	}
-	/* From beyond the head there is nothing: what it says of its end is of no range. */
-	if (read.from <= page->head)
-		check_log_page(&read, kind, name, page, who);
-	check_head(who, page->head, &floors);
-	learn(client, read.consistency, page->head);
+	if (check_head(who, page->head, &floors))
+		check_log_page(read, kind, name, page, who);
+	learn(client, read->consistency, page->head);
+	uint64_t next = page->end ? 0 : page->next;
+
 	annal_page_free(page);
+	return next;
 }
 
 /* ---- a stream ---- */
 
-static void check_stream_page(const struct annal_read *read, const struct annal_page *page,
-			      const char *who)
+static void check_stream_page(const struct annal_read *read, uint32_t stream,
+			      const struct annal_page *page, const char *who)
 {
-	uint64_t version = read->backward && (read->from == 0 || read->from > page->version)
-				   ? page->version
-			   : read->from == 0 ? 1
-					     : read->from;
+	const struct whole_state *state = model_state(stream, page->head);
+	uint64_t first = model_first_visible(state);
+	uint64_t low = !read->backward && read->from > first ? read->from : first;
+	uint64_t high = read->backward && read->from != 0 && read->from < state->version
+				? read->from
+				: state->version;
+	uint64_t count = high >= low ? high - low + 1 : 0;
 
-	for (size_t i = 0; i < page->count; i++) {
-		model_check_event(who, &page->events[i]);
-		if (page->events[i].version != version)
-			os_violation("%s of %s: version %" PRIu64 " where %" PRIu64 " should be",
+	if (page->version != state->version || page->first_version != first ||
+	    !span_equal_string(span_of(page->state.data, page->state.size),
+			       model_life_name(state->life)))
+		os_violation("%s of %s at head %" PRIu64 " has versions %" PRIu64 " to %" PRIu64
+			     ", the model %" PRIu64 " to %" PRIu64 " of a stream that is %s",
+			     who, read->stream, page->head, page->first_version, page->version,
+			     first, state->version, model_life_name(state->life));
+	if (page->count > count || (page->end && page->count < count))
+		os_violation("%s of %s at head %" PRIu64 " has %zu events, the model %" PRIu64, who,
+			     read->stream, page->head, page->count, count);
+	for (size_t i = 0; i < page->count && !os.violated; i++) {
+		uint64_t version = read->backward ? high - i : low + i;
+
+		if (page->events[i].position != model_position(stream, version))
+			os_violation("%s of %s has version %" PRIu64 " in the place of %" PRIu64,
 				     who, read->stream, page->events[i].version, version);
-		version += read->backward ? UINT64_MAX : 1;
+		model_check_event(who, &page->events[i], page->head);
 	}
-	if (page->end && version != (read->backward ? 0 : page->version + 1) &&
-	    (read->backward || read->from <= page->version))
-		os_violation("%s of %s ends before version %" PRIu64 " of %" PRIu64, who,
-			     read->stream, version, page->version);
 }
 
-static void read_stream(struct whole_client *client)
+static void read_stream(struct whole_client *client, const struct annal_read *read, uint32_t stream)
 {
-	uint32_t stream = (uint32_t)os_between(0, whole.limits.streams - 1);
-	char name[32];
-	struct annal_read read = {
-		.stream = name,
-		.backward = os_chance(500),
-		.limit = draw_limit(client),
-		.consistency = draw_consistency(client),
-		.timeout_ms = draw_timeout(client),
-	};
 	struct annal_client *handle = client_handle(client);
-	struct annal_page *page;
-	struct floors floors;
+	struct floors floors = floors_of(client, read->consistency, stream);
+	const char *who = name_of(read->consistency);
 	uint64_t began = os.now;
-	const char *who = name_of(read.consistency);
-
-	model_stream_name(stream, name);
-	if (os_chance(500))
-		read.from = os_between(1, client->stream_floor[stream] + 1);
-	note_floors(client, read.consistency, stream, &floors);
-	enum annal_code code = annal_read(handle, &read, &page);
+	struct annal_page *page = NULL;
+	enum annal_code code = annal_read(handle, read, &page);
 	uint64_t version = code == ANNAL_OK ? page->version : 0;
 
-	whole_check_time(who, began, read.timeout_ms);
+	whole_check_time(who, began, read->timeout_ms);
 	os_record(code == ANNAL_OK ? version : (uint64_t)code << 32);
 	if (code != ANNAL_OK && code != ANNAL_STREAM_NOT_FOUND) {
-		read_failed(annal_client_error(handle));
+		read_failed(client, annal_client_error(handle));
 		return;
 	}
+	whole_raise(&floors.version, model_state(stream, floors.head)->version);
 	if (version < floors.version)
 		os_violation("%s of %s sees version %" PRIu64 ", but %" PRIu64
 			     " had been seen before it was sent",
-			     who, name, version, floors.version);
+			     who, read->stream, version, floors.version);
 	if (code != ANNAL_OK)
 		return;
-	check_stream_page(&read, page, who);
-	check_head(who, page->head, &floors);
-	learn(client, read.consistency, page->head);
-	if (read.consistency != ANNAL_CONSISTENCY_LOCAL)
-		raise(&client->stream_floor[stream], version);
-	if (read.consistency == ANNAL_CONSISTENCY_LINEARIZABLE)
-		raise(&model.stream_floor[stream], version);
+	if (check_head(who, page->head, &floors))
+		check_stream_page(read, stream, page, who);
+	learn(client, read->consistency, page->head);
 	client->guess[stream] = version;
 	annal_page_free(page);
 }
 
+/* ---- the workload ---- */
+
 void client_read(struct whole_client *client)
 {
+	struct annal_read read = {0};
+
+	read.backward = os_chance(500);
+	read.limit = draw_limit(client);
+	read.consistency = draw_consistency(client);
+	read.timeout_ms = draw_timeout(client);
+	if (os_chance(500)) {
+		unsigned kind = os_chance(300) ? 0 : (unsigned)os_between(1, WHOLE_QUERIES - 1);
+		uint32_t name = model_draw_query_name(kind);
+
+		read.query = model_query(kind, name);
+		if (!read.backward || os_chance(500))
+			read.from = os_between(1, client->floor + 1);
+		(void)read_log(client, &read, kind, name);
+		return;
+	}
+	uint32_t stream = model_draw_stream(250);
+
+	read.stream = model.streams[stream].name;
 	if (os_chance(500))
-		read_log(client);
-	else
-		read_stream(client);
+		read.from = os_between(1, model_state(stream, client->floor)->version + 1);
+	read_stream(client, &read, stream);
+}
+
+void client_read_all(struct whole_client *client)
+{
+	struct annal_read read = {.from = 1, .limit = FINAL_PAGE, .timeout_ms = FINAL_MS};
+
+	while (read.from != 0 && !os.violated)
+		read.from = read_log(client, &read, WHOLE_QUERY_ALL, 0);
+	read.limit = 1;
+	for (uint32_t i = 0; i < model.streams_count && !os.violated; i++) {
+		read.stream = model.streams[i].name;
+		read_stream(client, &read, i);
+	}
 }

@@ -4,10 +4,11 @@
  *   FAULTS    nodes, clients and subscribers run, and the nemesis strikes
  *   CALM      all is healed, every node runs: soon each client has an append acknowledged
  *   SILENCE   clients stop: soon all nodes have the same log
- *   READING   everything is read from every node and judged; subscribers get the rest of it
- *   KEEPING   a few events of some streams are kept, every node starts again, and each must show these alone
+ *   READING   every node is compared with the model, and subscribers get the rest of the log
+ *   RESTART   every node restarts, finishes scrubbing, and is compared with the model again
  *   STOPPING  every node is stopped in order, and leaves nothing open
  */
+#include "base/level.h"
 #include "base/log.h"
 #include "tests/sim/whole/whole.h"
 
@@ -20,63 +21,68 @@
 #define RECOVER_NS    (10 * OS_SECOND) /* after the last fault, every client is served */
 #define SETTLE_NS     (40 * OS_SECOND) /* an operator replaces what is being replaced */
 #define AGREE_NS      (10 * OS_SECOND)
+#define SCRUB_NS      (150 * OS_SECOND)
 #define MORE_FAULTS_S 45 /* for those that were planned and did not strike */
 
 struct whole whole;
 
 /* ---- what a seed draws ---- */
 
-static uint64_t pick(const uint64_t *values, size_t count)
+uint64_t whole_pick(const uint64_t *values, size_t count)
 {
 	return values[os_between(0, count - 1)];
 }
-#define PICK(...)                                                                                  \
-	pick((const uint64_t[]){__VA_ARGS__},                                                      \
-	     sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
 static void draw_machine(struct os_profile *profile)
 {
-	profile->preempt = (unsigned)PICK(0, 30, 200);
-	profile->stall = (unsigned)PICK(0, 50, 250);
-	profile->latency_low_ns = PICK(30, 100, 500) * OS_US;
-	profile->latency_high_ns = profile->latency_low_ns + PICK(50, 500, 5000) * OS_US;
-	profile->late = (unsigned)PICK(0, 5, 20);
-	profile->window_bytes = PICK(8, 64, 1024) * 1024;
-	profile->read_bytes = PICK(600, 4096, 1 << 20);
-	profile->disk_low_ns = PICK(50, 300, 1000) * OS_US;
-	profile->disk_high_ns = profile->disk_low_ns + PICK(100, 2000, 8000) * OS_US;
-	profile->aio_again = (unsigned)PICK(0, 500, 1000);
+	profile->preempt = (unsigned)WHOLE_PICK(0, 30, 200);
+	profile->stall = (unsigned)WHOLE_PICK(0, 50, 250);
+	profile->latency_low_ns = WHOLE_PICK(30, 100, 500) * OS_US;
+	profile->latency_high_ns = profile->latency_low_ns + WHOLE_PICK(50, 500, 5000) * OS_US;
+	profile->late = (unsigned)WHOLE_PICK(0, 5, 20);
+	profile->window_bytes = WHOLE_PICK(8, 64, 1024) * 1024;
+	profile->read_bytes = WHOLE_PICK(600, 4096, 1 << 20);
+	profile->disk_low_ns = WHOLE_PICK(50, 300, 1000) * OS_US;
+	profile->disk_high_ns = profile->disk_low_ns + WHOLE_PICK(100, 2000, 8000) * OS_US;
+	profile->aio_again = (unsigned)WHOLE_PICK(0, 500, 1000);
 	profile->no_direct = os_chance(100);
 }
 
 /* As small as settings may be, in some seeds. */
 static void draw_limits(struct whole_limits *limits)
 {
-	limits->election_ms = PICK(300, 500, 1000);
-	limits->tail_bytes = PICK(1, 2, 64) << 20;
-	limits->log_bytes = PICK(1, 1, 48) << 20;
+	limits->election_ms = WHOLE_PICK(300, 500, 1000);
+	limits->tail_bytes = WHOLE_PICK(1, 2, 64) << 20;
+	limits->log_bytes = WHOLE_PICK(64, 64, 1024, 48 * 1024) * 1024;
 	limits->trailing_bytes = 256 * 1024;
 	/* What is kept comes to some hundreds of files at most. */
-	limits->segment_bytes =
-		(limits->log_bytes == 1 << 20 ? PICK(16, 16, 64, 2304) : PICK(256, 2304)) * 1024;
-	limits->out_queue_bytes = PICK(64, 256, 8192) * 1024;
-	limits->read_threads = PICK(1, 2, 4);
-	limits->window = PICK(1, 7, 100, 1024);
-	limits->pace_ns = PICK(5, 20, 60) * OS_MS;
-	limits->think_low_ns = PICK(1, 5, 20) * OS_MS;
-	limits->think_high_ns = limits->think_low_ns + PICK(5, 20, 50) * OS_MS;
-	limits->payload_bytes = PICK(16, 64, 600, 2000);
-	limits->streams = PICK(2, 5, 20);
-	limits->fault_low_ns = PICK(100, 300, 800) * OS_MS;
-	limits->fault_high_ns = limits->fault_low_ns + PICK(200, 1500) * OS_MS;
-	limits->fault_lasts_ns = PICK(200, 800, 2500) * OS_MS;
+	limits->segment_bytes = (limits->log_bytes <= 1 << 20 ? WHOLE_PICK(16, 16, 64, 2304)
+							      : WHOLE_PICK(256, 2304)) *
+				1024;
+	limits->out_queue_bytes = WHOLE_PICK(64, 256, 8192) * 1024;
+	limits->read_threads = WHOLE_PICK(1, 2, 4);
+	limits->window = WHOLE_PICK(1, 7, 100, 1024);
+	limits->pace_ns = WHOLE_PICK(5, 20, 60) * OS_MS;
+	limits->think_low_ns = WHOLE_PICK(1, 5, 20) * OS_MS;
+	limits->think_high_ns = limits->think_low_ns + WHOLE_PICK(5, 20, 50) * OS_MS;
+	limits->payload_bytes = WHOLE_PICK(16, 64, 600, 2000);
+	limits->streams = WHOLE_PICK(2, 5, 20);
+	limits->fault_low_ns = WHOLE_PICK(100, 300, 800) * OS_MS;
+	limits->fault_high_ns = limits->fault_low_ns + WHOLE_PICK(200, 1500) * OS_MS;
+	limits->fault_lasts_ns = WHOLE_PICK(200, 800, 2500) * OS_MS;
+	limits->change_ns = WHOLE_PICK(100, 300, 1000) * OS_MS;
+	limits->jump_ns = WHOLE_PICK(1, 2, 5) * OS_SECOND;
+	limits->undelete_s = WHOLE_PICK(1, 1800, 3 * 3600);
+	limits->imports = WHOLE_PICK(0, 100, 900);
+	limits->condition_scans = WHOLE_PICK(1, 3, 8, 40);
+	limits->condition_seeks = WHOLE_PICK(2, 4, 10);
 }
 
 static void note_limits(const struct whole_limits *limits)
 {
 	if (limits->tail_bytes == 1 << 20)
 		whole_saw(WHOLE_SEEN_SMALL_TAIL);
-	if (limits->log_bytes == 1 << 20)
+	if (limits->log_bytes < 1 << 20)
 		whole_saw(WHOLE_SEEN_SMALL_LOG);
 	if (limits->out_queue_bytes == 64 * 1024)
 		whole_saw(WHOLE_SEEN_SMALL_QUEUE);
@@ -101,6 +107,11 @@ static void make_processes(void)
 		whole.clients[i] = make_process(number++, "client", i);
 	for (unsigned i = 0; i < WHOLE_READERS; i++)
 		whole.clients[WHOLE_CLIENTS + i] = make_process(number++, "looker", i);
+	for (unsigned i = 0; i < WHOLE_CHANGERS; i++)
+		whole.clients[WHOLE_CLIENTS + WHOLE_READERS + i] =
+			make_process(number++, "changer", i);
+	for (unsigned i = 0; i < WHOLE_GUESTS; i++)
+		whole.guests[i] = make_process(number++, "guest", i);
 	for (unsigned i = 0; i < WHOLE_PLAIN; i++)
 		whole.plain[i] = make_process(number++, "plain", i);
 	whole.operator= make_process(number++, "operator", 0);
@@ -165,8 +176,12 @@ static void faults(void)
 	uint64_t last = until + MORE_FAULTS_S * OS_SECOND;
 
 	nemesis_begin();
-	while (!os.violated && os.now < last && nemesis_step(os.now >= until))
+	whole.under_faults = true;
+	while (!os.violated && os.now < last && nemesis_step(os.now >= until)) {
+		whole_garbage_step();
 		step();
+	}
+	whole.under_faults = false;
 	nemesis_end();
 }
 
@@ -234,6 +249,8 @@ static void judge(void)
 	if (os.violated)
 		return;
 	os_trace("reading");
+	whole.end_head = model.head;
+	model_check_appends();
 	whole_reader_start();
 	await(reader_ended, 60 * OS_SECOND, "not everything was read");
 	await(subscribers_ended, 45 * OS_SECOND, "not every subscriber has ended");
@@ -258,22 +275,37 @@ static bool all_serve(void)
 	return true;
 }
 
-static void keep(void)
+static bool all_erased(void)
 {
-	if (os.violated)
-		return;
-	os_trace("keeping");
-	whole_keeper_start(false);
-	await(reader_ended, 180 * OS_SECOND, "what is kept was not set");
+	for (unsigned i = 0; i < whole.nodes_count; i++)
+		if (whole_node_in_use(&whole.nodes[i]) && whole.nodes[i].erased < model.erasures)
+			return false;
+	return true;
+}
+
+static bool all_scrubbed(void)
+{
+	for (unsigned i = 0; i < whole.nodes_count; i++)
+		if (whole_node_in_use(&whole.nodes[i]) && whole.nodes[i].scrubbed < model.erasures)
+			return false;
+	return true;
+}
+
+/* A restart also ends the pause of a minute that a node takes between two scrubs. */
+static void restart(void)
+{
+	await(all_erased, SETTLE_NS, "not every node has removed everything that was erased");
 	stop();
 	for (unsigned i = 0; i < whole.nodes_count && !os.violated; i++)
 		if (whole_node_in_use(&whole.nodes[i]))
 			whole_node_start(&whole.nodes[i]);
 	await(all_serve, SETTLE_NS, "not every node runs again");
+	await(all_scrubbed, SCRUB_NS, "not every node has scrubbed every erasure");
 	if (os.violated)
 		return;
-	whole_keeper_start(true);
-	await(reader_ended, 60 * OS_SECOND, "what is kept was not read");
+	os_trace("reading again");
+	whole_reader_start();
+	await(reader_ended, 60 * OS_SECOND, "not everything was read again");
 }
 
 /* ---- the run ---- */
@@ -301,6 +333,10 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	*outcome = (struct whole_outcome){0};
 	whole = (struct whole){.options = *options, .outcome = outcome, .calm_at = OS_NEVER};
 	whole.login = options->seed % 3 == 0;
+	if (options->seed % 7 == 2)
+		whole.first_level = LEVEL_FIRST;
+	if (options->seed % 7 == 5)
+		whole.first_level = LEVEL_FULL_PAGES;
 	log_set_level(LOG_LEVEL_INFO);
 	os_begin(options->seed * 8 + options->nodes, options->trace);
 	prepare_libuv();
@@ -316,10 +352,11 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	whole_plain_start();
 	whole_window_start();
 	whole_members_start();
+	whole_guests_start();
 	faults();
 	calm();
 	judge();
-	keep();
+	restart();
 	stop();
 	conclude(outcome);
 }

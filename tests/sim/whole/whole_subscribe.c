@@ -240,8 +240,6 @@ static void *run_subscriber(void *arg)
 	while (!os.violated && !is_done(subscriber))
 		turn(subscriber);
 	end_subscriptions(subscriber);
-	for (unsigned i = 0; i < subscriber->count; i++)
-		whole_feed_close(&subscriber->deliveries[i].feed);
 	memory_free(subscriber);
 	if (os_process_files(os_current()) > 0)
 		os_violation("%s has ended with descriptors open", os_current()->name);

@@ -127,28 +127,13 @@ static struct ticket *ticket_of(struct program *program, uint64_t number)
 	return NULL;
 }
 
-static bool may_come_back(enum annal_code code)
-{
-	switch (code) {
-	case ANNAL_NO_LEADER:
-	case ANNAL_NOT_LEADER:
-	case ANNAL_TIMEOUT:
-	case ANNAL_OVERLOADED:
-	case ANNAL_NOT_READY:
-	case ANNAL_SHUTTING_DOWN:
-		return true;
-	default:
-		return false;
-	}
-}
-
 /* The node has ended it, or not begun it. */
 static void refused(struct program *program, struct ticket *ticket, struct span error)
 {
 	ticket->state = TICKET_NONE;
 	if (!decode_error(error, &program->error))
 		os_violation("%s is refused without a code", ticket->feed.name);
-	else if (!may_come_back(program->error.public.code))
+	else if (!whole_is_transient(program->error.public.code))
 		os_violation("%s is refused: %.200s", ticket->feed.name,
 			     program->error.public.message);
 }
@@ -162,7 +147,10 @@ static void take_response(struct program *program, const struct decode_message *
 	if (ticket == NULL || ticket->state == TICKET_NONE)
 		return;
 	if (ticket->state == TICKET_ENDING) {
-		ticket->state = TICKET_NONE;
+		bool goes_on = message->failed && decode_error(message->body, &program->error) &&
+			       whole_is_transient(program->error.public.code);
+
+		ticket->state = goes_on ? TICKET_LIVE : TICKET_NONE;
 		return;
 	}
 	if (message->failed) {
@@ -310,8 +298,6 @@ static void *run(void *arg)
 	while (!os.violated && !is_done(program))
 		turn(program);
 	plain_close(&program->plain);
-	for (unsigned i = 0; i < WHOLE_TICKETS; i++)
-		whole_feed_close(&program->tickets[i].feed);
 	decode_events_close(&program->events);
 	decode_error_close(&program->error);
 	memory_free(program);
