@@ -377,11 +377,26 @@ bool replica_raise_level(struct replica *replica, uint32_t level)
 	return true;
 }
 
+/*
+ * Catching up can take the store beyond the Raft log. The leader then still sends the entries in between, and they may hold
+ * data that the store has already erased.
+ */
+static bool log_covers_store(const struct replica *replica)
+{
+	const struct raft *raft = &replica->instance->raft;
+	struct store_status status;
+
+	store_get_status(replica->options.store, &status);
+	return raft->last_applied >= status.applied_index &&
+	       raft->last_stored >= status.applied_index;
+}
+
 bool replica_clean_log(struct replica *replica)
 {
 	struct instance *instance = replica->instance;
 
 	return instance != NULL && !replica->pull_wanted && replica->stop == STOP_NOT &&
+	       (instance->cleaning_since_ms != 0 || log_covers_store(replica)) &&
 	       instance_clean_log(instance);
 }
 
