@@ -66,14 +66,6 @@ static void check_delivered(struct whole_feed *feed, uint64_t position, const ch
 			     feed->name, feed->kind, feed->query_name, owed, how, position);
 }
 
-static bool was_visible_since(uint64_t position, uint64_t floor)
-{
-	for (uint64_t head = floor; head <= model.head; head++)
-		if (model_is_visible(position, head))
-			return true;
-	return false;
-}
-
 void whole_feed_event(struct whole_feed *feed, const struct annal_event *event)
 {
 	uint64_t floor = floor_of(feed);
@@ -83,7 +75,7 @@ void whole_feed_event(struct whole_feed *feed, const struct annal_event *event)
 	if (!model_matches(feed->kind, feed->query_name, event->position, floor))
 		os_violation("%s got position %" PRIu64 ", which it did not ask for", feed->name,
 			     event->position);
-	if (event->position <= floor && !was_visible_since(event->position, floor))
+	if (event->position <= floor && !model_was_visible(event->position, floor))
 		os_violation("%s got position %" PRIu64 ", which was gone before it subscribed",
 			     feed->name, event->position);
 	if (event->position <= feed->position)

@@ -204,7 +204,7 @@ static void take_event(const struct record *record)
 	model_change_state(event->stream, &state);
 }
 
-static void take_record(const struct record *record, uint64_t hash, int64_t now)
+static void take_record(const struct record *record, uint64_t hash, int64_t written)
 {
 	static const struct {
 		const char *prefix;
@@ -226,7 +226,7 @@ static void take_record(const struct record *record, uint64_t hash, int64_t now)
 	model.records[++model.head] =
 		(struct whole_record){.hash = hash,
 				      .created = record->created,
-				      .written = now > record->created ? now : record->created,
+				      .written = written > record->created ? written : record->created,
 				      .version = record->version};
 	if (record->stream.data[0] != '$')
 		take_event(record);
@@ -255,7 +255,10 @@ static void take_writes(struct whole_append *append, uint64_t head, int64_t now,
 		int status = record_parse(span_of(write->bytes, write->size), &record);
 
 		ASSERT(status == 0);
-		take_record(&record, write->hash, now);
+		/* An import counts as written when the leader received it, which is before it was proposed. */
+		int64_t date = seal_date(span_of(write->bytes - write->seal, write->seal + write->size));
+
+		take_record(&record, write->hash, date != 0 ? date : now);
 	}
 }
 

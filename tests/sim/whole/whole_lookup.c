@@ -209,13 +209,17 @@ static void get_position_at(struct whole_client *client, uint32_t any)
 	uint64_t head = head_of(&call);
 	uint64_t got = field_number(call.result, "position");
 
-	/* The model does not know which system records are readable, so it accepts any but a checkpoint. */
+	/*
+	 * The node may search at a later head than it reports. The model does not know which system records are readable, so it
+	 * accepts any but a checkpoint.
+	 */
 	for (uint64_t position = 1; position <= head; position++) {
 		const struct whole_record *record = &model.records[position];
-		bool is_system = record->event == NULL && !record->is_checkpoint;
 
-		if (record->created >= time &&
-		    (model_is_visible(position, head) || (is_system && position == got))) {
+		if (record->created < time || record->is_checkpoint)
+			continue;
+		if (position == got ? record->event == NULL || model_was_visible(position, head)
+				    : record->event != NULL && record->hidden_at == 0) {
 			call_expect(&call, "position", position);
 			return;
 		}

@@ -189,6 +189,14 @@ bool model_is_visible(uint64_t position, uint64_t head)
 	       record->version >= model_first_visible(model_state(record->event->stream, head));
 }
 
+bool model_was_visible(uint64_t position, uint64_t floor)
+{
+	for (uint64_t head = floor; head <= model.head; head++)
+		if (model_is_visible(position, head))
+			return true;
+	return false;
+}
+
 bool model_is_collectable(uint64_t position, uint64_t head)
 {
 	const struct whole_record *record = &model.records[position];

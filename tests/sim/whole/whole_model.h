@@ -168,6 +168,8 @@ uint64_t model_first_visible(const struct whole_state *state);
 uint64_t model_position(uint32_t stream, uint64_t version);
 /* Returns whether the record is an event that can be read at `head`. */
 bool model_is_visible(uint64_t position, uint64_t head);
+/* Returns whether that was so at any head from `floor` on. */
+bool model_was_visible(uint64_t position, uint64_t floor);
 /* Returns whether a node at `head` has forgotten the event's id and may remove the event. */
 bool model_is_collectable(uint64_t position, uint64_t head);
 /*
