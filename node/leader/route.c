@@ -344,7 +344,7 @@ static void doubt_what_was_sent(struct router *router, const struct route_target
 			wait_for_later_leader(sent->route, sent->term);
 }
 
-/* Another node leads now. Requests that were not sent yet come back to the queue. */
+/* Another node leads now, or the same one in a later term. Requests that were not sent yet come back to the queue. */
 static void retire_target(struct router *router)
 {
 	struct route_target *target = router->target;
@@ -362,11 +362,21 @@ static void retire_target(struct router *router)
 		       target->in_flight > 0 ? RETIRED_MS : 0, 0);
 }
 
-static struct route_target *target_for(struct router *router, const char *address)
+/*
+ * A leader that lost its power and was elected again never responds on its former connection. Nothing is sent while the target
+ * is refusing, so nothing would reveal that the connection is dead.
+ */
+static bool waits_for_earlier_term(const struct route_target *target, uint64_t term)
+{
+	return target->refusing && target->first != NULL && target->first->term < term;
+}
+
+static struct route_target *target_for(struct router *router, const char *address, uint64_t term)
 {
 	struct route_target *target = router->target;
 
-	if (target != NULL && strcmp(target->address, address) == 0)
+	if (target != NULL && strcmp(target->address, address) == 0 &&
+	    !waits_for_earlier_term(target, term))
 		return target;
 	if (target != NULL)
 		retire_target(router);
@@ -638,7 +648,7 @@ static void pump_there(struct router *router)
 	if (status->leader_id == 0 || status->leader_address[0] == '\0' ||
 	    status->leader_id == router->node->settings.node_id)
 		return;
-	struct route_target *target = target_for(router, status->leader_address);
+	struct route_target *target = target_for(router, status->leader_address, status->term);
 
 	/* A request that may have been proposed in this term holds up those behind it, to keep their order. */
 	while (router->first != NULL && !target->refusing &&
