@@ -79,24 +79,19 @@ void account_take_record(const struct record *record)
 	}
 }
 
-/* The least and the most that a credential permitted at any head from some position on. */
-struct permissions {
-	enum permission least, most;
-};
-
-static struct permissions permissions_since(const struct credential *credential, uint64_t from)
+/* Returns the most that a credential permitted at any head from `floor` on. */
+static enum permission permission_since(const struct credential *credential, uint64_t floor)
 {
-	struct permissions found = {PERMITS_ALL, PERMITS_NOTHING};
+	enum permission most = PERMITS_NOTHING;
 
 	for (uint64_t head = model.head;;) {
 		struct account_state state = account_at(credential->account, head);
 
-		if (is_token(credential->account) && state.since != credential->created_at)
-			state.permission = PERMITS_NOTHING;
-		found.least = state.permission < found.least ? state.permission : found.least;
-		found.most = state.permission > found.most ? state.permission : found.most;
-		if (state.since <= from)
-			return found;
+		if (state.permission > most &&
+		    (!is_token(credential->account) || state.since == credential->created_at))
+			most = state.permission;
+		if (state.since <= floor)
+			return most;
 		head = state.since - 1;
 	}
 }
@@ -169,7 +164,7 @@ static void check_received(const struct credential *credential, const struct ann
 		return;
 	bool is_order = record->event->stream % WHOLE_CATEGORIES == 0;
 
-	if (permissions_since(credential, event->position).most <
+	if (permission_since(credential, event->position) <
 	    (is_order ? PERMITS_ORDERS : PERMITS_ALL))
 		os_violation("%s got position %" PRIu64 ", which was written after it lost access",
 			     name_of(credential->account), event->position);
@@ -179,9 +174,7 @@ static void check_received(const struct credential *credential, const struct ann
 static void check_outcome(const struct credential *credential, const char *what,
 			  enum annal_code code, uint64_t floor)
 {
-	struct permissions permissions = permissions_since(credential, floor);
-
-	if (code == ANNAL_OK && permissions.most == PERMITS_NOTHING)
+	if (code == ANNAL_OK && permission_since(credential, floor) == PERMITS_NOTHING)
 		os_violation(
 			"%s of %s succeeds, although its access ended before position %" PRIu64,
 			what, name_of(credential->account), floor);
@@ -201,8 +194,10 @@ static bool guest_read(struct annal_client *handle, const struct credential *cre
 	enum annal_code code = annal_read(handle, &read, &page);
 
 	check_outcome(credential, "the first read", code, floor);
+	/* Setting a password ends the user's sessions, even if it is the same password. */
 	if (code == ANNAL_UNAUTHENTICATED &&
-	    permissions_since(credential, floor).least != PERMITS_NOTHING)
+	    account_at(credential->account, model.head).since <= floor &&
+	    permission_since(credential, floor) != PERMITS_NOTHING)
 		os_violation("%s cannot authenticate, although its account exists",
 			     name_of(credential->account));
 	for (size_t i = 0; code == ANNAL_OK && i < page->count; i++)

@@ -60,10 +60,11 @@ static bool may_cover(const struct erase_request *request, uint64_t position)
 	return covers(request, position, request->floor);
 }
 
-/* An erasure lists only what the leader still has. */
+/* Below LEVEL_SCOPES an erasure takes only what the leader still has. */
 static bool must_cover(const struct erase_request *request, uint64_t position)
 {
-	return covers(request, position, model.head) && !model_is_collectable(position, model.head);
+	return covers(request, position, model.head) &&
+	       (request->level >= LEVEL_SCOPES || !model_is_collectable(position, model.head));
 }
 
 static void set_once(uint64_t *field, uint64_t value)
@@ -115,6 +116,7 @@ struct reach {
 static struct reach reach_of(const struct erase_request *request, uint32_t stream)
 {
 	struct reach reach = {UINT64_MAX, UINT64_MAX};
+	bool names_stream = request->by == BY_VERSIONS || request->kind == WHOLE_QUERY_STREAM;
 	bool in_query = request->by == BY_QUERY &&
 			(request->kind != WHOLE_QUERY_STREAM || request->stream == stream);
 
@@ -123,10 +125,10 @@ static struct reach reach_of(const struct erase_request *request, uint32_t strea
 		uint64_t position = model_position(stream, version);
 		bool removable = model_is_collectable(position, model.head);
 
-		/* Nobody can tell any more which stream a removed position or id belonged to. */
-		if (must_cover(request, position) && (!removable || request->by <= BY_VERSIONS))
+		/* Only a request that names the stream leads from a removed event to its snapshots. */
+		if (must_cover(request, position) && (!removable || names_stream))
 			reach.must = version;
-		/* Nor whether a removed event matched a query. */
+		/* Nobody can tell whether a removed event matched a query. */
 		if (may_cover(request, position) || (in_query && removable))
 			reach.may = version;
 	}

@@ -223,11 +223,11 @@ static void take_record(const struct record *record, uint64_t hash, int64_t writ
 			     record->position, model.head);
 		return;
 	}
-	model.records[++model.head] =
-		(struct whole_record){.hash = hash,
-				      .created = record->created,
-				      .written = written > record->created ? written : record->created,
-				      .version = record->version};
+	model.records[++model.head] = (struct whole_record){
+		.hash = hash,
+		.created = record->created,
+		.written = written > record->created ? written : record->created,
+		.version = record->version};
 	if (record->stream.data[0] != '$')
 		take_event(record);
 	for (size_t i = 0; i < sizeof system_streams / sizeof system_streams[0]; i++)
@@ -256,7 +256,8 @@ static void take_writes(struct whole_append *append, uint64_t head, int64_t now,
 
 		ASSERT(status == 0);
 		/* An import counts as written when the leader received it, which is before it was proposed. */
-		int64_t date = seal_date(span_of(write->bytes - write->seal, write->seal + write->size));
+		int64_t date =
+			seal_date(span_of(write->bytes - write->seal, write->seal + write->size));
 
 		take_record(&record, write->hash, date != 0 ? date : now);
 	}
