@@ -71,7 +71,8 @@ static enum annal_code find_end(struct annal_client *client,
 	const struct annal_read last = {.stream = subscribe->stream,
 					.backward = true,
 					.limit = 1,
-					.system = subscribe->stream == NULL,
+					.query =
+						subscribe->stream == NULL ? subscribe->query : NULL,
 					.consistency = ANNAL_CONSISTENCY_LINEARIZABLE,
 					.timeout_ms = subscribe->timeout_ms};
 	struct annal_page *page;
