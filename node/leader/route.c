@@ -362,10 +362,7 @@ static void retire_target(struct router *router)
 		       target->in_flight > 0 ? RETIRED_MS : 0, 0);
 }
 
-/*
- * A leader that lost its power and was elected again never responds on its former connection. Nothing is sent while the target
- * is refusing, so nothing would reveal that the connection is dead.
- */
+/* A leader that is elected again after a power cut never responds on its old connection, which is idle and so seems alive. */
 static bool waits_for_earlier_term(const struct route_target *target, uint64_t term)
 {
 	return target->refusing && target->first != NULL && target->first->term < term;

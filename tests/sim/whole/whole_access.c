@@ -224,8 +224,11 @@ static void guest_follow(struct annal_client *handle, const struct credential *c
 	struct annal_subscription *subscription = NULL;
 	struct annal_item item;
 	uint64_t until = os.now + os_between(0, VISIT_NS);
+	enum annal_code code = annal_subscribe(handle, &request, &subscription);
 
-	if (annal_subscribe(handle, &request, &subscription) != ANNAL_OK)
+	os_trace("%s subscribes: %s", name_of(credential->account),
+		 code == ANNAL_OK ? "OK" : annal_client_error(handle)->message);
+	if (code != ANNAL_OK)
 		return;
 	while (os.now < until && !whole.ending && !os.violated) {
 		if (annal_subscription_next(subscription, GUEST_MS / 10, &item) != ANNAL_OK) {
