@@ -312,6 +312,7 @@ class Requests:
             reads.append(("checkpoint_wait", {"consumer": consumer, "position": stored["position"]}))
         number = self.random.randint(1, len(self.state.erasures) + 1)
         reads.append(("erasure_status", {"erasure": number} if self.chance(0.5) else {"limit": 5}))
+        reads.append(("erasure_list", {"from": number}))
         for name in dict.fromkeys([*self.names, *(self.any_name() for _ in range(3))]):
             reads += self.stream_reads(name)
         for _ in range(6):

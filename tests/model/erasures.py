@@ -6,46 +6,52 @@ An erasure covers every event that its request describes, whether or not any nod
 from dataclasses import dataclass, replace
 
 import msgpack
-from annal_rpc import DATA
-from expect import Between, require
+from annal_rpc import CREATED, DATA, STREAM
+from expect import Between, expect, require
 from markers import markers_in
 from outcome import Notice, Rejected
 from state import FIELDS
 
 
 @dataclass
-class Erasure:
+class Effect:
     positions: list
     fields: list
     replacement: bytes
+    keeps_snapshots: bool
     snapshots: dict  # stream: the first version whose snapshots are erased
+
+
+@dataclass
+class Erasure:
     status: dict  # what erasure_status reports
+    effects: list  # several after a restore
 
 
-def carry_out(state, erasure, position):
-    state.erasures.append(erasure)
+def carry_out(state, effect, position, number):
+    """Erases events and snapshots. Their markers must leave the files with the scrub of erasure `number`."""
     markers = set()
-    for event in map(state.events.get, erasure.positions):
+    for event in map(state.events.get, effect.positions):
         before = event.markers()
         event.earlier += ((position, event.record()),)
         event.erased = True
-        if "data" in erasure.fields:
-            event.data = erasure.replacement
-        if "metadata" in erasure.fields:
+        if "data" in effect.fields:
+            event.data = effect.replacement
+        if "metadata" in effect.fields:
             event.metadata = b""
-        if "tags" in erasure.fields:
+        if "tags" in effect.fields:
             event.tags = []
         markers |= before - event.markers()
-    for name, version in erasure.snapshots.items():
+    for name, version in effect.snapshots.items():
         for snapshot in state.stream(name).snapshots:
             if snapshot.version >= version:
                 markers |= markers_in(snapshot.data)
                 snapshot.data, snapshot.dropped = b"", True
-    state.erased_markers.update(dict.fromkeys(markers, len(state.erasures)))
+    state.erased_markers.update(dict.fromkeys(markers, number))
 
 
 def named_events(state, params, outcome):
-    """Returns the events that a request names one by one, those that it must find, and the expected response."""
+    """Returns the events that a request names one by one, those whose snapshots it must find, and the response."""
     if "versions" in params:
         named = {version: state.stream(params["stream"]).event(version) for version in params["versions"]}
     elif "ids" in params:
@@ -71,25 +77,36 @@ def named_events(state, params, outcome):
 
 
 def matching_events(state, params, outcome):
-    """Returns the events that a query covers, those that it must find, and the expected response."""
+    """Returns the events that a query covers, those whose snapshots it must find, and the expected response."""
     span = range(params.get("from", 1), params["until"] + 1)
     events = [event for event in state.events.values() if event.position in span and event.matches(params["query"])]
-    stored = sum(not state.is_expired(event, outcome.sent) for event in events)
-    return events, events, {"events": Between(stored, len(events)), "next": None}
+    stored = {event.position for event in events if not state.is_expired(event, outcome.sent)}
+    # Of a removed event only the stream's name is known, so its type and tags cannot lead to its snapshots.
+    by_name = [item for item in params["query"] if "types" not in item and "tags" not in item]
+    found = [event for event in events if event.position in stored or event.matches(by_name)]
+    return events, found, {"events": Between(len(stored), len(events)), "next": None}
 
 
-def erased_snapshots(state, params, events, outcome):
-    """Returns {stream: version} for the snapshots that an erasure of these events takes."""
+def first_versions(events):
     versions = {}
-    for event in events if not params.get("keep_snapshots") else ():
+    for event in events:
         versions[event.stream] = min(event.version, versions.get(event.stream, event.version))
-    # The leader cannot tell whether removed events were covered, so it may take more snapshots of their streams.
-    for name, version in msgpack.unpackb(outcome.record[DATA])["snapshots"] if outcome.record else ():
+    return versions
+
+
+def erased_snapshots(state, required, record, now):
+    """Returns {stream: version} for the snapshots that an erasure takes: those that are required, and perhaps more.
+
+    The cluster cannot tell whether removed events were covered, so it may take further snapshots of their streams.
+    """
+    versions = dict(required)
+    for name, version in msgpack.unpackb(record[DATA])["snapshots"] if record else ():
         stream = state.stream(name)
-        required = versions.get(name, stream.version + 1)
-        if any(version <= snapshot.version < required and not snapshot.dropped for snapshot in stream.snapshots):
-            is_unsure = any(state.is_expired(event, outcome.sent) for event in stream.events)
-            require(is_unsure and not params.get("keep_snapshots"), f"unrelated snapshots of {name} were erased")
+        beyond = range(version, required.get(name, stream.version + 1))
+        if any(snapshot.version in beyond and not snapshot.dropped for snapshot in stream.snapshots):
+            is_unsure = any(state.is_expired(event, now) for event in stream.events)
+            require(is_unsure, f"snapshots of {name} were erased that cannot include an erased event")
+        if beyond:
             versions[name] = version
     return versions
 
@@ -109,18 +126,34 @@ def erase(state, params, outcome):
         "reason": params.get("reason", ""),
     }
     positions = sorted(event.position for event in events)
-    snapshots = erased_snapshots(state, params, found, outcome)
-    carry_out(state, Erasure(positions, fields, params.get("replacement", b""), snapshots, status), position)
+    keeps = params.get("keep_snapshots", False)
+    snapshots = {} if keeps else erased_snapshots(state, first_versions(found), outcome.record, outcome.sent)
+    effect = Effect(positions, fields, params.get("replacement", b""), keeps, snapshots)
+    carry_out(state, effect, position, number)
+    state.erasures.append(Erasure(status, [effect]))
     state.notices.append(Notice(position, {"what": "erased", "erasure": number}))
     return {**expected, "erasure": number, "position": position}
 
 
-def restore(state, later_erasures):
-    """Applies the erasures that were made after the backup that `state` describes. Each becomes a new record."""
-    end = state.head
-    for erasure in later_erasures:
+def restore(state, later_erasures, backed_up, records):
+    """Applies the erasures that were made after the backup that `state` describes.
+
+    `records` are those that the restore appended. Their number is the cluster's choice: it leaves out erasures that
+    cover nothing in the backup, and splits large ones.
+    """
+    effects = []
+    for effect in (effect for erasure in later_erasures for effect in erasure.effects):
+        positions, snapshots = [one for one in effect.positions if one <= state.head], dict(effect.snapshots)
+        stored = [event for event in map(state.events.get, positions) if not state.is_expired(event, backed_up)]
+        for name, version in first_versions(stored).items() if not effect.keeps_snapshots else ():
+            snapshots[name] = min(version, snapshots.get(name, version))
+        effects.append(replace(effect, positions=positions, snapshots=snapshots))
+        carry_out(state, effects[-1], state.head, 0)
+    for record in records:
         number, position = len(state.erasures) + 1, state.next_position()
-        positions = [one for one in erasure.positions if one <= end]
-        status = {"erasure": number, "position": position, "fields": erasure.fields}
-        carry_out(state, replace(erasure, positions=positions, status=status), position)
+        expect({"record": [position, number, "$erasures"]}, {"record": [*record[:CREATED], record[STREAM]]})
+        effects.append(Effect([], [], b"", False, erased_snapshots(state, {}, record, backed_up)))
+        carry_out(state, effects[-1], position, 0)
+        state.erasures.append(Erasure({"erasure": number, "position": position}, effects))
         state.notices.append(Notice(position, {"what": "erased", "erasure": number}))
+        effects = []

@@ -83,6 +83,12 @@ def load(state, params, response, now):
         check_page(events, {"limit": 10000, **params}, response, version_of)
 
 
+def require_no_erased_data(state, response):
+    shown = markers_in(msgpack.packb(response)) & state.erased_markers.keys()
+    shown = shown and shown & state.forbidden_markers()
+    require(not shown, f"the response has erased markers: {shown}")
+
+
 def read_system(state, params, response):
     """System records are not modeled. The events between them must be right, and none may show erased data."""
     expect({}, response)
@@ -92,8 +98,7 @@ def read_system(state, params, response):
     for record in response["events"]:
         if record[STREAM].startswith("$"):
             require(record[POSITION] not in state.events, f"a system record has the position of an event: {record}")
-    shown = markers_in(msgpack.packb(response)) & state.erased_markers.keys()
-    require(not (shown and shown & state.forbidden_markers()), "a system record shows erased data")
+    require_no_erased_data(state, response)
 
 
 def read_all(state, params, response, _now):
@@ -224,6 +229,14 @@ def erasure_status(state, params, response, _now):
         expect({"erasures": [statuses[params["erasure"] - 1]]}, response)
 
 
+def erasure_list(state, params, response, _now):
+    keys = ("erasure", "position", "created", "fields")
+    listed = [{key: erasure.status[key] for key in keys if key in erasure.status} for erasure in state.erasures]
+    expect({"count": len(listed)}, response)
+    expect({"erasures": listed[params["from"] - 1 :][: len(response["erasures"]) or 1]}, response)
+    require_no_erased_data(state, response)
+
+
 def user_list(state, params, response, _now):
     check_list("users", state.users, params, response)
 
@@ -242,7 +255,7 @@ CHECKS = {
     for check in (
         read_stream, load, read_all, read_event, stream_info, stream_list, category_list, type_list, count,
         position_at, checkpoint_get, checkpoint_wait, checkpoint_list, snapshot_get, retention_get, erasure_status,
-        user_list, token_list, digest,
+        erasure_list, user_list, token_list, digest,
     )
 }  # fmt: skip
 
@@ -256,6 +269,8 @@ def node_independent(method, response):
         return [record for record in response["events"] if not record[STREAM].startswith("$checkpoint-")]
     if method == "read_all":
         return None
+    if method == "erasure_list":  # anchors depend on the records that a node still has
+        return [{**one, "anchors": None} for one in response.get("erasures", ())]
     if method == "digest":
         return {"hash": response.get("hash")}
     return {key: value for key, value in response.items() if key != "message"}

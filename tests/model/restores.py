@@ -6,6 +6,8 @@ import shutil
 from dataclasses import dataclass
 
 import erasures
+import markers
+from annal_rpc import STREAM
 from cluster import NODES_MAX
 from expect import expect, require
 from testbed import Testbed
@@ -16,6 +18,7 @@ class Backup:
     path: str
     cluster: str  # the directory of the cluster that made it
     state: bytes  # the model at that time, pickled
+    time: int
     position: int
     erasure_count: int
 
@@ -43,8 +46,9 @@ def back_up(session):
     expect({"position": state.head}, response)
     bed.must_run("annal", "verify", path)
     session.search(node, path, is_complete=True)
-    session.backups.append(Backup(path, bed.cluster.folder, pickle.dumps(state), state.head, len(state.erasures)))
-    return session.backups[-1]
+    backup = Backup(path, bed.cluster.folder, pickle.dumps(state), bed.now(), state.head, len(state.erasures))
+    session.backups.append(backup)
+    return backup
 
 
 def export_erasures(session):
@@ -91,7 +95,6 @@ def start_restored(session, backup, path, count):
     later = session.state.erasures[backup.erasure_count : count]
     session.bed = bed = Testbed(session.directory, session.bed.library, 1, session.bed.offsets_s[0])
     session.state, session.subscribers = pickle.loads(backup.state), []
-    erasures.restore(session.state, later)
     session.release_claims()
     node = bed.cluster.start()[1]
     bed.stop([node], kill=True)
@@ -100,9 +103,13 @@ def start_restored(session, backup, path, count):
         check_cut_list(session, node, backup, path)
     options = ("--erasures", path) if path else ()
     bed.must_run("annald", "restore", backup.path, *options, "--data", node.data, "--config", node.conf)
-    session.search(node, node.data, is_complete=True)
+    found = markers.search(node.data)  # before the node runs: erased data must never have been written
     bed.must_run("annald", "verify", node.data)
     bed.start([node])
+    added = bed.result(node, "read_all", system=True, consistency="linearizable", **{"from": backup.position + 1})
+    records = [record for record in added["events"] if not record[STREAM].startswith("$truncated-")]
+    erasures.restore(session.state, later, backup.time, records)
+    session.search(node, node.data, is_complete=True, found=found)
     session.await_expiry()
     session.tick()
     session.compare_all()

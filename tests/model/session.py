@@ -259,10 +259,10 @@ class Session:
 
     # ---- files ----
 
-    def search(self, node, path, scrubbed=None, is_complete=False):
+    def search(self, node, path, scrubbed=None, is_complete=False, found=None):
         """Searches a file or directory for erased markers. `is_complete`: every readable marker must be there."""
         with self.checking(node, "search", path):
-            found = markers.search(path)
+            found = markers.search(path) if found is None else found
             forbidden = self.state.forbidden_markers(scrubbed)
             left = {marker: found[marker] for marker in forbidden & found.keys()}
             require(not left, f"erased markers are still stored: {brief(left)}")

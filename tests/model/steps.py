@@ -3,6 +3,7 @@
 A step only drives the cluster. What is right is always decided by the model.
 """
 
+import json
 import os
 
 import restores
@@ -243,8 +244,9 @@ def replace(session):
     session.tick()
     with session.checking(old, "backup", "of a removed node"):
         path = restores.new_path(session, "removed")
-        response = bed.begin(old, "backup", {"path": path, "timeout_ms": 1000})()
-        require(response.get("position", session.state.head) == session.state.head, f"a stale backup: {response}")
+        done = bed.run("annal", "backup", path, "--url", f"annal://{old.address}", "--timeout", "500", "-o", "json")
+        is_stale = done.returncode == 0 and json.loads(done.stdout)["position"] < session.state.head
+        require(not is_stale, f"it is stale: {done.stdout}")
     old.stop()
     session.counts["replacements"] += 1
 
