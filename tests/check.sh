@@ -75,6 +75,7 @@ suite build "${run[@]}" -j2 all
 {
 	suite system-3 "${run[@]}" system TESTS='--part 3/3'
 	suite failover "${run[@]}" failover
+	suite model "${run[@]}" model-check
 } &
 suite unit "${run[@]}" -k -j3 --output-sync unit
 # These mind no time: they take what processes that wait for each other leave.
