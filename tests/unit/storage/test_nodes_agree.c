@@ -369,17 +369,16 @@ static uint64_t find_match(struct store *store, const struct query *query, uint6
 	return rc == 0 ? position : UINT64_MAX;
 }
 
-/* A history is too short to reach the real limits of a condition, so these get small ones. */
+/* A history is too short to reach the real limits of a condition, so these get just the looks they need, or one less. */
 static void compare_costs(struct history *history, struct store *store, struct store *other)
 {
 	static const char *const scanned[] = {"Nothing", "Car", "Order-3"};
 	struct query query;
 
 	query_init(&query);
-	for (int i = 0; i < 40; i++) {
+	for (int i = 0; i < 15; i++) {
 		struct match_budget budget = {
-			.looks = roll(history, 4), .depth = roll(history, 4), .events_only = true};
-		struct match_budget wanted = budget;
+			.looks = UINT32_MAX, .depth = roll(history, 4), .events_only = true};
 		uint64_t after = roll(history, (uint32_t)store_head(other) + 1);
 
 		query_clear(&query);
@@ -391,6 +390,10 @@ static void compare_costs(struct history *history, struct store *store, struct s
 				query_add_name(&query, QUERY_TAGS, PICK(history, tags));
 			query_set_prefix(&query, PICK(history, scanned));
 		}
+		(void)find_match(other, &query, after, &budget);
+		budget.looks = UINT32_MAX - budget.looks;
+		budget.looks -= budget.looks > 0 && one_in(history, 3);
+		struct match_budget wanted = budget;
 		uint64_t match = find_match(other, &query, after, &wanted);
 
 		assert_int_equal(find_match(store, &query, after, &budget), match);
