@@ -100,6 +100,8 @@ int replica_start(struct replica **replica, const struct replica_options *option
 		  struct error *error);
 void replica_get_status(struct replica *replica, struct replica_status *status);
 bool replica_is_leader(const struct replica *replica); /* cheap */
+/* Returns replica_status.ready without collecting the whole status. */
+bool replica_is_ready(const struct replica *replica);
 /* The term that raft is in; 0: raft does not run. */
 uint64_t replica_term(const struct replica *replica);
 

@@ -173,7 +173,6 @@ void replica_move(struct replica *replica, enum replica_state to);
 /* Tell the node that it must stop. Only the first call does. */
 void replica_fail(struct replica *replica, const struct error *error);
 void replica_wake(struct replica *replica); /* ask for a review, soon */
-bool replica_is_ready(const struct replica *replica);
 /* Whether the replica is ready, and no change of members or of the lead needs the log to be quiet. */
 bool replica_may_propose(const struct replica *replica);
 void replica_review(struct replica *replica);

@@ -7,6 +7,7 @@
 #include "node/access/access.h"
 #include "node/access/audit.h"
 #include "node/core/core.h"
+#include "node/leader/account_check.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
 #include "node/net/session.h"
@@ -18,6 +19,7 @@
 #define LEASE_MS_MIN    3000
 #define LEASE_ELECTIONS 4
 #define REVIEW_MS       10   /* between two reviews of the parked requests */
+#define ASK_AGAIN_MS    500  /* a round without a response by then tries both ways */
 #define NO_LEADER_MS    1000 /* how long authentication and status requests wait for an election */
 
 enum obstacle { OBSTACLE_NONE, OBSTACLE_UNCONFIRMED, OBSTACLE_NEW_LEADER, OBSTACLE_AUDIT };
@@ -31,16 +33,20 @@ struct parked {
 	struct parked *next, **link;
 };
 
-/* A round is one read barrier, followed by waiting for the account records that it covers. */
+/*
+ * A round learns the position of the newest acknowledged account record, and waits until this node has applied it. It starts with
+ * an account check, which writes nothing. If that fails or is slow, a read barrier runs as well, and the first response counts.
+ */
 struct admission {
 	struct node *node;
 	void (*admitted)(struct request *request);
 	struct parked *first, **last;
-	struct waiter waiter;
-	bool in_round;
+	struct account_check check;
+	struct waiter waiter; /* for the barrier, or for the position */
+	bool in_round, has_waiter;
 	uint64_t started, confirmed; /* round numbers */
 	uint64_t first_leasing;      /* earlier rounds grant no lease */
-	int64_t started_ms;
+	int64_t started_ms, asked_ms;
 	int64_t lease_ms, lease_until_ms;
 	uint64_t pass;
 	uv_timer_t review; /* active while a request is parked */
@@ -59,7 +65,9 @@ static void on_round_done(struct waiter *waiter, bool reached)
 {
 	struct admission *admission = CONTAINER_OF(waiter, struct admission, waiter);
 
+	account_check_cancel(&admission->check);
 	admission->in_round = false;
+	admission->has_waiter = false;
 	if (!reached)
 		return;
 	admission->confirmed = admission->started;
@@ -69,19 +77,65 @@ static void on_round_done(struct waiter *waiter, bool reached)
 		uv_timer_start(&admission->review, on_review, 0, REVIEW_MS);
 }
 
+static bool knows_position(const struct admission *admission)
+{
+	return admission->has_waiter && waiter_has_position(&admission->waiter);
+}
+
+static void remove_waiter(struct admission *admission)
+{
+	if (admission->has_waiter)
+		read_points_give_up(admission->node->read_points, &admission->waiter);
+	admission->has_waiter = false;
+}
+
+/* Waits for an account record, or for a read barrier if `position` is 0. */
+static void add_waiter(struct admission *admission, uint64_t position)
+{
+	const struct consistency accounts = {.kind = CONSISTENCY_ACCOUNTS, .position = position};
+
+	remove_waiter(admission);
+	admission->has_waiter = true;
+	admission->waiter = (struct waiter){.done = on_round_done};
+	if (read_points_add(admission->node->read_points, &admission->waiter, accounts))
+		on_round_done(&admission->waiter, true);
+}
+
+static void on_checked(struct account_check *check, bool confirmed, uint64_t position)
+{
+	struct admission *admission = CONTAINER_OF(check, struct admission, check);
+
+	if (confirmed && position == 0) {
+		remove_waiter(admission);
+		on_round_done(&admission->waiter, true);
+	} else if (confirmed) {
+		add_waiter(admission, position);
+	} else if (!admission->has_waiter) {
+		add_waiter(admission, 0);
+	}
+}
+
 static void start_round(struct admission *admission)
 {
-	const struct consistency accounts = {.kind = CONSISTENCY_ACCOUNTS};
-
 	if (admission->in_round)
 		return;
 	admission->in_round = true;
 	admission->started++;
-	admission->started_ms = clock_monotonic_ms();
-	admission->waiter = (struct waiter){.done = on_round_done};
-	bool at_once = read_points_add(admission->node->read_points, &admission->waiter, accounts);
+	admission->started_ms = admission->asked_ms = clock_monotonic_ms();
+	account_check_start(&admission->check, admission->node);
+}
 
-	ASSERT(!at_once);
+/* Neither way is sure to respond: a check may wait for a frozen node, and a barrier cannot commit while the disks are full. */
+static void ask_again_if_due(struct admission *admission, int64_t now_ms)
+{
+	if (!admission->in_round || knows_position(admission) ||
+	    now_ms - admission->asked_ms < ASK_AGAIN_MS)
+		return;
+	admission->asked_ms = now_ms;
+	if (admission->check.poll == NULL)
+		account_check_start(&admission->check, admission->node);
+	else if (!admission->has_waiter)
+		add_waiter(admission, 0);
 }
 
 static bool is_confirmed(struct admission *admission, const struct request *request, uint64_t round)
@@ -93,8 +147,8 @@ static bool is_confirmed(struct admission *admission, const struct request *requ
 	int64_t left_ms = admission->lease_until_ms - arrival_ms(request);
 
 	if (freshness == ACCESS_BARRIER || left_ms < admission->lease_ms * 2 / 3)
-		start_round(admission);
-	return freshness == ACCESS_LEASE && left_ms > 0;
+		start_round(admission); /* the only voter finishes it at once */
+	return admission->confirmed >= round || (freshness == ACCESS_LEASE && left_ms > 0);
 }
 
 static enum obstacle obstacle_of(struct admission *admission, const struct request *request,
@@ -106,7 +160,7 @@ static enum obstacle obstacle_of(struct admission *admission, const struct reque
 	if (!is_confirmed(admission, request, round))
 		return OBSTACLE_UNCONFIRMED;
 	if ((flags & METHOD_BEGINS) != 0 && replica_is_leader(node->replica) &&
-	    !node_replica_status(node)->ready)
+	    !replica_is_ready(node->replica))
 		return OBSTACLE_NEW_LEADER;
 	if ((flags & METHOD_AUDITED) != 0 && !audit_has_room(node->access) &&
 	    !session_is_peer(request->session) && !session_is_stranger(request->session))
@@ -142,8 +196,7 @@ static bool has_waited_enough(const struct request *request, int64_t now_ms)
 static enum request_standing standing_of(const struct admission *admission)
 {
 	const struct replica_status *status = node_replica_status(admission->node);
-	bool is_behind = admission->in_round && waiter_has_position(&admission->waiter) &&
-			 !admission->node->leaderless;
+	bool is_behind = knows_position(admission) && !admission->node->leaderless;
 
 	return status->state != REPLICA_RUNNING || status->removed || is_behind ? REQUEST_STALE
 										: REQUEST_NO_QUORUM;
@@ -219,6 +272,7 @@ static void on_review(uv_timer_t *timer)
 	int64_t now_ms = clock_monotonic_ms();
 	struct parked *next;
 
+	ask_again_if_due(admission, now_ms);
 	admission->pass++;
 	for (struct parked *parked = admission->first; parked != NULL; parked = next) {
 		struct session_requests *requests = session_requests(parked->session);
@@ -277,6 +331,7 @@ struct admission *admission_new(struct node *node, void (*admitted)(struct reque
 
 	admission->node = node;
 	admission->admitted = admitted;
+	admission->check.done = on_checked;
 	admission->last = &admission->first;
 	admission->lease_ms = elections_ms > LEASE_MS_MIN ? elections_ms : LEASE_MS_MIN;
 	uv_timer_init(node->loop, &admission->review);
@@ -293,7 +348,7 @@ void admission_free(struct admission *admission)
 	if (admission == NULL)
 		return;
 	ASSERT(admission->first == NULL);
-	if (admission->in_round)
-		read_points_give_up(admission->node->read_points, &admission->waiter);
+	account_check_cancel(&admission->check);
+	remove_waiter(admission);
 	uv_close((uv_handle_t *)&admission->review, on_closed);
 }

@@ -1,9 +1,9 @@
 /*
  * Decides when a request may be authorized and handled on a node that requires authentication. A request is parked while:
  *
- * - the node has not confirmed that its accounts are current. A read barrier confirms that the node has every account change
- *   acknowledged before the barrier was requested. Authentication needs a barrier requested after it arrived. Other requests rely
- *   on a lease that starts when a barrier is requested and is renewed while requests arrive;
+ * - the node has not confirmed that its accounts are current. A confirmation (account_check.h, or else a read barrier) shows that
+ *   the node has every account change acknowledged before it was requested. Authentication needs a confirmation requested after it
+ *   arrived. Other requests rely on a lease that starts when a confirmation is requested and is renewed while requests arrive;
  * - the node leads but has not applied the entries of earlier terms, and the request writes;
  * - the request is audited, and too many audit entries wait to be stored;
  * - an earlier request of its session is parked.

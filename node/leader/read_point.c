@@ -549,7 +549,7 @@ bool read_points_add(struct read_points *read_points, struct waiter *waiter,
 		     struct consistency consistency)
 {
 	bool barrier = consistency.kind == CONSISTENCY_LINEARIZABLE ||
-		       consistency.kind == CONSISTENCY_ACCOUNTS;
+		       (consistency.kind == CONSISTENCY_ACCOUNTS && consistency.position == 0);
 
 	read_points_check(read_points);
 	waiter->accounts_only = consistency.kind == CONSISTENCY_ACCOUNTS;

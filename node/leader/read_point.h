@@ -31,7 +31,8 @@ enum consistency_kind {
 
 struct consistency {
 	enum consistency_kind kind;
-	uint64_t position; /* AT_LEAST */
+	uint64_t
+		position; /* AT_LEAST; with ACCOUNTS, a position other than 0 replaces the barrier */
 };
 
 /* From the argument `consistency`; without one it is local. False: it is wrong, and the request has been answered. */

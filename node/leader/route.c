@@ -615,7 +615,7 @@ static void send_on(struct route_target *target, struct route *route, uint64_t t
 static bool may_handle_here(struct node *node)
 {
 	return replica_is_leader(node->replica) &&
-	       (node->access == NULL || node_replica_status(node)->ready);
+	       (node->access == NULL || replica_is_ready(node->replica));
 }
 
 /* Handles the queue on this node. Requests that come back meanwhile wait for the next time. */

@@ -7,8 +7,8 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/core/core.h"
+#include "node/leader/member_monitor.h"
 #include "node/leader/route.h"
-#include "node/operate/member_monitor.h"
 #include "node/subscribe/notify.h"
 
 #include <stdio.h>

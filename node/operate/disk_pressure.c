@@ -5,7 +5,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/core/core.h"
-#include "node/operate/member_monitor.h"
+#include "node/leader/member_monitor.h"
 
 #include <inttypes.h>
 #include <uv.h>

@@ -11,7 +11,7 @@
 #include "base/memory.h"
 #include "node/core/core.h"
 #include "node/core/data_dir.h"
-#include "node/operate/member_monitor.h"
+#include "node/leader/member_monitor.h"
 #include "node/request/methods.h"
 
 #include <errno.h>

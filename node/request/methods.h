@@ -76,6 +76,8 @@ enum common_argument {
 	X("read_event", method_read_event, NEEDS_READ, METHOD_READS, "position", "id", "stream",   \
 	  "version", "consistency")                                                                \
 	X("$read_barrier", method_read_barrier, NEEDS_NODE, METHOD_PRIVATE, NULL)                  \
+	X("$confirm", method_confirm, NEEDS_NODE, METHOD_PRIVATE, NULL)                            \
+	X("$follows", method_follows, NEEDS_NODE, METHOD_PRIVATE, "id", "term")                    \
 	X("checkpoint_put", method_checkpoint_put, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer",    \
 	  "position", "epoch", "if_position", "advance")                                           \
 	X("claim", method_claim, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder", "ttl_ms")  \

@@ -51,6 +51,32 @@ class StaleAccessTest(LoginCase):
         while (method := subscription.next(40)[0]) != "dropped":
             self.assertNotEqual(method, "events")
 
+    def test_authenticating_and_reading_write_nothing(self):
+        token = self.make_token("monitor", "operate", "reader:*")
+
+        def writes_nothing():
+            before = self.log_in(leader.address, token=token).call("stats")["applied_index"]
+            for node in self.cluster.nodes.values():
+                self.assertEqual(self.code_of(self.log_in(node.address, token=token), "count"), "OK")
+            return self.log_in(leader.address, token=token).call("stats")["applied_index"] == before
+
+        leader = self.cluster.leader()
+        self.until(writes_nothing, "each login writes to the Raft log")
+
+    def test_a_replaced_leader_does_not_confirm_its_own_accounts(self):
+        former, others = self.cluster.leader(), self.cluster.followers()
+        token = self.make_token("shop", "reader:*")
+        newcomers = [self.log_in(former.address) for _ in range(3)]
+        former.pause()
+        self.until(lambda: any(node.call("ping")["role"] == "leader" for node in others), "no node takes over")
+        others[0].call("token_revoke", {"token": "shop", "timeout_ms": 30000}, 40)
+        greetings = [one.begin("hello", {"token": token, "timeout_ms": 30000}) for one in newcomers]
+        former.resume()
+        for greeting in greetings:
+            with self.assertRaises(RpcError) as caught:
+                greeting.wait(40)
+            self.assertIn(caught.exception.code, ("UNAUTHENTICATED", *UNCONFIRMED))
+
     def test_without_a_quorum_operators_inspect_and_nobody_reads(self):
         alone = self.cluster.followers()[0]
         app, root = self.make_token("app", "reader:*"), self.make_token("root", "admin")

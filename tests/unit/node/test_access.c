@@ -91,6 +91,8 @@ static const struct {
 	{"erasure_list", "{}", "----++"},
 	{"$erased", "{}", "-----+"},
 	{"$diverged", "{}", "-----+"},
+	{"$confirm", "{}", "-----+"},
+	{"$follows", "{}", "-----+"},
 	{"user_put", "{}", "----++"},
 	{"user_list", "{}", "----++"},
 	{"user_delete", "{}", "----++"},

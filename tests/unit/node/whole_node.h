@@ -124,6 +124,11 @@ bool replica_is_leader(const struct replica *replica)
 	return whole_node_of_replica->status.role == REPLICA_LEADER;
 }
 
+bool replica_is_ready(const struct replica *replica)
+{
+	return replica_is_leader(replica) && whole_node_of_replica->status.ready;
+}
+
 uint64_t replica_term(const struct replica *replica)
 {
 	(void)replica;

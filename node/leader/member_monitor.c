@@ -1,5 +1,5 @@
 /* Pings the other members once per second and records their responses. */
-#include "node/operate/member_monitor.h"
+#include "node/leader/member_monitor.h"
 
 #include "base/assert.h"
 #include "base/clock.h"
