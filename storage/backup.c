@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "storage/backup_erased.h"
+#include "storage/store_inside.h"
 #include "storage/tables/tables.h"
 
 #include <errno.h>
@@ -116,6 +117,18 @@ static int write_held(struct store *store, const struct backup_options *options,
 		rc = finish(options, writer, progress, error);
 	backup_writer_close(writer);
 	return rc;
+}
+
+bool backup_may_start(struct store *store, uint64_t erasures, uint64_t position)
+{
+	struct store_status status;
+
+	store_get_status(store, &status);
+	if (status.erased >= erasures ||
+	    atomic_load(&store->contents.erasures.collected) >= position)
+		return true;
+	atomic_store(&store->contents.erasures.collect_wanted, position);
+	return false;
 }
 
 int backup_write(struct store *store, const struct backup_options *options,

@@ -37,6 +37,13 @@ struct backup_options {
 int backup_write(struct store *store, const struct backup_options *options,
 		 struct backup_progress *progress, struct error *error);
 
+/*
+ * Returns true if a backup would contain nothing that the first `erasures` erasures cover. `position` must be durable and not
+ * before their records. A backup empties the records that an erasure lists, but unlisted garbage must be collected first
+ * (trim.h). If the result is false, the flush thread is asked to do that next: call again later.
+ */
+bool backup_may_start(struct store *store, uint64_t erasures, uint64_t position);
+
 /* What a backup says that it holds. */
 void backup_manifest(const struct backup_header *header, struct manifest *manifest);
 

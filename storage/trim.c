@@ -542,21 +542,23 @@ bool store_is_erasing(struct store *store)
 	return erasing;
 }
 
-/* Restart the pass from the first position if erasures are waiting for one. */
+/* Restart the pass from the first position if erasures or a backup are waiting for a full one. */
 static void begin_erasure_pass(struct store *store, const struct tables_state *state)
 {
 	struct erasures *erasures = &store->contents.erasures;
 	struct trim_pass *pass = &store->trim_pass;
 	const struct erasure *next = erasures_next(erasures);
 	uint64_t emptied = atomic_load(&erasures->emptied);
+	bool batch_is_ready =
+		awaits_pass(store, state) && (next == NULL || next->record > state->position ||
+					      emptied - state->erased >= TRIM_ERASURES_PER_PASS);
+	bool backup_waits =
+		atomic_load(&erasures->collect_wanted) > atomic_load(&erasures->collected);
 
-	if (pass->erasure != 0 || !awaits_pass(store, state))
+	if (pass->full_at != 0 || !(batch_is_ready || backup_waits))
 		return;
-	if (next != NULL && next->record <= state->position &&
-	    emptied - state->erased < TRIM_ERASURES_PER_PASS)
-		return;
+	pass->full_at = state->position;
 	pass->erasure = emptied;
-	pass->erasure_record = erasures->emptied_record;
 	pass->next = 1;
 	pass->ended = false;
 	pass->begun_ms = 0;
@@ -573,17 +575,20 @@ static int end_erasure_pass(struct store *store, struct tables_state *state, str
 	struct trim_pass *pass = &store->trim_pass;
 	struct tables_state completed = *state;
 
-	if (pass->erasure == 0 ||
-	    (!pass->ended && pass->next <= pass->erasure_record && hidden_count(pass->hidden) > 0))
+	if (pass->full_at == 0 ||
+	    (!pass->ended && pass->next <= pass->full_at && hidden_count(pass->hidden) > 0))
 		return 0;
-	completed.erased = pass->erasure;
-	int rc = kv_write(store->contents.kv, put_state, &completed, error);
+	if (pass->erasure > state->erased) {
+		completed.erased = pass->erasure;
+		int rc = kv_write(store->contents.kv, put_state, &completed, error);
 
-	if (rc == 0) {
+		if (rc != 0)
+			return rc;
 		*state = completed;
-		pass->erasure = 0;
 	}
-	return rc;
+	atomic_store(&pass->erasures->collected, pass->full_at);
+	pass->full_at = 0;
+	return 0;
 }
 
 static int trim_locked(struct store *store, struct buffer *empty_pages, bool *again,

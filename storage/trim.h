@@ -64,8 +64,9 @@ struct trim_pass {
 	const atomic_uint_fast32_t *waits; /* no rest while it is not 0 */
 	uint64_t next;                     /* position to go on from */
 	bool ended;
-	uint64_t erasure;           /* the last erasure that this pass completes; 0: none */
-	uint64_t erasure_record;    /* position of its record */
+	uint64_t
+		full_at; /* the durable position at which a full pass for erasures began; 0: none is running */
+	uint64_t erasure;           /* the last erasure that it completes */
 	struct tables_key next_tag; /* where the sweep for dead tags continues */
 	bool tags_swept;            /* since the store was opened */
 	int64_t begun_ms;           /* or when it last removed something; 0: none is under way */

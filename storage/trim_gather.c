@@ -333,7 +333,7 @@ int trim_gather(struct trim *trim)
 	struct erasure *erasure = erasures_next(trim->pass->erasures);
 
 	if (erasure != NULL && erasure->record <= trim->state->position &&
-	    trim->pass->erasure == 0) {
+	    trim->pass->full_at == 0) {
 		trim->erasure = erasure;
 		return gather_erased(trim);
 	}

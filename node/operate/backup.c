@@ -141,22 +141,18 @@ static bool is_cancelled(struct backup_service *service)
 	return atomic_load(&service->phase) == BACKUP_CANCELLED;
 }
 
-/*
- * Wait until the first `count` erasures are complete on this node. Until then it may hold records that an erasure covers but
- * does not list (storage/trim.h), and the backup would copy them.
- */
+/* Wait until the backup can contain nothing that the first `count` erasures cover. They must be durable. */
 static int await_erasures(struct backup_service *service, uint64_t count)
 {
 	struct store_status status;
 
-	for (;;) {
-		store_get_status(service->node->store, &status);
-		if (status.erased >= count)
-			return 0;
+	store_get_status(service->node->store, &status);
+	while (!backup_may_start(service->node->store, count, status.durable_position)) {
 		if (is_cancelled(service))
 			return -ECANCELED;
 		usleep(ERASURE_POLL_US);
 	}
+	return 0;
 }
 
 /* The node stops taking appends when its disk is nearly full, and a backup must not be what fills it. */

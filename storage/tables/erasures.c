@@ -225,7 +225,6 @@ void erasures_done(struct erasures *erasures, struct erasure *erasure, uint32_t 
 	erasure->at = at;
 	if (at == erasure->count) {
 		erasure->done_ms = now_ms;
-		erasures->emptied_record = erasure->record;
 		atomic_store(&erasures->emptied, erasure->version);
 	}
 	forget(erasures, now_ms);

@@ -46,7 +46,8 @@ struct erasures {
 	struct hidden erased;   /* the same: all positions that lost anything */
 	/* The last erasure whose listed records were emptied in the database since the store was opened. */
 	atomic_uint_fast64_t emptied;
-	uint64_t emptied_record; /* position of its record; flush thread only */
+	/* Positions. All garbage as of `collected` is gone; a backup waits for that to reach `collect_wanted`. */
+	atomic_uint_fast64_t collected, collect_wanted;
 };
 
 void erasures_init(struct erasures *erasures);

@@ -1,6 +1,8 @@
 /* A store reports an erasure as complete only when its records and index keys have left the database. */
 #include "tests/unit/storage/erasure_feed.h"
 
+#include "storage/backup.h"
+
 static uint64_t completed_erasures(struct store *store)
 {
 	struct store_status status;
@@ -49,6 +51,38 @@ static void an_erasure_is_complete_only_after_unlisted_garbage_is_collected(void
 		check_whole(&place);
 		feed_place_close(&place);
 	}
+}
+
+static void a_backup_waits_for_unlisted_garbage_but_not_for_every_erasure(void **state)
+{
+	const uint64_t erasures = 20;
+	struct feed_place place;
+	struct error error;
+	uint64_t index = 0;
+	bool again;
+
+	(void)state;
+	feed_place_init(&place, true);
+	struct store *store = feed_store(&place);
+
+	while (index < EVENTS)
+		add_event(store, ++index);
+	end_stream(store, ++index, "Customer-1", LIFE_TOMBSTONE, 0);
+	add_event_to(store, ++index, 2 * LIMIT_ID_MEMORY_NS, "Other-1");
+	const uint64_t other = index;
+
+	for (uint64_t i = 0; i < erasures; i++)
+		erase(store, ++index, &other, 1, ERASE_ALL);
+	assert_ok(store_flush(store, &error));
+	assert_true(is_told(store, MARKER));
+	while (!backup_may_start(store, erasures, index))
+		assert_ok(store_trim(store, &again, &error));
+	assert_false(is_told(store, MARKER));
+	assert_true(completed_erasures(store) < erasures);
+	trim_all(store);
+	assert_int_equal(completed_erasures(store), erasures);
+	store_close(store);
+	feed_place_close(&place);
 }
 
 /* The second erasure is applied, but not yet durable, while the first one is processed. */
@@ -159,6 +193,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(an_erasure_is_complete_only_after_unlisted_garbage_is_collected),
+		cmocka_unit_test(a_backup_waits_for_unlisted_garbage_but_not_for_every_erasure),
 		cmocka_unit_test(a_tag_that_is_erased_twice_leaves_the_index),
 		cmocka_unit_test(a_tag_leaves_the_index_however_long_its_list_is),
 		cmocka_unit_test(a_scrub_deletes_a_dead_tag_that_an_earlier_version_left),
