@@ -256,6 +256,8 @@ bool os_disk_is_full(const struct os_disk *disk);
 int os_disk_problem(struct os_disk *disk, bool needs_room);
 /* Who was writing is gone. */
 void os_disk_process_ended(struct os_disk *disk);
+/* The kernel writes out everything that is not synced yet. */
+void os_disk_write_back(struct os_disk *disk);
 /* What was not synced is lost, or kept in part. */
 void os_disk_power_cut(struct os_disk *disk);
 void os_disk_release_locks(struct os_disk *disk);

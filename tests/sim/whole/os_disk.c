@@ -503,6 +503,13 @@ void os_disk_process_ended(struct os_disk *disk)
 	end_writes(disk, draw_pages);
 }
 
+void os_disk_write_back(struct os_disk *disk)
+{
+	for (struct os_inode *inode = disk->inodes; inode != NULL; inode = inode->next)
+		os_inode_sync(inode);
+	os_disk_sync_names(disk);
+}
+
 /* ---- a power cut ---- */
 
 /* Of what was not synced: nothing, all, or each sector by chance. */
@@ -585,7 +592,7 @@ const char *os_disk_flip(struct os_disk *disk)
 	size_t size = inode->now.size, at = (size_t)os_between(0, size - 1);
 	uint8_t bit = (uint8_t)(1u << os_between(0, 7));
 
-	ASSERT(inode->opened == 0 && inode->durable.size == size); /* as a power cut leaves it */
+	ASSERT(inode->opened == 0 && inode->durable.size == size); /* everything is written back */
 	for (size_t i = 0; i < size && inode->now.data[at] == 0; i++)
 		at = (at + 1) % size;
 	inode->now.data[at] ^= bit;

@@ -307,12 +307,22 @@ static bool begin_disk(struct active *active)
 	return true;
 }
 
-/* The whole disk, or a bit of it: then the node starts, or refuses to, and is replaced all the same. */
+/*
+ * Loses the whole disk, or flips a bit on it; the node is replaced either way. A bit flips only after everything is written
+ * back: right after a power cut, nothing can tell a flipped bit in the last write from a write that was never completed.
+ */
 static void lose_disk(struct whole_node *node)
 {
-	power_cut(node);
-	const char *flipped = os_chance(500) ? os_disk_flip(node->process->disk) : NULL;
+	const char *flipped = NULL;
 
+	if (os_chance(500)) {
+		power_cut(node);
+	} else {
+		os_process_end(node->process, -1);
+		whole_node_gone(node);
+		os_disk_write_back(node->process->disk);
+		flipped = os_disk_flip(node->process->disk);
+	}
 	if (flipped == NULL) {
 		node->retired = true;
 		whole_node_wipe(node);
