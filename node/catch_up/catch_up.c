@@ -75,6 +75,8 @@ struct catch_up {
 	uint32_t peer_number;  /* counts the peers that were used */
 	const char *peer_lost; /* the reason to leave it; NULL: there is none */
 	uint32_t peers_tried;  /* since the last progress */
+	/* The peer that was last unreachable, now and when this pull began; 0: none. */
+	uint64_t unreachable_id, avoided_id;
 	int64_t pause_ms, resume_ms;
 	/* Members whose records did not fit, since those of another one did. */
 	uint64_t refused[LIMIT_MEMBERS];
@@ -154,8 +156,8 @@ static bool is_refused(const struct catch_up *catch_up, uint64_t id)
 }
 
 /*
- * Lists followers before the leader, which has enough to do, each in the order of the members, and without those
- * that are refused.
+ * Lists the peers that are not refused: the followers, then the leader, which has enough to do. A peer that an earlier pull
+ * could not reach comes last, so that a node that must pull again does not wait for it again.
  */
 static uint32_t list_peers(struct catch_up *catch_up, const struct member *peers[LIMIT_MEMBERS])
 {
@@ -163,14 +165,16 @@ static uint32_t list_peers(struct catch_up *catch_up, const struct member *peers
 	const struct replica_status *status = node_replica_status(node);
 	uint32_t count = 0;
 
-	for (int leader = 0; leader <= 1; leader++) {
+	for (int rank = 0; rank <= 2; rank++) {
 		for (uint32_t i = 0; i < status->member_count; i++) {
 			const struct member *member = &status->members[i];
+			int its_rank = member->id == catch_up->avoided_id
+					       ? 2
+					       : member->id == status->leader_id;
 
 			if (member->id != node->settings.node_id &&
 			    member->client_address[0] != '\0' &&
-			    !is_refused(catch_up, member->id) &&
-			    (member->id == status->leader_id) == (leader == 1))
+			    !is_refused(catch_up, member->id) && its_rank == rank)
 				peers[count++] = member;
 		}
 	}
@@ -275,6 +279,8 @@ static void answered(struct peer_call *call, enum peer_result result, struct spa
 
 	if (result != PEER_ANSWERED || error.size > 0) {
 		slot_move(slot, SLOT_WANTED);
+		if (result == PEER_NEVER_SENT && catch_up->peer != NULL)
+			catch_up->unreachable_id = catch_up->peer_id;
 		lose_peer(catch_up, reason_of(result));
 		return;
 	}
@@ -742,6 +748,7 @@ void catch_up_pull(struct catch_up *catch_up, const struct manifest *manifest)
 		return;
 	move(catch_up, CATCH_UP_BEGINNING);
 	catch_up->manifest = catch_up->asked = *manifest;
+	catch_up->avoided_id = catch_up->unreachable_id;
 	catch_up->has_newer = false;
 	catch_up->needed = 0;
 	catch_up->ingested = store_head(catch_up->node->store);
