@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/json/write.h"
+#include "base/memory.h"
 #include "base/uuid.h"
 #include "node/access/access_inside.h"
 #include "node/access/audit_about.h"
@@ -181,13 +182,15 @@ static void on_told(struct request *request, const char *outcome, struct span re
 		return;
 	buffer_init(&json);
 	audit_about_write(&json, request, succeeded ? response : span_of(NULL, 0));
-	add_entry(access, request->session, request->method->name, &json,
-		  access_who(request->session), outcome);
+	add_entry(access, request->session, request->method->name, &json, request->kept, outcome);
 	buffer_close(&json);
 }
 
+/* The name is copied, because the session can authenticate as someone else before the response. */
 void audit_request(struct request *request)
 {
+	ASSERT(request->kept == NULL);
+	request->kept = memory_copy_string(access_who(request->session));
 	request->node->access->audit.promised++;
 	request->told = on_told;
 }

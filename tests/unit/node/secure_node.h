@@ -10,6 +10,7 @@
 #include "base/tls/identity.h"
 #include "node/access/access_inside.h"
 #include "node/leader/admission.h"
+#include "node/operate/audit.h"
 #include "tests/unit/node/notation.h"
 #include "tests/unit/node/whole_node.h"
 
@@ -53,9 +54,11 @@ static inline struct world *open_world(void)
 {
 	struct world *world = memory_zeroed(1, sizeof *world);
 	const struct access_options options = {.changed = on_changed};
+	const struct store_identity cluster = {.node_id = 1, .cluster_id = {1}};
 	struct error error;
 
 	whole_node_init(&world->whole);
+	assert_int_equal(store_set_identity(world->whole.node.store, &cluster, &error), 0);
 	world->whole.node.settings.timeout_ms = 60000; /* a busy machine checks passwords late */
 	/* The audit writer saves unstored entries there. */
 	snprintf(world->whole.node.settings.data_dir, sizeof world->whole.node.settings.data_dir,
@@ -86,6 +89,16 @@ static inline void close_world(struct world *world)
 	unlink(audit);
 	assert_int_equal(rmdir(world->whole.node.settings.data_dir), 0);
 	memory_free(world);
+}
+
+/* Waits for the workers before the writer's handle closes, as a stopping node does: one of them may be writing its file. */
+static inline void stop_writer(struct world *world, struct audit_writer *writer)
+{
+	audit_writer_free(writer);
+	workers_free(world->whole.node.workers);
+	world->whole.node.workers = workers_new(1, "test");
+	whole_node_run_posts(&world->whole);
+	whole_node_turn(&world->whole);
 }
 
 /* ---- clients ---- */

@@ -1,7 +1,7 @@
 /* Authorization uses current accounts, errors and the audit log reveal no secrets, and the audit log loses nothing. */
 #include "tests/unit/node/secure_node.h"
 
-#include "node/operate/audit.h"
+#include "base/tls/openssl.h"
 
 #define APPEND "stream: 'Order-1', events: [{type: 'T', data: ''}]"
 
@@ -236,6 +236,20 @@ static void the_entry_of_an_erasure_names_it_and_its_stream(void **state)
 	close_fixture(&fixture);
 }
 
+static void wait_for_stored_entries(struct world *world, uint64_t expected)
+{
+	struct stream_status stored = {0};
+	struct error error;
+
+	for (int i = 0; i < 60000 && stored.version < expected; i++, usleep(1000)) {
+		whole_node_turn(&world->whole);
+		assert_int_equal(store_stream_status(world->whole.node.store,
+						     span_of_string("$audit"), &stored, &error),
+				 0);
+	}
+	assert_int_equal(stored.version, expected);
+}
+
 static void audited_requests_wait_for_room_in_the_audit_log(void **state)
 {
 	enum { REQUESTS = 2500 };
@@ -254,18 +268,187 @@ static void audited_requests_wait_for_room_in_the_audit_log(void **state)
 			 "{stream: 'Cart-1', timeout_ms: 50}"),
 		    "OVERLOADED");
 	struct audit_writer *writer = audit_writer_new(node);
-	struct stream_status stored = {0};
-	struct error error;
 
 	assert_true(fake_client_settle(fixture.client, &fixture.world->whole));
-	for (int i = 0; i < 60000 && stored.version < expected; i++, usleep(1000)) {
-		whole_node_turn(&fixture.world->whole);
-		assert_int_equal(
-			store_stream_status(node->store, span_of_string("$audit"), &stored, &error),
-			0);
+	wait_for_stored_entries(fixture.world, expected);
+	stop_writer(fixture.world, writer);
+	close_fixture(&fixture);
+}
+
+static void a_clean_stop_saves_the_entries_that_wait(void **state)
+{
+	struct fixture fixture;
+
+	(void)state;
+	open_fixture(&fixture, "grants: ['delete:*']");
+	struct node *node = &fixture.world->whole.node;
+	struct buffer taken = {0};
+
+	call(fixture.world, fixture.client, "stream_delete", "{stream: 'Cart-1'}");
+	uint64_t expected = audit_get(node->access)->noted;
+
+	stop_writer(fixture.world, audit_writer_new(node));
+	audit_take(node->access, &taken); /* a restarted node has only the file */
+	assert_true(contains(&taken, "Cart-1"));
+	assert_int_equal(audit_get(node->access)->count, 0);
+	assert_says(call(fixture.world, fixture.admin, "stream_info", "{stream: '$audit'}"),
+		    "STREAM_NOT_FOUND");
+	struct audit_writer *writer = audit_writer_new(node);
+
+	wait_for_stored_entries(fixture.world, expected);
+	assert_says(call(fixture.world, fixture.admin, "read_stream", "{stream: '$audit'}"),
+		    "Cart-1");
+	stop_writer(fixture.world, writer);
+	buffer_close(&taken);
+	close_fixture(&fixture);
+}
+
+/* Makes the node the first of so many voters. The others are unreachable, and no entry can be committed. */
+static void set_voters(struct world *world, uint32_t count)
+{
+	world->whole.holds_barriers = true;
+	world->whole.status.member_count = count;
+	for (uint32_t i = 0; i < count; i++)
+		world->whole.status.members[i] = (struct member){
+			.id = world->whole.node.settings.node_id + i, .role = MEMBER_VOTER};
+}
+
+static void a_leader_confirms_its_accounts_only_with_a_majority(void **state)
+{
+	struct fixture fixture;
+	char hello[160];
+
+	(void)state;
+	open_fixture(&fixture, "grants: ['read:*']");
+	struct world *world = fixture.world;
+
+	snprintf(hello, sizeof hello, "{token: '%s', timeout_ms: 100}", fixture.token);
+	set_voters(world, 1);
+	assert_says(call(world, fixture.client, "hello", hello), "server");
+	world->whole.status.ready = false;
+	assert_says(call(world, fixture.client, "hello", hello), "NO_LEADER");
+	world->whole.status.ready = true;
+	set_voters(world, 2);
+	snprintf(hello, sizeof hello, "{token: '%s', timeout_ms: 1500}", fixture.token);
+	assert_says(call(world, fixture.client, "hello", hello), "NO_LEADER");
+	set_voters(world, 1);
+	snprintf(hello, sizeof hello, "{token: '%s'}", fixture.token);
+	assert_says(call(world, fixture.client, "hello", hello), "server");
+	close_fixture(&fixture);
+}
+
+static void an_entry_names_who_sent_the_request(void **state)
+{
+	struct fixture fixture;
+	struct buffer earlier = {0};
+	char hello[160];
+
+	(void)state;
+	open_fixture(&fixture, "grants: []");
+	struct access *access = fixture.world->whole.node.access;
+
+	set_voters(fixture.world, 1); /* hello is confirmed at once */
+	audit_take(access, &earlier);
+	send_message(fixture.admin, "[0, 7, 'stream_delete', [{stream: 'Cart-1'}]]");
+	snprintf(hello, sizeof hello, "[0, 8, 'hello', [{token: '%s'}]]", fixture.token);
+	send_message(fixture.admin, hello);
+	assert_string_equal(access_who(fixture.admin->session), "token shop");
+	assert_true(fake_client_settle(fixture.admin, &fixture.world->whole));
+	assert_true(contains(&audit_get(access)->entries, "Cart-1"));
+	assert_true(contains(&audit_get(access)->entries, ACCOUNT_BOOTSTRAP_WHO));
+	assert_false(contains(&audit_get(access)->entries, "token shop"));
+	buffer_close(&earlier);
+	close_fixture(&fixture);
+}
+
+static int no_scrypt(const char *password, size_t password_size, const unsigned char *salt,
+		     size_t salt_size, uint64_t n, uint64_t r, uint64_t p, uint64_t memory_max,
+		     unsigned char *key, size_t key_size)
+{
+	(void)password, (void)password_size, (void)salt, (void)salt_size;
+	(void)n, (void)r, (void)p, (void)memory_max;
+	memset(key, 0, key_size);
+	return 0;
+}
+
+static void without_scrypt_passwords_fail_and_tokens_work(void **state)
+{
+	struct fixture fixture;
+	char hello[160];
+
+	(void)state;
+	open_fixture(&fixture, "grants: ['read:*']");
+	struct world *world = fixture.world;
+	const struct openssl real = openssl;
+
+	assert_says(call(world, fixture.admin, "user_put",
+			 "{user: 'anna', password: 'long enough', grants: []}"),
+		    "log_position");
+	openssl.EVP_PBE_scrypt = no_scrypt;
+	const char *error =
+		call(world, fixture.client, "hello", "{user: 'anna', password: 'long enough'}");
+
+	assert_says(error, "UNAUTHENTICATED");
+	assert_says(error, "scrypt");
+	assert_says(call(world, fixture.admin, "user_put",
+			 "{user: 'bob', password: 'long enough', grants: []}"),
+		    "scrypt");
+	assert_false(has(call(world, fixture.admin, "user_list", "{}"), "bob"));
+	snprintf(hello, sizeof hello, "{token: '%s'}", fixture.token);
+	assert_says(call(world, fixture.client, "hello", hello), "server");
+	openssl = real;
+	close_fixture(&fixture);
+}
+
+enum { TOKENS = 100, SUBSCRIPTIONS_EACH = 10 };
+
+static struct {
+	struct fake_client *clients[TOKENS];
+	uint32_t passes, sessions_checked;
+} crowd;
+
+static void count_checks(struct node *node)
+{
+	crowd.passes++;
+	for (int i = 0; i < TOKENS; i++)
+		crowd.sessions_checked += access_has_changed(crowd.clients[i]->session);
+	on_changed(node);
+}
+
+static void a_token_change_checks_only_its_own_subscriptions(void **state)
+{
+	struct fixture fixture;
+	char text[160];
+
+	(void)state;
+	open_fixture(&fixture, "grants: []");
+	struct world *world = fixture.world;
+
+	set_voters(world, 1);
+	for (int i = 0; i < TOKENS; i++) {
+		snprintf(text, sizeof text, "{token: 'app%03d', grants: ['read:*']}", i);
+		const char *token = strstr(call(world, fixture.admin, "token_make", text), ".");
+
+		assert_non_null(token);
+		snprintf(text, sizeof text, "{token: 'app%03d%.65s'}", i, token);
+		crowd.clients[i] = log_in(world, text);
+		for (int j = 0; j < SUBSCRIPTIONS_EACH; j++)
+			send_message(crowd.clients[i],
+				     "[0, 7, 'subscribe', [{after: 'end', query: 'all'}]]");
+		assert_true(fake_client_settle(crowd.clients[i], &world->whole));
 	}
-	assert_int_equal(stored.version, expected);
-	audit_writer_free(writer);
+	access_applied(world->whole.node.access);
+	world->whole.node.access->options.changed = count_checks;
+	assert_says(call(world, fixture.admin, "token_make", "{token: 'new', grants: []}"), "new.");
+	assert_int_equal(crowd.passes, 0);
+	call(world, fixture.admin, "token_revoke", "{token: 'app007'}");
+	assert_int_equal(crowd.passes, 1);
+	assert_int_equal(crowd.sessions_checked, 1);
+	world->whole.node.access->options.changed = on_changed;
+	for (int i = 0; i < TOKENS; i++) {
+		assert_int_equal(*session_subscriptions(crowd.clients[i]->session) == NULL, i == 7);
+		disconnect(crowd.clients[i]);
+	}
 	close_fixture(&fixture);
 }
 
@@ -280,6 +463,11 @@ int main(void)
 		cmocka_unit_test(a_misplaced_secret_is_neither_recorded_nor_quoted),
 		cmocka_unit_test(the_entry_of_an_erasure_names_it_and_its_stream),
 		cmocka_unit_test(audited_requests_wait_for_room_in_the_audit_log),
+		cmocka_unit_test(a_clean_stop_saves_the_entries_that_wait),
+		cmocka_unit_test(a_leader_confirms_its_accounts_only_with_a_majority),
+		cmocka_unit_test(an_entry_names_who_sent_the_request),
+		cmocka_unit_test(without_scrypt_passwords_fail_and_tokens_work),
+		cmocka_unit_test(a_token_change_checks_only_its_own_subscriptions),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -4,8 +4,6 @@
  */
 #include "tests/unit/node/secure_node.h"
 
-#include "node/operate/audit.h"
-
 static void until_a_login_there_are_hello_and_ping(void **state)
 {
 	struct world *world = open_world();
@@ -235,7 +233,7 @@ static void the_audit_tells_logins_changes_and_refusals(void **state)
 	assert_int_equal(refusals, LIMIT_AUDIT_REFUSALS);
 	disconnect(anna);
 	disconnect(admin);
-	audit_writer_free(writer);
+	stop_writer(world, writer);
 	close_world(world);
 }
 

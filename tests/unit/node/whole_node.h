@@ -55,6 +55,7 @@ struct whole_node {
 	enum proposal_result result;  /* what becomes of proposals */
 	uint32_t proposal_count;      /* all that were taken */
 	bool has_barriers;            /* else linearizable reads end by their deadline */
+	bool holds_barriers;          /* they wait, as on full disks, until the node is closed */
 	struct buffer barriers;       /* struct whole_node_barrier */
 };
 
@@ -286,7 +287,8 @@ static inline void whole_node_turn(struct whole_node *whole)
 			whole_node_apply(whole, proposal);
 		proposal->done(proposal, whole->result);
 	}
-	whole_node_pass_barriers(whole);
+	if (!whole->holds_barriers)
+		whole_node_pass_barriers(whole);
 	uv_run(&whole->loop, UV_RUN_NOWAIT);
 	deadlines_advance(whole->node.deadlines, clock_monotonic_ms());
 }
@@ -346,6 +348,7 @@ static inline void whole_node_init(struct whole_node *whole)
 /* Sessions are gone. */
 static inline void whole_node_close(struct whole_node *whole)
 {
+	whole->holds_barriers = false;
 	whole_node_turn(whole);
 	backup_service_stop(whole->node.backup);
 	backup_service_join(whole->node.backup);
