@@ -13,7 +13,8 @@ from release import Release, all_releases
 from release_build import build_of
 from upgrade import Upgrade
 
-SECONDS = float(os.environ.get("ANNAL_COMPAT_SECONDS", "120"))
+# Removed from the environment, because annald warns about ANNAL_ variables that it does not know.
+SECONDS = float(os.environ.pop("ANNAL_COMPAT_SECONDS", "120"))
 
 
 class LongUpgradeTest(unittest.TestCase):

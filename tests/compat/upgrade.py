@@ -96,8 +96,12 @@ class Upgrade:
         self.level = release.read("about.json")["level"]
         self.cluster = cluster_module.Cluster(3, secure=release.has("secure.json"))
         use_build(self.cluster, old)
-        self.cluster.start()
-        url = self.create_tokens() if self.cluster.secure else self.cluster.url()
+        try:
+            self.cluster.start()
+            url = self.create_tokens() if self.cluster.secure else self.cluster.url()
+        except BaseException:
+            self.cluster.close(failed=True)
+            raise
         self.versions = dict.fromkeys(self.cluster.nodes, "old")
         self.led: set[tuple[str, str]] = set()  # (versions of all nodes, that of the leader)
         self.world = workload.World(self.cluster, seed)

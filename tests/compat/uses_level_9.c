@@ -62,7 +62,7 @@ static void append_with_options(void)
 	WRITES(result, annal_append_with(client, &append, &options.it, &result.it));
 	MUST(result.it.version == 5);
 	OK(annal_last_event(client, &last));
-	MUST(last == result.it.position);
+	MUST(last > 0 && last <= result.it.position); /* the node that is asked may lag */
 	first_version = 6;
 	OK(annal_append_async_with(client, &append, &options.it, on_append, stream));
 	wait_for(1);
