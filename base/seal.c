@@ -63,17 +63,3 @@ void seal_write_emptied(struct buffer *into, struct span record, uint64_t after,
 	memcpy(at + SEAL_EMPTIED_BYTES, record.data, record.size);
 	into->size += SEAL_EMPTIED_BYTES + record.size;
 }
-
-void seal_write_undated(struct buffer *into, struct span sealed)
-{
-	struct span record = seal_open(sealed);
-	uint32_t seal = seal_size(sealed);
-
-	ASSERT(seal_is_dated(seal));
-	if (seal_is_emptied(seal)) {
-		seal_write_emptied(into, record, bytes_be64(record.data - 17), 0);
-		return;
-	}
-	seal_write_salt(into, bytes_be64(record.data - 8) ^ (uint64_t)seal_date(sealed));
-	buffer_append_span(into, record);
-}

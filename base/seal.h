@@ -13,8 +13,8 @@
  *               emptied record
  *
  * The date is the time (ns since 1970) at which the leader accepted an event whose `created` the client has set, as an import
- * does. The event keeps its id for an hour from then. Dated seals exist from LEVEL_SCOPES on. Backups
- * leave the dates out, so that earlier releases of the CLI can still verify a backup that they fetch.
+ * does. The event keeps its id for an hour from then. Dated seals exist from LEVEL_SCOPES on. Decisions depend on the date, so
+ * every copy of a record keeps it, in catch-up and in backups.
  *
  * The salt is random and known to nobody but the nodes. While it is there, the hash tells whether the record is whole. An
  * erasure takes the salt away with the data: then each guess at the data has exactly one salt that would lead to the same
@@ -87,7 +87,5 @@ void seal_write_salt(struct buffer *into, uint64_t salt);
 void seal_write_date(struct buffer *into, int64_t date);
 /* Appends an emptied record with its seal. `date` is the seal_date() of the original record. */
 void seal_write_emptied(struct buffer *into, struct span record, uint64_t after, int64_t date);
-/* Appends a dated record without its date. The running hash after it stays the same. */
-void seal_write_undated(struct buffer *into, struct span sealed);
 
 #endif

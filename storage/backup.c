@@ -47,11 +47,8 @@ static int header_of(struct store *store, struct backup_header *header, struct e
 static int copy_piece(struct store *store, struct backup_writer *writer, uint64_t from,
 		      uint64_t last, struct page *page, struct error *error)
 {
-	const struct read_range range = {.from = from,
-					 .limit = PIECE_RECORDS,
-					 .bytes_max = PIECE_BYTES,
-					 .as_of = last,
-					 .undated = true};
+	const struct read_range range = {
+		.from = from, .limit = PIECE_RECORDS, .bytes_max = PIECE_BYTES, .as_of = last};
 
 	buffer_clear(&page->records);
 	int rc = store_read_raw(store, &range, page, error);

@@ -92,33 +92,19 @@ bool filling_add(struct filling *filling, struct span record)
 	return added;
 }
 
-static bool add_sealed(struct filling *filling, struct span sealed)
-{
-	struct buffer undated;
-
-	if (!filling->range->undated || !seal_is_dated(seal_size(sealed)))
-		return add(filling, sealed);
-	buffer_init(&undated);
-	seal_write_undated(&undated, sealed);
-	bool added = add(filling, buffer_span(&undated));
-
-	buffer_close(&undated);
-	return added;
-}
-
 bool filling_add_raw(struct filling *filling, struct span bytes, uint64_t after)
 {
 	struct span record = seal_open(bytes);
 	struct buffer emptied, sealed;
 
 	if (hole_is_next(bytes) || !erasures_has(filling->erasures, record_position(record.data)))
-		return add_sealed(filling, bytes);
+		return add(filling, bytes);
 	buffer_init(&emptied);
 	buffer_init(&sealed);
 	bool erased = erasures_apply(filling->erasures, record, filling->as_of, &emptied);
 	if (erased)
 		seal_write_emptied(&sealed, buffer_span(&emptied), after, seal_date(bytes));
-	bool added = add_sealed(filling, erased ? buffer_span(&sealed) : bytes);
+	bool added = add(filling, erased ? buffer_span(&sealed) : bytes);
 
 	buffer_close(&emptied);
 	buffer_close(&sealed);

@@ -48,7 +48,6 @@ struct read_range {
 	bool with_hidden; /* of a query: events that were truncated or deleted, too, as long as they were not removed */
 	uint64_t
 		as_of; /* of a raw read: erasures behind this position do not count yet; 0: all do */
-	bool undated;  /* of a raw read: seals lose their dates (base/seal.h) */
 };
 
 struct page {

@@ -1,6 +1,8 @@
 /* Decisions that must not depend on what a node has removed or has received as a hole. */
 #include "tests/unit/storage/replicas.h"
 
+#include "storage/backup.h"
+
 static enum answer_code append_unless_prefix(struct replicas *replicas, const char *prefix)
 {
 	struct buffer item = {0};
@@ -133,33 +135,61 @@ static void an_imported_event_keeps_its_id_for_an_hour_after_its_import(void **s
 	replicas_close(&replicas);
 }
 
-static void a_page_for_a_backup_has_the_same_running_hash_without_dates(void **state)
+static bool always_go_on(void *arg, const struct backup_progress *progress)
 {
-	const struct read_range range = {.limit = 10, .bytes_max = 1 * MIB, .undated = true};
-	struct replicas replicas;
+	(void)arg;
+	(void)progress;
+	return true;
+}
+
+static bool always_publish(void *arg)
+{
+	(void)arg;
+	return true;
+}
+
+/* Rebuilds the receiver from a backup of the collector, as `annald restore --join` does. */
+static void join_from_backup(struct replicas *replicas)
+{
+	const struct store_identity identity = {.cluster_id = "0123456789abcde", .node_id = 1};
+	char directory[] = "/tmp/annal-join-XXXXXX", path[64];
+	const struct backup_options options = {
+		.path = path, .go_on = always_go_on, .publish = always_publish};
+	struct backup_progress progress;
+	struct backup_reader *reader;
 	struct manifest manifest;
-	struct page page = {0};
 	struct error error;
-	uint8_t date[8];
+
+	assert_non_null(mkdtemp(directory));
+	snprintf(path, sizeof path, "%s/backup", directory);
+	assert_ok(store_set_identity(replicas->stores[COLLECTOR], &identity, &error));
+	replicas_collect(replicas->stores[COLLECTOR]);
+	assert_ok(backup_write(replicas->stores[COLLECTOR], &options, &progress, &error));
+	struct store *joined = replicas_renew_receiver(replicas);
+
+	assert_ok(store_set_identity(joined, &identity, &error));
+	assert_ok(backup_reader_open(&reader, path, &error));
+	backup_manifest(backup_reader_header(reader), &manifest);
+	assert_ok(backup_restore(joined, reader, &manifest, NULL, NULL, NULL, &error));
+	backup_reader_close(reader);
+	assert_int_equal(unlink(path), 0);
+	assert_int_equal(rmdir(directory), 0);
+}
+
+static void a_node_that_joins_from_a_backup_remembers_the_same_imported_ids(void **state)
+{
+	struct replicas replicas;
 
 	(void)state;
 	replicas_open(&replicas, LEVEL_SCOPES);
-	bytes_set_be64(date, (uint64_t)replicas.now);
-	for (uint64_t number = 1; number <= 3; number++)
-		import_event(&replicas, number, replicas.now, HOUR_NS);
-	replicas.now++;
-	replicas_erase(&replicas, 1);
-	replicas_collect(replicas.stores[COLLECTOR]);
+	assert_false(import_event(&replicas, 1, replicas.now, 72 * HOUR_NS));
+	assert_false(import_event(&replicas, 2, replicas.now, 48 * HOUR_NS));
+	assert_false(import_event(&replicas, 3, replicas.now, 24 * HOUR_NS));
 	replicas_erase(&replicas, 2);
-	assert_ok(store_flush(replicas.stores[COLLECTOR], &error));
-	store_get_manifest(replicas.stores[COLLECTOR], &manifest);
-	assert_ok(store_read_raw(replicas.stores[COLLECTOR], &range, &page, &error));
-	assert_null(memmem(page.records.data, page.records.size, date, sizeof date));
-	struct store *restored = replicas_renew_receiver(&replicas);
-
-	assert_ok(store_ingest(restored, buffer_span(&page.records), &error));
-	assert_ok(store_ingest_end(restored, &manifest, &error));
-	buffer_close(&page.records);
+	join_from_backup(&replicas);
+	replicas_change_life(&replicas, "Price-1", LIFE_TRUNCATE, 3);
+	assert_true(import_event(&replicas, 1, replicas.now, 72 * HOUR_NS));
+	assert_true(import_event(&replicas, 2, replicas.now, 48 * HOUR_NS));
 	replicas_close(&replicas);
 }
 
@@ -170,7 +200,7 @@ int main(void)
 		cmocka_unit_test(level_9_keeps_its_scan_limit),
 		cmocka_unit_test(a_version_check_on_a_tombstoned_stream_fails_from_level_10),
 		cmocka_unit_test(an_imported_event_keeps_its_id_for_an_hour_after_its_import),
-		cmocka_unit_test(a_page_for_a_backup_has_the_same_running_hash_without_dates),
+		cmocka_unit_test(a_node_that_joins_from_a_backup_remembers_the_same_imported_ids),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
