@@ -169,6 +169,21 @@ static int find_snapshots(struct store *store, const struct first_erased *event,
 	return rc;
 }
 
+/*
+ * A backup may hold snapshots without the event that would lead a restore to them: another node may have collected an unreadable
+ * event that this node still has. So the scope names the stream.
+ */
+static int add_snapshot_term(struct erasure_plan *plan, struct store *store,
+			     const struct first_erased *event, struct error *error)
+{
+	struct stream_status status = {0};
+	int rc = store_stream_status(store, event->stream, &status, error);
+
+	if (rc == 0 && event->version < status.first_version)
+		add_term(plan, SNAPSHOTS_ITEM, SCOPE_SNAPSHOTS, event->stream, event->version);
+	return rc;
+}
+
 /* Erase the snapshots that may include the event: those of its version and later. */
 static int add_snapshots(struct erasure_plan *plan, struct store *store,
 			 const struct first_erased *event, struct error *error)
@@ -181,9 +196,8 @@ static int add_snapshots(struct erasure_plan *plan, struct store *store,
 		return 0;
 	int rc = find_snapshots(store, event, &found, &ever, error);
 
-	/* A backup may hold such snapshots without the event that would lead a restore to them. */
-	if (rc == 0 && ever && event->position == 0)
-		add_term(plan, SNAPSHOTS_ITEM, SCOPE_SNAPSHOTS, event->stream, event->version);
+	if (rc == 0 && ever && plan->may_have_collected)
+		rc = add_snapshot_term(plan, store, event, error);
 	if (from != NULL)
 		*from = event->version;
 	if (rc != 0 || from != NULL || !found)
