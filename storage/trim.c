@@ -630,8 +630,10 @@ static int trim_locked(struct store *store, struct buffer *empty_pages, bool *ag
 	pthread_mutex_unlock(&store->apply_lock);
 	const struct erasure *next = erasures_next(pass->erasures);
 
-	*again = *again || awaits_pass(store, &state) ||
-		 (next != NULL && next->record <= state.position);
+	/* While a read holds up the pass, more steps would only spin. The flush thread polls as long as erasures wait. */
+	if (!pass->paused)
+		*again = *again || awaits_pass(store, &state) ||
+			 (next != NULL && next->record <= state.position);
 	return rc;
 }
 

@@ -64,6 +64,7 @@ struct trim_pass {
 	const atomic_uint_fast32_t *waits; /* no rest while it is not 0 */
 	uint64_t next;                     /* position to go on from */
 	bool ended;
+	bool paused; /* the last step stopped at a record that a read still sees */
 	uint64_t
 		full_at; /* the durable position at which a full pass for erasures began; 0: none is running */
 	uint64_t erasure;           /* the last erasure that it completes */

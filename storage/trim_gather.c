@@ -257,12 +257,11 @@ static bool is_being_read(const struct trim *trim, uint64_t position, struct spa
 	       hidden_is_pinned(trim->pass->hidden, position, trim->state->position);
 }
 
-/* Continues the pass through the hidden records. It pauses at one that is being read, until the next flush. */
+/* Continues the pass through the hidden records. It pauses at one that is being read; a later step resumes there. */
 static int gather_hidden(struct trim *trim)
 {
 	const struct hidden *hidden = trim->pass->hidden;
 	uint64_t at = trim->pass->next, last = trim->state->position;
-	bool pauses = false;
 	int rc = 0;
 
 	for (size_t looks = 0; rc == 0 && !has_enough(trim, looks); looks++) {
@@ -275,8 +274,8 @@ static int gather_hidden(struct trim *trim)
 		if (at > last)
 			break;
 		rc = block_reader_get(&trim->blocks, at, &record, &hash, trim->error);
-		pauses = rc == 0 && is_being_read(trim, at, record);
-		if (pauses)
+		trim->pass->paused = rc == 0 && is_being_read(trim, at, record);
+		if (trim->pass->paused)
 			break;
 		if (rc == 0)
 			prefetch_behind(trim, record);
@@ -292,7 +291,7 @@ static int gather_hidden(struct trim *trim)
 	}
 	trim->pass->next = at > last ? 1 : at;
 	trim->pass->ended = at > last;
-	trim->more = trim->more || (at <= last && !pauses);
+	trim->more = trim->more || (at <= last && !trim->pass->paused);
 	return rc;
 }
 
@@ -332,6 +331,7 @@ int trim_gather(struct trim *trim)
 {
 	struct erasure *erasure = erasures_next(trim->pass->erasures);
 
+	trim->pass->paused = false;
 	if (erasure != NULL && erasure->record <= trim->state->position &&
 	    trim->pass->full_at == 0) {
 		trim->erasure = erasure;

@@ -212,6 +212,41 @@ static void a_count_ignores_what_happens_between_its_steps(void **state)
 	replicas_close(&replicas);
 }
 
+static void an_erasure_waits_for_a_read_without_asking_for_more_steps(void **state)
+{
+	struct query_tally tally = {0};
+	struct replicas replicas;
+	struct query query;
+	struct error error;
+	bool again = true;
+
+	(void)state;
+	replicas_open(&replicas, LEVEL_HIGHEST);
+	struct store *store = replicas.stores[COLLECTOR];
+
+	for (uint32_t done = 0; done <= LIMIT_SCAN_RECORDS; done += 1024)
+		replicas_append(&replicas, "Other-1", "Filled", 1024);
+	replicas_append(&replicas, "Price-1", "Set", 3);
+	query_init(&query);
+	query_add_item(&query);
+	query_set_prefix(&query, span_of_string("Pri"));
+	assert_ok(store_count(store, &query, &tally, &error));
+	replicas.now += 2 * HOUR_NS;
+	replicas_change_life(&replicas, "Price-1", LIFE_TOMBSTONE, 0);
+	replicas_erase(&replicas, 1);
+	assert_ok(store_flush(store, &error));
+	for (int steps = 0; again && steps < 100; steps++)
+		assert_ok(store_trim(store, &again, &error));
+	assert_false(again);
+	assert_true(store_is_erasing(store));
+	store_cancel_count(store, &tally);
+	assert_true(store_wants_trim(store));
+	replicas_collect(store);
+	assert_false(store_is_erasing(store));
+	query_close(&query);
+	replicas_close(&replicas);
+}
+
 struct reader {
 	struct store *store;
 	atomic_bool stops;
@@ -336,6 +371,7 @@ int main(void)
 		cmocka_unit_test(types_without_readable_events_are_not_listed),
 		cmocka_unit_test(a_deleted_stream_leaves_the_list_while_nothing_is_written),
 		cmocka_unit_test(a_count_ignores_what_happens_between_its_steps),
+		cmocka_unit_test(an_erasure_waits_for_a_read_without_asking_for_more_steps),
 		cmocka_unit_test(reads_always_find_the_event_that_a_max_count_keeps),
 		cmocka_unit_test(a_store_is_incomplete_until_it_reaches_the_horizon),
 		cmocka_unit_test(a_page_has_a_manifest_that_covers_unflushed_erasures),
