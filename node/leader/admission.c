@@ -189,7 +189,9 @@ static bool has_waited_enough(const struct request *request, int64_t now_ms)
 		return status->leader_id == 0 || waited_ms >= NO_LEADER_MS;
 	if (!may_run_unconfirmed(request))
 		return false;
-	return status->state == REPLICA_FORMING || now_ms + waited_ms >= request->deadline.at_ms ||
+	/* A quarter of its time: the C client asks for five seconds for `hello`, but tries another node after two. */
+	return status->state == REPLICA_FORMING ||
+	       now_ms + 3 * waited_ms >= request->deadline.at_ms ||
 	       (status->leader_id == 0 && waited_ms >= NO_LEADER_MS);
 }
 

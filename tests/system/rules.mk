@@ -11,7 +11,13 @@ $(MUTANT_ANNALD): $(B)/tests/system/mutant/diverging.o $(B)/node/main.o $(B)/ver
 	@echo "  LINK  $@"
 	@$(LINK) -Wl,--wrap=machine_decide -o $@ $^ $(LIBS_node)
 
-system-programs: all $(MUTANT_ANNALD) $(B)/model/shifted_clock.so
+FULL_DISK := $(B)/mutant/full_disk.so
+$(FULL_DISK): $(B)/tests/system/mutant/full_disk.o
+	@mkdir -p $(@D)
+	@echo "  LINK  $@"
+	@$(LINK) -shared -o $@ $^
+
+system-programs: all $(MUTANT_ANNALD) $(FULL_DISK) $(B)/model/shifted_clock.so
 
 system: system-programs
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/run.py $(TESTS)

@@ -1,11 +1,13 @@
 """Below disk-free-bytes appends are rejected, while elections and an operator's remedies still commit."""
 
 import os
+import pathlib
+import subprocess
 import unittest
 
-from annal_rpc import RpcError, event
+from annal_rpc import Connection, RpcError, event
 from case import Case
-from cluster import Cluster
+from cluster import Cluster, program
 
 PATIENT = {"timeout_ms": 30000}
 
@@ -76,6 +78,50 @@ class DiskReserveTest(Case):
 
         followers[0].restart()
         self.cluster.wait_writable()
+
+
+class ExhaustedReserveTest(Case):
+    def setUp(self):
+        self.cluster = Cluster(3, secure=True)
+        self.addCleanup(self.cluster.close)
+        library = os.path.join(os.path.dirname(program("annald")), "mutant", "full_disk.so")
+        self.cluster.environment = {**os.environ, "LD_PRELOAD": library}
+        self.cluster.start()
+
+    def can_read(self, node, token):
+        with Connection(node.address, certificate=self.cluster.key) as connection:
+            try:
+                connection.call("hello", {"token": token})
+                return connection.call("count")["count"] == 1
+            except RpcError:
+                return False
+
+    def can_inspect(self, node):
+        url = f"annals://{self.cluster.token()}@{node.address}?{self.cluster.url().partition('?')[2]}"
+        command = [program("annal"), "stats", "--url", url]
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+    def test_clients_read_and_operators_inspect(self):
+        leader = self.cluster.leader()
+        token = leader.call("token_make", {"token": "app", "grants": ["reader:*"], **PATIENT}, 40)["token"]
+        leader.call("append", {"stream": "Log-1", "events": [event()], **PATIENT}, 40)
+        self.cluster.wait_converged()
+        # The leader fills last, so that it has nobody to hand leadership to.
+        for node in self.cluster.followers():
+            pathlib.Path(node.data + ".full").touch()
+        self.until(lambda: "no majority of the voters" in leader.log_text(), "no shortage")
+        pathlib.Path(leader.data + ".full").touch()
+        self.until(lambda: leader.call("ping").get("disk_full"), "the leader's disk is not full")
+        for node in self.cluster.nodes.values():
+            self.until(lambda node=node: self.can_read(node, token), "a client cannot read")
+
+        # The next leader cannot commit its first entry, so it confirms nothing.
+        survivor = self.cluster.followers()[0]
+        anonymous = Connection(survivor.address, certificate=self.cluster.key)
+        self.addCleanup(anonymous.close)
+        leader.kill()
+        self.until(lambda: anonymous.call("hello")["leader_id"] not in (None, leader.number), "no election")
+        self.until(lambda: self.can_inspect(survivor), "an operator cannot inspect the node")
 
 
 if __name__ == "__main__":
