@@ -285,7 +285,8 @@ static void answer_status_with(struct request *request, const struct self_report
 	msgpack_write_map(&result, 9);
 	write_text(&result, "cluster", node->settings.cluster_name);
 	write_cluster_id(&result, node);
-	write_number(&result, "level", status->level);
+	/* A level that is only proposed does not apply to requests yet, and may never be committed. */
+	write_number(&result, "level", store_level(request->node->store));
 	write_number(&result, "term", status->term);
 	write_number_or_nil(&result, "leader_id", status->leader_id != 0, status->leader_id);
 	msgpack_write_string(&result, "nodes");
