@@ -9,11 +9,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#define WANTED "HOST:PORT, like db1.example:7001, 10.0.0.1:7001 or [::1]:7001, is wanted"
+#define WANTED "expected HOST:PORT, such as db1.example:7001, 10.0.0.1:7001 or [::1]:7001"
 
 static int refuse(struct error *error, const char *text, const char *problem)
 {
-	return error_set(error, -EINVAL, "'%.300s' is no address: %s; " WANTED, text, problem);
+	return error_set(error, -EINVAL, "'%.300s' is not a valid address: %s; " WANTED, text,
+			 problem);
 }
 
 static bool parse_port(const char *text, uint16_t *port)
@@ -77,13 +78,13 @@ int address_parse(const char *text, struct address *address, struct error *error
 		return refuse(error, text, "the host is longer than 255 bytes");
 	memcpy(parsed.host, host, (size_t)(host_end - host));
 	if (bracketed && !is_ipv6(parsed.host))
-		return refuse(error, text, "no IPv6 address stands between the brackets");
+		return refuse(error, text, "the brackets do not contain an IPv6 address");
 	if (!bracketed && strchr(parsed.host, ':') != NULL)
 		return refuse(error, text, "an IPv6 address needs brackets");
 	if (!bracketed && !is_name(parsed.host))
-		return refuse(error, text, "the host has characters that no name has");
+		return refuse(error, text, "the host name contains invalid characters");
 	if (!parse_port(colon + 1, &parsed.port))
-		return refuse(error, text, "the port is no number from 0 to 65535");
+		return refuse(error, text, "the port is not a number from 0 to 65535");
 	*address = parsed;
 	return 0;
 }

@@ -16,8 +16,7 @@ const char *answer_name(enum answer_code code)
 
 const char *answer_meaning(enum answer_code code)
 {
-	static const char *const meanings[ANSWER_COUNT] = {[ANSWER_OK] =
-								   "the request was carried out",
+	static const char *const meanings[ANSWER_COUNT] = {[ANSWER_OK] = "the request succeeded",
 #define X(name, meaning) [ANSWER_##name] = meaning,
 							   ANSWER_TABLE(X)
 #undef X

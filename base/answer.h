@@ -8,31 +8,32 @@
 /* X(name on the wire, what it means) */
 #define ANSWER_TABLE(X)                                                                            \
 	ANSWER_FIRST_TABLE(X)                                                                      \
-	X(CLAIM_HELD, "another one holds the consumer; nothing was written")
+	X(CLAIM_HELD, "another owner holds the consumer's claim; nothing was written")
 
 /* Those of the first release: libannal has its own codes behind them, by number. */
 #define ANSWER_FIRST_TABLE(X)                                                                      \
 	X(INVALID_ARGUMENT, "the request is malformed; nothing happened")                          \
 	X(UNKNOWN_METHOD, "there is no method of that name")                                       \
-	X(TOO_LARGE, "event, append or message over its limit; nothing happened")                  \
+	X(TOO_LARGE, "an event, append or message exceeds its size limit; nothing happened")       \
 	X(WRONG_EXPECTED_VERSION, "an expectation about a stream failed; nothing was written")     \
 	X(CONDITION_FAILED, "an event matches the append condition; nothing was written")          \
-	X(EVENT_ID_CONFLICT, "some event ids are stored already, elsewhere or in another order")   \
+	X(EVENT_ID_CONFLICT,                                                                       \
+	  "some event IDs are already stored, in other streams or in another order")               \
 	X(CHECKPOINT_CONFLICT,                                                                     \
-	  "the stored checkpoint is not the one expected, or fences this one")                     \
+	  "the stored checkpoint differs from the expected one, or has a newer epoch")             \
 	X(STREAM_NOT_FOUND, "the stream never existed")                                            \
 	X(STREAM_DELETED, "the stream was deleted")                                                \
-	X(STREAM_TOMBSTONED, "the stream was deleted for good")                                    \
-	X(NOT_FOUND, "the named thing does not exist")                                             \
+	X(STREAM_TOMBSTONED, "the stream was permanently deleted")                                 \
+	X(NOT_FOUND, "the requested object does not exist")                                        \
 	X(NOT_LEADER, "this node is not the leader and the request forbade forwarding")            \
 	X(NO_LEADER, "no leader is known; nothing was proposed, safe to retry")                    \
-	X(TIMEOUT, "no answer in time; the field outcome says whether it may still happen")        \
-	X(OVERLOADED, "refused before it was proposed; safe to retry")                             \
-	X(NOT_READY, "the node did not reach the position asked for in time")                      \
-	X(UNAUTHENTICATED, "log in first")                                                         \
-	X(ACCESS_DENIED, "this user may not do that")                                              \
+	X(TIMEOUT, "the request timed out; the outcome field says whether it may still happen")    \
+	X(OVERLOADED, "rejected before it was proposed; safe to retry")                            \
+	X(NOT_READY, "the node did not reach the requested position in time")                      \
+	X(UNAUTHENTICATED, "authentication is required")                                           \
+	X(ACCESS_DENIED, "permission denied")                                                      \
 	X(SHUTTING_DOWN, "the node is stopping; nothing was proposed")                             \
-	X(INTERNAL, "a defect or damage on the node; its log says more")
+	X(INTERNAL, "a bug or corrupt data on the node; see its log")
 
 enum answer_code {
 	ANSWER_OK = 0,

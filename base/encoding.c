@@ -69,7 +69,7 @@ int encoding_convert(struct encoding encoding, struct buffer *from, struct buffe
 			size = 4;
 		}
 		if (character > 0x10ffff || (character >= 0xd800 && character < 0xe000))
-			return error_set(error, -EINVAL, "no well-formed UTF-%zu", unit * 8);
+			return error_set(error, -EINVAL, "invalid UTF-%zu", unit * 8);
 		encoding_append(into, character);
 		at += size;
 	}

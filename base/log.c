@@ -247,9 +247,9 @@ static bool tell_dropped(void)
 
 	if (logger.output.dropped == 0)
 		return true;
-	int size =
-		snprintf(text, sizeof text, "%s(%llu lines were dropped: nobody read them)\n",
-			 logger.output.torn ? "\n" : "", (unsigned long long)logger.output.dropped);
+	int size = snprintf(
+		text, sizeof text, "%s(%llu lines were dropped: the log reader was too slow)\n",
+		logger.output.torn ? "\n" : "", (unsigned long long)logger.output.dropped);
 
 	if (write_in_time(text, (size_t)size) < (size_t)size)
 		return false;

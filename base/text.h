@@ -47,6 +47,7 @@ bool text_is_in(struct span text, struct span bytes);
 /* The part of a stream name before the first '-'; the whole name if there is none. */
 struct span text_category(struct span stream);
 /* What is wrong with the name of a stream where a category is wanted: nothing is of that category. */
-#define TEXT_NO_CATEGORY "is what a stream's name has before its first '-': it has none itself"
+#define TEXT_NO_CATEGORY                                                                           \
+	"must not contain '-': a category is the part of a stream name before the first '-'"
 
 #endif

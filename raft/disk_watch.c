@@ -58,7 +58,7 @@ static void warn_of_scarce(struct disk_watch *watch)
 	bool scarce = disk_watch_judge(watch->scarce, watch->found_bytes / 2, watch->floor_bytes);
 
 	if (scarce && !watch->scarce)
-		log_warn("disk", "free space is less than twice the floor: make room",
+		log_warn("disk", "free space is less than twice disk-free-bytes: free disk space",
 			 "path=%s free=%" PRIu64 " floor=%" PRIu64, watch->path, watch->found_bytes,
 			 watch->floor_bytes);
 	watch->scarce = scarce;
@@ -96,8 +96,8 @@ static void take_what_was_found(struct disk_watch *watch)
 			  "path=%s free=%" PRIu64 " floor=%" PRIu64, watch->path,
 			  watch->found_bytes, watch->floor_bytes);
 	else
-		log_info("disk", "free space above the floor again", "path=%s free=%" PRIu64,
-			 watch->path, watch->found_bytes);
+		log_info("disk", "free space is above disk-free-bytes again",
+			 "path=%s free=%" PRIu64, watch->path, watch->found_bytes);
 }
 
 static void looked(uv_work_t *work, int status)

@@ -47,8 +47,8 @@ void replica_meet_itself(struct replica *replica, const struct handshake *welcom
 		return;
 	error_set(&error, -EEXIST,
 		  "node %" PRIu64
-		  " of this cluster runs already, at %s: the data folder of this one "
-		  "is a copy. Start new nodes with an id of their own and an empty folder",
+		  " of this cluster is already running at %s, so this data directory is a copy. "
+		  "Start each new node with its own ID and an empty directory",
 		  welcome->from, endpoint);
 	replica_fail(replica, &error);
 }
@@ -67,11 +67,13 @@ void replica_compare_address(struct replica *replica)
 	endpoint_format(&known, text);
 	transport_ask(replica->transport, options->node_id, text);
 	replica->moves_itself = configuration->n == 1 && options->initial_members[0] == '\0';
-	log_warn("replica", "this node is not where its cluster looks for it",
+	log_warn("replica",
+		 "this node's address differs from the one that the cluster has recorded",
 		 "known=%s/%s here=%s/%s do=\"%s%" PRIu64 " %s %s\"", known.peer, known.client,
 		 options->peer_advertise, options->client_advertise,
-		 replica->moves_itself ? "nothing, it is alone: annal cluster move "
-				       : "annal cluster move ",
+		 replica->moves_itself
+			 ? "nothing, as the only member it runs this itself: annal cluster move "
+			 : "annal cluster move ",
 		 options->node_id, options->peer_advertise, options->client_advertise);
 }
 
@@ -80,10 +82,10 @@ static void on_moved(void *arg, int status, const struct error *error)
 	struct replica *replica = arg;
 
 	if (status == 0)
-		log_info("replica", "this node has told its log where it is", "client=%s",
-			 replica->options.client_advertise);
+		log_info("replica", "this node recorded its new address in the raft log",
+			 "client=%s", replica->options.client_advertise);
 	else
-		log_warn("replica", "the address of this node is not changed", "reason=\"%s\"",
+		log_warn("replica", "cannot change this node's address", "reason=\"%s\"",
 			 error->message);
 }
 

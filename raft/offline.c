@@ -162,7 +162,7 @@ static int take_facts(struct offline *offline, struct error *error)
 				 ? manifest_decode(
 					   span_of(snapshot->bufs[0].base, snapshot->bufs[0].len),
 					   &facts->manifest, error)
-				 : error_set(error, -EBADMSG, "the snapshot holds no manifest");
+				 : error_set(error, -EBADMSG, "the snapshot contains no manifest");
 	}
 	if (status == 0 && offline->count > 0) {
 		facts->last_index = offline->start + offline->count - 1;
@@ -240,7 +240,7 @@ int offline_open(struct offline **into, const struct offline_options *options, s
 
 	if (status < 0) {
 		memory_free(offline);
-		return error_set_errno(error, -status, "an event loop cannot be had");
+		return error_set_errno(error, -status, "cannot create an event loop");
 	}
 	offline->options = *options;
 	status = open_parts(offline, error);
@@ -396,7 +396,7 @@ int offline_begin(struct offline *offline, const struct manifest *manifest, uint
 	if (status == 0)
 		status = put_snapshot(offline, manifest, index, term);
 	if (status != 0)
-		return error_set(error, -EIO, "begin the log in %s: %s", offline->directory,
+		return error_set(error, -EIO, "create the log in %s: %s", offline->directory,
 				 offline->io.raft_io.errmsg);
 	return save_peers(offline, error);
 }

@@ -174,8 +174,8 @@ static void on_folder_gone(void *arg)
 	struct error error;
 
 	error_set(&error, -ENOENT,
-		  "the data folder %s was removed or moved while the node ran: what it writes is "
-		  "lost",
+		  "the data directory %s was removed or moved while the node was running: further "
+		  "writes would be lost",
 		  replica->data_dir);
 	replica_fail(replica, &error);
 }
@@ -361,7 +361,7 @@ static void on_level_raised(void *arg, uint64_t position)
 	const struct replica *replica = arg;
 
 	if (position != REPLICA_NOT_LEADER)
-		log_info("replica", "the level of the cluster was raised", "level=%" PRIu32,
+		log_info("replica", "the cluster's feature level was raised", "level=%" PRIu32,
 			 store_level(replica->options.store));
 }
 
@@ -435,7 +435,7 @@ static bool change_is_refused(struct replica *replica, member_done done, void *a
 	refused->done = done;
 	refused->arg = arg;
 	refused->status =
-		error_set(&refused->error, -EBUSY, "another change of membership is under way");
+		error_set(&refused->error, -EBUSY, "another membership change is in progress");
 	uv_timer_init(replica->options.loop, &refused->timer);
 	refused->timer.data = refused;
 	uv_timer_start(&refused->timer, on_refused, 0, 0);
@@ -462,9 +462,8 @@ void replica_member_add(struct replica *replica, uint64_t id, const char *peer_a
 		return;
 	/* The log and the vote of that member are gone, or may come back at any time. */
 	error_set(&error, -EEXIST,
-		  "node %" PRIu64
-		  " was a member before, and an id is used once: empty its directory "
-		  "and give it a new id",
+		  "node %" PRIu64 " was a member before, and IDs cannot be reused: empty its "
+		  "directory and give it a new ID",
 		  id);
 	members_refuse(&replica->members, -EEXIST, &error);
 }
@@ -520,7 +519,7 @@ static void refuse_loss_of_majority(struct replica *replica, uint64_t id)
 		snprintf(since, sizeof since, " for %" PRId64 " s", silent->last_contact_ms / 1000);
 	error_set(&error, -EINVAL,
 		  "would leave %u of %u voters; node %" PRIu64
-		  " has not been heard%s: did you mean %" PRIu64 "?",
+		  " has not responded%s: did you mean %" PRIu64 "?",
 		  heard, left, silent->id, since, silent->id);
 	members_refuse(&replica->members, -EINVAL, &error);
 }

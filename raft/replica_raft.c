@@ -66,7 +66,7 @@ static void on_restore(void *arg, const struct manifest *manifest)
 	struct error error;
 
 	if (memcmp(manifest->cluster_id, replica->peers.cluster_id, CLUSTER_ID_BYTES) != 0) {
-		error_set(&error, -EEXIST, "the snapshot is of another cluster");
+		error_set(&error, -EEXIST, "the snapshot belongs to another cluster");
 		replica_fail(replica, &error);
 		return;
 	}
@@ -76,7 +76,7 @@ static void on_restore(void *arg, const struct manifest *manifest)
 	}
 	if (store_covers(replica, manifest) && !replica->pull_wanted)
 		return;
-	log_info("replica", "the store lacks what the snapshot speaks of: pulling",
+	log_info("replica", "the store is behind the raft snapshot: catching up",
 		 "index=%" PRIu64 " position=%" PRIu64, manifest->applied_index,
 		 manifest->position);
 	replica->manifest = *manifest;
@@ -99,7 +99,7 @@ static void on_became_leader(void *arg, uint64_t term)
 	struct replica *replica = arg;
 
 	replica->leading_term = term;
-	log_info("replica", "this node leads", "term=%" PRIu64, term);
+	log_info("replica", "this node is the leader", "term=%" PRIu64, term);
 	replica_wake(replica);
 }
 
@@ -170,7 +170,7 @@ static void begin_term(struct replica *replica)
 static void end_term(struct replica *replica)
 {
 	if (replica->leading_term != 0)
-		log_info("replica", "this node does not lead any more", "term=%" PRIu64,
+		log_info("replica", "this node is no longer the leader", "term=%" PRIu64,
 			 replica->leading_term);
 	replica->leading_term = 0;
 	/* A sole voter may lead again in the same term, and then needs a new marker. */
@@ -251,7 +251,7 @@ static void resume(struct replica *replica)
 	replica->resume_wanted = false;
 	apply_resync(replica->apply);
 	if (!store_covers(replica, &replica->manifest)) {
-		log_warn("replica", "the store does not cover the manifest yet: pulling again",
+		log_warn("replica", "the store does not cover the manifest yet: catching up again",
 			 "index=%" PRIu64, replica->manifest.applied_index);
 		replica->pull_wanted = true;
 		return;

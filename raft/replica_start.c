@@ -94,11 +94,10 @@ static int make_peers(struct replica *replica, const char *path, struct error *e
 	if (status < 0)
 		return status;
 	if (has_log || store_get_identity(replica->options.store, &identity, &ignored) == 0)
-		return error_set(
-			error, -EBADMSG,
-			"%s is missing, but the directory has data: empty the directory and "
-			"add the node again under a new id",
-			path);
+		return error_set(error, -EBADMSG,
+				 "%s is missing, but the directory has data: empty the directory "
+				 "and add the node again under a new ID",
+				 path);
 	replica->peers =
 		(struct peers){.node_id = replica->options.node_id, .instance = random_u64() | 1};
 	return peers_save(path, &replica->peers, error);
@@ -137,7 +136,7 @@ static int claim_store(struct replica *replica, struct error *error)
 	if (found.node_id != wanted.node_id ||
 	    memcmp(found.cluster_id, wanted.cluster_id, CLUSTER_ID_BYTES) != 0)
 		return error_set(error, -EEXIST,
-				 "the store in %s is of another cluster or of node %" PRIu64,
+				 "the store in %s belongs to another cluster or to node %" PRIu64,
 				 replica->data_dir, found.node_id);
 	return 0;
 }
@@ -253,7 +252,7 @@ int replica_open_instance(struct replica *replica, bool bootstrap, struct error 
 		replica->peers.stage = PEERS_STARTED;
 		status = save_peers_now(replica, error);
 	}
-	log_info("replica", "raft runs", "last_index=%llu snapshot_index=%" PRIu64 " members=%u",
+	log_info("replica", "raft started", "last_index=%llu snapshot_index=%" PRIu64 " members=%u",
 		 raft_last_index(&replica->instance->raft),
 		 instance_snapshot_index(replica->instance),
 		 replica->instance->raft.configuration.n);
@@ -297,7 +296,9 @@ static void tell_missing(struct replica *replica)
 						 "%s%" PRIu64 " at %s", used > 0 ? ", " : "",
 						 founding->found[i].id,
 						 founding->roster.members[i].endpoint.peer);
-	log_warn("replica", "initial members are missing: a new cluster needs all of them once",
+	log_warn("replica",
+		 "initial members are missing: a new cluster requires the complete list at its "
+		 "first start",
 		 "missing=\"%s\"", text);
 }
 
@@ -360,12 +361,13 @@ static int check_options(const struct replica_options *options, struct error *er
 	struct endpoint endpoint;
 
 	if (options->node_id == 0)
-		return error_set(error, -EINVAL, "0 is no node id: give a number from 1");
+		return error_set(error, -EINVAL,
+				 "0 is not a valid node ID: use a positive integer");
 	if (options->heartbeat_ms == 0 || options->election_timeout_ms < 2 * options->heartbeat_ms)
 		return error_set(error, -EINVAL,
-				 "an election timeout of %" PRIu64
-				 " ms with a heartbeat of %" PRIu64
-				 " ms: it must be at least twice as long",
+				 "the election timeout (%" PRIu64
+				 " ms) must be at least twice the heartbeat interval (%" PRIu64
+				 " ms)",
 				 options->election_timeout_ms, options->heartbeat_ms);
 	if (strlen(options->cluster_name) >= HANDSHAKE_NAME_BYTES)
 		return error_set(error, -EINVAL, "the cluster's name is longer than %d bytes",
@@ -390,8 +392,7 @@ static void begin_forming(struct replica *replica)
 	replica->missing_ms = clock_monotonic_ms();
 	if (address_parse(own->endpoint.peer, &there, &error) == 0 &&
 	    address_parse(options->peer_advertise, &here, &error) == 0 && there.port != here.port)
-		log_warn("replica",
-			 "initial-members has another port for this node than peer-listen",
+		log_warn("replica", "this node's port in initial-members differs from peer-listen",
 			 "there=%s here=%s", own->endpoint.peer, options->peer_advertise);
 }
 
@@ -407,7 +408,7 @@ static int start_or_form(struct replica *replica, struct error *error)
 		replica->removed = replica->peers.removed;
 		if (replica->removed)
 			log_error("replica", "this node was removed from the cluster: stop it",
-				  "reason=\"a member said so before this start\"");
+				  "reason=\"a member reported the removal before this start\"");
 		return replica_open_instance(replica,
 					     replica->peers.initial_count > 0 &&
 						     replica->peers.stage == PEERS_FORMED,

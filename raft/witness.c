@@ -115,8 +115,8 @@ static void end(struct replica *replica)
 	struct instance *instance = replica->instance;
 	struct replica_status status;
 
-	log_info("replica", "a witness no more: records to pull are there", "head=%" PRIu64,
-		 store_head(replica->options.store));
+	log_info("replica", "no longer a witness: the missing records are available",
+		 "head=%" PRIu64, store_head(replica->options.store));
 	replica_get_status(replica, &status);
 	replica->last = status;
 	replica->raft_closed = false;
@@ -132,7 +132,7 @@ static void begin(struct replica *replica)
 	if (!try_begin(&replica->witness))
 		return;
 	replica->witness.log_bytes = 0;
-	log_warn("replica", "nobody has the records to pull yet: a witness meanwhile",
+	log_warn("replica", "no member has the missing records yet: acting as a witness",
 		 "index=%" PRIu64 " position=%" PRIu64, replica->manifest.applied_index,
 		 replica->manifest.position);
 	if (replica_open_instance(replica, false, &error) == 0)
@@ -151,7 +151,8 @@ static void on_handed_over(void *arg, int status, const struct error *error)
 {
 	(void)arg;
 	if (status < 0) /* the witness tries again later */
-		log_info("replica", "a witness leads on", "reason=\"%s\"", error->message);
+		log_info("replica", "a witness remains the leader", "reason=\"%s\"",
+			 error->message);
 }
 
 static void hand_over(struct replica *replica)
@@ -230,7 +231,7 @@ int witness_end_wait(struct replica *replica, struct error *error)
 	}
 	uv_mutex_unlock(&witness->lock);
 	if (status != 0)
-		return error_set(error, -ETIMEDOUT, "raft was not closed in 5 s");
+		return error_set(error, -ETIMEDOUT, "raft did not close within 5 s");
 	return 0;
 }
 

@@ -215,7 +215,7 @@ static int read_newer_backup(struct source *source, struct error *error)
 	if (header->position < source->erased->end)
 		rc = error_set(
 			error, -EINVAL,
-			"%s is no newer backup than the one to restore, so it lacks the later "
+			"%s is not newer than the backup to restore, so it lacks the later "
 			"erasures: pass a newer backup, or a list from `annal erasures --export`",
 			source->path);
 	else

@@ -222,14 +222,14 @@ static int take_line(struct erased_list *list, const char *path, uint64_t index,
 	    list->anchors->size % ANCHOR_BYTES != 0 ||
 	    !(index == 0 ? take_header(list, &line) : take_erasure(list, &line, &number)))
 		return error_set(error, -EBADMSG,
-				 "line %" PRIu64 " of %s is malformed or truncated: write the list "
-				 "again with `annal erasures --export`",
+				 "line %" PRIu64 " of %s is malformed or truncated: export the "
+				 "list again with `annal erasures --export`",
 				 index + 1, path);
 	if (number != index)
 		return error_set(error, -EBADMSG,
 				 "line %" PRIu64 " of %s has erasure %" PRIu64
 				 " instead of %" PRIu64
-				 ": write the list again with `annal erasures --export`",
+				 ": export the list again with `annal erasures --export`",
 				 index + 1, path, number, index);
 	return 0;
 }
@@ -251,7 +251,7 @@ static int read_lines(FILE *file, const char *path, struct erased_list *list, st
 		return error_set(error, -EBADMSG,
 				 "%s has %" PRIu64
 				 " erasures, but its first line announces %" PRIu64
-				 ": write the list again with `annal erasures --export`",
+				 ": export the list again with `annal erasures --export`",
 				 path, lines - 1, list->count);
 	return rc;
 }

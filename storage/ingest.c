@@ -58,7 +58,7 @@ static int check_id(struct store *store, const struct record *record, struct err
 		rc = store_is_forgotten(store, stored, record->created, &forgotten, error);
 	/* What had the id may be gone by what was removed, and is not here to be read. */
 	if (rc == 0 && stored != 0 && !forgotten && !store_has_holes(store))
-		return refuse(record, error, "an id that is stored already",
+		return refuse(record, error, "an ID that is already stored",
 			      store->contents.head.position + 1);
 	return rc;
 }
@@ -77,7 +77,7 @@ static int check_version(struct store *store, const struct record *record,
 	int rc = 0;
 
 	if (step != 1 && (step == 0 || (!is_checkpoint && !begins && !store_has_holes(store))))
-		return refuse(record, error, "another version in its stream", facts->version + 1);
+		return refuse(record, error, "an unexpected stream version", facts->version + 1);
 	if (step > 1 && !is_checkpoint && facts->version > 0)
 		rc = store_skip_versions(store, record->stream, record->version, facts, error);
 	facts->version = record->version - 1;
@@ -100,15 +100,16 @@ static int check_record(struct store *store, const struct record *record,
 			struct stream_facts *facts, bool *is_new, struct error *error)
 {
 	if (record->position != store->contents.head.position + 1)
-		return refuse(record, error, "another position", store->contents.head.position + 1);
+		return refuse(record, error, "an unexpected position",
+			      store->contents.head.position + 1);
 	if (record->position > LIMIT_POSITION)
-		return refuse(record, error, "a position that no store reaches",
+		return refuse(record, error, "a position that is out of range",
 			      store->contents.head.position + 1);
 	if (record->version > greatest_version(record))
-		return refuse(record, error, "a version that no stream reaches",
+		return refuse(record, error, "a version that is out of range",
 			      store->contents.head.position + 1);
 	if (record->created < store->contents.head.created)
-		return refuse(record, error, "a time before that of the record before it",
+		return refuse(record, error, "a timestamp earlier than that of the previous record",
 			      store->contents.head.position + 1);
 	int rc = store_find_stream(store, record->stream, facts, error);
 
@@ -205,7 +206,7 @@ static int take_record(struct store *store, struct span left, size_t *size, stru
 	if (record_parse(seal_open(left), record) != 0 ||
 	    !seal_hash(record->bytes, added->seal, store->contents.head.hash, &added->hash))
 		return error_set(error, -EBADMSG,
-				 "ingest: what follows position %llu is no whole record",
+				 "ingest: the record after position %llu is incomplete",
 				 (unsigned long long)store->contents.head.position);
 	added->bytes = record->bytes.data;
 	added->size = (uint32_t)record->bytes.size;
@@ -251,7 +252,7 @@ static int check_hole(struct store *store, const struct hole *hole, struct error
 		return 0;
 	if (rc == 0 && hash != hole->hash_before)
 		return refuse_hole(hole, error,
-				   "follows other records than those that are here (running hash)");
+				   "does not match the running hash of the local records");
 	return rc;
 }
 
@@ -261,7 +262,7 @@ static int take_hole(struct store *store, struct span left, size_t *size, struct
 
 	if (hole_parse(left, &hole) != 0)
 		return error_set(error, -EBADMSG,
-				 "ingest: what follows position %llu is no whole hole",
+				 "ingest: the hole after position %llu is incomplete",
 				 (unsigned long long)store->contents.head.position);
 	int rc = check_hole(store, &hole, error);
 	if (rc != 0)
@@ -373,26 +374,26 @@ static int check_manifest(const struct store *store, const struct manifest *mani
 			error, -EINVAL, "ingested up to position %llu, but the manifest says %llu",
 			(unsigned long long)head->position, (unsigned long long)manifest->position);
 	if (manifest->position < store->horizon)
-		return error_set(
-			error, -EINVAL,
-			"records that others superseded up to position %llu are not here "
-			"any more: a manifest of that position or later is needed, not %llu",
-			(unsigned long long)store->horizon, (unsigned long long)manifest->position);
+		return error_set(error, -EINVAL,
+				 "superseded records up to position %llu have been removed: a "
+				 "manifest at that position or later is required, not %llu",
+				 (unsigned long long)store->horizon,
+				 (unsigned long long)manifest->position);
 	if (manifest->applied_index < store->applied_index)
 		return error_set(error, -EINVAL,
 				 "the manifest's index %llu is older than the store's %llu",
 				 (unsigned long long)manifest->applied_index,
 				 (unsigned long long)store->applied_index);
 	if (head->hash != manifest->hash || head->created != manifest->created)
-		return error_set(error, -EBADMSG,
-				 "the records up to position %llu are not those of the cluster "
-				 "(hash %016llx, "
-				 "not %016llx): remove this node's data and sync again",
-				 (unsigned long long)head->position, (unsigned long long)head->hash,
-				 (unsigned long long)manifest->hash);
+		return error_set(
+			error, -EBADMSG,
+			"the records up to position %llu differ from the cluster's (hash %016llx, "
+			"expected %016llx): remove this node's data and sync again",
+			(unsigned long long)head->position, (unsigned long long)head->hash,
+			(unsigned long long)manifest->hash);
 	if (store->has_identity &&
 	    memcmp(store->identity.cluster_id, manifest->cluster_id, CLUSTER_ID_BYTES) != 0)
-		return error_set(error, -EINVAL, "the manifest is that of another cluster");
+		return error_set(error, -EINVAL, "the manifest belongs to another cluster");
 	return 0;
 }
 

@@ -83,7 +83,7 @@ static int renew(struct store *store, uint64_t room, struct error *error)
 	if (kv_can_renew(kv))
 		rc = kv_renew(kv, STEP_BYTES, room, &state, error);
 	if (rc == -ESTALE) {
-		log_warn("store", "what was erased cannot be scrubbed off the disk now",
+		log_warn("store", "cannot scrub erased data from the disk at the moment",
 			 "reason=\"%s\"", error->message);
 		try_later(store);
 		return 0;

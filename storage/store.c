@@ -54,7 +54,7 @@ static int check_empty(struct store *store, struct kv_txn *txn, struct error *er
 	kv_cursor_close(cursor);
 	if (rc == 0)
 		return tables_damage(store->contents.kv, error,
-				     "the state of the tables (meta), which is missing,");
+				     "the database state (meta), which is missing,");
 	return rc == -ENOENT ? 0 : rc;
 }
 
@@ -64,10 +64,11 @@ static int load_hidden(struct store *store, struct kv_txn *txn, struct error *er
 	int rc = hidden_read(txn, hidden, error);
 
 	if (rc == 0 && hidden_count(hidden) != store->durable.hidden)
-		rc = tables_damage(store->contents.kv, error,
-				   "what is hidden (meta): %llu positions are, not %llu; it",
-				   (unsigned long long)hidden_count(hidden),
-				   (unsigned long long)store->durable.hidden);
+		rc = tables_damage(
+			store->contents.kv, error,
+			"%llu positions are logically deleted, expected %llu; their index (meta)",
+			(unsigned long long)hidden_count(hidden),
+			(unsigned long long)store->durable.hidden);
 	return rc;
 }
 
@@ -352,7 +353,7 @@ int store_set_identity(struct store *store, const struct store_identity *identit
 		       struct error *error)
 {
 	store_lock_flush(store);
-	int rc = store->has_identity ? error_set(error, -EEXIST, "store %s has an identity already",
+	int rc = store->has_identity ? error_set(error, -EEXIST, "store %s already has an identity",
 						 store->contents.kv->name)
 				     : tables_write_identity(store->contents.kv, identity, error);
 	if (rc == 0) {

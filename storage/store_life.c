@@ -69,7 +69,7 @@ static int change_all(struct store *store, struct versions *versions, struct err
 		if (record == NULL)
 			return tables_damage(
 				store->contents.kv, error,
-				"table stream: version %llu of %.*s is missing; it",
+				"table stream: version %llu of %.*s is missing; the table",
 				(unsigned long long)versions->next,
 				(int)(versions->stream.size < 100 ? versions->stream.size : 100),
 				(const char *)versions->stream.data);
@@ -180,8 +180,8 @@ static int find_life(struct store *store, const struct life_record *life,
 	    life->first_version > life->version + 1 ||
 	    (life->first_version < stream_first_kept(&known) && !has_holes))
 		return error_set(error, -EBADMSG,
-				 "what was done to a stream does not fit to it: it is at version "
-				 "%llu, not at %llu",
+				 "a lifecycle record does not match its stream, which is at "
+				 "version %llu, not at %llu",
 				 (unsigned long long)known.version,
 				 (unsigned long long)life->version);
 	stream->after = known;
@@ -202,7 +202,7 @@ static int find_effect(struct store *store, const struct record *record, struct 
 	if (retention_is_stream(record->stream, &kind, &name))
 		return find_retention(store, record, name, effect, error);
 	if (life_parse(record, &life) != 0)
-		return error_set(error, -EBADMSG, "what was done to a stream cannot be parsed");
+		return error_set(error, -EBADMSG, "a stream lifecycle record cannot be parsed");
 	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, life_stream(record->stream),
 			   &effect->snapshots_name);
 	effect->targets[0].name = life_stream(record->stream);

@@ -156,9 +156,10 @@ static int view_read(void *arg, uint64_t position, struct buffer *into, struct e
 	if (rc == 0)
 		rc = block_read_one(txn, position, into, &hash, &hole, error);
 	if (rc == -ENOENT || rc == -ENODATA)
-		rc = tables_damage(store->contents.kv, error,
-				   "an index: it points to position %llu, where no record is; it",
-				   (unsigned long long)position);
+		rc = tables_damage(
+			store->contents.kv, error,
+			"an index points to position %llu, which has no record; the index",
+			(unsigned long long)position);
 	return rc;
 }
 
@@ -225,7 +226,7 @@ static int listed_position(struct store *store, struct span stream, uint64_t ver
 	}
 	if (rc == -ENOENT)
 		rc = tables_damage(store->contents.kv, error,
-				   "table stream: version %llu of %.*s is missing; it",
+				   "table stream: version %llu of %.*s is missing; the table",
 				   (unsigned long long)version,
 				   (int)(stream.size < 100 ? stream.size : 100),
 				   (const char *)stream.data);

@@ -47,16 +47,16 @@ int backup_header_decode(const uint8_t from[BACKUP_HEADER_BYTES], struct backup_
 {
 	if (memcmp(from, MAGIC, MAGIC_BYTES) != 0)
 		return error_set(error, -EBADMSG,
-				 "it is no backup of annal, or its first bytes are damaged: it "
-				 "does not begin with " MAGIC);
+				 "it is not an annal backup, or its header is corrupt: it does not "
+				 "begin with " MAGIC);
 	*checksum = checksum64(from, HEADER_CHECKSUM);
 	if (bytes_le64(from + HEADER_CHECKSUM) != *checksum)
-		return error_set(error, -EBADMSG, "its header is damaged: the checksum is wrong");
+		return error_set(error, -EBADMSG, "its header is corrupt: checksum mismatch");
 	header->level = bytes_le32(from + 8);
 	if (header->level < LEVEL_FIRST || header->level > LEVEL_HIGHEST)
 		return error_set(error, -EBADMSG,
-				 "it is of level %" PRIu64
-				 ", this program reads up to level %" PRIu32,
+				 "it has feature level %" PRIu64
+				 ", but this program supports only up to level %" PRIu32,
 				 header->level, LEVEL_HIGHEST);
 	memcpy(header->cluster_id, from + 16, BACKUP_CLUSTER_ID_BYTES);
 	header->node_id = bytes_le64(from + 32);
@@ -141,11 +141,12 @@ static int add_record(struct backup_chain *chain, struct span sealed, struct err
 		position = bytes_be64(record.data + RECORD_POSITION_OFFSET);
 	if (position != chain->position + 1)
 		return error_set(error, -EBADMSG,
-				 "behind position %" PRIu64 " comes a record of position %" PRIu64,
+				 "position %" PRIu64
+				 " is followed by a record with position %" PRIu64,
 				 chain->position, position);
 	if (!seal_hash(record, seal_size(sealed), chain->hash, &chain->hash))
 		return error_set(error, -EBADMSG,
-				 "the emptied record of position %" PRIu64 " is damaged", position);
+				 "the erased record at position %" PRIu64 " is corrupt", position);
 	chain->position = position;
 	chain->records++;
 	return 0;
@@ -161,7 +162,7 @@ static int add_hole(struct backup_chain *chain, struct span hole, struct error *
 	    !msgpack_read_u64(&reader, &first) || !msgpack_read_u64(&reader, &last) ||
 	    !msgpack_read_u64(&reader, &before) || !msgpack_read_u64(&reader, &after))
 		return error_set(error, -EBADMSG,
-				 "what comes behind position %" PRIu64
+				 "the data after position %" PRIu64
 				 " is neither a record nor a hole",
 				 chain->position);
 	if (first != chain->position + 1 || last < first || before != chain->hash)
@@ -184,7 +185,7 @@ int backup_chain_add(struct backup_chain *chain, struct span bytes, size_t *size
 	msgpack_scanner_init(&scanner, bytes.size, ITEM_DEPTH_MAX);
 	if (msgpack_scan(&scanner, bytes.data, bytes.size) != MSGPACK_SCAN_VALUE)
 		return error_set(error, -EBADMSG,
-				 "what comes behind position %" PRIu64 " is no whole record",
+				 "the record after position %" PRIu64 " is incomplete",
 				 chain->position);
 	struct span item = span_of(bytes.data, scanner.offset);
 	int rc = seal_open(item).data[0] == RECORD_FIRST_BYTE ? add_record(chain, item, error)

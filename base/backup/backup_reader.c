@@ -46,7 +46,7 @@ static int read_up_to(struct backup_reader *reader, uint8_t *into, size_t wanted
 
 static int cut_off(const struct backup_reader *reader, struct error *error, const char *where)
 {
-	return error_set(error, -EBADMSG, "%s is cut off: it ends at byte %" PRIu64 ", %s",
+	return error_set(error, -EBADMSG, "%s is truncated: it ends at byte %" PRIu64 ", %s",
 			 reader->path, reader->report.file_bytes, where);
 }
 
@@ -84,7 +84,7 @@ static int open_file(struct backup_reader *reader, struct error *error)
 	if (fstat(reader->file, &stat) < 0)
 		return error_set_errno(error, errno, "cannot read %s", reader->path);
 	if (!S_ISREG(stat.st_mode))
-		return error_set(error, -EINVAL, "%s is no regular file", reader->path);
+		return error_set(error, -EINVAL, "%s is not a regular file", reader->path);
 	reader->report.file_bytes = (uint64_t)stat.st_size;
 	(void)posix_fadvise(reader->file, 0, 0, POSIX_FADV_SEQUENTIAL);
 	return read_header(reader, error);
@@ -173,7 +173,7 @@ int backup_file_peek(const char *path, struct backup_header *header, struct erro
 static int damaged(const struct backup_reader *reader, struct error *error, const char *what)
 {
 	return error_set(error, -EBADMSG,
-			 "%s is damaged in frame %" PRIu64 ", before byte %" PRIu64 ": %s",
+			 "%s is corrupt in frame %" PRIu64 ", before byte %" PRIu64 ": %s",
 			 reader->path, reader->report.frames + 1, reader->at, what);
 }
 
@@ -190,7 +190,7 @@ static int unpack(struct backup_reader *reader, const struct backup_frame *frame
 					  reader->packed.data, frame->packed_bytes);
 
 	if (ZSTD_isError(size) || size != frame->content_bytes)
-		return damaged(reader, error, "its content cannot be unpacked");
+		return damaged(reader, error, "its content cannot be decompressed");
 	reader->content.size = size;
 	return 0;
 }
@@ -204,7 +204,7 @@ static int follow_chain(struct backup_reader *reader, struct error *error)
 		int rc = backup_chain_add(&reader->chain, left, &size, error);
 
 		if (rc != 0) {
-			error_prefix(error, "%s is damaged in frame %" PRIu64, reader->path,
+			error_prefix(error, "%s is corrupt in frame %" PRIu64, reader->path,
 				     reader->report.frames + 1);
 			return rc;
 		}
@@ -254,8 +254,8 @@ static int check_end(struct backup_reader *reader, struct error *error)
 
 	if (rc == 0 && size > 0)
 		rc = error_set(error, -EBADMSG,
-			       "%s is damaged: there are bytes behind its trailer, which ends at "
-			       "byte %" PRIu64,
+			       "%s is corrupt: there is data after its trailer, which ends at byte "
+			       "%" PRIu64,
 			       reader->path, end);
 	reader->report.file_bytes = end;
 	return rc;
@@ -269,25 +269,25 @@ static int read_trailer(struct backup_reader *reader, const uint8_t *bytes, stru
 
 	if (!backup_trailer_decode(bytes, reader->checksum, &trailer))
 		return error_set(error, -EBADMSG,
-				 "%s is damaged: the checksum of its trailer is wrong",
+				 "%s is corrupt: the checksum of its trailer is wrong",
 				 reader->path);
 	if (trailer.frames != reader->report.frames || trailer.records != chain->records ||
 	    trailer.holes != chain->holes ||
 	    trailer.content_bytes != reader->report.content_bytes ||
 	    trailer.file_bytes != reader->at)
 		return error_set(error, -EBADMSG,
-				 "%s is damaged: its trailer tells of %" PRIu32
-				 " frames and %" PRIu64 " records, found are %" PRIu64
-				 " and %" PRIu64,
+				 "%s is corrupt: its trailer lists %" PRIu32 " frames and %" PRIu64
+				 " records, but the file has %" PRIu64 " and %" PRIu64,
 				 reader->path, trailer.frames, trailer.records,
 				 reader->report.frames, chain->records);
 	if (chain->position != header->position || trailer.position != header->position ||
 	    chain->hash != header->hash || trailer.hash != header->hash)
-		return error_set(
-			error, -EBADMSG,
-			"%s is damaged: its records end at position %" PRIu64
-			" with hash %016" PRIx64 ", its header says %" PRIu64 " and %016" PRIx64,
-			reader->path, chain->position, chain->hash, header->position, header->hash);
+		return error_set(error, -EBADMSG,
+				 "%s is corrupt: its records end at position %" PRIu64
+				 " with hash %016" PRIx64 ", but its header says %" PRIu64
+				 " and %016" PRIx64,
+				 reader->path, chain->position, chain->hash, header->position,
+				 header->hash);
 	return check_end(reader, error);
 }
 
@@ -307,7 +307,8 @@ int backup_reader_next(struct backup_reader *reader, struct span *items, struct 
 		return rc;
 	}
 	if (memcmp(bytes, BACKUP_TRAILER_MAGIC, BACKUP_MAGIC_BYTES) != 0)
-		return damaged(reader, error, "it begins like neither a frame nor the trailer");
+		return damaged(reader, error,
+			       "it starts with neither a frame header nor the trailer");
 	rc = read_exactly(reader, bytes + BACKUP_FRAME_HEADER_BYTES,
 			  BACKUP_TRAILER_BYTES - BACKUP_FRAME_HEADER_BYTES, where, error);
 	return rc != 0 ? rc : read_trailer(reader, bytes, error);

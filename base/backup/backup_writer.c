@@ -111,16 +111,16 @@ static int write_header(struct backup_writer *writer, struct error *error)
 static int open_partial(struct backup_writer *writer, struct error *error)
 {
 	if (access(writer->path, F_OK) == 0)
-		return error_set(error, -EEXIST, "%s is there already: give a new name",
+		return error_set(error, -EEXIST, "%s already exists: choose another name",
 				 writer->path);
 	writer->file = open(writer->partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (writer->file < 0 && errno == EEXIST)
-		return error_set(error, -EEXIST,
-				 "%s is there already: remove it, if it is left of a backup that "
-				 "was cut off",
-				 writer->partial);
+		return error_set(
+			error, -EEXIST,
+			"%s already exists: remove it if an interrupted backup left it behind",
+			writer->partial);
 	if (writer->file < 0)
-		return error_set_errno(error, errno, "cannot make %s", writer->partial);
+		return error_set_errno(error, errno, "cannot create %s", writer->partial);
 	return write_header(writer, error);
 }
 
@@ -142,7 +142,7 @@ int backup_writer_open(struct backup_writer **into, const char *path,
 	size_t size = strlen(path);
 
 	if (size == 0 || size + sizeof SUFFIX > PATH_MAX)
-		return error_set(error, -EINVAL, "the name of a backup has 1 to %zu bytes",
+		return error_set(error, -EINVAL, "the path of a backup must be 1 to %zu bytes long",
 				 PATH_MAX - sizeof SUFFIX);
 	struct backup_writer *writer = new_writer(header);
 
@@ -255,7 +255,7 @@ int backup_writer_complete(struct backup_writer *writer, struct error *error)
 	if (chain->position != writer->header.position || chain->hash != writer->header.hash)
 		return error_set(error, -EBADMSG,
 				 "the records end at position %" PRIu64 " with hash %016" PRIx64
-				 ", wanted are %" PRIu64 " and %016" PRIx64,
+				 ", expected %" PRIu64 " and %016" PRIx64,
 				 chain->position, chain->hash, writer->header.position,
 				 writer->header.hash);
 	if (writer->content.size > 0)
@@ -290,7 +290,8 @@ int backup_writer_publish(struct backup_writer *writer, struct error *error)
 {
 	ASSERT(writer->file >= 0);
 	if (rename_new(writer->partial, writer->path) < 0)
-		return error_set_errno(error, errno, "cannot name the backup %s", writer->path);
+		return error_set_errno(error, errno, "cannot rename the backup to %s",
+				       writer->path);
 	close(writer->file);
 	writer->file = -1;
 	int rc = file_sync_parent(writer->path, error);

@@ -27,10 +27,10 @@ const uint8_t *scan_space(const uint8_t *at, const uint8_t *end)
 /* Names what people write instead of JSON at this place. `wanted` if it is nothing known. */
 static const char *explain(const uint8_t *at, const uint8_t *end, const char *wanted)
 {
-	static const char comment[] = "JSON has no comments: leave this one out";
-	static const char number[] = "JSON has no such number: null is wanted, or a text in quotes";
-	static const char word[] = "true, false or null is wanted, in small letters";
-	static const char quote[] = "plain double quotes are wanted, no others";
+	static const char comment[] = "JSON does not allow comments: remove this comment";
+	static const char number[] = "JSON does not allow this number: use null or a quoted string";
+	static const char word[] = "expected true, false or null, in lowercase";
+	static const char quote[] = "expected straight double quotes";
 	static const struct {
 		const char *begin, *meaning;
 	} others[] = {
@@ -52,10 +52,10 @@ static const char *explain(const uint8_t *at, const uint8_t *end, const char *wa
 		{"\xe2\x80\x9c", quote},
 		{"\xe2\x80\x9d", quote},
 		{"\xe2\x80\x9e", quote},
-		{"}", "a comma stands before it, behind which nothing follows"},
-		{"]", "a comma stands before it, behind which nothing follows"},
-		{"```", "this is Markdown around JSON: leave out the lines that begin with ```"},
-		{"\xc2\xa0", "this is a no-break space: a plain one is wanted"},
+		{"}", "JSON does not allow a trailing comma"},
+		{"]", "JSON does not allow a trailing comma"},
+		{"```", "the JSON is wrapped in Markdown: remove the lines that begin with ```"},
+		{"\xc2\xa0", "found a no-break space: use an ordinary space"},
 	};
 
 	for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
@@ -87,14 +87,14 @@ static const uint8_t *scan_escape(const uint8_t *at, const uint8_t *end,
 				  struct scan_problem *problem)
 {
 	if (++at == end)
-		return wrong(problem, end, "a string has no end");
+		return wrong(problem, end, "unterminated string");
 	if (*at != 'u')
 		return *at != 0 && strchr("\"\\/bfnrt", *at) != NULL
 			       ? at + 1
-			       : wrong(problem, at, "a backslash stands before what is no escape");
+			       : wrong(problem, at, "invalid escape sequence");
 	for (int i = 0; i < 4; i++)
 		if (++at == end || hex_digit(*at) < 0)
-			return wrong(problem, at, "\\u wants four hexadecimal digits");
+			return wrong(problem, at, "\\u requires four hexadecimal digits");
 	return at + 1;
 }
 
@@ -102,7 +102,7 @@ const uint8_t *scan_string(const uint8_t *at, const uint8_t *end, struct span *i
 			   struct scan_problem *problem)
 {
 	if (at == end || *at != '"')
-		return wrong(problem, at, explain(at, end, "a name in double quotes is wanted"));
+		return wrong(problem, at, explain(at, end, "expected a key in double quotes"));
 	const uint8_t *begin = ++at;
 
 	while (at < end && *at != '"') {
@@ -113,11 +113,11 @@ const uint8_t *scan_string(const uint8_t *at, const uint8_t *end, struct span *i
 			continue;
 		}
 		if (*at < 0x20)
-			return wrong(problem, at, "a control character stands in a string");
+			return wrong(problem, at, "unescaped control character in a string");
 		at++;
 	}
 	if (at == end)
-		return wrong(problem, end, "a string has no end");
+		return wrong(problem, end, "unterminated string");
 	*inner = span_of(begin, (size_t)(at - begin));
 	return at + 1;
 }
@@ -126,7 +126,7 @@ static const uint8_t *scan_digits(const uint8_t *at, const uint8_t *end,
 				  struct scan_problem *problem)
 {
 	if (!is_digit(at, end))
-		return wrong(problem, at, "a digit is wanted");
+		return wrong(problem, at, "expected a digit");
 	while (is_digit(at, end))
 		at++;
 	return at;
@@ -141,7 +141,7 @@ static const uint8_t *scan_number(const uint8_t *at, const uint8_t *end,
 	else
 		at = scan_digits(at, end, problem);
 	if (at != NULL && is_digit(at, end))
-		return wrong(problem, at, "a number begins with a zero");
+		return wrong(problem, at, "a number has a leading zero");
 	if (at != NULL && at < end && *at == '.')
 		at = scan_digits(at + 1, end, problem);
 	if (at != NULL && at < end && (*at == 'e' || *at == 'E')) {
@@ -160,7 +160,7 @@ static const uint8_t *scan_scalar(const uint8_t *at, const uint8_t *end,
 	struct span inner;
 
 	if (at == end)
-		return wrong(problem, end, "it ends where a value is wanted");
+		return wrong(problem, end, "expected a value, found the end of the input");
 	if (*at == '"')
 		return scan_string(at, end, &inner, problem);
 	if ((*at == '-' && at + 1 < end && at[1] != 'I') || is_digit(at, end))
@@ -171,9 +171,9 @@ static const uint8_t *scan_scalar(const uint8_t *at, const uint8_t *end,
 		if (left >= size && memcmp(at, words[i], size) == 0)
 			return at + size;
 		if (left < size && memcmp(at, words[i], left) == 0)
-			return wrong(problem, end, "it ends where a value is wanted");
+			return wrong(problem, end, "expected a value, found the end of the input");
 	}
-	return wrong(problem, at, explain(at, end, "a value is wanted"));
+	return wrong(problem, at, explain(at, end, "expected a value"));
 }
 
 /* ---- arrays and objects ---- */
@@ -207,7 +207,7 @@ static const uint8_t *scan_key(const uint8_t *at, const uint8_t *end, struct spa
 		return NULL;
 	at = scan_space(at, end);
 	return at < end && *at == ':' ? at + 1
-				      : wrong(problem, at, "a colon is wanted behind a name");
+				      : wrong(problem, at, "expected a colon after the key");
 }
 
 /*
@@ -227,7 +227,7 @@ static const uint8_t *go_on(struct levels *levels, const uint8_t *at, const uint
 			return object ? scan_key(at + 1, end, &key, problem) : at + 1;
 		if (at == end || *at != (object ? '}' : ']'))
 			return wrong(problem, at,
-				     object ? "a comma or } is wanted" : "a comma or ] is wanted");
+				     object ? "expected a comma or }" : "expected a comma or ]");
 		levels->depth--;
 		at++;
 	}
@@ -321,7 +321,7 @@ int scan_member(struct scan_object *object, struct span *key, struct span *value
 		return 0;
 	}
 	if (object->begun && (at == object->end || *at != ',')) {
-		wrong(problem, at, "a comma or } is wanted");
+		wrong(problem, at, "expected a comma or }");
 		return -1;
 	}
 	at += object->begun;

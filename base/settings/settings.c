@@ -117,15 +117,17 @@ static int parse_number(const struct setting *setting, const char *text, uint64_
 	uint64_t value;
 
 	if (!(bytes ? parse_bytes(text, &value) : parse_u64(text, &value)))
-		return error_set(error, -EINVAL, "'%.200s' is no %s", text,
+		return error_set(error, -EINVAL, "'%.200s' is not a %s", text,
 				 bytes ? "number of bytes like 4096, 512K, 64M or 64 MiB"
 				       : "decimal number within 64 bits");
 	format_number(setting, setting->min, min);
 	format_number(setting, setting->max, max);
 	if (value < setting->min)
-		return error_set(error, -EINVAL, "'%.200s' is too low: the least is %s", text, min);
+		return error_set(error, -EINVAL, "'%.200s' is too low: the minimum is %s", text,
+				 min);
 	if (setting->max > 0 && value > setting->max)
-		return error_set(error, -EINVAL, "'%.200s' is too high: the most is %s", text, max);
+		return error_set(error, -EINVAL, "'%.200s' is too high: the maximum is %s", text,
+				 max);
 	*into = value;
 	return 0;
 }
@@ -136,21 +138,23 @@ static int parse_text(const char *text, char into[SETTING_TEXT_BYTES], struct er
 	size_t size = strlen(text);
 
 	if (size >= SETTING_TEXT_BYTES)
-		return error_set(error, -EINVAL, "'%.40s…' is too long: %zu bytes, the most is %d",
-				 text, size, SETTING_TEXT_BYTES - 1);
+		return error_set(error, -EINVAL,
+				 "'%.40s…' is too long: %zu bytes, the maximum is %d", text, size,
+				 SETTING_TEXT_BYTES - 1);
 	if (!text_is_utf8(span_of(text, size)))
 		return error_set(error, -EINVAL,
-				 "the value is not well-formed UTF-8: save the file as that");
+				 "the value is not well-formed UTF-8: save the file as UTF-8");
 	for (size_t i = 0; i < size; i++)
 		if ((unsigned char)text[i] < 0x20 || text[i] == 0x7f)
 			return error_set(error, -EINVAL,
 					 "the value has a control character at byte %zu", i + 1);
 	if (size > 0 && (text[0] == ' ' || text[size - 1] == ' '))
-		return error_set(error, -EINVAL, "'%.200s' has a blank at an end", text);
+		return error_set(error, -EINVAL, "'%.200s' has leading or trailing whitespace",
+				 text);
 	if (text[0] == ';' || strstr(text, " ;") != NULL)
 		return error_set(error, -EINVAL,
-				 "'%.200s' has a ';' at its beginning or behind a blank: that "
-				 "would begin a comment in a configuration file",
+				 "'%.200s' has a ';' at the start or after a space, which would "
+				 "begin a comment in a configuration file",
 				 text);
 	memcpy(into, text, size + 1);
 	return 0;
@@ -335,18 +339,18 @@ int settings_refuse_unknown(const struct settings_table *table, const char *name
 
 	switch (count) {
 	case 0:
-		return error_set(error, -ENOENT, "there is no setting '%.100s'; --help lists all",
-				 name);
+		return error_set(error, -ENOENT,
+				 "unknown setting '%.100s'; --help lists all settings", name);
 	case 1:
-		return error_set(error, -ENOENT, "there is no setting '%.100s'; near is '%s'", name,
-				 near[0]);
+		return error_set(error, -ENOENT, "unknown setting '%.100s'; did you mean '%s'?",
+				 name, near[0]);
 	case 2:
 		return error_set(error, -ENOENT,
-				 "there is no setting '%.100s'; near are '%s', '%s'", name, near[0],
-				 near[1]);
+				 "unknown setting '%.100s'; did you mean '%s' or '%s'?", name,
+				 near[0], near[1]);
 	default:
 		return error_set(error, -ENOENT,
-				 "there is no setting '%.100s'; near are '%s', '%s', '%s'", name,
+				 "unknown setting '%.100s'; did you mean '%s', '%s' or '%s'?", name,
 				 near[0], near[1], near[2]);
 	}
 }
@@ -429,7 +433,7 @@ int settings_check(const struct settings_table *table, const void *from, struct 
 		buffer_init(&variable);
 		settings_environment_name(table, setting, &variable);
 		int status = error_set(error, -EINVAL,
-				       "%s is missing: give --%s %s, %.*s or '%s' in section [%s]",
+				       "%s is missing: set --%s %s, %.*s or '%s' in section [%s]",
 				       setting->name, setting->name, setting_placeholder(setting),
 				       (int)variable.size, (const char *)variable.data,
 				       setting->name, setting->section);

@@ -81,8 +81,8 @@ static int take_continuation(struct reading *reading, char *more)
 	/* An indented `name = …` would silently become part of the value before it. */
 	if (settings_is_assignment(reading->table, more))
 		return error_set(reading->error, -EINVAL,
-				 "'%.80s' is indented: that would go on with the value of '%s' "
-				 "before it; begin the line without a blank",
+				 "'%.80s' is indented, so it would continue the value of '%s': "
+				 "remove the indentation",
 				 more, reading->previous->name);
 	return take_value(reading, more);
 }
@@ -95,7 +95,7 @@ static int take_setting(struct reading *reading, const char *name, const char *v
 		return settings_refuse_unknown(reading->table, name, reading->error);
 	if (reading->section[0] == '\0')
 		return error_set(reading->error, -EINVAL,
-				 "'%s' stands before any section: begin the file with [%s]", name,
+				 "'%s' is outside any section: begin the file with [%s]", name,
 				 setting->section);
 	if (strcmp(setting->section, reading->section) != 0)
 		return error_set(reading->error, -EINVAL,
@@ -165,7 +165,8 @@ static int take_text(struct reading *reading, char *text, size_t size)
 		text += strcspn(text, "\r\n");
 		if (text < end && *text == '\0') {
 			reading->line++;
-			status = error_set(reading->error, -EINVAL, "the line has a zero byte");
+			status =
+				error_set(reading->error, -EINVAL, "the line contains a zero byte");
 			break;
 		}
 		if (text[0] == '\r' && text[1] == '\n')
@@ -191,7 +192,7 @@ static int decode(struct buffer *text, struct error *error)
 	int status = encoding_convert(encoding, text, &decoded, error);
 
 	if (status == 0 && text->size > 0)
-		status = error_set(error, -EINVAL, "it ends within a character");
+		status = error_set(error, -EINVAL, "it ends in the middle of a character");
 	buffer_close(text);
 	*text = decoded;
 	return status;
@@ -211,8 +212,8 @@ static int load(const char *path, struct buffer *text, struct error *error)
 		status = error_set_errno(error, errno, "%.300s: cannot be read", path);
 	else if (text->size == FILE_BYTES_MAX)
 		status = error_set(error, -EFBIG,
-				   "%.300s: line 1: the file is no configuration: "
-				   "it has more than 1 MiB",
+				   "%.300s: line 1: the file is larger than 1 MiB, the limit for a "
+				   "configuration file",
 				   path);
 	fclose(file);
 	if (status == 0) {

@@ -64,13 +64,13 @@ static int judge_variable(const struct settings_table *table, const char *name, 
 					       strlen(name)) == 0
 				? 0
 				: error_set(error, -ENOENT,
-					    "environment variable %s%.100s is no setting: near is "
-					    "%.*s",
+					    "environment variable %s%.100s is not a setting: did "
+					    "you mean %.*s?",
 					    table->environment_prefix, name, (int)meant.size,
 					    (const char *)meant.data);
 	} else {
-		log_warn("settings", "an environment variable is no setting", "name=%s%.100s",
-			 table->environment_prefix, name);
+		log_warn("settings", "an environment variable does not match any setting",
+			 "name=%s%.100s", table->environment_prefix, name);
 	}
 	buffer_close(&meant);
 	return status;
@@ -162,7 +162,7 @@ static int read_flag(const struct settings_table *table, char **argv, struct fla
 	if (argument == NULL || argument[0] != '-' || argument[1] == '\0')
 		return 0;
 	if (argument[1] != '-')
-		return error_set(error, -EINVAL, "'%.100s' is no flag: all begin with '--'",
+		return error_set(error, -EINVAL, "'%.100s' is not a flag: flags begin with '--'",
 				 argument);
 	size_t size = strcspn(argument + 2, "=");
 

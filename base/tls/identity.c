@@ -33,7 +33,7 @@ static int add_certificate(SSL_CTX **context, X509 *certificate, EVP_PKEY *key, 
 	*context = tls_context_new();
 	if (*context == NULL || openssl.SSL_CTX_use_certificate(*context, certificate) != 1 ||
 	    openssl.SSL_CTX_use_PrivateKey(*context, key) != 1)
-		return error_set(error, -EINVAL, "OpenSSL does not take the certificate: %s",
+		return error_set(error, -EINVAL, "OpenSSL rejected the certificate: %s",
 				 openssl_reason());
 	return 0;
 }
@@ -61,10 +61,10 @@ static int take_chain(struct tls_identity *identity, struct pem *pem, bool first
 	EVP_PKEY *key = pem->certificate_count > 0 ? pem_key_of(pem, pem->certificates[0]) : NULL;
 
 	if (pem->certificate_count == 0)
-		return error_set(error, -EINVAL, "there is no certificate in it");
+		return error_set(error, -EINVAL, "it contains no certificate");
 	if (key == NULL)
 		return error_set(error, -EINVAL,
-				 "its first certificate does not belong to the private key");
+				 "its first certificate does not match the private key");
 	identity->own_ends_s = end_of(pem->certificates[0]);
 	if (!first && identity->own_ends_s <= time(NULL))
 		return error_set(error, -EINVAL, "its certificate has expired: renew it");
@@ -73,8 +73,9 @@ static int take_chain(struct tls_identity *identity, struct pem *pem, bool first
 	for (uint32_t i = 1; i < pem->certificate_count && status == 0; i++)
 		if (openssl.SSL_CTX_ctrl(identity->own, SSL_CTRL_CHAIN_CERT, 1,
 					 pem->certificates[i]) != 1)
-			status = error_set(error, -EINVAL, "certificate %u in it is not taken: %s",
-					   i + 1, openssl_reason());
+			status =
+				error_set(error, -EINVAL, "OpenSSL rejected its certificate %u: %s",
+					  i + 1, openssl_reason());
 	return status;
 }
 

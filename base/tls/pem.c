@@ -34,7 +34,7 @@ static int add_certificate(struct pem *pem, const unsigned char *data, long size
 	X509 *certificate = openssl.d2i_X509(NULL, &data, size);
 
 	if (certificate == NULL)
-		return error_set(error, -EINVAL, "a certificate in it is damaged: %s",
+		return error_set(error, -EINVAL, "it contains a corrupt certificate: %s",
 				 openssl_reason());
 	if (pem->certificate_count == PEM_CERTIFICATES) {
 		openssl.X509_free(certificate);
@@ -50,12 +50,12 @@ static int add_key(struct pem *pem, const char *name, const char *header, const 
 {
 	if (strcmp(name, "ENCRYPTED PRIVATE KEY") == 0 || strstr(header, "ENCRYPTED") != NULL)
 		return error_set(error, -EINVAL,
-				 "the private key in it is protected by a password: store it "
-				 "without one (openssl pkey -in OLD -out NEW)");
+				 "its private key is protected by a password: remove the password "
+				 "(openssl pkey -in OLD -out NEW)");
 	EVP_PKEY *key = openssl.d2i_AutoPrivateKey(NULL, &data, size);
 
 	if (key == NULL)
-		return error_set(error, -EINVAL, "a private key in it is damaged: %s",
+		return error_set(error, -EINVAL, "it contains a corrupt private key: %s",
 				 openssl_reason());
 	if (pem->key_count == PEM_KEYS) {
 		openssl.EVP_PKEY_free(key);
@@ -98,7 +98,8 @@ int pem_parse(struct pem *pem, struct span text, struct error *error)
 	unsigned long last = openssl.ERR_peek_last_error();
 
 	if (status == 0 && last != 0 && ERR_GET_REASON(last) != PEM_R_NO_START_LINE)
-		status = error_set(error, -EINVAL, "it is no whole PEM file: %s", openssl_reason());
+		status = error_set(error, -EINVAL, "it is not a complete PEM file: %s",
+				   openssl_reason());
 	openssl.ERR_clear_error();
 	openssl.BIO_free(bio);
 	return status;

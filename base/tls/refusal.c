@@ -52,9 +52,8 @@ static void refuse_fingerprint(const X509 *certificate, struct error *error)
 	    openssl.X509_digest(certificate, openssl.EVP_sha256(), hash, NULL) == 1)
 		secret_text(hash, text);
 	error_set(error, -EACCES,
-		  "the other side shows the certificate sha256:%s, which is not that of this "
-		  "cluster: "
-		  "compare with annald --print-connection there",
+		  "the remote side presented the certificate sha256:%s, which is not that of this "
+		  "cluster: compare it with the output of annald --print-connection on that node",
 		  text);
 }
 
@@ -72,8 +71,8 @@ void refusal_of_certificate(const X509 *certificate, int problem, const char *ho
 	case X509_V_ERR_HOSTNAME_MISMATCH:
 	case X509_V_ERR_IP_ADDRESS_MISMATCH:
 		error_set(error, -EACCES,
-			  "the node's certificate is not for \"%.200s\": connect by a name that it "
-			  "has",
+			  "the node's certificate is not valid for \"%.200s\": connect with a host "
+			  "name that it lists",
 			  host);
 		return;
 	case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
@@ -82,11 +81,11 @@ void refusal_of_certificate(const X509 *certificate, int problem, const char *ho
 	case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
 	case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
 		error_set(error, -EACCES,
-			  "nobody who is trusted has signed the node's certificate: name it by ca= "
-			  "(annald --print-connection prints the address)");
+			  "the node's certificate is not signed by a trusted authority: specify it "
+			  "with ca= (annald --print-connection prints the URL)");
 		return;
 	default:
-		error_set(error, -EACCES, "the node's certificate is refused: %s",
+		error_set(error, -EACCES, "the node's certificate was rejected: %s",
 			  openssl.X509_verify_cert_error_string(problem));
 	}
 }
@@ -102,33 +101,30 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 	case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
 		return error_set(
 			error, -EACCES,
-			"the two sides have different certificates: nodes of one cluster "
-			"have the same cluster-key-file, and a client names its certificate "
-			"by ca= (%s)",
+			"the two sides have different certificates: all nodes must use the same "
+			"cluster-key-file, and clients must specify its certificate with ca= (%s)",
 			reason);
 	case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
 		return error_set(error, -EACCES,
-				 "this port is for the nodes of the cluster: name the one of "
-				 "client-listen");
+				 "this is the peer port, which is only for cluster nodes: connect "
+				 "to the client-listen port");
 	case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
-		return error_set(
-			error, -EACCES,
-			"the other side takes this certificate for expired: renew it, or set "
-			"the clock there");
+		return error_set(error, -EACCES,
+				 "the remote side considers this certificate expired: renew it, or "
+				 "correct the remote clock");
 	case SSL_R_WRONG_VERSION_NUMBER:
 	case SSL_R_HTTP_REQUEST:
 	case SSL_R_PACKET_LENGTH_TOO_LONG:
 		return error_set(error, -EPROTO,
-				 "the other side does not encrypt: give it a cluster-key-file, or "
-				 "begin the address by annal:// (%s)",
+				 "the remote side does not use TLS: set its cluster-key-file, or "
+				 "connect with annal:// (%s)",
 				 reason);
 	case SSL_R_UNSUPPORTED_PROTOCOL:
 	case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
-		return error_set(error, -EPROTO, "the other side cannot speak TLS 1.3");
+		return error_set(error, -EPROTO, "the remote side does not support TLS 1.3");
 	default:
 		return error_set(error, -EPROTO, "%s: %s",
-				 open ? "what came is damaged"
-				      : "no encrypted connection can be made",
+				 open ? "the received data is corrupt" : "the TLS handshake failed",
 				 reason);
 	}
 }

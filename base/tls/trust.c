@@ -52,11 +52,10 @@ static int take_fingerprints(struct tls_trust *trust, const char *ca, struct err
 		if (strncmp(at, FINGERPRINT, strlen(FINGERPRINT)) != 0 ||
 		    (at += strlen(FINGERPRINT),
 		     !parse_hash(&at, trust->pins.hashes[trust->pins.count++])))
-			return error_set(
-				error, -EINVAL,
-				"ca=%.200s: sha256: and 64 hexadecimal digits are wanted, as "
-				"annald --print-connection prints them",
-				ca);
+			return error_set(error, -EINVAL,
+					 "ca=%.200s: expected sha256: and 64 hexadecimal digits, "
+					 "as printed by annald --print-connection",
+					 ca);
 		at += *at == ',';
 	}
 	return 0;
@@ -74,7 +73,7 @@ static int take_certificates(struct tls_trust *trust, const struct pem *pem, str
 	X509_STORE *store = openssl.SSL_CTX_get_cert_store(trust->context);
 
 	if (pem->certificate_count == 0)
-		return error_set(error, -EINVAL, "there is no certificate in it");
+		return error_set(error, -EINVAL, "it contains no certificate");
 	for (uint32_t i = 0; i < pem->certificate_count; i++) {
 		X509 *certificate = pem->certificates[i];
 
@@ -99,7 +98,7 @@ static int take_file(struct tls_trust *trust, const char *path, struct error *er
 
 	if (status != 0) {
 		buffer_close(&text);
-		error_prefix(error, "ca, which is a file or begins by " FINGERPRINT);
+		error_prefix(error, "ca must be a file or begin with " FINGERPRINT);
 		return status;
 	}
 	status = pem_parse(&pem, buffer_span(&text), error);
@@ -122,7 +121,7 @@ int tls_trust_new(struct tls_trust **trust, const char *ca, struct error *error)
 
 	made->context = tls_context_new();
 	if (made->context == NULL)
-		status = error_set(error, -EIO, "OpenSSL cannot speak TLS 1.3 here: %s",
+		status = error_set(error, -EIO, "this OpenSSL does not support TLS 1.3: %s",
 				   openssl_reason());
 	else if (ca[0] == '\0')
 		made->issuers = openssl.SSL_CTX_set_default_verify_paths(made->context) == 1;

@@ -99,7 +99,8 @@ static int open_command(const struct fsm *fsm, const struct raft_buffer *buffer,
 				 index, fsm->seen_index);
 	if (payload->term > fsm->raft->current_term)
 		return error_set(error, -EBADMSG,
-				 "index %" PRIu64 " is of term %" PRIu64 ", this node in term %llu",
+				 "index %" PRIu64 " has term %" PRIu64
+				 ", but this node is in term %llu",
 				 index, payload->term, fsm->raft->current_term);
 	return 0;
 }
@@ -114,7 +115,7 @@ static int fsm_apply(struct raft_fsm *raft_fsm, const struct raft_buffer *buffer
 	if (fsm->failed)
 		return 0;
 	if (open_command(fsm, buffer, &payload, &error) < 0) {
-		error_prefix(&error, "a committed command is damaged");
+		error_prefix(&error, "a committed command is corrupt");
 		fsm_fail(fsm, &error);
 		return 0;
 	}
@@ -203,7 +204,7 @@ static int fsm_restore(struct raft_fsm *raft_fsm, struct raft_buffer *buffer)
 	if (fsm->failed)
 		return 0;
 	if (rc != 0) {
-		error_prefix(&error, "the manifest in a raft snapshot is damaged");
+		error_prefix(&error, "the manifest in a raft snapshot is corrupt");
 		fsm_fail(fsm, &error);
 		return 0;
 	}

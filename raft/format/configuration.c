@@ -34,7 +34,7 @@ static int decode_server(struct span *rest, struct raft_configuration *configura
 	const uint8_t *end = rest->size > 8 ? memchr(rest->data + 8, '\0', rest->size - 8) : NULL;
 
 	if (end == NULL || end + 1 == rest->data + rest->size)
-		return error_set(error, -EBADMSG, "configuration is cut short");
+		return error_set(error, -EBADMSG, "configuration is truncated");
 	uint64_t id = bytes_le64(rest->data);
 	const char *address = (const char *)rest->data + 8;
 	int role = end[1];
@@ -66,7 +66,7 @@ int configuration_load(struct span bytes, struct raft_configuration *configurati
 		status = decode_server(&rest, configuration, error);
 	/* libraft fills up with zeros to a multiple of 8. */
 	if (status == 0 && (rest.size >= 8 || bytes.size % 8 != 0))
-		status = error_set(error, -EBADMSG, "configuration of an odd size");
+		status = error_set(error, -EBADMSG, "configuration has an invalid size");
 	if (status < 0)
 		raft_configuration_close(configuration);
 	return status;

@@ -27,8 +27,8 @@ static int address_copy(char into[ADDRESS_TEXT_BYTES], const char *from, struct 
 	if (status < 0)
 		return status;
 	if (address.port == 0)
-		return error_set(error, -EINVAL, "'%.300s' has port 0: others cannot reach it",
-				 from);
+		return error_set(error, -EINVAL,
+				 "'%.300s' has port 0, which other nodes cannot connect to", from);
 	address_format(&address, into);
 	return 0;
 }
@@ -81,7 +81,8 @@ int endpoint_parse(const char *text, struct endpoint *endpoint, struct error *er
 	if (rest != NULL)
 		rest = cut(rest, '#', client, sizeof client);
 	if (rest == NULL || !nonce_parse(rest, &nonce))
-		return error_set(error, -EINVAL, "'%.300s' is no host:port/host:port#nonce", text);
+		return error_set(error, -EINVAL,
+				 "'%.300s' is not in the form host:port/host:port#nonce", text);
 	return endpoint_set(endpoint, peer, client, nonce, error);
 }
 
@@ -94,15 +95,16 @@ static int roster_member_parse(char *text, struct roster_member *member, struct 
 	char *end = NULL;
 
 	if (slash == NULL)
-		return error_set(error, -EINVAL, "'%.300s' is no id=peerhost:port/clienthost:port",
+		return error_set(error, -EINVAL,
+				 "'%.300s' is not in the form id=peerhost:port/clienthost:port",
 				 text);
 	*equals = '\0';
 	*slash = '\0';
 	errno = 0;
 	member->id = strtoull(text, &end, 10);
 	if (errno != 0 || *end != '\0' || member->id == 0 || strspn(text, "0123456789") == 0)
-		return error_set(error, -EINVAL, "'%.100s' is no node id: give a number from 1",
-				 text);
+		return error_set(error, -EINVAL,
+				 "'%.100s' is not a node ID: use a positive integer", text);
 	return endpoint_set(&member->endpoint, equals + 1, slash + 1, 0, error);
 }
 
@@ -115,13 +117,13 @@ static int roster_insert(struct roster *roster, const struct roster_member *memb
 		return error_set(error, -EINVAL, "more than %u initial members", LIMIT_MEMBERS);
 	for (uint32_t i = 0; i < roster->count; i++) {
 		if (roster->members[i].id == member->id)
-			return error_set(error, -EINVAL, "node id %" PRIu64 " comes twice",
+			return error_set(error, -EINVAL, "node ID %" PRIu64 " is listed twice",
 					 member->id);
 		if (strcmp(roster->members[i].endpoint.peer, member->endpoint.peer) == 0)
-			return error_set(error, -EINVAL, "peer address %s comes twice",
+			return error_set(error, -EINVAL, "peer address %s is listed twice",
 					 member->endpoint.peer);
 		if (strcmp(roster->members[i].endpoint.client, member->endpoint.client) == 0)
-			return error_set(error, -EINVAL, "client address %s comes twice",
+			return error_set(error, -EINVAL, "client address %s is listed twice",
 					 member->endpoint.client);
 	}
 	for (; at > 0 && roster->members[at - 1].id > member->id; at--)
@@ -150,7 +152,7 @@ int roster_parse(const char *text, struct roster *roster, struct error *error)
 			status = roster_insert(roster, &member, error);
 		text += size;
 		if (*text == ',' && *++text == '\0' && status == 0)
-			status = error_set(error, -EINVAL, "nothing follows the last comma");
+			status = error_set(error, -EINVAL, "the list has a trailing comma");
 	}
 	return status;
 }

@@ -62,8 +62,8 @@ int payload_open(struct span bytes, uint64_t expected_index, struct payload *pay
 				 index, bytes.size, payload_bytes(body_bytes));
 	if (payload_checksum(bytes.data, body_bytes) != bytes_le64(bytes.data + CHECKSUM_OFFSET) ||
 	    !padding_is_zero(bytes, body_bytes))
-		return error_set(error, -EBADMSG,
-				 "payload of index %" PRIu64 ": its checksum does not fit", index);
+		return error_set(error, -EBADMSG, "payload of index %" PRIu64 ": checksum mismatch",
+				 index);
 	if (expected_index != 0 && index != expected_index)
 		return error_set(error, -EBADMSG,
 				 "payload of index %" PRIu64 " found at index %" PRIu64, index,

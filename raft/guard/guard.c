@@ -125,7 +125,7 @@ static bool notice_end(struct guard *guard)
 
 	if (!guard->started || !guard_has(guard, GUARD_FAILSTOP))
 		return false;
-	error_set(&error, -1, "libraft has given up: %s",
+	error_set(&error, -1, "libraft failed: %s",
 		  guard->io.errmsg[0] != '\0' ? guard->io.errmsg : raft_errmsg(guard->raft));
 	guard_fail(guard, &error);
 	return true;

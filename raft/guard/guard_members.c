@@ -131,7 +131,7 @@ void guard_members_take_back(struct guard *guard, raft_index truncated)
 		return;
 	forget_newest(guard);
 	if (guard->configuration_index[0] == 0 || guard->configuration_index[0] >= truncated) {
-		error_set(&error, -1, "the members before raft index %llu are not known any more",
+		error_set(&error, -1, "the membership before raft index %llu is no longer known",
 			  truncated);
 		guard_fail(guard, &error);
 		return;

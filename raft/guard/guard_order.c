@@ -271,7 +271,7 @@ int guard_truncate(struct raft_io *io, raft_index index)
 		return 0;
 	if (guard_has(guard, GUARD_SERIAL) && guard->putting) {
 		error_set(&error, -1,
-			  "the log is to be truncated at index %llu while a snapshot is being put",
+			  "cannot truncate the log at index %llu while a snapshot is being written",
 			  index);
 		guard_fail(guard, &error);
 		return 0;

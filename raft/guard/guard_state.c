@@ -20,7 +20,7 @@
 #include <stdio.h>
 
 #define HOW_TO_MEND                                                                                \
-	"Empty this node's directory, remove it from the cluster and add it again under a new id"
+	"Empty this node's directory, remove it from the cluster and add it again under a new ID"
 
 struct loaded {
 	const struct raft_snapshot *snapshot;
@@ -146,19 +146,19 @@ static int check_payloads(const struct loaded *loaded, struct error *error)
 		if (entry->type == RAFT_CHANGE &&
 		    !configuration_is_whole(span_of(entry->buf.base, entry->buf.len)))
 			return error_set(error, -EBADMSG,
-					 "the raft log is damaged at index %llu: it is cut short "
-					 "where it says who the members are",
+					 "the raft log is corrupt at index %llu: the membership "
+					 "entry is truncated",
 					 index);
 		if (entry->type != RAFT_COMMAND)
 			continue;
 		if (payload_open(span_of(entry->buf.base, entry->buf.len), index, &payload, error) <
 		    0) {
-			error_prefix(error, "the raft log is damaged at index %llu", index);
+			error_prefix(error, "the raft log is corrupt at index %llu", index);
 			return -EBADMSG;
 		}
 		if (payload.term != entry->term)
 			return error_set(error, -EBADMSG,
-					 "the raft log is damaged at index %llu: an entry of term "
+					 "the raft log is corrupt at index %llu: an entry of term "
 					 "%llu has a payload of term %" PRIu64,
 					 index, entry->term, payload.term);
 	}
@@ -174,13 +174,13 @@ static int check_length(const struct guard *guard, const struct loaded *loaded, 
 	if (last < synced)
 		return error_set(error, -EBADMSG,
 				 "the raft log ends at index %llu, but reached %" PRIu64
-				 " on stable storage: its tail is damaged or gone. " HOW_TO_MEND,
+				 " on stable storage: its tail is corrupt or missing. " HOW_TO_MEND,
 				 last, synced);
 	if (last < applied && guard->hard.pulled_index < applied)
 		return error_set(
 			error, -EBADMSG,
 			"the raft log ends at index %llu, but the store has applied %" PRIu64
-			": entries of the log are gone. " HOW_TO_MEND,
+			": log entries are missing. " HOW_TO_MEND,
 			last, applied);
 	return 0;
 }
@@ -193,11 +193,10 @@ static int check_term(const struct guard *guard, const struct loaded *loaded, st
 
 	if (last <= term)
 		return 0;
-	return error_set(
-		error, -EBADMSG,
-		"the raft log has an entry of term %llu, but this node's record of its votes ends "
-		"with term %" PRIu64 ": it is damaged, or a copy of before. " HOW_TO_MEND,
-		last, term);
+	return error_set(error, -EBADMSG,
+			 "the raft log has an entry of term %llu, but this node's hard state ends "
+			 "at term %" PRIu64 ": it is corrupt or an old copy. " HOW_TO_MEND,
+			 last, term);
 }
 
 /* ---- loading ---- */

@@ -29,7 +29,7 @@
 
 #define START_ANEW                                                                                 \
 	"The node may have forgotten a vote: empty its directory, remove it from the cluster and " \
-	"add it again under a new id"
+	"add it again under a new ID"
 
 static_assert(SLOT_CHECKSUM == 40 + 8 && SLOT_CHECKSUM + 8 <= SLOT_BYTES,
 	      "the checksum follows the last field");
@@ -78,7 +78,7 @@ static int read_notes(const struct hardstate_file *file, struct hardstate *state
 			continue;
 		if (save > file->sequence / 2)
 			return error_set(error, -EBADMSG,
-					 "%s is damaged: it has a note that is newer than its "
+					 "%s is corrupt: it has a note that is newer than its "
 					 "records. " START_ANEW,
 					 file->path);
 		if (save == file->sequence / 2 && synced > state->synced_index)
@@ -106,7 +106,7 @@ static int read_slots(struct hardstate_file *file, struct hardstate *state, stru
 	}
 	if (newest == NULL)
 		return error_set(error, -EBADMSG,
-				 "%s is damaged: neither of its two records is whole. " START_ANEW,
+				 "%s is corrupt: neither of its two records is valid. " START_ANEW,
 				 file->path);
 	file->sequence = bytes_le64(newest + 8);
 	state->term = bytes_le64(newest + 16);
@@ -146,7 +146,7 @@ static int map_notes(struct hardstate_file *file, struct error *error)
 	struct stat found;
 
 	if (fstat(file->descriptor, &found) != 0)
-		return error_set_errno(error, errno, "look at %s", file->path);
+		return error_set_errno(error, errno, "stat %s", file->path);
 	if (found.st_size != FILE_BYTES)
 		return error_set(error, -EBADMSG, "%s has %lld bytes instead of %d", file->path,
 				 (long long)found.st_size, FILE_BYTES);
@@ -170,7 +170,7 @@ static int is_missing(const char *path, struct error *error)
 
 	if (stat(path, &found) == 0)
 		return found.st_size == 0;
-	return errno == ENOENT ? 1 : error_set_errno(error, errno, "look for %s", path);
+	return errno == ENOENT ? 1 : error_set_errno(error, errno, "check for %s", path);
 }
 
 static int create(const char *path, struct error *error)

@@ -79,7 +79,7 @@ static int take_name(const char *name, struct wal_listing *listing, struct error
 	else if (strcmp(name, "snapshot") == 0)
 		listing->has_snapshot = true;
 	else if (!ends_with_new(name) && strcmp(name, "lost+found") != 0)
-		return error_set(error, -EBADMSG, "%s is no part of a raft log: move it elsewhere",
+		return error_set(error, -EBADMSG, "%s is not part of a raft log: move it elsewhere",
 				 name);
 	return 0;
 }
@@ -249,7 +249,7 @@ static int make(const struct wal_files *files, const char *path, struct error *e
 	problem = problem == 0 ? errno : problem;
 	close(file);
 	(void)unlink(path);
-	return error_set_errno(error, problem, "make room for %s", path);
+	return error_set_errno(error, problem, "allocate space for %s", path);
 }
 
 static int make_or_use(struct wal_files *files, uint64_t number, struct error *error)

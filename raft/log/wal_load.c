@@ -14,7 +14,7 @@
 
 #define WINDOW_BYTES (1u << 20)
 #define HOW_TO_MEND                                                                                \
-	"Empty this node's directory, remove it from the cluster and add it again under a new id"
+	"Empty this node's directory, remove it from the cluster and add it again under a new ID"
 
 /* A file that is read through a window in memory. */
 struct reader {
@@ -52,7 +52,7 @@ static int open_reader(struct reader *reader, struct error *error)
 		int problem = errno;
 
 		close(reader->file);
-		return error_set_errno(error, problem, "look at %s", reader->path);
+		return error_set_errno(error, problem, "stat %s", reader->path);
 	}
 	reader->file_bytes = (uint64_t)found.st_size;
 	return 0;
@@ -172,8 +172,8 @@ static int take_write(struct loading *loading, const struct wal_write *write, st
 	forget_from(loaded, write->first_index);
 	if (write->first_index != loaded->start + loaded->count)
 		return error_set(error, -EBADMSG,
-				 "the raft log is damaged: after index %" PRIu64 " comes %" PRIu64
-				 ". " HOW_TO_MEND,
+				 "the raft log is corrupt: index %" PRIu64
+				 " is followed by %" PRIu64 ". " HOW_TO_MEND,
 				 loaded->start + loaded->count - 1, write->first_index);
 	for (uint32_t i = 0; i < write->count; i++) {
 		wal_next_entry(&entries, &entry);
@@ -201,7 +201,7 @@ static int check_rest(struct loading *loading, uint64_t number, uint64_t at, str
 	if (found <= 0)
 		return found;
 	return error_set(error, -EBADMSG,
-			 "the raft log is damaged: %s has a broken write at byte %" PRIu64
+			 "the raft log is corrupt: %s has an invalid write at byte %" PRIu64
 			 ", before index %" PRIu64 ". " HOW_TO_MEND,
 			 reader->path, at, write.first_index);
 }
@@ -348,8 +348,8 @@ static int join(struct wal_loaded *loaded, struct error *error)
 
 	if (loaded->count > 0 && loaded->start > covered + 1)
 		return error_set(error, -EBADMSG,
-				 "the raft log is damaged: a write before index %" PRIu64
-				 " is missing, and the snapshot ends with index %" PRIu64
+				 "the raft log is corrupt: a write before index %" PRIu64
+				 " is missing, and the snapshot ends at index %" PRIu64
 				 ". " HOW_TO_MEND,
 				 loaded->start, covered);
 	if (loaded->start + loaded->count > covered)

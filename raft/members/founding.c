@@ -157,10 +157,9 @@ static unsigned verdict_data_lost(const struct founding *founding, struct handsh
 				  uint64_t id, unsigned effect)
 {
 	return verdict(welcome, HANDSHAKE_DATA_LOST, effect,
-		       "node %" PRIu64
-		       " of cluster %s was here before with another data directory. "
-		       "Its data is gone: remove it (annal cluster remove %" PRIu64
-		       "), start it under a new id, and add that one (annal cluster add)",
+		       "node %" PRIu64 " of cluster %s previously had another data directory. Its "
+		       "data is lost: remove it (annal cluster remove %" PRIu64
+		       "), start it under a new ID, and add the new node (annal cluster add)",
 		       id, founding->cluster_name, id);
 }
 
@@ -195,25 +194,27 @@ static bool judge_basics(const struct founding *founding, const struct handshake
 			 struct handshake *welcome)
 {
 	if (hello->verdict != HANDSHAKE_NONE || hello->instance == 0)
-		verdict(welcome, HANDSHAKE_MISMATCH, 0, "that is no hello");
+		verdict(welcome, HANDSHAKE_MISMATCH, 0, "invalid handshake");
 	else if (strcmp(hello->cluster_name, founding->cluster_name) != 0)
 		verdict(welcome, HANDSHAKE_MISMATCH, 0,
-			"node %" PRIu64 " belongs to another cluster: it says '%s', this is '%s'",
+			"node %" PRIu64
+			" belongs to another cluster: its cluster-name is '%s', not '%s'",
 			hello->from, hello->cluster_name, founding->cluster_name);
 	else if (hello->from == founding->node_id)
-		verdict(welcome, HANDSHAKE_MISMATCH, 0, "two nodes have the id %" PRIu64,
+		verdict(welcome, HANDSHAKE_MISMATCH, 0, "two nodes have the ID %" PRIu64,
 			founding->node_id);
 	else if (hello->to != founding->node_id)
 		verdict(welcome, HANDSHAKE_MISMATCH, 0,
-			"node %" PRIu64 " looks for node %" PRIu64 ", but node %" PRIu64
+			"node %" PRIu64 " expected node %" PRIu64 ", but node %" PRIu64
 			" is at this address",
 			hello->from, hello->to, founding->node_id);
 	else if (knows_cluster(founding->peers->cluster_id) && knows_cluster(hello->cluster_id) &&
 		 memcmp(founding->peers->cluster_id, hello->cluster_id, CLUSTER_ID_BYTES) != 0)
 		verdict(welcome, HANDSHAKE_MISMATCH, 0,
-			"node %" PRIu64 " belongs to another cluster, which has the same name '%s' "
-			"as that of node %" PRIu64 ": to join one, a node starts with an empty "
-			"folder and with initial-members that do not list it",
+			"node %" PRIu64 " belongs to another cluster with the same name '%s' as "
+			"that of node %" PRIu64
+			": to join a cluster, start the node with an empty directory and with "
+			"initial-members that do not list it",
 			hello->from, founding->cluster_name, founding->node_id);
 	else
 		return false;
@@ -243,9 +244,9 @@ static unsigned judge_late_forming(const struct founding *founding, const struct
 			known = peers->initial[i].instance;
 	if (known == 0)
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
-			       "cluster %s was formed by other initial members than node %" PRIu64
-			       " was given: to join it, start that node with initial-members that "
-			       "do not list it, and add it",
+			       "cluster %s was bootstrapped with different initial members than "
+			       "node %" PRIu64 " has: to join it, start that node with "
+			       "initial-members that do not list it, and add it",
 			       founding->cluster_name, hello->from);
 	if (known != hello->instance)
 		return verdict_data_lost(founding, welcome, hello->from, 0);
@@ -260,15 +261,15 @@ static unsigned judge_forming(struct founding *founding, const struct handshake 
 	if (founding->peers->stage != PEERS_NEW)
 		return judge_late_forming(founding, hello, welcome);
 	if (founding_is_joining(founding))
-		return verdict(welcome, HANDSHAKE_LATER, 0, "node %" PRIu64 " waits to be added",
-			       founding->node_id);
+		return verdict(welcome, HANDSHAKE_LATER, 0,
+			       "node %" PRIu64 " is waiting to be added", founding->node_id);
 	if (knows_cluster(hello->cluster_id) &&
 	    hello->members_hash != roster_hash(&founding->roster))
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
 			       "node %" PRIu64
-			       " lists itself in its initial-members, and so waits to "
-			       "form a new cluster: start it again with initial-members that name "
-			       "members of cluster %s and not itself, then add it",
+			       " lists itself in its initial-members, so it is waiting to "
+			       "bootstrap a new cluster: restart it with initial-members that list "
+			       "members of cluster %s but not itself, then add it",
 			       founding->node_id, founding->cluster_name);
 	if (hello->members_hash != roster_hash(&founding->roster))
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
@@ -347,7 +348,7 @@ static unsigned judge_member(struct founding *founding, const struct handshake *
 	uint64_t recorded = peers_instance_of(founding->peers, hello->from, nonce);
 
 	if (!knows_cluster(hello->cluster_id))
-		return verdict(welcome, HANDSHAKE_LATER, 0, "the cluster id is missing");
+		return verdict(welcome, HANDSHAKE_LATER, 0, "the cluster ID is missing");
 	if (hello->to_instance != 0 && hello->to_instance != founding->peers->instance)
 		return judge_other_instance(founding, hello, welcome);
 	if (recorded != 0 && recorded != hello->instance)
@@ -363,7 +364,7 @@ static unsigned judge_member(struct founding *founding, const struct handshake *
 
 	if (!known && is_out_of_place(founding, hello))
 		return verdict(welcome, HANDSHAKE_LATER, 0,
-			       "node %" PRIu64 " knows no such member %" PRIu64, founding->node_id,
+			       "node %" PRIu64 " does not know member %" PRIu64, founding->node_id,
 			       hello->from);
 	bool added = known && peers_record(founding->peers, hello->from, nonce, hello->instance);
 
@@ -437,11 +438,10 @@ static unsigned take_list(struct founding *founding, const struct handshake *wel
 		return problem_set(problem, FOUNDING_DATA_LOST, "%s", lost.reason);
 	}
 	if (own == 0 || welcome->instance_count != founding->roster.count)
-		return problem_set(
-			problem, FOUNDING_NOTHING,
-			"cluster %s was formed by other initial members than node %" PRIu64
-			" was given",
-			founding->cluster_name, founding->node_id);
+		return problem_set(problem, FOUNDING_NOTHING,
+				   "cluster %s was bootstrapped with different initial members "
+				   "than node %" PRIu64 " has",
+				   founding->cluster_name, founding->node_id);
 	for (uint32_t i = 0; i < welcome->instance_count; i++)
 		note_found(founding, welcome->instances[i].id, welcome->instances[i].instance);
 	return founding_is_complete(founding) ? FOUNDING_COMPLETE : FOUNDING_NOTHING;
@@ -490,7 +490,7 @@ unsigned founding_welcomed(struct founding *founding, uint64_t peer,
 	problem[0] = '\0';
 	if (welcome->from != peer)
 		return problem_set(problem, FOUNDING_NOTHING,
-				   "node %" PRIu64 " answers where node %" PRIu64 " is expected",
+				   "node %" PRIu64 " responded instead of node %" PRIu64,
 				   welcome->from, peer);
 	if (welcome->verdict == HANDSHAKE_DATA_LOST && same_cluster)
 		return problem_set(problem, FOUNDING_DATA_LOST, "%s", welcome->reason);
@@ -525,11 +525,12 @@ void founding_judge_new_member(const struct founding *founding, uint64_t id,
 	problem[0] = '\0';
 	if (welcome->from != id)
 		problem_set(problem, FOUNDING_NOTHING,
-			    "node %" PRIu64 " is there, not node %" PRIu64, welcome->from, id);
+			    "the address belongs to node %" PRIu64 ", not node %" PRIu64,
+			    welcome->from, id);
 	else if (welcome->verdict == HANDSHAKE_ACCEPTED && !ours)
 		problem_set(problem, FOUNDING_NOTHING,
-			    "it forms a cluster of its own: start it without itself among its "
-			    "initial members");
+			    "it is bootstrapping its own cluster: restart it with initial-members "
+			    "that do not list it");
 	else if (welcome->verdict > HANDSHAKE_LATER && !ours)
 		problem_set(problem, FOUNDING_NOTHING, "%s", welcome->reason);
 }

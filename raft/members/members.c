@@ -309,10 +309,11 @@ static bool has_successor(struct members *members, const struct instance *instan
 		return true;
 	if (contact_ms >= 0)
 		snprintf(since, sizeof since, " for %.1f s", (double)contact_ms / 1000);
-	over(members, error_set(&members->error, -EINVAL,
-				"node %" PRIu64 " has not been heard%s, so it cannot take over: "
-				"leadership stays where it is",
-				members->id, since));
+	over(members,
+	     error_set(&members->error, -EINVAL,
+		       "node %" PRIu64
+		       " has not responded%s, so it cannot take over: the leader is unchanged",
+		       members->id, since));
 	return false;
 }
 
@@ -347,8 +348,9 @@ static void step_settle(struct members *members, struct instance *instance, bool
 	} else if (clock_monotonic_ms() >= members->deadline_ms) {
 		over(members,
 		     error_set(&members->error, -ETIMEDOUT,
-			       whole ? "the log did not come to rest in %d ms: try again"
-				     : "the member did not get the whole log in %d ms: try again",
+			       whole ? "pending log entries did not settle within %d ms: try again"
+				     : "the member did not receive the complete log within %d ms: "
+				       "try again",
 			       MEMBERS_SETTLE_MS));
 	}
 }
@@ -357,11 +359,12 @@ static void step_settle(struct members *members, struct instance *instance, bool
 static void step_reach(struct members *members)
 {
 	if (clock_monotonic_ms() >= members->deadline_ms)
-		over(members, error_set(&members->error, -EHOSTUNREACH,
-					"no node's peer-listen answers at %s: start node %" PRIu64
-					" there, then %s it; nothing was changed",
-					members->endpoint.peer, members->id,
-					members->kind == MEMBERS_MOVE ? "move" : "add"));
+		over(members,
+		     error_set(&members->error, -EHOSTUNREACH,
+			       "no node responds at the peer address %s: start node %" PRIu64
+			       " there, then %s it; nothing was changed",
+			       members->endpoint.peer, members->id,
+			       members->kind == MEMBERS_MOVE ? "move" : "add"));
 }
 
 bool members_goes_on(const struct members *members)
@@ -391,7 +394,8 @@ void members_reached(struct members *members, uint64_t id, const char *problem)
 		over(members,
 		     error_set(&members->error, -EHOSTUNREACH,
 			       "%s cannot be %s: %s; nothing was changed", members->endpoint.peer,
-			       members->kind == MEMBERS_MOVE ? "where it is" : "added", problem));
+			       members->kind == MEMBERS_MOVE ? "used as the new address" : "added",
+			       problem));
 }
 
 static void step_catch_up(struct members *members, struct instance *instance)
@@ -407,8 +411,9 @@ static void step_catch_up(struct members *members, struct instance *instance)
 	else if (clock_monotonic_ms() >= members->deadline_ms)
 		over(members,
 		     error_set(&members->error, -ETIMEDOUT,
-			       "node %" PRIu64 " is a standby now and still catching up (log index "
-			       "%llu of %" PRIu64 "): make it a voter when it has caught up",
+			       "node %" PRIu64
+			       " is now a standby and still catching up (log index %llu of %" PRIu64
+			       "): make it a voter when it has caught up",
 			       members->id, progress->match_index, last));
 }
 
@@ -434,8 +439,10 @@ static void step_taking_over(struct members *members, struct instance *instance)
 	raft_leader(&instance->raft, &leader, &address);
 	if (leader != 0 && leader != instance->raft.id) {
 		if (members->removing_self || (leader != members->id && !members->any_successor))
-			over(members, error_set(&members->error, -EAGAIN,
-						"node %llu leads now: ask it to do this", leader));
+			over(members,
+			     error_set(&members->error, -EAGAIN,
+				       "node %llu is now the leader: send the request there",
+				       leader));
 		else
 			over(members, 0);
 	} else if (members->status == 1 && instance_is_leader(instance)) {
@@ -486,13 +493,13 @@ static void tell_if_over(struct members *members)
 static void leadership_lost(struct members *members)
 {
 	if (members->proposed)
-		over(members,
-		     error_set(&members->error, -EINPROGRESS,
-			       "leadership was lost: the change may still happen, or in part"));
+		over(members, error_set(&members->error, -EINPROGRESS,
+					"leadership was lost: the change may still happen, "
+					"completely or in part"));
 	else
 		over(members, error_set(&members->error, -EAGAIN,
-					"leadership was lost before anything was changed: ask the "
-					"new leader"));
+					"leadership was lost before anything was changed: retry on "
+					"the new leader"));
 }
 
 static void members_check(const struct members *members)
@@ -548,7 +555,7 @@ void members_add(struct members *members, struct instance *instance, uint64_t id
 		return;
 	members->role = role;
 	if (id == 0)
-		status = error_set(error, -EINVAL, "0 is no node id");
+		status = error_set(error, -EINVAL, "0 is not a valid node ID");
 	else if (server_of(instance, id) != NULL)
 		status = error_set(error, -EEXIST, "node %" PRIu64 " is a member already", id);
 	else if (instance->raft.configuration.n >= LIMIT_MEMBERS)
@@ -577,7 +584,7 @@ void members_move(struct members *members, struct instance *instance, uint64_t i
 	const struct raft_server *server = server_of(instance, id);
 
 	if (server == NULL) {
-		over(members, error_set(error, -ENOENT, "node %" PRIu64 " is no member", id));
+		over(members, error_set(error, -ENOENT, "node %" PRIu64 " is not a member", id));
 		return;
 	}
 	members->role = role_from_raft(server->role);
@@ -623,7 +630,8 @@ void members_assign(struct members *members, struct instance *instance, uint64_t
 	members->role = role;
 	if (server == NULL)
 		confirm(members, instance,
-			error_set(&members->error, -ENOENT, "node %" PRIu64 " is no member", id));
+			error_set(&members->error, -ENOENT, "node %" PRIu64 " is not a member",
+				  id));
 	else if (server->role == role_in_raft(role))
 		confirm(members, instance, 0);
 	else if (is_last_voter(instance, server))
@@ -644,7 +652,8 @@ void members_remove(struct members *members, struct instance *instance, uint64_t
 
 	if (server == NULL)
 		confirm(members, instance,
-			error_set(&members->error, -ENOENT, "node %" PRIu64 " is no member", id));
+			error_set(&members->error, -ENOENT, "node %" PRIu64 " is not a member",
+				  id));
 	else if (is_last_voter(instance, server))
 		over(members,
 		     error_set(&members->error, -EINVAL, "node %" PRIu64 " is the only voter", id));
@@ -668,10 +677,10 @@ void members_transfer(struct members *members, struct instance *instance, uint64
 		over(members, error_set(&members->error, -EINVAL, "there is no other voter"));
 	else if (server == NULL)
 		over(members,
-		     error_set(&members->error, -ENOENT, "node %" PRIu64 " is no member", id));
+		     error_set(&members->error, -ENOENT, "node %" PRIu64 " is not a member", id));
 	else if (server->role != RAFT_VOTER)
 		over(members,
-		     error_set(&members->error, -EINVAL, "node %" PRIu64 " is no voter", id));
+		     error_set(&members->error, -EINVAL, "node %" PRIu64 " is not a voter", id));
 	else if (id == instance->raft.id)
 		over(members, 0);
 }

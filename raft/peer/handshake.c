@@ -114,7 +114,7 @@ int handshake_decode(struct span meta, struct handshake *handshake, struct error
 	taken.version = bytes_le16(meta.data);
 	if (taken.version != HANDSHAKE_VERSION)
 		return error_set(error, -EPROTONOSUPPORT,
-				 "peer protocol version %u, version %u is wanted", taken.version,
+				 "peer protocol version %u, expected version %u", taken.version,
 				 HANDSHAKE_VERSION);
 	take_numbers(meta.data, &taken);
 	struct span rest = span_of(meta.data + NUMBERS_BYTES, meta.size - NUMBERS_BYTES);

@@ -123,10 +123,10 @@ static void on_link_timer(uv_timer_t *timer)
 	} else if (link->state == LINK_WAITING) {
 		link_start(link);
 	} else if (link->connection != NULL) {
-		transport_link_problem(link,
-				       link->state == LINK_CONNECTING
-					       ? "nothing answers at its address"
-					       : "it takes the connection and does not greet");
+		transport_link_problem(
+			link, link->state == LINK_CONNECTING
+				      ? "nothing responds at its address"
+				      : "it accepts the connection but sends no handshake");
 		transport_connection_fail(link->connection);
 	}
 }
@@ -245,7 +245,7 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
 	if (link->closing) {
 		link_maybe_free(link);
 	} else if (status < 0 || found == NULL) {
-		transport_link_problem(link, "its name is not resolved");
+		transport_link_problem(link, "its host name cannot be resolved");
 		transport_complain(link->transport, link->peer, link->endpoint, link->problem);
 		transport_link_fail(link);
 	} else {

@@ -75,7 +75,7 @@ void transport_complain(struct transport *transport, uint64_t peer, const char *
 		return;
 	snprintf(contact->complaint, sizeof contact->complaint, "%s", complaint);
 	contact->complained_ms = clock_monotonic_ms();
-	log_warn("transport", "peer refused or refusing",
+	log_warn("transport", "peer connection rejected",
 		 "peer=%" PRIu64 " address=%s reason=\"%s\"", peer, address, complaint);
 }
 

@@ -109,7 +109,7 @@ static void on_handshake_frame(struct connection *connection, struct span meta)
 
 	if (reader->header.type != wanted || connection->greeted ||
 	    (connection->incoming && connection->peer != 0)) {
-		transport_connection_refuse(connection, "a frame where no such frame is due");
+		transport_connection_refuse(connection, "unexpected frame type");
 		return;
 	}
 	if (wire_check_meta(&reader->header, meta, &error) < 0 ||

@@ -104,9 +104,9 @@ static bool meet(struct connection *connection, uint8_t first)
 		connection->tls = tls_accept_node(identity);
 		return true;
 	}
-	transport_connection_refuse(connection,
-				    "it encrypts, and this node does not: give this one the same "
-				    "cluster-key-file");
+	transport_connection_refuse(
+		connection,
+		"it uses TLS and this node does not: set the same cluster-key-file on this node");
 	return false;
 }
 
@@ -137,7 +137,7 @@ bool transport_secure_refuses(const struct connection *connection, const struct 
 	welcome->to = hello->from;
 	memcpy(welcome->endpoint, hello->endpoint, sizeof welcome->endpoint);
 	snprintf(welcome->reason, sizeof welcome->reason,
-		 "this cluster encrypts: give node %" PRIu64 " the same cluster-key-file",
+		 "this cluster uses TLS: set the same cluster-key-file on node %" PRIu64,
 		 hello->from);
 	return true;
 }

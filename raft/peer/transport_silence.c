@@ -23,9 +23,9 @@ void transport_link_problem(struct link *link, const char *problem)
 static const char *what_is_wrong(bool up, bool heard)
 {
 	if (up)
-		return "a peer is silent: this node reaches it, but nothing comes back";
+		return "a peer is silent: this node reaches it, but receives no response";
 	return heard ? "the path to a peer works one way: it reaches this node, but not the reverse"
-		     : "a peer is not reached";
+		     : "a peer is unreachable";
 }
 
 static void look_at(struct link *link, int64_t now)
@@ -49,7 +49,7 @@ static void look_at(struct link *link, int64_t now)
 	log_warn("transport", "trouble with a peer",
 		 "peer=%" PRIu64 " address=%s seconds=%" PRId64 " what=\"%s\" reason=\"%s\"",
 		 link->peer, link->endpoint, (now - since) / 1000, what_is_wrong(up, heard),
-		 up ? "it is frozen, or the way back is cut" : link->problem);
+		 up ? "it is frozen, or the return path is broken" : link->problem);
 }
 
 void transport_look_for_silence(struct transport *transport)

@@ -230,7 +230,7 @@ struct raft_buffer wire_payload_at(const struct raft_message *message, unsigned 
 int wire_decode_news(struct span meta, uint64_t *head, struct error *error)
 {
 	if (meta.size != 8)
-		return error_set(error, -EBADMSG, "news of %zu bytes", meta.size);
+		return error_set(error, -EBADMSG, "status message of %zu bytes", meta.size);
 	*head = bytes_le64(meta.data);
 	return 0;
 }
@@ -276,7 +276,7 @@ int wire_check_meta(const struct wire_header *header, struct span meta, struct e
 	bytes_set_le32(bytes + 8, header->meta_bytes);
 	bytes_set_le32(bytes + 12, header->payload_bytes);
 	if (meta_checksum(bytes, meta) != header->meta_checksum)
-		return error_set(error, -EBADMSG, "frame of type %u damaged on its way",
+		return error_set(error, -EBADMSG, "frame of type %u corrupted in transit",
 				 (unsigned)header->type);
 	return 0;
 }
@@ -348,7 +348,7 @@ static int check_contents(const struct wire_header *header, const struct raft_me
 	int status = 0;
 
 	if (payload_checksum(message) != header->payload_checksum)
-		return error_set(error, -EBADMSG, "entries damaged on their way");
+		return error_set(error, -EBADMSG, "entries corrupted in transit");
 	for (unsigned i = 0; i < append->n_entries && status == 0; i++) {
 		uint64_t index = append->prev_log_index + 1 + i;
 
@@ -377,10 +377,10 @@ static int decode_append(const struct wire_header *header, struct span meta, voi
 		(unsigned)((meta.size - WIRE_APPEND_META_BYTES) / WIRE_ENTRY_META_BYTES);
 	if (append->prev_log_index > INDEX_MAX || append->prev_log_term > append->term ||
 	    (append->prev_log_index == 0) != (append->prev_log_term == 0))
-		return error_set(error, -EBADMSG, "append behind index %llu of term %llu",
+		return error_set(error, -EBADMSG, "append after index %llu of term %llu",
 				 append->prev_log_index, append->prev_log_term);
 	if (append->n_entries > 0 && payload == NULL)
-		return error_set(error, -EBADMSG, "entries of no bytes");
+		return error_set(error, -EBADMSG, "empty entries");
 	if (append->n_entries > 0) {
 		append->entries = raft_malloc(append->n_entries * sizeof *append->entries);
 		ASSERT(append->entries != NULL);
@@ -414,7 +414,7 @@ static int decode_snapshot(const struct wire_header *header, struct span meta, v
 		return error_set(error, -EBADMSG, "snapshot at index %llu of term %llu",
 				 snapshot->last_index, snapshot->last_term);
 	if (payload_checksum(message) != header->payload_checksum)
-		return error_set(error, -EBADMSG, "snapshot damaged on its way");
+		return error_set(error, -EBADMSG, "snapshot corrupted in transit");
 	if (manifest_decode(span_of(payload, header->payload_bytes), &manifest, error) < 0)
 		return -EBADMSG;
 	return configuration_decode(
@@ -439,7 +439,7 @@ static int decode_vote(struct span meta, uint64_t sender, struct raft_message *m
 	vote->disrupt_leader = (flags & FLAG_DISRUPT) != 0;
 	vote->pre_vote = (flags & FLAG_PRE_VOTE) != 0;
 	if (vote->candidate_id != sender)
-		return error_set(error, -EBADMSG, "node %" PRIu64 " asks votes for node %llu",
+		return error_set(error, -EBADMSG, "node %" PRIu64 " requests votes for node %llu",
 				 sender, vote->candidate_id);
 	if (flags > (FLAG_DISRUPT | FLAG_PRE_VOTE) || vote->last_log_index > INDEX_MAX)
 		return error_set(error, -EBADMSG, "malformed vote request");
@@ -485,7 +485,7 @@ static int decode_timeout_now(struct span meta, struct raft_message *message, st
 {
 	message->type = RAFT_IO_TIMEOUT_NOW;
 	if (meta.size != TIMEOUT_META_BYTES)
-		return error_set(error, -EBADMSG, "hand-over of %zu bytes", meta.size);
+		return error_set(error, -EBADMSG, "leadership transfer of %zu bytes", meta.size);
 	message->timeout_now.term = bytes_le64(meta.data);
 	message->timeout_now.last_log_index = bytes_le64(meta.data + 8);
 	message->timeout_now.last_log_term = bytes_le64(meta.data + 16);
@@ -509,7 +509,7 @@ static int decode_any(const struct wire_header *header, struct span meta, void *
 	case WIRE_TIMEOUT_NOW:
 		return decode_timeout_now(meta, message, error);
 	default:
-		return error_set(error, -EBADMSG, "a handshake where a raft message is due");
+		return error_set(error, -EBADMSG, "expected a raft message, received a handshake");
 	}
 }
 

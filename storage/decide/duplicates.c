@@ -36,7 +36,7 @@ bool machine_find_repeated(struct machine *machine, struct outcome *outcome)
 		memcpy(outcome->conflict_id, id_of(&writes[i]).data, UUID_BYTES);
 		outcome->conflict_stream = record_stream(writes[i].bytes);
 		snprintf(outcome->message, sizeof outcome->message,
-			 "two events of this append have the same id");
+			 "two events in this append have the same ID");
 		return true;
 	}
 	return false;
@@ -81,8 +81,8 @@ static int read_stored(struct machine *machine, uint32_t write, struct buffer *i
 	if (rc != 0 || memcmp(record_id(into->data), id, UUID_BYTES) == 0)
 		return rc;
 	return error_set(error, -EBADMSG,
-			 "the index of event ids is damaged: at position %llu, where it has one of "
-			 "them, is another event; move this node's data away, start it empty as a "
+			 "the event ID index is corrupt: it points to position %llu, which holds "
+			 "another event; move this node's data away, start it empty as a "
 			 "non-voter, and let it sync from its peers",
 			 (unsigned long long)position);
 }
@@ -145,9 +145,8 @@ static int answer_conflict(struct machine *machine, struct outcome *outcome, str
 	outcome->conflict_stream = record_stream(record);
 	outcome->conflict_version = record_version(record);
 	snprintf(outcome->message, sizeof outcome->message,
-		 "some event ids of this append are stored already, but not all of them in this "
-		 "order in "
-		 "these streams: the first is at position %llu",
+		 "some event IDs of this append are already stored, but not all of them in this "
+		 "order and in these streams: the first is at position %llu",
 		 (unsigned long long)positions[index]);
 	return 0;
 }

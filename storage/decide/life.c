@@ -50,8 +50,8 @@ static bool undelete(const struct life_ask *ask, struct outcome *outcome)
 	if (!is_brought_back(ask))
 		refuse(ask, ANSWER_NOT_FOUND,
 		       facts->state == STREAM_DELETED
-			       ? "was deleted too long ago to be brought back"
-			       : "is not deleted, or an event has begun it anew",
+			       ? "was deleted too long ago to be undeleted"
+			       : "is not deleted, or a later append has recreated it",
 		       outcome);
 	return false;
 }
@@ -113,7 +113,7 @@ bool life_decide(const struct life_ask *ask, struct life_record *record, struct 
 	if (facts->state == STREAM_NONE)
 		refuse(ask, ANSWER_STREAM_NOT_FOUND, "never existed", outcome);
 	else if (facts->state == STREAM_TOMBSTONED && record->action != LIFE_TOMBSTONE)
-		refuse(ask, ANSWER_STREAM_TOMBSTONED, "was deleted for good", outcome);
+		refuse(ask, ANSWER_STREAM_TOMBSTONED, "was permanently deleted", outcome);
 	else
 		write = decide_on(ask, record, outcome);
 	if (!write && record->action == LIFE_TRUNCATE)

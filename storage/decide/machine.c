@@ -130,7 +130,8 @@ static int add_expectation(struct machine *machine, struct span content, struct 
 	if (expectation.kind == EXPECTATION_BEHIND &&
 	    (machine->level < LEVEL_HISTORY || !expectation.written ||
 	     expectation.version >= LIMIT_FIRST_VERSION))
-		return error_set(error, -EBADMSG, "command: a stream that begins behind %llu",
+		return error_set(error, -EBADMSG,
+				 "command: a stream that begins after version %llu",
 				 (unsigned long long)expectation.version);
 	ARRAY(machine->targets, struct machine_target)[target].written |= expectation.written;
 	buffer_append(&machine->expectations, &expectation, sizeof expectation);
@@ -171,7 +172,7 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 				 content.size);
 	if (record.stream.data[0] == '$' && system_is_checkpoint_stream(record.stream))
 		return error_set(error, -EBADMSG,
-				 "command: a checkpoint's record outside of a checkpoint section");
+				 "command: a checkpoint record outside a checkpoint section");
 	if (record.stream.data[0] == '$' && erasure_is_stream(record.stream)) {
 		struct erasure_record erasure;
 
@@ -234,10 +235,13 @@ static int add_life(struct machine *machine, struct span content, struct error *
 	struct pending_life *life = &machine->life;
 
 	if (machine->level < LEVEL_LIFE)
-		return error_set(error, -EBADMSG, "command: the life of a stream below level 6");
+		return error_set(error, -EBADMSG,
+				 "command: a stream lifecycle change below feature level 6");
 	int rc = command_parse_life(content, &life->asked, error);
 	if (rc == 0 && life->asked.stream.data[0] == '$' && machine->level < LEVEL_ENDS)
-		rc = error_set(error, -EBADMSG, "command: the life of the audit below level 7");
+		rc = error_set(
+			error, -EBADMSG,
+			"command: a lifecycle change of the audit log below feature level 7");
 	if (rc == 0)
 		rc = find_or_add_target(machine, life->asked.stream, &life->target, error);
 	if (rc != 0)
@@ -284,8 +288,8 @@ static int check_times(const struct machine *machine, struct error *error)
 	    (count == COUNT(machine->writes, struct machine_write) &&
 	     machine->level >= LEVEL_HISTORY))
 		return 0;
-	return error_set(error, -EBADMSG, "command: %zu times for %u events at level %u", count,
-			 COUNT(machine->writes, struct machine_write), machine->level);
+	return error_set(error, -EBADMSG, "command: %zu timestamps for %u events at level %u",
+			 count, COUNT(machine->writes, struct machine_write), machine->level);
 }
 
 static int read_item(struct machine *machine, struct span sections, uint8_t *memory,
@@ -317,7 +321,7 @@ static bool find_tombstone(struct machine *machine, struct outcome *outcome)
 		outcome->code = ANSWER_STREAM_TOMBSTONED;
 		outcome->conflict_stream = targets[i].name;
 		snprintf(outcome->message, sizeof outcome->message,
-			 "the stream '%s' was deleted for good: nothing can be appended to it",
+			 "the stream '%s' was permanently deleted: nothing can be appended to it",
 			 name);
 		return true;
 	}

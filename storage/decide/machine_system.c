@@ -25,7 +25,7 @@ static int find_checkpoint(struct machine *machine, const struct machine_target 
 	if (record_parse(buffer_span(&machine->stored), &record) != 0 ||
 	    system_checkpoint_parse(&record, stored) != 0)
 		return error_set(error, -EBADMSG,
-				 "the stored checkpoint at version %llu of its stream is damaged",
+				 "the stored checkpoint at version %llu of its stream is corrupt",
 				 (unsigned long long)target->facts.version);
 	return 0;
 }
@@ -108,7 +108,8 @@ static int find_last_life(struct machine *machine, struct life_record *last, str
 					    &machine->stored, error);
 	if (rc == 0 && (record_parse(buffer_span(&machine->stored), &record) != 0 ||
 			life_parse(&record, last) != 0))
-		rc = error_set(error, -EBADMSG, "what was last done to a stream is damaged");
+		rc = error_set(error, -EBADMSG,
+			       "the latest lifecycle record of a stream is corrupt");
 	return rc;
 }
 
@@ -119,7 +120,7 @@ static void tell_conflict(const struct record *record, struct outcome *outcome)
 	outcome->conflict_stream = record->stream;
 	outcome->conflict_version = record->version;
 	snprintf(outcome->message, sizeof outcome->message,
-		 "this id was used for something else before: at position %llu",
+		 "this ID was already used for another operation, at position %llu",
 		 (unsigned long long)record->position);
 }
 
@@ -144,7 +145,7 @@ int machine_decide_stored_life(struct machine *machine, struct outcome *outcome,
 	if (record_parse(buffer_span(&machine->conflict), &record) != 0 ||
 	    memcmp(record.id, asked->id, UUID_BYTES) != 0)
 		return error_set(error, -EBADMSG,
-				 "the index of event ids is damaged: it leads to position %llu",
+				 "the event ID index is corrupt: it points to position %llu",
 				 (unsigned long long)position);
 	*decided = true;
 	/* The level may have risen since, and with it the stream of such records may be another one. */

@@ -201,18 +201,17 @@ static int check_order(uint32_t tag, uint32_t before, uint32_t item, struct erro
 				 item, tag);
 	if (before == COMMAND_LIFE ||
 	    (tag == COMMAND_LIFE && before != 0 && before != COMMAND_EXPECTATION))
-		return error_set(
-			error, -EBADMSG,
-			"command: item %u has more than one thing to do with a stream's life",
-			item);
+		return error_set(error, -EBADMSG,
+				 "command: item %u has more than one stream lifecycle section",
+				 item);
 	if (before == COMMAND_CHECKPOINT)
 		return error_set(error, -EBADMSG,
-				 "command: item %u has a section behind its checkpoint", item);
+				 "command: item %u has a section after its checkpoint", item);
 	if (before == COMMAND_RECORD &&
 	    (tag == COMMAND_EXPECTATION || tag == COMMAND_CONDITION || tag == COMMAND_CREATED))
 		return error_set(
 			error, -EBADMSG,
-			"command: item %u has an expectation or a condition behind a record", item);
+			"command: item %u has an expectation or a condition after a record", item);
 	return 0;
 }
 
@@ -260,7 +259,7 @@ static int check_items(struct span items, uint32_t count, struct error *error)
 		items.size -= ITEM_HEADER_BYTES + size;
 	}
 	if (items.size != 0)
-		return error_set(error, -EBADMSG, "command: %zu bytes behind the last item",
+		return error_set(error, -EBADMSG, "command: %zu bytes after the last item",
 				 items.size);
 	return 0;
 }
@@ -284,7 +283,7 @@ int command_parse(struct span body, struct command *command, struct error *error
 		return error_set(error, -EBADMSG, "command: unknown level %u: upgrade this node",
 				 level);
 	if (kind == COMMAND_TERM && items != 0)
-		return error_set(error, -EBADMSG, "command: a term marker with %u items", items);
+		return error_set(error, -EBADMSG, "command: a no-op entry with %u items", items);
 	struct span rest =
 		span_of(body.data + COMMAND_HEADER_BYTES, body.size - COMMAND_HEADER_BYTES);
 	int rc = check_items(rest, items, error);
@@ -357,7 +356,8 @@ int command_parse_checkpoint(struct span content, struct checkpoint_section *che
 int command_parse_created(struct span content, struct span *times, struct error *error)
 {
 	if (content.size == 0 || content.size % sizeof(int64_t) != 0)
-		return error_set(error, -EBADMSG, "command: a time of %zu bytes", content.size);
+		return error_set(error, -EBADMSG, "command: a timestamp of %zu bytes",
+				 content.size);
 	*times = content;
 	return 0;
 }
@@ -374,10 +374,9 @@ int command_parse_life(struct span content, struct life_section *life, struct er
 	if (content.size <= LIFE_HEADER_BYTES ||
 	    !may_end(span_of(content.data + LIFE_HEADER_BYTES, content.size - LIFE_HEADER_BYTES)) ||
 	    bytes_le64(content.data) < LIFE_TRUNCATE || bytes_le64(content.data) > LIFE_TOMBSTONE)
-		return error_set(
-			error, -EBADMSG,
-			"command: what is to become of a stream, in %zu bytes, is malformed",
-			content.size);
+		return error_set(error, -EBADMSG,
+				 "command: a stream lifecycle section of %zu bytes is malformed",
+				 content.size);
 	*life = (struct life_section){
 		.action = (enum life_action)content.data[0],
 		.number = bytes_le64(content.data + 8),

@@ -48,8 +48,8 @@ void outcome_tell_too_wide(const struct condition *condition, struct outcome *ou
 	outcome->code = ANSWER_INVALID_ARGUMENT;
 	outcome->condition_index = condition->index;
 	snprintf(outcome->message, sizeof outcome->message,
-		 "condition %u would look at too many events (%u that no index tells apart, or %u "
-		 "of each of its parts): narrow it by types, tags, categories or streams, or with "
+		 "condition %u would scan too many events (the limit is %u without an index, or %u "
+		 "for each of its parts): narrow it by types, tags, categories or streams, or with "
 		 "a later `after`",
 		 condition->index, LIMIT_CONDITION_SCAN, LIMIT_CONDITION_SEEKS);
 }
@@ -61,8 +61,8 @@ void outcome_tell_beyond_log(const struct condition *condition, uint64_t head,
 	outcome->code = ANSWER_INVALID_ARGUMENT;
 	outcome->condition_index = condition->index;
 	snprintf(outcome->message, sizeof outcome->message,
-		 "condition %u: the log does not have `after`, %llu: it ends at position %llu; was "
-		 "the store restored or made anew?",
+		 "condition %u: `after` is %llu, but the log ends at position %llu; was the store "
+		 "restored or recreated?",
 		 condition->index, (unsigned long long)condition->after, (unsigned long long)head);
 }
 
@@ -73,7 +73,7 @@ void outcome_tell_condition(const struct condition *condition, uint64_t position
 	outcome->condition_index = condition->index;
 	outcome->condition_position = position;
 	snprintf(outcome->message, sizeof outcome->message,
-		 "condition %u failed: the event at position %llu, behind %llu, matches it",
+		 "condition %u failed: the event at position %llu, after %llu, matches it",
 		 condition->index, (unsigned long long)position,
 		 (unsigned long long)condition->after);
 }
@@ -89,7 +89,7 @@ static void describe_stream(const struct violation *violation, char *into, size_
 	else
 		snprintf(into, size, "the stream '%s' is %sat version %llu", name,
 			 violation->state == STREAM_DELETED      ? "deleted, "
-			 : violation->state == STREAM_TOMBSTONED ? "deleted for good, "
+			 : violation->state == STREAM_TOMBSTONED ? "permanently deleted, "
 								 : "",
 			 (unsigned long long)violation->actual);
 }
@@ -117,7 +117,7 @@ void outcome_tell_violations(struct outcome *outcome, uint32_t count)
 	if (first->expected.kind == EXPECTATION_AT_LEAST && first->state == STREAM_LIVE &&
 	    first->actual >= version)
 		snprintf(outcome->message, sizeof outcome->message,
-			 "version %llu was deleted, and the stream has begun anew behind it",
+			 "version %llu was deleted, and the stream has since been recreated",
 			 version);
 	else if (first->expected.kind == EXPECTATION_AT_LEAST)
 		snprintf(outcome->message, sizeof outcome->message,

@@ -232,7 +232,7 @@ int query_parse(struct span bytes, struct query *query, struct error *error)
 			return error_set(error, -EBADMSG, "query: item %u of %u is malformed", i,
 					 count);
 	if (bytes.size > 0)
-		return error_set(error, -EBADMSG, "query: %zu bytes behind the last item",
+		return error_set(error, -EBADMSG, "query: %zu bytes after the last item",
 				 bytes.size);
 	return 0;
 }

@@ -355,7 +355,7 @@ static int check_id(struct contents *contents, const uint8_t *id, const struct b
 	if (memcmp(record_id(into->data + start), id, UUID_BYTES) == 0)
 		return 0;
 	return tables_damage(contents->kv, error,
-			     "table event_id: the id at position %llu is another; it",
+			     "table event_id: the event at position %llu has another ID; the table",
 			     (unsigned long long)record_position(into->data + start));
 }
 
@@ -374,7 +374,7 @@ static int reject_hidden(struct contents *contents, const struct lookup *lookup,
 	if (rc != 0)
 		return rc;
 	if (stream_has_forgotten(&facts, record_version(record), lookup->written, now))
-		return error_set(error, -ENOENT, "there is no record with that id");
+		return error_set(error, -ENOENT, "there is no record with that ID");
 	return refuse_gone(error, lookup->position);
 }
 
@@ -389,10 +389,10 @@ int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buff
 	int rc = get_one(contents, &lookup, error);
 	if (rc == -ENODATA || (rc == -ENOENT && lookup.position != 0))
 		return tables_damage(contents->kv, error,
-				     "table event_id: it points to position %llu; it",
+				     "table event_id points to position %llu; the table",
 				     (unsigned long long)lookup.position);
 	if (rc == -ENOENT)
-		return error_set(error, -ENOENT, "there is no record with that id");
+		return error_set(error, -ENOENT, "there is no record with that ID");
 	if (rc == 0)
 		rc = check_id(contents, id, into, start, error);
 	if (rc == 0)
@@ -511,8 +511,8 @@ static int digest_in_hole(const struct hole *hole, uint64_t position, uint64_t *
 		return 0;
 	}
 	return error_set(error, -ENOENT,
-			 "the running hash at position %llu is not known any more, since the "
-			 "records of %llu to %llu were removed; that at %llu is",
+			 "the running hash at position %llu is no longer known, because the "
+			 "records from %llu to %llu were removed; it is known at %llu",
 			 (unsigned long long)position, (unsigned long long)hole->first,
 			 (unsigned long long)hole->last, (unsigned long long)hole->last);
 }

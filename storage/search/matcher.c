@@ -460,7 +460,7 @@ int matcher_record(struct matcher *matcher, uint64_t position, struct span *reco
 	ASSERT(rc != -ENODATA || matcher->tail == NULL);
 	if (rc == -ENODATA && matcher->listed == NULL)
 		rc = tables_damage(matcher->tables.txn->kv, error,
-				   "a list: it holds position %llu, which was dropped; it",
+				   "an index contains position %llu, which was removed; the index",
 				   (unsigned long long)position);
 	return rc;
 }
@@ -493,7 +493,7 @@ static int look(struct matcher *matcher, const struct matcher_item *item, bool *
 	}
 	if (rc == -ENODATA)
 		rc = tables_damage(matcher->tables.txn->kv, error,
-				   "a list: it holds position %llu, which was dropped; it",
+				   "an index contains position %llu, which was removed; the index",
 				   (unsigned long long)list_key(item->key, matcher->backward));
 	*next = item->key + 1;
 	if (rc != 0)

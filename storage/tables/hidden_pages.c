@@ -46,7 +46,8 @@ static int take_one(struct kv_txn *txn, const struct kv_pair *pair, struct hidde
 	if (pair->value.size != size + CHECKSUM_BYTES ||
 	    bytes_le64(pair->value.data + size) !=
 		    checksum64_seeded(pair->value.data, size, number))
-		return tables_damage(txn->kv, error, "what is hidden (meta)");
+		return tables_damage(txn->kv, error,
+				     "the index of logically deleted positions (meta)");
 	hidden_load(hidden, number, size == 0 ? NULL : pair->value.data);
 	return 0;
 }

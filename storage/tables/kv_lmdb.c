@@ -359,7 +359,8 @@ static int lmdb_around(struct kv_txn *base, enum kv_table table, struct span key
 		rc = find_around(cursor, key, around);
 	if (!base->write && cursor != NULL)
 		mdb_cursor_close(cursor);
-	return rc == 0 ? 0 : lmdb_failed(lmdb_of(base->kv), rc, "look around a key", error);
+	return rc == 0 ? 0
+		       : lmdb_failed(lmdb_of(base->kv), rc, "read the neighbors of a key", error);
 }
 
 /* ---- cursors ---- */
@@ -559,10 +560,10 @@ static int lmdb_open_copy(struct kv *base, uint64_t room, struct kv **copy, stru
 	if (size < 0 || (size_t)size >= sizeof path)
 		return error_set(error, -ENAMETOOLONG, "%s: the path is too long", kv->path);
 	if (statvfs(kv->path, &status) != 0)
-		return error_set_errno(error, errno, "look at the free space of %s", kv->path);
+		return error_set_errno(error, errno, "check the free space of %s", kv->path);
 	if ((uint64_t)status.f_bavail * status.f_frsize < room + used_bytes(kv))
 		return error_set(error, -ENOSPC,
-				 "%s: the disk has no room for a copy of the tables", kv->path);
+				 "%s: not enough disk space for a copy of the database", kv->path);
 	return kv_lmdb_open(copy, &options, error);
 }
 

@@ -38,7 +38,7 @@ static int make_directory(const struct kv_lmdb_options *options, struct error *e
 	if (stat(options->path, &status) != 0)
 		return error_set_errno(error, errno, "store directory %s", options->path);
 	if (!S_ISDIR(status.st_mode))
-		return error_set(error, -ENOTDIR, "%s is no directory", options->path);
+		return error_set(error, -ENOTDIR, "%s is not a directory", options->path);
 	return 0;
 }
 
@@ -127,11 +127,10 @@ static int check_length(struct lmdb_kv *kv, struct error *error)
 	if ((uint64_t)status.st_size >= wanted ||
 	    is_only_short(kv, status.st_size, wanted, stat_main.ms_psize))
 		return 0;
-	return error_set(
-		error, -EBADMSG,
-		"%s/data.mdb has %lld bytes where %llu are needed: it was cut short; remove this "
-		"node's data and let it sync again as a new non-voter",
-		kv->path, (long long)status.st_size, (unsigned long long)wanted);
+	return error_set(error, -EBADMSG,
+			 "%s/data.mdb is truncated: it has %lld bytes, expected %llu; remove this "
+			 "node's data and let it sync again as a new non-voter",
+			 kv->path, (long long)status.st_size, (unsigned long long)wanted);
 }
 
 static int open_env(struct lmdb_kv *kv, const struct kv_lmdb_options *options, uint64_t map_bytes)
@@ -235,10 +234,10 @@ static int open_tables(struct lmdb_kv *kv, const struct kv_lmdb_options *options
 		if (rc == MDB_NOTFOUND)
 			return error_set(error, -EBADMSG, "%s holds no store: there is no table %s",
 					 kv->path, name);
-		return lmdb_failed(kv, rc, "open the tables", error);
+		return lmdb_failed(kv, rc, "open the database", error);
 	}
 	rc = mdb_txn_commit(txn);
-	return rc == 0 ? 0 : lmdb_failed(kv, rc, "open the tables", error);
+	return rc == 0 ? 0 : lmdb_failed(kv, rc, "open the database", error);
 }
 
 static int watch_memory(struct lmdb_kv *kv, struct error *error)

@@ -42,7 +42,7 @@ int old_files_replace(const char *directory, bool *replaced, struct error *error
 		return rc;
 	/* LMDB makes its lock file anew when nobody has it open, so after a crash any will do. */
 	if (link(data, old) != 0 || rename(copy_lock, lock) != 0 || rename(copy, data) != 0)
-		return error_set_errno(error, errno, "put %s in the place of %s", copy, data);
+		return error_set_errno(error, errno, "rename %s to %s", copy, data);
 	*replaced = true;
 	return file_sync_directory(directory, error);
 }

@@ -99,7 +99,8 @@ static int read_last(struct kv_txn *txn, struct span stream, struct buffer *into
 	if (rc == 0)
 		rc = block_read_one(txn, position, into, &hash, &hole, error);
 	return rc == -ENOENT || rc == -ENODATA
-		       ? tables_damage(txn->kv, error, "the retention of a stream or category")
+		       ? tables_damage(txn->kv, error,
+				       "the retention policy of a stream or category")
 		       : rc;
 }
 
@@ -116,7 +117,7 @@ static int read_one(struct kv_txn *txn, const struct kv_pair *pair, struct reten
 	int rc = read_last(txn, row.name.size > 0 ? row.name : pair->key, &bytes, error);
 
 	if (rc == 0 && record_parse(buffer_span(&bytes), &record) != 0)
-		rc = tables_damage(txn->kv, error, "the retention of a stream or category");
+		rc = tables_damage(txn->kv, error, "the retention policy of a stream or category");
 	if (rc == 0)
 		retentions_note(retentions, &record);
 	buffer_close(&bytes);

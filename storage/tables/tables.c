@@ -353,7 +353,7 @@ int tables_damage(struct kv *kv, struct error *error, const char *format, ...)
 	vsnprintf(what, sizeof what, format, arguments);
 	va_end(arguments);
 	return error_set(error, -EBADMSG,
-			 "store %s: %s is damaged; move this node's data away, start it empty as a "
+			 "store %s: %s is corrupt; move this node's data away, start it empty as a "
 			 "non-voter, and let it sync from its peers",
 			 kv->name, what);
 }
@@ -473,7 +473,7 @@ static int check_absent(struct kv_txn *txn, enum kv_table table, struct span key
 
 	if (in_order && is_whole(table, before) && is_whole(table, after))
 		return -ENOENT;
-	return tables_damage(txn->kv, error, "table %s, around a key that is not found,",
+	return tables_damage(txn->kv, error, "table %s, near a key that was not found,",
 			     kv_table_name(table));
 }
 
@@ -501,7 +501,7 @@ static int get_number(struct kv_txn *txn, const char *key, uint64_t *number, str
 	if (rc != 0)
 		return rc;
 	if (value.size != NUMBER_BYTES || bytes_le64(value.data + 8) != checksum64(value.data, 8))
-		return tables_damage(txn->kv, error, "the number '%s' of the tables (meta)", key);
+		return tables_damage(txn->kv, error, "the value '%s' (meta)", key);
 	*number = bytes_le64(value.data);
 	return 0;
 }
@@ -517,7 +517,7 @@ static int get_hand(struct kv_txn *txn, struct tables_state *state, struct error
 		return rc == -ENOENT ? 0 : rc;
 	if (value.size != WAITING_BYTES ||
 	    bytes_le64(value.data + 24) != checksum64(value.data, 24))
-		return tables_damage(txn->kv, error, "how many event ids wait (meta)");
+		return tables_damage(txn->kv, error, "the count of staged event IDs (meta)");
 	state->hand.round = bytes_le64(value.data);
 	state->hand.key = bytes_le64(value.data + 8);
 	state->waiting = bytes_le64(value.data + 16);
@@ -533,14 +533,15 @@ static int get_numbers(struct kv_txn *txn, struct tables_state *state, struct er
 		return rc;
 	if (level > LEVEL_HIGHEST)
 		return error_set(error, -ENOTSUP,
-				 "store %s is of level %llu, this version reads %u: upgrade this "
-				 "node",
+				 "store %s has feature level %llu, but this version supports only "
+				 "up to %u: upgrade this node",
 				 txn->kv->name, (unsigned long long)level, LEVEL_HIGHEST);
 	state->level = level_of(level);
 	state->hidden = 0;
 	rc = get_number(txn, HIDDEN_KEY, &state->hidden, error);
 	if (rc == -ENOENT && state->level >= LEVEL_LIFE)
-		return tables_damage(txn->kv, error, "how much is hidden (meta)");
+		return tables_damage(txn->kv, error,
+				     "the count of logically deleted records (meta)");
 	state->erased = 0;
 	if (rc == 0 || rc == -ENOENT)
 		rc = get_number(txn, ERASED_KEY, &state->erased, error);
@@ -556,7 +557,7 @@ int tables_get_state(struct kv_txn *txn, struct tables_state *state, struct erro
 	int rc = get_meta(txn, STATE_KEY, &value, error);
 
 	if (rc == 0 && tables_state_decode(value, state) != 0)
-		rc = tables_damage(txn->kv, error, "the state of the tables (meta)");
+		rc = tables_damage(txn->kv, error, "the database state (meta)");
 	return rc == 0 ? get_numbers(txn, state, error) : rc;
 }
 

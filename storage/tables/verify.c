@@ -55,7 +55,7 @@ static int check_id(struct verify *verify, const struct record *record)
 	if (position != record->position && is_hidden(&verify->hidden, record->position))
 		verify->reused_ids++;
 	else if (position != record->position)
-		verify_problem(verify, "position %llu: its id %s leads to position %llu",
+		verify_problem(verify, "position %llu: its ID %s points to position %llu",
 			       NUMBER(record->position), text, NUMBER(position));
 	if (uuid_is_v7(record->id) && memcmp(record->id, verify->greatest_v7, UUID_BYTES) > 0)
 		memcpy(verify->greatest_v7, record->id, UUID_BYTES);
@@ -93,12 +93,13 @@ static int check_record(struct verify *verify, struct span bytes, uint64_t posit
 		return 0;
 	}
 	if (record.position != position)
-		verify_problem(verify, "position %llu: the record says %llu", NUMBER(position),
-			       NUMBER(record.position));
+		verify_problem(verify, "position %llu: the record has position %llu",
+			       NUMBER(position), NUMBER(record.position));
 	if (record.created < verify->created)
-		verify_problem(verify,
-			       "position %llu: its time is before that of the record before it",
-			       NUMBER(position));
+		verify_problem(
+			verify,
+			"position %llu: its timestamp is earlier than that of the previous record",
+			NUMBER(position));
 	verify->created = record.created;
 	verify_want(verify, &record);
 	int rc = check_id(verify, &record);
@@ -147,7 +148,7 @@ static int check_block_records(struct verify *verify, const struct block *block)
 		if (entry.is_hole) {
 			check_hole(verify, block, &entry);
 		} else if (block_record(block, i, &record, &verify->hash) != 0) {
-			verify_problem(verify, "position %llu: the record is damaged (checksum)",
+			verify_problem(verify, "position %llu: the record is corrupt (checksum)",
 				       NUMBER(entry.first));
 			verify->hash = block_hash_after(block, i);
 		} else {
@@ -163,14 +164,14 @@ static int check_block(struct verify *verify, const struct kv_pair *pair)
 	uint64_t key = pair->key.size == 8 ? bytes_be64(pair->key.data) : 0;
 
 	if (key == 0 || block_open(pair->value, &block) != 0 || block.first_position != key) {
-		verify_problem(verify, "the block with key %llu is damaged", NUMBER(key));
+		verify_problem(verify, "the block with key %llu is corrupt", NUMBER(key));
 		return 0;
 	}
 	if (verify->has_state && key > verify->state.last_block)
 		return 0; /* a flush that did not end has left this block (flush_blocks.h) */
 	verify->report->blocks++;
 	if (key != verify->next_position)
-		verify_problem(verify, "a block begins at position %llu where %llu is next",
+		verify_problem(verify, "a block begins at position %llu, expected %llu",
 			       NUMBER(key), NUMBER(verify->next_position));
 	else if (block.hash_before != verify->hash)
 		verify_problem(verify, "the running hash is broken before position %llu",
@@ -379,7 +380,7 @@ static int check_row(struct verify *verify, int kind, const struct kv_pair *pair
 	bool whole;
 
 	if (tables_row_decode(pair->key, pair->value, &row) != 0) {
-		verify_problem(verify, "table %s: the row of %.*s is damaged", table,
+		verify_problem(verify, "table %s: the row of %.*s is corrupt", table,
 			       SHOWN(pair->key));
 		return 0;
 	}
@@ -406,11 +407,13 @@ static int check_row(struct verify *verify, int kind, const struct kv_pair *pair
 	int rc = walk_closed(verify, kind, row.number, &walk, &whole);
 	if (rc == 0 &&
 	    (!whole || !walk_chunk(&walk, row.chunk) || !is_as_wanted(&row, &walk, wanted)))
-		verify_problem(verify, "table %s: the list of %.*s is not what the records say",
+		verify_problem(verify, "table %s: the list of %.*s does not match the records",
 			       table, SHOWN(name));
 	else if (rc == 0 && !walk.hides_right)
-		verify_problem(verify, "meta: other events of %.*s are hidden than the records say",
-			       SHOWN(name));
+		verify_problem(
+			verify,
+			"meta: the logically deleted events of %.*s do not match the records",
+			SHOWN(name));
 	return rc;
 }
 
@@ -486,12 +489,12 @@ static int check_counts(struct verify *verify)
 
 	if (ids != wanted)
 		verify_problem(verify,
-			       "table event_id: %llu ids for %llu records that are no checkpoints",
+			       "table event_id: %llu IDs for %llu records other than checkpoints",
 			       NUMBER(ids), NUMBER(wanted));
 	if (waiting_ids_count(&verify->waiting) != verify->waiting_found)
-		verify_problem(verify, "meta: %llu event ids wait, but only %llu lead to records",
-			       NUMBER(waiting_ids_count(&verify->waiting)),
-			       NUMBER(verify->waiting_found));
+		verify_problem(
+			verify, "meta: %llu event IDs are staged, but only %llu point to records",
+			NUMBER(waiting_ids_count(&verify->waiting)), NUMBER(verify->waiting_found));
 	if (times != verify->times)
 		verify_problem(verify, "table time: %llu entries, not %llu", NUMBER(times),
 			       NUMBER(verify->times));
@@ -508,29 +511,29 @@ static void check_state(struct verify *verify)
 			       NUMBER(state->position), NUMBER(verify->next_position - 1));
 	if (state->hash != verify->hash)
 		verify_problem(verify,
-			       "meta: the running hash is %016llx, but that of the records %016llx",
+			       "meta: the running hash is %016llx, but the records hash to %016llx",
 			       NUMBER(state->hash), NUMBER(verify->hash));
 	if (state->created != verify->created)
-		verify_problem(verify, "meta: the time is not that of the last record");
+		verify_problem(verify, "meta: the timestamp does not match the last record");
 	verify->report->events -= verify->hidden_events;
 	verify->report->hidden = verify->hidden_records;
 	if (state->hidden != hidden_count(&verify->hidden) ||
 	    state->hidden != verify->hidden_records + verify->hidden_dropped)
-		verify_problem(verify, "meta: %llu records are hidden, not %llu as the records say",
-			       NUMBER(hidden_count(&verify->hidden)),
-			       NUMBER(verify->hidden_records));
+		verify_problem(
+			verify,
+			"meta: %llu records are logically deleted, but the records imply %llu",
+			NUMBER(hidden_count(&verify->hidden)), NUMBER(verify->hidden_records));
 	if (state->events != verify->report->events)
 		verify_problem(verify, "meta: %llu events, but there are %llu",
 			       NUMBER(state->events), NUMBER(verify->report->events));
 	if (state->last_block != verify->last_block)
-		verify_problem(verify, "meta: the last block is said to be at %llu, but is at %llu",
+		verify_problem(verify, "meta: the last block is recorded at %llu, but is at %llu",
 			       NUMBER(state->last_block), NUMBER(verify->last_block));
 	if (state->last_record != verify->last_record)
-		verify_problem(verify,
-			       "meta: the last record is said to be at %llu, but is at %llu",
+		verify_problem(verify, "meta: the last record is recorded at %llu, but is at %llu",
 			       NUMBER(state->last_record), NUMBER(verify->last_record));
 	if (state->last_event != verify->last_event)
-		verify_problem(verify, "meta: the last event is said to be at %llu, but is at %llu",
+		verify_problem(verify, "meta: the last event is recorded at %llu, but is at %llu",
 			       NUMBER(state->last_event), NUMBER(verify->last_event));
 	if (state->checkpoint_streams != verify->checkpoint_streams ||
 	    state->superseded != verify->checkpoints - verify->checkpoint_streams)
@@ -547,7 +550,7 @@ static void check_state(struct verify *verify)
 			       NUMBER(state->horizon));
 	int order = memcmp(state->greatest_v7, verify->greatest_v7, UUID_BYTES);
 	if (order < 0 || (order > 0 && verify->hidden_dropped == 0))
-		verify_problem(verify, "meta: the greatest id of version 7 is wrong");
+		verify_problem(verify, "meta: the greatest UUIDv7 is wrong");
 }
 
 static int load_state(struct verify *verify)
@@ -555,7 +558,7 @@ static int load_state(struct verify *verify)
 	int rc = tables_get_state(verify->txn, &verify->state, verify->error);
 
 	if (rc == -EBADMSG) {
-		verify_problem(verify, "meta: the state is damaged");
+		verify_problem(verify, "meta: the state is corrupt");
 		return 0;
 	}
 	verify->has_state = rc == 0;
@@ -572,7 +575,7 @@ static int check_identity(struct verify *verify)
 	int rc = tables_get_identity(verify->txn, &identity, verify->error);
 
 	if (rc == -EBADMSG)
-		verify_problem(verify, "meta: the identity is damaged");
+		verify_problem(verify, "meta: the identity is corrupt");
 	return rc == -ENOENT || rc == -EBADMSG
 		       ? 0
 		       : rc; /* a store that no node has used yet has no identity */
@@ -583,7 +586,7 @@ static int load_hidden(struct verify *verify)
 	int rc = hidden_read(verify->txn, &verify->hidden, verify->error);
 
 	if (rc == -EBADMSG)
-		verify_problem(verify, "meta: what is hidden is damaged");
+		verify_problem(verify, "meta: the index of logically deleted positions is corrupt");
 	return rc == -EBADMSG ? 0 : rc;
 }
 
@@ -592,7 +595,7 @@ static int load_waiting(struct verify *verify)
 	int rc = waiting_rows_read(verify->txn, &verify->state, &verify->waiting, verify->error);
 
 	if (rc == -EBADMSG)
-		verify_problem(verify, "meta: what waits of the event ids is damaged");
+		verify_problem(verify, "meta: the staged event IDs are corrupt");
 	return rc == -EBADMSG ? 0 : rc;
 }
 

@@ -91,7 +91,7 @@ static void want_life(struct verify *verify, const struct record *record)
 		stream = find_or_add_wanted(verify, TABLES_STREAMS, life_stream(record->stream));
 	if (stream == NULL || life_parse(record, &life) != 0) {
 		verify_problem(verify,
-			       "position %llu: what was done to a stream does not fit to it",
+			       "position %llu: the lifecycle record does not match its stream",
 			       NUMBER(record->position));
 		return;
 	}

@@ -147,7 +147,7 @@ class Three:
                 self.cluster.followers()[0].call("cluster_remove", {"id": node.number, "timeout_ms": 30000}, 35)
                 return
             except RpcError as error:
-                if "not been heard" not in str(error) or time.monotonic() > deadline:
+                if "has not responded" not in str(error) or time.monotonic() > deadline:
                     raise
             time.sleep(0.2)
 

@@ -112,11 +112,11 @@ class Witness(NetworkFault):
         ports = [self.cluster.base_port + number for number in range(1, NODES_MAX + 1)]
         self.cluster.links.set(pairs, by=self.name, ports=ports)
         self.cluster[witness].restart()
-        pulls = self.wait_said(witness, seen, "the store lacks what the snapshot speaks of")
+        pulls = self.wait_said(witness, seen, "the store is behind the raft snapshot")
         for number in gone:
             self.cluster[number].kill()
         goes_on = pulls and self.goes_on(rest)
-        votes = self.wait_said(witness, seen, "a witness meanwhile", 1 if goes_on else self.PATIENCE_SECONDS)
+        votes = self.wait_said(witness, seen, "acting as a witness", 1 if goes_on else self.PATIENCE_SECONDS)
         self.cluster.links.set(pairs, by=self.name)
         self.hit(pulls and votes and goes_on)
         if not pulls:

@@ -592,7 +592,7 @@ class RestoreRefusalTest(BackupCase):
             with self.subTest(size=size):
                 code, output = self.restore(self.data[:size])
                 self.assertEqual(code, DAMAGE, output)
-                self.assertIn("cut off", output)
+                self.assertIn("truncated", output)
         self.assert_unusable(self.path("restored"))
 
     def test_folder_that_is_not_empty(self):
@@ -639,7 +639,7 @@ class RestoreRefusalTest(BackupCase):
                 self.assertEqual(code, USAGE, output)
                 self.assertFalse(os.path.exists(self.path("x")))
         self.assertEqual(annald("restore", "/nonexistent", "--data", self.path("x"))[0], DIRECTORY)
-        self.assertIn("near is 'data-dir'", annald("restore", self.path(), "--datadir", self.path("x"))[1])
+        self.assertIn("did you mean 'data-dir'", annald("restore", self.path(), "--datadir", self.path("x"))[1])
         self.assertEqual(annald("restore", self.path(), "--data-dir", self.path("x"))[0], 0)
 
 

@@ -146,7 +146,7 @@ class GrowTest(LifeCase):
             with self.assertRaises(RpcError) as late:
                 adding.wait(30)
             self.assertEqual((late.exception.code, late.exception.fields["outcome"]), ("TIMEOUT", "unknown"))
-            self.assertIn("node 4 is a standby", str(late.exception))
+            self.assertIn("a standby", str(late.exception))
             adding = connection.begin("cluster_add", {**params, "timeout_ms": 60000})  # again: it goes on
             away = self.cluster.followers()[0].number
             connection.call("cluster_assign", {"id": away, "role": "standby", "timeout_ms": 20000}, 30)
@@ -171,7 +171,7 @@ class GrowTest(LifeCase):
         with self.assertRaises(RpcError) as caught:
             self.change("cluster_add", {"id": 4, "peer_address": node.peer_address,
                                         "client_address": node.address})
-        self.assertIn("new id", str(caught.exception))
+        self.assertIn("new ID", str(caught.exception))
 
     def assert_refers_to_members(self, removed):
         """Soon, not when the time of the request is over. Until all members know that it is none, they

@@ -392,7 +392,7 @@ class RefusedStartTest(RefusalCase):
                 output += process.stdout.readline()
             guard.cancel()
             process.kill()
-        self.assertIn("another port for this node than peer-listen", output)
+        self.assertIn("port in initial-members differs from peer-listen", output)
         self.assertIn('missing="99 at 127.0.0.1:3"', output)
 
     def test_folder_that_cannot_be_made(self):
@@ -431,7 +431,7 @@ class RefusedStartTest(RefusalCase):
         """A service manager would start it again and again."""
         node = self.cluster.followers()[0]
         node.stop()
-        says = [f"node {node.number} of cluster local was here before with another data directory"]
+        says = [f"node {node.number} of cluster local previously had another data directory"]
         self.assert_refuses(node, data=node.data + "-empty", says=says, code=5)
 
     def test_unknown_setting(self):
@@ -492,7 +492,7 @@ class DamageTest(RefusalCase):
         path, written = self.written_segment()
         middle = written[: len(written) // 2].rstrip(b"\0")  # zeros may only fill a block
         self.flip(path, len(middle) - 1)
-        self.assert_refuses(self.node, says=["the raft log is damaged"])
+        self.assert_refuses(self.node, says=["the raft log is corrupt"])
         self.cluster.wait_writable(self.cluster.leader())
 
     def test_end_of_the_raft_log(self):
@@ -512,7 +512,7 @@ class DamageTest(RefusalCase):
         try:
             self.node.restart()
         except ClusterError:  # refused at the start
-            self.assertRegex(self.node.log_text().lower(), "damage|checksum")
+            self.assertRegex(self.node.log_text().lower(), "corrupt|checksum")
         else:
             self.assert_damage_is_not_served()
 
@@ -521,7 +521,7 @@ class DamageTest(RefusalCase):
         try:
             found = self.cluster.read_all(self.node)
         except (OSError, ConnectionLost, NoAnswer, RpcError):
-            self.assertRegex(self.node.log_text().lower(), "damage|checksum")
+            self.assertRegex(self.node.log_text().lower(), "corrupt|checksum")
         else:
             self.assertEqual([one for one in found if one != good[one[3]]], [])
             self.fail("the damage was not noticed")

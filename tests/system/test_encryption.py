@@ -220,7 +220,7 @@ class SecureTest(Case):
         url = self.cluster.url().replace(self.print, "0" * 64) + "&timeout_ms=500"
         code, said = run_tool("ping", url=url)
         self.assertNotEqual(code, 0)
-        self.assertIn(f"shows the certificate sha256:{self.print}", said)
+        self.assertIn(f"presented the certificate sha256:{self.print}", said)
 
     def test_the_port_of_nodes_is_told_from_that_of_clients(self):
         url = self.cluster.url()
@@ -228,12 +228,12 @@ class SecureTest(Case):
             url = url.replace(node.address, node.peer_address)
         code, said = run_tool("ping", url=url + "&timeout_ms=500")
         self.assertNotEqual(code, 0)
-        self.assertIn("name the one of client-listen", said)
+        self.assertIn("connect to the client-listen port", said)
 
     def test_a_fingerprint_without_its_beginning_is_taken_for_a_file(self):
         code, said = run_tool("ping", url=self.cluster.url().replace("sha256:", ""))
         self.assertNotEqual(code, 0)
-        self.assertIn("begins by sha256:", said)
+        self.assertIn("begin with sha256:", said)
 
     def test_garbage_and_half_handshakes_hold_nothing_up(self):
         node = self.cluster[1]
@@ -279,7 +279,7 @@ class OtherKeyTest(Case):
         make_key(other)
         for key, why, told in (
             (f"cluster-key-file = {other}", "sha256:", "cluster-key-file"),
-            ("", "this cluster encrypts", "this cluster encrypts"),
+            ("", "this cluster uses TLS", "this cluster uses TLS"),
         ):
             with open(cluster[3].conf, "w", encoding="utf-8") as file:
                 file.write(re.sub("cluster-key-file = .*", key, conf))
@@ -383,16 +383,16 @@ class OwnCertificateTest(Case):
         self.assertEqual(run_tool("ping", url=self.url("localhost"))[0], 0)
         code, said = run_tool("ping", url=self.url("127.0.0.1"))
         self.assertNotEqual(code, 0)
-        self.assertIn('not for "127.0.0.1"', said)
+        self.assertIn('not valid for "127.0.0.1"', said)
         self.certify("other.example", 2)
-        self.wait_for(lambda: "not for" in run_tool("ping", url=self.url("localhost"))[1])
+        self.wait_for(lambda: "not valid for" in run_tool("ping", url=self.url("localhost"))[1])
         self.assertEqual(run_tool("ping", url=self.cluster.url())[0], 0)
         shutil.copy(self.at("ca.key"), self.at("node.key"))  # belongs to another certificate
         self.wait_for(lambda: self.cluster[1].call("stats")["certificates_refused"] > 0)
         log = self.cluster[1].log_text()
-        self.assertIn("does not belong to the private key", log)
+        self.assertIn("does not match the private key", log)
         self.assertNotIn("changed key and certificates", log.splitlines()[-2], "it says that it takes what it refuses")
-        self.assertIn("not for", run_tool("ping", url=self.url("localhost"))[1])
+        self.assertIn("not valid for", run_tool("ping", url=self.url("localhost"))[1])
         self.certify("localhost", 1)
         self.wait_for(lambda: run_tool("ping", url=self.url("localhost"))[0] == 0)
         self.assertIn("a certificate ends soon", self.cluster[1].log_text())

@@ -522,7 +522,7 @@ class NoRoomTest(OwnCase):
         erasure = leader.call("erase", {"stream": "Customer-1", "versions": [1]})["erasure"]
         deadline = time.monotonic() + 120
         for node in self.cluster.nodes.values():
-            while "the disk has no room for a copy of the tables" not in node.log_text():
+            while "not enough disk space for a copy of the database" not in node.log_text():
                 self.assertLess(time.monotonic(), deadline)
                 time.sleep(0.1)
         status = leader.call("erasure_status", {"erasure": erasure})["erasures"][0]

@@ -47,7 +47,7 @@ class ForwardTest(OwnCase):
         self.until(lambda: self.follower.call("stats")["forwarded"] >= self.forwarded + count)
 
     def times_led(self):
-        return self.follower.log_text().count("this node leads")
+        return self.follower.log_text().count("this node is the leader")
 
     def test_frozen_leader(self):
         led = self.times_led()

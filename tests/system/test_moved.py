@@ -62,7 +62,7 @@ class MovedNodeTest(MovedCase):
         moved, other = self.cluster.followers()
         self.append(self.connect(), "S-1")
         self.start_elsewhere(moved)
-        line = self.wait_for_line("not where its cluster looks for it")
+        line = self.wait_for_line("address differs from the one that the cluster has recorded")
         command = f"annal cluster move {moved.number} {moved.peer_address} {moved.address}"
         self.assertIn(command, line)
         self.append(self.connect(), "S-1")
@@ -99,7 +99,7 @@ class CopyTest(MovedCase):
         ports += ["--client-advertise", f"127.0.0.1:{base + 9}", "--peer-advertise", f"127.0.0.1:{base + 109}"]
         process = node.launch(*ports, data=copy)
         text = process.communicate(timeout=20)[0]
-        self.assertIn(f"node {node.number} of this cluster runs already, at {node.peer_address}", text)
+        self.assertIn(f"node {node.number} of this cluster is already running at {node.peer_address}", text)
         self.assertEqual(process.returncode, 5)
         self.append(self.connect(node), "S-1")
 

@@ -44,7 +44,7 @@ class NewerLevelTest(OwnCase):
                 done = subprocess.run([program("annald"), *command], capture_output=True, text=True, timeout=60)
                 self.assertEqual(done.returncode, EXIT_PERMANENT, done.stderr)
                 self.assertIn("upgrade this node", done.stderr)
-                self.assertNotIn("damaged", done.stdout + done.stderr)
+                self.assertNotIn("corrupt", done.stdout + done.stderr)
 
 
 if __name__ == "__main__":

@@ -87,7 +87,7 @@ class FullLeaderTest(OwnCase):
                 time.sleep(0.05)
             leader.do("resume" if end == "pause" else "restart")
             self.cluster.wait_converged()
-        self.assertLess(full.log_text().count("this node leads"), 2)
+        self.assertLess(full.log_text().count("this node is the leader"), 2)
 
     def test_a_leader_without_room_makes_way_for_one_that_has_some(self):
         full = self.cluster.followers()[0]

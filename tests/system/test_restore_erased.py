@@ -135,7 +135,7 @@ class RestoreErasedTest(BackupCase):
             "restore", self.path("new"), "--erasures", self.path("old"), "--data", self.path("x"), "--config", node.conf
         )
         self.assertEqual(code, 1, output)
-        self.assertIn("no newer backup", output)
+        self.assertIn("is not newer than the backup", output)
         node.stop()
         self.replace_data(node, self.path("old"), "--erasures", self.path("new"))
         self.assertEqual(files_with(node.data, MARKER), [])

@@ -155,7 +155,7 @@ class ToolTest(ToolCase):
         self.bad(USAGE, "--max-age or --max-count is wanted", *put)
         self.bad(USAGE, "such as 30d", *put, "--max-age", "30")
         self.bad(USAGE, "go with `retention put`", "retention", "get", stream, "--max-count", 2)
-        self.bad(USAGE, "it has none itself", "retention", "put", stream, "--category", "--max-count", 2)
+        self.bad(USAGE, "must not contain '-'", "retention", "put", stream, "--category", "--max-count", 2)
 
 
 if __name__ == "__main__":

@@ -246,12 +246,12 @@ class LogTest(OwnCase):
         leader = self.cluster.leader()
         dead, frozen = self.cluster.followers()
         dead.kill()
-        line = self.wait_for_line(leader, "a peer is not reached", f"peer={dead.number} ")
+        line = self.wait_for_line(leader, "a peer is unreachable", f"peer={dead.number} ")
         self.assertIn("connection refused", line)
         self.assertIn(dead.peer_address, line)
         frozen.pause()
         self.addCleanup(frozen.resume)
-        self.wait_for_line(leader, "nothing comes back", f"peer={frozen.number} ")
+        self.wait_for_line(leader, "receives no response", f"peer={frozen.number} ")
 
     def test_a_clock_that_is_off_and_members_that_differ_are_named(self) -> None:
         fake = FakeNode(self.cluster.leader().call("hello"))
@@ -294,7 +294,7 @@ class RemovalTest(OwnCase):
             )
             self.assertRegex(
                 answer["message"],
-                rf"would leave 1 of 2 voters; node {dead.number} has not been heard for \d+ s: "
+                rf"would leave 1 of 2 voters; node {dead.number} has not responded for \d+ s: "
                 rf"did you mean {dead.number}\?",
             )
         connection.call("cluster_remove", {"id": dead.number, "timeout_ms": 20000}, 25)
@@ -317,7 +317,7 @@ class TransferTest(OwnCase):
             done = self.transfer(str(frozen.number))
             taken.append(time.monotonic() - begun)
             self.assertEqual(done.returncode, 2, done.stderr)
-            self.assertRegex(done.stderr, rf"node {frozen.number} has not been heard for \d+\.\d s")
+            self.assertRegex(done.stderr, rf"node {frozen.number} has not responded for \d+\.\d s")
         self.assertLess(min(taken), 1, "it is not refused at once")
         self.assertIs(self.cluster.leader(), leader)
         self.assertEqual(self.transfer().returncode, 0)

@@ -142,7 +142,7 @@ class FolderTest(LoneCase):
         while os.path.exists(self.node.data):  # it may make a file meanwhile
             shutil.rmtree(self.node.data, ignore_errors=True)
         self.assertEqual(self.node.process.wait(20), 4)
-        self.assertIn("was removed or moved while the node ran", self.node.log_text())
+        self.assertIn("was removed or moved while the node was running", self.node.log_text())
 
     def verify(self) -> subprocess.CompletedProcess[str]:
         return subprocess.run(

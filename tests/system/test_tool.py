@@ -550,7 +550,7 @@ class NodeTest(ToolCase):
             report = self.good("verify", path, url="annal://nowhere.invalid:1").json()
             self.assertEqual((report["state"], report["node"]), ("good", node.number))
             self.assertEqual((report["position"], report["bytes"]), (answer["position"], answer["bytes"]))
-            self.bad(USAGE, "is there already", "backup", path, url=url)
+            self.bad(USAGE, "already exists", "backup", path, url=url)
             self.assertIn("good", self.good("verify", path, "-o", "table").out)
             self.spoil(path)
 
@@ -563,7 +563,7 @@ class NodeTest(ToolCase):
             wrong[at] ^= 0x10
             self.bad(REFUSED, "verify: ", "verify", self.file(bytes(wrong), "backup"))
         self.bad(REFUSED, "verify: ", "verify", self.file(content[:-1], "backup"))
-        self.bad(REFUSED, "no backup", "verify", self.file(b"something else entirely " * 9, "backup"))
+        self.bad(REFUSED, "not an annal backup", "verify", self.file(b"something else entirely " * 9, "backup"))
 
     def test_a_small_bench(self):
         path = os.path.join(self.folder(), "bench.json")

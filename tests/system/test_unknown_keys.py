@@ -131,7 +131,7 @@ class UnknownKeysTest(SharedCase):
         connection.call("hello", {"strict": True})
         where = "fail_if[0].categories[1]"
         answer = self.assert_error("INVALID_ARGUMENT", connection, "append", request, argument=f"condition.{where}")
-        self.assertIn("before its first '-'", answer["message"])
+        self.assertIn("before the first '-'", answer["message"])
         self.assert_error("INVALID_ARGUMENT", connection, "stream_list", {"category": "Nobody-1"}, argument="category")
         self.assert_error("INVALID_ARGUMENT", connection, "count", {"query": query}, argument="query[0].categories[1]")
 

@@ -83,6 +83,7 @@ static void check_uri(const char *text)
 
 	if (uri_parse(text, &uri, &error) != 0) {
 		ASSERT(strstr(error.message, "URL") != NULL ||
+		       strstr(error.message, "expected") != NULL ||
 		       strstr(error.message, "is wanted") != NULL);
 		return;
 	}
@@ -104,7 +105,7 @@ static void check_address(const char *text)
 	struct error error = {.message = ""};
 
 	if (address_parse(text, &address, &error) != 0) {
-		ASSERT(strstr(error.message, "is wanted") != NULL);
+		ASSERT(strstr(error.message, "expected HOST:PORT") != NULL);
 		return;
 	}
 	address_format(&address, formatted);

@@ -284,7 +284,8 @@ static void items_that_do_not_follow_are_refused(void **state)
 	assert_int_equal(backup_writer_add(writer, span_of(bytes.data, bytes.size - 1), &error),
 			 -EBADMSG);
 	assert_int_equal(backup_writer_add(writer, buffer_span(&second.bytes), &error), -EBADMSG);
-	assert_non_null(strstr(error.message, "behind position 1 comes a record of position 1"));
+	assert_non_null(
+		strstr(error.message, "position 1 is followed by a record with position 1"));
 	for (size_t i = 0; i < COUNT_OF(wrong); i++)
 		assert_int_equal(backup_writer_add(writer, span_of(wrong[i], 3), &error), -EBADMSG);
 	buffer_clear(&second.bytes);
@@ -339,9 +340,9 @@ static void every_flipped_bit_is_found_and_named(void **state)
 		if (at < 8)
 			assert_non_null(strstr(error.message, "ANNALBK1"));
 		else if (at < BACKUP_HEADER_BYTES)
-			assert_non_null(strstr(error.message, "header is damaged"));
+			assert_non_null(strstr(error.message, "header is corrupt"));
 		else if (at < trailer)
-			assert_non_null(strstr(error.message, "damaged in frame 1"));
+			assert_non_null(strstr(error.message, "corrupt in frame 1"));
 		else if (at >= trailer + BACKUP_MAGIC_BYTES)
 			assert_non_null(strstr(error.message, "trailer"));
 		bytes.data[at] ^= (uint8_t)(1u << bit % 8);
@@ -367,13 +368,13 @@ static void a_file_that_is_cut_off_says_so(void **state)
 		assert_int_equal(verify(place, &error), -EBADMSG);
 		char told[64];
 
-		snprintf(told, sizeof told, "cut off: it ends at byte %zu,", size);
+		snprintf(told, sizeof told, "truncated: it ends at byte %zu,", size);
 		assert_non_null(strstr(error.message, told));
 	}
 	buffer_append(&bytes, "x", 1);
 	save(place, &bytes, bytes.size);
 	assert_int_equal(verify(place, &error), -EBADMSG);
-	assert_non_null(strstr(error.message, "behind its trailer"));
+	assert_non_null(strstr(error.message, "after its trailer"));
 	buffer_close(&bytes);
 	buffer_close(&items.bytes);
 }

@@ -332,7 +332,8 @@ static void a_reader_that_sleeps_is_not_waited_for(void **state)
 	assert_int_equal(sscanf(strstr(output, "dropped="), "dropped=%llu", &dropped), 1);
 	assert_true(dropped > 400 && dropped < 500);
 	assert_int_equal(count_lines(output), 500 - dropped + 3);
-	snprintf(wanted, sizeof wanted, "\n(%llu lines were dropped: nobody read them)\n", dropped);
+	snprintf(wanted, sizeof wanted,
+		 "\n(%llu lines were dropped: the log reader was too slow)\n", dropped);
 	const char *told = strstr(output, wanted);
 
 	assert_non_null(told);

@@ -145,24 +145,24 @@ static void a_bad_value_is_refused_with_what_would_be_right(void **state)
 		int status;
 		const char *says;
 	} cases[] = {
-		{"timeout-ms", "abc", -EINVAL, "timeout-ms: 'abc' is no decimal number"},
-		{"timeout-ms", "60001", -EINVAL, "'60001' is too high: the most is 60000"},
+		{"timeout-ms", "abc", -EINVAL, "timeout-ms: 'abc' is not a decimal number"},
+		{"timeout-ms", "60001", -EINVAL, "'60001' is too high: the maximum is 60000"},
 		{"timeout-ms", "18446744073709551616", -EINVAL, "within 64 bits"},
-		{"timeout-ms", "1 2", -EINVAL, "no decimal number"},
-		{"node-id", "0", -EINVAL, "node-id: '0' is too low: the least is 1"},
+		{"timeout-ms", "1 2", -EINVAL, "not a decimal number"},
+		{"node-id", "0", -EINVAL, "node-id: '0' is too low: the minimum is 1"},
 		{"tail-bytes", "64MB", -EINVAL, "like 4096, 512K, 64M or 64 MiB"},
-		{"tail-bytes", "2 GiB", -EINVAL, "the most is 1 GiB"},
-		{"tail-bytes", "1", -EINVAL, "the least is 4 KiB"},
+		{"tail-bytes", "2 GiB", -EINVAL, "the maximum is 1 GiB"},
+		{"tail-bytes", "1", -EINVAL, "the minimum is 4 KiB"},
 		{"verify", "maybe", -EINVAL, "neither true nor false"},
 		{"client-listen", "a\nb", -EINVAL, "control character at byte 2"},
 		{"client-listen", "a\xff", -EINVAL, "UTF-8"},
 		{"client-listen", "' a'", -EINVAL,
 		 "client-listen: '' a'' has quotes, a comment or a blank within quotes"},
-		{"client-listen", "a ;b", -EINVAL, "';' at its beginning or behind a blank"},
-		{"client-listen", ";b", -EINVAL, "';' at its beginning or behind a blank"},
+		{"client-listen", "a ;b", -EINVAL, "';' at the start or after a space"},
+		{"client-listen", ";b", -EINVAL, "';' at the start or after a space"},
 		{"cleint-listen", "x", -ENOENT,
-		 "no setting 'cleint-listen'; near is 'client-listen'"},
-		{"verfy", "x", -ENOENT, "near is 'verify'"},
+		 "unknown setting 'cleint-listen'; did you mean 'client-listen'"},
+		{"verfy", "x", -ENOENT, "did you mean 'verify'"},
 		{"", "x", -ENOENT, "--help lists all"},
 		{"something-else-altogether", "x", -ENOENT, "--help lists all"},
 	};
@@ -192,7 +192,7 @@ static void several_near_names_come_nearest_first(void **state)
 	struct error error;
 
 	assert_int_equal(settings_set(&near_table, *state, "abcdef", "1", &error), -ENOENT);
-	assert_says(&error, "near are 'abcdefX', 'abcdeX', 'abcdefXX'");
+	assert_says(&error, "did you mean 'abcdefX', 'abcdeX' or 'abcdefXX'");
 }
 
 static void a_text_takes_1023_bytes(void **state)
@@ -204,7 +204,7 @@ static void a_text_takes_1023_bytes(void **state)
 	memset(text, 'x', sizeof text);
 	text[SETTING_TEXT_BYTES] = '\0';
 	assert_int_equal(settings_set(&table, config, "data-dir", text, &error), -EINVAL);
-	assert_says(&error, "1024 bytes, the most is 1023");
+	assert_says(&error, "1024 bytes, the maximum is 1023");
 	text[SETTING_TEXT_BYTES - 1] = '\0';
 	assert_int_equal(settings_set(&table, config, "data-dir", text, &error), 0);
 	assert_string_equal(config->data_dir, text);
@@ -301,27 +301,28 @@ static void a_bad_line_is_named(void **state)
 		int status;
 		const char *says;
 	} cases[] = {
-		{"[node]\nnode-id = x\n", -EINVAL, ": line 2: node-id: 'x' is no decimal number"},
+		{"[node]\nnode-id = x\n", -EINVAL,
+		 ": line 2: node-id: 'x' is not a decimal number"},
 		{"[node]\n\nnode_id = 1\n", -ENOENT,
-		 ": line 3: there is no setting 'node_id'; near"},
+		 ": line 3: unknown setting 'node_id'; did you mean"},
 		{"[store]\nnode-id = 1\n", -EINVAL,
 		 ": line 2: 'node-id' belongs in section [node], not in [store]"},
 		{"node-id = 1\n", -EINVAL,
-		 ": line 1: 'node-id' stands before any section: begin the file with [node]"},
+		 ": line 1: 'node-id' is outside any section: begin the file with [node]"},
 		{"[node]\nnode-id = 1\nnode-id = 2\n", -EINVAL,
 		 ": line 3: 'node-id' is given twice"},
 		{"[node]\nnode-id = 1\n[node]\n node-id = 2\n", -EINVAL,
 		 ": line 4: 'node-id' is given"},
 		{"[node]\nnode-id = 1\n  2x\n", -EINVAL, ": line 3: node-id: '12x'"},
 		{"[node]\nnode-id = 1\n  timeout-ms = 2\n", -EINVAL,
-		 ": line 3: 'timeout-ms = 2' is indented: that would go on with the value of "
+		 ": line 3: 'timeout-ms = 2' is indented, so it would continue the value of "
 		 "'node-id'"},
 		{"[node\nnode-id = 1\n", -EINVAL, ": line 1: is neither '[section]'"},
 		{"[node]\nnode-id\ntimeout-ms = x\n", -EINVAL, ": line 2: is neither '[section]'"},
 		{"[node]\nnode-id = x\ntimeout-ms\n", -EINVAL, ": line 2: node-id"},
 		{"[node]\nnode-id = x\ntimeout-ms = y\n", -EINVAL, ": line 2: node-id"},
-		{"[node]\n= 3\n", -ENOENT, ": line 2: there is no setting ''"},
-		{"\xff\xfe[", -EINVAL, ": it ends within a character"},
+		{"[node]\n= 3\n", -ENOENT, ": line 2: unknown setting ''"},
+		{"\xff\xfe[", -EINVAL, ": it ends in the middle of a character"},
 	};
 
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
@@ -459,7 +460,7 @@ static void the_environment_is_read(void **state)
 	assert_string_equal(config->listen, "h:1");
 	setenv("ANNALTEST_NODE_ID", "x", 1);
 	assert_int_equal(settings_read_environment(&table, config, &error), -EINVAL);
-	assert_says(&error, "environment variable ANNALTEST_NODE_ID: 'x' is no decimal number");
+	assert_says(&error, "environment variable ANNALTEST_NODE_ID: 'x' is not a decimal number");
 	setenv("ANNALTEST_NODE_ID", "", 1); /* as if it were not there */
 	assert_int_equal(settings_read_environment(&table, config, &error), 0);
 	assert_int_equal(config->node_id, 9);
@@ -575,15 +576,15 @@ static void bad_flags_are_named(void **state)
 		{"--timeout-ms", NULL, -EINVAL, "--timeout-ms needs a value: NUMBER"},
 		{"--config", NULL, -EINVAL, "--config needs a value: FILE"},
 		{"--config", "/nonexistent", -ENOENT, "/nonexistent: No such file"},
-		{"--node-id", "x", -EINVAL, "--node-id: 'x' is no decimal number"},
-		{"--node-id=", NULL, -EINVAL, "--node-id: '' is no decimal number"},
-		{"--nodeid=3", NULL, -ENOENT, "there is no setting 'nodeid'; near is 'node-id'"},
-		{"--nodeid", "3", -ENOENT, "there is no setting 'nodeid'; near is 'node-id'"},
+		{"--node-id", "x", -EINVAL, "--node-id: 'x' is not a decimal number"},
+		{"--node-id=", NULL, -EINVAL, "--node-id: '' is not a decimal number"},
+		{"--nodeid=3", NULL, -ENOENT, "unknown setting 'nodeid'; did you mean 'node-id'"},
+		{"--nodeid", "3", -ENOENT, "unknown setting 'nodeid'; did you mean 'node-id'"},
 		{"--verify=maybe", NULL, -EINVAL, "--verify: 'maybe' is neither"},
-		{"--=3", NULL, -ENOENT, "there is no setting ''"},
-		{"-n", "3", -EINVAL, "'-n' is no flag: all begin with '--'"},
+		{"--=3", NULL, -ENOENT, "unknown setting ''"},
+		{"-n", "3", -EINVAL, "'-n' is not a flag: flags begin with '--'"},
 		{"--a-name-that-is-longer-than-any-name-of-a-setting-can-be", NULL, -ENOENT,
-		 "there is no setting 'a-name-that-is"},
+		 "unknown setting 'a-name-that-is"},
 	};
 
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {

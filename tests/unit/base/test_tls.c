@@ -182,7 +182,7 @@ static void a_client_knows_the_cluster_by_fingerprint_or_file(void **state)
 	check_trust(tls_first, one, NULL);
 	check_trust(print, two, "--print-connection");
 	check_trust(tls_first, two, "--print-connection");
-	check_trust("", one, "nobody who is trusted");
+	check_trust("", one, "not signed by a trusted authority");
 	tls_identity_free(one);
 	tls_identity_free(two);
 }

@@ -161,7 +161,7 @@ static void a_bad_line_is_told(void **state)
 		{"[]", "no object"},
 		{"7", "no object"},
 		{"{\"stream\":\"S\",\"type\":\"T\"} x", "something follows"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":01}", "begins with a zero"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":01}", "leading zero"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":\"\xfc\"}",
 		 "not well-formed UTF-8: byte 0xfc at column 34"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":1,\"data\":2}",
@@ -213,14 +213,15 @@ static void a_bad_line_is_told(void **state)
 static void what_stands_there_instead_of_json_is_named(void **state)
 {
 	static const char *const cases[][2] = {
-		{"// exported", "no comments"},
+		{"// exported", "does not allow comments"},
 		{"```json", "Markdown"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":NaN}", "no such number"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":-Infinity}", "no such number"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":True}", "in small letters"},
-		{"{'stream':'S','type':'T'}", "plain double quotes"},
-		{"{\"stream\":\"S\",\"type\":\"T\",}", "a comma stands before it"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"tags\":[\"a\",]}", "a comma stands before it"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":NaN}", "does not allow this number"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":-Infinity}",
+		 "does not allow this number"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":True}", "in lowercase"},
+		{"{'stream':'S','type':'T'}", "straight double quotes"},
+		{"{\"stream\":\"S\",\"type\":\"T\",}", "trailing comma"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"tags\":[\"a\",]}", "trailing comma"},
 	};
 
 	(void)state;

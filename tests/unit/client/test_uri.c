@@ -73,7 +73,7 @@ static void what_is_no_url_is_refused_with_the_reason(void **state)
 		{"annal://h:0", "port 0"},
 		{"annal://h:1,", "the port is missing"},
 		{"annal://h:1,,h:2", "the port is missing"},
-		{"annal://h:99999", "the port is no number"},
+		{"annal://h:99999", "the port is not a number"},
 		{"annal://h:1/path", "'/path'"},
 		{"annal://h:1?nonsense=1", "no option 'nonsense'"},
 		{"annal://h:1?session", "has no value"},

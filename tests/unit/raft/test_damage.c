@@ -326,7 +326,7 @@ static void a_damaged_last_write_is_refused(void **state)
 	flip(last.path, last.at + 100);
 	struct result result = run((struct life){.rows = GUARD_ALL});
 
-	expect_refusal(&result, "its tail is damaged or gone. Empty this node's directory");
+	expect_refusal(&result, "its tail is corrupt or missing. Empty this node's directory");
 }
 
 /* A damaged last write cannot be told from one that a crash has cut short. */
@@ -350,7 +350,7 @@ static void a_segment_that_was_cut_is_refused(void **state)
 	assert_int_equal(truncate(last.path, 1000), 0);
 	struct result result = run((struct life){.rows = GUARD_ALL});
 
-	expect_refusal(&result, "its tail is damaged or gone");
+	expect_refusal(&result, "its tail is corrupt or missing");
 }
 
 static void a_damaged_write_in_the_middle_is_refused_by_the_log(void **state)
@@ -365,7 +365,7 @@ static void a_damaged_write_in_the_middle_is_refused_by_the_log(void **state)
 		struct result result =
 			run((struct life){.rows = GUARD_ALL & ~(unsigned)GUARD_MEMORY});
 
-		expect_refusal(&result, "the raft log is damaged");
+		expect_refusal(&result, "the raft log is corrupt");
 		flip(place.path, place.at + 50);
 	}
 	struct result result = run((struct life){.rows = GUARD_ALL});
@@ -382,7 +382,7 @@ static void a_segment_with_its_only_write_damaged_stays_where_it_is(void **state
 	flip(first.path, first.at + 50);
 	struct result result = run((struct life){.rows = GUARD_ALL & ~(unsigned)GUARD_MEMORY});
 
-	expect_refusal(&result, "the raft log is damaged");
+	expect_refusal(&result, "the raft log is corrupt");
 	flip(first.path, first.at + 50);
 	result = run((struct life){.rows = GUARD_ALL});
 	assert_int_equal(result.status, 0);
@@ -426,7 +426,7 @@ static void a_hard_state_from_before_the_log_is_refused(void **state)
 	assert_int_equal(pwrite(file, earlier, sizeof earlier, 0), sizeof earlier);
 	close(file);
 	result = run((struct life){.rows = GUARD_ALL});
-	expect_refusal(&result, "it is damaged, or a copy of before");
+	expect_refusal(&result, "it is corrupt or an old copy");
 }
 
 static void a_missing_segment_is_refused(void **state)
@@ -449,9 +449,9 @@ static void entry_at_a_wrong_index_is_refused(void **state)
 	 * The command is not applied in this life, where the state machine would have seen the damage.
 	 */
 	result = run((struct life){.rows = GUARD_ALL, .entries = 1, .wrong_index_at = 1});
-	expect_refusal(&result, "a committed command is damaged");
+	expect_refusal(&result, "a committed command is corrupt");
 	result = run((struct life){.rows = GUARD_ALL});
-	expect_refusal(&result, "the raft log is damaged at index");
+	expect_refusal(&result, "the raft log is corrupt at index");
 }
 
 static void foreign_file_is_named(void **state)
@@ -466,7 +466,7 @@ static void foreign_file_is_named(void **state)
 	assert_true(file >= 0);
 	close(file);
 	result = run((struct life){.rows = GUARD_ALL});
-	expect_refusal(&result, "notes.txt is no part of a raft log");
+	expect_refusal(&result, "notes.txt is not part of a raft log");
 }
 
 int main(void)

@@ -253,7 +253,8 @@ static void the_list_is_for_the_initial_members_only(void **state)
 	meeting = meet(&other, &nodes[0], HANDSHAKE_FORMING);
 	assert_int_equal(meeting.welcome.verdict, HANDSHAKE_MISMATCH);
 	assert_int_equal(meeting.welcomed, FOUNDING_NOTHING);
-	assert_non_null(strstr(meeting.welcome.reason, "formed by other initial members"));
+	assert_non_null(
+		strstr(meeting.welcome.reason, "bootstrapped with different initial members"));
 	/* A member that is told to add it hears the way out. */
 	meeting = meet(&nodes[0], &other, HANDSHAKE_FORMING);
 	assert_int_equal(meeting.welcome.verdict, HANDSHAKE_MISMATCH);
@@ -281,7 +282,7 @@ static void strangers_are_told_why_they_are_refused(void **state)
 	other.founding.cluster_name = "test";
 	meeting = meet(&other, &nodes[0], HANDSHAKE_RAFT);
 	assert_int_equal(meeting.welcome.verdict, HANDSHAKE_MISMATCH);
-	assert_non_null(strstr(meeting.welcome.reason, "which has the same name"));
+	assert_non_null(strstr(meeting.welcome.reason, "with the same name"));
 	node_close(&other);
 
 	node_init(&other, 2, 201, "2=b:1/b:2,1=a:1/a:9");
@@ -320,7 +321,7 @@ static void an_address_of_another_node_is_noticed(void **state)
 	founding_hello(&nodes[0].founding, 2, &hello);
 	founding_judge(&nodes[2].founding, &hello, &welcome);
 	assert_int_equal(welcome.verdict, HANDSHAKE_MISMATCH);
-	assert_non_null(strstr(welcome.reason, "looks for node 2, but node 3"));
+	assert_non_null(strstr(welcome.reason, "expected node 2, but node 3"));
 	close_three(nodes);
 }
 

@@ -168,7 +168,7 @@ static void a_truncation_during_a_put_ends_the_node(void **state)
 	follow_with_entries();
 	provoke(INSTALL);
 	assert_int_equal(guard_truncate(guard_io(lone.instance.guard), 2), 0);
-	expect_end("a truncation during a put", "while a snapshot is being put");
+	expect_end("a truncation during a put", "while a snapshot is being written");
 }
 
 /* The guard knows the members before one change, not before two. */
@@ -186,7 +186,7 @@ static void two_changes_cannot_be_taken_back(void **state)
 	lone_append(&lone, 3, 3, 1, 1, 1, 1, &entry);
 	assert_int_equal(lone.failures, 1);
 	assert_non_null(strstr(lone.error.message,
-			       "the members before raft index 2 are not known any more"));
+			       "the membership before raft index 2 is no longer known"));
 	lone_close(&lone);
 }
 
@@ -229,7 +229,7 @@ static void libraft_that_gives_up_ends_the_node(void **state)
 		lone_tick(&lone, LONE_TICK_MS);
 	raft_heap_set_default();
 	assert_int_equal(lone_raft(&lone)->state, RAFT_UNAVAILABLE);
-	expect_end("libraft", "libraft has given up: ");
+	expect_end("libraft", "libraft failed: ");
 }
 
 /* ---- a start that fails ---- */
@@ -339,7 +339,7 @@ static void an_entry_that_is_not_what_it_says_is_damage(void **state)
 		lone_hold(&lone, entry);
 		assert_int_equal(lone_try_start(&lone), RAFT_CORRUPT);
 		assert_non_null(strstr(guard_damage(lone.instance.guard)->message,
-				       which == 0 ? "damaged at index 4"
+				       which == 0 ? "corrupt at index 4"
 						  : "an entry of term 3 has a payload of term 2"));
 		lone_close(&lone);
 	}
@@ -362,8 +362,8 @@ static void a_damaged_command_ends_the_node(void **state)
 		raft_term term;
 		const char *said;
 	} cases[] = {
-		{2, 9, "index 2 is of term 9, this node in term 2"},
-		{7, 2, "a committed command is damaged"},
+		{2, 9, "index 2 has term 9, but this node is in term 2"},
+		{7, 2, "a committed command is corrupt"},
 	};
 
 	(void)state;
@@ -392,7 +392,7 @@ static void a_damaged_manifest_ends_the_node(void **state)
 	struct raft_fsm *fsm = fsm_raft(lone.instance.fsm);
 
 	assert_int_equal(fsm->restore(fsm, &manifest), 0);
-	expect_damage("the manifest in a raft snapshot is damaged");
+	expect_damage("the manifest in a raft snapshot is corrupt");
 	/* Nothing goes on: neither another manifest nor a snapshot of its own. */
 	manifest = lone_manifest(6);
 	assert_int_equal(fsm->restore(fsm, &manifest), 0);

@@ -258,7 +258,7 @@ static void two_damaged_slots_are_told(void **state)
 	flip(20);
 	flip(512 + 20);
 	assert_int_equal(hardstate_file_open(&file, path, true, &hard, &error), -EBADMSG);
-	assert_non_null(strstr(error.message, "neither of its two records is whole"));
+	assert_non_null(strstr(error.message, "neither of its two records is valid"));
 }
 
 int main(void)

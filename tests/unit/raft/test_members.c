@@ -59,18 +59,18 @@ static void expect(struct cluster *cluster, uint64_t asked, const struct request
 static void a_single_node_refuses_what_cannot_be(void **state)
 {
 	static const struct request_case cases[] = {
-		{"add id 0", ADD, 0, MEMBER_VOTER, -EINVAL, "no node id", NULL},
+		{"add id 0", ADD, 0, MEMBER_VOTER, -EINVAL, "not a valid node ID", NULL},
 		{"add itself", ADD, 1, MEMBER_VOTER, -EEXIST, "member already", NULL},
 		{"add without a port", ADD, 2, MEMBER_VOTER, -EINVAL, NULL, "nowhere"},
-		{"move a stranger", MOVE, 2, MEMBER_VOTER, -ENOENT, "no member", NULL},
+		{"move a stranger", MOVE, 2, MEMBER_VOTER, -ENOENT, "not a member", NULL},
 		{"move without a port", MOVE, 1, MEMBER_VOTER, -EINVAL, NULL, "nowhere"},
 		{"move to where it is", MOVE, 1, MEMBER_VOTER, 0, NULL, NULL},
-		{"assign a stranger", ASSIGN, 2, MEMBER_SPARE, -ENOENT, "no member", NULL},
+		{"assign a stranger", ASSIGN, 2, MEMBER_SPARE, -ENOENT, "not a member", NULL},
 		{"assign what it is", ASSIGN, 1, MEMBER_VOTER, 0, NULL, NULL},
 		{"take its vote", ASSIGN, 1, MEMBER_STANDBY, -EINVAL, "only voter", NULL},
-		{"remove a stranger", REMOVE, 2, 0, -ENOENT, "no member", NULL},
+		{"remove a stranger", REMOVE, 2, 0, -ENOENT, "not a member", NULL},
 		{"remove itself", REMOVE, 1, 0, -EINVAL, "only voter", NULL},
-		{"hand over to a stranger", TRANSFER, 2, 0, -ENOENT, "no member", NULL},
+		{"hand over to a stranger", TRANSFER, 2, 0, -ENOENT, "not a member", NULL},
 		{"hand over to itself", TRANSFER, 1, 0, 0, NULL, NULL},
 		{"hand over to nobody", TRANSFER, 0, 0, -EINVAL, "no other voter", NULL},
 	};
@@ -118,8 +118,8 @@ static void every_move_between_roles(void **state)
 	cluster_append_many(&cluster, 1, 20, 100);
 	uint64_t leader = cluster_leader(&cluster), other = leader % 3 + 1;
 	struct request_case move = {"move", ASSIGN, other, MEMBER_SPARE, 0, NULL, NULL};
-	struct request_case hand_over = {
-		"hand over to no voter", TRANSFER, other, 0, -EINVAL, "no voter", NULL};
+	struct request_case hand_over = {"hand over to no voter", TRANSFER, other, 0, -EINVAL,
+					 "not a voter",           NULL};
 	struct request_case elsewhere = {"ask a follower", REMOVE,           leader, 0,
 					 -EPERM,           "not the leader", NULL};
 
@@ -146,7 +146,7 @@ static void every_move_between_roles(void **state)
 static void a_member_that_is_not_heard_gets_no_leadership(void **state)
 {
 	struct request_case named = {"hand over to a silent node", TRANSFER, 0, 0, -EINVAL,
-				     "has not been heard for",     NULL};
+				     "has not responded for",      NULL};
 	static const struct request_case any = {
 		"hand over to anybody", TRANSFER, 0, 0, 0, NULL, NULL};
 	struct cluster cluster;

@@ -190,7 +190,7 @@ static void what_nobody_has_agreed_upon_is_not_told(void **state)
 	assert_int_equal(told.count, 0);
 	lone_replicate(&lone);
 	turn();
-	expect_told("the removal again", -ENOENT, "node 3 is no member");
+	expect_told("the removal again", -ENOENT, "node 3 is not a member");
 
 	told.count = 0;
 	assign(2, MEMBER_VOTER);
@@ -224,7 +224,7 @@ static void what_cannot_be_is_refused_in_the_next_turn(void **state)
 	told.count = 0;
 	transfer(3);
 	turn();
-	expect_told("a successor without a vote", -EINVAL, "no voter");
+	expect_told("a successor without a vote", -EINVAL, "not a voter");
 	told.count = 0;
 	add(4, MEMBER_VOTER);
 	error_set(&error, -EBUSY, "something else");
@@ -289,7 +289,7 @@ static void each_phase_ends_in_time(void **state)
 	lead_with(4, roles);
 	add(5, MEMBER_VOTER);
 	expect_deadline("reach", MEMBERS_REACH_MS, -EHOSTUNREACH,
-			"no node's peer-listen answers at " ADDED ": start node 5 there");
+			"no node responds at the peer address " ADDED ": start node 5 there");
 
 	/* Near enough to hold intake, but never all of it. */
 	lone_propose(&lone, &requests[0], 8);
@@ -298,17 +298,17 @@ static void each_phase_ends_in_time(void **state)
 	turn();
 	assert_int_equal(members.phase, PHASE_SETTLE);
 	expect_deadline("settle without the member", MEMBERS_SETTLE_MS, -ETIMEDOUT,
-			"did not get the whole log in 5000 ms");
+			"did not receive the complete log within 5000 ms");
 
 	/* Not committed. */
 	lone_propose(&lone, &requests[1], 8);
 	assign(3, MEMBER_SPARE);
-	expect_deadline("settle", MEMBERS_SETTLE_MS, -ETIMEDOUT, "the log did not come to rest");
+	expect_deadline("settle", MEMBERS_SETTLE_MS, -ETIMEDOUT, "did not settle");
 	lone_replicate_but(&lone, 4);
 	assign(3, MEMBER_SPARE);
 	lone_now_ms += MEMBERS_SETTLE_MS;
 	members_step(&members, &lone.instance, false);
-	expect_told("settle with proposals in flight", -ETIMEDOUT, "did not come to rest");
+	expect_told("settle with proposals in flight", -ETIMEDOUT, "did not settle");
 	told.count = 0;
 
 	for (size_t i = 2; i < COUNT_OF(requests); i++) {
@@ -317,7 +317,7 @@ static void each_phase_ends_in_time(void **state)
 	}
 	assign(4, MEMBER_VOTER);
 	expect_deadline("catch up", MEMBERS_CATCH_UP_MS, -ETIMEDOUT,
-			"node 4 is a standby now and still catching up");
+			"node 4 is now a standby and still catching up");
 	end();
 }
 
@@ -390,7 +390,7 @@ static void a_change_does_not_outlive_its_term(void **state)
 	step_down(2);
 	lone_lead(&lone);
 	turn();
-	expect_told("led again", -EAGAIN, "ask the new leader");
+	expect_told("led again", -EAGAIN, "retry on the new leader");
 	assert_int_equal(lone_role(&lone, 3), RAFT_VOTER);
 	end();
 }
@@ -438,7 +438,7 @@ static void a_successor_takes_over(void **state)
 		const char *said;
 	} cases[] = {
 		{"the one that was asked", 2, 2, 0, NULL},
-		{"another one", 2, 3, -EAGAIN, "node 3 leads now"},
+		{"another one", 2, 3, -EAGAIN, "node 3 is now the leader"},
 		{"anybody", 0, 3, 0, NULL},
 	};
 
@@ -526,7 +526,7 @@ static void a_leader_that_is_to_go_says_who_is_to_be_asked(void **state)
 		assert_int_equal(lone_sent(&lone, RAFT_IO_TIMEOUT_NOW).to, 2);
 		step_down(2);
 		turn();
-		expect_told("itself", -EAGAIN, "node 2 leads now: ask it to do this");
+		expect_told("itself", -EAGAIN, "node 2 is now the leader: send the request there");
 		end();
 	}
 }

@@ -470,7 +470,7 @@ static void a_member_that_cannot_be_is_refused_before_anything_changes(void **st
 			   cluster_on_change, &other);
 	cluster_run_until(&cluster, other.done);
 	assert_int_equal(other.status, -EHOSTUNREACH);
-	assert_non_null(strstr(other.error.message, "node 5 is there, not node 4"));
+	assert_non_null(strstr(other.error.message, "belongs to node 5, not node 4"));
 
 	/* One that would be a cluster of its own. */
 	struct cluster_node *fourth = cluster_node(&cluster, 4);
@@ -503,7 +503,7 @@ static void a_member_that_cannot_be_is_refused_before_anything_changes(void **st
 			   cluster_on_change, &again);
 	cluster_run_until(&cluster, again.done);
 	assert_int_equal(again.status, -EEXIST);
-	assert_non_null(strstr(again.error.message, "give it a new id"));
+	assert_non_null(strstr(again.error.message, "give it a new ID"));
 	cluster_close(&cluster);
 }
 
@@ -600,8 +600,8 @@ static void a_node_that_lost_its_data_must_not_come_back(void **state)
 	cluster_wipe(node);
 	cluster_start(&cluster, node->id);
 	cluster_run_until(&cluster, node->failed);
-	assert_non_null(strstr(node->error.message, "with another data directory"));
-	assert_non_null(strstr(node->error.message, "start it under a new id"));
+	assert_non_null(strstr(node->error.message, "had another data directory"));
+	assert_non_null(strstr(node->error.message, "start it under a new ID"));
 	cluster_append_many(&cluster, 11, 10, 100);
 	cluster_close(&cluster);
 }
@@ -630,7 +630,7 @@ static void an_added_node_that_lost_its_data_must_not_come_back(void **state)
 	cluster_wipe(node);
 	cluster_start(&cluster, 5);
 	cluster_run_until(&cluster, node->failed);
-	assert_non_null(strstr(node->error.message, "with another data directory"));
+	assert_non_null(strstr(node->error.message, "had another data directory"));
 	cluster_close(&cluster);
 }
 

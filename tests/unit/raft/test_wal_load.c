@@ -378,7 +378,7 @@ static void a_flipped_byte_is_found_in_every_write_but_the_last(void **state)
 			if (harmed == LOG_WRITES)
 				expect_log(&without_last);
 			else
-				expect_refusal("the raft log is damaged");
+				expect_refusal("the raft log is corrupt");
 			model_empty_directory(directory);
 		}
 }
@@ -449,7 +449,7 @@ static void a_segment_that_was_cut_is_found_unless_it_is_the_last(void **state)
 		write_log(usual, LOG_WRITES, UINT32_MAX);
 		wal_segment_path(directory, 2, path);
 		assert_int_equal(truncate(path, size), 0);
-		expect_refusal("the raft log is damaged");
+		expect_refusal("the raft log is corrupt");
 		model_empty_directory(directory);
 	}
 	/* The first write of the last segment, and half of the second. */
@@ -476,13 +476,13 @@ static void a_damaged_snapshot_is_refused(void **state)
 		assert_int_equal(pread(file, &byte, 1, at), 1);
 		flipped = byte ^ 0x10;
 		assert_int_equal(pwrite(file, &flipped, 1, at), 1);
-		expect_refusal("the snapshot of the raft log is damaged");
+		expect_refusal("the snapshot of the raft log is corrupt");
 		assert_int_equal(pwrite(file, &byte, 1, at), 1);
 		close(file);
 	}
 	for (off_t size = found.st_size - 1; size >= 0; size--) {
 		assert_int_equal(truncate(path, size), 0);
-		expect_refusal("the snapshot of the raft log is damaged");
+		expect_refusal("the snapshot of the raft log is corrupt");
 	}
 }
 
@@ -498,13 +498,13 @@ static void what_does_not_belong_there_is_named(void **state)
 		{"wal-0000000000000001.new", NULL},
 		{"spare-0000000000000007", NULL},
 		{"lost+found", NULL},
-		{"notes.txt", "notes.txt is no part of a raft log"},
+		{"notes.txt", "notes.txt is not part of a raft log"},
 		{".new.txt", NULL},
-		{"wal-7", "wal-7 is no part"},
-		{"wal-0000000000000000", "is no part"},
-		{"wal-00000000000000x7", "is no part"},
-		{"wal-00000000000000007", "is no part"},
-		{"spare-1", "is no part"},
+		{"wal-7", "wal-7 is not part"},
+		{"wal-0000000000000000", "is not part"},
+		{"wal-00000000000000x7", "is not part"},
+		{"wal-00000000000000007", "is not part"},
+		{"spare-1", "is not part"},
 	};
 	static struct model model;
 

@@ -144,9 +144,9 @@ static void forged_entries_are_refused(void **state)
 {
 	static const struct forgery forgeries[] = {
 		{"index that is not the payload's", 8, 11, 8, "entry 12"},
-		{"index near overflow", 8, UINT64_MAX - 1, 8, "behind index"},
-		{"previous index without a term", 16, 0, 8, "behind index"},
-		{"previous term above the message's", 16, 7, 8, "behind index"},
+		{"index near overflow", 8, UINT64_MAX - 1, 8, "after index"},
+		{"previous index without a term", 16, 0, 8, "after index"},
+		{"previous term above the message's", 16, 7, 8, "after index"},
 		{"unknown type", ENTRY(1) + 12, 4, 1, "unknown type"},
 		{"type 0", ENTRY(1) + 12, 0, 1, "unknown type"},
 		{"a command that is a barrier", ENTRY(0) + 12, RAFT_BARRIER, 1, ""},
@@ -191,7 +191,7 @@ static void a_vote_is_asked_for_oneself_only(void **state)
 	struct frame frame = encode(&message);
 
 	assert_int_equal(decode(&frame, &decoded, &error), -EBADMSG);
-	assert_non_null(strstr(error.message, "asks votes for"));
+	assert_non_null(strstr(error.message, "requests votes for"));
 	frame_close(&frame);
 }
 

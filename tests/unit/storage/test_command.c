@@ -91,11 +91,11 @@ static void what_is_unknown_is_refused(void **state)
 		const char *says;
 	} cases[] = {
 		{0, 0, "unknown kind 0"},         {0, 3, "unknown kind 3"},
-		{0, COMMAND_TERM, "term marker"}, {1, 99, "unknown level 99"},
-		{2, 1, "unknown level"},          {4, 1, "behind the last item"},
+		{0, COMMAND_TERM, "no-op entry"}, {1, 99, "unknown level 99"},
+		{2, 1, "unknown level"},          {4, 1, "after the last item"},
 		{4, 3, "ends before item 2"},     {7, 0xff, "ends before item 2"},
 		{19, 1, "item 0 of 2 has"},       {20, 0, "tag 0"},
-		{20, COMMAND_LIFE + 1, "tag 7"},  {20, COMMAND_RECORD, "behind a record"},
+		{20, COMMAND_LIFE + 1, "tag 7"},  {20, COMMAND_RECORD, "after a record"},
 		{23, 0xff, "bytes where"},
 	};
 	struct span body = make_command();
@@ -179,12 +179,12 @@ static void sections_come_in_their_order(void **state)
 		{{E, C, R, P}, NULL},
 		{{C, E, C, R}, NULL},
 		{{C, P}, NULL},
-		{{R, C}, "behind a record"},
-		{{R, E}, "behind a record"},
-		{{P, P}, "behind its checkpoint"},
-		{{P, R}, "behind its checkpoint"},
-		{{P, C}, "behind its checkpoint"},
-		{{E, P, E}, "behind its checkpoint"},
+		{{R, C}, "after a record"},
+		{{R, E}, "after a record"},
+		{{P, P}, "after its checkpoint"},
+		{{P, R}, "after its checkpoint"},
+		{{P, C}, "after its checkpoint"},
+		{{E, P, E}, "after its checkpoint"},
 	};
 	struct command command;
 	struct buffer items;

@@ -538,7 +538,7 @@ static void a_file_that_lacks_any_page_in_use_is_damage(void **state)
 			continue;
 		}
 		damaged++;
-		assert_non_null(strstr(error.message, "cut short"));
+		assert_non_null(strstr(error.message, "is truncated"));
 		assert_int_equal(stat(path, &status), 0);
 		assert_int_equal(status.st_size, size);
 	}

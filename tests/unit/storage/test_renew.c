@@ -441,7 +441,7 @@ static void without_room_all_stays_as_it_was(void **state)
 	struct kv *kv = feed_kv(&place);
 
 	assert_int_equal(kv_renew(kv, 1000, UINT64_C(1) << 60, &at, &error), -ESTALE);
-	assert_non_null(strstr(error.message, "room"));
+	assert_non_null(strstr(error.message, "not enough disk space"));
 	assert_null(kv->renewal);
 	kv_close(kv);
 	feed_place_close(&place);
@@ -474,7 +474,7 @@ static void a_copy_that_finds_no_room_is_removed_at_once(void **state)
 		assert_int_equal(at, KV_RENEWAL_COPIES);
 	}
 	assert_int_equal(rc, -ESTALE);
-	assert_non_null(strstr(error.message, "room"));
+	assert_non_null(strstr(error.message, "not enough disk space"));
 	assert_null(stores[1]->renewal);
 	assert_int_equal(access(path, F_OK), -1);
 	check_alike(stores);

@@ -420,8 +420,8 @@ static void a_row_that_is_damaged_or_lost_is_noticed(void **state)
 		assert_ok(kv_write(kv, harms[i], &key, &error));
 		options.kv = kv;
 		assert_int_equal(store_open(&store, &options, &error), -EBADMSG);
-		assert_non_null(strstr(error.message, "what waits of the event ids"));
-		verify(&orders, "what waits of the event ids");
+		assert_non_null(strstr(error.message, "staged event IDs"));
+		verify(&orders, "staged event IDs");
 		buffer_close(&key);
 		feed_place_close(&orders.place);
 	}
