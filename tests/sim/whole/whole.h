@@ -206,8 +206,9 @@ struct whole_limits {
 	uint64_t payload_bytes, streams;
 	uint64_t fault_low_ns, fault_high_ns; /* between two faults */
 	uint64_t fault_lasts_ns;
-	uint64_t change_ns; /* the longest pause of a changer between two calls */
-	uint64_t jump_ns;   /* the longest time between two jumps of all wall clocks */
+	uint64_t change_ns;     /* the longest pause of a changer between two calls */
+	uint64_t jump_ns;       /* the longest time between two jumps of all wall clocks */
+	uint64_t erase_from_ns; /* nothing is erased before */
 	uint64_t undelete_s;
 	uint64_t imports; /* thousandths of appends that give their own time */
 	uint64_t condition_scans, condition_seeks; /* in the place of the real limits */

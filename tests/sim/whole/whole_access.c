@@ -96,64 +96,6 @@ static enum permission permission_since(const struct credential *credential, uin
 	}
 }
 
-/* ---- changing accounts ---- */
-
-static bool is_rejected(const struct call *call, const void *arg, uint64_t head)
-{
-	bool exists = account_at(*(const uint32_t *)arg, head).permission != PERMITS_NOTHING;
-
-	if (strcmp(call->method, "token_make") == 0)
-		return call->code == ANNAL_INVALID_ARGUMENT && exists;
-	return call->code == ANNAL_NOT_FOUND && !exists;
-}
-
-static void keep_credential(const struct call *call, uint32_t account, uint64_t position)
-{
-	struct credential credential = {.account = account, .created_at = position};
-	struct span token = field_bytes(call->result, "token");
-
-	if (is_token(account))
-		snprintf(credential.token, sizeof credential.token, "%.*s", (int)token.size,
-			 (const char *)token.data);
-	buffer_append(&credentials, &credential, sizeof credential);
-}
-
-void client_change_account(struct whole_client *client)
-{
-	uint32_t account = (uint32_t)os_between(0, ACCOUNTS - 1);
-	bool exists = account_at(account, model.floor).permission != PERMITS_NOTHING;
-	enum permission wanted = (enum permission)os_between(PERMITS_ORDERS, PERMITS_ALL);
-	struct call call;
-
-	if (exists && os_chance(is_token(account) ? 900 : 400)) {
-		wanted = PERMITS_NOTHING;
-		call_init(&call, client, is_token(account) ? "token_revoke" : "user_delete");
-	} else {
-		call_init(&call, client, is_token(account) ? "token_make" : "user_put");
-		msgpack_write_array(call_add(&call, "grants"), 2);
-		msgpack_write_string(&call.arguments,
-				     wanted == PERMITS_ALL ? "reader:*" : "reader:Order-*");
-		msgpack_write_string(&call.arguments, "checkpoint:guest");
-		if (!is_token(account))
-			call_add_text(&call, "password", PASSWORD);
-	}
-	call_add_text(&call, is_token(account) ? "token" : "user", name_of(account));
-	if (!call_write(&call))
-		return;
-	if (call.code != ANNAL_OK) {
-		call_check_rejection(&call, is_rejected, &account);
-		return;
-	}
-	uint64_t position = field_number(call.result, "log_position");
-	struct account_state state = account_at(account, position);
-
-	if (position <= call.floor || state.since != position || state.permission != wanted)
-		os_violation("%s reports success at position %" PRIu64 ", which is not its record",
-			     call.method, position);
-	if (wanted != PERMITS_NOTHING)
-		keep_credential(&call, account, position);
-}
-
 /* ---- the guest ---- */
 
 static void check_received(const struct credential *credential, const struct annal_event *event)
@@ -286,6 +228,82 @@ void whole_guests_start(void)
 		whole.appending++;
 		os_process_start(whole.guests[i], run_guest, NULL);
 	}
+}
+
+/* ---- changing accounts ---- */
+
+static bool is_rejected(const struct call *call, const void *arg, uint64_t head)
+{
+	bool exists = account_at(*(const uint32_t *)arg, head).permission != PERMITS_NOTHING;
+
+	if (strcmp(call->method, "token_make") == 0)
+		return call->code == ANNAL_INVALID_ARGUMENT && exists;
+	return call->code == ANNAL_NOT_FOUND && !exists;
+}
+
+static void keep_credential(const struct call *call, uint32_t account, uint64_t position)
+{
+	struct credential credential = {.account = account, .created_at = position};
+	struct span token = field_bytes(call->result, "token");
+
+	if (is_token(account))
+		snprintf(credential.token, sizeof credential.token, "%.*s", (int)token.size,
+			 (const char *)token.data);
+	buffer_append(&credentials, &credential, sizeof credential);
+}
+
+static void change_account(struct whole_client *client, uint32_t account)
+{
+	bool exists = account_at(account, model.floor).permission != PERMITS_NOTHING;
+	enum permission wanted = (enum permission)os_between(PERMITS_ORDERS, PERMITS_ALL);
+	struct call call;
+
+	if (exists && os_chance(is_token(account) ? 900 : 400)) {
+		wanted = PERMITS_NOTHING;
+		call_init(&call, client, is_token(account) ? "token_revoke" : "user_delete");
+	} else {
+		call_init(&call, client, is_token(account) ? "token_make" : "user_put");
+		msgpack_write_array(call_add(&call, "grants"), 2);
+		msgpack_write_string(&call.arguments,
+				     wanted == PERMITS_ALL ? "reader:*" : "reader:Order-*");
+		msgpack_write_string(&call.arguments, "checkpoint:guest");
+		if (!is_token(account))
+			call_add_text(&call, "password", PASSWORD);
+	}
+	call_add_text(&call, is_token(account) ? "token" : "user", name_of(account));
+	if (!call_write(&call))
+		return;
+	if (call.code != ANNAL_OK) {
+		call_check_rejection(&call, is_rejected, &account);
+		return;
+	}
+	uint64_t position = field_number(call.result, "log_position");
+	struct account_state state = account_at(account, position);
+
+	if (position <= call.floor || state.since != position || state.permission != wanted)
+		os_violation("%s reports success at position %" PRIu64 ", which is not its record",
+			     call.method, position);
+	if (wanted != PERMITS_NOTHING)
+		keep_credential(&call, account, position);
+}
+
+/* Uses the account right after the change is acknowledged, when a follower may not have applied the change yet. */
+void client_change_account(struct whole_client *client)
+{
+	size_t count = WHOLE_COUNT(credentials, struct credential);
+
+	if (count == 0 || os_chance(500)) {
+		change_account(client, (uint32_t)os_between(0, ACCOUNTS - 1));
+		return;
+	}
+	struct credential credential = WHOLE_ITEMS(credentials, struct credential)[count - 1];
+	struct annal_client *handle = guest_connect(whole_pick_node(), &credential);
+	bool is_connected = guest_read(handle, &credential);
+
+	change_account(client, credential.account);
+	if (is_connected)
+		guest_write(handle, &credential);
+	annal_client_free(handle);
 }
 
 /* ---- at the end ---- */

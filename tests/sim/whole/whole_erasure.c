@@ -311,7 +311,7 @@ void client_erase(struct whole_client *client)
 	uint64_t version = model_state(stream, model.floor)->version;
 	struct erase_request *request = &requests[requests_count];
 
-	if (version == 0)
+	if (version == 0 || os.now < whole.limits.erase_from_ns)
 		return;
 	requests_count++;
 	ASSERT(requests_count < REQUESTS_MAX);

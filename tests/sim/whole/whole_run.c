@@ -72,6 +72,8 @@ static void draw_limits(struct whole_limits *limits)
 	limits->fault_lasts_ns = WHOLE_PICK(200, 800, 2500) * OS_MS;
 	limits->change_ns = WHOLE_PICK(100, 300, 1000) * OS_MS;
 	limits->jump_ns = WHOLE_PICK(1, 2, 5) * OS_SECOND;
+	/* An erasure makes every node collect garbage, so they drift apart only while there is none. */
+	limits->erase_from_ns = WHOLE_PICK(0, 0, 60, 85) * whole.options.seconds * OS_SECOND / 100;
 	limits->undelete_s = WHOLE_PICK(1, 1800, 3 * 3600);
 	limits->imports = WHOLE_PICK(0, 100, 900);
 	limits->condition_scans = WHOLE_PICK(1, 3, 8, 40);
