@@ -267,7 +267,7 @@ def node_independent(method, response):
         return [{key: value for key, value in one.items() if key not in local} for one in response["erasures"]]
     if method == "read_all" and response.get("end"):  # nodes drop superseded checkpoints independently
         return [record for record in response["events"] if not record[STREAM].startswith("$checkpoint-")]
-    if method == "read_all":
+    if method == "read_all" or (method.endswith("_list") and response.get("end") is False):  # pages may be short
         return None
     if method == "erasure_list":  # anchors depend on the records that a node still has
         return [{**one, "anchors": None} for one in response.get("erasures", ())]

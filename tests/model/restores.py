@@ -115,14 +115,14 @@ def start_restored(session, backup, path, count):
     session.compare_all()
 
 
-def restore(session, backup=None, source=None):
+def restore(session, backup=None, source=None, adopts=False):
     """Restores a backup as a new cluster. The run sometimes continues on that cluster."""
     backup = backup or session.random.choice(session.backups or [back_up(session)])
     path, count = source or choose_erasures(session)
     session.note(f"restoring {backup.path} with the erasures of {path}")
     session.counts["restores"] += 1
     old = (session.bed, session.state, session.subscribers)
-    adopts = session.draw.chance(0.35) or max(session.bed.cluster.nodes) == NODES_MAX
+    adopts = adopts or session.draw.chance(0.35) or max(session.bed.cluster.nodes) == NODES_MAX
     try:
         start_restored(session, backup, path, count)
     finally:

@@ -109,8 +109,11 @@ class Session:
         with blaming(node, method, params):
             rules.apply(self.state, method, params, outcome)
 
-    def write(self, method, params, node=None, racing=()):
-        """Runs a write. The `racing` reads are sent to all nodes with it, and must see the state before or after."""
+    def write(self, method, params, node=None, racing=(), fault=None):
+        """Runs a write, and calls `fault` while it is in flight.
+
+        The `racing` reads are sent to all nodes at the same time, and must see the state before the write or after it.
+        """
         node, started = node or self.any_node(), []
         if "created" in params and self.state.head:
             last = self.bed.result(node, "read_all", system=True, direction="backward", limit=1, **self.at_head())
@@ -118,6 +121,8 @@ class Session:
 
         def begin_with_reads(*request):
             wait = self.bed.begin(*request)
+            if fault:
+                fault()
             for read in racing:
                 for one in self.bed.up:
                     started.append((one, *read, self.bed.begin(one, read[0], {**read[1], **self.at_head()})))

@@ -5,6 +5,8 @@ A step only drives the cluster. What is right is always decided by the model.
 
 import json
 import os
+import signal
+import time
 
 import restores
 from cluster import NODES_MAX
@@ -103,14 +105,14 @@ def jump_clock(session, steps=None):
     session.tick()
 
 
-def removed_records(session, node):
-    return session.bed.result(node, "stats")["removed_records"]
+def removed_records(session):
+    return {node: session.bed.result(node, "stats")["removed_records"] for node in session.bed.up}
 
 
-def collect_garbage(session, nodes=None, count=0):
-    """Makes garbage collection due on some nodes, and waits until each has removed at least `count` records."""
+def collect_garbage(session, nodes=None, count=0, before=None):
+    """Makes garbage collection due on some nodes, and waits until each has removed `count` records since `before`."""
     bed, nodes = session.bed, nodes or session.draw.sample(session.bed.up, 2)
-    before = {node: removed_records(session, node) for node in nodes}
+    before = before or removed_records(session)
     for round_, _ in enumerate(bed.attempts(f"the nodes have removed {count} records", 0.1)):
         session.tick(nodes[0])
         for node in nodes:
@@ -122,7 +124,7 @@ def collect_garbage(session, nodes=None, count=0):
             session.tick(nodes[0])
             if all(bed.result(node, "stats")["durable_position"] >= flushed for node in nodes):
                 break
-        removed = [removed_records(session, node) - before[node] for node in nodes]
+        removed = [total - before[node] for node, total in removed_records(session).items() if node in nodes]
         if round_ >= 2 and min(removed) >= count:
             break
     session.counts["records collected"] += sum(removed)
@@ -188,6 +190,25 @@ def crash(session):
     start(session, nodes)
     session.write(*session.draw.erase_stream(name))
     end(session, bulk)
+
+
+def kill_in_flight(session):
+    """Kills the leader during a write, so that the outcome is unknown to the follower that forwarded it."""
+    bed, draw = session.bed, session.draw
+    for _ in range(3):
+        session.tick()
+        leader, delay_s = bed.leader(), session.random.uniform(0, 0.003)
+        pid = leader.pid()
+        bed.up.remove(leader)
+
+        def kill(pid=pid, delay_s=delay_s):
+            time.sleep(delay_s)
+            os.kill(pid, signal.SIGKILL)
+
+        session.note(f"killing node {leader.number} during the next write")
+        session.write(*(draw.erase() if draw.chance(0.3) else draw.any_write()), fault=kill)
+        session.counts["restarts"] += 1
+        start(session, [leader])
 
 
 def transfer(session):
@@ -276,15 +297,30 @@ def late_erasure(session):
     backup = restores.back_up(session)
     for name in names:
         retire(session, name)
+    before = removed_records(session)
     jump_clock(session, 5)
-    collect_garbage(session, [session.bed.leader()])
+    collect_garbage(session, [session.bed.leader()], 6, before)
     session.write(*session.draw.erase_stream(names[0]))
+    session.compare(session.draw.stream_reads(names[0]))
     first = session.state.stream(names[1]).events[0]
     forms = [{"ids": [first.id]}, {"positions": [first.position]}, {"stream": names[1], "versions": [1, 2]}]
     forms += [{"query": [{"tags": [tag]}], "until": session.state.head} for tag in first.tags if ":" in tag]
     session.write("erase", {**session.random.choice(forms), "id": session.draw.new_id()})
-    session.compare([read for name in names for read in session.draw.stream_reads(name)])
+    session.compare(session.draw.stream_reads(names[1]))
     session.await_scrub()
+    restores.restore(session, backup, restores.export_erasures(session))
+
+
+def restore_twice(session):
+    """Restores a backup with an older list of erasures, erases more, and restores it again with the new list."""
+    name = new_stream(session)
+    older_list = restores.export_erasures(session)
+    session.write(*session.draw.erase_stream(new_stream(session)))
+    backup = restores.back_up(session)
+    random_writes(session, 9)
+    restores.restore(session, backup, older_list, adopts=True)
+    session.write(*session.draw.erase_stream(name))
+    random_writes(session, 9)
     restores.restore(session, backup, restores.export_erasures(session))
 
 
@@ -323,8 +359,9 @@ def long_catch_up(session):
     names.append(new_stream(session))
     for name in names:
         end(session, name)
+    before = removed_records(session)
     session.jump(2 * STEP_S)
-    collect_garbage(session, session.bed.up, 6)
+    collect_garbage(session, session.bed.up, 6, before)
     catch_up(session, node, query=[{"categories": ["Customer"]}], after=0)
     session.compare_subscriptions()
     for offset in (0, 1):  # one event more than a condition may scan, then exactly the limit
@@ -359,8 +396,9 @@ def slow_collector(session):
     session.bed.stop([node], kill=False)
     for one in (bulk, name):
         end(session, one)
+    before = removed_records(session)
     jump_clock(session, 2)
-    collect_garbage(session, session.bed.up, 100003)
+    collect_garbage(session, session.bed.up, 100003, before)
     start(session, [node])
     session.write(*session.draw.erase_stream(name))
     session.await_scrub()
@@ -369,7 +407,7 @@ def slow_collector(session):
 WEIGHTS = {
     random_writes: 14, jump_clock: 5, collect_garbage: 4, scrub: 2, restart: 3, crash: 1.5, transfer: 1, absence: 3,
     replace: 1.5, burst: 1, restores.back_up: 2, restores.restore: 2, late_erasure: 1.5, repeated_erasures: 0.5,
-    interrupted_scrub: 1,
+    interrupted_scrub: 1, kill_in_flight: 2, restore_twice: 0.5,
 }  # fmt: skip
 # These write tens of thousands of events.
 HEAVY_WEIGHTS = {busy_reads: 0.3, long_catch_up: 0.3, catch_up_under_erasures: 0.2, slow_collector: 0.3}
