@@ -174,7 +174,8 @@ void dispatch_admitted(struct request *request)
 {
 	struct node *node = request->node;
 
-	if ((node->access != NULL && access_refuses(request)) || refuse_while_stopping(request))
+	if ((node->access != NULL && access_refuses(request)) || refuse_while_stopping(request) ||
+	    (request->method->handle == method_erase && unset_rejects_erasure(request)))
 		request_release(request);
 	else if ((request->method->flags & METHOD_READS) == 0 ||
 		 !read_points_await_own_writes(node->read_points, request))
