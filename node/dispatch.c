@@ -46,8 +46,8 @@ static void answer_unknown_method(struct request *request, struct span method)
 
 	text_copy_printable(method, name, sizeof name);
 	if (meant != NULL && meant[0] != '$') /* those are for nodes alone */
-		snprintf(message, sizeof message, "there is no method '%s': is it `%s`?", name,
-			 meant);
+		snprintf(message, sizeof message, "there is no method '%s': did you mean `%s`?",
+			 name, meant);
 	else
 		snprintf(message, sizeof message, "there is no method '%s'", name);
 	request_answer_error_about(request, ANSWER_UNKNOWN_METHOD, message, "method",
@@ -137,10 +137,10 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 	struct span given[ARGUMENTS_COMMON];
 
 	if (session_is_refused(request->session)) {
-		request_answer_error(request, ANSWER_UNAUTHENTICATED,
-				     "this port takes encrypted connections alone: connect by "
-				     "annals://, as annald --print-connection prints it on a node, "
-				     "or by https://");
+		request_answer_error(
+			request, ANSWER_UNAUTHENTICATED,
+			"this port accepts only encrypted connections: connect with annals:// "
+			"(annald --print-connection prints the URL) or https://");
 		return true;
 	}
 	request->method = method_find(method);

@@ -169,9 +169,8 @@ static int read_settings(int argc, char **argv, struct node_settings *settings, 
 /* The disk does not give a page of a mapped file, or has no room for it. */
 static void on_bus_error(int number, siginfo_t *info, void *context)
 {
-	static const char line[] =
-		"annald: a mapped file cannot be read or written: its disk is damaged or full, or "
-		"the file was cut short: stopping\n";
+	static const char line[] = "annald: cannot read or write a mapped file: the disk is faulty "
+				   "or full, or the file was truncated: stopping\n";
 
 	(void)context;
 	if (info->si_code != BUS_ADRERR) {

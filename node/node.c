@@ -232,7 +232,7 @@ static enum node_exit open_store(struct node *node, struct error *error)
 
 	if (store_get_identity(node->store, &identity, error) == 0 &&
 	    identity.node_id != node->settings.node_id) {
-		error_set(error, -EEXIST, "%s holds the data of node %llu, this is node %llu",
+		error_set(error, -EEXIST, "%s holds the data of node %llu, but this is node %llu",
 			  node->settings.data_dir, (unsigned long long)identity.node_id,
 			  (unsigned long long)node->settings.node_id);
 		store_close(node->store);
@@ -248,7 +248,7 @@ static int begin_loop(struct node *node, struct error *error)
 	int status = uv_loop_init(loop);
 
 	if (status != 0)
-		return error_set_errno(error, -status, "an event loop cannot be had");
+		return error_set_errno(error, -status, "cannot create an event loop");
 	node->loop = loop;
 	uv_async_init(loop, &inside->posted, on_posted);
 	inside->posted.data = node;

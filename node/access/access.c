@@ -145,8 +145,8 @@ const char *access_bootstrap_problem(const struct access *access)
 
 	if (access->options.first_again || until == 0 || until <= clock_realtime_ns())
 		return NULL;
-	return "has ended, since there is an administrator: log in as one, or start the node with "
-	       "--reset-login";
+	return "is disabled because there is an administrator: authenticate as one, or start the "
+	       "node with --reset-login";
 }
 
 static void end_bootstrap_principals(struct access *access)
@@ -171,7 +171,8 @@ static void on_account_changed(void *arg, struct account_entry *entry)
 	if (account->deleted) {
 		end_principal(principal, "was revoked or deleted");
 	} else if (!span_equal(account->secret, span_of(principal->secret, SECRET_BYTES))) {
-		end_principal(principal, "has another secret now: log in with that");
+		end_principal(principal,
+			      "has a new secret: authenticate again with the new secret");
 	} else {
 		principal->expires = account->expires;
 		set_grants(principal, account->grants);
@@ -227,7 +228,7 @@ static void end_if_key_was_replaced(struct principal *principal)
 
 	if (principal->is_bootstrap && !principal_has_ended(principal) && identity != NULL &&
 	    !cluster_key_is_token_hash(tls_identity_key(identity), principal->secret))
-		end_principal(principal, "is that of a key which was replaced");
+		end_principal(principal, "belongs to a cluster key that was replaced");
 }
 
 static void on_tick(uv_timer_t *timer)

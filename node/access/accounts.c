@@ -9,7 +9,7 @@
 const char *account_name_problem(struct span name)
 {
 	if (name.size == 0)
-		return "is missing: a name of letters, digits and . _ - @";
+		return "is missing: expected a name of letters, digits and . _ - @";
 	if (name.size > LIMIT_ACCOUNT_NAME_BYTES)
 		return "must have at most 64 characters";
 	for (size_t i = 0; i < name.size; i++) {
@@ -41,7 +41,8 @@ static int read_last(struct store *store, struct span stream, struct account_fou
 		return rc;
 	if (record_parse(buffer_span(&found->record), &record) != 0 ||
 	    account_parse(&record, &found->account) != 0)
-		return error_set(error, -EBADMSG, "the record of a user or token is none: '%.*s'",
+		return error_set(error, -EBADMSG,
+				 "the record of a user or token is invalid: '%.*s'",
 				 (int)stream.size, (const char *)stream.data);
 	return 0;
 }

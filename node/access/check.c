@@ -45,13 +45,15 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 
 	text_copy_printable(name, shown, sizeof shown);
 	if (verb == NEEDS_NODE)
-		snprintf(message, sizeof message, "this is for the nodes of the cluster alone");
+		snprintf(message, sizeof message,
+			 "only the nodes of the cluster may call this method");
 	else if (field == NULL)
-		snprintf(message, sizeof message, "%s may not do that: it takes the grant '%s'",
+		snprintf(message, sizeof message,
+			 "%s lacks permission: the request requires the grant '%s'",
 			 request->principal->who, needs);
 	else
 		snprintf(message, sizeof message,
-			 "%s may not do that: it takes the grant '%s' for the %s '%s'",
+			 "%s lacks permission: the request requires the grant '%s' for the %s '%s'",
 			 request->principal->who, needs, field, shown);
 	buffer_init(&error);
 	audit_refusal(request, request->principal->who, ANSWER_ACCESS_DENIED);
@@ -339,11 +341,10 @@ static bool refuse_stranger(struct request *request, const struct principal *pri
 {
 	audit_refusal(request, principal != NULL ? principal->who : "", ANSWER_UNAUTHENTICATED);
 	if (principal == NULL)
-		request_answer_error(
-			request, ANSWER_UNAUTHENTICATED,
-			"log in first: give a token, or user and password, in the address that "
-			"the client connects to, or in hello; by HTTP a token, in the header "
-			"Authorization: Bearer TOKEN");
+		request_answer_error(request, ANSWER_UNAUTHENTICATED,
+				     "authentication is required: pass a token, or a user and "
+				     "password, in the connection URL or in hello; over HTTP, send "
+				     "the header Authorization: Bearer TOKEN");
 	else
 		request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s", principal->ended);
 	return true;
@@ -573,8 +574,8 @@ bool access_narrow(struct request *request, struct query *query, bool *narrowed)
 		deny_query(request, query);
 	else if (narrowing == NARROWING_TOO_WIDE)
 		request_answer_invalid(request, "query",
-				       "the query, cut down to what this user may read, has more "
-				       "than %u items or %u names: ask for less at a time",
+				       "the query, restricted to what this user may read, has more "
+				       "than %u items or %u names: split it into smaller queries",
 				       LIMIT_QUERY_ITEMS, LIMIT_QUERY_NAMES);
 	return narrowing == NARROWING_NONE;
 }

@@ -81,7 +81,7 @@ struct account_entry *forwarded_account(const struct request *request)
 bool forwarded_find_principal(struct request *request, struct principal **principal)
 {
 	struct access *access = request->node->access;
-	const char *problem = "was revoked or deleted, or has another secret now";
+	const char *problem = "was revoked or deleted, or has a new secret";
 	char who[ACCOUNT_WHO_BYTES];
 	struct client client;
 

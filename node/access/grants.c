@@ -45,13 +45,13 @@ static const char *scope_problem(struct span scope)
 	const uint8_t *star = memchr(scope.data, '*', scope.size);
 
 	if (scope.size == 0)
-		return "has an empty scope: * stands for everything";
+		return "has an empty scope: use * to match everything";
 	if (scope.data[0] == '$')
-		return "names a system stream: these are for those with the grant 'users'";
+		return "names a system stream: system streams require the grant 'users'";
 	if (scope.size > LIMIT_STREAM_NAME_BYTES)
-		return "has a scope that is longer than a name can be";
+		return "has a scope that exceeds the maximum length of a name";
 	if (star != NULL && star != scope.data + scope.size - 1)
-		return "has a * before its end: a scope is a name, or the beginning of names and *";
+		return "has a * before its end: a scope is a name, or a prefix followed by *";
 	return NULL;
 }
 
@@ -66,15 +66,17 @@ static int parse_grant(struct span text, struct grant *grant, struct error *erro
 		if (span_equal_string(word, words[i].word))
 			grant->verbs = words[i].verbs;
 	if (grant->verbs == 0)
-		return refuse(error, text, "begins with none of: " WORDS);
+		return refuse(error, text, "must begin with one of: " WORDS);
 	if ((grant->verbs & ~SCOPED) != 0) {
 		grant->is_beginning = true;
-		return colon == NULL ? 0 : refuse(error, text, "has no scope: leave out the colon");
+		return colon == NULL
+			       ? 0
+			       : refuse(error, text, "does not take a scope: remove the colon");
 	}
 	if (colon == NULL)
 		return refuse(error, text,
-			      "needs a scope: a colon and a name, the beginning of names and *, or "
-			      "* for all");
+			      "requires a scope: a colon followed by a name, a prefix and *, or * "
+			      "for everything");
 	grant->scope = span_of(colon + 1, text.size - word.size - 1);
 	const char *problem = scope_problem(grant->scope);
 
@@ -96,7 +98,8 @@ int grants_parse(struct grants *grants, struct span raw, struct error *error)
 	if (!msgpack_read_array(&reader, &count))
 		return error_set(error, -EINVAL, "grants must be an array of strings");
 	if (count > LIMIT_GRANTS || raw.size > LIMIT_GRANTS_BYTES)
-		return error_set(error, -EINVAL, "there may be %u grants, of %u bytes in all",
+		return error_set(error, -EINVAL,
+				 "at most %u grants are allowed, with a total of %u bytes",
 				 LIMIT_GRANTS, (unsigned)LIMIT_GRANTS_BYTES);
 	buffer_append_span(&grants->text, raw);
 	reader = msgpack_reader_of(buffer_span(&grants->text));

@@ -163,18 +163,18 @@ static bool is_of_the_form(struct span token)
 static const char *why_not(const struct login *login)
 {
 	if (login->kind == LOGIN_USER)
-		return "the user or the password is wrong";
+		return "the user name or password is wrong";
 	if (is_of_the_form(login->secret))
 		return "there is no such token, or it was revoked";
-	return "this is no token, which has no blanks and ends with 64 hexadecimal digits; a user "
-	       "logs in by name and password";
+	return "this is not a token: a token has no spaces and ends with 64 hexadecimal digits; "
+	       "users authenticate with a name and password";
 }
 
 static void record_refusal(const struct login *login, enum answer_code code)
 {
 	const struct session *session = login->request->session;
 
-	log_warn("access", "a login was refused", "who=\"%s\" from=%s", login->shown,
+	log_warn("access", "authentication failed", "who=\"%s\" from=%s", login->shown,
 		 session_peer_name(session));
 	audit_login(login->access, session, login->shown, answer_name(code));
 }
@@ -401,7 +401,7 @@ static bool get_secret(struct request *request, const char *name, size_t bytes_m
 		return false;
 	if (secret->size <= bytes_max)
 		return true;
-	request_answer_invalid(request, name, "%s is longer than any can be", name);
+	request_answer_invalid(request, name, "%s is too long", name);
 	return false;
 }
 
@@ -471,7 +471,7 @@ static void begin(struct request *request, void (*then)(struct request *request)
 		return;
 	} else {
 		request_answer_retry(request, ANSWER_OVERLOADED, "logins",
-				     "too many passwords wait to be checked: a token takes less");
+				     "too many password checks are pending: retry, or use a token");
 	}
 	free_login(login);
 	request_release(request);
@@ -498,13 +498,13 @@ void access_login(struct request *request, void (*then)(struct request *request)
 
 	ASSERT(request->session != NULL);
 	if (right && user.size + token.size > 0 && request->params.size > LIMIT_LOGIN_BYTES) {
-		request_answer_invalid(request, "params", "a login has at most %u bytes",
+		request_answer_invalid(request, "params", "credentials must not exceed %u bytes",
 				       LIMIT_LOGIN_BYTES);
 		right = false;
 	}
 	if (right && user.size > 0 && token.size > 0) {
 		request_answer_invalid(request, "token",
-				       "give user and password, or a token, not both of them");
+				       "pass either user and password or a token, not both");
 		right = false;
 	}
 	if (!right)

@@ -189,7 +189,7 @@ static void leave_peer(struct catch_up *catch_up)
 	if (peer == NULL)
 		return;
 	if (catch_up->peer_lost != NULL)
-		log_warn("catch_up", "leaving a peer", "peer=%s reason=\"%s\"",
+		log_warn("catch_up", "abandoning a peer", "peer=%s reason=\"%s\"",
 			 catch_up->peer_address, catch_up->peer_lost);
 	catch_up->peer = NULL;
 	catch_up->peer_lost = NULL;
@@ -235,7 +235,7 @@ static bool have_peer(struct catch_up *catch_up)
 	catch_up->peer_number++;
 	catch_up->peer = peer_client_new(catch_up->node->loop, catch_up->node->identity,
 					 catch_up->peer_address);
-	log_info("catch_up", "pulling from a peer", "peer=%s node=%llu", catch_up->peer_address,
+	log_info("catch_up", "catching up from a peer", "peer=%s node=%llu", catch_up->peer_address,
 		 (unsigned long long)member->id);
 	return true;
 }
@@ -267,7 +267,7 @@ static void lose_peer(struct catch_up *catch_up, const char *reason)
 static const char *reason_of(enum peer_result result)
 {
 	if (result == PEER_ANSWERED)
-		return "it answered with an error";
+		return "it responded with an error";
 	return result == PEER_NEVER_SENT ? "it cannot be reached" : "the connection was lost";
 }
 
@@ -428,11 +428,11 @@ static int ingest_slot(struct catch_up *catch_up, struct slot *slot)
 
 	if (pull_page_parse(buffer_span(&slot->answer), &page) != 0)
 		return error_set(&catch_up->error, -EBADMSG,
-				 "the answer for positions from %llu is no page of records",
+				 "the response for positions from %llu is not a page of records",
 				 (unsigned long long)slot->from);
 	if (page.count > slot->to - slot->from + 1)
 		return error_set(&catch_up->error, -EBADMSG,
-				 "%u records came for positions %llu to %llu", page.count,
+				 "received %u records for positions %llu to %llu", page.count,
 				 (unsigned long long)slot->from, (unsigned long long)slot->to);
 	int rc = pull_page_cut(&page, slot->from, slot->to, store_head(store), &items, &has_hole,
 			       &catch_up->error);
@@ -468,8 +468,8 @@ static int end(struct catch_up *catch_up)
 
 		if (rc == 0 && hash != asked->hash)
 			return error_set(&catch_up->error, -EBADMSG,
-					 "the records up to position %llu are not those of the "
-					 "cluster: remove this node's data and sync again",
+					 "the records up to position %llu differ from the "
+					 "cluster's: remove this node's data and sync again",
 					 (unsigned long long)position);
 		if (rc == 0 || rc == -ENOENT)
 			rc = replica_note_pulled(node->replica, manifest->applied_index,
@@ -533,8 +533,9 @@ static void slot_refused(struct catch_up *catch_up, struct slot *slot)
 {
 	const struct member *peers[LIMIT_MEMBERS];
 
-	log_warn("catch_up", "records of a peer do not fit", "node=%llu reason=\"%s\"",
-		 (unsigned long long)slot->peer_id, catch_up->error.message);
+	log_warn("catch_up", "a peer's records do not match the local log",
+		 "node=%llu reason=\"%s\"", (unsigned long long)slot->peer_id,
+		 catch_up->error.message);
 	buffer_clear(&slot->answer);
 	if (catch_up->ingested >= slot->from)
 		note_progress(catch_up, slot);
@@ -542,7 +543,7 @@ static void slot_refused(struct catch_up *catch_up, struct slot *slot)
 	if (!is_refused(catch_up, slot->peer_id) && catch_up->refused_count < LIMIT_MEMBERS)
 		catch_up->refused[catch_up->refused_count++] = slot->peer_id;
 	if (slot->peer_number == catch_up->peer_number)
-		lose_peer(catch_up, "its records do not fit");
+		lose_peer(catch_up, "its records do not match the local log");
 	if (list_peers(catch_up, peers) > 0)
 		return;
 	catch_up->error.code = -EAGAIN; /* after another start another member may be there */
@@ -633,7 +634,7 @@ static void work_done(struct node_post *post)
 		take_newer(catch_up);
 	if (catch_up->status == -EAGAIN && catch_up->state == CATCH_UP_FETCHING)
 		slot_put_back(catch_up, slot_at(catch_up, 0),
-			      "it lacks a manifest that fits what it dropped");
+			      "it lacks a manifest that covers the records it removed");
 	else if (catch_up->status == -EBADMSG && catch_up->state == CATCH_UP_FETCHING)
 		slot_refused(catch_up, slot_at(catch_up, 0));
 	else if (catch_up->status != 0)
@@ -672,7 +673,7 @@ static void look_for_silence(struct catch_up *catch_up, int64_t now)
 		const struct slot *slot = slot_at(catch_up, i);
 
 		if (slot->state == SLOT_ASKED && now - slot->asked_ms > SILENCE_MS)
-			lose_peer(catch_up, "it does not answer");
+			lose_peer(catch_up, "it does not respond");
 	}
 }
 

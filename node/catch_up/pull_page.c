@@ -76,7 +76,8 @@ static int parse_item(struct span left, uint64_t next, struct hole *item, size_t
 		return 0;
 	}
 	if (record_parse(seal_open(left), &record) != 0)
-		return error_set(error, -EBADMSG, "what came for position %llu is no record",
+		return error_set(error, -EBADMSG,
+				 "the data received for position %llu is not a valid record",
 				 (unsigned long long)next);
 	*item = (struct hole){.first = record.position, .last = record.position};
 	*size = seal_size(left) + record.bytes.size;
@@ -105,7 +106,7 @@ int pull_page_cut(const struct pull_page *page, uint64_t from, uint64_t to, uint
 			       (is_hole && next == from && item.first < next && item.last >= next);
 		if (!follows)
 			return error_set(error, -EBADMSG,
-					 "the record for position %llu says that it is at %llu",
+					 "the record received for position %llu has position %llu",
 					 (unsigned long long)next, (unsigned long long)item.first);
 		if (begin == NULL && item.last > head)
 			begin = left.data;

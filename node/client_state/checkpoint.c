@@ -75,7 +75,8 @@ static bool make_put(struct pending_write *write)
 		return false;
 	if (!arguments_find(&request->arguments, "position", &raw)) {
 		request_answer_invalid(request, "position",
-				       "position is missing: how far the consumer has come");
+				       "position is missing: expected the last position that the "
+				       "consumer has processed");
 		return false;
 	}
 	asked.has_if_position = arguments_find(&request->arguments, "if_position", &raw);

@@ -164,8 +164,9 @@ void method_checkpoint_wait(struct request *request)
 		return;
 	}
 	if (!arguments_find(&request->arguments, "position", &raw)) {
-		request_answer_invalid(request, "position",
-				       "position is missing: that the consumer is to come to");
+		request_answer_invalid(
+			request, "position",
+			"position is missing: expected the position that the consumer must reach");
 		request_release(request);
 		return;
 	}

@@ -103,7 +103,7 @@ static void answer_held(struct claim *claim, uint64_t until_ms)
 	int64_t left_ms = (int64_t)until_ms - clock_monotonic_ms();
 	char message[LIMIT_HOLDER_BYTES + 64];
 
-	snprintf(message, sizeof message, "'%.*s' holds this consumer until its claim runs out",
+	snprintf(message, sizeof message, "'%.*s' holds this consumer until its claim expires",
 		 (int)claim->stored_holder_bytes, (const char *)claim->stored_holder);
 	error_answer_begin(answer, 3, ANSWER_CLAIM_HELD, message);
 	msgpack_write_string(answer, "holder");
@@ -306,7 +306,8 @@ static bool get_arguments(struct claim *claim)
 	if (claim->releases || claim->ttl_ms > 0)
 		return true;
 	request_answer_invalid(request, "ttl_ms",
-			       "ttl_ms is missing: how long the claim holds without being renewed");
+			       "ttl_ms is missing: expected the time after which the claim expires "
+			       "unless it is renewed");
 	return false;
 }
 

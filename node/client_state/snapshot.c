@@ -94,8 +94,7 @@ static int run_get(struct read_job *job, struct store *store)
 
 static void write_absent(struct buffer *into, struct span stream)
 {
-	error_answer_absent(into, "there is no such snapshot of the stream", "snapshot", "stream",
-			    stream);
+	error_answer_absent(into, "the stream has no such snapshot", "snapshot", "stream", stream);
 }
 
 static void answer_absent(struct read_job *job)
@@ -159,7 +158,7 @@ static bool get_data(struct request *request, struct span *data)
 	if (data->size <= limit)
 		return true;
 	request_answer_too_large(request, limit, data->size,
-				 "data is larger than that of a snapshot may be, in bytes");
+				 "data exceeds the maximum snapshot size in bytes");
 	return false;
 }
 
@@ -186,7 +185,8 @@ static bool make_put(struct pending_write *write)
 		return false;
 	if (snapshot.version == 0) {
 		request_answer_invalid(request, "version",
-				       "version is missing: that of the last event it stands for");
+				       "version is missing: expected the version of the last event "
+				       "that the snapshot includes");
 		return false;
 	}
 	size_t offset = command_item_begin(&write->item);

@@ -49,9 +49,9 @@ static int check_entries(const char *dir, DIR *opened, struct error *error)
 	}
 	if (empty || ours)
 		return 0;
-	return error_set(error, -EEXIST,
-			 "%s is not empty, and not a data folder of annald: give an empty one",
-			 dir);
+	return error_set(
+		error, -EEXIST,
+		"%s is not empty and is not an annald data directory: use an empty directory", dir);
 }
 
 static int lock_file(const char *path, int flags, int *lock_fd, struct error *error)
@@ -72,8 +72,9 @@ static int lock_file(const char *path, int flags, int *lock_fd, struct error *er
 	if (problem != EWOULDBLOCK)
 		return error_set_errno(error, problem, "cannot lock %s", path);
 	pid[size > 0 ? strcspn(pid, "\n") : 0] = '\0';
-	return error_set(error, -EBUSY, "%s: the folder is in use by another annald (process %s)",
-			 path, pid[0] != '\0' ? pid : "unknown");
+	return error_set(error, -EBUSY,
+			 "%s: the directory is in use by another annald (process %s)", path,
+			 pid[0] != '\0' ? pid : "unknown");
 }
 
 /* The first line of a file; empty when there is no file. */
@@ -113,8 +114,8 @@ static int check_name(const char *path, const char *cluster_name, struct error *
 	if (status != 0 || name[0] == '\0' || strcmp(name, cluster_name) == 0)
 		return status;
 	return error_set(error, -EXDEV,
-			 "%s holds the data of cluster \"%.100s\", this node is of cluster "
-			 "\"%.100s\" (cluster-name)",
+			 "%s holds the data of cluster \"%.100s\", but this node is configured for "
+			 "cluster \"%.100s\" (cluster-name)",
 			 path, name, cluster_name);
 }
 
@@ -129,7 +130,7 @@ static int check_mark(const char *path, const char *mark, struct error *error)
 	path_in(path, "unfinished", mark_path);
 	if (access(mark_path, F_OK) != 0)
 		return errno == ENOENT ? 0
-				       : error_set_errno(error, errno, "look for %s", mark_path);
+				       : error_set_errno(error, errno, "check for %s", mark_path);
 	int status = read_line(mark_path, found, sizeof found, error);
 
 	/* The mark is empty when it was cut off before anything was done to the folder. */
@@ -137,12 +138,12 @@ static int check_mark(const char *path, const char *mark, struct error *error)
 		return status;
 	if (strcmp(found, DATA_DIR_RECOVER) == 0)
 		return error_set(error, -EUCLEAN,
-				 "%s: a recovery of this folder was not finished: run the same "
-				 "annald recover again",
+				 "%s: a recovery of this directory was not finished: run the same "
+				 "annald recover command again",
 				 path);
 	return error_set(error, -EUCLEAN,
-			 "%s: a restore into this folder was not finished, its data is not whole: "
-			 "remove the folder and restore again",
+			 "%s: a restore into this directory was not finished, so its data is "
+			 "incomplete: remove the directory and restore again",
 			 path);
 }
 
@@ -156,7 +157,7 @@ int data_dir_check_marked(const char *path, const char *cluster_name, const char
 	if (opened == NULL && errno == ENOENT)
 		return 0;
 	if (opened == NULL)
-		return error_set_errno(error, errno, "cannot read the data folder %s", path);
+		return error_set_errno(error, errno, "cannot read the data directory %s", path);
 	int status = check_entries(path, opened, error);
 
 	closedir(opened);
@@ -168,7 +169,7 @@ int data_dir_check_marked(const char *path, const char *cluster_name, const char
 	if (status != 0)
 		return status;
 	if (access(path, W_OK | X_OK) != 0)
-		return error_set_errno(error, errno, "cannot write into the data folder %s", path);
+		return error_set_errno(error, errno, "cannot write to the data directory %s", path);
 	path_in(path, "lock", lock_path);
 	if (access(lock_path, F_OK) != 0)
 		return 0;
@@ -230,13 +231,14 @@ int data_dir_check_empty(const char *path, struct error *error)
 	if (opened == NULL && errno == ENOENT)
 		return 0;
 	if (opened == NULL)
-		return error_set_errno(error, errno, "cannot read the data folder %s", path);
+		return error_set_errno(error, errno, "cannot read the data directory %s", path);
 	while ((entry = readdir(opened)) != NULL)
 		empty &= is_of_volume(entry->d_name);
 	closedir(opened);
 	return empty ? 0
 		     : error_set(error, -ENOTEMPTY,
-				 "%s is not empty: give a folder that is empty or not there yet",
+				 "%s is not empty: use a directory that is empty or does not exist "
+				 "yet",
 				 path);
 }
 
@@ -245,7 +247,7 @@ static int make_directory(const char *path, mode_t mode, struct error *error)
 {
 	if (mkdir(path, mode) == 0)
 		return file_sync_parent(path, error);
-	return errno == EEXIST ? 0 : error_set_errno(error, errno, "cannot make %s", path);
+	return errno == EEXIST ? 0 : error_set_errno(error, errno, "cannot create %s", path);
 }
 
 /* Makes the folder, and those above it that are missing. */
@@ -281,7 +283,7 @@ static void change_in_place(const char *path)
 	    ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 && (flags & FS_NOCOW_FL) == 0) {
 		flags |= FS_NOCOW_FL;
 		if (ioctl(fd, FS_IOC_SETFLAGS, &flags) != 0)
-			log_warn("node", "the data folder stays copy-on-write",
+			log_warn("node", "cannot disable copy-on-write for the data directory",
 				 "path=%s reason=\"%s\"", path, strerror(errno));
 	}
 	close(fd);
@@ -305,7 +307,7 @@ static int write_name(const char *path, const char *cluster_name, struct error *
 	int fd = open(name_path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 
 	if (fd < 0)
-		return error_set_errno(error, errno, "cannot make %s", name_path);
+		return error_set_errno(error, errno, "cannot create %s", name_path);
 	int status = write_line(fd, name_path, cluster_name, error);
 
 	close(fd);
@@ -343,7 +345,7 @@ int data_dir_mark(const char *path, const char *mark, struct error *error)
 	int fd = open(mark_path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 
 	if (fd < 0)
-		return error_set_errno(error, errno, "cannot make %s", mark_path);
+		return error_set_errno(error, errno, "cannot create %s", mark_path);
 	int status = write_line(fd, mark_path, mark, error);
 
 	/* The descriptor that wrote syncs: another one might not learn that the write failed. */
@@ -393,7 +395,8 @@ static int give_one(const char *path, const struct stat *found, int kind, struct
 {
 	(void)kind, (void)place;
 	if (found->st_uid == 0 && lchown(path, new_owner.user, new_owner.group) != 0)
-		fprintf(stderr, "annald: %s stays root's: %s\n", path, strerror(errno));
+		fprintf(stderr, "annald: cannot change the owner of %s from root: %s\n", path,
+			strerror(errno));
 	return 0;
 }
 

@@ -170,8 +170,8 @@ static int prepare_advertised(const char *name, char *text, const struct address
 	if (address.port == 0 || strcmp(address.host, "0.0.0.0") == 0 ||
 	    strcmp(address.host, "::") == 0)
 		return error_set(error, -EINVAL,
-				 "%s: %s is no address to connect to: set %s to one by which other "
-				 "machines reach this node",
+				 "%s: clients and peers cannot connect to %s: set %s to an address "
+				 "at which other machines can reach this node",
 				 name, text, name);
 	return 0;
 }
@@ -266,12 +266,12 @@ static int judge_name(const char *setting, const char *value, bool exists, struc
 	if (strcmp(value, meant) == 0)
 		return 0;
 	if (!exists)
-		return error_set(
-			error, -EINVAL,
-			"%s: quotes, a comment behind #, a ~ or a $ would be part of the name: "
-			"%.300s; write %s = %.300s",
-			setting, value, setting, meant);
-	log_warn("settings", "quotes, a comment, a ~ or a $ are part of this name, which is in use",
+		return error_set(error, -EINVAL,
+				 "%s: quotes, a # comment, a ~ or a $ would become part of the "
+				 "name: %.300s; write %s = %.300s",
+				 setting, value, setting, meant);
+	log_warn("settings",
+		 "this name contains quotes, a comment, a ~ or a $, which are used literally",
 		 "%s=%s", setting, value);
 	return 0;
 }
@@ -314,7 +314,7 @@ static int prepare_list(const char *setting, char *list, bool (*is_right)(const 
 		if (size <= begin || strcspn(at + begin, " \t*") < size - begin ||
 		    !is_right(at + begin, size - begin))
 			return error_set(error, -EINVAL,
-					 "%s: '%.*s': %s is wanted, and commas between several",
+					 "%s: '%.*s': expected %s; separate entries with commas",
 					 setting, (int)(size > begin ? size - begin : 0),
 					 at + begin, wanted);
 		at += strcspn(at, ",");
@@ -340,11 +340,12 @@ static int prepare_security(struct node_settings *settings, struct error *error)
 
 	if (settings->tls_key_file[0] != '\0' && !has_certificate)
 		return error_set(error, -EINVAL,
-				 "tls-key-file is given without tls-cert-file: give both");
+				 "tls-key-file is set without tls-cert-file: set both");
 	if (has_certificate && settings->cluster_key_file[0] == '\0')
-		return error_set(error, -EINVAL,
-				 "tls-cert-file needs a cluster-key-file, by which the nodes know "
-				 "each other: annald --make-cluster-key FILE makes one");
+		return error_set(
+			error, -EINVAL,
+			"tls-cert-file requires cluster-key-file, which the nodes use to "
+			"authenticate each other: generate it with annald --make-cluster-key FILE");
 	if (settings->tls_key_file[0] == '\0')
 		memcpy(settings->tls_key_file, settings->tls_cert_file,
 		       sizeof settings->tls_key_file);
@@ -361,7 +362,8 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 				      "a name such as db1.example, without scheme and port", error);
 	if (status == 0)
 		status = prepare_list("http-origins", settings->http_origins, is_origin,
-				      "a site such as https://shop.example, without a path", error);
+				      "an origin such as https://shop.example, without a path",
+				      error);
 	if (status == 0)
 		status = judge_name("data-dir", settings->data_dir,
 				    is_data_folder(settings->data_dir), error);
@@ -377,7 +379,7 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 	settings->simulated_token = NULL;
 	if (!log_level_parse(settings->log_level, &settings->level))
 		return error_set(error, -EINVAL,
-				 "log-level: \"%.64s\" is none of error, warn, info, debug",
+				 "log-level: \"%.64s\" must be one of error, warn, info, debug",
 				 settings->log_level);
 	if (strcmp(settings->log_format, "text") != 0 && strcmp(settings->log_format, "json") != 0)
 		return error_set(error, -EINVAL, "log-format: \"%.64s\" is neither text nor json",

@@ -45,7 +45,7 @@ static void check_member(struct checks *checks, const struct replica_status *sta
 	else if (status->state == REPLICA_FORMING)
 		add(checks, "member", false, NODE_FORMING_MESSAGE);
 	else
-		add(checks, "member", true, "this node belongs to its cluster");
+		add(checks, "member", true, "this node is a member of its cluster");
 }
 
 static void check_leader(struct checks *checks, const struct node *node,
@@ -56,12 +56,13 @@ static void check_leader(struct checks *checks, const struct node *node,
 	bool known = status->leader_id != 0 || status->state == REPLICA_PULLING;
 
 	if (status->leader_id == node->settings.node_id)
-		snprintf(reason, sizeof reason, "this node leads");
+		snprintf(reason, sizeof reason, "this node is the leader");
 	else if (status->leader_id != 0)
-		snprintf(reason, sizeof reason, "node %" PRIu64 " leads", status->leader_id);
+		snprintf(reason, sizeof reason, "node %" PRIu64 " is the leader",
+			 status->leader_id);
 	else
 		snprintf(reason, sizeof reason, "no leader is known%s",
-			 known ? " while records are pulled" : "");
+			 known ? " while catching up" : "");
 	add(checks, "leader", known, reason);
 }
 
@@ -89,7 +90,7 @@ static void check_applied(struct checks *checks, struct node *node,
 
 	snprintf(reason, sizeof reason, "at position %" PRIu64 " of %" PRIu64 "%s", store.head,
 		 furthest > store.head ? furthest : store.head,
-		 status->state == REPLICA_PULLING ? ": records are pulled from other members" : "");
+		 status->state == REPLICA_PULLING ? ": catching up from other members" : "");
 	add(checks, "applied", behind <= HEALTH_BEHIND_POSITIONS || behind_ms <= HEALTH_BEHIND_MS,
 	    reason);
 }
@@ -105,7 +106,7 @@ static void check_quorum(struct checks *checks, const struct node *node,
 
 	if (status->role != REPLICA_LEADER) {
 		add(checks, "quorum", status->leader_id != 0,
-		    status->leader_id != 0 ? "a leader is heard, which a majority has elected"
+		    status->leader_id != 0 ? "in contact with a leader that a majority elected"
 					   : "no leader is known");
 		return;
 	}
@@ -119,15 +120,15 @@ static void check_quorum(struct checks *checks, const struct node *node,
 		heard += self || (member->known && member->last_contact_ms >= 0 &&
 				  member->last_contact_ms <= quiet_ms);
 	}
-	snprintf(reason, sizeof reason, "%u of %u voters are heard", heard, voters);
+	snprintf(reason, sizeof reason, "%u of %u voters are responding", heard, voters);
 	add(checks, "quorum", heard > voters / 2 && status->ready, reason);
 }
 
 static void check_disk(struct checks *checks, const struct replica_status *status)
 {
 	add(checks, "disk", !status->disk_full,
-	    status->disk_full ? "less than disk-free-bytes is free: this node takes no appends"
-			      : "there is room");
+	    status->disk_full ? "free space is below disk-free-bytes: this node rejects appends"
+			      : "there is enough disk space");
 }
 
 bool health_write(struct buffer *into, struct node *node, bool write)

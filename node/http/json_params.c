@@ -96,7 +96,7 @@ static bool write_number(struct writer *writer, struct span number)
 	char text[NUMBER_BYTES + 1], *behind;
 
 	if (number.size > NUMBER_BYTES)
-		return refuse(writer, "a number has more digits than any argument takes");
+		return refuse(writer, "a number has too many digits");
 	snprintf(text, sizeof text, "%.*s", (int)number.size, (const char *)number.data);
 	errno = 0;
 	if (text[0] == '-') {
@@ -335,10 +335,10 @@ static bool refuse_text(struct span json, const struct scan_problem *problem, ch
 {
 	if (problem->at == json.data + json.size)
 		snprintf(sentence, JSON_PARAMS_PROBLEM_BYTES,
-			 "the body is no JSON: it ends too early: %s", problem->what);
+			 "the body is not valid JSON: it ends too early: %s", problem->what);
 	else
 		snprintf(sentence, JSON_PARAMS_PROBLEM_BYTES,
-			 "the body is no JSON: at byte %zu: %s",
+			 "the body is not valid JSON: at byte %zu: %s",
 			 (size_t)(problem->at - json.data) + 1, problem->what);
 	return false;
 }
@@ -346,10 +346,10 @@ static bool refuse_text(struct span json, const struct scan_problem *problem, ch
 static bool refuse_bytes(struct writer *writer, struct span body)
 {
 	if (body.size > 2 && memcmp(body.data, "\x1f\x8b", 2) == 0)
-		return refuse(writer, "the body is packed by gzip: send the JSON itself");
+		return refuse(writer, "the body is compressed with gzip: send uncompressed JSON");
 	if (encoding_find(body).unit_bytes > 1)
 		return refuse(writer, "the body is UTF-16 or UTF-32: send it as UTF-8");
-	return refuse(writer, "the body is no JSON: it is not UTF-8");
+	return refuse(writer, "the body is not valid JSON: it is not UTF-8");
 }
 
 bool json_params_write(struct buffer *into, struct span json, uint32_t depth_max,
@@ -379,7 +379,7 @@ bool json_params_write(struct buffer *into, struct span json, uint32_t depth_max
 	behind = scan_space(behind, writer.end);
 	if (behind < writer.end) {
 		found = (struct scan_problem){behind,
-					      "one object is wanted, and nothing behind it"};
+					      "expected a single object with nothing after it"};
 		return refuse_text(json, &found, problem);
 	}
 	if (next_byte(&writer) != '{')

@@ -242,9 +242,9 @@ void http_login_serve(struct http_exchange *exchange, struct http_target target)
 	if (!json_params_write(&params, buffer_span(&request->body), 2, problem)) {
 		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT, problem);
 	} else if (!find_token(buffer_span(&params), &token) || !is_plain(token)) {
-		http_exchange_refuse(
-			exchange, ANSWER_INVALID_ARGUMENT,
-			"a login is {\"token\": \"…\"}, as `annal token make` prints it");
+		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT,
+				     "expected {\"token\": \"…\"}, with a token as printed by "
+				     "`annal token make`");
 	} else if (token.size == 0) {
 		reply_with_cookie(exchange, token);
 	} else {

@@ -100,23 +100,25 @@ static void write_methods(struct buffer *into, const struct node_counters *count
 
 	while (count < COUNTED_METHODS && methods[count].name != NULL)
 		count++;
-	begin(into, "annal_requests_total", "counter", "requests answered");
+	begin(into, "annal_requests_total", "counter", "Requests completed");
 	for (uint32_t i = 0; i < count; i++)
 		line(into, "annal_requests_total{method=\"%s\"} %" PRIu64 "\n", methods[i].name,
 		     answered(&methods[i]));
-	begin(into, "annal_errors_total", "counter", "requests answered with an error");
+	begin(into, "annal_errors_total", "counter", "Requests that returned an error");
 	for (uint32_t i = 0; i < count; i++)
 		write_errors(into, &methods[i]);
-	begin(into, "annal_request_duration_seconds", "histogram", "from a request to its answer");
+	begin(into, "annal_request_duration_seconds", "histogram",
+	      "Time from a request to its response");
 	for (uint32_t i = 0; i < count; i++) {
 		snprintf(labels, sizeof labels, "method=\"%s\",", methods[i].name);
 		write_durations(into, "annal_request_duration_seconds", labels, &methods[i].times);
 	}
 	begin(into, "annal_append_commit_duration_seconds", "histogram",
-	      "writes decided here: from the request until a majority has it and it is applied");
+	      "Time from a write request until it is committed and applied, for writes decided on "
+	      "this node");
 	write_durations(into, "annal_append_commit_duration_seconds", "", &counters->commits);
 	begin(into, "annal_disk_sync_duration_seconds", "histogram",
-	      "writes of the raft log, until they are durable");
+	      "Time until a write to the Raft log is durable");
 	write_durations(into, "annal_disk_sync_duration_seconds", "", &counters->syncs);
 }
 
@@ -150,13 +152,13 @@ static void write_members(struct buffer *into, struct node *node)
 	for (uint32_t i = 0; i < status->member_count; i++)
 		if (status->members[i].told && status->members[i].head > furthest)
 			furthest = status->members[i].head;
-	gauge(into, "annal_has_leader", "1 while a leader is known, else 0",
+	gauge(into, "annal_has_leader", "1 while a leader is known, otherwise 0",
 	      status->leader_id != 0 ? 1 : 0);
 	gauge(into, "annal_applied_lag_positions",
-	      "how far this node is behind the furthest member that it has heard of",
+	      "How far this node lags behind the most advanced member that it knows of",
 	      (double)(furthest - own));
 	begin(into, "annal_peer_last_contact_seconds", "gauge",
-	      "since the last word of a member; only on the leader");
+	      "Time since the last message from a member; only on the leader");
 	for (uint32_t i = 0; i < status->member_count; i++) {
 		const struct member *member = &status->members[i];
 
@@ -179,7 +181,7 @@ static void write_consumers(struct buffer *into, const struct survey_found *foun
 	const struct survey_consumer *consumers = (const void *)found->consumers.data;
 
 	begin(into, "annal_consumer_lag_positions", "gauge",
-	      "from a consumer's checkpoint to the last event; only on the leader");
+	      "Distance from a consumer's checkpoint to the last event; only on the leader");
 	for (uint32_t i = 0; i < found->count; i++) {
 		line(into, "annal_consumer_lag_positions");
 		write_label(into, "consumer",
@@ -187,7 +189,7 @@ static void write_consumers(struct buffer *into, const struct survey_found *foun
 		line(into, " %" PRIu64 "\n", consumers[i].positions);
 	}
 	begin(into, "annal_consumer_lag_seconds", "gauge",
-	      "since the first event behind a consumer's checkpoint was stored; 0: there is none");
+	      "Age of the first event after a consumer's checkpoint; 0 if there is none");
 	for (uint32_t i = 0; i < found->count; i++) {
 		line(into, "annal_consumer_lag_seconds");
 		write_label(into, "consumer",
@@ -195,7 +197,7 @@ static void write_consumers(struct buffer *into, const struct survey_found *foun
 		line(into, " %.3f\n", (double)consumers[i].lag_ns / 1e9);
 	}
 	gauge(into, "annal_consumers_left_out",
-	      "consumers whose lag is not told: there are too many", found->left_out);
+	      "Consumers whose lag is not reported because there are too many", found->left_out);
 }
 
 static void write_survey(struct buffer *into, struct node *node)
@@ -204,18 +206,18 @@ static void write_survey(struct buffer *into, struct node *node)
 
 	if (!found->known)
 		return;
-	begin(into, "annal_disk_used_bytes", "gauge", "files of this node");
+	begin(into, "annal_disk_used_bytes", "gauge", "Size of this node's files");
 	line(into, "annal_disk_used_bytes{what=\"tables\"} %" PRIu64 "\n", found->table_bytes);
 	line(into, "annal_disk_used_bytes{what=\"log\"} %" PRIu64 "\n", found->log_bytes);
 	gauge(into, "annal_disk_reclaimable_bytes",
-	      "free inside the files of the tables, and used again before they grow",
+	      "Free space inside the database files, available for reuse",
 	      (double)found->reclaimable_bytes);
 	gauge(into, "process_resident_memory_bytes",
-	      "memory, pages of files included that the kernel can drop",
+	      "Resident memory, including file pages that the kernel can reclaim",
 	      (double)found->memory_bytes);
-	gauge(into, "process_virtual_memory_bytes", "address space, mostly that of the tables",
+	gauge(into, "process_virtual_memory_bytes", "Virtual memory, mostly the mapped database",
 	      (double)found->address_bytes);
-	gauge(into, "process_open_fds", "open files and connections", (double)found->open_files);
+	gauge(into, "process_open_fds", "Open files and connections", (double)found->open_files);
 	/* An outdated lag could raise or hide an alert, so it is left out. */
 	if (clock_monotonic_ms() - found->begun_ms < SURVEY_MS)
 		write_consumers(into, found);
@@ -228,18 +230,18 @@ static void write_process(struct buffer *into, struct node *node)
 	int64_t up_ms = clock_monotonic_ms() - node->started_ms;
 	struct rlimit files;
 
-	begin(into, "annal_build_info", "gauge", "always 1");
+	begin(into, "annal_build_info", "gauge", "Always 1");
 	line(into, "annal_build_info{version=\"%s\"} 1\n", version_text());
-	gauge(into, "process_start_time_seconds", "since 1970",
+	gauge(into, "process_start_time_seconds", "Unix time at which the process started",
 	      (double)(clock_realtime_ns() / 1000000 - up_ms) / 1000);
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
-		gauge(into, "process_max_fds", "open files and connections that are allowed",
+		gauge(into, "process_max_fds", "Limit on open files and connections",
 		      (double)files.rlim_cur);
-	gauge(into, "annal_clock_seconds", "this node's clock, since 1970",
+	gauge(into, "annal_clock_seconds", "This node's clock, as Unix time",
 	      (double)clock_realtime_ns() / 1e9);
 	if (node->identity != NULL)
 		gauge(into, "annal_tls_certificate_expiry_timestamp_seconds",
-		      "when the first certificate in use ends",
+		      "Unix time at which the first certificate in use expires",
 		      (double)tls_identity_ends_s(node->identity));
 }
 
@@ -255,5 +257,6 @@ void metrics_write(struct buffer *into, struct node *node)
 	backup_service_get_status(node->backup, &backup);
 	if (backup.last_ns > 0)
 		gauge(into, "annal_backup_last_success_timestamp_seconds",
-		      "when this node has finished its last backup", (double)backup.last_ns / 1e9);
+		      "Unix time at which this node's last backup finished",
+		      (double)backup.last_ns / 1e9);
 }

@@ -40,7 +40,7 @@ static int on_target(http_parser *parser, const char *at, size_t size)
 	struct http_reader *reader = reader_of(parser);
 
 	if (reader->request.target.size + size > HTTP_TARGET_BYTES || !fits_head(reader, size))
-		return refuse(reader, 414, "the address is longer than 8192 bytes");
+		return refuse(reader, 414, "the URL is longer than 8192 bytes");
 	buffer_append(&reader->request.target, at, size);
 	return 0;
 }

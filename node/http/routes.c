@@ -54,8 +54,8 @@ static void serve_readyz(struct http_exchange *exchange, struct http_target targ
 
 	if (!read_checks(&target, &write)) {
 		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT,
-				     "/readyz has one parameter: /readyz?write asks whether an "
-				     "append would be taken, too");
+				     "/readyz has only one parameter: /readyz?write also checks "
+				     "whether appends are accepted");
 		return;
 	}
 	buffer_init(&body);
@@ -133,22 +133,21 @@ static bool refuse_method(struct http_exchange *exchange, struct span method,
 {
 	if (span_equal_string(method, "subscribe") || span_equal_string(method, "unsubscribe")) {
 		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT,
-				     "subscribe by GET /v1/subscribe, and end it by closing the "
-				     "connection");
+				     "subscribe with GET /v1/subscribe, and unsubscribe by closing "
+				     "the connection");
 		return true;
 	}
 	if (method.size == 0 || method.data[0] == '$') {
-		http_exchange_refuse(exchange, ANSWER_UNKNOWN_METHOD,
-				     "the address is /v1/ and the name of a method, such as "
-				     "/v1/append");
+		http_exchange_refuse(
+			exchange, ANSWER_UNKNOWN_METHOD,
+			"the path must be /v1/ followed by a method name, such as /v1/append");
 		return true;
 	}
 	if (parameters.size == 0)
 		return false;
 	http_exchange_refuse(
 		exchange, ANSWER_INVALID_ARGUMENT,
-		"the parameters of a method stand in the body, as JSON, and not behind "
-		"a ? in the address");
+		"query strings are not allowed: send the method's parameters as JSON in the body");
 	return true;
 }
 
@@ -273,7 +272,7 @@ static bool refuse_site(struct http_exchange *exchange)
 		return false;
 	if (!site_is_ours(settings, host)) {
 		reply_text(exchange, 403, ANSWER_ACCESS_DENIED,
-			   "this node does not know itself by the name in the address: use its IP "
+			   "this node does not accept the name in the Host header: use its IP "
 			   "address, or add the name to http-hosts",
 			   NULL);
 		return true;
@@ -282,7 +281,7 @@ static bool refuse_site(struct http_exchange *exchange)
 	if (origin != SITE_FOREIGN)
 		return false;
 	reply_text(exchange, 403, ANSWER_ACCESS_DENIED,
-		   "pages of other sites may not ask this node: http-origins names those that may",
+		   "cross-origin requests from this origin are not allowed: add it to http-origins",
 		   NULL);
 	return true;
 }
@@ -304,13 +303,13 @@ void http_serve(struct http_exchange *exchange)
 		return;
 	if (!is_free && exchange->way.refused) {
 		http_exchange_refuse(exchange, ANSWER_OVERLOADED,
-				     "this node has as many connections as it may have");
+				     "this node has reached its connection limit");
 		return;
 	}
 	if (exchange->way.figures_only && (route == NULL || (route->flags & ROUTE_FIGURES) == 0)) {
 		http_exchange_refuse(exchange, ANSWER_ACCESS_DENIED,
-				     "this port has /livez, /readyz and /metrics alone: all else "
-				     "is on the client port");
+				     "this port serves only /livez, /readyz and /metrics: use the "
+				     "client port for everything else");
 		return;
 	}
 	if (request->method == HTTP_OPTIONS)

@@ -87,9 +87,9 @@ static bool add(struct writer *writer, struct span name, struct span value)
 
 	text_copy_printable(name, shown, sizeof shown);
 	snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
-		 "there is no parameter '%s': stream, type, tag, category, stream_prefix, query, "
-		 "after, "
-		 "from, system, life, erased, need_leader, consistency and batch are known",
+		 "there is no parameter '%s'; valid parameters are stream, type, tag, category, "
+		 "stream_prefix, query, after, from, system, life, erased, need_leader, "
+		 "consistency and batch",
 		 shown);
 	return false;
 }
@@ -132,8 +132,8 @@ static bool write_json(struct writer *writer, struct buffer *json)
 		has_item |= writer->counts[i] > 0;
 	if (has_item && writer->has_query) {
 		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
-			 "query says which events are wanted: no type, tag, category, stream or "
-			 "stream_prefix may stand beside it");
+			 "query cannot be combined with type, tag, category, stream or "
+			 "stream_prefix");
 		return false;
 	}
 	append(json, "{");

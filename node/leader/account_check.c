@@ -200,7 +200,8 @@ static void free_remote_check(struct request *request)
 
 static void answer_unconfirmed(struct request *request)
 {
-	request_answer_error(request, ANSWER_NOT_LEADER, "this node cannot confirm that it leads");
+	request_answer_error(request, ANSWER_NOT_LEADER,
+			     "this node cannot confirm that it is the leader");
 }
 
 static void on_checked(struct account_check *check, bool confirmed, uint64_t position)

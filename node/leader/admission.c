@@ -235,7 +235,7 @@ static void reject(struct admission *admission, struct request *request, enum ob
 	} else if (obstacle == OBSTACLE_AUDIT) {
 		request_answer_retry(
 			request, ANSWER_OVERLOADED, "audit",
-			"too many audit entries wait to be stored; nothing was proposed");
+			"too many audit entries are waiting to be stored; nothing was proposed");
 	} else if (obstacle == OBSTACLE_NEW_LEADER) {
 		route_answer_no_leader(request);
 	}

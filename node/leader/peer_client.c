@@ -236,7 +236,7 @@ static size_t handle_messages(struct peer_client *client, const uint8_t *bytes, 
 		begin_message(client);
 		if (found != MSGPACK_SCAN_VALUE ||
 		    !handle_message(client, span_of(bytes + taken, message))) {
-			log_warn("peer_client", "a peer answers what is no answer", "peer=%s",
+			log_warn("peer_client", "a peer sent an invalid response", "peer=%s",
 				 client->address);
 			if (client->link == link)
 				fail(client, "read", UV_EPROTO);
@@ -289,8 +289,8 @@ static void refuse_handshake(struct peer_client *client, const char *why)
 		connect_without_encryption(client);
 		return;
 	}
-	log_warn("peer_client", "no encrypted connection to a node", "peer=%s reason=\"%s\"",
-		 client->address, why);
+	log_warn("peer_client", "cannot establish a TLS connection to a node",
+		 "peer=%s reason=\"%s\"", client->address, why);
 	fail(client, "encrypt", UV_EPROTO);
 }
 
@@ -322,7 +322,7 @@ static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *buf)
 	if (client == NULL || count == 0)
 		return;
 	if (count < 0 && client->state == PEER_CONNECTING) {
-		refuse_handshake(client, "it has ended the connection");
+		refuse_handshake(client, "it closed the connection");
 		return;
 	}
 	if (count < 0) {

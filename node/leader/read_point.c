@@ -258,11 +258,11 @@ static void answer_no_barrier(struct read_points *read_points, struct waiter *wa
 	struct buffer error;
 
 	buffer_init(&error);
-	error_answer_begin(&error, status->removed ? 2 : 1,
-			   known ? ANSWER_TIMEOUT : ANSWER_NO_LEADER,
-			   known             ? "the leader could not be asked in time"
-			   : status->removed ? NODE_REMOVED_MESSAGE
-					     : "no leader is known to ask what was acknowledged");
+	error_answer_begin(
+		&error, status->removed ? 2 : 1, known ? ANSWER_TIMEOUT : ANSWER_NO_LEADER,
+		known             ? "the leader did not confirm the read in time"
+		: status->removed ? NODE_REMOVED_MESSAGE
+				  : "no leader is known, so the read cannot be confirmed");
 	if (known) {
 		msgpack_write_string(&error, "outcome");
 		msgpack_write_string(&error, "none");
@@ -684,7 +684,8 @@ static void barrier_ready(void *arg, uint64_t position)
 	struct buffer result;
 
 	if (position == REPLICA_NOT_LEADER) {
-		request_answer_error(request, ANSWER_NOT_LEADER, "this node leads no more");
+		request_answer_error(request, ANSWER_NOT_LEADER,
+				     "this node is no longer the leader");
 	} else {
 		buffer_init(&result);
 		msgpack_write_map(&result, 2);
@@ -705,6 +706,6 @@ void method_read_barrier(struct request *request)
 		replica_read_barrier(request->node->replica, barrier_ready, request);
 		return;
 	}
-	request_answer_error(request, ANSWER_NOT_LEADER, "this node does not lead");
+	request_answer_error(request, ANSWER_NOT_LEADER, "this node is not the leader");
 	request_release(request);
 }

@@ -754,8 +754,9 @@ static void enqueue(struct request *request, void (*here)(struct request *reques
 		request_release(request);
 	} else if (router->bytes + forwarded > LIMIT_PROPOSE_QUEUE_BYTES) {
 		if (!request_answer_if_unsure(request))
-			request_answer_retry(request, ANSWER_OVERLOADED, "forward",
-					     "too much waits to be sent on to the leader");
+			request_answer_retry(
+				request, ANSWER_OVERLOADED, "forward",
+				"too many requests are waiting to be forwarded to the leader");
 		request_release(request);
 	} else {
 		link_last(new_route(router, request, here));

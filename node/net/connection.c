@@ -20,7 +20,7 @@
 
 #define RECEIVE_BYTES (256 * KIB)
 #define REFUSED_MS    1000 /* within which one that is refused may say that it speaks HTTP */
-#define TOO_MANY      "this node has as many connections as it may have"
+#define TOO_MANY      "this node has reached its connection limit"
 
 static void mark_dirty(struct connection *connection);
 
@@ -582,16 +582,16 @@ static void end_if_stuck(struct connection *connection, int64_t now_ms)
 	} else if (connection_is_refused_and_silent(connection, now_ms)) {
 		session_fail(connection->session, ANSWER_OVERLOADED, TOO_MANY);
 	} else if (connection_is_out_stuck(connection, unsent(connection), now_ms)) {
-		log_info("connection", "cut off a client that does not read", "unsent=%zu",
-			 unsent(connection));
+		log_info("connection", "disconnected a client that does not read its responses",
+			 "unsent=%zu", unsent(connection));
 		connection->connections->node->counters->connections_cut++;
 		end_connection(connection);
 	} else if (connection_is_in_stuck(connection, now_ms)) {
 		session_fail(connection->session, ANSWER_INVALID_ARGUMENT,
-			     "a message was begun and not finished in time");
+			     "a message was not completed in time");
 	} else if (connection_is_login_overdue(connection, now_ms)) {
 		session_fail(connection->session, ANSWER_UNAUTHENTICATED,
-			     "nobody has logged in here in time");
+			     "the connection did not authenticate in time");
 	} else if (connection->writing) {
 		tell_unsent(connection);
 	} else if (connection->speaks != NULL && connection->state == CONNECTION_OPEN) {
@@ -605,7 +605,7 @@ static void end_if_left(struct connection *connection)
 	if (connection->state == CONNECTION_OPEN &&
 	    tls_identity_has_left(connection->connections->node->identity, connection->tls))
 		session_fail(connection->session, ANSWER_UNAUTHENTICATED,
-			     "the cluster's key was replaced: connect again, with the new one");
+			     "the cluster key was replaced: reconnect with the new key");
 }
 
 static void on_check(uv_timer_t *timer)

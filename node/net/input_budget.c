@@ -82,13 +82,13 @@ static void set_bytes(struct input_budget *budget, struct input_share *share, si
 	if (!budget->pressed && budget->bytes > LIMIT_NODE_INPUT_BYTES) {
 		budget->pressed = true;
 		log_warn("input",
-			 "what clients have sent takes too much memory: those with much of it are "
-			 "read in turns",
+			 "client input uses too much memory: throttling the connections that use "
+			 "the most",
 			 "input_bytes=%" PRIu64, budget->bytes);
 	} else if (budget->pressed && budget->bytes <= ROOM_BYTES) {
 		budget->pressed = false;
-		log_info("input", "there is room again for what clients send",
-			 "input_bytes=%" PRIu64, budget->bytes);
+		log_info("input", "client input is no longer throttled", "input_bytes=%" PRIu64,
+			 budget->bytes);
 		let_go_on(budget);
 	}
 }

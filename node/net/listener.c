@@ -77,8 +77,8 @@ static int refuse_address(const struct address *address, const char *setting, in
 	address_format(address, text);
 	if (status == -EADDRINUSE)
 		return error_set(error, status,
-				 "cannot listen on %s: address already in use: stop what listens "
-				 "there, or change %s",
+				 "cannot listen on %s: address already in use: stop the process "
+				 "that uses it, or change %s",
 				 text, setting);
 	if (status == -EADDRNOTAVAIL)
 		return error_set(
@@ -99,8 +99,8 @@ int listener_bind(const struct address *address, const char *setting,
 		return status;
 	if (address_is_only_here(address, found))
 		log_warn("listener",
-			 "this name means this machine alone, no other can connect: give an "
-			 "address, or 0.0.0.0 for all",
+			 "this name resolves to a loopback address, so other machines cannot "
+			 "connect: use an IP address, or 0.0.0.0 for all interfaces",
 			 "%s=%s", setting, address->host);
 	status = bind_all(found, sockets);
 	freeaddrinfo(found);
@@ -188,7 +188,7 @@ static void on_pause_over(uv_timer_t *timer)
 static void pause_accepting(struct listener *listener, int problem)
 {
 	if (!listener->out_of_files)
-		log_error("listener", "cannot take connections: raise the limit of open files",
+		log_error("listener", "cannot accept connections: raise the limit of open files",
 			  "reason=\"%s\" connections=%u", strerror(problem),
 			  connections_count(listener->connections));
 	listener->out_of_files = true;

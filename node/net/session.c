@@ -309,7 +309,7 @@ void session_write_last_error(struct buffer *into, enum answer_code code, const 
 static void end_by_error(struct session *session, const char *message)
 {
 	ASSERT(!session->failed);
-	log_info("session", "a connection is ended", "peer=%s client=\"%s\" reason=\"%s\"",
+	log_info("session", "closing a connection", "peer=%s client=\"%s\" reason=\"%s\"",
 		 session->peer_name, session->client_name, message);
 	session->node->counters->connections_cut++;
 	session->failed = true;
@@ -362,14 +362,15 @@ static void handle_request(struct session *session, struct msgpack_reader *reade
 	uint64_t msgid;
 
 	if (!msgpack_read_u64(reader, &msgid) || msgid > UINT32_MAX)
-		session_fail(session, ANSWER_INVALID_ARGUMENT,
-			     "no MessagePack-RPC: the msgid of a request must be 0 to 4294967295");
+		session_fail(
+			session, ANSWER_INVALID_ARGUMENT,
+			"invalid MessagePack-RPC: the msgid of a request must be 0 to 4294967295");
 	else if (!msgpack_read_bytes(reader, &method))
 		session_fail(session, ANSWER_INVALID_ARGUMENT,
-			     "no MessagePack-RPC: the method of a request must be a string");
+			     "invalid MessagePack-RPC: the method of a request must be a string");
 	else if (msgpack_read_type(reader) != MSGPACK_TYPE_ARRAY)
 		session_fail(session, ANSWER_INVALID_ARGUMENT,
-			     "no MessagePack-RPC: the params of a request must be an array");
+			     "invalid MessagePack-RPC: the params of a request must be an array");
 	else
 		session->node->session_handlers->request(session->node, session, (uint32_t)msgid,
 							 method, what_is_left(reader));
@@ -381,7 +382,7 @@ static void handle_notification(struct session *session, struct msgpack_reader *
 
 	if (!msgpack_read_bytes(reader, &method) || msgpack_read_type(reader) != MSGPACK_TYPE_ARRAY)
 		session_fail(session, ANSWER_INVALID_ARGUMENT,
-			     "no MessagePack-RPC: a notification is [2, method, [params…]]");
+			     "invalid MessagePack-RPC: a notification is [2, method, [params…]]");
 	else
 		session->node->session_handlers->notification(session->node, session, method,
 							      what_is_left(reader));
@@ -396,16 +397,17 @@ static void handle_message(struct session *session, struct span message)
 	session->message_count++;
 	if (!msgpack_read_array(&reader, &elements) || elements == 0 ||
 	    !msgpack_read_u64(&reader, &type))
-		session_fail(session, ANSWER_INVALID_ARGUMENT,
-			     "no MessagePack-RPC: a message is an array that begins with its kind");
+		session_fail(
+			session, ANSWER_INVALID_ARGUMENT,
+			"invalid MessagePack-RPC: a message is an array that begins with its type");
 	else if (type == MESSAGE_REQUEST && elements == 4)
 		handle_request(session, &reader);
 	else if (type == MESSAGE_NOTIFY && elements == 3)
 		handle_notification(session, &reader);
 	else
 		session_fail(session, ANSWER_INVALID_ARGUMENT,
-			     "no MessagePack-RPC: a client sends [0, msgid, method, params] and "
-			     "[2, method, params]");
+			     "invalid MessagePack-RPC: a client sends [0, msgid, method, params] "
+			     "or [2, method, params]");
 }
 
 static void refuse_too_long(struct session *session)
@@ -435,7 +437,7 @@ static void refuse_bytes(struct session *session, enum msgpack_scan found)
 		refuse_too_long(session);
 		break;
 	default:
-		session_fail(session, ANSWER_INVALID_ARGUMENT, "these bytes are no msgpack");
+		session_fail(session, ANSWER_INVALID_ARGUMENT, "the data is not valid MessagePack");
 	}
 }
 

@@ -133,8 +133,8 @@ static int compact(const char *data_dir, struct compacting *compacting)
 	if (rc != 0)
 		return subcommand_complain(subcommand_exit_of(rc), error.message);
 	(void)file_bytes(compacting->store, &left);
-	printf("%s: %" PRIu64 " MiB became %" PRIu64 "\n", data_dir, compacting->wanted / MIB,
-	       left / MIB);
+	printf("%s: compacted from %" PRIu64 " MiB to %" PRIu64 " MiB\n", data_dir,
+	       compacting->wanted / MIB, left / MIB);
 	return NODE_EXIT_OK;
 }
 
@@ -150,24 +150,23 @@ int compact_command(int argc, char **argv)
 	if (argc != 1 || argv[0][0] == '-')
 		return subcommand_complain(NODE_EXIT_USAGE, usage);
 	if (strlen(argv[0]) >= SETTING_TEXT_BYTES)
-		return subcommand_complain(NODE_EXIT_USAGE, "the name of the folder is too long");
+		return subcommand_complain(NODE_EXIT_USAGE, "the directory path is too long");
 	snprintf(compacting.store, sizeof compacting.store, "%s/store", argv[0]);
 	snprintf(compacting.copy, sizeof compacting.copy, "%s/store/compact", argv[0]);
 	if (!file_bytes(compacting.store, &compacting.wanted)) {
-		error_set(&error, -ENOENT,
-			  "%s is no data folder of a node (data-dir): there is no "
-			  "`store/data.mdb` in it",
-			  argv[0]);
+		error_set(
+			&error, -ENOENT,
+			"%s is not a node's data directory (data-dir): it has no `store/data.mdb`",
+			argv[0]);
 		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	}
 	/* A node does not start while the folder is locked, though it is locked for reading only. */
 	if (data_dir_lock_to_read(argv[0], &lock_fd, &error) != 0)
 		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	if (lock_fd < 0)
-		return subcommand_complain(
-			NODE_EXIT_DIRECTORY,
-			"the file `lock` in the folder cannot be locked: run this "
-			"as the node's user, or as root");
+		return subcommand_complain(NODE_EXIT_DIRECTORY,
+					   "cannot lock the file `lock` in the directory: run this "
+					   "command as the node's user, or as root");
 	data_dir_find_owner(argv[0], &owner);
 	int code = compact(argv[0], &compacting);
 

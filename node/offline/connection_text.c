@@ -17,14 +17,14 @@ int make_cluster_key_command(int argc, char **argv)
 	struct error error;
 
 	if (argc != 1 || argv[0][0] == '-')
-		return complain("--make-cluster-key wants the name of one new file");
+		return complain("--make-cluster-key requires the name of one new file");
 	if (cluster_key_make(argv[0], &error) != 0 || cluster_key_read(&key, argv[0], &error) != 0)
 		return complain(error.message);
-	printf("%s is made, with the certificate %s.\n"
-	       "Copy it to every node, for the user that runs annald alone, and name it there in "
-	       "the "
-	       "setting\n"
-	       "cluster-key-file. Whoever has this file has the cluster.\n",
+	printf("Created %s, with the certificate %s.\n"
+	       "Copy it to every node, make it readable only by the user that runs annald, and "
+	       "set\n"
+	       "cluster-key-file to its path. Anyone who has this file has full access to the "
+	       "cluster.\n",
 	       argv[0], cluster_key_fingerprint(key, 0));
 	cluster_key_free(key);
 	return fflush(stdout) == 0 ? NODE_EXIT_OK : NODE_EXIT_USAGE;

@@ -99,12 +99,12 @@ static int look_at_log(struct recovery *recovery, struct error *error)
 			   (!facts->has_snapshot ||
 			    facts->manifest.applied_index <= recovery->status.applied_index);
 	if (!recovery->covers && recovery->status.horizon > recovery->status.head)
-		return error_set(error, -ENODATA,
-				 "%s: this node was catching up, and what it has up to position "
-				 "%" PRIu64 " is not whole without the records up to %" PRIu64
-				 ": choose another node, or restore a backup",
-				 recovery->data_dir, recovery->status.head,
-				 recovery->status.horizon);
+		return error_set(
+			error, -ENODATA,
+			"%s: this node was catching up, and its data up to position %" PRIu64
+			" is incomplete without the records up to %" PRIu64
+			": choose another node, or restore a backup",
+			recovery->data_dir, recovery->status.head, recovery->status.horizon);
 	if (!recovery->covers)
 		return 0;
 	return offline_each_command(recovery->offline, recovery->status.applied_index,
@@ -138,7 +138,7 @@ static int read_settings(struct recovery *recovery, int argc, char **argv, struc
 
 	if (status == 0 && settings->node_id != recovery->node_id)
 		return error_set(error, -EXDEV,
-				 "%s is the folder of node %" PRIu64 ", not of node %" PRIu64,
+				 "%s is the directory of node %" PRIu64 ", not of node %" PRIu64,
 				 recovery->data_dir, recovery->node_id, settings->node_id);
 	return status;
 }
@@ -179,21 +179,20 @@ static void print_plan(const struct recovery *recovery)
 
 	printf("\nWhat this does:\n");
 	if (recovery->covers)
-		printf("- %" PRIu64 " commands of the log that are not in the store yet are "
-		       "applied, also those that were never agreed upon\n",
+		printf("- %" PRIu64 " log commands that are not yet in the store are applied, "
+		       "including any that were never committed\n",
 		       recovery->commands);
 	else
 		printf("- this node was catching up: it keeps the records up to position %" PRIu64
-		       " and NOTHING of what came after them (the cluster had at least position "
-		       "%" PRIu64 "). Choose another node if there is one\n",
+		       " and NOTHING after them (the cluster had reached at least position %" PRIu64
+		       "). Choose another node if possible\n",
 		       recovery->status.head, facts->manifest.position);
-	printf("- a new cluster begins with node %" PRIu64
-	       " as its only member (clients: %s, peers: %s); the old members are none any more, "
-	       "and are refused\n",
+	printf("- a new cluster starts with node %" PRIu64
+	       " as its only member (clients: %s, peers: %s); the old members are removed and can "
+	       "no longer connect\n",
 	       recovery->node_id, settings->client_advertise, settings->peer_advertise);
-	printf("- events that were acknowledged by others and are not here are LOST; the log of "
-	       "the "
-	       "old cluster is removed from %s\n",
+	printf("- events that other nodes acknowledged but this node lacks are LOST; the old "
+	       "cluster's log is removed from %s\n",
 	       recovery->data_dir);
 }
 
@@ -273,9 +272,10 @@ static int do_it(struct recovery *recovery, struct error *error)
 
 static void print_done(const struct recovery *recovery)
 {
-	printf("\ndone: position %" PRIu64 ", hash %016" PRIx64 ". Start node %" PRIu64
-	       ", check what it holds, then add others with empty folders. Never start a node of "
-	       "the old cluster again: remove their data\n",
+	printf("\n"
+	       "done: position %" PRIu64 ", hash %016" PRIx64 ". Start node %" PRIu64
+	       ", check its data, then add other nodes with empty directories. Never restart a "
+	       "node of the old cluster: remove their data\n",
 	       recovery->status.head, recovery->status.hash, recovery->node_id);
 }
 
@@ -290,7 +290,7 @@ static int begin(struct recovery *recovery, int *lock_fd, struct error *error)
 	status = data_dir_cluster(recovery->data_dir, settings->cluster_name,
 				  sizeof settings->cluster_name, error);
 	if (status == 0 && settings->cluster_name[0] == '\0')
-		status = error_set(error, -ENOENT, "%s is no data folder of a node",
+		status = error_set(error, -ENOENT, "%s is not a node's data directory",
 				   recovery->data_dir);
 	if (status == 0)
 		status = data_dir_check_marked(recovery->data_dir, settings->cluster_name,
@@ -324,8 +324,8 @@ static int run(struct recovery *recovery, int argc, char **argv, struct error *e
 	fflush(stdout);
 	if (!recovery->accepted)
 		return error_set(error, -EINVAL,
-				 "nothing was done: say --accept-loss once you have chosen this "
-				 "node, and no other node of the cluster can come back");
+				 "nothing was done: pass --accept-loss once you have chosen this "
+				 "node and no other node of the cluster can come back");
 	status = do_it(recovery, error);
 	if (status == 0)
 		print_done(recovery);

@@ -202,13 +202,13 @@ static void print_done(const struct restore *restore)
 	       restore->manifest.position,
 	       (double)(clock_monotonic_ms() - restore->began_ms) / 1000);
 	if (restore->join)
-		printf("start node %" PRIu64 " with it, then: annal cluster add %" PRIu64
-		       " %s %s\n",
+		printf("start node %" PRIu64
+		       " with this directory, then run: annal cluster add %" PRIu64 " %s %s\n",
 		       settings->node_id, settings->node_id, settings->peer_advertise,
 		       settings->client_advertise);
 	else
-		printf("start node %" PRIu64 " with it: it is cluster %s, alone, reached at %s "
-		       "(peers: %s)\n",
+		printf("start node %" PRIu64 " with this directory: it is the only member of "
+		       "cluster %s, at %s (peers: %s)\n",
 		       settings->node_id, cluster, settings->client_advertise,
 		       settings->peer_advertise);
 }
@@ -218,8 +218,8 @@ static int check_header(const struct restore *restore, struct error *error)
 	if (restore->join && restore->header.node_id == restore->settings.node_id)
 		return error_set(error, -EINVAL,
 				 "node-id is %" PRIu64
-				 ", which made the backup: a node that joins needs an id that its "
-				 "cluster never had",
+				 ", the node that made the backup: a joining node requires an ID "
+				 "that its cluster has never used",
 				 restore->settings.node_id);
 	return 0;
 }
@@ -251,8 +251,7 @@ static int run(struct restore *restore)
 	backup_erased_free(restore->erased);
 	backup_reader_close(restore->reader);
 	if (status != 0) {
-		error_prefix(&error, "nothing can be started on %s: remove it",
-			     restore->settings.data_dir);
+		error_prefix(&error, "%s is unusable: remove it", restore->settings.data_dir);
 		return subcommand_complain(subcommand_exit_of(status), error.message);
 	}
 	print_done(restore);
@@ -276,10 +275,9 @@ int restore_command(int argc, char **argv)
 	restore.join = subcommand_take_flag(&argc, argv, "--join");
 	restore.newer = subcommand_take_value(&argc, argv, "--erasures");
 	if (restore.join && restore.newer != NULL)
-		return subcommand_complain(
-			NODE_EXIT_USAGE,
-			"--erasures is for a new cluster: a node that joins learns what "
-			"was erased from the others");
+		return subcommand_complain(NODE_EXIT_USAGE,
+					   "--erasures is only for a new cluster: a joining node "
+					   "receives the erasures from the other members");
 	const char *data_dir = subcommand_take_folder(&argc, argv);
 
 	bool missing = data_dir == NULL || data_dir[0] == '\0';

@@ -109,7 +109,7 @@ int subcommand_read_settings(int argc, char **argv, const char *data_dir,
 
 	if (size >= (int)sizeof folder) {
 		memory_free(all);
-		return error_set(error, -EINVAL, "the name of the folder is too long");
+		return error_set(error, -EINVAL, "the directory path is too long");
 	}
 	all[count++] = program;
 	for (int i = 0; i < argc; i++)

@@ -36,9 +36,10 @@ static void print_report(const char *path, const struct verify_report *report)
 		printf("damaged: %s\n", report->problems[i]);
 	if (report->problem_count > described)
 		printf("and %" PRIu64 " more\n", report->problem_count - described);
-	printf(report->problem_count == 0 ? "whole\n"
-					  : "NOT whole: empty the folder and add the node again "
-					    "under a new id; the others bring its data back\n");
+	printf(report->problem_count == 0
+		       ? "whole\n"
+		       : "NOT whole: empty the directory and add the node again under a new ID; it "
+			 "catches up from the other members\n");
 }
 
 /* Names what is easily taken for a data folder, and says what to do with it. */
@@ -51,11 +52,10 @@ static int check_folder(const char *path, const char *store)
 		snprintf(message, sizeof message, "%s: %s", path, strerror(errno));
 	else if (!S_ISDIR(status.st_mode))
 		snprintf(message, sizeof message,
-			 "%s is no folder: a backup is checked by `annal verify FILE`", path);
+			 "%s is not a directory: to check a backup, run `annal verify FILE`", path);
 	else if (stat(store, &status) != 0 && errno == ENOENT)
 		snprintf(message, sizeof message,
-			 "%s is no data folder of a node (data-dir): there is no `store` in it",
-			 path);
+			 "%s is not a node's data directory (data-dir): it has no `store`", path);
 	else
 		return NODE_EXIT_OK;
 	return subcommand_complain(NODE_EXIT_DIRECTORY, message);
@@ -109,7 +109,7 @@ int verify_command(int argc, char **argv)
 	if (argc != 1 || argv[0][0] == '-')
 		return subcommand_complain(NODE_EXIT_USAGE, usage);
 	if (snprintf(path, sizeof path, "%s/store", argv[0]) >= (int)sizeof path)
-		return subcommand_complain(NODE_EXIT_USAGE, "the name of the folder is too long");
+		return subcommand_complain(NODE_EXIT_USAGE, "the directory path is too long");
 	if (check_folder(argv[0], path) != NODE_EXIT_OK)
 		return NODE_EXIT_DIRECTORY;
 	/* As long as somebody reads the tables, a node that writes them reuses no page of theirs. */

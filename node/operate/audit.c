@@ -65,8 +65,7 @@ static bool make_item(struct pending_write *write)
 		right = msgpack_read_raw(&reader, &map) && add_record(&write->item, map);
 	command_item_end(&write->item, offset);
 	if (!right)
-		request_answer_invalid(write->request, "events",
-				       "events must be those of an audit");
+		request_answer_invalid(write->request, "events", "events must be audit entries");
 	return right;
 }
 
@@ -133,7 +132,7 @@ static void on_answer(void *arg, struct buffer *out)
 		buffer_clear(&writer->events);
 		writer->taken++;
 	} else
-		log_warn("audit", "entries wait: the leader has not taken them", "");
+		log_warn("audit", "entries are pending: the leader has not accepted them", "");
 	buffer_clear(out);
 	session_set_unsent(writer->session, 0);
 }

@@ -23,8 +23,8 @@ static void write_file(const struct audit_kept *kept)
 
 	write_path(kept->node, path);
 	if (file_replace(path, buffer_span(&kept->file), &error) != 0)
-		log_warn("audit", "entries that wait for a leader cannot be kept on disk",
-			 "reason=\"%s\"", error.message);
+		log_warn("audit", "cannot save pending entries to disk", "reason=\"%s\"",
+			 error.message);
 }
 
 static void save(struct work *work)
@@ -81,8 +81,8 @@ void audit_kept_load(struct audit_kept *kept, struct node *node, struct buffer *
 	    bytes_le64(read.data) == checksum64(read.data + SUM_BYTES, read.size - SUM_BYTES))
 		buffer_append(into, read.data + SUM_BYTES, read.size - SUM_BYTES);
 	else if (read.size > 0)
-		log_warn("audit", "entries that were kept on disk are damaged, and lost", "file=%s",
-			 path);
+		log_warn("audit", "pending entries saved on disk are corrupt and were lost",
+			 "file=%s", path);
 	buffer_close(&read);
 }
 

@@ -101,9 +101,10 @@ static int check_place(struct backup_service *service, struct error *error)
 	size_t size = strlen(real_data);
 
 	if (strncmp(real, real_data, size) == 0 && (real[size] == '\0' || real[size] == '/'))
-		return error_set(error, -EINVAL,
-				 "%s is inside the data folder of this node: give a path elsewhere",
-				 service->path);
+		return error_set(
+			error, -EINVAL,
+			"%s is inside the data directory of this node: choose another path",
+			service->path);
 	service->shares_disk = target.st_dev == data.st_dev;
 	return 0;
 }
@@ -195,9 +196,10 @@ static bool go_on(void *arg, const struct backup_progress *progress)
 		pace(service);
 		return true;
 	}
-	service->status = error_set(&service->error, -ENOSPC,
-				    "the disk of the data folder would have less than "
-				    "disk-free-bytes left: back up to another one, or make room");
+	service->status =
+		error_set(&service->error, -ENOSPC,
+			  "the backup would leave less than disk-free-bytes on the disk of the "
+			  "data directory: back up to another disk, or free space");
 	return false;
 }
 
@@ -206,7 +208,7 @@ static bool succeeds(struct backup_service *service, int rc)
 {
 	if (rc == -ETIMEDOUT)
 		service->status = error_set(&service->error, rc,
-					    "the client has asked for nothing more for %d seconds",
+					    "the client has requested no data for %d seconds",
 					    FETCH_IDLE_MS / 1000);
 	return rc == 0;
 }
@@ -267,7 +269,8 @@ static void remember_success(struct backup_service *service)
 	backup_history_add(&service->history_next, &made);
 	if (backup_history_save(&service->history_next, service->node->settings.data_dir, &error) !=
 	    0)
-		log_warn("backup", "when it was made is not kept", "reason=\"%s\"", error.message);
+		log_warn("backup", "cannot record the time of the backup", "reason=\"%s\"",
+			 error.message);
 }
 
 static void *thread_run(void *arg)
@@ -316,7 +319,7 @@ static void answer_failure(struct backup_service *service, struct request *reque
 	switch (service->status) {
 	case -ECANCELED:
 		request_answer_error(request, ANSWER_SHUTTING_DOWN,
-				     "this node is stopping; nothing is left of the backup");
+				     "this node is stopping; the partial backup was discarded");
 		break;
 	case -EBUSY:
 	case -ENODATA:
@@ -350,7 +353,7 @@ static void log_end(const struct backup_service *service)
 			 service->path, service->progress.position, service->progress.bytes,
 			 took_ms);
 	else if (service->status == -ECANCELED)
-		log_info("backup", "given up", "path=\"%s\" ms=%lld", service->path, took_ms);
+		log_info("backup", "canceled", "path=\"%s\" ms=%lld", service->path, took_ms);
 	else
 		log_warn("backup", "failed", "path=\"%s\" reason=\"%s\" ms=%lld", service->path,
 			 service->error.message, took_ms);
@@ -363,7 +366,7 @@ static void answer_fetch_failure(struct backup_service *service, struct request 
 	if (service->status == -ECANCELED)
 		request_answer_not_found(
 			request, "backup",
-			"the backup was given up: what has come of it is not whole");
+			"the backup was canceled: the data received so far is incomplete");
 	else if (service->status == -EBUSY || service->status == -ENODATA)
 		request_answer_retry(request, ANSWER_OVERLOADED, "catching_up", message);
 	else
@@ -446,8 +449,7 @@ static bool take_path(struct request *request, char path[PATH_MAX])
 	if (given.size == 0 || given.data[0] != '/' || given.data[given.size - 1] == '/' ||
 	    memchr(given.data, '\0', given.size) != NULL) {
 		request_answer_invalid(request, "path",
-				       "path must be the absolute path of a file to be made on "
-				       "this node");
+				       "path must be the absolute path of a new file on this node");
 		return false;
 	}
 	if (given.size >= PATH_MAX - 16) {
@@ -488,7 +490,7 @@ static void begin(struct backup_service *service, struct request *request)
 	service->joined = failed != 0;
 	if (failed == 0)
 		return;
-	service->status = error_set_errno(&service->error, failed, "cannot begin a thread");
+	service->status = error_set_errno(&service->error, failed, "cannot start a thread");
 	thread_done(&service->post);
 }
 
@@ -582,8 +584,9 @@ static bool may_read(struct backup_service *service, struct request *request, ui
 		   service->request->session == request->session;
 
 	if (own && service->reading != NULL) {
-		request_answer_retry(request, ANSWER_OVERLOADED, "backup",
-				     "another request of this connection waits for the next piece");
+		request_answer_retry(
+			request, ANSWER_OVERLOADED, "backup",
+			"another request on this connection is waiting for the next piece");
 	} else if (own) {
 		uint64_t next = backup_pipe_offset(&service->pipe);
 
@@ -592,8 +595,8 @@ static bool may_read(struct backup_service *service, struct request *request, ui
 					       "the next piece begins at %" PRIu64, next);
 	} else if (offset > 0) {
 		request_answer_not_found(request, "backup",
-					 "no backup is under way on this connection: what has come "
-					 "of it is not whole");
+					 "no backup is in progress on this connection: the data "
+					 "received so far is incomplete");
 	} else if (service->request != NULL) {
 		request_answer_retry(request, ANSWER_OVERLOADED, "backup",
 				     "another backup is running on this node");

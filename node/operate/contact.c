@@ -76,8 +76,8 @@ static void warn_of_silence(const struct contact *contact, const struct replica_
 	list_voters(contact->node, status, true, reached);
 	list_voters(contact->node, status, false, missing);
 	log_warn("contact",
-		 "no leader is heard: no appends, and reads may be old. A majority of the voters "
-		 "must run and reach each other",
+		 "no contact with a leader: appends fail and reads may be stale. A majority of the "
+		 "voters must be running and able to reach each other",
 		 "seconds=%u voters_reached=%s voters_not_reached=%s",
 		 contact->silent_ticks * TICK_MS / 1000, reached, missing);
 }

@@ -81,21 +81,20 @@ static void remind(struct encryption *encryption)
 		encryption->reminded_ms = now_ms;
 		if (node->identity == NULL)
 			log_warn("encryption",
-				 "other machines can connect, and nothing is encrypted: annald "
-				 "--make-cluster-key FILE makes a key for the setting "
-				 "cluster-key-file",
+				 "other machines can connect, and nothing is encrypted: generate a "
+				 "key with annald --make-cluster-key FILE and set cluster-key-file",
 				 "client=%s peer=%s", node->settings.client_listen,
 				 node->settings.peer_listen);
 		else
 			log_warn("encryption",
-				 "connections without encryption are taken, too: end that when all "
-				 "encrypt (allow-plain)",
+				 "allow-plain is set, so unencrypted connections are accepted: "
+				 "unset it once all nodes and clients use TLS",
 				 "");
 	}
 	if (node->identity != NULL && days_left(node) < WARN_DAYS &&
 	    (encryption->warned_ms == 0 || now_ms - encryption->warned_ms >= REMIND_DAY_MS)) {
 		encryption->warned_ms = now_ms;
-		log_warn("encryption", "a certificate ends soon, or has ended: renew it",
+		log_warn("encryption", "a certificate expires soon or has expired: renew it",
 			 "days=%" PRId64, days_left(node));
 	}
 }
@@ -106,9 +105,8 @@ static void warn_of_open_key(const char *path)
 
 	if (stat(path, &status) == 0 && (status.st_mode & S_IROTH) != 0)
 		log_warn("encryption",
-			 "every user of this machine can read the cluster key, and do everything "
-			 "with "
-			 "it: keep it for the user of annald (chmod o=)",
+			 "every user of this machine can read the cluster key, which gives full "
+			 "access: restrict it to the user that runs annald (chmod o=)",
 			 "file=%s", path);
 }
 
@@ -118,8 +116,7 @@ void encryption_tell(struct encryption *encryption)
 
 	if (node->identity != NULL)
 		log_info("encryption",
-			 "connections are encrypted; annald --print-connection prints the address "
-			 "for "
+			 "connections are encrypted; annald --print-connection prints the URL for "
 			 "clients",
 			 "certificate=%s",
 			 cluster_key_fingerprint(tls_identity_key(node->identity), 0));
@@ -127,8 +124,8 @@ void encryption_tell(struct encryption *encryption)
 		warn_of_open_key(node->settings.cluster_key_file);
 	if (node->identity != NULL && node->settings.reset_login)
 		log_warn("encryption",
-			 "the first token has every right here, whoever is an administrator: start "
-			 "the node without reset-login once you can log in",
+			 "reset-login is set, so the bootstrap token has full access; restart "
+			 "without it once you can log in",
 			 "");
 	remind(encryption);
 }
@@ -158,7 +155,7 @@ static void take(struct encryption *encryption)
 		encryption->warned_ms = 0;
 		log_info("encryption",
 			 encryption->status == 0 ? "the changed key and certificates are in use"
-						 : "the cluster key is in use as it is in its file",
+						 : "the cluster key in use matches its file",
 			 "certificate=%s days=%" PRId64,
 			 cluster_key_fingerprint(tls_identity_key(node->identity), 0),
 			 days_left(node));
@@ -166,7 +163,7 @@ static void take(struct encryption *encryption)
 	if (encryption->status != 0) {
 		encryption->refused++;
 		log_error("encryption",
-			  "a key or certificate cannot be used: the one before stays in use",
+			  "cannot load a key or certificate: the previous one stays in use",
 			  "reason=\"%s\"", encryption->problem.message);
 	}
 	memcpy(encryption->hash, encryption->found, sizeof encryption->hash);
@@ -198,7 +195,7 @@ static void looked(uv_work_t *work, int status)
 void encryption_look(struct encryption *encryption)
 {
 	if (encryption->node->identity == NULL) {
-		log_info("node", "SIGHUP changes nothing: settings are read at the start", "");
+		log_info("node", "SIGHUP has no effect: settings are read only at startup", "");
 		return;
 	}
 	encryption->asked = encryption->looking;

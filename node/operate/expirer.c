@@ -135,7 +135,7 @@ static void on_looked(struct node_post *post)
 		propose_some(expirer);
 		return;
 	}
-	log_error("expirer", "cannot look for events past their age", "reason=\"%s\"",
+	log_error("expirer", "cannot scan for expired events", "reason=\"%s\"",
 		  expirer->error.message);
 	expirer->busy = false;
 }

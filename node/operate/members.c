@@ -96,7 +96,7 @@ static bool need_id(struct request *request, uint64_t *id)
 	if (!request_arg_u64(request, "id", 1, INT64_MAX, id))
 		return false;
 	if (*id == 0)
-		request_answer_invalid(request, "id", "id is missing: the number of a node");
+		request_answer_invalid(request, "id", "id is missing: expected a node ID");
 	return *id != 0;
 }
 
@@ -175,8 +175,8 @@ static void answer_still_standby(struct request *request, uint64_t id)
 	char message[256];
 
 	snprintf(message, sizeof message,
-		 "node %" PRIu64 " is a standby, and does not have all records yet: cluster_assign "
-		 "makes it a voter once it has them",
+		 "node %" PRIu64 " is a standby and does not have all records yet: make it a voter "
+		 "with cluster_assign once it has caught up",
 		 id);
 	buffer_init(&error);
 	error_answer_begin(&error, 1, ANSWER_TIMEOUT, message);
@@ -363,15 +363,15 @@ static void on_level_answered(void *arg, uint32_t reads)
 	if (reads == 0)
 		request_answer_invalid(
 			request, "peer_address",
-			"peer_address: no node answers there, or not at client_address, %.*s: does "
-			"it run? Whether it reads level %u, which this cluster has, is not known",
+			"peer_address: no node responds there or at client_address, %.*s: is it "
+			"running? Its support for the cluster's feature level %u cannot be checked",
 			(int)address.size, (const char *)address.data, level);
 	else
-		request_answer_invalid(request, "id",
-				       "id: this node is of a version that reads level %u, and the "
-				       "cluster is at level %u: start it with the version that the "
-				       "others have",
-				       reads, level);
+		request_answer_invalid(
+			request, "id",
+			"id: the node's version supports feature level %u, but the cluster is at "
+			"level %u: start it with the same version as the other nodes",
+			reads, level);
 	request_release(request);
 }
 

@@ -42,7 +42,7 @@ static void look(uv_timer_t *timer)
 		return;
 	store_get_status(node->store, &status);
 	if (scrubber->erasure != 0 && status.scrubbed >= scrubber->erasure) {
-		log_info("store", "what was erased is off the disk", "erasure=%" PRIu64,
+		log_info("store", "erased data has been scrubbed from the disk", "erasure=%" PRIu64,
 			 status.scrubbed);
 		end(scrubber, status.scrub_ms);
 	}

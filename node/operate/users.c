@@ -199,16 +199,16 @@ static bool judge(struct change *change)
 
 	change->refusal = change->refused_argument = NULL;
 	if (change->kind == CHANGE_DELETE) {
-		change->refusal = there ? NULL : "there is none of that name";
+		change->refusal = there ? NULL : "there is no user or token with that name";
 	} else if (change->kind == CHANGE_MAKE && there) {
-		change->refusal = "token names one that is there: revoke it first, or take another "
-				  "name";
+		change->refusal = "token already exists: revoke it first, or choose another name";
 		change->refused_argument = "token";
 	} else if (change->grants.data == NULL && !there) {
-		change->refusal = "grants is missing: what it may do, such as [\"reader:*\"]";
+		change->refusal =
+			"grants is missing: expected a list of permissions, such as [\"reader:*\"]";
 		change->refused_argument = "grants";
 	} else if (change->kind == CHANGE_PUT && change->password.data == NULL && !there) {
-		change->refusal = "password is missing: a new user needs one";
+		change->refusal = "password is missing: a new user requires one";
 		change->refused_argument = "password";
 	}
 	return change->refusal == NULL;

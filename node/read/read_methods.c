@@ -371,9 +371,9 @@ static bool get_raw(struct read_job *job)
 	job->is_raw = true;
 	if (!job->range.backward && query_is_all(&job->query) && job->range.text.size == 0)
 		return true;
-	request_answer_invalid(job->request, "raw",
-			       "raw pages are of all records, forward: leave out query, "
-			       "direction and text");
+	request_answer_invalid(
+		job->request, "raw",
+		"raw pages contain all records in forward order: omit query, direction and text");
 	return false;
 }
 
@@ -431,7 +431,7 @@ static bool get_version(struct read_job *job)
 		return false;
 	if (job->version != 0)
 		return true;
-	request_answer_invalid(request, "version", "a stream is named without a version");
+	request_answer_invalid(request, "version", "stream requires version");
 	return false;
 }
 
@@ -446,9 +446,9 @@ static bool get_event(struct read_job *job)
 		return false;
 	bool by_version = stream.size > 0 || version.size > 0;
 	if ((position.size > 0) + (id.size > 0) + by_version != 1) {
-		request_answer_invalid(request, "position",
-				       "name the event by exactly one of: position; id; stream and "
-				       "version");
+		request_answer_invalid(
+			request, "position",
+			"identify the event by exactly one of: position; id; stream and version");
 		return false;
 	}
 	if (by_version)

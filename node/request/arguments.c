@@ -105,13 +105,13 @@ static bool is_for_clients(const char *name)
 	return strncmp(name, "forward", strlen("forward")) != 0 && strcmp(name, "strict") != 0;
 }
 
-/* "is unknown; known are a, b, c". A list that is longer than the message ends in "…". */
+/* "is unknown; valid keys are a, b, c". A list that is longer than the message ends in "…". */
 static void say_what_is_known(struct unknown_key *unknown, const char *const *known)
 {
 	static const char more[] = ", …";
 	const size_t room = sizeof unknown->message - sizeof more;
 	char *message = unknown->message;
-	size_t used = (size_t)snprintf(message, room, "is unknown; known are");
+	size_t used = (size_t)snprintf(message, room, "is unknown; valid keys are");
 	const char *between = " ";
 
 	for (size_t i = 0; known[i] != NULL; i++) {
@@ -136,11 +136,11 @@ bool arguments_pass_over(struct span key, const char *const *known, bool strict,
 		return true;
 	text_copy_printable(key, unknown->name, sizeof unknown->name);
 	if (meant != NULL)
-		snprintf(unknown->message, sizeof unknown->message, "is unknown: is it `%s`?",
-			 meant);
+		snprintf(unknown->message, sizeof unknown->message,
+			 "is unknown: did you mean `%s`?", meant);
 	else if (guards_nothing)
 		snprintf(unknown->message, sizeof unknown->message,
-			 "would guard nothing here: it belongs elsewhere in an append");
+			 "would have no effect here: it belongs elsewhere in an append");
 	else
 		say_what_is_known(unknown, known);
 	return false;
@@ -184,7 +184,7 @@ static bool is_dropped(const struct arguments *arguments, uint32_t kept,
 			continue;
 		text_copy_printable(key, unknown->name, sizeof unknown->name);
 		snprintf(unknown->message, sizeof unknown->message,
-			 "stands there twice, and says two things");
+			 "is given twice with different values");
 		return true;
 	}
 	return false;

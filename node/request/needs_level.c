@@ -6,8 +6,8 @@
 
 /* The level counts once it is applied here: one that is only proposed may be taken back. */
 #define WHEN                                                                                       \
-	"level %u, and the cluster is at level %u: it is raised once all nodes run a version "     \
-	"that reads it"
+	"level %u, but the cluster is at level %u: the level is raised once all nodes run a "      \
+	"version that supports it"
 
 /*
  * Asks the client to retry if this node's level may be out of date: after a restart or during catch-up, the command that raised
@@ -43,8 +43,7 @@ bool request_method_needs_level(struct request *request, uint32_t level)
 		return true;
 	if (defer_while_behind(request))
 		return false;
-	snprintf(message, sizeof message, "'%s' begins with " WHEN, request->method->name, level,
-		 now);
+	snprintf(message, sizeof message, "'%s' requires " WHEN, request->method->name, level, now);
 	request_answer_error_about(request, ANSWER_UNKNOWN_METHOD, message, "method",
 				   span_of_string(request->method->name));
 	return false;
@@ -54,7 +53,7 @@ bool request_refuse_level(struct request *request, const char *name, uint32_t le
 {
 	if (defer_while_behind(request))
 		return false;
-	request_answer_invalid(request, name, "%s begins with " WHEN, name, level,
+	request_answer_invalid(request, name, "%s requires " WHEN, name, level,
 			       store_level(request->node->store));
 	return false;
 }

@@ -110,7 +110,7 @@ static bool count_names(struct decode *decode, uint32_t count)
 	if (count > LIMIT_QUERY_NAMES - decode->names) {
 		decode->item = NO_INDEX;
 		decode->key = NULL;
-		return refuse(decode, "must have at most %u names in all its items together",
+		return refuse(decode, "must have at most %u names in total across its items",
 			      LIMIT_QUERY_NAMES);
 	}
 	decode->names += count;
@@ -163,7 +163,7 @@ static bool read_part(struct decode *decode, enum query_part part, struct span r
 	if (!msgpack_read_array(&reader, &count))
 		return refuse_type(decode, "a non-empty array of strings", raw);
 	if (count == 0)
-		return refuse(decode, "must not be empty: leave it out, or name something");
+		return refuse(decode, "must not be empty: omit it, or list at least one name");
 	if (!count_names(decode, count))
 		return false;
 	map_init(&seen);

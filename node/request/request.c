@@ -330,12 +330,10 @@ static void answer_timeout(struct request *request)
 
 	request->node->counters->timeouts++;
 	buffer_init(&error);
-	error_answer_begin(
-		&error, 1, ANSWER_TIMEOUT,
-		request->maybe_proposed
-			? "no answer in time: it may still happen; trying again with the "
-			  "same event ids is safe"
-			: "no answer in time; nothing has happened");
+	error_answer_begin(&error, 1, ANSWER_TIMEOUT,
+			   request->maybe_proposed ? "the request timed out: it may still happen; "
+						     "retrying with the same event IDs is safe"
+						   : "the request timed out; nothing has happened");
 	msgpack_write_string(&error, "outcome");
 	msgpack_write_string(&error, request->maybe_proposed ? "unknown" : "none");
 	request_answer_error_map(request, buffer_span(&error));

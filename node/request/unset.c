@@ -38,7 +38,7 @@ static bool rejects_item(struct request *request, uint32_t number, struct span i
 		snprintf(place, sizeof place, "query[%u].%s", number, key);
 		request_answer_invalid(request, place, "%s %s", place,
 				       known ? "is nil, which would widen the erasure: give it a "
-					       "value, or leave the key out"
+					       "value, or omit the key"
 					     : "is unknown, and ignoring it would widen the "
 					       "erasure: use types, tags, categories, streams or "
 					       "stream_prefix");
@@ -72,8 +72,8 @@ bool unset_rejects_erasure(struct request *request)
 		if (!is_nil_at(arguments, i) || !span_equal_string(key_at(arguments, i), "fields"))
 			continue;
 		request_answer_invalid(request, "fields",
-				       "fields is nil: name the fields to erase, or leave the key "
-				       "out to erase data, metadata and tags");
+				       "fields is nil: list the fields to erase, or omit the key "
+				       "to erase data, metadata and tags");
 		return true;
 	}
 	return rejects_query(request);

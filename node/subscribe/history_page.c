@@ -29,7 +29,7 @@ static int find_pieces(struct history_page *page)
 		int rc = record_parse(span_of(records->data + at, records->size - at), &record);
 
 		if (rc != 0)
-			return error_set(&page->error, rc, "a record of the page has no end");
+			return error_set(&page->error, rc, "a record in the page is truncated");
 		bool is_notice = page->life && life_is_notice(record.bytes.data);
 
 		at += record.bytes.size;

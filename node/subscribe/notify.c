@@ -101,7 +101,7 @@ static void page_start(struct notifier *notifier)
 	page->range = (struct read_range){
 		.from = notifier->seen + 1, .limit = LIMIT_READ_EVENTS, .bytes_max = FEED_BYTES};
 	buffer_init(&page->page.records);
-	error_set(&page->error, -EBADMSG, "records behind position %llu cannot be parsed",
+	error_set(&page->error, -EBADMSG, "the records after position %llu cannot be parsed",
 		  (unsigned long long)notifier->seen);
 	notifier->page = page;
 	workers_submit(notifier->node->workers, &page->work);

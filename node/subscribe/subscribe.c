@@ -40,25 +40,25 @@ static bool get_what(struct request *request, struct subscribe_arguments *argume
 	    !query_skips_erased(request, &arguments->skip_erased))
 		return false;
 	if (arguments->skip_erased && !query && stream.size > 0) {
-		request_answer_invalid(request, "erased",
-				       "erased goes with a query: a stream has all its versions");
+		request_answer_invalid(
+			request, "erased",
+			"erased requires a query: a stream subscription delivers every version");
 		return false;
 	}
 	if (arguments->life && !query && stream.size > 0) {
 		request_answer_invalid(request, "life",
-				       "life goes with a query, since it tells positions of the "
-				       "log: [{\"streams\": [NAME]}] follows one stream");
+				       "life requires a query, because it reports log positions: "
+				       "use [{\"streams\": [NAME]}] to follow one stream");
 		return false;
 	}
 	if (query && stream.size > 0) {
-		request_answer_invalid(request, "query",
-				       "give a stream or a query, not both of them");
+		request_answer_invalid(request, "query", "stream cannot be combined with query");
 		return false;
 	}
 	if (query)
 		return access_narrow(request, &arguments->query, &arguments->narrowed);
 	if (stream.size == 0) {
-		request_answer_invalid(request, "stream", "a stream or a query is missing");
+		request_answer_invalid(request, "stream", "either stream or query is required");
 		return false;
 	}
 	return request_arg_stream(request, &arguments->stream);
@@ -80,7 +80,7 @@ static bool get_from(struct request *request, struct subscribe_arguments *argume
 	if (!*given)
 		return true;
 	if (after.size > 0) {
-		request_answer_invalid(request, "from", "give from or after, not both of them");
+		request_answer_invalid(request, "from", "from cannot be combined with after");
 		return false;
 	}
 	arguments->after = from > 0 ? from - 1 : 0;
@@ -133,7 +133,7 @@ static bool has_room(struct request *request)
 	if (other == NULL || other->subscriber->count < LIMIT_SUBSCRIPTIONS)
 		return true;
 	request_answer_retry(request, ANSWER_OVERLOADED, "subscriptions",
-			     "this connection has as many subscriptions as it may have");
+			     "this connection has reached its subscription limit");
 	return false;
 }
 
@@ -201,12 +201,12 @@ static void begin_beyond(struct request *request, bool sure, bool of_stream, uin
 		(void)request_arg_raw(request, "from", &from);
 		const char *name = from.size > 0 ? "from" : "after";
 
-		request_answer_invalid(
-			request, name,
-			"%s is beyond the end of the %s, which is at %s %llu: was the "
-			"store restored or made anew since that was read?",
-			name, of_stream ? "stream" : "log", of_stream ? "version" : "position",
-			(unsigned long long)last);
+		request_answer_invalid(request, name,
+				       "%s is beyond the end of the %s, which is at %s %llu: was "
+				       "the store restored or recreated since it was read?",
+				       name, of_stream ? "stream" : "log",
+				       of_stream ? "version" : "position",
+				       (unsigned long long)last);
 		return;
 	}
 	start_after(request_hold(request), linearizable);
@@ -237,7 +237,7 @@ static void begin(struct request *request, const struct subscribe_arguments *arg
 	if (subscription == NULL) {
 		request_answer_retry(
 			request, ANSWER_OVERLOADED, "queries",
-			"the queries followed on this node are as large as they may be");
+			"this node has reached its memory limit for subscription queries");
 		return;
 	}
 	subscription->batch = (uint32_t)arguments->batch;
@@ -359,7 +359,7 @@ void method_unsubscribe(struct request *request)
 	if (request_arg_u64(request, "subscription", 1, UINT64_MAX, &number)) {
 		if (number == 0)
 			request_answer_invalid(request, "subscription",
-					       "the number of a subscription is missing");
+					       "the subscription number is missing");
 		else
 			unsubscribe(request, number);
 	}

@@ -755,7 +755,8 @@ void subscription_cut_off(struct subscription *subscription, bool cut_off)
 		return;
 	if (cut_off && subscription->need_leader) {
 		subscription_drop(subscription, ANSWER_NO_LEADER,
-				  "this node hears no leader: it may be cut off from the cluster");
+				  "this node has no contact with a leader: it may be cut off from "
+				  "the cluster");
 		return;
 	}
 	subscription->cut_off = cut_off;

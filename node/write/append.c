@@ -178,7 +178,7 @@ static struct outcome refuse_duplicate(const struct append *append, const struct
 		if (span_equal(outcome->streams[i].stream, refused.conflict_stream))
 			refused.conflict_version = outcome->streams[i].first_version;
 	snprintf(refused.message, sizeof refused.message,
-		 "the events of this append are stored already: the first is at position %llu",
+		 "the events of this append are already stored: the first is at position %llu",
 		 (unsigned long long)outcome->first_position);
 	return refused;
 }

@@ -43,7 +43,7 @@ static bool read_query(struct decode *decode, const struct place *place, struct 
 	decode->names += query_name_count(query);
 	if (decode->names > LIMIT_QUERY_NAMES)
 		return decode_refuse(decode, "condition",
-				     "must have at most %u names in all its queries together",
+				     "must have at most %u names in total across its queries",
 				     LIMIT_QUERY_NAMES);
 	return true;
 }
@@ -96,7 +96,7 @@ bool decode_conditions(struct decode *decode, struct span raw)
 					  raw);
 	if (count == 0)
 		return decode_refuse(decode, "condition",
-				     "must not be empty: leave it out, or say what is not to be");
+				     "must not be empty: omit it, or add a condition");
 	if (count > LIMIT_CONDITIONS)
 		return decode_refuse(decode, "condition", "must be at most %u maps, not %u",
 				     LIMIT_CONDITIONS, count);

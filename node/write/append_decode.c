@@ -105,7 +105,7 @@ static bool read_write_expectation(struct decode *decode, const struct append_wr
 		return read_expectation(decode, write->expected, expectation);
 	if (write->expected.data != NULL)
 		return decode_refuse(decode, "expected_version",
-				     "must be left out beside `first_version`, which says it");
+				     "cannot be combined with first_version");
 	return decode_first_version(decode, write->first, expectation);
 }
 
@@ -165,8 +165,8 @@ static bool check_later(struct decode *decode, uint64_t mentioned, const struct 
 		return true;
 	return decode_refuse(
 		decode, later->kind == EXPECTATION_BEHIND ? "first_version" : "expected_version",
-		"must be that of writes[%u], where the stream comes first, or what the "
-		"stream has come to by then",
+		"must match writes[%u], where the stream first appears, or the version that the "
+		"stream has reached by this write",
 		place);
 }
 
@@ -269,8 +269,9 @@ static bool decode_check(struct decode *decode, struct msgpack_reader *reader, u
 	if (!split_write(decode, reader, &check))
 		return false;
 	if (check.first.data != NULL)
-		return decode_refuse(decode, "first_version",
-				     "is for events, and this stream gets none here");
+		return decode_refuse(
+			decode, "first_version",
+			"applies only to events, and this append writes none to the stream");
 	if (check.expected.data == NULL)
 		return decode_refuse(decode, "expected_version", "is missing");
 	if (!read_expectation(decode, check.expected, &expectation))
@@ -282,8 +283,8 @@ static bool decode_check(struct decode *decode, struct msgpack_reader *reader, u
 
 	if (*mentioned != 0)
 		return decode_refuse(decode, "stream",
-				     "is written by this append or checked before: say what is "
-				     "expected of it there");
+				     "is already written or checked by this append: state the "
+				     "expectation there");
 	*mentioned = index + UINT64_C(1);
 	expectation.stream = check.stream;
 	command_item_add_expectation(decode->item, &expectation);
@@ -339,7 +340,7 @@ static bool read_on_conflict(struct decode *decode, struct span raw)
 	decode->form->with_events =
 		msgpack_read_bytes(&reader, &text) && span_equal_string(text, "events");
 	return decode->form->with_events ||
-	       decode_refuse(decode, "on_conflict", "must be \"events\", or be left out");
+	       decode_refuse(decode, "on_conflict", "must be \"events\", or be omitted");
 }
 
 static bool read_on_duplicate(struct decode *decode, struct span raw)
@@ -350,7 +351,7 @@ static bool read_on_duplicate(struct decode *decode, struct span raw)
 	decode->form->refuses_duplicate =
 		msgpack_read_bytes(&reader, &text) && span_equal_string(text, "refuse");
 	return decode->form->refuses_duplicate ||
-	       decode_refuse(decode, "on_duplicate", "must be \"refuse\", or be left out");
+	       decode_refuse(decode, "on_duplicate", "must be \"refuse\", or be omitted");
 }
 
 /* The form is told by what is there: `stream` and what goes with it, or `writes`, or neither. */
@@ -369,7 +370,7 @@ static bool choose_form(struct decode *decode)
 
 	if (has_writes && has_one)
 		return decode_refuse(decode, append_keys[first],
-				     "belongs into `writes` when there are any");
+				     "must be inside `writes` when `writes` is used");
 	decode->form->one_stream = !has_writes && (has_one || !has_others);
 	return true;
 }
@@ -379,8 +380,8 @@ static bool refuse_nothing(struct decode *decode)
 {
 	return decode_refuse(decode,
 			     decode->given[APPEND_WRITES].data != NULL ? "writes" : "checks",
-			     "must not be empty when the append has nothing else: neither events, "
-			     "nor checks, conditions or a checkpoint");
+			     "must not be empty unless the append has events, checks, conditions "
+			     "or a checkpoint");
 }
 
 /* Expectations and conditions stand before the records, and the checkpoint behind them. */

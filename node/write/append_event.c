@@ -56,7 +56,7 @@ static bool split_event(struct decode *decode, struct msgpack_reader *reader,
 			return false;
 		if (part != NULL && part->data != NULL && decode->strict &&
 		    !span_equal(*part, value))
-			return decode_refuse(decode, "", "has `%.*s` twice, which says two things",
+			return decode_refuse(decode, "", "has `%.*s` twice with different values",
 					     (int)name.size, (const char *)name.data);
 		if (part != NULL)
 			*part = value;
@@ -119,7 +119,8 @@ static bool read_id(struct decode *decode, struct span raw, uint8_t id[UUID_BYTE
 		map_put(&decoder->ids, span_of(decode->first_id, UUID_BYTES), 1);
 	}
 	if (++*map_put(&decoder->ids, span_of(id, UUID_BYTES), 0) > 1)
-		return decode_refuse(decode, "id", "is that of an event before it in this append");
+		return decode_refuse(decode, "id",
+				     "duplicates the ID of an earlier event in this append");
 	return true;
 }
 
@@ -159,7 +160,7 @@ static bool read_tags(struct decode *decode, struct span raw, struct record_fiel
 		if (is_repeated(fields, tag))
 			continue;
 		if (fields->tag_count == LIMIT_TAGS)
-			return decode_refuse(decode, "tags", "must be at most %u different ones",
+			return decode_refuse(decode, "tags", "must have at most %u distinct values",
 					     LIMIT_TAGS);
 		fields->tags[fields->tag_count++] = tag;
 	}

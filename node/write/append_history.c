@@ -29,11 +29,11 @@ static bool read_time(struct decode *decode, struct msgpack_reader *reader, int6
 				     "must be a time in ns since 1970, or one for each event");
 	if (clock_is_of_larger_unit(*created))
 		return decode_refuse(decode, "created",
-				     "must be in nanoseconds since 1970 UTC: this is a moment of "
-				     "early 1970, or in a larger unit");
-	return *created <= now || decode_refuse(decode, "created",
-						"must not be in the future: all that comes "
-						"later would get that time");
+				     "must be in nanoseconds since 1970 UTC: this value is in "
+				     "early 1970, so it probably uses a larger unit");
+	return *created <= now ||
+	       decode_refuse(decode, "created",
+			     "must not be in the future: all later events would get that time");
 }
 
 bool decode_created(struct decode *decode, struct span raw)

@@ -71,7 +71,7 @@ static bool get_list(struct request *request, struct erasure_plan *plan, const c
 			request_answer_invalid(request, name, "%s[%u] must be %s", name, i,
 					       plan->by == ERASE_BY_IDS
 						       ? "16 bytes, or the text of a UUID"
-						       : "an integer from 1 on");
+						       : "a positive integer");
 			return false;
 		}
 	return true;
@@ -98,12 +98,13 @@ static bool get_query(struct request *request, struct erase_write *erase)
 	    !request_arg_u64(request, "until", 1, UINT64_MAX, &plan->until))
 		return false;
 	if (query_is_all(&plan->query))
-		request_answer_invalid(request, "query",
-				       "query must say which events: \"all\" is not taken here");
+		request_answer_invalid(
+			request, "query",
+			"query must select specific events: \"all\" is not allowed here");
 	else if (plan->until == 0 && !erase->dry_run)
 		request_answer_invalid(request, "until",
-				       "until is missing: the last position that may be erased. "
-				       "With dry_run the answer has one");
+				       "until is missing: expected the last position that may be "
+				       "erased, which a dry_run returns");
 	return !query_is_all(&plan->query) && (plan->until > 0 || erase->dry_run);
 }
 
@@ -114,7 +115,7 @@ static bool refuse_bound(struct request *request, const char *name)
 
 	if (!arguments_find(&request->arguments, name, &found))
 		return false;
-	request_answer_invalid(request, name, "%s goes with a query alone", name);
+	request_answer_invalid(request, name, "%s requires query", name);
 	return true;
 }
 
@@ -140,15 +141,15 @@ static bool get_events(struct request *request, struct erase_write *erase)
 
 	if (given != 1) {
 		request_answer_invalid(request, given == 0 ? "positions" : name,
-				       "one of positions, ids, query, or stream with versions is "
-				       "wanted: which events to erase");
+				       "select the events to erase with one of positions, ids, "
+				       "query, or stream with versions");
 		return false;
 	}
 	if (arguments_find(&request->arguments, "stream", &found) &&
 	    erase->plan->by != ERASE_BY_VERSIONS) {
 		request_answer_invalid(request, "stream",
-				       "stream goes with versions. All events of a stream are the "
-				       "query [{\"streams\": [NAME]}]");
+				       "stream requires versions. To erase all events of a stream, "
+				       "use the query [{\"streams\": [NAME]}]");
 		return false;
 	}
 	if (erase->plan->by == ERASE_BY_QUERY)
@@ -192,7 +193,7 @@ static bool get_fields(struct request *request, struct erasure_plan *plan)
 	if (!right)
 		request_answer_invalid(
 			request, "fields",
-			"fields must be some of data, metadata and tags, in an array");
+			"fields must be an array with one or more of data, metadata and tags");
 	return right;
 }
 
@@ -206,15 +207,14 @@ static bool get_replacement(struct request *request, struct erasure_plan *plan)
 
 	if (!msgpack_read_bytes(&reader, &plan->replacement) ||
 	    plan->replacement.size > ERASURE_DATA_BYTES_MAX) {
-		request_answer_invalid(
-			request, "replacement",
-			"replacement must be bytes, at most %u of them: the new data",
-			ERASURE_DATA_BYTES_MAX);
+		request_answer_invalid(request, "replacement",
+				       "replacement must be the new data, of at most %u bytes",
+				       ERASURE_DATA_BYTES_MAX);
 		return false;
 	}
 	if ((plan->fields & ERASE_DATA) == 0)
 		request_answer_invalid(request, "replacement",
-				       "replacement is new data: fields must name data, too");
+				       "replacement requires fields to include data");
 	return (plan->fields & ERASE_DATA) != 0;
 }
 
@@ -387,7 +387,7 @@ static void on_step(struct node_post *post)
 
 	if (erasure_plan_is_empty(plan) && plan->missing_count > 0) {
 		request_answer_not_found(request, "event",
-					 "none of these is an event that can be read");
+					 "none of the selected events is readable");
 		end(erase);
 		return;
 	}

@@ -113,10 +113,10 @@ static void refuse(struct request *request, const struct write_kind *kind,
 		route_again(request, kind->here);
 		break;
 	case PROPOSE_OVERLOADED_QUEUE:
-		refuse_overload(request, "queue", "too many appends wait to be proposed");
+		refuse_overload(request, "queue", "too many appends are waiting to be proposed");
 		break;
 	case PROPOSE_OVERLOADED_STORE:
-		refuse_overload(request, "store", "the tables do not keep up with the log");
+		refuse_overload(request, "store", "the database cannot keep up with the log");
 		break;
 	case PROPOSE_OVERLOADED_DISK:
 		refuse_full_disk(request);

@@ -50,8 +50,7 @@ static bool get_whose(struct request *request, struct whose *whose)
 		return false;
 	if ((stream.data == NULL) == (category.data == NULL)) {
 		request_answer_invalid(request, "stream",
-				       "stream or category is wanted, and not both: whose events "
-				       "are kept so");
+				       "exactly one of stream and category is required");
 		return false;
 	}
 	if (category.data != NULL) {
@@ -106,7 +105,7 @@ static void write_other_revision(struct buffer *into, const struct outcome *outc
 	struct outcome told = *outcome;
 
 	snprintf(told.message, sizeof told.message,
-		 "the retention is at revision %llu: revision %llu was expected",
+		 "the retention policy is at revision %llu: revision %llu was expected",
 		 (unsigned long long)violation->actual,
 		 (unsigned long long)violation->expected.version);
 	append_answer_error(into, &told, 0);
@@ -174,7 +173,7 @@ static int find_stored(struct store *store, const struct whose *whose, struct st
 	if (rc == 0 && page.count > 0 &&
 	    (record_parse(buffer_span(&page.records), &record) != 0 ||
 	     retention_parse(&record, &stored->retention) != 0))
-		rc = error_set(error, -EBADMSG, "the stored retention cannot be parsed");
+		rc = error_set(error, -EBADMSG, "the stored retention policy cannot be parsed");
 	buffer_close(&page.records);
 	buffer_close(&name);
 	return rc == -ENOENT ? -EBADMSG : rc;

@@ -74,8 +74,9 @@ static bool get_before(struct request *request, uint64_t *before)
 		return false;
 	if (arguments_find(&request->arguments, "before", &raw))
 		return true;
-	request_answer_invalid(request, "before",
-			       "before is missing: the version of the first event that stays");
+	request_answer_invalid(
+		request, "before",
+		"before is missing: expected the version of the first event to keep");
 	return false;
 }
 

@@ -124,7 +124,7 @@ class VerifyWork:
     def attempt(self, strike, folder, library):
         code, process = run(self.command(self.template), strike, folder, library, ENDS_OF_COMMANDS)
         output = process.output()
-        if "corrupt" in output or (code == 0 and self.praise not in output):
+        if "corrupt" in output or "damaged:" in output or (code == 0 and self.praise not in output):
             raise Defect(f"exit code {code}, and it says: {output.strip()}")
         verify(self.template.data)
         return code, process.report()

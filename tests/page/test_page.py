@@ -294,7 +294,7 @@ class EncryptedTest(SharedCase):
         node = self.cluster.leader()
         self.browser.open(node, "#/live", "https")
         self.log_in(self.client.call("token_make", {"token": f"ops{os.getpid()}", "grants": ["operator"]})["token"])
-        self.browser.wait_for("the refusal", lambda: "takes the grant 'read'" in self.browser.text("[role=status]"))
+        self.browser.wait_for("the refusal", lambda: "requires the grant 'read'" in self.browser.text("[role=status]"))
         self.browser.all(".leave")[0].click()
         self.log_in(self.cluster.token())
         self.browser.open(node, f"#/append?stream={stream}", "https")

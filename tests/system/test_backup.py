@@ -751,7 +751,7 @@ class RecoverTest(BackupCase):
         process = node.launch()
         output, _ = process.communicate(timeout=END_SECONDS)
         self.assertEqual(process.returncode, DAMAGE, output)
-        self.assertIn("annald recover again", output)
+        self.assertIn("annald recover command again", output)
         code, output = self.recover(node, "--accept-loss")
         self.assertEqual(code, 0, output)
         self.start_alone(node)

@@ -312,7 +312,7 @@ class EndedKeyTest(Case):
         os.chmod(cluster.key, 0o644)
         cluster.start()  # ends when each node takes writes
         self.assertIn("every user of this machine can read the cluster key", cluster[1].log_text())
-        self.assertIn("a certificate ends soon, or has ended", cluster[1].log_text())
+        self.assertIn("a certificate expires soon or has expired", cluster[1].log_text())
         with client.connect(cluster.url()) as store:
             self.assertGreaterEqual(store.head(), 0)
 
@@ -395,7 +395,7 @@ class OwnCertificateTest(Case):
         self.assertIn("not valid for", run_tool("ping", url=self.url("localhost"))[1])
         self.certify("localhost", 1)
         self.wait_for(lambda: run_tool("ping", url=self.url("localhost"))[0] == 0)
-        self.assertIn("a certificate ends soon", self.cluster[1].log_text())
+        self.assertIn("a certificate expires soon", self.cluster[1].log_text())
         self.certify("localhost", 20000, begins="20700101000000Z")  # a clock that is off looks the same
         self.wait_for(lambda: "valid only from 2070-01-01" in run_tool("ping", url=self.url("localhost"))[1])
         load.end()
@@ -408,7 +408,7 @@ class OwnCertificateTest(Case):
         code, said = run_tool("ready", "--write", "--timeout", "20000", url=self.cluster.url())
         self.assertEqual(code, 0, said)
         self.assertIn("has expired", run_tool("ping", url=self.url("localhost"))[1])
-        self.assertIn("or has ended", self.cluster[1].log_text())
+        self.assertIn("or has expired", self.cluster[1].log_text())
         self.check_that_a_changed_cluster_key_is_taken()
         self.assertIn("has expired", run_tool("ping", url=self.url("localhost"))[1])
         self.certify("localhost", 2)

@@ -499,7 +499,7 @@ class ScrubbedTest(OwnCase):
         self.assertEqual([self.scrubs(node) for node in self.cluster.nodes.values()], [2, 2, 2])
 
     def scrubs(self, node: Node) -> int:
-        return int(node.log_text().count("what was erased is off the disk"))
+        return int(node.log_text().count("erased data has been scrubbed from the disk"))
 
     def restart_all(self) -> None:
         for node in self.cluster.nodes.values():
@@ -599,7 +599,7 @@ class ToolTest(ToolCase):
             for nothing in ("", ",", "1,," if option == "--versions" else "data,"):
                 self.bad(USAGE, "'' is no", "erase", stream, option, nothing, "--yes")
         self.assertEqual(self.data(stream), [{"name": "Anna"}] * 3)
-        self.bad(USAGE, '"all" is not taken', "erase", "--query", "all", "--dry-run")
+        self.bad(USAGE, '"all" is not allowed', "erase", "--query", "all", "--dry-run")
         self.bad(REFUSED, "no event matches", "erase", self.new_stream(), "--yes")
         self.bad(REFUSED, "NOT_FOUND", "erase", "--position", 1 << 50, "--yes")
         self.bad(REFUSED, "NOT_FOUND", "erasures", 1 << 40)

@@ -182,8 +182,8 @@ class MethodsTest(ClusterCase):
     def test_what_would_be_passed_over_or_is_no_text_is_told(self) -> None:
         request = b'{"stream": "a", "events": [{"type": "T"}]}'
         for target, body, words in (
-            ("append?expected_version=0", request, "stand in the body"),
-            ("append", gzip.compress(request), "packed by gzip"),
+            ("append?expected_version=0", request, "query strings are not allowed"),
+            ("append", gzip.compress(request), "compressed with gzip"),
             ("append", request.decode().encode("utf-16"), "send it as UTF-8"),
             ("append", b'{"stream": "M\xfcller"}', "not UTF-8"),
         ):
@@ -198,14 +198,14 @@ class MethodsTest(ClusterCase):
     def test_an_unknown_name_is_told_with_those_that_exist(self) -> None:
         _, answer = post(self.address, "append", {"stream": "a", "events": [{"type": "T", "payload": 1}]})
         self.assertEqual(
-            answer["message"], "events[0].payload is unknown; known are type, data, metadata, id, tags", answer
+            answer["message"], "events[0].payload is unknown; valid keys are type, data, metadata, id, tags", answer
         )
         _, answer = post(self.address, "ping", {"colour": 1})
-        self.assertEqual(answer["message"], "colour is unknown; known are timeout_ms")
+        self.assertEqual(answer["message"], "colour is unknown; valid keys are timeout_ms")
         _, answer = post(self.address, "read_stream", {"stream": "ö-9"})
         self.assertEqual(answer["message"], "the stream 'ö-9' never existed")
         _, answer = post(self.address, "read_steam", {"stream": "a"})
-        self.assertEqual(answer["message"], "there is no method 'read_steam': is it `read_stream`?")
+        self.assertEqual(answer["message"], "there is no method 'read_steam': did you mean `read_stream`?")
 
     def test_a_follower_shows_what_its_connection_wrote(self) -> None:
         follower = next(n for n in self.cluster.nodes.values() if n.address != self.address)

@@ -188,6 +188,6 @@ class SecureTest(Script):
             [program("annal"), "status", "--url", address], capture_output=True, text=True, check=False
         )
         self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertIn("log in as one", self.script("status", "--dir", folder)[1])
+        self.assertIn("there is an administrator", self.script("status", "--dir", folder)[1])
         code, said = self.script("status", "--dir", folder, ANNAL_URL=address)
         self.assertEqual(code, 0, said)

@@ -226,4 +226,4 @@ class RestoreTest(LoginCase):
         self.start_restored(folder, port, "--reset-login", "yes")
         self.log_in(address, token=first).call("user_list")
         with open(os.path.join(self.cluster.folder, "restored.log"), encoding="utf-8") as log:
-            self.assertIn("without reset-login once you can log in", log.read())
+            self.assertIn("reset-login is set", log.read())

@@ -108,5 +108,5 @@ class RestoreTest(OwnCase):
         subprocess.run(restore, check=True, capture_output=True)
         node.restart()
         self.assertNotEqual(node.call("hello")["cluster_id"], before)
-        self.assertIn("restored or made anew", tail.communicate(timeout=60)[1])
+        self.assertIn("restored or", tail.communicate(timeout=60)[1])
         self.assertEqual(tail.returncode, 1)

@@ -23,7 +23,7 @@ class SessionTest(SharedCase):
     def test_the_log_calls_a_client_as_it_calls_itself(self):
         self.assert_error("INVALID_ARGUMENT", self.client, "hello", {"client": 5}, argument="client")
         name = self.new_stream("checkout")
-        line = f'client="{name}??" reason="these bytes are no msgpack"'
+        line = f'client="{name}??" reason="the data is not valid MessagePack"'
         deadline = time.monotonic() + 30
         while line not in self.leader.log_text():
             self.assertLess(time.monotonic(), deadline, f"the log has no {line}")

@@ -184,7 +184,7 @@ class CutOffTest(OwnCase):
         self.assertEqual(len(late.until_caught_up()[0]), 1)
         self.assertEqual(late.next(30)[0], "fell_behind")
         deadline = time.monotonic() + 60
-        while "no leader is heard" not in alone.log_text():
+        while "no contact with a leader" not in alone.log_text():
             self.assertLess(time.monotonic(), deadline)
             time.sleep(0.1)
         for node in others:

@@ -123,7 +123,7 @@ class SignalTest(LoneCase):
         for number in self.HARMLESS:
             self.node.process.send_signal(number)
         self.node.wait_writable()
-        self.assertIn("SIGHUP changes nothing", self.node.log_text())
+        self.assertIn("SIGHUP has no effect", self.node.log_text())
         self.assertEqual(self.node.stop(), 0)
 
     def test_a_terminal_that_is_closed_stops_its_node(self) -> None:
@@ -214,7 +214,7 @@ class NameTest(LoneCase):
         before = self.names("127.0.1.1 debian\n")
         self.node.address = f"127.0.1.1:{self.node.port + 1}"
         self.node.start(*self.listen_on("debian"), before=before)
-        self.assertIn("this name means this machine alone", self.node.log_text())
+        self.assertIn("this name resolves to a loopback address", self.node.log_text())
         self.assertIn("client-listen=debian", self.node.log_text())
 
 

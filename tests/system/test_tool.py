@@ -690,7 +690,7 @@ class LostNodesTest(Tool, OwnCase):
 
     def test_an_append_to_a_node_of_no_cluster_says_so(self):
         node = self.cluster.add(4)
-        self.bad(UNREACHABLE, "belongs to no cluster yet", "append", self.new_stream(), "--type", "T",
+        self.bad(UNREACHABLE, "is not in a cluster yet", "append", self.new_stream(), "--type", "T",
                  "--timeout", 1000, url="annal://" + node.address)
 
     def test_status_asks_all_nodes_at_once(self):

@@ -108,7 +108,7 @@ class UnknownKeysTest(SharedCase):
                 pending = connection.expect(1000)
                 connection.send_raw(b"\x94\x00" + msgpack.packb(1000) + msgpack.packb("append") + b"\x91\x84" + params)
                 if argument:
-                    with self.assertRaisesRegex(RpcError, f"{argument} stands there twice"):
+                    with self.assertRaisesRegex(RpcError, f"{argument} is given twice"):
                         pending.wait()
                 else:
                     pending.wait()

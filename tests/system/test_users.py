@@ -24,13 +24,13 @@ class UsersTest(Tool, SharedCase):
         self.assertIn("writer:Order-* operate", self.good("user", "list", "-o", "table").out)
         self.good("user", "delete", "anna")
         self.assertNotIn("anna", self.good("user", "list").out)
-        self.bad(REFUSED, "none of that name", "user", "delete", "anna")
+        self.bad(REFUSED, "no user or token with that name", "user", "delete", "anna")
 
     def test_what_is_wrong_is_told(self):
         password = self.password("correct horse")
         self.bad(USAGE, "others could see", "user", "put", "bob", "--password", "secret")
-        self.bad(USAGE, "'write:*' begins with none of", "user", "put", "bob", "write:*", "--password", password)
-        self.bad(USAGE, "needs a scope", "user", "put", "bob", "reader", "--password", password)
+        self.bad(USAGE, "'write:*' must begin with one of", "user", "put", "bob", "write:*", "--password", password)
+        self.bad(USAGE, "requires a scope", "user", "put", "bob", "reader", "--password", password)
         for blank in ("reader: Order-*", "reader:Order-7 "):
             self.bad(USAGE, "leave it out", "user", "put", "bob", blank, "--password", password)
         many = [f"read:Order-{number}" for number in range(65)]
@@ -56,7 +56,7 @@ class UsersTest(Tool, SharedCase):
         self.bad(USAGE, "revoke it first", "token", "make", "shop", "reader:*")
         self.bad(USAGE, "no time to come", "token", "make", "shop", "reader:*", "--expires", "2020-01-01")
         self.good("token", "revoke", "shop")
-        self.bad(REFUSED, "none of that name", "token", "revoke", "shop")
+        self.bad(REFUSED, "no user or token with that name", "token", "revoke", "shop")
 
     def test_many_are_listed_page_by_page(self):
         for number in range(120):

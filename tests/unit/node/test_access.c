@@ -338,7 +338,7 @@ static void subscriptions_end_with_their_rights(void **state)
 	call(world, anna, "subscribe", "{query: 'all'}");
 	call(world, admin, "user_put", "{user: 'anna', password: 'another one'}");
 	settle_for(world, anna, "dropped");
-	assert_says(call(world, anna, "read_all", "{}"), "another secret");
+	assert_says(call(world, anna, "read_all", "{}"), "a new secret");
 	disconnect(anna);
 	disconnect(admin);
 	close_world(world);

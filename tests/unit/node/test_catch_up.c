@@ -245,7 +245,7 @@ static void another_hash_than_the_manifests_ends_the_node(void **state)
 
 	manifest.hash ^= 1;
 	pull_in_a_child(&manifest);
-	assert_failure("are not those of the cluster");
+	assert_failure("differ from the cluster's");
 }
 
 static void nobodys_records_fit(void **state)
@@ -270,7 +270,7 @@ static void a_record_that_is_another_one_ends_the_node(void **state)
 	struct manifest manifest = source_manifest();
 
 	pull_in_a_child(&manifest);
-	assert_failure("are not those of the cluster");
+	assert_failure("differ from the cluster's");
 }
 
 int main(void)

@@ -49,7 +49,7 @@ static void the_first_token_ends_with_the_first_administrator(void **state)
 	char arguments[160];
 
 	(void)state;
-	assert_says(call(world, first, "user_put", "{}"), "begins with level");
+	assert_says(call(world, first, "user_put", "{}"), "requires level");
 	raise_level(world);
 	assert_says(call(world, first, "user_put",
 			 "{user: 'bob', password: 'long enough', grants: ['reader:*']}"),
@@ -58,7 +58,7 @@ static void the_first_token_ends_with_the_first_administrator(void **state)
 	assert_says(call(world, first, "user_put",
 			 "{user: 'anna', password: 'long enough', grants: ['admin']}"),
 		    "log_position");
-	assert_says(call(world, first, "read_all", "{}"), "has ended");
+	assert_says(call(world, first, "read_all", "{}"), "is disabled");
 	snprintf(arguments, sizeof arguments, "{token: '%s'}", cluster_key_token(world->key));
 	assert_says(call(world, first, "hello", arguments), "--reset-login");
 
@@ -90,9 +90,9 @@ static void tokens_are_told_once_and_can_be_revoked(void **state)
 	assert_false(has(call(world, admin, "token_list", "{}"), token));
 	snprintf(arguments, sizeof arguments, "{token: '%s'}", token);
 	client = log_in(world, arguments);
-	assert_says(call(world, admin, "hello", "{token: 'shop'}"), "this is no token");
+	assert_says(call(world, admin, "hello", "{token: 'shop'}"), "this is not a token");
 	snprintf(cut, sizeof cut, "{token: 'shop. %.64s'}", token + sizeof "shop." - 1);
-	assert_says(call(world, admin, "hello", cut), "this is no token");
+	assert_says(call(world, admin, "hello", cut), "this is not a token");
 	assert_says(call(world, client, "append",
 			 "{stream: 'Order-1', events: [{type: 'T', data: ''}]}"),
 		    "position");
@@ -248,7 +248,7 @@ static void a_login_is_small(void **state)
 	memset(arguments, 'x', LIMIT_LOGIN_BYTES + 50);
 	memcpy(arguments, "{user: 'a', more: '", 19);
 	memcpy(arguments + LIMIT_LOGIN_BYTES + 50, "'}", 3);
-	assert_says(call(world, client, "hello", arguments), "at most");
+	assert_says(call(world, client, "hello", arguments), "must not exceed");
 	memory_free(arguments);
 	disconnect(client);
 	close_world(world);
@@ -279,13 +279,13 @@ static void the_first_token_ends_with_its_key(void **state)
 	tls_identity_replace(world->whole.node.identity, make_identity());
 	world->key = tls_identity_key(world->whole.node.identity);
 	settle_for(world, old, "dropped");
-	assert_says(call(world, old, "read_all", "{}"), "a key which was replaced");
+	assert_says(call(world, old, "read_all", "{}"), "key that was replaced");
 	new = first_admin(world);
 	assert_says(call(world, new, "user_put",
 			 "{user: 'bob', password: 'long enough', grants: ['reader:*']}"),
 		    "log_position");
 	for (int i = 0; i < 20; i++, usleep(5000)) /* the rights are read again meanwhile */
-		assert_says(call(world, old, "read_all", "{}"), "a key which was replaced");
+		assert_says(call(world, old, "read_all", "{}"), "key that was replaced");
 	assert_says(call(world, new, "user_list", "{}"), "bob");
 	disconnect(old);
 	disconnect(new);

@@ -134,7 +134,7 @@ static void a_member_that_lost_its_data_does_not_form_again(void **state)
 	struct meeting meeting = meet(&again, &nodes[0], HANDSHAKE_FORMING);
 
 	assert_int_equal(meeting.welcomed, FOUNDING_DATA_LOST);
-	assert_non_null(strstr(meeting.problem, "node 2 of cluster test was here before"));
+	assert_non_null(strstr(meeting.problem, "node 2 of cluster test previously had"));
 	assert_non_null(strstr(meeting.problem, "annal cluster remove 2"));
 	assert_false(founding_is_complete(&again.founding));
 	close_three(nodes);

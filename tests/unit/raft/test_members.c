@@ -270,7 +270,7 @@ static void a_store_of_another_node_is_refused(void **state)
 	assert_ok(store_set_identity(store, &other, &error));
 	store_close(store);
 	assert_int_equal(cluster_try_start(&cluster.nodes[0], &error), -EEXIST);
-	assert_non_null(strstr(error.message, "of node 7"));
+	assert_non_null(strstr(error.message, "or to node 7"));
 	cluster_close_store(&cluster.nodes[0], false);
 	cluster_close(&cluster);
 }
