@@ -50,8 +50,8 @@ static void hide_position(const struct arguments *error, struct buffer *into)
 	struct span index;
 
 	error_answer_begin(into, 1, ANSWER_CONDITION_FAILED,
-			   "an event matches the condition; its position is withheld because this "
-			   "user may not read all events that could match");
+			   "an event matches the condition; details are withheld because this user "
+			   "may not read everything that could match");
 	msgpack_write_string(into, "index");
 	if (arguments_find(error, "index", &index))
 		buffer_append_span(into, index);
