@@ -178,19 +178,21 @@ static void on_told(struct request *request, const char *outcome, struct span re
 
 	ASSERT(access->audit.promised > 0);
 	access->audit.promised--;
-	if (!succeeded && only_lacks_password(request, response))
-		return;
-	buffer_init(&json);
-	audit_about_write(&json, request, succeeded ? response : span_of(NULL, 0));
-	add_entry(access, request->session, request->method->name, &json, request->kept, outcome);
-	buffer_close(&json);
+	if (succeeded || !only_lacks_password(request, response)) {
+		buffer_init(&json);
+		audit_about_write(&json, request, succeeded ? response : span_of(NULL, 0));
+		add_entry(access, request->session, request->method->name, &json,
+			  request->audited_who, outcome);
+		buffer_close(&json);
+	}
+	memory_free(request->audited_who);
+	request->audited_who = NULL;
 }
 
 /* The name is copied, because the session can authenticate as someone else before the response. */
 void audit_request(struct request *request)
 {
-	ASSERT(request->kept == NULL);
-	request->kept = memory_copy_string(access_who(request->session));
+	request->audited_who = memory_copy_string(access_who(request->session));
 	request->node->access->audit.promised++;
 	request->told = on_told;
 }

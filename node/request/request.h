@@ -60,6 +60,7 @@ struct request {
 	enum request_standing standing;
 	/* These belong to node/access. */
 	uint64_t authorized_at;
+	char *audited_who;                 /* who sent an audited request; freed when `told` runs */
 	const struct principal *principal; /* valid only while the request is being authorized */
 	const struct query *query;         /* narrowed; valid only until a result is sent */
 	void *kept;                        /* memory of memory_alloc that goes with the request */

@@ -230,7 +230,8 @@ static void the_entry_of_an_erasure_names_it_and_its_stream(void **state)
 		    "remains");
 	const struct buffer *entries = &audit_get(fixture.world->whole.node.access)->entries;
 
-	assert_true(contains(entries, "\"erasure\": 1"));
+	assert_true(contains(entries, ACCOUNT_BOOTSTRAP_WHO
+			     "\", \"from\": \"test\", \"about\": {\"erasure\": 1"));
 	assert_true(contains(entries, "\"streams\": [\"Order-1\"]"));
 	assert_false(contains(entries, "name:anna"));
 	close_fixture(&fixture);
