@@ -1,6 +1,6 @@
 /*
- * The first token is HKDF-Expand (RFC 5869) of the private number with TOKEN_INFO: it tells nothing of the key, and
- * does not depend on how the file is written.
+ * The bootstrap token and the cookie key are derived from the private scalar with HKDF-Expand (RFC 5869). They reveal nothing
+ * about the key or about each other, and do not depend on the file's encoding.
  */
 #include "base/tls/cluster_key.h"
 
@@ -15,8 +15,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define TOKEN_INFO "annal first token\x01" /* the byte at its end is the number of the block */
-#define EARLIER_S  (24 * 3600) /* valid since then, for machines whose clock is behind */
+/* The last byte is HKDF's block counter. */
+#define TOKEN_INFO  "annal first token\x01"
+#define COOKIE_INFO "annal cookie key\x01"
+#define EARLIER_S   (24 * 3600) /* valid since then, for machines whose clock is behind */
 
 /* ---- making ---- */
 
@@ -148,7 +150,13 @@ int cluster_key_make(const char *path, struct error *error)
 
 /* ---- reading ---- */
 
-static int derive_token(struct cluster_pair *pair, struct error *error)
+static bool expand(const uint8_t scalar[SECRET_BYTES], const char *info, uint8_t into[SECRET_BYTES])
+{
+	return openssl.HMAC(openssl.EVP_sha256(), scalar, SECRET_BYTES, (const unsigned char *)info,
+			    strlen(info), into, NULL) != NULL;
+}
+
+static int derive_secrets(struct cluster_pair *pair, struct error *error)
 {
 	uint8_t number[SECRET_BYTES], token[SECRET_BYTES];
 	char group[32];
@@ -166,10 +174,8 @@ static int derive_token(struct cluster_pair *pair, struct error *error)
 	int bytes = openssl.BN_bn2binpad(secret, number, sizeof number);
 
 	openssl.BN_clear_free(secret);
-	bool derived = bytes == (int)sizeof number &&
-		       openssl.HMAC(openssl.EVP_sha256(), number, sizeof number,
-				    (const unsigned char *)TOKEN_INFO, sizeof TOKEN_INFO - 1, token,
-				    NULL) != NULL;
+	bool derived = bytes == (int)sizeof number && expand(number, TOKEN_INFO, token) &&
+		       expand(number, COOKIE_INFO, pair->cookie_key);
 
 	openssl.OPENSSL_cleanse(number, sizeof number);
 	if (!derived)
@@ -197,7 +203,7 @@ static int add_pair(struct cluster_key *key, struct pem *pem, uint32_t at, struc
 	pair->certificate = pem->certificates[at];
 	secret_text(pair->hash, text);
 	snprintf(pair->fingerprint, sizeof pair->fingerprint, "sha256:%s", text);
-	int status = derive_token(pair, error);
+	int status = derive_secrets(pair, error);
 
 	if (status != 0)
 		return status;
@@ -287,6 +293,11 @@ const char *cluster_key_token(const struct cluster_key *key)
 }
 
 /* All pairs are compared, so that the time does not tell which one it was. */
+const uint8_t *cluster_key_cookie_key(const struct cluster_key *key)
+{
+	return key->pairs[0].cookie_key;
+}
+
 bool cluster_key_is_token(const struct cluster_key *key, struct span token)
 {
 	bool found = false;

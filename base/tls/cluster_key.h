@@ -31,6 +31,8 @@ uint32_t cluster_key_count(const struct cluster_key *key); /* of pairs */
 const char *cluster_key_fingerprint(const struct cluster_key *key, uint32_t pair);
 /* The first token, in hexadecimal. */
 const char *cluster_key_token(const struct cluster_key *key);
+/* Returns the SECRET_BYTES that encrypt login cookies. */
+const uint8_t *cluster_key_cookie_key(const struct cluster_key *key);
 /* Whether this is the first token of any of the pairs. */
 bool cluster_key_is_token(const struct cluster_key *key, struct span token);
 /* The same for its secret_hash, which is kept of who has logged in by it. */

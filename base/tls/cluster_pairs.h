@@ -10,6 +10,7 @@ struct cluster_pair {
 	EVP_PKEY *key;
 	uint8_t hash[SECRET_BYTES]; /* SHA-256 of the certificate */
 	char fingerprint[CLUSTER_KEY_PRINT_BYTES];
+	uint8_t cookie_key[SECRET_BYTES];
 	char token[SECRET_TEXT_BYTES];
 };
 

@@ -44,12 +44,19 @@
 	X(ERR_clear_error)                                                                         \
 	X(ERR_peek_last_error)                                                                     \
 	X(ERR_reason_error_string)                                                                 \
+	X(EVP_CIPHER_CTX_ctrl)                                                                     \
+	X(EVP_CIPHER_CTX_free)                                                                     \
+	X(EVP_CIPHER_CTX_new)                                                                      \
+	X(EVP_CipherFinal_ex)                                                                      \
+	X(EVP_CipherInit_ex)                                                                       \
+	X(EVP_CipherUpdate)                                                                        \
 	X(EVP_PBE_scrypt)                                                                          \
 	X(EVP_PKEY_Q_keygen)                                                                       \
 	X(EVP_PKEY_free)                                                                           \
 	X(EVP_PKEY_get_bn_param)                                                                   \
 	X(EVP_PKEY_get_group_name)                                                                 \
 	X(EVP_Q_digest)                                                                            \
+	X(EVP_aes_256_gcm)                                                                         \
 	X(EVP_sha256)                                                                              \
 	X(HMAC)                                                                                    \
 	X(OPENSSL_cleanse)                                                                         \

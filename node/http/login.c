@@ -1,10 +1,9 @@
 #include "node/http/login.h"
 
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "base/hash.h"
+#include "base/tls/cipher.h"
 #include "base/tls/identity.h"
-#include "base/tls/secret.h"
 #include "node/core/core.h"
 #include "node/http/json_params.h"
 #include "node/request/arguments.h"
@@ -17,11 +16,9 @@
 #define COOKIE      "annal-token"
 #define TOKEN_BYTES 512u
 
-/* An encrypted cookie is SEALED, then in hexadecimal a nonce, and the encryption of CHECK_BYTES zeros and the token. */
+/* An encrypted cookie is SEALED, followed by the sealed token (base/tls/cipher.h) in hexadecimal. */
 #define SEALED            '~'
-#define NONCE_BYTES       16u
-#define CHECK_BYTES       8u
-#define SEALED_BYTES      (NONCE_BYTES + CHECK_BYTES + TOKEN_BYTES)
+#define SEALED_BYTES      (TOKEN_BYTES + CIPHER_OVERHEAD_BYTES)
 #define COOKIE_NAME_BYTES 32u
 
 /* ---- the cookie ---- */
@@ -38,43 +35,21 @@ static void write_cookie_name(const struct http_request *request, char name[COOK
 			 COOKIE "-%04x=", (unsigned)(hash64(key->data, key->size) & 0xffff));
 }
 
-/* Encrypts or decrypts what follows the nonce, with SHA-256 in counter mode. Returns false if the node has no cluster key. */
-static bool apply_key_stream(const struct http_exchange *exchange, uint8_t *sealed, size_t size)
+static const uint8_t *encryption_key(const struct http_exchange *exchange)
 {
-	const struct tls_identity *identity = exchange->node->identity;
-	uint8_t block[SECRET_BYTES];
-	struct buffer input;
-	bool done = true;
-
-	if (identity == NULL)
-		return false;
-	buffer_init(&input);
-	buffer_append_le64(&input, 0);
-	buffer_append_span(&input, span_of_string(cluster_key_token(tls_identity_key(identity))));
-	buffer_append(&input, sealed, NONCE_BYTES);
-	buffer_append_le64(&input, exchange->reader.request.cookie_key.size);
-	buffer_append_span(&input, buffer_span(&exchange->reader.request.cookie_key));
-	for (size_t at = NONCE_BYTES; done && at < size; at += SECRET_BYTES) {
-		bytes_set_le64(input.data, at);
-		done = secret_hash(buffer_span(&input), block);
-		for (size_t i = 0; done && i < SECRET_BYTES && at + i < size; i++)
-			sealed[at + i] ^= block[i];
-	}
-	explicit_bzero(input.data, input.size);
-	buffer_close(&input);
-	return done;
+	return cluster_key_cookie_key(tls_identity_key(exchange->node->identity));
 }
 
 /* Appends the cookie's value. Returns false if OpenSSL fails. */
 static bool seal(const struct http_exchange *exchange, struct span token, struct buffer *value)
 {
-	uint8_t sealed[SEALED_BYTES] = {0};
-	size_t size = NONCE_BYTES + CHECK_BYTES + token.size;
+	uint8_t sealed[SEALED_BYTES];
+	size_t size = token.size + CIPHER_OVERHEAD_BYTES;
 	char digits[3] = {SEALED};
 
 	ASSERT(size <= sizeof sealed);
-	memcpy(sealed + NONCE_BYTES + CHECK_BYTES, token.data, token.size);
-	if (!secret_random(sealed, NONCE_BYTES) || !apply_key_stream(exchange, sealed, size))
+	if (!cipher_seal(encryption_key(exchange),
+			 buffer_span(&exchange->reader.request.cookie_key), token, sealed))
 		return false;
 	buffer_append(value, digits, 1);
 	for (size_t i = 0; i < size; i++) {
@@ -87,11 +62,10 @@ static bool seal(const struct http_exchange *exchange, struct span token, struct
 /* Appends the token, or nothing if the cookie is malformed or was encrypted with other keys. */
 static void unseal(const struct http_exchange *exchange, struct span hex, struct buffer *token)
 {
-	static const uint8_t zeros[CHECK_BYTES];
-	const size_t start = NONCE_BYTES + CHECK_BYTES, size = hex.size / 2;
-	uint8_t sealed[SEALED_BYTES];
+	const size_t size = hex.size / 2;
+	uint8_t sealed[SEALED_BYTES], plain[TOKEN_BYTES];
 
-	if (size <= start || size > sizeof sealed)
+	if (exchange->node->identity == NULL || size > sizeof sealed)
 		return;
 	for (size_t i = 0; i < size; i++) {
 		const char digits[] = {(char)hex.data[2 * i], (char)hex.data[2 * i + 1], '\0'};
@@ -100,9 +74,9 @@ static void unseal(const struct http_exchange *exchange, struct span hex, struct
 			return;
 		sealed[i] = (uint8_t)strtoul(digits, NULL, 16);
 	}
-	if (apply_key_stream(exchange, sealed, size) &&
-	    secret_equal(span_of(sealed + NONCE_BYTES, CHECK_BYTES), span_of(zeros, CHECK_BYTES)))
-		buffer_append(token, sealed + start, size - start);
+	if (cipher_open(encryption_key(exchange), buffer_span(&exchange->reader.request.cookie_key),
+			span_of(sealed, size), plain))
+		buffer_append(token, plain, size - CIPHER_OVERHEAD_BYTES);
 }
 
 /* ---- the token of a request ---- */

@@ -1,6 +1,7 @@
 /* Hashes of passwords and tokens are those of the standards: other programs come to the same. */
 #include "tests/unit/unit.h"
 
+#include "base/tls/cipher.h"
 #include "base/tls/secret.h"
 
 static void assert_text(const uint8_t hash[SECRET_BYTES], const char *wanted)
@@ -40,12 +41,35 @@ static void secrets_are_equal_by_size_and_content(void **state)
 	assert_false(secret_equal(span_of_string("abc"), span_of_string("ab")));
 }
 
+static void a_sealed_value_opens_only_unchanged_and_with_its_key_and_context(void **state)
+{
+	const uint8_t key[SECRET_BYTES] = {1}, other_key[SECRET_BYTES] = {2};
+	const struct span context = span_of_string("origin");
+	uint8_t sealed[5 + CIPHER_OVERHEAD_BYTES], plain[5];
+	const struct span value = span_of(sealed, sizeof sealed);
+
+	(void)state;
+	assert_true(cipher_seal(key, context, span_of_string("token"), sealed));
+	assert_null(memmem(sealed, sizeof sealed, "token", 5));
+	assert_true(cipher_open(key, context, value, plain));
+	assert_memory_equal(plain, "token", 5);
+	assert_false(cipher_open(other_key, context, value, plain));
+	assert_false(cipher_open(key, span_of(NULL, 0), value, plain));
+	for (size_t i = 0; i < sizeof sealed; i++) {
+		assert_false(cipher_open(key, context, span_of(sealed, i), plain));
+		sealed[i] ^= 1;
+		assert_false(cipher_open(key, context, value, plain));
+		sealed[i] ^= 1;
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_password_is_hashed_by_scrypt),
 		cmocka_unit_test(a_token_is_hashed_by_sha256),
 		cmocka_unit_test(secrets_are_equal_by_size_and_content),
+		cmocka_unit_test(a_sealed_value_opens_only_unchanged_and_with_its_key_and_context),
 	};
 	struct error error;
 
