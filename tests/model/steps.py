@@ -5,6 +5,7 @@ A step only drives the cluster. What is right is always decided by the model.
 
 import json
 import os
+import select
 import signal
 import time
 
@@ -198,15 +199,17 @@ def kill_in_flight(session):
     for _ in range(3):
         session.tick()
         leader, delay_s = bed.leader(), session.random.uniform(0, 0.003)
-        pid = leader.pid()
+        process = os.pidfd_open(leader.pid())
         bed.up.remove(leader)
 
-        def kill(pid=pid, delay_s=delay_s):
+        def kill(process=process, delay_s=delay_s):
             time.sleep(delay_s)
-            os.kill(pid, signal.SIGKILL)
+            signal.pidfd_send_signal(process, signal.SIGKILL)
 
         session.note(f"killing node {leader.number} during the next write")
         session.write(*(draw.erase() if draw.chance(0.3) else draw.any_write()), fault=kill)
+        select.select([process], [], [])  # its ports are free only when its last thread has exited
+        os.close(process)
         session.counts["restarts"] += 1
         start(session, [leader])
 
