@@ -104,7 +104,8 @@ def erased_snapshots(state, required, record, now):
         stream = state.stream(name)
         beyond = range(version, required.get(name, stream.version + 1))
         if any(snapshot.version in beyond and not snapshot.dropped for snapshot in stream.snapshots):
-            is_unsure = any(state.is_expired(event, now) for event in stream.events)
+            # To the cluster, a stream that was imported above version 1 looks like one that has lost events.
+            is_unsure = stream.events[0].version > 1 or any(state.is_expired(event, now) for event in stream.events)
             require(is_unsure, f"snapshots of {name} were erased that cannot include an erased event")
         if beyond:
             versions[name] = version
