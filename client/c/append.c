@@ -33,7 +33,7 @@ static struct call *new_append(struct annal_client *client, const struct annal_a
 	const char *problem = wire_append_problem(append);
 
 	if (problem == NULL && options->if_position != NULL && append->checkpoint == NULL)
-		problem = "if_position is that of a checkpoint, which the append has not";
+		problem = "if_position requires a checkpoint in the append";
 	if (problem != NULL) {
 		client_fail(client, ANNAL_INVALID_ARGUMENT, "%s", problem);
 		return NULL;
@@ -45,7 +45,7 @@ static struct call *new_append(struct annal_client *client, const struct annal_a
 	wire_append_with(&call->request, append, options);
 	if (call->request.bytes.size > LIMIT_MESSAGE_BYTES) {
 		client_fail(client, ANNAL_TOO_LARGE,
-			    "the append has %zu bytes, a message has at most %llu",
+			    "the append has %zu bytes, but the message limit is %llu",
 			    call->request.bytes.size, (unsigned long long)LIMIT_MESSAGE_BYTES);
 		client->error.public.size = call->request.bytes.size;
 		client->error.public.limit = LIMIT_MESSAGE_BYTES;
@@ -76,10 +76,10 @@ static bool take_options(struct annal_client *client, const struct annal_append_
 	if (given == NULL)
 		return true;
 	if (given->size < sizeof given->size || given->size > sizeof *options) {
-		client_fail(client, ANNAL_INVALID_ARGUMENT,
-			    "the options' size is %zu: sizeof(struct annal_append_options), of "
-			    "this version or an earlier one, is wanted",
-			    given->size);
+		client_fail(
+			client, ANNAL_INVALID_ARGUMENT,
+			"the options' size is %zu: set it to sizeof(struct annal_append_options)",
+			given->size);
 		return false;
 	}
 	memcpy(options, given, given->size);
@@ -141,7 +141,7 @@ static void append_done(struct annal_client *client, struct call *call, enum ann
 	if (code == ANNAL_OK &&
 	    !decode_result(client, answer, call->events, call->one_write, &result)) {
 		decode_error_set(&client->answer_error, ANNAL_BAD_ANSWER,
-				 "the answer to append is not as specified");
+				 "the response to append is malformed");
 		client->answer_error.public.outcome_unknown = true;
 		code = ANNAL_BAD_ANSWER;
 	}

@@ -62,7 +62,7 @@ static void backup_done(struct annal_client *client, struct call *call, enum ann
 
 	if (code == ANNAL_OK && !decode_backup(answer, &backup)) {
 		decode_error_set(&client->answer_error, ANNAL_BAD_ANSWER,
-				 "the answer to backup is not as specified");
+				 "the response to backup is malformed");
 		code = ANNAL_BAD_ANSWER;
 	}
 	if (code == ANNAL_OK)

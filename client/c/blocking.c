@@ -89,7 +89,8 @@ enum annal_code call_run_into(struct annal_client *client, struct call *call, ui
 	while (!waiter.done) {
 		if (wake_take_interrupt(&client->wake))
 			call_give_up(client, call, ANNAL_INTERRUPTED,
-				     "annal_client_interrupt() came before the answer");
+				     "interrupted by annal_client_interrupt() before the response "
+				     "arrived");
 		else
 			client_turn(client, LIMIT_TIMEOUT_MS_DEFAULT);
 	}
@@ -116,6 +117,5 @@ enum annal_code call_run_write(struct annal_client *client, struct call *call, c
 
 enum annal_code call_bad_answer(struct annal_client *client, const char *method)
 {
-	return client_fail(client, ANNAL_BAD_ANSWER, "the answer to %s is not as specified",
-			   method);
+	return client_fail(client, ANNAL_BAD_ANSWER, "the response to %s is malformed", method);
 }

@@ -27,9 +27,10 @@ struct call *call_new(struct annal_client *client)
 		return NULL;
 	}
 	if (client->free_count == 0) {
-		decode_error_set(&client->error, ANNAL_MISUSE,
-				 "%u calls are in flight: call annal_poll() until some are done",
-				 CLIENT_CALLS_MAX);
+		decode_error_set(
+			&client->error, ANNAL_MISUSE,
+			"%u calls are in flight: call annal_poll() until some have completed",
+			CLIENT_CALLS_MAX);
 		return NULL;
 	}
 	uint32_t slot = client->free_slots[--client->free_count];
@@ -188,10 +189,10 @@ static void send_call(struct annal_client *client, struct call *call, struct ser
 static void refuse_unknown(struct annal_client *client, struct call *call,
 			   const struct server *node)
 {
-	decode_error_set(&client->answer_error, ANNAL_UNKNOWN_METHOD,
-			 "the version of annal at %s does not know '%s': upgrade that node; "
-			 "nothing was sent",
-			 node->text, feature_name(call->needs & ~node->features));
+	decode_error_set(
+		&client->answer_error, ANNAL_UNKNOWN_METHOD,
+		"the node at %s does not support '%s': upgrade that node; nothing was sent",
+		node->text, feature_name(call->needs & ~node->features));
 	call_fail(client, call);
 }
 
@@ -213,7 +214,7 @@ void call_dispatch(struct annal_client *client)
 			send_call(client, call, server, forward);
 		else if (call->goes_on)
 			call_give_up(client, call, ANNAL_UNREACHABLE,
-				     "the connection to the node has ended");
+				     "the connection to the node was closed");
 	}
 }
 
@@ -356,8 +357,8 @@ static void lost(struct annal_client *client, struct call *call, const char *pro
 		wait_again(client, call, 0);
 		return;
 	}
-	decode_error_set(&client->answer_error, ANNAL_UNREACHABLE,
-			 "%s: %s: it is not known whether it was done", server->text, problem);
+	decode_error_set(&client->answer_error, ANNAL_UNREACHABLE, "%s: %s: the outcome is unknown",
+			 server->text, problem);
 	call_fail(client, call);
 }
 
@@ -405,8 +406,8 @@ void call_end_without_trust(struct annal_client *client)
 			return;
 	server_describe_problems(client, problems, sizeof problems);
 	while (count-- > 0 && (call = TAILQ_FIRST(&client->waiting)) != NULL) {
-		decode_error_set(&client->answer_error, ANNAL_UNREACHABLE, "no node is trusted: %s",
-				 problems);
+		decode_error_set(&client->answer_error, ANNAL_UNREACHABLE,
+				 "no node could be verified: %s", problems);
 		call_fail(client, call);
 	}
 }
@@ -428,7 +429,7 @@ void call_answer(struct annal_client *client, struct server *server,
 		refused(client, call);
 	} else {
 		decode_error_set(&client->answer_error, ANNAL_BAD_ANSWER,
-				 "%s answered with an error that has no code", server->text);
+				 "%s responded with an error that has no code", server->text);
 		call_fail(client, call);
 	}
 }
@@ -474,12 +475,13 @@ static void expire(struct annal_client *client, struct call *call)
 	if (call->server != NULL && call->server->owes)
 		call->server->silent = true;
 	if (call->server != NULL) {
-		decode_error_set(error, ANNAL_TIMEOUT, "no answer from %s within %u ms",
+		decode_error_set(error, ANNAL_TIMEOUT, "no response from %s within %u ms",
 				 call->server->text, call->timeout_ms);
 	} else if (call->maybe_happened) {
-		decode_error_set(error, ANNAL_TIMEOUT,
-				 "not confirmed within %u ms, it may still happen; last: %.380s",
-				 call->timeout_ms, client->retry_reason);
+		decode_error_set(
+			error, ANNAL_TIMEOUT,
+			"not confirmed within %u ms, but it may still happen; last error: %.380s",
+			call->timeout_ms, client->retry_reason);
 	} else if (call->last_code == ANNAL_NOT_LEADER) {
 		server_describe_problems(client, problems, sizeof problems);
 		decode_error_set(error, ANNAL_NO_LEADER,
@@ -488,13 +490,13 @@ static void expire(struct annal_client *client, struct call *call)
 	} else if (call->told_by_outsider && client->servers_count > 1) {
 		server_describe_problems(client, problems, sizeof problems);
 		decode_error_set(error, call->last_code,
-				 "no member of the cluster answered within %u ms: %s",
+				 "no member of the cluster responded within %u ms: %s",
 				 call->timeout_ms, problems);
 	} else if (call->last_code != ANNAL_OK) {
 		report_last_refusal(client, call);
 	} else {
 		server_describe_problems(client, problems, sizeof problems);
-		decode_error_set(error, ANNAL_UNREACHABLE, "no node answered within %u ms: %s",
+		decode_error_set(error, ANNAL_UNREACHABLE, "no node responded within %u ms: %s",
 				 call->timeout_ms, problems);
 	}
 	call_fail(client, call);

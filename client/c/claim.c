@@ -7,7 +7,7 @@ static struct call *begin(struct annal_client *client, const char *method, const
 			  const char *holder, uint32_t pairs)
 {
 	if (consumer == NULL || holder == NULL) {
-		client_fail(client, ANNAL_INVALID_ARGUMENT, "%s: consumer and holder are wanted",
+		client_fail(client, ANNAL_INVALID_ARGUMENT, "%s: consumer and holder are required",
 			    method);
 		return NULL;
 	}
@@ -97,7 +97,7 @@ enum annal_code annal_checkpoint_wait(struct annal_client *client, const char *c
 					      {"head", DECODE_U64, &head}};
 
 	if (consumer == NULL)
-		return client_fail(client, ANNAL_INVALID_ARGUMENT, "a consumer is wanted");
+		return client_fail(client, ANNAL_INVALID_ARGUMENT, "a consumer is required");
 	struct call *call = call_new_read(client);
 
 	if (call == NULL)

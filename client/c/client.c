@@ -138,7 +138,7 @@ static void end_calls(struct annal_client *client)
 
 		if (call->done != NULL)
 			call_give_up(client, call, ANNAL_MISUSE,
-				     "the client was freed before the answer came");
+				     "the client was freed before the response arrived");
 	}
 }
 
@@ -235,7 +235,8 @@ static void take_message(struct annal_client *client, struct server *server, str
 	char farewell[DECODE_FAREWELL_BYTES];
 
 	if (!decode_message(bytes, &message)) {
-		server_failed(client, server, "what it sent is no message of annal");
+		server_failed(client, server,
+			      "it sent a message that is not part of the annal protocol");
 	} else if (message.kind == DECODE_NOTIFICATION) {
 		/* Without a subscription only "error" comes, and then the end of the connection. */
 		if (span_equal_string(message.method, "error")) {
@@ -267,8 +268,9 @@ static void receive(struct annal_client *client, struct server *server)
 		status = 0;
 	}
 	if (status == -ECONNRESET && !server->greeted)
-		server_failed(client, server,
-			      "it closed the connection and did not greet: no client port?");
+		server_failed(
+			client, server,
+			"it closed the connection before the handshake: is this a client port?");
 	else if (status < 0)
 		server_failed(client, server, error.message);
 	server->distrusted = status == -EACCES;
@@ -419,7 +421,7 @@ static void look_after_absence(struct annal_client *client)
 
 void client_leave_parent(struct annal_client *client)
 {
-	static const char problem[] = "the connection is that of the parent process";
+	static const char problem[] = "the connection belongs to the parent process";
 	struct annal_subscription *subscription;
 
 	if (client->process == process_id())

@@ -37,9 +37,10 @@ enum annal_code annal_call(struct annal_client *client, enum annal_target target
 	    (params.size > 0 && !is_one_value(decode_span(params))) ||
 	    !wire_generic(&call->request, method, decode_span(params), &timeout_ms)) {
 		call_abandon(client, call);
-		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "params must be one msgpack map, the method at most %u bytes",
-				   LIMIT_METHOD_NAME_BYTES);
+		return client_fail(
+			client, ANNAL_INVALID_ARGUMENT,
+			"params must be one MessagePack map, and the method name at most %u bytes",
+			LIMIT_METHOD_NAME_BYTES);
 	}
 	enum annal_code code = call_run(client, call, timeout_ms, &answer);
 
@@ -349,7 +350,8 @@ static enum annal_code call_about_node(struct annal_client *client, const char *
 enum annal_code annal_cluster_remove(struct annal_client *client, uint64_t id)
 {
 	if (id == 0)
-		return client_fail(client, ANNAL_INVALID_ARGUMENT, "which node? ids begin at 1");
+		return client_fail(client, ANNAL_INVALID_ARGUMENT,
+				   "a node ID is required, starting at 1");
 	return call_about_node(client, "cluster_remove", id);
 }
 

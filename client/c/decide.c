@@ -70,10 +70,9 @@ static enum annal_code read_on(struct decision *decision)
 		}
 		if (page->narrowed) {
 			page_free(page);
-			return client_fail(
-				decision->client, ANNAL_ACCESS_DENIED,
-				"annal_decide needs all events that match: this user may "
-				"not read some of them");
+			return client_fail(decision->client, ANNAL_ACCESS_DENIED,
+					   "annal_decide needs all matching events, but this "
+					   "account may not read some of them");
 		}
 		keep_page(decision, page);
 		last = &page->public;

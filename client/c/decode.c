@@ -514,5 +514,5 @@ void decode_farewell(struct span params, char text[DECODE_FAREWELL_BYTES])
 			 (const char *)message.data);
 	else
 		snprintf(text, DECODE_FAREWELL_BYTES,
-			 "it closed the connection and did not say why");
+			 "it closed the connection without giving a reason");
 }

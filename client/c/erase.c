@@ -114,13 +114,13 @@ static const char *problem_of(const struct annal_erase *erase)
 		   (erase->query != NULL);
 
 	if (ways != 1)
-		return "one of positions, ids, versions and a query is wanted";
+		return "exactly one of positions, ids, versions and query is required";
 	if ((erase->stream != NULL) != (erase->versions != NULL))
-		return "a stream and versions go together";
+		return "stream and versions must be given together";
 	if (has_unset_part(erase->query))
 		return "a part of the query has a NULL name: give it a value, or set the part's "
 		       "count to 0";
-	return erase->fields > 7 ? "fields must be of enum annal_erased_field" : NULL;
+	return erase->fields > 7 ? "fields must be a combination of enum annal_erased_field" : NULL;
 }
 
 static bool decode_erasure(struct span answer, struct annal_erasure *erasure)

@@ -307,14 +307,15 @@ int link_next(struct link *link, struct span *message, struct error *error)
 		begin_message(link);
 		return 1;
 	case MSGPACK_SCAN_INVALID:
-		return error_set(error, -EPROTO, "what came is not MessagePack: no annal node?");
+		return error_set(error, -EPROTO,
+				 "the response is not MessagePack: is this an annal node?");
 	case MSGPACK_SCAN_TOO_DEEP:
-		return error_set(error, -EPROTO, "an answer is nested deeper than %u levels",
+		return error_set(error, -EPROTO, "a response is nested deeper than %u levels",
 				 LIMIT_DEPTH);
 	case MSGPACK_SCAN_TOO_LONG:
 		break;
 	}
-	return error_set(error, -EPROTO, "an answer is longer than %llu bytes",
+	return error_set(error, -EPROTO, "a response is longer than %llu bytes",
 			 (unsigned long long)MESSAGE_BYTES);
 }
 

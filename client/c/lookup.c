@@ -90,7 +90,7 @@ struct lookup *lookup_new(const struct address *address, struct error *error)
 
 	if (status == 0)
 		return lookup;
-	error_set_errno(error, status, "no thread to look up %s", address->host);
+	error_set_errno(error, status, "cannot start a thread to resolve %s", address->host);
 	lookup_release(lookup);
 	lookup_release(lookup);
 	return NULL;

@@ -166,9 +166,9 @@ bool read_options_take(struct annal_client *client, const struct annal_read_opti
 	if (options == NULL)
 		return true;
 	if (options->size < sizeof *options)
-		problem = "the options of a read need their size";
+		problem = "the read options must have their size set";
 	else if (options->skip_erased && of_stream)
-		problem = "skip_erased goes with the whole store, not with a stream";
+		problem = "skip_erased cannot be combined with a stream";
 	more->marks = options->marks;
 	more->skip_erased = options->skip_erased;
 	if (problem != NULL)
@@ -209,7 +209,7 @@ static void read_done(struct annal_client *client, struct call *call, enum annal
 	    (!decode_page_into(answer, &page.public, &client->page_events, &erased, &narrowed) ||
 	     !marks_decode(&page.erased, erased))) {
 		decode_error_set(&client->answer_error, ANNAL_BAD_ANSWER,
-				 "the answer to a read is not as specified");
+				 "the response to a read is malformed");
 		code = ANNAL_BAD_ANSWER;
 	}
 	if (code == ANNAL_OK) {

@@ -242,10 +242,10 @@ static void greeting_refused(struct annal_client *client, struct server *server,
 	char problem[256];
 
 	if (!decode_error(body, &client->answer_error)) {
-		server_failed(client, server, "its greeting is no answer of annal");
+		server_failed(client, server, "its handshake is not that of an annal node");
 		return;
 	}
-	snprintf(problem, sizeof problem, "it refuses the greeting: %s: %.180s",
+	snprintf(problem, sizeof problem, "it rejected the handshake: %s: %.180s",
 		 annal_code_name(error->code), error->message);
 	server_failed(client, server, problem);
 }
@@ -307,11 +307,11 @@ void server_greeting(struct annal_client *client, struct server *server,
 	}
 	if (!DECODE_FIELDS(message->body, fields) ||
 	    !span_equal_string(decode_span(product), "annal")) {
-		server_failed(client, server, "its greeting is no answer of annal");
+		server_failed(client, server, "its handshake is not that of an annal node");
 		return;
 	}
 	if (protocol != 1) {
-		server_failed(client, server, "it speaks another version of the protocol, not 1");
+		server_failed(client, server, "it does not support protocol version 1");
 		return;
 	}
 	if (refuse_other_cluster(client, server, cluster))
@@ -361,7 +361,7 @@ void server_check_silence(struct annal_client *client, struct server *server)
 		int64_t more_ms = client->options.password[0] != '\0' ? PASSWORD_MS : 0;
 
 		if (client->now_ms - since > GREETING_MS + more_ms)
-			server_failed(client, server, "no answer to the greeting");
+			server_failed(client, server, "no response to the handshake");
 		else if (client->now_ms - since > SLOW_MS + more_ms / 3)
 			server->silent = true;
 		return;
@@ -371,7 +371,7 @@ void server_check_silence(struct annal_client *client, struct server *server)
 	if (server->busy_ms > since)
 		since = server->busy_ms;
 	if (client->now_ms - since > DEAD_MS) {
-		server_failed(client, server, "it does not answer");
+		server_failed(client, server, "it does not respond");
 	} else if (client->now_ms - since > PING_MS && server->pinged_ms <= since) {
 		server->pinged_ms = client->now_ms;
 		link_write(&server->link, buffer_span(&client->ping));
@@ -381,13 +381,13 @@ void server_check_silence(struct annal_client *client, struct server *server)
 static const char *describe_problem(const struct server *server)
 {
 	if (server->lookup != NULL && !lookup_is_done(server->lookup))
-		return "no name server has answered";
+		return "no name server has responded";
 	if (server->problem[0] != '\0')
 		return server->problem;
 	if (server->link.state == LINK_CONNECTING)
-		return "cannot be connected to so far";
+		return "the connection is not established yet";
 	if (server->link.state == LINK_OPEN)
-		return server->greeted ? "connected" : "connected, it does not answer";
+		return server->greeted ? "connected" : "connected, but it does not respond";
 	return "not tried";
 }
 

@@ -12,7 +12,7 @@ static enum annal_code report_end(struct annal_subscription *subscription)
 {
 	const struct annal_error *end = &subscription->end.public;
 
-	return client_fail(subscription->client, end->code, "the subscription is over: %.450s",
+	return client_fail(subscription->client, end->code, "the subscription has ended: %.450s",
 			   end->message);
 }
 
@@ -48,14 +48,14 @@ const char *annal_subscription_problem(struct annal_subscription *subscription)
 	if (subscription->state == SUBSCRIPTION_LIVE)
 		return "";
 	if (subscription->state != SUBSCRIPTION_ASKING)
-		return before[0] != '\0' ? before : "no node was asked yet";
+		return before[0] != '\0' ? before : "no node has been contacted yet";
 	/* What the same node did before adds nothing. */
 	bool adds = before[0] != '\0' && strncmp(before, server->text, strlen(server->text)) != 0;
 
 	snprintf(subscription->described, sizeof subscription->described, "%s%s%s: %s",
 		 adds ? before : "", adds ? "; " : "", server->text,
-		 subscription->link.state == LINK_OPEN ? "connected, it does not answer"
-						       : "cannot be connected to so far");
+		 subscription->link.state == LINK_OPEN ? "connected, but it does not respond"
+						       : "the connection is not established yet");
 	return subscription->described;
 }
 
@@ -140,7 +140,7 @@ enum annal_code annal_subscribe_async(struct annal_client *client,
 {
 	if (subscribe->from_end)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "from_end: the end would have to be waited for");
+				   "from_end requires a blocking call");
 	*into = new_subscription(client, subscribe, subscribe->after);
 	(*into)->has_news = true; /* the loop is to connect */
 	return ANNAL_OK;
@@ -170,10 +170,10 @@ enum annal_code annal_subscribe_with(struct annal_client *client,
 		return ANNAL_MISUSE;
 	if (options != NULL && options->size < sizeof *options)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the options of a subscription need their size");
+				   "the subscription options must have their size set");
 	if ((life || skip_erased) && subscribe->stream != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "%s goes with a query, not with a stream",
+				   "%s requires a query instead of a stream",
 				   life ? "life" : "skip_erased");
 	if (subscribe->from_end)
 		code = find_end(client, subscribe, &after);
@@ -192,7 +192,8 @@ enum annal_code annal_subscribe_with(struct annal_client *client,
 					   subscription->end.public.message);
 		else if (wake_take_interrupt(&client->wake))
 			code = client_fail(client, ANNAL_INTERRUPTED,
-					   "annal_client_interrupt() came before a node");
+					   "interrupted by annal_client_interrupt() before a node "
+					   "accepted the subscription");
 		else if (left <= 0)
 			code = client_fail(client, ANNAL_UNREACHABLE,
 					   "no node accepted the subscription within %u ms: %s",

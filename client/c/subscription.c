@@ -208,7 +208,7 @@ static void accepted(struct annal_subscription *subscription, struct span body)
 	const struct decode_field fields[] = {{"subscription", DECODE_U64, &id}};
 
 	if (!DECODE_FIELDS(body, fields) || id == UINT64_MAX) {
-		lose(subscription, "its answer to subscribe is not as specified");
+		lose(subscription, "its response to subscribe is malformed");
 		return;
 	}
 	subscription->id = id;
@@ -233,11 +233,12 @@ static void check_store(struct annal_subscription *subscription, struct span hel
 	bool decoded = DECODE_FIELDS(hello, fields);
 
 	if (subscription->life && (features_decode(features) & FEATURE_SUBSCRIBE_LIFE) == 0) {
-		lose(subscription, "it does not tell what is done to streams: upgrade that node");
+		lose(subscription,
+		     "it does not support lifecycle notifications: upgrade that node");
 		return;
 	}
 	if (subscription->skip_erased && (features_decode(features) & FEATURE_ERASE) == 0) {
-		lose(subscription, "it does not know which events were erased: upgrade that node");
+		lose(subscription, "it does not support skipping erased events: upgrade that node");
 		return;
 	}
 	if (!decoded || id.size == 0 || id.size >= sizeof subscription->cluster_id)
@@ -247,8 +248,8 @@ static void check_store(struct annal_subscription *subscription, struct span hel
 	if (span_equal_string(decode_span(id), known))
 		return;
 	decode_error_set(&subscription->end, ANNAL_OTHER_STORE,
-			 "the store was restored or made anew: it is cluster %.*s now, and was %s. "
-			 "Positions known from before mean nothing in it",
+			 "the store was restored or recreated: its cluster ID is now %.*s instead "
+			 "of %s, so earlier positions are no longer valid",
 			 (int)id.size, (const char *)id.data, known);
 	link_close(&subscription->link);
 	move_to(subscription, SUBSCRIPTION_ENDED);
@@ -263,7 +264,7 @@ static void take_answer(struct annal_subscription *subscription, struct span byt
 	struct decode_message message;
 
 	if (!decode_message(bytes, &message) || message.kind != DECODE_RESPONSE)
-		lose(subscription, "it sent something else than an answer");
+		lose(subscription, "it sent something other than a response");
 	else if (message.failed)
 		refused(subscription, message.body);
 	else if (message.msgid == MSGID_SUBSCRIBE)
@@ -305,7 +306,7 @@ static void check_silence(struct annal_subscription *subscription)
 		return; /* input is left to be handed out: the user is slow, not the node */
 	if (subscription->state == SUBSCRIPTION_LIVE && subscription->takes_any &&
 	    !subscription->caught_up && needs_leader(subscription)) {
-		lose(subscription, "it hears no leader; another node may by now");
+		lose(subscription, "it has no contact with a leader; another node may have");
 		return;
 	}
 	if (subscription->starving_ms > since)
@@ -314,7 +315,7 @@ static void check_silence(struct annal_subscription *subscription)
 
 	if (silence >
 	    (subscription->state == SUBSCRIPTION_ASKING ? subscription->asking_ms : DEAD_MS)) {
-		lose(subscription, "it does not answer");
+		lose(subscription, "it does not respond");
 	} else if (silence > PING_MS && subscription->pinged_ms <= since &&
 		   subscription->state == SUBSCRIPTION_LIVE) {
 		subscription->pinged_ms = client->now_ms;
@@ -474,7 +475,8 @@ static void take_notification(struct annal_subscription *subscription, struct sp
 
 	if (!good || message.kind == DECODE_RESPONSE) { /* the answer to a ping */
 		if (!good)
-			lose(subscription, "what it sent is no message of annal");
+			lose(subscription,
+			     "it sent a message that is not part of the annal protocol");
 		return;
 	}
 	if (span_equal_string(message.method, "events"))
@@ -492,7 +494,7 @@ static void take_notification(struct annal_subscription *subscription, struct sp
 	else if (span_equal_string(message.method, "error"))
 		take_farewell(subscription, message.body);
 	if (!good)
-		lose(subscription, "a notification is not as specified");
+		lose(subscription, "a notification is malformed");
 }
 
 /* ---- items for the user ---- */

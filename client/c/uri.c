@@ -30,7 +30,7 @@ static int parse_timeout(struct uri *uri, const char *value, struct error *error
 	if (value[0] < '0' || value[0] > '9' || *end != '\0' || errno != 0 || number == 0 ||
 	    number > LIMIT_TIMEOUT_MS_MAX)
 		return error_set(error, -EINVAL,
-				 "timeout_ms=%s: a number of milliseconds from 1 to %u is wanted",
+				 "timeout_ms=%s: expected a number of milliseconds from 1 to %u",
 				 value, LIMIT_TIMEOUT_MS_MAX);
 	uri->timeout_ms = (uint32_t)number;
 	return 0;
@@ -48,13 +48,13 @@ static int parse_read_from(struct uri *uri, const char *value, struct error *err
 			return 0;
 		}
 	}
-	return error_set(error, -EINVAL, "read_from=%s: leader, follower or any is wanted", value);
+	return error_set(error, -EINVAL, "read_from=%s: expected leader, follower or any", value);
 }
 
 static int parse_switch(const char *name, bool *into, const char *value, struct error *error)
 {
 	if (strcmp(value, "on") != 0 && strcmp(value, "off") != 0)
-		return error_set(error, -EINVAL, "%s=%s: on or off is wanted", name, value);
+		return error_set(error, -EINVAL, "%s=%s: expected on or off", name, value);
 	*into = strcmp(value, "on") == 0;
 	return 0;
 }
@@ -129,18 +129,19 @@ static int parse_option(struct uri *uri, char *pair, struct error *error)
 
 	if (value == NULL)
 		return error_set(error, -EINVAL,
-				 "option '%.100s' has no value: %.100s=... is wanted", pair, pair);
+				 "option '%.100s' has no value: expected %.100s=...", pair, pair);
 	*value++ = '\0';
 	if (!percent_decode(value))
 		return error_set(
 			error, -EINVAL,
-			"%.100s=: behind each %% two hexadecimal digits are wanted, not 00", pair);
+			"%.100s=: each %% must be followed by two hexadecimal digits other than 00",
+			pair);
 	for (unsigned i = 0; i < sizeof options / sizeof options[0]; i++)
 		if (strcmp(pair, options[i].name) == 0)
 			return options[i].parse(uri, value, error);
 	return error_set(error, -EINVAL,
-			 "there is no option '%.100s': timeout_ms, read_from, session, follow, "
-			 "client, user, password, token and ca exist",
+			 "unknown option '%.100s': the options are timeout_ms, read_from, session, "
+			 "follow, client, user, password, token and ca",
 			 pair);
 }
 
@@ -203,7 +204,7 @@ static int parse_hosts(struct uri *uri, const char *text, size_t size, struct er
 	const char *end = text + size;
 
 	if (size == 0)
-		return error_set(error, -EINVAL, "no HOST:PORT is in it: %s is wanted", SHAPE);
+		return error_set(error, -EINVAL, "the URL has no HOST:PORT: expected %s", SHAPE);
 	for (;;) {
 		const char *comma = memchr(text, ',', (size_t)(end - text));
 		size_t length = (size_t)((comma == NULL ? end : comma) - text);
@@ -218,9 +219,8 @@ static int parse_hosts(struct uri *uri, const char *text, size_t size, struct er
 		if (status != 0)
 			return status;
 		if (uri->addresses[uri->count].port == 0)
-			return error_set(
-				error, -EINVAL,
-				"'%s': port 0 cannot be connected to: 1 to 65535 is wanted", part);
+			return error_set(error, -EINVAL, "'%s': the port must be from 1 to 65535",
+					 part);
 		uri->count++;
 		if (comma == NULL)
 			return 0;
@@ -239,7 +239,8 @@ static int parse_login(struct uri *uri, const char **text, size_t *size, struct 
 	size_t login = (size_t)(at - *text);
 
 	if (!cut(*text, login, part))
-		return error_set(error, -EINVAL, "what stands before the @ is longer than %d bytes",
+		return error_set(error, -EINVAL,
+				 "the credentials before the @ are longer than %d bytes",
 				 URI_TEXT_BYTES - 1);
 	char *colon = strchr(part, ':');
 
@@ -247,7 +248,8 @@ static int parse_login(struct uri *uri, const char **text, size_t *size, struct 
 		*colon++ = '\0';
 	if (!percent_decode(part) || (colon != NULL && !percent_decode(colon)))
 		return error_set(error, -EINVAL,
-				 "before the @, two hexadecimal digits are wanted behind each %%");
+				 "in the credentials before the @, each %% must be followed by two "
+				 "hexadecimal digits");
 	memcpy(colon != NULL ? uri->user : uri->token, part, strlen(part) + 1);
 	if (colon != NULL)
 		memcpy(uri->password, colon, strlen(colon) + 1);
@@ -264,17 +266,17 @@ static int check_plain_login(const struct uri *uri, struct error *error)
 	for (uint32_t i = 0; i < uri->count && has_login && !uri->encrypted; i++)
 		if (!address_is_loopback(&uri->addresses[i]))
 			return error_set(error, -EINVAL,
-					 "a login needs an encrypted connection: begin the address "
-					 "by " ENCRYPTED_SCHEME);
+					 "credentials require an encrypted connection: start the "
+					 "URL with " ENCRYPTED_SCHEME);
 	return 0;
 }
 
 static int check_encryption(const struct uri *uri, struct error *error)
 {
 	if (uri->ca[0] != '\0' && !uri->encrypted)
-		return error_set(
-			error, -EINVAL,
-			"ca= is for encrypted connections: begin the address by " ENCRYPTED_SCHEME);
+		return error_set(error, -EINVAL,
+				 "ca= requires an encrypted connection: start the URL "
+				 "with " ENCRYPTED_SCHEME);
 	return 0;
 }
 
@@ -288,8 +290,8 @@ static int refuse_scheme(const char *text, struct error *error)
 
 	size = at == NULL && has_login ? 0 : size - (size_t)(shown - text);
 	return error_set(error, -EINVAL,
-			 "'%s%.*s' is no address of a cluster: %s is wanted, with " ENCRYPTED_SCHEME
-			 " where it encrypts",
+			 "'%s%.*s' is not a cluster URL: expected %s, or " ENCRYPTED_SCHEME
+			 " for TLS",
 			 has_login ? "..." : "", size < 200 ? (int)size : 200, shown, SHAPE);
 }
 
@@ -300,8 +302,9 @@ static int check_login(const char *rest, struct error *error)
 
 	if (at == NULL || (equals != NULL && equals < at && rest[strspn(rest, "/")] == '?'))
 		return 0;
-	return error_set(error, -EINVAL,
-			 "what stands before the @ has a / or ?: write them as %%2F and %%3F");
+	return error_set(
+		error, -EINVAL,
+		"the credentials before the @ contain / or ?: write them as %%2F and %%3F");
 }
 
 static int parse_bare(const char *text, struct uri *uri, struct error *error)
@@ -332,7 +335,8 @@ static int parse_bare(const char *text, struct uri *uri, struct error *error)
 	if (status == 0 && *rest == '/')
 		rest++;
 	if (status == 0 && *rest != '\0' && *rest != '?')
-		status = error_set(error, -EINVAL, "'/%.*s' behind the addresses: %s is wanted",
+		status = error_set(error, -EINVAL,
+				   "unexpected '/%.*s' after the addresses: expected %s",
 				   (int)strcspn(rest, "?"), rest, SHAPE);
 	if (status == 0 && *rest == '?')
 		status = parse_options(&parsed, rest + 1, error);

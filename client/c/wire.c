@@ -178,7 +178,7 @@ static const char *events_problem(const struct annal_write *write)
 	if (write->events_count > LIMIT_APPEND_EVENTS)
 		return "a write has more than 10,000 events";
 	if (write->expect.kind > ANNAL_EXPECT_VERSION)
-		return "the expectation is none of enum annal_expect_kind";
+		return "the expectation is not a value of enum annal_expect_kind";
 	for (size_t i = 0; i < write->events_count; i++)
 		if (write->events[i].type == NULL)
 			return "an event has no type";

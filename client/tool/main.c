@@ -62,7 +62,7 @@ static error_t parse_format(struct tool *tool, const char *argument, struct argp
 			return 0;
 		}
 	}
-	argp_error(state, "--output: '%s' is none of table, json, ndjson", argument);
+	argp_error(state, "--output: '%s' is not table, json or ndjson", argument);
 	return EINVAL;
 }
 
@@ -129,8 +129,8 @@ static void warn_of_star(const char *option, const char *value)
 	size_t size = strlen(value);
 
 	if (size > 0 && value[size - 1] == '*')
-		tool_complain("note: --%s: in names `*` is a letter like any other; --prefix finds "
-			      "streams by the beginning of their names",
+		tool_complain("note: --%s: `*` is not a wildcard; use --prefix to match the start "
+			      "of stream names",
 			      option);
 }
 
@@ -147,7 +147,8 @@ static error_t parse_query(int key, char *argument, struct argp_state *state)
 	if (key < KEY_QUERY_TYPE || key > KEY_QUERY)
 		return ARGP_ERR_UNKNOWN;
 	if (tool->query_is_whole || (key == KEY_QUERY && !tool_query_is_empty(tool->query)))
-		argp_error(state, "--query stands alone: its items can say all the others");
+		argp_error(state,
+			   "--query cannot be combined with other filters: put them in the query");
 	tool->query_is_whole = key == KEY_QUERY;
 	if (key != KEY_QUERY)
 		warn_of_star(query_options[key - KEY_QUERY_TYPE].name, argument);
@@ -274,11 +275,12 @@ static error_t parse_command(int key, char *argument, struct argp_state *state)
 		return tool->command->parse(key, argument, state);
 	if (key == ARGP_KEY_ARG && tool->command->takes_query)
 		argp_error(state,
-			   "'%s': options say which events, such as --category NAME or "
-			   "--query 'stream=NAME'",
+			   "unexpected argument '%s': select events with options, such as "
+			   "--category NAME or --query 'stream=NAME'",
 			   argument);
 	if (key == ARGP_KEY_ARG)
-		argp_error(state, "'%s' is one too many: this command takes no operands", argument);
+		argp_error(state, "unexpected argument '%s': this command takes no operands",
+			   argument);
 	return ARGP_ERR_UNKNOWN;
 }
 
@@ -305,7 +307,7 @@ static void parse(const struct argp *argp, int argc, char **argv, unsigned flags
 
 	if (status == 0)
 		return;
-	tool_complain("the command line cannot be read: %s",
+	tool_complain("cannot parse the command line: %s",
 		      status == ENOMEM ? "out of memory" : strerror(status));
 	exit(EX_SOFTWARE);
 }
@@ -342,7 +344,7 @@ static void explain_default(const struct tool *tool, struct annal_client *client
 {
 	if (tool->url == url_default && annal_client_error(client)->code == ANNAL_UNREACHABLE)
 		tool_complain("  neither --url nor ANNAL_URL names a cluster, so this machine was "
-			      "asked: `annald --data-dir DIR` starts a node here");
+			      "tried: `annald --data-dir DIR` starts a node here");
 }
 
 /*

@@ -97,7 +97,8 @@ static bool complain(const struct known *known, const char *command, const char 
 	if (near == NULL)
 		near = near_find(span_of(name, size), known->names);
 	if (near != NULL)
-		tool_complain("there is no option --%.*s: --%s is near", (int)size, name, near);
+		tool_complain("there is no option --%.*s: did you mean --%s?", (int)size, name,
+			      near);
 	else
 		tool_complain("there is no option --%.*s: `%s --help` lists them", (int)size, name,
 			      command);
@@ -133,13 +134,12 @@ bool misspelt_check(const struct argp_option *const lists[MISSPELT_LISTS], const
 			if (option->arg != NULL && strchr(*at, '=') == NULL && at[1] != NULL)
 				at++;
 		} else if (name != NULL && find_long(&known, name, true) != NULL) {
-			tool_complain("'%s': an option begins with two dashes: --%s", *at, name);
+			tool_complain("'%s': options start with two dashes: --%s", *at, name);
 			return false;
 		} else if ((*at)[0] == '-' && (*at)[1] >= '0' && (*at)[1] <= '9') {
-			tool_complain(
-				"'%s' would be an option: a name that begins with a dash stands "
-				"behind `--`, and no number is below 0",
-				*at);
+			tool_complain("'%s' looks like an option: put `--` before a name that "
+				      "starts with a dash; numbers cannot be negative",
+				      *at);
 			return false;
 		} else if (strcmp(*at, "-h") == 0) {
 			*at = help;
@@ -204,7 +204,8 @@ void misspelt_command(const char *name, const char *const *known)
 			program = "";
 		}
 	if (near != NULL)
-		tool_complain("there is no command '%s': `%s%s` is near, `annal help` lists all",
+		tool_complain("there is no command '%s': did you mean `%s%s`? `annal help` lists "
+			      "all commands",
 			      name, program, near);
 	else
 		tool_complain("there is no command '%s': `annal help` lists them", name);
@@ -223,7 +224,7 @@ bool misspelt_check_environment(void)
 		    near_find(span_of(name, size - strlen(prefix)), known) == NULL ||
 		    strncmp(*at, "ANNAL_URL=", strlen("ANNAL_URL=")) == 0)
 			continue;
-		tool_complain("the variable %.*s is not known: is it ANNAL_URL?", (int)size, *at);
+		tool_complain("unknown variable %.*s: did you mean ANNAL_URL?", (int)size, *at);
 		return false;
 	}
 	return true;

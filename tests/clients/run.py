@@ -72,7 +72,7 @@ class AsConnection:
         for _ in range(3):
             answer = self.client.ask(do="call", method=method, params=params, write=write, **timeout)
             # Where processors are busy, a client's own deadline can come before the answer that the page shows.
-            if "no answer from" not in answer.get("error", {}).get("message", ""):
+            if "no response from" not in answer.get("error", {}).get("message", ""):
                 break
         if "error" in answer:
             del answer["error"]["outcome_unknown"]

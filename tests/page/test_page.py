@@ -208,7 +208,7 @@ class EventsTest(SharedCase):
         self.browser.driver.execute_script(f"location.hash = '#/events?stream={self.stream}&text=Ulm'")
         self.browser.wait_for("the progress", lambda: "Nothing yet, at position" in self.browser.text(".searching"))
         self.browser.all(".searching button")[0].click()
-        self.browser.wait_for("how far it came", lambda: "Nothing was found as far as" in self.browser.text(".empty"))
+        self.browser.wait_for("how far it came", lambda: "Nothing was found up to" in self.browser.text(".empty"))
         self.browser.driver.execute_cdp_cmd("Network.emulateNetworkConditions", {**slow, "latency": 0})
         self.browser.all(".empty a")[0].click()
         self.browser.wait_for("the event", lambda: "Ulm" in self.browser.text(".event"))
@@ -253,7 +253,7 @@ class EventsTest(SharedCase):
         self.browser.wait_for("both events", lambda: len(self.rows()) == 2)
         self.assertEqual(["erased" in row.text for row in self.rows()], [False, True])
         self.look(f"#/event?position={answer['position'] - 1}")
-        self.browser.wait_for("what is left of it", lambda: "It was erased" in self.browser.text(".details"))
+        self.browser.wait_for("what is left of it", lambda: "This event was erased" in self.browser.text(".details"))
 
     def test_the_checkpoint_of_a_program_that_is_gone(self):
         consumer = f"gone{self.stream}"
@@ -269,10 +269,10 @@ class EventsTest(SharedCase):
         self.append(self.client, self.stream, 3)
         self.client.call("stream_truncate", {"stream": self.stream, "before": 3})
         self.look(f"#/events?stream={self.stream}")
-        self.browser.wait_for("its beginning", lambda: "begins at version 3" in self.browser.text(".about"))
+        self.browser.wait_for("its beginning", lambda: "starts at version 3" in self.browser.text(".about"))
         self.browser.all(".about button")[0].click()
         self.browser.driver.switch_to.alert.accept()
-        self.browser.wait_for("its end", lambda: "brought back until" in self.browser.text(".about"))
+        self.browser.wait_for("its end", lambda: "undeleted until" in self.browser.text(".about"))
         self.assertEqual(self.rows(), [])
         self.browser.all(".about button")[0].click()
         self.browser.wait_for("its return", lambda: len(self.rows()) == 1)
@@ -335,7 +335,7 @@ class LeaderKilledTest(OwnCase):
             browser.open(node, "#/cluster")
             browser.wait_for("what is left", lambda: "Can lose one more node: no" in browser.text())
             browser.wait_for("who is away", lambda: "unreachable" in browser.text(".away"))
-            browser.wait_for("what it does not say", lambda: "does not answer" in browser.text(".away"))
+            browser.wait_for("what it does not say", lambda: "not responding" in browser.text(".away"))
             version = node.call("hello")["version"]
             self.assertEqual([version in row.text for row in browser.all("tbody tr")].count(True), 2)
             self.assertEqual([" %" in row.text for row in browser.all("tbody tr")].count(True), 2)

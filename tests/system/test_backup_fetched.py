@@ -61,7 +61,7 @@ class FetchedBackupTest(BackupCase):
                 subprocess.run(["cat"], stdin=tool.stdout, stdout=file, check=True)
                 said = tool.stderr.read().decode()
         self.assertEqual(tool.returncode, 0, said)
-        self.assertIn(f"whole, {os.path.getsize(self.path())} bytes", said)
+        self.assertIn(f"complete, {os.path.getsize(self.path())} bytes", said)
         report = self.verify(self.path())
         self.assertEqual(report.returncode, 0, report.stderr)
         self.assertGreaterEqual(json.loads(report.stdout)["position"], head)
@@ -81,7 +81,7 @@ class FetchedBackupTest(BackupCase):
             tool.stdout.close()
             said = tool.stderr.read().decode()
         self.assertEqual(tool.returncode, REFUSED, said)
-        self.assertIn("no backup", said)
+        self.assertIn("incomplete", said)
         with node.connect() as connection:
             self.assertTrue(self.begin(connection))
 
@@ -150,7 +150,7 @@ class FetchedBackupTest(BackupCase):
             self.assertLess(time.monotonic() - begin, 30, "it does not wait for a node that has gone")
         node.restart()
         self.assertNotEqual(tool.returncode, 0)
-        self.assertIn("what was written is no backup", said)
+        self.assertIn("the backup is incomplete", said)
         with open(self.path(), "wb") as file:
             file.write(got)
         self.assertEqual(self.verify(self.path()).returncode, REFUSED)

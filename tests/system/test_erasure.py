@@ -543,7 +543,7 @@ class ToolTest(ToolCase):
         stream = self.fill()
         preview = self.good("erase", stream, "--dry-run").json()
         self.assertEqual((preview["events"], preview["streams_that_stay"]), (3, [stream]))
-        self.bad(REFUSED, "--yes erases 3 events", "erase", stream)
+        self.bad(REFUSED, "--yes to erase 3 events", "erase", stream)
         self.assertEqual(len(self.good("read", "--query", f"stream={stream} tag=at:1").lines()), 1)
         done = self.good("erase", stream, "--yes", "--reason", "request 9", "--replace", '{"name": "gone"}').json()
         self.assertEqual((done["events"], len(done["erasures"])), (3, 1))
@@ -590,11 +590,11 @@ class ToolTest(ToolCase):
 
     def test_what_is_refused(self) -> None:
         stream = self.fill()
-        self.bad(USAGE, "which events?", "erase", "--yes")
-        self.bad(USAGE, "--versions goes with a stream", "erase", "--position", 1, "--versions", 1)
-        self.bad(USAGE, "do not go together", "erase", stream, "--type", "Moved")
-        self.bad(USAGE, "is no id", "erase", "--id", "7")
-        self.bad(USAGE, "is none of data", "erase", stream, "--fields", "type")
+        self.bad(USAGE, "select the events", "erase", "--yes")
+        self.bad(USAGE, "--versions requires a stream", "erase", "--position", 1, "--versions", 1)
+        self.bad(USAGE, "use only one of", "erase", stream, "--type", "Moved")
+        self.bad(USAGE, "is not an ID", "erase", "--id", "7")
+        self.bad(USAGE, "is not data", "erase", stream, "--fields", "type")
         for option in ("--versions", "--fields"):  # as from a variable that is not set
             for nothing in ("", ",", "1,," if option == "--versions" else "data,"):
                 self.bad(USAGE, "'' is no", "erase", stream, option, nothing, "--yes")

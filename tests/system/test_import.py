@@ -52,7 +52,7 @@ class WithoutIdTest(ImportCase):
         self.assertEqual(self.good("import", path).json()["new"], 3)
         again = self.good("import", path)
         self.assertEqual((again.json()["new"], again.json()["already_there"]), (0, 3))
-        self.assertIn("there already", again.err)
+        self.assertIn("already stored", again.err)
         self.assertIn("--source", again.err)
         self.assertEqual(self.types(stream), "T T U")
 
@@ -66,7 +66,7 @@ class WithoutIdTest(ImportCase):
         stream, events = self.events("Started", "Ended")
         first, second = lines_of(*events), lines_of(events[0], {**events[1], "data": 2})
         self.take(first)
-        self.refuse(second, [":2: ", "there already", "--source NAME"])
+        self.refuse(second, [":2: ", "already has some of", "--source NAME"])
         for new in (2, 0):
             self.assertEqual(self.take(second, "--source", "tuesday")["new"], new)
         self.assertEqual(self.types(stream), "Started Ended Started Ended")
@@ -77,14 +77,14 @@ class WithoutIdTest(ImportCase):
         for changed in range(3):
             lines = [dict(event) for event in events]
             lines[changed]["data"] = "changed"
-            self.refuse(lines_of(*lines), "there already in part")
+            self.refuse(lines_of(*lines), "already has some of")
         self.assertEqual(self.types(stream), "A B C")
 
     def test_a_bad_line_that_is_taken_out_changes_nothing(self) -> None:
         stream, events = self.events("A", "B", "C")
         with_bad = lines_of(events[0]) + b"bad line\n" + lines_of(*events[1:])
-        self.refuse(with_bad, ":2: no JSON")
-        self.bad(REFUSED, ":2: no JSON", "import", "--skip-bad", self.file(with_bad))
+        self.refuse(with_bad, ":2: invalid JSON")
+        self.bad(REFUSED, ":2: invalid JSON", "import", "--skip-bad", self.file(with_bad))
         self.assertEqual(self.take(lines_of(*events))["new"], 0)
         self.assertEqual(self.types(stream), "A B C")
 
@@ -92,7 +92,7 @@ class WithoutIdTest(ImportCase):
         stream, events = self.events("A")
         self.good("import", "-", stdin=lines_of(*events))
         again = self.good("import", "-", stdin=lines_of(*events))
-        self.assertIn("not stored again: 1 without an id", again.err)
+        self.assertIn("already stored with the same content: 1 ", again.err)
         self.good("import", "-", "--source", "again", stdin=lines_of(*events))
         self.assertEqual(self.types(stream), "A A")
 
@@ -134,17 +134,17 @@ class FieldsTest(ImportCase):
 
     def test_versions_that_begin_with_0_are_told(self) -> None:
         _, events = self.events("A", version=0)
-        self.assertIn("counts versions from 0", self.good("import", self.file(lines_of(*events))).err)
+        self.assertIn("counts them from 0", self.good("import", self.file(lines_of(*events))).err)
 
     def test_times_are_kept_where_an_event_has_no_later_one_before_it(self) -> None:
         stream, events = self.events("A", created="2019-05-01T10:00:00Z", metadata={"user": 7})
         self.event(self.new_stream())
-        self.assertIn('another "created" or version', self.good("import", self.file(lines_of(*events))).err)
+        self.assertIn('a different "created" or version', self.good("import", self.file(lines_of(*events))).err)
         (event,) = self.good("read", stream).lines()
         self.assertEqual(event["metadata"], {"original_created": 1556704800000000000, "user": 7})
         again = self.good("import", self.file(lines_of(*events)))
         self.assertEqual(again.json()["already_there"], 1)
-        self.assertIn('another "created" or version', again.err)
+        self.assertIn('a different "created" or version', again.err)
         self.assertNotIn("--keep", again.err)  # which would make another event of it
         stream, events = self.events("A", created="2019-05-01T10:00:00Z", metadata={"user": 7})
         self.take(lines_of(*events), "--keep", "created")
@@ -176,7 +176,7 @@ class FieldsTest(ImportCase):
         del made[7]
         other = test_tool.Other(self)
         said = self.good("import", "-", stdin=lines_of(*made), url=other.url).err
-        self.assertIn('another "created" or version', said)
+        self.assertIn('a different "created" or version', said)
         whole = [one["version"] for one in self.good("read", "Old-0", url=other.url).lines()]
         self.assertEqual(whole, list(range(45, 55)))
         events = self.good("read", "Old-1", url=other.url).lines()
@@ -185,7 +185,7 @@ class FieldsTest(ImportCase):
 
     def test_names_with_blanks_at_their_ends_are_told(self) -> None:
         stream, events = self.events("A", "A ")
-        self.assertIn("begins or ends with a blank", self.good("import", self.file(lines_of(*events))).err)
+        self.assertIn("starts or ends with a space", self.good("import", self.file(lines_of(*events))).err)
         self.assertIn('type "B "', self.good("append", stream, "--type", "B ").err)
         self.assertRegex(self.good("read", stream, "-o", "table").out, r'"B " ')
 
@@ -247,19 +247,19 @@ class FormTest(ImportCase):
     def test_what_is_no_json_is_named(self) -> None:
         line = '{"stream":"S","type":"T","data":"Zoë"}\n'
         for content, words in (
-            (line.encode("latin-1"), [":1: not well-formed UTF-8", "iconv"]),
+            (line.encode("latin-1"), [":1: invalid UTF-8", "iconv"]),
             (b"stream,type,data\nS-1,T,{}\n", ["looks like CSV", "mlr"]),
             (b"\xef\xbb\xbfstream;type\r\nS-1;T\r\n", ["looks like CSV", "mlr --icsv --ifs semicolon --ojsonl"]),
             ("stream\ttype\r\nS-1\tT\r\n".encode("utf-16"), ["--ifs tab", "iconv -f UTF-16"]),
             (b"PK\x03\x04rest", ["workbook"]),
             (b"INSERT INTO events VALUES (1, 'S-1');\n", ["is SQL"]),
             (b"events/day,1.ndjson".ljust(257, b"\0") + b"ustar  \0" + line.encode(), ["tar -xOf"]),
-            (b"\x7fELF,\x02\x01\x01,", ["bytes that no text has"]),
+            (b"\x7fELF,\x02\x01\x01,", ["binary data"]),
             (b"<events/>", ["XML"]),
             (b"\x1e" + line.encode(), ["JSON text sequence", "tr -d"]),
-            (line.encode() + b"# done\n", [":2: no JSON at column 1, '# done'"]),
-            (b'[{"stream":"S","type":"T"},\n{"stream":"S"', [":2: ", "cut short"]),
-            (gzip.compress(line.encode())[:-9], ["cut short"]),
+            (line.encode() + b"# done\n", [":2: invalid JSON at column 1, '# done'"]),
+            (b'[{"stream":"S","type":"T"},\n{"stream":"S"', [":2: ", "is truncated"]),
+            (gzip.compress(line.encode())[:-9], ["is truncated"]),
         ):
             with self.subTest(content):
                 self.refuse(content, words)

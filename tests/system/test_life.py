@@ -581,7 +581,7 @@ class ToolTest(ToolCase):
         self.bad(REFUSED, "STREAM_TOMBSTONED", "stream", "undelete", stream)
         self.bad(USAGE, "--before", "stream", "truncate", stream)
         self.bad(USAGE, "tombstone", "stream", "forget", stream)
-        self.bad(USAGE, "--life goes with", "tail", stream, "--life")
+        self.bad(USAGE, "--life requires", "tail", stream, "--life")
         stream = self.new_stream()
         self.event(stream)
         start = self.good("read", stream).lines()[0]["position"]
@@ -616,7 +616,7 @@ class ExportTest(ToolCase):
             line.update(stream=other, id=str(uuid.uuid4()))
         text = "".join(json.dumps(line) + "\n" for line in lines)
         imported = self.good("import", self.file(text))
-        self.assertIn("4 events were erased before they were exported", imported.err)
+        self.assertIn("4 events had been erased before the export", imported.err)
         self.assertEqual([line.get("data") for line in self.good("read", other).lines()], [None] * 4 + [5, 6, 7])
         wrong = json.dumps({"stream": other, "type": "T", "erased": 7})
         self.bad(REFUSED, '"erased"', "import", self.file(wrong))
@@ -638,7 +638,7 @@ class ExportTest(ToolCase):
         self.assertEqual((again["new"], again["already_there"], again["bad"]), (0, 6, 0))
         lines[5]["data"] = {"version": 3}
         other = self.file("".join(json.dumps(line) + "\n" for line in lines))
-        self.bad(REFUSED, f"{streams[2]}@2 has the same id and says something else", "import", other)
+        self.bad(REFUSED, f"{streams[2]}@2 has the same id but different content", "import", other)
         self.good("stream", "tombstone", streams[1])
         for line in lines:
             line["id"] = str(uuid.uuid4())

@@ -125,10 +125,10 @@ class WaitTest(MovedCase):
         self.addCleanup(new.resume)
         self.append(self.connect(), "S-1")
         text = self.annal("cluster", "wait", 4, "--timeout", 1500, code=3)
-        self.assertIn("`annal cluster wait 4` waits for it", text)
+        self.assertIn("`annal cluster wait 4` to wait for it", text)
         new.resume()
         self.annal("cluster", "wait", 4)
-        self.assertIn("no member", self.annal("cluster", "wait", 9, code=1))
+        self.assertIn("not a member", self.annal("cluster", "wait", 9, code=1))
 
     def test_a_node_that_is_silent_or_hears_no_leader_has_not_all_even_of_an_empty_log(self) -> None:
         silent, other = self.cluster.followers()

@@ -268,7 +268,7 @@ class LogTest(OwnCase):
         views = {view["id"]: view["members"] for view in json.loads(differing.stdout)["members_differ"]}
         self.assertEqual(views, {self.cluster.leader().number: "1 2 3 4=spare", 4: "1 2 3 9"})
         table = subprocess.run([*status, "-o", "table"], stdout=subprocess.PIPE, text=True, check=False).stdout
-        self.assertIn("count different members", table)
+        self.assertIn("disagree about the membership", table)
         self.assertIn("node 4 counts 1 2 3 9", table)
 
         line = self.wait_for_line(self.cluster[1], "clocks of two nodes differ", "peer=4 ", timeout=90)
@@ -338,7 +338,7 @@ class TailTest(SharedCase):
         with socket.create_server(("127.0.0.1", 0)) as silent:
             address = f"127.0.0.1:{silent.getsockname()[1]}"
             tail = self.tail("--url", f"annal://{address}", "--timeout", "1000")
-            self.assertIn(f"{address}: connected, it does not answer", tail.communicate(timeout=30)[1])
+            self.assertIn(f"{address}: connected, but it does not respond", tail.communicate(timeout=30)[1])
             self.assertEqual(tail.returncode, 3)
             # Another node that answers is found in time.
             both = f"annal://{address},{self.cluster[1].address}"
@@ -369,8 +369,8 @@ class QuietTailTest(OwnCase):
         assert tail.stderr
         told = tail.stderr.readline()
         node.resume()
-        self.assertRegex(told, rf"no node serves this now: {node.address}: .*does not answer")
-        self.assertIn(f"{node.address} answers: going on", tail.stderr.readline())
+        self.assertRegex(told, rf"waiting for a node: {node.address}: .*does not respond")
+        self.assertIn(f"resuming on {node.address}", tail.stderr.readline())
 
 
 if __name__ == "__main__":

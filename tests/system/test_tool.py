@@ -524,7 +524,7 @@ class NodeTest(ToolCase):
     def test_a_frozen_node_is_told_from_one_that_was_not_tried(self):
         with socket.create_server(("127.0.0.1", 0)) as silent:
             url = f"annal://127.0.0.1:{silent.getsockname()[1]}"
-            self.bad(UNREACHABLE, "connected, it does not answer", "ping", "--timeout", 1500, url=url)
+            self.bad(UNREACHABLE, "connected, but it does not respond", "ping", "--timeout", 1500, url=url)
 
     def test_status_stats_ping_stream_event(self):
         stream = self.new_stream()
@@ -535,7 +535,7 @@ class NodeTest(ToolCase):
         self.assertEqual(self.good("stream", stream).json()["count"], 1)
         for which in (position, f"{stream}@1"):
             self.assertEqual(self.good("event", which).json()["stream"], stream)
-        self.bad(USAGE, "no position", "event", "nonsense")
+        self.bad(USAGE, "not a position", "event", "nonsense")
         self.bad(REFUSED, "NOT_FOUND", "event", 10**12)
 
     def test_backup_and_verify(self):
@@ -655,7 +655,7 @@ class ImportTest(ToolCase):
         stored = json.loads(out)["events"]
         self.assertTrue(0 < stored < 3000, stored)
         self.assertIn(f"{stored} events of the first", err.decode())
-        self.assertIn("the same command again goes on", err.decode())
+        self.assertIn("the same command again to resume", err.decode())
         summary = self.good("import", path).json()
         self.assertEqual((summary["events"], summary["already_there"]), (3000, stored))
         for number, stream in enumerate(streams):

@@ -28,13 +28,13 @@ class UsersTest(Tool, SharedCase):
 
     def test_what_is_wrong_is_told(self):
         password = self.password("correct horse")
-        self.bad(USAGE, "others could see", "user", "put", "bob", "--password", "secret")
+        self.bad(USAGE, "other users can see", "user", "put", "bob", "--password", "secret")
         self.bad(USAGE, "'write:*' must begin with one of", "user", "put", "bob", "write:*", "--password", password)
         self.bad(USAGE, "requires a scope", "user", "put", "bob", "reader", "--password", password)
         for blank in ("reader: Order-*", "reader:Order-7 "):
-            self.bad(USAGE, "leave it out", "user", "put", "bob", blank, "--password", password)
+            self.bad(USAGE, "remove it", "user", "put", "bob", blank, "--password", password)
         many = [f"read:Order-{number}" for number in range(65)]
-        self.bad(USAGE, "there may be 64 grants: one can stand for many", "token", "make", "bob", *many)
+        self.bad(USAGE, "at most 64 grants are allowed", "token", "make", "bob", *many)
         self.bad(USAGE, "letters, digits", "user", "put", "bob smith", "reader:*", "--password", password)
         self.bad(USAGE, "8 to 1024 bytes", "user", "put", "bob", "reader:*", "--password", self.password("short"))
         # As Windows saves it: in the bytes of the file, it would be long enough.
@@ -43,7 +43,7 @@ class UsersTest(Tool, SharedCase):
         self.assertNotIn("{secret", self.good(*put, stdin=b"{secret horse").err)
         self.good("user", "delete", "bob")
         self.bad(USAGE, "put, list or delete", "user", "make", "bob")
-        self.bad(USAGE, "`annal user delete NAME` is wanted", "user", "delete", "bob", "carl")
+        self.bad(USAGE, "expected `annal user delete NAME`", "user", "delete", "bob", "carl")
 
     def test_a_token_is_told_once(self):
         token = self.good("token", "make", "shop", "append:Order-*", "--expires", "90d").json()["token"]
@@ -54,7 +54,7 @@ class UsersTest(Tool, SharedCase):
         self.assertEqual((row["token"], row["grants"]), ("shop", ["append:Order-*"]))
         self.assertRegex(row["expires"], r"^20\d\d-")
         self.bad(USAGE, "revoke it first", "token", "make", "shop", "reader:*")
-        self.bad(USAGE, "no time to come", "token", "make", "shop", "reader:*", "--expires", "2020-01-01")
+        self.bad(USAGE, "not in the future", "token", "make", "shop", "reader:*", "--expires", "2020-01-01")
         self.good("token", "revoke", "shop")
         self.bad(REFUSED, "no user or token with that name", "token", "revoke", "shop")
 

@@ -38,13 +38,13 @@ def split_node(text: str) -> tuple[str, int]:
     """ "[::1]:7001" → ("::1", 7001)"""
     found = NODE.fullmatch(text)
     if found is None or not 1 <= int(found[2]) <= 65535:
-        raise ValueError(f"'{text}' is no HOST:PORT with a port from 1 to 65535")
+        raise ValueError(f"'{text}' is not HOST:PORT with a port from 1 to 65535")
     return found[1].strip("[]"), int(found[2])
 
 
 def _choice(name: str, value: str, choices: tuple[str, ...]) -> str:
     if value not in choices:
-        raise ValueError(f"{name}={value}: {' or '.join(choices)} is wanted")
+        raise ValueError(f"{name}={value}: expected {' or '.join(choices)}")
     return value
 
 
@@ -78,7 +78,7 @@ def of_environment(environment: Mapping[str, str]) -> str | None:
     url = environment.get(VARIABLE) or None
     for name in environment if not url else ():
         if name != VARIABLE and name.upper() in (VARIABLE, *MISSPELT):
-            raise ValueError(f"the variable {name} is not known: is it {VARIABLE}?")
+            raise ValueError(f"unknown variable {name}: did you mean {VARIABLE}?")
     return url
 
 
@@ -96,7 +96,7 @@ def _secret_in_doubt(url: str) -> bool:
 def parse(url: str) -> Address:
     """Parses a cluster URL. Raises ValueError, whose message never contains a password or token."""
     if not isinstance(url, str):
-        raise TypeError(f"an address of a cluster is a text: {SHAPE}")
+        raise TypeError(f"the cluster URL must be a string: {SHAPE}")
     url = _bare(url)
     try:
         return _parse(url)
@@ -110,9 +110,7 @@ def parse(url: str) -> Address:
 def _parse(url: str) -> Address:
     encrypted = url.lower().startswith(ENCRYPTED)
     if not encrypted and not url.lower().startswith(SCHEME):
-        raise ValueError(
-            f"'{_without_login(url)}' is no address of a cluster: {SHAPE} is wanted, with {ENCRYPTED} where it encrypts"
-        )
+        raise ValueError(f"'{_without_login(url)}' is not a cluster URL: expected {SHAPE}, or {ENCRYPTED} for TLS")
     hosts, _, options = url[len(ENCRYPTED if encrypted else SCHEME) :].partition("?")
     login, _, hosts = hosts.rpartition("@")
     nodes = [node.strip() for node in hosts.rstrip("/").split(",")]
@@ -121,14 +119,14 @@ def _parse(url: str) -> Address:
         if (
             login and not encrypted and not _is_here(host)
         ):  # one forgotten letter must not send a secret for all to read
-            raise ValueError(f"a login needs an encrypted connection: begin the address by {ENCRYPTED}")
+            raise ValueError(f"credentials require an encrypted connection: start the URL with {ENCRYPTED}")
     address = Address(tuple(dict.fromkeys(nodes)))
     greeting = _login(login)
     ca = ""
     for name, value in parse_qsl(options, keep_blank_values=True, strict_parsing=bool(options)):
         if name == "timeout_ms":
             if not value.isdecimal() or not 1 <= int(value) <= 3_600_000:
-                raise ValueError(f"timeout_ms={value}: a number from 1 to 3600000 is wanted")
+                raise ValueError(f"timeout_ms={value}: expected a number from 1 to 3600000")
             address = address._replace(timeout=int(value) / 1000)
         elif name == "read_from":
             address = address._replace(read_from=_choice(name, value, ("leader", "follower", "any")))
@@ -141,7 +139,7 @@ def _parse(url: str) -> Address:
         elif name in OPTIONS:
             greeting.append((name, value))
         else:
-            raise ValueError(f"there is no option '{name}': {', '.join(OPTIONS)} exist")
+            raise ValueError(f"unknown option '{name}': the options are {', '.join(OPTIONS)}")
     if ca and not encrypted:
-        raise ValueError(f"ca= is for encrypted connections: begin the address by {ENCRYPTED}")
+        raise ValueError(f"ca= requires an encrypted connection: start the URL with {ENCRYPTED}")
     return address._replace(greeting=tuple(greeting), trust=Trust(ca) if encrypted else None)

@@ -59,7 +59,7 @@ MaybeAwaitable = Union[Answer, Awaitable[Answer]]
 Made = Union[None, NewEvents]
 HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
 
-NARROWED = "decide() needs all events that match: this user may not read some of them"
+NARROWED = "decide() needs all matching events, but this account may not read some of them"
 LAST_ATTEMPT = 0.1  # with less of its time left, a decision is not tried again: it would end without an outcome
 TIMEOUT_MAX = 3600  # seconds; what is longer is mostly meant as milliseconds
 
@@ -68,7 +68,7 @@ def _target(what: None | str | Query) -> dict[str, Any]:
     if isinstance(what, str):
         return {"stream": what}
     if what is not None and not isinstance(what, Query):
-        raise TypeError(f"{what!r} is neither the name of a stream nor a query()")
+        raise TypeError(f"{what!r} is neither a stream name nor a query()")
     return {"query": "all" if what is None else what.to_wire()}
 
 
@@ -124,9 +124,9 @@ class AsyncClient:
         """Seconds, and when they are over."""
         seconds = self._machine.address.timeout if timeout is None else timeout
         if not isinstance(seconds, (int, float)):
-            raise TypeError(f"timeout is {timeout!r}: a number of seconds is wanted")
+            raise TypeError(f"timeout is {timeout!r}: expected a number of seconds")
         if not 0 < seconds <= TIMEOUT_MAX:
-            raise ValueError(f"timeout is {timeout!r}: more than 0 and up to {TIMEOUT_MAX} seconds are wanted")
+            raise ValueError(f"timeout is {timeout!r}: expected more than 0 and at most {TIMEOUT_MAX} seconds")
         return seconds, self._io.now() + seconds
 
     async def _result_of(self, value: MaybeAwaitable[Answer]) -> Answer:
@@ -136,7 +136,7 @@ class AsyncClient:
         if not self._io.suspends:
             if inspect.iscoroutine(value):
                 value.close()
-            raise TypeError("Client was given an async function: AsyncClient takes such functions")
+            raise TypeError("Client was given an async function: use AsyncClient instead")
         return await value
 
     async def _call(
@@ -226,7 +226,7 @@ class AsyncClient:
         timeout: float | None,
     ) -> Appended:
         if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
-            raise TypeError(f"{checkpoint!r} is no Checkpoint(consumer, position)")
+            raise TypeError(f"{checkpoint!r} is not a Checkpoint(consumer, position)")
         writes = to_writes(events)
         request: dict[str, Any] = {
             "writes": writes or None,
@@ -397,7 +397,7 @@ class AsyncClient:
         for name, value in (("after", after), ("to", to or 0), ("limit", limit or 0)):
             whole_number(value, name)
         if skip_erased and place:
-            raise ValueError("a stream has all its versions: skip_erased goes with a query")
+            raise ValueError("skip_erased cannot be combined with a stream: use a query instead")
         if (to is not None and to <= after) or (limit is not None and limit <= 0):
             return
         left = limit
@@ -528,7 +528,7 @@ class AsyncClient:
         only reports them, and returns a value for `until`. `replacement` is new data for the events. A query can take
         several requests, and `timeout` applies to each."""
         if query is not None and not isinstance(query, Query):
-            raise TypeError(f"query is {query!r}: query(streams=…) is wanted, or `stream` with `versions`")
+            raise TypeError(f"query is {query!r}: expected query(streams=…), or `stream` with `versions`")
         if fields is None:
             raise ValueError("fields is None: name the fields to erase, or leave it out to erase all three")
         lists = {"positions": positions, "versions": versions, "fields": fields}
@@ -632,13 +632,13 @@ class AsyncClient:
 
         check_query(query)
         if not isinstance(name, str) or not name:
-            raise ValueError(f"the process has the name {name!r}: a text that is not empty is wanted")
+            raise ValueError(f"the process name is {name!r}: expected a non-empty string")
 
         def register(handler: HandlerT) -> HandlerT:
             if not callable(handler):
-                raise TypeError(f"process '{name}' has {handler!r} where a function is wanted")
+                raise TypeError(f"the handler of process '{name}' is {handler!r}: expected a function")
             if name in self._processes:
-                raise ValueError(f"there is a process '{name}' already")
+                raise ValueError(f"process '{name}' is already registered")
             self._processes[name] = Process(self, name, query, handler)
             return handler
 
@@ -653,7 +653,7 @@ class AsyncClient:
                 raise ValueError(f"there is no process {name!r}")
         chosen = [self._processes[name] for name in names] if names else list(self._processes.values())
         if not chosen:
-            raise ValueError("there is no process to run: @store.process(name, query) makes one")
+            raise ValueError("there is no process to run: register one with @store.process(name, query)")
         for process in chosen:
             process.begin()
         await self._io.together([process.run for process in chosen], lambda: self._stop(chosen))
@@ -726,7 +726,7 @@ class AsyncClient:
                 return stored.position
             if self._io.now() >= deadline:
                 at = stored.position if stored else 0
-                raise errors.Timeout(f"'{consumer}' is at {at}, and did not come to {position} within {seconds:g} s")
+                raise errors.Timeout(f"'{consumer}' is at {at}, and did not reach {position} within {seconds:g} s")
             await self._io.sleep(0.02)
 
     async def checkpoint_delete(self, consumer: str, *, timeout: float | None = None) -> None:

@@ -33,7 +33,7 @@ def _plain(value: object) -> Any:
         return value.isoformat()
     if isinstance(value, (set, frozenset)):
         return sorted(value)
-    raise TypeError(f"{type(value).__name__} is nothing that JSON has: {value!r}")
+    raise TypeError(f"{type(value).__name__} cannot be encoded as JSON: {value!r}")
 
 
 def to_bytes(value: Any) -> bytes:
@@ -52,7 +52,7 @@ def from_bytes(value: bytes, what: str) -> Any:
     try:
         return json.loads(value)
     except ValueError:
-        raise ValueError(f"{what} is no JSON: take its bytes") from None
+        raise ValueError(f"{what} is not JSON: read its bytes instead") from None
 
 
 # ---- read ----
@@ -184,9 +184,9 @@ class Batch(list[Event]):
 
 def whole_number(value: object, what: str) -> None:
     if not isinstance(value, int) or isinstance(value, bool):
-        raise TypeError(f"{what} is {value!r}: a whole number is wanted")
+        raise TypeError(f"{what} is {value!r}: expected an integer")
     if value < 0:
-        raise ValueError(f"{what} is {value}: a number from 0 on is wanted")
+        raise ValueError(f"{what} is {value}: expected a non-negative number")
 
 
 def to_nanoseconds(time: int | datetime, what: str) -> int:
@@ -194,7 +194,7 @@ def to_nanoseconds(time: int | datetime, what: str) -> int:
         whole_number(time, what)
         return time
     if time.tzinfo is None:
-        raise ValueError(f"{what} is {time}, without a time zone: datetime.now(timezone.utc) has one")
+        raise ValueError(f"{what} is {time}, which has no time zone: use one, as in datetime.now(timezone.utc)")
     return (time - _EPOCH) // timedelta(microseconds=1) * 1000
 
 
@@ -226,7 +226,7 @@ class NewEvent:
         self.tags = name_list(tags, "tags") if tags or tags == "" else []
         self.metadata = metadata
         if id is not None and not isinstance(id, UUID):
-            raise TypeError(f"id is {id!r}: a uuid.UUID is wanted")
+            raise TypeError(f"id is {id!r}: expected a uuid.UUID")
         self.id = id
 
     @property
@@ -280,7 +280,7 @@ def event_list(events: None | NewEvents) -> list[NewEvent]:
     listed = [events] if isinstance(events, NewEvent) else list(events)
     for event in listed:
         if not isinstance(event, NewEvent):
-            raise TypeError(f"{event!r} is no event to append: new(stream, type, data) makes one")
+            raise TypeError(f"{event!r} is not an event to append: create one with new(stream, type, data)")
     return listed
 
 
@@ -304,7 +304,7 @@ def condition_list(conditions: Conditions) -> list[dict[str, Any]]:
     conditions = list(conditions)
     for one in conditions:
         if not isinstance(one, (Query, Condition)):
-            raise TypeError(f"{one!r} is no condition: a query(), or Condition(query, after), is wanted")
+            raise TypeError(f"{one!r} is not a condition: expected a query() or Condition(query, after)")
     return [(Condition(one) if isinstance(one, Query) else one).to_wire() for one in conditions]
 
 
@@ -325,7 +325,7 @@ class Appended(NamedTuple):
     def version(self) -> int:
         """The new version of the stream, if only one was written."""
         if len(self.versions) != 1:
-            raise ValueError(f"{len(self.versions)} streams were written: see versions")
+            raise ValueError(f"{len(self.versions)} streams were written: use versions instead")
         return next(iter(self.versions.values()))
 
 

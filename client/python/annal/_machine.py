@@ -117,7 +117,7 @@ class Machine:
                 link.owner.received(message)
         except BAD_MESSAGE:
             if not link.closed:
-                link.owner.broken("what it sent is no message of annal")
+                link.owner.broken("it sent a message that is not part of the annal protocol")
 
     def lost(self, link: Link, why: str, untrusted: bool = False) -> None:
         """The connection ended, or could not be made."""
@@ -161,11 +161,11 @@ class Machine:
         """Why a node that answered the greeting so is of no use; "": it is."""
         if error is not None:
             message = error.get("message") if isinstance(error, dict) else error
-            return f"it refuses the greeting: {message}"
+            return f"it rejected the handshake: {message}"
         if not isinstance(answer, dict) or answer.get("server") != "annal":
-            return "its greeting is no answer of annal"
+            return "its handshake is not that of an annal node"
         if answer.get("protocol") != 1:
-            return "it speaks another version of the protocol, not 1"
+            return "it does not support protocol version 1"
         cluster = str(answer.get("cluster"))
         self.cluster = self.cluster or cluster
         if cluster != self.cluster:  # addresses change hands
@@ -189,7 +189,7 @@ class Machine:
         """That does not mend itself."""
         for call in list(self.waiting) if all(node.untrusted for node in self.nodes) else ():
             del self.waiting[call]
-            call.finish(error=errors.Unavailable(f"no node is trusted: {self.problems()}"))
+            call.finish(error=errors.Unavailable(f"no node could be verified: {self.problems()}"))
 
     def problems(self) -> str:
         return ", ".join(node.describe() for node in self.nodes)
@@ -255,7 +255,7 @@ class Machine:
         if call.needs and call.needs not in node.features:
             call.finish(
                 error=errors.Unsupported(
-                    f"{node.address} runs annal {node.version}, which does not know '{call.needs}': not sent"
+                    f"{node.address} runs annal {node.version}, which does not support '{call.needs}': not sent"
                 )
             )
             return
@@ -268,7 +268,9 @@ class Machine:
         request = self.writer.request(self._msgid, call.method, params)
         if len(request) > node.message_bytes_max:
             told = {"size": len(request), "limit": node.message_bytes_max}
-            text = f"the request has {len(request)} bytes, {node.address} takes {node.message_bytes_max}: not sent"
+            text = (
+                f"the request has {len(request)} bytes, but {node.address} accepts {node.message_bytes_max}: not sent"
+            )
             call.finish(error=errors.TooLarge(text, told))
             return
         self.write(node.link, request)
@@ -346,16 +348,16 @@ class Machine:
             if call.to_leader:  # it may live, and wait for a leader that it does not hear itself
                 self.leader = None if self.leader is node else self.leader
                 self.prefer_another(node)
-            error = errors.Timeout(f"no answer from {node.address} {within}")
+            error = errors.Timeout(f"no response from {node.address} {within}")
         elif call.maybe_happened:
-            error = errors.Timeout(f"not confirmed {within}, it may still happen: {call.last_error}")
+            error = errors.Timeout(f"not confirmed {within}, but it may still happen: {call.last_error}")
         elif call.last_error is not None and call.last_error.code != "NOT_LEADER":
             error = call.last_error
             error.args = (f"{error} (tried {call.attempts} times {within})",)
         elif call.last_error is not None:
             error = errors.NoLeader(f"no leader was found {within}: {self.problems()}")
         else:
-            error = errors.Unavailable(f"no node answered {within}: {self.problems()}")
+            error = errors.Unavailable(f"no node responded {within}: {self.problems()}")
         self.waiting.pop(call, None)
         call.finish(error=error)
 
@@ -429,7 +431,7 @@ class Machine:
         for call in [*self.waiting, *(call for node in self.nodes for call in node.in_flight.values())]:
             if not call.done:
                 call.maybe_happened |= call.node is not None and call.to_leader
-                call.finish(error=errors.Closed("the client was closed before the answer came"))
+                call.finish(error=errors.Closed("the client was closed before the response arrived"))
         self.waiting.clear()
         for one in list(self.subscriptions):
             one.end(None)

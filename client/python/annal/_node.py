@@ -126,7 +126,9 @@ class Node(Owner):
                 self.machine.answered(self, call, message[2], message[3])
 
     def broken(self, why: str) -> None:
-        self.failed(f"{CLOSED} and did not greet: no client port?" if why == CLOSED and not self.greeted else why)
+        self.failed(
+            f"{CLOSED} before the handshake: is this a client port?" if why == CLOSED and not self.greeted else why
+        )
 
     def _take_greeting(self, error: Any, answer: Any) -> None:
         problem = self.machine.examine(error, answer)
@@ -172,7 +174,7 @@ class Node(Owner):
         if not self.greeted:
             more = PASSWORD_SECONDS if "password" in dict(self.machine.address.greeting) else 0.0
             if now - self.asked > GREETING_SECONDS + more:
-                self.failed("no answer to the greeting")
+                self.failed("no response to the handshake")
             elif now - self.asked > SLOW_SECONDS + more / 3:
                 self.machine.prefer_another(self)
             return
@@ -180,13 +182,13 @@ class Node(Owner):
             return
         since = max(link.heard, self.asked)
         if now - since > DEAD_SECONDS:
-            self.failed("it does not answer")
+            self.failed("it does not respond")
         elif now - since > PING_SECONDS and self.pinged <= since:
             self.pinged = now
             self.machine.write(link, self.machine.writer.request(PING, "ping", {}))
 
     def describe(self) -> str:
-        state = "connected" if self.greeted else "it does not answer" if self.link else "not tried"
+        state = "connected" if self.greeted else "it does not respond" if self.link else "not tried"
         return f"{self.address} ({self.problem or state})"
 
 

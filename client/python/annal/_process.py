@@ -97,7 +97,7 @@ class Process:
             await self._look()
             await self._follow()
         except (Restart, errors.OtherStore):
-            log.warning("%s: its checkpoint was set back: it begins again from there", self.name)
+            log.warning("%s: its checkpoint was rewound: resuming from there", self.name)
         except errors.Unavailable as error:
             await self._rest(error)
 

@@ -13,13 +13,13 @@ OMITTED: Any = ...
 def name_list(names: Names, what: str) -> list[str]:
     """One name, or several."""
     if isinstance(names, Mapping) or not isinstance(names, Iterable):  # of a dict, only the keys would be taken
-        raise TypeError(f"{what} is {names!r}: a text, or several, is wanted")
+        raise TypeError(f"{what} is {names!r}: expected a string or a list of strings")
     listed = [names] if isinstance(names, str) else list(names)
     if not listed:
-        raise ValueError(f"{what} is empty: leave it out, or name one")
+        raise ValueError(f"{what} is empty: omit it, or give at least one name")
     for name in listed:
         if not isinstance(name, str) or not name:
-            raise ValueError(f"{what} has {name!r}: a text that is not empty is wanted")
+            raise ValueError(f"{what} has {name!r}: expected a non-empty string")
     return listed
 
 
@@ -54,7 +54,7 @@ class Query:
 
 def check_query(given: object) -> None:
     if not isinstance(given, Query):
-        raise TypeError(f"{given!r} is no query: query(types=…, tags=…, streams=…) makes one")
+        raise TypeError(f"{given!r} is not a query: create one with query(types=…, tags=…, streams=…)")
 
 
 def check_erasable(given: Query) -> None:

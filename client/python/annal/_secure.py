@@ -9,7 +9,7 @@ from functools import cached_property
 
 CLOSED = "it closed the connection"
 FINGERPRINT = "sha256:"
-NODES_ALONE = "this port is for the nodes of the cluster: name the one of client-listen"
+NODES_ALONE = "this port is for the nodes of the cluster: use the client-listen port"
 CLUSTER = "annal.cluster"  # the name in the certificate of each cluster
 CLUSTER_NAMED = b"\x82\x0d" + CLUSTER.encode()  # as a certificate has it
 CERTIFICATE = re.compile("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
@@ -21,7 +21,7 @@ def _fingerprints(ca: str) -> frozenset[str]:
         digits = one[len(FINGERPRINT) :].replace(":", "").lower()
         if not one.startswith(FINGERPRINT) or not re.fullmatch("[0-9a-f]{64}", digits):
             raise ValueError(
-                f"ca={ca}: sha256: and 64 hexadecimal digits are wanted, as annald --print-connection prints them"
+                f"ca={ca}: expected sha256: and 64 hexadecimal digits, as printed by annald --print-connection"
             )
         found.append(digits)
     return frozenset(found)
@@ -34,10 +34,10 @@ def _clusters_in(path: str) -> frozenset[str]:
             certificates = [ssl.PEM_cert_to_DER_cert(text) for text in CERTIFICATE.findall(file.read())]
     except OSError as error:
         raise ValueError(
-            f"ca, which is a file or begins by {FINGERPRINT}: cannot read {path}: {error.strerror}"
+            f"ca must be a file or start with {FINGERPRINT}, but cannot read {path}: {error.strerror}"
         ) from error
     if not certificates:
-        raise ValueError(f"ca={path}: there is no certificate in it")
+        raise ValueError(f"ca={path}: the file contains no certificate")
     return frozenset(hashlib.sha256(one).hexdigest() for one in certificates if CLUSTER_NAMED in one)
 
 
@@ -93,8 +93,8 @@ class Secure:
             shown = hashlib.sha256(self._tls.getpeercert(binary_form=True) or b"").hexdigest()
             if shown not in self._trust.known:
                 raise Untrusted(
-                    f"the node shows the certificate {FINGERPRINT}{shown}, which is not that of this cluster: compare "
-                    "with annald --print-connection there"
+                    f"the node presented the certificate {FINGERPRINT}{shown}, which is not that of this cluster: "
+                    "compare with annald --print-connection there"
                 )
         self._open = True
         self.send(b"")
@@ -117,10 +117,10 @@ class Secure:
             raise Untrusted(_sentence(error)) from error
         except ssl.SSLError as error:
             if error.reason == "WRONG_VERSION_NUMBER":
-                raise OSError("the node does not encrypt: begin the address by annal://") from error
+                raise OSError("the node does not use TLS: start the URL with annal://") from error
             if "CERTIFICATE_REQUIRED" in str(error.reason):
                 raise OSError(NODES_ALONE) from error
-            raise OSError(f"no encrypted connection can be made: {error.reason or error}") from error
+            raise OSError(f"cannot establish an encrypted connection: {error.reason or error}") from error
 
     def _read(self) -> bytes:
         said: list[bytes] = []
@@ -141,10 +141,10 @@ class Secure:
 def _sentence(error: ssl.SSLCertVerificationError) -> str:
     problem = str(getattr(error, "verify_message", error))
     if "expired" in problem or "not yet valid" in problem:
-        return f"the node's certificate: {problem}: renew it, or set the clock of this machine"
+        return f"the node's certificate: {problem}: renew it, or correct this machine's clock"
     if "mismatch" in problem or "not valid for" in problem:
         return f"the node's certificate is for another name: {problem}"
     return (
-        f"nobody who is trusted has signed the node's certificate ({problem}): name it by ca= (annald "
-        "--print-connection prints the address)"
+        f"the node's certificate is not signed by a trusted authority ({problem}): name it by ca= (annald "
+        "--print-connection prints the URL)"
     )

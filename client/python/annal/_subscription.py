@@ -146,7 +146,7 @@ class Subscription(Owner):
         if link.paused:
             return now + PING_SECONDS
         if silence > (ASKING_SECONDS if self._id is None else DEAD_SECONDS):
-            self.broken("it does not answer")
+            self.broken("it does not respond")
         elif self._id is not None and now - self._pinged > PING_SECONDS:
             self._pinged = now
             self.machine.write(link, self.machine.hello(STATE))
@@ -178,9 +178,9 @@ class Subscription(Owner):
             elif problem:
                 self.broken(problem)
             elif "life" in self.what and "subscribe_life" not in (answer.get("features") or ()):
-                self.broken("it does not tell what is done to streams")
+                self.broken("it does not support lifecycle notifications")
             elif "erased" in self.what and "erase" not in (answer.get("features") or ()):
-                self.broken("it does not know which events were erased")
+                self.broken("it does not support skipping erased events")
             else:
                 self._check_store(answer.get("cluster_id"))
         elif error is not None:
@@ -194,7 +194,7 @@ class Subscription(Owner):
     def _check_store(self, store: Any) -> None:
         """A position of another store would leave events out, or repeat them."""
         if self._store and store and store != self._store:
-            self.end(errors.OtherStore("the store was restored or made anew: follow it from a position that it has"))
+            self.end(errors.OtherStore("the store was restored or recreated: resume from a position that it has"))
         self._store = store or self._store
 
     def _check_leader(self, answer: dict[str, Any]) -> None:
@@ -211,7 +211,7 @@ class Subscription(Owner):
             self._moves = 0
             self._patient_until = now + LEADERLESS_SECONDS
         else:
-            self.broken("it hears no leader")
+            self.broken("it has no contact with a leader")
 
     def _refused(self, fields: Any) -> None:
         error = errors.of_answer(fields)

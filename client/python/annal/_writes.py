@@ -13,7 +13,9 @@ EXPECTATIONS = ("any", "no_stream", "stream_exists")
 def _checked(value: Any, stream: str) -> Expected:
     if value in EXPECTATIONS or (isinstance(value, int) and not isinstance(value, bool) and value >= 0):
         return value  # type: ignore[no-any-return]
-    raise ValueError(f"{value!r} is expected of {stream!r}: a version or one of {', '.join(EXPECTATIONS)} is wanted")
+    raise ValueError(
+        f"the expectation for {stream!r} is {value!r}: expected a version or one of {', '.join(EXPECTATIONS)}"
+    )
 
 
 def to_writes(events: Sequence[NewEvent]) -> list[dict[str, Any]]:
@@ -33,7 +35,7 @@ def expect_of(writes: list[dict[str, Any]], expect: Expected | Mapping[str, Expe
         first.setdefault(write["stream"], write)
     if not isinstance(expect, Mapping):
         if len(first) != 1:
-            raise ValueError(f"{len(first)} streams are written: expect={{stream: version}} is wanted")
+            raise ValueError(f"{len(first)} streams are written: use expect={{stream: version}}")
         expect = {next(iter(first)): expect}
     checks = []
     for stream, wanted in expect.items():

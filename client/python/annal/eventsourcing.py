@@ -105,7 +105,7 @@ class AnnalRecorder(es.Recorder):
         if known.position >= wanted:
             known = self._look_up(consumer)  # it may have been set back
         if known.position >= wanted:
-            raise es.IntegrityError(f"{consumer} is at {known.position}: {wanted} is not behind it")
+            raise es.IntegrityError(f"{consumer} is at {known.position}: {wanted} is not after it")
         return Checkpoint(consumer, wanted, known.epoch, known.position)
 
     @_translated()
@@ -213,7 +213,7 @@ class AnnalAggregateRecorder(AnnalRecorder, es.AggregateRecorder):
         for stored in stored_events:
             stream, version = self._stream(stored.originator_id), stored.originator_version + FIRST
             if last.get(stream, version - 1) != version - 1:
-                raise es.IntegrityError(f"versions of {stored.originator_id} do not follow each other")
+                raise es.IntegrityError(f"the versions of {stored.originator_id} are not consecutive")
             first.setdefault(stream, version)
             last[stream] = version
         position = self.record([self._new_event(stored) for stored in stored_events], tracking, first)
@@ -480,7 +480,7 @@ class AnnalFactory(es.InfrastructureFactory[AnnalTrackingRecorder], DCBInfrastru
         topic = self.env.get(key)
         found = resolve_topic(topic) if topic else default
         if not issubclass(found, default):
-            raise es.InfrastructureFactoryError(f"{key} names {found}, which is no {default.__name__}")
+            raise es.InfrastructureFactoryError(f"{key} names {found}, which is not a {default.__name__}")
         return found
 
     def aggregate_recorder(self, purpose: str = "events") -> es.AggregateRecorder:

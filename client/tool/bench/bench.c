@@ -118,10 +118,10 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case KEY_BACKUP:
 		into->backup_dir = argument;
 		if (argument[0] != '/')
-			argp_error(state, "--backup-dir: '%s' is no absolute path", argument);
+			argp_error(state, "--backup-dir: '%s' is not an absolute path", argument);
 		return 0;
 	case ARGP_KEY_ARG:
-		argp_error(state, "'%s' is one too many: bench takes no operands", argument);
+		argp_error(state, "unexpected argument '%s': bench takes no operands", argument);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -271,11 +271,12 @@ static bool check_rows(const struct bench_options *wanted)
 		any = true;
 		if (missing_for(wanted, i) == NULL)
 			continue;
-		tool_complain("bench: row %s: %s is wanted", rows[i].name, missing_for(wanted, i));
+		tool_complain("bench: workload %s requires %s", rows[i].name,
+			      missing_for(wanted, i));
 		return false;
 	}
 	if (!any)
-		tool_complain("bench: --rows names no row: see `annal bench --help`");
+		tool_complain("bench: --rows names no known workload: see `annal bench --help`");
 	return any;
 }
 
@@ -320,7 +321,7 @@ static bool write_json(const char *path, json_t *results)
 	int status = json_dump_file(object, path, JSON_INDENT(1));
 
 	if (status != 0)
-		tool_complain("bench: %s cannot be written", path);
+		tool_complain("bench: cannot write %s", path);
 	json_decref(object);
 	return status == 0;
 }

@@ -109,7 +109,7 @@ static bool find_node(struct pulse *pulse, bool leader, uint64_t *id,
 		found = true;
 	}
 	if (!found)
-		tool_complain("bench: there is no leader, or it is alone");
+		tool_complain("bench: there is no leader, or the cluster has only one node");
 	memory_free(status);
 	return found;
 }
@@ -191,7 +191,7 @@ static bool repeat(struct bench *bench, struct bench_row *row, const char *what,
 	row->errors = pulse.failed;
 	row->seconds = (double)(clock_monotonic_ns() - begin) / 1e9;
 	if (!good)
-		tool_complain("bench: %s: gave up after %" PRIu64 " times, %" PRIu64
+		tool_complain("bench: %s: gave up after %" PRIu64 " attempts, %" PRIu64
 			      " appends failed",
 			      what, row->latency.count, pulse.failed);
 	annal_client_free(pulse.client);

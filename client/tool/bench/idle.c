@@ -96,8 +96,9 @@ static int serve(struct crowd *crowd, struct link *link, short revents)
 		while (rc == 0 && (rc = link_next(link, &message, &crowd->error)) == 1)
 			rc = take(crowd, message)
 				     ? 0
-				     : error_set(&crowd->error, -EPROTO,
-						 "a subscription was refused, or got something");
+				     : error_set(
+					       &crowd->error, -EPROTO,
+					       "a subscription was rejected or received an event");
 	}
 	crowd->pieces += crowd->told > told;
 	return rc;
@@ -161,7 +162,7 @@ static struct crowd *gather(struct bench *bench, const struct address *address)
 	for (uint32_t i = 0; i < LINKS; i++)
 		link_init(&crowd->links[i]);
 	if (pthread_create(&crowd->thread, NULL, crowd_run, crowd) != 0) {
-		tool_complain("bench: no thread can be started");
+		tool_complain("bench: cannot start a thread");
 		memory_free(crowd);
 		return NULL;
 	}
@@ -259,7 +260,7 @@ static bool find_leader(struct bench *bench, struct address *address)
 		good = address_parse(text, address, &error) == 0;
 	}
 	if (!good)
-		tool_complain("bench: idle: no node says who leads");
+		tool_complain("bench: idle: no node knows the leader");
 	annal_client_free(client);
 	return good;
 }

@@ -105,7 +105,7 @@ static void stream_read_done(void *arg, enum annal_code code, const struct annal
 	} else if (!reads->failed) {
 		reads->failed = true;
 		snprintf(reads->problem, sizeof reads->problem, "%.250s",
-			 code == ANNAL_OK ? "a stream has not as many events as it was given"
+			 code == ANNAL_OK ? "a stream has the wrong number of events"
 					  : error->message);
 	}
 	slot->begin_ns = 0;
@@ -143,7 +143,7 @@ static bool read_streams(struct bench *bench, struct bench_row *row, struct anna
 	while (annal_in_flight(client) > 0)
 		annal_poll(client, 100);
 	if (reads->failed)
-		tool_complain("bench: the first failure: %s", reads->problem);
+		tool_complain("bench: first failure: %s", reads->problem);
 	good = good && !reads->failed;
 	memory_free(reads);
 	return good;

@@ -89,7 +89,7 @@ static const struct argp_option options[] = {
 static void add_tag(struct argp_state *state, struct arguments *arguments, const char *tag)
 {
 	if (arguments->tags_count == LIMIT_TAGS)
-		argp_error(state, "an event has at most %u tags", LIMIT_TAGS);
+		argp_error(state, "an event can have at most %u tags", LIMIT_TAGS);
 	arguments->tags[arguments->tags_count++] = tag;
 }
 
@@ -114,7 +114,7 @@ static void add_condition(struct argp_state *state, struct arguments *arguments,
 	struct error error;
 
 	if (arguments->conditions_count == LIMIT_CONDITIONS)
-		argp_error(state, "an append has at most %u conditions", LIMIT_CONDITIONS);
+		argp_error(state, "an append can have at most %u conditions", LIMIT_CONDITIONS);
 	size_t at = arguments->conditions_count++;
 
 	arguments->queries[at] = query;
@@ -143,15 +143,16 @@ static void check_all(struct argp_state *state, struct arguments *arguments)
 	    (arguments->stream != NULL || arguments->type != NULL || arguments->has_id ||
 	     arguments->has_expect || arguments->tags_count > 0 || arguments->data.size > 0 ||
 	     arguments->metadata.size > 0 || arguments->first_version != 0))
-		argp_error(state, "--batch: what is to be appended stands in the file alone");
+		argp_error(state, "--batch cannot be combined with a stream or event options: put "
+				  "the events in the file");
 	if (arguments->path == NULL && (arguments->stream == NULL || arguments->type == NULL))
-		argp_error(state, "a stream and --type are wanted, or --batch");
+		argp_error(state, "expected a stream and --type, or --batch");
 	if (arguments->has_after && arguments->conditions_count == 0)
-		argp_error(state, "--after goes with --if-none");
+		argp_error(state, "--after requires --if-none");
 	if (arguments->checkpoint.epoch > 0 && arguments->checkpoint.consumer == NULL)
-		argp_error(state, "--epoch goes with --checkpoint");
+		argp_error(state, "--epoch requires --checkpoint");
 	if (arguments->has_if_position && arguments->checkpoint.consumer == NULL)
-		argp_error(state, "--if-position goes with --checkpoint");
+		argp_error(state, "--if-position requires --checkpoint");
 	for (size_t i = 0; i < arguments->conditions_count; i++)
 		arguments->conditions[i].after = arguments->after;
 }
@@ -240,7 +241,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case 'i':
 		arguments->has_id = annal_id_parse(argument, arguments->id);
 		if (!arguments->has_id)
-			argp_error(state, "--id: '%s' is no UUID (8-4-4-4-12 hexadecimal digits)",
+			argp_error(state,
+				   "--id: '%s' is not a UUID (8-4-4-4-12 hexadecimal digits)",
 				   argument);
 		return 0;
 	case 'e':
@@ -249,11 +251,10 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_ARG:
 		if (arguments->stream != NULL)
-			argp_error(
-				state,
-				"'%s' is one too many: '%s' is the stream, and --data takes what "
-				"the event says",
-				argument, arguments->stream);
+			argp_error(state,
+				   "unexpected argument '%s': '%s' is the stream, and the event's "
+				   "data goes in --data",
+				   argument, arguments->stream);
 		arguments->stream = argument;
 		return 0;
 	default:
@@ -335,7 +336,7 @@ static enum annal_code append_step(struct tool *tool, const struct annal_append 
 static void warn_of_blanks(const char *what, const char *name)
 {
 	if (text_has_blank_end(span_of_string(name)))
-		tool_complain("append: note: the %s \"%s\" begins or ends with a blank", what,
+		tool_complain("append: note: the %s \"%s\" starts or ends with a space", what,
 			      name);
 }
 

@@ -23,7 +23,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	struct arguments *arguments = ((struct tool *)state->input)->arguments;
 
 	if (key == ARGP_KEY_ARG)
-		argp_error(state, "'%s' is one too many: this command takes no operands", argument);
+		argp_error(state, "unexpected argument '%s': this command takes no operands",
+			   argument);
 	if (key != 'n')
 		return ARGP_ERR_UNKNOWN;
 	arguments->limit = (uint32_t)tool_number(state, "--limit", argument, 1, 10000);
@@ -72,9 +73,8 @@ static enum tool_exit run(struct tool *tool)
 	enum annal_code code = annal_read(tool->client, &read, &page);
 
 	if (code == ANNAL_STREAM_NOT_FOUND) {
-		tool_complain(
-			"audit: there is none: it begins with the first login, on a cluster that "
-			"has a key");
+		tool_complain("audit: the audit log is empty: it starts with the first "
+			      "authentication on a cluster that has a key");
 		return TOOL_REFUSED;
 	}
 	if (code != ANNAL_OK)

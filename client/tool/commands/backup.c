@@ -54,17 +54,16 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 		tool_operand(state, &arguments->path, argument);
 		if (argument[0] != '/' && strcmp(argument, "-") != 0)
 			argp_error(state,
-				   "'%s' is no absolute path: the node writes the file, on its own "
-				   "disk, and knows nothing of the folder you are in. `annal "
-				   "backup - >FILE` writes it here",
+				   "'%s' is not an absolute path: the node writes the file to its "
+				   "own disk. To write it here, use `annal backup - >FILE`",
 				   argument);
 		return 0;
 	case ARGP_KEY_END:
 		if ((arguments->path == NULL) == (arguments->folder == NULL))
-			argp_error(state, "which file? Either an absolute path on the node's disk, "
-					  "or --to DIR, or - for standard output");
+			argp_error(state, "a destination is required: an absolute path on the "
+					  "node's disk, --to DIR, or - for standard output");
 		if (arguments->keep > 0 && arguments->folder == NULL)
-			argp_error(state, "--keep goes with --to DIR");
+			argp_error(state, "--keep requires --to DIR");
 		if (arguments->keep > 0 && arguments->allow_stale)
 			argp_error(state, "--keep cannot be combined with --allow-stale: a stale "
 					  "backup must not replace older ones");

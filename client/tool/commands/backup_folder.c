@@ -24,13 +24,13 @@ int backup_folder_name(const char *folder, int64_t now_ns, char path[PATH_MAX], 
 	if (realpath(folder, whole) == NULL)
 		return error_set_errno(
 			error, errno,
-			"%s: --to means a folder on this machine, which the node writes to as "
-			"well. Make it for the node's user: install -d -o annal -m 700 %s",
+			"%s: --to must be a directory on this machine that the node can write to. "
+			"Create it for the node's user: install -d -o annal -m 700 %s",
 			folder, folder);
 	gmtime_r(&now, &utc);
 	strftime(name, sizeof name, NAME_FORMAT, &utc);
 	if (snprintf(path, PATH_MAX, "%s/%s", whole, name) >= PATH_MAX)
-		return error_set(error, -ENAMETOOLONG, "%s: that path is too long", folder);
+		return error_set(error, -ENAMETOOLONG, "%s: the path is too long", folder);
 	return 0;
 }
 
@@ -41,13 +41,13 @@ int backup_folder_verify(const char *path, struct error *error)
 
 	if (status == -ENOENT)
 		return error_set(error, status,
-				 "%s is not on this machine: the node wrote it on its own disk. "
-				 "Run `annal backup --to` where the node runs",
+				 "%s is not on this machine: the node wrote it to its own disk. "
+				 "Run `annal backup --to` on the node's machine",
 				 path);
 	if (status == -EACCES)
 		return error_set(error, status,
-				 "%s cannot be read back: it belongs to the node's user. Run this "
-				 "as that user, or as root",
+				 "cannot verify %s: it belongs to the node's user. Run this "
+				 "command as that user or as root",
 				 path);
 	return status;
 }

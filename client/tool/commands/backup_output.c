@@ -13,9 +13,8 @@ bool backup_output_is_fit(void)
 {
 	if (!isatty(STDOUT_FILENO))
 		return true;
-	tool_complain(
-		"backup: standard output is a terminal, and a backup is no text: `annal backup - "
-		">FILE`, or a pipe");
+	tool_complain("backup: standard output is a terminal: redirect it to a file (`annal backup "
+		      "- >FILE`) or a pipe");
 	return false;
 }
 
@@ -49,7 +48,7 @@ static enum tool_exit output_failed(void)
 	int failed = errno;
 
 	tool_progress_clear();
-	tool_complain("backup: cannot write to standard output: %s. What was written is no backup",
+	tool_complain("backup: cannot write to standard output: %s. The backup is incomplete",
 		      strerror(failed));
 	return TOOL_REFUSED;
 }
@@ -60,8 +59,8 @@ static enum tool_exit read_failed(struct tool *tool, uint64_t offset)
 	enum tool_exit outcome = tool_failed(tool->client, "backup");
 
 	if (offset > 0)
-		tool_complain("backup: cut off after %" PRIu64
-			      " bytes: what was written is no backup",
+		tool_complain("backup: interrupted after %" PRIu64
+			      " bytes: the backup is incomplete",
 			      offset);
 	return outcome;
 }
@@ -90,8 +89,8 @@ enum tool_exit backup_output_write(struct tool *tool, uint64_t *position)
 	if (!sync_output())
 		return output_failed();
 	tool_progress_clear();
-	tool_complain("backup: whole, %" PRIu64 " bytes, everything up to position %" PRIu64,
-		      offset, piece.position);
+	tool_complain("backup: complete, %" PRIu64 " bytes, up to position %" PRIu64, offset,
+		      piece.position);
 	*position = piece.position;
 	return TOOL_DONE;
 }

@@ -46,14 +46,14 @@ static void check_words(struct argp_state *state, struct arguments *arguments)
 	bool puts = strcmp(verb, "put") == 0;
 
 	if ((arguments->has_if_position || arguments->checkpoint.epoch > 0) && !puts)
-		argp_error(state, "--if-position and --epoch go with `checkpoint put`");
+		argp_error(state, "--if-position and --epoch apply only to `checkpoint put`");
 	if (arguments->advance && (!puts || arguments->has_if_position))
-		argp_error(state, "--advance goes with `checkpoint put`, and without "
-				  "--if-position");
+		argp_error(state, "--advance applies only to `checkpoint put`, and cannot be "
+				  "combined with --if-position");
 	if (arguments->ttl_ms > 0 && strcmp(verb, "claim") != 0)
-		argp_error(state, "--ttl goes with `checkpoint claim`");
+		argp_error(state, "--ttl applies only to `checkpoint claim`");
 	if (arguments->list.prefix != NULL && strcmp(verb, "list") != 0)
-		argp_error(state, "--prefix goes with `checkpoint list`");
+		argp_error(state, "--prefix applies only to `checkpoint list`");
 	if (puts || strcmp(verb, "wait") == 0)
 		arguments->checkpoint.position =
 			tool_number(state, "POSITION", words->at[2], 0, UINT64_MAX);

@@ -201,7 +201,7 @@ static void print_last_backup(const struct row *rows, size_t count)
 		if (rows[i].last_backup_ms > last->last_backup_ms)
 			last = &rows[i];
 	if (count == 0 || last->last_backup_ms == 0) {
-		printf("last backup: none that these nodes have made\n");
+		printf("last backup: none on these nodes\n");
 		return;
 	}
 	int64_t seconds = (clock_realtime_ns() / 1000000 - last->last_backup_ms) / 1000;
@@ -299,12 +299,13 @@ static void print_differing(const struct row *rows, size_t count)
 
 	if (!members_differ(rows, count))
 		return;
-	printf("\nThe nodes count different members, so they may elect two leaders or none:\n");
+	printf("\nThe nodes disagree about the membership, so they may elect two leaders or "
+	       "none:\n");
 	for (size_t i = 0; i < count; i++)
 		if (differs(&rows[i], reference) || &rows[i] == reference)
 			printf("  node %" PRIu64 " counts %s\n", rows[i].id, rows[i].members);
-	printf("Any change of members puts it right: add a spare and remove it "
-	       "(docs/operations/disaster-recovery.md).\n");
+	printf("Any membership change repairs this: add a spare and remove it "
+	       "(docs/operations/upgrades.md).\n");
 }
 
 static void print_status(const struct tool *tool, struct annal_client *client,
@@ -449,7 +450,7 @@ static void check_words(struct argp_state *state, struct arguments *arguments)
 	if (words->count > 1)
 		arguments->id = tool_number(state, "ID", words->at[1], 1, INT64_MAX);
 	if (arguments->role != NULL && strcmp(verb->name, "add") != 0)
-		argp_error(state, "--role goes with `cluster add`");
+		argp_error(state, "--role applies only to `cluster add`");
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)
@@ -487,7 +488,7 @@ static struct annal_client *connect_to_member(const struct tool *tool, uint64_t 
 	if (code != ANNAL_OK)
 		(void)tool_failed(tool->client, "wait");
 	else if (address[0] == '\0')
-		tool_complain("wait: node %" PRIu64 " is no member", id);
+		tool_complain("wait: node %" PRIu64 " is not a member", id);
 	if (address[0] == '\0')
 		return NULL;
 	return tool_connect_to(tool, address, TOOL_ONE_NODE TOOL_SOON);
@@ -496,14 +497,14 @@ static struct annal_client *connect_to_member(const struct tool *tool, uint64_t 
 static void tell_lack(uint64_t id, bool answers, uint64_t head, uint64_t wanted)
 {
 	if (answers)
-		tool_complain("node %" PRIu64 " is a member, and has %" PRIu64 " of %" PRIu64
-			      " positions so far: `annal cluster wait %" PRIu64
-			      "` waits for the rest",
+		tool_complain("node %" PRIu64 " is a member and has %" PRIu64 " of %" PRIu64
+			      " positions so far: run `annal cluster wait %" PRIu64
+			      "` to wait for the rest",
 			      id, head, wanted, id);
 	else
 		tool_complain("node %" PRIu64
-			      " is a member, and does not answer: `annal cluster wait %" PRIu64
-			      "` waits for it",
+			      " is a member but does not respond: run `annal cluster wait %" PRIu64
+			      "` to wait for it",
 			      id, id);
 }
 

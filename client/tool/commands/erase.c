@@ -66,13 +66,13 @@ static void take_one(struct argp_state *state, struct arguments *arguments, int 
 					    : &arguments->versions;
 
 	if (*count == LIST_MAX)
-		argp_error(state, "%u events can be named at a time", LIST_MAX);
+		argp_error(state, "at most %u events can be named at a time", LIST_MAX);
 	if (key != KEY_ID)
 		arguments->numbers[*count] =
 			tool_number(state, key == KEY_POSITION ? "--position" : "--versions", text,
 				    1, UINT64_MAX);
 	else if (!annal_id_parse(text, arguments->ids[*count]))
-		argp_error(state, "--id: '%s' is no id: 32 hexadecimal digits are wanted", text);
+		argp_error(state, "--id: '%s' is not an ID: expected 32 hexadecimal digits", text);
 	(*count)++;
 }
 
@@ -94,7 +94,7 @@ static unsigned take_fields(struct argp_state *state, char *list)
 		while (i < 3 && strcmp(text, names[i]) != 0)
 			i++;
 		if (i == 3)
-			argp_error(state, "--fields: '%s' is none of data, metadata, tags", text);
+			argp_error(state, "--fields: '%s' is not data, metadata or tags", text);
 		fields |= 1u << i;
 	}
 	return fields;
@@ -108,15 +108,16 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 		   (arguments->stream != NULL) + by_query;
 
 	if (ways == 0)
-		argp_error(state, "which events? A stream, a query, --position or --id is wanted");
+		argp_error(state,
+			   "select the events to erase with a stream, a query, --position or --id");
 	if (ways > 1)
-		argp_error(state, "a stream, a query, --position and --id do not go together. In a "
-				  "query, stream=NAME names a stream");
+		argp_error(state, "use only one of a stream, a query, --position and --id. In a "
+				  "query, stream=NAME selects a stream");
 	if (arguments->versions > 0 && arguments->stream == NULL)
-		argp_error(state, "--versions goes with a stream");
+		argp_error(state, "--versions requires a stream");
 	if (arguments->erase.until > 0 &&
 	    arguments->positions + arguments->ids_count + arguments->versions > 0)
-		argp_error(state, "--until goes with a stream or a query");
+		argp_error(state, "--until requires a stream or a query");
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)
@@ -270,25 +271,24 @@ static bool is_sure(const struct sum *sum)
 	json_t *streams = names_of(sum->streams);
 
 	if (isatty(STDIN_FILENO) != 1) {
-		tool_complain(
-			"erase: nobody can be asked here: --yes erases %llu events, --dry-run "
-			"says which",
-			(unsigned long long)sum->events);
+		tool_complain("erase: cannot ask for confirmation without a terminal: use --yes to "
+			      "erase %llu events, or --dry-run to preview",
+			      (unsigned long long)sum->events);
 		json_decref(streams);
 		return false;
 	}
-	fprintf(stderr, "%llu event%s, from position %llu on", (unsigned long long)sum->events,
+	fprintf(stderr, "%llu event%s, starting at position %llu", (unsigned long long)sum->events,
 		sum->events == 1 ? "" : "s", (unsigned long long)sum->first_position);
 	if (sum->snapshots > 0)
 		fprintf(stderr, "; snapshots of %llu stream%s", (unsigned long long)sum->snapshots,
 			sum->snapshots == 1 ? "" : "s");
-	fprintf(stderr, ".\nThe names of the streams stay. Do they say whom it is about?\n");
+	fprintf(stderr, ".\nThese stream names will remain. Check them for personal data:\n");
 	for (size_t i = 0; i < json_array_size(streams) && i < 10; i++)
 		fprintf(stderr, "  %s\n", json_string_value(json_array_get(streams, i)));
 	if (json_array_size(streams) > 10)
-		fprintf(stderr, "  ... (--dry-run names more)\n");
+		fprintf(stderr, "  ... (--dry-run lists more)\n");
 	json_decref(streams);
-	return tool_confirm("Erase them? Nothing brings them back.");
+	return tool_confirm("Erase them? This cannot be undone.");
 }
 
 static void print_notes(const struct annal_erase *erase, const struct sum *sum)

@@ -43,11 +43,13 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (arguments->exports &&
 		    (arguments->erasure > 0 || arguments->before > 0 || arguments->limit > 0))
-			argp_error(state, "--export is about all erasures, and stands alone");
+			argp_error(state, "--export lists all erasures, and cannot be combined "
+					  "with other arguments");
 		return 0;
 	case ARGP_KEY_ARG:
 		if (arguments->erasure > 0)
-			argp_error(state, "'%s' is one too many: one NUMBER is taken", argument);
+			argp_error(state, "unexpected argument '%s': give only one NUMBER",
+				   argument);
 		arguments->erasure = tool_number(state, "NUMBER", argument, 1, UINT64_MAX);
 		return 0;
 	default:

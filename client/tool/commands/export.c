@@ -47,8 +47,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (arguments->stream != NULL &&
 		    !tool_query_is_empty(((struct tool *)state->input)->query))
-			argp_error(state, "--stream is that stream whole: --query 'stream=NAME "
-					  "type=...' means some of its events");
+			argp_error(state, "--stream cannot be combined with filters: use --query "
+					  "'stream=NAME type=...' instead");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -229,8 +229,8 @@ static enum tool_exit run(struct tool *tool)
 
 	if (tool_interrupted) {
 		tool_complain("export: interrupted: %s", sink.part[0] != '\0'
-								 ? "the file is as it was before"
-								 : "what was written is not all");
+								 ? "the file is unchanged"
+								 : "the output is incomplete");
 		outcome = TOOL_INTERRUPTED;
 	} else if (code != ANNAL_OK) {
 		outcome = tool_failed(tool->client, "export");

@@ -165,13 +165,13 @@ void tool_history_stored(struct tool_history *history, const struct tool_line *l
 void tool_history_tell(const struct tool_history *history)
 {
 	if (history->erased > 0)
-		tool_complain("import: %" PRIu64 " events were erased before they were exported: "
-			      "they keep their places, without what they said",
+		tool_complain("import: %" PRIu64 " events had been erased before the export, and "
+			      "were imported without their erased fields",
 			      history->erased);
 	if (history->placed_anew > 0)
 		tool_complain("import: %" PRIu64
-			      " events have another \"created\" or version than in "
-			      "the file: the store had later ones, or the file leaves out some "
-			      "of their streams, or counts versions from 0",
+			      " events got a different \"created\" or version than in the file, "
+			      "because the store had later events, or the file skips versions or "
+			      "counts them from 0",
 			      history->placed_anew);
 }

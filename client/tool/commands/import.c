@@ -74,7 +74,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_END:
 		if (arguments->path == NULL)
-			argp_error(state, "a file is wanted, or - for stdin");
+			argp_error(state, "a file is required, or - for stdin");
 		if (arguments->give_up_seconds == 0)
 			arguments->give_up_seconds = GIVE_UP_SECONDS;
 		return 0;
@@ -242,27 +242,26 @@ static void free_import(struct import *import)
 static void tell_notes(const struct import *import)
 {
 	if (import->known_without_id > 0)
-		tool_complain("import: there already, with the same content, and not stored again: "
-			      "%" PRIu64 " without an id (the first: line %" PRIu64
-			      "). If they are new ones: --source NAME",
+		tool_complain("import: skipped events without an ID that were already stored with "
+			      "the same content: %" PRIu64 " (first at line %" PRIu64
+			      "). If they are new events, use --source NAME",
 			      import->known_without_id, import->first_of_those);
 	if (import->with_blanks > 0)
-		tool_complain("import: a stream, type or tag begins or ends with a blank, and is "
-			      "another name than without it: %" PRIu64
-			      " events (the first: line %" PRIu64 ")",
+		tool_complain("import: a stream, type or tag starts or ends with a space, which is "
+			      "part of its name: %" PRIu64 " events (first at line %" PRIu64 ")",
 			      import->with_blanks, import->first_with_blanks);
 	if (import->lines == 0 && import->outcome == TOOL_DONE)
 		tool_complain("import: %s has no events", import->source.name);
 	if (import->placed_anew > 0)
-		tool_complain("import: the log has given %" PRIu64
-			      " events a \"created\" and a position of its own; --keep "
-			      "created,position puts those of the file into their metadata",
+		tool_complain("import: %" PRIu64
+			      " events got a new \"created\" and position; use --keep "
+			      "created,position to save the original values in their metadata",
 			      import->placed_anew);
 	tool_history_tell(&import->history);
 	if (import->outcome == TOOL_INTERRUPTED)
 		tool_complain("import: %" PRIu64 " events of the first %" PRIu64
-			      " lines are stored: the same command again goes on, and stores "
-			      "nothing twice",
+			      " lines are stored: run the same command again to resume without "
+			      "duplicates",
 			      import->stored + import->duplicates, import->source.line);
 }
 

@@ -49,7 +49,7 @@ void import_show_progress(struct import *import)
 			 100.0 * (double)import->source.bytes_read /
 				 (double)import->source.bytes_all);
 	tool_progress_clear();
-	fprintf(stderr, "annal: import: %s%" PRIu64 " events, %.0f a second, %zu in flight%s",
+	fprintf(stderr, "annal: import: %s%" PRIu64 " events, %.0f per second, %zu in flight%s",
 		share, done, seconds > 0 ? (double)done / seconds : 0,
 		annal_in_flight(import->tool->client), terminal ? "" : "\n");
 	fflush(stderr);
@@ -70,8 +70,8 @@ void import_look_for_interruption(struct import *import)
 		return;
 	import->told_interrupted = true;
 	tool_progress_clear();
-	tool_complain("import: interrupted: waiting for %zu appends on their way (again to end at "
-		      "once)",
+	tool_complain("import: interrupted: waiting for %zu appends in flight (interrupt again to "
+		      "exit now)",
 		      annal_in_flight(import->tool->client));
 	import_stop(import, TOOL_INTERRUPTED);
 }
@@ -189,9 +189,8 @@ static void compared(void *arg, uint32_t at, const struct annal_event *event, bo
 	if (!same) {
 		snprintf(message, sizeof message,
 			 "the event %.60s@%" PRIu64
-			 " has the same id and says something else. If \"id\" is what the events "
-			 "are about, --keep id puts it into their metadata, and each gets an id of "
-			 "its own",
+			 " has the same id but different content. If \"id\" identifies an entity "
+			 "and not the event, use --keep id to move it into the metadata",
 			 stream_of(batch, index), event->version);
 		import_tell_bad(import, batch->numbers[index], message);
 		return;
@@ -281,7 +280,7 @@ static void batch_done(void *arg, enum annal_code code, const struct annal_appen
 		if (!import->stop) {
 			tool_progress_clear();
 			tool_complain("import: nothing was acknowledged for %" PRIu64
-				      " s: %s: %s; running it again goes on where it was",
+				      " s: %s: %s; run the command again to resume",
 				      import->arguments->give_up_seconds, annal_code_name(code),
 				      error->message);
 			import_stop(import, TOOL_UNREACHABLE);

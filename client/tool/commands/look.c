@@ -149,13 +149,12 @@ static int tell_doubt(struct looking *looking, const struct probe *probe)
 {
 	char message[ERROR_MESSAGE_BYTES];
 
-	snprintf(
-		message, sizeof message,
-		"this event has no id, and those of stream %.60s in this file are there already in "
-		"part, with others between or behind them. If it is another file: --source NAME "
-		"makes its events new ones, once for each NAME. If it is one that was imported "
-		"before, with lines changed: import those lines alone, with --source",
-		stream_of(probe));
+	snprintf(message, sizeof message,
+		 "this event has no id, and stream %.60s already has some of this file's events, "
+		 "with other events between or after them. If this is a different file, use "
+		 "--source NAME to import its events as new. If it is an edited copy of an "
+		 "imported file, import only the changed lines, with --source",
+		 stream_of(probe));
 	return tell(looking, probe->line, message);
 }
 
@@ -269,13 +268,10 @@ static int look_for_id(struct looking *looking, const struct tool_line *line, co
 	if (looking->look->skip_bad) /* it is reported when the line is imported */
 		return 0;
 	annal_id_format(line->id, text);
-	snprintf(
-		message, sizeof message,
-		"an event before this one has the same id %s and says something else. If \"id\" is "
-		"what the events are about, --keep id puts it into their metadata, and each gets "
-		"an "
-		"id of its own",
-		text);
+	snprintf(message, sizeof message,
+		 "an earlier event has the same id %s but different content. If \"id\" identifies "
+		 "an entity and not the event, use --keep id to move it into the metadata",
+		 text);
 	return tell(looking, looking->look->source->line, message);
 }
 

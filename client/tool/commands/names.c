@@ -49,8 +49,10 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		arguments->limit = tool_number(state, "--limit", argument, 1, INT64_MAX);
 		return 0;
 	case ARGP_KEY_ARG:
-		argp_error(state, "'%s': --prefix '%s' lists the names that begin so", argument,
-			   argument);
+		argp_error(state,
+			   "unexpected argument '%s': use --prefix '%s' to list the names that "
+			   "start with it",
+			   argument, argument);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;

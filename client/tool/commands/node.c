@@ -53,7 +53,7 @@ static enum tool_exit run_stats(struct tool *tool)
 	json_t *object = tool_json_from_msgpack(span_of(result.data, result.size));
 
 	if (object == NULL) {
-		tool_complain("stats: the answer is not as specified");
+		tool_complain("stats: the response is malformed");
 		return TOOL_REFUSED;
 	}
 	tool_print_object(tool, object);
@@ -85,7 +85,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	struct arguments *arguments = ((struct tool *)state->input)->arguments;
 
 	if (key == ARGP_KEY_ARG)
-		argp_error(state, "'%s' is one too many: this command takes no operands", argument);
+		argp_error(state, "unexpected argument '%s': this command takes no operands",
+			   argument);
 	if (key != 'p')
 		return ARGP_ERR_UNKNOWN;
 	arguments->position = tool_number(state, "--position", argument, 1, INT64_MAX);

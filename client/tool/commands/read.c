@@ -49,13 +49,13 @@ static void check_range(struct argp_state *state, const struct read_arguments *a
 
 	if (arguments->has_to && from->given && !from->is_time &&
 	    (backward ? arguments->to > from->number : arguments->to < from->number))
-		argp_error(state, "--to %llu lies before --from %llu%s",
+		argp_error(state, "--to %llu comes before --from %llu%s",
 			   (unsigned long long)arguments->to, (unsigned long long)from->number,
-			   backward ? ", since --backward begins with the last one"
-				    : ": --backward reads that way");
+			   backward ? " when reading --backward"
+				    : ": use --backward to read in that direction");
 	if (arguments->since.given && arguments->until.given &&
 	    arguments->since.time_ns >= arguments->until.time_ns)
-		argp_error(state, "--until is no later than --since");
+		argp_error(state, "--until must be later than --since");
 }
 
 static void check_read(struct argp_state *state, struct read_arguments *arguments)
@@ -64,21 +64,21 @@ static void check_read(struct argp_state *state, struct read_arguments *argument
 	bool chosen = !tool_query_is_empty(tool->query);
 
 	if (chosen && arguments->stream != NULL)
-		argp_error(state, "a stream is read whole: --query 'stream=NAME type=...' reads "
-				  "some of its events");
+		argp_error(state, "a stream cannot be combined with filters: use --query "
+				  "'stream=NAME type=...' instead");
 	if ((arguments->all || chosen) == (arguments->stream != NULL))
-		argp_error(state, "one of these is wanted: a stream, --all, or which events "
-				  "(--type and so on)");
+		argp_error(state, "expected a stream, --all, or a filter such as --type");
 	if (arguments->stream != NULL && arguments->read.system)
-		argp_error(state, "--system goes with --all");
+		argp_error(state, "--system requires --all");
 	if (chosen && arguments->read.system)
-		argp_error(state, "--system: no query means system records");
+		argp_error(state, "--system cannot be combined with filters, which never match "
+				  "system records");
 	if (arguments->stream != NULL && arguments->skip_erased)
-		argp_error(state, "--skip-erased: a stream has all its versions; "
-				  "--query 'stream=NAME' reads it without some");
+		argp_error(state, "--skip-erased cannot be combined with a stream: use --query "
+				  "'stream=NAME' instead");
 	if (arguments->from.given &&
 	    (arguments->read.backward ? arguments->until.given : arguments->since.given))
-		argp_error(state, "--from and --%s both say where to begin",
+		argp_error(state, "--from cannot be combined with --%s",
 			   arguments->read.backward ? "until" : "since");
 	check_range(state, arguments);
 	arguments->read.query = &tool->built_query;
@@ -255,7 +255,7 @@ static error_t parse_event(int key, char *argument, struct argp_state *state)
 	struct event_arguments *arguments = ((struct tool *)state->input)->arguments;
 
 	return tool_parse_operand(key, argument, state, &arguments->which,
-				  "which event? A position, an id or STREAM@VERSION");
+				  "an event is required: a position, an ID or STREAM@VERSION");
 }
 
 static bool is_number(const char *text, uint64_t *value)
@@ -342,7 +342,7 @@ static enum tool_exit run_event(struct tool *tool)
 	enum annal_code code = find_event(tool->client, arguments->which, &page, &understood);
 
 	if (!understood) {
-		tool_complain("'%s' is no position, no id and no STREAM@VERSION", arguments->which);
+		tool_complain("'%s' is not a position, an ID or STREAM@VERSION", arguments->which);
 		return TOOL_USAGE;
 	}
 	if (code != ANNAL_OK)

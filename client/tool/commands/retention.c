@@ -48,11 +48,11 @@ static void check_words(struct argp_state *state, const struct arguments *argume
 	bool bounded = arguments->retention.max_age_s > 0 || arguments->retention.max_count > 0;
 
 	if (bounded && verb != &verbs[1])
-		argp_error(state, "--max-age and --max-count go with `retention put`");
+		argp_error(state, "--max-age and --max-count apply only to `retention put`");
 	if (!bounded && verb == &verbs[1])
-		argp_error(state, "--max-age or --max-count is wanted: what is to be kept");
+		argp_error(state, "--max-age or --max-count is required");
 	if (arguments->has_revision && verb == &verbs[0])
-		argp_error(state, "--if-revision goes with put and remove");
+		argp_error(state, "--if-revision applies only to put and remove");
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)
@@ -66,10 +66,10 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case KEY_AGE:
 		if (!tool_span_parse(argument, &seconds) || seconds == 0)
-			argp_error(
-				state,
-				"--max-age: '%s' is no time such as 30d, 12h or 1d12h (s m h d w)",
-				argument);
+			argp_error(state,
+				   "--max-age: '%s' is not a duration such as 30d, 12h or 1d12h "
+				   "(units s m h d w)",
+				   argument);
 		arguments->retention.max_age_s = (uint64_t)seconds;
 		return 0;
 	case KEY_COUNT:
@@ -178,8 +178,8 @@ static enum tool_exit run(struct tool *tool)
 				&revision) != ANNAL_OK)
 		return tool_failed(tool->client, "retention");
 	if (stream != NULL && strchr(stream, '-') == NULL)
-		tool_complain("retention: this is about the stream %s alone; --category means all "
-			      "streams %s-…",
+		tool_complain("retention: this applies only to the stream %s; use --category for "
+			      "all streams %s-…",
 			      stream, stream);
 	tool_print_object(tool,
 			  json_pack("{s:s, s:s, s:o}", stream != NULL ? "stream" : "category", name,

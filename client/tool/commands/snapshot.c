@@ -43,9 +43,9 @@ static void check_words(struct argp_state *state, struct arguments *arguments)
 	if (arguments->has_data != puts)
 		tool_want_usage(state, verb);
 	if (arguments->type != NULL && !puts)
-		argp_error(state, "--type goes with `snapshot put`");
+		argp_error(state, "--type applies only to `snapshot put`");
 	if ((arguments->max_version > 0 || arguments->raw) && !gets)
-		argp_error(state, "--max-version and --raw go with `snapshot get`");
+		argp_error(state, "--max-version and --raw apply only to `snapshot get`");
 	if (puts)
 		arguments->version =
 			tool_number(state, "VERSION", arguments->words.at[2], 1, INT64_MAX);
@@ -198,7 +198,7 @@ static error_t parse_load(int key, char *argument, struct argp_state *state)
 	struct load_arguments *arguments = ((struct tool *)state->input)->arguments;
 
 	return tool_parse_operand(key, argument, state, &arguments->stream,
-				  "which stream? Its name is wanted");
+				  "a stream name is required");
 }
 
 /* Prints the events of the page at hand, then those of further pages. */

@@ -36,13 +36,14 @@ static void check_words(struct argp_state *state, const struct arguments *argume
 	const struct tool_verb *verb = NULL;
 
 	if (words->count == 0)
-		argp_error(state, "which stream? Its name is wanted");
+		argp_error(state, "a stream name is required");
 	if (words->count > 1)
 		verb = tool_find_verb(state, words, verbs, sizeof verbs / sizeof verbs[0]);
 	if ((verb == &verbs[0]) != (arguments->before > 0))
-		argp_error(state, "--before VERSION goes with `stream truncate`, which needs it");
+		argp_error(state, "--before VERSION is required for `stream truncate`, and applies "
+				  "only to it");
 	if (arguments->has_expected_version && (verb == NULL || verb == &verbs[2]))
-		argp_error(state, "--expect goes with truncate, delete and tombstone");
+		argp_error(state, "--expect applies only to truncate, delete and tombstone");
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)

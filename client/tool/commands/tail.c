@@ -47,21 +47,18 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 	bool chosen = !tool_query_is_empty(tool->query);
 
 	if (chosen && arguments->stream != NULL)
-		argp_error(state, "a stream is followed whole: --query 'stream=NAME type=...' "
-				  "follows some of its events");
+		argp_error(state, "a stream cannot be combined with filters: follow --query "
+				  "'stream=NAME type=...' instead");
 	if (arguments->life && arguments->stream != NULL)
-		argp_error(state, "--life goes with --all or a query, such as 'stream=NAME'");
+		argp_error(state, "--life requires --all or a query, such as 'stream=NAME'");
 	if (arguments->skip_erased && arguments->stream != NULL)
-		argp_error(state, "--skip-erased goes with --all or a query, such as "
-				  "'stream=NAME'");
+		argp_error(state, "--skip-erased requires --all or a query, such as 'stream=NAME'");
 	if ((arguments->all || chosen) == (arguments->stream != NULL))
-		argp_error(state, "one of these is wanted: a stream, --all, or which events "
-				  "(--type and so on)");
+		argp_error(state, "expected a stream, --all, or a filter such as --type");
 	if (arguments->after.given + arguments->from_end + arguments->from.given +
 		    (arguments->last > 0) >
 	    1)
-		argp_error(state, "--after, --from, --since and --last: one of them says where to "
-				  "begin");
+		argp_error(state, "use only one of --after, --from, --since and --last");
 }
 
 static void reject_second_start(struct argp_state *state, const struct arguments *arguments)
@@ -130,13 +127,13 @@ static void tell_of_silence(struct annal_subscription *subscription, int64_t *si
 
 	if (problem[0] == '\0') {
 		if (*since_ms < 0)
-			tool_complain("tail: %s answers: going on",
+			tool_complain("tail: resuming on %s",
 				      annal_subscription_node(subscription));
 		*since_ms = 0;
 	} else if (*since_ms == 0) {
 		*since_ms = now_ms;
 	} else if (*since_ms > 0 && now_ms - *since_ms >= SILENCE_MS) {
-		tool_complain("tail: waiting, no node serves this now: %s", problem);
+		tool_complain("tail: waiting for a node: %s", problem);
 		*since_ms = -1;
 	}
 }

@@ -44,8 +44,8 @@ static const struct argp_option token_options[] = {
 static void take_password(struct argp_state *state, const char *argument, struct buffer *into)
 {
 	if (argument[0] != '@' && strcmp(argument, "-") != 0)
-		argp_error(state, "--password: @FILE or - is wanted: others could see the password "
-				  "in the command line");
+		argp_error(state, "--password: expected @FILE or -, because other users can see "
+				  "the command line");
 	tool_take_secret(state, argument, into);
 	if (into->size == 0)
 		argp_error(state, "--password: %s is empty", argument);
@@ -63,7 +63,7 @@ static int64_t take_expires(struct argp_state *state, const char *argument)
 		return now + (now - time);
 	if (!tool_time_parse(argument, now, &time) || time <= now)
 		argp_error(state,
-			   "--expires: '%s' is no time to come: 90d, 12h or a date is wanted",
+			   "--expires: '%s' is not in the future: expected 90d, 12h or a date",
 			   argument);
 	return time;
 }
@@ -74,8 +74,7 @@ static void refuse_blanks(struct argp_state *state, const char *grant)
 	const char *scope = strchr(grant, ':');
 
 	if (scope != NULL && (scope[1] == ' ' || grant[strlen(grant) - 1] == ' '))
-		argp_error(state, "'%s' has a blank before or behind the scope: leave it out",
-			   grant);
+		argp_error(state, "'%s' has a space before or after the scope: remove it", grant);
 }
 
 /* The verb and the name; the rest are grants. */
@@ -87,8 +86,8 @@ static void take_word(struct argp_state *state, struct arguments *arguments, cha
 		arguments->grants[arguments->grants_count++] = word;
 	else
 		argp_error(state,
-			   "there may be %d grants: one can stand for many names, as read:Order-* "
-			   "does",
+			   "at most %d grants are allowed: use a prefix such as read:Order-* to "
+			   "cover many names",
 			   GRANTS_MAX);
 	if (arguments->grants_count > 0)
 		refuse_blanks(state, arguments->grants[arguments->grants_count - 1]);
@@ -182,7 +181,7 @@ static bool ask_password(const char *name, struct buffer *into)
 	if (same)
 		buffer_append_span(into, span_of_string(first));
 	else
-		tool_complain("user: these are two different passwords");
+		tool_complain("user: the passwords do not match");
 	explicit_bzero(first, sizeof first);
 	explicit_bzero(again, sizeof again);
 	return same;

@@ -21,7 +21,7 @@ static error_t parse_verify(int key, char *argument, struct argp_state *state)
 	struct arguments *arguments = ((struct tool *)state->input)->arguments;
 
 	return tool_parse_operand(key, argument, state, &arguments->path,
-				  "which file? The path of a backup is wanted");
+				  "the path of a backup file is required");
 }
 
 static void show(void *arg, uint64_t bytes, uint64_t all)

@@ -20,15 +20,16 @@ uint64_t tool_number(struct argp_state *state, const char *name, const char *tex
 
 	if (text[0] < '0' || text[0] > '9' || *end != '\0' || errno != 0 || value < min ||
 	    value > max)
-		argp_error(state, "%s: '%s' is no number from %" PRIu64 " to %" PRIu64, name, text,
-			   min, max);
+		argp_error(state, "%s: '%s' is not a number from %" PRIu64 " to %" PRIu64, name,
+			   text, min, max);
 	return value;
 }
 
 void tool_operand(struct argp_state *state, const char **into, const char *argument)
 {
 	if (*into != NULL)
-		argp_error(state, "'%s' is one too many: '%s' was given already", argument, *into);
+		argp_error(state, "unexpected argument '%s': '%s' was already given", argument,
+			   *into);
 	*into = argument;
 }
 
@@ -48,14 +49,14 @@ error_t tool_parse_operand(int key, char *argument, struct argp_state *state, co
 void tool_take_word(struct argp_state *state, struct tool_words *words, const char *argument)
 {
 	if (words->count == sizeof words->at / sizeof words->at[0])
-		argp_error(state, "'%s' is one too many", argument);
+		argp_error(state, "unexpected argument '%s'", argument);
 	else
 		words->at[words->count++] = argument;
 }
 
 void tool_want_usage(struct argp_state *state, const struct tool_verb *verb)
 {
-	argp_error(state, "`annal %s` is wanted", verb->usage);
+	argp_error(state, "expected `annal %s`", verb->usage);
 }
 
 /* `given` is missing, or none of the verbs. */
@@ -72,10 +73,10 @@ static void want_verb(struct argp_state *state, const char *given, const struct 
 									   : ""));
 	}
 	if (given == NULL)
-		argp_error(state, "one of these is wanted next: %.*s", (int)names.size,
+		argp_error(state, "expected one of these next: %.*s", (int)names.size,
 			   (const char *)names.data);
 	else
-		argp_error(state, "'%s': %.*s is wanted", given, (int)names.size,
+		argp_error(state, "'%s': expected %.*s", given, (int)names.size,
 			   (const char *)names.data);
 	buffer_close(&names);
 }
@@ -119,26 +120,25 @@ static bool warn_of_encoding(struct span payload)
 
 	if (encoding.mark_bytes == 0 && (encoding.unit_bytes == 1 || !begins))
 		return false;
-	tool_complain("note: this is stored as it is, %s. JSON is UTF-8 without one",
-		      encoding.unit_bytes == 1
-			      ? "with a byte order mark in front"
-			      : "in UTF-16 or UTF-32, with a byte order mark or not");
+	tool_complain(
+		"note: this is stored unchanged, %s. JSON must be UTF-8 without a byte order mark",
+		encoding.unit_bytes == 1 ? "with a leading byte order mark"
+					 : "in UTF-16 or UTF-32");
 	return true;
 }
 
 static void warn_of_broken_json(struct span payload)
 {
 	struct span text = text_trim(payload);
-	struct scan_problem problem = {text.data, "half of it is missing"};
+	struct scan_problem problem = {text.data, "it is incomplete"};
 
 	if (text.size == 0 || (text.data[0] != '{' && text.data[0] != '[') || scan_is_json(payload))
 		return;
 	const uint8_t *behind = scan_value(text.data, text.data + text.size, &problem);
 
 	if (behind != NULL)
-		problem =
-			(struct scan_problem){behind, "one value is wanted, and nothing behind it"};
-	tool_complain("note: this begins like JSON and is none, at byte %zu: %s: %.*s",
+		problem = (struct scan_problem){behind, "unexpected text after the value"};
+	tool_complain("note: this looks like JSON but is invalid at byte %zu: %s: %.*s",
 		      (size_t)(problem.at - text.data) + 1, problem.what,
 		      text.size < 60 ? (int)text.size : 60, (const char *)text.data);
 }
@@ -194,7 +194,7 @@ void tool_take_secret(struct argp_state *state, const char *argument, struct buf
 	if (encoding.unit_bytes == 1)
 		buffer_append_span(&text, buffer_span(&file));
 	else if (encoding_convert(encoding, &file, &text, &error) != 0)
-		argp_error(state, "%s is no text: %s", argument, error.message);
+		argp_error(state, "%s is not text: %s", argument, error.message);
 	while (text.size > 0 &&
 	       (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r'))
 		text.size--;
@@ -217,8 +217,8 @@ struct annal_expect tool_expect(struct argp_state *state, const char *name, cons
 		expect = (struct annal_expect){ANNAL_EXPECT_VERSION,
 					       tool_number(state, name, text, 0, UINT64_MAX)};
 	else
-		argp_error(state, "%s: '%s' is no version, nor any, no_stream, stream_exists", name,
-			   text);
+		argp_error(state, "%s: '%s' is not a version, any, no_stream or stream_exists",
+			   name, text);
 	return expect;
 }
 
@@ -228,7 +228,7 @@ const char *tool_split(struct argp_state *state, const char *option, const char 
 	char *equals = strrchr(text, '=');
 
 	if (equals == NULL || equals == text || equals[1] == '\0')
-		argp_error(state, "%s: '%s' is no %s", option, text, shape);
+		argp_error(state, "%s: '%s' is not of the form %s", option, text, shape);
 	if (equals == NULL)
 		return text;
 	*equals = '\0';

@@ -38,8 +38,8 @@ static int read_lines(struct tool_batch *batch, struct tool_source *source,
 			continue;
 		if (batch->count == LIMIT_APPEND_EVENTS)
 			return error_set(error, -EINVAL,
-					 "%s has more than the %u events of one append: `annal "
-					 "import` takes more",
+					 "%s has more than the %u events that fit in one append: "
+					 "use `annal import` instead",
 					 source->name, LIMIT_APPEND_EVENTS);
 		if (tool_line_parse(text, NULL, &batch->lines[batch->count], &batch->bytes,
 				    &problem) != 0 ||
@@ -51,7 +51,7 @@ static int read_lines(struct tool_batch *batch, struct tool_source *source,
 					 (unsigned long long)source->line, problem.message);
 		batch->count++;
 		if (batch->bytes.size > LIMIT_MESSAGE_BYTES)
-			return error_set(error, -EINVAL, "%s is larger than one append may be",
+			return error_set(error, -EINVAL, "%s is too large for one append",
 					 source->name);
 	}
 	if (status == 0 && batch->count == 0)

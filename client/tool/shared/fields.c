@@ -69,13 +69,14 @@ int tool_fields_map(struct tool_fields *fields, char *list, struct error *error)
 		char *equals = strrchr(name, '=');
 
 		if (equals == NULL)
-			return error_set(error, -EINVAL, "'%s' is no NAME=FIELD", name);
+			return error_set(error, -EINVAL, "'%s' is not of the form NAME=FIELD",
+					 name);
 		enum tool_field field = find_own(span_of_string(equals + 1));
 
 		if (field == TOOL_FIELD_UNKNOWN)
 			return error_set(error, -EINVAL,
-					 "'%s' is no field: stream, type, id, data, metadata, "
-					 "tags, version, created is wanted behind the =",
+					 "'%s' is not a field: expected stream, type, id, data, "
+					 "metadata, tags, version or created after the =",
 					 equals + 1);
 		*equals = '\0';
 		status = add_rule(fields, name, field, error);

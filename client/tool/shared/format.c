@@ -3,14 +3,14 @@
 #include "base/json/scan.h"
 
 #define WANTED                                                                                     \
-	"one JSON object for each event is wanted, such as "                                       \
+	"expected one JSON object per event, such as "                                             \
 	"{\"stream\":\"Order-1\",\"type\":\"OrderPlaced\",\"data\":{}}"
 #define SQL                                                                                        \
-	"is SQL, no JSON: " WANTED                                                                 \
-	"; load it into a database, from which `python3 -m annal.postgres import` takes events"
+	"is SQL, not JSON: " WANTED                                                                \
+	"; load it into a database and use `python3 -m annal.postgres import`"
 /* Without json-parse, JSON in the column `data` would be stored as a text. */
 #define TABLE(separator)                                                                           \
-	"looks like CSV, no JSON: " WANTED "; mlr --icsv " separator                               \
+	"looks like CSV, not JSON: " WANTED "; mlr --icsv " separator                              \
 	"--ojsonl json-parse -f data FILE | annal import - converts it (--map says which column "  \
 	"is which)"
 #define TAR_MARK_AT 257u
@@ -137,29 +137,29 @@ const char *tool_format_problem(struct span text)
 	static const struct {
 		const char *begin, *problem;
 	} formats[] = {
-		{"PK\x03\x04",
-		 "is a ZIP file or a workbook (.xlsx), no JSON: " WANTED "; unpack it, or save the "
-		 "sheet as CSV and convert that"},
-		{"ANNALBK1", "is a backup of a node: annald restore makes a data folder of it"},
-		{"BZh", "is packed with bzip2: bzip2 -dc FILE | annal import -"},
+		{"PK\x03\x04", "is a ZIP file or a workbook (.xlsx), not JSON: " WANTED
+			       "; unpack it, or save the "
+			       "sheet as CSV and convert that"},
+		{"ANNALBK1", "is a backup: use annald restore instead"},
+		{"BZh", "is compressed with bzip2: bzip2 -dc FILE | annal import -"},
 		{"\xfd"
 		 "7zXZ",
-		 "is packed with xz: xz -dc FILE | annal import -"},
-		{"SQLite format 3", "is an SQLite database, no JSON: " WANTED
-				    "; sqlite3 -json FILE 'SELECT ...' makes them"},
-		{"PGDMP", "is a dump of PostgreSQL, no JSON: " WANTED
-			  "; psql -At -c 'SELECT to_jsonb(e) FROM events e' makes them"},
-		{"PAR1", "is a Parquet file, no JSON: " WANTED},
-		{"Obj\x01", "is an Avro file, no JSON: " WANTED},
-		{"<", "is XML or HTML, no JSON: " WANTED},
-		{"---", "is YAML, no JSON: " WANTED "; yq -o json FILE makes JSON of it"},
+		 "is compressed with xz: xz -dc FILE | annal import -"},
+		{"SQLite format 3", "is an SQLite database, not JSON: " WANTED
+				    "; export them with sqlite3 -json FILE 'SELECT ...'"},
+		{"PGDMP", "is a dump of PostgreSQL, not JSON: " WANTED
+			  "; export them with psql -At -c 'SELECT to_jsonb(e) FROM events e'"},
+		{"PAR1", "is a Parquet file, not JSON: " WANTED},
+		{"Obj\x01", "is an Avro file, not JSON: " WANTED},
+		{"<", "is XML or HTML, not JSON: " WANTED},
+		{"---", "is YAML, not JSON: " WANTED "; convert it with yq -o json FILE"},
 		{"--", SQL},
 		{"INSERT ", SQL},
 		{"CREATE ", SQL},
 		{"COPY ", SQL},
 		{"\x1e", "is a JSON text sequence, with a separator before each value: "
 			 "tr -d '\\036' <FILE | annal import -"},
-		{"%PDF", "is a PDF file, no JSON: " WANTED},
+		{"%PDF", "is a PDF file, not JSON: " WANTED},
 	};
 
 	for (size_t i = 0; i < sizeof formats / sizeof formats[0]; i++) {
@@ -169,8 +169,8 @@ const char *tool_format_problem(struct span text)
 			return formats[i].problem;
 	}
 	if (is_archive(text))
-		return "is a tar archive: tar -xOf FILE | annal import - takes the files in it";
+		return "is a tar archive: tar -xOf FILE | annal import - imports the files in it";
 	if (text.size > 0 && !is_text(first_line(text, &(struct span){0})))
-		return "has bytes that no text has: " WANTED;
+		return "contains binary data: " WANTED;
 	return table_problem(text);
 }

@@ -12,7 +12,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#define WANTED   "{\"stream\":...,\"type\":...,\"data\":...} is wanted"
+#define WANTED   "expected {\"stream\":...,\"type\":...,\"data\":...}"
 #define KEPT_MAX 32u
 
 /* The values of a line as they stand there; no data: absent. */
@@ -85,14 +85,14 @@ static int take_member(struct parts *parts, const struct tool_fields *fields, st
 	if (field == TOOL_FIELD_KEPT || field == TOOL_FIELD_DROPPED)
 		parts->settled += is_place(name);
 	if (field == TOOL_FIELD_KEPT && parts->kept == KEPT_MAX) {
-		status = error_set(error, -EINVAL, "more than %u fields are to be kept", KEPT_MAX);
+		status = error_set(error, -EINVAL, "at most %u fields can be kept", KEPT_MAX);
 	} else if (field == TOOL_FIELD_KEPT) {
 		parts->kept_names[parts->kept] = key;
 		parts->kept_values[parts->kept++] = value;
 	} else if (field == TOOL_FIELD_UNKNOWN) {
 		note_unknown(parts, name, value);
 	} else if (field < TOOL_FIELDS && parts->values[field].data != NULL) {
-		status = wrong(error, tool_field_names[field], "stands there twice");
+		status = wrong(error, tool_field_names[field], "appears twice");
 	} else if (field < TOOL_FIELDS) {
 		parts->values[field] = value;
 	}
@@ -108,21 +108,20 @@ static int refuse_unknown(const struct parts *parts, struct error *error)
 	if (parts->unknown == 0)
 		return 0;
 	if (parts->unknown_list && parts->values[TOOL_FIELD_STREAM].data == NULL)
-		return error_set(
-			error, -EINVAL,
-			"this is no event but has \"%s\", which may be some: jq -c '.%s[]' FILE "
-			"| annal import -",
-			name, name);
+		return error_set(error, -EINVAL,
+				 "this is not an event, but its \"%s\" may contain events: jq -c "
+				 "'.%s[]' FILE | annal import -",
+				 name, name);
 	if (parts->map[0] != '\0')
 		return error_set(error, -EINVAL,
-				 "\"%s\" is no part of an event: " WANTED
-				 "; `annal import --map %s` takes it by that name",
+				 "\"%s\" is not a field of an event: " WANTED
+				 "; `annal import --map %s` renames it",
 				 name, parts->map);
-	return error_set(error, -EINVAL,
-			 "\"%s\" is no part of an event: " WANTED
-			 "; `annal import --keep %s` puts it into the metadata, --drop %s leaves "
-			 "it out",
-			 name, name, name);
+	return error_set(
+		error, -EINVAL,
+		"\"%s\" is not a field of an event: " WANTED
+		"; `annal import --keep %s` moves it into the metadata, and --drop %s ignores it",
+		name, name, name);
 }
 
 static int no_json(const struct scan_problem *problem, struct span text, struct error *error)
@@ -130,8 +129,8 @@ static int no_json(const struct scan_problem *problem, struct span text, struct 
 	size_t at = (size_t)(problem->at - text.data), left = text.size - at;
 
 	if (left == 0)
-		return error_set(error, -EINVAL, "no JSON: %s: " WANTED, problem->what);
-	return error_set(error, -EINVAL, "no JSON at column %zu, '%.*s': %s: " WANTED, at + 1,
+		return error_set(error, -EINVAL, "invalid JSON: %s: " WANTED, problem->what);
+	return error_set(error, -EINVAL, "invalid JSON at column %zu, '%.*s': %s: " WANTED, at + 1,
 			 (int)(left < 12 ? left : 12), (const char *)problem->at, problem->what);
 }
 
@@ -147,12 +146,12 @@ static int split(struct span text, const struct tool_fields *fields, struct part
 	if (object.at == end || *object.at != '{') {
 		if (scan_value(object.at, end, &problem) == NULL)
 			return no_json(&problem, text, error);
-		return error_set(error, -EINVAL, "this is no object: " WANTED);
+		return error_set(error, -EINVAL, "this is not an object: " WANTED);
 	}
 	while (status == 0 && (more = scan_member(&object, &key, &value, &problem)) == 1)
 		status = take_member(parts, fields, key, value, error);
 	if (status == 0 && more == 0 && scan_space(object.at, end) != end) {
-		problem = (struct scan_problem){object.at, "something follows the object"};
+		problem = (struct scan_problem){object.at, "unexpected text after the object"};
 		more = -1;
 	}
 	return more < 0 ? no_json(&problem, text, error) : status;
@@ -165,9 +164,9 @@ static int take_string(struct span value, const char *key, struct buffer *bytes,
 		       struct error *error)
 {
 	if (value.data[0] != '"')
-		return wrong(error, key, "is no text");
+		return wrong(error, key, "is not a string");
 	if (!scan_unescape(span_of(value.data + 1, value.size - 2), bytes))
-		return wrong(error, key, "has half of a surrogate pair, which is no character");
+		return wrong(error, key, "contains an unpaired surrogate");
 	return 0;
 }
 
@@ -203,7 +202,7 @@ static int take_tag(struct span value, struct buffer *bytes, struct error *error
 	struct span tag = span_of(bytes->data + at, bytes->size - at);
 
 	if (!good || text_new_label_problem(tag) != NULL)
-		return wrong(error, "tags", "has one that is no text of 1 to 255 bytes");
+		return wrong(error, "tags", "must contain only strings of 1 to 255 bytes");
 	buffer_append(bytes, "", 1);
 	return 0;
 }
@@ -220,12 +219,12 @@ static int take_tags(const struct parts *parts, struct tool_line *line, struct b
 	const uint8_t *end = tags.data + tags.size, *at = scan_space(tags.data + 1, end);
 
 	if (tags.data[0] != '[')
-		return wrong(error, "tags", "is no array of texts");
+		return wrong(error, "tags", "is not an array of strings");
 	while (*at != ']') {
 		const uint8_t *behind = scan_value(at, end, &problem);
 
 		if (line->tags_count++ == LIMIT_TAGS)
-			return wrong(error, "tags", "has more than 32");
+			return wrong(error, "tags", "has more than 32 elements");
 		int status = take_tag(span_of(at, (size_t)(behind - at)), bytes, error);
 
 		if (status != 0)
@@ -267,7 +266,7 @@ static int put_space(struct span json, struct span list, const char *key, struct
 			at = scan_space(at + 1, end);
 	}
 	if (list.data[0] != '[' || *at != ']')
-		return wrong(error, key, "is no list of offsets and white space");
+		return wrong(error, key, "is not a list of offsets and whitespace");
 	buffer_append(bytes, from, (size_t)(json_end - from));
 	return 0;
 }
@@ -300,7 +299,7 @@ static int take_base64(struct span value, const char *key, struct buffer *bytes,
 		    (text.size == 0 || base64_decode((const char *)text.data, text.size, bytes));
 
 	buffer_close(&text);
-	return good ? 0 : wrong(error, key, "is no base64 (RFC 4648, with padding)");
+	return good ? 0 : wrong(error, key, "is not base64 (RFC 4648, with padding)");
 }
 
 /*
@@ -321,9 +320,9 @@ static int take_payload(const struct parts *parts, enum tool_field field, size_t
 	*at = bytes->size;
 	if ((forms[0].data != NULL) + (forms[1].data != NULL) + (forms[2].data != NULL) > 1)
 		return wrong(error, names[forms[2].data != NULL ? 2 : 1],
-			     "stands beside the same in another form: one of them");
+			     "cannot be combined with another form of the same payload");
 	if (forms[3].data != NULL && forms[0].data == NULL)
-		return wrong(error, names[3], "stands there without what it belongs to");
+		return wrong(error, names[3], "requires the payload that it belongs to");
 	if (forms[0].data != NULL)
 		status = take_json(parts, field, bytes, error);
 	else if (forms[1].data != NULL)
@@ -374,7 +373,8 @@ static int keep_fields(const struct parts *parts, struct tool_line *line, struct
 		return 0;
 	if (!none && (!scan_is_json(metadata) ||
 		      *scan_space(metadata.data, metadata.data + metadata.size) != (uint8_t)'{'))
-		return wrong(error, "metadata", "is no object, so nothing can be kept in it");
+		return wrong(error, "metadata",
+			     "is not an object, so --keep cannot add fields to it");
 	buffer_init(&whole);
 	buffer_append(&whole, "{", 1);
 	for (size_t i = 0; i < parts->kept && found >= 0; i++) {
@@ -400,7 +400,8 @@ static int keep_fields(const struct parts *parts, struct tool_line *line, struct
 	buffer_append_span(bytes, buffer_span(&whole));
 	buffer_close(&whole);
 	return found >= 0 ? 0
-			  : wrong(error, "metadata", "has another value of a field that is kept");
+			  : wrong(error, "metadata",
+				  "already has a different value for a field named in --keep");
 }
 
 /* ---- numbers, times, ids ---- */
@@ -447,7 +448,8 @@ static int take_expect(struct span value, struct tool_line *line, struct error *
 		if (span_equal_string(value, words[i].name))
 			return 0;
 	}
-	return wrong(error, "expected_version", "is no version, nor any, no_stream, stream_exists");
+	return wrong(error, "expected_version",
+		     "is not a version, any, no_stream or stream_exists");
 }
 
 static int take_id(struct span value, struct tool_line *line, struct error *error)
@@ -464,8 +466,8 @@ static int take_id(struct span value, struct tool_line *line, struct error *erro
 			return 0;
 	}
 	return wrong(error, "id",
-		     "is no UUID (8-4-4-4-12 hexadecimal digits); --keep id puts it into the "
-		     "metadata, and the event gets one of its own");
+		     "is not a UUID (8-4-4-4-12 hexadecimal digits); use --keep id to move it into "
+		     "the metadata and generate an ID");
 }
 
 static int take_erased(struct span value, struct tool_line *line, struct error *error)
@@ -499,8 +501,8 @@ static bool add_rest(struct span value, int64_t *created_ns)
 static int would_be_lost(struct error *error, const char *key)
 {
 	return error_set(error, -EINVAL,
-			 "\"%s\" would be lost, as the log gives its own: `annal import --keep %s` "
-			 "puts it into the metadata, --drop %s leaves it out",
+			 "\"%s\" would be lost, because the store assigns its own: `annal import "
+			 "--keep %s` moves it into the metadata, and --drop %s ignores it",
 			 key, key, key);
 }
 
@@ -516,18 +518,18 @@ static int take_place(const struct parts *parts, struct tool_line *line, struct 
 	struct span rest = parts->values[TOOL_FIELD_CREATED_REST];
 
 	if (is_given(version) && (!read_number(version, &line->version)))
-		return wrong(error, "version", "is no whole number");
+		return wrong(error, "version", "is not an integer");
 	line->from_zero = is_given(version) && line->version == 0;
 	line->exported = (size_t)is_given(position) + is_given(version) + is_given(created) +
 				 parts->settled ==
 			 3;
 	if (line->exported && is_given(position) && !read_number(position, &line->position))
-		return wrong(error, "position", "is no whole number");
+		return wrong(error, "position", "is not an integer");
 	if ((line->exported || parts->keeps_times) && is_given(created) &&
 	    !read_created(created, &line->created_ns))
-		return wrong(error, "created", "is no time such as 2026-01-31T12:00:00Z");
+		return wrong(error, "created", "is not a time such as 2026-01-31T12:00:00Z");
 	if (line->created_ns != 0 && is_given(rest) && !add_rest(rest, &line->created_ns))
-		return wrong(error, "created_nanoseconds", "is no whole number below 1000");
+		return wrong(error, "created_nanoseconds", "is not an integer below 1000");
 	if (line->exported)
 		return 0;
 	if (is_given(created) && !parts->keeps_times)
@@ -555,9 +557,8 @@ static int check_utf8(struct span text, struct error *error)
 		at += size;
 	}
 	return error_set(error, -EINVAL,
-			 "not well-formed UTF-8: byte 0x%02x at column %zu. If the file is in "
-			 "Latin-1 or Windows-1252: iconv -f WINDOWS-1252 -t UTF-8 FILE | annal "
-			 "import -",
+			 "invalid UTF-8: byte 0x%02x at column %zu. If the file is in Latin-1 or "
+			 "Windows-1252: iconv -f WINDOWS-1252 -t UTF-8 FILE | annal import -",
 			 text.data[at], at + 1);
 }
 

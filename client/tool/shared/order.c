@@ -45,9 +45,9 @@ int tool_order_check(struct tool_order *order, const struct tool_line *line, con
 
 	if (line->version <= *last)
 		return error_set(error, -EINVAL,
-				 "version %" PRIu64 " of stream %.60s comes behind version %" PRIu64
-				 ", and would stay there. Sort the file first: jq -s -c "
-				 "'sort_by(.version)[]' FILE | annal import -",
+				 "version %" PRIu64 " of stream %.60s comes after version %" PRIu64
+				 ", and would be stored in that order. Sort the file first: jq -s "
+				 "-c 'sort_by(.version)[]' FILE | annal import -",
 				 line->version, stream, *last);
 	*last = line->version;
 	return 0;

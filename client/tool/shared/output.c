@@ -189,7 +189,7 @@ bool tool_print_life(struct tool_printer *printer, const struct annal_event *eve
 
 		buffer_append(&printer->line, head, (size_t)size);
 		if (event->data.size > 0)
-			append_text(&printer->line, "what some events say");
+			append_text(&printer->line, "the content of some events");
 		else
 			tool_cell(&printer->line, cut(event->stream, 120), -30);
 		append_text(&printer->line, " is ");

@@ -33,7 +33,7 @@ void tool_take_place(struct argp_state *state, const char *option, const char *t
 		*into = (struct tool_place){
 			.given = true, .number = tool_number(state, option, text, min, INT64_MAX)};
 	else if (!read_time(text, into))
-		argp_error(state, "%s: '%s' is no number, and no time: " TOOL_TIME_WANTED, option,
+		argp_error(state, "%s: '%s' is not a number or a time: " TOOL_TIME_WANTED, option,
 			   text);
 }
 
@@ -41,7 +41,7 @@ void tool_take_time(struct argp_state *state, const char *option, const char *te
 		    struct tool_place *into)
 {
 	if (!read_time(text, into))
-		argp_error(state, "%s: '%s' is no time: " TOOL_TIME_WANTED, option, text);
+		argp_error(state, "%s: '%s' is not a time: " TOOL_TIME_WANTED, option, text);
 }
 
 enum annal_code tool_place_find(struct annal_client *client, const struct tool_place *place,
@@ -91,14 +91,13 @@ void tool_tell_why_empty(const struct tool *tool, const char *command, const cha
 	if (annal_stream_info(tool->client, stream, &info) != ANNAL_OK || info.count > 0)
 		return;
 	if (info.state.size == strlen("deleted") && memcmp(info.state.data, "deleted", 7) == 0)
-		tool_complain(
-			"%s: the stream is deleted; `annal stream undelete` may bring it back",
-			command);
+		tool_complain("%s: the stream is deleted; `annal stream undelete` may restore it",
+			      command);
 	else if (info.state.size == strlen("tombstoned"))
-		tool_complain("%s: the stream was ended for good", command);
+		tool_complain("%s: the stream is tombstoned", command);
 	else
-		tool_complain("%s: the stream has no events any more: they were truncated, or are "
-			      "past its retention. The next one gets version %" PRIu64,
+		tool_complain("%s: all events of the stream were truncated or have expired. The "
+			      "next event gets version %" PRIu64,
 			      command, info.version + 1);
 }
 
@@ -111,8 +110,8 @@ void tool_tell_narrowed(const struct tool *tool)
 	    annal_read(tool->client, &first, &page) != ANNAL_OK)
 		return;
 	if (annal_page_is_narrowed(page))
-		tool_complain("note: this user may not read all such events: the others are left "
-			      "out");
+		tool_complain("note: this account may not read all matching events, so some are "
+			      "left out");
 	annal_page_free(page);
 }
 

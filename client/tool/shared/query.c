@@ -54,7 +54,7 @@ static int add_value(struct tool_query *query, uint32_t item, enum tool_query_pa
 	if (text[0] == '\0')
 		return error_set(error, -EINVAL, "the value of %s is empty", part_names[part]);
 	if (query->values_count == LIMIT_QUERY_NAMES)
-		return error_set(error, -EINVAL, "a query has at most %u values",
+		return error_set(error, -EINVAL, "a query can have at most %u values",
 				 LIMIT_QUERY_NAMES);
 	query->values[query->values_count++] = (struct value){item, part, text};
 	return 0;
@@ -107,13 +107,12 @@ static int read_part_name(struct cursor *cursor, enum tool_query_part *part)
 		cursor->at += size;
 		skip_spaces(cursor);
 		if (*cursor->at != '=')
-			return wrong(cursor, begin,
-				     "an `=` and a value are wanted behind the name");
+			return wrong(cursor, begin, "expected `=` and a value after the name");
 		*part = (enum tool_query_part)i;
 		cursor->at++;
 		return 0;
 	}
-	return wrong(cursor, begin, "type=, tag=, category=, stream= or prefix= is wanted here");
+	return wrong(cursor, begin, "expected type=, tag=, category=, stream= or prefix= here");
 }
 
 /* Reads on from behind the opening quote to behind the closing one. */
@@ -189,20 +188,19 @@ static int read_name(struct cursor *cursor, const char *separators, const char *
 		}
 		if (is_foreign(cursor->at, cursor->out == value))
 			return wrong(cursor, cursor->at,
-				     "quotes are wanted around a value that has this in it");
+				     "a value with this character must be in quotes");
 		if (is_hidden_blank(cursor->at))
-			return wrong(
-				cursor, cursor->at,
-				"here is a blank of another kind, such as web pages have: type "
-				"a plain one, or quotes around the value if it is a part of it");
+			return wrong(cursor, cursor->at,
+				     "this is a non-ASCII space, as found in web pages: type a "
+				     "plain space, or quote the value if the space is part of it");
 		if (*cursor->at == '\\' && *++cursor->at == '\0')
-			return wrong(cursor, begin, "a character is wanted behind the backslash");
+			return wrong(cursor, begin, "expected a character after the backslash");
 		*cursor->out++ = *cursor->at++;
 		if (!blank)
 			end = cursor->out;
 	}
 	if (end == value)
-		return wrong(cursor, begin, "a value is wanted here");
+		return wrong(cursor, begin, "expected a value here");
 	cursor->out = end;
 	*cursor->out++ = '\0';
 	*name = value;
@@ -260,7 +258,7 @@ static int read_item(struct cursor *cursor, uint32_t item)
 
 	skip_spaces(cursor);
 	if (*cursor->at == '\0' || *cursor->at == ';')
-		return wrong(cursor, cursor->at, "an item is wanted here, such as type=A");
+		return wrong(cursor, cursor->at, "expected an item here, such as type=A");
 	while (status == 0 && *cursor->at != '\0' && *cursor->at != ';') {
 		status = read_part(cursor, item);
 		skip_spaces(cursor);
@@ -330,9 +328,10 @@ int tool_query_build(struct tool_query *query, struct annal_query *into, struct 
 		size_t copies = prefixes.count > 0 ? prefixes.count : 1;
 
 		if (count + copies > LIMIT_QUERY_ITEMS)
-			return error_set(error, -EINVAL,
-					 "a query has at most %u items; each prefix makes one",
-					 LIMIT_QUERY_ITEMS);
+			return error_set(
+				error, -EINVAL,
+				"a query can have at most %u items, and each prefix counts as one",
+				LIMIT_QUERY_ITEMS);
 		for (size_t k = 0; k < copies; k++) {
 			query->items[count] = item;
 			if (prefixes.count > 0)

@@ -103,9 +103,9 @@ static int more_text(struct tool_source *source, struct error *error)
 	if (source->silent || is_interrupted(source))
 		return 0;
 	if (source->unpack.open || source->packed.size > 0)
-		return error_set(error, -EIO, "%s is cut short: %s", source->name,
-				 source->unpack.open ? "the compressed data has no end"
-						     : "it ends within a character");
+		return error_set(error, -EIO, "%s is truncated: %s", source->name,
+				 source->unpack.open ? "the compressed data is incomplete"
+						     : "it ends in the middle of a character");
 	return 0;
 }
 
@@ -330,7 +330,7 @@ static void skip_between(struct tool_source *source)
 static int end_values(const struct tool_source *source, bool cut, struct error *error)
 {
 	if (source->in_array || cut)
-		return error_set(error, -EINVAL, "%s:%llu: the file is cut short: %s has no end",
+		return error_set(error, -EINVAL, "%s:%llu: the file is truncated: %s is not closed",
 				 source->name, (unsigned long long)source->lines_taken + 1,
 				 cut ? "an object" : "the array");
 	return 0;
@@ -340,8 +340,8 @@ static int no_value(struct tool_source *source, const struct scan_problem *probl
 		    struct error *error)
 {
 	take_bytes(source, problem->at);
-	return error_set(error, -EINVAL, "%s:%llu: no JSON: %s, where there is '%.*s'",
-			 source->name, (unsigned long long)source->lines_taken + 1, problem->what,
+	return error_set(error, -EINVAL, "%s:%llu: invalid JSON: %s, at '%.*s'", source->name,
+			 (unsigned long long)source->lines_taken + 1, problem->what,
 			 (int)(left < 20 ? left : 20), (const char *)problem->at);
 }
 

@@ -93,17 +93,17 @@ void tool_explain(const struct annal_error *error)
 		const struct annal_violation *violation = &error->violations[i];
 
 		describe_expectation(violation->expect, expected);
-		tool_complain("  stream %.*s: %s was expected, it is at version %" PRIu64 " (%.*s)",
+		tool_complain("  stream %.*s: expected %s, but it is at version %" PRIu64 " (%.*s)",
 			      (int)violation->stream.size, (const char *)violation->stream.data,
 			      expected, violation->actual, (int)violation->state.size,
 			      (const char *)violation->state.data);
 	}
 	if (error->code == ANNAL_CHECKPOINT_CONFLICT)
-		tool_complain("  stored is: position %" PRIu64 ", epoch %" PRIu64, error->position,
-			      error->epoch);
+		tool_complain("  stored checkpoint: position %" PRIu64 ", epoch %" PRIu64,
+			      error->position, error->epoch);
 	if (error->outcome_unknown && strstr(error->message, "may still happen") == NULL)
 		tool_complain(
-			"  it may still happen; an append done again with the same ids is safe");
+			"  it may still happen; repeating an append with the same IDs is safe");
 }
 
 enum tool_exit tool_failed(struct annal_client *client, const char *what)

@@ -66,7 +66,7 @@ static int unpack_zstd(struct tool_unpack *unpack, struct buffer *raw, struct bu
 	size_t hint = ZSTD_decompressStream(unpack->zstd, &out, &in);
 
 	if (ZSTD_isError(hint))
-		return error_set(error, -EIO, "damaged: zstd says: %s", ZSTD_getErrorName(hint));
+		return error_set(error, -EIO, "corrupt zstd data: %s", ZSTD_getErrorName(hint));
 	unpack->open = hint != 0;
 	into->size += out.pos;
 	buffer_consume(raw, in.pos);
@@ -88,8 +88,8 @@ static int unpack_gzip(struct tool_unpack *unpack, struct buffer *raw, struct bu
 	int status = inflate(gzip, Z_NO_FLUSH);
 
 	if (status != Z_OK && status != Z_STREAM_END && status != Z_BUF_ERROR)
-		return error_set(error, -EIO, "damaged: gzip says: %s",
-				 gzip->msg != NULL ? gzip->msg : "it is no gzip");
+		return error_set(error, -EIO, "corrupt gzip data: %s",
+				 gzip->msg != NULL ? gzip->msg : "it is not gzip");
 	unpack->open = status != Z_STREAM_END;
 	unpack->more = status == Z_OK && gzip->avail_out == 0;
 	into->size += ROOM_BYTES - gzip->avail_out;

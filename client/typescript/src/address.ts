@@ -28,20 +28,20 @@ export interface Address {
 export function splitNode(text: string): [host: string, port: number] {
   const [, host, port] = NODE.exec(text) ?? [];
   if (!host || !port || Number(port) < 1 || Number(port) > 65535) {
-    throw new TypeError(`'${text}' is no HOST:PORT with a port from 1 to 65535`);
+    throw new TypeError(`'${text}' is not HOST:PORT with a port from 1 to 65535`);
   }
   return [host.replace(/^\[|\]$/g, ""), Number(port)];
 }
 
 function choice(name: string, value: string, choices: string[]): string {
-  if (!choices.includes(value)) throw new TypeError(`${name}=${value}: ${choices.join(" or ")} is wanted`);
+  if (!choices.includes(value)) throw new TypeError(`${name}=${value}: expected ${choices.join(" or ")}`);
   return value;
 }
 
 function setOption(address: Address, name: string, value: string): void {
   if (name === "timeout_ms") {
     if (!/^\d{1,7}$/.test(value) || Number(value) < 1 || Number(value) > 3_600_000) {
-      throw new TypeError(`timeout_ms=${value}: a number from 1 to 3600000 is wanted`);
+      throw new TypeError(`timeout_ms=${value}: expected a number from 1 to 3600000`);
     }
     address.timeoutMs = Number(value);
   } else if (name === "read_from") {
@@ -53,7 +53,7 @@ function setOption(address: Address, name: string, value: string): void {
   } else if (GREETING.includes(name)) {
     address.greeting[name] = value;
   } else {
-    throw new TypeError(`there is no option '${name}': ${OPTIONS.join(", ")} exist`);
+    throw new TypeError(`unknown option '${name}': the options are ${OPTIONS.join(", ")}`);
   }
 }
 
@@ -80,7 +80,7 @@ const MISSPELT = [VARIABLE, "ANNAL_URLS", "ANNAL_URI", "ANNAL_ULR", "ANNAL_UR", 
 export function urlOfEnvironment(environment: Readonly<Record<string, string | undefined>>): string | undefined {
   const url = environment[VARIABLE];
   const near = Object.keys(environment).find((name) => name !== VARIABLE && MISSPELT.includes(name.toUpperCase()));
-  if (!url && near) throw new TypeError(`the variable ${near} is not known: is it ${VARIABLE}?`);
+  if (!url && near) throw new TypeError(`unknown variable ${near}: did you mean ${VARIABLE}?`);
   return url;
 }
 
@@ -112,16 +112,14 @@ export function parseAddress(url: string): Address {
 function parseParts(place: string, options: string | undefined): Address {
   const scheme = SCHEME.exec(place);
   if (!scheme) {
-    throw new TypeError(
-      `'${withoutLogin(place)}' is no address of a cluster: ${SHAPE} is wanted, with annals:// where it encrypts`,
-    );
+    throw new TypeError(`'${withoutLogin(place)}' is not a cluster URL: expected ${SHAPE}, or annals:// for TLS`);
   }
   const [, login = "", hosts = ""] = /^(?:(.*)@)?(.*?)\/*$/s.exec(place.slice(scheme[0].length)) ?? [];
   const nodes = [...new Set(hosts.split(",").map((node) => node.trim()))];
   const elsewhere = nodes.map(splitNode).some(([host]) => !isHere(host));
   // One forgotten letter must not send a secret for all to read.
   if (login && !scheme[1] && elsewhere) {
-    throw new TypeError("a login needs an encrypted connection: begin the address by annals://");
+    throw new TypeError("credentials require an encrypted connection: start the URL with annals://");
   }
   const address: Address = {
     nodes,
@@ -138,6 +136,6 @@ function parseParts(place: string, options: string | undefined): Address {
     else setOption(address, name, value);
   }
   if (scheme[1]) address.trust = new Trust(ca);
-  else if (ca) throw new TypeError("ca= is for encrypted connections: begin the address by annals://");
+  else if (ca) throw new TypeError("ca= requires an encrypted connection: start the URL with annals://");
   return address;
 }

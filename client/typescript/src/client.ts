@@ -68,7 +68,7 @@ import { endBySignal } from "./signals.js";
 import { Sockets } from "./sockets.js";
 
 const URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
-const NARROWED = "decide() needs all events that match: this user may not read some of them";
+const NARROWED = "decide() needs all matching events, but this account may not read some of them";
 const LAST_ATTEMPT = 0.1; // with less of its time left, a decision is not tried again: it would end without an outcome
 const TIMEOUT_MS_MAX = 3_600_000; // as nodes have it
 const EXPECTATIONS: readonly unknown[] = ["any", "no_stream", "stream_exists"];
@@ -176,7 +176,7 @@ function expectOf(writes: readonly Write[], expect: Expected | Readonly<Record<s
   } else {
     const [stream] = first.keys();
     if (first.size !== 1 || stream === undefined) {
-      throw new TypeError(`${first.size} streams are written: expect: { stream: version } is wanted`);
+      throw new TypeError(`${first.size} streams are written: use expect: { stream: version }`);
     }
     wanted = [[stream, expect]];
   }
@@ -184,7 +184,9 @@ function expectOf(writes: readonly Write[], expect: Expected | Readonly<Record<s
   for (const [stream, value] of wanted) {
     if (!EXPECTATIONS.includes(value) && !(Number.isSafeInteger(value) && (value as number) >= 0)) {
       const known = EXPECTATIONS.join(", ");
-      throw new RangeError(`${inspect(value)} is expected of '${stream}': a version or one of ${known} is wanted`);
+      throw new RangeError(
+        `the expectation for '${stream}' is ${inspect(value)}: expected a version or one of ${known}`,
+      );
     }
     const expected = typeof value === "number" ? wholeNumber(value, "expect") : value;
     const write = first.get(stream);
@@ -245,9 +247,7 @@ export class Client<Events = AnyEvents> {
   private deadlineOf(options: Options): [ms: number, deadline: number] {
     const ms = options.timeoutMs ?? this.machine.address.timeoutMs;
     if (typeof ms !== "number" || !(ms > 0 && ms <= TIMEOUT_MS_MAX)) {
-      throw new RangeError(
-        `timeoutMs is ${inspect(ms)}: a number of more than 0 and up to ${TIMEOUT_MS_MAX} is wanted`,
-      );
+      throw new RangeError(`timeoutMs is ${inspect(ms)}: expected a number above 0 and at most ${TIMEOUT_MS_MAX}`);
     }
     return [ms, this.io.now() + ms];
   }
@@ -487,7 +487,8 @@ export class Client<Events = AnyEvents> {
     const { after = 0, to = Number.POSITIVE_INFINITY, backward = false, limit = Number.POSITIVE_INFINITY } = options;
     const [place, method] = typeof what === "string" ? ([1, "read_stream"] as const) : ([0, "read_all"] as const);
     const request: Params = { ...targetToWire(what), direction: backward ? "backward" : undefined };
-    if (options.skipErased && place) throw new TypeError("a stream has all its versions: skipErased goes with a query");
+    if (options.skipErased && place)
+      throw new TypeError("skipErased cannot be combined with a stream: use a query instead");
     if (options.marks) request.marks = true;
     if (options.skipErased) request.erased = "skip";
     const begin = backward ? options.to : after + 1;
@@ -546,7 +547,7 @@ export class Client<Events = AnyEvents> {
   async positionAt(time: Date | bigint, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "positionAt()");
     if (typeof time !== "bigint" && !(time instanceof Date)) {
-      throw new TypeError(`${time} is no time: a Date, or nanoseconds since 1970 as a bigint, is wanted`);
+      throw new TypeError(`${time} is not a time: expected a Date, or nanoseconds since 1970 as a bigint`);
     }
     const ns = typeof time === "bigint" ? time : BigInt(time.getTime()) * 1_000_000n;
     return (await this.query("position_at", { time: ns }, options)).position;
@@ -744,9 +745,9 @@ export class Client<Events = AnyEvents> {
     handler: (event: StoredEvent<Events, Asked<Events, Asking>>) => Made<Events> | Promise<Made<Events>>,
   ): void {
     nameList(name, "the name");
-    if (typeof handler !== "function") throw new TypeError(`process '${name}' has no function that handles an event`);
+    if (typeof handler !== "function") throw new TypeError(`process '${name}' has no handler function`);
     queryToWire(query);
-    if (this.processes.has(name)) throw new TypeError(`there is a process '${name}' already`);
+    if (this.processes.has(name)) throw new TypeError(`process '${name}' is already registered`);
     this.processes.set(name, new Process(this as unknown as Client, name, query, handler as never));
   }
 
@@ -763,7 +764,8 @@ export class Client<Events = AnyEvents> {
       if (!process) throw new TypeError(`there is no process '${name}'`);
       return process;
     });
-    if (chosen.length === 0) throw new TypeError("there is no process to run: process(name, query, handler) makes one");
+    if (chosen.length === 0)
+      throw new TypeError("there is no process to run: register one with process(name, query, handler)");
     if (signal?.aborted) return;
     const stop = () => {
       for (const process of chosen) process.stop();
@@ -853,7 +855,7 @@ export class Client<Events = AnyEvents> {
       const at = stored?.position ?? 0;
       if (stored && at >= position) return at;
       if (this.io.now() >= deadline) {
-        throw new Timeout(`'${consumer}' is at ${at}, and did not come to ${position} within ${ms} ms`);
+        throw new Timeout(`'${consumer}' is at ${at}, and did not reach ${position} within ${ms} ms`);
       }
       await this.io.sleep(20);
     }
@@ -938,7 +940,7 @@ export function connect<Events = AnyEvents>(to?: string | ConnectOptions<Events>
 export function connect<Events = AnyEvents>(to: string | ConnectOptions<Events> = {}, more?: unknown): Client<Events> {
   if (typeof more === "object") {
     throw new TypeError(
-      "connect() takes one argument: options stand in the address, annal://HOST:PORT?timeout_ms=1000",
+      "connect() takes one argument: put options in the URL, as in annal://HOST:PORT?timeout_ms=1000",
     );
   }
   const options = typeof to === "string" ? { url: to } : to;

@@ -115,7 +115,7 @@ export class Consumer<EventStore> implements AnnalConsumer<EventStore> {
 
   private add(processor: AnyProcessor, types: readonly string[] | undefined, startFrom: unknown): AnyProcessor {
     if (this.processors.some(({ id }) => id === processor.id)) {
-      throw new EmmettError(`there is a processor '${processor.id}' already`);
+      throw new EmmettError(`processor '${processor.id}' is already registered`);
     }
     const { client } = this.context;
     let [replayed, until] = [0, 0]; // events up to `until` come again, because startFrom says so

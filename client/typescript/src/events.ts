@@ -22,10 +22,10 @@ const LOST = [Map, Set, Promise, Error, RegExp];
 
 /** JSON.stringify() writes these as null and {}: whoever reads that has lost them. */
 function refuseLost(_name: string, value: unknown): unknown {
-  if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} is nothing that JSON has`);
+  if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} cannot be encoded as JSON`);
   const kind = LOST.find((one) => value instanceof one);
-  if (kind === Promise) throw new TypeError("a Promise is nothing that JSON has: await it");
-  if (kind) throw new TypeError(`a value of class ${kind.name} is nothing that JSON has`);
+  if (kind === Promise) throw new TypeError("a Promise cannot be encoded as JSON: await it");
+  if (kind) throw new TypeError(`a value of class ${kind.name} cannot be encoded as JSON`);
   return value;
 }
 
@@ -34,7 +34,7 @@ export function toBytes(value: unknown): Uint8Array {
   if (value instanceof Uint8Array) return value;
   if (value === undefined || value === null) return NO_BYTES;
   const text = JSON.stringify(value);
-  if (text === undefined) throw new TypeError(`a ${typeof value} is nothing that JSON has`);
+  if (text === undefined) throw new TypeError(`a ${typeof value} cannot be encoded as JSON`);
   if (text.includes("null") || text.includes("{}")) JSON.stringify(value, refuseLost);
   return Buffer.from(text);
 }
@@ -44,7 +44,7 @@ export function fromBytes(value: Uint8Array, what: () => string): unknown {
   try {
     return JSON.parse(Buffer.from(value.buffer, value.byteOffset, value.length).toString());
   } catch {
-    throw new SyntaxError(`${what()} is no JSON: take its bytes`);
+    throw new SyntaxError(`${what()} is not JSON: read its bytes instead`);
   }
 }
 
@@ -56,7 +56,7 @@ export function idFromBytes(bytes: Uint8Array): string {
 }
 
 export function idToBytes(id: string): Uint8Array {
-  if (!/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(id)) throw new TypeError(`'${id}' is no UUID`);
+  if (!/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(id)) throw new TypeError(`'${id}' is not a UUID`);
   return Buffer.from(id.replaceAll("-", ""), "hex");
 }
 
@@ -283,7 +283,7 @@ export interface ReadyEvent {
 }
 
 function noEvent(given: unknown): TypeError {
-  return new TypeError(`${JSON.stringify(given)} is no event to append: { stream, type, data } is one`);
+  return new TypeError(`${JSON.stringify(given)} is not an event to append: expected { stream, type, data }`);
 }
 
 export function eventList(events: Made): readonly NewEvent[] {

@@ -114,7 +114,7 @@ export class Machine {
         link.owner.received(message);
       }
     } catch {
-      this.lost(link, "what it sent is no message of annal");
+      this.lost(link, "it sent a message that is not part of the annal protocol");
     }
   }
 
@@ -159,10 +159,10 @@ export class Machine {
   /** Why a node that answered the greeting so is of no use; "": it is. */
   examine(error: unknown, answer: Record<string, unknown> | null): string {
     if (error !== null && error !== undefined) {
-      return `it refuses the greeting: ${(error as { message?: unknown }).message ?? error}`;
+      return `it rejected the handshake: ${(error as { message?: unknown }).message ?? error}`;
     }
-    if (answer?.server !== "annal") return "its greeting is no answer of annal";
-    if (answer.protocol !== 1) return "it speaks another version of the protocol, not 1";
+    if (answer?.server !== "annal") return "its handshake is not that of an annal node";
+    if (answer.protocol !== 1) return "it does not support protocol version 1";
     const cluster = String(answer.cluster);
     this.cluster ||= cluster;
     if (cluster === this.cluster) return "";
@@ -189,7 +189,7 @@ export class Machine {
     if (!this.nodes.every((node) => node.untrusted)) return;
     const calls = [...this.waiting];
     this.waiting.clear();
-    for (const call of calls) call.fail(new Unavailable(`no node is trusted: ${this.problems()}`));
+    for (const call of calls) call.fail(new Unavailable(`no node could be verified: ${this.problems()}`));
   }
 
   private problems(): string {
@@ -259,7 +259,7 @@ export class Machine {
 
   private send(call: Call, node: Node, forward: boolean): void {
     if (call.needs && !node.features.has(call.needs)) {
-      const text = `${node.address} runs annal ${node.version}, which does not know '${call.needs}': not sent`;
+      const text = `${node.address} runs annal ${node.version}, which does not support '${call.needs}': not sent`;
       call.fail(new Unsupported(text));
       return;
     }
@@ -272,7 +272,7 @@ export class Machine {
     const request = this.writer.request(this.msgid, call.method, params);
     if (request.length > node.messageBytesMax) {
       const [size, limit] = [request.length, node.messageBytesMax];
-      const text = `the request has ${size} bytes, ${node.address} takes ${limit}: not sent`;
+      const text = `the request has ${size} bytes, but ${node.address} accepts ${limit}: not sent`;
       call.fail(new TooLarge(text, { size, limit }));
       return;
     }
@@ -366,9 +366,9 @@ export class Machine {
   private errorOfExpired(call: Call, node: Node | null): AnnalError {
     const within = `within ${call.timeoutMs} ms`;
     const last = call.lastError;
-    if (node !== null) return new Timeout(`no answer from ${node.address} ${within}`);
-    if (call.maybeHappened) return new Timeout(`not confirmed ${within}, it may still happen: ${last?.message}`);
-    if (last === null) return new Unavailable(`no node answered ${within}: ${this.problems()}`);
+    if (node !== null) return new Timeout(`no response from ${node.address} ${within}`);
+    if (call.maybeHappened) return new Timeout(`not confirmed ${within}, but it may still happen: ${last?.message}`);
+    if (last === null) return new Unavailable(`no node responded ${within}: ${this.problems()}`);
     if (last.code === "NOT_LEADER") return new NoLeader(`no leader was found ${within}: ${this.problems()}`);
     last.message += ` (tried ${call.attempts} times ${within})`;
     return last;
@@ -446,7 +446,7 @@ export class Machine {
     for (const call of [...this.calls()]) {
       if (call.done) continue;
       call.maybeHappened ||= call.node !== null && call.toLeader;
-      call.fail(new Closed("the client was closed before the answer came"));
+      call.fail(new Closed("the client was closed before the response arrived"));
     }
     this.waiting.clear();
     for (const one of [...this.subscriptions]) one.end(null);

@@ -144,7 +144,7 @@ export class Node implements Owner {
 
   broken(reason: string): void {
     const machine = this.machine;
-    const why = reason === CLOSED && !this.greeted ? `${CLOSED} and did not greet: no client port?` : reason;
+    const why = reason === CLOSED && !this.greeted ? `${CLOSED} before the handshake: is this a client port?` : reason;
     if (this.link !== null) {
       machine.close(this.link);
       this.link = null;
@@ -168,14 +168,14 @@ export class Node implements Owner {
     if (this.link === null) return;
     if (!this.greeted) {
       const more = this.machine.address.greeting.password === undefined ? 0 : PASSWORD_MS;
-      if (now - this.asked > GREETING_MS + more) this.broken("no answer to the greeting");
+      if (now - this.asked > GREETING_MS + more) this.broken("no response to the handshake");
       else if (now - this.asked > SLOW_MS + more / 3) this.machine.preferAnother(this);
       return;
     }
     if (this.inFlight.size === 0 && !this.owes) return;
     const since = Math.max(this.link.heard, this.asked);
     if (now - since > DEAD_MS) {
-      this.broken("it does not answer");
+      this.broken("it does not respond");
     } else if (now - since > PING_MS && this.pinged <= since) {
       this.pinged = now;
       this.machine.write(this.link, this.machine.writer.request(PING, "ping", {}));
@@ -183,7 +183,7 @@ export class Node implements Owner {
   }
 
   describe(): string {
-    const state = this.greeted ? "connected" : this.link ? "it does not answer" : "not tried";
+    const state = this.greeted ? "connected" : this.link ? "it does not respond" : "not tried";
     return `${this.address} (${this.problem || state})`;
   }
 }

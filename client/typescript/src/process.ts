@@ -97,7 +97,7 @@ export class Process {
     } catch (error) {
       if (error instanceof Unavailable) await this.rest(error);
       else if (error instanceof Restart || error instanceof OtherStore) {
-        this.warn("its checkpoint was set back: it begins again from there");
+        this.warn("its checkpoint was rewound: resuming from there");
       } else throw error;
     }
   }

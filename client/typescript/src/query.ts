@@ -25,13 +25,13 @@ const PARTS = ["types", "tags", "categories", "streams", "streamPrefix"] as cons
 /** @internal */
 export function nameList(names: Names, what: string): string[] {
   if (typeof names !== "string" && typeof names?.[Symbol.iterator] !== "function") {
-    throw new TypeError(`${what} is ${JSON.stringify(names)}: a text, or several, is wanted`);
+    throw new TypeError(`${what} is ${JSON.stringify(names)}: expected a string or an array of strings`);
   }
   const listed = typeof names === "string" ? [names] : [...names];
-  if (listed.length === 0) throw new TypeError(`${what} is empty: leave it out, or name one`);
+  if (listed.length === 0) throw new TypeError(`${what} is empty: omit it, or give at least one name`);
   for (const name of listed) {
     if (typeof name !== "string" || !name) {
-      throw new TypeError(`${what} has ${JSON.stringify(name)}: a text that is not empty is wanted`);
+      throw new TypeError(`${what} has ${JSON.stringify(name)}: expected a non-empty string`);
     }
   }
   return listed;
@@ -39,7 +39,7 @@ export function nameList(names: Names, what: string): string[] {
 
 function itemToWire(item: QueryItem): Record<string, unknown> {
   if (typeof item !== "object" || item === null) {
-    throw new TypeError(`${JSON.stringify(item)} is no query: { types, tags, streams } is one`);
+    throw new TypeError(`${JSON.stringify(item)} is not a query: expected { types, tags, streams }`);
   }
   refuseUnknown(item, PARTS, "a query");
   const { types, tags, categories, streams, streamPrefix } = item;
@@ -55,7 +55,7 @@ function itemToWire(item: QueryItem): Record<string, unknown> {
 /** @internal */
 export function queryToWire(query: Query): "all" | Record<string, unknown>[] {
   const items = (Array.isArray(query) ? query : [query]).map(itemToWire);
-  if (items.length === 0) throw new TypeError("the query has no item: leave it out for all events");
+  if (items.length === 0) throw new TypeError("the query has no item: omit it to select all events");
   return items.some((item) => Object.keys(item).length === 0) ? "all" : items;
 }
 

@@ -17,7 +17,7 @@ function fingerprints(ca: string): string[] {
     const digits = one.slice(FINGERPRINT.length).replaceAll(":", "").toLowerCase();
     if (one.startsWith(FINGERPRINT) && /^[0-9a-f]{64}$/.test(digits)) return digits;
     throw new TypeError(
-      `ca=${ca}: sha256: and 64 hexadecimal digits are wanted, as annald --print-connection prints them`,
+      `ca=${ca}: expected sha256: and 64 hexadecimal digits, as printed by annald --print-connection`,
     );
   });
 }
@@ -28,11 +28,11 @@ function certificatesIn(path: string): string[] {
     text = readFileSync(path, "latin1");
   } catch (error) {
     throw new TypeError(
-      `ca, which is a file or begins by ${FINGERPRINT}: cannot read ${path}: ${(error as Error).message}`,
+      `ca must be a file or start with ${FINGERPRINT}, but cannot read ${path}: ${(error as Error).message}`,
     );
   }
   const found = text.match(CERTIFICATE);
-  if (!found) throw new TypeError(`ca=${path}: there is no certificate in it`);
+  if (!found) throw new TypeError(`ca=${path}: the file contains no certificate`);
   return found;
 }
 
@@ -59,18 +59,18 @@ export function isUntrusted(error: NodeJS.ErrnoException): boolean {
 /** Why a connection was not made, as a sentence. */
 export function whyNot(error: NodeJS.ErrnoException): string {
   if (UNSIGNED.includes(error.code ?? "")) {
-    return `nobody who is trusted has signed the node's certificate (${error.message}): name it by ca= (annald --print-connection prints the address)`;
+    return `the node's certificate is not signed by a trusted authority (${error.message}): name it by ca= (annald --print-connection prints the URL)`;
   }
   switch (error.code) {
     case "CERT_HAS_EXPIRED":
     case "CERT_NOT_YET_VALID":
-      return `the node's ${error.message}: renew it, or set the clock of this machine`;
+      return `the node's ${error.message}: renew it, or correct this machine's clock`;
     case "ERR_TLS_CERT_ALTNAME_INVALID":
       return `the node's certificate is for another name: ${error.message}`;
     case "ERR_SSL_WRONG_VERSION_NUMBER":
-      return "the node does not encrypt: begin the address by annal://";
+      return "the node does not use TLS: start the URL with annal://";
     case "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED":
-      return "this port is for the nodes of the cluster: name the one of client-listen";
+      return "this port is for the nodes of the cluster: use the client-listen port";
     default:
       return error.message || error.code || "the connection broke";
   }
@@ -113,7 +113,7 @@ export class Trust {
         known();
         return;
       }
-      const message = `the node shows the certificate ${FINGERPRINT}${shown}, which is not that of this cluster: compare with annald --print-connection there`;
+      const message = `the node presented the certificate ${FINGERPRINT}${shown}, which is not that of this cluster: compare with annald --print-connection there`;
       socket.destroy(Object.assign(new Error(message), { code: OTHER_CLUSTER }));
     });
     socket.setNoDelay(true);

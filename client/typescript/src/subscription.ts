@@ -160,7 +160,7 @@ export class Subscription implements Owner {
     if (link.paused) return now + PING_MS;
     const silence = now - Math.max(link.heard, this.since);
     if (silence > (this.id === null ? ASKING_MS : DEAD_MS)) {
-      this.broken("it does not answer");
+      this.broken("it does not respond");
     } else if (this.id !== null && now - this.pinged > PING_MS) {
       this.pinged = now;
       this.machine.write(link, this.machine.hello(STATE));
@@ -190,9 +190,9 @@ export class Subscription implements Owner {
       if (refusesEverywhere(error)) this.end(errorOfAnswer(error));
       else if (problem) this.broken(problem);
       else if ("life" in this.what && !(answer.features as unknown[] | undefined)?.includes("subscribe_life")) {
-        this.broken("it does not tell what is done to streams");
+        this.broken("it does not support lifecycle notifications");
       } else if ("erased" in this.what && !(answer.features as unknown[] | undefined)?.includes("erase")) {
-        this.broken("it does not know which events were erased");
+        this.broken("it does not support skipping erased events");
       } else this.checkStore(answer.cluster_id);
     } else if (error !== null && error !== undefined) {
       this.refused(error);
@@ -208,7 +208,7 @@ export class Subscription implements Owner {
   private checkStore(store: unknown): void {
     if (typeof store !== "string" || !store) return;
     if (this.store && store !== this.store) {
-      this.end(new OtherStore("the store was restored or made anew: follow it from a position that it has"));
+      this.end(new OtherStore("the store was restored or recreated: resume from a position that it has"));
     }
     this.store = store;
   }
@@ -227,7 +227,7 @@ export class Subscription implements Owner {
       this.moves = 0;
       this.patientUntil = now + LEADERLESS_MS;
     } else {
-      this.broken("it hears no leader");
+      this.broken("it has no contact with a leader");
     }
   }
 

@@ -53,7 +53,7 @@ class AccessTest(unittest.TestCase):
 
     def test_nothing_is_decided_on_a_part_of_what_matches(self):
         anna = self.connect("user=anna&password=correct%20horse")
-        self.assertRaisesRegex(annal.AccessDenied, "all events", anna.decide, query(tags="x"), lambda events: [])
+        self.assertRaisesRegex(annal.AccessDenied, "all matching", anna.decide, query(tags="x"), lambda events: [])
         anna.decide(query(categories="Order"), lambda events: new("Order-2", "U", len(events)))
 
     def test_a_token_logs_in(self):

@@ -45,7 +45,7 @@ class AddressTest(unittest.TestCase):
         self.assertEqual(of_environment({"ANNAL_URL": "annal://a:1", "ANNAL_URLS": "x"}), "annal://a:1")
         self.assertIsNone(of_environment({"ANNAL_SERVICE_HOST": "x", "ANNAL_BACKUPS": "x", "ANNAL_URL": ""}))
         for name in ("ANNAL_URLS", "annal_url"):
-            with self.subTest(name), self.assertRaisesRegex(ValueError, f"{name} is not known: is it ANNAL_URL"):
+            with self.subTest(name), self.assertRaisesRegex(ValueError, f"{name}: did you mean ANNAL_URL"):
                 of_environment({name: "annal://a:1"})
 
     def test_an_unescaped_secret_appears_in_no_error(self):

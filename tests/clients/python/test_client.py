@@ -78,7 +78,7 @@ class EventTest(Case):
         self.store.append(new(f"Data-{self.name}", "T", b"\xff"))
         event = next(self.store.read(f"Data-{self.name}", backward=True))
         self.assertEqual(event.data_bytes, b"\xff")
-        self.assertRaisesRegex(ValueError, "no JSON: take its bytes", lambda: event.data)
+        self.assertRaisesRegex(ValueError, "not JSON: read its bytes", lambda: event.data)
         for bad in (float("nan"), object()):
             self.assertRaises((TypeError, ValueError), self.store.append, new("Data-1", "T", bad))
 
@@ -157,7 +157,7 @@ class EventTest(Case):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             store = annal.connect(f"annal://127.0.0.1:{server.server_address[1]}")
             self.addCleanup(store.close)
-            with self.assertRaisesRegex(annal.Unavailable, "did not greet: no client port?"):
+            with self.assertRaisesRegex(annal.Unavailable, "before the handshake: is this a client port?"):
                 store.head(timeout=2)
             server.shutdown()
 
@@ -469,7 +469,7 @@ class AddressTest(Case):
     def slow_look_up(self, _address, flags=0):
         if not flags:
             time.sleep(5)
-        raise socket.gaierror("no answer")
+        raise socket.gaierror("no response")
 
 
 class NodeTest(unittest.TestCase):
@@ -523,7 +523,7 @@ class LifeTest(Case):
         async def decision(events):
             await asyncio.sleep(1)
 
-        with self.assertRaisesRegex(TypeError, "AsyncClient takes such functions"):
+        with self.assertRaisesRegex(TypeError, "use AsyncClient instead"):
             self.store.decide(query(streams="None-1"), decision)
 
 

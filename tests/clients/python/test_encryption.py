@@ -49,9 +49,9 @@ class EncryptionTest(unittest.TestCase):
             store.head()
 
     def test_others_are_refused_by_a_sentence(self):
-        for ca, words in (("sha256:" + "0" * 64, "shows the certificate sha256:"), ("", "nobody who is trusted")):
+        for ca, words in (("sha256:" + "0" * 64, "presented the certificate sha256:"), ("", "trusted authority")):
             with self.subTest(ca=ca), annal.connect(self.with_ca(ca)) as store:
-                self.assertRaisesRegex(annal.Unavailable, f"no node is trusted.*{words}", store.head)
+                self.assertRaisesRegex(annal.Unavailable, f"no node could be verified.*{words}", store.head)
         with annal.connect(self.with_ca("").replace("annals:", "annal:").replace("&ca=", "")) as store:
             self.assertRaisesRegex(annal.AnnalError, "annals://", store.head)
 
@@ -63,8 +63,8 @@ class EncryptionTest(unittest.TestCase):
             self.assertRaisesRegex(annal.Unavailable, "client-listen", store.head)
 
     def test_what_is_no_ca_is_refused_at_once(self):
-        for ca, words in (("sha256:12", "64 hexadecimal"), ("/there/is/no/such/file", "begins by sha256:"),
-                          ("0" * 64, "begins by sha256:"), ("/dev/null", "no certificate")):  # fmt: skip
+        for ca, words in (("sha256:12", "64 hexadecimal"), ("/there/is/no/such/file", "start with sha256:"),
+                          ("0" * 64, "start with sha256:"), ("/dev/null", "no certificate")):  # fmt: skip
             with self.subTest(ca=ca):
                 self.assertRaisesRegex(ValueError, f"ca.*{words}", annal.connect, self.with_ca(ca))
         self.assertRaisesRegex(ValueError, "annals://", annal.connect, f"annal://127.0.0.1:7001?ca={self.key}")

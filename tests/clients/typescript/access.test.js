@@ -71,7 +71,7 @@ describe("access", () => {
     withLogin(ANNA, async (anna) => {
       await assert.rejects(
         anna.decide({ tags: ["x"] }, () => []),
-        /all events/,
+        /all matching events/,
       );
       await anna.decide({ categories: ["Order"] }, (events) => ({ stream: "Order-2", type: "U", data: events.length }));
     }));

@@ -63,6 +63,6 @@ it("a variable that is nearly the one for it is refused", () => {
   assert.equal(urlOfEnvironment({ ANNAL_URL: "annal://a:1", ANNAL_URLS: "x" }), "annal://a:1");
   assert.equal(urlOfEnvironment({ ANNAL_SERVICE_HOST: "x", ANNAL_BACKUPS: "x" }), undefined);
   for (const name of ["ANNAL_URLS", "annal_url"]) {
-    assert.throws(() => urlOfEnvironment({ [name]: "annal://a:1" }), /is it ANNAL_URL\?/);
+    assert.throws(() => urlOfEnvironment({ [name]: "annal://a:1" }), /did you mean ANNAL_URL\?/);
   }
 });

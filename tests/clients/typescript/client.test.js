@@ -53,7 +53,7 @@ describe("events", () => {
     await store.append({ stream, type: "T", data: Uint8Array.of(255) });
     const [last] = await all(store.read(stream, { backward: true, limit: 1 }));
     assert.deepEqual([...last.dataBytes], [255]);
-    assert.throws(() => last.data, /no JSON: take its bytes/);
+    assert.throws(() => last.data, /not JSON: read its bytes/);
     for (const bad of [Number.NaN, { a: [Number.POSITIVE_INFINITY] }, new Map(), { a: new Set([1]) }, 1n, () => 1]) {
       await assert.rejects(store.append({ stream, type: "T", data: bad }), TypeError);
     }
@@ -158,16 +158,22 @@ describe("what is no request", () => {
   });
 
   it("tells a text and a bigint from a number", async () => {
-    await assert.rejects(store.append({ stream: "A-1", type: "T" }, { expect: "1" }), /^RangeError: '1' is expected/);
-    await assert.rejects(store.append({ stream: "A-1", type: "T" }, { expect: 1n }), /^RangeError: 1n is expected/);
-    await assert.rejects(store.checkpointPut("c", "3"), /position is '3': a whole number/);
+    await assert.rejects(
+      store.append({ stream: "A-1", type: "T" }, { expect: "1" }),
+      /^RangeError: the expectation .* is '1'/,
+    );
+    await assert.rejects(
+      store.append({ stream: "A-1", type: "T" }, { expect: 1n }),
+      /^RangeError: the expectation .* is 1n/,
+    );
+    await assert.rejects(store.checkpointPut("c", "3"), /position is '3': expected an integer/);
   });
 
   it("is told when a port does not greet", async () => {
     const server = createServer((socket) => socket.once("data", () => socket.end())).listen(0, "127.0.0.1");
     await once(server, "listening");
     const elsewhere = annal.connect(`annal://127.0.0.1:${server.address().port}`);
-    await assert.rejects(elsewhere.head({ timeoutMs: 2000 }), /did not greet: no client port\?/);
+    await assert.rejects(elsewhere.head({ timeoutMs: 2000 }), /before the handshake: is this a client port\?/);
     await elsewhere.close();
     server.close();
   });
@@ -197,7 +203,7 @@ describe("numbers", () => {
 
   it("beyond 2^53 are refused, or bigint in call()", async () => {
     await store.call("checkpoint_put", { consumer: name, position: 2n ** 53n + 1n }, { write: true });
-    await assert.rejects(store.checkpointGet(name), /9007199254740993, which no number holds exactly/);
+    await assert.rejects(store.checkpointGet(name), /9007199254740993, which is too large for a number/);
     assert.equal((await store.call("checkpoint_get", { consumer: name })).position, 2n ** 53n + 1n);
   });
 });
@@ -367,7 +373,7 @@ describe("a process", () => {
     await store.checkpointPut(name, 0, { epoch });
     await store.append(input(1));
     while ((await outputs()).length < 4) await sleep(20);
-    assert.match((await warned).message, /set back/);
+    assert.match((await warned).message, /rewound/);
     store.stop();
     await running;
     assert.deepEqual(

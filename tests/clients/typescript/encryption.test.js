@@ -49,9 +49,9 @@ describe("encryption", () => {
   it("refuses others by a sentence", async () => {
     await assert.rejects(
       headOf(withCa(`sha256:${"0".repeat(64)}`)),
-      /no node is trusted.*shows the certificate sha256:/,
+      /no node could be verified.*presented the certificate sha256:/,
     );
-    await assert.rejects(headOf(withCa("")), /no node is trusted.*nobody who is trusted/);
+    await assert.rejects(headOf(withCa("")), /no node could be verified.*not signed by a trusted authority/);
     await assert.rejects(headOf(withCa("").replace("annals:", "annal:").replace("&ca=", "")), /annals:\/\//);
   });
 
@@ -67,8 +67,8 @@ describe("encryption", () => {
   it("refuses what is no ca at once", () => {
     for (const [ca, words] of [
       ["sha256:12", /64 hexadecimal/],
-      ["/there/is/no/such/file", /begins by sha256:/],
-      ["0".repeat(64), /begins by sha256:/],
+      ["/there/is/no/such/file", /start with sha256:/],
+      ["0".repeat(64), /start with sha256:/],
       ["/dev/null", /no certificate/],
     ]) {
       assert.throws(() => annal.connect(withCa(ca)), words);

@@ -117,7 +117,7 @@ describe("a node that knows", () => {
     assert.equal(server.params("append")[0].checkpoint.if_position, 0);
     await assert.rejects(store.call("claim", { consumer: "p" }, { needs: "claim" }), (error) => {
       assert(error instanceof annal.Unsupported);
-      return /does not know 'claim': not sent/.test(error.message);
+      return /does not support 'claim': not sent/.test(error.message);
     });
   });
 

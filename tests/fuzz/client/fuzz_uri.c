@@ -83,8 +83,7 @@ static void check_uri(const char *text)
 
 	if (uri_parse(text, &uri, &error) != 0) {
 		ASSERT(strstr(error.message, "URL") != NULL ||
-		       strstr(error.message, "expected") != NULL ||
-		       strstr(error.message, "is wanted") != NULL);
+		       strstr(error.message, "expected") != NULL);
 		return;
 	}
 	ASSERT(uri.count >= 1 && uri.count <= ANNAL_NODES_MAX);

@@ -156,25 +156,24 @@ static void expect_problems(const char *const (*cases)[2], size_t count)
 static void a_bad_line_is_told(void **state)
 {
 	static const char *const cases[][2] = {
-		{"", "no JSON"},
-		{"{\"stream\":", "no JSON"},
-		{"[]", "no object"},
-		{"7", "no object"},
-		{"{\"stream\":\"S\",\"type\":\"T\"} x", "something follows"},
+		{"", "invalid JSON"},
+		{"{\"stream\":", "invalid JSON"},
+		{"[]", "not an object"},
+		{"7", "not an object"},
+		{"{\"stream\":\"S\",\"type\":\"T\"} x", "unexpected text after"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":01}", "leading zero"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":\"\xfc\"}",
-		 "not well-formed UTF-8: byte 0xfc at column 34"},
+		 "invalid UTF-8: byte 0xfc at column 34"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":1,\"data\":2}",
-		 "\"data\" stands there twice"},
+		 "\"data\" appears twice"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data_text\":\"\\ud83d\"}", "surrogate"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data_space\":[]}",
-		 "without what it belongs to"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data_space\":[]}", "requires the payload"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":1,\"data_space\":[2,\" \"]}",
-		 "no list"},
+		 "not a list"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"created\":\"2019-05-01T10:00:00Z\"}",
 		 "--keep created"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"position\":7}", "--keep position"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"version\":\"x\"}", "no whole number"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"version\":\"x\"}", "not an integer"},
 		{"{\"streamId\":\"S\",\"eventType\":\"T\"}",
 		 "--map streamId=stream,eventType=type"},
 		{"{\"Stream\":\"S\",\"Type\":\"T\",\"Tags\":[\"a\"]}",
@@ -184,25 +183,27 @@ static void a_bad_line_is_told(void **state)
 		{"{\"stream\":\"S\",\"type\":\"T\",\"user\":1}", "--keep user"},
 		{"{\"type\":\"T\"}", "\"stream\" is missing"},
 		{"{\"stream\":\"S\"}", "\"type\" is missing"},
-		{"{\"stream\":7,\"type\":\"T\"}", "\"stream\" is no text"},
+		{"{\"stream\":7,\"type\":\"T\"}", "\"stream\" is not a string"},
 		{"{\"stream\":\"\",\"type\":\"T\"}", "\"stream\" is empty"},
 		{"{\"stream\":\"$x\",\"type\":\"T\"}", "reserved"},
 		{"{\"stream\":\"a\\u0000\",\"type\":\"T\"}", "control character"},
 		{"{\"stream\":\"S\",\"type\":\"a\\u0000b\"}", "zero byte"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"id\":\"1\"}", "no UUID"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"id\":1}", "no UUID"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"tags\":\"x\"}", "no array"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"tags\":[1]}", "no text"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data_base64\":\"a\"}", "no base64"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data_base64\":\"a===\"}", "no base64"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data_base64\":\"\",\"data\":1}", "beside"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data_text\":\"\",\"data\":1}", "beside"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"id\":\"1\"}", "not a UUID"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"id\":1}", "not a UUID"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"tags\":\"x\"}", "not an array"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"tags\":[1]}", "only strings"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data_base64\":\"a\"}", "not base64"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data_base64\":\"a===\"}", "not base64"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data_base64\":\"\",\"data\":1}",
+		 "cannot be combined"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data_text\":\"\",\"data\":1}",
+		 "cannot be combined"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data_text\":\"\",\"data_base64\":\"\"}",
-		 "beside"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data_text\":1}", "no text"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"expected_version\":-1}", "no version"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"expected_version\":\"new\"}", "no version"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"expected\":0}", "\"expected\" is no part"},
+		 "cannot be combined"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data_text\":1}", "not a string"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"expected_version\":-1}", "not a version"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"expected_version\":\"new\"}", "not a version"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"expected\":0}", "\"expected\" is not a field"},
 	};
 
 	(void)state;
@@ -437,7 +438,8 @@ static void look_at_damage(struct tool_source *source)
 	while ((status = tool_source_next(source, &line, &error)) == 1)
 		;
 	assert_true(status < 0);
-	if (strstr(error.message, "cut short") == NULL && strstr(error.message, "damaged") == NULL)
+	if (strstr(error.message, "is truncated") == NULL &&
+	    strstr(error.message, "corrupt") == NULL)
 		fail_msg("%s", error.message);
 }
 

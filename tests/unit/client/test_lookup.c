@@ -100,7 +100,8 @@ static void a_deadline_is_kept_while_a_name_is_looked_up(void **state)
 	(void)state;
 	assert_int_equal(append_one(client), ANNAL_UNREACHABLE);
 	assert_true(clock_monotonic_ms() - begun < 2000);
-	assert_non_null(strstr(annal_client_error(client)->message, "no name server has answered"));
+	assert_non_null(
+		strstr(annal_client_error(client)->message, "no name server has responded"));
 	annal_client_free(client);
 }
 

@@ -114,7 +114,7 @@ async function post(path: string, params: object): Promise<unknown> {
     headers: { ...AUTHENTICATION, "Content-Type": "application/json" },
     body: writeJson(params),
   }).catch(() => {
-    throw new Refused("UNREACHABLE", "This node does not answer. The page goes on when it does.", {});
+    throw new Refused("UNREACHABLE", "This node is not responding. The page resumes when it does.", {});
   });
   const text = await response.text();
   if (response.ok) return text === "" ? null : parseJson(text);
@@ -149,7 +149,7 @@ export async function logIn(token: string): Promise<void> {
 }
 
 const AGAIN_MS = 1000;
-const LOST = "The connection is lost: trying again";
+const LOST = "Connection lost: reconnecting";
 
 // Not with the flag `m`, for which a line ends at characters that stand in the text of events, too.
 const ID = /(?:^|\n)id: ([^\n]*)/;

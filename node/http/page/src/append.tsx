@@ -112,7 +112,7 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
       if (draft.data.trim() !== "") JSON.parse(draft.data);
     } catch (error) {
       this.setState({
-        problem: `The data is no JSON: ${(error as Error).message}`,
+        problem: `The data is not valid JSON: ${(error as Error).message}`,
       });
       return;
     }
@@ -146,7 +146,7 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
     const { draft, language } = this.state;
     return (
       <section>
-        <h2>The same call</h2>
+        <h2>Equivalent code</h2>
         <div class="tabs">
           {Object.keys(CALLS).map((name) => (
             <button type="button" aria-pressed={name === language} onClick={() => this.setState({ language: name })}>
@@ -157,8 +157,8 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
         <pre class="code">{CALLS[language]?.(draft)}</pre>
         {ENCRYPTED && (
           <p class="dim">
-            On a node, <code>annald --print-connection</code> prints the address for ANNAL_URL, with a token;{" "}
-            <code>openssl x509 -in cluster.key -out annal.pem</code> takes the certificate from the cluster's key.
+            On a node, <code>annald --print-connection</code> prints the value for ANNAL_URL, with a token;{" "}
+            <code>openssl x509 -in cluster.key -out annal.pem</code> extracts the certificate from the cluster key.
           </p>
         )}
       </section>
@@ -171,13 +171,13 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
       <div class="append">
         <form onSubmit={this.append}>
           <h1>Append an event</h1>
-          {this.field("stream", "Stream", "what it belongs to, such as Order-42")}
-          {this.field("type", "Type", "what has happened, such as OrderPaid")}
+          {this.field("stream", "Stream", "the entity, such as Order-42")}
+          {this.field("type", "Type", "what happened, such as OrderPaid")}
           <label>
             Data <span class="dim">JSON</span>
             <textarea class="mono" name="data" rows={5} value={draft.data} onInput={this.edit} spellCheck={false} />
           </label>
-          {this.field("tags", "Tags", "to find it by, such as customer:7; spaces between them")}
+          {this.field("tags", "Tags", "separated by spaces, such as customer:7")}
           <label>
             The stream
             <select name="expect" value={draft.expect} onChange={this.edit}>

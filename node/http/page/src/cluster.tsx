@@ -32,16 +32,16 @@ export function standing(status: ClusterStatus): {
   const voters = status.nodes.filter((node) => node.role === "voter");
   const majority = Math.floor(voters.length / 2) + 1;
   if (voters.length === 1 && status.leader_id !== null)
-    return { good: null, text: "The only node: no other has a copy of what it stores" };
+    return { good: null, text: "Single node: the data is not replicated" };
   if (status.leader_id === null)
     return {
       good: false,
-      text: "No leader: no append is taken until a majority is back",
+      text: "No leader: appends fail until a majority is back",
     };
   if (voters.some((node) => node.state === "unknown"))
     return {
       good: true,
-      text: "Has a leader. Whether it can lose one more node, the leader knows:",
+      text: "The cluster has a leader. For its fault tolerance, see the leader:",
       ask: status.nodes.find((node) => node.id === status.leader_id),
     };
   const spare = voters.filter((node) => node.state !== "unreachable").length - majority;
@@ -74,7 +74,10 @@ function facts(now: Record<string, number>): [string, string][] {
     ["events", count(now.annal_events ?? 0)],
     ["streams ever written", count(now.annal_streams ?? 0)],
     ["clients connected", count(now.annal_connections ?? 0)],
-    ["memory, with cached tables", bytes(now.process_resident_memory_bytes ?? now.annal_rss_max_bytes ?? 0)],
+    [
+      "memory, including cached database pages",
+      bytes(now.process_resident_memory_bytes ?? now.annal_rss_max_bytes ?? 0),
+    ],
   ];
 }
 
@@ -99,7 +102,7 @@ function ReportCells({ report }: { report: Member | undefined }): JSX.Element[] 
   const { version, disk_free_bytes: free, disk_size_bytes: size, last_backup_ms: backup } = report ?? {};
   const part = typeof free === "number" && size ? free / size : null;
   return [
-    <td data-name="version">{version === null ? <span class="late">does not answer</span> : (version ?? "…")}</td>,
+    <td data-name="version">{version === null ? <span class="late">not responding</span> : (version ?? "…")}</td>,
     <td data-name="disk free" class={part !== null && part < SCARCE ? "late" : ""}>
       {part === null ? "–" : `${bytes(free ?? 0)}, ${Math.round(part * 100)} %`}
     </td>,
@@ -134,7 +137,7 @@ function MemberRow({ node, report, lead }: RowProps): JSX.Element {
       <td>
         {node.role === "voter" && node.state === "follower" && (
           <button type="button" class="quiet" aria-label={`Make node ${node.id} the leader`} onClick={lead}>
-            Let it lead
+            Make leader
           </button>
         )}
       </td>
@@ -212,7 +215,7 @@ export class Cluster extends Component<Record<string, never>, State> {
                 <th>disk free</th>
                 <th>last backup</th>
                 <th>
-                  <span class="hidden">what to do</span>
+                  <span class="hidden">actions</span>
                 </th>
               </tr>
             </thead>
@@ -247,7 +250,7 @@ export class Cluster extends Component<Record<string, never>, State> {
         <div class="plots">
           <Plot title="Events appended" unit="/s" points={growth(samples, "annal_append_events_total")} />
           <Plot
-            title="Append to commit"
+            title="Append latency"
             unit="ms"
             points={milliseconds(samples, "annal_append_commit_duration_seconds")}
           />

@@ -79,7 +79,7 @@ export class Consumers extends Component<Record<string, never>, State> {
   }
 
   private async forget(consumer: string): Promise<void> {
-    const warning = `Delete the checkpoint of ${consumer}? If its program runs again, it begins with the first event.`;
+    const warning = `Delete the checkpoint of ${consumer}? If the consumer runs again, it starts at the first event.`;
     if (!window.confirm(warning)) return;
     await call("checkpoint_delete", { consumer }).catch((error) => this.setState({ problem: error.message }));
     await this.load(this.state.after);
@@ -97,7 +97,7 @@ export class Consumers extends Component<Record<string, never>, State> {
               <th class="number">behind for</th>
               <th>stored</th>
               <th>
-                <span class="hidden">what to do</span>
+                <span class="hidden">actions</span>
               </th>
             </tr>
           </thead>
@@ -113,7 +113,7 @@ export class Consumers extends Component<Record<string, never>, State> {
                       from: row.position + 1,
                       order: "oldest",
                     })}
-                    title="What comes next for it"
+                    title="Show its next events"
                   >
                     {count(row.position)}
                   </a>

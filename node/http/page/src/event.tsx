@@ -151,7 +151,7 @@ function EventDetails({ event, erased }: { event: StoredEvent; erased: boolean |
         <dd>
           <a href={address("event", { position: event.position })}>{event.position}</a>{" "}
           <a class="dim" href={address("events", { from: event.position })}>
-            what came before
+            earlier events
           </a>
         </dd>
         <dt>version</dt>
@@ -173,14 +173,14 @@ function EventDetails({ event, erased }: { event: StoredEvent; erased: boolean |
           <dd class="mono">
             <a
               href={address("events", { text: correlation, from: event.position, order: "oldest" })}
-              title="What has it, too, from here on"
+              title="Show later events with the same value"
             >
               <Plain text={correlation} />
             </a>
           </dd>
         )}
       </dl>
-      {erased && <p>It was erased: what it said is gone.</p>}
+      {erased && <p>This event was erased.</p>}
       <Content title="data" json={event.data} base64={event.data_base64} />
       <Content title="metadata" json={event.metadata} base64={event.metadata_base64} />
     </div>

@@ -68,7 +68,7 @@ class Jump extends Component<{ search: URLSearchParams }, { problem: string }> {
     const time = Date.parse(text);
     if (Number.isNaN(time)) {
       this.setState({
-        problem: "Neither a position, an id nor a time such as 2026-01-31 14:05",
+        problem: "Enter a position, an ID, or a time such as 2026-01-31 14:05",
       });
       return;
     }
@@ -189,7 +189,7 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
           <button
             type="button"
             class="quiet"
-            title="These events, as a file that annal import takes"
+            title="Save these events as a file for annal import"
             onClick={() => save(page.events)}
           >
             Save
@@ -229,10 +229,10 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
           {page.end
             ? filtered
               ? "No event matches."
-              : "There is no event here yet."
-            : `Nothing was found as far as position ${count(page.next)}.`}{" "}
+              : "There are no events yet."
+            : `Nothing was found up to position ${count(page.next)}.`}{" "}
           {!page.end && (
-            <a href={address("events", changed(this.props.search, { from: String(page.next) }))}>Look on from there</a>
+            <a href={address("events", changed(this.props.search, { from: String(page.next) }))}>Continue searching</a>
           )}
           {!filtered && page.last_event === 0 && <a href={address("append")}>Append the first one</a>}
         </p>

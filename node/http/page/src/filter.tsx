@@ -103,7 +103,7 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
           for (const one of rest) search.append(kind, one);
         });
         return (
-          <a class="chip" href={address(this.props.view, without)} title="Take this part out">
+          <a class="chip" href={address(this.props.view, without)} title="Remove this filter">
             <span class="dim">{kind}</span> <Plain text={value} /> <span aria-hidden="true">×</span>
             <span class="hidden"> take out</span>
           </a>

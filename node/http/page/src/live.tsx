@@ -104,7 +104,7 @@ export class Live extends Component<{ search: URLSearchParams }, State> {
             </span>
           </div>
         </div>
-        {events.length === 0 && <p class="empty">Events show here as they are appended.</p>}
+        {events.length === 0 && <p class="empty">Events appear here as they are appended.</p>}
         <ol class="events" style={widthOf(events)}>
           {events.map((event) => (
             <EventLine key={String(event.position)} event={event} />

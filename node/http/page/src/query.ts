@@ -29,7 +29,7 @@ export function parseQuery(text: string): QueryItem[] {
     const item = items[items.length - 1];
     if (name === "" || item === undefined)
       throw new Error(
-        `At '${text.slice(at, at + 20)}': a part such as type=A,B tag=C is wanted; quotes stand around what is not plain`,
+        `At '${text.slice(at, at + 20)}': expected a part such as type=A,B tag=C; put values with special characters in quotes`,
       );
     item[name] = [...(item[name] ?? []), ...valuesOf(list)];
     if (end.startsWith(";") && PART.lastIndex < text.length) items.push({});

@@ -14,14 +14,15 @@ interface Info {
 
 function wordsOf(info: Info): (string | JSX.Element)[] {
   if (info.state === "deleted" && info.undelete_until !== undefined)
-    return ["was deleted, and can be brought back until ", <Time created={info.undelete_until} />];
-  if (info.state !== "live") return ["was deleted for good"];
+    return ["was deleted, and can be undeleted until ", <Time created={info.undelete_until} />];
+  if (info.state !== "live") return ["was permanently deleted"];
   const age = duration((Date.now() - milliseconds(info.updated)) / 1000);
-  const gone = info.first_version > 1 ? `; it begins at version ${count(info.first_version)}` : "";
+  const gone = info.first_version > 1 ? `; it starts at version ${count(info.first_version)}` : "";
   return [`has ${count(info.count)} ${info.count === 1 ? "event" : "events"}, the last one ${age} old${gone}`];
 }
 
-const WARNING = "Delete this stream? Its events are gone for all who read, and can be brought back for some days.";
+const WARNING =
+  "Delete this stream? Its events will disappear for all readers. You can undelete it for a limited time.";
 
 export class StreamLine extends Component<{ name: string; key?: string }, { info: Info | null; problem: string }> {
   override state = { info: null as Info | null, problem: "" };
@@ -57,7 +58,7 @@ export class StreamLine extends Component<{ name: string; key?: string }, { info
         )}
         {info.undelete_until !== undefined && (
           <button type="button" onClick={() => this.change("stream_undelete")}>
-            Bring it back
+            Undelete
           </button>
         )}
         {problem && (

@@ -106,8 +106,8 @@ export function Streams({ search: where }: { search: URLSearchParams }): JSX.Ele
         <form class="jump" onSubmit={search}>
           <input
             name="prefix"
-            aria-label="How the names of streams begin"
-            placeholder="name begins with"
+            aria-label="Stream name prefix"
+            placeholder="name starts with"
             value={prefix ?? ""}
             spellCheck={false}
           />
@@ -138,11 +138,11 @@ export function Streams({ search: where }: { search: URLSearchParams }): JSX.Ele
       ) : (
         <div>
           <a class="button" href={address("events", events)}>
-            Events of them all
+            Events of all these streams
           </a>
           <NameTable
             key={where.toString()}
-            title={prefix === null ? "All of them" : `Names that begin with ${prefix}`}
+            title={prefix === null ? "All streams" : `Names that start with ${prefix}`}
             number="version"
             load={(after) => list("stream_list", "streams", { ...params, ...after })}
             link={(name) => address("events", { stream: name })}
