@@ -355,9 +355,9 @@ static void refused_as_stored(uint32_t number)
 {
 	struct whole_append *append = &model.appends[number];
 
-	if (append->copies_count == 0)
-		os_violation("append %u was refused as stored, and is not", number);
-	append->once_unknown = true;
+	if (append->copies_count == 0 || (append->result != WHOLE_OK && !append->once_unknown))
+		os_violation("append %u was refused as stored, but no earlier attempt stored it",
+			     number);
 	whole_saw(WHOLE_SEEN_REFUSED_DUPLICATE);
 }
 
