@@ -238,11 +238,13 @@ static void wait_again(struct annal_client *client, struct call *call, uint64_t 
 static bool may_try_again(const struct call *call, const struct annal_error *error)
 {
 	switch (error->code) {
-	case ANNAL_NO_LEADER:
 	case ANNAL_NOT_LEADER:
 	case ANNAL_SHUTTING_DOWN:
-	case ANNAL_NOT_READY:
 		return true;
+	case ANNAL_NO_LEADER:
+	case ANNAL_NOT_READY:
+		/* A backup's long timeout is for the copy: try each node, but do not wait for a quorum. */
+		return !call->once || call->attempts < LIMIT_MEMBERS;
 	case ANNAL_OVERLOADED:
 		return !call->once;
 	case ANNAL_TIMEOUT:

@@ -1,6 +1,9 @@
 """A node never authenticates or authorizes from accounts that may be out of date."""
 
+import subprocess
+
 from annal_rpc import RpcError, event
+from cluster import program
 from test_login import LoginCase
 
 UNCONFIRMED = ("NO_LEADER", "NOT_READY")
@@ -89,6 +92,9 @@ class StaleAccessTest(LoginCase):
         operator = self.log_in(alone.address, token=root)
         self.assertEqual(len(operator.call("cluster_status")["nodes"]), 3)
         self.assertIn(self.code_of(operator, "read_all", {"timeout_ms": 200}), UNCONFIRMED)
+        url = f"annals://{root}@{alone.address}?ca={self.cluster.key}"
+        backup = [program("annal"), "backup", "--url", url, "--allow-stale", f"{self.cluster.parent}/stale.annal"]
+        self.assertEqual(subprocess.run(backup, capture_output=True, timeout=120).returncode, 3)
 
         alone.kill()
         process = alone.launch("--reset-login")
