@@ -9,7 +9,7 @@ from functools import cached_property
 
 CLOSED = "it closed the connection"
 FINGERPRINT = "sha256:"
-NODES_ALONE = "this port is for the nodes of the cluster: use the client-listen port"
+NODES_ALONE = "this is the peer port, which is only for cluster nodes: use the client-listen port"
 CLUSTER = "annal.cluster"  # the name in the certificate of each cluster
 CLUSTER_NAMED = b"\x82\x0d" + CLUSTER.encode()  # as a certificate has it
 CERTIFICATE = re.compile("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
@@ -117,7 +117,7 @@ class Secure:
             raise Untrusted(_sentence(error)) from error
         except ssl.SSLError as error:
             if error.reason == "WRONG_VERSION_NUMBER":
-                raise OSError("the node does not use TLS: start the URL with annal://") from error
+                raise OSError("the remote side does not use TLS: start the URL with annal://") from error
             if "CERTIFICATE_REQUIRED" in str(error.reason):
                 raise OSError(NODES_ALONE) from error
             raise OSError(f"cannot establish an encrypted connection: {error.reason or error}") from error

@@ -207,7 +207,8 @@ static void print_last_backup(const struct row *rows, size_t count)
 	int64_t seconds = (clock_realtime_ns() / 1000000 - last->last_backup_ms) / 1000;
 
 	if (seconds < 2 * 3600)
-		snprintf(age, sizeof age, "%" PRId64 " minutes", seconds > 0 ? seconds / 60 : 0);
+		snprintf(age, sizeof age, "%" PRId64 " minute%s", seconds > 0 ? seconds / 60 : 0,
+			 seconds / 60 == 1 ? "" : "s");
 	else if (seconds < 2 * 86400)
 		snprintf(age, sizeof age, "%" PRId64 " hours", seconds / 3600);
 	else

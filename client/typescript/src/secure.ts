@@ -68,9 +68,9 @@ export function whyNot(error: NodeJS.ErrnoException): string {
     case "ERR_TLS_CERT_ALTNAME_INVALID":
       return `the node's certificate is for another name: ${error.message}`;
     case "ERR_SSL_WRONG_VERSION_NUMBER":
-      return "the node does not use TLS: start the URL with annal://";
+      return "the remote side does not use TLS: start the URL with annal://";
     case "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED":
-      return "this port is for the nodes of the cluster: use the client-listen port";
+      return "this is the peer port, which is only for cluster nodes: use the client-listen port";
     default:
       return error.message || error.code || "the connection broke";
   }
