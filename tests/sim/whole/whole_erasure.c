@@ -20,16 +20,16 @@ enum selector { BY_QUERY, BY_VERSIONS, BY_POSITIONS, BY_IDS };
 struct erase_request {
 	uint8_t id[ANNAL_ID_BYTES];
 	enum selector by;
+	unsigned fields;
 	unsigned kind;   /* of the query */
 	uint32_t stream; /* or the name of the query */
 	uint64_t from, until;
 	uint64_t named[NAMED_MAX]; /* positions */
 	uint32_t named_count;
-	unsigned fields;
+	uint32_t level; /* when it was first sent */
+	uint64_t floor; /* likewise */
 	bool keep_snapshots;
-	uint64_t floor; /* when it was first sent */
-	uint32_t level; /* likewise */
-	bool rejected;  /* its program was told that it did not take effect */
+	bool rejected; /* its program was told that it did not take effect */
 	/* Once it is stored. */
 	uint64_t position, number;
 };

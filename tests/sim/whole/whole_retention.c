@@ -13,9 +13,9 @@
 
 struct change {
 	uint8_t id[ANNAL_ID_BYTES];
-	uint32_t target;
 	struct whole_retention retention;
 	uint64_t if_revision;
+	uint32_t target;
 	bool rejected; /* its program was told that it did not take effect */
 	/* Once it is stored. */
 	uint64_t position, revision;
