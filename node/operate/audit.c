@@ -110,7 +110,8 @@ struct audit_writer {
 	struct buffer left;     /* further arrays, which were kept when this node was killed */
 	struct buffer unstored; /* everything that was not stored when the writer was freed */
 	bool asked;
-	bool backs_off; /* the last attempt failed, so the next one waits for the tick */
+	bool backs_off;  /* the last attempt failed, so the next one waits for the tick */
+	bool has_warned; /* about the current series of failures */
 	struct audit_kept kept;
 	uint64_t taken,
 		kept_state; /* arrays that were stored; state_of() when the file was written */
@@ -131,8 +132,10 @@ static void on_answer(void *arg, struct buffer *out)
 	if (done) {
 		buffer_clear(&writer->events);
 		writer->taken++;
-	} else
+	} else if (!writer->has_warned) {
 		log_warn("audit", "entries are pending: the leader has not accepted them", "");
+	}
+	writer->has_warned = !done;
 	buffer_clear(out);
 	session_set_unsent(writer->session, 0);
 }
