@@ -205,10 +205,7 @@ static void link_by_number(struct route *route)
 	*link = route;
 }
 
-/*
- * Frees the route; its reference to the request is the caller's now. Sendings that are not answered yet go on
- * without it.
- */
+/* Frees the route and returns its reference to the request. Forwarded calls that are still open continue without it. */
 static struct request *free_route(struct route *route)
 {
 	struct request *request = route->request;
@@ -572,6 +569,8 @@ static void on_call_done(struct peer_call *call, enum peer_result result, struct
 		target->refusing = true;
 	if (route != NULL && result == PEER_ANSWERED && error.size == 0) {
 		router->backoff_ms = 0;
+		if (route->link != NULL) /* it was queued again, for a later leader */
+			unlink_route(route);
 		answered(route, error, value);
 	} else if (current) {
 		failed(route, target, result, error, term);
