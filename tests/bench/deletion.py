@@ -2,7 +2,7 @@
 """What appends notice of it when a stream of ten million events is deleted, and what becomes of its room on the disk:
 `make bench-deletion EVENTS=10000000`.
 
-Two clusters take the events, with a time of two hours ago, so that they need not be kept an hour for their ids. In one
+Two clusters store the events. Their clocks then jump two hours ahead, because events keep their ids for an hour. In one
 the stream is deleted and its events are removed. The other stays as the first was before: with so large tables an
 append takes a little longer, deletion or not. One append after the other goes to another stream, in turns of two
 seconds to each cluster; the one whose turn it is not is stopped. Fails when the 99th percentile of the appends grows by
@@ -13,6 +13,7 @@ import argparse
 import os
 import re
 import signal
+import struct
 import sys
 import tempfile
 import threading
@@ -24,7 +25,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 
 from annal_rpc import Connection, RpcError, event  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, program  # noqa: E402
 from three_nodes import PATIENT, measure, new_id, tell  # noqa: E402
 
 BATCH, IN_FLIGHT, EVENT_BYTES = 5000, 4, 100
@@ -34,16 +35,18 @@ REMOVE_SECONDS, TURN_SECONDS = 1800, 2
 
 
 def fill(connection: Connection, stream: str, events: int) -> None:
-    created = time.time_ns() - 2 * 3600 * 10**9
     pending: list[tuple[dict[str, Any], Any]] = []
     for _ in range(0, events, BATCH):
         batch = [event(data=os.urandom(EVENT_BYTES), id=new_id()) for _ in range(BATCH)]
-        request = {"stream": stream, "events": batch, "created": created, "timeout_ms": 60000}
+        request = {"stream": stream, "events": batch, "timeout_ms": 60000}
         pending.append((request, connection.begin("append", request)))
         if len(pending) == IN_FLIGHT:
             finish(connection, *pending.pop(0))
     for one in pending:
         finish(connection, *one)
+    with open(os.environ["SHIFTED_CLOCK"], "r+b") as file:
+        (offset_s,) = struct.unpack("q", file.read(8))
+        os.pwrite(file.fileno(), struct.pack("q", offset_s + 2 * 3600), 0)
 
 
 def finish(connection: Connection, request: dict[str, Any], pending: Any) -> None:
@@ -160,7 +163,11 @@ def main() -> None:
     parser.add_argument("--dir", default=tempfile.gettempdir())
     options = parser.parse_args()
     settings = ("undelete-seconds=0", PATIENT)
-    measure("deletion", options.dir, lambda cluster: run(cluster, options.events, options.dir), settings)
+    with tempfile.NamedTemporaryFile() as offsets:  # of tests/model/shifted_clock.c; the nodes inherit the environment
+        offsets.truncate(4096)
+        os.environ["SHIFTED_CLOCK"] = offsets.name
+        os.environ["LD_PRELOAD"] = os.path.join(os.path.dirname(program("annald")), "model", "shifted_clock.so")
+        measure("deletion", options.dir, lambda cluster: run(cluster, options.events, options.dir), settings)
 
 
 if __name__ == "__main__":

@@ -59,7 +59,7 @@ bench-removal: all $(FAST_CLOCK)
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/removal.py $(PAIRS:%=--pairs %)
 .PHONY: bench-removal
 
-bench-deletion: all
+bench-deletion: all $(B)/model/shifted_clock.so
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/deletion.py $(EVENTS:%=--events %)
 .PHONY: bench-deletion
 

@@ -5,6 +5,7 @@ import random
 import re
 import shutil
 import socket
+import struct
 import subprocess
 import sys
 import tempfile
@@ -225,6 +226,14 @@ class Cluster:
 
     def stop(self):
         self.run("stop")
+
+    def shift_clocks(self, seconds):
+        """Set the wall clock of the nodes that start from now on this far ahead (tests/model/shifted_clock.c)."""
+        offsets = os.path.join(self.parent, "clock")
+        with open(offsets, "wb") as file:
+            file.write(struct.pack("16q", seconds, *[0] * 15))
+        library = os.path.join(os.path.dirname(program("annald")), "model", "shifted_clock.so")
+        self.environment = {**os.environ, "LD_PRELOAD": library, "SHIFTED_CLOCK": offsets}
 
     def close(self, failed=False):
         """Stop; remove the folder unless something failed: then say where it is."""

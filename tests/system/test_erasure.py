@@ -452,7 +452,10 @@ class ScrubbedTest(OwnCase):
         """Of what was removed an hour after it was truncated; of a retry; on a node that was off."""
         nodes, leader = list(self.cluster.nodes.values()), self.connect()
         old = {"stream": "Cut-1", "events": [personal(), personal(), personal()]}
-        leader.call("append", {**old, "created": time.time_ns() - 7200 * 10**9})
+        leader.call("append", old)
+        self.cluster.shift_clocks(7200)
+        self.restart_all()
+        leader = self.connect()
         retried = {"stream": "Customer-1", "events": [personal()]}
         first = leader.call("append", retried)
         leader.call("stream_truncate", {"stream": "Cut-1", "before": 4})
@@ -460,10 +463,7 @@ class ScrubbedTest(OwnCase):
         self.assertEqual(leader.call("append", retried), {**first, "duplicate": True})
         self.assertEqual(self.read(leader, "Customer-1")["events"][0][6], b"")
         self.cluster.wait_converged()
-        for node in nodes:
-            while self.is_kept(node, old["events"][0]["id"]):
-                self.append(leader, "Other-1")
-                time.sleep(0.2)
+        self.until(lambda: not any(self.is_kept(node, old["events"][0]["id"]) for node in nodes), "the id is kept")
         self.assertEqual({path.split("node-")[1][0] for path in folders_with(MARKER, nodes)}, {"1", "2", "3"})
         self.restart_all()  # else they would rest for a while
         away = self.cluster.followers()[0]

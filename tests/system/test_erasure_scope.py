@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import pathlib
-import struct
 import subprocess
 import time
 from typing import Any
@@ -42,11 +40,8 @@ class ScopeTest(BackupCase):
 
     def collect_garbage(self) -> None:
         """Restarts the node two hours later. It completes an erasure only after a full collection."""
-        clock = pathlib.Path(self.path("clock"))
-        clock.write_bytes(struct.pack("16q", 7200, *[0] * 15))
-        library = os.path.join(os.path.dirname(program("annald")), "model", "shifted_clock.so")
         self.cluster[1].stop()
-        self.cluster.environment = {**os.environ, "LD_PRELOAD": library, "SHIFTED_CLOCK": str(clock)}
+        self.cluster.shift_clocks(7200)
         self.cluster[1].restart()
         self.cluster.wait_writable()
         position = self.call("append", stream="Tick", events=[event()])["position"]
