@@ -259,7 +259,7 @@ tarball: deps-build
 
 # ---- for contributors ----
 docs: $(ANNALD) $(ANNAL)
-	@/usr/bin/python3 docs/generate.py $(B)
+	@/usr/bin/python3 docs/generate_pages.py $(B)
 
 # For clangd and similar tools: every C file, with the flags of the chosen build.
 compile_commands.json: always | $(LIBRAFT_READY)

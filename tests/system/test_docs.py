@@ -18,7 +18,7 @@ class DocsTest(unittest.TestCase):
 
     def test_generated_pages_are_up_to_date(self):
         with mock.patch.object(sys, "path", [os.path.join(ROOT, "docs"), *sys.path]):
-            pages = runpy.run_path(os.path.join(ROOT, "docs", "generate.py"))["pages"]
+            pages = runpy.run_path(os.path.join(ROOT, "docs", "generate_pages.py"))["pages"]
         for page, text in pages(Path(program("annal")).parent).items():
             with self.subTest(page=page.name):
                 self.assertEqual(page.read_text(encoding="utf-8"), text, "run `make docs`")

@@ -135,7 +135,7 @@ class WaitTest(MovedCase):
         silent.pause()
         self.addCleanup(silent.resume)
         text = self.annal("cluster", "wait", silent.number, "--timeout", 1500, code=3)
-        self.assertIn("does not answer", text)
+        self.assertIn("does not respond", text)
         self.cluster.leader().kill()
         self.annal("cluster", "wait", other.number, "--timeout", 1500, code=3)
 

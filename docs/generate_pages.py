@@ -2,7 +2,7 @@
 """Updates the generated parts of the reference pages from the output of annal and annald, and from the
 API description.
 
-Usage: generate.py DIRECTORY_OF_PROGRAMS
+Usage: generate_pages.py DIRECTORY_OF_PROGRAMS
 
 The generated part of a page is everything after the line in MARK. The protocol reference has one block per method.
 """
