@@ -10,7 +10,6 @@ from annal_rpc import event
 from case import OwnCase
 from cluster import Node, program
 
-HOURS = 3600 * 10**9
 EVENTS = 3000
 
 
@@ -26,14 +25,18 @@ class RemovedTest(OwnCase):
     def fill(self) -> None:
         """Three streams, three hours ago: one is truncated, one deleted, one stays."""
         leader = self.connect()
-        created = time.time_ns() - 3 * HOURS
         for first in range(0, EVENTS, 500):
             for stream in ("Old-1", "Old-2", "Kept-1"):
                 events = [
                     event(type="Measured", data=os.urandom(300), tags=[f"item:{stream}-{number // 10}"])
                     for number in range(first, first + 500)
                 ]
-                leader.call("append", {"stream": stream, "created": created, "events": events})
+                leader.call("append", {"stream": stream, "events": events})
+        self.cluster.shift_clocks(3 * 3600)
+        for node in self.cluster.running():
+            node.restart()
+        self.cluster.wait_writable()
+        leader = self.connect()
         leader.call("stream_truncate", {"stream": "Old-1", "before": EVENTS - 9})
         leader.call("stream_delete", {"stream": "Old-2"})
 
