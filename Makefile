@@ -275,7 +275,7 @@ clean:
 help:
 	@echo "make            build annald, annal, libannal.a, libannal.so into $(B)"
 	@echo "make demo       a three-node cluster, real events, a killed leader, nothing lost"
-	@echo "make check      every test that fits in 10 minutes (installs what they need)"
+	@echo "make check      the routine test suites (installs what they need)"
 	@echo "make bench      measure a fresh local cluster, compare with the last run    BENCH='--seconds 5'"
 	@echo "make bench-scale  as the store grows, to 50 million events    SCALE='--only store --resume'"
 	@echo "make soak       memory of the nodes at full load, with slow ones among them    SECONDS=600"

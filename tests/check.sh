@@ -1,5 +1,5 @@
 #!/bin/bash
-# Everything that fits in ten minutes: build, lint, unit tests, fuzz corpora, simulator, real processes.
+# The routine test suites: build, lint, unit tests, fuzz corpora, simulator, real processes.
 # One line for each suite when it has ended, the log of what failed, and at the end `N passed, N failed`.
 # What mostly waits (the system tests) runs beside what mostly computes, and goes first when it wakes.
 #
@@ -58,7 +58,7 @@ suite() {
 	cat "$logs/$name.line"
 }
 
-# One that hangs must not take the others' results with it. On an idle machine the longest takes 400.
+# One that hangs must not take the others' results with it. The longest takes about 700 seconds.
 LIMIT_SECONDS=1500
 run=(make --no-print-directory)
 

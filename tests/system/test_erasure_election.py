@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 import signal
 import time
 import uuid
@@ -39,10 +40,13 @@ class ElectionTest(BackupCase):
         streams = [f"Customer-{node.number}" for node in nodes]
         writes = [{"stream": "Other-1", "events": [event() for _ in range(9000)]}]  # slow to apply
         writes += [{"stream": stream, "events": [event(data=b"Anna")]} for stream in streams]
-        pids = [node.pid() for node in nodes]
+        processes = [os.pidfd_open(node.pid()) for node in nodes]
         until = self.cluster.leader().call("append", {"writes": writes}, 30)["position"]
-        for pid in pids:
-            os.kill(pid, signal.SIGKILL)
+        for process in processes:
+            signal.pidfd_send_signal(process, signal.SIGKILL)
+        for process in processes:
+            select.select([process], [], [])  # its ports are free only when its last thread has exited
+            os.close(process)
         with ThreadPoolExecutor(len(nodes)) as pool:
             results = pool.map(erase_stream, nodes, streams, [until] * len(nodes))
             for node in nodes:

@@ -74,6 +74,11 @@ class FullLeaderTest(OwnCase):
             time.sleep(0.1)
         return leader
 
+    def others_can_lead(self, full):
+        """A node with a shorter log cannot win, and the full node stores entries while it is needed for a majority."""
+        last = {node: node.call("stats")["last_index"] for node in self.cluster.nodes.values()}
+        return all(index == max(last.values()) for node, index in last.items() if node is not full)
+
     def test_a_node_without_room_is_not_elected_while_another_one_can_lead(self):
         full = self.cluster.followers()[0]
         self.cluster.environment = {**os.environ, "ANNAL_DISK_FREE_BYTES": "1000T"}
@@ -82,6 +87,7 @@ class FullLeaderTest(OwnCase):
         time.sleep(1.5)  # until it has looked at its disk
         for end in ("kill", "pause", "kill", "pause"):
             leader = self.leader_besides(full)
+            self.until(lambda: self.others_can_lead(full), "a node with room lacks entries")
             leader.do(end)
             while self.cluster.leader() is leader:
                 time.sleep(0.05)
