@@ -90,6 +90,21 @@ bool plain_turn(struct plain *plain, uint32_t wait_ms, bool reads)
 	return status == 0;
 }
 
+/* A node that was frozen or has no leader may fail to authenticate a valid token in time. */
+static bool is_transient(struct span error_map)
+{
+	struct decode_error error;
+
+	decode_error_init(&error);
+	enum annal_code code =
+		decode_error(error_map, &error) ? error.public.code : ANNAL_BAD_ANSWER;
+
+	os_trace("hello failed: %s", error.public.message);
+	decode_error_close(&error);
+	return code == ANNAL_TIMEOUT || code == ANNAL_NO_LEADER || code == ANNAL_NOT_READY ||
+	       code == ANNAL_SHUTTING_DOWN;
+}
+
 bool plain_next(struct plain *plain, struct decode_message *message)
 {
 	struct error error;
@@ -102,7 +117,7 @@ bool plain_next(struct plain *plain, struct decode_message *message)
 		os_violation("node %u sent what is no message", plain->node);
 		return false;
 	}
-	if (message->msgid == HELLO_MSGID && !message->failed)
+	if (message->msgid == HELLO_MSGID && (!message->failed || is_transient(message->body)))
 		return plain_next(plain, message);
 	return true;
 }
