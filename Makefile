@@ -128,7 +128,7 @@ LIB_A  := $(B)/libannal.a
 LIB_SO := $(B)/libannal.so
 EXAMPLES := $(B)/orders $(B)/event_loop
 
-LIBRARY_SOURCES := $(wildcard client/c/*.c base/*.c base/tls/*.c)
+LIBRARY_SOURCES := $(wildcard client/c/*.c base/*.c base/tls/*.c) base/format/status_code.c
 LIBRARY_OBJECTS := $(LIBRARY_SOURCES:%.c=$(B)/%.o)
 
 # The version with the commit, told by one small object that stands before the archives: each commit makes that one anew
@@ -241,11 +241,11 @@ install: all
 	for unit in annald.service annal-backup.service annal-backup.timer; do \
 	    $(FILL_IN) cluster/$$unit >$(DESTDIR)$(UNITDIR)/$$unit || exit 1; done
 
-# ---- packages: packages/README.md ----
+# ---- packages: cluster/packaging/README.md ----
 PACKAGES_OF_PACKAGES := build-essential debhelper dpkg-dev
 deb: deps-build
 	@cluster/install-packages.sh $(PACKAGES_OF_PACKAGES)
-	@packages/deb.sh $(subst -dev,~dev$(shell git rev-list --count HEAD 2>/dev/null),$(VERSION)) build/packages
+	@cluster/packaging/deb.sh $(subst -dev,~dev$(shell git rev-list --count HEAD 2>/dev/null),$(VERSION)) build/packages
 # Every library goes into the programs but what each Linux has.
 INSIDE = -Wl,-Bstatic $(patsubst -luv,-luv_a,$(1)) -Wl,-Bdynamic
 TAR_IN := build/packages/linked
@@ -254,7 +254,7 @@ tarball: deps-build
 	@mkdir -p $(TAR_IN)
 	@$(MAKE) --no-print-directory ANNALD=$(TAR_IN)/annald ANNAL=$(TAR_IN)/annal LIBS_node="$(call INSIDE,$(LIBS_node))" \
 	    LIBS_client="$(call INSIDE,$(LIBS_client))" $(TAR_IN)/annald $(TAR_IN)/annal
-	@packages/tarball.sh $(VERSION) $(TAR_IN) build/packages
+	@cluster/packaging/tarball.sh $(VERSION) $(TAR_IN) build/packages
 .PHONY: deb tarball
 
 # ---- for contributors ----

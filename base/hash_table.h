@@ -10,10 +10,6 @@
 
 #include "base/span.h"
 
-/* The struct that `member` at `pointer` is in. */
-#define CONTAINER_OF(pointer, type, member)                                                        \
-	((type *)(void *)((char *)(pointer)-offsetof(type, member)))
-
 struct hash_table_link {
 	struct hash_table_link *next;
 	uint64_t hash;

@@ -6,11 +6,11 @@
 #include "base/near.h"
 #include "base/text.h"
 #include "node/access/access.h"
+#include "node/accounts/admission.h"
 #include "node/core/core.h"
-#include "node/leader/admission.h"
 #include "node/leader/read_point.h"
+#include "node/metrics/stats.h"
 #include "node/net/session.h"
-#include "node/operate/stats.h"
 #include "node/request/methods.h"
 #include "node/request/unset.h"
 #include "node/subscribe/subscribe.h"
@@ -50,7 +50,7 @@ static void answer_unknown_method(struct request *request, struct span method)
 			 name, meant);
 	else
 		snprintf(message, sizeof message, "there is no method '%s'", name);
-	request_answer_error_about(request, ANSWER_UNKNOWN_METHOD, message, "method",
+	request_answer_error_about(request, STATUS_UNKNOWN_METHOD, message, "method",
 				   span_of_string(name));
 }
 
@@ -58,15 +58,15 @@ static void answer_unknown_method(struct request *request, struct span method)
 static bool find_params_map(struct span params, struct span *map)
 {
 	static const uint8_t empty_map[] = {0x80};
-	struct msgpack_reader reader = msgpack_reader_of(params);
+	struct mp_reader reader = mp_reader_of(params);
 	uint32_t count;
 
 	*map = span_of(empty_map, sizeof empty_map);
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return false;
 	if (count == 0)
 		return true;
-	if (count > 1 || msgpack_read_type(&reader) != MSGPACK_TYPE_MAP)
+	if (count > 1 || mp_read_type(&reader) != MP_TYPE_MAP)
 		return false;
 	*map = span_of(reader.at, (size_t)(reader.end - reader.at)); /* it is the last element */
 	return true;
@@ -83,17 +83,16 @@ static int64_t deadline_of(const struct request *request, uint64_t timeout_ms)
 /* Most clients send both. A value that is wrong is looked up by its name, to be told of. */
 static bool read_common_arguments(struct request *request, const struct span *given)
 {
-	struct msgpack_reader forward = msgpack_reader_of(given[ARGUMENT_FORWARD]);
-	struct msgpack_reader timeout = msgpack_reader_of(given[ARGUMENT_TIMEOUT_MS]);
+	struct mp_reader forward = mp_reader_of(given[ARGUMENT_FORWARD]);
+	struct mp_reader timeout = mp_reader_of(given[ARGUMENT_TIMEOUT_MS]);
 	uint64_t timeout_ms = request->node->settings.timeout_ms;
 
 	if (given[ARGUMENT_TIMEOUT_MS].data != NULL &&
-	    !(msgpack_read_u64(&timeout, &timeout_ms) && timeout_ms >= 1 &&
+	    !(mp_read_u64(&timeout, &timeout_ms) && timeout_ms >= 1 &&
 	      timeout_ms <= LIMIT_TIMEOUT_MS_MAX) &&
 	    !request_arg_u64(request, "timeout_ms", 1, LIMIT_TIMEOUT_MS_MAX, &timeout_ms))
 		return false;
-	if (given[ARGUMENT_FORWARD].data != NULL &&
-	    !msgpack_read_bool(&forward, &request->forward) &&
+	if (given[ARGUMENT_FORWARD].data != NULL && !mp_read_bool(&forward, &request->forward) &&
 	    !request_arg_bool(request, "forward", &request->forward))
 		return false;
 	request->deadline.at_ms = deadline_of(request, timeout_ms);
@@ -138,7 +137,7 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 
 	if (session_is_refused(request->session)) {
 		request_answer_error(
-			request, ANSWER_UNAUTHENTICATED,
+			request, STATUS_UNAUTHENTICATED,
 			"this port accepts only encrypted connections: connect with annals:// "
 			"(annald --print-connection prints the URL) or https://");
 		return true;
@@ -165,7 +164,7 @@ static bool refuse_while_stopping(struct request *request)
 {
 	if (!request->node->stopping || (request->method->flags & METHOD_BEGINS) == 0)
 		return false;
-	request_answer_error(request, ANSWER_SHUTTING_DOWN,
+	request_answer_error(request, STATUS_SHUTTING_DOWN,
 			     "this node is stopping; nothing was proposed");
 	return true;
 }

@@ -3,6 +3,8 @@
 #include "base/memory.h"
 #include "base/service.h"
 #include "base/version.h"
+#include "node/metrics/memory_bound.h"
+#include "node/metrics/stats.h"
 #include "node/node.h"
 #include "node/offline/compact.h"
 #include "node/offline/connection_text.h"
@@ -10,8 +12,6 @@
 #include "node/offline/restore.h"
 #include "node/offline/subcommand.h"
 #include "node/offline/verify.h"
-#include "node/operate/memory_bound.h"
-#include "node/operate/stats.h"
 #include "raft/engine/libraft.h"
 
 #include <malloc.h>

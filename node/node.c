@@ -17,32 +17,32 @@
 #include "base/tls/identity.h"
 #include "base/version.h"
 #include "node/access/access.h"
+#include "node/accounts/admission.h"
+#include "node/accounts/audit_writer.h"
+#include "node/accounts/certificates.h"
+#include "node/backup/backup.h"
 #include "node/catch_up/catch_up.h"
 #include "node/catch_up/idle_log.h"
 #include "node/client_state/checkpoint_wait.h"
 #include "node/client_state/claim.h"
+#include "node/cluster/disk_pressure.h"
+#include "node/cluster/divergence.h"
+#include "node/cluster/inquiry.h"
+#include "node/cluster/leader_contact.h"
+#include "node/cluster/level_watch.h"
+#include "node/cluster/member_monitor.h"
 #include "node/core/data_dir.h"
 #include "node/core/page_pool.h"
 #include "node/dispatch.h"
 #include "node/http/exchange.h"
-#include "node/leader/admission.h"
-#include "node/leader/level_watch.h"
-#include "node/leader/member_monitor.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
+#include "node/lifecycle/expirer.h"
+#include "node/lifecycle/scrubber.h"
+#include "node/metrics/sampler.h"
 #include "node/net/connection.h"
 #include "node/net/input_budget.h"
 #include "node/net/listener.h"
-#include "node/operate/audit.h"
-#include "node/operate/backup.h"
-#include "node/operate/contact.h"
-#include "node/operate/disk_pressure.h"
-#include "node/operate/divergence.h"
-#include "node/operate/encryption.h"
-#include "node/operate/expirer.h"
-#include "node/operate/inquiry.h"
-#include "node/operate/scrubber.h"
-#include "node/operate/survey.h"
 #include "node/read/read_queue.h"
 #include "node/request/deadline.h"
 #include "node/subscribe/notify.h"
@@ -122,7 +122,7 @@ static void on_changed(void *arg)
 	node->status_is_fresh = false;
 	if (node->inside->state >= NODE_ANSWERING)
 		return;
-	contact_changed(node->contact);
+	leader_contact_changed(node->contact);
 	router_changed(node->router);
 	read_points_role_changed(node->read_points);
 	notifier_role_changed(node->notifier);
@@ -296,12 +296,12 @@ static void begin_services(struct node *node)
 	node->level_watch = level_watch_new(node);
 	node->catch_up = catch_up_new(node);
 	node->backup = backup_service_new(node);
-	node->contact = contact_new(node);
+	node->contact = leader_contact_new(node);
 	node->member_monitor = member_monitor_new(node);
 	node->disk_pressure = disk_pressure_new(node);
 	node->divergence = divergence_new(node);
-	node->survey = survey_new(node);
-	node->encryption = encryption_new(node);
+	node->sampler = sampler_new(node);
+	node->certificates = certificates_new(node);
 	node->expirer = expirer_new(node);
 	node->scrubber = scrubber_new(node);
 }
@@ -414,7 +414,7 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
 	struct node *made;
 	int lock_fd;
 
-	if (encryption_read(settings, &identity, error) != 0)
+	if (certificates_read(settings, &identity, error) != 0)
 		return NODE_EXIT_USAGE;
 	int status = data_dir_check(settings->data_dir, settings->cluster_name, &lock_fd, error);
 
@@ -441,7 +441,7 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
 		 version_text(), settings->client_advertise, settings->peer_advertise,
 		 settings->data_dir, (unsigned long long)store_head(made->store));
 	listener_warn_of_few_files(settings);
-	encryption_tell(made->encryption);
+	certificates_tell(made->certificates);
 	*node = made;
 	return NODE_EXIT_OK;
 }
@@ -482,12 +482,12 @@ static void take_down(struct node *node)
 	access_free(node->access);
 	expirer_free(node->expirer);
 	scrubber_free(node->scrubber);
-	contact_free(node->contact);
+	leader_contact_free(node->contact);
 	member_monitor_free(node->member_monitor);
 	disk_pressure_free(node->disk_pressure);
 	divergence_free(node->divergence);
-	survey_free(node->survey);
-	encryption_free(node->encryption);
+	sampler_free(node->sampler);
+	certificates_free(node->certificates);
 	catch_up_free(node->catch_up);
 	idle_log_free(node->idle_log);
 	level_watch_free(node->level_watch);
@@ -566,7 +566,7 @@ static void on_hangup(uv_signal_t *handle, int number)
 	if (node->inside->in_terminal)
 		node_stop(node);
 	else
-		encryption_look(node->encryption);
+		certificates_look(node->certificates);
 }
 
 void node_stop_on_signals(struct node *node)

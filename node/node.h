@@ -1,21 +1,6 @@
 /*
- * One node, from its start to its end. node.c makes the parts and tells them what the replica tells; dispatch.c gives
- * each request to its method. Who calls whom, where ══ is a connection:
- *
- *   client ══ net/ ── dispatch.c ── request/
- *                          │
- *          ┌───────────────┼───────────────┬───────────────┐
- *       write/           read/         subscribe/       operate/      what methods do
- *    client_state/         │               │
- *          │               └───────┬───────┘
- *     leader/route         leader/read_point                          what the leader must do or say
- *          │                       │
- *          └── leader/peer_client ─┘ ══ other nodes ══ catch_up/      records that this node lacks
- *
- *   raft/: replica ── changed, applied, pull, fail ──► node.c ──► leader/, subscribe/, catch_up/
- *
- * What the parts share is in core/. Each folder has a README.md. The parts stand in a line, in which a file uses only
- * its own part and those before it: tests/lint/house.py.
+ * Starts, runs and stops one node. node.c creates the components and passes the replica's events on to them; dispatch.c
+ * hands each request to its method. node/README.md describes the components.
  */
 #ifndef NODE_NODE_H
 #define NODE_NODE_H

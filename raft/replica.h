@@ -24,7 +24,7 @@
 #include "raft/commit/proposal.h"
 #include "raft/members/member.h"
 #include "storage/flusher.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 
 #define MEMBERS_TEXT_BYTES 4096
 
@@ -49,7 +49,7 @@ struct replica_status {
 	uint64_t leader_id;                      /* 0: none known */
 	char leader_address[ADDRESS_TEXT_BYTES]; /* its client address, "" when none */
 	uint64_t commit_index, applied_index, last_index, snapshot_index;
-	uint32_t level; /* base/level.h */
+	uint32_t level; /* base/format/feature_level.h */
 	uint64_t log_bytes, queued_bytes, entries_in_flight;
 	bool wants_cut; /* the log is longer than it should be, and can be cut when the next entry is applied */
 	uint32_t member_count;

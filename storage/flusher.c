@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "base/thread.h"
-#include "storage/pace.h"
+#include "storage/gc/pace.h"
 
 #include <errno.h>
 #include <stdatomic.h>
@@ -115,7 +115,7 @@ static void wait_for_reason(struct flusher *flusher)
 			return;
 		if (due_ms < 0 && (store_is_erasing(flusher->options.store) ||
 				   store_is_to_scrub(flusher->options.store))) {
-			if (waits_in_vain(flusher) && store_wants_trim(flusher->options.store))
+			if (waits_in_vain(flusher) && store_wants_gc(flusher->options.store))
 				return;
 		} else if (due_ms < 0) {
 			pthread_cond_wait(&flusher->wake, &flusher->lock);
@@ -240,7 +240,7 @@ static void end_step(struct flusher *flusher, bool trims, bool scrubs)
 static void take_steps(struct flusher *flusher)
 {
 	struct store *store = flusher->options.store;
-	bool trims = store_wants_trim(store), scrubs = store_wants_scrub(store);
+	bool trims = store_wants_gc(store), scrubs = store_wants_scrub(store);
 	struct store_status status;
 	struct error error;
 
@@ -250,7 +250,7 @@ static void take_steps(struct flusher *flusher)
 		pthread_mutex_unlock(&flusher->lock);
 		int rc = flusher->scrubs
 				 ? store_scrub(store, flusher->options.room, &scrubs, &error)
-				 : store_trim(store, &trims, &error);
+				 : store_gc(store, &trims, &error);
 		if (rc != 0)
 			flusher->options.failed(flusher->options.arg, &error);
 		scrubs = store_wants_scrub(store);
@@ -289,7 +289,7 @@ struct flusher *flusher_new(const struct flusher_options *options)
 
 	ASSERT(options->failed != NULL && options->tail_bytes > 0);
 	flusher->options = *options;
-	store_rest_in_trim(options->store, breathe, flusher);
+	store_rest_in_gc(options->store, breathe, flusher);
 	store_get_manifest(options->store, &manifest);
 	flusher->durable = manifest.applied_index;
 	pthread_mutex_init(&flusher->lock, NULL);

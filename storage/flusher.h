@@ -6,7 +6,7 @@
  *     little to replay, or
  *   - an index was asked for that is not durable (a snapshot of raft needs that).
  *
- * Between flushes it drops what nobody can read any more (store_trim), and makes the tables anew when that is asked for
+ * Between flushes it drops what nobody can read any more (store_gc), and makes the tables anew when that is asked for
  * (store_scrub), in steps (pace.h). A flush that becomes due waits for the step that is under way.
  *
  * Threads: any, but for new and free. Callbacks come from the flush thread, without any lock held.
@@ -14,7 +14,7 @@
 #ifndef STORAGE_FLUSHER_H
 #define STORAGE_FLUSHER_H
 
-#include "storage/store.h"
+#include "storage/store/store.h"
 
 struct flusher;
 
@@ -25,7 +25,7 @@ struct flusher_options {
 	uint64_t room;       /* bytes that stay free on the disk while tables are copied */
 	/* A flush has ended: store_get_manifest tells what is durable now. May be NULL. */
 	void (*flushed)(void *arg);
-	/* A flush or a trim failed: the node must stop. Called once; nothing is flushed from then on. */
+	/* A flush or a collection failed: the node must stop. Called once; nothing is flushed from then on. */
 	void (*failed)(void *arg, const struct error *error);
 	void *arg;
 };

@@ -1,7 +1,7 @@
 /* Raw pages for a node that catches up. The header explains the horizon and the manifest. */
 #include "storage/transfer.h"
 
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 
 #include <errno.h>
 

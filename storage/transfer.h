@@ -14,7 +14,7 @@
 #ifndef STORAGE_TRANSFER_H
 #define STORAGE_TRANSFER_H
 
-#include "storage/store.h"
+#include "storage/store/store.h"
 
 struct transfer {
 	uint64_t horizon;

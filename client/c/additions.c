@@ -1,6 +1,6 @@
 #include "client/c/additions.h"
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 static const struct {
 	enum feature feature;
@@ -25,14 +25,14 @@ static const struct {
 
 unsigned features_decode(struct span names)
 {
-	struct msgpack_reader reader = msgpack_reader_of(names);
+	struct mp_reader reader = mp_reader_of(names);
 	unsigned features = 0;
 	struct span name;
 	uint32_t count;
 
-	if (names.size == 0 || !msgpack_read_array(&reader, &count))
+	if (names.size == 0 || !mp_read_array(&reader, &count))
 		return 0;
-	while (count-- > 0 && msgpack_read_str(&reader, &name))
+	while (count-- > 0 && mp_read_str(&reader, &name))
 		for (size_t i = 0; i < COUNT; i++)
 			if (span_equal_string(name, known[i].name))
 				features |= known[i].feature;

@@ -61,9 +61,9 @@ static bool decode_checkpoint(struct span map, struct annal_checkpoint_info *inf
 	*info = (struct annal_checkpoint_info){0};
 	if (!DECODE_FIELDS(map, fields))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(position);
+	struct mp_reader reader = mp_reader_of(position);
 
-	return msgpack_read_u64(&reader, &info->position);
+	return mp_read_u64(&reader, &info->position);
 }
 
 enum annal_code annal_checkpoint_get(struct annal_client *client, const char *consumer,
@@ -103,18 +103,17 @@ void annal_checkpoints_free(struct annal_checkpoints *checkpoints)
 
 static bool read_checkpoints(struct span array, struct checkpoints *list)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	uint32_t count;
 	uint64_t head;
 	struct span map;
 
-	if (array.size == 0 || !msgpack_read_array(&reader, &count) || count > LIMIT_NAMES)
+	if (array.size == 0 || !mp_read_array(&reader, &count) || count > LIMIT_NAMES)
 		return false;
 	for (uint32_t i = 0; i < count; i++) {
 		list->items =
 			decode_make_room(list->items, i, &list->capacity, sizeof list->items[0]);
-		if (!msgpack_read_raw(&reader, &map) ||
-		    !decode_checkpoint(map, &list->items[i], &head))
+		if (!mp_read_raw(&reader, &map) || !decode_checkpoint(map, &list->items[i], &head))
 			return false;
 	}
 	list->public.items = list->items;

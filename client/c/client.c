@@ -76,8 +76,8 @@ static void write_hello(struct annal_client *client)
 	 * A node refuses keys that it does not know only if the client asks for that. Nodes of the
 	 * first release ignore this key, too.
 	 */
-	msgpack_write_string(&request.bytes, "strict");
-	msgpack_write_bool(&request.bytes, true);
+	mp_write_string(&request.bytes, "strict");
+	mp_write_bool(&request.bytes, true);
 	wire_request_patch(&request, CLIENT_MSGID_HELLO, LIMIT_HANDSHAKE_MS, false);
 	client->hello = request.bytes;
 }

@@ -15,11 +15,11 @@ static struct call *new_call(struct annal_client *client, enum annal_target targ
 
 static bool is_one_value(struct span params)
 {
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 
 	/* The request puts two arrays around the parameters, which are two levels. */
-	msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES - 4096, LIMIT_DEPTH - 2);
-	return msgpack_scan(&scanner, params.data, params.size) == MSGPACK_SCAN_VALUE &&
+	mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES - 4096, LIMIT_DEPTH - 2);
+	return mp_scan(&scanner, params.data, params.size) == MP_SCAN_VALUE &&
 	       scanner.offset == params.size;
 }
 
@@ -234,14 +234,14 @@ static bool decode_member(struct span map, struct annal_member *member)
 
 static bool decode_members(struct span array, struct annal_cluster_status *status)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	struct span map;
 	uint32_t count;
 
-	if (array.size == 0 || !msgpack_read_array(&reader, &count) || count > ANNAL_NODES_MAX)
+	if (array.size == 0 || !mp_read_array(&reader, &count) || count > ANNAL_NODES_MAX)
 		return false;
 	for (uint32_t i = 0; i < count; i++)
-		if (!msgpack_read_raw(&reader, &map) || !decode_member(map, &status->nodes[i]))
+		if (!mp_read_raw(&reader, &map) || !decode_member(map, &status->nodes[i]))
 			return false;
 	status->nodes_count = count;
 	return true;

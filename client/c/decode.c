@@ -1,8 +1,8 @@
 #include "client/c/decode.h"
 
-#include "base/answer.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/format/status_code.h"
 #include "base/memory.h"
 #include "base/uuid.h"
 #include <stdarg.h>
@@ -12,11 +12,11 @@
 
 /* The public codes begin with those of the cluster, in the same order. */
 #define X(name, meaning)                                                                           \
-	static_assert((int)ANNAL_##name == (int)ANSWER_##name,                                     \
+	static_assert((int)ANNAL_##name == (int)STATUS_##name,                                     \
 		      "same order in annal.h as in answer.h");
-ANSWER_FIRST_TABLE(X)
+STATUS_FIRST_TABLE(X)
 #undef X
-static_assert((int)ANNAL_UNREACHABLE == (int)ANSWER_CLAIM_HELD,
+static_assert((int)ANNAL_UNREACHABLE == (int)STATUS_CLAIM_HELD,
 	      "the client's own codes come behind those of the first release");
 static_assert(ANNAL_ID_BYTES == UUID_BYTES && ANNAL_ID_TEXT_BYTES == UUID_TEXT_BYTES, "ids");
 
@@ -36,38 +36,38 @@ const char *annal_code_name(enum annal_code code)
 	case ANNAL_INTERRUPTED:
 		return "INTERRUPTED";
 	case ANNAL_CLAIM_HELD:
-		return answer_name(ANSWER_CLAIM_HELD);
+		return status_name(STATUS_CLAIM_HELD);
 	default:
-		return answer_name((enum answer_code)code);
+		return status_name((enum status_code)code);
 	}
 }
 
 enum annal_code decode_code(struct annal_bytes name)
 {
-	for (int code = ANSWER_OK + 1; code < ANSWER_COUNT; code++)
-		if (span_equal_string(decode_span(name), answer_name((enum answer_code)code)))
-			return code == ANSWER_CLAIM_HELD ? ANNAL_CLAIM_HELD : (enum annal_code)code;
+	for (int code = STATUS_OK + 1; code < STATUS_COUNT; code++)
+		if (span_equal_string(decode_span(name), status_name((enum status_code)code)))
+			return code == STATUS_CLAIM_HELD ? ANNAL_CLAIM_HELD : (enum annal_code)code;
 	return ANNAL_UNKNOWN_ERROR;
 }
 
 /* ---- messages ---- */
 
-static bool decode_response(struct msgpack_reader *reader, struct decode_message *message)
+static bool decode_response(struct mp_reader *reader, struct decode_message *message)
 {
 	uint64_t msgid;
 	struct span error;
 
-	if (!msgpack_read_u64(reader, &msgid) || msgid > UINT32_MAX)
+	if (!mp_read_u64(reader, &msgid) || msgid > UINT32_MAX)
 		return false;
 	message->kind = DECODE_RESPONSE;
 	message->msgid = (uint32_t)msgid;
-	message->failed = !msgpack_read_nil(reader);
+	message->failed = !mp_read_nil(reader);
 	if (!message->failed) {
 		/* The last value of a scanned message is the rest of its bytes. */
 		message->body = span_of(reader->at, (size_t)(reader->end - reader->at));
 		return message->body.size > 0;
 	}
-	if (!msgpack_read_raw(reader, &error) || !msgpack_read_nil(reader))
+	if (!mp_read_raw(reader, &error) || !mp_read_nil(reader))
 		return false;
 	message->body = error;
 	return true;
@@ -75,20 +75,19 @@ static bool decode_response(struct msgpack_reader *reader, struct decode_message
 
 bool decode_message(struct span bytes, struct decode_message *message)
 {
-	struct msgpack_reader reader = msgpack_reader_of(bytes);
+	struct mp_reader reader = mp_reader_of(bytes);
 	uint32_t count;
 	uint64_t type;
 
 	*message = (struct decode_message){0};
-	if (!msgpack_read_array(&reader, &count) || !msgpack_read_u64(&reader, &type))
+	if (!mp_read_array(&reader, &count) || !mp_read_u64(&reader, &type))
 		return false;
 	if (type == 1 && count == 4)
 		return decode_response(&reader, message);
-	if (type != 2 || count != 3 || !msgpack_read_str(&reader, &message->method))
+	if (type != 2 || count != 3 || !mp_read_str(&reader, &message->method))
 		return false;
 	message->kind = DECODE_NOTIFICATION;
-	return msgpack_read_type(&reader) == MSGPACK_TYPE_ARRAY &&
-	       msgpack_read_raw(&reader, &message->body);
+	return mp_read_type(&reader) == MP_TYPE_ARRAY && mp_read_raw(&reader, &message->body);
 }
 
 /* ---- events ---- */
@@ -115,15 +114,15 @@ void *decode_make_room(void *items, size_t count, size_t *capacity, size_t item_
 	return memory_resize(items, *capacity * item_size);
 }
 
-static bool read_tags(struct msgpack_reader *reader, struct decode_events *list, size_t *count)
+static bool read_tags(struct mp_reader *reader, struct decode_events *list, size_t *count)
 {
 	uint32_t tags;
 	struct span tag;
 
-	if (!msgpack_read_array(reader, &tags) || tags > LIMIT_TAGS)
+	if (!mp_read_array(reader, &tags) || tags > LIMIT_TAGS)
 		return false;
 	for (uint32_t i = 0; i < tags; i++) {
-		if (!msgpack_read_str(reader, &tag))
+		if (!mp_read_str(reader, &tag))
 			return false;
 		list->tags = decode_make_room(list->tags, list->tags_count, &list->tags_capacity,
 					      sizeof list->tags[0]);
@@ -140,7 +139,7 @@ static bool read_tags(struct msgpack_reader *reader, struct decode_events *list,
 #define EVENT_HEAD_BYTES 46
 
 /* Reads position, version, time and id at once if the event has that form. */
-static bool read_usual_head(struct msgpack_reader *reader, struct annal_event *event)
+static bool read_usual_head(struct mp_reader *reader, struct annal_event *event)
 {
 	const uint8_t *at = reader->at;
 
@@ -156,24 +155,23 @@ static bool read_usual_head(struct msgpack_reader *reader, struct annal_event *e
 	return true;
 }
 
-static bool read_head(struct msgpack_reader *reader, struct annal_event *event, uint32_t *count)
+static bool read_head(struct mp_reader *reader, struct annal_event *event, uint32_t *count)
 {
 	struct span id;
 
 	*count = EVENT_FIELDS;
 	if (read_usual_head(reader, event))
 		return true;
-	if (!msgpack_read_array(reader, count) || *count < EVENT_FIELDS ||
-	    !msgpack_read_u64(reader, &event->position) ||
-	    !msgpack_read_u64(reader, &event->version) ||
-	    !msgpack_read_i64(reader, &event->created_ns) || !msgpack_read_bin(reader, &id) ||
+	if (!mp_read_array(reader, count) || *count < EVENT_FIELDS ||
+	    !mp_read_u64(reader, &event->position) || !mp_read_u64(reader, &event->version) ||
+	    !mp_read_i64(reader, &event->created_ns) || !mp_read_bin(reader, &id) ||
 	    id.size != ANNAL_ID_BYTES)
 		return false;
 	memcpy(event->id, id.data, sizeof event->id);
 	return true;
 }
 
-static bool read_event(struct msgpack_reader *reader, struct decode_events *list)
+static bool read_event(struct mp_reader *reader, struct decode_events *list)
 {
 	struct span stream, type, data, metadata;
 	uint32_t count;
@@ -182,12 +180,12 @@ static bool read_event(struct msgpack_reader *reader, struct decode_events *list
 					sizeof list->events[0]);
 	struct annal_event *event = &list->events[list->count];
 
-	if (!read_head(reader, event, &count) || !msgpack_read_str(reader, &stream) ||
-	    !msgpack_read_str(reader, &type) || !msgpack_read_bytes(reader, &data) ||
-	    !msgpack_read_bytes(reader, &metadata) || !read_tags(reader, list, &event->tags_count))
+	if (!read_head(reader, event, &count) || !mp_read_str(reader, &stream) ||
+	    !mp_read_str(reader, &type) || !mp_read_bytes(reader, &data) ||
+	    !mp_read_bytes(reader, &metadata) || !read_tags(reader, list, &event->tags_count))
 		return false;
 	for (uint32_t i = EVENT_FIELDS; i < count; i++)
-		if (!msgpack_read_skip(reader))
+		if (!mp_read_skip(reader))
 			return false;
 	event->stream = decode_bytes(stream);
 	event->type = decode_bytes(type);
@@ -210,14 +208,14 @@ static void point_to_tags(struct decode_events *list)
 	ASSERT(list->tags_count == 0 || tags == list->tags + list->tags_count);
 }
 
-static bool read_events(struct msgpack_reader *reader, struct decode_events *events)
+static bool read_events(struct mp_reader *reader, struct decode_events *events)
 {
 	uint32_t count;
 
 	events->count = 0;
 	events->tags_count = 0;
 	events->found = true;
-	if (!msgpack_read_array(reader, &count))
+	if (!mp_read_array(reader, &count))
 		return false;
 	for (uint32_t i = 0; i < count; i++)
 		if (!read_event(reader, events))
@@ -228,14 +226,14 @@ static bool read_events(struct msgpack_reader *reader, struct decode_events *eve
 
 bool decode_events(struct span array, struct decode_events *events)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 
 	return array.size > 0 && read_events(&reader, events);
 }
 
 bool decode_event(struct span event, struct decode_events *events)
 {
-	struct msgpack_reader reader = msgpack_reader_of(event);
+	struct mp_reader reader = mp_reader_of(event);
 
 	events->count = 0;
 	events->tags_count = 0;
@@ -247,29 +245,29 @@ bool decode_event(struct span event, struct decode_events *events)
 
 /* ---- maps ---- */
 
-static bool read_field(struct msgpack_reader *reader, const struct decode_field *field)
+static bool read_field(struct mp_reader *reader, const struct decode_field *field)
 {
 	struct span span;
 
-	if (msgpack_read_nil(reader))
+	if (mp_read_nil(reader))
 		return true;
 	switch (field->type) {
 	case DECODE_U64:
-		return msgpack_read_u64(reader, field->into);
+		return mp_read_u64(reader, field->into);
 	case DECODE_I64:
-		return msgpack_read_i64(reader, field->into);
+		return mp_read_i64(reader, field->into);
 	case DECODE_BOOL:
-		return msgpack_read_bool(reader, field->into);
+		return mp_read_bool(reader, field->into);
 	case DECODE_RAW:
-		return msgpack_read_raw(reader, field->into);
+		return mp_read_raw(reader, field->into);
 	case DECODE_EVENTS:
 		return read_events(reader, field->into);
 	case DECODE_TEXT:
-		if (!msgpack_read_str(reader, &span))
+		if (!mp_read_str(reader, &span))
 			return false;
 		break;
 	case DECODE_BIN:
-		if (!msgpack_read_bytes(reader, &span))
+		if (!mp_read_bytes(reader, &span))
 			return false;
 		break;
 	}
@@ -279,20 +277,20 @@ static bool read_field(struct msgpack_reader *reader, const struct decode_field 
 
 bool decode_fields(struct span map, const struct decode_field *fields, size_t count)
 {
-	struct msgpack_reader reader = msgpack_reader_of(map);
+	struct mp_reader reader = mp_reader_of(map);
 	uint32_t pairs;
 	struct span key;
 
-	if (map.size == 0 || !msgpack_read_map(&reader, &pairs))
+	if (map.size == 0 || !mp_read_map(&reader, &pairs))
 		return false;
 	while (pairs-- > 0) {
 		size_t i = 0;
 
-		if (!msgpack_read_str(&reader, &key))
+		if (!mp_read_str(&reader, &key))
 			return false;
 		while (i < count && !span_equal_string(key, fields[i].name))
 			i++;
-		if (i < count ? !read_field(&reader, &fields[i]) : !msgpack_read_skip(&reader))
+		if (i < count ? !read_field(&reader, &fields[i]) : !mp_read_skip(&reader))
 			return false;
 	}
 	return true;
@@ -303,15 +301,15 @@ bool decode_fields(struct span map, const struct decode_field *fields, size_t co
 static bool read_versions(struct span map, struct annal_append_result *result,
 			  struct decode_versions *versions)
 {
-	struct msgpack_reader reader = msgpack_reader_of(map);
+	struct mp_reader reader = mp_reader_of(map);
 	uint32_t pairs;
 	struct span stream;
 	uint64_t version;
 
-	if (!msgpack_read_map(&reader, &pairs) || pairs > LIMIT_APPEND_EVENTS)
+	if (!mp_read_map(&reader, &pairs) || pairs > LIMIT_APPEND_EVENTS)
 		return false;
 	for (uint32_t i = 0; i < pairs; i++) {
-		if (!msgpack_read_str(&reader, &stream) || !msgpack_read_u64(&reader, &version))
+		if (!mp_read_str(&reader, &stream) || !mp_read_u64(&reader, &version))
 			return false;
 		versions->items = decode_make_room(versions->items, i, &versions->capacity,
 						   sizeof versions->items[0]);
@@ -367,15 +365,15 @@ void decode_error_clear(struct decode_error *error)
 /* A number or a word; a word of a later version counts as "any". */
 static bool read_expected(struct span raw, struct annal_expect *expected)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span word;
 
 	*expected = (struct annal_expect){.kind = ANNAL_EXPECT_ANY};
-	if (msgpack_read_u64(&reader, &expected->version)) {
+	if (mp_read_u64(&reader, &expected->version)) {
 		expected->kind = ANNAL_EXPECT_VERSION;
 		return true;
 	}
-	if (!msgpack_read_str(&reader, &word))
+	if (!mp_read_str(&reader, &word))
 		return false;
 	if (span_equal_string(word, "no_stream"))
 		expected->kind = ANNAL_EXPECT_NO_STREAM;
@@ -402,17 +400,17 @@ static bool read_violation(struct span map, struct annal_violation *violation)
 
 static bool read_violations(struct span array, struct decode_error *error)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	uint32_t count;
 	struct span map;
 
-	if (!msgpack_read_array(&reader, &count) || count > VIOLATIONS_MAX)
+	if (!mp_read_array(&reader, &count) || count > VIOLATIONS_MAX)
 		return false;
 	for (uint32_t i = 0; i < count; i++) {
 		error->violations =
 			decode_make_room(error->violations, i, &error->violations_capacity,
 					 sizeof error->violations[0]);
-		if (!msgpack_read_raw(&reader, &map) || !read_violation(map, &error->violations[i]))
+		if (!mp_read_raw(&reader, &map) || !read_violation(map, &error->violations[i]))
 			return false;
 	}
 	error->public.violations = error->violations;
@@ -500,14 +498,14 @@ void decode_error_set(struct decode_error *error, enum annal_code code, const ch
 
 void decode_farewell(struct span params, char text[DECODE_FAREWELL_BYTES])
 {
-	struct msgpack_reader reader = msgpack_reader_of(params);
+	struct mp_reader reader = mp_reader_of(params);
 	struct annal_bytes code = {0}, message = {0};
 	const struct decode_field fields[] = {{"code", DECODE_TEXT, &code},
 					      {"message", DECODE_TEXT, &message}};
 	struct span map;
 	uint32_t count;
 
-	if (msgpack_read_array(&reader, &count) && count == 1 && msgpack_read_raw(&reader, &map) &&
+	if (mp_read_array(&reader, &count) && count == 1 && mp_read_raw(&reader, &map) &&
 	    DECODE_FIELDS(map, fields) && code.size > 0 && message.size > 0)
 		snprintf(text, DECODE_FAREWELL_BYTES, "it closed the connection: %.*s: %.*s",
 			 (int)code.size, (const char *)code.data, (int)message.size,

@@ -8,7 +8,7 @@
 #ifndef CLIENT_DECODE_H
 #define CLIENT_DECODE_H
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "client/c/annal.h"
 
 /* ---- messages ---- */

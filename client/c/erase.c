@@ -16,27 +16,27 @@ static void write_number_or_leave(struct buffer *into, const char *key, uint64_t
 static void write_numbers(struct buffer *into, const char *key, const uint64_t *numbers,
 			  size_t count)
 {
-	msgpack_write_string(into, key);
-	msgpack_write_array(into, (uint32_t)count);
+	mp_write_string(into, key);
+	mp_write_array(into, (uint32_t)count);
 	for (size_t i = 0; i < count; i++)
-		msgpack_write_u64(into, numbers[i]);
+		mp_write_u64(into, numbers[i]);
 }
 
 /* Returns the number of pairs. */
 static uint32_t write_events(struct buffer *into, const struct annal_erase *erase)
 {
 	if (erase->query != NULL) {
-		msgpack_write_string(into, "query");
+		mp_write_string(into, "query");
 		wire_write_query(into, erase->query);
 		write_number_or_leave(into, "until", erase->until);
 		write_number_or_leave(into, "from", erase->from);
 		return 1u + (erase->until > 0) + (erase->from > 0);
 	}
 	if (erase->ids != NULL) {
-		msgpack_write_string(into, "ids");
-		msgpack_write_array(into, (uint32_t)erase->count);
+		mp_write_string(into, "ids");
+		mp_write_array(into, (uint32_t)erase->count);
 		for (size_t i = 0; i < erase->count; i++)
-			msgpack_write_bin(into, span_of(erase->ids[i], ANNAL_ID_BYTES));
+			mp_write_bin(into, span_of(erase->ids[i], ANNAL_ID_BYTES));
 		return 1;
 	}
 	if (erase->stream == NULL) {
@@ -52,11 +52,11 @@ static void write_fields(struct buffer *into, unsigned fields)
 {
 	static const char *const names[] = {"data", "metadata", "tags"};
 
-	msgpack_write_string(into, "fields");
-	msgpack_write_array(into, (uint32_t)__builtin_popcount(fields));
+	mp_write_string(into, "fields");
+	mp_write_array(into, (uint32_t)__builtin_popcount(fields));
 	for (unsigned i = 0; i < 3; i++)
 		if ((fields & 1u << i) != 0)
-			msgpack_write_string(into, names[i]);
+			mp_write_string(into, names[i]);
 }
 
 static uint32_t write_how(struct buffer *into, const struct annal_erase *erase)
@@ -79,8 +79,8 @@ static uint32_t write_how(struct buffer *into, const struct annal_erase *erase)
 	}
 	for (size_t i = 0; i < 2; i++)
 		if (flags[i]) {
-			msgpack_write_string(into, names[i]);
-			msgpack_write_bool(into, true);
+			mp_write_string(into, names[i]);
+			mp_write_bool(into, true);
 			pairs++;
 		}
 	return pairs;
@@ -207,14 +207,14 @@ void annal_erasures_free(struct annal_erasures *erasures)
 
 static unsigned decode_erased_fields(struct span array)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	unsigned fields = 0;
 	struct span name;
 	uint32_t count;
 
-	if (array.size == 0 || !msgpack_read_array(&reader, &count))
+	if (array.size == 0 || !mp_read_array(&reader, &count))
 		return 0;
-	while (count-- > 0 && msgpack_read_str(&reader, &name))
+	while (count-- > 0 && mp_read_str(&reader, &name))
 		fields |= span_equal_string(name, "data")       ? ANNAL_ERASE_DATA
 			  : span_equal_string(name, "metadata") ? ANNAL_ERASE_METADATA
 			  : span_equal_string(name, "tags")     ? ANNAL_ERASE_TAGS
@@ -237,17 +237,17 @@ static bool decode_node(struct span map, struct annal_erasure_node *node)
 
 static bool decode_nodes(struct span array, struct annal_erasure_status *status)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	struct annal_erasure_node *nodes = NULL;
 	size_t capacity = 0;
 	struct span map;
 	uint32_t count;
-	bool right = array.size > 0 && msgpack_read_array(&reader, &count);
+	bool right = array.size > 0 && mp_read_array(&reader, &count);
 
 	for (uint32_t i = 0; right && i < count; i++) {
 		nodes = decode_make_room(nodes, i, &capacity, sizeof nodes[0]);
 		nodes[i] = (struct annal_erasure_node){0};
-		right = msgpack_read_raw(&reader, &map) && decode_node(map, &nodes[i]);
+		right = mp_read_raw(&reader, &map) && decode_node(map, &nodes[i]);
 		status->nodes_count = i + 1;
 	}
 	status->nodes = nodes;
@@ -256,12 +256,12 @@ static bool decode_nodes(struct span array, struct annal_erasure_status *status)
 
 static bool decode_backups(struct span array, struct annal_erasure_status *status)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	struct annal_erasure_backup *backups = NULL;
 	size_t capacity = 0;
 	struct span map;
 	uint32_t count;
-	bool right = array.size > 0 && msgpack_read_array(&reader, &count);
+	bool right = array.size > 0 && mp_read_array(&reader, &count);
 
 	for (uint32_t i = 0; right && i < count; i++) {
 		backups = decode_make_room(backups, i, &capacity, sizeof backups[0]);
@@ -271,7 +271,7 @@ static bool decode_backups(struct span array, struct annal_erasure_status *statu
 			{"position", DECODE_U64, &backups[i].position},
 			{"at", DECODE_I64, &backups[i].at_ns}};
 
-		right = msgpack_read_raw(&reader, &map) && DECODE_FIELDS(map, fields);
+		right = mp_read_raw(&reader, &map) && DECODE_FIELDS(map, fields);
 		status->older_backups_count = i + 1;
 	}
 	status->older_backups = backups;
@@ -309,15 +309,15 @@ static bool decode_erasures(struct span answer, struct erasures *erasures)
 
 	if (!DECODE_FIELDS(answer, fields) || array.size == 0)
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(array);
-	bool right = msgpack_read_array(&reader, &count);
+	struct mp_reader reader = mp_reader_of(array);
+	bool right = mp_read_array(&reader, &count);
 
 	for (uint32_t i = 0; right && i < count; i++) {
 		erasures->items = decode_make_room(erasures->items, i, &erasures->capacity,
 						   sizeof erasures->items[0]);
 		erasures->items[i] = (struct annal_erasure_status){0};
 		erasures->public.count = i + 1;
-		right = msgpack_read_raw(&reader, &map) && decode_status(map, &erasures->items[i]);
+		right = mp_read_raw(&reader, &map) && decode_status(map, &erasures->items[i]);
 	}
 	erasures->public.items = erasures->items;
 	return right;

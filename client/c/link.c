@@ -70,7 +70,7 @@ void link_close(struct link *link)
 
 static void begin_message(struct link *link)
 {
-	msgpack_scanner_init(&link->scanner, MESSAGE_BYTES, LIMIT_DEPTH);
+	mp_scanner_init(&link->scanner, MESSAGE_BYTES, LIMIT_DEPTH);
 }
 
 static void opened(struct link *link, int64_t now_ms)
@@ -298,21 +298,21 @@ int link_next(struct link *link, struct span *message, struct error *error)
 
 	if (size == 0)
 		return 0;
-	switch (msgpack_scan(&link->scanner, bytes, size)) {
-	case MSGPACK_SCAN_MORE:
+	switch (mp_scan(&link->scanner, bytes, size)) {
+	case MP_SCAN_MORE:
 		return 0;
-	case MSGPACK_SCAN_VALUE:
+	case MP_SCAN_VALUE:
 		*message = span_of(bytes, link->scanner.offset);
 		link->taken += link->scanner.offset;
 		begin_message(link);
 		return 1;
-	case MSGPACK_SCAN_INVALID:
+	case MP_SCAN_INVALID:
 		return error_set(error, -EPROTO,
 				 "the response is not MessagePack: is this an annal node?");
-	case MSGPACK_SCAN_TOO_DEEP:
+	case MP_SCAN_TOO_DEEP:
 		return error_set(error, -EPROTO, "a response is nested deeper than %u levels",
 				 LIMIT_DEPTH);
-	case MSGPACK_SCAN_TOO_LONG:
+	case MP_SCAN_TOO_LONG:
 		break;
 	}
 	return error_set(error, -EPROTO, "a response is longer than %llu bytes",

@@ -9,7 +9,7 @@
 #ifndef CLIENT_LINK_H
 #define CLIENT_LINK_H
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/tls/trust.h"
 #include "client/c/lookup.h"
 
@@ -26,7 +26,7 @@ struct link {
 	size_t sent;             /* bytes of `out`, or of what `tls` gives out */
 	struct buffer in;
 	size_t taken; /* bytes of `in` that were handed out */
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	int64_t heard_ms; /* when bytes came last, or it opened */
 };
 

@@ -1,20 +1,20 @@
 #include "client/c/marks.h"
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 bool marks_decode(struct marks *marks, struct span array)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	uint64_t position;
 	uint32_t count;
 
 	buffer_clear(&marks->positions);
 	if (array.size == 0)
 		return true;
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return false;
 	for (uint32_t i = 0; i < count; i++) {
-		if (!msgpack_read_u64(&reader, &position))
+		if (!mp_read_u64(&reader, &position))
 			return false;
 		buffer_append(&marks->positions, &position, sizeof position);
 	}

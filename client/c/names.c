@@ -39,8 +39,8 @@ static void list_begin_with(struct annal_client *client, struct call *call, cons
 	read_begin(client, call, method, list_pairs(list) + deleted);
 	if (deleted) {
 		call->needs = FEATURE_LIFE;
-		msgpack_write_string(bytes, "deleted");
-		msgpack_write_bool(bytes, true);
+		mp_write_string(bytes, "deleted");
+		mp_write_bool(bytes, true);
 	}
 	if (list->prefix != NULL)
 		wire_write_text(bytes, "prefix", list->prefix);
@@ -60,27 +60,27 @@ void list_begin(struct annal_client *client, struct call *call, const char *meth
 
 /* ---- answers ---- */
 
-static bool read_name(struct msgpack_reader *reader, struct annal_name *name)
+static bool read_name(struct mp_reader *reader, struct annal_name *name)
 {
 	struct span text;
 	uint32_t count;
 
-	if (!msgpack_read_array(reader, &count) || count < 2 || !msgpack_read_str(reader, &text) ||
-	    !msgpack_read_u64(reader, &name->number))
+	if (!mp_read_array(reader, &count) || count < 2 || !mp_read_str(reader, &text) ||
+	    !mp_read_u64(reader, &name->number))
 		return false;
 	name->name = decode_bytes(text);
 	while (count-- > 2)
-		if (!msgpack_read_skip(reader))
+		if (!mp_read_skip(reader))
 			return false;
 	return true;
 }
 
 static bool read_names(struct span array, struct names *names)
 {
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	uint32_t count;
 
-	if (array.size == 0 || !msgpack_read_array(&reader, &count) || count > LIMIT_NAMES)
+	if (array.size == 0 || !mp_read_array(&reader, &count) || count > LIMIT_NAMES)
 		return false;
 	for (uint32_t i = 0; i < count; i++) {
 		names->items =
@@ -189,7 +189,7 @@ enum annal_code annal_count(struct annal_client *client, const struct annal_quer
 	if (call == NULL)
 		return ANNAL_MISUSE;
 	read_begin(client, call, "count", 1);
-	msgpack_write_string(&call->request.bytes, "query");
+	mp_write_string(&call->request.bytes, "query");
 	wire_write_query(&call->request.bytes, query);
 	return read_number(client, call, "count", "count", count);
 }
@@ -201,7 +201,7 @@ enum annal_code annal_position_at(struct annal_client *client, int64_t time_ns, 
 	if (call == NULL)
 		return ANNAL_MISUSE;
 	read_begin(client, call, "position_at", 1);
-	msgpack_write_string(&call->request.bytes, "time");
-	msgpack_write_i64(&call->request.bytes, time_ns);
+	mp_write_string(&call->request.bytes, "time");
+	mp_write_i64(&call->request.bytes, time_ns);
 	return read_number(client, call, "position_at", "position", position);
 }

@@ -300,8 +300,8 @@ enum annal_code annal_read_id(struct annal_client *client, const uint8_t id[ANNA
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	msgpack_write_string(&call->request.bytes, "id");
-	msgpack_write_bin(&call->request.bytes, span_of(id, ANNAL_ID_BYTES));
+	mp_write_string(&call->request.bytes, "id");
+	mp_write_bin(&call->request.bytes, span_of(id, ANNAL_ID_BYTES));
 	return finish_read_event(client, call, page);
 }
 

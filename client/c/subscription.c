@@ -156,20 +156,20 @@ static void write_request(struct annal_subscription *subscription)
 	if (subscription->stream != NULL) {
 		wire_write_text(&request.bytes, "stream", subscription->stream);
 	} else {
-		msgpack_write_string(&request.bytes, "query");
+		mp_write_string(&request.bytes, "query");
 		buffer_append_span(&request.bytes, buffer_span(&subscription->query));
 	}
 	wire_write_number(&request.bytes, "after", subscription->after);
 	wire_write_number(&request.bytes, "window", subscription->window);
 	if (subscription->life) {
-		msgpack_write_string(&request.bytes, "life");
-		msgpack_write_bool(&request.bytes, true);
+		mp_write_string(&request.bytes, "life");
+		mp_write_bool(&request.bytes, true);
 	}
 	if (subscription->skip_erased)
 		wire_write_text(&request.bytes, "erased", "skip");
 	if (need_leader) {
-		msgpack_write_string(&request.bytes, "need_leader");
-		msgpack_write_bool(&request.bytes, true);
+		mp_write_string(&request.bytes, "need_leader");
+		mp_write_bool(&request.bytes, true);
 	}
 	wire_request_patch(&request, MSGID_SUBSCRIBE, (uint32_t)subscription->asking_ms, false);
 	link_write(&subscription->link, buffer_span(&request.bytes));
@@ -356,12 +356,12 @@ static void send_credit(struct annal_subscription *subscription)
 	    subscription->state != SUBSCRIPTION_LIVE)
 		return;
 	buffer_init(&bytes);
-	msgpack_write_array(&bytes, 3);
-	msgpack_write_u64(&bytes, 2);
-	msgpack_write_string(&bytes, "credit");
-	msgpack_write_array(&bytes, 2);
-	msgpack_write_u64(&bytes, subscription->id);
-	msgpack_write_u64(&bytes, subscription->consumed);
+	mp_write_array(&bytes, 3);
+	mp_write_u64(&bytes, 2);
+	mp_write_string(&bytes, "credit");
+	mp_write_array(&bytes, 2);
+	mp_write_u64(&bytes, subscription->id);
+	mp_write_u64(&bytes, subscription->consumed);
 	link_write(&subscription->link, buffer_span(&bytes));
 	buffer_close(&bytes);
 	subscription->consumed = 0;
@@ -370,12 +370,11 @@ static void send_credit(struct annal_subscription *subscription)
 /* Reads [number, what, position], or [number, position] if `what` is NULL. */
 static bool read_parameters(struct span body, uint64_t *id, struct span *what, uint64_t *position)
 {
-	struct msgpack_reader reader = msgpack_reader_of(body);
+	struct mp_reader reader = mp_reader_of(body);
 	uint32_t count, wanted = what == NULL ? 2 : 3;
 
-	return msgpack_read_array(&reader, &count) && count >= wanted &&
-	       msgpack_read_u64(&reader, id) && (what == NULL || msgpack_read_raw(&reader, what)) &&
-	       msgpack_read_u64(&reader, position);
+	return mp_read_array(&reader, &count) && count >= wanted && mp_read_u64(&reader, id) &&
+	       (what == NULL || mp_read_raw(&reader, what)) && mp_read_u64(&reader, position);
 }
 
 /* No event matched up to that position, so the subscription may resume behind it. */

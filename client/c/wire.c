@@ -26,18 +26,18 @@ void wire_request_begin(struct wire_request *request, const char *method, uint32
 
 	buffer_clear(bytes);
 	buffer_append(bytes, head, sizeof head);
-	msgpack_write_string(bytes, method);
-	msgpack_write_array(bytes, 1);
-	msgpack_write_map(bytes, pairs + 1 + forwardable);
-	msgpack_write_string(bytes, "timeout_ms");
+	mp_write_string(bytes, method);
+	mp_write_array(bytes, 1);
+	mp_write_map(bytes, pairs + 1 + forwardable);
+	mp_write_string(bytes, "timeout_ms");
 	request->timeout_at = bytes->size + 1;
 	buffer_append(bytes, number, sizeof number);
 	request->forward_at = 0;
 	request->at_least_at = 0;
 	if (forwardable) {
-		msgpack_write_string(bytes, "forward");
+		mp_write_string(bytes, "forward");
 		request->forward_at = bytes->size;
-		msgpack_write_bool(bytes, true);
+		mp_write_bool(bytes, true);
 	}
 }
 
@@ -57,35 +57,35 @@ void wire_request_patch(struct wire_request *request, uint32_t msgid, uint32_t t
 
 void wire_write_text(struct buffer *buffer, const char *key, const char *value)
 {
-	msgpack_write_string(buffer, key);
-	msgpack_write_string(buffer, value);
+	mp_write_string(buffer, key);
+	mp_write_string(buffer, value);
 }
 
 void wire_write_number(struct buffer *buffer, const char *key, uint64_t value)
 {
-	msgpack_write_string(buffer, key);
-	msgpack_write_u64(buffer, value);
+	mp_write_string(buffer, key);
+	mp_write_u64(buffer, value);
 }
 
 void wire_write_string(struct buffer *buffer, const char *key, struct annal_bytes value)
 {
-	msgpack_write_string(buffer, key);
-	msgpack_write_str(buffer, span_of(value.data, value.size));
+	mp_write_string(buffer, key);
+	mp_write_str(buffer, span_of(value.data, value.size));
 }
 
 void wire_write_bin(struct buffer *buffer, const char *key, struct annal_bytes value)
 {
-	msgpack_write_string(buffer, key);
-	msgpack_write_bin(buffer, span_of(value.data, value.size));
+	mp_write_string(buffer, key);
+	mp_write_bin(buffer, span_of(value.data, value.size));
 }
 
 static void write_strings(struct buffer *buffer, const char *key, const char *const *items,
 			  size_t count)
 {
-	msgpack_write_string(buffer, key);
-	msgpack_write_array(buffer, (uint32_t)count);
+	mp_write_string(buffer, key);
+	mp_write_array(buffer, (uint32_t)count);
 	for (size_t i = 0; i < count; i++)
-		msgpack_write_string(buffer, items[i]);
+		mp_write_string(buffer, items[i]);
 }
 
 static void write_query_item(struct buffer *buffer, const struct annal_query_item *item)
@@ -101,7 +101,7 @@ static void write_query_item(struct buffer *buffer, const struct annal_query_ite
 
 	for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++)
 		pairs += parts[i].strings->count > 0;
-	msgpack_write_map(buffer, pairs);
+	mp_write_map(buffer, pairs);
 	for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++)
 		if (parts[i].strings->count > 0)
 			write_strings(buffer, parts[i].name, parts[i].strings->items,
@@ -113,10 +113,10 @@ static void write_query_item(struct buffer *buffer, const struct annal_query_ite
 void wire_write_query(struct buffer *buffer, const struct annal_query *query)
 {
 	if (query == NULL || query->count == 0) {
-		msgpack_write_string(buffer, "all");
+		mp_write_string(buffer, "all");
 		return;
 	}
-	msgpack_write_array(buffer, (uint32_t)query->count);
+	mp_write_array(buffer, (uint32_t)query->count);
 	for (size_t i = 0; i < query->count; i++)
 		write_query_item(buffer, &query->items[i]);
 }
@@ -153,9 +153,9 @@ void wire_write_consistency(struct wire_request *request, enum annal_consistency
 		wire_write_text(buffer, "consistency", "linearizable");
 		return;
 	}
-	msgpack_write_string(buffer, "consistency");
-	msgpack_write_map(buffer, 1);
-	msgpack_write_string(buffer, "at_least");
+	mp_write_string(buffer, "consistency");
+	mp_write_map(buffer, 1);
+	mp_write_string(buffer, "at_least");
 	request->at_least_at = buffer->size + 1;
 	bytes_set_be64(position + 1, at_least);
 	buffer_append(buffer, position, sizeof position);
@@ -217,7 +217,7 @@ static void write_event(struct buffer *buffer, const struct annal_new_event *eve
 		uuid7_generate(drawn);
 		id = drawn;
 	}
-	msgpack_write_map(buffer, 3u + (event->metadata.size > 0) + (event->tags_count > 0));
+	mp_write_map(buffer, 3u + (event->metadata.size > 0) + (event->tags_count > 0));
 	wire_write_bin(buffer, "id", (struct annal_bytes){id, UUID_BYTES});
 	wire_write_text(buffer, "type", event->type);
 	wire_write_bin(buffer, "data", event->data);
@@ -241,19 +241,19 @@ static void write_write(struct buffer *buffer, const struct annal_write *write,
 		write_expect(buffer, write->expect);
 	if (first_version != 0)
 		wire_write_number(buffer, "first_version", first_version);
-	msgpack_write_string(buffer, "events");
-	msgpack_write_array(buffer, (uint32_t)write->events_count);
+	mp_write_string(buffer, "events");
+	mp_write_array(buffer, (uint32_t)write->events_count);
 	for (size_t i = 0; i < write->events_count; i++)
 		write_event(buffer, &write->events[i]);
 }
 
 static void write_conditions(struct buffer *buffer, const struct annal_append *append)
 {
-	msgpack_write_string(buffer, "condition");
-	msgpack_write_array(buffer, (uint32_t)append->conditions_count);
+	mp_write_string(buffer, "condition");
+	mp_write_array(buffer, (uint32_t)append->conditions_count);
 	for (size_t i = 0; i < append->conditions_count; i++) {
-		msgpack_write_map(buffer, 2);
-		msgpack_write_string(buffer, "fail_if");
+		mp_write_map(buffer, 2);
+		mp_write_string(buffer, "fail_if");
 		wire_write_query(buffer, &append->conditions[i].fail_if);
 		wire_write_number(buffer, "after", append->conditions[i].after);
 	}
@@ -261,10 +261,10 @@ static void write_conditions(struct buffer *buffer, const struct annal_append *a
 
 static void write_checks(struct buffer *buffer, const struct annal_append *append)
 {
-	msgpack_write_string(buffer, "checks");
-	msgpack_write_array(buffer, (uint32_t)append->checks_count);
+	mp_write_string(buffer, "checks");
+	mp_write_array(buffer, (uint32_t)append->checks_count);
 	for (size_t i = 0; i < append->checks_count; i++) {
-		msgpack_write_map(buffer, 2);
+		mp_write_map(buffer, 2);
 		wire_write_text(buffer, "stream", append->checks[i].stream);
 		write_expect(buffer, append->checks[i].expect);
 	}
@@ -286,8 +286,8 @@ void wire_write_checkpoint(struct buffer *buffer, const struct annal_checkpoint 
 static void write_checkpoint_of(struct buffer *bytes, const struct annal_append *append,
 				const uint64_t *if_position)
 {
-	msgpack_write_string(bytes, "checkpoint");
-	msgpack_write_map(bytes, wire_checkpoint_pairs(append->checkpoint) + (if_position != NULL));
+	mp_write_string(bytes, "checkpoint");
+	mp_write_map(bytes, wire_checkpoint_pairs(append->checkpoint) + (if_position != NULL));
 	wire_write_checkpoint(bytes, append->checkpoint);
 	if (if_position != NULL)
 		wire_write_number(bytes, "if_position", *if_position);
@@ -308,12 +308,12 @@ static uint64_t first_version_of(const struct annal_append_options *options, siz
 static void write_writes(struct buffer *bytes, const struct annal_append *append,
 			 const struct annal_append_options *options)
 {
-	msgpack_write_string(bytes, "writes");
-	msgpack_write_array(bytes, (uint32_t)append->writes_count);
+	mp_write_string(bytes, "writes");
+	mp_write_array(bytes, (uint32_t)append->writes_count);
 	for (size_t i = 0; i < append->writes_count; i++) {
 		uint64_t first_version = first_version_of(options, i);
 
-		msgpack_write_map(bytes, write_pairs(&append->writes[i], first_version));
+		mp_write_map(bytes, write_pairs(&append->writes[i], first_version));
 		write_write(bytes, &append->writes[i], first_version);
 	}
 }
@@ -323,16 +323,16 @@ static void write_created(struct buffer *bytes, const struct annal_append *appen
 {
 	size_t events = 0;
 
-	msgpack_write_string(bytes, "created");
+	mp_write_string(bytes, "created");
 	if (options->each_created_ns == NULL) {
-		msgpack_write_i64(bytes, options->created_ns);
+		mp_write_i64(bytes, options->created_ns);
 		return;
 	}
 	for (size_t i = 0; i < append->writes_count; i++)
 		events += append->writes[i].events_count;
-	msgpack_write_array(bytes, (uint32_t)events);
+	mp_write_array(bytes, (uint32_t)events);
 	for (size_t i = 0; i < events; i++)
-		msgpack_write_i64(bytes, options->each_created_ns[i]);
+		mp_write_i64(bytes, options->each_created_ns[i]);
 }
 
 void wire_append_with(struct wire_request *request, const struct annal_append *append,
@@ -391,23 +391,23 @@ void wire_read_with(struct wire_request *request, const struct annal_read *read,
 	if (of_stream)
 		wire_write_text(bytes, "stream", read->stream);
 	if (has_query) {
-		msgpack_write_string(bytes, "query");
+		mp_write_string(bytes, "query");
 		if (is_encoded)
 			buffer_append_span(bytes, query);
 		else
 			wire_write_query(bytes, read->query);
 	}
 	if (system) {
-		msgpack_write_string(bytes, "system");
-		msgpack_write_bool(bytes, true);
+		mp_write_string(bytes, "system");
+		mp_write_bool(bytes, true);
 	}
 	if (read->from > 0)
 		wire_write_number(bytes, "from", read->from);
 	if (more->to != NULL)
 		wire_write_number(bytes, "to", *more->to);
 	if (more->marks) {
-		msgpack_write_string(bytes, "marks");
-		msgpack_write_bool(bytes, true);
+		mp_write_string(bytes, "marks");
+		mp_write_bool(bytes, true);
 	}
 	if (more->skip_erased)
 		wire_write_text(bytes, "erased", "skip");
@@ -421,14 +421,14 @@ void wire_read_with(struct wire_request *request, const struct annal_read *read,
 }
 
 /* If the next parameter is a valid timeout_ms: takes its value and skips it. */
-static bool take_timeout(struct msgpack_reader *params, uint32_t *timeout_ms)
+static bool take_timeout(struct mp_reader *params, uint32_t *timeout_ms)
 {
-	struct msgpack_reader ahead = *params;
+	struct mp_reader ahead = *params;
 	struct span key;
 	uint64_t value;
 
-	if (!msgpack_read_str(&ahead, &key) || !span_equal_string(key, "timeout_ms") ||
-	    !msgpack_read_u64(&ahead, &value) || value == 0 || value > LIMIT_TIMEOUT_MS_MAX)
+	if (!mp_read_str(&ahead, &key) || !span_equal_string(key, "timeout_ms") ||
+	    !mp_read_u64(&ahead, &value) || value == 0 || value > LIMIT_TIMEOUT_MS_MAX)
 		return false;
 	*timeout_ms = (uint32_t)value;
 	*params = ahead;
@@ -438,18 +438,18 @@ static bool take_timeout(struct msgpack_reader *params, uint32_t *timeout_ms)
 bool wire_generic(struct wire_request *request, const char *method, struct span params,
 		  uint32_t *timeout_ms)
 {
-	struct msgpack_reader reader = msgpack_reader_of(params);
-	struct msgpack_reader count_reader;
+	struct mp_reader reader = mp_reader_of(params);
+	struct mp_reader count_reader;
 	uint32_t pairs = 0, timeouts = 0;
 	struct span raw;
 
-	if (params.size > 0 && !msgpack_read_map(&reader, &pairs))
+	if (params.size > 0 && !mp_read_map(&reader, &pairs))
 		return false;
 	count_reader = reader;
 	for (uint32_t i = 0; i < pairs; i++) {
 		if (take_timeout(&count_reader, timeout_ms))
 			timeouts++;
-		else if (!msgpack_read_skip(&count_reader) || !msgpack_read_skip(&count_reader))
+		else if (!mp_read_skip(&count_reader) || !mp_read_skip(&count_reader))
 			return false;
 	}
 	wire_request_begin(request, method, pairs - timeouts, false);
@@ -457,7 +457,7 @@ bool wire_generic(struct wire_request *request, const char *method, struct span 
 		if (take_timeout(&reader, timeout_ms))
 			continue;
 		for (int part = 0; part < 2; part++) {
-			if (!msgpack_read_raw(&reader, &raw))
+			if (!mp_read_raw(&reader, &raw))
 				return false;
 			buffer_append_span(&request->bytes, raw);
 		}

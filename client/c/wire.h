@@ -9,7 +9,7 @@
 #ifndef CLIENT_WIRE_H
 #define CLIENT_WIRE_H
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "client/c/annal.h"
 
 struct wire_request {

@@ -9,7 +9,7 @@
  *
  *   an account record is applied ─► its principal changes ─► subscriptions and unanswered reads are checked again
  *
- * Every decision uses all account records that this node has applied. node/leader/admission.h makes sure that those are
+ * Every decision uses all account records that this node has applied. node/accounts/admission.h makes sure that those are
  * current. A forwarded request names its client, and the leader authorizes it again. Loop thread.
  */
 #ifndef NODE_ACCESS_H

@@ -1,5 +1,6 @@
 #include "node/access/account_table.h"
 
+#include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/tls/secret.h"

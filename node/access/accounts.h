@@ -7,7 +7,7 @@
 
 #include "base/buffer.h"
 #include "storage/format/access_record.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 
 struct account_found {
 	uint64_t version; /* of its stream; 0: there never was one of that name */

@@ -49,13 +49,13 @@ static void add_entry(struct access *access, const struct session *session, cons
 
 	buffer_append(&data, end, (size_t)size);
 	uuid7_generate(id);
-	msgpack_write_map(into, 3);
-	msgpack_write_string(into, "id");
-	msgpack_write_bin(into, span_of(id, sizeof id));
-	msgpack_write_string(into, "type");
-	msgpack_write_string(into, type);
-	msgpack_write_string(into, "data");
-	msgpack_write_bin(into, buffer_span(&data));
+	mp_write_map(into, 3);
+	mp_write_string(into, "id");
+	mp_write_bin(into, span_of(id, sizeof id));
+	mp_write_string(into, "type");
+	mp_write_string(into, type);
+	mp_write_string(into, "data");
+	mp_write_bin(into, buffer_span(&data));
 	buffer_close(&data);
 	audit->count++;
 	audit->noted++;
@@ -87,7 +87,7 @@ void audit_tick(struct access *access)
 	audit->omitted = 0;
 	buffer_init(&json);
 	buffer_append_span(&json, span_of_string(count));
-	add_entry(access, NULL, "refused", &json, "", answer_name(ANSWER_ACCESS_DENIED));
+	add_entry(access, NULL, "refused", &json, "", status_name(STATUS_ACCESS_DENIED));
 	buffer_close(&json);
 }
 
@@ -139,11 +139,11 @@ void audit_login(struct access *access, const struct session *session, const cha
 	if (error != NULL)
 		add_refusal(access, session, "login", &json, who, error);
 	else
-		add_entry(access, session, "login", &json, who, answer_name(ANSWER_OK));
+		add_entry(access, session, "login", &json, who, status_name(STATUS_OK));
 	buffer_close(&json);
 }
 
-void audit_refusal(struct request *request, const char *who, enum answer_code code)
+void audit_refusal(struct request *request, const char *who, enum status_code code)
 {
 	struct buffer json;
 
@@ -153,7 +153,7 @@ void audit_refusal(struct request *request, const char *who, enum answer_code co
 	write_pair(&json, "method", span_of_string(request->method->name));
 	audit_about_write(&json, request, span_of(NULL, 0));
 	add_refusal(request->node->access, request->session, "refused", &json, who,
-		    answer_name(code));
+		    status_name(code));
 	buffer_close(&json);
 }
 
@@ -173,7 +173,7 @@ static bool only_lacks_password(const struct request *request, struct span error
 static void on_told(struct request *request, const char *outcome, struct span response)
 {
 	struct access *access = request->node->access;
-	bool succeeded = strcmp(outcome, answer_name(ANSWER_OK)) == 0;
+	bool succeeded = strcmp(outcome, status_name(STATUS_OK)) == 0;
 	struct buffer json;
 
 	ASSERT(access->audit.promised > 0);
@@ -212,17 +212,17 @@ uint32_t audit_write_batch(const struct access *access, struct span *entries, st
 {
 	uint64_t half = access->node->settings.max_message / 2;
 	size_t most = half < BATCH_BYTES ? half : BATCH_BYTES, size = 0;
-	struct msgpack_reader reader = msgpack_reader_of(*entries);
+	struct mp_reader reader = mp_reader_of(*entries);
 	struct span entry;
 	uint32_t count = 0;
 
-	while (size < entries->size && msgpack_read_raw(&reader, &entry) &&
+	while (size < entries->size && mp_read_raw(&reader, &entry) &&
 	       (count == 0 || size + entry.size <= most)) {
 		size += entry.size;
 		count++;
 	}
 	ASSERT(count > 0);
-	msgpack_write_array(into, count);
+	mp_write_array(into, count);
 	buffer_append(into, entries->data, size);
 	*entries = span_of(entries->data + size, entries->size - size);
 	return count;

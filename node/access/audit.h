@@ -4,8 +4,8 @@
  *
  *   type "login", "refused" or the method; {who, from, about: {some arguments and results}, outcome, node}
  *
- * Entries wait here until operate/audit.c stores them in the stream `$audit`. An entry of an audited request is never dropped:
- * the request waits until there is room (node/leader/admission.h). Rejections, which anyone can cause, are recorded up to a limit
+ * Entries wait here until accounts/audit_writer.c stores them in the stream `$audit`. An entry of an audited request is never dropped:
+ * the request waits until there is room (node/accounts/admission.h). Rejections, which anyone can cause, are recorded up to a limit
  * per minute and counted beyond it. A login is recorded once per hour for each identity and address. Loop thread.
  */
 #ifndef NODE_AUDIT_H
@@ -33,7 +33,7 @@ struct audit_window {
 void audit_login(struct access *access, const struct session *session, const char *who,
 		 const char *error);
 /* Records that a request was rejected for lack of permissions. */
-void audit_refusal(struct request *request, const char *who, enum answer_code code);
+void audit_refusal(struct request *request, const char *who, enum status_code code);
 /* Returns whether another audited request may start. */
 bool audit_has_room(const struct access *access);
 /* Arranges for the request to be recorded once its outcome is known. */

@@ -54,21 +54,21 @@ static void write_bytes(struct about *about, struct span bytes)
 
 static void write_scalar(struct about *about, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	char other[32] = "null";
 	struct span text;
 	uint64_t value;
 	bool is_true;
 
-	if (msgpack_read_bytes(&reader, &text)) {
+	if (mp_read_bytes(&reader, &text)) {
 		if (text.size <= VALUE_BYTES) {
 			write_bytes(about, text);
 			return;
 		}
 		snprintf(other, sizeof other, "\"…\"");
-	} else if (msgpack_read_u64(&reader, &value)) {
+	} else if (mp_read_u64(&reader, &value)) {
 		snprintf(other, sizeof other, "%" PRIu64, value);
-	} else if (msgpack_read_bool(&reader, &is_true)) {
+	} else if (mp_read_bool(&reader, &is_true)) {
 		snprintf(other, sizeof other, "%s", is_true ? "true" : "false");
 	}
 	buffer_append_span(about->json, span_of_string(other));
@@ -76,17 +76,17 @@ static void write_scalar(struct about *about, struct span raw)
 
 static void write_value(struct about *about, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span element;
 	uint32_t count, i = 0;
 
-	if (!msgpack_read_array(&reader, &count)) {
+	if (!mp_read_array(&reader, &count)) {
 		write_scalar(about, raw);
 		return;
 	}
 	buffer_append(about->json, "[", 1);
 	for (; i < count && i < VALUE_ELEMENTS && (i == 0 || !is_full(about)) &&
-	       msgpack_read_raw(&reader, &element);
+	       mp_read_raw(&reader, &element);
 	     i++) {
 		if (i > 0)
 			buffer_append(about->json, ", ", 2);
@@ -156,13 +156,13 @@ static void write_erasure(struct about *about, struct span result)
 /* Records the streams that the query of an erasure names, which matters most if the request failed. */
 static void write_query_streams(struct about *about, struct span query)
 {
-	struct msgpack_reader reader = msgpack_reader_of(query);
+	struct mp_reader reader = mp_reader_of(query);
 	struct arguments item;
 	struct span raw;
 	uint32_t count;
 
 	about->mask = text_mask_tokens;
-	if (msgpack_read_array(&reader, &count) && count == 1 && msgpack_read_raw(&reader, &raw) &&
+	if (mp_read_array(&reader, &count) && count == 1 && mp_read_raw(&reader, &raw) &&
 	    arguments_index(&item, raw) && arguments_find(&item, "streams", &raw))
 		write_member(about, "query_streams", raw);
 }

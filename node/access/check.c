@@ -5,7 +5,7 @@
 #include "node/access/access_inside.h"
 
 #include "base/assert.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "node/net/error_answer.h"
@@ -56,13 +56,13 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 			 "%s lacks permission: the request requires the grant '%s' for the %s '%s'",
 			 request->principal->who, needs, field, shown);
 	buffer_init(&error);
-	audit_refusal(request, request->principal->who, ANSWER_ACCESS_DENIED);
-	error_answer_begin(&error, field != NULL ? 2 : 1, ANSWER_ACCESS_DENIED, message);
-	msgpack_write_string(&error, "needs");
-	msgpack_write_string(&error, needs);
+	audit_refusal(request, request->principal->who, STATUS_ACCESS_DENIED);
+	error_answer_begin(&error, field != NULL ? 2 : 1, STATUS_ACCESS_DENIED, message);
+	mp_write_string(&error, "needs");
+	mp_write_string(&error, needs);
 	if (field != NULL) {
-		msgpack_write_string(&error, field);
-		msgpack_write_str(&error, name);
+		mp_write_string(&error, field);
+		mp_write_str(&error, name);
 	}
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
@@ -77,9 +77,9 @@ bool access_find_text(const struct arguments *arguments, const char *key, struct
 
 	if (!arguments_find(arguments, key, &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	return msgpack_read_bytes(&reader, text);
+	return mp_read_bytes(&reader, text);
 }
 
 static bool is_true(const struct arguments *arguments, const char *key)
@@ -89,9 +89,9 @@ static bool is_true(const struct arguments *arguments, const char *key)
 
 	if (!arguments_find(arguments, key, &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	return msgpack_read_bool(&reader, &value) && value;
+	return mp_read_bool(&reader, &value) && value;
 }
 
 /* True: it was refused. `arguments` are those of the request, or of a map in it. */
@@ -148,11 +148,10 @@ static bool asks_whether_appends_are_taken(const struct arguments *arguments)
 			return false;
 	if (!arguments_find(arguments, "checks", &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	return msgpack_read_array(&reader, &count) && count == 1 &&
-	       msgpack_read_raw(&reader, &map) && arguments_index(&check, map) &&
-	       access_find_text(&check, "stream", &stream) &&
+	return mp_read_array(&reader, &count) && count == 1 && mp_read_raw(&reader, &map) &&
+	       arguments_index(&check, map) && access_find_text(&check, "stream", &stream) &&
 	       span_equal_string(stream, TEXT_READY_STREAM);
 }
 
@@ -221,11 +220,11 @@ static bool refuse_list_of(struct request *request, const char *list, enum metho
 
 	if (!arguments_find(&request->arguments, list, &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return false;
-	for (uint32_t i = 0; i < count && msgpack_read_raw(&reader, &map); i++)
+	for (uint32_t i = 0; i < count && mp_read_raw(&reader, &map); i++)
 		if (arguments_index(&write, map) && refuse_named(request, &write, verb, "stream"))
 			return true;
 	return false;
@@ -339,14 +338,14 @@ static bool refuse_without_verb(struct request *request)
 
 static bool refuse_stranger(struct request *request, const struct principal *principal)
 {
-	audit_refusal(request, principal != NULL ? principal->who : "", ANSWER_UNAUTHENTICATED);
+	audit_refusal(request, principal != NULL ? principal->who : "", STATUS_UNAUTHENTICATED);
 	if (principal == NULL)
-		request_answer_error(request, ANSWER_UNAUTHENTICATED,
+		request_answer_error(request, STATUS_UNAUTHENTICATED,
 				     "authentication is required: pass a token, or a user and "
 				     "password, in the connection URL or in hello; over HTTP, send "
 				     "the header Authorization: Bearer TOKEN");
 	else
-		request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s", principal->ended);
+		request_answer_error(request, STATUS_UNAUTHENTICATED, "%s", principal->ended);
 	return true;
 }
 
@@ -481,7 +480,7 @@ void access_answer_unconfirmed(struct request *request)
 	if (!status->removed && status->state != REPLICA_FORMING) {
 		if (request->standing == REQUEST_NO_QUORUM)
 			request_answer_retry(
-				request, ANSWER_NO_LEADER, NULL,
+				request, STATUS_NO_LEADER, NULL,
 				"this node cannot confirm credentials and permissions without a "
 				"leader; until there is one, it only reports its status to "
 				"operators");
@@ -493,7 +492,7 @@ void access_answer_unconfirmed(struct request *request)
 	} else if (is_read) {
 		request_answer_not_ready(request, 0, outside);
 	} else {
-		request_answer_retry(request, ANSWER_NO_LEADER,
+		request_answer_retry(request, STATUS_NO_LEADER,
 				     status->removed ? NODE_REMOVED_REASON : NODE_FORMING_REASON,
 				     outside);
 	}

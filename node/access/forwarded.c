@@ -9,7 +9,7 @@
 #include "node/access/access_inside.h"
 
 #include "base/bytes.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/text.h"
 #include "node/net/session.h"
 
@@ -25,13 +25,13 @@ void access_write_client(struct buffer *into, const struct request *request)
 
 	if (request->method->needs == NEEDS_USERS &&
 	    store_level(request->node->store) < LEVEL_SCOPES) {
-		msgpack_write_string(into, principal->who);
+		mp_write_string(into, principal->who);
 		return;
 	}
-	msgpack_write_array(into, 2);
-	msgpack_write_string(into, principal->who);
-	msgpack_write_u64(into, principal->is_bootstrap ? !principal->access->options.first_again
-							: bytes_le64(principal->secret));
+	mp_write_array(into, 2);
+	mp_write_string(into, principal->who);
+	mp_write_u64(into, principal->is_bootstrap ? !principal->access->options.first_again
+						   : bytes_le64(principal->secret));
 }
 
 static bool read_client(const struct request *request, struct client *client)
@@ -43,11 +43,11 @@ static bool read_client(const struct request *request, struct client *client)
 	if (!session_is_peer(request->session) ||
 	    !arguments_find(&request->arguments, "forward_by", &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	client->has_fingerprint = msgpack_read_array(&reader, &count);
-	return msgpack_read_str(&reader, &client->who) && client->who.size > 0 &&
-	       (!client->has_fingerprint || msgpack_read_u64(&reader, &client->fingerprint));
+	client->has_fingerprint = mp_read_array(&reader, &count);
+	return mp_read_str(&reader, &client->who) && client->who.size > 0 &&
+	       (!client->has_fingerprint || mp_read_u64(&reader, &client->fingerprint));
 }
 
 struct span access_client_of(const struct request *request)
@@ -101,7 +101,7 @@ bool forwarded_find_principal(struct request *request, struct principal **princi
 		}
 	}
 	text_copy_printable(client.who, who, sizeof who);
-	audit_refusal(request, who, ANSWER_UNAUTHENTICATED);
-	request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s %s", who, problem);
+	audit_refusal(request, who, STATUS_UNAUTHENTICATED);
+	request_answer_error(request, STATUS_UNAUTHENTICATED, "%s %s", who, problem);
 	return false;
 }

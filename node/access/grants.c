@@ -89,25 +89,25 @@ static int parse_grant(struct span text, struct grant *grant, struct error *erro
 
 int grants_parse(struct grants *grants, struct span raw, struct error *error)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint32_t count;
 	int rc = 0;
 
 	buffer_init(&grants->text);
 	grants->count = 0;
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return error_set(error, -EINVAL, "grants must be an array of strings");
 	if (count > LIMIT_GRANTS || raw.size > LIMIT_GRANTS_BYTES)
 		return error_set(error, -EINVAL,
 				 "at most %u grants are allowed, with a total of %u bytes",
 				 LIMIT_GRANTS, (unsigned)LIMIT_GRANTS_BYTES);
 	buffer_append_span(&grants->text, raw);
-	reader = msgpack_reader_of(buffer_span(&grants->text));
-	(void)msgpack_read_array(&reader, &count);
+	reader = mp_reader_of(buffer_span(&grants->text));
+	(void)mp_read_array(&reader, &count);
 	for (uint32_t i = 0; rc == 0 && i < count; i++) {
 		struct span text;
 
-		if (!msgpack_read_bytes(&reader, &text) || !text_is_utf8(text))
+		if (!mp_read_bytes(&reader, &text) || !text_is_utf8(text))
 			rc = error_set(error, -EINVAL, "grants must be an array of strings");
 		else
 			rc = parse_grant(text, &grants->list[i], error);

@@ -14,8 +14,8 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/container_of.h"
 #include "base/hash.h"
-#include "base/hash_table.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/text.h"
@@ -170,13 +170,13 @@ static const char *why_not(const struct login *login)
 	       "users authenticate with a name and password";
 }
 
-static void record_refusal(const struct login *login, enum answer_code code)
+static void record_refusal(const struct login *login, enum status_code code)
 {
 	const struct session *session = login->request->session;
 
 	log_warn("access", "authentication failed", "who=\"%s\" from=%s", login->shown,
 		 session_peer_name(session));
-	audit_login(login->access, session, login->shown, answer_name(code));
+	audit_login(login->access, session, login->shown, status_name(code));
 }
 
 /* `why` completes "the user" or "the token"; NULL means that the secret is wrong. */
@@ -184,12 +184,12 @@ static void refuse(const struct login *login, const char *why)
 {
 	struct request *request = login->request;
 
-	record_refusal(login, ANSWER_UNAUTHENTICATED);
+	record_refusal(login, STATUS_UNAUTHENTICATED);
 	if (why != NULL)
-		request_answer_error(request, ANSWER_UNAUTHENTICATED, "the %s %s",
+		request_answer_error(request, STATUS_UNAUTHENTICATED, "the %s %s",
 				     login->kind == LOGIN_USER ? "user" : "token", why);
 	else
-		request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s", why_not(login));
+		request_answer_error(request, STATUS_UNAUTHENTICATED, "%s", why_not(login));
 }
 
 /*
@@ -225,7 +225,7 @@ static const char *problem_of(const struct login *login)
 
 /*
  * A node that cannot confirm its accounts still admits those who must inspect it: operators while it has no quorum, and the holder
- * of the cluster key before there is an administrator. node/leader/admission.h limits such sessions to reading the status.
+ * of the cluster key before there is an administrator. node/accounts/admission.h limits such sessions to reading the status.
  */
 static bool may_inspect(const struct request *request, const struct principal *principal)
 {
@@ -263,14 +263,14 @@ static struct principal *judge(const struct login *login)
 	    (principal == NULL || !may_inspect(request, principal))) {
 		if (principal == NULL)
 			record_refusal(login, request->standing == REQUEST_NO_QUORUM
-						      ? ANSWER_NO_LEADER
-						      : ANSWER_NOT_READY);
+						      ? STATUS_NO_LEADER
+						      : STATUS_NOT_READY);
 		access_answer_unconfirmed(request);
 	} else if (principal == NULL) {
 		refuse(login, problem);
 	} else if (!has_room(login, principal)) {
 		access->node->counters->connections_refused++;
-		request_answer_retry(request, ANSWER_OVERLOADED, "connections",
+		request_answer_retry(request, STATUS_OVERLOADED, "connections",
 				     "this node has reached max-connections; the remaining "
 				     "connections are reserved for administrators and nodes");
 	} else {
@@ -288,7 +288,7 @@ static bool log_in(const struct login *login)
 		const char *message = login->kind == LOGIN_USER ? SECRET_NO_SCRYPT : SECRET_NO_HASH;
 
 		log_error("access", "cannot check a secret", "reason=\"%s\"", message);
-		request_answer_error(request, ANSWER_UNAUTHENTICATED, "%s", message);
+		request_answer_error(request, STATUS_UNAUTHENTICATED, "%s", message);
 		return false;
 	}
 	struct principal *principal = judge(login);
@@ -470,7 +470,7 @@ static void begin(struct request *request, void (*then)(struct request *request)
 		submit_password(login);
 		return;
 	} else {
-		request_answer_retry(request, ANSWER_OVERLOADED, "logins",
+		request_answer_retry(request, STATUS_OVERLOADED, "logins",
 				     "too many password checks are pending: retry, or use a token");
 	}
 	free_login(login);

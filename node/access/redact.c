@@ -19,12 +19,12 @@ static bool may_read_condition(const struct request *request, const struct grant
 	uint32_t count = 1;
 
 	(void)arguments_find(&request->arguments, "condition", &raw);
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (msgpack_read_type(&reader) == MSGPACK_TYPE_ARRAY)
-		(void)msgpack_read_array(&reader, &count);
+	if (mp_read_type(&reader) == MP_TYPE_ARRAY)
+		(void)mp_read_array(&reader, &count);
 	for (uint64_t i = 0; i <= index && i < count; i++)
-		if (!msgpack_read_raw(&reader, &condition))
+		if (!mp_read_raw(&reader, &condition))
 			return false;
 	query_init(&query);
 	query_init(&left);
@@ -38,25 +38,25 @@ static bool may_read_condition(const struct request *request, const struct grant
 	return may;
 }
 
-static bool code_is(const struct arguments *error, enum answer_code code)
+static bool code_is(const struct arguments *error, enum status_code code)
 {
 	struct span text;
 
-	return access_find_text(error, "code", &text) && span_equal_string(text, answer_name(code));
+	return access_find_text(error, "code", &text) && span_equal_string(text, status_name(code));
 }
 
 static void hide_position(const struct arguments *error, struct buffer *into)
 {
 	struct span index;
 
-	error_answer_begin(into, 1, ANSWER_CONDITION_FAILED,
+	error_answer_begin(into, 1, STATUS_CONDITION_FAILED,
 			   "an event matches the condition; details are withheld because this user "
 			   "may not read everything that could match");
-	msgpack_write_string(into, "index");
+	mp_write_string(into, "index");
 	if (arguments_find(error, "index", &index))
 		buffer_append_span(into, index);
 	else
-		msgpack_write_u64(into, 0);
+		mp_write_u64(into, 0);
 }
 
 static void hide_stream(const struct arguments *error, struct buffer *into)
@@ -64,13 +64,13 @@ static void hide_stream(const struct arguments *error, struct buffer *into)
 	struct span id;
 
 	error_answer_begin(
-		into, 1, ANSWER_EVENT_ID_CONFLICT,
+		into, 1, STATUS_EVENT_ID_CONFLICT,
 		"an ID of this request is already used in a stream that you may not read");
-	msgpack_write_string(into, "id");
+	mp_write_string(into, "id");
 	if (arguments_find(error, "id", &id))
 		buffer_append_span(into, id);
 	else
-		msgpack_write_nil(into);
+		mp_write_nil(into);
 }
 
 /* With `on_conflict`, the events behind an expected version are sent along: not to who appends alone. */
@@ -81,12 +81,12 @@ static bool may_read_events(const struct grants *grants, const struct arguments 
 
 	if (!arguments_find(error, "events", &raw))
 		return true;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return false;
 	for (uint32_t i = 0; i < count; i++)
-		if (!msgpack_read_raw(&reader, &record) || record.size <= RECORD_STREAM_OFFSET ||
+		if (!mp_read_raw(&reader, &record) || record.size <= RECORD_STREAM_OFFSET ||
 		    !grants_allow(grants, NEEDS_READ, record_stream(record.data)))
 			return false;
 	return true;
@@ -96,13 +96,13 @@ static void hide_events(const struct arguments *error, struct buffer *into)
 {
 	struct span violations;
 
-	error_answer_begin(into, 1, ANSWER_WRONG_EXPECTED_VERSION,
-			   answer_meaning(ANSWER_WRONG_EXPECTED_VERSION));
-	msgpack_write_string(into, "violations");
+	error_answer_begin(into, 1, STATUS_WRONG_EXPECTED_VERSION,
+			   status_meaning(STATUS_WRONG_EXPECTED_VERSION));
+	mp_write_string(into, "violations");
 	if (arguments_find(error, "violations", &violations))
 		buffer_append_span(into, violations);
 	else
-		msgpack_write_array(into, 0);
+		mp_write_array(into, 0);
 }
 
 static bool may_read_conflict(const struct grants *grants, const struct arguments *error)
@@ -138,21 +138,21 @@ bool redact_error(const struct request *request, struct span answer, struct buff
 		return false;
 	const struct grants *grants = current_grants(request);
 
-	if (code_is(&error, ANSWER_CONDITION_FAILED)) {
-		struct msgpack_reader reader = msgpack_reader_of(
+	if (code_is(&error, STATUS_CONDITION_FAILED)) {
+		struct mp_reader reader = mp_reader_of(
 			arguments_find(&error, "index", &raw) ? raw : (struct span){0});
 
-		(void)msgpack_read_u64(&reader, &index);
+		(void)mp_read_u64(&reader, &index);
 		if (may_read_condition(request, grants, index))
 			return false;
 		hide_position(&error, into);
 		return true;
 	}
-	if (code_is(&error, ANSWER_WRONG_EXPECTED_VERSION) && !may_read_events(grants, &error)) {
+	if (code_is(&error, STATUS_WRONG_EXPECTED_VERSION) && !may_read_events(grants, &error)) {
 		hide_events(&error, into);
 		return true;
 	}
-	if (!code_is(&error, ANSWER_EVENT_ID_CONFLICT) || may_read_conflict(grants, &error))
+	if (!code_is(&error, STATUS_EVENT_ID_CONFLICT) || may_read_conflict(grants, &error))
 		return false;
 	hide_stream(&error, into);
 	return true;

@@ -2,10 +2,10 @@
 #include "node/catch_up/catch_up.h"
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/hash_table.h"
+#include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "node/catch_up/pull_page.h"
 #include "node/core/core.h"
 #include "node/leader/peer_client.h"
@@ -296,17 +296,17 @@ static void ask(struct catch_up *catch_up, struct slot *slot)
 
 	ASSERT(slot->from <= slot->to);
 	buffer_init(&params);
-	msgpack_write_map(&params, 5);
-	msgpack_write_string(&params, "raw");
-	msgpack_write_bool(&params, true);
-	msgpack_write_string(&params, "from");
-	msgpack_write_u64(&params, slot->from);
-	msgpack_write_string(&params, "limit");
-	msgpack_write_u64(&params, slot->to - slot->from + 1);
-	msgpack_write_string(&params, "max_bytes");
-	msgpack_write_u64(&params, PAGE_BYTES);
-	msgpack_write_string(&params, "timeout_ms");
-	msgpack_write_u64(&params, REQUEST_TIMEOUT_MS);
+	mp_write_map(&params, 5);
+	mp_write_string(&params, "raw");
+	mp_write_bool(&params, true);
+	mp_write_string(&params, "from");
+	mp_write_u64(&params, slot->from);
+	mp_write_string(&params, "limit");
+	mp_write_u64(&params, slot->to - slot->from + 1);
+	mp_write_string(&params, "max_bytes");
+	mp_write_u64(&params, PAGE_BYTES);
+	mp_write_string(&params, "timeout_ms");
+	mp_write_u64(&params, REQUEST_TIMEOUT_MS);
 	slot_move(slot, SLOT_ASKED);
 	slot->asked_ms = clock_monotonic_ms();
 	slot->peer_number = catch_up->peer_number;

@@ -2,7 +2,7 @@
 #include "node/catch_up/idle_log.h"
 
 #include "base/assert.h"
-#include "base/hash_table.h"
+#include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/core/core.h"

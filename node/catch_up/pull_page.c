@@ -2,8 +2,8 @@
 #include "node/catch_up/pull_page.h"
 
 #include "base/assert.h"
-#include "base/msgpack.h"
-#include "base/seal.h"
+#include "base/format/seal.h"
+#include "base/mp.h"
 #include "storage/format/hole.h"
 #include "storage/format/record.h"
 
@@ -11,9 +11,9 @@
 
 static bool parse_items(struct span raw, struct pull_page *page)
 {
-	struct msgpack_reader inside = msgpack_reader_of(raw);
+	struct mp_reader inside = mp_reader_of(raw);
 
-	if (!msgpack_read_array(&inside, &page->count))
+	if (!mp_read_array(&inside, &page->count))
 		return false;
 	page->items = span_of(inside.at, (size_t)(inside.end - inside.at));
 	return true;
@@ -21,23 +21,23 @@ static bool parse_items(struct span raw, struct pull_page *page)
 
 static bool parse_manifest(struct span raw, struct pull_page *page)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct error error;
 	struct span bytes;
 
-	if (msgpack_read_nil(&reader))
+	if (mp_read_nil(&reader))
 		return true;
-	page->has_manifest = msgpack_read_bin(&reader, &bytes) &&
+	page->has_manifest = mp_read_bin(&reader, &bytes) &&
 			     manifest_decode(bytes, &page->manifest, &error) == 0;
 	return page->has_manifest;
 }
 
 static bool parse_pair(struct span key, struct span raw, struct pull_page *page, bool *has_items)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
 	if (span_equal_string(key, "horizon"))
-		return msgpack_read_u64(&reader, &page->horizon);
+		return mp_read_u64(&reader, &page->horizon);
 	if (span_equal_string(key, "manifest"))
 		return parse_manifest(raw, page);
 	if (!span_equal_string(key, "events"))
@@ -48,17 +48,17 @@ static bool parse_pair(struct span key, struct span raw, struct pull_page *page,
 
 int pull_page_parse(struct span result, struct pull_page *page)
 {
-	struct msgpack_reader reader = msgpack_reader_of(result);
+	struct mp_reader reader = mp_reader_of(result);
 	bool has_items = false;
 	uint32_t pairs;
 
 	*page = (struct pull_page){0};
-	if (!msgpack_read_map(&reader, &pairs))
+	if (!mp_read_map(&reader, &pairs))
 		return -EBADMSG;
 	while (pairs-- > 0) {
 		struct span key, raw;
 
-		if (!msgpack_read_str(&reader, &key) || !msgpack_read_raw(&reader, &raw) ||
+		if (!mp_read_str(&reader, &key) || !mp_read_raw(&reader, &raw) ||
 		    !parse_pair(key, raw, page, &has_items))
 			return -EBADMSG;
 	}

@@ -5,7 +5,7 @@
 #include "node/client_state/checkpoint.h"
 
 #include "base/assert.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/text.h"
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
@@ -89,11 +89,11 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 	struct pending_write *write = (struct pending_write *)proposal;
 
 	write->code = outcome->code;
-	if (outcome->code != ANSWER_OK) {
+	if (outcome->code != STATUS_OK) {
 		append_answer_error(&write->answer, outcome, 0);
 		return;
 	}
-	msgpack_write_map(&write->answer, 2);
+	mp_write_map(&write->answer, 2);
 	result_u64(&write->answer, "position", outcome->checkpoint_position);
 	result_u64(&write->answer, "log_position", outcome->position);
 }
@@ -131,7 +131,7 @@ static void delete_decided(struct proposal *proposal, const struct outcome *outc
 	struct pending_write *write = (struct pending_write *)proposal;
 
 	write->code = outcome->code;
-	if (outcome->code == ANSWER_OK)
+	if (outcome->code == STATUS_OK)
 		write_result_position(write, outcome);
 	else
 		append_answer_error(&write->answer, outcome, 0);
@@ -205,8 +205,8 @@ static void write_stored(struct buffer *into, const struct stored *stored)
 {
 	result_u64(into, "position", stored->checkpoint.position);
 	result_u64(into, "epoch", stored->checkpoint.epoch);
-	msgpack_write_string(into, "updated");
-	msgpack_write_i64(into, stored->updated);
+	mp_write_string(into, "updated");
+	mp_write_i64(into, stored->updated);
 }
 
 static int run_get(struct read_job *job, struct store *store)
@@ -223,7 +223,7 @@ static int run_get(struct read_job *job, struct store *store)
 		return rc == -ENOENT ? -EBADMSG : rc;
 	if (stored.checkpoint.deleted)
 		return -ENOENT;
-	msgpack_write_map(&job->result, 4);
+	mp_write_map(&job->result, 4);
 	write_stored(&job->result, &stored);
 	result_u64(&job->result, "head", stored.head);
 	return 0;
@@ -286,9 +286,9 @@ static int fill_list(struct read_job *job, struct store *store, struct list *lis
 			return rc;
 		if (stored.checkpoint.deleted)
 			continue;
-		msgpack_write_map(&list->entries, 4);
-		msgpack_write_string(&list->entries, "consumer");
-		msgpack_write_str(&list->entries, system_name(stream, SYSTEM_CHECKPOINT_PREFIX));
+		mp_write_map(&list->entries, 4);
+		mp_write_string(&list->entries, "consumer");
+		mp_write_str(&list->entries, system_name(stream, SYSTEM_CHECKPOINT_PREFIX));
 		write_stored(&list->entries, &stored);
 		list->count++;
 	}
@@ -300,18 +300,18 @@ static void write_list(struct buffer *into, const struct list *list)
 	bool end = list->names.end && list->looked_at == list->names.count;
 
 	ASSERT(end || list->looked_at > 0);
-	msgpack_write_map(into, 4);
-	msgpack_write_string(into, "checkpoints");
-	msgpack_write_array(into, list->count);
+	mp_write_map(into, 4);
+	mp_write_string(into, "checkpoints");
+	mp_write_array(into, list->count);
 	buffer_append_span(into, buffer_span(&list->entries));
-	msgpack_write_string(into, "next");
+	mp_write_string(into, "next");
 	if (end)
-		msgpack_write_nil(into);
+		mp_write_nil(into);
 	else
-		msgpack_write_str(into, system_name(name_at(list, list->looked_at - 1),
-						    SYSTEM_CHECKPOINT_PREFIX));
-	msgpack_write_string(into, "end");
-	msgpack_write_bool(into, end);
+		mp_write_str(into, system_name(name_at(list, list->looked_at - 1),
+					       SYSTEM_CHECKPOINT_PREFIX));
+	mp_write_string(into, "end");
+	mp_write_bool(into, end);
 	result_u64(into, "head", list->names.head);
 }
 

@@ -1,7 +1,7 @@
 #include "node/client_state/checkpoint_wait.h"
 
 #include "base/assert.h"
-#include "base/hash_table.h"
+#include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"
@@ -62,7 +62,7 @@ static void answer(struct checkpoint_wait *wait)
 	struct buffer result;
 
 	buffer_init(&result);
-	msgpack_write_map(&result, 3);
+	mp_write_map(&result, 3);
 	result_u64(&result, "position", wait->found.position);
 	result_u64(&result, "epoch", wait->found.epoch);
 	result_u64(&result, "head", wait->found.head);
@@ -83,7 +83,7 @@ static void on_looked(struct node_post *post)
 		memory_free(wait);
 	} else if (wait->status != 0) {
 		log_error("checkpoint", "cannot read", "reason=\"%s\"", wait->error.message);
-		request_answer_error(wait->request, ANSWER_INTERNAL, "%s", wait->error.message);
+		request_answer_error(wait->request, STATUS_INTERNAL, "%s", wait->error.message);
 		request_release(take(wait));
 	} else if (wait->found.stored && wait->found.position >= wait->position) {
 		answer(wait);
@@ -146,7 +146,7 @@ void checkpoint_waits_free(struct checkpoint_waits *waits)
 	while (waits->first != NULL) {
 		struct request *request = take(waits->first);
 
-		request_answer_error(request, ANSWER_SHUTTING_DOWN, "this node is stopping");
+		request_answer_error(request, STATUS_SHUTTING_DOWN, "this node is stopping");
 		request_release(request);
 	}
 	uv_close((uv_handle_t *)&waits->timer, on_closed);

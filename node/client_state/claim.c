@@ -2,7 +2,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/map.h"
 #include "base/memory.h"
@@ -71,14 +71,14 @@ static void write_expires(struct buffer *into, uint64_t until_ms)
 {
 	int64_t left_ms = (int64_t)until_ms - clock_monotonic_ms();
 
-	msgpack_write_string(into, "expires");
-	msgpack_write_i64(into, clock_realtime_ns() + left_ms * NS_OF_MS);
+	mp_write_string(into, "expires");
+	mp_write_i64(into, clock_realtime_ns() + left_ms * NS_OF_MS);
 }
 
 static void write_number(struct buffer *into, const char *name, uint64_t value)
 {
-	msgpack_write_string(into, name);
-	msgpack_write_u64(into, value);
+	mp_write_string(into, name);
+	mp_write_u64(into, value);
 }
 
 /* The claim holds from now on for its ttl. */
@@ -88,12 +88,12 @@ static void answer_holder(struct claim *claim)
 	uint64_t *until_ms = until_of(claim, claim->ttl_ms);
 
 	*until_ms = (uint64_t)clock_monotonic_ms() + claim->ttl_ms;
-	msgpack_write_map(answer, 4);
+	mp_write_map(answer, 4);
 	write_number(answer, "epoch", claim->epoch);
 	write_number(answer, "position", claim->position);
 	write_expires(answer, *until_ms);
 	write_number(answer, "log_position", claim->epoch);
-	claim->write.code = ANSWER_OK;
+	claim->write.code = STATUS_OK;
 	write_answer(&claim->write);
 }
 
@@ -105,12 +105,12 @@ static void answer_held(struct claim *claim, uint64_t until_ms)
 
 	snprintf(message, sizeof message, "'%.*s' holds this consumer until its claim expires",
 		 (int)claim->stored_holder_bytes, (const char *)claim->stored_holder);
-	error_answer_begin(answer, 3, ANSWER_CLAIM_HELD, message);
-	msgpack_write_string(answer, "holder");
-	msgpack_write_str(answer, span_of(claim->stored_holder, claim->stored_holder_bytes));
+	error_answer_begin(answer, 3, STATUS_CLAIM_HELD, message);
+	mp_write_string(answer, "holder");
+	mp_write_str(answer, span_of(claim->stored_holder, claim->stored_holder_bytes));
 	write_expires(answer, until_ms);
 	write_number(answer, "retry_after_ms", left_ms > 0 ? (uint64_t)left_ms : 0);
-	claim->write.code = ANSWER_CLAIM_HELD;
+	claim->write.code = STATUS_CLAIM_HELD;
 	write_answer(&claim->write);
 }
 
@@ -205,8 +205,8 @@ static void decide(struct claim *claim)
 	} else if (own && !claim->releases && until_ms > (uint64_t)clock_monotonic_ms()) {
 		answer_holder(claim);
 	} else if (claim->releases && !own) {
-		msgpack_write_map(&claim->write.answer, 0);
-		claim->write.code = ANSWER_OK;
+		mp_write_map(&claim->write.answer, 0);
+		claim->write.code = STATUS_OK;
 		write_answer(&claim->write);
 	} else {
 		propose(claim);
@@ -225,7 +225,7 @@ static void on_looked(struct node_post *post)
 		write_end(write);
 	} else if (claim->status != 0) {
 		log_error("claim", "cannot read", "reason=\"%s\"", claim->error.message);
-		request_answer_error(request, ANSWER_INTERNAL, "%s", claim->error.message);
+		request_answer_error(request, STATUS_INTERNAL, "%s", claim->error.message);
 		write_end(write);
 	} else if (claim->term == 0 || claim->term != term_of_leader(request->node)) {
 		/* What was seen may lack what an earlier leader has decided. */
@@ -244,13 +244,13 @@ static void on_decided(struct proposal *proposal, const struct outcome *outcome)
 	struct pending_write *write = &claim->write;
 
 	write->code = outcome->code;
-	claim->overtaken = outcome->code == ANSWER_CHECKPOINT_CONFLICT &&
+	claim->overtaken = outcome->code == STATUS_CHECKPOINT_CONFLICT &&
 			   outcome->checkpoint_epoch != claim->epoch;
 	if (claim->overtaken)
 		return;
 	claim->position = outcome->checkpoint_position;
 	claim->epoch = outcome->checkpoint_epoch;
-	if (outcome->code != ANSWER_OK)
+	if (outcome->code != STATUS_OK)
 		append_answer_error(&write->answer, outcome, 0);
 	else if (claim->releases)
 		write_result_position(write, outcome);
@@ -273,7 +273,7 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 		write->request->maybe_proposed = false; /* it did nothing */
 		buffer_clear(&write->item);
 		look_anew(claim);
-	} else if (write->code == ANSWER_OK && !claim->releases) {
+	} else if (write->code == STATUS_OK && !claim->releases) {
 		answer_holder(claim);
 	} else {
 		write_answer(write);

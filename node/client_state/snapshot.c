@@ -78,14 +78,14 @@ static int run_get(struct read_job *job, struct store *store)
 	} else if (rc == 0 && !found.found) {
 		rc = -ENOENT;
 	} else if (rc == 0) {
-		msgpack_write_map(result, 5);
+		mp_write_map(result, 5);
 		result_u64(result, "version", found.snapshot.version);
-		msgpack_write_string(result, "type");
-		msgpack_write_str(result, found.snapshot.type);
-		msgpack_write_string(result, "data");
-		msgpack_write_bin(result, found.snapshot.data);
-		msgpack_write_string(result, "created");
-		msgpack_write_i64(result, found.created);
+		mp_write_string(result, "type");
+		mp_write_str(result, found.snapshot.type);
+		mp_write_string(result, "data");
+		mp_write_bin(result, found.snapshot.data);
+		mp_write_string(result, "created");
+		mp_write_i64(result, found.created);
 		result_u64(result, "head", found.head);
 	}
 	buffer_close(&found.record);
@@ -148,11 +148,11 @@ static bool get_data(struct request *request, struct span *data)
 		request_answer_invalid(request, "data", "data is missing; it may be empty");
 		return false;
 	}
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (!msgpack_read_bytes(&reader, data)) {
+	if (!mp_read_bytes(&reader, data)) {
 		request_answer_invalid(request, "data", "data must be bin or str, not %s",
-				       msgpack_type_name(msgpack_read_type(&reader)));
+				       mp_type_name(mp_read_type(&reader)));
 		return false;
 	}
 	if (data->size <= limit)
@@ -201,13 +201,13 @@ static bool make_put(struct pending_write *write)
 /* The one expectation that can fail is that of the stream: {code, message, stream}. */
 static void write_no_stream(struct buffer *into, const struct violation *violation)
 {
-	enum answer_code code = violation->state == STREAM_NONE      ? ANSWER_STREAM_NOT_FOUND
-				: violation->state == STREAM_DELETED ? ANSWER_STREAM_DELETED
-								     : ANSWER_STREAM_TOMBSTONED;
+	enum status_code code = violation->state == STREAM_NONE      ? STATUS_STREAM_NOT_FOUND
+				: violation->state == STREAM_DELETED ? STATUS_STREAM_DELETED
+								     : STATUS_STREAM_TOMBSTONED;
 
-	error_answer_begin(into, 1, code, answer_meaning(code));
-	msgpack_write_string(into, "stream");
-	msgpack_write_str(into, violation->expected.stream);
+	error_answer_begin(into, 1, code, status_meaning(code));
+	mp_write_string(into, "stream");
+	mp_write_str(into, violation->expected.stream);
 }
 
 static void put_decided(struct proposal *proposal, const struct outcome *outcome)
@@ -215,7 +215,7 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 	struct pending_write *write = (struct pending_write *)proposal;
 
 	write->code = outcome->code;
-	if (outcome->code == ANSWER_OK)
+	if (outcome->code == STATUS_OK)
 		write_result_position(write, outcome);
 	else if (outcome->violation_count == 1 && outcome->violations[0].state != STREAM_LIVE)
 		write_no_stream(&write->answer, &outcome->violations[0]);
@@ -300,7 +300,7 @@ static void on_looked(struct node_post *post)
 	}
 	if (deletion->status != 0) {
 		log_error("snapshot", "cannot read", "reason=\"%s\"", deletion->error.message);
-		request_answer_error(write->request, ANSWER_INTERNAL, "%s",
+		request_answer_error(write->request, STATUS_INTERNAL, "%s",
 				     deletion->error.message);
 		write_end(write);
 		return;
@@ -328,15 +328,15 @@ static void delete_decided(struct proposal *proposal, const struct outcome *outc
 	struct pending_write *write = &deletion->write;
 
 	write->code = outcome->code;
-	deletion->moved = outcome->code == ANSWER_WRONG_EXPECTED_VERSION;
+	deletion->moved = outcome->code == STATUS_WRONG_EXPECTED_VERSION;
 	if (deletion->moved)
 		return;
-	if (outcome->code != ANSWER_OK) {
+	if (outcome->code != STATUS_OK) {
 		append_answer_error(&write->answer, outcome, 0);
 	} else if (deletion->any) {
 		write_result_position(write, outcome);
 	} else {
-		write->code = ANSWER_NOT_FOUND;
+		write->code = STATUS_NOT_FOUND;
 		write_absent(&write->answer, deletion->stream);
 	}
 }

@@ -13,7 +13,7 @@
 #include "node/core/settings.h"
 #include "raft/replica.h"
 #include "storage/flusher.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 
 struct uv_loop_s;
 struct access;
@@ -21,13 +21,13 @@ struct admission;
 struct append_service;
 struct backup_service;
 struct inquiry;
-struct contact;
-struct encryption;
+struct leader_contact;
+struct certificates;
 struct expirer;
 struct disk_pressure;
 struct divergence;
 struct member_monitor;
-struct survey;
+struct sampler;
 struct node_inside;
 struct catch_up;
 struct checkpoint_waits;
@@ -74,15 +74,15 @@ struct node {
 	struct level_watch *level_watch;
 	struct catch_up *catch_up;
 	struct backup_service *backup;
-	struct inquiry *inquiries; /* node/operate/inquiry.c */
-	struct contact *contact;
+	struct inquiry *inquiries; /* node/cluster/inquiry.c */
+	struct leader_contact *contact;
 	struct member_monitor *member_monitor;
 	struct disk_pressure *disk_pressure;
 	struct divergence *divergence;
 	struct access *access;       /* NULL: nobody has to log in */
 	struct admission *admission; /* NULL if `access` is */
-	struct survey *survey;       /* node/operate/ */
-	struct encryption *encryption;
+	struct sampler *sampler;
+	struct certificates *certificates;
 	struct expirer *expirer;
 	struct scrubber *scrubber;
 	/* Records first…last can be read since just now: tells the parts that records are awaited by. */
@@ -91,8 +91,8 @@ struct node {
 	uint64_t applied_position; /* what applied() has told last; 0: nothing yet */
 	int64_t started_ms;
 	bool stopping;
-	bool leaderless;           /* no leader heard for long; node/operate/contact.c says so */
-	uint32_t writes_in_flight; /* node/write/pending_write.c counts them */
+	bool leaderless; /* no leader heard for long; node/cluster/leader_contact.c says so */
+	uint32_t writes_in_flight;      /* node/write/pending_write.c counts them */
 	struct free_list free_requests; /* private to request.c */
 	struct free_list free_writes;   /* private to pending_write.c */
 	uint64_t unsent_bytes;          /* of all sessions; node/net/session.c counts them */

@@ -2,8 +2,8 @@
 #ifndef NODE_COUNTERS_H
 #define NODE_COUNTERS_H
 
-#include "base/answer.h"
 #include "base/durations.h"
+#include "base/format/status_code.h"
 
 /* X(name, what it counts since the start of the process) */
 #define NODE_COUNTERS(X)                                                                           \
@@ -29,7 +29,7 @@
 struct method_counters {
 	const char *name; /* as the method table has it */
 	struct durations times;
-	uint64_t errors[ANSWER_COUNT];
+	uint64_t errors[STATUS_COUNT];
 };
 
 #define COUNTED_METHODS 96u /* more than there are; those that come later are not told apart */

@@ -2,7 +2,7 @@
 #include "node/core/settings.h"
 
 #include "base/assert.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/settings/settings_value.h"

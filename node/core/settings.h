@@ -44,7 +44,7 @@ struct node_settings {
 	 * a node is believed.
 	 */
 	const char *simulated_token;
-	/* the highest level of a cluster that this node reads (base/level.h) */
+	/* the highest level of a cluster that this node reads (base/format/feature_level.h) */
 	uint32_t level_highest;
 };
 

@@ -1,6 +1,6 @@
 #include "node/http/event_stream.h"
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/text.h"
 #include "node/http/json_answer.h"
 #include <inttypes.h>
@@ -20,39 +20,39 @@ static void write_id(struct buffer *into, uint64_t id)
 }
 
 /* An event is an array that begins with its position and its version. */
-static void write_event(struct buffer *into, struct msgpack_reader *reader, bool by_stream)
+static void write_event(struct buffer *into, struct mp_reader *reader, bool by_stream)
 {
-	struct msgpack_reader ahead = *reader;
+	struct mp_reader ahead = *reader;
 	uint64_t position = 0, version = 0;
 	uint32_t elements;
 
-	if (msgpack_read_array(&ahead, &elements) && msgpack_read_u64(&ahead, &position) &&
-	    msgpack_read_u64(&ahead, &version))
+	if (mp_read_array(&ahead, &elements) && mp_read_u64(&ahead, &position) &&
+	    mp_read_u64(&ahead, &version))
 		write_id(into, by_stream ? version : position);
 	append(into, "data: ");
 	json_answer_write_event(into, reader);
 	append(into, "\n\n");
 }
 
-static void write_events(struct buffer *into, struct msgpack_reader *reader, bool by_stream)
+static void write_events(struct buffer *into, struct mp_reader *reader, bool by_stream)
 {
 	uint32_t count = 0;
 
-	(void)msgpack_read_array(reader, &count);
+	(void)mp_read_array(reader, &count);
 	while (count-- > 0)
 		write_event(into, reader, by_stream);
 }
 
 /* [subscription, position], or [subscription, a map, position]: an error, or what was done to a stream. */
-static void write_state(struct buffer *into, struct span method, struct msgpack_reader *reader,
+static void write_state(struct buffer *into, struct span method, struct mp_reader *reader,
 			bool by_stream)
 {
-	struct msgpack_reader error = *reader;
+	struct mp_reader error = *reader;
 	uint64_t position = 0;
 	char text[64];
-	bool failed = msgpack_read_type(reader) == MSGPACK_TYPE_MAP && msgpack_read_skip(reader);
+	bool failed = mp_read_type(reader) == MP_TYPE_MAP && mp_read_skip(reader);
 
-	(void)msgpack_read_u64(reader, &position);
+	(void)mp_read_u64(reader, &position);
 	append(into, "event: ");
 	buffer_append_span(into, method);
 	append(into, "\n");
@@ -92,11 +92,11 @@ void event_stream_write_failure(struct buffer *into, struct span error)
 
 bool event_stream_write(struct buffer *into, struct span method, struct span params, bool by_stream)
 {
-	struct msgpack_reader reader = msgpack_reader_of(params);
+	struct mp_reader reader = mp_reader_of(params);
 	uint64_t subscription;
 	uint32_t elements;
 
-	if (!msgpack_read_array(&reader, &elements) || !msgpack_read_u64(&reader, &subscription))
+	if (!mp_read_array(&reader, &elements) || !mp_read_u64(&reader, &subscription))
 		return true;
 	if (span_equal_string(method, "events"))
 		write_events(into, &reader, by_stream);

@@ -126,7 +126,7 @@ void http_exchange_reply(struct http_exchange *exchange, unsigned status, const 
 	exchange->is_event_source = false;
 }
 
-void http_exchange_refuse(struct http_exchange *exchange, enum answer_code code,
+void http_exchange_refuse(struct http_exchange *exchange, enum status_code code,
 			  const char *message)
 {
 	struct buffer body;
@@ -142,16 +142,16 @@ static struct span code_of(struct span error)
 	struct span value, code = {0};
 
 	if (arguments_index(&fields, error) && arguments_find(&fields, "code", &value)) {
-		struct msgpack_reader reader = msgpack_reader_of(value);
+		struct mp_reader reader = mp_reader_of(value);
 
-		(void)msgpack_read_bytes(&reader, &code);
+		(void)mp_read_bytes(&reader, &code);
 	}
 	return code;
 }
 
 void http_exchange_reply_json(struct http_exchange *exchange, bool failed, struct span answer)
 {
-	struct msgpack_reader reader = msgpack_reader_of(answer);
+	struct mp_reader reader = mp_reader_of(answer);
 	struct buffer body;
 
 	buffer_init(&body);
@@ -165,11 +165,11 @@ void http_exchange_reply_json(struct http_exchange *exchange, bool failed, struc
 
 static void write_request(struct buffer *into, uint32_t msgid, struct span method)
 {
-	msgpack_write_array(into, 4);
-	msgpack_write_u64(into, 0);
-	msgpack_write_u64(into, msgid);
-	msgpack_write_str(into, method);
-	msgpack_write_array(into, 1);
+	mp_write_array(into, 4);
+	mp_write_u64(into, 0);
+	mp_write_u64(into, msgid);
+	mp_write_str(into, method);
+	mp_write_array(into, 1);
 }
 
 static void send_call(struct http_exchange *exchange)
@@ -188,9 +188,9 @@ static void log_in(struct http_exchange *exchange)
 	exchange->logging_in = true;
 	buffer_init(&hello);
 	write_request(&hello, exchange->msgid, span_of_string("hello"));
-	msgpack_write_map(&hello, 1);
-	msgpack_write_string(&hello, "token");
-	msgpack_write_str(&hello, buffer_span(&exchange->token));
+	mp_write_map(&hello, 1);
+	mp_write_string(&hello, "token");
+	mp_write_str(&hello, buffer_span(&exchange->token));
 	session_receive(exchange->session, hello.data, hello.size);
 	buffer_close(&hello);
 }
@@ -233,16 +233,16 @@ void http_exchange_call(struct http_exchange *exchange, struct span method, stru
 
 /* ---- what the session says ---- */
 
-static void take_response(struct http_exchange *exchange, struct msgpack_reader *reader)
+static void take_response(struct http_exchange *exchange, struct mp_reader *reader)
 {
 	struct span error = {0}, result = {0};
 	uint64_t msgid = 0;
 
-	(void)msgpack_read_u64(reader, &msgid);
-	(void)msgpack_read_raw(reader, &error);
-	(void)msgpack_read_raw(reader, &result);
-	struct msgpack_reader inside = msgpack_reader_of(error);
-	bool failed = !msgpack_read_nil(&inside);
+	(void)mp_read_u64(reader, &msgid);
+	(void)mp_read_raw(reader, &error);
+	(void)mp_read_raw(reader, &result);
+	struct mp_reader inside = mp_reader_of(error);
+	bool failed = !mp_read_nil(&inside);
 
 	if (exchange->state != EXCHANGE_CALLING || msgid != exchange->msgid)
 		return;
@@ -263,7 +263,7 @@ static void take_response(struct http_exchange *exchange, struct msgpack_reader 
 /* The session has ended: what it says last is the answer to what was under way. */
 static void take_last_words(struct http_exchange *exchange, struct span params)
 {
-	struct msgpack_reader reader = msgpack_reader_of(params);
+	struct mp_reader reader = mp_reader_of(params);
 	struct buffer body;
 	uint32_t count;
 
@@ -271,7 +271,7 @@ static void take_last_words(struct http_exchange *exchange, struct span params)
 		end(exchange);
 		return;
 	}
-	if (exchange->state == EXCHANGE_CLOSING || !msgpack_read_array(&reader, &count))
+	if (exchange->state == EXCHANGE_CLOSING || !mp_read_array(&reader, &count))
 		return;
 	unsigned status = exchange->state == EXCHANGE_READING
 				  ? 408
@@ -284,13 +284,13 @@ static void take_last_words(struct http_exchange *exchange, struct span params)
 	http_exchange_reply(exchange, status, HTTP_JSON, &body, NULL);
 }
 
-static void take_notification(struct http_exchange *exchange, struct msgpack_reader *reader,
+static void take_notification(struct http_exchange *exchange, struct mp_reader *reader,
 			      struct buffer *events)
 {
 	struct span method = {0}, params = {0};
 
-	(void)msgpack_read_bytes(reader, &method);
-	(void)msgpack_read_raw(reader, &params);
+	(void)mp_read_bytes(reader, &method);
+	(void)mp_read_raw(reader, &params);
 	if (span_equal_string(method, "error"))
 		take_last_words(exchange, params);
 	else if (exchange->state == EXCHANGE_STREAMING &&
@@ -301,13 +301,13 @@ static void take_notification(struct http_exchange *exchange, struct msgpack_rea
 /* A session hands over whole messages only, which it has written itself. */
 static void translate(struct http_exchange *exchange, struct span messages)
 {
-	struct msgpack_reader reader = msgpack_reader_of(messages);
+	struct mp_reader reader = mp_reader_of(messages);
 	struct buffer events;
 	uint32_t elements;
 	uint64_t type;
 
 	buffer_init(&events);
-	while (msgpack_read_array(&reader, &elements) && msgpack_read_u64(&reader, &type)) {
+	while (mp_read_array(&reader, &elements) && mp_read_u64(&reader, &type)) {
 		if (elements == 4)
 			take_response(exchange, &reader);
 		else
@@ -377,7 +377,7 @@ void http_exchange_stream(struct http_exchange *exchange, struct span result)
 
 	buffer_init(&id);
 	if (arguments_index(&fields, result) && arguments_find(&fields, "after", &after)) {
-		struct msgpack_reader reader = msgpack_reader_of(after);
+		struct mp_reader reader = mp_reader_of(after);
 
 		json_answer_write(&id, &reader);
 	}
@@ -399,7 +399,7 @@ static void refuse_bytes(struct http_exchange *exchange)
 
 	buffer_init(&body);
 	http_error_write(
-		&body, exchange->reader.status == 413 ? ANSWER_TOO_LARGE : ANSWER_INVALID_ARGUMENT,
+		&body, exchange->reader.status == 413 ? STATUS_TOO_LARGE : STATUS_INVALID_ARGUMENT,
 		exchange->reader.problem);
 	http_exchange_reply(exchange, exchange->reader.status, HTTP_JSON, &body, NULL);
 }

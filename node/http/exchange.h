@@ -15,7 +15,7 @@
 #ifndef NODE_HTTP_EXCHANGE_H
 #define NODE_HTTP_EXCHANGE_H
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "node/http/reader.h"
 #include "node/http/reply.h"
 #include "node/net/translator.h"
@@ -72,7 +72,7 @@ extern const struct translation http_translation;
 void http_exchange_reply(struct http_exchange *exchange, unsigned status, const char *type,
 			 struct buffer *body, const char *more);
 /* {"code", "message"}, with the status of the code. */
-void http_exchange_refuse(struct http_exchange *exchange, enum answer_code code,
+void http_exchange_refuse(struct http_exchange *exchange, enum status_code code,
 			  const char *message);
 /* Calls a method with `params`, one map. answered() is called once, perhaps from within this call, and replies. */
 void http_exchange_call(struct http_exchange *exchange, struct span method, struct span params,

@@ -1,6 +1,7 @@
 #include "node/http/json_answer.h"
 
 #include "base/assert.h"
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "base/json/scan.h"
 #include "base/json/write.h"
@@ -20,28 +21,28 @@ static void append(struct buffer *into, const char *text)
 
 /* ---- scalars ---- */
 
-static void write_integer(struct buffer *into, struct msgpack_reader *reader)
+static void write_integer(struct buffer *into, struct mp_reader *reader)
 {
 	char text[32] = "null";
 	uint64_t large;
 	int64_t value;
 
-	if (msgpack_read_u64(reader, &large))
+	if (mp_read_u64(reader, &large))
 		snprintf(text, sizeof text, "%" PRIu64, large);
-	else if (msgpack_read_i64(reader, &value))
+	else if (mp_read_i64(reader, &value))
 		snprintf(text, sizeof text, "%" PRId64, value);
 	append(into, text);
 }
 
 /* Nodes answer no fractions today; one that comes is written so that it is read as the same number. */
-static void write_float(struct buffer *into, struct msgpack_reader *reader)
+static void write_float(struct buffer *into, struct mp_reader *reader)
 {
 	struct span raw = {0};
 	char text[40] = "null";
 	double value = NAN;
 	float narrow;
 
-	if (msgpack_read_raw(reader, &raw) && raw.size == 9) {
+	if (mp_read_raw(reader, &raw) && raw.size == 9) {
 		uint64_t bits = bytes_be64(raw.data + 1);
 
 		memcpy(&value, &bits, sizeof value);
@@ -63,15 +64,14 @@ static void write_base64(struct buffer *into, struct span bytes)
 	append(into, "\"");
 }
 
-static void write_bytes(struct buffer *into, struct msgpack_reader *reader)
+static void write_bytes(struct buffer *into, struct mp_reader *reader)
 {
 	char id[UUID_TEXT_BYTES];
 	struct span bytes = {0};
 
-	if (msgpack_read_str(reader, &bytes) && text_is_utf8(bytes)) {
+	if (mp_read_str(reader, &bytes) && text_is_utf8(bytes)) {
 		json_write_string(into, bytes);
-	} else if (bytes.data == NULL && msgpack_read_bin(reader, &bytes) &&
-		   bytes.size == UUID_BYTES) {
+	} else if (bytes.data == NULL && mp_read_bin(reader, &bytes) && bytes.size == UUID_BYTES) {
 		uuid_format(bytes.data, id);
 		json_write_string(into, span_of_string(id));
 	} else {
@@ -111,15 +111,15 @@ static bool write_payload(struct buffer *into, struct span name, struct span byt
 
 /* ---- arrays and maps ---- */
 
-static void write_array(struct buffer *into, struct msgpack_reader *reader, bool of_events)
+static void write_array(struct buffer *into, struct mp_reader *reader, bool of_events)
 {
 	uint32_t count = 0;
 
-	(void)msgpack_read_array(reader, &count);
+	(void)mp_read_array(reader, &count);
 	append(into, "[");
 	for (uint32_t i = 0; i < count; i++) {
 		append(into, i > 0 ? "," : "");
-		if (of_events && msgpack_read_type(reader) == MSGPACK_TYPE_ARRAY)
+		if (of_events && mp_read_type(reader) == MP_TYPE_ARRAY)
 			json_answer_write_event(into, reader);
 		else
 			json_answer_write(into, reader);
@@ -135,36 +135,36 @@ static bool is_opaque(struct span name)
 }
 
 /* The value of a member, by its name where that means more than the value's own type. */
-static void write_named(struct buffer *into, struct span name, struct msgpack_reader *reader)
+static void write_named(struct buffer *into, struct span name, struct mp_reader *reader)
 {
-	bool is_array = msgpack_read_type(reader) == MSGPACK_TYPE_ARRAY;
+	bool is_array = mp_read_type(reader) == MP_TYPE_ARRAY;
 	struct span bytes;
 
 	if (is_array && span_equal_string(name, "events"))
 		write_array(into, reader, true);
 	else if (is_array && span_equal_string(name, "event"))
 		json_answer_write_event(into, reader);
-	else if (is_opaque(name) && msgpack_read_bin(reader, &bytes))
+	else if (is_opaque(name) && mp_read_bin(reader, &bytes))
 		write_base64(into, bytes);
 	else
 		json_answer_write(into, reader);
 }
 
-static void write_map(struct buffer *into, struct msgpack_reader *reader)
+static void write_map(struct buffer *into, struct mp_reader *reader)
 {
 	uint32_t pairs = 0;
 	bool comma = false;
 	struct span bytes;
 
-	(void)msgpack_read_map(reader, &pairs);
+	(void)mp_read_map(reader, &pairs);
 	append(into, "{");
 	while (pairs-- > 0) {
 		struct span name = {0};
 
-		if (!msgpack_read_bytes(reader, &name))
+		if (!mp_read_bytes(reader, &name))
 			break; /* answers have no other keys */
 		if ((span_equal_string(name, "data") || span_equal_string(name, "replacement")) &&
-		    msgpack_read_bin(reader, &bytes)) {
+		    mp_read_bin(reader, &bytes)) {
 			comma |= write_payload(into, name, bytes, comma);
 			continue;
 		}
@@ -177,7 +177,7 @@ static void write_map(struct buffer *into, struct msgpack_reader *reader)
 	append(into, "}");
 }
 
-void json_answer_write_event(struct buffer *into, struct msgpack_reader *reader)
+void json_answer_write_event(struct buffer *into, struct mp_reader *reader)
 {
 	static const char *const names[] = {"position", "version", "created",  "id",  "stream",
 					    "type",     "data",    "metadata", "tags"};
@@ -185,13 +185,12 @@ void json_answer_write_event(struct buffer *into, struct msgpack_reader *reader)
 	uint32_t count = 0;
 	struct span bytes;
 
-	(void)msgpack_read_array(reader, &count);
+	(void)mp_read_array(reader, &count);
 	append(into, "{");
 	for (uint32_t i = 0; i < count; i++) {
 		if (i >= NAMES) { /* a later version tells more */
-			(void)msgpack_read_skip(reader);
-		} else if (strchr("dm", names[i][0]) != NULL &&
-			   msgpack_read_bytes(reader, &bytes)) {
+			(void)mp_read_skip(reader);
+		} else if (strchr("dm", names[i][0]) != NULL && mp_read_bytes(reader, &bytes)) {
 			write_payload(into, span_of_string(names[i]), bytes, true);
 		} else {
 			append(into, i > 0 ? ",\"" : "\"");
@@ -203,33 +202,33 @@ void json_answer_write_event(struct buffer *into, struct msgpack_reader *reader)
 	append(into, "}");
 }
 
-void json_answer_write(struct buffer *into, struct msgpack_reader *reader)
+void json_answer_write(struct buffer *into, struct mp_reader *reader)
 {
 	bool value = false;
 
-	switch (msgpack_read_type(reader)) {
-	case MSGPACK_TYPE_INT:
+	switch (mp_read_type(reader)) {
+	case MP_TYPE_INT:
 		write_integer(into, reader);
 		break;
-	case MSGPACK_TYPE_FLOAT:
+	case MP_TYPE_FLOAT:
 		write_float(into, reader);
 		break;
-	case MSGPACK_TYPE_STR:
-	case MSGPACK_TYPE_BIN:
+	case MP_TYPE_STR:
+	case MP_TYPE_BIN:
 		write_bytes(into, reader);
 		break;
-	case MSGPACK_TYPE_ARRAY:
+	case MP_TYPE_ARRAY:
 		write_array(into, reader, false);
 		break;
-	case MSGPACK_TYPE_MAP:
+	case MP_TYPE_MAP:
 		write_map(into, reader);
 		break;
-	case MSGPACK_TYPE_BOOL:
-		(void)msgpack_read_bool(reader, &value);
+	case MP_TYPE_BOOL:
+		(void)mp_read_bool(reader, &value);
 		append(into, value ? "true" : "false");
 		break;
 	default:
-		(void)msgpack_read_skip(reader);
+		(void)mp_read_skip(reader);
 		append(into, "null");
 	}
 }

@@ -5,11 +5,11 @@
 #include "node/http/json_params.h"
 
 #include "base/assert.h"
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "base/encoding.h"
 #include "base/json/scan.h"
-#include "base/json/write.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/text.h"
 #include <errno.h>
 #include <stdio.h>
@@ -86,7 +86,7 @@ static bool write_string(struct writer *writer)
 	bool valid = take_text(writer, &scratch, &text);
 
 	if (valid)
-		msgpack_write_str(writer->into, text);
+		mp_write_str(writer->into, text);
 	buffer_close(&scratch);
 	return valid;
 }
@@ -103,7 +103,7 @@ static bool write_number(struct writer *writer, struct span number)
 		long long value = strtoll(text, &behind, 10);
 
 		if (*behind == '\0' && errno == 0) {
-			msgpack_write_i64(writer->into, value);
+			mp_write_i64(writer->into, value);
 			return true;
 		}
 		if (*behind == '\0') /* as a double, it could be rounded into the valid range */
@@ -112,11 +112,11 @@ static bool write_number(struct writer *writer, struct span number)
 		unsigned long long value = strtoull(text, &behind, 10);
 
 		if (*behind == '\0' && errno == 0) {
-			msgpack_write_u64(writer->into, value);
+			mp_write_u64(writer->into, value);
 			return true;
 		}
 	}
-	msgpack_write_double(writer->into, strtod(text, NULL));
+	mp_write_double(writer->into, strtod(text, NULL));
 	return true;
 }
 
@@ -126,11 +126,11 @@ static bool write_scalar(struct writer *writer)
 	case '"':
 		return write_string(writer);
 	case 'n':
-		msgpack_write_nil(writer->into);
+		mp_write_nil(writer->into);
 		break;
 	case 't':
 	case 'f':
-		msgpack_write_bool(writer->into, *writer->at == 't');
+		mp_write_bool(writer->into, *writer->at == 't');
 		break;
 	default:
 		return write_number(writer, take_value(writer));
@@ -152,7 +152,7 @@ static bool write_base64(struct writer *writer, const char *name)
 		     base64_decode((const char *)text.data, text.size, &bytes);
 
 	if (valid)
-		msgpack_write_bin(writer->into, buffer_span(&bytes));
+		mp_write_bin(writer->into, buffer_span(&bytes));
 	else
 		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
 			 "%s_base64 must be a string of standard base64, with padding", name);
@@ -214,10 +214,10 @@ static bool write_payload(struct writer *writer, size_t which, bool base64, stru
 	}
 	members->payloads |= payload;
 	members->count++;
-	msgpack_write_string(writer->into, name);
+	mp_write_string(writer->into, name);
 	if (base64)
 		return write_base64(writer, name);
-	msgpack_write_bin(writer->into, take_value(writer));
+	mp_write_bin(writer->into, take_value(writer));
 	return true;
 }
 
@@ -272,7 +272,7 @@ static bool write_named(struct writer *writer, struct span key, struct members *
 	if (payload < PAYLOADS)
 		return write_payload(writer, payload, base64, members);
 	members->count++;
-	msgpack_write_str(writer->into, key);
+	mp_write_str(writer->into, key);
 	return write_value(writer, span_equal_string(key, "events") ? ROLE_EVENT : ROLE_ANY);
 }
 
@@ -304,9 +304,8 @@ static bool write_map(struct writer *writer, enum role role)
 			return false;
 	if ((members.payloads & PAYLOAD_DATA) == 0 &&
 	    (role == ROLE_EVENT || members.has_null_data)) {
-		msgpack_write_string(writer->into, "data");
-		msgpack_write_bin(writer->into,
-				  span_of_string(members.has_null_data ? "null" : ""));
+		mp_write_string(writer->into, "data");
+		mp_write_bin(writer->into, span_of_string(members.has_null_data ? "null" : ""));
 		members.count++;
 	}
 	bytes_set_be32(writer->into->data + header + 1, members.count);
@@ -367,7 +366,7 @@ bool json_params_write(struct buffer *into, struct span json, uint32_t depth_max
 	struct scan_problem found;
 
 	if (scan_space(writer.at, writer.end) == writer.end) {
-		msgpack_write_map(into, 0);
+		mp_write_map(into, 0);
 		return true;
 	}
 	if (!text_is_utf8(json))

@@ -159,7 +159,7 @@ static void reply_with_cookie(struct http_exchange *exchange, struct span token)
 	if (token.size > 0 && exchange->node->identity == NULL) {
 		buffer_append(&value, (const char[]){SEALED}, 1);
 	} else if (token.size > 0 && !seal(exchange, token, &value)) {
-		http_exchange_refuse(exchange, ANSWER_INTERNAL,
+		http_exchange_refuse(exchange, STATUS_INTERNAL,
 				     "OpenSSL cannot encrypt the cookie");
 		return;
 	}
@@ -198,9 +198,9 @@ static bool find_token(struct span params, struct span *token)
 
 	if (!arguments_index(&arguments, params) || !arguments_find(&arguments, "token", &value))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 
-	return msgpack_read_bytes(&reader, token);
+	return mp_read_bytes(&reader, token);
 }
 
 void http_login_serve(struct http_exchange *exchange, struct http_target target)
@@ -214,9 +214,9 @@ void http_login_serve(struct http_exchange *exchange, struct http_target target)
 	(void)target;
 	buffer_init(&params);
 	if (!json_params_write(&params, buffer_span(&request->body), 2, problem)) {
-		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT, problem);
+		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT, problem);
 	} else if (!find_token(buffer_span(&params), &token) || !is_plain(token)) {
-		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT,
+		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT,
 				     "expected {\"token\": \"…\"}, with a token as printed by "
 				     "`annal token make`");
 	} else if (token.size == 0) {

@@ -3,10 +3,10 @@
 #include "base/clock.h"
 #include "base/tls/identity.h"
 #include "base/version.h"
+#include "node/backup/backup.h"
 #include "node/core/core.h"
-#include "node/operate/backup.h"
-#include "node/operate/stats.h"
-#include "node/operate/survey.h"
+#include "node/metrics/sampler.h"
+#include "node/metrics/stats.h"
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -85,10 +85,10 @@ static uint64_t answered(const struct method_counters *method)
 /* Defects are told from the start: Prometheus sees a counter grow, but not appear. */
 static void write_errors(struct buffer *into, const struct method_counters *method)
 {
-	for (int code = ANSWER_OK + 1; code < ANSWER_COUNT; code++)
-		if (method->errors[code] > 0 || code == ANSWER_INTERNAL)
+	for (int code = STATUS_OK + 1; code < STATUS_COUNT; code++)
+		if (method->errors[code] > 0 || code == STATUS_INTERNAL)
 			line(into, "annal_errors_total{method=\"%s\",code=\"%s\"} %" PRIu64 "\n",
-			     method->name, answer_name((enum answer_code)code),
+			     method->name, status_name((enum status_code)code),
 			     method->errors[code]);
 }
 
@@ -176,9 +176,9 @@ static void write_members(struct buffer *into, struct node *node)
 
 /* ---- what was looked up a moment ago ---- */
 
-static void write_consumers(struct buffer *into, const struct survey_found *found)
+static void write_consumers(struct buffer *into, const struct sample *found)
 {
-	const struct survey_consumer *consumers = (const void *)found->consumers.data;
+	const struct sample_consumer *consumers = (const void *)found->consumers.data;
 
 	begin(into, "annal_consumer_lag_positions", "gauge",
 	      "Distance from a consumer's checkpoint to the last event; only on the leader");
@@ -200,9 +200,9 @@ static void write_consumers(struct buffer *into, const struct survey_found *foun
 	      "Consumers whose lag is not reported because there are too many", found->left_out);
 }
 
-static void write_survey(struct buffer *into, struct node *node)
+static void write_sample(struct buffer *into, struct node *node)
 {
-	const struct survey_found *found = survey_get(node->survey);
+	const struct sample *found = sampler_get(node->sampler);
 
 	if (!found->known)
 		return;
@@ -219,7 +219,7 @@ static void write_survey(struct buffer *into, struct node *node)
 	      (double)found->address_bytes);
 	gauge(into, "process_open_fds", "Open files and connections", (double)found->open_files);
 	/* An outdated lag could raise or hide an alert, so it is left out. */
-	if (clock_monotonic_ms() - found->begun_ms < SURVEY_MS)
+	if (clock_monotonic_ms() - found->begun_ms < SAMPLER_MS)
 		write_consumers(into, found);
 }
 
@@ -253,7 +253,7 @@ void metrics_write(struct buffer *into, struct node *node)
 	write_members(into, node);
 	write_methods(into, node->counters);
 	write_stats(into, node);
-	write_survey(into, node);
+	write_sample(into, node);
 	backup_service_get_status(node->backup, &backup);
 	if (backup.last_ns > 0)
 		gauge(into, "annal_backup_last_success_timestamp_seconds",

@@ -33,40 +33,40 @@ static const struct {
 };
 
 /* Those that are not here say that the request cannot be done as it is: 400. */
-static const unsigned statuses[ANSWER_COUNT] = {
-	[ANSWER_UNKNOWN_METHOD] = 404,
-	[ANSWER_TOO_LARGE] = 413,
-	[ANSWER_WRONG_EXPECTED_VERSION] = 409,
-	[ANSWER_CONDITION_FAILED] = 409,
-	[ANSWER_EVENT_ID_CONFLICT] = 409,
-	[ANSWER_CHECKPOINT_CONFLICT] = 409,
-	[ANSWER_CLAIM_HELD] = 409,
-	[ANSWER_STREAM_NOT_FOUND] = 404,
-	[ANSWER_STREAM_DELETED] = 410,
-	[ANSWER_STREAM_TOMBSTONED] = 410,
-	[ANSWER_NOT_FOUND] = 404,
-	[ANSWER_NOT_LEADER] = 421,
-	[ANSWER_NO_LEADER] = 503,
-	[ANSWER_TIMEOUT] = 504,
-	[ANSWER_OVERLOADED] = 503,
-	[ANSWER_NOT_READY] = 503,
-	[ANSWER_UNAUTHENTICATED] = 401,
-	[ANSWER_ACCESS_DENIED] = 403,
-	[ANSWER_SHUTTING_DOWN] = 503,
-	[ANSWER_INTERNAL] = 500,
+static const unsigned statuses[STATUS_COUNT] = {
+	[STATUS_UNKNOWN_METHOD] = 404,
+	[STATUS_TOO_LARGE] = 413,
+	[STATUS_WRONG_EXPECTED_VERSION] = 409,
+	[STATUS_CONDITION_FAILED] = 409,
+	[STATUS_EVENT_ID_CONFLICT] = 409,
+	[STATUS_CHECKPOINT_CONFLICT] = 409,
+	[STATUS_CLAIM_HELD] = 409,
+	[STATUS_STREAM_NOT_FOUND] = 404,
+	[STATUS_STREAM_DELETED] = 410,
+	[STATUS_STREAM_TOMBSTONED] = 410,
+	[STATUS_NOT_FOUND] = 404,
+	[STATUS_NOT_LEADER] = 421,
+	[STATUS_NO_LEADER] = 503,
+	[STATUS_TIMEOUT] = 504,
+	[STATUS_OVERLOADED] = 503,
+	[STATUS_NOT_READY] = 503,
+	[STATUS_UNAUTHENTICATED] = 401,
+	[STATUS_ACCESS_DENIED] = 403,
+	[STATUS_SHUTTING_DOWN] = 503,
+	[STATUS_INTERNAL] = 500,
 };
 
-unsigned http_status_of(enum answer_code code)
+unsigned http_status_of(enum status_code code)
 {
-	ASSERT(code > ANSWER_OK && code < ANSWER_COUNT);
+	ASSERT(code > STATUS_OK && code < STATUS_COUNT);
 	return statuses[code] != 0 ? statuses[code] : 400;
 }
 
 unsigned http_status_of_name(struct span name)
 {
-	for (int code = ANSWER_OK + 1; code < ANSWER_COUNT; code++)
-		if (span_equal_string(name, answer_name((enum answer_code)code)))
-			return http_status_of((enum answer_code)code);
+	for (int code = STATUS_OK + 1; code < STATUS_COUNT; code++)
+		if (span_equal_string(name, status_name((enum status_code)code)))
+			return http_status_of((enum status_code)code);
 	return 500;
 }
 
@@ -129,10 +129,10 @@ void http_head_write(struct buffer *into, const struct http_head *head)
 	append(into, "\r\n");
 }
 
-void http_error_write(struct buffer *into, enum answer_code code, const char *message)
+void http_error_write(struct buffer *into, enum status_code code, const char *message)
 {
 	append(into, "{\"code\":\"");
-	append(into, answer_name(code));
+	append(into, status_name(code));
 	append(into, "\",\"message\":");
 	json_write_string(into, span_of_string(message));
 	append(into, "}\n");

@@ -2,8 +2,8 @@
 #ifndef NODE_HTTP_REPLY_H
 #define NODE_HTTP_REPLY_H
 
-#include "base/answer.h"
 #include "base/buffer.h"
+#include "base/format/status_code.h"
 
 #include <stdbool.h>
 
@@ -23,10 +23,10 @@ struct http_head {
 
 void http_head_write(struct buffer *into, const struct http_head *head);
 /* The status that stands for an error of the protocol. */
-unsigned http_status_of(enum answer_code code);
+unsigned http_status_of(enum status_code code);
 /* By its name, as in an error map. 500 for one that is not known. */
 unsigned http_status_of_name(struct span name);
 /* {"code": …, "message": …} */
-void http_error_write(struct buffer *into, enum answer_code code, const char *message);
+void http_error_write(struct buffer *into, enum status_code code, const char *message);
 
 #endif

@@ -53,7 +53,7 @@ static void serve_readyz(struct http_exchange *exchange, struct http_target targ
 	bool write = false;
 
 	if (!read_checks(&target, &write)) {
-		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT,
+		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT,
 				     "/readyz has only one parameter: /readyz?write also checks "
 				     "whether appends are accepted");
 		return;
@@ -80,18 +80,18 @@ static void on_stats(struct http_exchange *exchange, bool failed, struct span an
 	http_exchange_reply(exchange, 200, METRICS_TYPE, &body, NULL);
 }
 
-/* If the survey takes longer than METRICS_WAIT_MS, `stats` responds without waiting for it. */
+/* If the sample takes longer than METRICS_WAIT_MS, `stats` responds without waiting for it. */
 static void serve_metrics(struct http_exchange *exchange, struct http_target target)
 {
 	struct buffer params;
 
 	(void)target;
 	buffer_init(&params);
-	msgpack_write_map(&params, 2);
-	msgpack_write_string(&params, "fresh");
-	msgpack_write_bool(&params, true);
-	msgpack_write_string(&params, "timeout_ms");
-	msgpack_write_u64(&params, METRICS_WAIT_MS);
+	mp_write_map(&params, 2);
+	mp_write_string(&params, "fresh");
+	mp_write_bool(&params, true);
+	mp_write_string(&params, "timeout_ms");
+	mp_write_u64(&params, METRICS_WAIT_MS);
 	http_exchange_call(exchange, span_of_string("stats"), buffer_span(&params), on_stats);
 	buffer_close(&params);
 }
@@ -116,7 +116,7 @@ static void serve_subscribe(struct http_exchange *exchange, struct http_target t
 		http_exchange_call(exchange, span_of_string("subscribe"), buffer_span(&params),
 				   on_subscribed);
 	else
-		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT, problem);
+		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT, problem);
 	buffer_close(&params);
 }
 
@@ -132,21 +132,21 @@ static bool refuse_method(struct http_exchange *exchange, struct span method,
 			  struct span parameters)
 {
 	if (span_equal_string(method, "subscribe") || span_equal_string(method, "unsubscribe")) {
-		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT,
+		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT,
 				     "subscribe with GET /v1/subscribe, and unsubscribe by closing "
 				     "the connection");
 		return true;
 	}
 	if (method.size == 0 || method.data[0] == '$') {
 		http_exchange_refuse(
-			exchange, ANSWER_UNKNOWN_METHOD,
+			exchange, STATUS_UNKNOWN_METHOD,
 			"the path must be /v1/ followed by a method name, such as /v1/append");
 		return true;
 	}
 	if (parameters.size == 0)
 		return false;
 	http_exchange_refuse(
-		exchange, ANSWER_INVALID_ARGUMENT,
+		exchange, STATUS_INVALID_ARGUMENT,
 		"query strings are not allowed: send the method's parameters as JSON in the body");
 	return true;
 }
@@ -167,7 +167,7 @@ static void serve_method(struct http_exchange *exchange, struct http_target targ
 				   span_equal_string(method, "hello") ? on_hello
 								      : http_exchange_reply_json);
 	else
-		http_exchange_refuse(exchange, ANSWER_INVALID_ARGUMENT, problem);
+		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT, problem);
 	buffer_close(&params);
 }
 
@@ -229,7 +229,7 @@ static const struct route *find(struct span path, enum http_method method,
 
 /* ---- who may ask ---- */
 
-static void reply_text(struct http_exchange *exchange, unsigned status, enum answer_code code,
+static void reply_text(struct http_exchange *exchange, unsigned status, enum status_code code,
 		       const char *message, const char *more)
 {
 	struct buffer body;
@@ -271,7 +271,7 @@ static bool refuse_site(struct http_exchange *exchange)
 	if (host.size == 0) /* every browser sends it */
 		return false;
 	if (!site_is_ours(settings, host)) {
-		reply_text(exchange, 403, ANSWER_ACCESS_DENIED,
+		reply_text(exchange, 403, STATUS_ACCESS_DENIED,
 			   "this node does not accept the name in the Host header: use its IP "
 			   "address, or add the name to http-hosts",
 			   NULL);
@@ -280,7 +280,7 @@ static bool refuse_site(struct http_exchange *exchange)
 	exchange->is_allowed = origin == SITE_ALLOWED;
 	if (origin != SITE_FOREIGN)
 		return false;
-	reply_text(exchange, 403, ANSWER_ACCESS_DENIED,
+	reply_text(exchange, 403, STATUS_ACCESS_DENIED,
 		   "cross-origin requests from this origin are not allowed: add it to http-origins",
 		   NULL);
 	return true;
@@ -302,12 +302,12 @@ void http_serve(struct http_exchange *exchange)
 	if (!is_free && refuse_site(exchange))
 		return;
 	if (!is_free && exchange->way.refused) {
-		http_exchange_refuse(exchange, ANSWER_OVERLOADED,
+		http_exchange_refuse(exchange, STATUS_OVERLOADED,
 				     "this node has reached its connection limit");
 		return;
 	}
 	if (exchange->way.figures_only && (route == NULL || (route->flags & ROUTE_FIGURES) == 0)) {
-		http_exchange_refuse(exchange, ANSWER_ACCESS_DENIED,
+		http_exchange_refuse(exchange, STATUS_ACCESS_DENIED,
 				     "this port serves only /livez, /readyz and /metrics: use the "
 				     "client port for everything else");
 		return;
@@ -317,11 +317,11 @@ void http_serve(struct http_exchange *exchange)
 	else if (route != NULL)
 		route->serve(exchange, target);
 	else if (other != NULL)
-		reply_text(exchange, 405, ANSWER_INVALID_ARGUMENT,
+		reply_text(exchange, 405, STATUS_INVALID_ARGUMENT,
 			   other->method == HTTP_GET ? "this path requires GET"
 						     : "this path requires POST",
 			   allow_of(other));
 	else
-		reply_text(exchange, 404, ANSWER_NOT_FOUND,
+		reply_text(exchange, 404, STATUS_NOT_FOUND,
 			   "there is no such path: GET /openapi.json describes the API", NULL);
 }

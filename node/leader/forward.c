@@ -9,31 +9,31 @@
 void forward_write(struct buffer *into, const struct request *request, uint64_t epoch,
 		   uint64_t term)
 {
-	struct msgpack_reader reader = msgpack_reader_of(request->params);
+	struct mp_reader reader = mp_reader_of(request->params);
 	int64_t left_ms = request_left_ms(request);
 	uint32_t pairs;
-	bool is_map = msgpack_read_map(&reader, &pairs);
+	bool is_map = mp_read_map(&reader, &pairs);
 
 	ASSERT(is_map);
 	buffer_clear(into);
 	bool names_who = request->session != NULL && session_principal(request->session) != NULL;
 
-	msgpack_write_map(into, pairs + 4u + request->arguments.strict + names_who);
+	mp_write_map(into, pairs + 4u + request->arguments.strict + names_who);
 	buffer_append(into, reader.at, (size_t)(reader.end - reader.at));
-	msgpack_write_string(into, "forward");
-	msgpack_write_bool(into, false);
-	msgpack_write_string(into, "timeout_ms");
-	msgpack_write_u64(into, left_ms > 0 ? (uint64_t)left_ms : 1);
-	msgpack_write_string(into, "forward_turn");
-	msgpack_write_u64(into, epoch);
-	msgpack_write_string(into, "forward_term");
-	msgpack_write_u64(into, term);
+	mp_write_string(into, "forward");
+	mp_write_bool(into, false);
+	mp_write_string(into, "timeout_ms");
+	mp_write_u64(into, left_ms > 0 ? (uint64_t)left_ms : 1);
+	mp_write_string(into, "forward_turn");
+	mp_write_u64(into, epoch);
+	mp_write_string(into, "forward_term");
+	mp_write_u64(into, term);
 	if (request->arguments.strict) {
-		msgpack_write_string(into, "strict");
-		msgpack_write_bool(into, true);
+		mp_write_string(into, "strict");
+		mp_write_bool(into, true);
 	}
 	if (names_who) {
-		msgpack_write_string(into, "forward_by");
+		mp_write_string(into, "forward_by");
 		access_write_client(into, request);
 	}
 	ASSERT(into->size <= request->params.size + LIMIT_FORWARD_BYTES);
@@ -47,9 +47,9 @@ static uint64_t number_at(const struct request *request, enum common_argument ar
 	if (!arguments_has(&request->arguments, argument))
 		return 0;
 	arguments_values(&request->arguments, argument, 1, &raw);
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	(void)msgpack_read_u64(&reader, &number);
+	(void)mp_read_u64(&reader, &number);
 	return number;
 }
 
@@ -69,59 +69,59 @@ static bool text_is(const struct arguments *fields, const char *name, const char
 
 	if (!arguments_find(fields, name, &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	return msgpack_read_str(&reader, &text) && span_equal_string(text, wanted);
+	return mp_read_str(&reader, &text) && span_equal_string(text, wanted);
 }
 
 enum forward_verdict forward_verdict_of(struct span error)
 {
 	static const struct {
-		enum answer_code code;
+		enum status_code code;
 		enum forward_verdict verdict;
 	} verdicts[] = {
-		{ANSWER_WRONG_EXPECTED_VERSION, FORWARD_DECIDED},
-		{ANSWER_CONDITION_FAILED, FORWARD_DECIDED},
-		{ANSWER_EVENT_ID_CONFLICT, FORWARD_DECIDED},
-		{ANSWER_CHECKPOINT_CONFLICT, FORWARD_DECIDED},
-		{ANSWER_CLAIM_HELD, FORWARD_DECIDED},
-		{ANSWER_STREAM_DELETED, FORWARD_DECIDED},
-		{ANSWER_STREAM_TOMBSTONED, FORWARD_DECIDED},
-		{ANSWER_INVALID_ARGUMENT, FORWARD_DECIDED},
-		{ANSWER_TOO_LARGE, FORWARD_DECIDED},
-		{ANSWER_NOT_LEADER, FORWARD_REFUSED},
-		{ANSWER_NO_LEADER, FORWARD_REFUSED},
-		{ANSWER_SHUTTING_DOWN, FORWARD_REFUSED},
+		{STATUS_WRONG_EXPECTED_VERSION, FORWARD_DECIDED},
+		{STATUS_CONDITION_FAILED, FORWARD_DECIDED},
+		{STATUS_EVENT_ID_CONFLICT, FORWARD_DECIDED},
+		{STATUS_CHECKPOINT_CONFLICT, FORWARD_DECIDED},
+		{STATUS_CLAIM_HELD, FORWARD_DECIDED},
+		{STATUS_STREAM_DELETED, FORWARD_DECIDED},
+		{STATUS_STREAM_TOMBSTONED, FORWARD_DECIDED},
+		{STATUS_INVALID_ARGUMENT, FORWARD_DECIDED},
+		{STATUS_TOO_LARGE, FORWARD_DECIDED},
+		{STATUS_NOT_LEADER, FORWARD_REFUSED},
+		{STATUS_NO_LEADER, FORWARD_REFUSED},
+		{STATUS_SHUTTING_DOWN, FORWARD_REFUSED},
 	};
 	struct arguments fields;
 
 	if (!arguments_index(&fields, error))
 		return FORWARD_OTHER;
-	if (text_is(&fields, "code", answer_name(ANSWER_TIMEOUT)))
+	if (text_is(&fields, "code", status_name(STATUS_TIMEOUT)))
 		return text_is(&fields, "outcome", "none") ? FORWARD_OTHER : FORWARD_UNKNOWN;
 	for (size_t i = 0; i < sizeof verdicts / sizeof verdicts[0]; i++)
-		if (text_is(&fields, "code", answer_name(verdicts[i].code)))
+		if (text_is(&fields, "code", status_name(verdicts[i].code)))
 			return verdicts[i].verdict;
 	return FORWARD_OTHER;
 }
 
 /* ---- whether a write may be sent again ---- */
 
-static bool has_id(struct msgpack_reader *reader)
+static bool has_id(struct mp_reader *reader)
 {
 	struct arguments event;
 	struct span raw, id;
 
-	return msgpack_read_raw(reader, &raw) && arguments_index(&event, raw) &&
+	return mp_read_raw(reader, &raw) && arguments_index(&event, raw) &&
 	       arguments_find(&event, "id", &id);
 }
 
 static bool have_ids(struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint32_t count;
 
-	if (!msgpack_read_array(&reader, &count) || count == 0)
+	if (!mp_read_array(&reader, &count) || count == 0)
 		return false;
 	for (uint32_t i = 0; i < count; i++)
 		if (!has_id(&reader))
@@ -142,12 +142,12 @@ bool forward_has_ids(const struct arguments *arguments)
 		return false;
 	if (!arguments_find(arguments, "writes", &raw))
 		return arguments_find(arguments, "events", &events) && have_ids(events);
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (!msgpack_read_array(&reader, &count) || count == 0)
+	if (!mp_read_array(&reader, &count) || count == 0)
 		return false;
 	for (uint32_t i = 0; i < count; i++)
-		if (!msgpack_read_raw(&reader, &raw) || !arguments_index(&write, raw) ||
+		if (!mp_read_raw(&reader, &raw) || !arguments_index(&write, raw) ||
 		    !arguments_find(&write, "events", &events) || !have_ids(events))
 			return false;
 	return true;

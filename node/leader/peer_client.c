@@ -18,7 +18,7 @@
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/tls/identity.h"
 #include "node/net/session.h"
 #include <netinet/in.h>
@@ -63,7 +63,7 @@ struct peer_client {
 	uint32_t next_msgid;
 	struct buffer out;
 	struct buffer in;
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	bool plain;   /* the other side did not encrypt, and need not */
 	bool failing; /* the address is wrong: fail at the end of this turn */
 	bool closing;
@@ -72,7 +72,7 @@ struct peer_client {
 
 static void begin_message(struct peer_client *client)
 {
-	msgpack_scanner_init(&client->scanner, ANSWER_BYTES, LIMIT_DEPTH);
+	mp_scanner_init(&client->scanner, ANSWER_BYTES, LIMIT_DEPTH);
 }
 
 /* ---- calls ---- */
@@ -193,23 +193,23 @@ static struct peer_call *take_call(struct peer_client *client, uint64_t msgid)
 /* False: the message is neither an answer to a call of this client nor a notification. */
 static bool handle_message(struct peer_client *client, struct span message)
 {
-	struct msgpack_reader reader = msgpack_reader_of(message);
+	struct mp_reader reader = mp_reader_of(message);
 	struct span error, value;
 	uint32_t elements;
 	uint64_t type, msgid;
 
-	if (!msgpack_read_array(&reader, &elements) || !msgpack_read_u64(&reader, &type))
+	if (!mp_read_array(&reader, &elements) || !mp_read_u64(&reader, &type))
 		return false;
 	if (type == 2 && elements == 3)
 		return true;
-	if (type != 1 || elements != 4 || !msgpack_read_u64(&reader, &msgid) ||
-	    !msgpack_read_raw(&reader, &error) || !msgpack_read_raw(&reader, &value))
+	if (type != 1 || elements != 4 || !mp_read_u64(&reader, &msgid) ||
+	    !mp_read_raw(&reader, &error) || !mp_read_raw(&reader, &value))
 		return false;
-	struct msgpack_reader error_reader = msgpack_reader_of(error);
+	struct mp_reader error_reader = mp_reader_of(error);
 
-	if (msgpack_read_nil(&error_reader))
+	if (mp_read_nil(&error_reader))
 		error.size = 0;
-	else if (msgpack_read_type(&error_reader) != MSGPACK_TYPE_MAP)
+	else if (mp_read_type(&error_reader) != MP_TYPE_MAP)
 		return false;
 	struct peer_call *call = take_call(client, msgid);
 
@@ -226,15 +226,14 @@ static size_t handle_messages(struct peer_client *client, const uint8_t *bytes, 
 	const struct peer_link *link = client->link;
 
 	while (taken < size && client->link == link) {
-		enum msgpack_scan found =
-			msgpack_scan(&client->scanner, bytes + taken, size - taken);
+		enum mp_scan found = mp_scan(&client->scanner, bytes + taken, size - taken);
 
-		if (found == MSGPACK_SCAN_MORE)
+		if (found == MP_SCAN_MORE)
 			break;
 		size_t message = client->scanner.offset;
 
 		begin_message(client);
-		if (found != MSGPACK_SCAN_VALUE ||
+		if (found != MP_SCAN_VALUE ||
 		    !handle_message(client, span_of(bytes + taken, message))) {
 			log_warn("peer_client", "a peer sent an invalid response", "peer=%s",
 				 client->address);
@@ -636,11 +635,11 @@ void peer_client_call(struct peer_client *client, struct peer_call *call, const 
 	client->last = &call->next;
 	if (client->unsent == NULL)
 		client->unsent = call;
-	msgpack_write_array(&client->out, 4);
-	msgpack_write_u64(&client->out, 0);
-	msgpack_write_u64(&client->out, call->msgid);
-	msgpack_write_string(&client->out, method);
-	msgpack_write_array(&client->out, 1);
+	mp_write_array(&client->out, 4);
+	mp_write_u64(&client->out, 0);
+	mp_write_u64(&client->out, call->msgid);
+	mp_write_string(&client->out, method);
+	mp_write_array(&client->out, 1);
 	buffer_append_span(&client->out, params);
 	if (client->state == PEER_IDLE)
 		begin_connecting(client);

@@ -2,7 +2,7 @@
 #include "node/leader/read_point.h"
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/hash_table.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/core/core.h"
@@ -55,18 +55,18 @@ static void ask(struct read_points *read_points);
 /* Finds a number in a map. */
 static bool find_u64(struct span map, const char *wanted, uint64_t *value)
 {
-	struct msgpack_reader reader = msgpack_reader_of(map);
+	struct mp_reader reader = mp_reader_of(map);
 	uint32_t pairs;
 	struct span key;
 
-	if (!msgpack_read_map(&reader, &pairs))
+	if (!mp_read_map(&reader, &pairs))
 		return false;
 	for (uint32_t i = 0; i < pairs; i++) {
-		if (!msgpack_read_bytes(&reader, &key))
+		if (!mp_read_bytes(&reader, &key))
 			return false;
 		if (span_equal_string(key, wanted))
-			return msgpack_read_whole(&reader, value);
-		if (!msgpack_read_skip(&reader))
+			return mp_read_whole(&reader, value);
+		if (!mp_read_skip(&reader))
 			return false;
 	}
 	return false;
@@ -74,10 +74,10 @@ static bool find_u64(struct span map, const char *wanted, uint64_t *value)
 
 static bool read_consistency(struct span raw, struct consistency *consistency)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span text;
 
-	if (msgpack_read_bytes(&reader, &text)) {
+	if (mp_read_bytes(&reader, &text)) {
 		if (span_equal_string(text, "linearizable"))
 			consistency->kind = CONSISTENCY_LINEARIZABLE;
 		else if (!span_equal_string(text, "local"))
@@ -259,20 +259,20 @@ static void answer_no_barrier(struct read_points *read_points, struct waiter *wa
 
 	buffer_init(&error);
 	error_answer_begin(
-		&error, status->removed ? 2 : 1, known ? ANSWER_TIMEOUT : ANSWER_NO_LEADER,
+		&error, status->removed ? 2 : 1, known ? STATUS_TIMEOUT : STATUS_NO_LEADER,
 		known             ? "the leader did not confirm the read in time"
 		: status->removed ? NODE_REMOVED_MESSAGE
 				  : "no leader is known, so the read cannot be confirmed");
 	if (known) {
-		msgpack_write_string(&error, "outcome");
-		msgpack_write_string(&error, "none");
+		mp_write_string(&error, "outcome");
+		mp_write_string(&error, "none");
 	} else {
-		msgpack_write_string(&error, "retry_after_ms");
-		msgpack_write_u64(&error, read_points->node->settings.election_timeout_ms);
+		mp_write_string(&error, "retry_after_ms");
+		mp_write_u64(&error, read_points->node->settings.election_timeout_ms);
 	}
 	if (status->removed) {
-		msgpack_write_string(&error, "reason");
-		msgpack_write_string(&error, NODE_REMOVED_REASON);
+		mp_write_string(&error, "reason");
+		mp_write_string(&error, NODE_REMOVED_REASON);
 	}
 	request_answer_error_map(waiter->request, buffer_span(&error));
 	buffer_close(&error);
@@ -448,9 +448,9 @@ static void ask_elsewhere(struct read_points *read_points, const struct replica_
 					read_points->leader_address);
 	}
 	buffer_init(&params);
-	msgpack_write_map(&params, 1);
-	msgpack_write_string(&params, "timeout_ms");
-	msgpack_write_u64(&params, SILENCE_MS);
+	mp_write_map(&params, 1);
+	mp_write_string(&params, "timeout_ms");
+	mp_write_u64(&params, SILENCE_MS);
 	question->call.done = answered_elsewhere;
 	peer_client_call(read_points->leader, &question->call, "$read_barrier",
 			 buffer_span(&params));
@@ -519,7 +519,7 @@ static void timer_closed(uv_handle_t *handle)
 static void refuse(struct waiter *waiter)
 {
 	if (waiter->request != NULL)
-		request_answer_error(waiter->request, ANSWER_SHUTTING_DOWN, "the node is stopping");
+		request_answer_error(waiter->request, STATUS_SHUTTING_DOWN, "the node is stopping");
 	waiter->done(waiter, false);
 }
 
@@ -684,15 +684,15 @@ static void barrier_ready(void *arg, uint64_t position)
 	struct buffer result;
 
 	if (position == REPLICA_NOT_LEADER) {
-		request_answer_error(request, ANSWER_NOT_LEADER,
+		request_answer_error(request, STATUS_NOT_LEADER,
 				     "this node is no longer the leader");
 	} else {
 		buffer_init(&result);
-		msgpack_write_map(&result, 2);
-		msgpack_write_string(&result, "position");
-		msgpack_write_u64(&result, position);
-		msgpack_write_string(&result, "accounts");
-		msgpack_write_u64(&result, access != NULL ? access_position(access) : position);
+		mp_write_map(&result, 2);
+		mp_write_string(&result, "position");
+		mp_write_u64(&result, position);
+		mp_write_string(&result, "accounts");
+		mp_write_u64(&result, access != NULL ? access_position(access) : position);
 		request_answer_result(request, buffer_span(&result));
 		buffer_close(&result);
 	}
@@ -706,6 +706,6 @@ void method_read_barrier(struct request *request)
 		replica_read_barrier(request->node->replica, barrier_ready, request);
 		return;
 	}
-	request_answer_error(request, ANSWER_NOT_LEADER, "this node is not the leader");
+	request_answer_error(request, STATUS_NOT_LEADER, "this node is not the leader");
 	request_release(request);
 }

@@ -97,13 +97,13 @@ static void answer_no_leader(struct request *request)
 		reason = NODE_FORMING_REASON;
 	}
 	if (!request_answer_if_unsure(request))
-		request_answer_retry(request, ANSWER_NO_LEADER, reason, why);
+		request_answer_retry(request, STATUS_NO_LEADER, reason, why);
 }
 
 static void answer_stopping(struct request *request)
 {
 	if (!request_answer_if_unsure(request))
-		request_answer_error(request, ANSWER_SHUTTING_DOWN,
+		request_answer_error(request, STATUS_SHUTTING_DOWN,
 				     "this node is stopping; nothing was proposed");
 }
 
@@ -113,17 +113,17 @@ static void answer_not_leader(struct request *request)
 	struct buffer error;
 
 	buffer_init(&error);
-	error_answer_begin(&error, 2, ANSWER_NOT_LEADER, "this node is not the leader");
-	msgpack_write_string(&error, "leader_id");
+	error_answer_begin(&error, 2, STATUS_NOT_LEADER, "this node is not the leader");
+	mp_write_string(&error, "leader_id");
 	if (status->leader_id != 0)
-		msgpack_write_u64(&error, status->leader_id);
+		mp_write_u64(&error, status->leader_id);
 	else
-		msgpack_write_nil(&error);
-	msgpack_write_string(&error, "leader");
+		mp_write_nil(&error);
+	mp_write_string(&error, "leader");
 	if (status->leader_id != 0 && status->leader_address[0] != '\0')
-		msgpack_write_string(&error, status->leader_address);
+		mp_write_string(&error, status->leader_address);
 	else
-		msgpack_write_nil(&error);
+		mp_write_nil(&error);
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }
@@ -465,9 +465,9 @@ static void note_own_position(const struct request *request, struct span result)
 	    (!arguments_find(&fields, "log_position", &raw) &&
 	     !arguments_find(&fields, "position", &raw)))
 		return;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (msgpack_read_u64(&reader, &position))
+	if (mp_read_u64(&reader, &position))
 		session_note_own_position(request->session, position);
 }
 
@@ -754,7 +754,7 @@ static void enqueue(struct request *request, void (*here)(struct request *reques
 	} else if (router->bytes + forwarded > LIMIT_PROPOSE_QUEUE_BYTES) {
 		if (!request_answer_if_unsure(request))
 			request_answer_retry(
-				request, ANSWER_OVERLOADED, "forward",
+				request, STATUS_OVERLOADED, "forward",
 				"too many requests are waiting to be forwarded to the leader");
 		request_release(request);
 	} else {

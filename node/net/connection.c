@@ -57,7 +57,7 @@ static void take_bytes(struct connection *connection, const uint8_t *bytes, size
 		begin_translator(connection, connection->connections->node->http);
 	connection->begun = true;
 	if (connection->speaks == NULL && connection->refused) {
-		session_fail(connection->session, ANSWER_OVERLOADED, TOO_MANY);
+		session_fail(connection->session, STATUS_OVERLOADED, TOO_MANY);
 		return;
 	}
 	if (connection->speaks == NULL) {
@@ -580,17 +580,17 @@ static void end_if_stuck(struct connection *connection, int64_t now_ms)
 		if (now_ms >= connection->linger_until_ms)
 			end_connection(connection);
 	} else if (connection_is_refused_and_silent(connection, now_ms)) {
-		session_fail(connection->session, ANSWER_OVERLOADED, TOO_MANY);
+		session_fail(connection->session, STATUS_OVERLOADED, TOO_MANY);
 	} else if (connection_is_out_stuck(connection, unsent(connection), now_ms)) {
 		log_info("connection", "disconnected a client that does not read its responses",
 			 "unsent=%zu", unsent(connection));
 		connection->connections->node->counters->connections_cut++;
 		end_connection(connection);
 	} else if (connection_is_in_stuck(connection, now_ms)) {
-		session_fail(connection->session, ANSWER_INVALID_ARGUMENT,
+		session_fail(connection->session, STATUS_INVALID_ARGUMENT,
 			     "a message was not completed in time");
 	} else if (connection_is_login_overdue(connection, now_ms)) {
-		session_fail(connection->session, ANSWER_UNAUTHENTICATED,
+		session_fail(connection->session, STATUS_UNAUTHENTICATED,
 			     "the connection did not authenticate in time");
 	} else if (connection->writing) {
 		tell_unsent(connection);
@@ -604,7 +604,7 @@ static void end_if_left(struct connection *connection)
 {
 	if (connection->state == CONNECTION_OPEN &&
 	    tls_identity_has_left(connection->connections->node->identity, connection->tls))
-		session_fail(connection->session, ANSWER_UNAUTHENTICATED,
+		session_fail(connection->session, STATUS_UNAUTHENTICATED,
 			     "the cluster key was replaced: reconnect with the new key");
 }
 
@@ -724,7 +724,7 @@ static void tell_refusal(struct connection *connection)
 	struct buffer refusal;
 
 	buffer_init(&refusal);
-	session_write_last_error(&refusal, ANSWER_OVERLOADED, TOO_MANY);
+	session_write_last_error(&refusal, STATUS_OVERLOADED, TOO_MANY);
 	output_add(&connection->pending, &refusal);
 	buffer_close(&refusal);
 	connection->state = CONNECTION_CLOSING;

@@ -8,10 +8,10 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/hash_table.h"
+#include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/text.h"
 #include "node/core/core.h"
 #include "node/net/error_answer.h"
@@ -30,13 +30,13 @@
 struct session {
 	struct node *node;
 	struct session_transport transport;
-	struct msgpack_scanner scanner; /* of the message at the front of `in` */
-	struct buffer in;               /* what has come of messages that are not handled yet */
-	struct buffer out;              /* gathered since the last flush */
-	struct input_share input;       /* what `in`, `kept` and the requests hold */
-	size_t kept;                    /* by the translator */
-	size_t given;                   /* to the transport, which has not sent it yet */
-	size_t unsent;                  /* gathered and given, as counted in the node's sum */
+	struct mp_scanner scanner; /* of the message at the front of `in` */
+	struct buffer in;          /* what has come of messages that are not handled yet */
+	struct buffer out;         /* gathered since the last flush */
+	struct input_share input;  /* what `in`, `kept` and the requests hold */
+	size_t kept;               /* by the translator */
+	size_t given;              /* to the transport, which has not sent it yet */
+	size_t unsent;             /* gathered and given, as counted in the node's sum */
 	struct session_requests requests;
 	uint64_t message_count;
 	uint64_t refused_epoch;
@@ -63,8 +63,7 @@ static void begin_message(struct session *session)
 {
 	size_t more = session->input.of_node ? LIMIT_FORWARD_BYTES : 0;
 
-	msgpack_scanner_init(&session->scanner, session->node->settings.max_message + more,
-			     LIMIT_DEPTH);
+	mp_scanner_init(&session->scanner, session->node->settings.max_message + more, LIMIT_DEPTH);
 }
 
 /*
@@ -217,8 +216,8 @@ static void hand_over(struct session *session)
 static void begin_output(struct session *session, uint32_t elements, uint64_t type)
 {
 	mark_dirty(session);
-	msgpack_write_array(&session->out, elements);
-	msgpack_write_u64(&session->out, type);
+	mp_write_array(&session->out, elements);
+	mp_write_u64(&session->out, type);
 }
 
 /* The answer frees the request's params, which may end a stall: session_flush looks at that. */
@@ -229,8 +228,8 @@ void session_answer_result(struct session *session, uint32_t msgid, struct span 
 		return;
 	}
 	begin_output(session, 4, MESSAGE_RESPONSE);
-	msgpack_write_u64(&session->out, msgid);
-	msgpack_write_nil(&session->out);
+	mp_write_u64(&session->out, msgid);
+	mp_write_nil(&session->out);
 	buffer_append_span(&session->out, result);
 	count_unsent(session);
 }
@@ -274,9 +273,9 @@ void session_answer_error(struct session *session, uint32_t msgid, struct span e
 		return;
 	}
 	begin_output(session, 4, MESSAGE_RESPONSE);
-	msgpack_write_u64(&session->out, msgid);
+	mp_write_u64(&session->out, msgid);
 	buffer_append_span(&session->out, error);
-	msgpack_write_nil(&session->out);
+	mp_write_nil(&session->out);
 	count_unsent(session);
 }
 
@@ -285,7 +284,7 @@ void session_notify(struct session *session, const char *method, struct span par
 	if (session->failed)
 		return;
 	begin_output(session, 3, MESSAGE_NOTIFY);
-	msgpack_write_string(&session->out, method);
+	mp_write_string(&session->out, method);
 	buffer_append_span(&session->out, params);
 	count_unsent(session);
 }
@@ -293,13 +292,13 @@ void session_notify(struct session *session, const char *method, struct span par
 /* The caller writes the one map that belongs into it. */
 static void begin_last_error(struct buffer *into)
 {
-	msgpack_write_array(into, 3);
-	msgpack_write_u64(into, MESSAGE_NOTIFY);
-	msgpack_write_string(into, "error");
-	msgpack_write_array(into, 1);
+	mp_write_array(into, 3);
+	mp_write_u64(into, MESSAGE_NOTIFY);
+	mp_write_string(into, "error");
+	mp_write_array(into, 1);
 }
 
-void session_write_last_error(struct buffer *into, enum answer_code code, const char *message)
+void session_write_last_error(struct buffer *into, enum status_code code, const char *message)
 {
 	begin_last_error(into);
 	error_answer_begin(into, 0, code, message);
@@ -320,7 +319,7 @@ static void end_by_error(struct session *session, const char *message)
 	session->transport.close(session->transport.arg);
 }
 
-void session_fail(struct session *session, enum answer_code code, const char *message)
+void session_fail(struct session *session, enum status_code code, const char *message)
 {
 	if (session->failed)
 		return;
@@ -350,38 +349,38 @@ size_t session_unsent_max(const struct session *session)
 /* ---- messages ---- */
 
 /* What is left of the message is its last element: the scanner has passed the whole, so this needs no other walk. */
-static struct span what_is_left(const struct msgpack_reader *reader)
+static struct span what_is_left(const struct mp_reader *reader)
 {
 	ASSERT(reader->at < reader->end);
 	return span_of(reader->at, (size_t)(reader->end - reader->at));
 }
 
-static void handle_request(struct session *session, struct msgpack_reader *reader)
+static void handle_request(struct session *session, struct mp_reader *reader)
 {
 	struct span method;
 	uint64_t msgid;
 
-	if (!msgpack_read_u64(reader, &msgid) || msgid > UINT32_MAX)
+	if (!mp_read_u64(reader, &msgid) || msgid > UINT32_MAX)
 		session_fail(
-			session, ANSWER_INVALID_ARGUMENT,
+			session, STATUS_INVALID_ARGUMENT,
 			"invalid MessagePack-RPC: the msgid of a request must be 0 to 4294967295");
-	else if (!msgpack_read_bytes(reader, &method))
-		session_fail(session, ANSWER_INVALID_ARGUMENT,
+	else if (!mp_read_bytes(reader, &method))
+		session_fail(session, STATUS_INVALID_ARGUMENT,
 			     "invalid MessagePack-RPC: the method of a request must be a string");
-	else if (msgpack_read_type(reader) != MSGPACK_TYPE_ARRAY)
-		session_fail(session, ANSWER_INVALID_ARGUMENT,
+	else if (mp_read_type(reader) != MP_TYPE_ARRAY)
+		session_fail(session, STATUS_INVALID_ARGUMENT,
 			     "invalid MessagePack-RPC: the params of a request must be an array");
 	else
 		session->node->session_handlers->request(session->node, session, (uint32_t)msgid,
 							 method, what_is_left(reader));
 }
 
-static void handle_notification(struct session *session, struct msgpack_reader *reader)
+static void handle_notification(struct session *session, struct mp_reader *reader)
 {
 	struct span method;
 
-	if (!msgpack_read_bytes(reader, &method) || msgpack_read_type(reader) != MSGPACK_TYPE_ARRAY)
-		session_fail(session, ANSWER_INVALID_ARGUMENT,
+	if (!mp_read_bytes(reader, &method) || mp_read_type(reader) != MP_TYPE_ARRAY)
+		session_fail(session, STATUS_INVALID_ARGUMENT,
 			     "invalid MessagePack-RPC: a notification is [2, method, [params…]]");
 	else
 		session->node->session_handlers->notification(session->node, session, method,
@@ -390,22 +389,21 @@ static void handle_notification(struct session *session, struct msgpack_reader *
 
 static void handle_message(struct session *session, struct span message)
 {
-	struct msgpack_reader reader = msgpack_reader_of(message);
+	struct mp_reader reader = mp_reader_of(message);
 	uint32_t elements;
 	uint64_t type;
 
 	session->message_count++;
-	if (!msgpack_read_array(&reader, &elements) || elements == 0 ||
-	    !msgpack_read_u64(&reader, &type))
+	if (!mp_read_array(&reader, &elements) || elements == 0 || !mp_read_u64(&reader, &type))
 		session_fail(
-			session, ANSWER_INVALID_ARGUMENT,
+			session, STATUS_INVALID_ARGUMENT,
 			"invalid MessagePack-RPC: a message is an array that begins with its type");
 	else if (type == MESSAGE_REQUEST && elements == 4)
 		handle_request(session, &reader);
 	else if (type == MESSAGE_NOTIFY && elements == 3)
 		handle_notification(session, &reader);
 	else
-		session_fail(session, ANSWER_INVALID_ARGUMENT,
+		session_fail(session, STATUS_INVALID_ARGUMENT,
 			     "invalid MessagePack-RPC: a client sends [0, msgid, method, params] "
 			     "or [2, method, params]");
 }
@@ -418,26 +416,25 @@ static void refuse_too_long(struct session *session)
 	snprintf(message, sizeof message, "a message is longer than max_message, %" PRIu64 " bytes",
 		 limit);
 	begin_last_error(&session->out);
-	error_answer_too_large(&session->out, limit, msgpack_scan_least(&session->scanner),
-			       message);
+	error_answer_too_large(&session->out, limit, mp_scan_least(&session->scanner), message);
 	end_by_error(session, message);
 }
 
-static void refuse_bytes(struct session *session, enum msgpack_scan found)
+static void refuse_bytes(struct session *session, enum mp_scan found)
 {
 	char message[128];
 
 	switch (found) {
-	case MSGPACK_SCAN_TOO_DEEP:
+	case MP_SCAN_TOO_DEEP:
 		snprintf(message, sizeof message, "a message is nested deeper than %u levels",
 			 LIMIT_DEPTH);
-		session_fail(session, ANSWER_INVALID_ARGUMENT, message);
+		session_fail(session, STATUS_INVALID_ARGUMENT, message);
 		break;
-	case MSGPACK_SCAN_TOO_LONG:
+	case MP_SCAN_TOO_LONG:
 		refuse_too_long(session);
 		break;
 	default:
-		session_fail(session, ANSWER_INVALID_ARGUMENT, "the data is not valid MessagePack");
+		session_fail(session, STATUS_INVALID_ARGUMENT, "the data is not valid MessagePack");
 	}
 }
 
@@ -456,12 +453,11 @@ static size_t handle_whole(struct session *session, const uint8_t *bytes, size_t
 	size_t taken = 0;
 
 	while (taken < size && !session->failed && !is_stalled(session)) {
-		enum msgpack_scan found =
-			msgpack_scan(&session->scanner, bytes + taken, size - taken);
+		enum mp_scan found = mp_scan(&session->scanner, bytes + taken, size - taken);
 
-		if (found == MSGPACK_SCAN_MORE)
+		if (found == MP_SCAN_MORE)
 			break;
-		if (found != MSGPACK_SCAN_VALUE) {
+		if (found != MP_SCAN_VALUE) {
 			refuse_bytes(session, found);
 			break;
 		}

@@ -12,8 +12,8 @@
 #ifndef NODE_SESSION_H
 #define NODE_SESSION_H
 
-#include "base/answer.h"
 #include "base/buffer.h"
+#include "base/format/status_code.h"
 
 struct node;
 struct principal;
@@ -71,9 +71,9 @@ void session_flush(struct session *session);
 /* The transport says how many of the bytes that it has taken are still unsent, whenever there are fewer. */
 void session_set_unsent(struct session *session, size_t bytes);
 /* Ends the session after a last notification ["error", [{code, message}]]. Not from within session_receive. */
-void session_fail(struct session *session, enum answer_code code, const char *message);
+void session_fail(struct session *session, enum status_code code, const char *message);
 /* Writes that notification, without a session. */
-void session_write_last_error(struct buffer *into, enum answer_code code, const char *message);
+void session_write_last_error(struct buffer *into, enum status_code code, const char *message);
 /*
  * Bytes of this client that its translator keeps (node/net/translator.h), because they are no message yet. They are bounded
  * and watched like the beginning of a message that the session keeps itself.
@@ -96,7 +96,7 @@ struct session_requests {
 	struct request *answered; /* a method still works for them */
 	uint32_t count;           /* of those that wait */
 	size_t bytes;             /* of their params */
-	/* These belong to node/leader/admission.c. */
+	/* These belong to node/accounts/admission.c. */
 	uint32_t parked;
 	uint64_t blocked_in_pass;
 };

@@ -6,7 +6,7 @@
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
-#include "storage/backup.h"
+#include "storage/backup/backup.h"
 #include "storage/tables/kv.h"
 #include <errno.h>
 #include <inttypes.h>

@@ -22,7 +22,7 @@ static int run_count(struct read_job *job, struct store *store)
 		return rc;
 	if (!tally->end)
 		return READ_JOB_AGAIN;
-	msgpack_write_map(&job->result, 2 + job->narrowed);
+	mp_write_map(&job->result, 2 + job->narrowed);
 	result_u64(&job->result, "count", tally->count);
 	result_u64(&job->result, "head", tally->head);
 	if (job->narrowed)
@@ -55,7 +55,7 @@ static int run_position_at(struct read_job *job, struct store *store)
 
 	if (rc != 0)
 		return rc;
-	msgpack_write_map(&job->result, 2);
+	mp_write_map(&job->result, 2);
 	result_u64(&job->result, "position", position <= head ? position : head + 1);
 	result_u64(&job->result, "head", head);
 	return 0;
@@ -69,9 +69,9 @@ static bool get_time(struct read_job *job)
 
 	if (!request_arg_raw(job->request, "time", &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	bool is_integer = raw.size > 0 && msgpack_read_signed(&reader, &job->time);
+	bool is_integer = raw.size > 0 && mp_read_signed(&reader, &job->time);
 
 	if (is_integer && !clock_is_of_larger_unit(job->time))
 		return true;

@@ -4,7 +4,7 @@
  * hash. The response also has the applied Raft index and the head at that index, which other members compare with their own.
  */
 #include "base/assert.h"
-#include "base/hash_table.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "node/core/core.h"
 #include "node/leader/read_point.h"
@@ -32,16 +32,16 @@ static void answer_digest(struct request *request, const struct digest *digest)
 
 	snprintf(hash, sizeof hash, "%016" PRIx64, digest->hash);
 	buffer_init(&result);
-	msgpack_write_map(&result, digest->store.ingesting ? 2 : 4);
-	msgpack_write_string(&result, "position");
-	msgpack_write_u64(&result, digest->position);
-	msgpack_write_string(&result, "hash");
-	msgpack_write_string(&result, hash);
+	mp_write_map(&result, digest->store.ingesting ? 2 : 4);
+	mp_write_string(&result, "position");
+	mp_write_u64(&result, digest->position);
+	mp_write_string(&result, "hash");
+	mp_write_string(&result, hash);
 	if (!digest->store.ingesting) {
-		msgpack_write_string(&result, "applied_index");
-		msgpack_write_u64(&result, digest->store.applied_index);
-		msgpack_write_string(&result, "applied_position");
-		msgpack_write_u64(&result, digest->store.applied_position);
+		mp_write_string(&result, "applied_index");
+		mp_write_u64(&result, digest->store.applied_index);
+		mp_write_string(&result, "applied_position");
+		mp_write_u64(&result, digest->store.applied_position);
 	}
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
@@ -60,7 +60,7 @@ static void on_digest(struct node_post *post)
 		request_answer_not_ready(request, digest->position,
 					 "this node has not applied that position yet");
 	else
-		request_answer_error(request, ANSWER_INTERNAL, "%s", digest->error.message);
+		request_answer_error(request, STATUS_INTERNAL, "%s", digest->error.message);
 	memory_free(digest);
 	request_release(request);
 }

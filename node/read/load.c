@@ -15,19 +15,19 @@
 
 static void write_snapshot(struct buffer *into, const struct snapshot_found *latest)
 {
-	msgpack_write_string(into, "snapshot");
+	mp_write_string(into, "snapshot");
 	if (!latest->found) {
-		msgpack_write_nil(into);
+		mp_write_nil(into);
 		return;
 	}
-	msgpack_write_map(into, 4);
+	mp_write_map(into, 4);
 	result_u64(into, "version", latest->snapshot.version);
-	msgpack_write_string(into, "type");
-	msgpack_write_str(into, latest->snapshot.type);
-	msgpack_write_string(into, "data");
-	msgpack_write_bin(into, latest->snapshot.data);
-	msgpack_write_string(into, "created");
-	msgpack_write_i64(into, latest->created);
+	mp_write_string(into, "type");
+	mp_write_str(into, latest->snapshot.type);
+	mp_write_string(into, "data");
+	mp_write_bin(into, latest->snapshot.data);
+	mp_write_string(into, "created");
+	mp_write_i64(into, latest->created);
 }
 
 /* A large snapshot and a large event may not fit into one message: then the events come later. */

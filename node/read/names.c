@@ -58,21 +58,21 @@ static void write_names(struct read_job *job, const struct name_page *page)
 	bool end = page->end && count == page->count;
 
 	ASSERT(end || count > 0);
-	msgpack_write_map(result, 4);
-	msgpack_write_string(result, result_key(job->names.kind));
-	msgpack_write_array(result, count);
+	mp_write_map(result, 4);
+	mp_write_string(result, result_key(job->names.kind));
+	mp_write_array(result, count);
 	for (uint32_t i = 0; i < count; i++) {
-		msgpack_write_array(result, 2);
-		msgpack_write_str(result, name_of(page, i));
-		msgpack_write_u64(result, entry_of(page, i)->count);
+		mp_write_array(result, 2);
+		mp_write_str(result, name_of(page, i));
+		mp_write_u64(result, entry_of(page, i)->count);
 	}
-	msgpack_write_string(result, "next");
+	mp_write_string(result, "next");
 	if (end)
-		msgpack_write_nil(result);
+		mp_write_nil(result);
 	else
-		msgpack_write_str(result, name_of(page, count - 1));
-	msgpack_write_string(result, "end");
-	msgpack_write_bool(result, end);
+		mp_write_str(result, name_of(page, count - 1));
+	mp_write_string(result, "end");
+	mp_write_bool(result, end);
 	result_u64(result, "head", page->head);
 }
 

@@ -40,17 +40,16 @@ static uint64_t next_behind(const struct read_job *job)
 
 void page_end_cut(const struct read_job *job, struct page *page, size_t start)
 {
-	struct msgpack_reader records;
+	struct mp_reader records;
 	struct span record;
 	uint32_t kept = 0;
 
 	if (!is_beyond(job, page->next))
 		return;
-	records =
-		msgpack_reader_of(span_of(page->records.data + start, page->records.size - start));
+	records = mp_reader_of(span_of(page->records.data + start, page->records.size - start));
 	for (; kept < page->count; kept++) {
 		const uint8_t *at = records.at;
-		bool whole = msgpack_read_raw(&records, &record);
+		bool whole = mp_read_raw(&records, &record);
 
 		ASSERT(whole);
 		if (!is_beyond(job,

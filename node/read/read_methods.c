@@ -47,15 +47,15 @@ void result_page_end(struct read_job *job, struct page *page, uint32_t pairs)
 
 void result_u64(struct buffer *into, const char *name, uint64_t value)
 {
-	msgpack_write_string(into, name);
-	msgpack_write_u64(into, value);
+	mp_write_string(into, name);
+	mp_write_u64(into, value);
 }
 
 void result_place(struct buffer *into, const struct page *page)
 {
 	result_u64(into, "next", page->next);
-	msgpack_write_string(into, "end");
-	msgpack_write_bool(into, page->end);
+	mp_write_string(into, "end");
+	mp_write_bool(into, page->end);
 	result_u64(into, "head", page->head);
 }
 
@@ -67,21 +67,21 @@ static bool can_undelete(const struct stream_status *status)
 
 uint32_t result_state(struct buffer *into, const struct stream_status *status)
 {
-	msgpack_write_string(into, "state");
-	msgpack_write_string(into, stream_state_name(status->state));
+	mp_write_string(into, "state");
+	mp_write_string(into, stream_state_name(status->state));
 	result_u64(into, "version", status->version);
 	result_u64(into, "first_version", status->first_version);
 	if (!can_undelete(status))
 		return 3;
-	msgpack_write_string(into, "undelete_until");
-	msgpack_write_i64(into, status->undelete_until);
+	mp_write_string(into, "undelete_until");
+	mp_write_i64(into, status->undelete_until);
 	return 4;
 }
 
 void result_narrowed(struct buffer *into)
 {
-	msgpack_write_string(into, "narrowed");
-	msgpack_write_bool(into, true);
+	mp_write_string(into, "narrowed");
+	mp_write_bool(into, true);
 }
 
 uint32_t result_marks(const struct read_job *job, struct store *store, struct page *page)
@@ -93,22 +93,22 @@ uint32_t result_marks(const struct read_job *job, struct store *store, struct pa
 
 	if (!job->marks)
 		return 0;
-	struct msgpack_reader records =
-		msgpack_reader_of(span_of(into->data + PAGE_RECORDS, into->size - PAGE_RECORDS));
+	struct mp_reader records =
+		mp_reader_of(span_of(into->data + PAGE_RECORDS, into->size - PAGE_RECORDS));
 
 	buffer_init(&erased);
 	for (uint32_t i = 0; i < page->count; i++) {
 		const uint8_t *at = records.at;
-		bool whole = msgpack_read_raw(&records, &record);
+		bool whole = mp_read_raw(&records, &record);
 
 		ASSERT(whole);
 		if (!store_is_erased(store, record_position(at)))
 			continue;
-		msgpack_write_u64(&erased, record_position(at));
+		mp_write_u64(&erased, record_position(at));
 		count++;
 	}
-	msgpack_write_string(into, "erased");
-	msgpack_write_array(into, count);
+	mp_write_string(into, "erased");
+	mp_write_array(into, count);
 	buffer_append_span(into, buffer_span(&erased));
 	buffer_close(&erased);
 	return 1;
@@ -173,12 +173,12 @@ static int run_raw(struct read_job *job, struct store *store)
 	}
 	result_place(&page.records, &page);
 	result_u64(&page.records, "horizon", transfer.horizon);
-	msgpack_write_string(&page.records, "manifest");
+	mp_write_string(&page.records, "manifest");
 	manifest_encode(&transfer.manifest, bytes);
 	if (transfer.has_manifest)
-		msgpack_write_bin(&page.records, span_of(bytes, sizeof bytes));
+		mp_write_bin(&page.records, span_of(bytes, sizeof bytes));
 	else
-		msgpack_write_nil(&page.records);
+		mp_write_nil(&page.records);
 	result_page_end(job, &page, 6);
 	return 0;
 }
@@ -209,8 +209,8 @@ static int run_all(struct read_job *job, struct store *store)
 
 static void event_begin(struct read_job *job)
 {
-	msgpack_write_map(&job->result, 2);
-	msgpack_write_string(&job->result, "event");
+	mp_write_map(&job->result, 2);
+	mp_write_string(&job->result, "event");
 	job->record_at = job->result.size;
 }
 
@@ -253,15 +253,15 @@ static int run_info(struct read_job *job, struct store *store)
 		rc = -ENOENT;
 	if (rc != 0)
 		return rc;
-	msgpack_write_map(result, 4);
+	mp_write_map(result, 4);
 	uint32_t pairs = 4 + result_state(result, &status);
 
 	result->data[0] = (uint8_t)(0x80u | pairs);
 	result_u64(result, "count", status.count);
-	msgpack_write_string(result, "created");
-	msgpack_write_i64(result, created);
-	msgpack_write_string(result, "updated");
-	msgpack_write_i64(result, status.updated);
+	mp_write_string(result, "created");
+	mp_write_i64(result, created);
+	mp_write_string(result, "updated");
+	mp_write_i64(result, status.updated);
 	result_u64(result, "head", status.head);
 	return 0;
 }
@@ -274,7 +274,7 @@ void read_job_answer_no_stream(struct read_job *job)
 
 	text_copy_name(job->stream, name, sizeof name);
 	snprintf(message, sizeof message, "the stream '%s' never existed", name);
-	request_answer_error_about(job->request, ANSWER_STREAM_NOT_FOUND, message, "stream",
+	request_answer_error_about(job->request, STATUS_STREAM_NOT_FOUND, message, "stream",
 				   job->stream);
 }
 
@@ -287,11 +287,11 @@ static void answer_no_event(struct read_job *job)
 		return;
 	}
 	buffer_init(&error);
-	error_answer_begin(&error, 2, ANSWER_NOT_FOUND, "the event was truncated or deleted");
-	msgpack_write_string(&error, "what");
-	msgpack_write_string(&error, "event");
-	msgpack_write_string(&error, "gone");
-	msgpack_write_bool(&error, true);
+	error_answer_begin(&error, 2, STATUS_NOT_FOUND, "the event was truncated or deleted");
+	mp_write_string(&error, "what");
+	mp_write_string(&error, "event");
+	mp_write_string(&error, "gone");
+	mp_write_bool(&error, true);
 	request_answer_error_map(job->request, buffer_span(&error));
 	buffer_close(&error);
 }

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/access/access.h"
@@ -129,7 +130,7 @@ static void answer_failure(struct read_job *job)
 		return;
 	}
 	log_error("read", "cannot read", "reason=\"%s\"", job->error.message);
-	request_answer_error(job->request, ANSWER_INTERNAL, "%s", job->error.message);
+	request_answer_error(job->request, STATUS_INTERNAL, "%s", job->error.message);
 }
 
 static void read_job_free(struct read_job *job)
@@ -553,7 +554,7 @@ static void session_reads_refuse(struct read_queue *queue, struct session_reads 
 
 		session_reads_remove(reads, job);
 		queue->status.waiting--;
-		request_answer_error(job->request, ANSWER_SHUTTING_DOWN, "the node is stopping");
+		request_answer_error(job->request, STATUS_SHUTTING_DOWN, "the node is stopping");
 		read_job_free(job);
 	}
 	reads->waits_for_memory = false;

@@ -1,7 +1,7 @@
 /* Looks through the records of a stream's snapshots, from the last one on. */
 #include "node/read/snapshot_find.h"
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 #include <errno.h>
 
@@ -42,12 +42,12 @@ static int look_at(struct span bytes, uint64_t max_version, struct snapshot_foun
 static int look_through(const struct page *page, uint64_t max_version, struct snapshot_found *found,
 			enum look *look, struct error *error)
 {
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&page->records));
+	struct mp_reader reader = mp_reader_of(buffer_span(&page->records));
 	struct span bytes;
 	uint32_t old = 0;
 	int rc = 0;
 
-	while (rc == 0 && *look == LOOK_ON && msgpack_read_raw(&reader, &bytes))
+	while (rc == 0 && *look == LOOK_ON && mp_read_raw(&reader, &bytes))
 		rc = look_at(bytes, max_version, found, &old, look, error);
 	return rc;
 }

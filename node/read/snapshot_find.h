@@ -3,7 +3,7 @@
 #define NODE_SNAPSHOT_FIND_H
 
 #include "storage/format/system_record.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 
 /* The spans of the snapshot point into `record`. */
 struct snapshot_found {

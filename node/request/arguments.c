@@ -11,15 +11,15 @@
  * Keys may be str or bin: some libraries send texts as bin. Any other key gets an empty name, which nobody asks
  * for.
  */
-static bool read_pair(struct msgpack_reader *reader, struct span *name, struct span *value,
+static bool read_pair(struct mp_reader *reader, struct span *name, struct span *value,
 		      bool to_the_end)
 {
-	if (!msgpack_read_bytes(reader, name)) {
+	if (!mp_read_bytes(reader, name)) {
 		*name = span_of(reader->at, 0);
-		if (!msgpack_read_skip(reader))
+		if (!mp_read_skip(reader))
 			return false;
 	}
-	if (msgpack_read_nil(reader)) { /* has no bytes in the index */
+	if (mp_read_nil(reader)) { /* has no bytes in the index */
 		*value = span_of(reader->at, 0);
 		return true;
 	}
@@ -27,12 +27,12 @@ static bool read_pair(struct msgpack_reader *reader, struct span *name, struct s
 		*value = span_of(reader->at, (size_t)(reader->end - reader->at));
 		return value->size > 0;
 	}
-	return msgpack_read_raw(reader, value);
+	return mp_read_raw(reader, value);
 }
 
 static bool index_map(struct arguments *arguments, struct span map, bool is_scanned)
 {
-	struct msgpack_reader reader = msgpack_reader_of(map);
+	struct mp_reader reader = mp_reader_of(map);
 	struct span name, value;
 
 	ASSERT(map.size <= UINT32_MAX);
@@ -40,7 +40,7 @@ static bool index_map(struct arguments *arguments, struct span map, bool is_scan
 	arguments->map = map;
 	arguments->pairs = 0;
 	arguments->indexed = 0;
-	if (!msgpack_read_map(&reader, &arguments->pairs) || arguments->pairs > ARGUMENTS_MAX)
+	if (!mp_read_map(&reader, &arguments->pairs) || arguments->pairs > ARGUMENTS_MAX)
 		return false;
 	while (arguments->indexed < arguments->pairs) {
 		bool is_last = arguments->indexed + 1 == arguments->pairs;
@@ -270,11 +270,11 @@ bool arguments_keep_known(struct arguments *arguments, const char *const *known,
 
 bool arguments_read_id(struct span value, uint8_t id[UUID_BYTES])
 {
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 	struct span given;
 	char text[64];
 
-	if (!msgpack_read_bytes(&reader, &given))
+	if (!mp_read_bytes(&reader, &given))
 		return false;
 	if (given.size == UUID_BYTES) {
 		memcpy(id, given.data, UUID_BYTES);
@@ -312,9 +312,9 @@ bool arguments_find_u64(const struct arguments *arguments, const char *name, uin
 
 	if (!arguments_find(arguments, name, &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	return msgpack_read_u64(&reader, value);
+	return mp_read_u64(&reader, value);
 }
 
 bool arguments_find_str(const struct arguments *arguments, const char *name, struct span *value)
@@ -323,9 +323,9 @@ bool arguments_find_str(const struct arguments *arguments, const char *name, str
 
 	if (!arguments_find(arguments, name, &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	return msgpack_read_str(&reader, value);
+	return mp_read_str(&reader, value);
 }
 
 void arguments_find_all(const struct arguments *arguments, const char *const *names,

@@ -7,7 +7,7 @@
 #define NODE_ARGUMENTS_H
 
 #include "base/limits.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/uuid.h"
 
 #define ARGUMENTS_FORWARD_PAIRS 6u /* a node that forwards a request adds so many */

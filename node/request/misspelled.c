@@ -19,17 +19,17 @@ static bool is_known(const struct request *request, struct span key)
 /* Reads the keys from the params, because the request's index no longer has the unknown ones. */
 static bool reject_near_miss(struct request *request, find_meant *find)
 {
-	struct msgpack_reader reader = msgpack_reader_of(request->params);
+	struct mp_reader reader = mp_reader_of(request->params);
 	uint32_t pairs = 0;
 
-	(void)msgpack_read_map(&reader, &pairs);
+	(void)mp_read_map(&reader, &pairs);
 	for (uint32_t i = 0; i < pairs; i++) {
 		struct span key = {0};
 		char name[64];
 
-		if (!msgpack_read_bytes(&reader, &key))
-			(void)msgpack_read_skip(&reader);
-		(void)msgpack_read_skip(&reader);
+		if (!mp_read_bytes(&reader, &key))
+			(void)mp_read_skip(&reader);
+		(void)mp_read_skip(&reader);
 		const char *meant = is_known(request, key) ? NULL : find(request, key);
 
 		if (meant == NULL)

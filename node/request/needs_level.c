@@ -21,12 +21,12 @@ static bool defer_while_behind(struct request *request)
 
 	if (status->removed || status->leader_id == 0)
 		request_answer_retry(
-			request, ANSWER_NO_LEADER, status->removed ? NODE_REMOVED_REASON : reason,
+			request, STATUS_NO_LEADER, status->removed ? NODE_REMOVED_REASON : reason,
 			"this node cannot tell the cluster's feature level without a leader; "
 			"nothing was proposed");
 	else if (status->state != REPLICA_RUNNING || is_replaying)
 		request_answer_retry(
-			request, ANSWER_OVERLOADED, "catching_up",
+			request, STATUS_OVERLOADED, "catching_up",
 			"this node cannot tell the cluster's feature level until it has caught "
 			"up; nothing was proposed");
 	else
@@ -44,7 +44,7 @@ bool request_method_needs_level(struct request *request, uint32_t level)
 	if (defer_while_behind(request))
 		return false;
 	snprintf(message, sizeof message, "'%s' requires " WHEN, request->method->name, level, now);
-	request_answer_error_about(request, ANSWER_UNKNOWN_METHOD, message, "method",
+	request_answer_error_about(request, STATUS_UNKNOWN_METHOD, message, "method",
 				   span_of_string(request->method->name));
 	return false;
 }

@@ -1,5 +1,5 @@
 /*
- * What begins with a level of the cluster (base/level.h) is refused below it, with a sentence, on the node that the client
+ * What begins with a level of the cluster (base/format/feature_level.h) is refused below it, with a sentence, on the node that the client
  * has asked: an older one to which it would be sent on passes over what it does not know.
  */
 #ifndef NODE_NEEDS_LEVEL_H

@@ -78,10 +78,9 @@ static bool refuse(struct decode *decode, const char *format, ...)
 
 static bool refuse_type(struct decode *decode, const char *wanted, struct span value)
 {
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 
-	return refuse(decode, "must be %s, not %s", wanted,
-		      msgpack_type_name(msgpack_read_type(&reader)));
+	return refuse(decode, "must be %s, not %s", wanted, mp_type_name(mp_read_type(&reader)));
 }
 
 /* ---- names ---- */
@@ -132,16 +131,16 @@ static bool is_repeated(const struct decode *decode, enum query_part part, struc
 	return false;
 }
 
-static bool read_names(struct decode *decode, enum query_part part, struct msgpack_reader *reader,
+static bool read_names(struct decode *decode, enum query_part part, struct mp_reader *reader,
 		       uint32_t count, struct map *seen)
 {
 	struct span name;
 
 	for (uint32_t i = 0; i < count; i++) {
 		decode->element = i;
-		if (!msgpack_read_bytes(reader, &name))
+		if (!mp_read_bytes(reader, &name))
 			return refuse(decode, "must be a string, not %s",
-				      msgpack_type_name(msgpack_read_type(reader)));
+				      mp_type_name(mp_read_type(reader)));
 		const char *wrong = name_problem(part, name, decode->strict);
 
 		if (wrong != NULL)
@@ -155,12 +154,12 @@ static bool read_names(struct decode *decode, enum query_part part, struct msgpa
 
 static bool read_part(struct decode *decode, enum query_part part, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct map seen;
 	uint32_t count;
 
 	decode->key = part_keys[part];
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return refuse_type(decode, "a non-empty array of strings", raw);
 	if (count == 0)
 		return refuse(decode, "must not be empty: omit it, or list at least one name");
@@ -175,11 +174,11 @@ static bool read_part(struct decode *decode, enum query_part part, struct span r
 
 static bool read_prefix(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span prefix;
 
 	decode->key = PREFIX_KEY;
-	if (!msgpack_read_bytes(&reader, &prefix))
+	if (!mp_read_bytes(&reader, &prefix))
 		return refuse_type(decode, "a non-empty string", raw);
 	const char *wrong = text_stream_name_problem(prefix);
 
@@ -219,16 +218,15 @@ static bool keep_known(struct decode *decode, struct arguments *parts)
 	return refuse(decode, "%s", unknown.message);
 }
 
-static bool read_item(struct decode *decode, struct msgpack_reader *reader)
+static bool read_item(struct decode *decode, struct mp_reader *reader)
 {
 	struct arguments parts;
 	struct span map = {0}, raw;
 	uint32_t present = 0;
 
 	decode->key = NULL;
-	if (msgpack_read_type(reader) != MSGPACK_TYPE_MAP || !msgpack_read_raw(reader, &map))
-		return refuse(decode, "must be a map, not %s",
-			      msgpack_type_name(msgpack_read_type(reader)));
+	if (mp_read_type(reader) != MP_TYPE_MAP || !mp_read_raw(reader, &map))
+		return refuse(decode, "must be a map, not %s", mp_type_name(mp_read_type(reader)));
 	bool whole = arguments_index(&parts, map);
 
 	if (parts.pairs > LIMIT_MAP_PAIRS)
@@ -258,14 +256,14 @@ static bool read_item(struct decode *decode, struct msgpack_reader *reader)
 
 static bool read_items(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span text;
 	uint32_t count;
 
-	if (msgpack_read_bytes(&reader, &text) && span_equal_string(text, "all"))
+	if (mp_read_bytes(&reader, &text) && span_equal_string(text, "all"))
 		return true;
-	reader = msgpack_reader_of(raw);
-	if (!msgpack_read_array(&reader, &count))
+	reader = mp_reader_of(raw);
+	if (!mp_read_array(&reader, &count))
 		return refuse(decode, "must be \"all\" or a non-empty array of maps");
 	if (count == 0)
 		return refuse(decode, "must not be empty: \"all\" matches every event");

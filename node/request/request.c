@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/hash_table.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "node/core/core.h"
@@ -147,7 +147,7 @@ static struct method_counters *counters_of(struct node_counters *counters, const
 	return &counters->methods[i];
 }
 
-static void count_answer(const struct request *request, enum answer_code code)
+static void count_answer(const struct request *request, enum status_code code)
 {
 	static const char unknown[] = "unknown";
 	struct node_counters *counters = request->node->counters;
@@ -155,25 +155,25 @@ static void count_answer(const struct request *request, enum answer_code code)
 	struct method_counters *method = counters_of(counters, name);
 	int64_t taken_ns = clock_monotonic_ns() - request->begun_ns;
 
-	ASSERT(code < ANSWER_COUNT);
+	ASSERT(code < STATUS_COUNT);
 	durations_add(&method->times, taken_ns > 0 ? taken_ns : 0);
-	if (code != ANSWER_OK)
+	if (code != STATUS_OK)
 		method->errors[code]++;
 	else if (request->decided_here)
 		durations_add(&counters->commits, taken_ns > 0 ? taken_ns : 0);
 }
 
 /* Returns false if the response must not be sent: the request has been answered, or its session has gone. */
-static bool take_answer(struct request *request, enum answer_code code, struct span response)
+static bool take_answer(struct request *request, enum status_code code, struct span response)
 {
 	bool (*withhold)(struct request *, bool) = request->withhold;
 
 	request_check(request);
 	request->withhold = NULL;
-	if (request->answered || (withhold != NULL && withhold(request, code == ANSWER_OK)))
+	if (request->answered || (withhold != NULL && withhold(request, code == STATUS_OK)))
 		return false;
 	if (request->told != NULL)
-		request->told(request, answer_name(code), response);
+		request->told(request, status_name(code), response);
 	request->answered = true;
 	count_answer(request, code);
 	deadlines_remove(request->node->deadlines, &request->deadline);
@@ -186,14 +186,14 @@ static bool take_answer(struct request *request, enum answer_code code, struct s
 void request_answer_result(struct request *request, struct span result)
 {
 	ASSERT(result.size > 0);
-	if (take_answer(request, ANSWER_OK, result))
+	if (take_answer(request, STATUS_OK, result))
 		session_answer_result(request->session, request->msgid, result);
 }
 
 void request_answer_page(struct request *request, struct buffer *page)
 {
 	ASSERT(page->size > SESSION_PAGE_HEADROOM);
-	if (take_answer(request, ANSWER_OK, span_of(NULL, 0)))
+	if (take_answer(request, STATUS_OK, span_of(NULL, 0)))
 		session_answer_page(request->session, request->msgid, page);
 }
 
@@ -222,7 +222,7 @@ static void make_printable(char *message)
 			*at = '?';
 }
 
-static void answer_error(struct request *request, enum answer_code code, const char *argument,
+static void answer_error(struct request *request, enum status_code code, const char *argument,
 			 char *message)
 {
 	struct buffer error;
@@ -233,14 +233,14 @@ static void answer_error(struct request *request, enum answer_code code, const c
 	buffer_init(&error);
 	error_answer_begin(&error, argument != NULL ? 1 : 0, code, message);
 	if (argument != NULL) {
-		msgpack_write_string(&error, "argument");
-		msgpack_write_string(&error, argument);
+		mp_write_string(&error, "argument");
+		mp_write_string(&error, argument);
 	}
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }
 
-void request_answer_error(struct request *request, enum answer_code code, const char *format, ...)
+void request_answer_error(struct request *request, enum status_code code, const char *format, ...)
 {
 	char message[MESSAGE_BYTES];
 	va_list list;
@@ -260,21 +260,21 @@ void request_answer_invalid(struct request *request, const char *argument, const
 	va_start(list, format);
 	vsnprintf(message, sizeof message, format, list);
 	va_end(list);
-	answer_error(request, ANSWER_INVALID_ARGUMENT, argument, message);
+	answer_error(request, STATUS_INVALID_ARGUMENT, argument, message);
 }
 
-void request_answer_retry(struct request *request, enum answer_code code, const char *reason,
+void request_answer_retry(struct request *request, enum status_code code, const char *reason,
 			  const char *message)
 {
 	struct buffer error;
 
 	buffer_init(&error);
 	error_answer_begin(&error, reason != NULL ? 2 : 1, code, message);
-	msgpack_write_string(&error, "retry_after_ms");
-	msgpack_write_u64(&error, RETRY_AFTER_MS);
+	mp_write_string(&error, "retry_after_ms");
+	mp_write_u64(&error, RETRY_AFTER_MS);
 	if (reason != NULL) {
-		msgpack_write_string(&error, "reason");
-		msgpack_write_string(&error, reason);
+		mp_write_string(&error, "reason");
+		mp_write_string(&error, reason);
 	}
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
@@ -291,22 +291,22 @@ void request_answer_too_large(struct request *request, uint64_t limit, uint64_t 
 	buffer_close(&error);
 }
 
-void request_answer_error_about(struct request *request, enum answer_code code, const char *message,
+void request_answer_error_about(struct request *request, enum status_code code, const char *message,
 				const char *field, struct span value)
 {
 	struct buffer error;
 
 	buffer_init(&error);
 	error_answer_begin(&error, 1, code, message);
-	msgpack_write_string(&error, field);
-	msgpack_write_str(&error, value);
+	mp_write_string(&error, field);
+	mp_write_str(&error, value);
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }
 
 void request_answer_not_found(struct request *request, const char *what, const char *message)
 {
-	request_answer_error_about(request, ANSWER_NOT_FOUND, message, "what",
+	request_answer_error_about(request, STATUS_NOT_FOUND, message, "what",
 				   span_of_string(what));
 }
 
@@ -315,11 +315,11 @@ void request_answer_not_ready(struct request *request, uint64_t wanted, const ch
 	struct buffer error;
 
 	buffer_init(&error);
-	error_answer_begin(&error, 2, ANSWER_NOT_READY, message);
-	msgpack_write_string(&error, "head");
-	msgpack_write_u64(&error, store_head(request->node->store));
-	msgpack_write_string(&error, "wanted");
-	msgpack_write_u64(&error, wanted);
+	error_answer_begin(&error, 2, STATUS_NOT_READY, message);
+	mp_write_string(&error, "head");
+	mp_write_u64(&error, store_head(request->node->store));
+	mp_write_string(&error, "wanted");
+	mp_write_u64(&error, wanted);
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }
@@ -330,12 +330,12 @@ static void answer_timeout(struct request *request)
 
 	request->node->counters->timeouts++;
 	buffer_init(&error);
-	error_answer_begin(&error, 1, ANSWER_TIMEOUT,
+	error_answer_begin(&error, 1, STATUS_TIMEOUT,
 			   request->maybe_proposed ? "the request timed out: it may still happen; "
 						     "retrying with the same event IDs is safe"
 						   : "the request timed out; nothing has happened");
-	msgpack_write_string(&error, "outcome");
-	msgpack_write_string(&error, request->maybe_proposed ? "unknown" : "none");
+	mp_write_string(&error, "outcome");
+	mp_write_string(&error, request->maybe_proposed ? "unknown" : "none");
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }
@@ -382,7 +382,7 @@ static void cut_short(struct request *request)
 	if (request->maybe_proposed || request->unsure_term != 0)
 		request_answer_unknown(request);
 	else
-		request_answer_error(request, ANSWER_SHUTTING_DOWN, "this node is stopping");
+		request_answer_error(request, STATUS_SHUTTING_DOWN, "this node is stopping");
 	tell_owner(request);
 	request_release(request);
 }
@@ -427,9 +427,9 @@ void requests_abandon(struct session *session)
 
 static const char *found_type(struct span value)
 {
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 
-	return msgpack_type_name(msgpack_read_type(&reader));
+	return mp_type_name(mp_read_type(&reader));
 }
 
 bool request_arg_raw(struct request *request, const char *name, struct span *value)
@@ -447,16 +447,16 @@ bool request_arg_u64(struct request *request, const char *name, uint64_t min, ui
 	ASSERT(min <= max);
 	if (!arguments_find(&request->arguments, name, &raw))
 		return true;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
-	enum msgpack_type type = msgpack_read_type(&reader);
+	struct mp_reader reader = mp_reader_of(raw);
+	enum mp_type type = mp_read_type(&reader);
 
-	if (msgpack_read_whole(&reader, &number) && number >= min && number <= max) {
+	if (mp_read_whole(&reader, &number) && number >= min && number <= max) {
 		*value = number;
 		return true;
 	}
-	if (type != MSGPACK_TYPE_INT)
+	if (type != MP_TYPE_INT)
 		request_answer_invalid(request, name, "%s must be an integer, not %s", name,
-				       msgpack_type_name(type));
+				       mp_type_name(type));
 	else if (max == UINT64_MAX)
 		request_answer_invalid(request, name, "%s must be at least %" PRIu64, name, min);
 	else
@@ -471,9 +471,9 @@ bool request_arg_bool(struct request *request, const char *name, bool *value)
 
 	if (!arguments_find(&request->arguments, name, &raw))
 		return true;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (msgpack_read_bool(&reader, value))
+	if (mp_read_bool(&reader, value))
 		return true;
 	request_answer_invalid(request, name, "%s must be true or false, not %s", name,
 			       found_type(raw));
@@ -486,9 +486,9 @@ bool request_arg_str(struct request *request, const char *name, struct span *val
 
 	if (!arguments_find(&request->arguments, name, &raw))
 		return true;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (!msgpack_read_bytes(&reader, &text)) {
+	if (!mp_read_bytes(&reader, &text)) {
 		request_answer_invalid(request, name, "%s must be a string, not %s", name,
 				       found_type(raw));
 		return false;

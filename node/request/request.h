@@ -6,8 +6,8 @@
 #ifndef NODE_REQUEST_H
 #define NODE_REQUEST_H
 
-#include "base/answer.h"
-#include "base/msgpack.h"
+#include "base/format/status_code.h"
+#include "base/mp.h"
 #include "node/request/arguments.h"
 #include "node/request/deadline.h"
 
@@ -17,7 +17,7 @@ struct query;
 struct session;
 struct request;
 
-/* Whether the node has confirmed that its accounts are current enough for a request (node/leader/admission.h). */
+/* Whether the node has confirmed that its accounts are current enough for a request (node/accounts/admission.h). */
 enum request_standing {
 	REQUEST_CONFIRMED,
 	REQUEST_NO_QUORUM, /* the node is a running member, but no leader has confirmed anything */
@@ -94,19 +94,19 @@ void request_answer_result(struct request *request, struct span result); /* one 
 /* The same, of one that may be large: see session_answer_page. */
 void request_answer_page(struct request *request, struct buffer *page);
 /* {code, message} */
-void request_answer_error(struct request *request, enum answer_code code, const char *format, ...)
+void request_answer_error(struct request *request, enum status_code code, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));
 /* INVALID_ARGUMENT with {argument} */
 void request_answer_invalid(struct request *request, const char *argument, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));
 /* With {retry_after_ms}, and {reason} unless it is NULL: NO_LEADER, OVERLOADED. */
-void request_answer_retry(struct request *request, enum answer_code code, const char *reason,
+void request_answer_retry(struct request *request, enum status_code code, const char *reason,
 			  const char *message);
 /* TOO_LARGE {limit, size} */
 void request_answer_too_large(struct request *request, uint64_t limit, uint64_t size,
 			      const char *message);
 /* With one more field, such as {stream}. */
-void request_answer_error_about(struct request *request, enum answer_code code, const char *message,
+void request_answer_error_about(struct request *request, enum status_code code, const char *message,
 				const char *field, struct span value);
 /* NOT_FOUND {what}, "node" for example. */
 void request_answer_not_found(struct request *request, const char *what, const char *message);

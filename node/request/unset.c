@@ -54,11 +54,11 @@ static bool rejects_query(struct request *request)
 
 	if (!arguments_find(&request->arguments, "query", &query))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(query);
+	struct mp_reader reader = mp_reader_of(query);
 
-	if (!msgpack_read_array(&reader, &count) || count > LIMIT_QUERY_ITEMS)
+	if (!mp_read_array(&reader, &count) || count > LIMIT_QUERY_ITEMS)
 		return false;
-	for (uint32_t i = 0; i < count && msgpack_read_raw(&reader, &item); i++)
+	for (uint32_t i = 0; i < count && mp_read_raw(&reader, &item); i++)
 		if (rejects_item(request, i, item))
 			return true;
 	return false;

@@ -1,6 +1,7 @@
 #include "node/subscribe/history_page.h"
 
 #include "base/assert.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "node/subscribe/life.h"
 #include "storage/format/record.h"

@@ -1,7 +1,7 @@
 #include "node/subscribe/life.h"
 
 #include "base/assert.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "storage/format/erasure.h"
 #include "storage/format/life.h"
 
@@ -51,8 +51,8 @@ bool life_wants(const struct query *query, bool with_system, struct span bytes)
 
 static void write_number(struct buffer *into, const char *name, uint64_t value)
 {
-	msgpack_write_string(into, name);
-	msgpack_write_u64(into, value);
+	mp_write_string(into, name);
+	mp_write_u64(into, value);
 }
 
 static void write_erasure(struct buffer *into, const struct record *record)
@@ -61,12 +61,12 @@ static void write_erasure(struct buffer *into, const struct record *record)
 	int rc = erasure_parse(record, &erasure);
 
 	ASSERT(rc == 0); /* it was applied */
-	msgpack_write_map(into, 3);
-	msgpack_write_string(into, "what");
-	msgpack_write_string(into, "erased");
+	mp_write_map(into, 3);
+	mp_write_string(into, "what");
+	mp_write_string(into, "erased");
 	write_number(into, "erasure", record->version);
-	msgpack_write_string(into, "positions");
-	msgpack_write_array(into, erasure.count);
+	mp_write_string(into, "positions");
+	mp_write_array(into, erasure.count);
 	buffer_append_span(into, erasure.packed);
 }
 
@@ -80,18 +80,18 @@ static void write_life(struct buffer *into, const struct record *record)
 	int rc = life_parse(record, &life);
 
 	ASSERT(rc == 0); /* it was applied */
-	msgpack_write_map(into, 3u + (life.until != 0));
-	msgpack_write_string(into, "what");
-	msgpack_write_string(into, what[life.action]);
-	msgpack_write_string(into, "stream");
-	msgpack_write_str(into, life_stream(record->stream));
+	mp_write_map(into, 3u + (life.until != 0));
+	mp_write_string(into, "what");
+	mp_write_string(into, what[life.action]);
+	mp_write_string(into, "stream");
+	mp_write_str(into, life_stream(record->stream));
 	if (life.action == LIFE_TRUNCATE)
 		write_number(into, "before", life.first_version);
 	else
 		write_number(into, "version", life.version);
 	if (life.until != 0) {
-		msgpack_write_string(into, "undelete_until");
-		msgpack_write_i64(into, life.until);
+		mp_write_string(into, "undelete_until");
+		mp_write_i64(into, life.until);
 	}
 }
 
@@ -101,13 +101,13 @@ void life_write_notice(struct buffer *into, uint64_t subscription, struct span b
 	int rc = record_parse(bytes, &record);
 
 	ASSERT(rc == 0);
-	msgpack_write_array(into, 3);
-	msgpack_write_u64(into, subscription);
+	mp_write_array(into, 3);
+	mp_write_u64(into, subscription);
 	if (erasure_is_stream(record.stream))
 		write_erasure(into, &record);
 	else
 		write_life(into, &record);
-	msgpack_write_u64(into, record.position);
+	mp_write_u64(into, record.position);
 }
 
 /* ---- history ---- */

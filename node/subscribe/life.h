@@ -6,7 +6,7 @@
 #ifndef NODE_SUBSCRIBE_LIFE_H
 #define NODE_SUBSCRIBE_LIFE_H
 
-#include "storage/store.h"
+#include "storage/store/store.h"
 
 /* Whether the record is told as a notice, not as an event. */
 bool life_is_notice(const uint8_t *record);

@@ -2,6 +2,7 @@
 #include "node/subscribe/live_queries.h"
 
 #include "base/assert.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "base/text.h"
 

@@ -4,6 +4,7 @@
  */
 #include "node/subscribe/notify.h"
 #include "base/assert.h"
+#include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/access/access.h"
@@ -179,7 +180,7 @@ void notifier_see_applied(struct notifier *notifier)
 		notifier_applied(notifier, notifier->target + 1, applied);
 }
 
-static void drop_all(struct notifier *notifier, enum answer_code code, const char *message)
+static void drop_all(struct notifier *notifier, enum status_code code, const char *message)
 {
 	for (size_t i = 0; i < notifier->numbers.slots_count; i++)
 		while (notifier->numbers.slots[i] != NULL)
@@ -192,7 +193,7 @@ static void drop_all(struct notifier *notifier, enum answer_code code, const cha
 void notifier_role_changed(struct notifier *notifier)
 {
 	if (notifier->numbers.count > 0 && node_replica_status(notifier->node)->removed)
-		drop_all(notifier, ANSWER_NOT_READY, NODE_REMOVED_MESSAGE);
+		drop_all(notifier, STATUS_NOT_READY, NODE_REMOVED_MESSAGE);
 }
 
 void notifier_cut_off(struct notifier *notifier, bool cut_off)
@@ -239,13 +240,13 @@ void notifier_rights_changed(struct notifier *notifier)
 
 			next = at->next;
 			if (problem != NULL)
-				subscription_drop(subscription, ANSWER_ACCESS_DENIED, problem);
+				subscription_drop(subscription, STATUS_ACCESS_DENIED, problem);
 		}
 }
 
 void notifier_stop(struct notifier *notifier)
 {
-	drop_all(notifier, ANSWER_SHUTTING_DOWN, "the node is stopping");
+	drop_all(notifier, STATUS_SHUTTING_DOWN, "the node is stopping");
 }
 
 void notifier_free(struct notifier *notifier)

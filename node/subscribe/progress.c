@@ -13,6 +13,7 @@
  */
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "node/subscribe/subscription.h"
 

@@ -1,6 +1,7 @@
 /* The methods subscribe and unsubscribe, and `credit`: from their arguments to a subscription. */
 #include "node/subscribe/subscribe.h"
 #include "base/assert.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/leader/read_point.h"
@@ -98,12 +99,12 @@ static bool get_after(struct request *request, struct subscribe_arguments *argum
 		return true;
 	if (!request_arg_raw(request, "after", &raw))
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	if (raw.size == 0 ||
-	    (msgpack_read_whole(&reader, &arguments->after) && arguments->after < UINT64_MAX))
+	    (mp_read_whole(&reader, &arguments->after) && arguments->after < UINT64_MAX))
 		return true;
-	reader = msgpack_reader_of(raw);
-	arguments->end = msgpack_read_bytes(&reader, &text) && span_equal_string(text, "end");
+	reader = mp_reader_of(raw);
+	arguments->end = mp_read_bytes(&reader, &text) && span_equal_string(text, "end");
 	if (!arguments->end)
 		request_answer_invalid(request, "after",
 				       "after must be the %s already seen (0: none), or \"end\"",
@@ -132,7 +133,7 @@ static bool has_room(struct request *request)
 
 	if (other == NULL || other->subscriber->count < LIMIT_SUBSCRIPTIONS)
 		return true;
-	request_answer_retry(request, ANSWER_OVERLOADED, "subscriptions",
+	request_answer_retry(request, STATUS_OVERLOADED, "subscriptions",
 			     "this connection has reached its subscription limit");
 	return false;
 }
@@ -222,7 +223,7 @@ static bool may_follow(struct request *request, const struct subscribe_arguments
 
 	if (problem == NULL)
 		return true;
-	request_answer_error(request, ANSWER_ACCESS_DENIED, "%s", problem);
+	request_answer_error(request, STATUS_ACCESS_DENIED, "%s", problem);
 	return false;
 }
 
@@ -236,7 +237,7 @@ static void begin(struct request *request, const struct subscribe_arguments *arg
 
 	if (subscription == NULL) {
 		request_answer_retry(
-			request, ANSWER_OVERLOADED, "queries",
+			request, STATUS_OVERLOADED, "queries",
 			"this node has reached its memory limit for subscription queries");
 		return;
 	}
@@ -343,9 +344,9 @@ static void unsubscribe(struct request *request, uint64_t number)
 		return;
 	}
 	buffer_init(&result);
-	msgpack_write_map(&result, 1);
-	msgpack_write_string(&result, "position");
-	msgpack_write_u64(&result, subscription_cursor(subscription));
+	mp_write_map(&result, 1);
+	mp_write_string(&result, "position");
+	mp_write_u64(&result, subscription_cursor(subscription));
 	subscription_end(subscription);
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
@@ -368,12 +369,12 @@ void method_unsubscribe(struct request *request)
 
 void subscribe_credit(struct session *session, struct span params)
 {
-	struct msgpack_reader reader = msgpack_reader_of(params);
+	struct mp_reader reader = mp_reader_of(params);
 	uint32_t elements;
 	uint64_t number, count;
 
-	if (!msgpack_read_array(&reader, &elements) || elements < 2 ||
-	    !msgpack_read_whole(&reader, &number) || !msgpack_read_whole(&reader, &count))
+	if (!mp_read_array(&reader, &elements) || elements < 2 ||
+	    !mp_read_whole(&reader, &number) || !mp_read_whole(&reader, &count))
 		return;
 	struct subscription *subscription = find(session, number);
 	if (subscription != NULL)

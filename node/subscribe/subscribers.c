@@ -1,5 +1,6 @@
 /* Where subscriptions are found: lists of them, and the streams that live ones follow. See subscription.h. */
 #include "base/assert.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "node/subscribe/subscription.h"
 #include "storage/format/record.h"

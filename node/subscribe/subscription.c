@@ -2,6 +2,7 @@
 #include "node/subscribe/subscription.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/access/access.h"
@@ -144,9 +145,9 @@ static void notify_place(struct subscription *subscription, const char *method)
 	struct buffer *message = &subscription->notifier->message;
 
 	buffer_clear(message);
-	msgpack_write_array(message, 2);
-	msgpack_write_u64(message, subscription->number);
-	msgpack_write_u64(message, subscription->position);
+	mp_write_array(message, 2);
+	mp_write_u64(message, subscription->number);
+	mp_write_u64(message, subscription->position);
 	session_notify(subscription->subscriber->session, method, buffer_span(message));
 	subscription->last_reported = subscription->position;
 	progress_reported(subscription);
@@ -160,7 +161,7 @@ static void notify_events(struct subscription *subscription, struct buffer *mess
 
 	ASSERT(count > 0 && last > subscription->position);
 	put_events_header(message->data, subscription->number, count);
-	msgpack_write_u64(message, last);
+	mp_write_u64(message, last);
 	session_notify(subscription->subscriber->session, "events", buffer_span(message));
 	subscription->position = last;
 	subscription->last_reported = last;
@@ -457,19 +458,19 @@ void subscription_answer(const struct subscription *subscription, struct request
 	struct buffer *message = &subscription->notifier->message;
 
 	buffer_clear(message);
-	msgpack_write_map(message, 2u + subscription->narrowed + subscription->at_end);
-	msgpack_write_string(message, "subscription");
-	msgpack_write_u64(message, subscription->number);
-	msgpack_write_string(message, "head");
-	msgpack_write_u64(message, head);
+	mp_write_map(message, 2u + subscription->narrowed + subscription->at_end);
+	mp_write_string(message, "subscription");
+	mp_write_u64(message, subscription->number);
+	mp_write_string(message, "head");
+	mp_write_u64(message, head);
 	if (subscription->at_end) {
-		msgpack_write_string(message, "after");
-		msgpack_write_u64(message,
-				  subscription->live_stream != NULL ? subscription->version : head);
+		mp_write_string(message, "after");
+		mp_write_u64(message,
+			     subscription->live_stream != NULL ? subscription->version : head);
 	}
 	if (subscription->narrowed) {
-		msgpack_write_string(message, "narrowed");
-		msgpack_write_bool(message, true);
+		mp_write_string(message, "narrowed");
+		mp_write_bool(message, true);
 	}
 	request_answer_result(request, buffer_span(message));
 }
@@ -505,7 +506,7 @@ static void page_failed(struct subscription *subscription, struct history_page *
 {
 	log_error("subscribe", "cannot read", "subscription=%llu reason=\"%s\"",
 		  (unsigned long long)subscription->number, page->error.message);
-	subscription_drop(subscription, ANSWER_INTERNAL, page->error.message);
+	subscription_drop(subscription, STATUS_INTERNAL, page->error.message);
 }
 
 static void page_free(struct history_page *page)
@@ -723,7 +724,7 @@ void subscription_end(struct subscription *subscription)
 	memory_free(subscription);
 }
 
-void subscription_drop(struct subscription *subscription, enum answer_code code,
+void subscription_drop(struct subscription *subscription, enum status_code code,
 		       const char *message)
 {
 	struct buffer params;
@@ -735,14 +736,14 @@ void subscription_drop(struct subscription *subscription, enum answer_code code,
 		return;
 	}
 	buffer_init(&params);
-	msgpack_write_array(&params, 3);
-	msgpack_write_u64(&params, subscription->number);
-	msgpack_write_map(&params, 2);
-	msgpack_write_string(&params, "code");
-	msgpack_write_string(&params, answer_name(code));
-	msgpack_write_string(&params, "message");
-	msgpack_write_string(&params, message);
-	msgpack_write_u64(&params, subscription_cursor(subscription));
+	mp_write_array(&params, 3);
+	mp_write_u64(&params, subscription->number);
+	mp_write_map(&params, 2);
+	mp_write_string(&params, "code");
+	mp_write_string(&params, status_name(code));
+	mp_write_string(&params, "message");
+	mp_write_string(&params, message);
+	mp_write_u64(&params, subscription_cursor(subscription));
 	session_notify(subscription->subscriber->session, "dropped", buffer_span(&params));
 	buffer_close(&params);
 	subscription_end(subscription);
@@ -754,7 +755,7 @@ void subscription_cut_off(struct subscription *subscription, bool cut_off)
 	if (subscription->state != SUBSCRIPTION_LIVE || subscription->cut_off == cut_off)
 		return;
 	if (cut_off && subscription->need_leader) {
-		subscription_drop(subscription, ANSWER_NO_LEADER,
+		subscription_drop(subscription, STATUS_NO_LEADER,
 				  "this node has no contact with a leader: it may be cut off from "
 				  "the cluster");
 		return;

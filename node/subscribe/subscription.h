@@ -2,8 +2,8 @@
 #ifndef NODE_SUBSCRIPTION_H
 #define NODE_SUBSCRIPTION_H
 
-#include "base/answer.h"
 #include "base/buffer.h"
+#include "base/format/status_code.h"
 #include "base/hash_table.h"
 #include "node/core/core.h"
 #include "node/net/session.h"
@@ -208,7 +208,7 @@ bool subscription_checkpoint(struct subscription *subscription);
  */
 void subscription_cut_off(struct subscription *subscription, bool cut_off);
 /* Tells its client that it is over, and why; then it ends. */
-void subscription_drop(struct subscription *subscription, enum answer_code code,
+void subscription_drop(struct subscription *subscription, enum status_code code,
 		       const char *message);
 void subscription_end(struct subscription *subscription);
 

@@ -20,10 +20,10 @@
 #include "node/write/append.h"
 
 #include "base/assert.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
+#include "base/format/seal.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/seal.h"
 #include "node/leader/route.h"
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
@@ -86,7 +86,7 @@ void method_append(struct request *request)
 
 static void answer_problem(struct request *request, const struct append_problem *problem)
 {
-	if (problem->code == ANSWER_TOO_LARGE)
+	if (problem->code == STATUS_TOO_LARGE)
 		request_answer_too_large(request, problem->limit, problem->size, problem->message);
 	else
 		request_answer_invalid(request, problem->argument, "%s", problem->message);
@@ -162,7 +162,7 @@ static void note_all_unseen(struct append *append, const struct outcome *outcome
 /* The event that the append begins with: where it is stored already. */
 static struct outcome refuse_duplicate(const struct append *append, const struct outcome *outcome)
 {
-	struct outcome refused = {.code = ANSWER_EVENT_ID_CONFLICT};
+	struct outcome refused = {.code = STATUS_EVENT_ID_CONFLICT};
 	struct span items = buffer_span(&append->write.item), sections;
 	struct command_section section = {0};
 
@@ -196,14 +196,14 @@ static void on_decided(struct proposal *proposal, const struct outcome *outcome)
 
 	append->write.code = outcome->code;
 	append->duplicate = outcome->duplicate;
-	if (outcome->code == ANSWER_OK) {
+	if (outcome->code == STATUS_OK) {
 		append_answer_result(answer, outcome, append->form.one_stream);
 		return;
 	}
-	append->refused_by_condition = outcome->code == ANSWER_CONDITION_FAILED;
+	append->refused_by_condition = outcome->code == STATUS_CONDITION_FAILED;
 	append->form.with_events =
 		append->form.with_events &&
-		(outcome->code == ANSWER_WRONG_EXPECTED_VERSION || append->refused_by_condition);
+		(outcome->code == STATUS_WRONG_EXPECTED_VERSION || append->refused_by_condition);
 	append_answer_error(answer, outcome, append->form.with_events ? 1 : 0);
 	if (append->form.with_events)
 		note_all_unseen(append, outcome);
@@ -225,8 +225,8 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 	counters->append_events += append->form.event_count;
 	counters->append_bytes += append->form.bytes;
 	counters->append_duplicates += append->duplicate;
-	counters->append_conflicts += write->code != ANSWER_OK;
-	if (write->code != ANSWER_OK && append->form.with_events)
+	counters->append_conflicts += write->code != STATUS_OK;
+	if (write->code != STATUS_OK && append->form.with_events)
 		write_on_worker(write, add_unseen);
 	else
 		write_answer(write);
@@ -237,9 +237,9 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 /* Cut the records one by one off the front. */
 static bool next_record(struct span *records, struct span *record)
 {
-	struct msgpack_reader reader = msgpack_reader_of(*records);
+	struct mp_reader reader = mp_reader_of(*records);
 
-	if (!msgpack_read_raw(&reader, record))
+	if (!mp_read_raw(&reader, record))
 		return false;
 	*records = span_of(reader.at, (size_t)(reader.end - reader.at));
 	return true;
@@ -340,8 +340,8 @@ static void write_unseen(struct buffer *into, struct span records)
 		qsort(sorted, found, sizeof *sorted, compare_positions);
 	while (count < found && bytes + sorted[count].size <= LIMIT_CONFLICT_BYTES)
 		bytes += sorted[count++].size;
-	msgpack_write_string(into, "events");
-	msgpack_write_array(into, count);
+	mp_write_string(into, "events");
+	mp_write_array(into, count);
 	for (uint32_t i = 0; i < count; i++)
 		buffer_append_span(into, sorted[i]);
 	buffer_close(&spans);

@@ -7,7 +7,7 @@
 
 #include "storage/format/outcome.h"
 
-/* outcome->code is ANSWER_OK: the result map. */
+/* outcome->code is STATUS_OK: the result map. */
 void append_answer_result(struct buffer *into, const struct outcome *outcome, bool one_stream);
 /* For any other code: the error map. Its header counts `extra` further pairs, which the caller adds. */
 void append_answer_error(struct buffer *into, const struct outcome *outcome, uint32_t extra);

@@ -35,7 +35,7 @@ static bool read_query(struct decode *decode, const struct place *place, struct 
 		static_assert(sizeof problem.argument <= sizeof decode->problem->argument &&
 				      sizeof problem.message <= sizeof decode->problem->message,
 			      "a problem of a query is one of an append");
-		decode->problem->code = ANSWER_INVALID_ARGUMENT;
+		decode->problem->code = STATUS_INVALID_ARGUMENT;
 		memcpy(decode->problem->argument, problem.argument, sizeof problem.argument);
 		memcpy(decode->problem->message, problem.message, sizeof problem.message);
 		return false;
@@ -49,14 +49,14 @@ static bool read_query(struct decode *decode, const struct place *place, struct 
 }
 
 static bool decode_condition(struct decode *decode, const struct place *place,
-			     struct msgpack_reader *reader)
+			     struct mp_reader *reader)
 {
 	static const char *const keys[] = {"fail_if", "after", NULL};
 	struct arguments parts;
 	struct span map, raw_query = {0}, raw_after = {0};
 	uint64_t after = 0;
 
-	if (msgpack_read_type(reader) != MSGPACK_TYPE_MAP || !msgpack_read_raw(reader, &map))
+	if (mp_read_type(reader) != MP_TYPE_MAP || !mp_read_raw(reader, &map))
 		return refuse_at(decode, place, "", "must be a map");
 	bool whole = arguments_index(&parts, map);
 
@@ -69,9 +69,9 @@ static bool decode_condition(struct decode *decode, const struct place *place,
 	if (!arguments_find(&parts, "fail_if", &raw_query))
 		return refuse_at(decode, place, ".fail_if", "is missing");
 	if (arguments_find(&parts, "after", &raw_after)) {
-		struct msgpack_reader number = msgpack_reader_of(raw_after);
+		struct mp_reader number = mp_reader_of(raw_after);
 
-		if (!msgpack_read_whole(&number, &after))
+		if (!mp_read_whole(&number, &after))
 			return refuse_at(decode, place, ".after",
 					 "must be a position: an integer of at least 0");
 	}
@@ -84,14 +84,14 @@ static bool decode_condition(struct decode *decode, const struct place *place,
 
 bool decode_conditions(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct place place = {.path = "condition"};
 	uint32_t count;
 
 	static_assert(LIMIT_MAP_PAIRS == 64, "decode_condition says so");
-	if (msgpack_read_type(&reader) == MSGPACK_TYPE_MAP)
+	if (mp_read_type(&reader) == MP_TYPE_MAP)
 		return decode_condition(decode, &place, &reader);
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return decode_refuse_type(decode, "condition", "a map or a non-empty array of maps",
 					  raw);
 	if (count == 0)
@@ -119,10 +119,10 @@ static bool read_position(struct decode *decode, const struct arguments *parts, 
 	*given = arguments_find(parts, name, &raw);
 	if (!*given)
 		return true;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
 	snprintf(argument, sizeof argument, "checkpoint.%s", name);
-	return msgpack_read_whole(&reader, value) ||
+	return mp_read_whole(&reader, value) ||
 	       decode_refuse_type(decode, argument, "an integer of at least 0", raw);
 }
 
@@ -133,9 +133,9 @@ static bool read_consumer(struct decode *decode, const struct arguments *parts,
 
 	if (!arguments_find(parts, "consumer", &raw))
 		return decode_refuse(decode, "checkpoint.consumer", "is missing");
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (!msgpack_read_bytes(&reader, consumer))
+	if (!mp_read_bytes(&reader, consumer))
 		return decode_refuse_type(decode, "checkpoint.consumer", "a string", raw);
 	const char *wrong = text_stream_name_problem(*consumer);
 

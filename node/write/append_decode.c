@@ -46,11 +46,11 @@ void append_decoder_close(struct append_decoder *decoder)
 
 static bool read_stream_name(struct decode *decode, struct span raw, struct span *name)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
 	if (raw.data == NULL)
 		return decode_refuse(decode, "stream", "is missing");
-	if (!msgpack_read_bytes(&reader, name))
+	if (!mp_read_bytes(&reader, name))
 		return decode_refuse_type(decode, "stream", "a string", raw);
 	const char *wrong = text_stream_name_problem(*name);
 
@@ -67,18 +67,18 @@ bool append_read_expected(struct span raw, struct expectation *expectation)
 	} names[] = {{"any", EXPECTATION_ANY},
 		     {"no_stream", EXPECTATION_NO_STREAM},
 		     {"stream_exists", EXPECTATION_STREAM_EXISTS}};
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span text;
 
 	expectation->kind = EXPECTATION_ANY;
 	expectation->version = 0;
 	if (raw.data == NULL)
 		return true;
-	if (msgpack_read_whole(&reader, &expectation->version)) {
+	if (mp_read_whole(&reader, &expectation->version)) {
 		expectation->kind = EXPECTATION_VERSION;
 		return true;
 	}
-	if (msgpack_read_bytes(&reader, &text))
+	if (mp_read_bytes(&reader, &text))
 		for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
 			if (span_equal_string(text, names[i].name)) {
 				expectation->kind = names[i].kind;
@@ -172,10 +172,10 @@ static bool check_later(struct decode *decode, uint64_t mentioned, const struct 
 
 static uint64_t count_events(const struct append_write *write)
 {
-	struct msgpack_reader reader = msgpack_reader_of(write->events);
+	struct mp_reader reader = mp_reader_of(write->events);
 	uint32_t count;
 
-	return write->events.data != NULL && msgpack_read_array(&reader, &count) ? count : 0;
+	return write->events.data != NULL && mp_read_array(&reader, &count) ? count : 0;
 }
 
 /* The stream's expectation, unless it was mentioned before. */
@@ -207,13 +207,12 @@ static bool read_write(struct decode *decode, const struct span *values, struct 
 }
 
 /* The next one of `writes` or `checks`. */
-static bool split_write(struct decode *decode, struct msgpack_reader *reader,
-			struct append_write *write)
+static bool split_write(struct decode *decode, struct mp_reader *reader, struct append_write *write)
 {
 	struct span map, values[APPEND_EVENTS + 1];
 	struct arguments arguments;
 
-	if (msgpack_read_type(reader) != MSGPACK_TYPE_MAP || !msgpack_read_raw(reader, &map))
+	if (mp_read_type(reader) != MP_TYPE_MAP || !mp_read_raw(reader, &map))
 		return decode_refuse(decode, "", "must be a map");
 	bool whole = arguments_index(&arguments, map);
 
@@ -229,12 +228,12 @@ static bool split_write(struct decode *decode, struct msgpack_reader *reader,
 
 static bool split_writes(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct buffer *writes = &decode->decoder->writes;
 	struct append_write write;
 	uint32_t count;
 
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return decode_refuse_type(decode, "writes", "an array of maps", raw);
 	if (count > LIMIT_APPEND_EVENTS)
 		return decode_too_large(decode, count, LIMIT_APPEND_EVENTS,
@@ -261,7 +260,7 @@ static bool split_single(struct decode *decode)
 	return true;
 }
 
-static bool decode_check(struct decode *decode, struct msgpack_reader *reader, uint32_t index)
+static bool decode_check(struct decode *decode, struct mp_reader *reader, uint32_t index)
 {
 	struct expectation expectation = {.written = false, .index = index};
 	struct append_write check;
@@ -293,10 +292,10 @@ static bool decode_check(struct decode *decode, struct msgpack_reader *reader, u
 
 static bool decode_checks(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint32_t count;
 
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return decode_refuse_type(decode, "checks", "an array of maps", raw);
 	if (count > LIMIT_APPEND_EVENTS)
 		return decode_too_large(decode, count, LIMIT_APPEND_EVENTS,
@@ -334,22 +333,22 @@ static bool decode_records(struct decode *decode)
 
 static bool read_on_conflict(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span text;
 
 	decode->form->with_events =
-		msgpack_read_bytes(&reader, &text) && span_equal_string(text, "events");
+		mp_read_bytes(&reader, &text) && span_equal_string(text, "events");
 	return decode->form->with_events ||
 	       decode_refuse(decode, "on_conflict", "must be \"events\", or be omitted");
 }
 
 static bool read_on_duplicate(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span text;
 
 	decode->form->refuses_duplicate =
-		msgpack_read_bytes(&reader, &text) && span_equal_string(text, "refuse");
+		mp_read_bytes(&reader, &text) && span_equal_string(text, "refuse");
 	return decode->form->refuses_duplicate ||
 	       decode_refuse(decode, "on_duplicate", "must be \"refuse\", or be omitted");
 }

@@ -6,7 +6,7 @@
 #ifndef NODE_APPEND_DECODE_H
 #define NODE_APPEND_DECODE_H
 
-#include "base/answer.h"
+#include "base/format/status_code.h"
 #include "base/map.h"
 #include "node/request/arguments.h"
 #include "node/write/salts.h"
@@ -34,7 +34,7 @@ void append_decoder_init(struct append_decoder *decoder, uint64_t max_append, ui
 void append_decoder_close(struct append_decoder *decoder);
 
 struct append_problem {
-	enum answer_code code; /* INVALID_ARGUMENT or TOO_LARGE */
+	enum status_code code; /* INVALID_ARGUMENT or TOO_LARGE */
 	char argument[96];     /* "events[2].type" */
 	char message[256];
 	uint64_t limit, size; /* TOO_LARGE */

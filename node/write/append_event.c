@@ -33,22 +33,21 @@ static struct span *part_of(struct event_parts *parts, struct span name)
 	return span_equal_string(name, "tags") ? &parts->tags : NULL;
 }
 
-static bool split_event(struct decode *decode, struct msgpack_reader *reader,
-			struct event_parts *parts)
+static bool split_event(struct decode *decode, struct mp_reader *reader, struct event_parts *parts)
 {
 	uint32_t pairs;
 
 	*parts = (struct event_parts){0};
-	if (!msgpack_read_map(reader, &pairs))
+	if (!mp_read_map(reader, &pairs))
 		return decode_refuse(decode, "", "must be a map");
 	if (pairs > LIMIT_MAP_PAIRS)
 		return decode_refuse_pairs(decode, pairs);
 	for (uint32_t i = 0; i < pairs; i++) {
 		struct span name = {0}, value = {0};
 
-		if (!msgpack_read_bytes(reader, &name))
-			(void)msgpack_read_skip(reader);
-		if (!msgpack_read_nil(reader) && !msgpack_read_raw(reader, &value))
+		if (!mp_read_bytes(reader, &name))
+			(void)mp_read_skip(reader);
+		if (!mp_read_nil(reader) && !mp_read_raw(reader, &value))
 			return decode_refuse(decode, "", "must be a map");
 		struct span *part = part_of(parts, name);
 
@@ -66,11 +65,11 @@ static bool split_event(struct decode *decode, struct msgpack_reader *reader,
 
 static bool read_type(struct decode *decode, struct span raw, struct span *type)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
 	if (raw.data == NULL)
 		return decode_refuse(decode, "type", "is missing");
-	if (!msgpack_read_bytes(&reader, type))
+	if (!mp_read_bytes(&reader, type))
 		return decode_refuse_type(decode, "type", "a string", raw);
 	const char *wrong = text_new_label_problem(*type);
 
@@ -82,19 +81,19 @@ static bool read_type(struct decode *decode, struct span raw, struct span *type)
 static bool read_content(struct decode *decode, const char *name, struct span raw,
 			 struct span *content)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (!msgpack_read_bytes(&reader, content))
+	if (!mp_read_bytes(&reader, content))
 		return decode_refuse_type(decode, name, "bin or str", raw);
 	return true;
 }
 
 static bool refuse_id(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span given;
 
-	if (!msgpack_read_bytes(&reader, &given))
+	if (!mp_read_bytes(&reader, &given))
 		return decode_refuse_type(decode, "id", "16 bytes or the text of a UUID", raw);
 	return decode_refuse(decode, "id", "must have 16 bytes, or be the text of a UUID, not %zu",
 			     given.size);
@@ -134,14 +133,14 @@ static bool is_repeated(const struct record_fields *fields, struct span tag)
 
 static bool read_tags(struct decode *decode, struct span raw, struct record_fields *fields)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint32_t count;
 	struct span tag;
 
 	fields->tag_count = 0;
 	if (raw.data == NULL)
 		return true;
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return decode_refuse_type(decode, "tags", "an array of strings", raw);
 	if (count > LIMIT_TAGS_GIVEN)
 		return decode_refuse(decode, "tags",
@@ -151,7 +150,7 @@ static bool read_tags(struct decode *decode, struct span raw, struct record_fiel
 		const char *wrong = "must be a string";
 		char name[32];
 
-		if (msgpack_read_bytes(&reader, &tag))
+		if (mp_read_bytes(&reader, &tag))
 			wrong = text_new_label_problem(tag);
 		if (wrong != NULL) {
 			snprintf(name, sizeof name, "tags[%u]", i);
@@ -209,7 +208,7 @@ void salts_add_record(struct salts *salts, struct buffer *item, const struct rec
 }
 
 /* The event at the reader becomes a record of the item. */
-static bool decode_event(struct decode *decode, struct span stream, struct msgpack_reader *reader)
+static bool decode_event(struct decode *decode, struct span stream, struct mp_reader *reader)
 {
 	struct record_fields fields;
 	struct event_parts parts;
@@ -235,12 +234,12 @@ static bool decode_event(struct decode *decode, struct span stream, struct msgpa
 
 bool decode_events(struct decode *decode, struct span stream, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint32_t count;
 
 	if (raw.data == NULL)
 		return decode_refuse(decode, "events", "is missing");
-	if (!msgpack_read_array(&reader, &count))
+	if (!mp_read_array(&reader, &count))
 		return decode_refuse_type(decode, "events", "an array of maps", raw);
 	if (count == 0)
 		return decode_refuse(decode, "events", "must not be empty");

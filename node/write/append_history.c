@@ -2,7 +2,7 @@
 #include "node/write/append_history.h"
 
 #include "base/clock.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "node/core/core.h"
 #include "node/request/needs_level.h"
 #include "node/write/append_decoding.h"
@@ -11,20 +11,20 @@
 
 bool decode_first_version(struct decode *decode, struct span raw, struct expectation *expectation)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint64_t version;
 
-	if (!msgpack_read_whole(&reader, &version) || version == 0 || version > LIMIT_FIRST_VERSION)
+	if (!mp_read_whole(&reader, &version) || version == 0 || version > LIMIT_FIRST_VERSION)
 		return decode_refuse(decode, "first_version", "must be from 1 to 2^52");
 	expectation->kind = EXPECTATION_BEHIND;
 	expectation->version = version - 1;
 	return true;
 }
 
-static bool read_time(struct decode *decode, struct msgpack_reader *reader, int64_t now,
+static bool read_time(struct decode *decode, struct mp_reader *reader, int64_t now,
 		      int64_t *created)
 {
-	if (!msgpack_read_i64(reader, created) || *created < 0)
+	if (!mp_read_i64(reader, created) || *created < 0)
 		return decode_refuse(decode, "created",
 				     "must be a time in ns since 1970, or one for each event");
 	if (clock_is_of_larger_unit(*created))
@@ -38,13 +38,13 @@ static bool read_time(struct decode *decode, struct msgpack_reader *reader, int6
 
 bool decode_created(struct decode *decode, struct span raw)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct buffer *times = &decode->decoder->text;
 	int64_t now = clock_realtime_ns(), created;
 	uint32_t count = 1;
 
-	if (msgpack_read_type(&reader) == MSGPACK_TYPE_ARRAY) {
-		if (!msgpack_read_array(&reader, &count) || count == 0)
+	if (mp_read_type(&reader) == MP_TYPE_ARRAY) {
+		if (!mp_read_array(&reader, &count) || count == 0)
 			return decode_refuse(decode, "created", "must not be an empty array");
 		if (count > LIMIT_APPEND_EVENTS)
 			return decode_too_large(decode, count, LIMIT_APPEND_EVENTS,
@@ -82,16 +82,16 @@ static bool has_first_version(struct span map)
 
 static bool has_first_versions(const struct request *request)
 {
-	struct msgpack_reader reader;
+	struct mp_reader reader;
 	struct span raw, map;
 	uint32_t count;
 
 	if (!arguments_find(&request->arguments, "writes", &raw))
 		return false;
-	reader = msgpack_reader_of(raw);
-	if (!msgpack_read_array(&reader, &count))
+	reader = mp_reader_of(raw);
+	if (!mp_read_array(&reader, &count))
 		return false;
-	while (count-- > 0 && msgpack_read_raw(&reader, &map))
+	while (count-- > 0 && mp_read_raw(&reader, &map))
 		if (has_first_version(map))
 			return true;
 	return false;
@@ -99,13 +99,13 @@ static bool has_first_versions(const struct request *request)
 
 static bool has_times(const struct request *request)
 {
-	struct msgpack_reader reader;
+	struct mp_reader reader;
 	struct span raw;
 
 	if (!arguments_find(&request->arguments, "created", &raw))
 		return false;
-	reader = msgpack_reader_of(raw);
-	return msgpack_read_type(&reader) == MSGPACK_TYPE_ARRAY;
+	reader = mp_reader_of(raw);
+	return mp_read_type(&reader) == MP_TYPE_ARRAY;
 }
 
 bool append_history_is_known(struct request *request)

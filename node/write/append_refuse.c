@@ -26,7 +26,7 @@ bool decode_refuse(struct decode *decode, const char *name, const char *format, 
 	va_list list;
 
 	decode_write_place(decode, place);
-	problem->code = ANSWER_INVALID_ARGUMENT;
+	problem->code = STATUS_INVALID_ARGUMENT;
 	snprintf(problem->argument, sizeof problem->argument, "%s%s%s", place,
 		 place[0] != '\0' && name[0] != '\0' ? "." : "", name);
 	int written = snprintf(problem->message, sizeof problem->message, "%s ", problem->argument);
@@ -42,10 +42,10 @@ bool decode_refuse(struct decode *decode, const char *name, const char *format, 
 bool decode_refuse_type(struct decode *decode, const char *name, const char *wanted,
 			struct span value)
 {
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 
 	return decode_refuse(decode, name, "must be %s, not %s", wanted,
-			     msgpack_type_name(msgpack_read_type(&reader)));
+			     mp_type_name(mp_read_type(&reader)));
 }
 
 bool decode_refuse_pairs(struct decode *decode, uint32_t pairs)
@@ -80,7 +80,7 @@ bool decode_too_large(struct decode *decode, uint64_t size, uint64_t limit, cons
 	struct append_problem *problem = decode->problem;
 
 	ASSERT(size > limit);
-	problem->code = ANSWER_TOO_LARGE;
+	problem->code = STATUS_TOO_LARGE;
 	problem->argument[0] = '\0';
 	problem->size = size;
 	problem->limit = limit;

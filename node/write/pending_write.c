@@ -2,6 +2,7 @@
 #include "node/write/pending_write.h"
 
 #include "base/assert.h"
+#include "base/container_of.h"
 #include "base/limits.h"
 #include "base/memory.h"
 #include "node/leader/route.h"
@@ -90,7 +91,7 @@ static void refuse_overload(struct request *request, const char *reason, const c
 {
 	request->node->counters->append_overloads++;
 	if (!request_answer_if_unsure(request))
-		request_answer_retry(request, ANSWER_OVERLOADED, reason, message);
+		request_answer_retry(request, STATUS_OVERLOADED, reason, message);
 	request_release(request);
 }
 
@@ -124,7 +125,7 @@ static void refuse(struct request *request, const struct write_kind *kind,
 	case PROPOSE_STOPPING:
 	case PROPOSE_ACCEPTED:
 		if (!request_answer_if_unsure(request))
-			request_answer_error(request, ANSWER_SHUTTING_DOWN,
+			request_answer_error(request, STATUS_SHUTTING_DOWN,
 					     "this node is stopping; nothing was proposed");
 		request_release(request);
 		break;
@@ -173,7 +174,7 @@ void write_answer(struct pending_write *write)
 {
 	ASSERT(write->answer.size > 0);
 	write->request->decided_here = true;
-	if (write->code == ANSWER_OK)
+	if (write->code == STATUS_OK)
 		request_answer_result(write->request, buffer_span(&write->answer));
 	else
 		request_answer_error_map(write->request, buffer_span(&write->answer));
@@ -204,10 +205,10 @@ void write_done(struct proposal *proposal, enum proposal_result result)
 
 void write_result_position(struct pending_write *write, const struct outcome *outcome)
 {
-	ASSERT(outcome->code == ANSWER_OK);
-	msgpack_write_map(&write->answer, 1);
-	msgpack_write_string(&write->answer, "log_position");
-	msgpack_write_u64(&write->answer, outcome->position);
+	ASSERT(outcome->code == STATUS_OK);
+	mp_write_map(&write->answer, 1);
+	mp_write_string(&write->answer, "log_position");
+	mp_write_u64(&write->answer, outcome->position);
 }
 
 /* ---- on a worker ---- */

@@ -42,7 +42,7 @@ struct pending_write {
 	struct request *request; /* one reference; its params live as long as the write */
 	struct buffer item; /* storage/format/command.h; does not change while it is proposed */
 	struct buffer answer;
-	enum answer_code code; /* of the answer */
+	enum status_code code; /* of the answer */
 	struct work work;
 	struct node_post post;
 };

@@ -1,4 +1,4 @@
-/* Salts for the records that clients write (base/seal.h), drawn many at a time. Loop thread. */
+/* Salts for the records that clients write (base/format/seal.h), drawn many at a time. Loop thread. */
 #ifndef NODE_SALTS_H
 #define NODE_SALTS_H
 

@@ -2,7 +2,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "raft/format/payload.h"
 

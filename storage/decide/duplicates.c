@@ -32,7 +32,7 @@ bool machine_find_repeated(struct machine *machine, struct outcome *outcome)
 	for (uint32_t i = 0; i < count; i++) {
 		if (!is_repeated(machine, i))
 			continue;
-		outcome->code = ANSWER_EVENT_ID_CONFLICT;
+		outcome->code = STATUS_EVENT_ID_CONFLICT;
 		memcpy(outcome->conflict_id, id_of(&writes[i]).data, UUID_BYTES);
 		outcome->conflict_stream = record_stream(writes[i].bytes);
 		snprintf(outcome->message, sizeof outcome->message,
@@ -140,7 +140,7 @@ static int answer_conflict(struct machine *machine, struct outcome *outcome, str
 		return rc;
 	const uint8_t *record = machine->conflict.data;
 
-	outcome->code = ANSWER_EVENT_ID_CONFLICT;
+	outcome->code = STATUS_EVENT_ID_CONFLICT;
 	memcpy(outcome->conflict_id, record_id(record), UUID_BYTES);
 	outcome->conflict_stream = record_stream(record);
 	outcome->conflict_version = record_version(record);

@@ -4,7 +4,7 @@
 #include "base/text.h"
 #include <stdio.h>
 
-static void refuse(const struct life_ask *ask, enum answer_code code, const char *why,
+static void refuse(const struct life_ask *ask, enum status_code code, const char *why,
 		   struct outcome *outcome)
 {
 	char name[128];
@@ -48,7 +48,7 @@ static bool undelete(const struct life_ask *ask, struct outcome *outcome)
 	    facts->undelete_until >= ask->created)
 		return true;
 	if (!is_brought_back(ask))
-		refuse(ask, ANSWER_NOT_FOUND,
+		refuse(ask, STATUS_NOT_FOUND,
 		       facts->state == STREAM_DELETED
 			       ? "was deleted too long ago to be undeleted"
 			       : "is not deleted, or a later append has recreated it",
@@ -63,7 +63,7 @@ static bool decide_on(const struct life_ask *ask, struct life_record *record,
 	case LIFE_TRUNCATE:
 		if (ask->facts->state == STREAM_LIVE)
 			return truncate_before(ask, record);
-		refuse(ask, ANSWER_STREAM_DELETED, "is deleted: it has no events", outcome);
+		refuse(ask, STATUS_STREAM_DELETED, "is deleted: it has no events", outcome);
 		return false;
 	case LIFE_DELETE:
 		return delete (ask, record);
@@ -111,9 +111,9 @@ bool life_decide(const struct life_ask *ask, struct life_record *record, struct 
 				       .version = facts->version,
 				       .first_version = first_left(ask)};
 	if (facts->state == STREAM_NONE)
-		refuse(ask, ANSWER_STREAM_NOT_FOUND, "never existed", outcome);
+		refuse(ask, STATUS_STREAM_NOT_FOUND, "never existed", outcome);
 	else if (facts->state == STREAM_TOMBSTONED && record->action != LIFE_TOMBSTONE)
-		refuse(ask, ANSWER_STREAM_TOMBSTONED, "was permanently deleted", outcome);
+		refuse(ask, STATUS_STREAM_TOMBSTONED, "was permanently deleted", outcome);
 	else
 		write = decide_on(ask, record, outcome);
 	if (!write && record->action == LIFE_TRUNCATE)
@@ -123,5 +123,5 @@ bool life_decide(const struct life_ask *ask, struct life_record *record, struct 
 	outcome->life_version = record->version;
 	outcome->life_first_version = record->first_version;
 	outcome->life_until = record->until;
-	return write || (ask->by_id && outcome->code == ANSWER_OK && may_do_more_later(ask));
+	return write || (ask->by_id && outcome->code == STATUS_OK && may_do_more_later(ask));
 }

@@ -2,9 +2,9 @@
 #include "storage/decide/machine_inside.h"
 
 #include "base/assert.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
+#include "base/format/seal.h"
 #include "base/memory.h"
-#include "base/seal.h"
 #include "base/text.h"
 #include "storage/decide/history.h"
 #include "storage/format/erasure.h"
@@ -318,7 +318,7 @@ static bool find_tombstone(struct machine *machine, struct outcome *outcome)
 		if (!targets[i].written || targets[i].facts.state != STREAM_TOMBSTONED)
 			continue;
 		text_copy_name(targets[i].name, name, sizeof name);
-		outcome->code = ANSWER_STREAM_TOMBSTONED;
+		outcome->code = STATUS_STREAM_TOMBSTONED;
 		outcome->conflict_stream = targets[i].name;
 		snprintf(outcome->message, sizeof outcome->message,
 			 "the stream '%s' was permanently deleted: nothing can be appended to it",
@@ -430,7 +430,7 @@ static int decide_conditions(struct machine *machine, struct outcome *outcome, b
 			outcome_tell_too_wide(&conditions[i], outcome);
 		else if (position != 0)
 			outcome_tell_condition(&conditions[i], position, outcome);
-		*decided = outcome->code != ANSWER_OK;
+		*decided = outcome->code != STATUS_OK;
 		if (*decided)
 			break;
 	}
@@ -591,13 +591,13 @@ int machine_decide(struct machine *machine, struct span sections, uint8_t *memor
 	int rc = read_item(machine, sections, memory, error);
 	if (rc == 0)
 		rc = decide_rules(machine, &made.outcome, &decided, error);
-	if (rc == 0 && machine->checkpoint.present && made.outcome.code == ANSWER_OK)
+	if (rc == 0 && machine->checkpoint.present && made.outcome.code == STATUS_OK)
 		rc = machine_tell_stored_checkpoint(machine, &made.outcome, error);
 	if (rc != 0)
 		return rc;
 	if (!decided)
 		write_all(machine, created, &made);
-	if (made.outcome.code == ANSWER_OK)
+	if (made.outcome.code == STATUS_OK)
 		tell_streams(machine, &made.outcome);
 	made.erases = !decided && machine->erases;
 	made.target_count = COUNT(machine->targets, struct machine_target);

@@ -39,8 +39,8 @@
 #ifndef STORAGE_MACHINE_H
 #define STORAGE_MACHINE_H
 
-#include "base/level.h"
-#include "base/seal.h"
+#include "base/format/feature_level.h"
+#include "base/format/seal.h"
 #include "storage/decide/checkpoint.h"
 #include "storage/format/outcome.h"
 #include "storage/format/stream.h"
@@ -106,7 +106,7 @@ struct machine_write {
 	uint8_t *bytes; /* stamped */
 	uint32_t size;
 	uint32_t target;
-	uint32_t seal;    /* bytes that stand before it (base/seal.h) */
+	uint32_t seal;    /* bytes that stand before it (base/format/seal.h) */
 	uint64_t hash;    /* running hash after this record */
 	struct span type; /* empty for a checkpoint, which is listed under its stream only */
 	uint32_t first_tag, tag_count; /* in the decision's tags */

@@ -79,7 +79,7 @@ int machine_tell_stored_checkpoint(struct machine *machine, struct outcome *outc
 	struct system_checkpoint stored = checkpoint->value;
 	int rc = 0;
 
-	ASSERT(checkpoint->present && outcome->code == ANSWER_OK);
+	ASSERT(checkpoint->present && outcome->code == STATUS_OK);
 	if (outcome->duplicate)
 		rc = find_checkpoint(
 			machine,
@@ -115,7 +115,7 @@ static int find_last_life(struct machine *machine, struct life_record *last, str
 
 static void tell_conflict(const struct record *record, struct outcome *outcome)
 {
-	outcome->code = ANSWER_EVENT_ID_CONFLICT;
+	outcome->code = STATUS_EVENT_ID_CONFLICT;
 	memcpy(outcome->conflict_id, record->id, UUID_BYTES);
 	outcome->conflict_stream = record->stream;
 	outcome->conflict_version = record->version;

@@ -188,7 +188,7 @@ static int64_t created_at(const struct flush *flush, uint32_t place)
 }
 
 /*
- * What the tail says of the first record of the list may be wrong: too low after a trim, too high for a checkpoint's stream
+ * What the tail says of the first record of the list may be wrong: too low after a collection, too high for a checkpoint's stream
  * whose versions jumped while records were ingested (tables.h). `before`: the facts of the row.
  */
 static void advance_first(struct flush *flush, const struct name_order *which,
@@ -230,7 +230,7 @@ static int advance_facts(struct flush *flush, enum tables_list kind, const struc
 		facts->created = created_at(flush, places[0]);
 	facts->updated = created_at(flush, places[list->count - 1]);
 	facts->version = version;
-	if (facts->first_version == 0) /* else a trim may have taken some off the front */
+	if (facts->first_version == 0) /* else a collection may have taken some off the front */
 		facts->first_version = 1;
 	facts->state = STREAM_LIVE;
 	return 0;

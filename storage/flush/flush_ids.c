@@ -1,6 +1,6 @@
 #include "storage/flush/flush_ids.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/format/system_record.h"
 
 static struct placed_id *all_of(const struct buffer *buffer, size_t *count)

@@ -7,8 +7,8 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/msgpack.h"
-#include "base/seal.h"
+#include "base/format/seal.h"
+#include "base/mp.h"
 #include "storage/format/command.h"
 
 #define SHORTEST       4u /* match that the format knows */
@@ -112,14 +112,14 @@ static void look_at_record(struct packer *packer, struct places *before, struct 
 
 	if (record.size <= RECORD_STREAM_OFFSET)
 		return;
-	struct msgpack_reader reader = msgpack_reader_of(
+	struct mp_reader reader = mp_reader_of(
 		span_of(record.data + RECORD_STREAM_OFFSET, record.size - RECORD_STREAM_OFFSET));
 
-	if (!msgpack_read_str(&reader, &name))
+	if (!mp_read_str(&reader, &name))
 		return;
 	const uint8_t *type_at = reader.at;
 
-	if (!msgpack_read_str(&reader, &type) || !msgpack_read_bin(&reader, &data))
+	if (!mp_read_str(&reader, &type) || !mp_read_bin(&reader, &data))
 		return;
 	compare(packer, record.data, before->record);
 	compare(packer, name.data, before->name);

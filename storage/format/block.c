@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
-#include "base/seal.h"
+#include "base/format/seal.h"
 
 #include <errno.h>
 

@@ -3,8 +3,8 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/level.h"
-#include "base/seal.h"
+#include "base/format/feature_level.h"
+#include "base/format/seal.h"
 #include "storage/format/system_record.h"
 
 #include <errno.h>

@@ -4,7 +4,7 @@
  *
  *   command, 16 bytes and the items
  *        0     1  kind (enum command_kind)
- *        1     1  level by which it is decided (base/level.h); 1 in all that the first release wrote
+ *        1     1  level by which it is decided (base/format/feature_level.h); 1 in all that the first release wrote
  *        2     2  zero
  *        4     4  number of items
  *        8     8  created, ns since 1970 (i64): the leader's clock when it proposed
@@ -142,7 +142,7 @@ void command_item_add_record(struct buffer *buffer, const struct record_fields *
 /* The same with a salt; from level 7 on. */
 void command_item_add_salted(struct buffer *buffer, const struct record_fields *fields,
 			     uint64_t salt);
-/* The same with a date, unless that is 0 (base/seal.h); from level 10 on. */
+/* The same with a date, unless that is 0 (base/format/seal.h); from level 10 on. */
 void command_item_add_dated(struct buffer *buffer, const struct record_fields *fields,
 			    uint64_t salt, int64_t date);
 /* `count`: 1, for all events of the item, or as many as there are. */

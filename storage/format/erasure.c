@@ -1,7 +1,7 @@
 #include "storage/format/erasure.h"
 
 #include "base/assert.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "storage/format/erasure_scope.h"
 
 #include <errno.h>
@@ -11,23 +11,23 @@ void erasure_encode(const struct erasure_record *erasure, struct buffer *into)
 	bool has_scope = erasure->scope.size > 0;
 
 	ASSERT((erasure->count >= 1 || has_scope) && erasure->count <= ERASURE_POSITIONS_MAX);
-	msgpack_write_map(into, has_scope ? 6 : 5);
-	msgpack_write_string(into, "positions");
-	msgpack_write_array(into, erasure->count);
+	mp_write_map(into, has_scope ? 6 : 5);
+	mp_write_string(into, "positions");
+	mp_write_array(into, erasure->count);
 	for (uint32_t i = 0; i < erasure->count; i++)
-		msgpack_write_u64(into, erasure->positions[i]);
-	msgpack_write_string(into, "fields");
-	msgpack_write_u64(into, erasure->fields);
-	msgpack_write_string(into, "replacement");
-	msgpack_write_bin(into, erasure->replacement);
-	msgpack_write_string(into, "reason");
-	msgpack_write_str(into, erasure->reason);
-	msgpack_write_string(into, "snapshots");
-	msgpack_write_array(into, erasure->snapshot_count);
+		mp_write_u64(into, erasure->positions[i]);
+	mp_write_string(into, "fields");
+	mp_write_u64(into, erasure->fields);
+	mp_write_string(into, "replacement");
+	mp_write_bin(into, erasure->replacement);
+	mp_write_string(into, "reason");
+	mp_write_str(into, erasure->reason);
+	mp_write_string(into, "snapshots");
+	mp_write_array(into, erasure->snapshot_count);
 	buffer_append_span(into, erasure->snapshots);
 	if (has_scope) {
-		msgpack_write_string(into, "scope");
-		msgpack_write_bin(into, erasure->scope);
+		mp_write_string(into, "scope");
+		mp_write_bin(into, erasure->scope);
 	}
 }
 
@@ -35,56 +35,55 @@ void erasure_write_fields(struct buffer *into, unsigned fields)
 {
 	static const char *const names[] = {"data", "metadata", "tags"};
 
-	msgpack_write_array(into, (uint32_t)__builtin_popcount(fields));
+	mp_write_array(into, (uint32_t)__builtin_popcount(fields));
 	for (unsigned i = 0; i < 3; i++)
 		if ((fields & 1u << i) != 0)
-			msgpack_write_string(into, names[i]);
+			mp_write_string(into, names[i]);
 }
 
-static bool read_name(struct msgpack_reader *reader, const char *name)
+static bool read_name(struct mp_reader *reader, const char *name)
 {
 	struct span found;
 
-	return msgpack_read_str(reader, &found) && span_equal_string(found, name);
+	return mp_read_str(reader, &found) && span_equal_string(found, name);
 }
 
 void erasure_add_snapshots(struct buffer *into, struct span stream, uint64_t version)
 {
-	msgpack_write_array(into, 2);
-	msgpack_write_str(into, stream);
-	msgpack_write_u64(into, version);
+	mp_write_array(into, 2);
+	mp_write_str(into, stream);
+	mp_write_u64(into, version);
 }
 
-bool erasure_next_snapshots(struct msgpack_reader *reader, struct span *stream, uint64_t *version)
+bool erasure_next_snapshots(struct mp_reader *reader, struct span *stream, uint64_t *version)
 {
 	uint32_t count;
 
-	return reader->at < reader->end && msgpack_read_array(reader, &count) && count == 2 &&
-	       msgpack_read_str(reader, stream) && stream->size > 0 &&
-	       msgpack_read_u64(reader, version);
+	return reader->at < reader->end && mp_read_array(reader, &count) && count == 2 &&
+	       mp_read_str(reader, stream) && stream->size > 0 && mp_read_u64(reader, version);
 }
 
 /* Numbers that increase. */
-static bool read_positions(struct msgpack_reader *reader, struct erasure_record *erasure)
+static bool read_positions(struct mp_reader *reader, struct erasure_record *erasure)
 {
 	uint64_t position, before = 0;
 
-	if (!msgpack_read_array(reader, &erasure->count) || erasure->count > ERASURE_POSITIONS_MAX)
+	if (!mp_read_array(reader, &erasure->count) || erasure->count > ERASURE_POSITIONS_MAX)
 		return false;
 	erasure->packed.data = reader->at;
 	for (uint32_t i = 0; i < erasure->count; i++, before = position)
-		if (!msgpack_read_u64(reader, &position) || position <= before)
+		if (!mp_read_u64(reader, &position) || position <= before)
 			return false;
 	erasure->packed.size = (size_t)(reader->at - erasure->packed.data);
 	return true;
 }
 
-static bool read_snapshots(struct msgpack_reader *reader, struct erasure_record *erasure)
+static bool read_snapshots(struct mp_reader *reader, struct erasure_record *erasure)
 {
 	struct span stream;
 	uint64_t version;
 
-	if (!msgpack_read_array(reader, &erasure->snapshot_count) ||
+	if (!mp_read_array(reader, &erasure->snapshot_count) ||
 	    erasure->snapshot_count > ERASURE_POSITIONS_MAX)
 		return false;
 	erasure->snapshots.data = reader->at;
@@ -95,28 +94,28 @@ static bool read_snapshots(struct msgpack_reader *reader, struct erasure_record 
 	return true;
 }
 
-static bool read_scope(struct msgpack_reader *reader, struct erasure_record *erasure)
+static bool read_scope(struct mp_reader *reader, struct erasure_record *erasure)
 {
 	struct erasure_scope scope;
 
-	return read_name(reader, "scope") && msgpack_read_bin(reader, &erasure->scope) &&
+	return read_name(reader, "scope") && mp_read_bin(reader, &erasure->scope) &&
 	       erasure_scope_parse(erasure->scope, &scope);
 }
 
 int erasure_parse(const struct record *record, struct erasure_record *erasure)
 {
-	struct msgpack_reader reader = msgpack_reader_of(record->data);
+	struct mp_reader reader = mp_reader_of(record->data);
 	uint32_t pairs;
 	uint64_t fields;
 
 	*erasure = (struct erasure_record){0};
 	if (!erasure_is_stream(record->stream) || !span_equal_string(record->type, ERASURE_TYPE) ||
-	    !msgpack_read_map(&reader, &pairs) || pairs < 5 || pairs > 6 ||
+	    !mp_read_map(&reader, &pairs) || pairs < 5 || pairs > 6 ||
 	    !read_name(&reader, "positions") || !read_positions(&reader, erasure) ||
-	    !read_name(&reader, "fields") || !msgpack_read_u64(&reader, &fields) || fields == 0 ||
+	    !read_name(&reader, "fields") || !mp_read_u64(&reader, &fields) || fields == 0 ||
 	    fields > ERASE_ALL || !read_name(&reader, "replacement") ||
-	    !msgpack_read_bin(&reader, &erasure->replacement) || !read_name(&reader, "reason") ||
-	    !msgpack_read_str(&reader, &erasure->reason) || !read_name(&reader, "snapshots") ||
+	    !mp_read_bin(&reader, &erasure->replacement) || !read_name(&reader, "reason") ||
+	    !mp_read_str(&reader, &erasure->reason) || !read_name(&reader, "snapshots") ||
 	    !read_snapshots(&reader, erasure) || (pairs == 6 && !read_scope(&reader, erasure)))
 		return -EBADMSG;
 	erasure->fields = (unsigned)fields;

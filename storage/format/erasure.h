@@ -12,12 +12,12 @@
  *            scope         bin (erasure_scope.h); optional, and only from LEVEL_SCOPES on. With it, `positions` may be empty
  *
  * From this record on, every node returns the listed events without the fields. Each node rewrites its database in the
- * background (trim.h). The scope never changes what a running cluster returns: it covers records that were unreadable already.
+ * background (gc.h). The scope never changes what a running cluster returns: it covers records that were unreadable already.
  */
 #ifndef STORAGE_ERASURE_H
 #define STORAGE_ERASURE_H
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "storage/format/record.h"
 
 #define ERASURE_STREAM           "$erasures"
@@ -52,7 +52,7 @@ int erasure_parse(const struct record *record, struct erasure_record *erasure);
 void erasure_write_fields(struct buffer *into, unsigned fields);
 /* Append a pair of `snapshots`, and read the next one. False: there is none, or it is malformed. */
 void erasure_add_snapshots(struct buffer *into, struct span stream, uint64_t version);
-bool erasure_next_snapshots(struct msgpack_reader *reader, struct span *stream, uint64_t *version);
+bool erasure_next_snapshots(struct mp_reader *reader, struct span *stream, uint64_t *version);
 /*
  * Append an event without some of its fields. The rest of it does not change. A replacement for which its metadata leaves no
  * room is left out.

@@ -2,7 +2,7 @@
 #include "storage/format/life.h"
 
 #include "base/assert.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 #include <errno.h>
 
@@ -22,29 +22,29 @@ void life_encode(const struct life_record *life, const uint8_t id[UUID_BYTES], s
 	ASSERT(life->action >= LIFE_TRUNCATE && life->action <= LIFE_TOMBSTONE);
 	ASSERT(life_is_stream(stream));
 	buffer_init(&data);
-	msgpack_write_map(&data, 3);
-	msgpack_write_string(&data, "version");
-	msgpack_write_u64(&data, life->version);
-	msgpack_write_string(&data, "first_version");
-	msgpack_write_u64(&data, life->first_version);
-	msgpack_write_string(&data, "until");
-	msgpack_write_i64(&data, life->until);
+	mp_write_map(&data, 3);
+	mp_write_string(&data, "version");
+	mp_write_u64(&data, life->version);
+	mp_write_string(&data, "first_version");
+	mp_write_u64(&data, life->first_version);
+	mp_write_string(&data, "until");
+	mp_write_i64(&data, life->until);
 	fields.type = span_of_string(types[life->action]);
 	fields.data = buffer_span(&data);
 	record_encode(into, &fields);
 	buffer_close(&data);
 }
 
-static bool read_name(struct msgpack_reader *reader, const char *name)
+static bool read_name(struct mp_reader *reader, const char *name)
 {
 	struct span found;
 
-	return msgpack_read_str(reader, &found) && span_equal_string(found, name);
+	return mp_read_str(reader, &found) && span_equal_string(found, name);
 }
 
 int life_parse(const struct record *record, struct life_record *life)
 {
-	struct msgpack_reader reader = msgpack_reader_of(record->data);
+	struct mp_reader reader = mp_reader_of(record->data);
 	uint32_t pairs;
 
 	*life = (struct life_record){0};
@@ -53,10 +53,10 @@ int life_parse(const struct record *record, struct life_record *life)
 			life->action = (enum life_action)action;
 	if (life->action == 0 || !life_is_stream(record->stream) ||
 	    (life_is_truncations(record->stream) && life->action != LIFE_TRUNCATE) ||
-	    !msgpack_read_map(&reader, &pairs) || pairs != 3 || !read_name(&reader, "version") ||
-	    !msgpack_read_u64(&reader, &life->version) || !read_name(&reader, "first_version") ||
-	    !msgpack_read_u64(&reader, &life->first_version) || !read_name(&reader, "until") ||
-	    !msgpack_read_signed(&reader, &life->until))
+	    !mp_read_map(&reader, &pairs) || pairs != 3 || !read_name(&reader, "version") ||
+	    !mp_read_u64(&reader, &life->version) || !read_name(&reader, "first_version") ||
+	    !mp_read_u64(&reader, &life->first_version) || !read_name(&reader, "until") ||
+	    !mp_read_signed(&reader, &life->until))
 		return -EBADMSG;
 	return 0;
 }

@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 
 #include <assert.h>
 #include <errno.h>

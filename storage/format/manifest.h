@@ -3,7 +3,7 @@
  * the data itself is fetched from peers when a node lacks it.
  *
  *   offset bytes (little-endian)
- *        0     8  "ANNALMF", then the byte '0' + level (base/level.h); level 10 is "ANNALMF:"
+ *        0     8  "ANNALMF", then the byte '0' + level (base/format/feature_level.h); level 10 is "ANNALMF:"
  *        8    16  cluster id
  *       24     8  applied raft index
  *       32     8  last position
@@ -27,7 +27,7 @@ struct manifest {
 	uint64_t position;      /* of the last record; 0: none */
 	int64_t created;        /* of the last record */
 	uint64_t hash;
-	uint64_t level; /* see base/level.h; 0 is written as the first */
+	uint64_t level; /* see base/format/feature_level.h; 0 is written as the first */
 };
 
 /* Whose data the store has. The tables keep this beside the state. */

@@ -19,7 +19,7 @@ const char *stream_state_name(enum stream_state state)
 
 void outcome_tell_no_checkpoint(struct outcome *outcome, struct span consumer)
 {
-	outcome->code = ANSWER_NOT_FOUND;
+	outcome->code = STATUS_NOT_FOUND;
 	outcome->consumer = consumer;
 	snprintf(outcome->message, sizeof outcome->message,
 		 "the consumer has no checkpoint to delete");
@@ -29,7 +29,7 @@ void outcome_tell_checkpoint(struct outcome *outcome, struct span consumer,
 			     const struct system_checkpoint *wanted, uint64_t if_position,
 			     const struct system_checkpoint *stored)
 {
-	outcome->code = ANSWER_CHECKPOINT_CONFLICT;
+	outcome->code = STATUS_CHECKPOINT_CONFLICT;
 	outcome->consumer = consumer;
 	outcome->checkpoint_position = stored->position;
 	outcome->checkpoint_epoch = stored->epoch;
@@ -45,7 +45,7 @@ void outcome_tell_checkpoint(struct outcome *outcome, struct span consumer,
 
 void outcome_tell_too_wide(const struct condition *condition, struct outcome *outcome)
 {
-	outcome->code = ANSWER_INVALID_ARGUMENT;
+	outcome->code = STATUS_INVALID_ARGUMENT;
 	outcome->condition_index = condition->index;
 	snprintf(outcome->message, sizeof outcome->message,
 		 "condition %u would scan too many events (the limit is %u without an index, or %u "
@@ -58,7 +58,7 @@ void outcome_tell_too_wide(const struct condition *condition, struct outcome *ou
 void outcome_tell_beyond_log(const struct condition *condition, uint64_t head,
 			     struct outcome *outcome)
 {
-	outcome->code = ANSWER_INVALID_ARGUMENT;
+	outcome->code = STATUS_INVALID_ARGUMENT;
 	outcome->condition_index = condition->index;
 	snprintf(outcome->message, sizeof outcome->message,
 		 "condition %u: `after` is %llu, but the log ends at position %llu; was the store "
@@ -69,7 +69,7 @@ void outcome_tell_beyond_log(const struct condition *condition, uint64_t head,
 void outcome_tell_condition(const struct condition *condition, uint64_t position,
 			    struct outcome *outcome)
 {
-	outcome->code = ANSWER_CONDITION_FAILED;
+	outcome->code = STATUS_CONDITION_FAILED;
 	outcome->condition_index = condition->index;
 	outcome->condition_position = position;
 	snprintf(outcome->message, sizeof outcome->message,
@@ -111,7 +111,7 @@ void outcome_tell_violations(struct outcome *outcome, uint32_t count)
 	unsigned long long version = first->expected.version;
 	char stream[160], expected[64];
 
-	outcome->code = ANSWER_WRONG_EXPECTED_VERSION;
+	outcome->code = STATUS_WRONG_EXPECTED_VERSION;
 	describe_stream(first, stream, sizeof stream);
 	describe_expected(&first->expected, expected, sizeof expected);
 	if (first->expected.kind == EXPECTATION_AT_LEAST && first->state == STREAM_LIVE &&

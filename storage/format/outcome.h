@@ -5,7 +5,7 @@
 #ifndef STORAGE_OUTCOME_H
 #define STORAGE_OUTCOME_H
 
-#include "base/answer.h"
+#include "base/format/status_code.h"
 #include "storage/format/command.h"
 #include "storage/format/system_record.h"
 
@@ -32,7 +32,7 @@ struct outcome {
 	 * STREAM_TOMBSTONED, NOT_FOUND (a checkpoint to delete, or a deleted stream), INVALID_ARGUMENT (a
 	 * condition that looks at more than LIMIT_CONDITION_SCAN records), STREAM_NOT_FOUND and
 	 * STREAM_DELETED (only where the life of a stream is to change). */
-	enum answer_code code;
+	enum status_code code;
 	bool duplicate; /* OK: stored before; the numbers are those of then */
 	/* Positions of the events; without events, of the checkpoint's record; without both, the head. */
 	uint64_t first_position, position;

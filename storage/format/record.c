@@ -3,8 +3,8 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/msgpack.h"
-#include "base/seal.h"
+#include "base/format/seal.h"
+#include "base/mp.h"
 #include "storage/format/stream.h"
 
 #include <errno.h>
@@ -54,13 +54,13 @@ void record_encode(struct buffer *buffer, const struct record_fields *fields)
 	size_t start = buffer->size;
 	write_fixed(buffer_reserve(buffer, RECORD_STREAM_OFFSET), fields->id);
 	buffer->size += RECORD_STREAM_OFFSET;
-	msgpack_write_str(buffer, fields->stream);
-	msgpack_write_str(buffer, fields->type);
-	msgpack_write_bin(buffer, fields->data);
-	msgpack_write_bin(buffer, fields->metadata);
-	msgpack_write_array(buffer, fields->tag_count);
+	mp_write_str(buffer, fields->stream);
+	mp_write_str(buffer, fields->type);
+	mp_write_bin(buffer, fields->data);
+	mp_write_bin(buffer, fields->metadata);
+	mp_write_array(buffer, fields->tag_count);
 	for (uint32_t i = 0; i < fields->tag_count; i++)
-		msgpack_write_str(buffer, fields->tags[i]);
+		mp_write_str(buffer, fields->tags[i]);
 	ASSERT(buffer->size - start <= RECORD_BYTES_MAX);
 }
 

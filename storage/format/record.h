@@ -75,7 +75,7 @@ uint64_t record_version(const uint8_t *record);
 int64_t record_created(const uint8_t *record);
 const uint8_t *record_id(const uint8_t *record);
 struct span record_stream(const uint8_t *record);
-/* Returns when a record with its seal was written: its seal's date (base/seal.h), or `created` if that is later. */
+/* Returns when a record with its seal was written: its seal's date (base/format/seal.h), or `created` if that is later. */
 int64_t record_written(struct span sealed);
 /* System records live in streams whose name begins with '$'. */
 bool record_is_system(const uint8_t *record);

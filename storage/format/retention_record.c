@@ -1,7 +1,7 @@
 #include "storage/format/retention_record.h"
 
 #include "base/assert.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 #include <errno.h>
 
@@ -37,11 +37,11 @@ void retention_fields(enum retention_kind kind, struct span name, const struct r
 	buffer_append_span(text, name);
 	size_t name_bytes = text->size;
 
-	msgpack_write_map(text, 2);
-	msgpack_write_string(text, "max_age_s");
-	msgpack_write_u64(text, retention->max_age_s);
-	msgpack_write_string(text, "max_count");
-	msgpack_write_u64(text, retention->max_count);
+	mp_write_map(text, 2);
+	mp_write_string(text, "max_age_s");
+	mp_write_u64(text, retention->max_age_s);
+	mp_write_string(text, "max_count");
+	mp_write_u64(text, retention->max_count);
 	*fields = (struct record_fields){
 		.id = id,
 		.stream = span_of(text->data, name_bytes),
@@ -49,22 +49,22 @@ void retention_fields(enum retention_kind kind, struct span name, const struct r
 		.data = span_of(text->data + name_bytes, text->size - name_bytes)};
 }
 
-static bool read_number(struct msgpack_reader *reader, const char *name, uint64_t *number)
+static bool read_number(struct mp_reader *reader, const char *name, uint64_t *number)
 {
 	struct span found;
 
-	return msgpack_read_str(reader, &found) && span_equal_string(found, name) &&
-	       msgpack_read_u64(reader, number);
+	return mp_read_str(reader, &found) && span_equal_string(found, name) &&
+	       mp_read_u64(reader, number);
 }
 
 int retention_parse(const struct record *record, struct retention *retention)
 {
-	struct msgpack_reader reader = msgpack_reader_of(record->data);
+	struct mp_reader reader = mp_reader_of(record->data);
 	struct retention read = {0};
 	uint32_t pairs;
 
-	if (!span_equal_string(record->type, TYPE) || !msgpack_read_map(&reader, &pairs) ||
-	    pairs != 2 || !read_number(&reader, "max_age_s", &read.max_age_s) ||
+	if (!span_equal_string(record->type, TYPE) || !mp_read_map(&reader, &pairs) || pairs != 2 ||
+	    !read_number(&reader, "max_age_s", &read.max_age_s) ||
 	    !read_number(&reader, "max_count", &read.max_count))
 		return -EBADMSG;
 	*retention = read;

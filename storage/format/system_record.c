@@ -2,7 +2,7 @@
 #include "storage/format/system_record.h"
 
 #include "base/assert.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 #include <errno.h>
 
@@ -54,20 +54,20 @@ void system_record_fields(uint8_t id[UUID_BYTES], const char *type, const struct
 static void write_checkpoint(const struct system_checkpoint *checkpoint, struct buffer *text)
 {
 	if (checkpoint->deleted) {
-		msgpack_write_map(text, 0);
+		mp_write_map(text, 0);
 		return;
 	}
-	msgpack_write_map(text, checkpoint->holder.size > 0 ? 4 : 2);
-	msgpack_write_string(text, "position");
-	msgpack_write_u64(text, checkpoint->position);
-	msgpack_write_string(text, "epoch");
-	msgpack_write_u64(text, checkpoint->epoch);
+	mp_write_map(text, checkpoint->holder.size > 0 ? 4 : 2);
+	mp_write_string(text, "position");
+	mp_write_u64(text, checkpoint->position);
+	mp_write_string(text, "epoch");
+	mp_write_u64(text, checkpoint->epoch);
 	if (checkpoint->holder.size == 0)
 		return;
-	msgpack_write_string(text, "holder");
-	msgpack_write_str(text, checkpoint->holder);
-	msgpack_write_string(text, "ttl_ms");
-	msgpack_write_u64(text, checkpoint->ttl_ms);
+	mp_write_string(text, "holder");
+	mp_write_str(text, checkpoint->holder);
+	mp_write_string(text, "ttl_ms");
+	mp_write_u64(text, checkpoint->ttl_ms);
 }
 
 void system_checkpoint_fields(struct span consumer, const struct system_checkpoint *checkpoint,
@@ -107,48 +107,48 @@ void system_snapshot_fields(struct span stream, const struct system_snapshot *sn
 	size_t name_bytes = text->size;
 
 	if (snapshot->deleted) {
-		msgpack_write_map(text, 0);
+		mp_write_map(text, 0);
 	} else {
-		msgpack_write_map(text, 3);
-		msgpack_write_string(text, "version");
-		msgpack_write_u64(text, snapshot->version);
-		msgpack_write_string(text, "type");
-		msgpack_write_str(text, snapshot->type);
-		msgpack_write_string(text, "data");
-		msgpack_write_bin(text, snapshot->data);
+		mp_write_map(text, 3);
+		mp_write_string(text, "version");
+		mp_write_u64(text, snapshot->version);
+		mp_write_string(text, "type");
+		mp_write_str(text, snapshot->type);
+		mp_write_string(text, "data");
+		mp_write_bin(text, snapshot->data);
 	}
 	system_record_fields(id, snapshot->deleted ? SNAPSHOT_DELETED : SNAPSHOT, text, name_bytes,
 			     fields);
 }
 
-static bool read_name(struct msgpack_reader *reader, const char *name)
+static bool read_name(struct mp_reader *reader, const char *name)
 {
 	struct span found;
 
-	return msgpack_read_str(reader, &found) && span_equal_string(found, name);
+	return mp_read_str(reader, &found) && span_equal_string(found, name);
 }
 
 /* Behind the epoch, while it is that of a claim. */
-static bool read_claim(struct msgpack_reader *reader, struct system_checkpoint *checkpoint)
+static bool read_claim(struct mp_reader *reader, struct system_checkpoint *checkpoint)
 {
-	return read_name(reader, "holder") && msgpack_read_str(reader, &checkpoint->holder) &&
+	return read_name(reader, "holder") && mp_read_str(reader, &checkpoint->holder) &&
 	       checkpoint->holder.size > 0 && read_name(reader, "ttl_ms") &&
-	       msgpack_read_u64(reader, &checkpoint->ttl_ms);
+	       mp_read_u64(reader, &checkpoint->ttl_ms);
 }
 
 int system_checkpoint_parse(const struct record *record, struct system_checkpoint *checkpoint)
 {
-	struct msgpack_reader reader = msgpack_reader_of(record->data);
+	struct mp_reader reader = mp_reader_of(record->data);
 	uint32_t pairs;
 
 	*checkpoint = (struct system_checkpoint){
 		.deleted = span_equal_string(record->type, CHECKPOINT_DELETED)};
 	if (checkpoint->deleted)
 		return 0;
-	if (!span_equal_string(record->type, CHECKPOINT) || !msgpack_read_map(&reader, &pairs) ||
+	if (!span_equal_string(record->type, CHECKPOINT) || !mp_read_map(&reader, &pairs) ||
 	    (pairs != 2 && pairs != 4) || !read_name(&reader, "position") ||
-	    !msgpack_read_u64(&reader, &checkpoint->position) || !read_name(&reader, "epoch") ||
-	    !msgpack_read_u64(&reader, &checkpoint->epoch) ||
+	    !mp_read_u64(&reader, &checkpoint->position) || !read_name(&reader, "epoch") ||
+	    !mp_read_u64(&reader, &checkpoint->epoch) ||
 	    (pairs == 4 && !read_claim(&reader, checkpoint)))
 		return -EBADMSG;
 	return 0;
@@ -156,18 +156,18 @@ int system_checkpoint_parse(const struct record *record, struct system_checkpoin
 
 int system_snapshot_parse(const struct record *record, struct system_snapshot *snapshot)
 {
-	struct msgpack_reader reader = msgpack_reader_of(record->data);
+	struct mp_reader reader = mp_reader_of(record->data);
 	uint32_t pairs;
 
 	*snapshot = (struct system_snapshot){
 		.deleted = span_equal_string(record->type, SNAPSHOT_DELETED)};
 	if (snapshot->deleted)
 		return 0;
-	if (!span_equal_string(record->type, SNAPSHOT) || !msgpack_read_map(&reader, &pairs) ||
+	if (!span_equal_string(record->type, SNAPSHOT) || !mp_read_map(&reader, &pairs) ||
 	    pairs != 3 || !read_name(&reader, "version") ||
-	    !msgpack_read_u64(&reader, &snapshot->version) || !read_name(&reader, "type") ||
-	    !msgpack_read_str(&reader, &snapshot->type) || !read_name(&reader, "data") ||
-	    !msgpack_read_bin(&reader, &snapshot->data))
+	    !mp_read_u64(&reader, &snapshot->version) || !read_name(&reader, "type") ||
+	    !mp_read_str(&reader, &snapshot->type) || !read_name(&reader, "data") ||
+	    !mp_read_bin(&reader, &snapshot->data))
 		return -EBADMSG;
 	return 0;
 }

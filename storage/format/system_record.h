@@ -12,7 +12,7 @@
  *   $token-<name>            $token
  *   $audit                   login, refused, or the method that was called; JSON (node/access/audit.h)
  *
- * A checkpoint is superseded when another one follows it in its stream. The store may drop it then (store_trim), which
+ * A checkpoint is superseded when another one follows it in its stream. The store may drop it then (store_gc), which
  * leaves a hole in the positions. Snapshots are kept, since a client can ask for an older one.
  */
 #ifndef STORAGE_SYSTEM_H

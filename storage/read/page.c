@@ -2,7 +2,7 @@
 #include "storage/read/page.h"
 
 #include "base/assert.h"
-#include "base/seal.h"
+#include "base/format/seal.h"
 #include "base/text.h"
 
 #include <errno.h>

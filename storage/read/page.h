@@ -39,7 +39,7 @@ struct filling filling_begin(struct contents *contents, const struct read_range 
 			     struct page *page);
 /* Add a record to the page. False: it does not fit, and the page is full. */
 bool filling_add(struct filling *filling, struct span record);
-/* The same with a hole, or with a record and its seal (base/seal.h). `after`: the running hash after it. */
+/* The same with a hole, or with a record and its seal (base/format/seal.h). `after`: the running hash after it. */
 bool filling_add_raw(struct filling *filling, struct span bytes, uint64_t after);
 
 /*

@@ -77,7 +77,7 @@ static int get_version(struct reading_stream *reading, struct list_reader *list,
 	return 0;
 }
 
-/* A trim may have dropped more of a checkpoint's stream since its facts were looked up. */
+/* A collection may have dropped more of a checkpoint's stream since its facts were looked up. */
 static void know_first_version(struct reading_stream *reading, const struct stream_facts *stored)
 {
 	struct stream_facts *facts = &reading->facts;

@@ -2,7 +2,7 @@
 #ifndef STORAGE_BLOCK_READER_H
 #define STORAGE_BLOCK_READER_H
 
-#include "base/seal.h"
+#include "base/format/seal.h"
 #include "storage/format/block.h"
 #include "storage/tables/tables.h"
 
@@ -12,7 +12,7 @@ struct block_reader {
 	struct kv_cursor *cursor;
 	struct block block; /* count 0: none yet */
 	struct hole hole;   /* the hole that the last -ENODATA was about */
-	struct span sealed; /* the record that was got last, with its seal (base/seal.h) */
+	struct span sealed; /* the record that was got last, with its seal (base/format/seal.h) */
 };
 
 int block_reader_open(struct block_reader *reader, struct kv_txn *txn, struct error *error);

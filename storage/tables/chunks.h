@@ -1,5 +1,5 @@
 /*
- * Taking closed chunks off the front of a list, in a write transaction. The flush and the trim do
+ * Taking closed chunks off the front of a list, in a write transaction. The flush and the collector do
  * so, and put back the positions that are to stay, before those that were not taken.
  */
 #ifndef STORAGE_CHUNKS_H

@@ -2,7 +2,7 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/thread.h"
 #include "storage/format/system_record.h"
 
@@ -45,12 +45,12 @@ static int compare_places(const void *left, const void *right)
 static void read_places(struct erasure *erasure, const struct erasure_record *record,
 			struct span snapshots)
 {
-	struct msgpack_reader reader = msgpack_reader_of(record->packed);
+	struct mp_reader reader = mp_reader_of(record->packed);
 	size_t more = snapshots.size / sizeof(struct erased_place);
 
 	erasure->places = memory_zeroed(record->count + more + 1, sizeof(struct erased_place));
 	for (; erasure->count < record->count; erasure->count++) {
-		bool read = msgpack_read_u64(&reader, &erasure->places[erasure->count].position);
+		bool read = mp_read_u64(&reader, &erasure->places[erasure->count].position);
 		ASSERT(read);
 	}
 	if (more == 0)
@@ -62,10 +62,10 @@ static void read_places(struct erasure *erasure, const struct erasure_record *re
 
 static void note_events(struct erasures *erasures, const struct erasure_record *record)
 {
-	struct msgpack_reader reader = msgpack_reader_of(record->packed);
+	struct mp_reader reader = mp_reader_of(record->packed);
 	uint64_t position;
 
-	for (uint32_t i = 0; i < record->count && msgpack_read_u64(&reader, &position); i++) {
+	for (uint32_t i = 0; i < record->count && mp_read_u64(&reader, &position); i++) {
 		hidden_set(&erasures->erased, position);
 		if ((record->fields & ERASE_TAGS) != 0)
 			hidden_set(&erasures->untagged, position);
@@ -101,7 +101,7 @@ void erasures_add(struct erasures *erasures, const struct record *record,
 	*end = erasure;
 	mark(erasures, erasure);
 	pthread_rwlock_unlock(&erasures->lock);
-	/* Last: a trim that finds a position untagged must find its erasure, too, see erasures_untagged_by. */
+	/* Last: a collection that finds a position untagged must find its erasure, too, see erasures_untagged_by. */
 	note_events(erasures, asked);
 }
 

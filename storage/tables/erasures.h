@@ -2,7 +2,7 @@
  * What was erased (format/erasure.h), as this node knows it.
  *
  *   erasures_add ─► pending: reads that find the event as it was show it without what was erased
- *                      │ trim.h takes it out of the tables
+ *                      │ gc.h takes it out of the tables
  *                      ▼
  *                   done ─► forgotten, after the reads that may still see the tables as they were
  *

@@ -4,7 +4,7 @@
  * Records of the log say what is truncated, deleted or brought back (storage/format/life.h), and the store sets and clears
  * the bits when it applies them. So they are the same on every node at the same position, and lists of positions need not
  * change: whoever goes through one leaves out what is hidden. The records of a stream are hidden when stream_first_visible()
- * says so, and no others are. Where records were removed, nodes may differ (trim_hidden.c).
+ * says so, and no others are. Where records were removed, nodes may differ (gc_hidden.c).
  *
  *   root ─► 1,024 nodes ─► … ─► pages of 8,192 positions, each made when its first bit is set
  *

@@ -2,7 +2,7 @@
 
 #include "base/bytes.h"
 #include "base/checksum.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 
 #include <errno.h>
 

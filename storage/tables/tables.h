@@ -16,9 +16,9 @@
  *
  * The ordinal of a record in a list counts from 1; for a stream it is the version. System records
  * (streams with '$') are listed by stream only, so that the other lists hold events alone. In those the ordinals of old
- * events grow when later ones are removed (trim_lists.c): they count within one transaction.
+ * events grow when later ones are removed (gc_lists.c): they count within one transaction.
  *
- * Superseded records of checkpoints are dropped (trim.h): they are holes in the blocks (block.h) and
+ * Superseded records of checkpoints are dropped (gc.h): they are holes in the blocks (block.h) and
  * off the front of their list, whose ordinals go on. While ingesting from a peer that dropped some
  * before, a checkpoint's stream may hold older records than the one that its versions jump to: their
  * ordinals are those just before it, above their versions. The last ordinal is always the version.
@@ -90,7 +90,7 @@ struct tables_state {
 	uint64_t superseded; /* … and how many records they have beside the last of each */
 	uint64_t horizon;    /* records up to here superseded all dropped ones */
 	uint64_t last_event; /* position of the last record outside of system streams */
-	uint32_t level;      /* base/level.h; a key of its own, absent at the first */
+	uint32_t level; /* base/format/feature_level.h; a key of its own, absent at the first */
 	uint64_t
 		erased; /* the last erasure that is out of the tables; a key of its own, from the first on */
 	uint64_t scrubbed; /* the last erasure of which no file has anything left; the same */

@@ -1,8 +1,8 @@
 /* What the records say that each list must hold, and what can be seen of it. */
 #include "base/bytes.h"
 #include "base/checksum.h"
-#include "base/level.h"
-#include "base/msgpack.h"
+#include "base/format/feature_level.h"
+#include "base/mp.h"
 #include "base/text.h"
 #include "storage/format/erasure.h"
 #include "storage/format/life.h"
@@ -159,9 +159,9 @@ static void note_untagged(struct verify *verify, struct span bytes)
 	if (record_parse(bytes, &record) != 0 || erasure_parse(&record, &erasure) != 0 ||
 	    (erasure.fields & ERASE_TAGS) == 0)
 		return; /* the record is checked later */
-	struct msgpack_reader positions = msgpack_reader_of(erasure.packed);
+	struct mp_reader positions = mp_reader_of(erasure.packed);
 
-	for (uint32_t i = 0; i < erasure.count && msgpack_read_u64(&positions, &position); i++)
+	for (uint32_t i = 0; i < erasure.count && mp_read_u64(&positions, &position); i++)
 		hidden_set(&verify->untagged, position);
 }
 

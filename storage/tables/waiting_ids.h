@@ -10,7 +10,7 @@
  * A run has its ids in the order in which the hand comes to them, so those that it has passed are at the front.
  *
  * Threads: the flush thread makes the next struct out of this one, and the store puts it in its place while nobody looks.
- * Only the position of an id changes in place, when the trim takes the id away.
+ * Only the position of an id changes in place, when the collector takes the id away.
  */
 #ifndef STORAGE_WAITING_IDS_H
 #define STORAGE_WAITING_IDS_H
@@ -64,7 +64,7 @@ bool waiting_hand_has_passed(const struct waiting_hand *hand, const struct waiti
 uint64_t waiting_ids_count(const struct waiting_ids *waiting);
 /* The position of the last event with this id; 0: it does not wait. */
 uint64_t waiting_ids_find(const struct waiting_ids *waiting, const uint8_t id[UUID_BYTES]);
-/* The place of this very event's id, whose position the trim changes. NULL: it does not wait. */
+/* The place of this very event's id, whose position the collector changes. NULL: it does not wait. */
 struct placed_id *waiting_ids_place(const struct waiting_ids *waiting, const uint8_t id[UUID_BYTES],
 				    uint64_t position);
 

@@ -7,8 +7,8 @@
 #include "storage/tail/prefetch.h"
 
 #include "base/assert.h"
+#include "base/format/seal.h"
 #include "base/hash.h"
-#include "base/seal.h"
 #include "storage/format/command.h"
 
 #define APART 2u

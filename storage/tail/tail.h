@@ -13,8 +13,8 @@
 #ifndef STORAGE_TAIL_H
 #define STORAGE_TAIL_H
 
+#include "base/format/seal.h"
 #include "base/map.h"
-#include "base/seal.h"
 #include "storage/decide/machine.h"
 #include "storage/format/hole.h"
 #include "storage/tables/tables.h"
@@ -26,7 +26,7 @@ struct tail_record {
 	const uint8_t *bytes;
 	uint64_t hash; /* running hash after this record */
 	uint32_t size;
-	uint32_t seal; /* bytes that stand before them (base/seal.h) */
+	uint32_t seal; /* bytes that stand before them (base/format/seal.h) */
 };
 
 static inline struct span tail_sealed(const struct tail_record *record)

@@ -19,7 +19,7 @@
 BENCH_ARGS ?=
 
 $(B)/bench/store_bench $(B)/bench/scale_store: $(B)/bench/%: $(B)/tests/bench/%.o $(B)/tests/bench/store_load.o \
-    $(WITH_storage)
+    $(B)/client/tool/bench/histogram.o $(WITH_storage)
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"
 	@$(LINK) -o $@ $^ $(LIBS_storage)

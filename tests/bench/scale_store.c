@@ -13,11 +13,11 @@
  * store_apply, and of all other threads, which is the flush; making the events is not in it.
  */
 #include "base/clock.h"
-#include "base/histogram.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/memory.h"
+#include "client/tool/bench/histogram.h"
 #include "storage/flusher.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 #include "storage/tables/kv.h"
 #include "tests/bench/store_load.h"
 

@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "storage/flusher.h"
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 #include "storage/tables/kv.h"
 #include "storage/tables/verify.h"
 #include "tests/bench/store_load.h"

@@ -6,10 +6,10 @@
  */
 #include "base/bytes.h"
 #include "base/memory.h"
-#include "storage/backup.h"
+#include "storage/backup/backup.h"
 #include "storage/format/command.h"
 #include "storage/format/system_record.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 #include "storage/tables/kv.h"
 #include "storage/tables/verify.h"
 
@@ -126,7 +126,7 @@ static void work(struct store *store)
 		fflush(stdout);
 	}
 	while (again)
-		check(store_trim(store, &again, &error), "trim", &error);
+		check(store_gc(store, &again, &error), "trim", &error);
 	read_back(store);
 }
 

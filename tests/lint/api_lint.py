@@ -66,8 +66,8 @@ def check_methods(root, api):
 
 
 def check_errors(root, api):
-    codes = re.findall(r'\bX\(([A-Z_]+),[\s\\]*"', read(root, "base/answer.h"))
-    yield from differences("base/answer.h", "error", codes, api.error_codes)
+    codes = re.findall(r'\bX\(([A-Z_]+),[\s\\]*"', read(root, "base/format/status_code.h"))
+    yield from differences("base/format/status_code.h", "error", codes, api.error_codes)
     given = re.findall(r"\[ANSWER_(\w+)\] = (\d+)", read(root, "node/http/reply.c"))
     statuses = dict.fromkeys(codes, "400") | dict(given)
     for code, status in api.description["x-common-errors"].items():

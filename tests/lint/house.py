@@ -18,17 +18,18 @@ MAY_INCLUDE = {
 }
 TOP = ""
 LINES = {
-    "base": [TOP, "settings", "backup", "json", "tls"],
-    "storage": ["format", "tables", "decide", "tail", "search", "flush", "read", TOP],
+    "base": [TOP, "settings", "format", "json", "tls"],
+    "storage": ["format", "tables", "decide", "tail", "search", "flush", "read", "store", "gc", "backup", TOP],
     "raft": ["format", "log", "peer", "guard", "engine", "members", "commit", TOP],
     "node": [
         "core", "net", "request", "access", "leader", "catch_up", "read", "write", "client_state",
-        "subscribe", "operate", "http", "offline", TOP,
+        "subscribe", "backup", "cluster", "accounts", "lifecycle", "metrics", "http", "offline", TOP,
     ],
-    "client": ["c", "tool/shared", "tool/commands", "tool/bench", "tool", TOP],
+    "client": ["c", "tool/shared", "tool/transfer", "tool/commands", "tool/bench", "tool", TOP],
 }  # fmt: skip
 DOORS = {
-    "storage": ["storage/*.h", "storage/format/*.h", "storage/tables/kv.h",
+    "storage": ["storage/*.h", "storage/store/store.h", "storage/gc/expiry.h", "storage/backup/backup.h",
+                "storage/format/*.h", "storage/tables/kv.h",
                 "storage/tables/tables.h", "storage/tables/verify.h"],
     "raft": ["raft/*.h", "raft/engine/libraft.h"],
     "client": ["client/c/annal.h"],

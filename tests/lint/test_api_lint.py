@@ -7,7 +7,7 @@ from pathlib import Path
 
 from api_lint import CLIENTS, DESCRIPTION_PATH, METHODS_H, PROTOCOL, ROOT, findings
 
-SOURCES = [DESCRIPTION_PATH, METHODS_H, PROTOCOL, "base/answer.h", "node/http/reply.c", "client/c/*.[ch]"]
+SOURCES = [DESCRIPTION_PATH, METHODS_H, PROTOCOL, "base/format/status_code.h", "node/http/reply.c", "client/c/*.[ch]"]
 (PYTHON_ERRORS, PYTHON_MACHINE, _), (TYPESCRIPT_ERRORS, TYPESCRIPT_MACHINE, _) = CLIENTS
 # The file to change, the old and new text, and a word that the finding must contain.
 CHANGES = [
@@ -15,7 +15,7 @@ CHANGES = [
     (METHODS_H, '"max_version"', '"top_version"', "top_version"),
     (METHODS_H, "method_count, NEEDS_READ", "method_count, NEEDS_OPERATE", "x-grant"),
     (METHODS_H, "method_ping, NEEDS_NOTHING, 0", "method_ping, NEEDS_NOTHING, METHOD_BEGINS", "x-write"),
-    ("base/answer.h", "X(CLAIM_HELD", "X(LEASE_HELD", "LEASE_HELD"),
+    ("base/format/status_code.h", "X(CLAIM_HELD", "X(LEASE_HELD", "LEASE_HELD"),
     ("node/http/reply.c", "[ANSWER_CLAIM_HELD] = 409", "[ANSWER_CLAIM_HELD] = 423", "423"),
     ("node/http/reply.c", "[ANSWER_TIMEOUT] = 504", "[ANSWER_TIMEOUT] = 503", "TIMEOUT"),
     (PYTHON_ERRORS, '"CLAIM_HELD"', '"LEASE_HELD"', "CLAIM_HELD"),

@@ -5,7 +5,7 @@
 set -eu -o pipefail
 image=$1
 here=$(cd "$(dirname "$0")" && pwd)
-files=$here/../../packages/containers
+files=$here/../../cluster/packaging/containers
 work=$(mktemp -d)
 network=10.89.7
 event='{"stream": "Order-1", "events": [{"type": "Placed"}]}'

@@ -1,4 +1,4 @@
-"""The pods that Kubernetes makes of packages/containers/kubernetes.yaml, as far as podman plays them.
+"""The pods that Kubernetes makes of cluster/packaging/containers/kubernetes.yaml, as far as podman plays them.
 Their names come from each pod's /etc/hosts, and nobody asks the probes.
 usage: pods.py FILE NETWORK IMAGE      writes them to standard output; pod N has the address NETWORK.(10 + N)"""
 

@@ -10,6 +10,6 @@ check-packages: deb
 #         IMAGE=annal runs one that is there already.
 check-containers:
 	@cluster/install-packages.sh podman podman-compose iptables curl python3-yaml
-	@[ -n "$(IMAGE)" ] || podman build --format docker --network host -f packages/containers/Containerfile -t annal .
+	@[ -n "$(IMAGE)" ] || podman build --format docker --network host -f cluster/packaging/containers/Containerfile -t annal .
 	@unshare --net tests/packages/containers.sh $(or $(IMAGE),annal)
 .PHONY: check-containers

@@ -21,7 +21,7 @@
 #include "raft/engine/fsm.h"
 #include "raft/format/endpoint.h"
 #include "raft/guard/guard.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 #include "tests/kv/kv_memory.h"
 #include "tests/sim/sim_append.h"
 
@@ -478,7 +478,7 @@ struct sim_write {
 	bool done;            /* acknowledged, or never will be */
 	bool proposed;
 	struct sim_append *append;
-	enum answer_code code;
+	enum status_code code;
 	uint64_t first_position;
 };
 

@@ -1,7 +1,7 @@
 /* What clients ask for: drawn from the seed, and encoded as a node would propose it. */
 #include "base/bytes.h"
+#include "base/format/feature_level.h"
 #include "base/hash.h"
-#include "base/level.h"
 #include "storage/format/erasure.h"
 #include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"

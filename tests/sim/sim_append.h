@@ -109,7 +109,7 @@ struct sim_append {
 
 /* What the model says of an append. */
 struct sim_decided {
-	enum answer_code code;
+	enum status_code code;
 	bool duplicate;
 	uint64_t first_position, position;
 	int64_t created;

@@ -4,7 +4,7 @@
  * some that has, is sent again, to whichever node leads then. Others read what must not be stale.
  */
 #include "base/bytes.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "raft/format/payload.h"
 #include "raft/replica.h"
 #include "tests/sim/sim.h"
@@ -234,7 +234,7 @@ static void acknowledge(struct sim_node *node, const struct sim_batch *batch, un
 	answer(sim, write, batch->index, batch->term);
 	write->code = decided->code;
 	write->first_position = decided->first_position;
-	if (decided->code != ANSWER_OK)
+	if (decided->code != STATUS_OK)
 		return;
 	if (!decided->duplicate && write->append->event_count > 0 &&
 	    decided->first_position <= write->floor)

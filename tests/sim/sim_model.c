@@ -3,7 +3,7 @@
  * tail, flush or trim. It decides each command once, when the first node applies it; every node must come
  * to the same.
  */
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/limits.h"
 #include "tests/sim/sim.h"
 
@@ -93,7 +93,7 @@ static bool has_repeated_id(const struct sim_append *append, struct sim_decided 
 	for (unsigned i = 1; i < append->event_count; i++)
 		for (unsigned j = 0; j < i; j++)
 			if (append->events[i].id == append->events[j].id) {
-				decided->code = ANSWER_EVENT_ID_CONFLICT;
+				decided->code = STATUS_EVENT_ID_CONFLICT;
 				decided->conflict_id = append->events[i].id;
 				decided->conflict_stream = append->events[i].stream;
 				return true;
@@ -182,7 +182,7 @@ static bool is_stored(const struct sim_model *model, const struct sim_append *ap
 		tell_streams(model, append, decided);
 		return true;
 	}
-	decided->code = ANSWER_EVENT_ID_CONFLICT;
+	decided->code = STATUS_EVENT_ID_CONFLICT;
 	decided->conflict_id = model->stored[found].id;
 	decided->conflict_stream = model->stored[found].stream;
 	decided->conflict_version = model->stored[found].version;
@@ -232,7 +232,7 @@ static bool is_unexpected(const struct sim_model *model, const struct sim_append
 		decided->violation_count++;
 	}
 	if (decided->violation_count > 0)
-		decided->code = ANSWER_WRONG_EXPECTED_VERSION;
+		decided->code = STATUS_WRONG_EXPECTED_VERSION;
 	return decided->violation_count > 0;
 }
 
@@ -243,14 +243,14 @@ static bool is_ruled_out(const struct sim_model *model, const struct sim_append 
 		const struct sim_condition *condition = &append->conditions[i];
 
 		if (level >= 2 && condition->after > model->head) {
-			decided->code = ANSWER_INVALID_ARGUMENT;
+			decided->code = STATUS_INVALID_ARGUMENT;
 			decided->condition_index = i;
 			return true;
 		}
 		for (uint64_t at = condition->after + 1; at <= model->head; at++) {
 			if (!sim_model_matches(&condition->query, &model->stored[at], model->head))
 				continue;
-			decided->code = ANSWER_CONDITION_FAILED;
+			decided->code = STATUS_CONDITION_FAILED;
 			decided->condition_index = i;
 			decided->condition_position = at;
 			return true;
@@ -296,13 +296,13 @@ static bool is_fenced(const struct sim_model *model, const struct sim_append *ap
 	if (!asked->present)
 		return false;
 	if (asked->deleted && !stored->exists) {
-		decided->code = ANSWER_NOT_FOUND;
+		decided->code = STATUS_NOT_FOUND;
 		return true;
 	}
 	if (!late && (asked->deleted || made.epoch >= stored->epoch) &&
 	    (!asked->has_if_position || asked->if_position == stored->position))
 		return false;
-	decided->code = ANSWER_CHECKPOINT_CONFLICT;
+	decided->code = STATUS_CHECKPOINT_CONFLICT;
 	decided->checkpoint_position = stored->position;
 	decided->checkpoint_epoch = stored->epoch;
 	return true;
@@ -456,35 +456,35 @@ static bool store_all(struct sim_model *model, const struct sim_append *append, 
 /* ---- the life of streams ---- */
 
 /* What comes of it when the stream is as it is; *writes: a record is to be written. */
-static enum answer_code judge_life(const struct sim_life *life,
+static enum status_code judge_life(const struct sim_life *life,
 				   const struct sim_stream_model *stream, int64_t now, bool *writes)
 {
 	bool deleted = stream->state == STREAM_DELETED;
 
 	*writes = false;
 	if (stream->state == STREAM_NONE)
-		return ANSWER_STREAM_NOT_FOUND;
+		return STATUS_STREAM_NOT_FOUND;
 	if (stream->state == STREAM_TOMBSTONED && life->action != LIFE_TOMBSTONE)
-		return ANSWER_STREAM_TOMBSTONED;
+		return STATUS_STREAM_TOMBSTONED;
 	switch (life->action) {
 	case LIFE_TRUNCATE:
 		*writes = life->number > stream->first_version &&
 			  stream->first_version <= stream->version && !deleted;
-		return deleted ? ANSWER_STREAM_DELETED : ANSWER_OK;
+		return deleted ? STATUS_STREAM_DELETED : STATUS_OK;
 	case LIFE_DELETE:
 		*writes = !deleted;
-		return ANSWER_OK;
+		return STATUS_OK;
 	case LIFE_UNDELETE:
 		*writes = deleted && stream->until != 0 && now <= stream->until;
 		return *writes || (!deleted && stream->last == LIFE_UNDELETE &&
 				   stream->last_version == stream->version)
-			       ? ANSWER_OK
-			       : ANSWER_NOT_FOUND;
+			       ? STATUS_OK
+			       : STATUS_NOT_FOUND;
 	case LIFE_TOMBSTONE:
 		*writes = stream->state != STREAM_TOMBSTONED;
-		return ANSWER_OK;
+		return STATUS_OK;
 	}
-	return ANSWER_INTERNAL;
+	return STATUS_INTERNAL;
 }
 
 /* Snapshots go with their stream, and come back with it if they went with this deletion. */
@@ -630,7 +630,7 @@ static void live(struct sim *sim, const struct sim_life *life, int64_t created, 
 	struct sim_stream_model *stream = &model->streams[life->stream];
 
 	decided->code = judge_life(life, stream, now, &writes);
-	if (writes || (decided->code == ANSWER_OK && keeps_id(life, stream, level))) {
+	if (writes || (decided->code == STATUS_OK && keeps_id(life, stream, level))) {
 		model->created = decided->created = now;
 		store_life(model, life, level);
 	}
@@ -638,7 +638,7 @@ static void live(struct sim *sim, const struct sim_life *life, int64_t created, 
 		change_life(model, life, now);
 	decided->first_position = decided->position = model->head;
 	sim_see(sim, writes                       ? seen[life->action]
-		     : decided->code == ANSWER_OK ? SEEN_LIFE_SAME
+		     : decided->code == STATUS_OK ? SEEN_LIFE_SAME
 						  : SEEN_LIFE_REFUSED);
 }
 
@@ -648,8 +648,8 @@ static bool is_tombstoned(const struct sim_model *model, const struct sim_append
 	for (unsigned i = 0; i < append->expectation_count; i++)
 		if (append->expectations[i].written &&
 		    model->streams[append->expectations[i].stream].state == STREAM_TOMBSTONED)
-			decided->code = ANSWER_STREAM_TOMBSTONED;
-	return decided->code != ANSWER_OK;
+			decided->code = STATUS_STREAM_TOMBSTONED;
+	return decided->code != STATUS_OK;
 }
 
 /* ---- what has been seen ---- */
@@ -681,15 +681,15 @@ static void see_unexpected(struct sim *sim, const struct sim_append *append, uin
 static void see_refused(struct sim *sim, const struct sim_append *append, uint32_t level,
 			const struct sim_decided *decided)
 {
-	if (decided->code == ANSWER_WRONG_EXPECTED_VERSION)
+	if (decided->code == STATUS_WRONG_EXPECTED_VERSION)
 		see_unexpected(sim, append, level);
-	else if (decided->code == ANSWER_CONDITION_FAILED)
+	else if (decided->code == STATUS_CONDITION_FAILED)
 		sim_see(sim, SEEN_WRONG_CONDITION);
-	else if (decided->code == ANSWER_INVALID_ARGUMENT)
+	else if (decided->code == STATUS_INVALID_ARGUMENT)
 		sim_see(sim, SEEN_WRONG_BEYOND);
-	else if (decided->code == ANSWER_EVENT_ID_CONFLICT)
+	else if (decided->code == STATUS_EVENT_ID_CONFLICT)
 		sim_see(sim, decided->conflict_version > 0 ? SEEN_WRONG_ID : SEEN_WRONG_ID_TWICE);
-	else if (decided->code == ANSWER_NOT_FOUND)
+	else if (decided->code == STATUS_NOT_FOUND)
 		sim_see(sim, SEEN_WRONG_NOT_FOUND);
 	else if (append->checkpoint.claims)
 		sim_see(sim, SEEN_CLAIM_LATE);

@@ -4,7 +4,7 @@
  * snapshot waits for the flush, on a worker. After a flush, superseded checkpoints may be trimmed.
  */
 #include "base/checksum.h"
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "tests/sim/sim.h"
 
 #include <errno.h>
@@ -12,7 +12,7 @@
 
 #define LAG_COMMANDS 64 /* waiting to be applied; beyond, no more entries are taken */
 #define FLUSH_AGE_US (1500 * SIM_MS)
-#define TRIM_STEPS   8
+#define GC_STEPS     8
 /* Thousandths: how often a query is compared with the model, after applying. */
 #define QUERIED         10
 #define QUERIED_DAMAGED 100
@@ -56,8 +56,8 @@ static void trim(struct sim_node *node)
 	int rc = 0;
 
 	store_get_status(node->store.store, &before);
-	for (unsigned i = 0; rc == 0 && again && i < TRIM_STEPS; i++)
-		rc = store_trim(node->store.store, &again, &error);
+	for (unsigned i = 0; rc == 0 && again && i < GC_STEPS; i++)
+		rc = store_gc(node->store.store, &again, &error);
 	if (rc != 0) {
 		sim_store_fail(node, &error);
 		return;

@@ -1,5 +1,5 @@
 /* Stores against the model: each outcome, queries at random moments, and all of it at the end. */
-#include "base/seal.h"
+#include "base/format/seal.h"
 #include "storage/format/hole.h"
 #include "storage/format/system_record.h"
 #include "tests/sim/sim.h"
@@ -71,25 +71,25 @@ static bool same_details(const struct sim *sim, const struct outcome *outcome,
 			 const struct sim_decided *decided)
 {
 	switch (decided->code) {
-	case ANSWER_OK:
+	case STATUS_OK:
 		return outcome->duplicate == decided->duplicate &&
 		       outcome->first_position == decided->first_position &&
 		       outcome->position == decided->position &&
 		       outcome->created == decided->created && same_streams(outcome, decided);
-	case ANSWER_WRONG_EXPECTED_VERSION:
+	case STATUS_WRONG_EXPECTED_VERSION:
 		return same_violations(outcome, decided);
-	case ANSWER_CONDITION_FAILED:
+	case STATUS_CONDITION_FAILED:
 		return outcome->condition_index == decided->condition_index &&
 		       outcome->condition_position == decided->condition_position;
-	case ANSWER_INVALID_ARGUMENT:
+	case STATUS_INVALID_ARGUMENT:
 		return outcome->condition_index == decided->condition_index;
-	case ANSWER_EVENT_ID_CONFLICT:
+	case STATUS_EVENT_ID_CONFLICT:
 		return memcmp(outcome->conflict_id, sim_id_bytes(sim, decided->conflict_id),
 			      UUID_BYTES) == 0 &&
 		       span_equal_string(outcome->conflict_stream,
 					 sim_stream_name(decided->conflict_stream)) &&
 		       outcome->conflict_version == decided->conflict_version;
-	case ANSWER_CHECKPOINT_CONFLICT:
+	case STATUS_CHECKPOINT_CONFLICT:
 		return outcome->checkpoint_position == decided->checkpoint_position &&
 		       outcome->checkpoint_epoch == decided->checkpoint_epoch;
 	default:
@@ -127,12 +127,12 @@ void sim_verify_outcome(struct sim_node *node, const struct sim_batch *batch, un
 		sim_violation(sim,
 			      "node %u decides item %u of index %" PRIu64 " as %s%s (%" PRIu64
 			      "), the model as %s%s (%" PRIu64 ")",
-			      node->number, item, batch->index, answer_name(outcome->code),
+			      node->number, item, batch->index, status_name(outcome->code),
 			      outcome->duplicate ? ", duplicate" : "",
-			      outcome->code == ANSWER_CONDITION_FAILED ? outcome->condition_position
+			      outcome->code == STATUS_CONDITION_FAILED ? outcome->condition_position
 								       : outcome->position,
-			      answer_name(decided->code), decided->duplicate ? ", duplicate" : "",
-			      decided->code == ANSWER_CONDITION_FAILED ? decided->condition_position
+			      status_name(decided->code), decided->duplicate ? ", duplicate" : "",
+			      decided->code == STATUS_CONDITION_FAILED ? decided->condition_position
 								       : decided->position);
 	if (decided->duplicate && decided->position <= node->store.durable_position)
 		sim->outcome.seen[SEEN_DUPLICATE_FLUSHED]++;
@@ -496,9 +496,9 @@ void sim_verify_answers(struct sim *sim)
 	for (uint64_t i = 1; i <= sim->write_count; i++) {
 		const struct sim_write *write = &sim->writes[i];
 		const struct sim_batch *batch = sim_batch_find(sim, write->index, write->term);
-		bool is_unknown = write->index == 0 || write->code == ANSWER_TIMEOUT;
+		bool is_unknown = write->index == 0 || write->code == STATUS_TIMEOUT;
 		uint8_t what = is_unknown                 ? ID_UNKNOWN
-			       : write->code == ANSWER_OK ? ID_STORED
+			       : write->code == STATUS_OK ? ID_STORED
 							  : ID_ABSENT;
 
 		if (write->index != 0 && (batch == NULL || !batch->is_decided))

@@ -25,11 +25,11 @@ class DocsTest(unittest.TestCase):
 
     def test_codes_of_errors(self):
         text = {}
-        for folder, name in (("base", "answer.h"), ("docs", "protocol.md"), ("client/c", "annal.h")):
+        for folder, name in (("base/format", "status_code.h"), ("docs", "protocol.md"), ("client/c", "annal.h")):
             (path,) = glob.glob(os.path.join(ROOT, folder, "**", name), recursive=True)
             with open(path, encoding="utf-8") as file:
                 text[name] = file.read()
-        codes = re.findall(r"\bX\(([A-Z_]+),\s", text["answer.h"])
+        codes = re.findall(r"\bX\(([A-Z_]+),\s", text["status_code.h"])
         self.assertGreater(len(codes), 15)
         table = text["protocol.md"].split("\n## Errors")[1].split("\n## ")[0]
         described = re.findall(r"`([A-Z_]+)`", "\n".join(re.findall(r"^\|([^|]*)\|", table, re.M)))

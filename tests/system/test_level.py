@@ -15,7 +15,7 @@ from case import OwnCase
 from cluster import Cluster, Node
 
 RELEASED = os.environ.get("RELEASED_DIR", "")
-with open(os.path.join(os.path.dirname(__file__), "..", "..", "base", "level.h"), encoding="utf-8") as header:
+with open(os.path.join(os.path.dirname(__file__), "..", "..", "base", "format", "feature_level.h"), encoding="utf-8") as header:
     LEVEL = max(map(int, re.findall(r"LEVEL_\w+\s+UINT32_C\((\d+)\)", header.read())))  # that this version reads
 BEYOND = 1 << 40  # no log of these tests comes that far
 FAILURES = (OSError, ConnectionLost, NoAnswer, RpcError)

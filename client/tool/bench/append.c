@@ -1,6 +1,6 @@
 /* Rows that append. Nothing is allocated for each event: operations are slots that are used again. */
 #include "client/tool/bench/bench.h"
-#include "client/tool/commands/import.h"
+#include "client/tool/transfer/transfer.h"
 
 #include "base/assert.h"
 #include "base/clock.h"

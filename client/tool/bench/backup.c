@@ -1,8 +1,8 @@
 /* The row that appends while a follower writes backups, one after the other. */
 #include "client/tool/bench/bench.h"
 
-#include "base/backup/backup_file.h"
 #include "base/clock.h"
+#include "base/format/backup_file.h"
 #include "base/memory.h"
 #include <inttypes.h>
 #include <limits.h>

@@ -5,8 +5,8 @@
 #ifndef CLIENT_TOOL_BENCH_H
 #define CLIENT_TOOL_BENCH_H
 
-#include "base/histogram.h"
 #include "base/random.h"
+#include "client/tool/bench/histogram.h"
 #include "client/tool/shared/tool.h"
 
 #define BENCH_SLICES     5u

@@ -56,7 +56,7 @@ static void ask_for(struct crowd *crowd, uint32_t number)
 		wire_write_text(&request.bytes, "stream", name);
 	} else {
 		item.types = (struct annal_strings){types, 1};
-		msgpack_write_string(&request.bytes, "query");
+		mp_write_string(&request.bytes, "query");
 		wire_write_query(&request.bytes, &(struct annal_query){&item, 1});
 	}
 	wire_write_text(&request.bytes, "after", "end");

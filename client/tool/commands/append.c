@@ -5,9 +5,9 @@
 #include "base/memory.h"
 #include "base/text.h"
 #include "client/tool/shared/arguments.h"
-#include "client/tool/shared/batch.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
+#include "client/tool/transfer/batch.h"
 #include <errno.h>
 #include <inttypes.h>
 

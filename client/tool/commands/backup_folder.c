@@ -1,6 +1,6 @@
 #include "client/tool/commands/backup_folder.h"
 
-#include "base/backup/backup_file.h"
+#include "base/format/backup_file.h"
 #include "base/memory.h"
 #include "client/tool/shared/tool.h"
 #include <dirent.h>

@@ -5,7 +5,7 @@
  */
 #include "client/tool/commands/erasures_export.h"
 
-#include "base/json/write.h"
+#include "base/base64.h"
 #include "client/c/decode.h"
 #include "client/tool/shared/output.h"
 
@@ -74,13 +74,13 @@ static void print_page(struct exporter *exporter, struct annal_bytes result)
 	struct span array = {0}, map;
 	const struct decode_field fields[] = {{"erasures", DECODE_RAW, &array}};
 	bool valid = DECODE_FIELDS(span_of(result.data, result.size), fields) && array.size > 0;
-	struct msgpack_reader reader = msgpack_reader_of(array);
+	struct mp_reader reader = mp_reader_of(array);
 	uint32_t count = 0;
 
-	valid = valid && msgpack_read_array(&reader, &count) &&
+	valid = valid && mp_read_array(&reader, &count) &&
 		(count > 0 || exporter->next > exporter->count);
 	for (uint32_t i = 0; valid && i < count && exporter->next <= exporter->count; i++)
-		valid = msgpack_read_raw(&reader, &map) && print_erasure(exporter, map);
+		valid = mp_read_raw(&reader, &map) && print_erasure(exporter, map);
 	exporter->is_malformed = !valid;
 }
 
@@ -91,19 +91,19 @@ static enum annal_code fetch(const struct exporter *exporter, const char *method
 	struct buffer params;
 
 	buffer_init(&params);
-	msgpack_write_map(&params, 1u + (linearizable ? 2 : exporter->head > 0));
-	msgpack_write_string(&params, key);
-	msgpack_write_u64(&params, exporter->next);
+	mp_write_map(&params, 1u + (linearizable ? 2 : exporter->head > 0));
+	mp_write_string(&params, key);
+	mp_write_u64(&params, exporter->next);
 	if (linearizable) {
-		msgpack_write_string(&params, "consistency");
-		msgpack_write_string(&params, "linearizable");
-		msgpack_write_string(&params, "timeout_ms");
-		msgpack_write_u64(&params, BARRIER_TIMEOUT_MS);
+		mp_write_string(&params, "consistency");
+		mp_write_string(&params, "linearizable");
+		mp_write_string(&params, "timeout_ms");
+		mp_write_u64(&params, BARRIER_TIMEOUT_MS);
 	} else if (exporter->head > 0) {
-		msgpack_write_string(&params, "consistency");
-		msgpack_write_map(&params, 1);
-		msgpack_write_string(&params, "at_least");
-		msgpack_write_u64(&params, exporter->head);
+		mp_write_string(&params, "consistency");
+		mp_write_map(&params, 1);
+		mp_write_string(&params, "at_least");
+		mp_write_u64(&params, exporter->head);
 	}
 	enum annal_code code = annal_call(exporter->client, ANNAL_TARGET_READ, method,
 					  (struct annal_bytes){params.data, params.size}, result);

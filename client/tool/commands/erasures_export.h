@@ -1,4 +1,4 @@
-/* `annal erasures --export`: writes the list of erasures (storage/erased_list.h) to standard output. */
+/* `annal erasures --export`: writes the list of erasures (storage/backup/erased_list.h) to standard output. */
 #ifndef CLIENT_TOOL_ERASURES_EXPORT_H
 #define CLIENT_TOOL_ERASURES_EXPORT_H
 

@@ -1,7 +1,7 @@
 /* `annal ready`, for load balancers and for scripts that restart one node after the other. */
 #include "client/tool/commands/commands.h"
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/text.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
@@ -38,14 +38,14 @@ static enum annal_code try_append(struct annal_client *client)
 	struct annal_bytes result;
 
 	buffer_init(&params);
-	msgpack_write_map(&params, 1);
-	msgpack_write_string(&params, "checks");
-	msgpack_write_array(&params, 1);
-	msgpack_write_map(&params, 2);
-	msgpack_write_string(&params, "stream");
-	msgpack_write_string(&params, TEXT_READY_STREAM);
-	msgpack_write_string(&params, "expected_version");
-	msgpack_write_string(&params, "no_stream");
+	mp_write_map(&params, 1);
+	mp_write_string(&params, "checks");
+	mp_write_array(&params, 1);
+	mp_write_map(&params, 2);
+	mp_write_string(&params, "stream");
+	mp_write_string(&params, TEXT_READY_STREAM);
+	mp_write_string(&params, "expected_version");
+	mp_write_string(&params, "no_stream");
 	enum annal_code code = annal_call(client, ANNAL_TARGET_READ, "append",
 					  (struct annal_bytes){params.data, params.size}, &result);
 

@@ -2,7 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/time.h"
@@ -207,23 +207,23 @@ static void write_change(struct buffer *params, const struct arguments *argument
 	bool grants = arguments->grants_count > 0;
 
 	buffer_clear(params);
-	msgpack_write_map(params, 1u + grants + (arguments->password.size > 0) +
-					  (arguments->expires_ns != 0));
-	msgpack_write_string(params, key);
-	msgpack_write_string(params, arguments->name);
+	mp_write_map(params,
+		     1u + grants + (arguments->password.size > 0) + (arguments->expires_ns != 0));
+	mp_write_string(params, key);
+	mp_write_string(params, arguments->name);
 	if (grants) {
-		msgpack_write_string(params, "grants");
-		msgpack_write_array(params, (uint32_t)arguments->grants_count);
+		mp_write_string(params, "grants");
+		mp_write_array(params, (uint32_t)arguments->grants_count);
 		for (size_t i = 0; i < arguments->grants_count; i++)
-			msgpack_write_string(params, arguments->grants[i]);
+			mp_write_string(params, arguments->grants[i]);
 	}
 	if (arguments->password.size > 0) {
-		msgpack_write_string(params, "password");
-		msgpack_write_str(params, buffer_span(&arguments->password));
+		mp_write_string(params, "password");
+		mp_write_str(params, buffer_span(&arguments->password));
 	}
 	if (arguments->expires_ns != 0) {
-		msgpack_write_string(params, "expires");
-		msgpack_write_i64(params, arguments->expires_ns);
+		mp_write_string(params, "expires");
+		mp_write_i64(params, arguments->expires_ns);
 	}
 }
 
@@ -329,10 +329,10 @@ static enum tool_exit list(struct tool *tool, const char *method, const char *ke
 		const char *after = json_string_value(json_object_get(page, "next"));
 
 		buffer_clear(&params);
-		msgpack_write_map(&params, after != NULL);
+		mp_write_map(&params, after != NULL);
 		if (after != NULL) {
-			msgpack_write_string(&params, "after");
-			msgpack_write_string(&params, after);
+			mp_write_string(&params, "after");
+			mp_write_string(&params, after);
 		}
 		json_decref(page);
 		if (call(tool, method, &params, &page) != ANNAL_OK)

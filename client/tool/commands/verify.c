@@ -1,9 +1,9 @@
 /* `annal verify`: a backup file, without a cluster. */
 #include "client/tool/commands/commands.h"
 
-#include "base/backup/backup_file.h"
 #include "base/bytes.h"
 #include "base/clock.h"
+#include "base/format/backup_file.h"
 #include "base/uuid.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"

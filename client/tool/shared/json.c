@@ -1,9 +1,10 @@
 /* Bytes as JSON and back. */
 #include "client/tool/shared/json.h"
 
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "base/json/scan.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/text.h"
 #include "client/tool/shared/cell.h"
 #include <inttypes.h>
@@ -163,7 +164,7 @@ static json_t *from_bytes(struct span bytes, bool is_text)
 	return text;
 }
 
-static json_t *from_float(struct msgpack_reader *reader)
+static json_t *from_float(struct mp_reader *reader)
 {
 	struct span raw;
 	double value = 0;
@@ -171,7 +172,7 @@ static json_t *from_float(struct msgpack_reader *reader)
 	uint64_t bits;
 	uint32_t narrow_bits;
 
-	if (!msgpack_read_raw(reader, &raw))
+	if (!mp_read_raw(reader, &raw))
 		return NULL;
 	if (raw.data[0] == 0xcb) {
 		bits = bytes_be64(raw.data + 1);
@@ -184,31 +185,31 @@ static json_t *from_float(struct msgpack_reader *reader)
 	return isfinite(value) ? json_real(value) : json_null();
 }
 
-static json_t *from_value(struct msgpack_reader *reader);
+static json_t *from_value(struct mp_reader *reader);
 
-static json_t *from_array(struct msgpack_reader *reader)
+static json_t *from_array(struct mp_reader *reader)
 {
 	json_t *array = json_array();
 	uint32_t count;
 
-	if (!msgpack_read_array(reader, &count))
+	if (!mp_read_array(reader, &count))
 		count = 0;
 	while (count-- > 0)
 		json_array_append_new(array, from_value(reader));
 	return array;
 }
 
-static json_t *from_map(struct msgpack_reader *reader)
+static json_t *from_map(struct mp_reader *reader)
 {
 	json_t *object = json_object();
 	char key[256];
 	uint32_t pairs;
 	struct span name;
 
-	if (!msgpack_read_map(reader, &pairs))
+	if (!mp_read_map(reader, &pairs))
 		pairs = 0;
 	while (pairs-- > 0) {
-		if (!msgpack_read_str(reader, &name)) {
+		if (!mp_read_str(reader, &name)) {
 			json_decref(object);
 			return NULL;
 		}
@@ -219,49 +220,48 @@ static json_t *from_map(struct msgpack_reader *reader)
 	return object;
 }
 
-static json_t *from_integer(struct msgpack_reader *reader)
+static json_t *from_integer(struct mp_reader *reader)
 {
 	int64_t integer;
 	uint64_t large;
 
-	if (msgpack_read_i64(reader, &integer))
+	if (mp_read_i64(reader, &integer))
 		return json_integer(integer);
-	return msgpack_read_u64(reader, &large) ? json_real((double)large) : NULL;
+	return mp_read_u64(reader, &large) ? json_real((double)large) : NULL;
 }
 
 /* A scanner has checked the bytes, which bounds the depth of this recursion. */
-static json_t *from_value(struct msgpack_reader *reader)
+static json_t *from_value(struct mp_reader *reader)
 {
 	struct span bytes;
 	bool boolean;
 
-	switch (msgpack_read_type(reader)) {
-	case MSGPACK_TYPE_NIL:
-		msgpack_read_nil(reader);
+	switch (mp_read_type(reader)) {
+	case MP_TYPE_NIL:
+		mp_read_nil(reader);
 		return json_null();
-	case MSGPACK_TYPE_BOOL:
-		return msgpack_read_bool(reader, &boolean) ? json_boolean(boolean) : NULL;
-	case MSGPACK_TYPE_INT:
+	case MP_TYPE_BOOL:
+		return mp_read_bool(reader, &boolean) ? json_boolean(boolean) : NULL;
+	case MP_TYPE_INT:
 		return from_integer(reader);
-	case MSGPACK_TYPE_FLOAT:
+	case MP_TYPE_FLOAT:
 		return from_float(reader);
-	case MSGPACK_TYPE_STR:
-		return msgpack_read_str(reader, &bytes) ? from_bytes(bytes, text_is_utf8(bytes))
-							: NULL;
-	case MSGPACK_TYPE_BIN:
-		return msgpack_read_bin(reader, &bytes) ? from_bytes(bytes, false) : NULL;
-	case MSGPACK_TYPE_ARRAY:
+	case MP_TYPE_STR:
+		return mp_read_str(reader, &bytes) ? from_bytes(bytes, text_is_utf8(bytes)) : NULL;
+	case MP_TYPE_BIN:
+		return mp_read_bin(reader, &bytes) ? from_bytes(bytes, false) : NULL;
+	case MP_TYPE_ARRAY:
 		return from_array(reader);
-	case MSGPACK_TYPE_MAP:
+	case MP_TYPE_MAP:
 		return from_map(reader);
 	default:
-		return msgpack_read_skip(reader) ? json_null() : NULL;
+		return mp_read_skip(reader) ? json_null() : NULL;
 	}
 }
 
 json_t *tool_json_from_msgpack(struct span value)
 {
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 
 	return value.size > 0 ? from_value(&reader) : NULL;
 }

@@ -2,6 +2,7 @@
 #include "client/tool/shared/output.h"
 
 #include "base/assert.h"
+#include "base/base64.h"
 #include "base/text.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/time.h"

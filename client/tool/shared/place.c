@@ -2,7 +2,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "base/text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/json.h"
@@ -60,16 +60,16 @@ enum annal_code tool_find_end(struct annal_client *client, uint32_t timeout_ms, 
 	struct annal_bytes result;
 
 	buffer_init(&params);
-	msgpack_write_map(&params, timeout_ms > 0 ? 4 : 3);
-	msgpack_write_string(&params, "prefix");
-	msgpack_write_string(&params, TEXT_READY_STREAM);
-	msgpack_write_string(&params, "limit");
-	msgpack_write_u64(&params, 1);
-	msgpack_write_string(&params, "consistency");
-	msgpack_write_string(&params, "linearizable");
+	mp_write_map(&params, timeout_ms > 0 ? 4 : 3);
+	mp_write_string(&params, "prefix");
+	mp_write_string(&params, TEXT_READY_STREAM);
+	mp_write_string(&params, "limit");
+	mp_write_u64(&params, 1);
+	mp_write_string(&params, "consistency");
+	mp_write_string(&params, "linearizable");
 	if (timeout_ms > 0) {
-		msgpack_write_string(&params, "timeout_ms");
-		msgpack_write_u64(&params, timeout_ms);
+		mp_write_string(&params, "timeout_ms");
+		mp_write_u64(&params, timeout_ms);
 	}
 	enum annal_code code = annal_call(client, ANNAL_TARGET_READ, "stream_list",
 					  (struct annal_bytes){params.data, params.size}, &result);

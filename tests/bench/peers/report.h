@@ -2,7 +2,7 @@
 #ifndef TESTS_BENCH_PEERS_REPORT_H
 #define TESTS_BENCH_PEERS_REPORT_H
 
-#include "base/histogram.h"
+#include "client/tool/bench/histogram.h"
 #include "tests/bench/peers/meter.h"
 
 void report_begin(void);

@@ -11,7 +11,7 @@
 #ifndef TESTS_BENCH_PEERS_WORK_H
 #define TESTS_BENCH_PEERS_WORK_H
 
-#include "base/histogram.h"
+#include "client/tool/bench/histogram.h"
 #include "tests/bench/peers/meter.h"
 
 #include <stdbool.h>

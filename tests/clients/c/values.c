@@ -17,14 +17,14 @@ static void write_text(struct buffer *into, const char *text)
 	unsigned byte;
 
 	if (strncmp(text, HEX, strlen(HEX)) != 0) {
-		msgpack_write_string(into, text);
+		mp_write_string(into, text);
 		return;
 	}
 	for (text += strlen(HEX); sscanf(text, "%2x", &byte) == 1; text += 2) {
 		ASSERT(size < sizeof bytes);
 		bytes[size++] = (uint8_t)byte;
 	}
-	msgpack_write_bin(into, span_of(bytes, size));
+	mp_write_bin(into, span_of(bytes, size));
 }
 
 void values_to_wire(struct buffer *into, const json_t *value)
@@ -35,31 +35,31 @@ void values_to_wire(struct buffer *into, const json_t *value)
 
 	switch (json_typeof(value)) {
 	case JSON_OBJECT:
-		msgpack_write_map(into, (uint32_t)json_object_size(value));
+		mp_write_map(into, (uint32_t)json_object_size(value));
 		json_object_foreach((json_t *)(uintptr_t)value, name, part)
 		{
-			msgpack_write_string(into, name);
+			mp_write_string(into, name);
 			values_to_wire(into, part);
 		}
 		break;
 	case JSON_ARRAY:
-		msgpack_write_array(into, (uint32_t)json_array_size(value));
+		mp_write_array(into, (uint32_t)json_array_size(value));
 		json_array_foreach(value, i, part) values_to_wire(into, part);
 		break;
 	case JSON_STRING:
 		write_text(into, json_string_value(value));
 		break;
 	case JSON_INTEGER:
-		msgpack_write_i64(into, json_integer_value(value));
+		mp_write_i64(into, json_integer_value(value));
 		break;
 	case JSON_REAL:
-		msgpack_write_double(into, json_real_value(value));
+		mp_write_double(into, json_real_value(value));
 		break;
 	case JSON_NULL:
-		msgpack_write_nil(into);
+		mp_write_nil(into);
 		break;
 	default:
-		msgpack_write_bool(into, json_is_true(value));
+		mp_write_bool(into, json_is_true(value));
 		break;
 	}
 }
@@ -84,25 +84,25 @@ static json_t *text_of(struct span bytes, bool is_text)
 	return text;
 }
 
-static json_t *read_value(struct msgpack_reader *reader);
+static json_t *read_value(struct mp_reader *reader);
 
-static json_t *read_list(struct msgpack_reader *reader)
+static json_t *read_list(struct mp_reader *reader)
 {
 	json_t *list = json_array();
 	uint32_t count = 0;
 
-	msgpack_read_array(reader, &count);
+	mp_read_array(reader, &count);
 	while (count-- > 0)
 		json_array_append_new(list, read_value(reader));
 	return list;
 }
 
-static json_t *read_map(struct msgpack_reader *reader)
+static json_t *read_map(struct mp_reader *reader)
 {
 	json_t *map = json_object();
 	uint32_t count = 0;
 
-	msgpack_read_map(reader, &count);
+	mp_read_map(reader, &count);
 	while (count-- > 0) {
 		json_t *name = read_value(reader);
 
@@ -112,30 +112,30 @@ static json_t *read_map(struct msgpack_reader *reader)
 	return map;
 }
 
-static json_t *read_value(struct msgpack_reader *reader)
+static json_t *read_value(struct mp_reader *reader)
 {
 	struct span bytes;
 	int64_t number;
 	bool is_true;
 
-	switch (msgpack_read_type(reader)) {
-	case MSGPACK_TYPE_ARRAY:
+	switch (mp_read_type(reader)) {
+	case MP_TYPE_ARRAY:
 		return read_list(reader);
-	case MSGPACK_TYPE_MAP:
+	case MP_TYPE_MAP:
 		return read_map(reader);
-	case MSGPACK_TYPE_STR:
-		msgpack_read_str(reader, &bytes);
+	case MP_TYPE_STR:
+		mp_read_str(reader, &bytes);
 		return text_of(bytes, true);
-	case MSGPACK_TYPE_BIN:
-		msgpack_read_bin(reader, &bytes);
+	case MP_TYPE_BIN:
+		mp_read_bin(reader, &bytes);
 		return text_of(bytes, false);
-	case MSGPACK_TYPE_BOOL:
-		msgpack_read_bool(reader, &is_true);
+	case MP_TYPE_BOOL:
+		mp_read_bool(reader, &is_true);
 		return json_boolean(is_true);
-	case MSGPACK_TYPE_INT:
-		return msgpack_read_i64(reader, &number) ? json_integer(number) : NULL;
-	case MSGPACK_TYPE_NIL:
-		msgpack_read_nil(reader);
+	case MP_TYPE_INT:
+		return mp_read_i64(reader, &number) ? json_integer(number) : NULL;
+	case MP_TYPE_NIL:
+		mp_read_nil(reader);
 		return json_null();
 	default: /* nothing else is in an answer */
 		ASSERT(false);
@@ -145,7 +145,7 @@ static json_t *read_value(struct msgpack_reader *reader)
 
 json_t *values_from_wire(struct span value)
 {
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 
 	return read_value(&reader);
 }

@@ -2,7 +2,7 @@
 #ifndef TESTS_CLIENTS_C_VALUES_H
 #define TESTS_CLIENTS_C_VALUES_H
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 #include <jansson.h>
 

@@ -4,10 +4,10 @@
  * checksum on the way made right, so that what lies behind them is reached.
  */
 #include "base/assert.h"
-#include "base/backup/backup_inside.h"
 #include "base/buffer.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
+#include "base/format/backup_inside.h"
 #include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>

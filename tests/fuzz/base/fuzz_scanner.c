@@ -6,23 +6,22 @@
  */
 #include "base/assert.h"
 #include "base/memory.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static enum msgpack_scan scan_pieces(struct msgpack_scanner *scanner, struct span bytes,
-				     size_t piece)
+static enum mp_scan scan_pieces(struct mp_scanner *scanner, struct span bytes, size_t piece)
 {
-	enum msgpack_scan outcome = MSGPACK_SCAN_MORE;
+	enum mp_scan outcome = MP_SCAN_MORE;
 
-	for (size_t arrived = 0; outcome == MSGPACK_SCAN_MORE && arrived < bytes.size;) {
+	for (size_t arrived = 0; outcome == MP_SCAN_MORE && arrived < bytes.size;) {
 		size_t before = scanner->offset;
 
 		arrived = bytes.size - arrived < piece ? bytes.size : arrived + piece;
 		/* A copy that ends where the bytes end, for the sanitizer to watch. */
 		uint8_t *copy = memory_copy(bytes.data, arrived);
 
-		outcome = msgpack_scan(scanner, copy, arrived);
+		outcome = mp_scan(scanner, copy, arrived);
 		ASSERT(scanner->offset >= before && scanner->offset <= arrived);
 		memory_free(copy);
 	}
@@ -31,34 +30,34 @@ static enum msgpack_scan scan_pieces(struct msgpack_scanner *scanner, struct spa
 
 static void check_bound(struct span bytes, size_t bytes_max, uint32_t depth_max)
 {
-	struct msgpack_scanner bounded, free;
+	struct mp_scanner bounded, free;
 
-	msgpack_scanner_init(&bounded, bytes_max, depth_max);
-	msgpack_scanner_init(&free, SIZE_MAX, depth_max);
-	enum msgpack_scan outcome = msgpack_scan(&bounded, bytes.data, bytes.size);
-	enum msgpack_scan wanted = msgpack_scan(&free, bytes.data, bytes.size);
-	bool fits = wanted == MSGPACK_SCAN_VALUE && free.offset <= bytes_max;
+	mp_scanner_init(&bounded, bytes_max, depth_max);
+	mp_scanner_init(&free, SIZE_MAX, depth_max);
+	enum mp_scan outcome = mp_scan(&bounded, bytes.data, bytes.size);
+	enum mp_scan wanted = mp_scan(&free, bytes.data, bytes.size);
+	bool fits = wanted == MP_SCAN_VALUE && free.offset <= bytes_max;
 
-	ASSERT(outcome == wanted || outcome == MSGPACK_SCAN_TOO_LONG);
-	ASSERT((outcome == MSGPACK_SCAN_VALUE) == fits);
+	ASSERT(outcome == wanted || outcome == MP_SCAN_TOO_LONG);
+	ASSERT((outcome == MP_SCAN_VALUE) == fits);
 }
 
 static void check_skip(struct span bytes, uint32_t depth_max)
 {
-	struct msgpack_reader reader = msgpack_reader_of(bytes);
-	struct msgpack_scanner scanner;
+	struct mp_reader reader = mp_reader_of(bytes);
+	struct mp_scanner scanner;
 
-	msgpack_scanner_init(&scanner, SIZE_MAX, depth_max);
-	enum msgpack_scan outcome = msgpack_scan(&scanner, bytes.data, bytes.size);
-	bool skipped = msgpack_read_skip(&reader);
+	mp_scanner_init(&scanner, SIZE_MAX, depth_max);
+	enum mp_scan outcome = mp_scan(&scanner, bytes.data, bytes.size);
+	bool skipped = mp_read_skip(&reader);
 
-	ASSERT(outcome == MSGPACK_SCAN_TOO_DEEP || skipped == (outcome == MSGPACK_SCAN_VALUE));
-	ASSERT(outcome != MSGPACK_SCAN_VALUE || reader.at == bytes.data + scanner.offset);
+	ASSERT(outcome == MP_SCAN_TOO_DEEP || skipped == (outcome == MP_SCAN_VALUE));
+	ASSERT(outcome != MP_SCAN_VALUE || reader.at == bytes.data + scanner.offset);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct msgpack_scanner whole, pieces;
+	struct mp_scanner whole, pieces;
 
 	if (size < 4 || size > 4096)
 		return 0;
@@ -66,12 +65,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	uint32_t depth_max = data[1] % (LIMIT_DEPTH + 1);
 	struct span bytes = span_of(data + 3, size - 3);
 
-	msgpack_scanner_init(&whole, bytes_max, depth_max);
-	msgpack_scanner_init(&pieces, bytes_max, depth_max);
-	enum msgpack_scan wanted = msgpack_scan(&whole, bytes.data, bytes.size);
+	mp_scanner_init(&whole, bytes_max, depth_max);
+	mp_scanner_init(&pieces, bytes_max, depth_max);
+	enum mp_scan wanted = mp_scan(&whole, bytes.data, bytes.size);
 
 	ASSERT(scan_pieces(&pieces, bytes, 1u + data[2] % 16u) == wanted);
-	ASSERT(wanted != MSGPACK_SCAN_VALUE || pieces.offset == whole.offset);
+	ASSERT(wanted != MP_SCAN_VALUE || pieces.offset == whole.offset);
 	check_bound(bytes, bytes_max, depth_max);
 	check_skip(bytes, depth_max);
 	return 0;

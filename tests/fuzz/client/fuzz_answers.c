@@ -392,14 +392,14 @@ static void check_method(method *run, bool failed, struct span body)
 
 	client->servers[0].greeted = true;
 	buffer_init(&answer);
-	msgpack_write_array(&answer, 4);
-	msgpack_write_u64(&answer, 1);
-	msgpack_write_u64(&answer, MSGID);
+	mp_write_array(&answer, 4);
+	mp_write_u64(&answer, 1);
+	mp_write_u64(&answer, MSGID);
 	if (!failed)
-		msgpack_write_nil(&answer);
+		mp_write_nil(&answer);
 	buffer_append_span(&answer, body);
 	if (failed)
-		msgpack_write_nil(&answer);
+		mp_write_nil(&answer);
 	ASSERT(write(peer, answer.data, answer.size) == (ssize_t)answer.size);
 	enum annal_code code = run(client);
 
@@ -481,7 +481,7 @@ static void check_node(struct span bytes)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 
 	if (size < 2 || size > 32 * KIB)
 		return 0;
@@ -490,8 +490,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (kind < METHODS) {
 		/* A body alone: what is no msgpack would only be waited for. */
-		msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH - 1);
-		if (msgpack_scan(&scanner, body.data, body.size) == MSGPACK_SCAN_VALUE)
+		mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH - 1);
+		if (mp_scan(&scanner, body.data, body.size) == MP_SCAN_VALUE)
 			check_method(methods[kind], (data[0] & FAILED) != 0,
 				     span_of(body.data, scanner.offset));
 	} else if (kind < METHODS + 2) {

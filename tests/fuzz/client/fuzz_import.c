@@ -8,11 +8,11 @@
 #include "base/memory.h"
 #include "base/text.h"
 #include "client/c/wire.h"
-#include "client/tool/shared/batch.h"
-#include "client/tool/shared/line.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/source.h"
 #include "client/tool/shared/tool.h"
+#include "client/tool/transfer/batch.h"
+#include "client/tool/transfer/line.h"
+#include "client/tool/transfer/source.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -4,9 +4,10 @@
  * same microsecond; base64 that is decoded and coded again is the same text.
  */
 #include "base/assert.h"
+#include "base/base64.h"
 #include "base/limits.h"
 #include "base/memory.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "client/c/wire.h"
 #include "client/tool/shared/json.h"
 #include "client/tool/shared/time.h"
@@ -28,7 +29,7 @@ static void count_names(const struct annal_query *query, size_t *names)
 
 static void check_built(const struct annal_query *query)
 {
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	struct buffer bytes;
 	size_t names = 0;
 
@@ -38,8 +39,8 @@ static void check_built(const struct annal_query *query)
 	ASSERT(names <= (size_t)LIMIT_QUERY_NAMES * LIMIT_QUERY_ITEMS);
 	buffer_init(&bytes);
 	wire_write_query(&bytes, query);
-	msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
-	ASSERT(msgpack_scan(&scanner, bytes.data, bytes.size) == MSGPACK_SCAN_VALUE);
+	mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
+	ASSERT(mp_scan(&scanner, bytes.data, bytes.size) == MP_SCAN_VALUE);
 	ASSERT(scanner.offset == bytes.size);
 	buffer_close(&bytes);
 }

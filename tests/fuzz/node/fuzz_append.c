@@ -76,28 +76,28 @@ static void check_item(struct span items, const struct append_form *form)
 static void check_problem(const struct append_problem *problem)
 {
 	ASSERT(problem->message[0] != '\0');
-	if (problem->code == ANSWER_TOO_LARGE)
+	if (problem->code == STATUS_TOO_LARGE)
 		ASSERT(problem->size > problem->limit);
 	else
-		ASSERT(problem->code == ANSWER_INVALID_ARGUMENT && problem->argument[0] != '\0');
+		ASSERT(problem->code == STATUS_INVALID_ARGUMENT && problem->argument[0] != '\0');
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct append_decoder decoder;
 	struct append_problem problem;
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	struct arguments arguments;
 	struct append_form form;
 	struct buffer item;
 
-	msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
-	if (msgpack_scan(&scanner, data, size) != MSGPACK_SCAN_VALUE)
+	mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
+	if (mp_scan(&scanner, data, size) != MP_SCAN_VALUE)
 		return 0;
 	struct span params = span_of(data, scanner.offset);
-	struct msgpack_reader reader = msgpack_reader_of(params);
+	struct mp_reader reader = mp_reader_of(params);
 
-	if (msgpack_read_type(&reader) != MSGPACK_TYPE_MAP)
+	if (mp_read_type(&reader) != MP_TYPE_MAP)
 		return 0;
 	bool whole = arguments_index(&arguments, params);
 

@@ -6,10 +6,10 @@
  *
  * Input: steps, a byte each (modulo the table below), some with numbers of a byte or bytes behind a u16 of their size.
  */
-#include "base/answer.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/clock.h"
+#include "base/format/status_code.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/leader/forward.h"
@@ -49,23 +49,23 @@ static const uint8_t nil[] = {0xc0};
 
 /* What an error means for a request that was sent on. */
 static const struct {
-	enum answer_code code;
+	enum status_code code;
 	const char *outcome;
 	enum forward_verdict verdict;
 } named[] = {
-	{ANSWER_WRONG_EXPECTED_VERSION, NULL, FORWARD_DECIDED},
-	{ANSWER_CONDITION_FAILED, NULL, FORWARD_DECIDED},
-	{ANSWER_EVENT_ID_CONFLICT, NULL, FORWARD_DECIDED},
-	{ANSWER_CHECKPOINT_CONFLICT, NULL, FORWARD_DECIDED},
-	{ANSWER_STREAM_TOMBSTONED, NULL, FORWARD_DECIDED},
-	{ANSWER_INVALID_ARGUMENT, NULL, FORWARD_DECIDED},
-	{ANSWER_NOT_LEADER, NULL, FORWARD_REFUSED},
-	{ANSWER_NO_LEADER, NULL, FORWARD_REFUSED},
-	{ANSWER_SHUTTING_DOWN, NULL, FORWARD_REFUSED},
-	{ANSWER_TIMEOUT, NULL, FORWARD_UNKNOWN},
-	{ANSWER_TIMEOUT, "unknown", FORWARD_UNKNOWN},
-	{ANSWER_TIMEOUT, "none", FORWARD_OTHER},
-	{ANSWER_OVERLOADED, NULL, FORWARD_OTHER},
+	{STATUS_WRONG_EXPECTED_VERSION, NULL, FORWARD_DECIDED},
+	{STATUS_CONDITION_FAILED, NULL, FORWARD_DECIDED},
+	{STATUS_EVENT_ID_CONFLICT, NULL, FORWARD_DECIDED},
+	{STATUS_CHECKPOINT_CONFLICT, NULL, FORWARD_DECIDED},
+	{STATUS_STREAM_TOMBSTONED, NULL, FORWARD_DECIDED},
+	{STATUS_INVALID_ARGUMENT, NULL, FORWARD_DECIDED},
+	{STATUS_NOT_LEADER, NULL, FORWARD_REFUSED},
+	{STATUS_NO_LEADER, NULL, FORWARD_REFUSED},
+	{STATUS_SHUTTING_DOWN, NULL, FORWARD_REFUSED},
+	{STATUS_TIMEOUT, NULL, FORWARD_UNKNOWN},
+	{STATUS_TIMEOUT, "unknown", FORWARD_UNKNOWN},
+	{STATUS_TIMEOUT, "none", FORWARD_OTHER},
+	{STATUS_OVERLOADED, NULL, FORWARD_OTHER},
 };
 #define NAMED (sizeof named / sizeof named[0])
 
@@ -166,19 +166,18 @@ static void send_bytes(struct exchange *exchange, struct span bytes)
 
 static bool is_value(struct span bytes)
 {
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 
-	msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH - 1);
-	return bytes.size > 0 &&
-	       msgpack_scan(&scanner, bytes.data, bytes.size) == MSGPACK_SCAN_VALUE &&
+	mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH - 1);
+	return bytes.size > 0 && mp_scan(&scanner, bytes.data, bytes.size) == MP_SCAN_VALUE &&
 	       scanner.offset == bytes.size;
 }
 
 static bool is_map(struct span bytes)
 {
-	struct msgpack_reader reader = msgpack_reader_of(bytes);
+	struct mp_reader reader = mp_reader_of(bytes);
 
-	return is_value(bytes) && msgpack_read_type(&reader) == MSGPACK_TYPE_MAP;
+	return is_value(bytes) && mp_read_type(&reader) == MP_TYPE_MAP;
 }
 
 /* What a node says first: that it is one. */
@@ -192,13 +191,13 @@ static bool is_greeting(struct span message)
 
 static void check_request(struct exchange *exchange, struct span message)
 {
-	struct msgpack_reader reader = msgpack_reader_of(message);
+	struct mp_reader reader = mp_reader_of(message);
 	struct span method, params;
 	uint32_t elements, one;
 	uint64_t type, msgid;
-	bool read = msgpack_read_array(&reader, &elements) && msgpack_read_u64(&reader, &type) &&
-		    msgpack_read_u64(&reader, &msgid) && msgpack_read_str(&reader, &method) &&
-		    msgpack_read_array(&reader, &one) && msgpack_read_raw(&reader, &params);
+	bool read = mp_read_array(&reader, &elements) && mp_read_u64(&reader, &type) &&
+		    mp_read_u64(&reader, &msgid) && mp_read_str(&reader, &method) &&
+		    mp_read_array(&reader, &one) && mp_read_raw(&reader, &params);
 
 	ASSERT(read && elements == 4 && type == 0 && one == 1);
 	ASSERT(span_equal_string(method, METHOD));
@@ -221,13 +220,13 @@ static void check_request(struct exchange *exchange, struct span message)
 static void check_received(struct exchange *exchange)
 {
 	struct buffer *received = &exchange->received;
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	size_t at = 0;
 
 	for (;;) {
-		msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
-		if (at == received->size || msgpack_scan(&scanner, received->data + at,
-							 received->size - at) != MSGPACK_SCAN_VALUE)
+		mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
+		if (at == received->size ||
+		    mp_scan(&scanner, received->data + at, received->size - at) != MP_SCAN_VALUE)
 			break;
 		struct span message = span_of(received->data + at, scanner.offset);
 
@@ -406,9 +405,9 @@ static void answer(struct exchange *exchange, unsigned which, struct span error,
 	struct buffer message;
 
 	buffer_init(&message);
-	msgpack_write_array(&message, 4);
-	msgpack_write_u64(&message, 1);
-	msgpack_write_u64(&message, msgid);
+	mp_write_array(&message, 4);
+	mp_write_u64(&message, 1);
+	mp_write_u64(&message, msgid);
 	buffer_append_span(&message, error);
 	buffer_append_span(&message, value);
 	send_bytes(exchange, buffer_span(&message));
@@ -422,12 +421,12 @@ static void answer_named(struct exchange *exchange)
 	struct buffer map;
 
 	buffer_init(&map);
-	msgpack_write_map(&map, named[error].outcome != NULL ? 2 : 1);
-	msgpack_write_string(&map, "code");
-	msgpack_write_string(&map, answer_name(named[error].code));
+	mp_write_map(&map, named[error].outcome != NULL ? 2 : 1);
+	mp_write_string(&map, "code");
+	mp_write_string(&map, status_name(named[error].code));
 	if (named[error].outcome != NULL) {
-		msgpack_write_string(&map, "outcome");
-		msgpack_write_string(&map, named[error].outcome);
+		mp_write_string(&map, "outcome");
+		mp_write_string(&map, named[error].outcome);
 	}
 	answer(exchange, which, buffer_span(&map), span_of(nil, sizeof nil),
 	       (int)named[error].verdict);
@@ -440,9 +439,9 @@ static void notify(struct exchange *exchange)
 	struct buffer message;
 
 	buffer_init(&message);
-	msgpack_write_array(&message, 3);
-	msgpack_write_u64(&message, 2);
-	msgpack_write_string(&message, "events");
+	mp_write_array(&message, 3);
+	mp_write_u64(&message, 2);
+	mp_write_string(&message, "events");
 	buffer_append_span(&message, params);
 	send_bytes(exchange, buffer_span(&message));
 	buffer_close(&message);

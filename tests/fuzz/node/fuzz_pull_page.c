@@ -7,13 +7,13 @@
  */
 #include "base/assert.h"
 #include "base/checksum.h"
+#include "base/format/seal.h"
 #include "base/memory.h"
-#include "base/msgpack.h"
-#include "base/seal.h"
+#include "base/mp.h"
 #include "node/catch_up/pull_page.h"
 #include "storage/format/hole.h"
 #include "storage/format/record.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 #include "storage/tables/verify.h"
 #include "tests/kv/kv_memory.h"
 
@@ -126,7 +126,7 @@ static void ingest(const struct pull_page *page, struct span items, uint64_t las
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	struct pull_page page;
 	struct error error = {.message = ""};
 	struct span items;
@@ -140,8 +140,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	mend_manifest(copy, size - 3);
 	/* What arrives has passed the scanner. */
-	msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
-	if (msgpack_scan(&scanner, copy, size - 3) == MSGPACK_SCAN_VALUE &&
+	mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
+	if (mp_scan(&scanner, copy, size - 3) == MP_SCAN_VALUE &&
 	    pull_page_parse(span_of(copy, scanner.offset), &page) == 0) {
 		int rc = pull_page_cut(&page, from, to, head, &items, &has_hole, &error);
 

@@ -13,15 +13,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void check_output(const struct fake_client *client)
 {
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	size_t at = 0;
 
 	while (at < client->out.size) {
-		msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
-		enum msgpack_scan found =
-			msgpack_scan(&scanner, client->out.data + at, client->out.size - at);
+		mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
+		enum mp_scan found =
+			mp_scan(&scanner, client->out.data + at, client->out.size - at);
 
-		ASSERT(found == MSGPACK_SCAN_VALUE);
+		ASSERT(found == MP_SCAN_VALUE);
 		at += scanner.offset;
 	}
 }

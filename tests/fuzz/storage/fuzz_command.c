@@ -4,7 +4,7 @@
  */
 #include "base/assert.h"
 #include "base/memory.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 #include "storage/tables/verify.h"
 #include "tests/kv/kv_memory.h"
 
@@ -18,7 +18,7 @@ static void check_outcome(void *arg, uint32_t item, const struct outcome *outcom
 	struct store *store = arg;
 
 	(void)item;
-	ASSERT((outcome->code == ANSWER_OK) == (outcome->message[0] == 0));
+	ASSERT((outcome->code == STATUS_OK) == (outcome->message[0] == 0));
 	ASSERT(outcome->first_position <= outcome->position);
 	ASSERT(outcome->position <= store_head(store));
 	ASSERT(outcome->condition_position <= store_head(store));

@@ -8,7 +8,7 @@
 #include "base/bytes.h"
 #include "base/memory.h"
 #include "storage/format/system_record.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 #include "storage/tables/verify.h"
 #include "tests/kv/kv_memory.h"
 
@@ -136,7 +136,7 @@ static void fill(struct kv_memory_disk *disk)
 	}
 	must(store_flush(store, &error), &error);
 	while (again)
-		must(store_trim(store, &again, &error), &error);
+		must(store_gc(store, &again, &error), &error);
 	store_close(store);
 }
 
@@ -465,7 +465,7 @@ static void check_writes(struct store *store, uint32_t turn)
 	if (status == 0)
 		status = store_flush(store, &error);
 	while (status == 0 && again)
-		status = store_trim(store, &again, &error);
+		status = store_gc(store, &again, &error);
 	if (status != 0 && status != -EBADMSG)
 		fprintf(stderr, "%d: %s\n", status, error.message);
 	ASSERT(status == 0 || (status == -EBADMSG && error.message[0] != '\0'));

@@ -263,10 +263,10 @@ static void change_account(struct whole_client *client, uint32_t account)
 		call_init(&call, client, is_token(account) ? "token_revoke" : "user_delete");
 	} else {
 		call_init(&call, client, is_token(account) ? "token_make" : "user_put");
-		msgpack_write_array(call_add(&call, "grants"), 2);
-		msgpack_write_string(&call.arguments,
-				     wanted == PERMITS_ALL ? "reader:*" : "reader:Order-*");
-		msgpack_write_string(&call.arguments, "checkpoint:guest");
+		mp_write_array(call_add(&call, "grants"), 2);
+		mp_write_string(&call.arguments,
+				wanted == PERMITS_ALL ? "reader:*" : "reader:Order-*");
+		mp_write_string(&call.arguments, "checkpoint:guest");
 		if (!is_token(account))
 			call_add_text(&call, "password", PASSWORD);
 	}

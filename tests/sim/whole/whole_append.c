@@ -3,7 +3,7 @@
  * and many in flight; what has no outcome is sent again with the same ids, often through another node;
  * what was acknowledged is sent again now and then, and must be answered as before.
  */
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "tests/sim/whole/whole.h"
 
 #include <string.h>
@@ -242,9 +242,9 @@ static void check_violation(uint32_t number, const struct annal_violation *viola
 /* Returns whether some node has decided the append with this code. The model has checked that decision. */
 static bool was_decided(const struct whole_append *append, enum annal_code code)
 {
-	for (unsigned i = 0; i < ANSWER_COUNT; i++)
+	for (unsigned i = 0; i < STATUS_COUNT; i++)
 		if ((append->rejections >> i & 1) != 0 &&
-		    strcmp(answer_name((enum answer_code)i), annal_code_name(code)) == 0)
+		    strcmp(status_name((enum status_code)i), annal_code_name(code)) == 0)
 			return true;
 	return false;
 }

@@ -9,15 +9,15 @@
 
 struct span field_raw(struct span map, const char *name)
 {
-	struct msgpack_reader reader = msgpack_reader_of(map);
+	struct mp_reader reader = mp_reader_of(map);
 	struct span key;
 	struct span value;
 	uint32_t pairs = 0;
 
-	if (!msgpack_read_map(&reader, &pairs))
+	if (!mp_read_map(&reader, &pairs))
 		return (struct span){0};
-	for (; pairs > 0 && msgpack_read_str(&reader, &key); pairs--)
-		if (!msgpack_read_nil(&reader) && msgpack_read_raw(&reader, &value) &&
+	for (; pairs > 0 && mp_read_str(&reader, &key); pairs--)
+		if (!mp_read_nil(&reader) && mp_read_raw(&reader, &value) &&
 		    span_equal_string(key, name))
 			return value;
 	return (struct span){0};
@@ -25,18 +25,18 @@ struct span field_raw(struct span map, const char *name)
 
 struct span field_bytes(struct span map, const char *name)
 {
-	struct msgpack_reader reader = msgpack_reader_of(field_raw(map, name));
+	struct mp_reader reader = mp_reader_of(field_raw(map, name));
 	struct span bytes = {0};
 
-	return msgpack_read_bytes(&reader, &bytes) ? bytes : (struct span){0};
+	return mp_read_bytes(&reader, &bytes) ? bytes : (struct span){0};
 }
 
 uint64_t field_number(struct span map, const char *name)
 {
-	struct msgpack_reader reader = msgpack_reader_of(field_raw(map, name));
+	struct mp_reader reader = mp_reader_of(field_raw(map, name));
 	uint64_t number = 0;
 
-	return msgpack_read_u64(&reader, &number) ? number : 0;
+	return mp_read_u64(&reader, &number) ? number : 0;
 }
 
 /* ---- arguments ---- */
@@ -50,26 +50,26 @@ void call_init(struct call *call, struct whole_client *client, const char *metho
 struct buffer *call_add(struct call *call, const char *name)
 {
 	call->arguments_count++;
-	msgpack_write_string(&call->arguments, name);
+	mp_write_string(&call->arguments, name);
 	return &call->arguments;
 }
 
 void call_add_text(struct call *call, const char *name, const char *text)
 {
-	msgpack_write_string(call_add(call, name), text);
+	mp_write_string(call_add(call, name), text);
 }
 
 void call_add_number(struct call *call, const char *name, uint64_t number)
 {
-	msgpack_write_u64(call_add(call, name), number);
+	mp_write_u64(call_add(call, name), number);
 }
 
 static void write_part(struct buffer *into, const char *name, struct annal_strings strings)
 {
-	msgpack_write_string(into, name);
-	msgpack_write_array(into, (uint32_t)strings.count);
+	mp_write_string(into, name);
+	mp_write_array(into, (uint32_t)strings.count);
 	for (size_t i = 0; i < strings.count; i++)
-		msgpack_write_string(into, strings.items[i]);
+		mp_write_string(into, strings.items[i]);
 }
 
 static void write_item(struct buffer *into, const struct annal_query_item *item)
@@ -85,13 +85,13 @@ static void write_item(struct buffer *into, const struct annal_query_item *item)
 
 	for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++)
 		count += parts[i].strings.count > 0;
-	msgpack_write_map(into, count);
+	mp_write_map(into, count);
 	for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++)
 		if (parts[i].strings.count > 0)
 			write_part(into, parts[i].name, parts[i].strings);
 	if (item->stream_prefix != NULL) {
-		msgpack_write_string(into, "stream_prefix");
-		msgpack_write_string(into, item->stream_prefix);
+		mp_write_string(into, "stream_prefix");
+		mp_write_string(into, item->stream_prefix);
 	}
 }
 
@@ -101,7 +101,7 @@ void call_add_query(struct call *call, unsigned kind, uint32_t name)
 
 	if (query == NULL)
 		return;
-	msgpack_write_array(call_add(call, "query"), (uint32_t)query->count);
+	mp_write_array(call_add(call, "query"), (uint32_t)query->count);
 	for (size_t i = 0; i < query->count; i++)
 		write_item(&call->arguments, &query->items[i]);
 }
@@ -120,7 +120,7 @@ static bool run(struct call *call, enum annal_target target)
 
 	call_add_number(call, "timeout_ms", timeout_ms);
 	buffer_init(&params);
-	msgpack_write_map(&params, call->arguments_count);
+	mp_write_map(&params, call->arguments_count);
 	buffer_append_span(&params, buffer_span(&call->arguments));
 	buffer_close(&call->arguments);
 	call->code = annal_call(handle, target, call->method,
@@ -174,9 +174,9 @@ bool call_read(struct call *call)
 		call_add_text(call, "consistency", "linearizable");
 	} else if (call->client->final || os_chance(500)) {
 		call->floor = call->client->floor;
-		msgpack_write_map(call_add(call, "consistency"), 1);
-		msgpack_write_string(&call->arguments, "at_least");
-		msgpack_write_u64(&call->arguments, call->floor);
+		mp_write_map(call_add(call, "consistency"), 1);
+		mp_write_string(&call->arguments, "at_least");
+		mp_write_u64(&call->arguments, call->floor);
 	}
 	if (!run(call, ANNAL_TARGET_READ))
 		return false;

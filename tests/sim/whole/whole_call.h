@@ -5,7 +5,7 @@
 #ifndef WHOLE_WHOLE_CALL_H
 #define WHOLE_WHOLE_CALL_H
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "tests/sim/whole/whole.h"
 
 struct call {

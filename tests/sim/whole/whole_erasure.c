@@ -4,7 +4,7 @@
  * The model works out from the request what an erasure covers. The erasure's record must list everything covered that can
  * still be read or restored by an undelete, and nothing else. whole_scrub.c checks that the rest leaves the disks too.
  */
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/format/erasure.h"
 #include "tests/sim/whole/whole_call.h"
 
@@ -78,10 +78,10 @@ static void set_once(uint64_t *field, uint64_t value)
 static void take_positions(const struct erase_request *request,
 			   const struct erasure_record *erasure)
 {
-	struct msgpack_reader listed = msgpack_reader_of(erasure->packed);
+	struct mp_reader listed = mp_reader_of(erasure->packed);
 	uint64_t next = 0;
 
-	(void)msgpack_read_u64(&listed, &next);
+	(void)mp_read_u64(&listed, &next);
 	for (uint64_t position = 1; position < model.head && !os.violated; position++) {
 		struct whole_record *record = &model.records[position];
 		bool is_listed = position == next;
@@ -104,7 +104,7 @@ static void take_positions(const struct erase_request *request,
 			set_once(&record->data_erased_at, model.head);
 		if ((request->fields & ERASE_TAGS) != 0)
 			set_once(&record->tags_erased_at, model.head);
-		(void)msgpack_read_u64(&listed, &next);
+		(void)mp_read_u64(&listed, &next);
 	}
 }
 
@@ -138,7 +138,7 @@ static struct reach reach_of(const struct erase_request *request, uint32_t strea
 /* Returns the lowest version of the stream's snapshots that the record takes, or UINT64_MAX. */
 static uint64_t listed_version(const struct erasure_record *erasure, uint32_t stream)
 {
-	struct msgpack_reader reader = msgpack_reader_of(erasure->snapshots);
+	struct mp_reader reader = mp_reader_of(erasure->snapshots);
 	struct span name;
 	uint64_t version = 0;
 
@@ -226,15 +226,15 @@ static void add_events(struct call *call, const struct erase_request *request)
 		call_add_text(call, "stream", model.streams[request->stream].name);
 	struct buffer *into = call_add(call, names[request->by]);
 
-	msgpack_write_array(into, request->named_count);
+	mp_write_array(into, request->named_count);
 	for (uint32_t i = 0; i < request->named_count; i++) {
 		const struct whole_record *record = &model.records[request->named[i]];
 
 		if (request->by == BY_IDS)
-			msgpack_write_bin(into, span_of(record->event->id, ANNAL_ID_BYTES));
+			mp_write_bin(into, span_of(record->event->id, ANNAL_ID_BYTES));
 		else
-			msgpack_write_u64(into, request->by == BY_VERSIONS ? record->version
-									   : request->named[i]);
+			mp_write_u64(into, request->by == BY_VERSIONS ? record->version
+								      : request->named[i]);
 	}
 }
 
@@ -261,13 +261,12 @@ static bool send_request(struct whole_client *client, struct erase_request *requ
 	struct call call;
 
 	call_init(&call, client, "erase");
-	msgpack_write_bin(call_add(&call, "id"), span_of(request->id, sizeof request->id));
+	mp_write_bin(call_add(&call, "id"), span_of(request->id, sizeof request->id));
 	add_events(&call, request);
-	msgpack_write_bool(call_add(&call, "keep_snapshots"), request->keep_snapshots);
+	mp_write_bool(call_add(&call, "keep_snapshots"), request->keep_snapshots);
 	if (request->fields != ERASE_ALL) {
-		msgpack_write_array(call_add(&call, "fields"), 1);
-		msgpack_write_string(&call.arguments,
-				     request->fields == ERASE_DATA ? "data" : "tags");
+		mp_write_array(call_add(&call, "fields"), 1);
+		mp_write_string(&call.arguments, request->fields == ERASE_DATA ? "data" : "tags");
 	}
 	if (call_write(&call))
 		check_response(&call, request);

@@ -4,7 +4,7 @@
  * A deleted event is removed an hour after it was written at the earliest, so all wall clocks jump ahead every few seconds.
  * A node waits a minute between two passes, so the simulator replaces that pause with one that it draws for each node.
  */
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 #include "tests/sim/whole/whole.h"
 
 #define MINUTE_NS    (60 * OS_SECOND)
@@ -25,9 +25,9 @@ void whole_garbage_step(void)
 	jump_at = os.now + os_between(whole.limits.jump_ns / 2, whole.limits.jump_ns);
 }
 
-WHOLE_WRAP(store_wants_trim);
+WHOLE_WRAP(store_wants_gc);
 
-bool wrap_store_wants_trim(struct store *store)
+bool wrap_store_wants_gc(struct store *store)
 {
 	struct whole_node *node = &whole.nodes[os_current()->number - 1];
 
@@ -37,10 +37,10 @@ bool wrap_store_wants_trim(struct store *store)
 		node->collect_at = os.now + os_between(0, node->collect_pause_ns);
 	bool is_due = os.now >= node->collect_at;
 
-	atomic_store(&store->trim_due_ms, is_due ? 0 : NEVER_MS);
+	atomic_store(&store->gc_due_ms, is_due ? 0 : NEVER_MS);
 	if (is_due)
 		node->collect_at = os.now + os_between(0, node->collect_pause_ns);
-	return real_store_wants_trim(store);
+	return real_store_wants_gc(store);
 }
 
 WHOLE_WRAP(tail_add_hole);

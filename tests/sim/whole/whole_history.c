@@ -5,8 +5,8 @@
  * decision about an append must also be the one that the model makes at that head. A node that decides differently is
  * therefore caught at once, even if both decisions are rejections and no client hears of the difference.
  */
-#include "base/level.h"
-#include "base/seal.h"
+#include "base/format/feature_level.h"
+#include "base/format/seal.h"
 #include "storage/decide/machine.h"
 #include "storage/format/command.h"
 #include "storage/format/record.h"
@@ -15,7 +15,7 @@
 #include <string.h>
 
 struct verdict {
-	enum answer_code code;
+	enum status_code code;
 	bool duplicate;
 	uint64_t position; /* of the first event, or of the match of a condition; else 0 */
 };
@@ -99,18 +99,18 @@ static struct verdict decide(const struct whole_append *append, uint64_t head, u
 		const struct whole_state *state = model_state(append->writes[i].stream, head);
 
 		if (state->life == WHOLE_TOMBSTONED)
-			return (struct verdict){.code = ANSWER_STREAM_TOMBSTONED};
+			return (struct verdict){.code = STATUS_STREAM_TOMBSTONED};
 		expectations_hold &= expectation_holds(&append->writes[i].expect, state);
 	}
 	if (remembered == events_of(append))
 		return (struct verdict){.duplicate = true, .position = last_copy(append, head)};
 	if (remembered > 0)
-		return (struct verdict){.code = ANSWER_EVENT_ID_CONFLICT};
+		return (struct verdict){.code = STATUS_EVENT_ID_CONFLICT};
 	if (!expectations_hold)
-		return (struct verdict){.code = ANSWER_WRONG_EXPECTED_VERSION};
+		return (struct verdict){.code = STATUS_WRONG_EXPECTED_VERSION};
 	if (append->query != 0)
 		verdict.code = model_decide_condition(append, head, level, &verdict.position);
-	if (verdict.code == ANSWER_OK)
+	if (verdict.code == STATUS_OK)
 		verdict.position = head + 1;
 	return verdict;
 }
@@ -121,20 +121,20 @@ static void check_decision(struct whole_append *append, uint64_t head, uint32_t 
 	struct verdict wanted = decide(append, head, level);
 	struct verdict made = {.code = outcome->code, .duplicate = outcome->duplicate};
 
-	if (made.code == ANSWER_OK)
+	if (made.code == STATUS_OK)
 		made.position = outcome->first_position;
-	if (made.code == ANSWER_CONDITION_FAILED)
+	if (made.code == STATUS_CONDITION_FAILED)
 		made.position = outcome->condition_position;
 	if (made.code != wanted.code || made.duplicate != wanted.duplicate ||
 	    made.position != wanted.position)
 		os_violation("%s decides append %u at head %" PRIu64 " as %s (position %" PRIu64
 			     "), the model as %s (position %" PRIu64 ")",
-			     os_current()->name, number_of(append), head, answer_name(made.code),
-			     made.position, answer_name(wanted.code), wanted.position);
+			     os_current()->name, number_of(append), head, status_name(made.code),
+			     made.position, status_name(wanted.code), wanted.position);
 	whole_raise(&append->active_head, head);
 	if (last_copy(append, head) != 0 && remembered_ids(append, head) < events_of(append))
 		whole_saw(WHOLE_SEEN_IDS_EXPIRED);
-	if (made.code == ANSWER_OK)
+	if (made.code == STATUS_OK)
 		return;
 	append->rejections |= 1U << made.code;
 	append->retry_rejected |= last_copy(append, head) != 0;

@@ -200,7 +200,7 @@ static bool send_change(struct whole_client *client, struct change *change, bool
 
 	call_init(&call, client, methods[change->action]);
 	call_add_text(&call, "stream", model.streams[change->stream].name);
-	msgpack_write_bin(call_add(&call, "id"), span_of(change->id, sizeof change->id));
+	mp_write_bin(call_add(&call, "id"), span_of(change->id, sizeof change->id));
 	if (change->action == LIFE_TRUNCATE)
 		call_add_number(&call, "before", change->before);
 	if (change->expected != 0)

@@ -44,14 +44,14 @@ static void get_count(struct whole_client *client, uint32_t stream)
 /* Returns the number beside a name in a list of pairs, or UINT64_MAX if the name is not listed. */
 static uint64_t listed_number(struct span list, const char *wanted)
 {
-	struct msgpack_reader reader = msgpack_reader_of(list);
+	struct mp_reader reader = mp_reader_of(list);
 	struct span name;
 	uint64_t number = 0;
 	uint32_t count = 0;
 
-	(void)msgpack_read_array(&reader, &count);
-	while (msgpack_read_array(&reader, &count) && msgpack_read_str(&reader, &name) &&
-	       msgpack_read_u64(&reader, &number))
+	(void)mp_read_array(&reader, &count);
+	while (mp_read_array(&reader, &count) && mp_read_str(&reader, &name) &&
+	       mp_read_u64(&reader, &number))
 		if (span_equal_string(name, wanted))
 			return number;
 	return UINT64_MAX;
@@ -174,7 +174,7 @@ static void get_event(struct whole_client *client, uint32_t stream)
 		return;
 	}
 	struct span event = field_raw(call.result, "event");
-	struct msgpack_reader reader = msgpack_reader_of(event);
+	struct mp_reader reader = mp_reader_of(event);
 	uint64_t erased_at = model.records[position].data_erased_at;
 	uint8_t marker[WHOLE_MARKER_BYTES];
 	uint32_t count = 0;
@@ -184,8 +184,8 @@ static void get_event(struct whole_client *client, uint32_t stream)
 	/* The node reads its head after the event, so the event may be gone at that head. */
 	bool has_data = memmem(event.data, event.size, marker, sizeof marker) != NULL;
 
-	if (!msgpack_read_array(&reader, &count) || !msgpack_read_u64(&reader, &got) ||
-	    got != position || !model_was_visible(position, call.floor) ||
+	if (!mp_read_array(&reader, &count) || !mp_read_u64(&reader, &got) || got != position ||
+	    !model_was_visible(position, call.floor) ||
 	    (has_data ? erased_at != 0 && erased_at <= call.floor : erased_at == 0))
 		os_violation("read_event returns something else than position %" PRIu64
 			     " has at head %" PRIu64,

@@ -8,7 +8,7 @@
 #ifndef WHOLE_WHOLE_MODEL_H
 #define WHOLE_WHOLE_MODEL_H
 
-#include "base/answer.h"
+#include "base/format/status_code.h"
 #include "client/c/annal.h"
 #include "tests/sim/whole/os.h"
 
@@ -69,7 +69,7 @@ struct whole_append {
 	/* What the nodes decided. */
 	uint32_t copies_count;
 	uint64_t copies[WHOLE_COPIES_MAX]; /* the first position of each stored copy */
-	uint32_t rejections;               /* a bit for each enum answer_code */
+	uint32_t rejections;               /* a bit for each enum status_code */
 	bool retry_rejected;               /* after it was stored: a tombstone, or expired ids */
 };
 
@@ -204,7 +204,7 @@ bool model_matches(unsigned kind, uint32_t name, uint64_t position, uint64_t hea
 /* Gives the append a condition, often one whose cost is at or next to the limit. */
 void model_draw_condition(struct whole_append *append, uint64_t known_head);
 /* Returns OK, CONDITION_FAILED with the first match in *match, or INVALID_ARGUMENT if it costs too much. */
-enum answer_code model_decide_condition(const struct whole_append *append, uint64_t head,
+enum status_code model_decide_condition(const struct whole_append *append, uint64_t head,
 					uint32_t level, uint64_t *match);
 
 /* ---- whole_history.c: the decisions of all nodes ---- */

@@ -68,19 +68,19 @@ static void write_anonymous(struct wire_request *request, const struct annal_wri
 	wire_write_text(bytes, "stream", write->stream);
 	if (expects)
 		wire_write_number(bytes, "expected_version", write->expect.version);
-	msgpack_write_string(bytes, "events");
-	msgpack_write_array(bytes, (uint32_t)write->events_count);
+	mp_write_string(bytes, "events");
+	mp_write_array(bytes, (uint32_t)write->events_count);
 	for (size_t i = 0; i < write->events_count; i++) {
 		const struct annal_new_event *event = &write->events[i];
 
-		msgpack_write_map(bytes, 2u + (event->tags_count > 0));
+		mp_write_map(bytes, 2u + (event->tags_count > 0));
 		wire_write_text(bytes, "type", event->type);
 		wire_write_bin(bytes, "data", event->data);
 		if (event->tags_count == 0)
 			continue;
-		msgpack_write_string(bytes, "tags");
-		msgpack_write_array(bytes, 1);
-		msgpack_write_string(bytes, event->tags[0]);
+		mp_write_string(bytes, "tags");
+		mp_write_array(bytes, 1);
+		mp_write_string(bytes, event->tags[0]);
 	}
 }
 

@@ -4,8 +4,8 @@
  * The real limits need tens of thousands of events, so each run replaces them with small ones. Conditions then reach the
  * limit hundreds of times in a run, over ranges in which each node has removed different records.
  */
-#include "base/level.h"
-#include "storage/store_inside.h"
+#include "base/format/feature_level.h"
+#include "storage/store/store_inside.h"
 #include "tests/sim/whole/whole.h"
 
 #include <stdio.h>
@@ -208,7 +208,7 @@ static bool search_item(struct search *search, const struct item *item)
 	return rarer <= whole.limits.condition_seeks / 2;
 }
 
-enum answer_code model_decide_condition(const struct whole_append *append, uint64_t head,
+enum status_code model_decide_condition(const struct whole_append *append, uint64_t head,
 					uint32_t level, uint64_t *match)
 {
 	const struct model_query *query = query_of(append->query, append->query_name);
@@ -222,11 +222,11 @@ enum answer_code model_decide_condition(const struct whole_append *append, uint6
 		search.last--;
 	for (size_t i = 0; i < query->request.count; i++)
 		if (!search_item(&search, &query->items[i]))
-			return ANSWER_INVALID_ARGUMENT;
+			return STATUS_INVALID_ARGUMENT;
 	if (search.scans_left == 0)
 		whole_saw(WHOLE_SEEN_AT_SCAN_LIMIT);
 	*match = search.match;
-	return search.match != 0 ? ANSWER_CONDITION_FAILED : ANSWER_OK;
+	return search.match != 0 ? STATUS_CONDITION_FAILED : STATUS_OK;
 }
 
 WHOLE_WRAP(store_find_match);

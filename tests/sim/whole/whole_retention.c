@@ -116,7 +116,7 @@ static bool send_change(struct whole_client *client, struct change *change, bool
 
 	call_init(&call, client, "retention_put");
 	add_target(&call, change->target);
-	msgpack_write_bin(call_add(&call, "id"), span_of(change->id, sizeof change->id));
+	mp_write_bin(call_add(&call, "id"), span_of(change->id, sizeof change->id));
 	if (change->retention.max_count != 0)
 		call_add_number(&call, "max_count", change->retention.max_count);
 	if (change->retention.max_age_s != 0)

@@ -8,7 +8,7 @@
  *   RESTART   every node restarts, finishes scrubbing, and is compared with the model again
  *   STOPPING  every node is stopped in order, and leaves nothing open
  */
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "tests/sim/whole/whole.h"
 

@@ -117,7 +117,7 @@ static void put_snapshot(struct whole_client *client, uint32_t stream)
 	call_init(&call, client, "snapshot_put");
 	call_add_text(&call, "stream", model.streams[stream].name);
 	call_add_number(&call, "version", snapshot->version);
-	msgpack_write_bin(call_add(&call, "data"), span_of(marker, sizeof marker));
+	mp_write_bin(call_add(&call, "data"), span_of(marker, sizeof marker));
 	bool decided = call_write(&call);
 
 	if (decided && call.code == ANNAL_OK)

@@ -43,12 +43,12 @@ static void begin_request(struct program *program, struct ticket *ticket, struct
 {
 	ticket->msgid = ++program->last_msgid;
 	buffer_init(bytes);
-	msgpack_write_array(bytes, 4);
-	msgpack_write_u64(bytes, 0);
-	msgpack_write_u64(bytes, ticket->msgid);
-	msgpack_write_string(bytes, method);
-	msgpack_write_array(bytes, 1);
-	msgpack_write_map(bytes, pairs);
+	mp_write_array(bytes, 4);
+	mp_write_u64(bytes, 0);
+	mp_write_u64(bytes, ticket->msgid);
+	mp_write_string(bytes, method);
+	mp_write_array(bytes, 1);
+	mp_write_map(bytes, pairs);
 }
 
 static void subscribe(struct program *program, struct ticket *ticket)
@@ -67,7 +67,7 @@ static void subscribe(struct program *program, struct ticket *ticket)
 	} else if (feed->kind == 0) {
 		wire_write_text(&bytes, "query", "all");
 	} else {
-		msgpack_write_string(&bytes, "query");
+		mp_write_string(&bytes, "query");
 		wire_write_query(&bytes, model_query(feed->kind, feed->query_name));
 	}
 	wire_write_number(&bytes, "after", feed->place);
@@ -95,12 +95,12 @@ static void grant(struct program *program, struct ticket *ticket, uint64_t count
 	struct buffer bytes;
 
 	buffer_init(&bytes);
-	msgpack_write_array(&bytes, 3);
-	msgpack_write_u64(&bytes, 2);
-	msgpack_write_string(&bytes, "credit");
-	msgpack_write_array(&bytes, 2);
-	msgpack_write_u64(&bytes, ticket->number);
-	msgpack_write_u64(&bytes, count);
+	mp_write_array(&bytes, 3);
+	mp_write_u64(&bytes, 2);
+	mp_write_string(&bytes, "credit");
+	mp_write_array(&bytes, 2);
+	mp_write_u64(&bytes, ticket->number);
+	mp_write_u64(&bytes, count);
 	send_bytes(program, &bytes);
 	ticket->granted += count;
 	whole_saw(WHOLE_SEEN_CREDIT);
@@ -183,14 +183,12 @@ static void take_events(struct program *program, struct ticket *ticket, struct s
 /* [number, position], or with something between them: events, or why it was dropped. */
 static bool read_body(struct span body, uint64_t *number, struct span *what, uint64_t *position)
 {
-	struct msgpack_reader reader = msgpack_reader_of(body);
+	struct mp_reader reader = mp_reader_of(body);
 	uint32_t count;
 
 	*what = (struct span){0};
-	return msgpack_read_array(&reader, &count) && count >= 2 &&
-	       msgpack_read_u64(&reader, number) &&
-	       (count == 2 || msgpack_read_raw(&reader, what)) &&
-	       msgpack_read_u64(&reader, position);
+	return mp_read_array(&reader, &count) && count >= 2 && mp_read_u64(&reader, number) &&
+	       (count == 2 || mp_read_raw(&reader, what)) && mp_read_u64(&reader, position);
 }
 
 static void take_notification(struct program *program, const struct decode_message *message)

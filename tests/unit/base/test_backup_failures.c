@@ -5,11 +5,11 @@
 #include "tests/unit/failing_calls.h"
 #include "tests/unit/unit.h"
 
-#include "base/backup/backup_file.h"
 #include "base/buffer.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
-#include "base/msgpack.h"
+#include "base/format/backup_file.h"
+#include "base/mp.h"
 
 #include <stdlib.h>
 
@@ -25,11 +25,11 @@ static void add_record(uint64_t position)
 
 	bytes_set_be64(head + 2, position);
 	buffer_append(&items, head, sizeof head);
-	msgpack_write_string(&items, "Stream-1");
-	msgpack_write_string(&items, "type");
-	msgpack_write_bin(&items, span_of("data", 4));
-	msgpack_write_bin(&items, span_of("", 0));
-	msgpack_write_array(&items, 0);
+	mp_write_string(&items, "Stream-1");
+	mp_write_string(&items, "type");
+	mp_write_bin(&items, span_of("data", 4));
+	mp_write_bin(&items, span_of("", 0));
+	mp_write_array(&items, 0);
 	header.position = position;
 	header.hash = checksum64_seeded(items.data + start, items.size - start, header.hash);
 }

@@ -1,8 +1,8 @@
-#include "base/backup/backup_inside.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
-#include "base/level.h"
-#include "base/msgpack.h"
+#include "base/format/backup_inside.h"
+#include "base/format/feature_level.h"
+#include "base/mp.h"
 #include "tests/unit/unit.h"
 
 #include <errno.h>
@@ -56,12 +56,12 @@ static void add_record(struct items *items, size_t data_bytes, uint64_t *random)
 	buffer_append(&items->bytes, head, sizeof head);
 	for (size_t i = 0; i < data_bytes; i++)
 		data[i] = (uint8_t)unit_random(random);
-	msgpack_write_string(&items->bytes, "Stream-1");
-	msgpack_write_string(&items->bytes, "type");
-	msgpack_write_bin(&items->bytes, span_of(data, data_bytes));
-	msgpack_write_bin(&items->bytes, span_of(data, 0));
-	msgpack_write_array(&items->bytes, 1);
-	msgpack_write_string(&items->bytes, "tag");
+	mp_write_string(&items->bytes, "Stream-1");
+	mp_write_string(&items->bytes, "type");
+	mp_write_bin(&items->bytes, span_of(data, data_bytes));
+	mp_write_bin(&items->bytes, span_of(data, 0));
+	mp_write_array(&items->bytes, 1);
+	mp_write_string(&items->bytes, "tag");
 	memory_free(data);
 	items->hash = checksum64_seeded(items->bytes.data + start, items->bytes.size - start,
 					items->hash);
@@ -70,11 +70,11 @@ static void add_record(struct items *items, size_t data_bytes, uint64_t *random)
 
 static void add_hole(struct items *items, uint64_t positions, uint64_t after)
 {
-	msgpack_write_array(&items->bytes, 4);
-	msgpack_write_u64(&items->bytes, items->position + 1);
-	msgpack_write_u64(&items->bytes, items->position + positions);
-	msgpack_write_u64(&items->bytes, items->hash);
-	msgpack_write_u64(&items->bytes, after);
+	mp_write_array(&items->bytes, 4);
+	mp_write_u64(&items->bytes, items->position + 1);
+	mp_write_u64(&items->bytes, items->position + positions);
+	mp_write_u64(&items->bytes, items->hash);
+	mp_write_u64(&items->bytes, after);
 	items->position += positions;
 	items->hash = after;
 	items->holes++;

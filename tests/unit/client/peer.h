@@ -60,33 +60,33 @@ struct peers {
 /* Begins a successful answer. The handler must write exactly one value behind it. */
 static inline void peer_result(struct peer_request *request)
 {
-	msgpack_write_array(request->out, 4);
-	msgpack_write_u64(request->out, 1);
-	msgpack_write_u64(request->out, request->msgid);
-	msgpack_write_nil(request->out);
+	mp_write_array(request->out, 4);
+	mp_write_u64(request->out, 1);
+	mp_write_u64(request->out, request->msgid);
+	mp_write_nil(request->out);
 }
 
 /* An error with one more field: text, or a number when `text` is NULL. */
 static inline void peer_error(struct peer_request *request, const char *code, const char *key,
 			      const char *text, uint64_t number)
 {
-	msgpack_write_array(request->out, 4);
-	msgpack_write_u64(request->out, 1);
-	msgpack_write_u64(request->out, request->msgid);
-	msgpack_write_map(request->out, 3);
+	mp_write_array(request->out, 4);
+	mp_write_u64(request->out, 1);
+	mp_write_u64(request->out, request->msgid);
+	mp_write_map(request->out, 3);
 	wire_write_text(request->out, "code", code);
 	wire_write_text(request->out, "message", "as the script says");
 	if (text != NULL)
 		wire_write_text(request->out, key, text);
 	else
 		wire_write_number(request->out, key, number);
-	msgpack_write_nil(request->out);
+	mp_write_nil(request->out);
 }
 
 static inline void peer_appended(struct peer_request *request, uint64_t position)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 3);
+	mp_write_map(request->out, 3);
 	wire_write_number(request->out, "first_position", position);
 	wire_write_number(request->out, "position", position);
 	wire_write_number(request->out, "version", 1);
@@ -94,16 +94,16 @@ static inline void peer_appended(struct peer_request *request, uint64_t position
 
 static inline void peer_event(struct buffer *out, uint64_t position, uint64_t version)
 {
-	msgpack_write_array(out, 9);
-	msgpack_write_u64(out, position);
-	msgpack_write_u64(out, version);
-	msgpack_write_i64(out, 1);
-	msgpack_write_bin(out, span_of("0123456789abcdef", 16));
-	msgpack_write_string(out, "S");
-	msgpack_write_string(out, "T");
-	msgpack_write_bin(out, span_of_string("{}"));
-	msgpack_write_bin(out, span_of_string(""));
-	msgpack_write_array(out, 0);
+	mp_write_array(out, 9);
+	mp_write_u64(out, position);
+	mp_write_u64(out, version);
+	mp_write_i64(out, 1);
+	mp_write_bin(out, span_of("0123456789abcdef", 16));
+	mp_write_string(out, "S");
+	mp_write_string(out, "T");
+	mp_write_bin(out, span_of_string("{}"));
+	mp_write_bin(out, span_of_string(""));
+	mp_write_array(out, 0);
 }
 
 static inline bool peer_is(const struct peer_request *request, const char *method)
@@ -114,13 +114,13 @@ static inline bool peer_is(const struct peer_request *request, const char *metho
 /* The value of a key of the params as bytes; size 0 when it is not there. */
 static inline struct span peer_param(const struct peer_request *request, const char *name)
 {
-	struct msgpack_reader reader = msgpack_reader_of(request->params);
+	struct mp_reader reader = mp_reader_of(request->params);
 	struct span key, value, found = {0};
 	uint32_t pairs = 0;
 
-	msgpack_read_map(&reader, &pairs);
+	mp_read_map(&reader, &pairs);
 	while (pairs-- > 0) {
-		assert_true(msgpack_read_str(&reader, &key) && msgpack_read_raw(&reader, &value));
+		assert_true(mp_read_str(&reader, &key) && mp_read_raw(&reader, &value));
 		if (span_equal_string(key, name))
 			found = value;
 	}
@@ -130,11 +130,11 @@ static inline struct span peer_param(const struct peer_request *request, const c
 static inline uint64_t peer_number(const struct peer_request *request, const char *name)
 {
 	struct span raw = peer_param(request, name);
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint64_t value = UINT64_MAX;
 
 	if (raw.size > 0)
-		msgpack_read_u64(&reader, &value);
+		mp_read_u64(&reader, &value);
 	return value;
 }
 
@@ -145,40 +145,40 @@ static inline void peer_hello(struct peers *peers, struct peer_request *request)
 	int leader = atomic_load(&peers->leader);
 
 	peer_result(request);
-	msgpack_write_map(request->out, 7);
-	msgpack_write_string(request->out, "features");
-	msgpack_write_array(request->out, peers->feature != NULL);
+	mp_write_map(request->out, 7);
+	mp_write_string(request->out, "features");
+	mp_write_array(request->out, peers->feature != NULL);
 	if (peers->feature != NULL)
-		msgpack_write_string(request->out, peers->feature);
+		mp_write_string(request->out, peers->feature);
 	wire_write_text(request->out, "server", "annal");
 	wire_write_text(request->out, "cluster_id", atomic_load(&peers->store) == 0 ? "a" : "b");
 	wire_write_text(request->out, "cluster",
 			atomic_load(&peers->stranger) == request->node ? "staging" : "orders");
 	wire_write_number(request->out, "protocol", 1);
 	wire_write_text(request->out, "role", leader == request->node ? "leader" : "follower");
-	msgpack_write_string(request->out, "leader");
+	mp_write_string(request->out, "leader");
 	if (leader < 0)
-		msgpack_write_nil(request->out);
+		mp_write_nil(request->out);
 	else
-		msgpack_write_string(request->out, peers->addresses[leader]);
+		mp_write_string(request->out, peers->addresses[leader]);
 }
 
 static inline void peer_message(struct peers *peers, struct span bytes,
 				struct peer_request *request)
 {
-	struct msgpack_reader reader = msgpack_reader_of(bytes);
+	struct mp_reader reader = mp_reader_of(bytes);
 	uint32_t count, one;
 	uint64_t type = 0, msgid = 0;
 
-	assert_true(msgpack_read_array(&reader, &count) && msgpack_read_u64(&reader, &type));
+	assert_true(mp_read_array(&reader, &count) && mp_read_u64(&reader, &type));
 	request->notification = type == 2;
 	if (!request->notification)
-		assert_true(msgpack_read_u64(&reader, &msgid));
+		assert_true(mp_read_u64(&reader, &msgid));
 	request->msgid = (uint32_t)msgid;
-	assert_true(msgpack_read_str(&reader, &request->method));
+	assert_true(mp_read_str(&reader, &request->method));
 	if (!request->notification)
-		assert_true(msgpack_read_array(&reader, &one));
-	assert_true(msgpack_read_raw(&reader, &request->params));
+		assert_true(mp_read_array(&reader, &one));
+	assert_true(mp_read_raw(&reader, &request->params));
 	if (peer_is(request, "hello"))
 		peer_hello(peers, request);
 	else
@@ -196,7 +196,7 @@ static inline void peer_serve(struct peers *peers, struct peer_connection *conne
 {
 	struct peer_request request = {
 		.arg = peers->arg, .node = connection->node, .connection = connection->number};
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	struct buffer out;
 	ssize_t got = recv(connection->fd, buffer_reserve(&connection->in, 65536), 65536, 0);
 
@@ -208,9 +208,8 @@ static inline void peer_serve(struct peers *peers, struct peer_connection *conne
 	buffer_init(&out);
 	request.out = &out;
 	while (connection->in.size > 0 && !request.close) {
-		msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
-		if (msgpack_scan(&scanner, connection->in.data, connection->in.size) !=
-		    MSGPACK_SCAN_VALUE)
+		mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
+		if (mp_scan(&scanner, connection->in.data, connection->in.size) != MP_SCAN_VALUE)
 			break;
 		peer_message(peers, span_of(connection->in.data, scanner.offset), &request);
 		buffer_consume(&connection->in, scanner.offset);

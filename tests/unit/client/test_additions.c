@@ -39,7 +39,7 @@ static void answer(struct peer_request *request)
 		return;
 	}
 	peer_result(request);
-	msgpack_write_map(request->out, 4);
+	mp_write_map(request->out, 4);
 	wire_write_number(request->out, "epoch", 7);
 	wire_write_number(request->out, "position", 5);
 	wire_write_number(request->out, "expires", 1000);

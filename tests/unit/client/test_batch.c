@@ -1,6 +1,6 @@
 /* Files that become one append. */
 #include "base/limits.h"
-#include "client/tool/shared/batch.h"
+#include "client/tool/transfer/batch.h"
 #include "tests/unit/unit.h"
 #include <errno.h>
 #include <stdlib.h>

@@ -24,13 +24,13 @@ static enum annal_code append_one(struct annal_client *client, struct annal_appe
 static int note_append(struct peer_request *request)
 {
 	struct script *script = request->arg;
-	struct msgpack_reader reader = msgpack_reader_of(peer_param(request, "events"));
+	struct mp_reader reader = mp_reader_of(peer_param(request, "events"));
 	struct span key, id;
 	uint32_t count;
 
 	assert_true(script->step < SEEN_MAX);
-	assert_true(msgpack_read_array(&reader, &count) && msgpack_read_map(&reader, &count) &&
-		    msgpack_read_str(&reader, &key) && msgpack_read_bin(&reader, &id));
+	assert_true(mp_read_array(&reader, &count) && mp_read_map(&reader, &count) &&
+		    mp_read_str(&reader, &key) && mp_read_bin(&reader, &id));
 	script->seen_node[script->step] = request->node;
 	memcpy(script->seen_id[script->step], id.data, ANNAL_ID_BYTES);
 	return script->step++;
@@ -65,10 +65,10 @@ static void an_append_goes_to_the_leader(void **state)
 /* The position that it answers is the length of the stream's name. */
 static void answer_by_stream(struct peer_request *request)
 {
-	struct msgpack_reader reader = msgpack_reader_of(peer_param(request, "stream"));
+	struct mp_reader reader = mp_reader_of(peer_param(request, "stream"));
 	struct span stream;
 
-	assert_true(msgpack_read_str(&reader, &stream));
+	assert_true(mp_read_str(&reader, &stream));
 	peer_appended(request, stream.size);
 }
 
@@ -190,7 +190,7 @@ static void stay_silent(struct peer_request *request)
 
 	if (peer_is(request, "ping")) {
 		peer_result(request);
-		msgpack_write_map(request->out, 0);
+		mp_write_map(request->out, 0);
 	} else {
 		script->step++;
 	}
@@ -215,7 +215,7 @@ static void let_the_first_wait_for_a_leader(struct peer_request *request)
 		peer_appended(request, 1);
 	} else if (peer_is(request, "ping")) {
 		peer_result(request);
-		msgpack_write_map(request->out, 0);
+		mp_write_map(request->out, 0);
 	}
 }
 
@@ -428,7 +428,7 @@ static void note_consistency(struct peer_request *request)
 {
 	struct script *script = request->arg;
 	struct span raw = peer_param(request, "consistency");
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint64_t at_least = 0;
 	struct span key;
 	uint32_t pairs;
@@ -438,17 +438,16 @@ static void note_consistency(struct peer_request *request)
 		return;
 	}
 	if (raw.size > 0)
-		assert_true(msgpack_read_map(&reader, &pairs) && msgpack_read_str(&reader, &key) &&
-			    span_equal_string(key, "at_least") &&
-			    msgpack_read_u64(&reader, &at_least));
+		assert_true(mp_read_map(&reader, &pairs) && mp_read_str(&reader, &key) &&
+			    span_equal_string(key, "at_least") && mp_read_u64(&reader, &at_least));
 	script->seen_node[script->step++] = (int)at_least;
 	peer_result(request);
-	msgpack_write_map(request->out, 3);
-	msgpack_write_string(request->out, "events");
-	msgpack_write_array(request->out, 1);
+	mp_write_map(request->out, 3);
+	mp_write_string(request->out, "events");
+	mp_write_array(request->out, 1);
 	peer_event(request->out, 60, 1);
-	msgpack_write_string(request->out, "end");
-	msgpack_write_bool(request->out, true);
+	mp_write_string(request->out, "end");
+	mp_write_bool(request->out, true);
 	wire_write_number(request->out, "head", 70);
 }
 
@@ -659,11 +658,11 @@ static void nonsense_ends_the_connection_and_nothing_else(void **state)
 
 static void say_farewell(struct peer_request *request)
 {
-	msgpack_write_array(request->out, 3);
-	msgpack_write_u64(request->out, 2);
-	msgpack_write_string(request->out, "error");
-	msgpack_write_array(request->out, 1);
-	msgpack_write_map(request->out, 2);
+	mp_write_array(request->out, 3);
+	mp_write_u64(request->out, 2);
+	mp_write_string(request->out, "error");
+	mp_write_array(request->out, 1);
+	mp_write_map(request->out, 2);
 	wire_write_text(request->out, "code", "TOO_LARGE");
 	wire_write_text(request->out, "message", "as the script says");
 	request->close = true;
@@ -688,9 +687,9 @@ static void answer_with_another_shape(struct peer_request *request)
 {
 	peer_result(request);
 	if (peer_is(request, "append"))
-		msgpack_write_array(request->out, 0);
+		mp_write_array(request->out, 0);
 	else
-		msgpack_write_map(request->out, 0);
+		mp_write_map(request->out, 0);
 }
 
 static void answers_of_another_shape_are_refused(void **state)

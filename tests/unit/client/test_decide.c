@@ -24,14 +24,14 @@ static void answer_read(struct peer_request *request, const struct script *scrip
 	bool end = first >= script->stored;
 
 	peer_result(request);
-	msgpack_write_map(request->out, 5);
-	msgpack_write_string(request->out, "events");
-	msgpack_write_array(request->out, first <= script->stored);
+	mp_write_map(request->out, 5);
+	mp_write_string(request->out, "events");
+	mp_write_array(request->out, first <= script->stored);
 	if (first <= script->stored)
 		peer_event(request->out, first * 10, first);
 	wire_write_number(request->out, "next", of_stream ? first + 1 : (first + 1) * 10);
-	msgpack_write_string(request->out, "end");
-	msgpack_write_bool(request->out, end);
+	mp_write_string(request->out, "end");
+	mp_write_bool(request->out, end);
 	wire_write_number(request->out, "head", script->stored * 10);
 	wire_write_number(request->out, "version", script->stored);
 }
@@ -45,27 +45,27 @@ static uint64_t find_number(struct span bytes, const char *key)
 	if (found == NULL)
 		return number;
 	found += strlen(key);
-	struct msgpack_reader reader =
-		msgpack_reader_of(span_of(found, (size_t)(bytes.data + bytes.size - found)));
+	struct mp_reader reader =
+		mp_reader_of(span_of(found, (size_t)(bytes.data + bytes.size - found)));
 
-	msgpack_read_u64(&reader, &number);
+	mp_read_u64(&reader, &number);
 	return number;
 }
 
 static void refuse_for_version(struct peer_request *request, const struct script *script)
 {
-	msgpack_write_array(request->out, 4);
-	msgpack_write_u64(request->out, 1);
-	msgpack_write_u64(request->out, request->msgid);
-	msgpack_write_map(request->out, 3);
+	mp_write_array(request->out, 4);
+	mp_write_u64(request->out, 1);
+	mp_write_u64(request->out, request->msgid);
+	mp_write_map(request->out, 3);
 	wire_write_text(request->out, "code", "WRONG_EXPECTED_VERSION");
 	wire_write_text(request->out, "message", "as the script says");
-	msgpack_write_string(request->out, "violations");
-	msgpack_write_array(request->out, 1);
-	msgpack_write_map(request->out, 2);
+	mp_write_string(request->out, "violations");
+	mp_write_array(request->out, 1);
+	mp_write_map(request->out, 2);
 	wire_write_text(request->out, "stream", "S");
 	wire_write_number(request->out, "actual", script->stored);
-	msgpack_write_nil(request->out);
+	mp_write_nil(request->out);
 }
 
 static void handle(struct peer_request *request)

@@ -5,38 +5,38 @@
 
 static void write_event(struct buffer *into, uint64_t position, uint32_t tags)
 {
-	msgpack_write_array(into, 10); /* one element more than there is today */
-	msgpack_write_u64(into, position);
-	msgpack_write_u64(into, 2);
-	msgpack_write_i64(into, -5);
-	msgpack_write_bin(into, span_of("0123456789abcdef", 16));
-	msgpack_write_string(into, "S");
-	msgpack_write_string(into, "T");
-	msgpack_write_bin(into, span_of_string("data"));
-	msgpack_write_string(into, "meta");
-	msgpack_write_array(into, tags);
+	mp_write_array(into, 10); /* one element more than there is today */
+	mp_write_u64(into, position);
+	mp_write_u64(into, 2);
+	mp_write_i64(into, -5);
+	mp_write_bin(into, span_of("0123456789abcdef", 16));
+	mp_write_string(into, "S");
+	mp_write_string(into, "T");
+	mp_write_bin(into, span_of_string("data"));
+	mp_write_string(into, "meta");
+	mp_write_array(into, tags);
 	for (uint32_t i = 0; i < tags; i++)
-		msgpack_write_string(into, i % 2 == 0 ? "even" : "odd");
-	msgpack_write_nil(into);
+		mp_write_string(into, i % 2 == 0 ? "even" : "odd");
+	mp_write_nil(into);
 }
 
 static void write_events(struct buffer *into)
 {
-	msgpack_write_array(into, 40);
+	mp_write_array(into, 40);
 	for (uint32_t i = 0; i < 40; i++)
 		write_event(into, i + 1, i % 33);
 }
 
 static void write_error(struct buffer *into)
 {
-	msgpack_write_map(into, 5);
+	mp_write_map(into, 5);
 	wire_write_text(into, "code", "WRONG_EXPECTED_VERSION");
 	wire_write_text(into, "message", "no");
 	wire_write_number(into, "unknown_field", 1);
-	msgpack_write_string(into, "violations");
-	msgpack_write_array(into, 2);
+	mp_write_string(into, "violations");
+	mp_write_array(into, 2);
 	for (int i = 0; i < 2; i++) {
-		msgpack_write_map(into, 5);
+		mp_write_map(into, 5);
 		wire_write_number(into, "index", (uint64_t)i);
 		wire_write_text(into, "stream", "S");
 		if (i == 0)
@@ -46,24 +46,24 @@ static void write_error(struct buffer *into)
 		wire_write_number(into, "actual", 9);
 		wire_write_text(into, "state", "live");
 	}
-	msgpack_write_string(into, "events");
+	mp_write_string(into, "events");
 	write_events(into);
 }
 
 static void write_append_result(struct buffer *into)
 {
-	msgpack_write_map(into, 7);
+	mp_write_map(into, 7);
 	wire_write_number(into, "first_position", 10);
 	wire_write_number(into, "position", 12);
-	msgpack_write_string(into, "versions");
-	msgpack_write_map(into, 2);
+	mp_write_string(into, "versions");
+	mp_write_map(into, 2);
 	wire_write_number(into, "A", 1);
 	wire_write_number(into, "B", 2);
 	wire_write_number(into, "created", 77);
-	msgpack_write_string(into, "duplicate");
-	msgpack_write_bool(into, true);
-	msgpack_write_string(into, "first_version");
-	msgpack_write_nil(into);
+	mp_write_string(into, "duplicate");
+	mp_write_bool(into, true);
+	mp_write_string(into, "first_version");
+	mp_write_nil(into);
 	wire_write_number(into, "version", 2);
 }
 
@@ -163,7 +163,7 @@ static void an_unknown_code_keeps_its_name(void **state)
 	(void)state;
 	buffer_init(&bytes);
 	decode_error_init(&error);
-	msgpack_write_map(&bytes, 2);
+	mp_write_map(&bytes, 2);
 	wire_write_text(&bytes, "code", "LATER_IDEA");
 	wire_write_text(&bytes, "message", "hm");
 	assert_true(decode_error(buffer_span(&bytes), &error));
@@ -185,8 +185,8 @@ static void long_messages_are_told(void **state)
 	message[sizeof message - 1] = '\0';
 	decode_error_init(&error);
 	buffer_init(&bytes);
-	msgpack_write_array(&bytes, 1);
-	msgpack_write_map(&bytes, 2);
+	mp_write_array(&bytes, 1);
+	mp_write_map(&bytes, 2);
 	wire_write_text(&bytes, "code", "LATER_IDEA");
 	wire_write_text(&bytes, "message", message);
 	assert_true(decode_error(span_of(bytes.data + 1, bytes.size - 1), &error));
@@ -316,20 +316,20 @@ static void more_items_than_there_can_be_are_refused(void **state)
 
 		buffer_init(&error);
 		buffer_init(&result);
-		msgpack_write_map(&error, 2);
-		msgpack_write_string(&error, "code");
-		msgpack_write_string(&error, "WRONG_EXPECTED_VERSION");
-		msgpack_write_string(&error, "violations");
-		msgpack_write_array(&error, counts[i]);
-		msgpack_write_map(&result, 2);
-		msgpack_write_string(&result, "position");
-		msgpack_write_u64(&result, 5);
-		msgpack_write_string(&result, "versions");
-		msgpack_write_map(&result, counts[i]);
+		mp_write_map(&error, 2);
+		mp_write_string(&error, "code");
+		mp_write_string(&error, "WRONG_EXPECTED_VERSION");
+		mp_write_string(&error, "violations");
+		mp_write_array(&error, counts[i]);
+		mp_write_map(&result, 2);
+		mp_write_string(&result, "position");
+		mp_write_u64(&result, 5);
+		mp_write_string(&result, "versions");
+		mp_write_map(&result, counts[i]);
 		for (uint32_t item = 0; item < counts[i]; item++) {
-			msgpack_write_map(&error, 0);
-			msgpack_write_string(&result, "");
-			msgpack_write_u64(&result, 1);
+			mp_write_map(&error, 0);
+			mp_write_string(&result, "");
+			mp_write_u64(&result, 1);
 		}
 		assert_int_equal(decode_as_error(buffer_span(&error)), i < 3);
 		assert_int_equal(decode_as_result(buffer_span(&result)), i < 1);

@@ -1,8 +1,9 @@
 /* Files that are imported: lines out of bytes, events out of lines. */
-#include "client/tool/shared/line.h"
+#include "base/base64.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/source.h"
 #include "client/tool/shared/tool.h"
+#include "client/tool/transfer/line.h"
+#include "client/tool/transfer/source.h"
 #include "tests/unit/unit.h"
 #include <stdio.h>
 #include <stdlib.h>

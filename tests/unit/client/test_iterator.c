@@ -15,17 +15,17 @@ static void write_event(struct buffer *out, uint64_t number, size_t data_bytes)
 {
 	static const char data[4096];
 
-	msgpack_write_array(out, 9);
+	mp_write_array(out, 9);
 	for (int i = 0; i < 3; i++)
-		msgpack_write_u64(out, number);
-	msgpack_write_bin(out, span_of("0123456789abcdef", 16));
-	msgpack_write_string(out, "S");
-	msgpack_write_string(out, "T");
-	msgpack_write_bin(out, span_of(data, data_bytes));
-	msgpack_write_bin(out, span_of_string(""));
-	msgpack_write_array(out, number % 3 == 0 ? 1 : 0);
+		mp_write_u64(out, number);
+	mp_write_bin(out, span_of("0123456789abcdef", 16));
+	mp_write_string(out, "S");
+	mp_write_string(out, "T");
+	mp_write_bin(out, span_of(data, data_bytes));
+	mp_write_bin(out, span_of_string(""));
+	mp_write_array(out, number % 3 == 0 ? 1 : 0);
 	if (number % 3 == 0)
-		msgpack_write_string(out, "tag");
+		mp_write_string(out, "tag");
 }
 
 static void serve_page(struct peer_request *request, const struct shelf *shelf)
@@ -37,14 +37,14 @@ static void serve_page(struct peer_request *request, const struct shelf *shelf)
 	uint32_t count = (uint32_t)(left < PAGE_EVENTS ? left : PAGE_EVENTS);
 
 	peer_result(request);
-	msgpack_write_map(request->out, 4);
-	msgpack_write_string(request->out, "events");
-	msgpack_write_array(request->out, count);
+	mp_write_map(request->out, 4);
+	mp_write_string(request->out, "events");
+	mp_write_array(request->out, count);
 	for (uint32_t i = 0; i < count; i++)
 		write_event(request->out, from + i, shelf->data_bytes);
 	wire_write_number(request->out, "next", from + count);
-	msgpack_write_string(request->out, "end");
-	msgpack_write_bool(request->out, from + count > head);
+	mp_write_string(request->out, "end");
+	mp_write_bool(request->out, from + count > head);
 	wire_write_number(request->out, "head", head);
 }
 

@@ -66,7 +66,7 @@ static void messages_come_whole_however_they_arrive(void **state)
 /* An array of one blob of this size, behind 4 bytes of headers, filled with `byte`. */
 static void put_blob(struct buffer *bytes, size_t size, int byte)
 {
-	msgpack_write_array(bytes, 1);
+	mp_write_array(bytes, 1);
 	memset(buffer_reserve(bytes, size + 5), byte, size + 5);
 	uint8_t *at = bytes->data + bytes->size;
 

@@ -42,7 +42,7 @@ static void serve(struct peer_request *request)
 		return;
 	}
 	peer_result(request);
-	msgpack_write_map(request->out, 1);
+	mp_write_map(request->out, 1);
 	wire_write_number(request->out, "subscription", 9);
 }
 

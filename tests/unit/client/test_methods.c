@@ -59,21 +59,21 @@ static void answer_names(struct peer_request *request)
 					      {"type_list", "types"}};
 
 	peer_result(request);
-	msgpack_write_map(request->out, 4);
+	mp_write_map(request->out, 4);
 	for (size_t i = 0; i < COUNT_OF(keys); i++)
 		if (peer_is(request, keys[i][0]))
-			msgpack_write_string(request->out, keys[i][1]);
-	msgpack_write_array(request->out, 2);
-	msgpack_write_array(request->out, 2);
-	msgpack_write_string(request->out, "A");
-	msgpack_write_u64(request->out, 3);
-	msgpack_write_array(request->out, 3); /* a later version says more */
-	msgpack_write_string(request->out, "B");
-	msgpack_write_u64(request->out, UINT64_MAX);
-	msgpack_write_nil(request->out);
+			mp_write_string(request->out, keys[i][1]);
+	mp_write_array(request->out, 2);
+	mp_write_array(request->out, 2);
+	mp_write_string(request->out, "A");
+	mp_write_u64(request->out, 3);
+	mp_write_array(request->out, 3); /* a later version says more */
+	mp_write_string(request->out, "B");
+	mp_write_u64(request->out, UINT64_MAX);
+	mp_write_nil(request->out);
 	wire_write_text(request->out, "next", "B");
-	msgpack_write_string(request->out, "end");
-	msgpack_write_bool(request->out, false);
+	mp_write_string(request->out, "end");
+	mp_write_bool(request->out, false);
 	wire_write_number(request->out, "head", HEAD);
 }
 
@@ -118,7 +118,7 @@ static void names_come_with_their_numbers(void **state)
 static void answer_number(struct peer_request *request)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 2);
+	mp_write_map(request->out, 2);
 	wire_write_number(request->out, peer_is(request, "count") ? "count" : "position", 12);
 	wire_write_number(request->out, "head", HEAD);
 }
@@ -153,7 +153,7 @@ static void numbers_are_asked_for_by_query_and_time(void **state)
 static void answer_put(struct peer_request *request)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 2);
+	mp_write_map(request->out, 2);
 	wire_write_number(request->out, "position", 5);
 	wire_write_number(request->out, "log_position", 77);
 }
@@ -225,7 +225,7 @@ static void a_checkpoint_conflict_tells_what_is_stored(void **state)
 
 static void write_checkpoint(struct buffer *out, const char *consumer)
 {
-	msgpack_write_map(out, 5);
+	mp_write_map(out, 5);
 	wire_write_text(out, "consumer", consumer);
 	wire_write_number(out, "position", 5);
 	wire_write_number(out, "epoch", 2);
@@ -240,15 +240,15 @@ static void answer_checkpoints(struct peer_request *request)
 		write_checkpoint(request->out, "me");
 		return;
 	}
-	msgpack_write_map(request->out, 4);
-	msgpack_write_string(request->out, "checkpoints");
-	msgpack_write_array(request->out, 2);
+	mp_write_map(request->out, 4);
+	mp_write_string(request->out, "checkpoints");
+	mp_write_array(request->out, 2);
 	write_checkpoint(request->out, "a");
 	write_checkpoint(request->out, "b");
-	msgpack_write_string(request->out, "next");
-	msgpack_write_nil(request->out);
-	msgpack_write_string(request->out, "end");
-	msgpack_write_bool(request->out, true);
+	mp_write_string(request->out, "next");
+	mp_write_nil(request->out);
+	mp_write_string(request->out, "end");
+	mp_write_bool(request->out, true);
 	wire_write_number(request->out, "head", HEAD);
 }
 
@@ -283,11 +283,11 @@ static void checkpoints_are_read_one_by_one_and_by_page(void **state)
 
 static void write_snapshot(struct buffer *out)
 {
-	msgpack_write_map(out, 4);
+	mp_write_map(out, 4);
 	wire_write_number(out, "version", 3);
 	wire_write_text(out, "type", "T");
-	msgpack_write_string(out, "data");
-	msgpack_write_bin(out, span_of_string("xyz"));
+	mp_write_string(out, "data");
+	mp_write_bin(out, span_of_string("xyz"));
 	wire_write_number(out, "created", 1000);
 }
 
@@ -297,7 +297,7 @@ static void answer_snapshot(struct peer_request *request)
 	if (peer_is(request, "snapshot_get"))
 		write_snapshot(request->out);
 	else
-		msgpack_write_map(request->out, 0);
+		mp_write_map(request->out, 0);
 }
 
 static void a_snapshot_goes_there_and_back(void **state)
@@ -326,19 +326,19 @@ static void a_snapshot_goes_there_and_back(void **state)
 static void write_aggregate(struct peer_request *request, bool with_snapshot)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 6);
-	msgpack_write_string(request->out, "snapshot");
+	mp_write_map(request->out, 6);
+	mp_write_string(request->out, "snapshot");
 	if (with_snapshot)
 		write_snapshot(request->out);
 	else
-		msgpack_write_nil(request->out);
-	msgpack_write_string(request->out, "events");
-	msgpack_write_array(request->out, 1);
+		mp_write_nil(request->out);
+	mp_write_string(request->out, "events");
+	mp_write_array(request->out, 1);
 	peer_event(request->out, 60, 4);
 	wire_write_number(request->out, "version", 9);
 	wire_write_number(request->out, "next", 5);
-	msgpack_write_string(request->out, "end");
-	msgpack_write_bool(request->out, false);
+	mp_write_string(request->out, "end");
+	mp_write_bool(request->out, false);
 	wire_write_number(request->out, "head", HEAD);
 }
 
@@ -382,7 +382,7 @@ static void a_stream_is_loaded_with_and_without_snapshot(void **state)
 static void answer_backup(struct peer_request *request)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 3);
+	mp_write_map(request->out, 3);
 	wire_write_text(request->out, "path", "/b");
 	wire_write_number(request->out, "position", 8);
 	wire_write_number(request->out, "bytes", 4000);
@@ -412,9 +412,9 @@ static void a_backup_is_never_asked_for_twice(void **state)
 static void answer_without_positions(struct peer_request *request)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 1);
-	msgpack_write_string(request->out, "duplicate");
-	msgpack_write_bool(request->out, false);
+	mp_write_map(request->out, 1);
+	mp_write_string(request->out, "duplicate");
+	mp_write_bool(request->out, false);
 }
 
 static void an_append_may_check_and_commit_only(void **state)
@@ -443,12 +443,12 @@ static void an_append_may_check_and_commit_only(void **state)
 static void answer_page(struct peer_request *request)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 3);
-	msgpack_write_string(request->out, "events");
-	msgpack_write_array(request->out, 1);
+	mp_write_map(request->out, 3);
+	mp_write_string(request->out, "events");
+	mp_write_array(request->out, 1);
 	peer_event(request->out, peer_number(request, "from"), 1);
-	msgpack_write_string(request->out, "end");
-	msgpack_write_bool(request->out, true);
+	mp_write_string(request->out, "end");
+	mp_write_bool(request->out, true);
 	wire_write_number(request->out, "head", HEAD);
 }
 
@@ -505,19 +505,18 @@ static void many_reads_are_in_flight(void **state)
 static void answer_empty(struct peer_request *request)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 0);
+	mp_write_map(request->out, 0);
 }
 
 /* The beginning of a page that leads nowhere. */
 static void answer_endless(struct peer_request *request)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 2);
-	msgpack_write_string(request->out,
-			     peer_is(request, "stream_list") ? "streams" : "checkpoints");
-	msgpack_write_array(request->out, 0);
-	msgpack_write_string(request->out, "end");
-	msgpack_write_bool(request->out, false);
+	mp_write_map(request->out, 2);
+	mp_write_string(request->out, peer_is(request, "stream_list") ? "streams" : "checkpoints");
+	mp_write_array(request->out, 0);
+	mp_write_string(request->out, "end");
+	mp_write_bool(request->out, false);
 }
 
 static void answers_of_another_shape_are_refused(void **state)

@@ -14,7 +14,7 @@ struct script {
 static void answer_accepted(struct peer_request *request)
 {
 	peer_result(request);
-	msgpack_write_map(request->out, 2);
+	mp_write_map(request->out, 2);
 	wire_write_number(request->out, "subscription", 9);
 	wire_write_number(request->out, "head", 100);
 }
@@ -31,38 +31,38 @@ static void accept_subscription(struct peer_request *request)
 /* Events first … last of a stream whose version n has position 10 n. */
 static void send_events(struct peer_request *request, uint64_t first, uint64_t last)
 {
-	msgpack_write_array(request->out, 3);
-	msgpack_write_u64(request->out, 2);
-	msgpack_write_string(request->out, "events");
-	msgpack_write_array(request->out, 3);
-	msgpack_write_u64(request->out, 9);
-	msgpack_write_array(request->out, (uint32_t)(last - first + 1));
+	mp_write_array(request->out, 3);
+	mp_write_u64(request->out, 2);
+	mp_write_string(request->out, "events");
+	mp_write_array(request->out, 3);
+	mp_write_u64(request->out, 9);
+	mp_write_array(request->out, (uint32_t)(last - first + 1));
 	for (uint64_t version = first; version <= last; version++)
 		peer_event(request->out, version * 10, version);
-	msgpack_write_u64(request->out, last * 10);
+	mp_write_u64(request->out, last * 10);
 }
 
 static void send_mark(struct peer_request *request, const char *what, uint64_t position)
 {
-	msgpack_write_array(request->out, 3);
-	msgpack_write_u64(request->out, 2);
-	msgpack_write_string(request->out, what);
-	msgpack_write_array(request->out, 2);
-	msgpack_write_u64(request->out, 9);
-	msgpack_write_u64(request->out, position);
+	mp_write_array(request->out, 3);
+	mp_write_u64(request->out, 2);
+	mp_write_string(request->out, what);
+	mp_write_array(request->out, 2);
+	mp_write_u64(request->out, 9);
+	mp_write_u64(request->out, position);
 }
 
 static void send_dropped(struct peer_request *request, const char *code)
 {
-	msgpack_write_array(request->out, 3);
-	msgpack_write_u64(request->out, 2);
-	msgpack_write_string(request->out, "dropped");
-	msgpack_write_array(request->out, 3);
-	msgpack_write_u64(request->out, 9);
-	msgpack_write_map(request->out, 2);
+	mp_write_array(request->out, 3);
+	mp_write_u64(request->out, 2);
+	mp_write_string(request->out, "dropped");
+	mp_write_array(request->out, 3);
+	mp_write_u64(request->out, 9);
+	mp_write_map(request->out, 2);
 	wire_write_text(request->out, "code", code);
 	wire_write_text(request->out, "message", "as the script says");
-	msgpack_write_u64(request->out, 0);
+	mp_write_u64(request->out, 0);
 }
 
 static struct annal_item next_item(struct annal_subscription *subscription)
@@ -205,14 +205,14 @@ static void answer_the_end(struct peer_request *request)
 		return;
 	}
 	struct span raw = peer_param(request, "consistency");
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	struct span word;
 
-	assert_true(msgpack_read_str(&reader, &word) && span_equal_string(word, "linearizable"));
+	assert_true(mp_read_str(&reader, &word) && span_equal_string(word, "linearizable"));
 	peer_result(request);
-	msgpack_write_map(request->out, 3);
-	msgpack_write_string(request->out, "events");
-	msgpack_write_array(request->out, 0);
+	mp_write_map(request->out, 3);
+	mp_write_string(request->out, "events");
+	mp_write_array(request->out, 0);
 	wire_write_number(request->out, "version", 17);
 	wire_write_number(request->out, "head", 400);
 }
@@ -252,13 +252,13 @@ static void send_by_credit(struct peer_request *request)
 		send_events(request, 1, 20);
 		script->step = 20;
 	} else if (peer_is(request, "credit")) {
-		struct msgpack_reader reader = msgpack_reader_of(request->params);
+		struct mp_reader reader = mp_reader_of(request->params);
 		uint32_t count = 0;
 		uint64_t id = 0, credit = 0;
 
-		assert_true(msgpack_read_array(&reader, &count) && count == 2 &&
-			    msgpack_read_u64(&reader, &id) && id == 9 &&
-			    msgpack_read_u64(&reader, &credit) && credit <= 20);
+		assert_true(mp_read_array(&reader, &count) && count == 2 &&
+			    mp_read_u64(&reader, &id) && id == 9 && mp_read_u64(&reader, &credit) &&
+			    credit <= 20);
 		script->credits += credit;
 		if (script->step < 100) {
 			send_events(request, (uint64_t)script->step + 1,

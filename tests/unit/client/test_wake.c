@@ -31,27 +31,27 @@ static void handle(struct peer_request *request)
 
 		from = from == UINT64_MAX ? 1 : from;
 		peer_result(request);
-		msgpack_write_map(request->out, 3);
-		msgpack_write_string(request->out, "events");
-		msgpack_write_array(request->out, 1);
+		mp_write_map(request->out, 3);
+		mp_write_string(request->out, "events");
+		mp_write_array(request->out, 1);
 		peer_event(request->out, from * 10, from);
 		wire_write_number(request->out, "next", from + 1);
 		wire_write_number(request->out, "head", 1000);
 	} else if (peer_is(request, "subscribe")) {
 		peer_result(request);
-		msgpack_write_map(request->out, 1);
+		mp_write_map(request->out, 1);
 		wire_write_number(request->out, "subscription", 9);
 		if (script->events == 0)
 			return;
-		msgpack_write_array(request->out, 3);
-		msgpack_write_u64(request->out, 2);
-		msgpack_write_string(request->out, "events");
-		msgpack_write_array(request->out, 3);
-		msgpack_write_u64(request->out, 9);
-		msgpack_write_array(request->out, (uint32_t)script->events);
+		mp_write_array(request->out, 3);
+		mp_write_u64(request->out, 2);
+		mp_write_string(request->out, "events");
+		mp_write_array(request->out, 3);
+		mp_write_u64(request->out, 9);
+		mp_write_array(request->out, (uint32_t)script->events);
 		for (uint64_t version = 1; version <= script->events; version++)
 			peer_event(request->out, version * 10, version);
-		msgpack_write_u64(request->out, script->events * 10);
+		mp_write_u64(request->out, script->events * 10);
 	}
 }
 

@@ -11,13 +11,13 @@ static const uint8_t id[ANNAL_ID_BYTES] = {0xab, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 
 /* A request as JSON, bin as hexadecimal text. */
 static void assert_request(const struct wire_request *request, const char *expected)
 {
-	struct msgpack_scanner scanner;
+	struct mp_scanner scanner;
 	json_t *value;
 	char *text;
 
-	msgpack_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
-	assert_int_equal(msgpack_scan(&scanner, request->bytes.data, request->bytes.size),
-			 MSGPACK_SCAN_VALUE);
+	mp_scanner_init(&scanner, LIMIT_MESSAGE_BYTES, LIMIT_DEPTH);
+	assert_int_equal(mp_scan(&scanner, request->bytes.data, request->bytes.size),
+			 MP_SCAN_VALUE);
 	assert_int_equal(scanner.offset, request->bytes.size);
 	value = tool_json_from_msgpack(buffer_span(&request->bytes));
 	text = json_dumps(value, JSON_COMPACT);
@@ -160,7 +160,7 @@ static void parameters_of_any_method_are_passed_on(void **state)
 
 	(void)state;
 	buffer_init(&params);
-	msgpack_write_map(&params, 3);
+	mp_write_map(&params, 3);
 	wire_write_number(&params, "a", 1);
 	wire_write_number(&params, "timeout_ms", 99);
 	wire_write_text(&params, "b", "x");

@@ -7,7 +7,7 @@
 #define TESTS_NOTATION_H
 
 #include "base/assert.h"
-#include "base/msgpack.h"
+#include "base/mp.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -55,9 +55,9 @@ static inline void notation_write_string(struct buffer *into, const char **at, b
 	for (unsigned long i = 0; i < times; i++)
 		buffer_append_span(&all, buffer_span(&text));
 	if (bin)
-		msgpack_write_bin(into, buffer_span(&all));
+		mp_write_bin(into, buffer_span(&all));
 	else
-		msgpack_write_str(into, buffer_span(&all));
+		mp_write_str(into, buffer_span(&all));
 	buffer_close(&text);
 	buffer_close(&all);
 }
@@ -80,7 +80,7 @@ static inline void notation_write_members(struct buffer *into, const char **at, 
 
 	while (notation_peek(at) != end) {
 		if (map && **at != '\'' && !isdigit((unsigned char)**at))
-			msgpack_write_str(&inside, notation_word(at));
+			mp_write_str(&inside, notation_word(at));
 		else if (map)
 			notation_write(&inside, at);
 		if (map)
@@ -92,9 +92,9 @@ static inline void notation_write_members(struct buffer *into, const char **at, 
 	}
 	(*at)++;
 	if (map)
-		msgpack_write_map(into, count);
+		mp_write_map(into, count);
 	else
-		msgpack_write_array(into, count);
+		mp_write_array(into, count);
 	buffer_append_span(into, buffer_span(&inside));
 	buffer_close(&inside);
 }
@@ -104,11 +104,11 @@ static inline void notation_write_word(struct buffer *into, const char **at)
 	struct span word = notation_word(at);
 
 	if (span_equal_string(word, "nil"))
-		msgpack_write_nil(into);
+		mp_write_nil(into);
 	else if (span_equal_string(word, "float"))
-		msgpack_write_double(into, 1.5);
+		mp_write_double(into, 1.5);
 	else
-		msgpack_write_bool(into, span_equal_string(word, "true"));
+		mp_write_bool(into, span_equal_string(word, "true"));
 }
 
 static void notation_write(struct buffer *into, const char **at)
@@ -124,9 +124,9 @@ static void notation_write(struct buffer *into, const char **at)
 		(*at)++;
 		notation_write_string(into, at, true);
 	} else if (first == '-') {
-		msgpack_write_i64(into, strtoll(*at, (char **)(uintptr_t)at, 10));
+		mp_write_i64(into, strtoll(*at, (char **)(uintptr_t)at, 10));
 	} else if (isdigit((unsigned char)first)) {
-		msgpack_write_u64(into, strtoull(*at, (char **)(uintptr_t)at, 10));
+		mp_write_u64(into, strtoull(*at, (char **)(uintptr_t)at, 10));
 	} else {
 		notation_write_word(into, at);
 	}

@@ -7,7 +7,7 @@
 
 #include "tests/unit/node/read_harness.h"
 
-#include "base/seal.h"
+#include "base/format/seal.h"
 #include "storage/format/hole.h"
 
 #define CALLS_MAX 16
@@ -167,14 +167,13 @@ static void write_source(struct buffer *into)
 	store_get_status(source, &status);
 	store_get_manifest(source, &manifest);
 	manifest_encode(&manifest, bytes);
-	msgpack_write_string(into, "manifest");
+	mp_write_string(into, "manifest");
 	if (manifest.position < source_manifest_from)
-		msgpack_write_nil(into); /* it catches up itself */
+		mp_write_nil(into); /* it catches up itself */
 	else
-		msgpack_write_bin(into, span_of(bytes, sizeof bytes));
-	msgpack_write_string(into, "horizon");
-	msgpack_write_u64(into,
-			  status.horizon > source_erased_at ? status.horizon : source_erased_at);
+		mp_write_bin(into, span_of(bytes, sizeof bytes));
+	mp_write_string(into, "horizon");
+	mp_write_u64(into, status.horizon > source_erased_at ? status.horizon : source_erased_at);
 }
 
 /* What a peer whose head is `head` answers. */
@@ -194,21 +193,21 @@ static void make_page(uint64_t from, uint64_t limit, uint64_t head, enum badness
 	if (page.count > 0 && badness != GOOD)
 		spoil_last(&page, badness);
 	if (badness == NO_PAGE) {
-		msgpack_write_map(into, 0);
+		mp_write_map(into, 0);
 		buffer_close(&page.records);
 		return;
 	}
-	msgpack_write_map(into, 6);
+	mp_write_map(into, 6);
 	write_source(into);
-	msgpack_write_string(into, "next");
-	msgpack_write_u64(into, page.next);
-	msgpack_write_string(into, "events");
-	msgpack_write_array(into, page.count);
+	mp_write_string(into, "next");
+	mp_write_u64(into, page.next);
+	mp_write_string(into, "events");
+	mp_write_array(into, page.count);
 	buffer_append_span(into, buffer_span(&page.records));
-	msgpack_write_string(into, "end");
-	msgpack_write_bool(into, page.end);
-	msgpack_write_string(into, "head");
-	msgpack_write_u64(into, head);
+	mp_write_string(into, "end");
+	mp_write_bool(into, page.end);
+	mp_write_string(into, "head");
+	mp_write_u64(into, head);
 	buffer_close(&page.records);
 }
 

@@ -92,23 +92,23 @@ static inline bool take_answer(struct answer *answer, uint64_t *msgid)
 	session_flush(client.session);
 	if (client.received.size == 0)
 		return false;
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.received));
-	assert_true(msgpack_read_array(&reader, &count) && count == 4);
-	assert_true(msgpack_read_u64(&reader, &kind) && kind == 1);
-	assert_true(msgpack_read_u64(&reader, msgid));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client.received));
+	assert_true(mp_read_array(&reader, &count) && count == 4);
+	assert_true(mp_read_u64(&reader, &kind) && kind == 1);
+	assert_true(mp_read_u64(&reader, msgid));
 	size_t size = (size_t)(reader.at - client.received.data);
-	struct msgpack_reader rest = reader;
-	assert_true(msgpack_read_skip(&rest) && msgpack_read_skip(&rest));
+	struct mp_reader rest = reader;
+	assert_true(mp_read_skip(&rest) && mp_read_skip(&rest));
 	buffer_close(&kept);
 	kept.data = NULL;
 	buffer_append(&kept, reader.at, (size_t)(rest.at - reader.at));
 	buffer_consume(&client.received, size + (size_t)(rest.at - reader.at));
-	reader = msgpack_reader_of(buffer_span(&kept));
+	reader = mp_reader_of(buffer_span(&kept));
 	*answer = (struct answer){0};
-	if (!msgpack_read_nil(&reader))
-		assert_true(msgpack_read_raw(&reader, &answer->error));
-	if (!msgpack_read_nil(&reader))
-		assert_true(msgpack_read_raw(&reader, &answer->result));
+	if (!mp_read_nil(&reader))
+		assert_true(mp_read_raw(&reader, &answer->error));
+	if (!mp_read_nil(&reader))
+		assert_true(mp_read_raw(&reader, &answer->result));
 	return true;
 }
 
@@ -135,17 +135,17 @@ static inline void assert_error(struct answer answer, const char *code)
 static inline void assert_events(struct answer answer, uint32_t field, const uint64_t *expected,
 				 uint32_t expected_count)
 {
-	struct msgpack_reader reader = msgpack_reader_of(map_find(answer.result, "events"));
+	struct mp_reader reader = mp_reader_of(map_find(answer.result, "events"));
 	struct span event;
 	uint32_t count;
 
 	assert_int_equal(answer.error.size, 0);
-	assert_true(msgpack_read_array(&reader, &count));
+	assert_true(mp_read_array(&reader, &count));
 	assert_int_equal(count, expected_count);
 	for (uint32_t i = 0; i < count; i++) {
 		struct record record;
 
-		assert_true(msgpack_read_raw(&reader, &event));
+		assert_true(mp_read_raw(&reader, &event));
 		assert_int_equal(record_parse(event, &record), 0);
 		assert_int_equal(record.bytes.size, event.size);
 		assert_int_equal(field == 0 ? record.position : record.version, expected[i]);

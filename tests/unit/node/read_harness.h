@@ -9,7 +9,8 @@
 #include "tests/unit/unit.h"
 
 #include "base/clock.h"
-#include "base/msgpack.h"
+#include "base/container_of.h"
+#include "base/mp.h"
 #include "node/access/access.h"
 #include "node/catch_up/catch_up.h"
 #include "node/core/core.h"
@@ -218,14 +219,14 @@ static const struct {
 static void harness_request(struct node *node, struct session *session, uint32_t msgid,
 			    struct span method, struct span params)
 {
-	struct msgpack_reader reader = msgpack_reader_of(params);
+	struct mp_reader reader = mp_reader_of(params);
 	struct request *request;
 	struct span map;
 	uint32_t count;
 	uint64_t timeout_ms = node->settings.timeout_ms;
 
-	assert_true(msgpack_read_array(&reader, &count) && count == 1);
-	assert_true(msgpack_read_raw(&reader, &map));
+	assert_true(mp_read_array(&reader, &count) && count == 1);
+	assert_true(mp_read_raw(&reader, &map));
 	request = request_new(node, session, msgid, map);
 	assert_true(request_arg_u64(request, "timeout_ms", 1, LIMIT_TIMEOUT_MS_MAX, &timeout_ms));
 	request->deadline.at_ms = clock_monotonic_ms() + (int64_t)timeout_ms;
@@ -467,7 +468,7 @@ struct client {
 	size_t unsent; /* as the transport says */
 	bool slow;     /* what is written stays unsent until client_drain */
 	uint32_t next_msgid;
-	void (*message)(struct client *client, struct msgpack_reader *reader); /* NULL: kept */
+	void (*message)(struct client *client, struct mp_reader *reader); /* NULL: kept */
 	void *arg;
 };
 
@@ -519,11 +520,11 @@ static inline uint32_t client_send(struct client *client, const char *method, st
 	uint32_t msgid = client->next_msgid++;
 
 	buffer_init(&message);
-	msgpack_write_array(&message, 4);
-	msgpack_write_u64(&message, 0);
-	msgpack_write_u64(&message, msgid);
-	msgpack_write_string(&message, method);
-	msgpack_write_array(&message, 1);
+	mp_write_array(&message, 4);
+	mp_write_u64(&message, 0);
+	mp_write_u64(&message, msgid);
+	mp_write_string(&message, method);
+	mp_write_array(&message, 1);
 	buffer_append_span(&message, params);
 	session_receive(client->session, message.data, message.size);
 	buffer_close(&message);
@@ -535,12 +536,12 @@ static inline void client_credit(struct client *client, uint64_t number, uint64_
 	struct buffer message;
 
 	buffer_init(&message);
-	msgpack_write_array(&message, 3);
-	msgpack_write_u64(&message, 2);
-	msgpack_write_string(&message, "credit");
-	msgpack_write_array(&message, 2);
-	msgpack_write_u64(&message, number);
-	msgpack_write_u64(&message, count);
+	mp_write_array(&message, 3);
+	mp_write_u64(&message, 2);
+	mp_write_string(&message, "credit");
+	mp_write_array(&message, 2);
+	mp_write_u64(&message, number);
+	mp_write_u64(&message, count);
 	session_receive(client->session, message.data, message.size);
 	buffer_close(&message);
 }
@@ -555,17 +556,17 @@ static inline struct span params_format(struct buffer *into, const char *format,
 	va_start(list, format);
 	for (const char *at = format; *at != '\0'; at++) {
 		if (*at == '{')
-			msgpack_write_map(into, va_arg(list, unsigned));
+			mp_write_map(into, va_arg(list, unsigned));
 		else if (*at == 's')
-			msgpack_write_string(into, va_arg(list, const char *));
+			mp_write_string(into, va_arg(list, const char *));
 		else if (*at == 'u')
-			msgpack_write_u64(into, va_arg(list, uint64_t));
+			mp_write_u64(into, va_arg(list, uint64_t));
 		else if (*at == 'b')
-			msgpack_write_bool(into, va_arg(list, int));
+			mp_write_bool(into, va_arg(list, int));
 		else if (*at == 'n')
-			msgpack_write_nil(into);
+			mp_write_nil(into);
 		else if (*at == 'x')
-			msgpack_write_bin(into, span_of(va_arg(list, const uint8_t *), 16));
+			mp_write_bin(into, span_of(va_arg(list, const uint8_t *), 16));
 	}
 	va_end(list);
 	return buffer_span(into);
@@ -574,15 +575,15 @@ static inline struct span params_format(struct buffer *into, const char *format,
 /* The value of a key; empty when it is not there. */
 static inline struct span map_find(struct span map, const char *key)
 {
-	struct msgpack_reader reader = msgpack_reader_of(map);
+	struct mp_reader reader = mp_reader_of(map);
 	struct span name, value, found = {0};
 	uint32_t pairs;
 
-	if (map.size == 0 || !msgpack_read_map(&reader, &pairs))
+	if (map.size == 0 || !mp_read_map(&reader, &pairs))
 		return found;
 	while (pairs-- > 0) {
-		assert_true(msgpack_read_str(&reader, &name));
-		assert_true(msgpack_read_raw(&reader, &value));
+		assert_true(mp_read_str(&reader, &name));
+		assert_true(mp_read_raw(&reader, &value));
 		if (span_equal_string(name, key))
 			found = value;
 	}
@@ -592,10 +593,10 @@ static inline struct span map_find(struct span map, const char *key)
 static inline uint64_t map_u64(struct span map, const char *key)
 {
 	struct span value = map_find(map, key);
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 	uint64_t number = UINT64_MAX;
 
-	if (value.size == 0 || !msgpack_read_u64(&reader, &number))
+	if (value.size == 0 || !mp_read_u64(&reader, &number))
 		fail_msg("%s is missing, or no number", key);
 	return number;
 }
@@ -603,20 +604,19 @@ static inline uint64_t map_u64(struct span map, const char *key)
 static inline bool map_is_text(struct span map, const char *key, const char *text)
 {
 	struct span value = map_find(map, key);
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 	struct span found;
 
-	return value.size > 0 && msgpack_read_str(&reader, &found) &&
-	       span_equal_string(found, text);
+	return value.size > 0 && mp_read_str(&reader, &found) && span_equal_string(found, text);
 }
 
 static inline bool map_bool(struct span map, const char *key)
 {
 	struct span value = map_find(map, key);
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 	bool found = false;
 
-	if (value.size == 0 || !msgpack_read_bool(&reader, &found))
+	if (value.size == 0 || !mp_read_bool(&reader, &found))
 		fail_msg("%s is missing, or no bool", key);
 	return found;
 }

@@ -6,11 +6,11 @@
 
 #include "tests/unit/unit.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "base/tls/identity.h"
 #include "node/access/access_inside.h"
-#include "node/leader/admission.h"
-#include "node/operate/audit.h"
+#include "node/accounts/admission.h"
+#include "node/accounts/audit_writer.h"
 #include "tests/unit/node/notation.h"
 #include "tests/unit/node/whole_node.h"
 
@@ -124,11 +124,11 @@ static inline const char *call(struct world *world, struct fake_client *client, 
 	static char text[65536];
 	struct buffer message = {0};
 
-	msgpack_write_array(&message, 4);
-	msgpack_write_u64(&message, 0);
-	msgpack_write_u64(&message, 1);
-	msgpack_write_string(&message, method);
-	msgpack_write_array(&message, 1);
+	mp_write_array(&message, 4);
+	mp_write_u64(&message, 0);
+	mp_write_u64(&message, 1);
+	mp_write_string(&message, method);
+	mp_write_array(&message, 1);
 	notation_append(&message, arguments);
 	buffer_clear(&client->out);
 	session_receive(client->session, message.data, message.size);

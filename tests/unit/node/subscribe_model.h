@@ -269,18 +269,18 @@ static inline struct follower *follower_of(struct subscriber_client *subscriber,
 
 static inline void see_events(struct follower *follower, struct span list, uint64_t position)
 {
-	struct msgpack_reader reader = msgpack_reader_of(list);
+	struct mp_reader reader = mp_reader_of(list);
 	struct span event;
 	uint32_t count;
 
-	assert_true(msgpack_read_array(&reader, &count));
+	assert_true(mp_read_array(&reader, &count));
 	assert_true(count >= 1 && count <= follower->batch);
 	if (follower->allowed != UINT64_MAX) {
 		assert_true(count <= follower->allowed);
 		follower->allowed -= count;
 	}
 	while (count-- > 0) {
-		assert_true(msgpack_read_raw(&reader, &event));
+		assert_true(mp_read_raw(&reader, &event));
 		const uint8_t *expected = next_for(follower, store_head(harness.node.store));
 
 		assert_non_null(expected);
@@ -303,24 +303,23 @@ static inline void see_place(struct follower *follower, uint64_t position)
 	follower->last_reported = position;
 }
 
-static inline void see_notification(struct subscriber_client *subscriber,
-				    struct msgpack_reader *reader)
+static inline void see_notification(struct subscriber_client *subscriber, struct mp_reader *reader)
 {
 	struct span method, list = {0};
 	uint64_t number, position;
 	uint32_t count;
 
-	assert_true(msgpack_read_str(reader, &method));
-	assert_true(msgpack_read_array(reader, &count));
-	assert_true(msgpack_read_u64(reader, &number));
+	assert_true(mp_read_str(reader, &method));
+	assert_true(mp_read_array(reader, &count));
+	assert_true(mp_read_u64(reader, &number));
 	struct follower *follower = follower_of(subscriber, number);
 	bool three = span_equal_string(method, "events") || span_equal_string(method, "dropped");
 
 	assert_true(follower->answered && !follower->dropped);
 	assert_int_equal(count, three ? 3 : 2);
 	if (three)
-		assert_true(msgpack_read_raw(reader, &list));
-	assert_true(msgpack_read_u64(reader, &position));
+		assert_true(mp_read_raw(reader, &list));
+	assert_true(mp_read_u64(reader, &position));
 	if (span_equal_string(method, "events")) {
 		see_events(follower, list, position);
 		return;
@@ -345,14 +344,14 @@ static inline void see_notification(struct subscriber_client *subscriber,
 	}
 }
 
-static inline void see_answer(struct subscriber_client *subscriber, struct msgpack_reader *reader)
+static inline void see_answer(struct subscriber_client *subscriber, struct mp_reader *reader)
 {
 	struct span result;
 	uint64_t msgid;
 
-	assert_true(msgpack_read_u64(reader, &msgid));
-	assert_true(msgpack_read_nil(reader)); /* no error */
-	assert_true(msgpack_read_raw(reader, &result));
+	assert_true(mp_read_u64(reader, &msgid));
+	assert_true(mp_read_nil(reader)); /* no error */
+	assert_true(mp_read_raw(reader, &result));
 	for (uint32_t i = 0; i < subscriber->count; i++) {
 		struct follower *follower = &subscriber->followers[i];
 
@@ -372,13 +371,13 @@ static inline void see(struct subscriber_client *subscriber)
 	if (subscriber->client.session == NULL)
 		return;
 	session_flush(subscriber->client.session);
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&subscriber->client.received));
+	struct mp_reader reader = mp_reader_of(buffer_span(&subscriber->client.received));
 	uint32_t count;
 	uint64_t kind;
 
 	while (reader.at < reader.end) {
-		assert_true(msgpack_read_array(&reader, &count));
-		assert_true(msgpack_read_u64(&reader, &kind));
+		assert_true(mp_read_array(&reader, &count));
+		assert_true(mp_read_u64(&reader, &kind));
 		if (kind == 1)
 			see_answer(subscriber, &reader);
 		else
@@ -441,14 +440,14 @@ static inline struct follower *follower_new(struct subscriber_client *subscriber
 /* Behind what there is in `params`: what every kind of subscription has. */
 static inline void subscribe(struct subscriber_client *subscriber, int64_t after, uint64_t window)
 {
-	msgpack_write_string(&params, "after");
+	mp_write_string(&params, "after");
 	if (after == AFTER_END)
-		msgpack_write_string(&params, "end");
+		mp_write_string(&params, "end");
 	else
-		msgpack_write_u64(&params, (uint64_t)after);
+		mp_write_u64(&params, (uint64_t)after);
 	if (window != UINT64_MAX) {
-		msgpack_write_string(&params, "window");
-		msgpack_write_u64(&params, window);
+		mp_write_string(&params, "window");
+		mp_write_u64(&params, window);
 	}
 	subscriber->requests[subscriber->count++] =
 		client_send(&subscriber->client, "subscribe", buffer_span(&params));

@@ -149,7 +149,7 @@ static bool may_call(struct world *world, struct fake_client *client, const char
 
 	assert_int_equal(refused, request->answered);
 	if (!refused)
-		request_answer_error(request, ANSWER_INTERNAL, "not called here");
+		request_answer_error(request, STATUS_INTERNAL, "not called here");
 	request_release(request);
 	buffer_close(&params);
 	return !refused;

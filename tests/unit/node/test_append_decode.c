@@ -63,7 +63,7 @@ static void assert_named(const struct bad *bad)
 	decode(&trial, bad->text);
 	if (trial.taken)
 		fail_msg("taken: %s", bad->text);
-	if (trial.problem.code != ANSWER_INVALID_ARGUMENT ||
+	if (trial.problem.code != STATUS_INVALID_ARGUMENT ||
 	    strcmp(trial.problem.argument, bad->argument) != 0)
 		fail_msg("%s: %s, not %s", bad->text, trial.problem.argument, bad->argument);
 	assert_true(strlen(trial.problem.message) > strlen(bad->argument));
@@ -424,7 +424,7 @@ static void what_is_too_large_is_told_with_its_limit(void **state)
 		decode(&trial, cases[i].text);
 		assert_int_equal(trial.taken, cases[i].limit == 0);
 		if (!trial.taken) {
-			assert_int_equal(trial.problem.code, ANSWER_TOO_LARGE);
+			assert_int_equal(trial.problem.code, STATUS_TOO_LARGE);
 			assert_int_equal(trial.problem.limit, cases[i].limit);
 			assert_int_equal(trial.problem.size, cases[i].size);
 			assert_int_equal(trial.item.size, 0);
@@ -445,15 +445,15 @@ static void events_are_counted_over_all_writes(void **state)
 	append_decoder_init(&decoder, LIMIT_APPEND_BYTES, LIMIT_EVENT_BYTES);
 	for (uint32_t more = 0; more <= 1; more++) {
 		buffer_clear(&params);
-		msgpack_write_map(&params, 1);
-		msgpack_write_string(&params, "writes");
-		msgpack_write_array(&params, 2);
+		mp_write_map(&params, 1);
+		mp_write_string(&params, "writes");
+		mp_write_array(&params, 2);
 		for (uint32_t i = 0; i < 2; i++) {
-			msgpack_write_map(&params, 2);
+			mp_write_map(&params, 2);
 			notation_append(&params, "'stream'");
 			notation_append(&params, "'s'");
 			notation_append(&params, "'events'");
-			msgpack_write_array(&params, LIMIT_APPEND_EVENTS / 2 + i * more);
+			mp_write_array(&params, LIMIT_APPEND_EVENTS / 2 + i * more);
 			for (uint32_t j = 0; j < LIMIT_APPEND_EVENTS / 2 + i * more; j++)
 				notation_append(&params, EVENT);
 		}
@@ -462,7 +462,7 @@ static void events_are_counted_over_all_writes(void **state)
 		assert_int_equal(append_decode(&decoder, &arguments, &item, &form, &problem),
 				 more == 0);
 	}
-	assert_int_equal(problem.code, ANSWER_TOO_LARGE);
+	assert_int_equal(problem.code, STATUS_TOO_LARGE);
 	assert_int_equal(problem.limit, LIMIT_APPEND_EVENTS);
 	assert_int_equal(problem.size, LIMIT_APPEND_EVENTS + 1);
 	append_decoder_close(&decoder);

@@ -1,7 +1,7 @@
 /* What a node remembers of its backups: the newest first, across restarts, and from the file of the first release. */
 #include "tests/unit/unit.h"
 
-#include "node/operate/backup_history.h"
+#include "node/backup/backup_history.h"
 
 #include <stdio.h>
 #include <stdlib.h>

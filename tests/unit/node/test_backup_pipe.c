@@ -1,7 +1,7 @@
 /* The pipe between the thread that makes a backup and the loop that hands it out. */
 #include "tests/unit/unit.h"
 
-#include "node/operate/backup_pipe.h"
+#include "node/backup/backup_pipe.h"
 #include <errno.h>
 #include <stdatomic.h>
 #include <unistd.h>

@@ -49,7 +49,7 @@ static void source_trim(void)
 
 	assert_int_equal(store_flush(source, &error), 0);
 	while (again)
-		assert_int_equal(store_trim(source, &again, &error), 0);
+		assert_int_equal(store_gc(source, &again, &error), 0);
 }
 
 static uint64_t last_version(struct store *store, const char *consumer, uint64_t *position)

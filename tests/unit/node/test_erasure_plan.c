@@ -1,8 +1,8 @@
 /* The scope of an erasure must not depend on how far the leader's garbage collection has come. */
 #include "tests/unit/storage/replicas.h"
 
-#include "node/write/erasure_plan.h"
-#include "storage/scope_index.h"
+#include "node/lifecycle/erasure_plan.h"
+#include "storage/backup/scope_index.h"
 
 #define STREAM "Person-1"
 
@@ -22,7 +22,7 @@ static void store_snapshot(struct replicas *replicas, uint64_t version)
 	command_item_add_expectation(&item, &any);
 	command_item_add_record(&item, &fields);
 	command_item_end(&item, offset);
-	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	assert_int_equal(replicas_apply(replicas, &item), STATUS_OK);
 	buffer_close(&text);
 }
 

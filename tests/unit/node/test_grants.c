@@ -60,9 +60,9 @@ static void there_are_at_most_64(void **state)
 	(void)state;
 	for (uint32_t count = LIMIT_GRANTS; count <= LIMIT_GRANTS + 1; count++) {
 		buffer_clear(&raw);
-		msgpack_write_array(&raw, count);
+		mp_write_array(&raw, count);
 		for (uint32_t i = 0; i < count; i++)
-			msgpack_write_string(&raw, "read:a");
+			mp_write_string(&raw, "read:a");
 		int rc = grants_parse(&grants, buffer_span(&raw), &error);
 
 		assert_int_equal(rc == 0, count == LIMIT_GRANTS);
@@ -138,10 +138,10 @@ static void draw_grants(struct grants *grants, uint64_t *random)
 	struct error error;
 	char text[64];
 
-	msgpack_write_array(&raw, count);
+	mp_write_array(&raw, count);
 	for (uint32_t i = 0; i < count; i++) {
 		snprintf(text, sizeof text, "%s:%s", PICK(words, random), PICK(scopes, random));
-		msgpack_write_string(&raw, text);
+		mp_write_string(&raw, text);
 	}
 	assert_int_equal(grants_parse(grants, buffer_span(&raw), &error), 0);
 	buffer_close(&raw);
@@ -225,10 +225,10 @@ static void a_query_that_becomes_too_wide_is_told(void **state)
 	char text[32];
 
 	(void)state;
-	msgpack_write_array(&raw, LIMIT_GRANTS);
+	mp_write_array(&raw, LIMIT_GRANTS);
 	for (uint32_t i = 0; i < LIMIT_GRANTS; i++) {
 		snprintf(text, sizeof text, "read:a%u-1*", i);
-		msgpack_write_string(&raw, text);
+		mp_write_string(&raw, text);
 	}
 	assert_int_equal(grants_parse(&grants, buffer_span(&raw), &error), 0);
 	query_init(&query);

@@ -2,7 +2,7 @@
 #include "tests/unit/failing_calls.h"
 #include "tests/unit/unit.h"
 
-#include "base/msgpack.h"
+#include "base/mp.h"
 #include "node/leader/peer_client.h"
 #include <arpa/inet.h>
 #include <netdb.h>
@@ -96,13 +96,13 @@ static void on_done(struct peer_call *call, enum peer_result result, struct span
 		    struct span value)
 {
 	struct asked *asked = (struct asked *)call;
-	struct msgpack_reader reader = msgpack_reader_of(value);
+	struct mp_reader reader = mp_reader_of(value);
 
 	assert_int_equal(error.size, 0);
 	asked->result = result;
 	asked->done = true;
 	if (result == PEER_ANSWERED)
-		assert_true(msgpack_read_u64(&reader, &asked->answer));
+		assert_true(mp_read_u64(&reader, &asked->answer));
 }
 
 static struct asked ask(const char *host, uint16_t port)

@@ -92,14 +92,14 @@ static void write_items(struct buffer *into, uint32_t items, uint32_t names)
 {
 	char name[24];
 
-	msgpack_write_array(into, items);
+	mp_write_array(into, items);
 	for (uint32_t i = 0; i < items; i++) {
-		msgpack_write_map(into, 1);
-		msgpack_write_string(into, "types");
-		msgpack_write_array(into, names);
+		mp_write_map(into, 1);
+		mp_write_string(into, "types");
+		mp_write_array(into, names);
 		for (uint32_t k = 0; k < names; k++) {
 			snprintf(name, sizeof name, "t%u-%u", i, k);
-			msgpack_write_string(into, name);
+			mp_write_string(into, name);
 		}
 	}
 }
@@ -213,12 +213,12 @@ static void test_repeated_names_are_dropped(void **state)
 	assert_names(&trial.query, 1, QUERY_TYPES, (const char *const[]){"a"}, 1);
 	end(&trial);
 	query_init(&query); /* so many that they are not compared one by one */
-	msgpack_write_array(&text, 1);
-	msgpack_write_map(&text, 1);
-	msgpack_write_string(&text, "tags");
-	msgpack_write_array(&text, 900);
+	mp_write_array(&text, 1);
+	mp_write_map(&text, 1);
+	mp_write_string(&text, "tags");
+	mp_write_array(&text, 900);
 	for (uint32_t i = 0; i < 900; i++)
-		msgpack_write_string(&text, i % 3 == 0 ? "a" : i % 3 == 1 ? "b" : "c");
+		mp_write_string(&text, i % 3 == 0 ? "a" : i % 3 == 1 ? "b" : "c");
 	assert_true(query_decode(buffer_span(&text), "query", false, &query, &problem));
 	assert_names(&query, 0, QUERY_TAGS, (const char *const[]){"a", "b", "c"}, 3);
 	query_close(&query);

@@ -464,24 +464,22 @@ static void large_pages_come_whole_beside_other_answers(void **state)
 					    params_format(&params, "{su", 1, "limit", limits[i]));
 		harness_settle(&harness);
 		session_flush(client.session);
-		struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.received));
+		struct mp_reader reader = mp_reader_of(buffer_span(&client.received));
 		for (seen = 0; seen < COUNT_OF(limits); seen++) {
 			uint32_t elements, count;
 			uint64_t type, msgid;
 			struct span result;
 			size_t which = 0;
 
-			assert_true(msgpack_read_array(&reader, &elements) && elements == 4);
-			assert_true(msgpack_read_u64(&reader, &type) && type == 1);
-			assert_true(msgpack_read_u64(&reader, &msgid));
-			assert_true(msgpack_read_nil(&reader) &&
-				    msgpack_read_raw(&reader, &result));
+			assert_true(mp_read_array(&reader, &elements) && elements == 4);
+			assert_true(mp_read_u64(&reader, &type) && type == 1);
+			assert_true(mp_read_u64(&reader, &msgid));
+			assert_true(mp_read_nil(&reader) && mp_read_raw(&reader, &result));
 			while (which < COUNT_OF(limits) && msgids[which] != msgid)
 				which++;
 			assert_in_range(which, 0, COUNT_OF(limits) - 1);
-			struct msgpack_reader events =
-				msgpack_reader_of(map_find(result, "events"));
-			assert_true(msgpack_read_array(&events, &count));
+			struct mp_reader events = mp_reader_of(map_find(result, "events"));
+			assert_true(mp_read_array(&events, &count));
 			assert_int_equal(count, limits[which]);
 			assert_int_equal(map_u64(result, "next"), limits[which] + 1);
 			msgids[which] = 0;

@@ -161,13 +161,12 @@ static void a_list_is_bounded_in_bytes(void **state)
 
 		end = map_bool(answer.result, "end");
 		assert_true(answer.result.size <= 21 * KIB);
-		struct msgpack_reader reader =
-			msgpack_reader_of(map_find(answer.result, "streams"));
+		struct mp_reader reader = mp_reader_of(map_find(answer.result, "streams"));
 
-		assert_true(msgpack_read_array(&reader, &count) && count > 0);
+		assert_true(mp_read_array(&reader, &count) && count > 0);
 		found += count;
-		reader = msgpack_reader_of(map_find(answer.result, "next"));
-		if (msgpack_read_str(&reader, &streams))
+		reader = mp_reader_of(map_find(answer.result, "next"));
+		if (mp_read_str(&reader, &streams))
 			snprintf(arguments, sizeof arguments, "{after: '%.*s'}", (int)streams.size,
 				 (const char *)streams.data);
 	}

@@ -1,7 +1,7 @@
 /* How long a node leaves its files alone between two scrubs. */
 #include "tests/unit/unit.h"
 
-#include "node/operate/scrubber.h"
+#include "node/lifecycle/scrubber.h"
 
 static void the_rest_follows_from_how_long_the_tables_took(void **state)
 {

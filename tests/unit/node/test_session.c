@@ -25,17 +25,17 @@ static int tear_down(void **state)
 
 static void begin_request(struct buffer *into, uint32_t msgid, const char *method)
 {
-	msgpack_write_array(into, 4);
-	msgpack_write_u64(into, 0);
-	msgpack_write_u64(into, msgid);
-	msgpack_write_string(into, method);
-	msgpack_write_array(into, 1);
+	mp_write_array(into, 4);
+	mp_write_u64(into, 0);
+	mp_write_u64(into, msgid);
+	mp_write_string(into, method);
+	mp_write_array(into, 1);
 }
 
 static void write_ping(struct buffer *into, uint32_t msgid)
 {
 	begin_request(into, msgid, "ping");
-	msgpack_write_map(into, 0);
+	mp_write_map(into, 0);
 }
 
 static void write_append(struct buffer *into, uint32_t msgid, const char *stream, size_t data_bytes)
@@ -43,16 +43,16 @@ static void write_append(struct buffer *into, uint32_t msgid, const char *stream
 	uint8_t *data = memory_zeroed(1, data_bytes + 1);
 
 	begin_request(into, msgid, "append");
-	msgpack_write_map(into, 2);
-	msgpack_write_string(into, "stream");
-	msgpack_write_string(into, stream);
-	msgpack_write_string(into, "events");
-	msgpack_write_array(into, 1);
-	msgpack_write_map(into, 2);
-	msgpack_write_string(into, "type");
-	msgpack_write_string(into, "T");
-	msgpack_write_string(into, "data");
-	msgpack_write_bin(into, span_of(data, data_bytes));
+	mp_write_map(into, 2);
+	mp_write_string(into, "stream");
+	mp_write_string(into, stream);
+	mp_write_string(into, "events");
+	mp_write_array(into, 1);
+	mp_write_map(into, 2);
+	mp_write_string(into, "type");
+	mp_write_string(into, "T");
+	mp_write_string(into, "data");
+	mp_write_bin(into, span_of(data, data_bytes));
 	memory_free(data);
 }
 
@@ -76,28 +76,28 @@ static void read_text(struct span map, const char *name, char text[64])
 	assert_true(arguments_index(&fields, map));
 	if (!arguments_find(&fields, name, &raw))
 		return;
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 
-	if (msgpack_read_str(&reader, &found))
+	if (mp_read_str(&reader, &found))
 		snprintf(text, 64, "%.*s", (int)found.size, (const char *)found.data);
 }
 
-static bool next_answer(struct msgpack_reader *reader, struct answer *answer)
+static bool next_answer(struct mp_reader *reader, struct answer *answer)
 {
 	struct span error;
 	uint32_t elements;
 	uint64_t type;
 
-	if (msgpack_read_type(reader) == MSGPACK_TYPE_END)
+	if (mp_read_type(reader) == MP_TYPE_END)
 		return false;
-	assert_true(msgpack_read_array(reader, &elements) && elements == 4);
-	assert_true(msgpack_read_u64(reader, &type) && type == 1);
-	assert_true(msgpack_read_u64(reader, &answer->msgid));
-	assert_true(msgpack_read_raw(reader, &error));
-	assert_true(msgpack_read_raw(reader, &answer->value));
-	struct msgpack_reader inside = msgpack_reader_of(error);
+	assert_true(mp_read_array(reader, &elements) && elements == 4);
+	assert_true(mp_read_u64(reader, &type) && type == 1);
+	assert_true(mp_read_u64(reader, &answer->msgid));
+	assert_true(mp_read_raw(reader, &error));
+	assert_true(mp_read_raw(reader, &answer->value));
+	struct mp_reader inside = mp_reader_of(error);
 
-	answer->failed = !msgpack_read_nil(&inside);
+	answer->failed = !mp_read_nil(&inside);
 	answer->code[0] = '\0';
 	answer->argument[0] = '\0';
 	answer->outcome[0] = '\0';
@@ -112,18 +112,18 @@ static bool next_answer(struct msgpack_reader *reader, struct answer *answer)
 /* What the node says at last: [2, "error", [{code, message}]]; the map of it. */
 static struct span last_error(struct fake_client *client)
 {
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client->out));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client->out));
 	struct span method, map;
 	uint32_t elements, count;
 	uint64_t type;
 
 	assert_true(client->closed);
-	assert_true(msgpack_read_array(&reader, &elements) && elements == 3);
-	assert_true(msgpack_read_u64(&reader, &type) && type == 2);
-	assert_true(msgpack_read_str(&reader, &method) && span_equal_string(method, "error"));
-	assert_true(msgpack_read_array(&reader, &count) && count == 1);
-	assert_true(msgpack_read_raw(&reader, &map));
-	assert_int_equal(msgpack_read_type(&reader), MSGPACK_TYPE_END);
+	assert_true(mp_read_array(&reader, &elements) && elements == 3);
+	assert_true(mp_read_u64(&reader, &type) && type == 2);
+	assert_true(mp_read_str(&reader, &method) && span_equal_string(method, "error"));
+	assert_true(mp_read_array(&reader, &count) && count == 1);
+	assert_true(mp_read_raw(&reader, &map));
+	assert_int_equal(mp_read_type(&reader), MP_TYPE_END);
 	return map;
 }
 
@@ -140,10 +140,10 @@ static void assert_last_words(struct fake_client *client, const char *wanted)
 
 static void assert_u64(struct span raw, uint64_t wanted)
 {
-	struct msgpack_reader reader = msgpack_reader_of(raw);
+	struct mp_reader reader = mp_reader_of(raw);
 	uint64_t value;
 
-	assert_true(msgpack_read_u64(&reader, &value));
+	assert_true(mp_read_u64(&reader, &value));
 	assert_int_equal(value, wanted);
 }
 
@@ -161,7 +161,7 @@ static void a_request_is_answered(void **state)
 	session_receive(client.session, in.data, in.size);
 	assert_int_equal(client.out.size, 0); /* gathered until the end of the turn */
 	session_flush(client.session);
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 	assert_true(next_answer(&reader, &answer));
 	assert_int_equal(answer.msgid, 77);
@@ -195,7 +195,7 @@ static void messages_may_be_cut_anywhere(void **state)
 		session_receive(client.session, back.data, back.size);
 		unit_free_exact(back);
 		assert_true(fake_client_settle(&client, &whole));
-		struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+		struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 		while (next_answer(&reader, &answer)) {
 			assert_false(answer.failed);
@@ -222,7 +222,7 @@ static void messages_may_come_byte_by_byte(void **state)
 		session_receive(client.session, in.data + i, 1);
 	}
 	assert_true(fake_client_settle(&client, &whole));
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 	assert_true(next_answer(&reader, &answer) && !answer.failed && answer.msgid == 9);
 	fake_client_close_session(&client);
@@ -361,7 +361,7 @@ static void wrong_envelopes_are_refused_by_name(void **state)
 		fake_client_open(&client, &whole);
 		session_receive(client.session, bytes.data, bytes.size);
 		session_flush(client.session);
-		struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+		struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 		assert_false(client.closed);
 		assert_true(next_answer(&reader, &answer));
@@ -380,16 +380,16 @@ static void ask_for_pairs(uint32_t pairs, bool forward, struct answer *answer)
 
 	fake_client_open(&client, &whole);
 	begin_request(&in, 7, "ping");
-	msgpack_write_map(&in, pairs);
+	mp_write_map(&in, pairs);
 	for (uint32_t i = 1; i < pairs; i++) {
-		msgpack_write_string(&in, "x");
-		msgpack_write_u64(&in, i);
+		mp_write_string(&in, "x");
+		mp_write_u64(&in, i);
 	}
-	msgpack_write_string(&in, "forward");
-	msgpack_write_bool(&in, forward);
+	mp_write_string(&in, "forward");
+	mp_write_bool(&in, forward);
 	session_receive(client.session, in.data, in.size);
 	session_flush(client.session);
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 	assert_true(next_answer(&reader, answer));
 	fake_client_close_session(&client);
@@ -440,7 +440,7 @@ static void too_many_requests_stall_the_session(void **state)
 	assert_true(fake_client_settle(&client, &whole));
 	assert_true(fake_client_settle(&client, &whole)); /* what was held back */
 	assert_false(client.paused);
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 	while (next_answer(&reader, &answer)) {
 		assert_false(answer.failed);
@@ -522,7 +522,7 @@ static void assert_append_code(const char *wanted)
 	write_append(&in, 1, "fate-1", 10);
 	session_receive(client.session, in.data, in.size);
 	assert_true(fake_client_settle(&client, &whole));
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 	assert_true(next_answer(&reader, &answer));
 	assert_string_equal(answer.code, wanted);
@@ -600,7 +600,7 @@ static void deadlines_are_kept(void **state)
 			usleep(1000);
 		}
 		session_flush(client.session);
-		struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+		struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 		assert_true(next_answer(&reader, &answer));
 		assert_string_equal(answer.code, leads ? "TIMEOUT" : "NO_LEADER");
@@ -631,7 +631,7 @@ static struct answer ask(const char *method, const char *params)
 	fake_client_open(&client, &whole);
 	send_request(&client, method, params);
 	assert_true(fake_client_settle(&client, &whole));
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 
 	assert_true(next_answer(&reader, &answer));
 	fake_client_close_session(&client);
@@ -687,7 +687,7 @@ static void a_digest_waits_for_its_position(void **state)
 	session_receive(writer.session, in.data, in.size);
 	assert_true(fake_client_settle(&writer, &whole));
 	assert_true(fake_client_settle(&client, &whole));
-	struct msgpack_reader reader = msgpack_reader_of(buffer_span(&client.out));
+	struct mp_reader reader = mp_reader_of(buffer_span(&client.out));
 	struct answer answer;
 
 	assert_true(next_answer(&reader, &answer));

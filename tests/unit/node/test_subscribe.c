@@ -440,13 +440,12 @@ static void one_unsubscribes(void **state)
 	client_send(&subscribers[1].client, "unsubscribe",
 		    params_format(&params, "{su", 1, "subscription", follower->number));
 	session_flush(subscribers[1].client.session);
-	struct msgpack_reader reader =
-		msgpack_reader_of(buffer_span(&subscribers[1].client.received));
+	struct mp_reader reader = mp_reader_of(buffer_span(&subscribers[1].client.received));
 	uint32_t count;
 	struct span error = {0};
 
-	assert_true(msgpack_read_array(&reader, &count) && msgpack_read_skip(&reader) &&
-		    msgpack_read_skip(&reader) && msgpack_read_raw(&reader, &error));
+	assert_true(mp_read_array(&reader, &count) && mp_read_skip(&reader) &&
+		    mp_read_skip(&reader) && mp_read_raw(&reader, &error));
 	assert_true(map_is_text(error, "code", "NOT_FOUND"));
 	assert_true(map_is_text(error, "what", "subscription"));
 	buffer_clear(&subscribers[1].client.received);

@@ -1,6 +1,7 @@
 /* The hash table of structs that carry their link: what was put is found, what was removed is not. */
 #include "tests/unit/unit.h"
 
+#include "base/container_of.h"
 #include "base/hash_table.h"
 
 #define ENTRIES 3000

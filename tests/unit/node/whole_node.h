@@ -9,16 +9,16 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/memory.h"
+#include "node/backup/backup.h"
 #include "node/catch_up/catch_up.h"
 #include "node/core/core.h"
 #include "node/core/page_pool.h"
 #include "node/dispatch.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
+#include "node/metrics/sampler.h"
 #include "node/net/input_budget.h"
 #include "node/net/session.h"
-#include "node/operate/backup.h"
-#include "node/operate/survey.h"
 #include "node/read/read_queue.h"
 #include "node/request/deadline.h"
 #include "node/request/request.h"
@@ -334,7 +334,7 @@ static inline void whole_node_init(struct whole_node *whole)
 	whole->node.workers = workers_new(1, "test");
 	whole->node.appends = append_service_new(&whole->node);
 	whole->node.backup = backup_service_new(&whole->node);
-	whole->node.survey = survey_new(&whole->node);
+	whole->node.sampler = sampler_new(&whole->node);
 	whole->node.router = router_new(&whole->node);
 	whole->node.page_pool = page_pool_new();
 	whole->node.session_handlers = &dispatch_handlers;
@@ -355,7 +355,7 @@ static inline void whole_node_close(struct whole_node *whole)
 	workers_free(whole->node.workers);
 	whole_node_run_posts(whole);
 	backup_service_free(whole->node.backup);
-	survey_free(whole->node.survey);
+	sampler_free(whole->node.sampler);
 	catch_up_free(whole->node.catch_up);
 	read_points_free(whole->node.read_points);
 	read_queue_free(whole->node.read_queue);

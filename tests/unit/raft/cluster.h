@@ -49,7 +49,7 @@ struct cluster_append {
 	struct buffer item;
 	bool pending, told;
 	enum proposal_result result;
-	enum answer_code code;
+	enum status_code code;
 	bool duplicate;
 	uint64_t position;
 };
@@ -460,7 +460,7 @@ static inline void cluster_append_many(struct cluster *cluster, uint64_t first, 
 		assert_true(clock_monotonic_ms() - begun < CLUSTER_PATIENCE_MS);
 	}
 	for (uint32_t i = 0; i < count; i++) {
-		assert_int_equal(appends[i].code, ANSWER_OK);
+		assert_int_equal(appends[i].code, STATUS_OK);
 		buffer_close(&appends[i].item);
 	}
 	memory_free(appends);

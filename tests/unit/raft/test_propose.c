@@ -110,7 +110,7 @@ static int teardown(void **state)
 /* As libraft and the apply thread do it: committed, decided, told. */
 static void commit(uint64_t index)
 {
-	static const struct outcome outcome = {.code = ANSWER_OK};
+	static const struct outcome outcome = {.code = STATUS_OK};
 	struct batch *batch = propose_take_applying(&log_.propose, index);
 
 	assert_ptr_equal(batch, log_.batches[index - 1]);
@@ -275,7 +275,7 @@ static void lost_leadership_is_told_as_what_it_is(void **state)
 	assert_null(propose_take_applying(&log_.propose, 3));
 
 	struct apply_sink sink = propose_sink(first);
-	static const struct outcome outcome = {.code = ANSWER_OK};
+	static const struct outcome outcome = {.code = STATUS_OK};
 
 	sink.decided(sink.arg, 0, &outcome);
 	propose_applied(first, PROPOSAL_DECIDED);

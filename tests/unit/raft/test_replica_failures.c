@@ -51,7 +51,7 @@ static bool append_one(struct cluster *cluster, uint64_t number, bool has_to_be_
 		cluster_run_until(cluster, node->failed || append.told);
 	if (!append.told || append.result != PROPOSAL_DECIDED)
 		return false;
-	assert_int_equal(append.code, ANSWER_OK);
+	assert_int_equal(append.code, STATUS_OK);
 	assert_true(append.duplicate || !has_to_be_there);
 	buffer_close(&append.item);
 	return true;

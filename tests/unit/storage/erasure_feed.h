@@ -4,7 +4,7 @@
 
 #include "tests/unit/storage/feed.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/format/erasure.h"
 #include "storage/tables/kv.h"
 #include "storage/tables/verify.h"
@@ -192,13 +192,13 @@ static inline void check_whole(struct feed_place *place)
 	kv_close(kv);
 }
 
-static inline void trim_all(struct store *store)
+static inline void gc_all(struct store *store)
 {
 	struct error error;
 	bool again = true;
 
 	while (again)
-		assert_ok(store_trim(store, &again, &error));
+		assert_ok(store_gc(store, &again, &error));
 }
 
 #endif

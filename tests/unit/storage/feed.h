@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "storage/format/system_record.h"
-#include "storage/store.h"
+#include "storage/store/store.h"
 #include "tests/kv/kv_memory.h"
 
 #include <errno.h>

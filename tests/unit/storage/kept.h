@@ -2,9 +2,9 @@
 #ifndef TESTS_STORAGE_KEPT_H
 #define TESTS_STORAGE_KEPT_H
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/format/retention_record.h"
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 #include "tests/unit/storage/feed.h"
 
 #define HOUR (3600 * INT64_C(1000000000))
@@ -75,14 +75,14 @@ static inline void append(struct kept *kept)
 	append_to(kept, "Sensor-1");
 }
 
-static inline void trim_all(struct kept *kept)
+static inline void gc_all(struct kept *kept)
 {
 	struct error error;
 	bool again = true;
 
 	assert_ok(store_flush(kept->store, &error));
 	while (again)
-		assert_ok(store_trim(kept->store, &again, &error));
+		assert_ok(store_gc(kept->store, &again, &error));
 }
 
 #endif

@@ -47,7 +47,7 @@ struct wanted_stream {
 };
 
 struct wanted {
-	enum answer_code code;
+	enum status_code code;
 	bool duplicate;
 	uint64_t first_position, position;
 	struct wanted_stream streams[COUNT_OF(streams)];
@@ -95,7 +95,7 @@ static inline bool tombstoned(const struct oracle *oracle, const struct ask *ask
 		if (!is_written(ask, stream) ||
 		    oracle->streams[number_of(stream)].state != STREAM_TOMBSTONED)
 			continue;
-		wanted->code = ANSWER_STREAM_TOMBSTONED;
+		wanted->code = STATUS_STREAM_TOMBSTONED;
 		wanted->conflict_stream = stream;
 		return true;
 	}
@@ -107,7 +107,7 @@ static inline bool repeated(const struct ask *ask, struct wanted *wanted)
 	for (uint32_t i = 0; ask->events[i].stream != NULL; i++)
 		for (uint32_t before = 0; before < i; before++)
 			if (ask->events[before].id == ask->events[i].id) {
-				wanted->code = ANSWER_EVENT_ID_CONFLICT;
+				wanted->code = STATUS_EVENT_ID_CONFLICT;
 				wanted->conflict_id = ask->events[i].id;
 				wanted->conflict_stream = ask->events[i].stream;
 				return true;
@@ -151,7 +151,7 @@ static inline bool stored_before(const struct oracle *oracle, const struct ask *
 		const struct stored *stored =
 			&oracle->log[place_of(oracle, ask->events[first].id) - 1];
 
-		wanted->code = ANSWER_EVENT_ID_CONFLICT;
+		wanted->code = STATUS_EVENT_ID_CONFLICT;
 		wanted->conflict_id = stored->event.id;
 		wanted->conflict_stream = stored->event.stream;
 		wanted->conflict_version = stored->version;
@@ -189,7 +189,7 @@ static inline bool violated(const struct oracle *oracle, const struct ask *ask,
 		if (!holds(oracle, &ask->expectations[i]))
 			wanted->violations[wanted->violation_count++] = i;
 	if (wanted->violation_count > 0)
-		wanted->code = ANSWER_WRONG_EXPECTED_VERSION;
+		wanted->code = STATUS_WRONG_EXPECTED_VERSION;
 	return wanted->violation_count > 0;
 }
 
@@ -242,12 +242,12 @@ static inline bool matched(const struct oracle *oracle, const struct ask *ask,
 
 		wanted->condition = i;
 		if (oracle->level >= 2 && ask->conditions[i].after > oracle->count) {
-			wanted->code = ANSWER_INVALID_ARGUMENT;
+			wanted->code = STATUS_INVALID_ARGUMENT;
 			return true;
 		}
 		if (position == 0)
 			continue;
-		wanted->code = ANSWER_CONDITION_FAILED;
+		wanted->code = STATUS_CONDITION_FAILED;
 		wanted->condition_position = position;
 		return true;
 	}
@@ -263,11 +263,11 @@ static inline bool fenced(const struct oracle *oracle, const struct ask *ask, st
 		return false;
 	wanted->consumer = consumer;
 	if (!oracle->checkpoints[consumer].exists && asked->deleted)
-		wanted->code = ANSWER_NOT_FOUND;
+		wanted->code = STATUS_NOT_FOUND;
 	else if ((!asked->deleted && asked->epoch < oracle->checkpoints[consumer].epoch) ||
 		 (asked->has_if_position &&
 		  asked->if_position != oracle->checkpoints[consumer].position))
-		wanted->code = ANSWER_CHECKPOINT_CONFLICT;
+		wanted->code = STATUS_CHECKPOINT_CONFLICT;
 	else
 		return false;
 	wanted->checkpoint_position = oracle->checkpoints[consumer].position;
@@ -307,7 +307,7 @@ static inline void keep(struct oracle *oracle, const struct ask *ask, int64_t cr
 static inline struct wanted oracle_decide(struct oracle *oracle, const struct ask *ask,
 					  int64_t created)
 {
-	struct wanted wanted = {.code = ANSWER_OK};
+	struct wanted wanted = {.code = STATUS_OK};
 
 	for (uint32_t i = 0; i < COUNT_OF(streams); i++) {
 		wanted.streams[i].written = is_written(ask, streams[i]);
@@ -317,7 +317,7 @@ static inline struct wanted oracle_decide(struct oracle *oracle, const struct as
 	    !stored_before(oracle, ask, &wanted) && !violated(oracle, ask, &wanted) &&
 	    !matched(oracle, ask, &wanted) && !fenced(oracle, ask, &wanted))
 		keep(oracle, ask, created, &wanted);
-	if (wanted.code == ANSWER_OK && ask->checkpoint.consumer != NULL) {
+	if (wanted.code == STATUS_OK && ask->checkpoint.consumer != NULL) {
 		uint32_t consumer = ask->checkpoint.consumer == consumers[1];
 
 		/* As it is now, whether this append has written it or it was stored before. */
@@ -366,11 +366,11 @@ static inline void oracle_compare(const struct outcome *outcome, const struct or
 {
 	uint8_t id[UUID_BYTES];
 
-	assert_string_equal(answer_name(outcome->code), answer_name(wanted->code));
+	assert_string_equal(status_name(outcome->code), status_name(wanted->code));
 	assert_int_equal(outcome->duplicate, wanted->duplicate);
 	assert_int_equal(outcome->first_position, wanted->first_position);
 	assert_int_equal(outcome->position, wanted->position);
-	if (wanted->code == ANSWER_OK) {
+	if (wanted->code == STATUS_OK) {
 		compare_streams(outcome, wanted);
 		if (ask->events[0].stream != NULL)
 			assert_int_equal(outcome->created,
@@ -380,14 +380,14 @@ static inline void oracle_compare(const struct outcome *outcome, const struct or
 	if (wanted->conflict_stream != NULL)
 		assert_true(span_equal_string(outcome->conflict_stream, wanted->conflict_stream));
 	assert_int_equal(outcome->conflict_version, wanted->conflict_version);
-	if (wanted->code == ANSWER_EVENT_ID_CONFLICT) {
+	if (wanted->code == STATUS_EVENT_ID_CONFLICT) {
 		ask_id(wanted->conflict_id, id);
 		assert_memory_equal(outcome->conflict_id, id, UUID_BYTES);
 	}
-	if (wanted->code == ANSWER_CONDITION_FAILED)
+	if (wanted->code == STATUS_CONDITION_FAILED)
 		assert_int_equal(outcome->condition_index, ASK_CONDITION_INDEX(wanted->condition));
 	assert_int_equal(outcome->condition_position, wanted->condition_position);
-	if (wanted->code == ANSWER_CHECKPOINT_CONFLICT || wanted->code == ANSWER_NOT_FOUND)
+	if (wanted->code == STATUS_CHECKPOINT_CONFLICT || wanted->code == STATUS_NOT_FOUND)
 		assert_true(span_equal_string(outcome->consumer, consumers[wanted->consumer]));
 	assert_int_equal(outcome->has_checkpoint, wanted->has_checkpoint);
 	assert_int_equal(outcome->checkpoint_position, wanted->checkpoint_position);

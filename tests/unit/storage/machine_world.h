@@ -464,7 +464,7 @@ static inline void world_take(struct world *world, const struct ask *ask)
 	uint8_t id[UUID_BYTES];
 
 	if (decision->write_count > 0) {
-		assert_int_equal(decision->outcome.code, ANSWER_OK);
+		assert_int_equal(decision->outcome.code, STATUS_OK);
 		assert_false(decision->outcome.duplicate);
 		assert_int_equal(decision->write_count,
 				 events + (ask->checkpoint.consumer != NULL));
@@ -511,7 +511,7 @@ static inline const struct outcome *world_append(struct world *world, const stru
 		fail_msg("%s", world->error.message);
 	world_take(world, ask);
 	const struct outcome *outcome = &world->decision.outcome;
-	assert_true((outcome->code == ANSWER_OK) == (outcome->message[0] == 0));
+	assert_true((outcome->code == STATUS_OK) == (outcome->message[0] == 0));
 	return outcome;
 }
 

@@ -7,8 +7,8 @@
 
 #include "tests/unit/storage/feed.h"
 
-#include "base/level.h"
-#include "base/msgpack.h"
+#include "base/format/feature_level.h"
+#include "base/mp.h"
 #include "storage/format/erasure.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"

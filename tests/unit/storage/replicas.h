@@ -4,7 +4,7 @@
 
 #include "tests/unit/storage/feed.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/format/erasure.h"
 #include "storage/format/retention_record.h"
 
@@ -50,7 +50,7 @@ static inline void replicas_note(void *arg, uint32_t item, const struct outcome 
 }
 
 /* Applies one item to all stores, which must agree on it, and frees the item. Returns the status code. */
-static inline enum answer_code replicas_apply(struct replicas *replicas, struct buffer *item)
+static inline enum status_code replicas_apply(struct replicas *replicas, struct buffer *item)
 {
 	replicas->applied++;
 	for (int i = 0; i < REPLICAS; i++) {
@@ -113,7 +113,7 @@ static inline uint64_t replicas_append(struct replicas *replicas, const char *st
 	for (uint32_t i = 0; i < count; i++)
 		replicas_add_event(replicas, &item, stream, type);
 	command_item_end(&item, offset);
-	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	assert_int_equal(replicas_apply(replicas, &item), STATUS_OK);
 	return replicas->outcome.position;
 }
 
@@ -129,7 +129,7 @@ static inline void replicas_change_life(struct replicas *replicas, const char *s
 	replicas_id(++replicas->last_id, id);
 	command_item_add_life(&item, &section);
 	command_item_end(&item, offset);
-	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	assert_int_equal(replicas_apply(replicas, &item), STATUS_OK);
 }
 
 static inline void replicas_checkpoint(struct replicas *replicas)
@@ -143,7 +143,7 @@ static inline void replicas_checkpoint(struct replicas *replicas)
 	system_checkpoint_fields(span_of_string("reader"), &checkpoint, id, &text, &fields);
 	command_item_add_checkpoint(&item, NULL, &fields);
 	command_item_end(&item, offset);
-	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	assert_int_equal(replicas_apply(replicas, &item), STATUS_OK);
 	buffer_close(&text);
 }
 
@@ -162,7 +162,7 @@ static inline void replicas_keep_last(struct replicas *replicas, const char *str
 	command_item_add_expectation(&item, &any);
 	command_item_add_record(&item, &fields);
 	command_item_end(&item, offset);
-	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	assert_int_equal(replicas_apply(replicas, &item), STATUS_OK);
 	buffer_close(&text);
 }
 
@@ -182,7 +182,7 @@ static inline void replicas_erase(struct replicas *replicas, uint64_t position)
 	fields.data = buffer_span(&data);
 	command_item_add_record(&item, &fields);
 	command_item_end(&item, offset);
-	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	assert_int_equal(replicas_apply(replicas, &item), STATUS_OK);
 	buffer_close(&data);
 }
 
@@ -193,7 +193,7 @@ static inline void replicas_collect(struct store *store)
 
 	assert_ok(store_flush(store, &error));
 	while (again)
-		assert_ok(store_trim(store, &again, &error));
+		assert_ok(store_gc(store, &again, &error));
 }
 
 /* Replaces the receiver with an empty store that is ready to ingest. */

@@ -1,7 +1,7 @@
 /* A store goes into a file and comes out of it equal, whatever is appended meanwhile. */
 #include "tests/unit/storage/feed.h"
 
-#include "storage/backup.h"
+#include "storage/backup/backup.h"
 #include "storage/format/command.h"
 #include "storage/format/system_record.h"
 #include "storage/tables/tables.h"
@@ -279,22 +279,22 @@ static void append_checkpoints(struct store *store, uint64_t first, uint64_t cou
 	assert_ok(store_flush(store, &error));
 }
 
-static void trim_all(struct store *store)
+static void gc_all(struct store *store)
 {
 	struct error error;
 	bool again = true;
 
 	while (again)
-		assert_ok(store_trim(store, &again, &error));
+		assert_ok(store_gc(store, &again, &error));
 }
 
-static bool trim_and_go_on(void *arg, const struct backup_progress *progress)
+static bool gc_and_go_on(void *arg, const struct backup_progress *progress)
 {
 	struct job *job = arg;
 
 	append_checkpoints(job->store, job->appended, 500);
 	job->appended += 500;
-	trim_all(job->store);
+	gc_all(job->store);
 	return go_on(&(struct job){.store = job->store}, progress);
 }
 
@@ -324,10 +324,10 @@ static void holes_are_kept_and_none_comes_meanwhile(void **state)
 	struct job job = {.store = make_store(&source_place, 0, 0), .appended = 20001};
 
 	append_checkpoints(job.store, 1, 20000);
-	trim_all(job.store);
+	gc_all(job.store);
 	read_raw(job.store, 20000, &left);
 	const struct backup_options options = {
-		.path = place->path, .go_on = trim_and_go_on, .publish = publish, .arg = &job};
+		.path = place->path, .go_on = gc_and_go_on, .publish = publish, .arg = &job};
 
 	assert_ok(backup_write(job.store, &options, &progress, &error));
 	assert_int_equal(progress.position, 20000);
@@ -342,7 +342,7 @@ static void holes_are_kept_and_none_comes_meanwhile(void **state)
 	store_close(store);
 	assert_whole(&target_place);
 	/* Nobody holds it any more. */
-	trim_all(job.store);
+	gc_all(job.store);
 	struct store_status status;
 
 	store_get_status(job.store, &status);

@@ -1,7 +1,7 @@
 /* Commands and manifests: what is encoded is parsed; what is cut, unknown or too much is refused. */
 #include "tests/unit/storage/feed.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 
 static struct span make_command(void)
 {

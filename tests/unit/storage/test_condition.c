@@ -1,7 +1,7 @@
 /* What a condition may take: the rule, written down a second time, and three stores that must agree. */
 #include "tests/unit/storage/feed.h"
 
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 
 #define STORES   3 /* all in the tables; some in the tail; some in both, and dropped */
 #define COMMANDS 400
@@ -56,7 +56,7 @@ static void trim(struct store *store)
 	bool again = true;
 
 	while (again)
-		assert_ok(store_trim(store, &again, &error));
+		assert_ok(store_gc(store, &again, &error));
 }
 
 static void make_scene(struct scene *scene, uint64_t seed)

@@ -1,7 +1,7 @@
 /* Erasures: what is gone cannot be read, by whichever way, and all else is as it was. */
 #include "tests/unit/storage/erasure_feed.h"
 
-#include "base/seal.h"
+#include "base/format/seal.h"
 #include "storage/format/system_record.h"
 
 static bool is_erased(uint64_t position)
@@ -144,7 +144,7 @@ static void run(bool in_memory, bool flush_first)
 	store_close(store);
 	store = feed_store(&place); /* before they are out of the tables */
 	check_all(store);
-	trim_all(store);
+	gc_all(store);
 	check_all(store);
 	check_other_node(store);
 	uint64_t position = EVENTS;
@@ -200,7 +200,7 @@ static void a_copy_of_the_tables_has_nothing_of_it(void **state)
 	assert_true(file_has(place.path, MARKER) && file_has(place.path, "email:anna"));
 	erase(store, ++index, positions, EVENTS, ERASE_ALL);
 	assert_ok(store_flush(store, &error));
-	trim_all(store);
+	gc_all(store);
 	store_close(store);
 	struct kv *from = feed_kv(&place), *to = feed_kv(&copied);
 	assert_ok(kv_copy(from, to, NULL, NULL, &error));
@@ -233,7 +233,7 @@ static void the_last_event_of_a_stream_that_ended_says_nothing(void **state)
 	end_stream(store, ++index, names[2], LIFE_TOMBSTONE, 0);
 	add_event_to(store, ++index, 2 * LIMIT_ID_MEMORY_NS, "Other-1");
 	assert_ok(store_flush(store, &error));
-	trim_all(store);
+	gc_all(store);
 	struct page page = read_raw(store);
 
 	const uint8_t *other = memmem(page.records.data, page.records.size, "Other-1", 7);
@@ -344,7 +344,7 @@ static void what_is_hidden_is_there_until_it_is_removed(void **state)
 	end_stream(store, ++index, "Cut-1", LIFE_TRUNCATE, 4);
 	for (int i = 0; i < 2; i++) {
 		assert_ok(store_flush(store, &error));
-		trim_all(store);
+		gc_all(store);
 		store_get_status(store, &status);
 		assert_int_equal(status.oldest_hidden, i == 0 ? 10 : 0);
 		assert_int_equal(count_of(store, "Cut-1", false), 2);
@@ -408,7 +408,7 @@ static void snapshots_go_with_the_events(void **state)
 			store_close(store);
 			store = feed_store(&place); /* before they are out of the tables */
 		}
-		trim_all(store);
+		gc_all(store);
 		store_close(store);
 		check_whole(&place);
 		assert_false(tables_have(&place, "Bert"));
@@ -439,7 +439,7 @@ static void a_node_that_was_away_erases_snapshots_that_it_alone_has(void **state
 	end_stream(source, ++index, "Customer-1", LIFE_TOMBSTONE, 0);
 	add_event_to(source, ++index, 2 * LIMIT_ID_MEMORY_NS, "Other-1");
 	assert_ok(store_flush(source, &error));
-	trim_all(source);
+	gc_all(source);
 	erase_with(source, ++index, positions, 1, ERASE_ALL, "Customer-1", 1);
 	assert_ok(store_flush(source, &error));
 	assert_true(is_told(away, "Bert"));
@@ -472,7 +472,7 @@ static void a_store_scrubs_its_files(void **state)
 	}
 	erase(store, ++index, positions, EVENTS, ERASE_ALL);
 	assert_ok(store_flush(store, &error));
-	trim_all(store);
+	gc_all(store);
 	store_get_status(store, &status);
 	assert_int_equal(status.erased, 1);
 	assert_int_equal(status.scrubbed, 0);

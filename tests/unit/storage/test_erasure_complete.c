@@ -1,7 +1,7 @@
 /* A store reports an erasure as complete only when its records and index keys have left the database. */
 #include "tests/unit/storage/erasure_feed.h"
 
-#include "storage/backup.h"
+#include "storage/backup/backup.h"
 
 static uint64_t completed_erasures(struct store *store)
 {
@@ -34,15 +34,15 @@ static void an_erasure_is_complete_only_after_unlisted_garbage_is_collected(void
 
 		erase(store, ++index, (const uint64_t[]){last, other}, 2, ERASE_ALL);
 		assert_ok(store_flush(store, &error));
-		assert_ok(store_trim(store, &again, &error));
+		assert_ok(store_gc(store, &again, &error));
 		assert_true(again && is_told(store, MARKER));
 		if (restarts > 0) {
 			store_close(store);
 			store = feed_store(&place);
 		}
 		while (completed_erasures(store) == 0) {
-			assert_true(store_is_erasing(store) && store_wants_trim(store));
-			assert_ok(store_trim(store, &again, &error));
+			assert_true(store_is_erasing(store) && store_wants_gc(store));
+			assert_ok(store_gc(store, &again, &error));
 		}
 		assert_false(store_is_erasing(store));
 		store_close(store);
@@ -76,10 +76,10 @@ static void a_backup_waits_for_unlisted_garbage_but_not_for_every_erasure(void *
 	assert_ok(store_flush(store, &error));
 	assert_true(is_told(store, MARKER));
 	while (!backup_may_start(store, erasures, index))
-		assert_ok(store_trim(store, &again, &error));
+		assert_ok(store_gc(store, &again, &error));
 	assert_false(is_told(store, MARKER));
 	assert_true(completed_erasures(store) < erasures);
-	trim_all(store);
+	gc_all(store);
 	assert_int_equal(completed_erasures(store), erasures);
 	store_close(store);
 	feed_place_close(&place);
@@ -100,7 +100,7 @@ static void a_tag_that_is_erased_twice_leaves_the_index(void **state)
 	erase(store, 2, &position, 1, ERASE_ALL);
 	assert_ok(store_flush(store, &error));
 	erase(store, 3, &position, 1, ERASE_ALL);
-	trim_all(store);
+	gc_all(store);
 	assert_int_equal(completed_erasures(store), 1);
 	store_close(store);
 	assert_false(table_has(&place, KV_TAG, "email:anna"));
@@ -129,7 +129,7 @@ static void a_tag_leaves_the_index_however_long_its_list_is(void **state)
 	}
 	erase(store, ++index, &first, 1, ERASE_ALL);
 	assert_ok(store_flush(store, &error));
-	trim_all(store);
+	gc_all(store);
 	assert_int_equal(completed_erasures(store), erasures + 1);
 	store_close(store);
 	assert_false(table_has(&place, KV_TAG, "email:anna"));
@@ -175,7 +175,7 @@ static void a_scrub_deletes_a_dead_tag_that_an_earlier_version_left(void **state
 	store = feed_store(&place);
 	erase(store, 2, &position, 1, ERASE_ALL);
 	assert_ok(store_flush(store, &error));
-	trim_all(store);
+	gc_all(store);
 	store_close(store);
 	copy_row(&place, &row, true);
 	store = feed_store(&place);

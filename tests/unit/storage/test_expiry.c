@@ -2,9 +2,9 @@
  * Events past their age, by chance: after each round of looks no stream has an event that is too old, and none has lost one
  * that is not.
  */
-#include "storage/expiry.h"
+#include "storage/gc/expiry.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/format/retention_record.h"
 #include "storage/tables/verify.h"
 #include "tests/unit/storage/feed.h"
@@ -367,7 +367,7 @@ static uint64_t records_left(struct world *world)
 
 	assert_ok(store_flush(world->store, &error));
 	while (again)
-		assert_ok(store_trim(world->store, &again, &error));
+		assert_ok(store_gc(world->store, &again, &error));
 	expiry_free(world->expiry);
 	store_close(world->store);
 	struct kv *kv = feed_kv(&world->place);

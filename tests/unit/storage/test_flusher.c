@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "storage/flusher.h"
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 
 #include <pthread.h>
 #include <stdatomic.h>

@@ -1,7 +1,7 @@
 /* Events that are moved in: streams that begin above version 1, and events with times of their own. */
 #include "tests/unit/storage/feed.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/tables/verify.h"
 
 #define EVENTS   2500u /* more than an open chunk holds */
@@ -195,15 +195,15 @@ static void what_does_not_follow_is_refused_and_a_retry_is_not(void **state)
 	feed_place_init(&place, true);
 	struct store *store = feed_store(&place);
 	assert_ok(move_in(store, 1, 41, NULL, 0, LEVEL_HISTORY, &sink, &error));
-	assert_int_equal(outcome.code, ANSWER_OK);
+	assert_int_equal(outcome.code, STATUS_OK);
 	for (uint64_t behind = 44; behind <= 48; behind++) {
 		if (behind == 46)
 			continue;
 		assert_ok(move_in(store, behind, behind, NULL, 0, LEVEL_HISTORY, &sink, &error));
-		assert_int_equal(outcome.code, ANSWER_WRONG_EXPECTED_VERSION);
+		assert_int_equal(outcome.code, STATUS_WRONG_EXPECTED_VERSION);
 	}
 	assert_ok(move_in(store, 50, 46, NULL, 0, LEVEL_HISTORY, &sink, &error));
-	assert_int_equal(outcome.code, ANSWER_OK);
+	assert_int_equal(outcome.code, STATUS_OK);
 	store_close(store);
 	feed_place_close(&place);
 }

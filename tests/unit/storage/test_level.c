@@ -1,8 +1,8 @@
 /* The level of a store: where it comes from, and that nothing lowers or loses it. */
 #include "tests/unit/storage/feed.h"
 
-#include "base/level.h"
-#include "storage/backup.h"
+#include "base/format/feature_level.h"
+#include "storage/backup/backup.h"
 
 static const struct store_identity identity = {.cluster_id = "0123456789abcde", .node_id = 7};
 

@@ -5,7 +5,7 @@
  */
 #include "tests/unit/storage/life_world.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
 #include "storage/tables/verify.h"
@@ -143,19 +143,19 @@ static void append(struct world *world)
 	struct told told = apply(world, &item);
 
 	if (world->streams[stream].state == STREAM_TOMBSTONED) {
-		assert_int_equal(told.code, ANSWER_STREAM_TOMBSTONED);
+		assert_int_equal(told.code, STATUS_STREAM_TOMBSTONED);
 	} else if (found != 0) {
-		assert_int_equal(told.code, ANSWER_CONDITION_FAILED);
+		assert_int_equal(told.code, STATUS_CONDITION_FAILED);
 		assert_int_equal(told.condition_position, found);
 	} else {
-		assert_int_equal(told.code, ANSWER_OK);
+		assert_int_equal(told.code, STATUS_OK);
 		count_version(&world->streams[stream]);
 		record.version = world->streams[stream].version;
 		add_record(world, record);
 		assert_int_equal(told.position, world->count);
 		keep_last(world, stream, max_count_of(world, stream));
 		told = apply(world, &item); /* the same once more */
-		assert_int_equal(told.code, ANSWER_OK);
+		assert_int_equal(told.code, STATUS_OK);
 		assert_true(told.duplicate);
 	}
 	query_close(&query);
@@ -191,10 +191,10 @@ static void append_many(struct world *world)
 
 	buffer_close(&item);
 	if (world->streams[stream].state == STREAM_TOMBSTONED) {
-		assert_int_equal(told.code, ANSWER_STREAM_TOMBSTONED);
+		assert_int_equal(told.code, STATUS_STREAM_TOMBSTONED);
 		return;
 	}
-	assert_int_equal(told.code, ANSWER_OK);
+	assert_int_equal(told.code, STATUS_OK);
 	for (uint32_t i = 0; i < count; i++) {
 		count_version(&world->streams[stream]);
 		added[i].version = world->streams[stream].version;
@@ -229,7 +229,7 @@ static void retain(struct world *world)
 	command_item_add_expectation(&item, &expectation);
 	command_item_add_record(&item, &fields);
 	command_item_end(&item, offset);
-	assert_int_equal(apply(world, &item).code, ANSWER_OK);
+	assert_int_equal(apply(world, &item).code, STATUS_OK);
 	buffer_close(&item);
 	buffer_close(&text);
 	add_record(world, (struct model_record){.stream = -1});
@@ -272,7 +272,7 @@ static void put_snapshot(struct world *world)
 	bool fits = facts->state == STREAM_LIVE && snapshot.version <= facts->version &&
 		    snapshot.version >= facts->begun_at;
 
-	assert_int_equal(told.code, fits ? ANSWER_OK : ANSWER_WRONG_EXPECTED_VERSION);
+	assert_int_equal(told.code, fits ? STATUS_OK : STATUS_WRONG_EXPECTED_VERSION);
 	if (fits)
 		add_record(world, record);
 	buffer_close(&item);
@@ -330,7 +330,7 @@ static struct told change_life(struct world *world, int stream, enum life_action
 	command_item_end(&item, offset);
 	struct told told = apply(world, &item);
 
-	if (told.code == ANSWER_OK && told.position > world->count) {
+	if (told.code == STATUS_OK && told.position > world->count) {
 		buffer_close(&world->asked);
 		world->asked = item;
 	} else {
@@ -352,14 +352,14 @@ static void ask_again(struct world *world)
 }
 
 /* What must come of it; *writes: a record is written. */
-static enum answer_code wanted_code(const struct model_stream *facts, enum life_action action,
+static enum status_code wanted_code(const struct model_stream *facts, enum life_action action,
 				    uint64_t number, int64_t now, bool *writes, bool *keeps_id)
 {
 	*writes = *keeps_id = false;
 	if (facts->state == STREAM_NONE)
-		return ANSWER_STREAM_NOT_FOUND;
+		return STATUS_STREAM_NOT_FOUND;
 	if (facts->state == STREAM_TOMBSTONED)
-		return action == LIFE_TOMBSTONE ? ANSWER_OK : ANSWER_STREAM_TOMBSTONED;
+		return action == LIFE_TOMBSTONE ? STATUS_OK : STATUS_STREAM_TOMBSTONED;
 	bool deleted = facts->state == STREAM_DELETED;
 
 	*writes = action == LIFE_TOMBSTONE || (action == LIFE_DELETE && !deleted) ||
@@ -367,12 +367,12 @@ static enum answer_code wanted_code(const struct model_stream *facts, enum life_
 		   facts->first_version <= facts->version) ||
 		  (action == LIFE_UNDELETE && deleted && now <= facts->until);
 	if (action == LIFE_TRUNCATE && deleted)
-		return ANSWER_STREAM_DELETED;
+		return STATUS_STREAM_DELETED;
 	if (action == LIFE_UNDELETE && !*writes && !facts->just_undeleted)
-		return ANSWER_NOT_FOUND;
+		return STATUS_NOT_FOUND;
 	/* It keeps the id of what may do more when it is asked for again later. */
 	*keeps_id = !*writes && (action != LIFE_TRUNCATE || number > facts->version + 1);
-	return ANSWER_OK;
+	return STATUS_OK;
 }
 
 static void add_life_record(struct world *world, struct model_stream *facts,
@@ -400,7 +400,7 @@ static void live(struct world *world)
 						  : 0;
 	int64_t now = (int64_t)(world->applied + 1) * TICK;
 	bool writes, keeps_id;
-	enum answer_code wanted = wanted_code(facts, action, number, now, &writes, &keeps_id);
+	enum status_code wanted = wanted_code(facts, action, number, now, &writes, &keeps_id);
 	struct told told = change_life(world, stream, action, number);
 
 	assert_int_equal(told.code, wanted);

@@ -136,7 +136,7 @@ static void every_violation_is_told_with_its_place(void **state)
 	buffer_init(&items);
 	struct machine_decision decision = decide_append(machine, &items, &append);
 	const struct outcome *outcome = &decision.outcome;
-	assert_int_equal(outcome->code, ANSWER_WRONG_EXPECTED_VERSION);
+	assert_int_equal(outcome->code, STATUS_WRONG_EXPECTED_VERSION);
 	assert_int_equal(outcome->violation_count, 3);
 	assert_int_equal(outcome->violations[0].actual, 3);
 	assert_int_equal(outcome->violations[0].state, STREAM_LIVE);
@@ -162,7 +162,7 @@ static void a_tombstoned_stream_takes_nothing(void **state)
 	(void)state;
 	buffer_init(&items);
 	struct machine_decision decision = decide_append(machine, &items, &append);
-	assert_int_equal(decision.outcome.code, ANSWER_STREAM_TOMBSTONED);
+	assert_int_equal(decision.outcome.code, STATUS_STREAM_TOMBSTONED);
 	assert_true(span_equal_string(decision.outcome.conflict_stream, "tomb"));
 	buffer_close(&items);
 	machine_free(machine);
@@ -177,7 +177,7 @@ static void a_deleted_stream_goes_on_with_its_versions(void **state)
 	(void)state;
 	buffer_init(&items);
 	struct machine_decision decision = decide_append(machine, &items, &append);
-	assert_int_equal(decision.outcome.code, ANSWER_OK);
+	assert_int_equal(decision.outcome.code, STATUS_OK);
 	assert_int_equal(decision.outcome.streams[0].first_version, 4);
 	assert_int_equal(decision.targets[0].facts.state, STREAM_LIVE);
 	buffer_close(&items);
@@ -213,7 +213,7 @@ static void streams_may_be_interleaved(void **state)
 	}
 	command_item_end(&items, item);
 	assert_ok(decide(machine, &items, &head, &decision, &error));
-	assert_int_equal(decision.outcome.code, ANSWER_OK);
+	assert_int_equal(decision.outcome.code, STATUS_OK);
 	assert_int_equal(decision.write_count, 2000);
 	for (uint32_t i = 0; i < 2000; i++) {
 		const uint8_t *record = decision.writes[i].bytes;
@@ -262,7 +262,7 @@ static void an_append_without_events_only_checks(void **state)
 	append.event_count = 0;
 	buffer_init(&items);
 	struct machine_decision decision = decide_append(machine, &items, &append);
-	assert_int_equal(decision.outcome.code, ANSWER_OK);
+	assert_int_equal(decision.outcome.code, STATUS_OK);
 	assert_false(decision.outcome.duplicate);
 	assert_int_equal(decision.outcome.first_position, 5); /* the head */
 	assert_int_equal(decision.outcome.position, 5);

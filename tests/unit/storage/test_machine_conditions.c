@@ -5,7 +5,7 @@ static void append_event(struct world *world, struct ask_event event)
 {
 	struct ask ask = {.events = {event}};
 
-	assert_int_equal(world_append(world, &ask)->code, ANSWER_OK);
+	assert_int_equal(world_append(world, &ask)->code, STATUS_OK);
 }
 
 /* ---- conditions ---- */
@@ -76,12 +76,12 @@ static void check_condition(const struct condition_row *row, uint64_t after)
 		const struct outcome *outcome = world_append(&world, &ask);
 
 		if (wanted == 0) {
-			assert_int_equal(outcome->code, ANSWER_OK);
+			assert_int_equal(outcome->code, STATUS_OK);
 			assert_int_equal(outcome->duplicate, again);
 			assert_int_equal(outcome->position, HEAD + 1);
 			continue;
 		}
-		assert_int_equal(outcome->code, ANSWER_CONDITION_FAILED);
+		assert_int_equal(outcome->code, STATUS_CONDITION_FAILED);
 		assert_int_equal(outcome->condition_index, ASK_CONDITION_INDEX(0));
 		assert_int_equal(outcome->condition_position, wanted);
 		assert_int_equal(world.head.position, HEAD);
@@ -122,10 +122,10 @@ static void the_first_condition_that_fails_is_told(void **state)
 				.items = {{.types = {types[cases[i].picked[at]]}}}};
 		const struct outcome *outcome = world_append(&world, &ask);
 		if (cases[i].index == 3) {
-			assert_int_equal(outcome->code, ANSWER_OK);
+			assert_int_equal(outcome->code, STATUS_OK);
 			continue;
 		}
-		assert_int_equal(outcome->code, ANSWER_CONDITION_FAILED);
+		assert_int_equal(outcome->code, STATUS_CONDITION_FAILED);
 		assert_int_equal(outcome->condition_index, ASK_CONDITION_INDEX(cases[i].index));
 		assert_int_equal(outcome->condition_position, cases[i].position);
 	}
@@ -147,10 +147,10 @@ static void a_condition_sees_what_was_decided_just_before(void **state)
 		const struct outcome *outcome = world_append(&world, &ask);
 
 		if (writer < 2) {
-			assert_int_equal(outcome->code, ANSWER_OK);
+			assert_int_equal(outcome->code, STATUS_OK);
 			continue;
 		}
-		assert_int_equal(outcome->code, ANSWER_CONDITION_FAILED);
+		assert_int_equal(outcome->code, STATUS_CONDITION_FAILED);
 		assert_int_equal(outcome->condition_position, 1 + writer % 2);
 	}
 	world_close(&world);
@@ -169,13 +169,13 @@ static void a_condition_that_looks_at_too_much_is_refused_in_its_turn(void **sta
 	store_events(&world);
 	world.too_wide = true;
 	const struct outcome *outcome = world_append(&world, &ask);
-	assert_int_equal(outcome->code, ANSWER_INVALID_ARGUMENT);
+	assert_int_equal(outcome->code, STATUS_INVALID_ARGUMENT);
 	assert_int_equal(outcome->condition_index, ASK_CONDITION_INDEX(1));
 	static const char *const ways[] = {"types", "tags", "categories", "streams"};
 	for (size_t i = 0; i < COUNT_OF(ways); i++)
 		assert_non_null(strstr(outcome->message, ways[i]));
 	ask.conditions[0].after = 0;
-	assert_int_equal(world_append(&world, &ask)->code, ANSWER_CONDITION_FAILED);
+	assert_int_equal(world_append(&world, &ask)->code, STATUS_CONDITION_FAILED);
 	assert_int_equal(world.head.position, HEAD);
 	world_close(&world);
 }
@@ -196,7 +196,7 @@ static void conditions_share_a_budget(void **state)
 	store_events(&world);
 	for (int again = 0; again < 2; again++) {
 		ask.events[0].id++;
-		assert_int_equal(world_append(&world, &ask)->code, ANSWER_OK);
+		assert_int_equal(world_append(&world, &ask)->code, STATUS_OK);
 		assert_int_equal(world.budget.looks, LIMIT_CONDITION_SCAN - 2);
 		assert_int_equal(world.budget.depth, LIMIT_CONDITION_SEEKS / 3);
 	}
@@ -212,11 +212,11 @@ static void conditions_alone_are_decided_too(void **state)
 	world_init(&world);
 	store_events(&world);
 	const struct outcome *outcome = world_append(&world, &ask);
-	assert_int_equal(outcome->code, ANSWER_CONDITION_FAILED);
+	assert_int_equal(outcome->code, STATUS_CONDITION_FAILED);
 	assert_int_equal(outcome->condition_position, 7);
 	ask.conditions[0].after = 7;
 	outcome = world_append(&world, &ask);
-	assert_int_equal(outcome->code, ANSWER_OK);
+	assert_int_equal(outcome->code, STATUS_OK);
 	assert_int_equal(outcome->first_position, HEAD);
 	assert_int_equal(outcome->position, HEAD);
 	world_close(&world);
@@ -230,39 +230,39 @@ static const struct checkpoint_row {
 	const char *consumer;
 	bool deleted;
 	uint64_t position, epoch, if_position;
-	enum answer_code code;
+	enum status_code code;
 	uint64_t told_position, told_epoch; /* of a conflict */
 } checkpoint_rows[] = {
-	{"one", true, 0, 0, NO_IF, ANSWER_NOT_FOUND, 0, 0},
-	{"one", true, 0, 0, 0, ANSWER_NOT_FOUND, 0, 0},
-	{"one", false, 10, 0, 3, ANSWER_CHECKPOINT_CONFLICT, 0, 0},
-	{"one", false, 10, 0, 0, ANSWER_OK, 0, 0},
-	{"one", false, 10, 0, 0, ANSWER_CHECKPOINT_CONFLICT, 10, 0},
-	{"one", false, 5, 0, NO_IF, ANSWER_OK, 0, 0}, /* going back is allowed */
-	{"one", false, 20, 0, 10, ANSWER_CHECKPOINT_CONFLICT, 5, 0},
-	{"one", false, 20, 0, 5, ANSWER_OK, 0, 0},
-	{"one", false, 20, 0, NO_IF, ANSWER_OK, 0, 0},
-	{"two", true, 0, 0, NO_IF, ANSWER_NOT_FOUND, 0, 0},
-	{"two", false, 0, 0, NO_IF, ANSWER_OK, 0, 0}, /* at 0, and stored */
+	{"one", true, 0, 0, NO_IF, STATUS_NOT_FOUND, 0, 0},
+	{"one", true, 0, 0, 0, STATUS_NOT_FOUND, 0, 0},
+	{"one", false, 10, 0, 3, STATUS_CHECKPOINT_CONFLICT, 0, 0},
+	{"one", false, 10, 0, 0, STATUS_OK, 0, 0},
+	{"one", false, 10, 0, 0, STATUS_CHECKPOINT_CONFLICT, 10, 0},
+	{"one", false, 5, 0, NO_IF, STATUS_OK, 0, 0}, /* going back is allowed */
+	{"one", false, 20, 0, 10, STATUS_CHECKPOINT_CONFLICT, 5, 0},
+	{"one", false, 20, 0, 5, STATUS_OK, 0, 0},
+	{"one", false, 20, 0, NO_IF, STATUS_OK, 0, 0},
+	{"two", true, 0, 0, NO_IF, STATUS_NOT_FOUND, 0, 0},
+	{"two", false, 0, 0, NO_IF, STATUS_OK, 0, 0}, /* at 0, and stored */
 	/* fencing */
-	{"one", false, 30, 2, NO_IF, ANSWER_OK, 0, 0},
-	{"one", false, 40, 1, NO_IF, ANSWER_CHECKPOINT_CONFLICT, 30, 2},
-	{"one", false, 40, 0, NO_IF, ANSWER_CHECKPOINT_CONFLICT, 30, 2},
-	{"one", false, 40, 0, 30, ANSWER_CHECKPOINT_CONFLICT, 30, 2},
-	{"one", false, 40, 2, 29, ANSWER_CHECKPOINT_CONFLICT, 30, 2},
-	{"one", false, 40, 2, 30, ANSWER_OK, 0, 0},
-	{"one", false, 50, 7, NO_IF, ANSWER_OK, 0, 0},
-	{"two", false, 50, 0, 0, ANSWER_OK, 0, 0},
+	{"one", false, 30, 2, NO_IF, STATUS_OK, 0, 0},
+	{"one", false, 40, 1, NO_IF, STATUS_CHECKPOINT_CONFLICT, 30, 2},
+	{"one", false, 40, 0, NO_IF, STATUS_CHECKPOINT_CONFLICT, 30, 2},
+	{"one", false, 40, 0, 30, STATUS_CHECKPOINT_CONFLICT, 30, 2},
+	{"one", false, 40, 2, 29, STATUS_CHECKPOINT_CONFLICT, 30, 2},
+	{"one", false, 40, 2, 30, STATUS_OK, 0, 0},
+	{"one", false, 50, 7, NO_IF, STATUS_OK, 0, 0},
+	{"two", false, 50, 0, 0, STATUS_OK, 0, 0},
 	/* deleting, and beginning anew */
-	{"one", true, 0, 0, 40, ANSWER_CHECKPOINT_CONFLICT, 50, 7},
-	{"one", true, 0, 0, 50, ANSWER_OK, 0, 0},
-	{"one", true, 0, 0, NO_IF, ANSWER_NOT_FOUND, 0, 0},
-	{"one", false, 1, 0, 50, ANSWER_CHECKPOINT_CONFLICT, 0, 0},
-	{"one", false, 1, 0, 0, ANSWER_OK, 0, 0},
-	{"one", false, 2, 3, 1, ANSWER_OK, 0, 0},
-	{"one", true, 0, 0, NO_IF, ANSWER_OK, 0, 0},
-	{"one", false, 3, 0, NO_IF, ANSWER_OK, 0, 0},
-	{"two", true, 0, 0, NO_IF, ANSWER_OK, 0, 0},
+	{"one", true, 0, 0, 40, STATUS_CHECKPOINT_CONFLICT, 50, 7},
+	{"one", true, 0, 0, 50, STATUS_OK, 0, 0},
+	{"one", true, 0, 0, NO_IF, STATUS_NOT_FOUND, 0, 0},
+	{"one", false, 1, 0, 50, STATUS_CHECKPOINT_CONFLICT, 0, 0},
+	{"one", false, 1, 0, 0, STATUS_OK, 0, 0},
+	{"one", false, 2, 3, 1, STATUS_OK, 0, 0},
+	{"one", true, 0, 0, NO_IF, STATUS_OK, 0, 0},
+	{"one", false, 3, 0, NO_IF, STATUS_OK, 0, 0},
+	{"two", true, 0, 0, NO_IF, STATUS_OK, 0, 0},
 };
 
 static struct ask ask_checkpoint(const struct checkpoint_row *row)
@@ -299,7 +299,7 @@ static void check_checkpoint(struct world *world, const struct checkpoint_row *r
 		ask.events[0] = (struct ask_event){.stream = "s", .id = event_id};
 	const struct outcome *outcome = world_append(world, &ask);
 	assert_int_equal(outcome->code, row->code);
-	if (row->code == ANSWER_OK) {
+	if (row->code == STATUS_OK) {
 		assert_int_equal(world->head.position, head + 1 + (event_id != 0));
 		assert_int_equal(outcome->first_position, head + 1);
 		assert_int_equal(outcome->position, head + 1); /* the event's, if there is one */
@@ -339,7 +339,7 @@ static void a_duplicate_stores_no_checkpoint(void **state)
 	for (int again = 0; again < 3; again++) {
 		const struct outcome *outcome = world_append(&world, &ask);
 
-		assert_int_equal(outcome->code, ANSWER_OK);
+		assert_int_equal(outcome->code, STATUS_OK);
 		assert_int_equal(outcome->duplicate, again > 0);
 		assert_int_equal(outcome->first_position, 1);
 		assert_int_equal(outcome->position, 2);
@@ -359,7 +359,7 @@ static void a_checkpoint_alone_is_no_duplicate(void **state)
 	for (uint64_t again = 1; again < 4; again++) {
 		const struct outcome *outcome = world_append(&world, &ask);
 
-		assert_int_equal(outcome->code, ANSWER_OK);
+		assert_int_equal(outcome->code, STATUS_OK);
 		assert_false(outcome->duplicate);
 		assert_int_equal(outcome->position, again);
 		assert_int_equal(outcome->stream_count, 0);
@@ -417,7 +417,7 @@ static void bad_queries_are_refused(void **state)
 
 	(void)state;
 	world_init(&world);
-	assert_int_equal(world_append(&world, &ask)->code, ANSWER_EVENT_ID_CONFLICT);
+	assert_int_equal(world_append(&world, &ask)->code, STATUS_EVENT_ID_CONFLICT);
 	buffer_clear(&world.items);
 	ask_encode(&full, &world.items);
 	/* The item and the expectation before it; section header, index, zeros, after. */

@@ -16,7 +16,7 @@ static void change_a_stream(uint64_t *random, struct world *world, struct oracle
 	world_mark_stream(world, streams[stream], oracle->streams[stream].state);
 }
 
-static void run_world(uint64_t seed, uint32_t seen[ANSWER_COUNT + 1])
+static void run_world(uint64_t seed, uint32_t seen[STATUS_COUNT + 1])
 {
 	static const uint32_t levels[] = {LEVEL_FIRST, LEVEL_FULL_PAGES, LEVEL_HIGHEST};
 	static struct oracle oracle;
@@ -34,7 +34,7 @@ static void run_world(uint64_t seed, uint32_t seen[ANSWER_COUNT + 1])
 		const struct outcome *outcome = world_append(&world, &ask);
 		oracle_compare(outcome, &oracle, &ask, &wanted);
 		assert_int_equal(world.count, oracle.count);
-		seen[wanted.duplicate ? ANSWER_COUNT : wanted.code]++;
+		seen[wanted.duplicate ? STATUS_COUNT : wanted.code]++;
 		change_a_stream(&random, &world, &oracle);
 	}
 	world_close(&world);
@@ -42,17 +42,17 @@ static void run_world(uint64_t seed, uint32_t seen[ANSWER_COUNT + 1])
 
 static void random_appends_are_decided_as_the_rules_say(void **state)
 {
-	static const enum answer_code codes[] = {
-		ANSWER_OK,
-		ANSWER_COUNT, /* duplicates */
-		ANSWER_EVENT_ID_CONFLICT,
-		ANSWER_WRONG_EXPECTED_VERSION,
-		ANSWER_CONDITION_FAILED,
-		ANSWER_CHECKPOINT_CONFLICT,
-		ANSWER_INVALID_ARGUMENT, /* a position beyond the log */
-		ANSWER_NOT_FOUND,
-		ANSWER_STREAM_TOMBSTONED};
-	uint32_t seen[ANSWER_COUNT + 1] = {0}, all = 0;
+	static const enum status_code codes[] = {
+		STATUS_OK,
+		STATUS_COUNT, /* duplicates */
+		STATUS_EVENT_ID_CONFLICT,
+		STATUS_WRONG_EXPECTED_VERSION,
+		STATUS_CONDITION_FAILED,
+		STATUS_CHECKPOINT_CONFLICT,
+		STATUS_INVALID_ARGUMENT, /* a position beyond the log */
+		STATUS_NOT_FOUND,
+		STATUS_STREAM_TOMBSTONED};
+	uint32_t seen[STATUS_COUNT + 1] = {0}, all = 0;
 
 	(void)state;
 	for (uint64_t seed = 1; seed <= WORLDS; seed++)

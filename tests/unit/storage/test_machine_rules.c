@@ -46,7 +46,7 @@ static void append_one(struct world *world, const char *stream, uint64_t id)
 {
 	struct ask ask = {.events = {{.stream = stream, .id = id}}};
 
-	assert_int_equal(world_append(world, &ask)->code, ANSWER_OK);
+	assert_int_equal(world_append(world, &ask)->code, STATUS_OK);
 }
 
 static void live(struct world *world, enum life life)
@@ -75,7 +75,7 @@ static struct ask ask_of(const struct expectation_row *row, bool written)
 static void assert_written(const struct outcome *outcome, const char *stream,
 			   uint64_t first_position, uint64_t first_version, bool duplicate)
 {
-	assert_int_equal(outcome->code, ANSWER_OK);
+	assert_int_equal(outcome->code, STATUS_OK);
 	assert_int_equal(outcome->duplicate, duplicate);
 	assert_int_equal(outcome->first_position, first_position);
 	assert_int_equal(outcome->position, first_position + 1);
@@ -103,7 +103,7 @@ static void retry_written(struct world *world, const struct ask *ask, bool writt
 	assert_written(world_append(world, ask), stream, position, version, true);
 	world_mark_stream(world, SUBJECT, STREAM_TOMBSTONED);
 	if (written)
-		assert_int_equal(world_append(world, ask)->code, ANSWER_STREAM_TOMBSTONED);
+		assert_int_equal(world_append(world, ask)->code, STATUS_STREAM_TOMBSTONED);
 	else
 		assert_written(world_append(world, ask), stream, position, version, true);
 }
@@ -111,7 +111,7 @@ static void retry_written(struct world *world, const struct ask *ask, bool writt
 static void assert_violated(const struct outcome *outcome, const struct expectation_row *row,
 			    uint64_t version, enum stream_state state)
 {
-	assert_int_equal(outcome->code, ANSWER_WRONG_EXPECTED_VERSION);
+	assert_int_equal(outcome->code, STATUS_WRONG_EXPECTED_VERSION);
 	assert_int_equal(outcome->violation_count, 1);
 	const struct violation *violation = &outcome->violations[0];
 	assert_int_equal(violation->expected.kind, row->kind);
@@ -139,7 +139,7 @@ static void retry_refused(struct world *world, const struct ask *ask,
 		append_one(world, SUBJECT, id++);
 	while (world_facts(world, SUBJECT).version < row->version)
 		append_one(world, SUBJECT, id++);
-	assert_int_equal(world_append(world, ask)->code, ANSWER_OK);
+	assert_int_equal(world_append(world, ask)->code, STATUS_OK);
 	retry_written(world, ask, !ask->expectations[0].checked);
 }
 
@@ -153,7 +153,7 @@ static void check_expectation(const struct expectation_row *row, enum life life,
 	uint64_t head = world.head.position;
 	const struct outcome *outcome = world_append(&world, &ask);
 	if (written && life == TOMBSTONED) {
-		assert_int_equal(outcome->code, ANSWER_STREAM_TOMBSTONED);
+		assert_int_equal(outcome->code, STATUS_STREAM_TOMBSTONED);
 		assert_true(span_equal_string(outcome->conflict_stream, SUBJECT));
 	} else if (row->holds[life]) {
 		assert_written(outcome, written ? SUBJECT : OTHER, head + 1,
@@ -200,7 +200,7 @@ static void interleaved_streams_count_their_versions(void **state)
 	for (int again = 0; again < 2; again++) {
 		const struct outcome *outcome = world_append(&world, &ask);
 
-		assert_int_equal(outcome->code, ANSWER_OK);
+		assert_int_equal(outcome->code, STATUS_OK);
 		assert_int_equal(outcome->duplicate, again);
 		assert_int_equal(outcome->stream_count, 3);
 		assert_true(span_equal_string(outcome->streams[0].stream, "a"));
@@ -235,7 +235,7 @@ static void all_violations_are_told_of_writes_and_of_checks(void **state)
 	world_init(&world);
 	append_one(&world, "a", 11);
 	const struct outcome *outcome = world_append(&world, &ask);
-	assert_int_equal(outcome->code, ANSWER_WRONG_EXPECTED_VERSION);
+	assert_int_equal(outcome->code, STATUS_WRONG_EXPECTED_VERSION);
 	assert_int_equal(outcome->violation_count, 3);
 	assert_int_equal(outcome->violations[0].expected.index, ASK_EXPECTATION_INDEX(0));
 	assert_int_equal(outcome->violations[1].expected.index, ASK_EXPECTATION_INDEX(2));
@@ -257,10 +257,10 @@ static void checks_alone_are_told_the_head(void **state)
 	(void)state;
 	world_init(&world);
 	append_one(&world, "a", 11);
-	assert_int_equal(world_append(&world, &ask)->code, ANSWER_WRONG_EXPECTED_VERSION);
+	assert_int_equal(world_append(&world, &ask)->code, STATUS_WRONG_EXPECTED_VERSION);
 	append_one(&world, "a", 12);
 	const struct outcome *outcome = world_append(&world, &ask);
-	assert_int_equal(outcome->code, ANSWER_OK);
+	assert_int_equal(outcome->code, STATUS_OK);
 	assert_false(outcome->duplicate);
 	assert_int_equal(outcome->first_position, 2);
 	assert_int_equal(outcome->position, 2);
@@ -277,7 +277,7 @@ static void store_ids(struct world *world)
 				     {.stream = "s", .id = 2},
 				     {.stream = "s", .id = 3}}};
 
-	assert_int_equal(world_append(world, &ask)->code, ANSWER_OK);
+	assert_int_equal(world_append(world, &ask)->code, STATUS_OK);
 	append_one(world, "t", 4);
 	append_one(world, "s", 5);
 }
@@ -331,7 +331,7 @@ static void assert_ids(const struct outcome *outcome, const struct id_row *row)
 	uint8_t id[UUID_BYTES];
 
 	if (row->conflict == 0) {
-		assert_int_equal(outcome->code, ANSWER_OK);
+		assert_int_equal(outcome->code, STATUS_OK);
 		assert_true(outcome->duplicate);
 		assert_int_equal(outcome->first_position, row->first_position);
 		assert_int_equal(outcome->position, row->position);
@@ -340,7 +340,7 @@ static void assert_ids(const struct outcome *outcome, const struct id_row *row)
 		return;
 	}
 	ask_id(row->conflict, id);
-	assert_int_equal(outcome->code, ANSWER_EVENT_ID_CONFLICT);
+	assert_int_equal(outcome->code, STATUS_EVENT_ID_CONFLICT);
 	assert_memory_equal(outcome->conflict_id, id, UUID_BYTES);
 	assert_true(span_equal_string(outcome->conflict_stream, row->stream));
 	assert_int_equal(outcome->conflict_version, row->conflict_version);
@@ -378,15 +378,15 @@ static void a_condition_behind_the_end_of_the_log_is_refused_from_its_level_on(v
 	static const struct {
 		uint32_t level;
 		uint64_t after;
-		enum answer_code code;
+		enum status_code code;
 	} rows[] = {
-		{LEVEL_FIRST, 0, ANSWER_CONDITION_FAILED},
-		{LEVEL_FIRST, 3, ANSWER_OK},
-		{LEVEL_FIRST, 4, ANSWER_OK},
-		{LEVEL_POSITIONS, 0, ANSWER_CONDITION_FAILED},
-		{LEVEL_POSITIONS, 3, ANSWER_OK},
-		{LEVEL_POSITIONS, 4, ANSWER_INVALID_ARGUMENT},
-		{LEVEL_POSITIONS, UINT64_MAX, ANSWER_INVALID_ARGUMENT},
+		{LEVEL_FIRST, 0, STATUS_CONDITION_FAILED},
+		{LEVEL_FIRST, 3, STATUS_OK},
+		{LEVEL_FIRST, 4, STATUS_OK},
+		{LEVEL_POSITIONS, 0, STATUS_CONDITION_FAILED},
+		{LEVEL_POSITIONS, 3, STATUS_OK},
+		{LEVEL_POSITIONS, 4, STATUS_INVALID_ARGUMENT},
+		{LEVEL_POSITIONS, UINT64_MAX, STATUS_INVALID_ARGUMENT},
 	};
 
 	(void)state;
@@ -401,7 +401,7 @@ static void a_condition_behind_the_end_of_the_log_is_refused_from_its_level_on(v
 		ask.conditions[0].after = rows[i].after;
 		const struct outcome *outcome = world_append(&world, &ask);
 		assert_int_equal(outcome->code, rows[i].code);
-		if (outcome->code == ANSWER_INVALID_ARGUMENT)
+		if (outcome->code == STATUS_INVALID_ARGUMENT)
 			assert_non_null(strstr(outcome->message, "ends at position 3"));
 		world_close(&world);
 	}
@@ -439,14 +439,14 @@ static struct ask break_rules(uint32_t broken)
 
 static void the_first_rule_that_applies_wins(void **state)
 {
-	static const enum answer_code wanted[BREAKS] = {
-		ANSWER_STREAM_TOMBSTONED, ANSWER_EVENT_ID_CONFLICT,
-		ANSWER_EVENT_ID_CONFLICT, ANSWER_WRONG_EXPECTED_VERSION,
-		ANSWER_CONDITION_FAILED,  ANSWER_CHECKPOINT_CONFLICT};
+	static const enum status_code wanted[BREAKS] = {
+		STATUS_STREAM_TOMBSTONED, STATUS_EVENT_ID_CONFLICT,
+		STATUS_EVENT_ID_CONFLICT, STATUS_WRONG_EXPECTED_VERSION,
+		STATUS_CONDITION_FAILED,  STATUS_CHECKPOINT_CONFLICT};
 
 	(void)state;
 	for (uint32_t broken = 0; broken < 1u << BREAKS; broken++) {
-		enum answer_code code = ANSWER_OK;
+		enum status_code code = STATUS_OK;
 		struct ask ask = break_rules(broken);
 		struct world world;
 
@@ -459,10 +459,10 @@ static void the_first_rule_that_applies_wins(void **state)
 		world_mark_stream(&world, "tomb", STREAM_TOMBSTONED);
 		const struct outcome *outcome = world_append(&world, &ask);
 		assert_int_equal(outcome->code, code);
-		if (code == ANSWER_EVENT_ID_CONFLICT)
+		if (code == STATUS_EVENT_ID_CONFLICT)
 			assert_true((outcome->conflict_version == 0) ==
 				    ((broken & 1u << TWICE) != 0));
-		assert_int_equal(world.head.position, code == ANSWER_OK ? 8 : 6);
+		assert_int_equal(world.head.position, code == STATUS_OK ? 8 : 6);
 		world_close(&world);
 	}
 }
@@ -482,7 +482,7 @@ static void a_question_without_an_answer_decides_nothing(void **state)
 	world_init(&world);
 	store_ids(&world);
 	struct ask put = {.checkpoint = {.consumer = "c", .position = 7}};
-	assert_int_equal(world_append(&world, &put)->code, ANSWER_OK);
+	assert_int_equal(world_append(&world, &put)->code, STATUS_OK);
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct ask ask = {.condition_count = 1,
 				  .conditions[0].after = 100,

@@ -6,7 +6,7 @@
  */
 #include "tests/unit/storage/random_history.h"
 
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 #include "storage/tables/verify.h"
 
 #include <signal.h>
@@ -55,7 +55,7 @@ static void note(void *arg, uint32_t item, const struct outcome *outcome)
 {
 	struct answers *answers = arg;
 	uint64_t *told = answers->told[item];
-	bool is_ok = outcome->code == ANSWER_OK;
+	bool is_ok = outcome->code == STATUS_OK;
 
 	told[CODE] = outcome->code;
 	told[DUPLICATE] = outcome->duplicate;
@@ -139,7 +139,7 @@ static void trim(struct node *node, uint32_t steps)
 	struct error error;
 
 	while (again && steps-- > 0)
-		assert_ok(store_trim(node->store, &again, &error));
+		assert_ok(store_gc(node->store, &again, &error));
 }
 
 static void verify(struct node *node)

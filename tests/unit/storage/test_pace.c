@@ -1,5 +1,5 @@
 /* When the next step of a removal may begin, by the times and counts that the pace is told. */
-#include "storage/pace.h"
+#include "storage/gc/pace.h"
 
 #include "base/clock.h"
 #include "tests/unit/unit.h"

@@ -242,7 +242,7 @@ static void count_decided(void *arg, uint32_t item, const struct outcome *outcom
 	uint32_t *decided = arg;
 
 	assert_int_equal(item, (*decided)++);
-	assert_int_equal(outcome->code, ANSWER_OK);
+	assert_int_equal(outcome->code, STATUS_OK);
 }
 
 /* Two stores, one with packed commands: the same records, and the same answers. */

@@ -3,7 +3,7 @@
 
 #include "base/checksum.h"
 #include "storage/search/prefix_list.h"
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 
 /* ---- the list, against a model that goes through every record ---- */
 

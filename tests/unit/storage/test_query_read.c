@@ -2,7 +2,7 @@
 #include "tests/unit/storage/query_model.h"
 
 #include "base/checksum.h"
-#include "storage/store_inside.h"
+#include "storage/store/store_inside.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -572,7 +572,7 @@ static void feed_twins(struct twins *twins, uint64_t commands, uint64_t event_ev
 	for (int i = 0; i < 2; i++)
 		assert_ok(store_flush(twins->stores[i], &error));
 	while (again)
-		assert_ok(store_trim(twins->stores[0], &again, &error));
+		assert_ok(store_gc(twins->stores[0], &again, &error));
 	for (int i = 0; i < 2; i++) {
 		struct buffer record;
 

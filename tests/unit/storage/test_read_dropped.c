@@ -21,7 +21,7 @@ static int hooked_get(struct kv_txn *txn, enum kv_table table, struct span key, 
 		feed_checkpoint(others.store, others.index, "consumer", others.index);
 		assert_int_equal(store_flush(others.store, error), 0);
 		while (again)
-			assert_int_equal(store_trim(others.store, &again, error), 0);
+			assert_int_equal(store_gc(others.store, &again, error), 0);
 	}
 	return others.real->get(txn, table, key, value, error);
 }

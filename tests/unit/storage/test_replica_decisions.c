@@ -1,9 +1,9 @@
 /* Decisions that must not depend on what a node has removed or has received as a hole. */
 #include "tests/unit/storage/replicas.h"
 
-#include "storage/backup.h"
+#include "storage/backup/backup.h"
 
-static enum answer_code append_unless_prefix(struct replicas *replicas, const char *prefix)
+static enum status_code append_unless_prefix(struct replicas *replicas, const char *prefix)
 {
 	struct buffer item = {0};
 	size_t offset = replicas_begin_append(&item, "Invoice-1");
@@ -40,9 +40,9 @@ static void only_readable_events_count_toward_the_scan_limit(void **state)
 	replicas.now += 2 * HOUR_NS;
 	replicas_checkpoint(&replicas);
 	replicas_drift_apart(&replicas);
-	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), ANSWER_OK);
+	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), STATUS_OK);
 	/* That append is one readable event too many. */
-	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), ANSWER_INVALID_ARGUMENT);
+	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), STATUS_INVALID_ARGUMENT);
 	replicas_close(&replicas);
 }
 
@@ -56,11 +56,11 @@ static void level_9_keeps_its_scan_limit(void **state)
 	replicas_checkpoint(&replicas);
 	replicas_append(&replicas, "Trial-1", "Tried", 1);
 	replicas_change_life(&replicas, "Trial-1", LIFE_TOMBSTONE, 0);
-	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), ANSWER_INVALID_ARGUMENT);
+	assert_int_equal(append_unless_prefix(&replicas, "Invoice"), STATUS_INVALID_ARGUMENT);
 	replicas_close(&replicas);
 }
 
-static enum answer_code append_with_check(struct replicas *replicas, enum expectation_kind kind,
+static enum status_code append_with_check(struct replicas *replicas, enum expectation_kind kind,
 					  uint64_t version)
 {
 	const struct expectation check = {
@@ -82,11 +82,11 @@ static void a_version_check_on_a_tombstoned_stream_fails_from_level_10(void **st
 	replicas_open(&replicas, LEVEL_FULL_PAGES);
 	replicas_append(&replicas, "Trial-1", "Tried", 2);
 	replicas_change_life(&replicas, "Trial-1", LIFE_TOMBSTONE, 0);
-	assert_int_equal(append_with_check(&replicas, EXPECTATION_VERSION, 2), ANSWER_OK);
+	assert_int_equal(append_with_check(&replicas, EXPECTATION_VERSION, 2), STATUS_OK);
 	replicas.level = LEVEL_SCOPES;
 	assert_int_equal(append_with_check(&replicas, EXPECTATION_VERSION, 2),
-			 ANSWER_WRONG_EXPECTED_VERSION);
-	assert_int_equal(append_with_check(&replicas, EXPECTATION_NO_STREAM, 0), ANSWER_OK);
+			 STATUS_WRONG_EXPECTED_VERSION);
+	assert_int_equal(append_with_check(&replicas, EXPECTATION_NO_STREAM, 0), STATUS_OK);
 	replicas_close(&replicas);
 }
 
@@ -106,7 +106,7 @@ static bool import_event(struct replicas *replicas, uint64_t number, int64_t dat
 	command_item_add_created(&item, &created, 1);
 	command_item_add_dated(&item, &fields, number, date);
 	command_item_end(&item, offset);
-	assert_int_equal(replicas_apply(replicas, &item), ANSWER_OK);
+	assert_int_equal(replicas_apply(replicas, &item), STATUS_OK);
 	return replicas->outcome.duplicate;
 }
 

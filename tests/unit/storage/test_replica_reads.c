@@ -236,11 +236,11 @@ static void an_erasure_waits_for_a_read_without_asking_for_more_steps(void **sta
 	replicas_erase(&replicas, 1);
 	assert_ok(store_flush(store, &error));
 	for (int steps = 0; again && steps < 100; steps++)
-		assert_ok(store_trim(store, &again, &error));
+		assert_ok(store_gc(store, &again, &error));
 	assert_false(again);
 	assert_true(store_is_erasing(store));
 	store_cancel_count(store, &tally);
-	assert_true(store_wants_trim(store));
+	assert_true(store_wants_gc(store));
 	replicas_collect(store);
 	assert_false(store_is_erasing(store));
 	query_close(&query);

@@ -99,7 +99,7 @@ static bool model_repeats_an_id(const struct feed_append *append)
 	return false;
 }
 
-static enum answer_code model_stored(const struct model *model, const struct feed_append *append,
+static enum status_code model_stored(const struct model *model, const struct feed_append *append,
 				     uint64_t *first)
 {
 	uint32_t stored = 0, in_place = 0;
@@ -115,8 +115,8 @@ static enum answer_code model_stored(const struct model *model, const struct fee
 				       append->events[i].stream);
 	}
 	if (stored == 0)
-		return ANSWER_COUNT; /* to be decided by expectations */
-	return in_place == append->event_count ? ANSWER_OK : ANSWER_EVENT_ID_CONFLICT;
+		return STATUS_COUNT; /* to be decided by expectations */
+	return in_place == append->event_count ? STATUS_OK : STATUS_EVENT_ID_CONFLICT;
 }
 
 static uint32_t model_violations(const struct model *model, const struct feed_append *append)
@@ -222,33 +222,33 @@ static void decided(void *arg, uint32_t item, const struct outcome *outcome)
 	struct model *model = arg;
 	const struct feed_append *append = &model->last[item];
 	uint64_t first = 0;
-	enum answer_code code = ANSWER_EVENT_ID_CONFLICT;
+	enum status_code code = STATUS_EVENT_ID_CONFLICT;
 
 	assert_int_equal(item, model->told++);
 	if (!model_repeats_an_id(append))
 		code = model_stored(model, append, &first);
-	bool duplicate = code == ANSWER_OK;
+	bool duplicate = code == STATUS_OK;
 	uint32_t violated = model_violations(model, append);
-	if (code == ANSWER_COUNT) {
-		code = violated > 0 ? ANSWER_WRONG_EXPECTED_VERSION : ANSWER_OK;
+	if (code == STATUS_COUNT) {
+		code = violated > 0 ? STATUS_WRONG_EXPECTED_VERSION : STATUS_OK;
 		first = model->count + 1;
 		if (violated == 0)
 			model_write(model, append);
 	}
-	assert_string_equal(answer_name(outcome->code), answer_name(code));
+	assert_string_equal(status_name(outcome->code), status_name(code));
 	assert_int_equal(outcome->duplicate, duplicate);
-	if (code == ANSWER_OK)
+	if (code == STATUS_OK)
 		check_ok(model, append, first, outcome);
 	else
 		assert_true(outcome->message[0] != 0);
-	if (code == ANSWER_EVENT_ID_CONFLICT)
+	if (code == STATUS_EVENT_ID_CONFLICT)
 		check_conflict(model, append, outcome);
-	if (code == ANSWER_WRONG_EXPECTED_VERSION)
+	if (code == STATUS_WRONG_EXPECTED_VERSION)
 		assert_int_equal(outcome->violation_count, violated);
-	model->successes += code == ANSWER_OK && !duplicate;
+	model->successes += code == STATUS_OK && !duplicate;
 	model->duplicates += duplicate;
-	model->conflicts += code == ANSWER_EVENT_ID_CONFLICT;
-	model->violations += code == ANSWER_WRONG_EXPECTED_VERSION;
+	model->conflicts += code == STATUS_EVENT_ID_CONFLICT;
+	model->violations += code == STATUS_WRONG_EXPECTED_VERSION;
 }
 
 /* ---- random appends ---- */

@@ -5,7 +5,7 @@
 #include "tests/unit/storage/failing_kv.h"
 #include "tests/unit/storage/feed.h"
 
-#include "storage/backup.h"
+#include "storage/backup/backup.h"
 #include "storage/tables/verify.h"
 
 #define COMMANDS   150
@@ -81,13 +81,13 @@ static int apply_one(struct store *store, uint64_t index, struct error *error)
 	return feed_apply(store, index, &append, NULL, error);
 }
 
-static int trim_all(struct store *store, struct error *error)
+static int gc_all(struct store *store, struct error *error)
 {
 	bool again = true;
 	int rc = 0;
 
 	while (rc == 0 && again)
-		rc = store_trim(store, &again, error);
+		rc = store_gc(store, &again, error);
 	return rc;
 }
 
@@ -119,11 +119,11 @@ static int live(struct life *life, struct error *error)
 		if (rc == 0 && i % FLUSH_EACH == 0)
 			rc = store_flush(life->store, error);
 		if (rc == 0 && i % (3 * FLUSH_EACH) == 0)
-			rc = trim_all(life->store, error);
+			rc = gc_all(life->store, error);
 	}
 	if (rc == 0)
 		rc = store_flush(life->store, error);
-	return rc != 0 ? rc : trim_all(life->store, error);
+	return rc != 0 ? rc : gc_all(life->store, error);
 }
 
 static void stop(struct life *life)
@@ -272,7 +272,7 @@ static int pull(struct life *life, struct store *source, struct error *error)
 	}
 	if (rc == 0)
 		rc = store_ingest_end(life->store, &manifest, error);
-	return rc != 0 ? rc : trim_all(life->store, error);
+	return rc != 0 ? rc : gc_all(life->store, error);
 }
 
 static bool pull_with(struct store *source, enum failing_how how, int code, uint64_t in)

@@ -85,7 +85,7 @@ static void flush_and_trim(struct run *run)
 	if (store_flush(run->store, &run->error) != 0)
 		fail_msg("%s", run->error.message);
 	while (again)
-		if (store_trim(run->store, &again, &run->error) != 0)
+		if (store_gc(run->store, &again, &run->error) != 0)
 			fail_msg("%s", run->error.message);
 	if (unit_random(&run->random) % 3 == 0) {
 		store_close(run->store);

@@ -53,7 +53,7 @@ static void make_store_with_holes(struct feed_place *place)
 	}
 	assert_ok(store_flush(store, &error));
 	while (again)
-		assert_ok(store_trim(store, &again, &error));
+		assert_ok(store_gc(store, &again, &error));
 	store_close(store);
 }
 

@@ -3,7 +3,7 @@
  */
 #include "tests/unit/storage/feed.h"
 
-#include "base/level.h"
+#include "base/format/feature_level.h"
 #include "storage/tables/id_filter.h"
 #include "storage/tables/verify.h"
 #include "storage/tables/waiting_rows.h"
@@ -186,7 +186,7 @@ static void note(void *arg, uint32_t item, const struct outcome *outcome)
 	struct told *told = arg;
 
 	assert_int_equal(item, 0);
-	assert_int_equal(outcome->code, ANSWER_OK);
+	assert_int_equal(outcome->code, STATUS_OK);
 	*told = (struct told){.position = outcome->position, .duplicate = outcome->duplicate};
 }
 

@@ -1,0 +1,43 @@
+/*
+ * The level of a cluster: which rules its commands are decided by, and which kinds of records and commands it may have. All
+ * nodes must decide every command alike, also while they are upgraded one by one. So a new rule begins with a new level.
+ *
+ *   The leader writes the level into the head of each command (storage/format/command.h), and machine_decide() goes by that.
+ *   A node that applies a command of a higher level raises its store to it. Tables, manifest and backups keep the level.
+ *   The leader raises the level as soon as every member has said in `hello` that it can read it (node/cluster/level_watch.h).
+ *   A level is never lowered. A node that cannot read it is not added, and stops if it meets it.
+ *
+ * To add a rule: give it the next number here and describe it in docs/internals/file-formats.md. Decide by the new rule
+ * where `level >= LEVEL_…`, and by the old one otherwise, for ever. Teach both models (tests/sim) the same.
+ */
+#ifndef BASE_FORMAT_FEATURE_LEVEL_H
+#define BASE_FORMAT_FEATURE_LEVEL_H
+
+#include <stdint.h>
+
+#define LEVEL_FIRST     UINT32_C(1) /* that of the first release */
+#define LEVEL_POSITIONS UINT32_C(2) /* a condition whose `after` is beyond the log is refused */
+#define LEVEL_CLAIMS    UINT32_C(3) /* consumers can be claimed, checkpoints can only go forwards */
+#define LEVEL_HISTORY                                                                              \
+	UINT32_C(4) /* a stream can begin at any version, each event can have its own time */
+#define LEVEL_ACCESS UINT32_C(5) /* users and tokens are stored */
+#define LEVEL_LIFE   UINT32_C(6) /* streams can be truncated, deleted and tombstoned */
+
+#define LEVEL_ENDS UINT32_C(7) /* retention, removal and erasure */
+/* Of the records that truncate a stream the last one is kept. */
+#define LEVEL_TRUNCATIONS UINT32_C(8)
+/* Where all positions of a page are hidden, the tables do without its bits. */
+#define LEVEL_FULL_PAGES UINT32_C(9)
+
+/* An erasure states its scope, and no decision depends on a node's garbage collection. */
+#define LEVEL_SCOPES UINT32_C(10)
+
+#define LEVEL_HIGHEST LEVEL_SCOPES /* the highest level that this version supports */
+
+/* A level of 0 was written before there were levels, or never set, and means the first. */
+static inline uint32_t level_of(uint64_t written)
+{
+	return written > LEVEL_FIRST ? (uint32_t)written : LEVEL_FIRST;
+}
+
+#endif

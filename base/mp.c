@@ -1,0 +1,773 @@
+#include "base/mp.h"
+
+#include "base/assert.h"
+#include "base/bytes.h"
+
+/* What the first byte of a value says about the bytes behind it. */
+enum form {
+	FORM_PLAIN, /* `fixed` more bytes */
+	FORM_BLOB,  /* a length, then `fixed` + length bytes */
+	FORM_ARRAY, /* a count, then as many values */
+	FORM_MAP,   /* a count, then twice as many values */
+	FORM_INVALID,
+};
+
+struct shape {
+	uint8_t form;
+	uint8_t length_size; /* 0 (within the first byte), 1, 2 or 4 bytes */
+	uint8_t fixed;
+	uint8_t type; /* enum mp_type */
+};
+
+#define SHAPE(form_, length_size_, fixed_, type_)                                                  \
+	{                                                                                          \
+		.form = FORM_##form_, .length_size = (length_size_), .fixed = (fixed_),            \
+		.type = MP_TYPE_##type_                                                            \
+	}
+
+static const struct shape shapes[256] = {
+	[0x00 ... 0x7f] = SHAPE(PLAIN, 0, 0, INT),
+	[0x80 ... 0x8f] = SHAPE(MAP, 0, 0, MAP),
+	[0x90 ... 0x9f] = SHAPE(ARRAY, 0, 0, ARRAY),
+	[0xa0 ... 0xbf] = SHAPE(BLOB, 0, 0, STR),
+	[0xc0] = SHAPE(PLAIN, 0, 0, NIL),
+	[0xc1] = SHAPE(INVALID, 0, 0, INVALID),
+	[0xc2 ... 0xc3] = SHAPE(PLAIN, 0, 0, BOOL),
+	[0xc4] = SHAPE(BLOB, 1, 0, BIN),
+	[0xc5] = SHAPE(BLOB, 2, 0, BIN),
+	[0xc6] = SHAPE(BLOB, 4, 0, BIN),
+	[0xc7] = SHAPE(BLOB, 1, 1, EXT),
+	[0xc8] = SHAPE(BLOB, 2, 1, EXT),
+	[0xc9] = SHAPE(BLOB, 4, 1, EXT),
+	[0xca] = SHAPE(PLAIN, 0, 4, FLOAT),
+	[0xcb] = SHAPE(PLAIN, 0, 8, FLOAT),
+	[0xcc] = SHAPE(PLAIN, 0, 1, INT),
+	[0xcd] = SHAPE(PLAIN, 0, 2, INT),
+	[0xce] = SHAPE(PLAIN, 0, 4, INT),
+	[0xcf] = SHAPE(PLAIN, 0, 8, INT),
+	[0xd0] = SHAPE(PLAIN, 0, 1, INT),
+	[0xd1] = SHAPE(PLAIN, 0, 2, INT),
+	[0xd2] = SHAPE(PLAIN, 0, 4, INT),
+	[0xd3] = SHAPE(PLAIN, 0, 8, INT),
+	[0xd4] = SHAPE(PLAIN, 0, 2, EXT),
+	[0xd5] = SHAPE(PLAIN, 0, 3, EXT),
+	[0xd6] = SHAPE(PLAIN, 0, 5, EXT),
+	[0xd7] = SHAPE(PLAIN, 0, 9, EXT),
+	[0xd8] = SHAPE(PLAIN, 0, 17, EXT),
+	[0xd9] = SHAPE(BLOB, 1, 0, STR),
+	[0xda] = SHAPE(BLOB, 2, 0, STR),
+	[0xdb] = SHAPE(BLOB, 4, 0, STR),
+	[0xdc] = SHAPE(ARRAY, 2, 0, ARRAY),
+	[0xdd] = SHAPE(ARRAY, 4, 0, ARRAY),
+	[0xde] = SHAPE(MAP, 2, 0, MAP),
+	[0xdf] = SHAPE(MAP, 4, 0, MAP),
+	[0xe0 ... 0xff] = SHAPE(PLAIN, 0, 0, INT),
+};
+
+/* The length or count that a header declares. All bytes of the header must be there. */
+static inline uint32_t declared_length(struct shape shape, const uint8_t *at)
+{
+	switch (shape.length_size) {
+	case 1:
+		return at[1];
+	case 2:
+		return bytes_be16(at + 1);
+	case 4:
+		return bytes_be32(at + 1);
+	default:
+		return shape.form == FORM_BLOB ? at[0] & 0x1f : at[0] & 0x0f;
+	}
+}
+
+/* Most values are short strings: their size is in the first byte. 0: another value. */
+static inline size_t short_string(uint8_t first)
+{
+	return (first & 0xe0) == 0xa0 ? 1u + (first & 0x1f) : 0;
+}
+
+/* ---- scanner ---- */
+
+#define LEVELS_PASSED     2u  /* an event, and its tags */
+#define EVENT_HEAD_BYTES  46u /* as each one is kept and sent: see storage/format/record.h */
+#define EVENT_HEAD_VALUES 4u
+#define SMALL_VALUES      64u /* of a message that is passed at once */
+
+void mp_scanner_init(struct mp_scanner *scanner, size_t bytes_max, uint32_t depth_max)
+{
+	ASSERT(depth_max <= LIMIT_DEPTH);
+	scanner->bytes_max = bytes_max;
+	scanner->depth_max = depth_max;
+	scanner->offset = 0;
+	scanner->skip = 0;
+	scanner->depth = 0;
+	scanner->missing = 1;
+	scanner->left[0] = 1;
+}
+
+/*
+ * Whether the value must become longer than allowed: `known` bytes are certain, and each missing
+ * value needs at least one more. The sum cannot overflow: at most 17 levels miss 2^33 values each.
+ */
+static bool is_too_long(const struct mp_scanner *scanner, uint64_t known)
+{
+	return known > scanner->bytes_max || scanner->missing > scanner->bytes_max - known;
+}
+
+/*
+ * If a header has come only in part, its length is not known. The value is then reported as one
+ * byte too long.
+ */
+uint64_t mp_scan_least(const struct mp_scanner *scanner)
+{
+	uint64_t known = (uint64_t)scanner->offset + scanner->skip + scanner->missing;
+
+	return known > scanner->bytes_max ? known : (uint64_t)scanner->bytes_max + 1;
+}
+
+static void open_level(struct mp_scanner *scanner, uint64_t values)
+{
+	if (values == 0)
+		return;
+	ASSERT(scanner->depth < scanner->depth_max);
+	scanner->left[++scanner->depth] = values;
+	scanner->missing += values;
+}
+
+static void close_levels(struct mp_scanner *scanner)
+{
+	while (scanner->depth > 0 && scanner->left[scanner->depth] == 0)
+		scanner->depth--;
+}
+
+/* Takes the value that begins at the offset. MORE means: go on with the next one. */
+static enum mp_scan begin_value(struct mp_scanner *scanner, const uint8_t *at, size_t size)
+{
+	struct shape shape = shapes[at[0]];
+	size_t header = 1u + shape.length_size;
+	bool container = shape.form == FORM_ARRAY || shape.form == FORM_MAP;
+
+	if (shape.form == FORM_INVALID)
+		return MP_SCAN_INVALID;
+	if (container && scanner->depth == scanner->depth_max)
+		return MP_SCAN_TOO_DEEP;
+	if (size < header) {
+		scanner->missing--; /* the header has counted its byte */
+		bool too_long = is_too_long(scanner, scanner->offset + header + shape.fixed);
+
+		scanner->missing++;
+		return too_long ? MP_SCAN_TOO_LONG : MP_SCAN_MORE;
+	}
+	uint32_t length = shape.form == FORM_PLAIN ? 0 : declared_length(shape, at);
+
+	scanner->offset += header;
+	scanner->skip = shape.fixed + (container ? 0 : (size_t)length);
+	scanner->missing--;
+	scanner->left[scanner->depth]--;
+	if (container)
+		open_level(scanner, shape.form == FORM_MAP ? UINT64_C(2) * length : length);
+	close_levels(scanner);
+	if (is_too_long(scanner, (uint64_t)scanner->offset + scanner->skip))
+		return MP_SCAN_TOO_LONG;
+	return MP_SCAN_MORE;
+}
+
+/* The size of a value that is no container; 0: it is a container, or has not arrived as a whole. */
+static inline size_t whole_scalar(const uint8_t *at, size_t there)
+{
+	struct shape shape = shapes[at[0]];
+	size_t wanted = 1u + shape.length_size + shape.fixed;
+
+	if (shape.form > FORM_BLOB || wanted > there)
+		return 0;
+	if (shape.form == FORM_BLOB)
+		wanted += declared_length(shape, at);
+	return wanted <= there ? wanted : 0;
+}
+
+/*
+ * Whether an array begins like an event: three numbers of 8 bytes and an id, EVENT_HEAD_BYTES in
+ * all.
+ */
+static inline bool is_event_head(const uint8_t *at, size_t there)
+{
+	return there >= EVENT_HEAD_BYTES && at[0] == 0x99 && at[1] == 0xcf && at[10] == 0xcf &&
+	       (at[19] == 0xcf || at[19] == 0xd3) && at[28] == 0xc4 && at[29] == 16;
+}
+
+/*
+ * The size of an array of up to 15 values; 0 if it has not arrived as a whole, or contains more
+ * than scalars and, above the last of the levels, such arrays. Only small arrays are looked at,
+ * because an incomplete one is scanned again when more has come.
+ */
+static size_t whole_array(const uint8_t *bytes, size_t there, uint32_t levels)
+{
+	uint32_t count = bytes[0] & 0x0f;
+	size_t offset = 1;
+
+	if ((bytes[0] & 0xf0) != 0x90 || levels == 0)
+		return 0;
+	if (is_event_head(bytes, there)) {
+		offset = EVENT_HEAD_BYTES;
+		count -= EVENT_HEAD_VALUES;
+	}
+	for (; count > 0; count--) {
+		if (offset == there)
+			return 0;
+		size_t size = whole_scalar(bytes + offset, there - offset);
+
+		if (size == 0)
+			size = whole_array(bytes + offset, there - offset, levels - 1);
+		if (size == 0)
+			return 0;
+		offset += size;
+	}
+	return offset;
+}
+
+/*
+ * Quickly passes the values of the open level that have arrived as a whole and are scalars, events
+ * or the like. The last value is left, because it closes levels. Sizes need no check here as long
+ * as all bytes that have come, and one for each missing value, are within the bound.
+ */
+static void skip_present(struct mp_scanner *scanner, const uint8_t *bytes, size_t size)
+{
+	uint32_t levels = scanner->depth_max - scanner->depth;
+	size_t offset = scanner->offset;
+	uint64_t left = scanner->left[scanner->depth];
+
+	if (size > scanner->bytes_max || scanner->missing > scanner->bytes_max - size)
+		return;
+	if (levels > LEVELS_PASSED)
+		levels = LEVELS_PASSED;
+	while (left > 1 && offset < size) {
+		size_t whole = whole_scalar(bytes + offset, size - offset);
+
+		if (whole == 0)
+			whole = whole_array(bytes + offset, size - offset, levels);
+		if (whole == 0)
+			break;
+		offset += whole;
+		left--;
+	}
+	scanner->offset = offset;
+	scanner->missing -= scanner->left[scanner->depth] - left;
+	scanner->left[scanner->depth] = left;
+}
+
+/*
+ * The size of a value that has arrived as a whole and consists of few values; 0: it has to be looked at level by level. No
+ * value is deeper than it has arrays and maps.
+ */
+static size_t small_value(const uint8_t *bytes, size_t size, uint32_t depth_max)
+{
+	uint32_t containers = 0, passed = 0;
+	uint64_t missing = 1;
+	size_t offset = 0;
+
+	for (; missing > 0; missing--) {
+		if (offset >= size || ++passed > SMALL_VALUES)
+			return 0;
+		size_t string = short_string(bytes[offset]);
+
+		offset += string;
+		if (string > 0)
+			continue;
+		struct shape shape = shapes[bytes[offset]];
+		size_t header = 1u + shape.length_size + shape.fixed, left = size - offset;
+
+		if (shape.form == FORM_INVALID || header > left)
+			return 0;
+		uint32_t length =
+			shape.form == FORM_PLAIN ? 0 : declared_length(shape, bytes + offset);
+
+		offset += header;
+		if (shape.form <= FORM_BLOB && length > left - header)
+			return 0;
+		if (shape.form <= FORM_BLOB)
+			offset += length;
+		else if (++containers > depth_max)
+			return 0;
+		else
+			missing += shape.form == FORM_MAP ? UINT64_C(2) * length : length;
+	}
+	return offset <= size ? offset : 0;
+}
+
+/* Most messages come as a whole, and are small. */
+static bool pass_small(struct mp_scanner *scanner, const uint8_t *bytes, size_t size)
+{
+	size_t whole = small_value(bytes, size, scanner->depth_max);
+
+	if (whole == 0 || whole > scanner->bytes_max)
+		return false;
+	scanner->offset = whole;
+	scanner->missing = scanner->left[0] = 0;
+	return true;
+}
+
+enum mp_scan mp_scan(struct mp_scanner *scanner, const uint8_t *bytes, size_t size)
+{
+	ASSERT(scanner->offset <= size);
+	if (scanner->offset == 0 && scanner->missing == 1 && pass_small(scanner, bytes, size))
+		return MP_SCAN_VALUE;
+	if (is_too_long(scanner, (uint64_t)scanner->offset + scanner->skip))
+		return MP_SCAN_TOO_LONG;
+	for (;;) {
+		size_t there = size - scanner->offset;
+		size_t skipped = scanner->skip < there ? scanner->skip : there;
+
+		scanner->offset += skipped;
+		scanner->skip -= skipped;
+		if (scanner->skip > 0)
+			return MP_SCAN_MORE;
+		if (scanner->missing == 0)
+			return MP_SCAN_VALUE;
+		skip_present(scanner, bytes, size);
+		if (scanner->offset == size)
+			return MP_SCAN_MORE;
+		size_t before = scanner->offset;
+		enum mp_scan outcome = begin_value(scanner, bytes + before, size - before);
+
+		if (outcome != MP_SCAN_MORE || scanner->offset == before)
+			return outcome;
+	}
+}
+
+/* ---- reader ---- */
+
+static inline size_t bytes_left(const struct mp_reader *reader)
+{
+	return (size_t)(reader->end - reader->at);
+}
+
+enum mp_type mp_read_type(const struct mp_reader *reader)
+{
+	return reader->at == reader->end ? MP_TYPE_END : (enum mp_type)shapes[*reader->at].type;
+}
+
+const char *mp_type_name(enum mp_type type)
+{
+	static const char *const names[] = {
+		[MP_TYPE_END] = "nothing",
+		[MP_TYPE_NIL] = "nil",
+		[MP_TYPE_BOOL] = "bool",
+		[MP_TYPE_INT] = "int",
+		[MP_TYPE_FLOAT] = "float",
+		[MP_TYPE_STR] = "str",
+		[MP_TYPE_BIN] = "bin",
+		[MP_TYPE_ARRAY] = "array",
+		[MP_TYPE_MAP] = "map",
+		[MP_TYPE_EXT] = "ext",
+		[MP_TYPE_INVALID] = "an invalid byte",
+	};
+
+	ASSERT(type <= MP_TYPE_INVALID);
+	return names[type];
+}
+
+bool mp_read_bool(struct mp_reader *reader, bool *value)
+{
+	if (reader->at == reader->end || (*reader->at & 0xfe) != 0xc2)
+		return false;
+	*value = *reader->at++ == 0xc3;
+	return true;
+}
+
+/*
+ * Reads an integer of any form as 64 bits of two's complement. *negative tells values below 0 from
+ * those above INT64_MAX. Returns the size of the value, 0 if it is no integer.
+ */
+static inline size_t peek_integer(const struct mp_reader *reader, uint64_t *bits, bool *negative)
+{
+	const uint8_t *at = reader->at;
+	size_t left = bytes_left(reader);
+	int64_t value;
+
+	if (left == 0)
+		return 0;
+	*negative = false;
+	if (at[0] <= 0x7f) {
+		*bits = at[0];
+		return 1;
+	}
+	if (shapes[at[0]].type != MP_TYPE_INT || left < 1u + shapes[at[0]].fixed)
+		return 0;
+	switch (at[0]) {
+	case 0xcc:
+		*bits = at[1];
+		return 2;
+	case 0xcd:
+		*bits = bytes_be16(at + 1);
+		return 3;
+	case 0xce:
+		*bits = bytes_be32(at + 1);
+		return 5;
+	case 0xcf:
+		*bits = bytes_be64(at + 1);
+		return 9;
+	case 0xd0:
+		value = (int8_t)at[1];
+		break;
+	case 0xd1:
+		value = (int16_t)bytes_be16(at + 1);
+		break;
+	case 0xd2:
+		value = (int32_t)bytes_be32(at + 1);
+		break;
+	case 0xd3:
+		value = (int64_t)bytes_be64(at + 1);
+		break;
+	default:
+		value = (int8_t)at[0];
+		break;
+	}
+	*bits = (uint64_t)value;
+	*negative = value < 0;
+	return 1u + shapes[at[0]].fixed;
+}
+
+bool mp_read_u64(struct mp_reader *reader, uint64_t *value)
+{
+	uint64_t bits;
+	bool negative;
+	size_t size = peek_integer(reader, &bits, &negative);
+
+	if (size == 0 || negative)
+		return false;
+	*value = bits;
+	reader->at += size;
+	return true;
+}
+
+bool mp_read_i64(struct mp_reader *reader, int64_t *value)
+{
+	uint64_t bits;
+	bool negative;
+	size_t size = peek_integer(reader, &bits, &negative);
+
+	if (size == 0 || (!negative && bits > INT64_MAX))
+		return false;
+	*value = (int64_t)bits;
+	reader->at += size;
+	return true;
+}
+
+/* Reads a float that is a whole number which fits into 64 bits with a sign. */
+static bool read_whole_float(struct mp_reader *reader, int64_t *value)
+{
+	const uint8_t *at = reader->at;
+	size_t left = bytes_left(reader);
+	double wide;
+
+	if (left >= 9 && at[0] == 0xcb) {
+		uint64_t bits = bytes_be64(at + 1);
+
+		memcpy(&wide, &bits, sizeof wide);
+	} else if (left >= 5 && at[0] == 0xca) {
+		uint32_t bits = bytes_be32(at + 1);
+		float narrow;
+
+		memcpy(&narrow, &bits, sizeof narrow);
+		wide = (double)narrow;
+	} else {
+		return false;
+	}
+	/* False also if the value is no number. */
+	if (!(wide >= -0x1p63 && wide < 0x1p63) || (double)(int64_t)wide != wide)
+		return false;
+	*value = (int64_t)wide;
+	reader->at += at[0] == 0xcb ? 9 : 5;
+	return true;
+}
+
+bool mp_read_whole(struct mp_reader *reader, uint64_t *value)
+{
+	struct mp_reader after = *reader;
+	int64_t whole;
+
+	if (mp_read_u64(reader, value))
+		return true;
+	if (!read_whole_float(&after, &whole) || whole < 0)
+		return false;
+	*value = (uint64_t)whole;
+	*reader = after;
+	return true;
+}
+
+bool mp_read_signed(struct mp_reader *reader, int64_t *value)
+{
+	return mp_read_i64(reader, value) || read_whole_float(reader, value);
+}
+
+/* Reads a length, then `header` bytes and as many as the length says. All must be there. */
+static inline bool take_blob(struct mp_reader *reader, size_t header, size_t length,
+			     struct span *value)
+{
+	if (length > bytes_left(reader) - header)
+		return false;
+	*value = span_of(reader->at + header, length);
+	reader->at += header + length;
+	return true;
+}
+
+bool mp_read_str(struct mp_reader *reader, struct span *value)
+{
+	const uint8_t *at = reader->at;
+	size_t left = bytes_left(reader);
+
+	if (left == 0)
+		return false;
+	if ((at[0] & 0xe0) == 0xa0)
+		return take_blob(reader, 1, at[0] & 0x1f, value);
+	switch (at[0]) {
+	case 0xd9:
+		return left >= 2 && take_blob(reader, 2, at[1], value);
+	case 0xda:
+		return left >= 3 && take_blob(reader, 3, bytes_be16(at + 1), value);
+	case 0xdb:
+		return left >= 5 && take_blob(reader, 5, bytes_be32(at + 1), value);
+	default:
+		return false;
+	}
+}
+
+bool mp_read_bin(struct mp_reader *reader, struct span *value)
+{
+	const uint8_t *at = reader->at;
+	size_t left = bytes_left(reader);
+
+	if (left == 0)
+		return false;
+	switch (at[0]) {
+	case 0xc4:
+		return left >= 2 && take_blob(reader, 2, at[1], value);
+	case 0xc5:
+		return left >= 3 && take_blob(reader, 3, bytes_be16(at + 1), value);
+	case 0xc6:
+		return left >= 5 && take_blob(reader, 5, bytes_be32(at + 1), value);
+	default:
+		return false;
+	}
+}
+
+bool mp_read_long_bytes(struct mp_reader *reader, struct span *value)
+{
+	return mp_read_bin(reader, value) || mp_read_str(reader, value);
+}
+
+/*
+ * Reads a count of things that need `bytes_each` at least. A count that is too high for the bytes
+ * left is treated like a value that is cut short.
+ */
+static inline bool take_count(struct mp_reader *reader, enum form form, uint32_t bytes_each,
+			      uint32_t *count)
+{
+	size_t left = bytes_left(reader);
+
+	if (left == 0 || shapes[*reader->at].form != form)
+		return false;
+	struct shape shape = shapes[*reader->at];
+	size_t header = 1u + shape.length_size;
+
+	if (left < header)
+		return false;
+	uint32_t declared = declared_length(shape, reader->at);
+
+	if (declared > (left - header) / bytes_each)
+		return false;
+	*count = declared;
+	reader->at += header;
+	return true;
+}
+
+bool mp_read_array(struct mp_reader *reader, uint32_t *count)
+{
+	return take_count(reader, FORM_ARRAY, 1, count);
+}
+
+bool mp_read_map(struct mp_reader *reader, uint32_t *pairs)
+{
+	return take_count(reader, FORM_MAP, 2, pairs);
+}
+
+/* The end of the next value, which may have any depth. NULL: it is cut short or invalid. */
+static const uint8_t *value_end(const struct mp_reader *reader)
+{
+	const uint8_t *at = reader->at;
+	size_t scalar = at < reader->end ? whole_scalar(at, bytes_left(reader)) : 0;
+	uint64_t missing = 1;
+
+	if (scalar > 0)
+		return at + scalar;
+	while (missing > 0) {
+		size_t left = (size_t)(reader->end - at);
+
+		/* `missing` is bounded by the bytes left, so it cannot overflow. */
+		if (missing > left || shapes[*at].form == FORM_INVALID)
+			return NULL;
+		size_t string = short_string(*at);
+
+		if (string > left)
+			return NULL;
+		if (string > 0) {
+			at += string;
+			missing--;
+			continue;
+		}
+		struct shape shape = shapes[*at];
+		size_t size = 1u + shape.length_size + shape.fixed;
+
+		if (size > left)
+			return NULL;
+		uint32_t length = shape.form == FORM_PLAIN ? 0 : declared_length(shape, at);
+
+		missing--;
+		if (shape.form == FORM_ARRAY)
+			missing += length;
+		else if (shape.form == FORM_MAP)
+			missing += UINT64_C(2) * length;
+		else if (length > left - size)
+			return NULL;
+		else
+			size += length;
+		at += size;
+	}
+	return at;
+}
+
+bool mp_read_skip(struct mp_reader *reader)
+{
+	const uint8_t *end = value_end(reader);
+
+	if (end == NULL)
+		return false;
+	ASSERT(end > reader->at && end <= reader->end);
+	reader->at = end;
+	return true;
+}
+
+bool mp_read_raw(struct mp_reader *reader, struct span *value)
+{
+	const uint8_t *begin = reader->at;
+
+	if (!mp_read_skip(reader))
+		return false;
+	*value = span_of(begin, (size_t)(reader->at - begin));
+	return true;
+}
+
+/* ---- writer: each value in its shortest form ---- */
+
+/* The first byte, and `size` bytes of a number behind it. */
+static inline void put(struct buffer *buffer, uint8_t first, uint64_t number, uint32_t size)
+{
+	uint8_t *at = buffer_reserve(buffer, 9);
+
+	at[0] = first;
+	if (size > 0)
+		bytes_set_be64(at + 1, number << (64 - 8 * size));
+	buffer->size += 1u + size;
+}
+
+/* A length or count: within the first byte when it is below `few`, or behind that of three forms which the size fits. */
+static inline void put_length(struct buffer *buffer, uint8_t within, uint32_t few,
+			      const uint8_t forms[3], uint32_t length)
+{
+	if (length < few)
+		put(buffer, (uint8_t)(within | length), 0, 0);
+	else if (length <= UINT8_MAX && forms[0] != 0)
+		put(buffer, forms[0], length, 1);
+	else if (length <= UINT16_MAX)
+		put(buffer, forms[1], length, 2);
+	else
+		put(buffer, forms[2], length, 4);
+}
+
+void mp_write_nil(struct buffer *buffer)
+{
+	put(buffer, 0xc0, 0, 0);
+}
+
+void mp_write_bool(struct buffer *buffer, bool value)
+{
+	put(buffer, value ? 0xc3 : 0xc2, 0, 0);
+}
+
+void mp_write_u64(struct buffer *buffer, uint64_t value)
+{
+	if (value <= 0x7f)
+		put(buffer, (uint8_t)value, 0, 0);
+	else if (value <= UINT8_MAX)
+		put(buffer, 0xcc, value, 1);
+	else if (value <= UINT16_MAX)
+		put(buffer, 0xcd, value, 2);
+	else if (value <= UINT32_MAX)
+		put(buffer, 0xce, value, 4);
+	else
+		put(buffer, 0xcf, value, 8);
+}
+
+void mp_write_i64(struct buffer *buffer, int64_t value)
+{
+	if (value >= 0)
+		mp_write_u64(buffer, (uint64_t)value);
+	else if (value >= -32)
+		put(buffer, (uint8_t)value, 0, 0);
+	else if (value >= INT8_MIN)
+		put(buffer, 0xd0, (uint64_t)value, 1);
+	else if (value >= INT16_MIN)
+		put(buffer, 0xd1, (uint64_t)value, 2);
+	else if (value >= INT32_MIN)
+		put(buffer, 0xd2, (uint64_t)value, 4);
+	else
+		put(buffer, 0xd3, (uint64_t)value, 8);
+}
+
+void mp_write_double(struct buffer *buffer, double value)
+{
+	uint64_t bits;
+
+	memcpy(&bits, &value, sizeof bits);
+	put(buffer, 0xcb, bits, 8);
+}
+
+void mp_write_str(struct buffer *buffer, struct span value)
+{
+	static const uint8_t forms[] = {0xd9, 0xda, 0xdb};
+
+	ASSERT(value.size <= UINT32_MAX);
+	if (value.size > 0 &&
+	    value.size < 32) { /* nearly all names: one step for header and text */
+		uint8_t *at = buffer_reserve(buffer, 1 + value.size);
+
+		at[0] = (uint8_t)(0xa0 | value.size);
+		memcpy(at + 1, value.data, value.size);
+		buffer->size += 1 + value.size;
+		return;
+	}
+	put_length(buffer, 0xa0, 32, forms, (uint32_t)value.size);
+	buffer_append_span(buffer, value);
+}
+
+void mp_write_bin(struct buffer *buffer, struct span value)
+{
+	static const uint8_t forms[] = {0xc4, 0xc5, 0xc6};
+
+	ASSERT(value.size <= UINT32_MAX);
+	put_length(buffer, 0, 0, forms, (uint32_t)value.size);
+	buffer_append_span(buffer, value);
+}
+
+void mp_write_array(struct buffer *buffer, uint32_t count)
+{
+	static const uint8_t forms[] = {0, 0xdc, 0xdd};
+
+	put_length(buffer, 0x90, 16, forms, count);
+}
+
+void mp_write_map(struct buffer *buffer, uint32_t pairs)
+{
+	static const uint8_t forms[] = {0, 0xde, 0xdf};
+
+	put_length(buffer, 0x80, 16, forms, pairs);
+}

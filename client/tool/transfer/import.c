@@ -1,0 +1,347 @@
+/* `annal import`: reads the lines of a file, and hands them to batches (import_batches.c). */
+#include "client/tool/transfer/import_inside.h"
+
+#include "base/clock.h"
+#include "base/memory.h"
+#include "client/tool/shared/arguments.h"
+#include "client/tool/shared/output.h"
+#include "client/tool/shared/progress.h"
+#include <errno.h>
+#include <inttypes.h>
+
+#define BATCH_BYTES     (1 * MIB)
+#define GIVE_UP_SECONDS 60u
+
+enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE };
+
+static const struct argp_option options[] = {
+	{"rate", 'r', "N", 0, "Import at most N events per second", 0},
+	{"skip-bad", 's', NULL, 0, "Report and skip invalid lines and events", 0},
+	{"map", KEY_MAP, "NAME=FIELD,...", TOOL_OPTION_ADDS_UP, "Rename fields of the file", 0},
+	{"keep", KEY_KEEP, "NAME,...", TOOL_OPTION_ADDS_UP,
+	 "Move these fields into the event's metadata", 0},
+	{"drop", KEY_DROP, "NAME,...", TOOL_OPTION_ADDS_UP, "Ignore these fields", 0},
+	{"source", KEY_SOURCE, "NAME", 0,
+	 "Treat events without IDs as new, and store them once per NAME", 0},
+	{"give-up", 'g', "SECONDS", 0, "Stop if nothing is acknowledged for this long (default 60)",
+	 0},
+	{0},
+};
+
+static void take_fields(struct argp_state *state, struct tool_fields *fields, int key, char *list)
+{
+	enum tool_field field = key == KEY_KEEP ? TOOL_FIELD_KEPT : TOOL_FIELD_DROPPED;
+	struct error error;
+	int status = key == KEY_MAP ? tool_fields_map(fields, list, &error)
+				    : tool_fields_add(fields, list, field, &error);
+
+	if (status != 0)
+		argp_error(state, "--%s: %s",
+			   key == KEY_MAP    ? "map"
+			   : key == KEY_KEEP ? "keep"
+					     : "drop",
+			   error.message);
+}
+
+static error_t parse(int key, char *argument, struct argp_state *state)
+{
+	struct import_arguments *arguments = ((struct tool *)state->input)->arguments;
+
+	switch (key) {
+	case ARGP_KEY_INIT:
+		arguments->from = "";
+		return 0;
+	case KEY_MAP:
+	case KEY_KEEP:
+	case KEY_DROP:
+		take_fields(state, &arguments->fields, key, argument);
+		return 0;
+	case KEY_SOURCE:
+		arguments->from = argument;
+		return 0;
+	case 'r':
+		arguments->rate = tool_number(state, "--rate", argument, 1, 100000000);
+		return 0;
+	case 's':
+		arguments->skip_bad = true;
+		return 0;
+	case 'g':
+		arguments->give_up_seconds = tool_number(state, "--give-up", argument, 1, 86400);
+		return 0;
+	case ARGP_KEY_ARG:
+		tool_operand(state, &arguments->path, argument);
+		return 0;
+	case ARGP_KEY_END:
+		if (arguments->path == NULL)
+			argp_error(state, "a file is required, or - for stdin");
+		if (arguments->give_up_seconds == 0)
+			arguments->give_up_seconds = GIVE_UP_SECONDS;
+		return 0;
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+/* ---- lines ---- */
+
+static bool belongs_to(const struct import *import, const struct tool_line *line,
+		       const char *stream)
+{
+	const struct batch *batch = import->filling;
+	enum tool_history_kind history = tool_history_of(&import->history, line);
+
+	return !line->has_expect && history == batch->history &&
+	       (history != HISTORY_NONE ||
+		strcmp((const char *)batch->bytes.data + batch->lines[0].stream_at, stream) == 0);
+}
+
+/* Adds a parsed line, whose bytes are `own`, to the batch that is being filled. */
+static void add_line(struct import *import, const struct tool_line *line, struct span own,
+		     uint64_t number)
+{
+	struct batch *batch = import->filling;
+
+	if (batch == NULL) {
+		import_wait_for_room(import);
+		if (import->free == NULL)
+			return;
+		batch = import->free;
+		import->free = batch->next_free;
+		batch->count = 0;
+		batch->history = tool_history_of(&import->history, line);
+		import->filling = batch;
+	}
+	size_t shift = batch->bytes.size;
+	struct tool_line *into = &batch->lines[batch->count];
+
+	buffer_append_span(&batch->bytes, own);
+	*into = *line;
+	into->stream_at += shift;
+	into->type_at += shift;
+	into->data_at += shift;
+	into->metadata_at += shift;
+	into->tags_at += shift;
+	batch->numbers[batch->count++] = number;
+	if (batch->count == BATCH_EVENTS || batch->bytes.size >= BATCH_BYTES)
+		import_submit(import);
+}
+
+static void take_line(struct import *import, struct span text, struct buffer *own)
+{
+	struct tool_line line;
+	struct error error;
+
+	if (text.size == 0)
+		return;
+	import->lines++;
+	buffer_clear(own);
+	if (tool_line_parse(text, &import->fields, &line, own, &error) != 0) {
+		import_tell_bad(import, import->source.line, error.message);
+		return;
+	}
+	const char *stream = (const char *)own->data + line.stream_at;
+
+	if (!line.has_id)
+		tool_prescan_derive_id(&import->look, &line, own->data, text,
+				       tool_order_number(&import->order, stream));
+	if (tool_line_has_blanks(&line, own->data) && import->with_blanks++ == 0)
+		import->first_with_blanks = import->source.line;
+	import->history.erased += line.erased;
+	if (import->filling != NULL && !belongs_to(import, &line, stream))
+		import_submit(import);
+	add_line(import, &line, buffer_span(own), import->source.line);
+}
+
+static void read_lines(struct import *import)
+{
+	struct buffer own;
+	struct error error;
+	struct span text;
+	int status = 1;
+
+	buffer_init(&own);
+	while (!import->stop && (status = tool_source_next(&import->source, &text, &error)) == 1) {
+		import_look_for_interruption(import);
+		if (import->stop) /* the last line may be cut short by the interruption */
+			break;
+		take_line(import, text, &own);
+		/* Lets the client send and receive between lines. */
+		if (import->lines % 64 == 0) {
+			annal_poll(import->tool->client, 0);
+			import_show_progress(import);
+		}
+	}
+	buffer_close(&own);
+	import_look_for_interruption(import);
+	if (status < 0 && !import->told_interrupted) {
+		tool_progress_clear();
+		tool_complain("import: %s", error.message);
+		import_stop(import, TOOL_REFUSED);
+	}
+	if (!import->stop)
+		import_submit(import);
+	import_wait_for_all(import);
+}
+
+/* ---- the whole ---- */
+
+static void print_summary(const struct tool *tool, const struct import_summary *summary)
+{
+	uint64_t done = summary->stored + summary->duplicates;
+
+	tool_print_object(
+		tool, json_pack("{s:I, s:I, s:I, s:I, s:f, s:f, s:f}", "events", (json_int_t)done,
+				"new", (json_int_t)summary->stored, "already_there",
+				(json_int_t)summary->duplicates, "bad", (json_int_t)summary->bad,
+				"seconds", summary->seconds, "events_per_second",
+				summary->seconds > 0 ? (double)done / summary->seconds : 0,
+				"longest_gap_seconds", summary->longest_gap_seconds));
+}
+
+static struct import *new_import(struct tool *tool, const struct import_arguments *arguments)
+{
+	struct import *import = memory_zeroed(1, sizeof *import);
+
+	import->tool = tool;
+	import->arguments = arguments;
+	import->batches = memory_zeroed(BATCHES, sizeof *import->batches);
+	for (uint32_t i = 0; i < BATCHES; i++) {
+		struct batch *batch = &import->batches[i];
+
+		batch->import = import;
+		buffer_init(&batch->bytes);
+		batch->next_free = import->free;
+		import->free = batch;
+	}
+	import->begin_ns = clock_monotonic_ns();
+	import->acknowledged_ns = import->begin_ns;
+	import->progress_ms = import->begin_ns / 1000000;
+	tool_order_init(&import->order);
+	import->fields = arguments->fields;
+	import->look = (struct tool_prescan){.tool = tool,
+					     .source = &import->source,
+					     .fields = &import->fields,
+					     .from = arguments->from,
+					     .skip_bad = arguments->skip_bad};
+	return import;
+}
+
+static void free_import(struct import *import)
+{
+	tool_source_close(&import->source);
+	tool_order_close(&import->order);
+	tool_history_close(&import->history);
+	for (uint32_t i = 0; i < BATCHES; i++)
+		buffer_close(&import->batches[i].bytes);
+	memory_free(import->batches);
+	memory_free(import);
+}
+
+/* Reports what the numbers of the summary do not show. */
+static void tell_notes(const struct import *import)
+{
+	if (import->known_without_id > 0)
+		tool_complain("import: skipped events without an ID that were already stored with "
+			      "the same content: %" PRIu64 " (first at line %" PRIu64
+			      "). If they are new events, use --source NAME",
+			      import->known_without_id, import->first_of_those);
+	if (import->with_blanks > 0)
+		tool_complain("import: a stream, type or tag starts or ends with a space, which is "
+			      "part of its name: %" PRIu64 " events (first at line %" PRIu64 ")",
+			      import->with_blanks, import->first_with_blanks);
+	if (import->lines == 0 && import->outcome == TOOL_DONE)
+		tool_complain("import: %s has no events", import->source.name);
+	if (import->placed_anew > 0)
+		tool_complain("import: %" PRIu64
+			      " events got a new \"created\" and position; use --keep "
+			      "created,position to save the original values in their metadata",
+			      import->placed_anew);
+	tool_history_tell(&import->history);
+	if (import->outcome == TOOL_INTERRUPTED)
+		tool_complain("import: %" PRIu64 " events of the first %" PRIu64
+			      " lines are stored: run the same command again to resume without "
+			      "duplicates",
+			      import->stored + import->duplicates, import->source.line);
+}
+
+static void import_source(struct import *import)
+{
+	struct error error;
+	int status = tool_source_open(&import->source, import->arguments->path, &error);
+
+	if (status != 0) {
+		tool_complain("import: %s", error.message);
+		import->outcome = status == -EINVAL ? TOOL_REFUSED : TOOL_USAGE;
+		return;
+	}
+	import->source.interrupted = &tool_interrupted;
+	tool_history_open(&import->history, import->tool->client);
+	import->fields.keeps_times = import->history.kept;
+	import->outcome = tool_prescan_run(&import->look);
+	import->bad = import->outcome == TOOL_DONE ? 0 : import->look.bad_events;
+	if (import->outcome != TOOL_DONE)
+		return;
+	read_lines(import);
+	if (import->outcome == TOOL_DONE && import->bad > 0)
+		import->outcome = TOOL_REFUSED;
+	tool_progress_clear();
+}
+
+static enum tool_exit import_all(struct tool *tool, const struct import_arguments *arguments,
+				 struct import_summary *summary)
+{
+	struct import *import = new_import(tool, arguments);
+
+	import_source(import);
+	enum tool_exit outcome = import->outcome;
+
+	*summary = (struct import_summary){
+		.stored = import->stored,
+		.duplicates = import->duplicates,
+		.bad = import->bad,
+		.seconds = (double)(clock_monotonic_ns() - import->begin_ns) / 1e9,
+		.longest_gap_seconds = (double)import->longest_gap_ns / 1e9};
+	tell_notes(import);
+	free_import(import);
+	return outcome;
+}
+
+enum tool_exit tool_import_file(struct tool *tool, const char *path, struct import_summary *summary)
+{
+	const struct import_arguments arguments = {
+		.path = path, .give_up_seconds = GIVE_UP_SECONDS, .from = ""};
+
+	return import_all(tool, &arguments, summary);
+}
+
+static enum tool_exit run(struct tool *tool)
+{
+	struct import_summary summary;
+
+	tool_catch_interruption();
+	enum tool_exit outcome = import_all(tool, tool->arguments, &summary);
+
+	if (outcome != TOOL_USAGE)
+		print_summary(tool, &summary);
+	return outcome;
+}
+
+const struct tool_command tool_import = {
+	.name = "import",
+	.operands = "FILE",
+	.summary = "Import events from an NDJSON or JSON file.",
+	.details = "An event is {\"stream\":TEXT, \"type\":TEXT, \"id\":UUID, \"data\":JSON, "
+		   "\"metadata\":JSON, \"tags\":[TEXT...]}. For a payload that is not JSON, use "
+		   "data_text or data_base64, and likewise for metadata. Each stream keeps the "
+		   "order of "
+		   "the file, but nearby events of different streams can be reordered. You can "
+		   "rerun an "
+		   "interrupted import without creating duplicates.\n\n"
+		   "Examples:\n"
+		   "  annal import events.ndjson.zst --rate 5000\n"
+		   "  annal import other.json --map streamId=stream,eventType=type --keep created",
+	.options = options,
+	.parse = parse,
+	.arguments_size = sizeof(struct import_arguments),
+	.run = run,
+};

@@ -1,0 +1,33 @@
+#!/bin/sh
+# Builds the Debian packages of this folder as git sees it, without what is ignored.
+# usage: cluster/packaging/deb.sh VERSION FOLDER      for the packages
+set -eu
+cd "$(dirname "$0")/../.."
+version=$1
+mkdir -p "$2"
+into=$(cd "$2" && pwd)
+tree=$into/source/annal-$version
+
+rm -rf "$into/source"
+mkdir -p "$tree"
+git ls-files --cached --others --exclude-standard -z | xargs -0 cp --parents -t "$tree" 2>/dev/null ||
+	[ -f "$tree/Makefile" ]
+cp -r cluster/packaging/debian "$tree/debian"
+commit=$(git rev-parse --short=7 HEAD 2>/dev/null || echo unknown)
+cat >"$tree/debian/changelog" <<END
+annal ($version) unstable; urgency=medium
+
+  * Built from commit $commit.
+
+ -- annal <annal@localhost>  $(date -R)
+END
+
+echo "  DEB   annal $version"
+if ! (cd "$tree" && ANNAL_COMMIT=$commit DEB_BUILD_OPTIONS="nocheck noautodbgsym ${DEB_BUILD_OPTIONS-}" dpkg-buildpackage -b -us -uc) >"$into/deb.log" 2>&1; then
+	tail -30 "$into/deb.log" >&2
+	echo "deb: the packages were not built; $into/deb.log has all" >&2
+	exit 1
+fi
+mv "$into"/source/*.deb "$into/"
+rm -rf "$into/source"
+ls "$into"/*_"$version"_*.deb

@@ -1,0 +1,356 @@
+#include "node/accounts/admission.h"
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/container_of.h"
+#include "base/memory.h"
+#include "node/access/access.h"
+#include "node/access/audit.h"
+#include "node/accounts/account_check.h"
+#include "node/core/core.h"
+#include "node/leader/read_point.h"
+#include "node/leader/route.h"
+#include "node/net/session.h"
+#include "node/request/methods.h"
+
+#include <uv.h>
+
+/* The lease outlasts an election, so that local reads continue meanwhile. */
+#define LEASE_MS_MIN    3000
+#define LEASE_ELECTIONS 4
+#define REVIEW_MS       10   /* between two reviews of the parked requests */
+#define ASK_AGAIN_MS    500  /* a round without a response by then tries both ways */
+#define NO_LEADER_MS    1000 /* how long authentication and status requests wait for an election */
+
+enum obstacle { OBSTACLE_NONE, OBSTACLE_UNCONFIRMED, OBSTACLE_NEW_LEADER, OBSTACLE_AUDIT };
+
+struct parked {
+	struct request *request;
+	struct session *session;
+	uint64_t round; /* the first round that started after the request arrived */
+	enum obstacle obstacle;
+	bool holds_session; /* later messages must not be authorized under the previous identity */
+	struct parked *next, **link;
+};
+
+/*
+ * A round learns the position of the newest acknowledged account record, and waits until this node has applied it. It starts with
+ * an account check, which writes nothing. If that fails or is slow, a read barrier runs as well, and the first response counts.
+ */
+struct admission {
+	struct node *node;
+	void (*admitted)(struct request *request);
+	struct parked *first, **last;
+	struct account_check check;
+	struct waiter waiter; /* for the barrier, or for the position */
+	bool in_round, has_waiter;
+	uint64_t started, confirmed; /* round numbers */
+	uint64_t first_leasing;      /* earlier rounds grant no lease */
+	int64_t started_ms, asked_ms;
+	int64_t lease_ms, lease_until_ms;
+	uint64_t pass;
+	uv_timer_t review; /* active while a request is parked */
+};
+
+static void on_review(uv_timer_t *timer);
+
+static int64_t arrival_ms(const struct request *request)
+{
+	return request->begun_ns / 1000000;
+}
+
+/* ---- confirmation ---- */
+
+static void on_round_done(struct waiter *waiter, bool reached)
+{
+	struct admission *admission = CONTAINER_OF(waiter, struct admission, waiter);
+
+	account_check_cancel(&admission->check);
+	admission->in_round = false;
+	admission->has_waiter = false;
+	if (!reached)
+		return;
+	admission->confirmed = admission->started;
+	if (admission->confirmed >= admission->first_leasing)
+		admission->lease_until_ms = admission->started_ms + admission->lease_ms;
+	if (admission->first != NULL)
+		uv_timer_start(&admission->review, on_review, 0, REVIEW_MS);
+}
+
+static bool knows_position(const struct admission *admission)
+{
+	return admission->has_waiter && waiter_has_position(&admission->waiter);
+}
+
+static void remove_waiter(struct admission *admission)
+{
+	if (admission->has_waiter)
+		read_points_give_up(admission->node->read_points, &admission->waiter);
+	admission->has_waiter = false;
+}
+
+/* Waits for an account record, or for a read barrier if `position` is 0. */
+static void add_waiter(struct admission *admission, uint64_t position)
+{
+	const struct consistency accounts = {.kind = CONSISTENCY_ACCOUNTS, .position = position};
+
+	remove_waiter(admission);
+	admission->has_waiter = true;
+	admission->waiter = (struct waiter){.done = on_round_done};
+	if (read_points_add(admission->node->read_points, &admission->waiter, accounts))
+		on_round_done(&admission->waiter, true);
+}
+
+static void on_checked(struct account_check *check, bool confirmed, uint64_t position)
+{
+	struct admission *admission = CONTAINER_OF(check, struct admission, check);
+
+	if (confirmed && position == 0) {
+		remove_waiter(admission);
+		on_round_done(&admission->waiter, true);
+	} else if (confirmed) {
+		add_waiter(admission, position);
+	} else if (!admission->has_waiter) {
+		add_waiter(admission, 0);
+	}
+}
+
+static void start_round(struct admission *admission)
+{
+	if (admission->in_round)
+		return;
+	admission->in_round = true;
+	admission->started++;
+	admission->started_ms = admission->asked_ms = clock_monotonic_ms();
+	account_check_start(&admission->check, admission->node);
+}
+
+/* Neither way is sure to respond: a check may wait for a frozen node, and a barrier cannot commit while the disks are full. */
+static void ask_again_if_due(struct admission *admission, int64_t now_ms)
+{
+	if (!admission->in_round || knows_position(admission) ||
+	    now_ms - admission->asked_ms < ASK_AGAIN_MS)
+		return;
+	admission->asked_ms = now_ms;
+	if (admission->check.poll == NULL)
+		account_check_start(&admission->check, admission->node);
+	else if (!admission->has_waiter)
+		add_waiter(admission, 0);
+}
+
+static bool is_confirmed(struct admission *admission, const struct request *request, uint64_t round)
+{
+	enum access_freshness freshness = access_freshness_of(request);
+
+	if (freshness == ACCESS_ANY_STATE || admission->confirmed >= round)
+		return true;
+	int64_t left_ms = admission->lease_until_ms - arrival_ms(request);
+
+	if (freshness == ACCESS_BARRIER || left_ms < admission->lease_ms * 2 / 3)
+		start_round(admission); /* the only voter finishes it at once */
+	return admission->confirmed >= round || (freshness == ACCESS_LEASE && left_ms > 0);
+}
+
+static enum obstacle obstacle_of(struct admission *admission, const struct request *request,
+				 uint64_t round)
+{
+	struct node *node = admission->node;
+	unsigned flags = request->method->flags;
+
+	if (!is_confirmed(admission, request, round))
+		return OBSTACLE_UNCONFIRMED;
+	if ((flags & METHOD_BEGINS) != 0 && replica_is_leader(node->replica) &&
+	    !replica_is_ready(node->replica))
+		return OBSTACLE_NEW_LEADER;
+	if ((flags & METHOD_AUDITED) != 0 && !audit_has_room(node->access) &&
+	    !session_is_peer(request->session) && !session_is_stranger(request->session))
+		return OBSTACLE_AUDIT;
+	return OBSTACLE_NONE;
+}
+
+/* ---- giving up ---- */
+
+static bool may_run_unconfirmed(const struct request *request)
+{
+	void (*handle)(struct request *) = request->method->handle;
+
+	return handle == method_hello || handle == method_cluster_status ||
+	       handle == method_stats || handle == method_digest;
+}
+
+static bool has_waited_enough(const struct request *request, int64_t now_ms)
+{
+	const struct replica_status *status = node_replica_status(request->node);
+	int64_t waited_ms = now_ms - arrival_ms(request);
+
+	if (status->removed || request->node->leaderless)
+		return true;
+	if (status->state == REPLICA_PULLING)
+		return status->leader_id == 0 || waited_ms >= NO_LEADER_MS;
+	if (!may_run_unconfirmed(request))
+		return false;
+	/* A quarter of its time: the C client asks for five seconds for `hello`, but tries another node after two. */
+	return status->state == REPLICA_FORMING ||
+	       now_ms + 3 * waited_ms >= request->deadline.at_ms ||
+	       (status->leader_id == 0 && waited_ms >= NO_LEADER_MS);
+}
+
+static enum request_standing standing_of(const struct admission *admission)
+{
+	const struct replica_status *status = node_replica_status(admission->node);
+	bool is_behind = knows_position(admission) && !admission->node->leaderless;
+
+	return status->state != REPLICA_RUNNING || status->removed || is_behind ? REQUEST_STALE
+										: REQUEST_NO_QUORUM;
+}
+
+/* ---- the queue ---- */
+
+/* Frees the entry and returns the reference to its request. */
+static struct request *unpark(struct admission *admission, struct parked *parked)
+{
+	struct request *request = parked->request;
+
+	*parked->link = parked->next;
+	if (parked->next != NULL)
+		parked->next->link = parked->link;
+	else
+		admission->last = parked->link;
+	session_requests(parked->session)->parked--;
+	if (parked->holds_session && request->session != NULL)
+		session_hold(parked->session, false);
+	request->ended = NULL;
+	request->handler = NULL;
+	memory_free(parked);
+	return request;
+}
+
+static void reject(struct admission *admission, struct request *request, enum obstacle obstacle)
+{
+	if (request->answered)
+		return;
+	if (obstacle == OBSTACLE_UNCONFIRMED) {
+		request->standing = standing_of(admission);
+		access_answer_unconfirmed(request);
+	} else if (obstacle == OBSTACLE_AUDIT) {
+		request_answer_retry(
+			request, STATUS_OVERLOADED, "audit",
+			"too many audit entries are waiting to be stored; nothing was proposed");
+	} else if (obstacle == OBSTACLE_NEW_LEADER) {
+		route_answer_no_leader(request);
+	}
+}
+
+/* Runs at the deadline, or when the session has gone. A request that only waited behind others is answered TIMEOUT. */
+static void on_request_ended(struct request *request)
+{
+	struct admission *admission = request->node->admission;
+	struct parked *parked = request->handler;
+	enum obstacle obstacle = parked->obstacle;
+
+	reject(admission, unpark(admission, parked), obstacle);
+	request_release(request);
+}
+
+static void give_up(struct admission *admission, struct request *request)
+{
+	if (!may_run_unconfirmed(request)) {
+		reject(admission, request, OBSTACLE_UNCONFIRMED);
+		request_release(request);
+		return;
+	}
+	/* A session that authenticates unconfirmed must not benefit from a lease that started before it arrived. */
+	if (request->method->handle == method_hello) {
+		admission->lease_until_ms = 0;
+		admission->first_leasing = admission->started + 1;
+	}
+	request->standing = standing_of(admission);
+	admission->admitted(request);
+}
+
+static void on_review(uv_timer_t *timer)
+{
+	struct admission *admission = CONTAINER_OF(timer, struct admission, review);
+	int64_t now_ms = clock_monotonic_ms();
+	struct parked *next;
+
+	ask_again_if_due(admission, now_ms);
+	admission->pass++;
+	for (struct parked *parked = admission->first; parked != NULL; parked = next) {
+		struct session_requests *requests = session_requests(parked->session);
+
+		next = parked->next;
+		parked->obstacle = obstacle_of(admission, parked->request, parked->round);
+		if (requests->blocked_in_pass == admission->pass)
+			continue;
+		if (parked->obstacle == OBSTACLE_NONE)
+			admission->admitted(unpark(admission, parked));
+		else if (parked->obstacle == OBSTACLE_UNCONFIRMED &&
+			 has_waited_enough(parked->request, now_ms))
+			give_up(admission, unpark(admission, parked));
+		else
+			requests->blocked_in_pass = admission->pass;
+	}
+	if (admission->first == NULL)
+		uv_timer_stop(timer);
+}
+
+bool admission_parks(struct admission *admission, struct request *request)
+{
+	struct session_requests *requests = session_requests(request->session);
+	uint64_t round = admission->started + 1;
+	enum obstacle obstacle = obstacle_of(admission, request, round);
+
+	if (obstacle == OBSTACLE_NONE &&
+	    (requests->parked == 0 || request->method->handle == method_ping))
+		return false;
+	struct parked *parked = memory_zeroed(1, sizeof *parked);
+
+	parked->request = request;
+	parked->session = request->session;
+	parked->round = round;
+	parked->obstacle = obstacle;
+	parked->holds_session = request->method->handle == method_hello;
+	parked->link = admission->last;
+	*admission->last = parked;
+	admission->last = &parked->next;
+	requests->parked++;
+	if (parked->holds_session)
+		session_hold(request->session, true);
+	request->handler = parked;
+	request->ended = on_request_ended;
+	if (!uv_is_active((uv_handle_t *)&admission->review))
+		uv_timer_start(&admission->review, on_review, REVIEW_MS, REVIEW_MS);
+	return true;
+}
+
+/* ---- lifecycle ---- */
+
+struct admission *admission_new(struct node *node, void (*admitted)(struct request *request))
+{
+	struct admission *admission = memory_zeroed(1, sizeof *admission);
+	int64_t elections_ms = LEASE_ELECTIONS * (int64_t)node->settings.election_timeout_ms;
+
+	admission->node = node;
+	admission->admitted = admitted;
+	admission->check.done = on_checked;
+	admission->last = &admission->first;
+	admission->lease_ms = elections_ms > LEASE_MS_MIN ? elections_ms : LEASE_MS_MIN;
+	uv_timer_init(node->loop, &admission->review);
+	return admission;
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+	memory_free(CONTAINER_OF(handle, struct admission, review));
+}
+
+void admission_free(struct admission *admission)
+{
+	if (admission == NULL)
+		return;
+	ASSERT(admission->first == NULL);
+	account_check_cancel(&admission->check);
+	remove_waiter(admission);
+	uv_close((uv_handle_t *)&admission->review, on_closed);
+}

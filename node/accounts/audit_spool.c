@@ -1,0 +1,97 @@
+#include "node/accounts/audit_spool.h"
+
+#include "base/checksum.h"
+#include "base/container_of.h"
+#include "base/file.h"
+#include "base/log.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+#define SUM_BYTES  8u
+#define READ_BYTES 65536u
+
+static void write_path(const struct node *node, char path[PATH_MAX])
+{
+	snprintf(path, PATH_MAX, "%s/audit", node->settings.data_dir);
+}
+
+static void write_file(const struct audit_spool *kept)
+{
+	char path[PATH_MAX];
+	struct error error;
+
+	write_path(kept->node, path);
+	if (file_replace(path, buffer_span(&kept->file), &error) != 0)
+		log_warn("audit", "cannot save pending entries to disk", "reason=\"%s\"",
+			 error.message);
+}
+
+static void save(struct work *work)
+{
+	struct audit_spool *kept = CONTAINER_OF(work, struct audit_spool, work);
+
+	write_file(kept);
+	node_post(kept->node, &kept->post);
+}
+
+static void on_saved(struct node_post *post)
+{
+	struct audit_spool *kept = CONTAINER_OF(post, struct audit_spool, post);
+
+	kept->working = false;
+	buffer_close(&kept->file);
+}
+
+static void set_contents(struct audit_spool *kept, struct span entries)
+{
+	ASSERT(!kept->working);
+	kept->is_empty = entries.size == 0;
+	if (entries.size > 0) {
+		buffer_append_le64(&kept->file, checksum64(entries.data, entries.size));
+		buffer_append_span(&kept->file, entries);
+	}
+}
+
+void audit_spool_save(struct audit_spool *kept, struct span entries)
+{
+	set_contents(kept, entries);
+	kept->working = true;
+	workers_submit(kept->node->workers, &kept->work);
+}
+
+void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer *into)
+{
+	char path[PATH_MAX];
+	struct buffer read;
+
+	*kept = (struct audit_spool){
+		.node = node, .work.run = save, .post.run = on_saved, .is_empty = true};
+	write_path(node, path);
+	FILE *file = fopen(path, "re");
+
+	if (file == NULL)
+		return;
+	buffer_init(&read);
+	for (size_t count = 1; count > 0; read.size += count)
+		count = fread(buffer_reserve(&read, READ_BYTES), 1, READ_BYTES, file);
+	fclose(file);
+	kept->is_empty = read.size == 0;
+	if (read.size > SUM_BYTES &&
+	    bytes_le64(read.data) == checksum64(read.data + SUM_BYTES, read.size - SUM_BYTES))
+		buffer_append(into, read.data + SUM_BYTES, read.size - SUM_BYTES);
+	else if (read.size > 0)
+		log_warn("audit", "pending entries saved on disk are corrupt and were lost",
+			 "file=%s", path);
+	buffer_close(&read);
+}
+
+void audit_spool_close(struct audit_spool *kept, struct span entries)
+{
+	bool was_empty = kept->is_empty;
+
+	set_contents(kept, entries);
+	if (!was_empty || !kept->is_empty)
+		write_file(kept);
+	buffer_close(&kept->file);
+}

@@ -1,0 +1,294 @@
+/* The method `$audit`, and who calls it. */
+#include "node/accounts/audit_writer.h"
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/container_of.h"
+#include "base/format/feature_level.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "node/access/audit.h"
+#include "node/accounts/audit_spool.h"
+#include "node/leader/route.h"
+#include "node/net/session.h"
+#include "node/request/methods.h"
+#include "node/write/append_answer.h"
+#include "node/write/pending_write.h"
+#include <uv.h>
+
+#define TICK_MS    250
+#define TIMEOUT_MS 5000u
+
+/* ---- the method, on the node that leads ---- */
+
+static bool add_record(struct buffer *item, struct span map)
+{
+	struct record_fields fields = {.stream = span_of_string(SYSTEM_AUDIT_STREAM)};
+	struct arguments entry;
+	struct span id, type, data, raw;
+
+	if (!arguments_index(&entry, map) || !arguments_find(&entry, "id", &raw))
+		return false;
+	struct mp_reader reader = mp_reader_of(raw);
+
+	if (!mp_read_bin(&reader, &id) || id.size != UUID_BYTES ||
+	    !arguments_find(&entry, "type", &raw))
+		return false;
+	reader = mp_reader_of(raw);
+	if (!mp_read_str(&reader, &type) || type.size == 0 || type.size > LIMIT_TYPE_BYTES ||
+	    !arguments_find(&entry, "data", &raw))
+		return false;
+	reader = mp_reader_of(raw);
+	if (!mp_read_bin(&reader, &data) || data.size > LIMIT_EVENT_BYTES)
+		return false;
+	fields.id = id.data;
+	fields.type = type;
+	fields.data = data;
+	command_item_add_record(item, &fields);
+	return true;
+}
+
+static bool make_item(struct pending_write *write)
+{
+	const struct expectation any = {.kind = EXPECTATION_ANY,
+					.written = true,
+					.stream = span_of_string(SYSTEM_AUDIT_STREAM)};
+	struct span raw = {0}, map;
+	uint32_t count = 0;
+	bool right = arguments_find(&write->request->arguments, "events", &raw);
+	struct mp_reader reader = mp_reader_of(raw);
+	size_t offset = command_item_begin(&write->item);
+
+	command_item_add_expectation(&write->item, &any);
+	right = right && mp_read_array(&reader, &count) && count > 0;
+	for (uint32_t i = 0; right && i < count; i++)
+		right = mp_read_raw(&reader, &map) && add_record(&write->item, map);
+	command_item_end(&write->item, offset);
+	if (!right)
+		request_answer_invalid(write->request, "events", "events must be audit entries");
+	return right;
+}
+
+static void on_decided(struct proposal *proposal, const struct outcome *outcome)
+{
+	struct pending_write *write = (struct pending_write *)proposal;
+
+	write->code = outcome->code;
+	if (outcome->code == STATUS_OK)
+		write_result_position(write, outcome);
+	else
+		append_answer_error(&write->answer, outcome, 0);
+}
+
+static void audit_here(struct request *request)
+{
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct pending_write),
+		.here = audit_here,
+		.decided = on_decided,
+		.done = write_done,
+	};
+	struct pending_write *write = write_new(request, &kind);
+
+	write_propose(write, make_item(write));
+}
+
+void method_audit(struct request *request)
+{
+	route_to_leader(request, audit_here);
+}
+
+/* ---- who calls it ---- */
+
+struct audit_writer {
+	struct node *node;
+	struct session *session;
+	uv_timer_t tick;
+	struct buffer
+		events; /* an array: what was sent to the leader and is not stored for sure; empty: none */
+	int64_t events_ms;      /* since when */
+	struct buffer left;     /* further arrays, which were kept when this node was killed */
+	struct buffer unstored; /* everything that was not stored when the writer was freed */
+	bool asked;
+	bool backs_off;  /* the last attempt failed, so the next one waits for the tick */
+	bool has_warned; /* about the current series of failures */
+	struct audit_spool kept;
+	uint64_t taken,
+		kept_state; /* arrays that were stored; state_of() when the file was written */
+};
+
+/* Receives a response: [1, msgid, error, result]. */
+static void on_answer(void *arg, struct buffer *out)
+{
+	struct audit_writer *writer = arg;
+	struct mp_reader reader = mp_reader_of(buffer_span(out));
+	uint32_t elements;
+	uint64_t type, msgid;
+	bool done = mp_read_array(&reader, &elements) && mp_read_u64(&reader, &type) &&
+		    mp_read_u64(&reader, &msgid) && mp_read_nil(&reader);
+
+	writer->asked = false;
+	writer->backs_off = !done;
+	if (done) {
+		buffer_clear(&writer->events);
+		writer->taken++;
+	} else if (!writer->has_warned) {
+		log_warn("audit", "entries are pending: the leader has not accepted them", "");
+	}
+	writer->has_warned = !done;
+	buffer_clear(out);
+	session_set_unsent(writer->session, 0);
+}
+
+static void on_pause(void *arg, bool paused)
+{
+	(void)arg, (void)paused;
+}
+
+/* It sends nothing that would end its session. */
+static void on_close(void *arg)
+{
+	(void)arg;
+	ASSERT(false);
+}
+
+/*
+ * Takes the next batch. A batch from the file is sent unchanged: it may have been stored, and a retry is recognized only if it has
+ * the same IDs.
+ */
+static void take_events(struct audit_writer *writer)
+{
+	struct mp_reader left = mp_reader_of(buffer_span(&writer->left));
+	struct span array;
+
+	writer->events_ms = clock_monotonic_ms();
+	if (writer->left.size > 0 && mp_read_raw(&left, &array)) {
+		buffer_append_span(&writer->events, array);
+		buffer_consume(&writer->left, array.size);
+		return;
+	}
+	audit_take(writer->node->access, &writer->events);
+}
+
+static void send_events(struct audit_writer *writer)
+{
+	struct buffer message;
+
+	buffer_init(&message);
+	mp_write_array(&message, 4);
+	mp_write_u64(&message, 0);
+	mp_write_u64(&message, 1);
+	mp_write_string(&message, "$audit");
+	mp_write_array(&message, 1);
+	mp_write_map(&message, 2);
+	mp_write_string(&message, "timeout_ms");
+	mp_write_u64(&message, TIMEOUT_MS);
+	mp_write_string(&message, "events");
+	buffer_append_span(&message, buffer_span(&writer->events));
+	writer->asked = true;
+	session_receive(writer->session, message.data, message.size);
+	buffer_close(&message);
+}
+
+void audit_writer_flush(struct audit_writer *writer)
+{
+	if (writer == NULL || writer->asked || store_level(writer->node->store) < LEVEL_ACCESS)
+		return;
+	if (writer->events.size == 0)
+		take_events(writer);
+	if (writer->events.size > 0)
+		send_events(writer);
+}
+
+/* ---- on disk, while there is no leader ---- */
+
+/* Another number when something has come or was stored. */
+static uint64_t state_of(const struct audit_writer *writer)
+{
+	return writer->taken + audit_get(writer->node->access)->noted;
+}
+
+static void write_unstored(const struct audit_writer *writer, struct buffer *into)
+{
+	const struct access *access = writer->node->access;
+	struct span entries = buffer_span(&audit_get(access)->entries);
+
+	buffer_append_span(into, buffer_span(&writer->events));
+	buffer_append_span(into, buffer_span(&writer->left));
+	while (entries.size > 0)
+		(void)audit_write_batch(access, &entries, into);
+}
+
+static void keep(struct audit_writer *writer)
+{
+	bool waits = writer->events.size > 0 && clock_monotonic_ms() - writer->events_ms >= TICK_MS;
+	struct buffer all;
+
+	if (writer->kept.working || writer->kept_state == state_of(writer) ||
+	    (!waits && writer->kept.is_empty))
+		return;
+	buffer_init(&all);
+	write_unstored(writer, &all);
+	writer->kept_state = state_of(writer);
+	audit_spool_save(&writer->kept, buffer_span(&all));
+	buffer_close(&all);
+}
+
+static void on_tick(uv_timer_t *timer)
+{
+	struct audit_writer *writer = CONTAINER_OF(timer, struct audit_writer, tick);
+
+	session_flush(writer->session);
+	audit_writer_flush(writer);
+	keep(writer);
+}
+
+/* Runs for a new entry or a response. It defers the work, because the caller is in the middle of a request. */
+static void on_entry(void *arg)
+{
+	struct audit_writer *writer = arg;
+
+	if (!writer->backs_off)
+		uv_timer_start(&writer->tick, on_tick, 0, TICK_MS);
+}
+
+struct audit_writer *audit_writer_new(struct node *node)
+{
+	struct audit_writer *writer = memory_zeroed(1, sizeof *writer);
+	const struct session_transport transport = {.arg = writer,
+						    .write = on_answer,
+						    .pause = on_pause,
+						    .close = on_close,
+						    .dirty = on_entry};
+
+	ASSERT(node->access != NULL);
+	writer->node = node;
+	writer->session = session_new(node, &transport, "audit");
+	session_set_peer(writer->session);
+	uv_timer_init(node->loop, &writer->tick);
+	uv_timer_start(&writer->tick, on_tick, TICK_MS, TICK_MS);
+	audit_spool_load(&writer->kept, node, &writer->left);
+	audit_follow(node->access, on_entry, writer);
+	return writer;
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+	struct audit_writer *writer = CONTAINER_OF((uv_timer_t *)handle, struct audit_writer, tick);
+
+	audit_spool_close(&writer->kept, buffer_span(&writer->unstored));
+	buffer_close(&writer->unstored);
+	memory_free(writer);
+}
+
+void audit_writer_free(struct audit_writer *writer)
+{
+	if (writer == NULL)
+		return;
+	audit_follow(writer->node->access, NULL, NULL);
+	session_free(writer->session);
+	write_unstored(writer, &writer->unstored);
+	buffer_close(&writer->events);
+	buffer_close(&writer->left);
+	uv_close((uv_handle_t *)&writer->tick, on_closed);
+}

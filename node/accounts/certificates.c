@@ -1,0 +1,257 @@
+#include "node/accounts/certificates.h"
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "base/tls/identity.h"
+#include "node/core/core.h"
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <uv.h>
+
+#define LOOK_MS       10000
+#define DAY_S         INT64_C(86400)
+#define WARN_DAYS     30
+#define REMIND_MS     (3600 * 1000)
+#define REMIND_DAY_MS (24 * REMIND_MS)
+
+struct certificates {
+	struct node *node;
+	uv_timer_t timer;
+	uv_work_t work;
+	bool looking, asked, closing, timer_closed;
+	uint64_t refused;
+	int64_t reminded_ms,
+		warned_ms; /* when the log said that it is insecure, or that a certificate ends */
+	uint8_t hash[SECRET_BYTES]; /* of the files that were looked at last */
+	/* what a look has found, between the threads */
+	uint8_t found[SECRET_BYTES];
+	struct tls_identity *fresh;
+	struct error problem;
+	int status;
+};
+
+static struct tls_files files_of(const struct node_settings *settings)
+{
+	return (struct tls_files){.cluster_key = settings->cluster_key_file,
+				  .certificate = settings->tls_cert_file,
+				  .key = settings->tls_key_file,
+				  .allow_plain = settings->allow_plain};
+}
+
+int certificates_read(const struct node_settings *settings, struct tls_identity **identity,
+		      struct error *error)
+{
+	struct tls_files files = files_of(settings);
+
+	/* Other nodes need this one, and do not see a certificate of its own. */
+	files.first = true;
+	*identity = NULL;
+	return files.cluster_key[0] != '\0' ? tls_identity_new(identity, &files, error) : 0;
+}
+
+/* ---- what the log says ---- */
+
+static bool is_insecure(const struct node *node)
+{
+	const struct node_settings *settings = &node->settings;
+
+	return (node->identity == NULL || settings->allow_plain) &&
+	       !(address_is_loopback(&settings->client_address) &&
+		 address_is_loopback(&settings->peer_address));
+}
+
+static int64_t days_left(const struct node *node)
+{
+	int64_t left_s = tls_identity_ends_s(node->identity) - (int64_t)time(NULL);
+
+	return left_s > 0 ? left_s / DAY_S : 0;
+}
+
+static void remind(struct certificates *certificates)
+{
+	const struct node *node = certificates->node;
+	int64_t now_ms = clock_monotonic_ms();
+
+	if (is_insecure(node) &&
+	    (certificates->reminded_ms == 0 || now_ms - certificates->reminded_ms >= REMIND_MS)) {
+		certificates->reminded_ms = now_ms;
+		if (node->identity == NULL)
+			log_warn("encryption",
+				 "other machines can connect, and nothing is encrypted: generate a "
+				 "key with annald --make-cluster-key FILE and set cluster-key-file",
+				 "client=%s peer=%s", node->settings.client_listen,
+				 node->settings.peer_listen);
+		else
+			log_warn("encryption",
+				 "allow-plain is set, so unencrypted connections are accepted: "
+				 "unset it once all nodes and clients use TLS",
+				 "");
+	}
+	if (node->identity != NULL && days_left(node) < WARN_DAYS &&
+	    (certificates->warned_ms == 0 || now_ms - certificates->warned_ms >= REMIND_DAY_MS)) {
+		certificates->warned_ms = now_ms;
+		log_warn("encryption", "a certificate expires soon or has expired: renew it",
+			 "days=%" PRId64, days_left(node));
+	}
+}
+
+static void warn_of_open_key(const char *path)
+{
+	struct stat status;
+
+	if (stat(path, &status) == 0 && (status.st_mode & S_IROTH) != 0)
+		log_warn("encryption",
+			 "every user of this machine can read the cluster key, which gives full "
+			 "access: restrict it to the user that runs annald (chmod o=)",
+			 "file=%s", path);
+}
+
+void certificates_tell(struct certificates *certificates)
+{
+	const struct node *node = certificates->node;
+
+	if (node->identity != NULL)
+		log_info("encryption",
+			 "connections are encrypted; annald --print-connection prints the URL for "
+			 "clients",
+			 "certificate=%s",
+			 cluster_key_fingerprint(tls_identity_key(node->identity), 0));
+	if (node->identity != NULL)
+		warn_of_open_key(node->settings.cluster_key_file);
+	if (node->identity != NULL && node->settings.reset_login)
+		log_warn("encryption",
+			 "reset-login is set, so the bootstrap token has full access; restart "
+			 "without it once you can log in",
+			 "");
+	remind(certificates);
+}
+
+/* ---- looking at the files ---- */
+
+/* What cannot be used is told once for each content of the files. */
+static void look(uv_work_t *work)
+{
+	struct certificates *certificates = work->data;
+	const struct tls_files files = files_of(&certificates->node->settings);
+
+	tls_files_hash(&files, certificates->found);
+	certificates->status = 0;
+	if (memcmp(certificates->found, certificates->hash, sizeof certificates->hash) != 0)
+		certificates->status =
+			tls_identity_new(&certificates->fresh, &files, &certificates->problem);
+}
+
+static void take(struct certificates *certificates)
+{
+	struct node *node = certificates->node;
+
+	if (certificates->fresh != NULL) {
+		tls_identity_replace(node->identity, certificates->fresh);
+		certificates->fresh = NULL;
+		certificates->warned_ms = 0;
+		log_info("encryption",
+			 certificates->status == 0 ? "the changed key and certificates are in use"
+						   : "the cluster key in use matches its file",
+			 "certificate=%s days=%" PRId64,
+			 cluster_key_fingerprint(tls_identity_key(node->identity), 0),
+			 days_left(node));
+	}
+	if (certificates->status != 0) {
+		certificates->refused++;
+		log_error("encryption",
+			  "cannot load a key or certificate: the previous one stays in use",
+			  "reason=\"%s\"", certificates->problem.message);
+	}
+	memcpy(certificates->hash, certificates->found, sizeof certificates->hash);
+}
+
+static void free_if_closed(struct certificates *certificates)
+{
+	if (certificates->timer_closed && !certificates->looking)
+		memory_free(certificates);
+}
+
+static void looked(uv_work_t *work, int status)
+{
+	struct certificates *certificates = work->data;
+	bool again = certificates->asked;
+
+	certificates->looking = certificates->asked = false;
+	if (certificates->closing) {
+		tls_identity_free(certificates->fresh);
+		free_if_closed(certificates);
+		return;
+	}
+	if (status == 0)
+		take(certificates);
+	if (again)
+		certificates_look(certificates);
+}
+
+void certificates_look(struct certificates *certificates)
+{
+	if (certificates->node->identity == NULL) {
+		log_info("node", "SIGHUP has no effect: settings are read only at startup", "");
+		return;
+	}
+	certificates->asked = certificates->looking;
+	if (!certificates->looking)
+		certificates->looking = uv_queue_work(certificates->node->loop, &certificates->work,
+						      look, looked) == 0;
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+	struct certificates *certificates = timer->data;
+
+	remind(certificates);
+	if (certificates->node->identity != NULL)
+		certificates_look(certificates);
+}
+
+/* ---- doors ---- */
+
+struct certificates *certificates_new(struct node *node)
+{
+	struct certificates *certificates = memory_zeroed(1, sizeof *certificates);
+	const struct tls_files files = files_of(&node->settings);
+
+	certificates->node = node;
+	certificates->work.data = certificates;
+	if (node->identity != NULL)
+		tls_files_hash(&files, certificates->hash);
+	uv_timer_init(node->loop, &certificates->timer);
+	certificates->timer.data = certificates;
+	uv_timer_start(&certificates->timer, on_timer, LOOK_MS, LOOK_MS);
+	return certificates;
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+	struct certificates *certificates = handle->data;
+
+	certificates->timer_closed = true;
+	free_if_closed(certificates);
+}
+
+void certificates_free(struct certificates *certificates)
+{
+	ASSERT(!certificates->closing);
+	certificates->closing = true;
+	uv_close((uv_handle_t *)&certificates->timer, on_closed);
+}
+
+void certificates_get_status(const struct certificates *certificates,
+			     struct certificates_status *status)
+{
+	const struct node *node = certificates->node;
+
+	*status = (struct certificates_status){.insecure = is_insecure(node),
+					       .refused = certificates->refused};
+	if (node->identity != NULL)
+		status->certificate_days = (uint64_t)days_left(node);
+}

@@ -1,0 +1,37 @@
+/*
+ * Reads the cluster key and certificates at the start, looks every 10 s whether the files have changed, and takes what is
+ * in them then. Files that cannot be used are left aside: the node goes on with what it has, and says so. Warns before a
+ * certificate ends, and while others could read along. Loop thread; files are read on libuv's threads.
+ */
+#ifndef NODE_ACCOUNTS_CERTIFICATES_H
+#define NODE_ACCOUNTS_CERTIFICATES_H
+
+#include "base/error.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+struct certificates;
+struct node;
+struct node_settings;
+struct tls_identity;
+
+struct certificates_status {
+	bool insecure;             /* others than this machine may connect without encryption */
+	uint64_t certificate_days; /* until the first certificate ends; 0: none, or it has ended */
+	uint64_t refused;          /* how often changed files could not be used */
+};
+
+/* *identity is NULL when the settings name no cluster key. -errno, -EINVAL, -ENOSYS. */
+int certificates_read(const struct node_settings *settings, struct tls_identity **identity,
+		      struct error *error);
+struct certificates *certificates_new(struct node *node);
+/* Says in the log how clients connect, or what is wrong with that. */
+void certificates_tell(struct certificates *certificates);
+/* Looks at the files now. */
+void certificates_look(struct certificates *certificates);
+/* Waits for a look that is under way. The libuv handle closes later. */
+void certificates_free(struct certificates *certificates);
+void certificates_get_status(const struct certificates *certificates,
+			     struct certificates_status *status);
+
+#endif

@@ -1,0 +1,400 @@
+/*
+ * user_put, user_delete, token_make, token_revoke: changes of users and tokens (docs/operations/authentication.md), on
+ * the node that leads.
+ *
+ *   look (worker): what is stored; a password is hashed ─► propose: is it still that? ─ yes ─► answered
+ *        └─────────────────────────────── no ◄──────────────────────────┘
+ *
+ * What is stored is the last record of the stream of that name (storage/format/access_record.h). Each change holds only if
+ * that stream is still at the version that the worker saw, so two changes at once never lose one.
+ */
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/format/feature_level.h"
+#include "base/log.h"
+#include "base/tls/secret.h"
+#include "node/access/access.h"
+#include "node/access/accounts.h"
+#include "node/access/grants.h"
+#include "node/leader/route.h"
+#include "node/net/error_answer.h"
+#include "node/request/methods.h"
+#include "node/request/needs_level.h"
+#include "node/write/append_answer.h"
+#include "node/write/pending_write.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#define PASSWORD_BYTES_MIN 8u
+/* The name, a dot, the secret in hexadecimal, and a zero. */
+#define TOKEN_TEXT_BYTES (LIMIT_ACCOUNT_NAME_BYTES + 1 + SECRET_TEXT_BYTES)
+
+enum change_kind { CHANGE_PUT, CHANGE_MAKE, CHANGE_DELETE };
+
+struct change {
+	struct pending_write write; /* first */
+	enum change_kind kind;
+	enum account_kind account;
+	/* As asked for: these point into the request. */
+	struct span name, password, grants;
+	int64_t expires;
+	/* By the worker. */
+	int status;
+	struct account_found found;
+	uint8_t salt[SECRET_SALT_BYTES], secret[SECRET_BYTES];
+	char token[TOKEN_TEXT_BYTES];
+	bool has_secret;
+	struct error error;
+	/* What the answer will be if nothing has changed since. NULL: it is done. */
+	const char *refusal;
+	const char *refused_argument; /* NULL: there is none of that name */
+	bool moved;
+};
+
+static void change_here(struct request *request);
+
+static struct change *change_of(struct pending_write *write)
+{
+	return (struct change *)write;
+}
+
+static void end_change(struct change *change)
+{
+	buffer_close(&change->found.record);
+	write_end(&change->write);
+}
+
+/* ---- the arguments ---- */
+
+static const char *name_key(enum account_kind kind)
+{
+	return kind == ACCOUNT_USER ? "user" : "token";
+}
+
+static bool get_name(struct request *request, enum account_kind kind, struct span *name)
+{
+	const char *key = name_key(kind), *wrong;
+
+	if (!request_arg_str(request, key, name))
+		return false;
+	wrong = account_name_problem(*name);
+	if (wrong != NULL && kind == ACCOUNT_TOKEN && name->size > 2 * SECRET_BYTES)
+		wrong = "must be a name of at most 64 characters, not the token itself: the name "
+			"is "
+			"the part before the last dot";
+	if (wrong != NULL)
+		request_answer_invalid(request, key, "%s %s", key, wrong);
+	return wrong == NULL;
+}
+
+static bool get_password(struct request *request, struct span *password)
+{
+	if (!request_arg_str(request, "password", password))
+		return false;
+	if (password->data == NULL ||
+	    (password->size >= PASSWORD_BYTES_MIN && password->size <= LIMIT_PASSWORD_BYTES))
+		return true;
+	request_answer_invalid(request, "password", "password must have %u to %u bytes",
+			       PASSWORD_BYTES_MIN, LIMIT_PASSWORD_BYTES);
+	return false;
+}
+
+static bool get_grants(struct request *request, struct span *raw)
+{
+	struct grants grants;
+	struct error error;
+
+	if (!arguments_find(&request->arguments, "grants", raw))
+		return true;
+	if (grants_parse(&grants, *raw, &error) == 0) {
+		grants_close(&grants);
+		return true;
+	}
+	request_answer_invalid(request, "grants", "%s", error.message);
+	return false;
+}
+
+static bool get_expires(struct request *request, int64_t *expires)
+{
+	uint64_t value = 0;
+
+	if (!request_arg_u64(request, "expires", 1, INT64_MAX, &value))
+		return false;
+	*expires = (int64_t)value;
+	if (value == 0 || *expires > clock_realtime_ns())
+		return true;
+	request_answer_invalid(request, "expires",
+			       "expires must be in the future, in nanoseconds since 1970 UTC");
+	return false;
+}
+
+static bool get_arguments(struct change *change)
+{
+	struct request *request = change->write.request;
+
+	return get_name(request, change->account, &change->name) &&
+	       (change->kind != CHANGE_PUT || get_password(request, &change->password)) &&
+	       (change->kind == CHANGE_DELETE || get_grants(request, &change->grants)) &&
+	       (change->kind != CHANGE_MAKE || get_expires(request, &change->expires));
+}
+
+/* ---- on a worker ---- */
+
+static int make_token(struct change *change)
+{
+	char text[SECRET_TEXT_BYTES];
+
+	if (!secret_random(change->secret, SECRET_BYTES))
+		return error_set(&change->error, -ENOSYS, SECRET_NO_RANDOM);
+	secret_text(change->secret, text);
+	snprintf(change->token, sizeof change->token, "%.*s.%s", (int)change->name.size,
+		 (const char *)change->name.data, text);
+	if (!secret_hash(span_of_string(change->token), change->secret))
+		return error_set(&change->error, -ENOSYS, SECRET_NO_HASH);
+	return 0;
+}
+
+static int hash_password(struct change *change)
+{
+	if (!secret_random(change->salt, sizeof change->salt))
+		return error_set(&change->error, -ENOSYS, SECRET_NO_RANDOM);
+	if (!secret_of_password(change->password, change->salt, change->secret))
+		return error_set(&change->error, -ENOSYS, SECRET_NO_SCRYPT);
+	return 0;
+}
+
+/* Makes the secret only once, so that a retry does not hash the password again. */
+static int make_secret(struct change *change)
+{
+	if (change->has_secret)
+		return 0;
+	change->has_secret = true;
+	if (change->kind == CHANGE_MAKE)
+		return make_token(change);
+	return change->password.data != NULL ? hash_password(change) : 0;
+}
+
+static void on_looked(struct node_post *post);
+
+static void run_look(struct work *work)
+{
+	struct change *change = change_of(write_of_work(work));
+
+	change->status = secret_prepare(&change->error);
+	if (change->status == 0)
+		change->status = account_find(change->write.request->node->store, change->account,
+					      change->name, &change->found, &change->error);
+	if (change->status == 0)
+		change->status = make_secret(change);
+	write_come_back(&change->write, on_looked);
+}
+
+/* ---- the proposal ---- */
+
+/* Sets what the answer will be; true: a record is to be written. */
+static bool judge(struct change *change)
+{
+	bool there = !change->found.account.deleted;
+
+	change->refusal = change->refused_argument = NULL;
+	if (change->kind == CHANGE_DELETE) {
+		change->refusal = there ? NULL : "there is no user or token with that name";
+	} else if (change->kind == CHANGE_MAKE && there) {
+		change->refusal = "token already exists: revoke it first, or choose another name";
+		change->refused_argument = "token";
+	} else if (change->grants.data == NULL && !there) {
+		change->refusal =
+			"grants is missing: expected a list of permissions, such as [\"reader:*\"]";
+		change->refused_argument = "grants";
+	} else if (change->kind == CHANGE_PUT && change->password.data == NULL && !there) {
+		change->refusal = "password is missing: a new user requires one";
+		change->refused_argument = "password";
+	}
+	return change->refusal == NULL;
+}
+
+static struct account wanted_account(const struct change *change)
+{
+	struct account account = {.deleted = change->kind == CHANGE_DELETE,
+				  .made_by = access_client_of(change->write.request),
+				  .grants = change->grants,
+				  .expires = change->expires,
+				  .secret_kind = change->kind == CHANGE_MAKE ? ACCOUNT_SHA256
+									     : ACCOUNT_SCRYPT,
+				  .secret = span_of(change->secret, SECRET_BYTES)};
+	const struct account *stored = &change->found.account;
+
+	if (change->kind == CHANGE_PUT)
+		account.salt = span_of(change->salt, SECRET_SALT_BYTES);
+	if (account.deleted || stored->deleted)
+		return account;
+	if (change->grants.data == NULL)
+		account.grants = stored->grants;
+	if (change->password.data == NULL) {
+		account.salt = stored->salt;
+		account.secret = stored->secret;
+	}
+	return account;
+}
+
+/* What the worker saw must still hold when this is decided. */
+static void make_item(struct change *change)
+{
+	struct expectation expected = {.kind = EXPECTATION_VERSION,
+				       .version = change->found.version};
+	struct buffer *item = &change->write.item, text;
+	struct record_fields fields;
+	uint8_t id[UUID_BYTES];
+	size_t offset = command_item_begin(item);
+	struct account account = wanted_account(change);
+
+	buffer_init(&text);
+	if (judge(change)) {
+		account_fields(change->account, change->name, &account, id, &text, &fields);
+		expected.written = true;
+		expected.stream = fields.stream;
+		command_item_add_expectation(item, &expected);
+		command_item_add_record(item, &fields);
+	} else {
+		system_stream_name(account_stream_prefix(change->account), change->name, &text);
+		expected.stream = buffer_span(&text);
+		command_item_add_expectation(item, &expected);
+	}
+	buffer_close(&text);
+	command_item_end(item, offset);
+}
+
+static void on_looked(struct node_post *post)
+{
+	struct change *change = change_of(write_of_post(post));
+	struct request *request = change->write.request;
+
+	if (request->answered) {
+		end_change(change);
+		return;
+	}
+	if (change->status != 0) {
+		log_error("users", "cannot change a user or token", "reason=\"%s\"",
+			  change->error.message);
+		request_answer_error(request, STATUS_INTERNAL, "%s", change->error.message);
+		end_change(change);
+		return;
+	}
+	make_item(change);
+	buffer_close(&change->found.record);
+	write_propose(&change->write, true);
+}
+
+/* ---- the answer ---- */
+
+static void write_refusal(struct change *change)
+{
+	struct buffer *answer = &change->write.answer;
+	const char *argument = change->refused_argument;
+
+	change->write.code = argument != NULL ? STATUS_INVALID_ARGUMENT : STATUS_NOT_FOUND;
+	error_answer_begin(answer, 1, change->write.code, change->refusal);
+	mp_write_string(answer, argument != NULL ? "argument" : "what");
+	mp_write_string(answer, argument != NULL ? argument : name_key(change->account));
+}
+
+static void change_decided(struct proposal *proposal, const struct outcome *outcome)
+{
+	struct change *change = (struct change *)proposal;
+	struct buffer *answer = &change->write.answer;
+
+	change->write.code = outcome->code;
+	change->moved = outcome->code == STATUS_WRONG_EXPECTED_VERSION;
+	if (change->moved)
+		return;
+	if (outcome->code != STATUS_OK) {
+		append_answer_error(answer, outcome, 0);
+	} else if (change->refusal != NULL) {
+		write_refusal(change);
+	} else if (change->kind == CHANGE_MAKE) {
+		mp_write_map(answer, 2);
+		mp_write_string(answer, "token");
+		mp_write_string(answer, change->token);
+		mp_write_string(answer, "log_position");
+		mp_write_u64(answer, outcome->position);
+	} else {
+		write_result_position(&change->write, outcome);
+	}
+}
+
+static void change_done(struct proposal *proposal, enum proposal_result result)
+{
+	struct change *change = (struct change *)proposal;
+
+	if (result != PROPOSAL_DECIDED || !change->moved) {
+		write_done(proposal, result);
+		return;
+	}
+	change->write.request->maybe_proposed = false; /* the attempt has changed nothing */
+	buffer_clear(&change->write.item);
+	write_on_worker(&change->write, run_look);
+}
+
+/* ---- the methods ---- */
+
+static const struct {
+	void (*method)(struct request *request);
+	enum change_kind kind;
+	enum account_kind account;
+} changes[] = {
+	{method_user_put, CHANGE_PUT, ACCOUNT_USER},
+	{method_user_delete, CHANGE_DELETE, ACCOUNT_USER},
+	{method_token_make, CHANGE_MAKE, ACCOUNT_TOKEN},
+	{method_token_revoke, CHANGE_DELETE, ACCOUNT_TOKEN},
+};
+
+static void change_here(struct request *request)
+{
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct change),
+		.here = change_here,
+		.decided = change_decided,
+		.done = change_done,
+	};
+	struct change *change = change_of(write_new(request, &kind));
+	size_t i = 0;
+
+	while (changes[i].method != request->method->handle)
+		i++;
+	ASSERT(i < sizeof changes / sizeof changes[0]);
+	change->kind = changes[i].kind;
+	change->account = changes[i].account;
+	if (get_arguments(change))
+		write_on_worker(&change->write, run_look);
+	else
+		end_change(change);
+}
+
+static void begin(struct request *request)
+{
+	if (request_method_needs_level(request, LEVEL_ACCESS))
+		route_to_leader(request, change_here);
+	else
+		request_release(request);
+}
+
+void method_user_put(struct request *request)
+{
+	begin(request);
+}
+
+void method_user_delete(struct request *request)
+{
+	begin(request);
+}
+
+void method_token_make(struct request *request)
+{
+	begin(request);
+}
+
+void method_token_revoke(struct request *request)
+{
+	begin(request);
+}

@@ -1,0 +1,31 @@
+/*
+ * The last backups that this node has made, kept across restarts in the file `last-backup` of the data folder: a line for
+ * each, the newest first, with the time in ns since 1970 and the position up to which it goes. The first release wrote the
+ * time of the newest alone.
+ */
+#ifndef NODE_BACKUP_BACKUP_HISTORY_H
+#define NODE_BACKUP_BACKUP_HISTORY_H
+
+#include "base/error.h"
+
+#include <stdint.h>
+
+#define BACKUPS_KNOWN 32u
+
+struct backup_made {
+	int64_t at_ns;
+	uint64_t position; /* 0: not known */
+};
+
+struct backup_history {
+	uint32_t count;
+	struct backup_made made[BACKUPS_KNOWN];
+};
+
+/* Without the file, or with one that cannot be read, there is none. */
+void backup_history_load(struct backup_history *history, const char *data_dir);
+void backup_history_add(struct backup_history *history, const struct backup_made *made);
+int backup_history_save(const struct backup_history *history, const char *data_dir,
+			struct error *error);
+
+#endif

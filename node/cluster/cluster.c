@@ -1,0 +1,328 @@
+/*
+ * What a node says of itself and of its cluster: hello, ping, cluster_status (docs/reference/protocol.md). The handlers
+ * are declared in node/request/methods.h.
+ */
+#include "base/address.h"
+#include "base/clock.h"
+#include "base/format/feature_level.h"
+#include "base/version.h"
+#include "node/access/access.h"
+#include "node/cluster/self_report.h"
+#include "node/core/core.h"
+#include "node/leader/route.h"
+#include "node/net/session.h"
+#include "node/request/methods.h"
+#include "node/request/misspelled.h"
+#include <errno.h>
+#include <stdio.h>
+
+#define UNREACHABLE_ELECTIONS                                                                      \
+	3 /* election timeouts without a word: the member is told to be unreachable */
+
+/* ---- writing ---- */
+
+static void write_text(struct buffer *into, const char *name, const char *value)
+{
+	mp_write_string(into, name);
+	mp_write_string(into, value);
+}
+
+static void write_number(struct buffer *into, const char *name, uint64_t value)
+{
+	mp_write_string(into, name);
+	mp_write_u64(into, value);
+}
+
+static void write_number_or_nil(struct buffer *into, const char *name, bool known, uint64_t value)
+{
+	mp_write_string(into, name);
+	if (known)
+		mp_write_u64(into, value);
+	else
+		mp_write_nil(into);
+}
+
+static void write_text_or_nil(struct buffer *into, const char *name, bool known, const char *value)
+{
+	mp_write_string(into, name);
+	if (known)
+		mp_write_string(into, value);
+	else
+		mp_write_nil(into);
+}
+
+/*
+ * The id is drawn when a cluster is made, also from a backup; clients tell one log from another by it. nil: this
+ * node belongs to no cluster yet.
+ */
+static void write_cluster_id(struct buffer *into, struct node *node)
+{
+	char text[CLUSTER_ID_TEXT_BYTES] = "";
+	struct store_identity identity;
+	struct error error;
+	bool known = store_get_identity(node->store, &identity, &error) == 0;
+
+	if (known)
+		cluster_id_format(identity.cluster_id, text);
+	write_text_or_nil(into, "cluster_id", known, text);
+}
+
+/* What the first release ignores without an error. A client looks here before it relies on it. */
+static void write_features(struct buffer *into)
+{
+	static const char *const features[] = {"strict",
+					       "subscribe_from",
+					       "positions",
+					       "claim",
+					       "advance",
+					       "checkpoint_wait",
+					       "to",
+					       "last_event",
+					       "on_duplicate",
+					       "created",
+					       "first_version",
+					       "users",
+					       "life",
+					       "backup_read",
+					       "retention",
+					       "subscribe_life",
+					       "erase",
+					       "text"};
+	uint32_t count = sizeof features / sizeof features[0];
+
+	mp_write_string(into, "features");
+	mp_write_array(into, count);
+	for (uint32_t i = 0; i < count; i++)
+		mp_write_string(into, features[i]);
+}
+
+static void answer(struct request *request, struct buffer *result)
+{
+	request_answer_result(request, buffer_span(result));
+	buffer_close(result);
+	request_release(request);
+}
+
+/* ---- hello, ping ---- */
+
+static void answer_hello(struct request *request)
+{
+	struct node *node = request->node;
+	const struct replica_status *status = node_replica_status(node);
+	struct buffer result;
+
+	buffer_init(&result);
+	mp_write_map(&result, 14);
+	write_text(&result, "server", "annal");
+	write_text(&result, "version", version_text());
+	write_number(&result, "protocol", 1);
+	write_text(&result, "cluster", node->settings.cluster_name);
+	write_cluster_id(&result, node);
+	write_number(&result, "node_id", node->settings.node_id);
+	write_text(&result, "role", replica_role_name(status->role));
+	write_number_or_nil(&result, "leader_id", status->leader_id != 0, status->leader_id);
+	write_text_or_nil(&result, "leader",
+			  status->leader_id != 0 && status->leader_address[0] != '\0',
+			  status->leader_address);
+	write_number(&result, "head", store_head(node->store));
+	write_number(&result, "last_event", store_last_event(node->store));
+	mp_write_string(&result, "limits");
+	mp_write_map(&result, 4);
+	write_number(&result, "max_event", node->settings.max_event);
+	write_number(&result, "max_append", node->settings.max_append);
+	write_number(&result, "max_message", node->settings.max_message);
+	write_number(&result, "max_depth", LIMIT_DEPTH);
+	write_number(&result, "max_level", node->settings.level_highest);
+	write_features(&result);
+	answer(request, &result);
+}
+
+void method_hello(struct request *request)
+{
+	struct span client = {0};
+	bool strict = session_is_strict(request->session);
+
+	if (misspelled_in_hello(request) || !request_arg_str(request, "client", &client) ||
+	    !request_arg_bool(request, "strict", &strict)) {
+		request_release(request);
+		return;
+	}
+	session_set_strict(request->session, strict);
+	if (client.size > 0)
+		session_set_client(request->session, client);
+	if (request->node->access != NULL)
+		access_login(request, answer_hello);
+	else
+		answer_hello(request);
+}
+
+void method_ping(struct request *request)
+{
+	struct node *node = request->node;
+	struct buffer result;
+
+	buffer_init(&result);
+	const struct replica_status *status = node_replica_status(node);
+
+	mp_write_map(&result, status->disk_full ? 5 : 4);
+	mp_write_string(&result, "time");
+	mp_write_i64(&result, clock_realtime_ns());
+	write_number(&result, "head", store_head(node->store));
+	write_number(&result, "last_event", store_last_event(node->store));
+	write_text(&result, "role", replica_role_name(status->role));
+	if (status->disk_full) {
+		mp_write_string(&result, "disk_full");
+		mp_write_bool(&result, true);
+	}
+	answer(request, &result);
+}
+
+/* ---- cluster_status ---- */
+
+static const char *own_state(const struct replica_status *status)
+{
+	switch (status->state) {
+	case REPLICA_FORMING:
+		return "forming";
+	case REPLICA_PULLING:
+		return "catching_up";
+	default:
+		return status->disk_full ? "disk-full" : replica_role_name(status->role);
+	}
+}
+
+static const char *member_state(const struct node *node, const struct replica_status *status,
+				const struct member *member)
+{
+	int64_t silent_ms = UNREACHABLE_ELECTIONS * (int64_t)node->settings.election_timeout_ms;
+
+	if (member->id == node->settings.node_id)
+		return own_state(status);
+	if (member->id == status->leader_id)
+		return "leader";
+	if (!member->known)
+		return "unknown";
+	if (member->last_contact_ms < 0 || member->last_contact_ms > silent_ms)
+		return "unreachable";
+	return member->role == MEMBER_VOTER ? "follower" : "learner";
+}
+
+static void write_report(struct buffer *into, const struct self_report *report)
+{
+	const struct {
+		const char *name;
+		uint64_t value;
+	} figures[] = {{"disk_free_bytes", report->disk_free_bytes},
+		       {"disk_size_bytes", report->disk_size_bytes},
+		       {"last_backup_ms", report->last_backup_ms}};
+
+	write_text_or_nil(into, "version", report->version[0] != '\0', report->version);
+	for (size_t i = 0; i < sizeof figures / sizeof figures[0]; i++)
+		write_number_or_nil(into, figures[i].name, figures[i].value != REPORT_UNKNOWN,
+				    figures[i].value);
+}
+
+/* How far the records of any member go, as far as this node has heard. */
+static uint64_t furthest_head(const struct replica_status *status, uint64_t own)
+{
+	uint64_t furthest = own;
+
+	for (uint32_t i = 0; i < status->member_count; i++)
+		if (status->members[i].told && status->members[i].head > furthest)
+			furthest = status->members[i].head;
+	return furthest;
+}
+
+/* `report`: what the member says of itself; NULL: nobody was asked. */
+static void write_member(struct buffer *into, const struct node *node,
+			 const struct replica_status *status, const struct member *member,
+			 const struct self_report *report)
+{
+	bool self = member->id == node->settings.node_id;
+	bool known = member->known || (self && status->role == REPLICA_LEADER);
+	uint64_t match = self ? status->last_index : member->match_index;
+	uint64_t own = store_head(node->store), head = self ? own : member->head;
+	bool is_known = self || member->told;
+	uint64_t furthest = furthest_head(status, own);
+
+	mp_write_map(into, report != NULL ? 13 : 9);
+	write_number(into, "id", member->id);
+	write_text(into, "address", member->peer_address);
+	write_text(into, "client_address", member->client_address);
+	write_text(into, "role", member_role_name(member->role));
+	write_text(into, "state", member_state(node, status, member));
+	write_number_or_nil(into, "match", known, match);
+	write_number_or_nil(into, "head", is_known, head);
+	write_number_or_nil(into, "lag", is_known, furthest > head ? furthest - head : 0);
+	write_number_or_nil(into, "last_contact_ms",
+			    self || (known && member->last_contact_ms >= 0),
+			    self ? 0 : (uint64_t)member->last_contact_ms);
+	if (report != NULL)
+		write_report(into, report);
+}
+
+/* Members may have changed while they were asked. */
+static const struct self_report *find_report(const struct self_reports *reports, uint64_t id)
+{
+	static const struct self_report none = {.disk_free_bytes = REPORT_UNKNOWN,
+						.disk_size_bytes = REPORT_UNKNOWN,
+						.last_backup_ms = REPORT_UNKNOWN};
+
+	for (uint32_t i = 0; i < reports->count; i++)
+		if (reports->of[i].id == id)
+			return &reports->of[i];
+	return &none;
+}
+
+/* Takes the reference. `reports` may be NULL. */
+static void answer_status_with(struct request *request, const struct self_reports *reports)
+{
+	struct node *node = request->node;
+	const struct replica_status *status = node_replica_status(node);
+	struct buffer result;
+
+	buffer_init(&result);
+	mp_write_map(&result, 9);
+	write_text(&result, "cluster", node->settings.cluster_name);
+	write_cluster_id(&result, node);
+	/* A level that is only proposed does not apply to requests yet, and may never be committed. */
+	write_number(&result, "level", store_level(request->node->store));
+	write_number(&result, "term", status->term);
+	write_number_or_nil(&result, "leader_id", status->leader_id != 0, status->leader_id);
+	mp_write_string(&result, "nodes");
+	mp_write_array(&result, status->member_count);
+	for (uint32_t i = 0; i < status->member_count; i++)
+		write_member(&result, node, status, &status->members[i],
+			     reports != NULL ? find_report(reports, status->members[i].id) : NULL);
+	write_number(&result, "head", store_head(node->store));
+	write_number(&result, "commit_index", status->commit_index);
+	write_number(&result, "applied_index", status->applied_index);
+	answer(request, &result);
+}
+
+static void answer_status(struct request *request)
+{
+	answer_status_with(request, NULL);
+}
+
+static void ask_members(struct request *request)
+{
+	self_reports_get(request, answer_status_with);
+}
+
+void method_cluster_status(struct request *request)
+{
+	bool of_leader = false, figures = false;
+
+	if (!request_arg_bool(request, "of_leader", &of_leader) ||
+	    !request_arg_bool(request, "figures", &figures)) {
+		request_release(request);
+		return;
+	}
+	if (of_leader)
+		route_to_leader(request, figures ? ask_members : answer_status);
+	else if (figures)
+		ask_members(request);
+	else
+		answer_status(request);
+}

@@ -1,0 +1,123 @@
+/* Counts the voters that have disk space, and acts on the result. */
+#include "node/cluster/disk_pressure.h"
+
+#include "base/container_of.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "node/cluster/member_monitor.h"
+#include "node/core/core.h"
+
+#include <inttypes.h>
+#include <uv.h>
+
+#define TICK_MS 250
+
+struct disk_pressure {
+	struct node *node;
+	uv_timer_t timer;
+	bool has_shortage, is_transferring;
+	uint64_t last_successor; /* tried in the previous transfer */
+};
+
+struct voters {
+	uint32_t all, full;
+	uint32_t available; /* reachable, and not known to be full */
+	uint32_t with_room; /* other voters that have just reported room */
+	uint64_t successor; /* one of those */
+};
+
+static struct voters count_voters(const struct disk_pressure *pressure,
+				  const struct replica_status *status)
+{
+	const struct node *node = pressure->node;
+	struct voters voters = {0};
+
+	for (uint32_t i = 0; i < status->member_count; i++) {
+		const struct member *member = &status->members[i];
+		const struct member_report *report =
+			member_monitor_report(node->member_monitor, member->id);
+		bool is_self = member->id == node->settings.node_id;
+		bool is_full = is_self ? status->disk_full : report->disk_full;
+
+		if (member->role != MEMBER_VOTER)
+			continue;
+		voters.all++;
+		if (!is_self && !member->reached)
+			continue;
+		voters.full += is_full;
+		voters.available += !is_full;
+		if (is_full || !report->is_current || !report->reports_disk)
+			continue;
+		if (voters.with_room++ == 0 || voters.successor == pressure->last_successor)
+			voters.successor = member->id;
+	}
+	return voters;
+}
+
+static void set_shortage(struct disk_pressure *pressure, bool has_shortage)
+{
+	if (has_shortage == pressure->has_shortage)
+		return;
+	pressure->has_shortage = has_shortage;
+	replica_set_disk_shortage(pressure->node->replica, has_shortage);
+	if (has_shortage)
+		log_error("disk",
+			  "no majority of the voters has disk space: appends are rejected until "
+			  "you free space or add nodes",
+			  "");
+	else
+		log_info("disk", "the shortage of disk space is over", "");
+}
+
+static void on_transferred(void *arg, int status, const struct error *error)
+{
+	struct disk_pressure *pressure = arg;
+
+	(void)status, (void)error; /* after a failure, the next tick tries another voter */
+	pressure->is_transferring = false;
+}
+
+static void hand_over(struct disk_pressure *pressure, uint64_t successor)
+{
+	log_warn("disk", "transferring leadership to a node that has disk space", "to=%" PRIu64,
+		 successor);
+	pressure->is_transferring = true;
+	pressure->last_successor = successor;
+	replica_transfer(pressure->node->replica, successor, on_transferred, pressure);
+}
+
+static void on_tick(uv_timer_t *timer)
+{
+	struct disk_pressure *pressure = CONTAINER_OF(timer, struct disk_pressure, timer);
+	struct node *node = pressure->node;
+
+	if (node->stopping || node->replica == NULL)
+		return;
+	const struct replica_status *status = node_replica_status(node);
+	const struct voters voters = count_voters(pressure, status);
+
+	set_shortage(pressure, voters.full > 0 && voters.available <= voters.all / 2);
+	if (status->disk_full && status->role == REPLICA_LEADER && status->ready &&
+	    !pressure->is_transferring && voters.with_room > voters.all / 2)
+		hand_over(pressure, voters.successor);
+}
+
+struct disk_pressure *disk_pressure_new(struct node *node)
+{
+	struct disk_pressure *pressure = memory_zeroed(1, sizeof *pressure);
+
+	pressure->node = node;
+	uv_timer_init(node->loop, &pressure->timer);
+	uv_timer_start(&pressure->timer, on_tick, TICK_MS, TICK_MS);
+	return pressure;
+}
+
+static void on_timer_closed(uv_handle_t *handle)
+{
+	memory_free(CONTAINER_OF(handle, struct disk_pressure, timer));
+}
+
+void disk_pressure_free(struct disk_pressure *pressure)
+{
+	uv_close((uv_handle_t *)&pressure->timer, on_timer_closed);
+}

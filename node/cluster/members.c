@@ -1,0 +1,487 @@
+/*
+ * Changes of the cluster's members, which the leader makes (docs/reference/protocol.md): the methods cluster_add,
+ * cluster_move, cluster_assign, cluster_remove and cluster_transfer. The handlers are declared in
+ * node/request/methods.h.
+ *
+ * To become a voter a member needs all records first, which takes minutes where there are many. Meanwhile it is a standby,
+ * and other changes go on:
+ *
+ *   cluster_add     ─► a standby in the log ─► promote
+ *   cluster_assign  ─► promote, if a standby is to be a voter
+ *   promote         ─► WAITING, until raft runs on the member ─► CHANGING: a voter in the log ─► answered
+ *                         ▲  '─ deadline, session gone: it stays a standby  │
+ *                         '──────── another change is under way, the log did not come to rest
+ */
+#include "base/address.h"
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/container_of.h"
+#include "base/format/feature_level.h"
+#include "base/memory.h"
+#include "node/cluster/level_watch.h"
+#include "node/core/core.h"
+#include "node/leader/route.h"
+#include "node/net/error_answer.h"
+#include "node/request/methods.h"
+#include "node/request/misspelled.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define PROMOTE_AGAIN_MS 200
+#define PROMOTE_ENTRIES  10000u
+
+/* ---- answers ---- */
+
+static void answer_empty(struct request *request)
+{
+	static const uint8_t empty_map[] = {0x80};
+
+	request_answer_result(request, span_of(empty_map, sizeof empty_map));
+}
+
+/*
+ * Nothing was changed, because another node leads, or this one does not quite yet: the request is sent to the
+ * leader again.
+ */
+static void ask_again(struct request *request, int status, void (*here)(struct request *request))
+{
+	request->maybe_proposed = false;
+	if (request->answered) {
+		request_release(request);
+	} else if (status == -EPERM && !request->forward) {
+		route_answer_no_leader(request);
+		request_release(request);
+	} else {
+		route_again(request, here);
+	}
+}
+
+static void change_done(struct request *request, int status, const struct error *error,
+			void (*here)(struct request *request))
+{
+	switch (status) {
+	case 0:
+		answer_empty(request);
+		break;
+	case -EPERM:
+	case -EAGAIN:
+		ask_again(request, status, here);
+		return;
+	case -ENOENT:
+		request_answer_not_found(request, "node", error->message);
+		break;
+	case -EHOSTUNREACH:
+		request_answer_invalid(request, "peer_address", "%s", error->message);
+		break;
+	case -EINVAL:
+	case -EEXIST:
+		request_answer_invalid(request, "id", "%s", error->message);
+		break;
+	case -EBUSY:
+		request_answer_retry(request, STATUS_OVERLOADED, "membership", error->message);
+		break;
+	case -EINPROGRESS: /* it may still happen */
+	default:
+		request_answer_unknown(request);
+	}
+	request_release(request);
+}
+
+static bool need_id(struct request *request, uint64_t *id)
+{
+	*id = 0;
+	if (!request_arg_u64(request, "id", 1, INT64_MAX, id))
+		return false;
+	if (*id == 0)
+		request_answer_invalid(request, "id", "id is missing: expected a node ID");
+	return *id != 0;
+}
+
+static bool read_role(struct request *request, bool required, enum member_role *role)
+{
+	struct span name = {0};
+
+	if (!request_arg_str(request, "role", &name))
+		return false;
+	if (name.data == NULL && !required)
+		return true;
+	if (name.data == NULL) {
+		request_answer_invalid(request, "role", "role is missing: voter, standby or spare");
+		return false;
+	}
+	for (int each = MEMBER_VOTER; each <= MEMBER_SPARE; each++)
+		if (span_equal_string(name, member_role_name((enum member_role)each))) {
+			*role = (enum member_role)each;
+			return true;
+		}
+	request_answer_invalid(request, "role", "role must be voter, standby or spare");
+	return false;
+}
+
+static bool need_address(struct request *request, const char *name, char text[ADDRESS_TEXT_BYTES])
+{
+	struct span given = {0};
+	struct address address;
+	struct error error;
+
+	if (!request_arg_str(request, name, &given))
+		return false;
+	if (given.data == NULL) {
+		request_answer_invalid(request, name, "%s is missing: HOST:PORT", name);
+		return false;
+	}
+	if (given.size == 0 || given.size >= ADDRESS_TEXT_BYTES ||
+	    memchr(given.data, '\0', given.size) != NULL) {
+		request_answer_invalid(request, name, "%s must be HOST:PORT", name);
+		return false;
+	}
+	memcpy(text, given.data, given.size);
+	text[given.size] = '\0';
+	if (address_parse(text, &address, &error) != 0 || address.port == 0) {
+		request_answer_invalid(request, name, "%s must be HOST:PORT, not \"%s\"", name,
+				       text);
+		return false;
+	}
+	return true;
+}
+
+/* ---- a standby becomes a voter ---- */
+
+struct promotion {
+	struct request *request;
+	struct deadline again; /* WAITING */
+	bool changing;
+	bool changed; /* it was made a standby, or has waited: to be asked again would begin anew */
+	uint64_t id;
+	void (*here)(struct request *request); /* begins anew at the next leader */
+};
+
+static const struct member *find_member(const struct request *request, uint64_t id)
+{
+	const struct replica_status *status = node_replica_status(request->node);
+
+	for (uint32_t i = 0; i < status->member_count; i++)
+		if (status->members[i].id == id)
+			return &status->members[i];
+	return NULL;
+}
+
+static void answer_still_standby(struct request *request, uint64_t id)
+{
+	struct buffer error;
+	char message[256];
+
+	snprintf(message, sizeof message,
+		 "node %" PRIu64 " is a standby and does not have all records yet: make it a voter "
+		 "with cluster_assign once it has caught up",
+		 id);
+	buffer_init(&error);
+	error_answer_begin(&error, 1, STATUS_TIMEOUT, message);
+	mp_write_string(&error, "outcome");
+	mp_write_string(&error, "unknown");
+	request_answer_error_map(request, buffer_span(&error));
+	buffer_close(&error);
+}
+
+static struct request *end_promotion(struct promotion *promotion)
+{
+	struct request *request = promotion->request;
+
+	deadlines_remove(request->node->deadlines, &promotion->again);
+	request->handler = NULL;
+	request->ended = NULL;
+	memory_free(promotion);
+	return request;
+}
+
+/* While the change is in the log, its end is waited for. */
+static void on_given_up(struct request *request)
+{
+	struct promotion *promotion = request->handler;
+
+	if (promotion->changing)
+		return;
+	if (!request->answered)
+		answer_still_standby(request, promotion->id);
+	request_release(end_promotion(promotion));
+}
+
+static void go_on(struct promotion *promotion);
+
+static void on_again(struct deadline *deadline)
+{
+	go_on(CONTAINER_OF(deadline, struct promotion, again));
+}
+
+static void wait_for_member(struct promotion *promotion)
+{
+	promotion->changing = false;
+	promotion->changed = true;
+	promotion->again.at_ms = clock_monotonic_ms() + PROMOTE_AGAIN_MS;
+	promotion->again.expired = on_again;
+	deadlines_add(promotion->request->node->deadlines, &promotion->again);
+}
+
+static void on_promoted(void *arg, int status, const struct error *error)
+{
+	struct promotion *promotion = arg;
+	void (*here)(struct request * request) = promotion->here;
+	bool again = status == -ETIMEDOUT || (status == -EBUSY && promotion->changed);
+
+	if (again && !promotion->request->answered)
+		wait_for_member(promotion);
+	else
+		change_done(end_promotion(promotion), status, error, here);
+}
+
+/*
+ * While a change waits for the last entries of a member, no other change is possible. So that begins when the member is
+ * heard and lacks little; one that pulls records has no log yet.
+ */
+static bool is_near(struct node *node, const struct member *member)
+{
+	int64_t silent_ms = 3 * (int64_t)node->settings.election_timeout_ms;
+
+	return member->match_index > 0 && member->last_contact_ms >= 0 &&
+	       member->last_contact_ms <= silent_ms &&
+	       member->match_index + PROMOTE_ENTRIES >= node_replica_status(node)->last_index;
+}
+
+static void go_on(struct promotion *promotion)
+{
+	struct request *request = promotion->request;
+	const struct member *member = find_member(request, promotion->id);
+
+	if (node_replica_status(request->node)->role == REPLICA_LEADER && member != NULL &&
+	    member->role == MEMBER_STANDBY && !is_near(request->node, member)) {
+		wait_for_member(promotion);
+		return;
+	}
+	promotion->changing = true;
+	replica_member_assign(request->node->replica, promotion->id, MEMBER_VOTER, on_promoted,
+			      promotion);
+}
+
+static void promote(struct request *request, uint64_t id, bool changed,
+		    void (*here)(struct request *request))
+{
+	struct promotion *promotion = memory_zeroed(1, sizeof *promotion);
+
+	promotion->request = request;
+	promotion->id = id;
+	promotion->changed = changed;
+	promotion->here = here;
+	request->handler = promotion;
+	request->ended = on_given_up;
+	go_on(promotion);
+}
+
+/* ---- the methods ---- */
+
+static void admit_here(struct request *request);
+
+/* Sent again after an outcome that was not known: the member is the one that is meant. */
+static bool is_there(const struct request *request, uint64_t id, const char *peer,
+		     const char *client)
+{
+	const struct member *member = find_member(request, id);
+
+	return member != NULL && strcmp(member->peer_address, peer) == 0 &&
+	       strcmp(member->client_address, client) == 0;
+}
+
+static void on_added(void *arg, int status, const struct error *error)
+{
+	struct request *request = arg;
+	char peer[ADDRESS_TEXT_BYTES], client[ADDRESS_TEXT_BYTES];
+	enum member_role role = MEMBER_VOTER;
+	uint64_t id;
+	bool read = need_id(request, &id) && need_address(request, "peer_address", peer) &&
+		    need_address(request, "client_address", client) &&
+		    read_role(request, false, &role);
+
+	ASSERT(read); /* add_here has read them */
+	if (role == MEMBER_VOTER && !request->answered &&
+	    (status == 0 || (status == -EEXIST && is_there(request, id, peer, client))))
+		promote(request, id, true, admit_here);
+	else
+		change_done(request, status, error, admit_here);
+}
+
+static void add_here(struct request *request)
+{
+	char peer[ADDRESS_TEXT_BYTES], client[ADDRESS_TEXT_BYTES];
+	enum member_role role = MEMBER_VOTER;
+	uint64_t id;
+
+	if (!need_id(request, &id) || !need_address(request, "peer_address", peer) ||
+	    !need_address(request, "client_address", client) || !read_role(request, false, &role)) {
+		request_release(request);
+		return;
+	}
+	request->maybe_proposed = true;
+	replica_member_add(request->node->replica, id, peer, client,
+			   role == MEMBER_VOTER ? MEMBER_STANDBY : role, on_added, request);
+}
+
+static void move_here(struct request *request);
+
+static void on_moved(void *arg, int status, const struct error *error)
+{
+	change_done(arg, status, error, move_here);
+}
+
+static void move_here(struct request *request)
+{
+	char peer[ADDRESS_TEXT_BYTES], client[ADDRESS_TEXT_BYTES];
+	uint64_t id;
+
+	if (!need_id(request, &id) || !need_address(request, "peer_address", peer) ||
+	    !need_address(request, "client_address", client)) {
+		request_release(request);
+		return;
+	}
+	request->maybe_proposed = true;
+	replica_member_move(request->node->replica, id, peer, client, on_moved, request);
+}
+
+static void on_level_answered(void *arg, uint32_t reads)
+{
+	struct request *request = arg;
+	uint32_t level = node_replica_status(request->node)->level;
+	struct span address = {0};
+
+	if (reads >= level && !request->answered) {
+		add_here(request);
+		return;
+	}
+	(void)request_arg_str(request, "client_address", &address);
+	/* Whoever adds a node that does not run has both addresses to look at; the first one is named. */
+	if (reads == 0)
+		request_answer_invalid(
+			request, "peer_address",
+			"peer_address: no node responds there or at client_address, %.*s: is it "
+			"running? Its support for the cluster's feature level %u cannot be checked",
+			(int)address.size, (const char *)address.data, level);
+	else
+		request_answer_invalid(
+			request, "id",
+			"id: the node's version supports feature level %u, but the cluster is at "
+			"level %u: start it with the same version as the other nodes",
+			reads, level);
+	request_release(request);
+}
+
+/*
+ * A node that cannot read what the others write would stop, or decide otherwise, so it is asked first. Every
+ * version reads the first level.
+ */
+static void admit_here(struct request *request)
+{
+	char peer[ADDRESS_TEXT_BYTES], client[ADDRESS_TEXT_BYTES];
+	enum member_role role = MEMBER_VOTER;
+	uint64_t id;
+
+	if (!need_id(request, &id) || !need_address(request, "peer_address", peer) ||
+	    !need_address(request, "client_address", client) || !read_role(request, false, &role))
+		request_release(request);
+	else if (role == MEMBER_VOTER && is_there(request, id, peer, client)) /* it goes on */
+		promote(request, id, true, admit_here);
+	else if (node_replica_status(request->node)->level <= LEVEL_FIRST ||
+		 find_member(request, id) != NULL)
+		add_here(request);
+	else
+		level_watch_ask(request->node->level_watch, client, on_level_answered, request);
+}
+
+static void assign_here(struct request *request);
+
+static void on_assigned(void *arg, int status, const struct error *error)
+{
+	change_done(arg, status, error, assign_here);
+}
+
+static void assign_here(struct request *request)
+{
+	enum member_role role = MEMBER_VOTER;
+	uint64_t id;
+
+	if (!need_id(request, &id) || !read_role(request, true, &role)) {
+		request_release(request);
+		return;
+	}
+	request->maybe_proposed = true;
+	if (role == MEMBER_VOTER)
+		promote(request, id, false, assign_here);
+	else
+		replica_member_assign(request->node->replica, id, role, on_assigned, request);
+}
+
+static void remove_here(struct request *request);
+
+static void on_removed(void *arg, int status, const struct error *error)
+{
+	change_done(arg, status, error, remove_here);
+}
+
+static void remove_here(struct request *request)
+{
+	uint64_t id;
+
+	if (!need_id(request, &id)) {
+		request_release(request);
+		return;
+	}
+	request->maybe_proposed = true;
+	replica_member_remove(request->node->replica, id, on_removed, request);
+}
+
+static void transfer_here(struct request *request);
+
+static void on_transferred(void *arg, int status, const struct error *error)
+{
+	change_done(arg, status, error, transfer_here);
+}
+
+static void transfer_here(struct request *request)
+{
+	uint64_t id = 0;
+
+	if (!request_arg_u64(request, "id", 1, INT64_MAX, &id)) {
+		request_release(request);
+		return;
+	}
+	request->maybe_proposed = true;
+	replica_transfer(request->node->replica, id, on_transferred, request);
+}
+
+void method_cluster_add(struct request *request)
+{
+	route_to_leader(request, admit_here);
+}
+
+void method_cluster_move(struct request *request)
+{
+	route_to_leader(request, move_here);
+}
+
+void method_cluster_assign(struct request *request)
+{
+	route_to_leader(request, assign_here);
+}
+
+void method_cluster_remove(struct request *request)
+{
+	route_to_leader(request, remove_here);
+}
+
+void method_cluster_transfer(struct request *request)
+{
+	if (misspelled_in_transfer(request))
+		request_release(request);
+	else
+		route_to_leader(request, transfer_here);
+}

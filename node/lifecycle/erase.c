@@ -1,0 +1,469 @@
+/*
+ * erase: events lose their data, metadata and tags, everywhere and for good (docs/reference/protocol.md,
+ * docs/guides/erasure.md; storage/format/erasure.h).
+ *
+ * The leader finds the events and writes their positions into the log, so that all nodes erase the same ones. It first waits for
+ * a read barrier: a new leader may not have applied every acknowledged event yet.
+ *
+ *   arguments ─► read barrier ─► plan (worker: erasure_plan.h) ─┬─ dry_run, or nothing to erase ─► response
+ *        ▲                                                      ├─ already stored under this id ─► the first response
+ *        │                                                      └─► propose ─► response
+ *        └────────── duplicate: the same request was proposed meanwhile ◄─────────┘
+ */
+#include "base/assert.h"
+#include "base/container_of.h"
+#include "base/format/feature_level.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "base/text.h"
+#include "node/leader/read_point.h"
+#include "node/leader/route.h"
+#include "node/lifecycle/erasure_plan.h"
+#include "node/request/methods.h"
+#include "node/request/needs_level.h"
+#include "node/request/query_decode.h"
+#include "node/write/append.h"
+#include "node/write/append_answer.h"
+#include "node/write/pending_write.h"
+
+#include <errno.h>
+
+struct erase_write {
+	struct pending_write write; /* first */
+	struct erasure_plan *plan;  /* NULL once it is proposed */
+	struct span answer;         /* pairs of it that are known before; the request keeps them */
+	uint32_t pairs;
+	struct waiter barrier;
+	bool dry_run, duplicate;
+	/* By the worker. */
+	int status;
+	bool again;
+	struct error error;
+};
+
+/* ---- the arguments ---- */
+
+static bool is_wanted_value(struct span raw, enum erasure_by by)
+{
+	struct mp_reader reader = mp_reader_of(raw);
+	uint8_t id[UUID_BYTES];
+	uint64_t number;
+
+	if (by == ERASE_BY_IDS)
+		return arguments_read_id(raw, id);
+	return mp_read_u64(&reader, &number) && number > 0;
+}
+
+static bool get_list(struct request *request, struct erasure_plan *plan, const char *name,
+		     struct span raw)
+{
+	struct mp_reader reader = mp_reader_of(raw);
+	struct span value;
+
+	if (!mp_read_array(&reader, &plan->wanted_count) || plan->wanted_count == 0 ||
+	    plan->wanted_count > ERASURE_POSITIONS_MAX) {
+		request_answer_invalid(request, name, "%s must be an array of 1 to %u", name,
+				       ERASURE_POSITIONS_MAX);
+		return false;
+	}
+	plan->wanted = span_of(reader.at, (size_t)(reader.end - reader.at));
+	for (uint32_t i = 0; i < plan->wanted_count; i++)
+		if (!mp_read_raw(&reader, &value) || !is_wanted_value(value, plan->by)) {
+			request_answer_invalid(request, name, "%s[%u] must be %s", name, i,
+					       plan->by == ERASE_BY_IDS
+						       ? "16 bytes, or the text of a UUID"
+						       : "a positive integer");
+			return false;
+		}
+	return true;
+}
+
+static bool get_stream(struct request *request, struct erasure_plan *plan)
+{
+	if (!request_arg_stream(request, &plan->stream))
+		return false;
+	const char *wrong = text_stream_name_problem(plan->stream);
+
+	if (wrong != NULL)
+		request_answer_invalid(request, "stream", "stream %s", wrong);
+	return wrong == NULL;
+}
+
+static bool get_query(struct request *request, struct erase_write *erase)
+{
+	struct erasure_plan *plan = erase->plan;
+	bool given;
+
+	if (!query_from_request(request, &plan->query, &given) ||
+	    !request_arg_u64(request, "from", 1, UINT64_MAX, &plan->from) ||
+	    !request_arg_u64(request, "until", 1, UINT64_MAX, &plan->until))
+		return false;
+	if (query_is_all(&plan->query))
+		request_answer_invalid(
+			request, "query",
+			"query must select specific events: \"all\" is not allowed here");
+	else if (plan->until == 0 && !erase->dry_run)
+		request_answer_invalid(request, "until",
+				       "until is missing: expected the last position that may be "
+				       "erased, which a dry_run returns");
+	return !query_is_all(&plan->query) && (plan->until > 0 || erase->dry_run);
+}
+
+/* Events that are named are erased wherever they lie, so a bound would hold nothing back. */
+static bool refuse_bound(struct request *request, const char *name)
+{
+	struct span found;
+
+	if (!arguments_find(&request->arguments, name, &found))
+		return false;
+	request_answer_invalid(request, name, "%s requires query", name);
+	return true;
+}
+
+/* One of positions, ids, versions of a stream, and a query. */
+static bool get_events(struct request *request, struct erase_write *erase)
+{
+	static const char *const names[] = {
+		[ERASE_BY_POSITIONS] = "positions",
+		[ERASE_BY_IDS] = "ids",
+		[ERASE_BY_VERSIONS] = "versions",
+		[ERASE_BY_QUERY] = "query",
+	};
+	struct span raw = {0}, found;
+	unsigned given = 0;
+
+	for (unsigned by = ERASE_BY_POSITIONS; by <= ERASE_BY_QUERY; by++)
+		if (arguments_find(&request->arguments, names[by], &found)) {
+			erase->plan->by = (enum erasure_by)by;
+			raw = found;
+			given++;
+		}
+	const char *name = names[erase->plan->by];
+
+	if (given != 1) {
+		request_answer_invalid(request, given == 0 ? "positions" : name,
+				       "select the events to erase with one of positions, ids, "
+				       "query, or stream with versions");
+		return false;
+	}
+	if (arguments_find(&request->arguments, "stream", &found) &&
+	    erase->plan->by != ERASE_BY_VERSIONS) {
+		request_answer_invalid(request, "stream",
+				       "stream requires versions. To erase all events of a stream, "
+				       "use the query [{\"streams\": [NAME]}]");
+		return false;
+	}
+	if (erase->plan->by == ERASE_BY_QUERY)
+		return get_query(request, erase);
+	if (refuse_bound(request, "until") || refuse_bound(request, "from"))
+		return false;
+	return (erase->plan->by != ERASE_BY_VERSIONS || get_stream(request, erase->plan)) &&
+	       get_list(request, erase->plan, name, raw);
+}
+
+static unsigned field_of(struct mp_reader *reader)
+{
+	struct span name;
+
+	if (!mp_read_bytes(reader, &name))
+		return 0;
+	return span_equal_string(name, "data")       ? ERASE_DATA
+	       : span_equal_string(name, "metadata") ? ERASE_METADATA
+	       : span_equal_string(name, "tags")     ? ERASE_TAGS
+						     : 0;
+}
+
+static bool get_fields(struct request *request, struct erasure_plan *plan)
+{
+	struct span raw;
+	uint32_t count = 0;
+
+	plan->fields = ERASE_ALL;
+	if (!arguments_find(&request->arguments, "fields", &raw))
+		return true;
+	struct mp_reader reader = mp_reader_of(raw);
+	bool right = mp_read_array(&reader, &count) && count >= 1 && count <= 3;
+
+	plan->fields = 0;
+	for (uint32_t i = 0; right && i < count; i++) {
+		unsigned field = field_of(&reader);
+
+		right = field != 0;
+		plan->fields |= field;
+	}
+	if (!right)
+		request_answer_invalid(
+			request, "fields",
+			"fields must be an array with one or more of data, metadata and tags");
+	return right;
+}
+
+static bool get_replacement(struct request *request, struct erasure_plan *plan)
+{
+	struct span raw;
+
+	if (!arguments_find(&request->arguments, "replacement", &raw))
+		return true;
+	struct mp_reader reader = mp_reader_of(raw);
+
+	if (!mp_read_bytes(&reader, &plan->replacement) ||
+	    plan->replacement.size > ERASURE_DATA_BYTES_MAX) {
+		request_answer_invalid(request, "replacement",
+				       "replacement must be the new data, of at most %u bytes",
+				       ERASURE_DATA_BYTES_MAX);
+		return false;
+	}
+	if ((plan->fields & ERASE_DATA) == 0)
+		request_answer_invalid(request, "replacement",
+				       "replacement requires fields to include data");
+	return (plan->fields & ERASE_DATA) != 0;
+}
+
+static bool get_arguments(struct erase_write *erase)
+{
+	struct request *request = erase->write.request;
+	struct erasure_plan *plan = erase->plan;
+
+	return request_arg_bool(request, "dry_run", &erase->dry_run) &&
+	       request_arg_bool(request, "keep_snapshots", &plan->keeps_snapshots) &&
+	       request_arg_id(request, plan->id) && get_events(request, erase) &&
+	       get_fields(request, plan) && get_replacement(request, plan) &&
+	       request_arg_name(request, "reason", ERASURE_REASON_BYTES_MAX, &plan->reason);
+}
+
+/* ---- the end ---- */
+
+static void drop_plan(struct erase_write *erase)
+{
+	if (erase->plan == NULL)
+		return;
+	erasure_plan_close(erase->plan);
+	memory_free(erase->plan);
+	erase->plan = NULL;
+}
+
+/* The request was answered, or nobody waits for an answer. */
+static void end(struct erase_write *erase)
+{
+	drop_plan(erase);
+	write_end(&erase->write);
+}
+
+static void write_answer_map(struct buffer *into, const struct erase_write *erase, uint64_t erasure,
+			     uint64_t position)
+{
+	mp_write_map(into, erase->pairs + 2 + erase->duplicate);
+	mp_write_string(into, "erasure");
+	if (erasure > 0)
+		mp_write_u64(into, erasure);
+	else
+		mp_write_nil(into);
+	mp_write_string(into, "position");
+	if (position > 0)
+		mp_write_u64(into, position);
+	else
+		mp_write_nil(into);
+	if (erase->duplicate) {
+		mp_write_string(into, "duplicate");
+		mp_write_bool(into, true);
+	}
+	buffer_append_span(into, erase->answer);
+}
+
+/* Without a proposal: a dry run, nothing to erase, or all of it is done. */
+static void answer_now(struct erase_write *erase)
+{
+	const struct record *stored = &erase->plan->erasure;
+	struct buffer result;
+
+	erase->duplicate = stored->position > 0;
+	buffer_init(&result);
+	write_answer_map(&result, erase, stored->version, stored->position);
+	request_answer_result(erase->write.request, buffer_span(&result));
+	buffer_close(&result);
+	end(erase);
+}
+
+static void decided(struct proposal *proposal, const struct outcome *outcome)
+{
+	struct erase_write *erase = (struct erase_write *)proposal;
+	struct pending_write *write = &erase->write;
+
+	write->code = outcome->code;
+	erase->duplicate = outcome->code == STATUS_OK && outcome->duplicate;
+	if (outcome->code != STATUS_OK)
+		append_answer_error(&write->answer, outcome, 0);
+	else if (!erase->duplicate)
+		write_answer_map(&write->answer, erase, outcome->streams[0].version,
+				 outcome->position);
+}
+
+static void plan_anew(struct erase_write *erase);
+
+static void done(struct proposal *proposal, enum proposal_result result)
+{
+	struct erase_write *erase = (struct erase_write *)proposal;
+
+	if (result != PROPOSAL_DECIDED || !erase->duplicate) {
+		write_done(proposal, result);
+		return;
+	}
+	buffer_clear(&erase->write.item);
+	if (erase->write.request->answered)
+		end(erase);
+	else
+		plan_anew(erase);
+}
+
+/* ---- the way ---- */
+
+static void propose(struct erase_write *erase)
+{
+	struct expectation any = {.written = true, .stream = span_of_string(ERASURE_STREAM)};
+	struct record_fields record = {.stream = any.stream, .type = span_of_string(ERASURE_TYPE)};
+	struct pending_write *write = &erase->write;
+	uint8_t id[UUID_BYTES];
+	struct buffer data;
+
+	buffer_init(&data);
+	erasure_plan_encode(erase->plan, &data);
+	memcpy(id, erase->plan->id, sizeof id);
+	record.id = id;
+	record.data = buffer_span(&data);
+	size_t offset = command_item_begin(&write->item);
+
+	command_item_add_expectation(&write->item, &any);
+	append_add_record(write->request->node, &write->item, &record);
+	command_item_end(&write->item, offset);
+	buffer_close(&data);
+	drop_plan(erase);
+	write_propose(write, true);
+}
+
+static void keep_answer(struct erase_write *erase)
+{
+	struct request *request = erase->write.request;
+	struct buffer pairs;
+	size_t size;
+
+	buffer_init(&pairs);
+	erase->pairs = erasure_plan_answer(erase->plan, &pairs);
+	memory_free(request->kept);
+	request->kept = buffer_take(&pairs, &size);
+	erase->answer = span_of(request->kept, size);
+}
+
+static void on_step(struct node_post *post);
+
+static void run_step(struct work *work)
+{
+	struct erase_write *erase = (struct erase_write *)write_of_work(work);
+
+	erase->status = erasure_plan_step(erase->plan, erase->write.request->node->store,
+					  &erase->again, &erase->error);
+	write_come_back(&erase->write, on_step);
+}
+
+/* On the loop. Between two steps others have their turn, and a client may have gone. */
+static void on_step(struct node_post *post)
+{
+	struct erase_write *erase = (struct erase_write *)write_of_post(post);
+	struct request *request = erase->write.request;
+
+	if (erase->status == -E2BIG)
+		request_answer_invalid(request, "positions", "%s", erase->error.message);
+	if (erase->status != 0 && !request->answered) {
+		log_error("erase", "cannot read", "reason=\"%s\"", erase->error.message);
+		request_answer_error(request, STATUS_INTERNAL, "%s", erase->error.message);
+	}
+	if (request->answered) {
+		end(erase);
+		return;
+	}
+	if (erase->again) {
+		write_on_worker(&erase->write, run_step);
+		return;
+	}
+	const struct erasure_plan *plan = erase->plan;
+
+	if (erasure_plan_is_empty(plan) && plan->missing_count > 0) {
+		request_answer_not_found(request, "event",
+					 "none of the selected events is readable");
+		end(erase);
+		return;
+	}
+	keep_answer(erase);
+	if (erase->dry_run || plan->erasure.position > 0 || erasure_plan_is_empty(plan))
+		answer_now(erase);
+	else
+		propose(erase);
+}
+
+static void on_barrier(struct waiter *waiter, bool reached)
+{
+	struct erase_write *erase = CONTAINER_OF(waiter, struct erase_write, barrier);
+
+	erase->write.request->ended = NULL;
+	erase->write.request->handler = NULL;
+	if (reached)
+		write_on_worker(&erase->write, run_step);
+	else
+		end(erase);
+}
+
+/* The deadline has passed, or the client has disconnected, before the barrier was reached. */
+static void on_ended(struct request *request)
+{
+	struct erase_write *erase = request->handler;
+
+	request->ended = NULL;
+	request->handler = NULL;
+	if (!request->answered)
+		(void)request_answer_if_unsure(request);
+	read_points_give_up(request->node->read_points, &erase->barrier);
+	end(erase);
+}
+
+static void await_barrier(struct erase_write *erase)
+{
+	const struct consistency linearizable = {.kind = CONSISTENCY_LINEARIZABLE};
+	struct request *request = erase->write.request;
+
+	erase->barrier = (struct waiter){.request = request, .done = on_barrier};
+	request->handler = erase;
+	request->ended = on_ended;
+	if (read_points_add(request->node->read_points, &erase->barrier, linearizable))
+		on_barrier(&erase->barrier, true);
+}
+
+static void plan_anew(struct erase_write *erase)
+{
+	erase->plan = memory_alloc(sizeof *erase->plan);
+	erasure_plan_init(erase->plan);
+	if (!get_arguments(erase))
+		end(erase);
+	else if (erase->duplicate) /* the stored erasure has just been applied here */
+		write_on_worker(&erase->write, run_step);
+	else
+		await_barrier(erase);
+}
+
+static void erase_here(struct request *request)
+{
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct erase_write),
+		.here = erase_here,
+		.decided = decided,
+		.done = done,
+	};
+
+	plan_anew((struct erase_write *)write_new(request, &kind));
+}
+
+void method_erase(struct request *request)
+{
+	if (request_method_needs_level(request, LEVEL_ENDS))
+		route_to_leader(request, erase_here);
+	else
+		request_release(request);
+}

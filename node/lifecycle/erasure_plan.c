@@ -1,0 +1,639 @@
+#include "node/lifecycle/erasure_plan.h"
+
+#include "base/assert.h"
+#include "base/format/feature_level.h"
+#include "node/request/arguments.h"
+#include "storage/format/life.h"
+#include "storage/format/retention_record.h"
+#include "storage/format/system_record.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#define STEP_EVENTS 256u
+#define STEP_BYTES  (1 * MIB)
+/* Snapshots of a stream that are looked at, the last one first, to see whether one goes. */
+#define LOOKS_MAX 16u
+/* The scope item of the SCOPE_SNAPSHOTS terms; the items of a query come before it. */
+#define SNAPSHOTS_ITEM LIMIT_QUERY_ITEMS
+
+static_assert(SCOPE_SALT_BYTES == CLUSTER_ID_BYTES, "the cluster id is the salt");
+
+void erasure_plan_init(struct erasure_plan *plan)
+{
+	*plan = (struct erasure_plan){.from = 1};
+	query_init(&plan->query);
+	map_init(&plan->streams);
+	map_init(&plan->types);
+	map_init(&plan->snapshots);
+}
+
+void erasure_plan_close(struct erasure_plan *plan)
+{
+	query_close(&plan->query);
+	map_close(&plan->streams);
+	map_close(&plan->types);
+	buffer_close(&plan->positions);
+	buffer_close(&plan->missing);
+	map_close(&plan->snapshots);
+	buffer_close(&plan->terms);
+	buffer_close(&plan->snapshot_terms);
+	buffer_close(&plan->stored);
+	buffer_close(&plan->record);
+}
+
+/* ---- garbage-collected events ---- */
+
+static int has_stream_with_prefix(struct store *store, const char *prefix, bool *found,
+				  struct error *error)
+{
+	const struct name_range range = {
+		.kind = NAMES_STREAMS, .prefix = span_of_string(prefix), .limit = 1};
+	struct name_page page = {0};
+	int rc = store_list_names(store, &range, &page, error);
+
+	*found = page.count > 0;
+	buffer_close(&page.entries);
+	buffer_close(&page.text);
+	return rc;
+}
+
+/* Events are collected only after a lifecycle operation or a retention policy has hidden them, and only when they are old. */
+static int check_collected(struct erasure_plan *plan, struct store *store, struct error *error)
+{
+	const char *const prefixes[] = {LIFE_PREFIX, LIFE_TRUNCATIONS_PREFIX,
+					retention_prefix(RETENTION_STREAM),
+					retention_prefix(RETENTION_CATEGORY)};
+	const struct record_place first = {.position = 1};
+	struct store_status status;
+
+	buffer_clear(&plan->record);
+	int rc = store_read_kept(store, &first, &plan->record, error);
+
+	if (rc != 0 && rc != -EIDRM)
+		return rc == -ENOENT ? 0 : rc;
+	store_get_status(store, &status);
+	if (rc == 0 && record_created(plan->record.data) >= status.created - LIMIT_ID_MEMORY_NS)
+		return 0;
+	rc = 0;
+	for (size_t i = 0;
+	     rc == 0 && !plan->may_have_collected && i < sizeof prefixes / sizeof prefixes[0]; i++)
+		rc = has_stream_with_prefix(store, prefixes[i], &plan->may_have_collected, error);
+	return rc;
+}
+
+static int is_collected(const struct erasure_plan *plan, struct store *store, struct span stream,
+			uint64_t version, bool *collected, struct error *error)
+{
+	const struct record_place place = {.stream = stream, .version = version};
+	struct buffer record;
+
+	*collected = false;
+	if (!plan->may_have_collected || version == 0)
+		return 0;
+	buffer_init(&record);
+	int rc = store_read_kept(store, &place, &record, error);
+
+	buffer_close(&record);
+	*collected = rc == -EIDRM;
+	return rc == -EIDRM || rc == -ENOENT ? 0 : rc;
+}
+
+static void add_term(struct erasure_plan *plan, uint32_t item, enum scope_kind kind,
+		     struct span name, uint64_t number)
+{
+	struct scope_term term = scope_term_of(plan->scope.salt, kind, name, number);
+
+	term.item = (uint16_t)item;
+	if (plan->has_scope)
+		scope_term_encode(&term,
+				  kind == SCOPE_SNAPSHOTS ? &plan->snapshot_terms : &plan->terms);
+}
+
+/* ---- snapshots ---- */
+
+/* The first erased event of a stream. */
+struct first_erased {
+	struct span stream;
+	uint64_t version;
+	uint64_t position; /* 0: unknown, because the event was collected */
+};
+
+enum look { LOOK_ON, LOOK_GOES, LOOK_STAYS };
+
+/* A snapshot stored before the event cannot include it. Deleted snapshots may still be on disk. */
+static enum look look_at(struct span bytes, const struct first_erased *event)
+{
+	struct system_snapshot snapshot;
+	struct record record;
+
+	if (record_parse(bytes, &record) != 0 || record.position < event->position)
+		return LOOK_STAYS;
+	return system_snapshot_parse(&record, &snapshot) == 0 && !snapshot.deleted &&
+			       snapshot.version >= event->version
+		       ? LOOK_GOES
+		       : LOOK_ON;
+}
+
+/* *found: a snapshot on this node may include the event. *ever: the stream has had a snapshot. */
+static int find_snapshots(struct store *store, const struct first_erased *event, bool *found,
+			  bool *ever, struct error *error)
+{
+	struct record_place place = {0};
+	struct stream_status status = {0};
+	struct buffer name, record;
+	enum look look = LOOK_ON;
+
+	buffer_init(&name);
+	buffer_init(&record);
+	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, event->stream, &name);
+	place.stream = buffer_span(&name);
+	int rc = store_stream_status(store, place.stream, &status, error);
+
+	place.version = status.version;
+	for (uint32_t i = 0; rc == 0 && look == LOOK_ON && i < LOOKS_MAX && place.version > 0;
+	     i++, place.version--) {
+		buffer_clear(&record);
+		rc = store_read_kept(store, &place, &record, error);
+		if (rc == 0)
+			look = look_at(buffer_span(&record), event);
+	}
+	if (rc == -ENOENT || rc == -EIDRM) { /* it was collected, and so were all earlier ones */
+		look = LOOK_STAYS;
+		rc = 0;
+	}
+	*found = look == LOOK_GOES || (look == LOOK_ON && place.version > 0);
+	*ever = status.version > 0;
+	buffer_close(&name);
+	buffer_close(&record);
+	return rc;
+}
+
+/*
+ * A backup may hold snapshots without the event that would lead a restore to them: another node may have collected an unreadable
+ * event that this node still has. So the scope names the stream.
+ */
+static int add_snapshot_term(struct erasure_plan *plan, struct store *store,
+			     const struct first_erased *event, struct error *error)
+{
+	struct stream_status status = {0};
+	int rc = store_stream_status(store, event->stream, &status, error);
+
+	if (rc == 0 && event->version < status.first_version)
+		add_term(plan, SNAPSHOTS_ITEM, SCOPE_SNAPSHOTS, event->stream, event->version);
+	return rc;
+}
+
+/* Erase the snapshots that may include the event: those of its version and later. */
+static int add_snapshots(struct erasure_plan *plan, struct store *store,
+			 const struct first_erased *event, struct error *error)
+{
+	uint64_t *from = map_get(&plan->snapshots, event->stream);
+	bool found = false, ever = false;
+
+	if (plan->keeps_snapshots || plan->stored.size > 0 ||
+	    (from != NULL && *from <= event->version))
+		return 0;
+	int rc = find_snapshots(store, event, &found, &ever, error);
+
+	if (rc == 0 && ever && plan->may_have_collected)
+		rc = add_snapshot_term(plan, store, event, error);
+	if (from != NULL)
+		*from = event->version;
+	if (rc != 0 || from != NULL || !found)
+		return rc;
+	if (plan->by != ERASE_BY_QUERY && plan->snapshot_bytes >= ERASURE_SNAPSHOT_BYTES_MAX)
+		return error_set(error, -E2BIG,
+				 "too many streams of these events have snapshots: erase fewer "
+				 "events at a time");
+	(void)map_put(&plan->snapshots, event->stream, event->version);
+	plan->snapshot_bytes += event->stream.size;
+	plan->snapshot_count++;
+	return 0;
+}
+
+/* ---- one event ---- */
+
+static int add_event(struct erasure_plan *plan, struct store *store, const struct record *record,
+		     struct error *error)
+{
+	struct first_erased event = {record->stream, record->version, record->position};
+	const uint64_t *first = map_get(&plan->streams, record->stream);
+	bool follows_collected = false;
+	int rc = 0;
+
+	buffer_append(&plan->positions, &record->position, sizeof record->position);
+	(void)map_put(&plan->types, record->type, 1);
+	if (first != NULL && *first <= record->version)
+		return 0;
+	*map_put(&plan->streams, record->stream, 0) = record->version;
+	/* If a query matches the oldest event that a stream still has, assume that it matched the collected ones too. */
+	if (plan->by == ERASE_BY_QUERY)
+		rc = is_collected(plan, store, record->stream, record->version - 1,
+				  &follows_collected, error);
+	if (follows_collected)
+		event = (struct first_erased){.stream = record->stream, .version = 1};
+	return rc == 0 ? add_snapshots(plan, store, &event, error) : rc;
+}
+
+static bool is_full(const struct erasure_plan *plan)
+{
+	return erasure_plan_count(plan) >= ERASURE_POSITIONS_MAX ||
+	       plan->snapshot_bytes >= ERASURE_SNAPSHOT_BYTES_MAX;
+}
+
+/* ---- events that are named one by one ---- */
+
+/* `id` receives the bytes that the returned place points to. */
+static struct record_place place_of(const struct erasure_plan *plan, struct span raw,
+				    uint8_t id[UUID_BYTES])
+{
+	struct mp_reader reader = mp_reader_of(raw);
+	uint64_t number = 0;
+	bool read = plan->by == ERASE_BY_IDS ? arguments_read_id(raw, id)
+					     : mp_read_u64(&reader, &number);
+
+	ASSERT(read); /* the arguments were checked */
+	return (struct record_place){.position = plan->by == ERASE_BY_POSITIONS ? number : 0,
+				     .id = plan->by == ERASE_BY_IDS ? id : NULL,
+				     .stream = plan->by == ERASE_BY_VERSIONS ? plan->stream
+									     : (struct span){0},
+				     .version = number};
+}
+
+/* Add an event that was collected, or an unknown id that may have belonged to one. */
+static int add_collected(struct erasure_plan *plan, struct store *store,
+			 const struct record_place *place, struct error *error)
+{
+	const struct first_erased event = {.stream = place->stream, .version = place->version};
+
+	if (plan->by == ERASE_BY_IDS)
+		add_term(plan, 0, SCOPE_ID, span_of(place->id, UUID_BYTES), 0);
+	else if (plan->by == ERASE_BY_POSITIONS)
+		add_term(plan, 0, SCOPE_POSITION, (struct span){0}, place->position);
+	else
+		add_term(plan, 0, SCOPE_VERSION, place->stream, place->version);
+	return plan->by == ERASE_BY_VERSIONS ? add_snapshots(plan, store, &event, error) : 0;
+}
+
+static int add_wanted(struct erasure_plan *plan, struct store *store, struct span raw,
+		      struct error *error)
+{
+	uint8_t id[UUID_BYTES];
+	const struct record_place place = place_of(plan, raw, id);
+	struct record record;
+
+	buffer_clear(&plan->record);
+	int rc = store_read_kept(store, &place, &plan->record, error);
+
+	if (rc != 0 && rc != -ENOENT && rc != -EIDRM)
+		return rc;
+	if (rc == 0 && record_parse(buffer_span(&plan->record), &record) != 0)
+		return error_set(error, -EBADMSG, "a stored event cannot be parsed");
+	if (rc == 0 && record.stream.data[0] != '$')
+		return add_event(plan, store, &record, error);
+	if (plan->erasure.position != 0) { /* collected since the stored erasure */
+		buffer_append(&plan->positions, &place.position, sizeof place.position);
+		return 0;
+	}
+	buffer_append_span(&plan->missing, raw);
+	plan->missing_count++;
+	bool may_be_collected = rc == -EIDRM || (rc == -ENOENT && plan->by == ERASE_BY_IDS);
+
+	return may_be_collected && plan->may_have_collected
+		       ? add_collected(plan, store, &place, error)
+		       : 0;
+}
+
+static int step_wanted(struct erasure_plan *plan, struct store *store, bool *again,
+		       struct error *error)
+{
+	size_t bytes = 0;
+	struct span raw;
+	int rc = 0;
+
+	for (uint32_t i = 0;
+	     rc == 0 && i < STEP_EVENTS && bytes < STEP_BYTES && plan->left_count > 0; i++) {
+		bool read = mp_read_raw(&plan->left, &raw);
+
+		ASSERT(read);
+		rc = add_wanted(plan, store, raw, error);
+		bytes += plan->record.size;
+		plan->left_count--;
+	}
+	*again = plan->left_count > 0;
+	return rc;
+}
+
+/* ---- events that match a query ---- */
+
+static int add_page(struct erasure_plan *plan, struct store *store, struct page *page,
+		    struct error *error)
+{
+	struct span left = buffer_span(&page->records);
+	struct record record;
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < page->count && !is_full(plan); i++) {
+		if (record_parse(left, &record) != 0)
+			return error_set(error, -EBADMSG, "a stored event cannot be parsed");
+		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
+		if (record.position > plan->until) {
+			page->end = true;
+			break;
+		}
+		rc = add_event(plan, store, &record, error);
+		plan->from = record.position + 1;
+	}
+	return rc;
+}
+
+static int step_query(struct erasure_plan *plan, struct store *store, bool *again,
+		      struct error *error)
+{
+	struct read_range range = {.from = plan->from,
+				   .limit = STEP_EVENTS,
+				   .bytes_max = STEP_BYTES,
+				   .with_hidden = true};
+	struct page page = {0};
+
+	buffer_init(&page.records);
+	int rc = store_read_query(store, &plan->query, &range, &page, error);
+
+	if (rc == 0)
+		rc = add_page(plan, store, &page, error);
+	buffer_close(&page.records);
+	if (rc != 0)
+		return rc;
+	plan->more = is_full(plan) && plan->from <= plan->until;
+	if (!is_full(plan) && !page.end)
+		plan->from = page.next;
+	*again = !is_full(plan) && !page.end && plan->from <= plan->until;
+	return 0;
+}
+
+/* ---- the scope of a query ---- */
+
+/* Returns true if the item matches every event of the stream. */
+static bool covers_stream(const struct query *query, const struct query_item *item,
+			  struct span stream)
+{
+	const struct record any_event = {.stream = stream};
+
+	return item->count[QUERY_TYPES] == 0 && query_item_matches(query, item, &any_event);
+}
+
+/*
+ * Inspect a stream that the item names. Sets *has_gaps if the stream may have lost events. If `until` precedes all events that
+ * it still has, none of them has led to its snapshots, so add those here.
+ */
+static int check_named_stream(struct erasure_plan *plan, struct store *store,
+			      const struct query_item *item, struct span stream, bool *has_gaps,
+			      struct error *error)
+{
+	const struct first_erased event = {.stream = stream, .version = 1};
+	struct stream_status status = {0};
+	bool collected = false;
+	int rc = store_stream_status(store, stream, &status, error);
+
+	*has_gaps = *has_gaps || (status.version > 0 && status.count < status.version);
+	if (rc == 0 && plan->scope.from == 1 && !plan->more &&
+	    map_get(&plan->streams, stream) == NULL && covers_stream(&plan->query, item, stream))
+		rc = is_collected(plan, store, stream, 1, &collected, error);
+	return collected ? add_snapshots(plan, store, &event, error) : rc;
+}
+
+static int add_query_item(struct erasure_plan *plan, struct store *store, uint32_t number,
+			  struct error *error)
+{
+	static const enum scope_kind kinds[QUERY_PARTS] = {[QUERY_TYPES] = SCOPE_TYPE,
+							   [QUERY_TAGS] = SCOPE_TAG,
+							   [QUERY_CATEGORIES] = SCOPE_CATEGORY,
+							   [QUERY_STREAMS] = SCOPE_STREAM};
+	const struct query *query = &plan->query;
+	const struct query_item *item = query_item(query, number);
+	bool has_gaps = item->count[QUERY_STREAMS] == 0;
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < item->count[QUERY_STREAMS]; i++)
+		rc = check_named_stream(plan, store, item,
+					query_item_names(query, item, QUERY_STREAMS)[i], &has_gaps,
+					error);
+	if (rc != 0 || !has_gaps)
+		return rc;
+	for (enum query_part part = 0; part < QUERY_PARTS; part++)
+		for (uint32_t i = 0; i < item->count[part]; i++)
+			add_term(plan, number, kinds[part], query_item_names(query, item, part)[i],
+				 0);
+	if (item->prefix.size > 0)
+		add_term(plan, number, SCOPE_PREFIX, item->prefix, item->prefix.size);
+	return 0;
+}
+
+static int add_query_scope(struct erasure_plan *plan, struct store *store, struct error *error)
+{
+	/* Check again, because the first collection may have run during the search. */
+	int rc = check_collected(plan, store, error);
+
+	if (plan->more)
+		plan->scope.until = plan->from - 1;
+	if (!plan->may_have_collected || plan->scope.from > plan->scope.until)
+		return rc;
+	for (uint32_t i = 0; rc == 0 && i < query_item_count(&plan->query); i++)
+		rc = add_query_item(plan, store, i, error);
+	return rc;
+}
+
+/* ---- the first step and the last ---- */
+
+/* As snapshot_bytes counts them. */
+static size_t snapshot_bytes_of(const struct erasure_record *erasure)
+{
+	struct mp_reader streams = mp_reader_of(erasure->snapshots);
+	struct span stream;
+	uint64_t version;
+	size_t bytes = 0;
+
+	while (erasure_next_snapshots(&streams, &stream, &version))
+		bytes += stream.size;
+	return bytes;
+}
+
+/* The request was sent before, and its answer was lost: what was erased then is looked at, and no more. */
+static int find_stored(struct erasure_plan *plan, struct store *store, struct error *error)
+{
+	struct erasure_record erasure;
+	int rc = store_read_id(store, plan->id, &plan->stored, error);
+
+	if (rc == -ENOENT || rc == -EIDRM)
+		return 0;
+	if (rc != 0)
+		return rc;
+	if (record_parse(buffer_span(&plan->stored), &plan->erasure) != 0)
+		return error_set(error, -EBADMSG, "a stored record cannot be parsed");
+	if (erasure_parse(&plan->erasure, &erasure) != 0) {
+		/* The machine will say that the id is taken. */
+		buffer_clear(&plan->stored);
+		plan->erasure = (struct record){0};
+		return 0;
+	}
+	if (plan->by == ERASE_BY_QUERY) {
+		plan->more = erasure.count >= ERASURE_POSITIONS_MAX ||
+			     snapshot_bytes_of(&erasure) >= ERASURE_SNAPSHOT_BYTES_MAX;
+	}
+	plan->by = ERASE_BY_POSITIONS;
+	plan->wanted = erasure.packed;
+	plan->wanted_count = erasure.count;
+	plan->snapshot_count = erasure.snapshot_count;
+	return 0;
+}
+
+static int begin(struct erasure_plan *plan, struct store *store, struct error *error)
+{
+	int rc = find_stored(plan, store, error);
+	uint64_t head = store_head(store);
+	struct store_identity identity = {0};
+
+	if (plan->until == 0 || plan->until > head)
+		plan->until = head;
+	plan->left = mp_reader_of(plan->wanted);
+	plan->left_count = plan->wanted_count;
+	plan->begun = true;
+	plan->has_scope = store_level(store) >= LEVEL_SCOPES;
+	plan->scope = (struct erasure_scope){
+		.with_snapshots = !plan->keeps_snapshots, .from = plan->from, .until = plan->until};
+	if (rc == 0)
+		rc = store_get_identity(store, &identity, error);
+	memcpy(plan->scope.salt, identity.cluster_id, SCOPE_SALT_BYTES);
+	return rc == 0 ? check_collected(plan, store, error) : rc;
+}
+
+static int compare(const void *a, const void *b)
+{
+	uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+
+	return (left > right) - (left < right);
+}
+
+/* In order, each once. */
+static void sort(struct erasure_plan *plan)
+{
+	uint64_t *positions = (uint64_t *)(void *)plan->positions.data;
+	uint32_t count = erasure_plan_count(plan), kept = 0;
+
+	if (count == 0)
+		return;
+	qsort(positions, count, sizeof positions[0], compare);
+	for (uint32_t i = 1; i < count; i++)
+		if (positions[i] != positions[kept])
+			positions[++kept] = positions[i];
+	plan->positions.size = (kept + 1) * sizeof positions[0];
+	if (plan->erasure.position != 0)
+		plan->from = positions[kept] + 1;
+}
+
+int erasure_plan_step(struct erasure_plan *plan, struct store *store, bool *again,
+		      struct error *error)
+{
+	int rc = plan->begun ? 0 : begin(plan, store, error);
+
+	*again = false;
+	if (rc == 0)
+		rc = plan->by == ERASE_BY_QUERY ? step_query(plan, store, again, error)
+						: step_wanted(plan, store, again, error);
+	if (rc == 0 && !*again && plan->by == ERASE_BY_QUERY)
+		rc = add_query_scope(plan, store, error);
+	if (rc == 0 && !*again)
+		sort(plan);
+	return rc;
+}
+
+/* ---- what comes of it ---- */
+
+void erasure_plan_encode(const struct erasure_plan *plan, struct buffer *into)
+{
+	struct buffer snapshots, scope;
+
+	buffer_init(&snapshots);
+	buffer_init(&scope);
+	if (plan->has_scope) {
+		erasure_scope_encode(&plan->scope, &scope);
+		buffer_append_span(&scope, buffer_span(&plan->terms));
+		buffer_append_span(&scope, buffer_span(&plan->snapshot_terms));
+	}
+	for (uint32_t i = 0; i < plan->snapshots.count; i++) {
+		struct span stream = map_key(&plan->snapshots, &plan->snapshots.entries[i]);
+
+		erasure_add_snapshots(&snapshots, stream, plan->snapshots.entries[i].value);
+	}
+	const struct erasure_record erasure = {
+		.count = erasure_plan_count(plan),
+		.positions = (const uint64_t *)(const void *)plan->positions.data,
+		.fields = plan->fields,
+		.replacement = plan->replacement,
+		.reason = plan->reason,
+		.snapshot_count = plan->snapshot_count,
+		.snapshots = buffer_span(&snapshots),
+		.scope = buffer_span(&scope)};
+
+	erasure_encode(&erasure, into);
+	buffer_close(&snapshots);
+	buffer_close(&scope);
+}
+
+static void write_u64(struct buffer *into, const char *name, uint64_t value)
+{
+	mp_write_string(into, name);
+	mp_write_u64(into, value);
+}
+
+static void write_names(struct buffer *into, const char *name, const char *count_name,
+			const struct map *names)
+{
+	uint32_t told = names->count < ERASURE_NAMES_TOLD ? names->count : ERASURE_NAMES_TOLD;
+
+	mp_write_string(into, name);
+	mp_write_array(into, told);
+	for (uint32_t i = 0; i < told; i++)
+		mp_write_str(into, map_key(names, &names->entries[i]));
+	write_u64(into, count_name, names->count);
+}
+
+uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *into)
+{
+	uint32_t count = erasure_plan_count(plan), pairs = 4;
+	const uint64_t *positions = (const uint64_t *)(const void *)plan->positions.data;
+
+	write_u64(into, "events", count);
+	write_u64(into, "snapshots",
+		  erasure_plan_is_empty(plan) && plan->erasure.position == 0
+			  ? 0
+			  : plan->snapshot_count);
+	mp_write_string(into, "first_position");
+	if (count > 0)
+		mp_write_u64(into, positions[0]);
+	else if (plan->terms.size > 0 || plan->erasure.position != 0)
+		mp_write_u64(into, plan->scope.from);
+	else
+		mp_write_nil(into);
+	mp_write_string(into, "remains");
+	mp_write_map(into, 4);
+	write_names(into, "streams", "stream_count", &plan->streams);
+	write_names(into, "types", "type_count", &plan->types);
+	if (plan->missing_count > 0) {
+		mp_write_string(into, "missing");
+		mp_write_array(into, plan->missing_count);
+		buffer_append_span(into, buffer_span(&plan->missing));
+		pairs++;
+	}
+	if (plan->by == ERASE_BY_QUERY || plan->more) {
+		write_u64(into, "until", plan->until);
+		mp_write_string(into, "next");
+		if (plan->more)
+			mp_write_u64(into, plan->from);
+		else
+			mp_write_nil(into);
+		pairs += 2;
+	}
+	return pairs;
+}

@@ -1,0 +1,92 @@
+/*
+ * Plans an erasure: finds the events that a request covers, in steps on a worker. The store must be current.
+ *
+ *   positions, ids, versions of a stream ─┐
+ *   a query, up to a position ────────────┴─► sorted positions; streams with snapshots; the scope; the names that remain
+ *
+ * Truncated and deleted events are listed too, until they are garbage-collected. Collected events may still be in backups, so
+ * from LEVEL_SCOPES on the plan describes them in a scope (storage/format/erasure_scope.h). The scope has terms only if the
+ * request may cover such events, because a digest allows a guessed name to be confirmed.
+ *
+ * An erasure that is stored under the id of the request already is told again, as it was decided then.
+ *
+ * One thread at a time.
+ */
+#ifndef NODE_LIFECYCLE_ERASURE_PLAN_H
+#define NODE_LIFECYCLE_ERASURE_PLAN_H
+
+#include "base/limits.h"
+#include "base/map.h"
+#include "base/mp.h"
+#include "storage/format/erasure.h"
+#include "storage/format/erasure_scope.h"
+#include "storage/format/query.h"
+#include "storage/store/store.h"
+
+#define ERASURE_SNAPSHOT_BYTES_MAX (256 * KIB) /* names of streams in one record */
+#define ERASURE_NAMES_TOLD         100u        /* in `remains` */
+
+enum erasure_by { ERASE_BY_POSITIONS, ERASE_BY_IDS, ERASE_BY_VERSIONS, ERASE_BY_QUERY };
+
+struct erasure_plan {
+	/* What is asked for. Spans point into the request. */
+	enum erasure_by by;
+	struct span wanted; /* msgpack: so many values */
+	uint32_t wanted_count;
+	struct span stream; /* ERASE_BY_VERSIONS */
+	struct query query;
+	uint64_t from, until; /* positions; until 0: the head */
+	unsigned fields;
+	struct span replacement, reason;
+	bool keeps_snapshots;
+	uint8_t id[UUID_BYTES];
+
+	/* What was found. */
+	struct buffer positions; /* u64; in order once the plan is made */
+	struct buffer
+		missing; /* msgpack: values of `wanted` that are no event, or one that is gone */
+	uint32_t missing_count;
+	struct map streams, types; /* of the events; streams with the first version that goes */
+	struct map snapshots;      /* stream → first version whose snapshots are erased */
+	size_t snapshot_bytes;     /* of their names */
+	uint32_t snapshot_count;
+	struct erasure_scope scope;
+	bool has_scope;               /* the feature level allows one */
+	bool may_have_collected;      /* the cluster may have garbage-collected events */
+	struct buffer terms;          /* of the scope: those that match events */
+	struct buffer snapshot_terms; /* of the scope: SCOPE_SNAPSHOTS */
+	bool more;             /* one record does not hold all that match: go on from `from` */
+	struct buffer stored;  /* the record that the id has */
+	struct record erasure; /* parsed, or all zeros */
+
+	/* The steps. */
+	bool begun;
+	struct mp_reader left; /* of `wanted` */
+	uint32_t left_count;
+	struct buffer record; /* the event that is looked at */
+};
+
+void erasure_plan_init(struct erasure_plan *plan);
+void erasure_plan_close(struct erasure_plan *plan);
+/*
+ * One step of bounded length. *again: it is not made yet. 0, or a negative errno with a message; -E2BIG: of events that are
+ * named one by one too many streams have snapshots.
+ */
+int erasure_plan_step(struct erasure_plan *plan, struct store *store, bool *again,
+		      struct error *error);
+
+static inline uint32_t erasure_plan_count(const struct erasure_plan *plan)
+{
+	return (uint32_t)(plan->positions.size / sizeof(uint64_t));
+}
+/* Returns true if the finished plan erases nothing, neither now nor in a restore. */
+static inline bool erasure_plan_is_empty(const struct erasure_plan *plan)
+{
+	return plan->positions.size == 0 && plan->terms.size == 0;
+}
+/* The data of the record that is to be written. */
+void erasure_plan_encode(const struct erasure_plan *plan, struct buffer *into);
+/* Append pairs of the answer; returns their number. */
+uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *into);
+
+#endif

@@ -1,0 +1,362 @@
+/*
+ * erasure_status: how far the nodes are with erasures (docs/reference/protocol.md).
+ *
+ *   request ─► `$erased` to each member ─► `$erasures` is read ─► answered
+ *
+ * Loop thread, but for the reading.
+ */
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/container_of.h"
+#include "base/format/feature_level.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "node/backup/backup.h"
+#include "node/cluster/inquiry.h"
+#include "node/core/core.h"
+#include "node/read/read_job.h"
+#include "node/request/methods.h"
+#include "node/request/needs_level.h"
+#include "storage/format/erasure.h"
+#include "storage/format/erasure_scope.h"
+
+#include <errno.h>
+
+#define LIMIT_DEFAULT 10u
+#define LIMIT_MAX     100u
+#define RECORDS_BYTES (1 * MIB) /* that are looked at */
+#define RESULT_BYTES  (2 * MIB)
+
+static_assert(LIMIT_MAX * (LIMIT_MEMBERS * (BACKUPS_KNOWN + 2) * 56u + 512u) < RESULT_BYTES,
+	      "a page of them fits");
+
+/* What one node says of itself. */
+struct erased {
+	uint64_t head;     /* its store has all erasures up to here */
+	uint64_t number;   /* all up to this one are out of its tables */
+	uint64_t scrubbed; /* … and of this one nothing is left in its files */
+	int64_t at_ns;     /* when it said so; 0: it has not */
+	struct backup_history backups;
+};
+
+/* While nodes are asked it belongs to the inquiry. Then its request keeps it. */
+struct erasure_inquiry {
+	struct inquiry inquiry;
+	uint64_t erasure, before; /* 0: not given */
+	uint64_t limit;
+	struct erased erased[LIMIT_MEMBERS];
+};
+
+static struct erasure_inquiry *erasure_inquiry_of(struct inquiry *inquiry)
+{
+	return CONTAINER_OF(inquiry, struct erasure_inquiry, inquiry);
+}
+
+/* ---- what this node says of itself ---- */
+
+static void look_at_self(struct node *node, struct erased *erased)
+{
+	struct store_status store;
+	struct backup_status backup;
+
+	store_get_status(node->store, &store);
+	backup_service_get_status(node->backup, &backup);
+	*erased = (struct erased){.head = store.head,
+				  .number = store.erased,
+				  .scrubbed = store.scrubbed,
+				  .at_ns = clock_realtime_ns(),
+				  .backups = *backup.history};
+}
+
+static void write_i64(struct buffer *into, const char *name, int64_t value)
+{
+	mp_write_string(into, name);
+	mp_write_i64(into, value);
+}
+
+void method_erased(struct request *request)
+{
+	struct erased erased;
+	struct buffer result;
+
+	look_at_self(request->node, &erased);
+	buffer_init(&result);
+	mp_write_map(&result, 5);
+	result_u64(&result, "head", erased.head);
+	result_u64(&result, "number", erased.number);
+	result_u64(&result, "scrubbed", erased.scrubbed);
+	write_i64(&result, "at", erased.at_ns);
+	mp_write_string(&result, "backups");
+	mp_write_array(&result, 2 * erased.backups.count);
+	for (uint32_t i = 0; i < erased.backups.count; i++) {
+		mp_write_i64(&result, erased.backups.made[i].at_ns);
+		mp_write_u64(&result, erased.backups.made[i].position);
+	}
+	request_answer_result(request, buffer_span(&result));
+	buffer_close(&result);
+	request_release(request);
+}
+
+/* ---- what the others say ---- */
+
+static bool read_backups(struct span raw, struct backup_history *backups)
+{
+	struct mp_reader reader = mp_reader_of(raw);
+	uint32_t count;
+
+	if (!mp_read_array(&reader, &count) || count % 2 != 0 || count / 2 > BACKUPS_KNOWN)
+		return false;
+	backups->count = count / 2;
+	for (uint32_t i = 0; i < backups->count; i++)
+		if (!mp_read_i64(&reader, &backups->made[i].at_ns) ||
+		    !mp_read_u64(&reader, &backups->made[i].position))
+			return false;
+	return true;
+}
+
+static bool read_erased(struct span result, struct erased *erased)
+{
+	static const char *const names[] = {"head", "number", "at", "backups", "scrubbed", NULL};
+	struct arguments answer;
+	struct span values[5];
+
+	if (!arguments_index(&answer, result))
+		return false;
+	arguments_find_all(&answer, names, values);
+	struct mp_reader head = mp_reader_of(values[0]);
+	struct mp_reader number = mp_reader_of(values[1]);
+	struct mp_reader at = mp_reader_of(values[2]);
+	struct mp_reader scrubbed = mp_reader_of(values[4]);
+
+	return values[0].size > 0 && mp_read_u64(&head, &erased->head) && values[1].size > 0 &&
+	       mp_read_u64(&number, &erased->number) && values[2].size > 0 &&
+	       mp_read_i64(&at, &erased->at_ns) && values[4].size > 0 &&
+	       mp_read_u64(&scrubbed, &erased->scrubbed) && values[3].size > 0 &&
+	       read_backups(values[3], &erased->backups);
+}
+
+static void on_answer(struct inquiry *inquiry, uint32_t member, uint32_t method, struct span result)
+{
+	struct erased *erased = &erasure_inquiry_of(inquiry)->erased[member];
+
+	(void)method;
+	if (!read_erased(result, erased))
+		*erased = (struct erased){0};
+}
+
+/* ---- the list, on a worker ---- */
+
+static void write_stage(struct buffer *into, const char *name, const struct erased *erased,
+			bool reached)
+{
+	mp_write_string(into, name);
+	if (erased->at_ns != 0)
+		mp_write_bool(into, reached);
+	else
+		mp_write_nil(into);
+}
+
+static void write_nodes(struct buffer *into, const struct erasure_inquiry *inquiry,
+			const struct record *record)
+{
+	mp_write_string(into, "nodes");
+	mp_write_array(into, inquiry->inquiry.count);
+	for (uint32_t i = 0; i < inquiry->inquiry.count; i++) {
+		const struct erased *erased = &inquiry->erased[i];
+
+		mp_write_map(into, 5);
+		result_u64(into, "id", inquiry->inquiry.members[i]);
+		write_stage(into, "hidden", erased, erased->head >= record->position);
+		write_stage(into, "removed", erased, erased->number >= record->version);
+		write_stage(into, "scrubbed", erased, erased->scrubbed >= record->version);
+		mp_write_string(into, "at");
+		if (erased->at_ns != 0)
+			mp_write_i64(into, erased->at_ns);
+		else
+			mp_write_nil(into);
+	}
+}
+
+/* Returns the lowest position that the erasure may cover. Snapshots come after their events, so they do not lower it. */
+static uint64_t first_erased(const struct erasure_record *erasure)
+{
+	struct mp_reader positions = mp_reader_of(erasure->packed);
+	struct erasure_scope scope;
+	uint64_t first = 0;
+
+	if (erasure_scope_parse(erasure->scope, &scope) && scope.terms.size > 0)
+		return scope.from;
+	if (erasure->count > 0)
+		(void)mp_read_u64(&positions, &first);
+	return first;
+}
+
+/* Backups that still have what the erasure takes. Without `into` they are counted. */
+static uint32_t write_older(struct buffer *into, const struct erasure_inquiry *inquiry,
+			    const struct record *record, uint64_t first)
+{
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < inquiry->inquiry.count; i++) {
+		const struct backup_history *backups = &inquiry->erased[i].backups;
+
+		for (uint32_t at = 0; at < backups->count; at++) {
+			const struct backup_made *made = &backups->made[at];
+
+			if (made->position < first || made->position >= record->position)
+				continue;
+			count++;
+			if (into == NULL)
+				continue;
+			mp_write_map(into, 3);
+			result_u64(into, "node", inquiry->inquiry.members[i]);
+			result_u64(into, "position", made->position);
+			write_i64(into, "at", made->at_ns);
+		}
+	}
+	return count;
+}
+
+static int write_erasure(struct read_job *job, const struct record *record)
+{
+	const struct erasure_inquiry *inquiry = job->request->kept;
+	struct buffer *into = &job->result;
+	struct erasure_record erasure;
+
+	if (erasure_parse(record, &erasure) != 0)
+		return error_set(&job->error, -EBADMSG, "a stored erasure cannot be parsed");
+	mp_write_map(into, inquiry->erasure > 0 ? 11 : 9);
+	result_u64(into, "erasure", record->version);
+	result_u64(into, "position", record->position);
+	write_i64(into, "created", record->created);
+	result_u64(into, "events", erasure.count);
+	result_u64(into, "snapshots", erasure.snapshot_count);
+	mp_write_string(into, "fields");
+	erasure_write_fields(into, erasure.fields);
+	mp_write_string(into, "reason");
+	mp_write_str(into, erasure.reason);
+	if (inquiry->erasure > 0) {
+		mp_write_string(into, "positions");
+		mp_write_array(into, erasure.count);
+		buffer_append_span(into, erasure.packed);
+		mp_write_string(into, "replacement");
+		mp_write_bin(into, erasure.replacement);
+	}
+	write_nodes(into, inquiry, record);
+	mp_write_string(into, "older_backups");
+	mp_write_array(into, write_older(NULL, inquiry, record, first_erased(&erasure)));
+	(void)write_older(into, inquiry, record, first_erased(&erasure));
+	return 0;
+}
+
+static int write_page(struct read_job *job, const struct page *page)
+{
+	struct span left = buffer_span(&page->records);
+	struct record record;
+	int rc = 0;
+
+	mp_write_map(&job->result, 2);
+	mp_write_string(&job->result, "erasures");
+	mp_write_array(&job->result, page->count);
+	for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
+		if (record_parse(left, &record) != 0)
+			return error_set(&job->error, -EBADMSG,
+					 "a stored erasure cannot be parsed");
+		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
+		rc = write_erasure(job, &record);
+	}
+	mp_write_string(&job->result, "next");
+	if (page->end)
+		mp_write_nil(&job->result);
+	else
+		mp_write_u64(&job->result, page->next + 1);
+	return rc;
+}
+
+/* This node may have applied more since it was asked. */
+static void look_again(struct erasure_inquiry *inquiry, struct store *store)
+{
+	for (uint32_t i = 0; i < inquiry->inquiry.count; i++)
+		if (inquiry->inquiry.members[i] == inquiry->inquiry.request->node->settings.node_id)
+			inquiry->erased[i].head = store_head(store);
+}
+
+static int run_status(struct read_job *job, struct store *store)
+{
+	struct erasure_inquiry *inquiry = job->request->kept;
+	bool one = inquiry->erasure > 0;
+	const struct read_range range = {.from = one                   ? inquiry->erasure
+						 : inquiry->before > 0 ? inquiry->before - 1
+								       : 0,
+					 .backward = true,
+					 .limit = one ? 1 : (uint32_t)inquiry->limit,
+					 .bytes_max = RECORDS_BYTES};
+	struct stream_status status = {0};
+	struct page page = {.end = true};
+	int rc = 0;
+
+	look_again(inquiry, store);
+	buffer_init(&page.records);
+	if (inquiry->before != 1)
+		rc = store_read_stream(store, span_of_string(ERASURE_STREAM), &range, &page,
+				       &status, &job->error);
+	if (rc == 0 && status.version < inquiry->erasure)
+		rc = -ENOENT;
+	page.end |= one;
+	if (rc == 0)
+		rc = write_page(job, &page);
+	buffer_close(&page.records);
+	return rc;
+}
+
+static void answer_absent(struct read_job *job)
+{
+	request_answer_not_found(job->request, "erasure", "there is no erasure with that number");
+}
+
+static const struct read_job_kind status_kind = {run_status, answer_absent, false, NULL};
+
+/* ---- the end of the questions ---- */
+
+static void read_list(struct inquiry *inquiry)
+{
+	struct request *request = inquiry->request;
+
+	if (request->answered) { /* its client has gone, or has waited long enough */
+		request_release(request);
+		memory_free(erasure_inquiry_of(inquiry));
+		return;
+	}
+	for (uint32_t i = 0; i < inquiry->count; i++)
+		if (inquiry->members[i] == request->node->settings.node_id)
+			look_at_self(request->node, &erasure_inquiry_of(inquiry)->erased[i]);
+	ASSERT(request->kept == NULL);
+	request->kept = erasure_inquiry_of(inquiry);
+	struct read_job *job = read_job_new(request, &status_kind);
+
+	job->range.bytes_max = RESULT_BYTES;
+	read_job_begin(job, true);
+}
+
+/* ---- the way in ---- */
+
+void method_erasure_status(struct request *request)
+{
+	static const struct inquiry_kind kind = {
+		.methods = {"$erased"}, .answered = on_answer, .done = read_list};
+	struct erasure_inquiry *inquiry;
+	uint64_t erasure = 0, before = 0, limit = LIMIT_DEFAULT;
+
+	if (!request_method_needs_level(request, LEVEL_ENDS) ||
+	    !request_arg_u64(request, "erasure", 1, UINT64_MAX, &erasure) ||
+	    !request_arg_u64(request, "before", 1, UINT64_MAX, &before) ||
+	    !request_arg_u64(request, "limit", 1, LIMIT_MAX, &limit)) {
+		request_release(request);
+		return;
+	}
+	inquiry = memory_zeroed(1, sizeof *inquiry);
+	inquiry->erasure = erasure;
+	inquiry->before = before;
+	inquiry->limit = limit;
+	inquiry_begin(&inquiry->inquiry, &kind, request);
+}

@@ -1,0 +1,192 @@
+#include "node/lifecycle/expirer.h"
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/container_of.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "node/cluster/leader_contact.h"
+#include "node/core/core.h"
+#include "storage/gc/expiry.h"
+
+#include <uv.h>
+
+#define TICK_MS        10000
+#define EVENTS_AT_ONCE 4096u /* that go by proposals which are one entry of the log */
+
+struct expiring {
+	struct proposal proposal; /* first */
+	struct expirer *expirer;
+};
+
+struct expirer {
+	struct node *node;
+	struct expiry *expiry;
+	uv_timer_t timer;
+	uint64_t term; /* in which this node has begun to look */
+	/* A look, on a worker, and what becomes of it. */
+	struct work work;
+	struct node_post post;
+	bool busy; /* a look, or proposals, are under way */
+	bool more;
+	int status;
+	struct error error;
+	struct buffer items, places; /* struct expiry_item */
+	size_t next;                 /* the place of the next item */
+	struct expiring expiring[EXPIRY_STREAMS];
+	uint32_t proposed; /* of these; done() is still to come */
+	bool failed;       /* one of them, or it was not taken */
+};
+
+static bool may_expire(const struct expirer *expirer)
+{
+	const struct replica_status *status = node_replica_status(expirer->node);
+
+	return status->role == REPLICA_LEADER && status->ready && !expirer->node->stopping &&
+	       !leader_contact_clock_is_ahead(expirer->node->contact);
+}
+
+/* ---- proposing ---- */
+
+static void propose_some(struct expirer *expirer);
+static void look(struct expirer *expirer);
+
+static void on_decided(struct proposal *proposal, const struct outcome *outcome)
+{
+	/* A stream that was deleted meanwhile, or a retention that has changed: the next look sees it. */
+	(void)proposal, (void)outcome;
+}
+
+/* Those that were proposed at once are done. */
+static void go_on(struct expirer *expirer)
+{
+	if (!expirer->failed) {
+		propose_some(expirer);
+		return;
+	}
+	expiry_forget(expirer->expiry);
+	expirer->busy = false;
+}
+
+static void on_done(struct proposal *proposal, enum proposal_result result)
+{
+	struct expirer *expirer = ((struct expiring *)proposal)->expirer;
+
+	expirer->failed = expirer->failed || result != PROPOSAL_DECIDED;
+	if (--expirer->proposed == 0)
+		go_on(expirer);
+}
+
+static bool propose(struct expirer *expirer, const struct expiry_item *place)
+{
+	struct expiring *expiring = &expirer->expiring[expirer->proposed];
+
+	*expiring = (struct expiring){
+		.proposal = {.item = span_of(expirer->items.data + place->offset, place->size),
+			     .uses_reserve = true,
+			     .decided = on_decided,
+			     .done = on_done},
+		.expirer = expirer};
+	return replica_propose(expirer->node->replica, &expiring->proposal) == PROPOSE_ACCEPTED;
+}
+
+static void propose_some(struct expirer *expirer)
+{
+	const struct expiry_item *places = (const void *)expirer->places.data;
+	size_t count = expirer->places.size / sizeof *places;
+	uint64_t events = 0;
+
+	if (expirer->next == count) {
+		expirer->busy = false;
+		if (expirer->more && may_expire(expirer))
+			look(expirer);
+		return;
+	}
+	expirer->failed = !may_expire(expirer);
+	while (!expirer->failed && expirer->next < count && events < EVENTS_AT_ONCE &&
+	       expirer->proposed < EXPIRY_STREAMS) {
+		const struct expiry_item *place = &places[expirer->next++];
+
+		events += place->events;
+		expirer->failed = !propose(expirer, place);
+		expirer->proposed += !expirer->failed;
+	}
+	if (expirer->proposed == 0)
+		go_on(expirer);
+}
+
+/* ---- looking ---- */
+
+static void run(struct work *work)
+{
+	struct expirer *expirer = CONTAINER_OF(work, struct expirer, work);
+
+	expirer->status =
+		expiry_look(expirer->expiry, clock_realtime_ns(), clock_monotonic_ms(),
+			    &expirer->items, &expirer->places, &expirer->more, &expirer->error);
+	node_post(expirer->node, &expirer->post);
+}
+
+static void on_looked(struct node_post *post)
+{
+	struct expirer *expirer = CONTAINER_OF(post, struct expirer, post);
+
+	if (expirer->status == 0) {
+		propose_some(expirer);
+		return;
+	}
+	log_error("expirer", "cannot scan for expired events", "reason=\"%s\"",
+		  expirer->error.message);
+	expirer->busy = false;
+}
+
+static void look(struct expirer *expirer)
+{
+	expirer->busy = true;
+	expirer->next = 0;
+	buffer_clear(&expirer->items);
+	buffer_clear(&expirer->places);
+	workers_submit(expirer->node->workers, &expirer->work);
+}
+
+static void on_tick(uv_timer_t *timer)
+{
+	struct expirer *expirer = CONTAINER_OF(timer, struct expirer, timer);
+
+	if (expirer->busy || expirer->node->replica == NULL || !may_expire(expirer))
+		return;
+	uint64_t term = node_replica_status(expirer->node)->term;
+
+	if (term != expirer->term)
+		expiry_forget(expirer->expiry);
+	expirer->term = term;
+	look(expirer);
+}
+
+struct expirer *expirer_new(struct node *node)
+{
+	struct expirer *expirer = memory_zeroed(1, sizeof *expirer);
+
+	expirer->node = node;
+	expirer->expiry = expiry_new(node->store, node->settings.audit_days * 86400);
+	expirer->work.run = run;
+	expirer->post.run = on_looked;
+	uv_timer_init(node->loop, &expirer->timer);
+	uv_timer_start(&expirer->timer, on_tick, TICK_MS, TICK_MS);
+	return expirer;
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+	memory_free(CONTAINER_OF((uv_timer_t *)handle, struct expirer, timer));
+}
+
+void expirer_free(struct expirer *expirer)
+{
+	if (expirer == NULL)
+		return;
+	expiry_free(expirer->expiry);
+	buffer_close(&expirer->items);
+	buffer_close(&expirer->places);
+	uv_close((uv_handle_t *)&expirer->timer, on_closed);
+}

@@ -1,0 +1,236 @@
+/*
+ * retention_put, retention_get: how many events of a stream, or of each stream of a category, are kept, and for how long
+ * (docs/reference/protocol.md; storage/format/retention_record.h). They are written as pending_write.h says, and read
+ * as node/read/read_job.h says.
+ */
+#include "base/assert.h"
+#include "base/format/feature_level.h"
+#include "base/text.h"
+#include "node/leader/route.h"
+#include "node/net/error_answer.h"
+#include "node/read/read_job.h"
+#include "node/request/methods.h"
+#include "node/request/needs_level.h"
+#include "node/write/append_answer.h"
+#include "node/write/pending_write.h"
+#include "storage/format/retention_record.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#define RESULT_BYTES_MAX 128u
+
+static_assert(LIMIT_STREAM_NAME_BYTES + 32u <= RECORD_STREAM_BYTES_MAX, "a prefix fits before it");
+
+struct whose {
+	enum retention_kind kind;
+	struct span name;
+};
+
+/* ---- the arguments ---- */
+
+static bool get_category(struct request *request, struct span category)
+{
+	const char *wrong = text_stream_name_problem(category);
+
+	if (wrong == NULL && memchr(category.data, '-', category.size) != NULL)
+		wrong = TEXT_NO_CATEGORY;
+	if (wrong != NULL)
+		request_answer_invalid(request, "category", "category %s", wrong);
+	return wrong == NULL;
+}
+
+/* One of the two arguments `stream` and `category`. */
+static bool get_whose(struct request *request, struct whose *whose)
+{
+	struct span stream = {0}, category = {0};
+
+	if (!request_arg_str(request, "stream", &stream) ||
+	    !request_arg_str(request, "category", &category))
+		return false;
+	if ((stream.data == NULL) == (category.data == NULL)) {
+		request_answer_invalid(request, "stream",
+				       "exactly one of stream and category is required");
+		return false;
+	}
+	if (category.data != NULL) {
+		*whose = (struct whose){RETENTION_CATEGORY, category};
+		return get_category(request, category);
+	}
+	*whose = (struct whose){RETENTION_STREAM, stream};
+	const char *wrong = text_stream_name_problem(stream);
+
+	if (wrong != NULL)
+		request_answer_invalid(request, "stream", "stream %s", wrong);
+	return wrong == NULL;
+}
+
+/* ---- retention_put ---- */
+
+static bool make_put(struct pending_write *write)
+{
+	struct request *request = write->request;
+	struct expectation expectation = {.written = true};
+	struct retention retention = {0};
+	struct record_fields fields;
+	uint8_t id[UUID_BYTES];
+	struct whose whose;
+	struct buffer text;
+	struct span raw;
+
+	if (!get_whose(request, &whose) || !request_arg_id(request, id) ||
+	    !request_arg_u64(request, "max_age_s", 1, LIMIT_RETENTION_AGE_S,
+			     &retention.max_age_s) ||
+	    !request_arg_u64(request, "max_count", 1, LIMIT_FIRST_VERSION, &retention.max_count) ||
+	    !request_arg_u64(request, "if_revision", 0, UINT64_MAX, &expectation.version))
+		return false;
+	if (arguments_find(&request->arguments, "if_revision", &raw))
+		expectation.kind = EXPECTATION_VERSION;
+	buffer_init(&text);
+	retention_fields(whose.kind, whose.name, &retention, id, &text, &fields);
+	expectation.stream = fields.stream;
+	size_t offset = command_item_begin(&write->item);
+
+	command_item_add_expectation(&write->item, &expectation);
+	command_item_add_record(&write->item, &fields);
+	command_item_end(&write->item, offset);
+	buffer_close(&text);
+	return true;
+}
+
+/* People know the revision of a retention, and not the stream that keeps it. */
+static void write_other_revision(struct buffer *into, const struct outcome *outcome)
+{
+	const struct violation *violation = &outcome->violations[0];
+	struct outcome told = *outcome;
+
+	snprintf(told.message, sizeof told.message,
+		 "the retention policy is at revision %llu: revision %llu was expected",
+		 (unsigned long long)violation->actual,
+		 (unsigned long long)violation->expected.version);
+	append_answer_error(into, &told, 0);
+}
+
+static void put_decided(struct proposal *proposal, const struct outcome *outcome)
+{
+	struct pending_write *write = (struct pending_write *)proposal;
+
+	write->code = outcome->code;
+	if (outcome->code == STATUS_WRONG_EXPECTED_VERSION && outcome->violation_count == 1) {
+		write_other_revision(&write->answer, outcome);
+		return;
+	}
+	if (outcome->code != STATUS_OK) {
+		append_answer_error(&write->answer, outcome, 0);
+		return;
+	}
+	ASSERT(outcome->stream_count == 1);
+	mp_write_map(&write->answer, 2);
+	result_u64(&write->answer, "revision", outcome->streams[0].version);
+	result_u64(&write->answer, "position", outcome->position);
+}
+
+static void put_here(struct request *request)
+{
+	static const struct write_kind kind = {
+		.here = put_here, .make = make_put, .decided = put_decided};
+
+	write_begin(request, &kind);
+}
+
+void method_retention_put(struct request *request)
+{
+	if (request_method_needs_level(request, LEVEL_ENDS))
+		route_to_leader(request, put_here);
+	else
+		request_release(request);
+}
+
+/* ---- retention_get ---- */
+
+struct stored {
+	struct retention retention;
+	uint64_t revision, head;
+};
+
+/* The last record, which holds. */
+static int find_stored(struct store *store, const struct whose *whose, struct stored *stored,
+		       struct error *error)
+{
+	const struct read_range range = {.backward = true, .limit = 1, .bytes_max = 1};
+	struct stream_status status;
+	struct page page = {0};
+	struct record record;
+	struct buffer name;
+
+	buffer_init(&name);
+	buffer_init(&page.records);
+	buffer_append_span(&name, span_of_string(retention_prefix(whose->kind)));
+	buffer_append_span(&name, whose->name);
+	int rc = store_read_stream(store, buffer_span(&name), &range, &page, &status, error);
+
+	*stored = (struct stored){.revision = status.version, .head = page.head};
+	if (rc == 0 && page.count > 0 &&
+	    (record_parse(buffer_span(&page.records), &record) != 0 ||
+	     retention_parse(&record, &stored->retention) != 0))
+		rc = error_set(error, -EBADMSG, "the stored retention policy cannot be parsed");
+	buffer_close(&page.records);
+	buffer_close(&name);
+	return rc == -ENOENT ? -EBADMSG : rc;
+}
+
+static bool says_nothing(const struct retention *retention)
+{
+	return retention->max_age_s == 0 && retention->max_count == 0;
+}
+
+static void write_value(struct buffer *into, const char *name, uint64_t value)
+{
+	mp_write_string(into, name);
+	if (value > 0)
+		mp_write_u64(into, value);
+	else
+		mp_write_nil(into);
+}
+
+static int run_get(struct read_job *job, struct store *store)
+{
+	const struct whose category = {RETENTION_CATEGORY, text_category(job->stream)};
+	const struct whose whose = {(enum retention_kind)job->version, job->stream};
+	struct stored own, shared = {0};
+	int rc = find_stored(store, &whose, &own, &job->error);
+
+	if (rc == 0 && whose.kind == RETENTION_STREAM && category.name.size > 0)
+		rc = find_stored(store, &category, &shared, &job->error);
+	if (rc != 0)
+		return rc;
+	const struct retention *first = &own.retention, *second = &shared.retention;
+	const char *from = whose.kind == RETENTION_STREAM ? "stream" : "category";
+
+	if (says_nothing(first))
+		from = says_nothing(second) ? "none" : "category";
+	mp_write_map(&job->result, 5);
+	write_value(&job->result, "max_age_s",
+		    first->max_age_s > 0 ? first->max_age_s : second->max_age_s);
+	write_value(&job->result, "max_count",
+		    first->max_count > 0 ? first->max_count : second->max_count);
+	result_u64(&job->result, "revision", own.revision);
+	mp_write_string(&job->result, "from");
+	mp_write_string(&job->result, from);
+	result_u64(&job->result, "head", own.head);
+	return 0;
+}
+
+static const struct read_job_kind get_kind = {run_get, NULL, true, NULL};
+
+void method_retention_get(struct request *request)
+{
+	struct read_job *job = read_job_new(request, &get_kind);
+	struct whose whose = {0};
+	bool right = get_whose(request, &whose);
+
+	job->stream = whose.name;
+	job->version = whose.kind;
+	job->range.bytes_max = RESULT_BYTES_MAX;
+	read_job_begin(job, right);
+}

@@ -1,0 +1,183 @@
+/*
+ * stream_truncate, stream_delete, stream_undelete, stream_tombstone: what becomes of a stream
+ * (docs/reference/protocol.md; storage/decide/life.h has who is told what). They are written as pending_write.h says.
+ */
+#include "base/assert.h"
+#include "base/format/feature_level.h"
+#include "base/text.h"
+#include "node/leader/route.h"
+#include "node/net/error_answer.h"
+#include "node/request/methods.h"
+#include "node/request/needs_level.h"
+#include "node/write/append_answer.h"
+#include "node/write/append_decode.h"
+#include "node/write/pending_write.h"
+
+#define NS_OF_SECOND UINT64_C(1000000000)
+
+struct life_write {
+	struct pending_write write; /* first */
+	enum life_action action;
+};
+
+static enum life_action action_of(const struct request *request)
+{
+	static const struct {
+		const char *method;
+		enum life_action action;
+	} actions[] = {
+		{"stream_truncate", LIFE_TRUNCATE},
+		{"stream_delete", LIFE_DELETE},
+		{"stream_undelete", LIFE_UNDELETE},
+		{"stream_tombstone", LIFE_TOMBSTONE},
+	};
+	size_t at = 0;
+
+	while (strcmp(actions[at].method, request->method->name) != 0) {
+		at++;
+		ASSERT(at < sizeof actions / sizeof actions[0]);
+	}
+	return actions[at].action;
+}
+
+/* ---- the item ---- */
+
+static bool get_stream(struct request *request, struct span *stream)
+{
+	if (!request_arg_stream(request, stream))
+		return false;
+	const char *wrong = text_stream_name_problem(*stream);
+
+	if (wrong != NULL)
+		request_answer_invalid(request, "stream", "stream %s", wrong);
+	return wrong == NULL;
+}
+
+static bool get_expected(struct request *request, struct expectation *expectation)
+{
+	struct span raw = {0};
+
+	(void)arguments_find(&request->arguments, "expected_version", &raw);
+	if (append_read_expected(raw, expectation))
+		return true;
+	request_answer_invalid(request, "expected_version",
+			       "expected_version " APPEND_EXPECTED_WORDS);
+	return false;
+}
+
+/* The first version that stays. */
+static bool get_before(struct request *request, uint64_t *before)
+{
+	struct span raw;
+
+	if (!request_arg_u64(request, "before", 1, UINT64_MAX, before))
+		return false;
+	if (arguments_find(&request->arguments, "before", &raw))
+		return true;
+	request_answer_invalid(
+		request, "before",
+		"before is missing: expected the version of the first event to keep");
+	return false;
+}
+
+static bool make_item(struct life_write *life)
+{
+	struct pending_write *write = &life->write;
+	struct request *request = write->request;
+	struct life_section section = {.action = life->action};
+	struct expectation expectation = {0};
+	uint8_t id[UUID_BYTES];
+
+	if (!get_stream(request, &section.stream) || !request_arg_id(request, id) ||
+	    !get_expected(request, &expectation) ||
+	    (life->action == LIFE_TRUNCATE && !get_before(request, &section.number)))
+		return false;
+	if (life->action == LIFE_DELETE)
+		section.number = request->node->settings.undelete_seconds * NS_OF_SECOND;
+	section.id = id;
+	expectation.stream = section.stream;
+	size_t offset = command_item_begin(&write->item);
+
+	command_item_add_expectation(&write->item, &expectation);
+	command_item_add_life(&write->item, &section);
+	command_item_end(&write->item, offset);
+	return true;
+}
+
+/* ---- the answer ---- */
+
+static void write_u64(struct buffer *into, const char *name, uint64_t value)
+{
+	mp_write_string(into, name);
+	mp_write_u64(into, value);
+}
+
+static void write_result(struct buffer *into, enum life_action action,
+			 const struct outcome *outcome)
+{
+	bool until = action == LIFE_DELETE && outcome->life_until != 0;
+
+	mp_write_map(into, until ? 3 : 2);
+	if (action == LIFE_TRUNCATE)
+		write_u64(into, "first_version", outcome->life_first_version);
+	else
+		write_u64(into, "version", outcome->life_version);
+	write_u64(into, "position", outcome->position);
+	if (!until)
+		return;
+	mp_write_string(into, "undelete_until");
+	mp_write_i64(into, outcome->life_until);
+}
+
+static void write_refusal(struct buffer *into, const struct outcome *outcome)
+{
+	if (outcome->code != STATUS_NOT_FOUND && outcome->code != STATUS_STREAM_NOT_FOUND) {
+		append_answer_error(into, outcome, 0);
+		return;
+	}
+	bool is_alive = outcome->code == STATUS_NOT_FOUND;
+
+	error_answer_begin(into, is_alive ? 2 : 1, outcome->code, outcome->message);
+	if (is_alive) {
+		mp_write_string(into, "what");
+		mp_write_string(into, "deleted stream");
+	}
+	mp_write_string(into, "stream");
+	mp_write_str(into, outcome->conflict_stream);
+}
+
+static void decided(struct proposal *proposal, const struct outcome *outcome)
+{
+	struct life_write *life = (struct life_write *)proposal;
+
+	life->write.code = outcome->code;
+	if (outcome->code == STATUS_OK)
+		write_result(&life->write.answer, life->action, outcome);
+	else
+		write_refusal(&life->write.answer, outcome);
+}
+
+/* ---- the way in ---- */
+
+static void begin(struct request *request)
+{
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct life_write),
+		.here = begin,
+		.decided = decided,
+		.done = write_done,
+	};
+	struct pending_write *write = write_new(request, &kind);
+	struct life_write *life = (struct life_write *)write;
+
+	life->action = action_of(request);
+	write_propose(write, make_item(life));
+}
+
+void method_stream_life(struct request *request)
+{
+	if (request_method_needs_level(request, LEVEL_LIFE))
+		route_to_leader(request, begin);
+	else
+		request_release(request);
+}

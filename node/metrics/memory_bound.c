@@ -1,0 +1,80 @@
+/* The parts of the bound, and their table in docs/reference/configuration.md. */
+#include "node/metrics/memory_bound.h"
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "storage/tables/kv.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+/* X(bytes, how they follow from settings, what) with `settings` in scope of the bytes */
+#define PARTS(X)                                                                                   \
+	X(2 * settings->tail_bytes, "2 × `tail-bytes`",                                            \
+	  "The tail and its indexes, which grow by doubling")                                      \
+	X(2 * settings->tail_bytes + KV_DIRTY_BYTES, "2 × `tail-bytes` + 512 MiB",                 \
+	  "Flush buffers and dirty database pages")                                                \
+	X(9 * settings->tail_bytes / 4 + LIMIT_ID_FILTER_BYTES, "9/4 × `tail-bytes` + 73 MiB",     \
+	  "Staged random event IDs and their filter")                                              \
+	X(settings->log_retained_bytes + settings->log_trailing_bytes + settings->tail_bytes,      \
+	  "`log-retained-bytes` + `log-trailing-bytes` + `tail-bytes`", "The in-memory Raft log")  \
+	X(3 * LIMIT_PROPOSE_QUEUE_BYTES + LIMIT_ENTRIES_IN_FLIGHT * LIMIT_ENTRY_BYTES_MAX, "",     \
+	  "Appends being proposed, forwarded or applied")                                          \
+	X((LIMIT_MEMBERS - 1) * 3 * LIMIT_PEER_IN_FLIGHT_BYTES, "",                                \
+	  "Messages to and from up to 8 peers")                                                    \
+	X(LIMIT_STREAM_CACHE_BYTES, "", "The stream metadata cache")                               \
+	X(LIMIT_OLDEST_BYTES, "", "Positions of the oldest events in streams with a count limit")  \
+	X(LIMIT_NODE_INPUT_BYTES + LIMIT_INPUT_ADMITTED * 2 * settings->max_message,               \
+	  "256 MiB + 8 × `max-message`", "Incomplete messages and unanswered requests")            \
+	X((LIMIT_MEMBERS - 1) * LIMIT_PROPOSE_QUEUE_BYTES, "", "Appends forwarded by other nodes") \
+	X(LIMIT_NODE_UNSENT_BYTES, "", "Unsent responses and notifications")                       \
+	X(LIMIT_NODE_READ_BYTES + LIMIT_PAGES_KEPT_BYTES, "", "Read buffers")                      \
+	X(LIMIT_FOLLOWED_BYTES, "", "Subscription queries")                                        \
+	X(LIMIT_PULLS_IN_FLIGHT *LIMIT_MESSAGE_BYTES, "", "Catch-up buffers")
+
+uint64_t memory_bound(const struct node_settings *settings)
+{
+	uint64_t sum = 0;
+
+	ASSERT(settings->tail_bytes > 0);
+#define X(bytes, formula, what) sum += (bytes);
+	PARTS(X)
+#undef X
+	return sum;
+}
+
+__attribute__((format(printf, 2, 3))) static void add(struct buffer *into, const char *format, ...)
+{
+	char text[512];
+	va_list args;
+
+	va_start(args, format);
+	int size = vsnprintf(text, sizeof text, format, args);
+
+	va_end(args);
+	ASSERT(size >= 0 && (size_t)size < sizeof text);
+	buffer_append(into, text, (size_t)size);
+}
+
+void memory_bound_print_markdown(const struct node_settings *settings, struct buffer *into)
+{
+	add(into, "## Memory\n\n"
+		  "Under any load, a node's memory is bounded by the sum of these parts (metric "
+		  "`memory_bound_bytes`):\n\n"
+		  "| Part | Formula | Default (MiB) |\n|---|---|--:|\n");
+#define X(bytes, formula, what)                                                                    \
+	add(into, "| %s | %s | %llu |\n", what, formula, (unsigned long long)((bytes) / MIB));
+	PARTS(X)
+#undef X
+	add(into, "| **Total** | | **%llu** |\n\n",
+	    (unsigned long long)(memory_bound(settings) / MIB));
+	add(into, "The bound does not include:\n\n"
+		  "- Up to 256 KiB of input and 64 KiB of output per connection, once the "
+		  "node-wide budgets are used up.\n"
+		  "- About 300 bytes, plus the stream name, per subscription.\n");
+	add(into, "- One bit per position in ranges that contain deleted events: at most 120 MiB "
+		  "per billion.\n"
+		  "- Allocator fragmentation.\n"
+		  "- Mapped database pages. They belong to the page cache, which the kernel "
+		  "reclaims as needed.\n");
+}

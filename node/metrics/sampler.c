@@ -1,0 +1,283 @@
+#include "node/metrics/sampler.h"
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/container_of.h"
+#include "base/memory.h"
+#include "node/client_state/checkpoint.h"
+#include "node/core/core.h"
+#include "node/request/request.h"
+#include "storage/format/record.h"
+#include "storage/format/system_record.h"
+#include <dirent.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+struct sampler_waiter {
+	struct request *request;
+	void (*respond)(struct request *request);
+	uint64_t round; /* the sample that it waits for */
+	struct sampler_waiter *next, **link;
+};
+
+struct sampler {
+	struct node *node;
+	struct work work;
+	struct node_post post;
+	bool working, with_consumers;
+	uint64_t round; /* samples started so far */
+	struct sampler_waiter *waiters;
+	struct sample found;
+	struct sample next; /* the worker's, while it works */
+};
+
+/* ---- on a worker ---- */
+
+static uint64_t folder_bytes(const char *data_dir, const char *name)
+{
+	char path[SETTING_TEXT_BYTES + 300];
+	const struct dirent *entry;
+	struct stat found;
+	uint64_t bytes = 0;
+
+	snprintf(path, sizeof path, "%s/%s", data_dir, name);
+	DIR *folder = opendir(path);
+
+	while (folder != NULL && (entry = readdir(folder)) != NULL)
+		if (fstatat(dirfd(folder), entry->d_name, &found, 0) == 0 && S_ISREG(found.st_mode))
+			bytes += (uint64_t)found.st_blocks * 512;
+	if (folder != NULL)
+		closedir(folder);
+	return bytes;
+}
+
+static void look_at_disk(const struct node_settings *settings, struct sample *found)
+{
+	found->table_bytes = folder_bytes(settings->data_dir, "store");
+	found->log_bytes = folder_bytes(settings->data_dir, "raft");
+}
+
+static uint64_t count_open_files(void)
+{
+	DIR *folder = opendir("/proc/self/fd");
+	const struct dirent *entry;
+	uint64_t count = 0;
+
+	while (folder != NULL && (entry = readdir(folder)) != NULL)
+		count += entry->d_name[0] != '.';
+	if (folder == NULL)
+		return 0;
+	closedir(folder);
+	return count - 1; /* without the folder itself */
+}
+
+static void look_at_process(struct sample *found)
+{
+	FILE *file = fopen("/proc/self/statm", "re");
+	unsigned long long all = 0, resident = 0;
+
+	if (file != NULL) {
+		if (fscanf(file, "%llu %llu", &all, &resident) != 2)
+			all = resident = 0;
+		fclose(file);
+	}
+	found->address_bytes = all * (uint64_t)sysconf(_SC_PAGESIZE);
+	found->memory_bytes = resident * (uint64_t)sysconf(_SC_PAGESIZE);
+	found->open_files = count_open_files();
+}
+
+/* When the first event behind the position was stored; 0: there is none. */
+static int64_t first_unseen(struct store *store, uint64_t position)
+{
+	struct read_range range = {.from = position + 1, .limit = 1, .bytes_max = 1};
+	struct page page = {0};
+	struct record record;
+	struct error error;
+	int64_t created = 0;
+
+	buffer_init(&page.records);
+	/* A page is empty, too, when it has passed over many records that cannot be seen. */
+	while (store_read_all(store, &range, false, &page, &error) == 0 && page.count == 0 &&
+	       !page.end)
+		range.from = page.next;
+	if (page.count > 0 && record_parse(buffer_span(&page.records), &record) == 0)
+		created = record.created;
+	buffer_close(&page.records);
+	return created;
+}
+
+static void add_consumer(struct store *store, struct sample *found, struct span name)
+{
+	struct checkpoint_found checkpoint;
+	struct error error;
+
+	if (checkpoint_find(store, name, &checkpoint, &error) != 0 || !checkpoint.stored)
+		return;
+	uint64_t last = store_last_event(store);
+	struct sample_consumer consumer = {.offset = (uint32_t)found->names.size,
+					   .size = (uint32_t)name.size};
+
+	int64_t since_ns =
+		last > checkpoint.position ? first_unseen(store, checkpoint.position) : 0;
+	int64_t now_ns = clock_realtime_ns();
+
+	/* Later events that were deleted or have expired are no lag. */
+	if (since_ns != 0) {
+		consumer.positions = last - checkpoint.position;
+		consumer.lag_ns = now_ns > since_ns ? now_ns - since_ns : 0;
+	}
+	buffer_append_span(&found->names, name);
+	buffer_append(&found->consumers, &consumer, sizeof consumer);
+	found->count++;
+}
+
+static void look_at_consumers(struct store *store, struct sample *found)
+{
+	const struct name_range range = {.kind = NAMES_STREAMS,
+					 .prefix = span_of_string(SYSTEM_CHECKPOINT_PREFIX),
+					 .limit = LIMIT_NAMES};
+	struct name_page page = {0};
+	struct error error;
+
+	buffer_init(&page.entries);
+	buffer_init(&page.text);
+	if (store_list_names(store, &range, &page, &error) != 0)
+		page.count = 0;
+	const struct name_entry *entries = (const void *)page.entries.data;
+
+	for (uint32_t i = 0; i < page.count && found->count < SAMPLER_CONSUMERS; i++) {
+		struct span stream = span_of(page.text.data + entries[i].offset, entries[i].size);
+
+		add_consumer(store, found, system_name(stream, SYSTEM_CHECKPOINT_PREFIX));
+		found->left_out = page.count - i - 1;
+	}
+	buffer_close(&page.entries);
+	buffer_close(&page.text);
+}
+
+static void run(struct work *work)
+{
+	struct sampler *sampler = CONTAINER_OF(work, struct sampler, work);
+
+	look_at_disk(&sampler->node->settings, &sampler->next);
+	sampler->next.reclaimable_bytes = store_reclaimable_bytes(sampler->node->store);
+	sampler->next.id_bytes = store_id_bytes(sampler->node->store);
+	look_at_process(&sampler->next);
+	if (sampler->with_consumers)
+		look_at_consumers(sampler->node->store, &sampler->next);
+	sampler->next.known = true;
+	node_post(sampler->node, &sampler->post);
+}
+
+/* ---- on the loop ---- */
+
+static void clear(struct sample *found)
+{
+	buffer_close(&found->names);
+	buffer_close(&found->consumers);
+	*found = (struct sample){0};
+}
+
+static void start(struct sampler *sampler)
+{
+	struct node *node = sampler->node;
+
+	sampler->working = true;
+	sampler->round++;
+	sampler->next.begun_ms = clock_monotonic_ms();
+	sampler->with_consumers = node_replica_status(node)->role == REPLICA_LEADER;
+	workers_submit(node->workers, &sampler->work);
+}
+
+static void end_wait(struct request *request)
+{
+	struct sampler_waiter *waiter = request->handler;
+	void (*respond)(struct request * request) = waiter->respond;
+
+	*waiter->link = waiter->next;
+	if (waiter->next != NULL)
+		waiter->next->link = waiter->link;
+	memory_free(waiter);
+	request->handler = NULL;
+	request->ended = NULL;
+	if (request->answered)
+		request_release(request);
+	else
+		respond(request);
+}
+
+/* Returns a waiter that the last sample satisfies, or NULL. A stopping node starts no further sample. */
+static struct sampler_waiter *find_satisfied(const struct sampler *sampler)
+{
+	struct sampler_waiter *waiter = sampler->waiters;
+
+	while (waiter != NULL && waiter->round > sampler->round && !sampler->node->stopping)
+		waiter = waiter->next;
+	return waiter;
+}
+
+static void on_found(struct node_post *post)
+{
+	struct sampler *sampler = CONTAINER_OF(post, struct sampler, post);
+	struct sampler_waiter *waiter;
+
+	clear(&sampler->found);
+	sampler->found = sampler->next;
+	sampler->next = (struct sample){0};
+	while ((waiter = find_satisfied(sampler)) != NULL)
+		end_wait(waiter->request);
+	sampler->working = false;
+	if (sampler->waiters != NULL)
+		start(sampler);
+}
+
+const struct sample *sampler_get(struct sampler *sampler)
+{
+	const struct sample *found = &sampler->found;
+	bool due = !found->known || clock_monotonic_ms() - found->begun_ms >= SAMPLER_MS;
+
+	if (due && !sampler->working && !sampler->node->stopping)
+		start(sampler);
+	return found;
+}
+
+void sampler_await(struct sampler *sampler, struct request *request,
+		   void (*respond)(struct request *request))
+{
+	if (sampler->node->stopping) {
+		respond(request);
+		return;
+	}
+	struct sampler_waiter *waiter = memory_zeroed(1, sizeof *waiter);
+
+	*waiter = (struct sampler_waiter){.request = request,
+					  .respond = respond,
+					  .round = sampler->round + 1,
+					  .next = sampler->waiters,
+					  .link = &sampler->waiters};
+	if (waiter->next != NULL)
+		waiter->next->link = &waiter->next;
+	sampler->waiters = waiter;
+	request->handler = waiter;
+	request->ended = end_wait;
+	if (!sampler->working)
+		start(sampler);
+}
+
+struct sampler *sampler_new(struct node *node)
+{
+	struct sampler *sampler = memory_zeroed(1, sizeof *sampler);
+
+	sampler->node = node;
+	sampler->work.run = run;
+	sampler->post.run = on_found;
+	return sampler;
+}
+
+void sampler_free(struct sampler *sampler)
+{
+	ASSERT(!sampler->working && sampler->waiters == NULL);
+	clear(&sampler->found);
+	memory_free(sampler);
+}

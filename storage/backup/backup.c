@@ -1,0 +1,187 @@
+#include "storage/backup/backup.h"
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "storage/backup/backup_erased.h"
+#include "storage/store/store_inside.h"
+#include "storage/tables/tables.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+#define PIECE_BYTES   (512 * KIB) /* of one page: some milliseconds of reading and packing */
+#define PIECE_RECORDS 4096u
+
+static_assert(BACKUP_CLUSTER_ID_BYTES == CLUSTER_ID_BYTES, "one cluster id");
+
+/* ---- backup ---- */
+
+static int header_of(struct store *store, struct backup_header *header, struct error *error)
+{
+	struct store_identity identity;
+	struct store_status status;
+	struct manifest manifest;
+	int rc = store_get_identity(store, &identity, error);
+
+	if (rc != 0)
+		return rc;
+	do { /* a flush in between would make them differ */
+		store_get_status(store, &status);
+		store_get_manifest(store, &manifest);
+	} while (status.durable_position != manifest.position ||
+		 status.durable_index != manifest.applied_index);
+	if (status.ingesting) /* the index does not say yet how far the records go */
+		return error_set(error, -EBUSY, "this node lacks records and is catching up");
+	*header = (struct backup_header){.node_id = identity.node_id,
+					 .created = clock_realtime_ns(),
+					 .position = manifest.position,
+					 .last_created = manifest.created,
+					 .applied_index = manifest.applied_index,
+					 .hash = manifest.hash,
+					 .level = manifest.level};
+	memcpy(header->cluster_id, identity.cluster_id, CLUSTER_ID_BYTES);
+	return 0;
+}
+
+/* Copies at least one record or hole. */
+static int copy_piece(struct store *store, struct backup_writer *writer, uint64_t from,
+		      uint64_t last, struct page *page, struct error *error)
+{
+	const struct read_range range = {
+		.from = from, .limit = PIECE_RECORDS, .bytes_max = PIECE_BYTES, .as_of = last};
+
+	buffer_clear(&page->records);
+	int rc = store_read_raw(store, &range, page, error);
+
+	if (rc == 0 && page->count == 0)
+		rc = error_set(error, -EBADMSG, "the store has no record at position %" PRIu64,
+			       from);
+	return rc != 0 ? rc : backup_writer_add(writer, buffer_span(&page->records), error);
+}
+
+static int copy_all(struct store *store, const struct backup_options *options,
+		    struct backup_writer *writer, struct backup_progress *progress,
+		    struct error *error)
+{
+	struct page page = {0};
+	int rc = 0;
+
+	buffer_init(&page.records);
+	while (rc == 0 && progress->position < progress->wanted) {
+		if (!options->go_on(options->arg, progress)) {
+			rc = -ECANCELED;
+			break;
+		}
+		rc = copy_piece(store, writer, progress->position + 1, progress->wanted, &page,
+				error);
+		progress->position = backup_writer_position(writer);
+		progress->bytes = backup_writer_bytes(writer);
+	}
+	buffer_close(&page.records);
+	return rc;
+}
+
+static int finish(const struct backup_options *options, struct backup_writer *writer,
+		  struct backup_progress *progress, struct error *error)
+{
+	int rc = backup_writer_complete(writer, error);
+
+	progress->bytes = backup_writer_bytes(writer);
+	if (rc != 0)
+		return rc;
+	if (!options->publish(options->arg))
+		return -ECANCELED;
+	return options->path != NULL ? backup_writer_publish(writer, error) : 0;
+}
+
+static int write_held(struct store *store, const struct backup_options *options,
+		      struct backup_progress *progress, struct error *error)
+{
+	struct backup_writer *writer;
+	struct backup_header header;
+	int rc = header_of(store, &header, error);
+
+	if (rc != 0)
+		return rc;
+	progress->wanted = header.position;
+	rc = options->path != NULL
+		     ? backup_writer_open(&writer, options->path, &header, error)
+		     : backup_writer_open_sink(&writer, &options->sink, &header, error);
+	if (rc != 0)
+		return rc;
+	rc = copy_all(store, options, writer, progress, error);
+	if (rc == 0)
+		rc = finish(options, writer, progress, error);
+	backup_writer_close(writer);
+	return rc;
+}
+
+bool backup_may_start(struct store *store, uint64_t erasures, uint64_t position)
+{
+	struct store_status status;
+
+	store_get_status(store, &status);
+	if (status.erased >= erasures ||
+	    atomic_load(&store->contents.erasures.collected) >= position)
+		return true;
+	atomic_store(&store->contents.erasures.collect_wanted, position);
+	return false;
+}
+
+int backup_write(struct store *store, const struct backup_options *options,
+		 struct backup_progress *progress, struct error *error)
+{
+	int rc;
+
+	*progress = (struct backup_progress){0};
+	/* A collection meanwhile could make a hole that begins before what was written already. */
+	store_hold_gc(store);
+	rc = write_held(store, options, progress, error);
+	store_release_gc(store);
+	return rc;
+}
+
+/* ---- restore ---- */
+
+void backup_manifest(const struct backup_header *header, struct manifest *manifest)
+{
+	*manifest = (struct manifest){.applied_index = header->applied_index,
+				      .position = header->position,
+				      .created = header->last_created,
+				      .hash = header->hash,
+				      .level = header->level};
+	memcpy(manifest->cluster_id, header->cluster_id, CLUSTER_ID_BYTES);
+}
+
+int backup_restore(struct store *store, struct backup_reader *reader, struct manifest *manifest,
+		   struct backup_erased *erased,
+		   void (*progress)(void *arg, const struct backup_progress *progress), void *arg,
+		   struct error *error)
+{
+	struct backup_progress done = {.wanted = manifest->position};
+	struct buffer left;
+	struct span items;
+	uint64_t hash = 0;
+
+	ASSERT(store_head(store) == 0);
+	buffer_init(&left);
+	int rc = store_ingest_begin(store, error);
+
+	while (rc == 0) {
+		rc = backup_reader_next(reader, &items, error);
+		if (rc != 0 || items.size == 0)
+			break;
+		buffer_clear(&left);
+		if (erased != NULL)
+			backup_leave_out(items, erased, &hash, &left);
+		rc = store_ingest(store, erased != NULL ? buffer_span(&left) : items, error);
+		done.position = store_head(store);
+		done.bytes = backup_reader_bytes(reader);
+		if (rc == 0 && progress != NULL)
+			progress(arg, &done);
+	}
+	buffer_close(&left);
+	if (rc == 0 && erased != NULL)
+		rc = backup_add_erasures(store, erased, manifest, error);
+	return rc != 0 ? rc : store_ingest_end(store, manifest, error);
+}

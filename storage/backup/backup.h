@@ -1,0 +1,77 @@
+/*
+ * Between a store and a backup file (base/format/backup_file.h).
+ *
+ *   backup    store_flush ─► manifest ─► pages of store_read_raw up to its position ─► writer
+ *   restore   reader ─► store_ingest ─► store_ingest_end with the file's manifest
+ *
+ * A backup runs beside everything else, in pieces; nothing that is applied after it began is in it, and
+ * no record is dropped from the store meanwhile. A restore has the store for itself.
+ *
+ * Errors: negative errno with a message; -ECANCELED without one: the caller said so.
+ */
+#ifndef STORAGE_BACKUP_BACKUP_H
+#define STORAGE_BACKUP_BACKUP_H
+
+#include "base/format/backup_file.h"
+#include "storage/store/store.h"
+
+struct backup_progress {
+	uint64_t position, wanted; /* records up to it are in the file, and will be */
+	uint64_t bytes;            /* of the file */
+};
+
+struct backup_options {
+	const char *path; /* see backup_writer_open; NULL: into the sink */
+	struct backup_sink sink;
+	/* Before each piece; false: give up. */
+	bool (*go_on)(void *arg, const struct backup_progress *progress);
+	/* All is written; false: give up. Once it was true, the file, if there is one, appears under its name. */
+	bool (*publish)(void *arg);
+	void *arg;
+};
+
+/*
+ * Write what the last flush made durable (flush before it). *progress is kept up to date, also when it
+ * fails. -EBUSY: records are being ingested; -EEXIST and others: backup_writer_open.
+ */
+int backup_write(struct store *store, const struct backup_options *options,
+		 struct backup_progress *progress, struct error *error);
+
+/*
+ * Returns true if a backup would contain nothing that the first `erasures` erasures cover. `position` must be durable and not
+ * before their records. A backup empties the records that an erasure lists, but unlisted garbage must be collected first
+ * (gc.h). If the result is false, the flush thread is asked to do that next: call again later.
+ */
+bool backup_may_start(struct store *store, uint64_t erasures, uint64_t position);
+
+/* What a backup says that it holds. */
+void backup_manifest(const struct backup_header *header, struct manifest *manifest);
+
+struct backup_erased; /* the erasures that came after a backup */
+
+struct backup_erased_summary {
+	uint32_t missed; /* erasures that the backup does not have */
+	bool is_older;   /* the list was written before the backup */
+	bool lacks_count; /* the list is in the first format, in which truncation cannot be detected */
+};
+
+/*
+ * Load the erasures for the backup file `backup`, which has this header, from `path`: a list (erased_list.h) or a newer backup.
+ * Returns -EINVAL if `path` is from another history or is an older backup. Free *result in any case.
+ */
+int backup_erased_read(const char *path, const char *backup, const struct backup_header *header,
+		       struct backup_erased **result, struct error *error);
+const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased);
+void backup_erased_free(struct backup_erased *erased); /* NULL: nothing */
+
+/*
+ * Take everything that the reader has into an empty store with this identity, and make it durable; its
+ * applied index is that of the manifest, which is the file's but for cluster id and index. `erased` is
+ * left out; or NULL. Records that tell of it come behind the others then, and the manifest has them, too.
+ */
+int backup_restore(struct store *store, struct backup_reader *reader, struct manifest *manifest,
+		   struct backup_erased *erased,
+		   void (*progress)(void *arg, const struct backup_progress *progress), void *arg,
+		   struct error *error);
+
+#endif

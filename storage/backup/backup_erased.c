@@ -1,0 +1,465 @@
+/*
+ * Applies erasures to a backup that was made before them, while it is restored.
+ *
+ *   1. Load the missed erasures from a list (erased_list.h) or from a newer backup. If that file is from another cluster,
+ *      check by running hashes that both have the same history: a restored cluster has a new id.
+ *   2. Filter the records in position order. An event is erased if an erasure lists its position or its scope matches.
+ *   3. Append the erasures to the restored log, so that the new cluster reports and exports them.
+ */
+#include "storage/backup/backup.h"
+
+#include "base/assert.h"
+#include "base/format/feature_level.h"
+#include "base/format/seal.h"
+#include "base/map.h"
+#include "base/memory.h"
+#include "base/mp.h"
+#include "base/random.h"
+#include "base/uuid.h"
+#include "storage/backup/backup_erased.h"
+#include "storage/backup/backup_items.h"
+#include "storage/backup/erased_list.h"
+#include "storage/backup/scope_index.h"
+#include "storage/format/anchor.h"
+#include "storage/format/system_record.h"
+#include "storage/store/store.h"
+#include "storage/tables/erasures.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+/* An erasure that came after the backup. */
+struct missed {
+	int64_t created;
+	struct erasure_record erasure; /* its spans point into `bytes` */
+	struct erasure_scope scope;    /* without terms if the erasure has no scope */
+	struct buffer bytes;
+	struct buffer positions; /* u64: those in the backup that it lists or matches */
+};
+
+/* A position, and the index of a missed erasure. */
+struct placed {
+	uint64_t position;
+	uint32_t missed;
+};
+
+struct backup_erased {
+	uint64_t end; /* last position of the backup that is restored */
+	struct backup_erased_summary summary;
+	struct buffer missed; /* struct missed, oldest first */
+	struct buffer listed; /* struct placed, ascending: the positions that they list */
+	size_t next_listed;
+	struct scope_index scopes;
+	struct map snapshots;     /* stream → first version whose snapshots are erased */
+	struct buffer candidates; /* uint32_t: indexes of the erasures that may cover an event */
+	struct buffer emptied, scratch;
+};
+
+static struct missed *missed_at(const struct backup_erased *erased, size_t index)
+{
+	return &((struct missed *)(void *)erased->missed.data)[index];
+}
+
+static uint32_t missed_count(const struct backup_erased *erased)
+{
+	return (uint32_t)(erased->missed.size / sizeof(struct missed));
+}
+
+static int compare_u32(const void *a, const void *b)
+{
+	uint32_t left = *(const uint32_t *)a, right = *(const uint32_t *)b;
+
+	return (left > right) - (left < right);
+}
+
+/* Also orders struct placed, which starts with its position. */
+static int compare_positions(const void *a, const void *b)
+{
+	uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+
+	return (left > right) - (left < right);
+}
+
+static void sort(struct buffer *buffer, size_t each, int (*compare)(const void *, const void *))
+{
+	if (buffer->size > each)
+		qsort(buffer->data, buffer->size / each, each, compare);
+}
+
+/* ---- 1. loading ---- */
+
+static void note_snapshots(struct backup_erased *erased, struct span stream, uint64_t version)
+{
+	uint64_t *from = map_put(&erased->snapshots, stream, version);
+
+	if (*from > version)
+		*from = version;
+}
+
+static void copy_spans(struct missed *missed)
+{
+	struct erasure_record *erasure = &missed->erasure;
+	struct span *spans[] = {&erasure->replacement, &erasure->reason, &erasure->snapshots,
+				&erasure->scope};
+	size_t offset = 0;
+
+	for (size_t i = 0; i < sizeof spans / sizeof spans[0]; i++)
+		buffer_append_span(&missed->bytes, *spans[i]);
+	for (size_t i = 0; i < sizeof spans / sizeof spans[0]; i++) {
+		spans[i]->data = spans[i]->size > 0 ? missed->bytes.data + offset : NULL;
+		offset += spans[i]->size;
+	}
+	erasure->packed = (struct span){0};
+}
+
+static void add_erasure(void *arg, const struct record *record,
+			const struct erasure_record *erasure)
+{
+	struct backup_erased *erased = arg;
+	struct mp_reader positions = mp_reader_of(erasure->packed);
+	struct mp_reader streams = mp_reader_of(erasure->snapshots);
+	struct missed missed = {.created = record->created, .erasure = *erasure};
+	struct placed placed = {.missed = missed_count(erased)};
+	struct span stream;
+	uint64_t version;
+
+	if (record->position <= erased->end) /* the backup has it, and its effect */
+		return;
+	copy_spans(&missed);
+	/* A list does not name the streams of the snapshots, so they are found through the events. */
+	if (!erasure_scope_parse(missed.erasure.scope, &missed.scope))
+		missed.scope.with_snapshots = erasure->snapshot_count > 0;
+	if (erasure->snapshots.size == 0)
+		missed.erasure.snapshot_count = 0;
+	if (missed.scope.until > erased->end)
+		missed.scope.until = erased->end;
+	for (uint32_t i = 0; i < erasure->count; i++)
+		if (mp_read_u64(&positions, &placed.position) && placed.position <= erased->end) {
+			buffer_append(&erased->listed, &placed, sizeof placed);
+			buffer_append(&missed.positions, &placed.position, sizeof placed.position);
+		}
+	while (erasure_next_snapshots(&streams, &stream, &version))
+		note_snapshots(erased, stream, version);
+	buffer_append(&erased->missed, &missed, sizeof missed);
+}
+
+static void build_indexes(struct backup_erased *erased)
+{
+	uint32_t count = missed_count(erased);
+	struct placed *starts = memory_zeroed((size_t)count + 1, sizeof *starts);
+
+	sort(&erased->listed, sizeof(struct placed), compare_positions);
+	for (uint32_t i = 0; i < count; i++)
+		starts[i] = (struct placed){missed_at(erased, i)->scope.from, i};
+	qsort(starts, count, sizeof *starts, compare_positions);
+	for (uint32_t i = count; i > 0; i--)
+		scope_index_add(&erased->scopes, &missed_at(erased, starts[i - 1].missed)->scope,
+				starts[i - 1].missed);
+	memory_free(starts);
+}
+
+/* The file that the erasures come from. */
+struct source {
+	const char *path;
+	struct backup_erased *erased;
+	uint8_t cluster_id[CLUSTER_ID_BYTES];
+	struct buffer anchors;
+	/* Of a backup: its last item that the older backup can have, and the next position to anchor. */
+	uint64_t common_last, common_hash, next_anchor;
+};
+
+static int read_list(struct source *source, struct error *error)
+{
+	struct backup_erased *erased = source->erased;
+	struct erased_list list = {.anchors = &source->anchors, .take = add_erasure, .arg = erased};
+	int rc = erased_list_read(source->path, &list, error);
+
+	memcpy(source->cluster_id, list.cluster_id, CLUSTER_ID_BYTES);
+	erased->summary.is_older = list.position < erased->end;
+	erased->summary.lacks_count = !list.has_count;
+	return rc;
+}
+
+static void visit_newer(void *arg, const struct backup_item *item)
+{
+	struct source *source = arg;
+	struct erasure_record erasure;
+
+	if (!item->is_hole && erasure_parse(&item->record, &erasure) == 0)
+		add_erasure(source->erased, &item->record, &erasure);
+	if (item->last > source->erased->end)
+		return;
+	source->common_last = item->last;
+	source->common_hash = item->hash;
+	if (item->last >= source->next_anchor) {
+		anchor_encode(item->last, item->hash, &source->anchors);
+		source->next_anchor = item->last + item->last / 64 + 1;
+	}
+}
+
+static int read_newer_backup(struct source *source, struct error *error)
+{
+	struct backup_reader *reader;
+	int rc = backup_reader_open(&reader, source->path, error);
+
+	if (rc == -EBADMSG)
+		error_prefix(error,
+			     "expected a list from `annal erasures --export`, or a newer backup");
+	if (rc != 0)
+		return rc;
+	const struct backup_header *header = backup_reader_header(reader);
+
+	memcpy(source->cluster_id, header->cluster_id, CLUSTER_ID_BYTES);
+	if (header->position < source->erased->end)
+		rc = error_set(
+			error, -EINVAL,
+			"%s is not newer than the backup to restore, so it lacks the later "
+			"erasures: pass a newer backup, or a list from `annal erasures --export`",
+			source->path);
+	else
+		rc = backup_items_visit(reader, visit_newer, source, error);
+	anchor_encode(source->common_last, source->common_hash, &source->anchors);
+	backup_reader_close(reader);
+	return rc;
+}
+
+/* Positions from another history would erase the wrong events. */
+static int check_history(const struct source *source, const char *backup, struct error *error)
+{
+	struct backup_comparison comparison = {0};
+	int rc = source->anchors.size > 0
+			 ? backup_compare_history(backup, buffer_span(&source->anchors),
+						  &comparison, error)
+			 : 0;
+
+	if (rc == 0 && comparison.agreed == 0)
+		return error_set(
+			error, -EINVAL,
+			"%s has the erasures of another cluster, and no common history with "
+			"the backup was found: use a list from the backup's cluster",
+			source->path);
+	if (rc == 0 && comparison.differed != 0)
+		return error_set(
+			error, -EINVAL,
+			"%s has the erasures of another cluster, whose history differs from "
+			"the backup's at position %" PRIu64
+			": use a list from the backup's cluster, or an earlier backup",
+			source->path, comparison.differed);
+	return rc;
+}
+
+int backup_erased_read(const char *path, const char *backup, const struct backup_header *header,
+		       struct backup_erased **result, struct error *error)
+{
+	struct backup_erased *erased = memory_zeroed(1, sizeof *erased);
+	struct source source = {.path = path, .erased = erased};
+
+	scope_index_init(&erased->scopes);
+	map_init(&erased->snapshots);
+	erased->end = header->position;
+	*result = erased;
+	int rc = erased_list_is_one(path) ? read_list(&source, error)
+					  : read_newer_backup(&source, error);
+
+	if (rc == 0 && memcmp(source.cluster_id, header->cluster_id, CLUSTER_ID_BYTES) != 0)
+		rc = check_history(&source, backup, error);
+	if (rc == 0)
+		build_indexes(erased);
+	erased->summary.missed = missed_count(erased);
+	buffer_close(&source.anchors);
+	return rc;
+}
+
+const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased)
+{
+	return &erased->summary;
+}
+
+void backup_erased_free(struct backup_erased *erased)
+{
+	if (erased == NULL)
+		return;
+	for (uint32_t i = 0; i < missed_count(erased); i++) {
+		buffer_close(&missed_at(erased, i)->bytes);
+		buffer_close(&missed_at(erased, i)->positions);
+	}
+	buffer_close(&erased->missed);
+	buffer_close(&erased->listed);
+	scope_index_close(&erased->scopes);
+	map_close(&erased->snapshots);
+	buffer_close(&erased->candidates);
+	buffer_close(&erased->emptied);
+	buffer_close(&erased->scratch);
+	memory_free(erased);
+}
+
+/* ---- 2. filtering ---- */
+
+/* Fill erased->candidates, oldest first. An index is doubled, and is even if the erasure lists the event. */
+static void find_candidates(struct backup_erased *erased, const struct record *event)
+{
+	const struct placed *listed = (const struct placed *)(void *)erased->listed.data;
+	size_t listed_count = erased->listed.size / sizeof *listed;
+
+	buffer_clear(&erased->candidates);
+	scope_index_find(&erased->scopes, event, &erased->candidates);
+	uint32_t *by_scope = (uint32_t *)(void *)erased->candidates.data;
+
+	for (size_t i = 0; i < erased->candidates.size / sizeof *by_scope; i++)
+		by_scope[i] = 2 * by_scope[i] + 1;
+	for (; erased->next_listed < listed_count &&
+	       listed[erased->next_listed].position <= event->position;
+	     erased->next_listed++) {
+		const uint32_t candidate = 2 * listed[erased->next_listed].missed;
+
+		if (listed[erased->next_listed].position == event->position)
+			buffer_append(&erased->candidates, &candidate, sizeof candidate);
+	}
+	sort(&erased->candidates, sizeof(uint32_t), compare_u32);
+}
+
+/* Apply one erasure. *event then points into erased->emptied. */
+static void empty_event(struct backup_erased *erased, const struct missed *missed,
+			struct record *event)
+{
+	if (missed->scope.with_snapshots)
+		note_snapshots(erased, event->stream, event->version);
+	buffer_clear(&erased->scratch);
+	erasure_empty(event, missed->erasure.fields, missed->erasure.replacement, &erased->scratch);
+	buffer_clear(&erased->emptied);
+	buffer_append_span(&erased->emptied, buffer_span(&erased->scratch));
+	int rc = record_parse(buffer_span(&erased->emptied), event);
+
+	ASSERT(rc == 0);
+}
+
+/* Each scope sees the event as the earlier erasures left it, as the leader did: an erased tag no longer matches. */
+static void filter_event(struct backup_erased *erased, struct record event)
+{
+	find_candidates(erased, &event);
+	const uint32_t *candidates = (const uint32_t *)(void *)erased->candidates.data;
+
+	for (size_t i = 0; i < erased->candidates.size / sizeof *candidates; i++) {
+		struct missed *missed = missed_at(erased, candidates[i] / 2);
+		bool is_listed = candidates[i] % 2 == 0;
+
+		if ((i > 0 && candidates[i] / 2 == candidates[i - 1] / 2) ||
+		    (!is_listed && !erasure_scope_matches(&missed->scope, &event)))
+			continue;
+		if (!is_listed)
+			buffer_append(&missed->positions, &event.position, sizeof event.position);
+		empty_event(erased, missed, &event);
+	}
+}
+
+/* A snapshot is stored after the events that it includes, so those were filtered already. */
+static void filter_snapshot(struct backup_erased *erased, const struct record *record)
+{
+	struct span stream = system_name(record->stream, SYSTEM_SNAPSHOT_PREFIX);
+	const uint64_t *by_event = map_get(&erased->snapshots, stream);
+	struct erased_place place = {record->position,
+				     scope_index_snapshots_from(&erased->scopes, stream)};
+
+	if (by_event != NULL && *by_event < place.snapshot_from)
+		place.snapshot_from = *by_event;
+	if (place.snapshot_from != UINT64_MAX && erasure_takes(&place, record->bytes))
+		erasure_empty(record, ERASE_ALL, span_of(NULL, 0), &erased->emptied);
+}
+
+void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t *hash,
+		      struct buffer *into)
+{
+	struct backup_item item = {.hash = *hash};
+
+	while (backup_item_next(&items, &item)) {
+		buffer_clear(&erased->emptied);
+		if (!item.is_hole && item.record.stream.data[0] != '$')
+			filter_event(erased, item.record);
+		else if (!item.is_hole && span_extends(item.record.stream, SYSTEM_SNAPSHOT_PREFIX))
+			filter_snapshot(erased, &item.record);
+		if (erased->emptied.size > 0)
+			seal_write_emptied(into, buffer_span(&erased->emptied), item.hash,
+					   seal_date(item.bytes));
+		else
+			buffer_append_span(into, item.bytes);
+	}
+	*hash = item.hash;
+}
+
+/* ---- 3. appending the erasures ---- */
+
+/* Append the sealed record of an erasure after the manifest's last one, and advance the manifest. */
+static void seal_erasure(const struct erasure_record *erasure, int64_t created, uint64_t version,
+			 struct manifest *manifest, struct buffer *into)
+{
+	const uint32_t level = erasure->scope.size > 0 ? LEVEL_SCOPES : LEVEL_ENDS;
+	uint8_t id[UUID_BYTES];
+	struct buffer data;
+
+	buffer_init(&data);
+	erasure_encode(erasure, &data);
+	uuid7_generate(id);
+	const struct record_fields fields = {.id = id,
+					     .stream = span_of_string(ERASURE_STREAM),
+					     .type = span_of_string(ERASURE_TYPE),
+					     .data = buffer_span(&data)};
+
+	manifest->position++;
+	if (created > manifest->created)
+		manifest->created = created;
+	if (level > manifest->level)
+		manifest->level = level;
+	seal_write_salt(into, random_u64());
+	size_t start = into->size;
+
+	record_encode(into, &fields);
+	record_stamp(into->data + start, manifest->position, version, manifest->created);
+	(void)seal_hash(span_of(into->data + start, into->size - start), SEAL_SALT_BYTES,
+			manifest->hash, &manifest->hash);
+	buffer_close(&data);
+}
+
+/* Append the records of one erasure: none if it covers nothing, several if its scope matched many events. */
+static void seal_missed(struct missed *missed, uint64_t *version, struct manifest *manifest,
+			struct buffer *into)
+{
+	struct erasure_record erasure = missed->erasure;
+	size_t left = missed->positions.size / sizeof(uint64_t);
+	struct buffer scope;
+
+	if (left == 0 && missed->scope.terms.size == 0)
+		return;
+	sort(&missed->positions, sizeof(uint64_t), compare_positions);
+	buffer_init(&scope);
+	if (erasure.scope.size > 0 || (missed->scope.with_snapshots && erasure.snapshot_count == 0))
+		erasure_scope_encode(&missed->scope, &scope);
+	erasure.scope = buffer_span(&scope);
+	erasure.positions = (const uint64_t *)(void *)missed->positions.data;
+	for (;; erasure.positions += erasure.count) {
+		erasure.count =
+			left < ERASURE_POSITIONS_MAX ? (uint32_t)left : ERASURE_POSITIONS_MAX;
+		seal_erasure(&erasure, missed->created, ++*version, manifest, into);
+		left -= erasure.count;
+		if (left == 0)
+			break;
+	}
+	buffer_close(&scope);
+}
+
+int backup_add_erasures(struct store *store, struct backup_erased *erased,
+			struct manifest *manifest, struct error *error)
+{
+	struct stream_status status;
+	struct buffer sealed;
+	int rc = store_stream_status(store, span_of_string(ERASURE_STREAM), &status, error);
+
+	buffer_init(&sealed);
+	for (uint32_t i = 0; rc == 0 && i < missed_count(erased); i++) {
+		buffer_clear(&sealed);
+		seal_missed(missed_at(erased, i), &status.version, manifest, &sealed);
+		rc = store_ingest(store, buffer_span(&sealed), error);
+	}
+	buffer_close(&sealed);
+	return rc;
+}

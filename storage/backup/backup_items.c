@@ -1,0 +1,89 @@
+#include "storage/backup/backup_items.h"
+
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "base/format/seal.h"
+#include "base/map.h"
+#include "storage/format/anchor.h"
+#include "storage/format/hole.h"
+
+bool backup_item_next(struct span *items, struct backup_item *item)
+{
+	size_t size = HOLE_BYTES;
+	struct hole hole;
+
+	if (items->size == 0)
+		return false;
+	item->is_hole = hole_parse(*items, &hole) == 0;
+	if (item->is_hole) {
+		item->last = hole.last;
+		item->hash = hole.hash_after;
+	} else {
+		uint32_t seal = seal_size(*items);
+		bool valid = record_parse(seal_open(*items), &item->record) == 0 &&
+			     seal_hash(item->record.bytes, seal, item->hash, &item->hash);
+
+		ASSERT(valid);
+		item->last = item->record.position;
+		size = seal + item->record.bytes.size;
+	}
+	item->bytes = span_of(items->data, size);
+	*items = span_of(items->data + size, items->size - size);
+	return true;
+}
+
+int backup_items_visit(struct backup_reader *reader,
+		       void (*visit)(void *arg, const struct backup_item *item), void *arg,
+		       struct error *error)
+{
+	struct backup_item item = {0};
+	struct span items;
+
+	for (;;) {
+		int rc = backup_reader_next(reader, &items, error);
+
+		if (rc != 0 || items.size == 0)
+			return rc;
+		while (backup_item_next(&items, &item))
+			visit(arg, &item);
+	}
+}
+
+struct comparing {
+	struct map hashes; /* position → running hash */
+	struct backup_comparison result;
+};
+
+static void compare_item(void *arg, const struct backup_item *item)
+{
+	struct comparing *comparing = arg;
+	const uint64_t *hash = map_get(&comparing->hashes, span_of(&item->last, sizeof item->last));
+
+	if (hash != NULL && *hash == item->hash)
+		comparing->result.agreed = item->last;
+	else if (hash != NULL && comparing->result.differed == 0)
+		comparing->result.differed = item->last;
+}
+
+int backup_compare_history(const char *path, struct span anchors,
+			   struct backup_comparison *comparison, struct error *error)
+{
+	struct comparing comparing = {0};
+	struct backup_reader *reader;
+	int rc = backup_reader_open(&reader, path, error);
+
+	if (rc != 0)
+		return rc;
+	map_init(&comparing.hashes);
+	for (size_t at = 0; at + ANCHOR_BYTES <= anchors.size; at += ANCHOR_BYTES) {
+		const uint64_t position = bytes_le64(anchors.data + at);
+
+		(void)map_put(&comparing.hashes, span_of(&position, sizeof position),
+			      bytes_le64(anchors.data + at + sizeof position));
+	}
+	rc = backup_items_visit(reader, compare_item, &comparing, error);
+	*comparison = comparing.result;
+	map_close(&comparing.hashes);
+	backup_reader_close(reader);
+	return rc;
+}

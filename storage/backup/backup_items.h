@@ -1,0 +1,33 @@
+/* Reading the items of a backup one by one, and comparing its history with that of another log. */
+#ifndef STORAGE_BACKUP_BACKUP_ITEMS_H
+#define STORAGE_BACKUP_BACKUP_ITEMS_H
+
+#include "base/format/backup_file.h"
+#include "storage/format/record.h"
+
+/* A record or a hole. Start with zeros: each item continues the running hash of the previous one. */
+struct backup_item {
+	struct span bytes; /* as stored, with the seal */
+	bool is_hole;
+	struct record record; /* unless it is a hole */
+	uint64_t last;        /* its last position */
+	uint64_t hash;        /* running hash after it */
+};
+
+/* Decode the next item and advance *items, which backup_reader_next has checked. Returns false at the end. */
+bool backup_item_next(struct span *items, struct backup_item *item);
+/* Call visit() for every remaining item of the reader. Returns 0 or the reader's error. */
+int backup_items_visit(struct backup_reader *reader,
+		       void (*visit)(void *arg, const struct backup_item *item), void *arg,
+		       struct error *error);
+
+struct backup_comparison {
+	uint64_t agreed;   /* highest position at which the running hashes are equal; 0: none */
+	uint64_t differed; /* lowest position at which they differ; 0: none */
+};
+
+/* Read the whole backup and compare it with encoded anchors (format/anchor.h). Anchors inside its holes are skipped. */
+int backup_compare_history(const char *path, struct span anchors,
+			   struct backup_comparison *comparison, struct error *error);
+
+#endif

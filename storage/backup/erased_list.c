@@ -1,0 +1,269 @@
+#include "storage/backup/erased_list.h"
+
+#include "base/base64.h"
+#include "base/json/scan.h"
+#include "base/mp.h"
+#include "base/uuid.h"
+#include "storage/format/anchor.h"
+#include "storage/format/erasure_scope.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct line {
+	struct span cluster_id, erasure, position, created, fields, snapshots, positions,
+		replacement, count, scope, anchors;
+};
+
+bool erased_list_is_one(const char *path)
+{
+	FILE *file = fopen(path, "re");
+	int first = file != NULL ? fgetc(file) : EOF;
+
+	if (file != NULL)
+		fclose(file);
+	return first == '{';
+}
+
+/* ---- values ---- */
+
+static bool read_number(struct span json, uint64_t *number)
+{
+	*number = 0;
+	for (size_t i = 0; i < json.size; i++) {
+		if (json.data[i] < '0' || json.data[i] > '9')
+			return false;
+		const uint64_t digit = json.data[i] - '0';
+
+		if (*number > (UINT64_MAX - digit) / 10)
+			return false;
+		*number = *number * 10 + digit;
+	}
+	return json.size > 0;
+}
+
+static struct span inner(struct span json)
+{
+	return json.size >= 2 && json.data[0] == '"' ? span_of(json.data + 1, json.size - 2)
+						     : (struct span){0};
+}
+
+/* Takes the next element off an array, which begins at its bracket or behind an element. */
+static bool next_element(struct span *array, struct span *element)
+{
+	const uint8_t *end = array->data + array->size;
+	struct scan_problem problem;
+
+	if (array->size < 2 || (array->data[0] != '[' && array->data[0] != ','))
+		return false;
+	const uint8_t *at = scan_space(array->data + 1, end); /* behind the bracket or comma */
+
+	if (*at == ']')
+		return false;
+	const uint8_t *behind = scan_value(at, end, &problem);
+
+	*element = span_of(at, (size_t)(behind - at));
+	behind = scan_space(behind, end);
+	*array = span_of(behind, *behind == ']' ? 0 : (size_t)(end - behind));
+	return true;
+}
+
+static_assert(CLUSTER_ID_BYTES == UUID_BYTES, "both are 32 digits");
+
+static bool read_cluster_id(struct span json, uint8_t id[CLUSTER_ID_BYTES])
+{
+	char digits[2 * CLUSTER_ID_BYTES + 1] = "";
+	struct span text = inner(json);
+
+	if (text.size != sizeof digits - 1)
+		return false;
+	memcpy(digits, text.data, text.size);
+	return uuid_parse(digits, id);
+}
+
+/* Append the bytes of a hexadecimal string. An absent value is valid, and appends nothing. */
+static bool read_hex(struct span json, struct buffer *into)
+{
+	static const char digits[16] = {'0', '1', '2', '3', '4', '5', '6', '7',
+					'8', '9', 'a', 'b', 'c', 'd', 'e', 'f'};
+	struct span text = inner(json);
+
+	if (json.size > 0 && (json.data[0] != '"' || text.size % 2 != 0))
+		return false;
+	for (size_t i = 0; i < text.size; i += 2) {
+		const char *high = memchr(digits, text.data[i], sizeof digits);
+		const char *low = memchr(digits, text.data[i + 1], sizeof digits);
+
+		if (high == NULL || low == NULL)
+			return false;
+		const uint8_t byte = (uint8_t)((high - digits) * 16 + (low - digits));
+
+		buffer_append(into, &byte, 1);
+	}
+	return true;
+}
+
+static bool read_fields(struct span array, unsigned *fields)
+{
+	struct span name;
+
+	while (next_element(&array, &name)) {
+		name = inner(name);
+		if (span_equal_string(name, "data"))
+			*fields |= ERASE_DATA;
+		else if (span_equal_string(name, "metadata"))
+			*fields |= ERASE_METADATA;
+		else if (span_equal_string(name, "tags"))
+			*fields |= ERASE_TAGS;
+		else
+			return false;
+	}
+	return *fields != 0;
+}
+
+static bool read_positions(struct span array, struct erasure_record *erasure, struct buffer *packed)
+{
+	uint64_t position, last = 0;
+	struct span number;
+
+	if (array.size == 0 || array.data[0] != '[')
+		return false;
+	while (next_element(&array, &number)) {
+		if (!read_number(number, &position) || position <= last ||
+		    ++erasure->count > ERASURE_POSITIONS_MAX)
+			return false;
+		mp_write_u64(packed, position);
+		last = position;
+	}
+	erasure->packed = buffer_span(packed);
+	return true;
+}
+
+/* ---- lines ---- */
+
+static bool read_members(struct span json, struct line *line)
+{
+	const struct {
+		const char *name;
+		struct span *value;
+	} members[] = {
+		{"cluster_id", &line->cluster_id}, {"erasure", &line->erasure},
+		{"position", &line->position},     {"created", &line->created},
+		{"fields", &line->fields},         {"snapshots", &line->snapshots},
+		{"positions", &line->positions},   {"replacement_base64", &line->replacement},
+		{"erasures", &line->count},        {"scope", &line->scope},
+		{"anchors", &line->anchors}};
+	struct scan_object object = {.at = json.data, .end = json.data + json.size};
+	struct scan_problem problem;
+	struct span key, value;
+	int rc = json.size > 0 && json.data[0] == '{' ? 1 : -1;
+
+	while (rc == 1 && (rc = scan_member(&object, &key, &value, &problem)) == 1)
+		for (size_t i = 0; i < sizeof members / sizeof members[0]; i++)
+			if (span_equal_string(key, members[i].name))
+				*members[i].value = value;
+	return rc == 0;
+}
+
+static bool take_header(struct erased_list *list, const struct line *line)
+{
+	list->has_count = line->count.size > 0;
+	return read_cluster_id(line->cluster_id, list->cluster_id) &&
+	       read_number(line->position, &list->position) &&
+	       (!list->has_count || read_number(line->count, &list->count));
+}
+
+/* *number: that of the erasure. */
+static bool take_erasure(const struct erased_list *list, const struct line *line, uint64_t *number)
+{
+	struct erasure_record erasure = {0};
+	struct erasure_scope parsed;
+	struct record record = {0};
+	struct buffer packed = {0}, replacement = {0}, scope = {0};
+	struct span text = inner(line->replacement);
+	uint64_t snapshots = 0, created = 0;
+	bool valid = read_number(line->erasure, number) &&
+		     read_number(line->position, &record.position) &&
+		     read_number(line->created, &created) &&
+		     read_number(line->snapshots, &snapshots) &&
+		     read_fields(line->fields, &erasure.fields) &&
+		     read_positions(line->positions, &erasure, &packed) &&
+		     (text.size == 0 ||
+		      base64_decode((const char *)text.data, text.size, &replacement)) &&
+		     replacement.size <= ERASURE_DATA_BYTES_MAX && read_hex(line->scope, &scope) &&
+		     scope.size <= LIMIT_EVENT_BYTES / 2 &&
+		     (scope.size > 0 ? erasure_scope_parse(buffer_span(&scope), &parsed)
+				     : erasure.count > 0);
+
+	record.version = *number;
+	record.created = (int64_t)created;
+	erasure.replacement = buffer_span(&replacement);
+	erasure.snapshot_count = (uint32_t)snapshots;
+	erasure.scope = buffer_span(&scope);
+	if (valid)
+		list->take(list->arg, &record, &erasure);
+	buffer_close(&packed);
+	buffer_close(&replacement);
+	buffer_close(&scope);
+	return valid;
+}
+
+/* Line 0 is the header, and line N must be erasure N. */
+static int take_line(struct erased_list *list, const char *path, uint64_t index, struct span text,
+		     struct error *error)
+{
+	struct line line = {0};
+	uint64_t number = 0;
+
+	if (!read_members(text, &line) || !read_hex(line.anchors, list->anchors) ||
+	    list->anchors->size % ANCHOR_BYTES != 0 ||
+	    !(index == 0 ? take_header(list, &line) : take_erasure(list, &line, &number)))
+		return error_set(error, -EBADMSG,
+				 "line %" PRIu64 " of %s is malformed or truncated: export the "
+				 "list again with `annal erasures --export`",
+				 index + 1, path);
+	if (number != index)
+		return error_set(error, -EBADMSG,
+				 "line %" PRIu64 " of %s has erasure %" PRIu64
+				 " instead of %" PRIu64
+				 ": export the list again with `annal erasures --export`",
+				 index + 1, path, number, index);
+	return 0;
+}
+
+static int read_lines(FILE *file, const char *path, struct erased_list *list, struct error *error)
+{
+	char *text = NULL;
+	size_t capacity = 0;
+	uint64_t lines = 0;
+	ssize_t size;
+	int rc = 0;
+
+	while (rc == 0 && (size = getline(&text, &capacity, file)) > 0)
+		rc = take_line(list, path, lines++, span_of(text, (size_t)size), error);
+	free(text);
+	if (rc == 0 && (ferror(file) || lines == 0))
+		return error_set(error, -EIO, "%s cannot be read to its end", path);
+	if (rc == 0 && list->has_count && lines - 1 != list->count)
+		return error_set(error, -EBADMSG,
+				 "%s has %" PRIu64
+				 " erasures, but its first line announces %" PRIu64
+				 ": export the list again with `annal erasures --export`",
+				 path, lines - 1, list->count);
+	return rc;
+}
+
+int erased_list_read(const char *path, struct erased_list *list, struct error *error)
+{
+	FILE *file = fopen(path, "re");
+
+	if (file == NULL)
+		return error_set(error, -errno, "%s cannot be read: %s", path, strerror(errno));
+	int rc = read_lines(file, path, list, error);
+
+	fclose(file);
+	return rc;
+}

@@ -1,0 +1,414 @@
+#include "storage/gc/expiry.h"
+
+#include "base/assert.h"
+#include "base/memory.h"
+#include "base/text.h"
+#include "storage/store/store_inside.h"
+
+#include <errno.h>
+
+#define SECOND INT64_C(1000000000)
+/* An event may stay this part of its age longer, so that a busy stream is not truncated for each single one. */
+#define LATE_PART 1024
+#define LATE_MIN  (10 * SECOND)
+#define LATE_MAX  (3600 * SECOND)
+/*
+ * A truncation costs what several appends do, for one event as for many. So the next ones wait until all before them have had
+ * so long each: thousands of busy streams are truncated less often, and by more.
+ */
+#define EACH_MS      5
+#define CROWDED_PART 10    /* but they wait no longer than this part of their age … */
+#define CROWDED_MS   60000 /* … or than this */
+#define ANEW                                                                                       \
+	(3600 *                                                                                    \
+	 SECOND) /* then a category is gone through from its beginning, for what was brought back */
+#define GUESSES     3 /* of where a stream has its first young event; then the rest is halved */
+#define PAGE_EVENTS 256u
+#define PAGE_BYTES  (256 * KIB)
+#define PAGES_MAX   16u /* of one category in one look */
+
+/* A stream or category with an age. */
+struct aged {
+	enum retention_kind kind;
+	uint32_t name_at, name_size; /* in expiry->names */
+	int64_t age;                 /* ns */
+	int64_t due;                 /* nothing is before */
+	int64_t due_ms;              /* nor before this, see EACH_MS */
+	/* Of a category: events up to here have been dealt with, since when. */
+	uint64_t after;
+	int64_t begun;
+	/*
+	 * Of a category whose streams take several looks: what was old at the first of them; 0: there is no such round. Else busy
+	 * streams would have old events again before the last one had its turn, and be truncated without an end.
+	 */
+	int64_t cutoff;
+};
+
+struct expiry {
+	struct store *store;
+	int64_t audit_age;
+	uint64_t noted;               /* store->retention_position when the settings were copied */
+	bool is_known;                /* they were */
+	struct retentions retentions; /* a copy */
+	struct buffer names;
+	struct buffer all;  /* struct aged */
+	struct map settled; /* streams that this look has an item for */
+	int64_t crowded_ms; /* until then the truncations so far have their time */
+	/* of a look */
+	int64_t now, now_ms;
+	struct buffer *items, *places;
+};
+
+struct expiry *expiry_new(struct store *store, uint64_t audit_age_s)
+{
+	struct expiry *expiry = memory_zeroed(1, sizeof *expiry);
+
+	ASSERT(audit_age_s <= LIMIT_RETENTION_AGE_S);
+	expiry->store = store;
+	expiry->audit_age = (int64_t)audit_age_s * SECOND;
+	return expiry;
+}
+
+void expiry_forget(struct expiry *expiry)
+{
+	retentions_close(&expiry->retentions);
+	buffer_clear(&expiry->names);
+	buffer_clear(&expiry->all);
+	expiry->is_known = false;
+}
+
+void expiry_free(struct expiry *expiry)
+{
+	if (expiry == NULL)
+		return;
+	expiry_forget(expiry);
+	buffer_close(&expiry->names);
+	buffer_close(&expiry->all);
+	map_close(&expiry->settled);
+	memory_free(expiry);
+}
+
+/* ---- settings ---- */
+
+static void add_aged(struct expiry *expiry, enum retention_kind kind, struct span name, int64_t age)
+{
+	struct aged aged = {.kind = kind,
+			    .name_at = (uint32_t)expiry->names.size,
+			    .name_size = (uint32_t)name.size,
+			    .age = age,
+			    .begun = expiry->now};
+
+	buffer_append_span(&expiry->names, name);
+	buffer_append(&expiry->all, &aged, sizeof aged);
+}
+
+static uint64_t position_of_settings(struct store *store)
+{
+	return atomic_load_explicit(&store->retention_position, memory_order_acquire);
+}
+
+/* Copy the settings if they have changed. */
+static void know_settings(struct expiry *expiry)
+{
+	struct store *store = expiry->store;
+
+	if (expiry->is_known && expiry->noted == position_of_settings(store))
+		return;
+	expiry_forget(expiry);
+	pthread_mutex_lock(&store->apply_lock);
+	retentions_copy(&store->retentions, &expiry->retentions);
+	expiry->noted = position_of_settings(store);
+	pthread_mutex_unlock(&store->apply_lock);
+	expiry->is_known = true;
+	if (expiry->audit_age > 0)
+		add_aged(expiry, RETENTION_STREAM, span_of_string(SYSTEM_AUDIT_STREAM),
+			 expiry->audit_age);
+	for (unsigned kind = 0; kind < RETENTION_KINDS; kind++) {
+		const struct map *names = &expiry->retentions.names[kind];
+
+		for (uint32_t i = 0; i < names->count; i++) {
+			struct span name = map_key(names, &names->entries[i]);
+			struct retention_setting setting = retentions_get(
+				&expiry->retentions, (enum retention_kind)kind, name);
+
+			if (setting.retention.max_age_s > 0)
+				add_aged(expiry, (enum retention_kind)kind, name,
+					 (int64_t)setting.retention.max_age_s * SECOND);
+		}
+	}
+}
+
+/* ---- one stream ---- */
+
+/* The setting that the item was made for must still be the last one. */
+static void add_check(struct buffer *items, enum retention_kind kind, struct span name,
+		      uint64_t revision)
+{
+	struct expectation unchanged = {.kind = EXPECTATION_VERSION, .version = revision};
+	struct buffer stream;
+
+	buffer_init(&stream);
+	system_stream_name(retention_prefix(kind), name, &stream);
+	unchanged.stream = buffer_span(&stream);
+	command_item_add_expectation(items, &unchanged);
+	buffer_close(&stream);
+}
+
+/* `events`: so many go. */
+static void add_item(struct expiry *expiry, struct span stream, uint64_t before, uint64_t events)
+{
+	struct life_section section = {.action = LIFE_TRUNCATE, .number = before, .stream = stream};
+	struct span category = text_category(stream);
+	struct retentions *retentions = &expiry->retentions;
+	uint8_t id[UUID_BYTES];
+	struct expiry_item place = {.offset = command_item_begin(expiry->items), .events = events};
+
+	if (stream.data[0] != '$') {
+		add_check(expiry->items, RETENTION_STREAM, stream,
+			  retentions_get(retentions, RETENTION_STREAM, stream).revision);
+		if (category.size > 0)
+			add_check(
+				expiry->items, RETENTION_CATEGORY, category,
+				retentions_get(retentions, RETENTION_CATEGORY, category).revision);
+	}
+	uuid7_generate(id);
+	section.id = id;
+	command_item_add_life(expiry->items, &section);
+	command_item_end(expiry->items, place.offset);
+	place.size = expiry->items->size - place.offset;
+	buffer_append(expiry->places, &place, sizeof place);
+	if (expiry->crowded_ms < expiry->now_ms + CROWDED_MS)
+		expiry->crowded_ms += EACH_MS;
+}
+
+/* When this version of a stream was created. -EIDRM: it is gone meanwhile. */
+static int read_created(struct expiry *expiry, struct span stream, uint64_t version,
+			int64_t *created, struct error *error)
+{
+	struct buffer record;
+
+	buffer_init(&record);
+	int rc = store_read_version(expiry->store, stream, version, &record, error);
+
+	if (rc == 0)
+		*created = record_created(record.data);
+	buffer_close(&record);
+	return rc;
+}
+
+struct dated {
+	uint64_t version;
+	int64_t created;
+};
+
+/* The last version of `cutoff` or before if events came steadily, but one between the two. */
+static uint64_t guess(struct dated old, struct dated young, int64_t cutoff)
+{
+	uint64_t apart = young.version - old.version;
+	double part = (double)(cutoff - old.created) / (double)(young.created - old.created);
+	uint64_t on = (uint64_t)(part * (double)apart);
+
+	return old.version + (on < 1 ? 1 : on < apart ? on : apart - 1);
+}
+
+/* Brings the two together, until `young` is the first version that is younger than `cutoff`. */
+static int find_younger(struct expiry *expiry, struct span stream, struct dated old,
+			struct dated *young, int64_t cutoff, struct error *error)
+{
+	for (int looks = 0; old.version + 1 < young->version; looks++) {
+		struct dated next = {
+			.version = looks < GUESSES
+					   ? guess(old, *young, cutoff)
+					   : old.version + (young->version - old.version) / 2,
+			.created = old.created};
+		int rc = read_created(expiry, stream, next.version, &next.created, error);
+
+		if (rc != 0 && rc != -EIDRM)
+			return rc;
+		if (next.created <= cutoff)
+			old = next;
+		else
+			*young = next;
+	}
+	return 0;
+}
+
+/* `old`: an event of `cutoff` or before. */
+static int expire_stream(struct expiry *expiry, struct span stream, struct dated old,
+			 int64_t cutoff, struct error *error)
+{
+	struct stream_status status;
+
+	if (map_get(&expiry->settled, stream) != NULL)
+		return 0;
+	int rc = store_stream_status(expiry->store, stream, &status, error);
+
+	if (rc != 0 || status.state != STREAM_LIVE)
+		return rc;
+	struct dated young = {.version = status.version, .created = status.updated};
+
+	if (young.created <= cutoff)
+		young.version++;
+	else
+		rc = find_younger(expiry, stream, old, &young, cutoff, error);
+	if (rc != 0)
+		return rc;
+	map_put(&expiry->settled, stream, 1);
+	add_item(expiry, stream, young.version, young.version - old.version);
+	return 0;
+}
+
+/* ---- one setting ---- */
+
+static bool is_full(const struct expiry *expiry)
+{
+	return expiry->settled.count >= EXPIRY_STREAMS;
+}
+
+/* Some events were old: the next ones can wait a little. */
+static void rest(const struct expiry *expiry, struct aged *aged)
+{
+	int64_t late = aged->age / LATE_PART;
+	int64_t latest_ms = expiry->now_ms + aged->age / CROWDED_PART / (SECOND / 1000);
+
+	aged->due_ms = expiry->crowded_ms < latest_ms ? expiry->crowded_ms : latest_ms;
+	aged->cutoff = 0;
+	aged->due = expiry->now + (late < LATE_MIN ? LATE_MIN : late > LATE_MAX ? LATE_MAX : late);
+}
+
+/* The oldest event is of then; no event that comes later is old before that. */
+static void wait_for(const struct expiry *expiry, struct aged *aged, int64_t created)
+{
+	rest(expiry, aged);
+	if (created + aged->age > aged->due)
+		aged->due = created + aged->age;
+}
+
+static int look_at_stream(struct expiry *expiry, struct aged *aged, struct span stream,
+			  struct error *error)
+{
+	const struct read_range range = {.limit = 1, .bytes_max = 1};
+	int64_t cutoff = expiry->now - aged->age, created = expiry->now;
+	struct stream_status status;
+	struct page page = {0};
+
+	buffer_init(&page.records);
+	int rc = store_read_stream(expiry->store, stream, &range, &page, &status, error);
+
+	if (rc == 0 && page.count > 0)
+		created = record_created(page.records.data);
+	if (rc == 0 && created <= cutoff) {
+		const struct dated old = {record_version(page.records.data), created};
+
+		rc = expire_stream(expiry, stream, old, cutoff, error);
+		rest(expiry, aged);
+	} else if (rc == 0) {
+		wait_for(expiry, aged, created);
+	}
+	buffer_close(&page.records);
+	return rc;
+}
+
+/* *done: the events behind these are younger, or there is no room for more streams. */
+static int take_page(struct expiry *expiry, struct aged *aged, const struct page *page, bool *done,
+		     struct error *error)
+{
+	int64_t cutoff = aged->cutoff;
+	struct span left = buffer_span(&page->records);
+	struct record record;
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
+		if (record_parse(left, &record) != 0)
+			return error_set(error, -EBADMSG, "a page of events cannot be parsed");
+		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
+		if (record.created > cutoff)
+			wait_for(expiry, aged, record.created);
+		*done = record.created > cutoff || is_full(expiry);
+		if (*done)
+			return 0;
+		if (retentions_get(&expiry->retentions, RETENTION_STREAM, record.stream)
+			    .retention.max_age_s == 0)
+			rc = expire_stream(expiry, record.stream,
+					   (struct dated){record.version, record.created}, cutoff,
+					   error);
+		aged->after = record.position;
+	}
+	return rc;
+}
+
+static int look_at_category(struct expiry *expiry, struct aged *aged, struct span category,
+			    struct error *error)
+{
+	struct read_range range = {
+		.from = aged->after + 1, .limit = PAGE_EVENTS, .bytes_max = PAGE_BYTES};
+	struct query query;
+	bool done = false;
+	int rc = 0;
+
+	if (aged->cutoff == 0)
+		aged->cutoff = expiry->now - aged->age;
+	query_init(&query);
+	query_add_item(&query);
+	query_add_name(&query, QUERY_CATEGORIES, category);
+	for (uint32_t i = 0; rc == 0 && !done && i < PAGES_MAX; i++) {
+		struct page page = {0};
+
+		buffer_init(&page.records);
+		rc = store_read_query(expiry->store, &query, &range, &page, error);
+		if (rc == 0)
+			rc = take_page(expiry, aged, &page, &done, error);
+		if (rc == 0 && !done && page.end) {
+			wait_for(expiry, aged, expiry->now);
+			done = true;
+		}
+		range.from = page.next;
+		buffer_close(&page.records);
+	}
+	query_close(&query);
+	return rc;
+}
+
+static int look_at(struct expiry *expiry, struct aged *aged, struct error *error)
+{
+	struct span name = span_of(expiry->names.data + aged->name_at, aged->name_size);
+
+	if (aged->kind == RETENTION_STREAM)
+		return look_at_stream(expiry, aged, name, error);
+	if (expiry->now - aged->begun > ANEW) {
+		aged->after = 0;
+		aged->begun = expiry->now;
+	}
+	return look_at_category(expiry, aged, name, error);
+}
+
+static bool is_due(const struct expiry *expiry, const struct aged *aged)
+{
+	return aged->due <= expiry->now && aged->due_ms <= expiry->now_ms;
+}
+
+int expiry_look(struct expiry *expiry, int64_t now, int64_t now_ms, struct buffer *items,
+		struct buffer *places, bool *more, struct error *error)
+{
+	int rc = 0;
+
+	*more = false;
+	if (store_level(expiry->store) < LEVEL_ENDS)
+		return 0;
+	expiry->now = now;
+	expiry->now_ms = now_ms;
+	if (expiry->crowded_ms < now_ms)
+		expiry->crowded_ms = now_ms;
+	expiry->items = items;
+	expiry->places = places;
+	map_clear(&expiry->settled);
+	know_settings(expiry);
+	struct aged *all = (struct aged *)(void *)expiry->all.data;
+
+	for (size_t i = 0; rc == 0 && i < expiry->all.size / sizeof *all; i++) {
+		if (is_due(expiry, &all[i]) && !is_full(expiry))
+			rc = look_at(expiry, &all[i], error);
+		*more = *more || is_due(expiry, &all[i]);
+	}
+	return rc;
+}

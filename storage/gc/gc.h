@@ -1,0 +1,69 @@
+/*
+ * The collector: records that nobody can read any more are dropped from the tables.
+ *
+ *   rows "$checkpoint-…" ─► candidates: all that is listed but the last, oldest first
+ *   what is hidden ───────► candidates: what is hidden for good and has lost its id (machine.h). The last record of a
+ *                           stream stays, and only loses what it says
+ *   candidates ─► their blocks, written anew: a hole where each was, neighbours joined when small
+ *              └► the lists of their streams: off the front; the ordinals of what stays do not change
+ *              └► table time: the entry moves to the next record of the run
+ *              └► event_id, or the rows of waiting ids: gone, but for checkpoints, whose ids are not there
+ *
+ * A pass goes through what is hidden in the order of positions, which is that of time. It ends at the first record whose id
+ * still counts.
+ *
+ * An erasure (tables/erasures.h) is completed in two phases. First, steps of its own rewrite the records that it lists. It
+ * cannot list records that the leader had already collected, but this node may still hold those. Whether a record can be
+ * collected depends on the log alone, so a full pass that starts after the erasure is durable collects them here too. Only
+ * then does `erased` advance in the durable state. Erasures that arrive close together share one pass.
+ *
+ * The lists of categories, types and tags lose such positions by and by (gc_lists.c), and a list that has no others goes
+ * whole. A node that takes over holes does not have these positions at all. So nothing that all nodes decide alike may depend
+ * on them.
+ *
+ * One step is one transaction, so after a crash all of it is there, or nothing. A step reads and writes a bounded amount,
+ * so that a flush need not wait long for it.
+ */
+#ifndef STORAGE_GC_GC_H
+#define STORAGE_GC_GC_H
+
+#include "storage/store/gc_pass.h"
+
+#define GC_SUPERSEDED_MIN 1024 /* fewer are not worth a transaction */
+/* Of one step: each costs a sync, so few large ones disturb less. */
+#define GC_CANDIDATES 32768
+/*
+ * A step writes the row and the first chunk of each stream anew, for one record as for many. So it goes on until it has so
+ * many candidates for each of its streams, unless something waits for it, or it has GC_CANDIDATES lists to write.
+ */
+#define GC_CANDIDATES_EACH 32
+#define GC_CANDIDATES_MAX  (8 * GC_CANDIDATES)
+#define GC_BYTES_MAX                                                                               \
+	(2 * MIB) /* that one step writes: more in one sync would hold up the raft log */
+#define GC_RANDOM_ID_BYTES                                                                         \
+	(4 * KIB)          /* a random id that goes: each is on another page of event_id */
+#define GC_LOOKS_MAX 65536 /* hidden records or holes looked at in vain, of one step */
+#define GC_PASS_MS   60000 /* between two passes through what is hidden, at least … */
+#define GC_PASS_PART                                                                               \
+	4 /* … and so many times as long as the last one looked on, rests included, after it had removed the last record */
+/* So much longer if nothing was hidden since, and nothing is due by its time: a stream that has begun anew is found so. */
+#define GC_IDLE_MS (3600 * 1000)
+/* Under a steady stream of erasures, their pass starts once this many are waiting for it. */
+#define GC_ERASURES_PER_PASS 64
+
+struct store;
+
+/* Run one step of the sweep for dead tags (gc_tags.c). The caller holds the store's flush lock. */
+int store_sweep_tags(struct store *store, struct error *error);
+
+/* True: enough superseded records have gathered for the streams that a collection must look at. */
+bool gc_is_due(const struct tables_state *state);
+/*
+ * Do one step. `state` comes as the durable state and goes as the one that was stored. *again:
+ * there is more to drop. The map grows when it must. -EIO, -ENOSPC, -EBADMSG: the tables are as
+ * before.
+ */
+int gc_step(struct kv *kv, struct tables_state *state, struct gc_pass *pass, bool *again,
+	    struct error *error);
+
+#endif

@@ -1,0 +1,119 @@
+/* What the files of the collector share: what one step is to drop. */
+#ifndef STORAGE_GC_GC_INSIDE_H
+#define STORAGE_GC_GC_INSIDE_H
+
+#include "base/map.h"
+#include "storage/gc/gc.h"
+#include "storage/tables/block_reader.h"
+#include "storage/tables/hidden.h"
+#include "storage/tables/tables.h"
+
+#define GC_RECORDS_AT_ONCE 16 /* between two rests */
+
+/* One stream that has something to drop. */
+struct gc_stream {
+	struct span name;          /* in the read transaction */
+	struct stream_facts facts; /* as the tables have them */
+	uint64_t gathered;         /* candidates; they are at the front of its list */
+	uint64_t last;             /* position of the last record in its list */
+	bool is_closed;            /* no more of it can go in this step */
+	uint32_t dropped;          /* records dropped so far, from the front of its list */
+	uint64_t last_dropped;     /* position */
+};
+
+enum gc_fate {
+	GC_SUPERSEDED, /* a checkpoint: it goes */
+	GC_HIDDEN,     /* it goes, with its id. It was checked when it was gathered */
+	GC_EMPTIED, /* erased, or the last record of its stream: it stays, and loses what it says */
+};
+
+struct gc_candidate {
+	uint64_t position;
+	uint32_t stream; /* or the index of the erasure's position */
+	enum gc_fate fate;
+	uint8_t id[UUID_BYTES]; /* GC_HIDDEN */
+};
+
+/* The id of a record that goes, where it waits. */
+struct gc_waiting {
+	struct placed_id *place;
+	uint64_t position;
+};
+
+struct gc {
+	struct kv_txn *read, *write; /* both see the same state, since only this thread writes */
+	struct tables_state *state;
+	struct gc_pass *pass;
+	struct error *error;
+	struct buffer streams;    /* struct gc_stream */
+	struct map names;         /* of those with hidden records: name → number of the stream */
+	struct buffer candidates; /* struct gc_candidate, by position */
+	struct erasure *
+		erasure; /* the candidates are its positions, and lose what it names; NULL: they go */
+	struct buffer emptied;
+	struct buffer waiting;            /* struct gc_waiting, by position */
+	struct map touched[TABLES_LISTS]; /* name → positions in its list that were taken away */
+	int64_t touches[TABLES_LISTS];    /* of all those lists */
+	size_t next;                      /* the first candidate that is not dropped yet */
+	uint32_t random_ids;              /* of the candidates */
+	uint64_t block;                   /* first position of the block of the last one */
+	size_t staying;                   /* bytes in their blocks that are to be written again */
+	bool more;                        /* the tables have more candidates than these */
+	bool hurries;                     /* something waits for this step */
+
+	struct block_reader blocks,
+		ahead; /* `ahead` reads the blocks behind the one that is rewritten */
+	struct block_builder builder;
+	struct buffer value;
+	struct buffer holes; /* the long ones, see gc_hidden.c */
+	bool took_last;      /* the last block of the table went into the builder */
+	uint64_t last_put;   /* first position of the block that was put last */
+	size_t written;      /* bytes of blocks, and of pages that lose a random id */
+
+	/* The run whose entry in table time was dropped and not replaced yet; 0: there is none. */
+	uint64_t open_run; /* number + 1 */
+};
+
+static inline struct gc_stream *gc_streams(const struct gc *gc)
+{
+	return (struct gc_stream *)(void *)gc->streams.data;
+}
+
+static inline struct gc_candidate *gc_candidates(const struct gc *gc)
+{
+	return (struct gc_candidate *)(void *)gc->candidates.data;
+}
+
+static inline size_t gc_candidate_count(const struct gc *gc)
+{
+	return gc->candidates.size / sizeof(struct gc_candidate);
+}
+
+/* Between two pieces of work, none of which may take long. */
+static inline void gc_rest(struct gc *gc)
+{
+	const struct gc_pass *pass = gc->pass;
+
+	gc->hurries =
+		atomic_load(pass->waits) > 0 || (pass->rest != NULL && !pass->rest(pass->rest_arg));
+}
+
+/* Gather what can be dropped, oldest first: superseded checkpoints, and records that are hidden for good. */
+int gc_gather(struct gc *gc);
+/* A record is to be taken away, or its tags are. */
+void gc_touch(struct gc *gc, struct span record, bool tags_only);
+/* After the blocks: the lists of the streams that have lost records. */
+int gc_drop_listed(struct gc *gc);
+/* After the blocks: the lists of all that was touched. */
+int gc_clean_lists(struct gc *gc);
+/* These positions are a hole in a block that is written. They come in their order. */
+void gc_note_hole(struct gc *gc, uint64_t first, uint64_t last);
+/* After the blocks: into pass->empty_pages. Their bits are set after the commit, under the apply lock. */
+void gc_find_empty_pages(struct gc *gc);
+void gc_fill_pages(struct hidden *hidden, struct span numbers);
+int gc_damaged_at(struct gc *gc, uint64_t position);
+/* Its chunk may lie in the row that it replaces. */
+int gc_put_row(struct gc *gc, enum tables_list kind, const struct tables_key *key,
+	       const struct tables_row *row);
+
+#endif

@@ -1,0 +1,108 @@
+/*
+ * Scrubbing: after an erasure the tables are made anew (tables/kv.h), since free pages and the rests of others still have what
+ * was erased. The node asks for it when its raft log has nothing of it any more, so one number says that both are done.
+ *
+ * The flush thread does it in steps between flushes. When the disk has no room for a copy, it tries again later.
+ */
+#include "base/clock.h"
+#include "base/log.h"
+#include "storage/gc/gc.h"
+#include "storage/store/store_inside.h"
+
+#include <errno.h>
+
+#define STEP_BYTES                                                                                 \
+	(1 * MIB) /* as a flush writes ahead: more in one sync would hold up the raft log */
+/* After a copy that had to be given up: so long, or so many times as long as it took. */
+#define RETRY_MS   (10 * 60 * 1000)
+#define RETRY_PART 10
+
+void store_ask_scrub(struct store *store, uint64_t erasure)
+{
+	if (erasure > atomic_load(&store->scrub_wanted))
+		atomic_store(&store->scrub_wanted, erasure);
+}
+
+bool store_is_to_scrub(struct store *store)
+{
+	pthread_rwlock_rdlock(&store->contents.tail.lock);
+	bool wanted = atomic_load(&store->scrub_wanted) > store->durable.scrubbed;
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+	return wanted;
+}
+
+bool store_wants_scrub(struct store *store)
+{
+	return store_is_to_scrub(store) &&
+	       clock_monotonic_ms() >= atomic_load(&store->scrub_due_ms);
+}
+
+static int put_state(struct kv_txn *txn, void *arg, struct error *error)
+{
+	return tables_put_state(txn, arg, error);
+}
+
+static void try_later(struct store *store)
+{
+	int64_t now_ms = clock_monotonic_ms();
+	int64_t rest_ms = (now_ms - store->scrub_begun_ms) * RETRY_PART;
+
+	atomic_store(&store->scrub_due_ms, now_ms + (rest_ms > RETRY_MS ? rest_ms : RETRY_MS));
+}
+
+static int note_scrubbed(struct store *store, struct error *error)
+{
+	struct tables_state state = store->durable;
+
+	state.scrubbed = store->scrubbing;
+	int rc = kv_write(store->contents.kv, put_state, &state, error);
+
+	if (rc != 0)
+		return rc;
+	pthread_mutex_lock(&store->apply_lock);
+	pthread_rwlock_wrlock(&store->contents.tail.lock);
+	store->durable = state;
+	store->scrub_ms = clock_monotonic_ms() - store->scrub_begun_ms;
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+	pthread_mutex_unlock(&store->apply_lock);
+	return 0;
+}
+
+/* Later erasures wait for the next copy, since this one may have been begun before them. */
+static int renew(struct store *store, uint64_t room, struct error *error)
+{
+	enum kv_renewal_state state = KV_RENEWAL_DONE;
+	struct kv *kv = store->contents.kv;
+	int rc = 0;
+
+	if (!store->gc_pass.tags_swept)
+		return store_sweep_tags(store, error);
+	if (kv->renewal == NULL) {
+		store->scrubbing = atomic_load(&store->scrub_wanted);
+		store->scrub_begun_ms = clock_monotonic_ms();
+	}
+	if (kv_can_renew(kv))
+		rc = kv_renew(kv, STEP_BYTES, room, &state, error);
+	if (rc == -ESTALE) {
+		log_warn("store", "cannot scrub erased data from the disk at the moment",
+			 "reason=\"%s\"", error->message);
+		try_later(store);
+		return 0;
+	}
+	return rc == 0 && state == KV_RENEWAL_DONE ? note_scrubbed(store, error) : rc;
+}
+
+int store_scrub(struct store *store, uint64_t room, bool *again, struct error *error)
+{
+	int rc = 0;
+
+	pthread_mutex_lock(&store->flush_lock);
+	/* A flush that failed is repeated first, as before a trim. */
+	if (store->contents.tail.frozen == NULL)
+		rc = renew(store, room, error);
+	pthread_mutex_unlock(&store->flush_lock);
+	*again = rc == 0 && store_wants_scrub(store);
+	if (rc != 0)
+		error_prefix(error, "scrub");
+	return rc;
+}

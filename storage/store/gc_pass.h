@@ -1,0 +1,32 @@
+/* The state that garbage collection (storage/gc/gc.h) keeps in the store between its steps. */
+#ifndef STORAGE_STORE_GC_PASS_H
+#define STORAGE_STORE_GC_PASS_H
+
+#include "storage/tables/erasures.h"
+#include "storage/tables/tables.h"
+
+/* A pass through all that is hidden, step by step. */
+struct gc_pass {
+	struct hidden *hidden;
+	struct erasures *erasures;
+	const struct waiting_ids *waiting;
+	struct buffer *
+		empty_pages; /* u64: pages of `hidden` that the last step has left without a record */
+	bool (*rest)(void *arg); /* see store_rest_in_gc */
+	void *rest_arg;
+	const atomic_uint_fast32_t *waits; /* no rest while it is not 0 */
+	uint64_t next;                     /* position to go on from */
+	bool ended;
+	bool paused; /* the last step stopped at a record that a read still sees */
+	uint64_t
+		full_at; /* the durable position at which a full pass for erasures began; 0: none is running */
+	uint64_t erasure;           /* the last erasure that it completes */
+	struct tables_key next_tag; /* where the sweep for dead tags continues */
+	bool tags_swept;            /* since the store was opened */
+	int64_t begun_ms;           /* or when it last removed something; 0: none is under way */
+	uint64_t removed; /* hidden records, by all passes: they went, or lost what they said */
+	int64_t due; /* nothing of what is left can be removed before the store is behind this time */
+	int64_t oldest; /* when the first record was created that stays with what it says; 0: there is none */
+};
+
+#endif

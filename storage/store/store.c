@@ -1,0 +1,504 @@
+/*
+ * The store: open and close, status, identity, flush.
+ *
+ *   store_apply ─► active part of the tail ─ freeze ─► frozen part ─ flush_generation ─► tables ─ finish_flush ─► dropped
+ *
+ * While the frozen part is written, commands go on being applied to the new active one. After a flush that failed the
+ * frozen part stays, and the next flush writes it first.
+ */
+#include "storage/store/store.h"
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/memory.h"
+#include "base/thread.h"
+#include "storage/flush/flush.h"
+#include "storage/store/store_inside.h"
+#include "storage/tables/hidden_pages.h"
+#include "storage/tables/waiting_rows.h"
+
+#include <errno.h>
+
+/* A small tail is written ahead in small pieces, too: 1/64 of it in one transaction. */
+#define AHEAD_PART 64
+/*
+ * A 32nd as many random ids wait as the tail has bytes, which is 3/4 of its memory. A start reads them, so there is a bound,
+ * whatever the tail has.
+ */
+#define WAITING_PART 32
+#define WAITING_MAX  (UINT64_C(4) << 20)
+/* Rows of event_id that a flush reads to know all random ids: so many, and for each new one so many more. */
+#define KNOWN_ROWS_MIN  65536
+#define KNOWN_ROWS_EACH 8
+
+/* ---- open and close ---- */
+
+static int load_identity(struct store *store, struct kv_txn *txn, struct error *error)
+{
+	int rc = tables_get_identity(txn, &store->identity, error);
+
+	store->has_identity = rc == 0;
+	return rc == -ENOENT ? 0 : rc;
+}
+
+/* Tables without a state must have no records. Otherwise a store that lost its state would pass for a new one. */
+static int check_empty(struct store *store, struct kv_txn *txn, struct error *error)
+{
+	struct kv_cursor *cursor;
+	struct kv_pair pair;
+	int rc = kv_cursor_open(txn, KV_BLOCK, &cursor, error);
+
+	if (rc != 0)
+		return rc;
+	rc = kv_cursor_seek(cursor, KV_FIRST, span_of(NULL, 0), &pair, error);
+	kv_cursor_close(cursor);
+	if (rc == 0)
+		return tables_damage(store->contents.kv, error,
+				     "the database state (meta), which is missing,");
+	return rc == -ENOENT ? 0 : rc;
+}
+
+static int load_hidden(struct store *store, struct kv_txn *txn, struct error *error)
+{
+	struct hidden *hidden = &store->contents.hidden;
+	int rc = hidden_read(txn, hidden, error);
+
+	if (rc == 0 && hidden_count(hidden) != store->durable.hidden)
+		rc = tables_damage(
+			store->contents.kv, error,
+			"%llu positions are logically deleted, expected %llu; their index (meta)",
+			(unsigned long long)hidden_count(hidden),
+			(unsigned long long)store->durable.hidden);
+	return rc;
+}
+
+static int look_for_life(struct store *store, struct kv_txn *txn, struct error *error)
+{
+	static const char *const firsts[] = {ERASURE_STREAM, LIFE_PREFIX, LIFE_TRUNCATIONS_PREFIX};
+	struct kv_cursor *cursor;
+	struct kv_pair pair;
+	bool found = false;
+	int rc = kv_cursor_open(txn, KV_STREAM, &cursor, error);
+
+	if (rc != 0)
+		return rc;
+	for (size_t i = 0; rc == 0 && !found && i < sizeof firsts / sizeof firsts[0]; i++) {
+		rc = kv_cursor_seek(cursor, KV_AT_LEAST, span_of_string(firsts[i]), &pair, error);
+		found = rc == 0 && (erasure_is_stream(pair.key) || life_is_stream(pair.key));
+	}
+	atomic_init(&store->has_life, found);
+	kv_cursor_close(cursor);
+	return rc == -ENOENT ? 0 : rc;
+}
+
+static int load_all(struct store *store, struct kv_txn *txn, struct error *error)
+{
+	int rc = load_identity(store, txn, error);
+
+	if (rc == 0)
+		rc = load_hidden(store, txn, error);
+	if (rc == 0 && store->durable.position > 0)
+		rc = store_load_erasures(store, txn, error);
+	if (rc == 0)
+		rc = retentions_read(txn, &store->retentions, error);
+	if (rc == 0)
+		rc = look_for_life(store, txn, error);
+	if (rc == 0)
+		rc = waiting_rows_read(txn, &store->durable, &store->contents.waiting, error);
+	return rc;
+}
+
+static int load_state(struct store *store, struct error *error)
+{
+	struct kv_txn *txn;
+	int rc = kv_begin(store->contents.kv, KV_READ, &txn, error);
+
+	if (rc != 0)
+		return rc;
+	rc = tables_get_state(txn, &store->durable, error);
+	if (rc == -ENOENT) {
+		store->durable = (struct tables_state){0};
+		rc = check_empty(store, txn, error);
+	}
+	if (rc == 0)
+		rc = load_all(store, txn, error);
+	kv_abort(txn);
+	return rc;
+}
+
+static void init_flush(struct store *store)
+{
+	uint64_t ahead_bytes = store->tail_bytes_max / AHEAD_PART;
+	uint64_t waiting = store->tail_bytes_max / WAITING_PART;
+
+	if (ahead_bytes > LIMIT_FLUSH_AHEAD_BYTES)
+		ahead_bytes = LIMIT_FLUSH_AHEAD_BYTES;
+	if (waiting > WAITING_MAX)
+		waiting = WAITING_MAX;
+	flush_blocks_init(&store->flush_blocks, ahead_bytes, (uint32_t)waiting);
+}
+
+static void free_waiting(struct store *store)
+{
+	waiting_ids_free(&store->contents.waiting, &(struct waiting_ids){.run_count = 0});
+}
+
+int store_open(struct store **result, const struct store_options *options, struct error *error)
+{
+	struct store *store = memory_zeroed(1, sizeof *store);
+	const struct tables_state *durable = &store->durable;
+	const struct machine_view view = store_view(store);
+
+	ASSERT(options->tail_bytes_max > 0);
+	store->contents.kv = options->kv;
+	store->tail_bytes_max = options->tail_bytes_max;
+	erasures_init(&store->contents.erasures);
+	int rc = load_state(store, error);
+	if (rc == 0)
+		rc = flush_blocks_forget(store->contents.kv, durable->last_block, error);
+	if (rc != 0) {
+		hidden_close(&store->contents.hidden);
+		erasures_close(&store->contents.erasures);
+		retentions_close(&store->retentions);
+		free_waiting(store);
+		kv_close(store->contents.kv);
+		memory_free(store);
+		return rc;
+	}
+	store->contents.head = (struct machine_head){
+		.position = durable->position, .created = durable->created, .hash = durable->hash};
+	store->applied_index = durable->applied_index;
+	store->applied_position = durable->position;
+	store->stream_count = durable->lists[TABLES_STREAMS];
+	store->contents.event_count = durable->events;
+	store->last_event = durable->last_event;
+	store->ingesting = durable->ingesting;
+	store->horizon = durable->horizon;
+	atomic_init(&store->contents.complete_from, durable->ingesting ? durable->horizon : 0);
+	atomic_init(&store->level, level_of(durable->level));
+	store->level_highest = options->level_highest > 0 ? options->level_highest : LEVEL_HIGHEST;
+	atomic_init(&store->head_position, durable->position);
+	pthread_mutex_init(&store->flush_lock, NULL);
+	pthread_mutex_init(&store->apply_lock, NULL);
+	init_flush(store);
+	tail_init(&store->contents.tail, &store->contents.head);
+	thread_lock_init(&store->contents.sight);
+	stream_cache_init(&store->cache, LIMIT_STREAM_CACHE_BYTES);
+	store->machine = machine_new(&view);
+	*result = store;
+	return 0;
+}
+
+void store_close(struct store *store)
+{
+	ASSERT(store->lookup == NULL);
+	machine_free(store->machine);
+	matcher_free(&store->matcher);
+	buffer_close(&store->counts);
+	stream_cache_close(&store->cache);
+	tail_close(&store->contents.tail);
+	hidden_close(&store->contents.hidden);
+	erasures_close(&store->contents.erasures);
+	retentions_close(&store->retentions);
+	free_waiting(store);
+	id_filter_close(&store->known.filter);
+	oldest_close(&store->oldest);
+	pthread_rwlock_destroy(&store->contents.sight);
+	flush_blocks_close(&store->flush_blocks);
+	pthread_mutex_destroy(&store->apply_lock);
+	pthread_mutex_destroy(&store->flush_lock);
+	kv_close(store->contents.kv);
+	memory_free(store);
+}
+
+uint64_t store_reclaimable_bytes(struct store *store)
+{
+	return kv_free_bytes(store->contents.kv);
+}
+
+uint64_t store_id_bytes(struct store *store)
+{
+	return kv_table_bytes(store->contents.kv, KV_EVENT_ID);
+}
+
+uint64_t store_last_event(struct store *store)
+{
+	pthread_rwlock_rdlock(&store->contents.tail.lock);
+	uint64_t position = store->last_event;
+
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+	return position;
+}
+
+void store_note_system(struct store *store, struct span record)
+{
+	struct span stream = record_stream(record.data), name;
+	enum retention_kind kind;
+	struct record parsed;
+
+	if (store->account_watcher != NULL && system_is_access_stream(stream))
+		store->account_watcher(store->account_watcher_arg, record);
+	if (life_is_stream(stream) || erasure_is_stream(stream))
+		atomic_store_explicit(&store->has_life, true, memory_order_release);
+	if (!retention_is_stream(stream, &kind, &name) || record_parse(record, &parsed) != 0)
+		return;
+	retentions_note(&store->retentions, &parsed);
+	atomic_store_explicit(&store->retention_position, parsed.position, memory_order_release);
+}
+
+bool store_has_life(struct store *store)
+{
+	return atomic_load_explicit(&store->has_life, memory_order_acquire);
+}
+
+void store_watch_accounts(struct store *store, void (*watcher)(void *arg, struct span record),
+			  void *arg)
+{
+	pthread_rwlock_wrlock(&store->contents.tail.lock);
+	store->account_watcher = watcher;
+	store->account_watcher_arg = arg;
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+}
+
+void store_check(const struct store *store)
+{
+	const struct contents *contents = &store->contents;
+	const struct tables_state *durable = &store->durable;
+	uint64_t head = contents->head.position;
+
+	tail_check(&contents->tail);
+	ASSERT(contents->tail.active->next_position == head + 1);
+	ASSERT(tail_first_position(&contents->tail) == durable->position + 1);
+	ASSERT(store->applied_index >= durable->applied_index);
+	ASSERT(contents->event_count <= head && store->last_event <= head);
+	ASSERT(store->lookup == NULL); /* each command ends its own */
+}
+
+void store_get_status(struct store *store, struct store_status *status)
+{
+	pthread_rwlock_rdlock(&store->contents.tail.lock);
+	*status = (struct store_status){
+		.applied_index = store->applied_index,
+		.applied_position = store->applied_position,
+		.head = store->contents.head.position,
+		.created = store->contents.head.created,
+		.hash = store->contents.head.hash,
+		.durable_index = store->durable.applied_index,
+		.durable_position = store->durable.position,
+		.tail_bytes =
+			atomic_load_explicit(&store->contents.tail.bytes, memory_order_relaxed),
+		.tail_records = tail_records(&store->contents.tail),
+		.stream_count = store->stream_count,
+		.event_count = store->contents.event_count,
+		.flushes = store->flushes,
+		.flushed_records = store->flushed_records,
+		.flush_ns = store->flush_ns,
+		.removed = atomic_load(&store->removed),
+		.ingesting = store->ingesting || store->durable.ingesting,
+		.superseded = store->durable.superseded,
+		.erased = store->durable.erased,
+		.scrubbed = store->durable.scrubbed,
+		.scrub_ms = store->scrub_ms,
+		.oldest_hidden = atomic_load(&store->oldest_hidden),
+		.horizon = store->horizon > store->durable.horizon ? store->horizon
+								   : store->durable.horizon,
+	};
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+}
+
+uint64_t store_head(struct store *store)
+{
+	return atomic_load_explicit(&store->head_position, memory_order_acquire);
+}
+
+uint32_t store_level(struct store *store)
+{
+	return (uint32_t)atomic_load_explicit(&store->level, memory_order_acquire);
+}
+
+void store_raise_level(struct store *store, uint32_t level)
+{
+	if (level > store_level(store))
+		atomic_store_explicit(&store->level, level, memory_order_release);
+}
+
+bool store_is_full(struct store *store)
+{
+	return atomic_load_explicit(&store->contents.tail.bytes, memory_order_relaxed) >
+	       store->tail_bytes_max;
+}
+
+/* ---- identity ---- */
+
+int store_get_identity(struct store *store, struct store_identity *identity, struct error *error)
+{
+	pthread_rwlock_rdlock(&store->contents.tail.lock);
+	bool has_identity = store->has_identity;
+	if (has_identity)
+		*identity = store->identity;
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+	return has_identity ? 0
+			    : error_set(error, -ENODATA, "store %s has no identity yet",
+					store->contents.kv->name);
+}
+
+void store_lock_flush(struct store *store)
+{
+	atomic_fetch_add(&store->flush_waits, 1);
+	pthread_mutex_lock(&store->flush_lock);
+	atomic_fetch_sub(&store->flush_waits, 1);
+}
+
+int store_set_identity(struct store *store, const struct store_identity *identity,
+		       struct error *error)
+{
+	store_lock_flush(store);
+	int rc = store->has_identity ? error_set(error, -EEXIST, "store %s already has an identity",
+						 store->contents.kv->name)
+				     : tables_write_identity(store->contents.kv, identity, error);
+	if (rc == 0) {
+		pthread_mutex_lock(&store->apply_lock);
+		pthread_rwlock_wrlock(&store->contents.tail.lock);
+		store->identity = *identity;
+		store->has_identity = true;
+		pthread_rwlock_unlock(&store->contents.tail.lock);
+		pthread_mutex_unlock(&store->apply_lock);
+	}
+	pthread_mutex_unlock(&store->flush_lock);
+	return rc;
+}
+
+/* ---- flush ---- */
+
+/* Freeze the active part of the tail. False: nothing has changed since the last flush. */
+static bool freeze(struct store *store)
+{
+	bool changed;
+
+	pthread_mutex_lock(&store->apply_lock);
+	store_check(store);
+	changed = store->contents.head.position != store->durable.position ||
+		  store->applied_index != store->durable.applied_index ||
+		  store->ingesting != store->durable.ingesting;
+	if (changed) {
+		pthread_rwlock_wrlock(&store->contents.tail.lock);
+		tail_freeze(&store->contents.tail, &store->contents.head);
+		hidden_take_changes(&store->contents.hidden, &store->contents.tail.frozen->hidden);
+		if (store->contents.tail.frozen->hidden.size > 0)
+			atomic_store(&store->hidden_changed, true);
+		pthread_rwlock_unlock(&store->contents.tail.lock);
+		store->frozen = store->durable;
+		store->frozen.applied_index = store->applied_index;
+		store->frozen.position = store->contents.head.position;
+		store->frozen.created = store->contents.head.created;
+		store->frozen.hash = store->contents.head.hash;
+		store->frozen.events = store->contents.event_count;
+		store->frozen.last_event = store->last_event;
+		store->frozen.ingesting = store->ingesting;
+		store->frozen.level = store_level(store);
+		store->frozen.hidden = hidden_count(&store->contents.hidden);
+		if (store->horizon > store->frozen.horizon)
+			store->frozen.horizon = store->horizon;
+	}
+	pthread_mutex_unlock(&store->apply_lock);
+	return changed;
+}
+
+/* Read on in the table of ids, if the flush before this one had random ones. */
+static int learn_ids(struct store *store, struct error *error)
+{
+	uint64_t count = store->flush_blocks.ids.others.size / sizeof(struct placed_id);
+
+	return count == 0
+		       ? 0
+		       : id_filter_make(&store->known, &store->contents.waiting, store->contents.kv,
+					KNOWN_ROWS_MIN + KNOWN_ROWS_EACH * count, error);
+}
+
+/* The random ids of a flush that is durable become known before they leave the tail. */
+static void know_ids(struct store *store)
+{
+	const struct buffer *others = &store->flush_blocks.ids.others;
+	const struct placed_id *ids = (const struct placed_id *)(const void *)others->data;
+
+	id_filter_add(&store->known.filter, ids, others->size / sizeof ids[0]);
+}
+
+static void finish_flush(struct store *store, const struct tables_state *stored, int64_t started_ns)
+{
+	struct waiting_ids waiting = store->contents.waiting;
+
+	pthread_mutex_lock(&store->apply_lock);
+	pthread_rwlock_wrlock(&store->contents.tail.lock);
+	struct tail_generation *generation = tail_drop(&store->contents.tail);
+	store->contents.waiting = store->flush_blocks.ids.waiting;
+	if (store->known.is_whole)
+		store->known_ids = store->known.filter;
+	store->durable = *stored;
+	store->flushes++;
+	store->flushed_records += generation->count;
+	store->flush_ns += (uint64_t)(clock_monotonic_ns() - started_ns);
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+	pthread_mutex_unlock(&store->apply_lock);
+	waiting_ids_free(&waiting, &store->contents.waiting);
+	tail_recycle(&store->contents.tail, generation);
+}
+
+static int flush_frozen(struct store *store, struct error *error)
+{
+	struct tables_state state = store->frozen;
+	int64_t started_ns = clock_monotonic_ns();
+	int rc = learn_ids(store, error);
+
+	if (rc == 0)
+		rc = flush_generation(store->contents.kv, store->contents.tail.frozen,
+				      &store->flush_blocks, &store->contents.waiting, &state,
+				      error);
+
+	if (rc != 0) {
+		error_prefix(error, "flush");
+		return rc;
+	}
+	know_ids(store);
+	finish_flush(store, &state, started_ns);
+	return 0;
+}
+
+static bool has_failed(struct store *store)
+{
+	pthread_mutex_lock(&store->apply_lock);
+	bool failed = store->failed;
+	pthread_mutex_unlock(&store->apply_lock);
+	return failed;
+}
+
+int store_flush(struct store *store, struct error *error)
+{
+	int rc = 0;
+
+	store_lock_flush(store);
+	if (has_failed(store))
+		rc = error_set(error, -ESHUTDOWN, "store %s stopped after an error",
+			       store->contents.kv->name);
+	if (rc == 0 && store->contents.tail.frozen !=
+			       NULL) /* an earlier flush failed: its part is written first */
+		rc = flush_frozen(store, error);
+	if (rc == 0 && freeze(store))
+		rc = flush_frozen(store, error);
+	pthread_mutex_unlock(&store->flush_lock);
+	return rc;
+}
+
+void store_get_manifest(struct store *store, struct manifest *manifest)
+{
+	pthread_rwlock_rdlock(&store->contents.tail.lock);
+	*manifest = (struct manifest){
+		.applied_index = store->durable.applied_index,
+		.position = store->durable.position,
+		.created = store->durable.created,
+		.hash = store->durable.hash,
+		.level = level_of(store->durable.level),
+	};
+	memcpy(manifest->cluster_id, store->identity.cluster_id, CLUSTER_ID_BYTES);
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+}

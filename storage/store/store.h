@@ -1,0 +1,195 @@
+/*
+ * The store of one node: machine, tail, flush and tables behind one door.
+ *
+ *             who applies                        flush thread                 any thread
+ *   command ──► machine ──► tail (memory) ──► one big LMDB transaction ◄── reads: LMDB up to the
+ *                  │           ▲                                          durable position, the
+ *                  └ looks up ─┴─ LMDB                                    tail beyond it
+ *
+ * Apply is a pure function of (state, index, command). A record is visible to reads from the moment
+ * store_apply returns. A flush makes everything applied before it began durable, in order. Reads never
+ * block apply for longer than copying a page takes.
+ *
+ * Threads: one thread at a time applies or ingests; one at a time flushes or trims, and it may be another one. All
+ * other functions may be called from any thread.
+ *
+ * Errors: functions that return int give 0 or a negative errno with a message. -EIO, -EBADMSG (damage:
+ * a checksum, a broken invariant of the tables) and -ENOSPC from apply or flush are fatal to the node.
+ */
+#ifndef STORAGE_STORE_STORE_H
+#define STORAGE_STORE_STORE_H
+
+#include "base/limits.h"
+#include "storage/format/manifest.h"
+#include "storage/format/outcome.h"
+#include "storage/read/read.h"
+
+struct store;
+struct kv; /* storage/tables/kv.h: LMDB, or memory */
+
+struct store_options {
+	struct kv *kv;           /* taken over, also on failure */
+	uint64_t tail_bytes_max; /* not a hard bound: store_is_full() says when it is passed */
+	uint32_t level_highest;  /* the highest level of commands to read; 0: all */
+};
+
+struct store_status {
+	uint64_t applied_index; /* raft index of the last command applied */
+	uint64_t head;          /* last position applied; 0: none */
+	/* The head after that command, while `head` may include part of the next one. Not valid while ingesting. */
+	uint64_t applied_position;
+	int64_t created;        /* of the record at head */
+	uint64_t hash;          /* running hash at head */
+	uint64_t durable_index; /* as of the last flush */
+	uint64_t durable_position;
+	uint64_t tail_bytes, tail_records;
+	uint64_t stream_count; /* of all kinds */
+	uint64_t event_count;  /* records outside of system streams */
+	uint64_t flushes, flushed_records;
+	uint64_t flush_ns; /* time spent in flushes */
+	uint64_t
+		removed; /* hidden records that left the tables, or what they said, since the start */
+	bool ingesting;      /* records are being pulled: apply is refused, see store_ingest_* */
+	uint64_t superseded; /* checkpoints in the tables that can be dropped */
+	uint64_t horizon;    /* records up to here superseded all dropped ones */
+	uint64_t
+		erased; /* all erasures up to this number (format/erasure.h) are out of the tables */
+	uint64_t scrubbed; /* up to this one no file has anything left of what they took */
+	int64_t scrub_ms;  /* for so long the tables were made anew the last time */
+	int64_t oldest_hidden; /* when the oldest record was created that nobody can read and the tables still have, a minute
+	                          ago or so; 0: there was none */
+};
+
+int store_open(struct store **store, const struct store_options *options, struct error *error);
+void store_close(struct store *store); /* does not flush */
+void store_get_status(struct store *store, struct store_status *status);
+uint64_t store_head(struct store *store); /* cheap: one atomic load */
+/* Of the tables' files, what holds nothing and is used again before they grow. For a worker: reads the tables. */
+uint64_t store_reclaimable_bytes(struct store *store);
+/* Of the tables' files, what the ids of events take. Cheap. */
+uint64_t store_id_bytes(struct store *store);
+uint64_t store_last_event(
+	struct store *store); /* its position: the last record but for those of the system */
+/*
+ * Sets the function that gets each record of a user or token (format/access_record.h) before any reader can see it, or NULL. It
+ * runs on the thread that applies or ingests, under the tail's lock, and must not call the store.
+ */
+void store_watch_accounts(struct store *store, void (*watcher)(void *arg, struct span record),
+			  void *arg);
+/* Whether anything was ever done to a stream (format/life.h). One atomic load. */
+bool store_has_life(struct store *store);
+uint32_t store_level(struct store *store); /* the same; see base/format/feature_level.h */
+bool store_is_full(struct store *store);   /* cheap: the tail has passed its bound */
+
+/* ---- identity: written once, when the directory is made; -ENODATA before ---- */
+
+int store_get_identity(struct store *store, struct store_identity *identity, struct error *error);
+int store_set_identity(struct store *store, const struct store_identity *identity,
+		       struct error *error); /* durable when it returns */
+
+/* ---- apply ---- */
+
+struct apply_sink {
+	/* Called once for each item, in order, before store_apply returns. May be NULL. */
+	void (*decided)(void *arg, uint32_t item, const struct outcome *outcome);
+	void *arg;
+};
+
+struct apply_result {
+	uint64_t first_position; /* of the records that this command has added; 0: none */
+	uint64_t last_position;
+};
+
+/*
+ * Apply the command with this raft index. `take_body` is the command (format/command.h) in memory
+ * of memory_alloc. The store takes it over, and its records stay where they lie. A raft log that is
+ * replayed has commands that were applied before; a command whose index is not above applied_index
+ * is skipped.
+ *
+ * -EBADMSG: the command is malformed, or the tables are damaged. Then a part of the command may be
+ * applied, so the store is stopped: apply and flush answer -ESHUTDOWN from then on. -EBUSY: records
+ * are being ingested.
+ */
+int store_apply(struct store *store, uint64_t index, uint8_t *take_body, size_t size,
+		const struct apply_sink *sink, struct apply_result *result, struct error *error);
+
+/*
+ * The same without waiting. -EAGAIN: the command would have to wait. Then nothing has happened, and
+ * the body is still the caller's. That is so when another thread holds a lock, when the command is
+ * packed or has a condition or a checkpoint, and when the tables would be needed: for a stream that
+ * was not written lately, or an id that is not greater than all ids of version 7 in the tables.
+ */
+int store_try_apply(struct store *store, uint64_t index, uint8_t *take_body, size_t size,
+		    const struct apply_sink *sink, struct apply_result *result,
+		    struct error *error);
+
+/* ---- flush ---- */
+
+/*
+ * Make all that was applied before the call durable. Commands that are applied meanwhile are left
+ * to the next flush.
+ */
+int store_flush(struct store *store, struct error *error);
+/* Up to where the store is durable. */
+void store_get_manifest(struct store *store, struct manifest *manifest);
+
+/* ---- ingest: records pulled from a peer, instead of commands ---- */
+
+int store_ingest_begin(struct store *store,
+		       struct error *error); /* durable when it returns; may be called again */
+/*
+ * Take records and holes as store_read_raw gives them, from the position behind the head on. A hole
+ * may begin before the head, when the other node has dropped more than this one. From time to time
+ * a flush makes them durable. After a crash the head may be lower than it was, and ingesting goes
+ * on from there.
+ *
+ * -EBADMSG: a record or hole does not follow the one before it (position, version, time, running
+ * hash), or its id is stored already. All records before it are kept.
+ */
+int store_ingest(struct store *store, struct span records, struct error *error);
+/*
+ * Call this before holes are ingested, with the horizon (store_status) of the store that they come
+ * from. Records up to that position have superseded what was dropped. So ingesting may only end
+ * with a manifest of that position or a later one.
+ */
+void store_ingest_horizon(struct store *store, uint64_t horizon);
+/*
+ * End ingesting: compare position, time and hash with the manifest, take over its raft index, and
+ * flush. -EINVAL: the head is at another position than the manifest, or the manifest is older than
+ * the horizon. Ingest the rest, or use a later manifest. -EBADMSG: these are not the records of the
+ * cluster. The store must be made anew.
+ */
+int store_ingest_end(struct store *store, const struct manifest *manifest, struct error *error);
+
+/* ---- dropping what nobody can read any more ---- */
+
+/*
+ * store_gc drops superseded checkpoints and what is hidden for good (gc.h) from the tables, in one
+ * step of bounded length. Holes stand in their place. *again: there is more to drop. The flush thread calls
+ * it after a flush if store_wants_gc, which is cheap, says so.
+ */
+bool store_wants_gc(struct store *store);
+bool store_is_erasing(struct store *store); /* something that was erased is still in the tables */
+int store_gc(struct store *store, bool *again, struct error *error);
+/*
+ * A step calls rest() every few records, and rest() may sleep: a step that worked through would take a processor for so long
+ * that appends notice it. NULL: it does. When rest() says false, the step stops gathering once it has what a small one takes. Call this before
+ * any step. rest() is not called while a flush or a backup waits for the step.
+ */
+void store_rest_in_gc(struct store *store, bool (*rest)(void *arg), void *arg);
+/*
+ * Make the tables anew, so that their files have nothing of what was erased up to this number, which is out of the tables. The
+ * flush thread does it, in steps: store_scrub, while at least `room` bytes of the disk stay free.
+ */
+void store_ask_scrub(struct store *store, uint64_t erasure);
+bool store_is_to_scrub(struct store *store); /* now or later */
+bool store_wants_scrub(struct store *store); /* now */
+int store_scrub(struct store *store, uint64_t room, bool *again, struct error *error);
+/*
+ * Nothing is dropped between these two calls. A backup reads the whole store in many pages, and
+ * needs all of them to be of one moment. Calls are counted, so several backups may run.
+ */
+void store_hold_gc(struct store *store);
+void store_release_gc(struct store *store);
+
+#endif
