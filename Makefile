@@ -241,7 +241,7 @@ install: all
 	for unit in annald.service annal-backup.service annal-backup.timer; do \
 	    $(FILL_IN) cluster/$$unit >$(DESTDIR)$(UNITDIR)/$$unit || exit 1; done
 
-# ---- packages: cluster/packaging/README.md ----
+# ---- packages, from the files that git sees. Build on Debian 12: programs need a glibc at least as new as the build's ----
 PACKAGES_OF_PACKAGES := build-essential debhelper dpkg-dev
 deb: deps-build
 	@cluster/install-packages.sh $(PACKAGES_OF_PACKAGES)
