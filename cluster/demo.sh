@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# A cluster of three nodes takes the events of this machine's package log; its leader is killed in the
-# middle; every event is there once, in one order, on every node. Leaves the cluster running. The one that
-# the demo before has left is deleted if it holds what that demo left there, else stopped and kept.
+# Imports this machine's package log into a three-node cluster, kills the leader during the import, and verifies that
+# every node has every event exactly once and in the same order. The cluster keeps running. The previous demo's cluster
+# is deleted if its data is unchanged; otherwise it is stopped and kept.
 #
-# ANNAL_BIN_DIR: where annald and annal are; ANNAL_DEMO_PORT: base port (default 7000);
-# ANNAL_DEMO_SECONDS: how long the import takes (default 10).
+# ANNAL_BIN_DIR: directory of annald and annal; ANNAL_DEMO_PORT: base port (default 7000);
+# ANNAL_DEMO_SECONDS: duration of the import (default 10).
 set -u -o pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -31,7 +31,7 @@ step() {
 fail() {
 	printf '%sdemo: %s%s\n' "$red" "$*" "$plain" >&2
 	if [[ -d $dir ]]; then
-		printf 'The cluster and its logs: %s\nThe files of the demo: %s\n' "$dir" "$work" >&2
+		printf 'Cluster data and logs: %s\nDemo files: %s\n' "$dir" "$work" >&2
 	fi
 	exit 1
 }
@@ -50,7 +50,7 @@ find_annal() {
 		annal=$(command -v annal)
 	fi
 	[[ -x $annal ]] || {
-		printf 'demo: no annal in build/release nor in the PATH: run make\n' >&2
+		printf 'demo: annal was not found in build/release or in PATH: run make\n' >&2
 		exit 1
 	}
 }
@@ -73,14 +73,14 @@ package_log() {
 make_events() {
 	package_log | LC_ALL=C awk -f "$here/package-log.awk" >"$work/events.ndjson"
 	count=$(wc -l <"$work/events.ndjson")
-	origin="the package log of this machine"
+	origin="this machine's package log"
 	if ((count < events_min)); then
 		git -C "$here" log --reverse --format='%aI %H %an%x09%s' 2>/dev/null |
 			LC_ALL=C awk -v source=git -f "$here/package-log.awk" >"$work/events.ndjson"
 		count=$(wc -l <"$work/events.ndjson")
-		origin="the history of this repository"
+		origin="this repository's history"
 	fi
-	((count > 0)) || fail "neither /var/log/dpkg.log nor git has anything to tell"
+	((count > 0)) || fail "found no sample events in /var/log/dpkg.log or in the git history"
 }
 
 # ---- the demo before ----
@@ -114,24 +114,24 @@ make_way() {
 	before=$demos/$newest
 	dir=$demos/$((newest + 1))
 	[[ -f $before/cluster ]] || return 0
-	printf '  The cluster of the demo before is in %s\n' "$before"
+	printf '  The previous demo cluster is in %s\n' "$before"
 	if is_as_left "$before"; then
-		"$local_sh" stop --dir "$before" || fail "it does not stop"
+		"$local_sh" stop --dir "$before" || fail "cannot stop the previous demo cluster"
 		rm -rf -- "$before"
-		printf '  Deleted: it held the events of that demo and nothing else\n'
+		printf '  Deleted: it contained only the demo events\n'
 		return
 	fi
-	"$local_sh" stop --dir "$before" || fail "it does not stop"
-	printf '  Stopped and kept: it may hold what you have stored there\n'
-	printf '    Use it again, when the new one is stopped: %s start --dir %s\n' "$local_sh" "$before"
-	printf '    Delete it: rm -r %s\n' "$before"
+	"$local_sh" stop --dir "$before" || fail "cannot stop the previous demo cluster"
+	printf '  Stopped and kept: it may contain your own data\n'
+	printf '    To use it again, stop the new cluster and run: %s start --dir %s\n' "$local_sh" "$before"
+	printf '    To delete it: rm -r %s\n' "$before"
 }
 
 # ---- the storm ----
 
 start_cluster() {
 	url=$("$local_sh" start --dir "$dir" --base-port "$port") ||
-		fail "the cluster does not start. At other ports: ANNAL_DEMO_PORT=7400 make demo"
+		fail "the cluster did not start. To use other ports: ANNAL_DEMO_PORT=7400 make demo"
 }
 
 leader() {
@@ -143,12 +143,12 @@ kill_leader() {
 	local begin
 	begin=$(milliseconds)
 	until dead=$(leader); [[ $dead =~ ^[1-3]$ ]]; do # on a busy machine they may just choose another one
-		(($(milliseconds) - begin < converge_seconds * 1000)) || fail "the cluster names no leader"
+		(($(milliseconds) - begin < converge_seconds * 1000)) || fail "the cluster has no leader"
 	done
-	"$local_sh" kill "$dead" --dir "$dir" || fail "node $dead cannot be killed"
+	"$local_sh" kill "$dead" --dir "$dir" || fail "cannot kill node $dead"
 	begin=$(milliseconds)
 	until [[ $("$annal" "${probe[@]}" --url "$url" 2>&1) == *WRONG_EXPECTED_VERSION* ]]; do
-		(($(milliseconds) - begin < converge_seconds * 1000)) || fail "no new leader"
+		(($(milliseconds) - begin < converge_seconds * 1000)) || fail "no new leader was elected"
 	done
 	gap=$(($(milliseconds) - begin))
 }
@@ -162,7 +162,7 @@ import_with_a_killed_leader() {
 	sleep $((import_seconds * 4 / 10))
 	kill -0 "$importer" 2>/dev/null || fail "the import ended early: $(tail -n 3 "$work/import.log")"
 	kill_leader
-	printf '  node %s led and was killed with SIGKILL; the others took writes again after %s ms\n' \
+	printf '  Killed the leader, node %s, with SIGKILL; writes resumed after %s ms\n' \
 		"$dead" "$gap"
 	wait "$importer" || fail "the import failed: $(tail -n 3 "$work/import.log")"
 	took=$(($(milliseconds) - begin))
@@ -181,7 +181,7 @@ wait_until_equal() {
 		one=$(digest_of 1) two=$(digest_of 2) three=$(digest_of 3)
 		[[ -n $one && $one == "$two" && $two == "$three" ]] && break
 		(($(milliseconds) - begin < converge_seconds * 1000)) ||
-			fail "the nodes differ: 1: $one 2: $two 3: $three"
+			fail "the nodes have different digests: 1: $one 2: $two 3: $three"
 		sleep 0.1
 	done
 	digest=$one
@@ -197,7 +197,7 @@ read_every_node() {
 	local node
 	for node in 1 2 3; do
 		"$annal" read --all -o ndjson --url "$(node_url "$node")" >"$work/node-$node.ndjson" ||
-			fail "node $node cannot be read"
+			fail "cannot read from node $node"
 		ids_of "$work/node-$node.ndjson" >"$work/node-$node.ids"
 		cmp -s "$work/node-1.ndjson" "$work/node-$node.ndjson" ||
 			fail "nodes 1 and $node have different events: compare $work/node-*.ndjson"
@@ -211,14 +211,14 @@ prove() {
 	distinct=$(sort -u "$work/node-1.ids" | wc -l)
 	((stored == distinct)) || fail "$((stored - distinct)) events are stored twice"
 	cmp -s <(sort "$work/node-1.ids") <(ids_of "$work/events.ndjson" | sort) ||
-		fail "$count events were imported, $stored are stored: compare $work/*.ids"
-	((stored == count)) || fail "$count events were imported, $stored are stored"
+		fail "$count events were imported, but $stored are stored: compare $work/*.ids"
+	((stored == count)) || fail "$count events were imported, but $stored are stored"
 }
 
 import_again() {
 	"$annal" import "$work/events.ndjson" --url "$url" >"$work/again.log" 2>&1 ||
 		fail "the second import failed: $(tail -n 3 "$work/again.log")"
-	[[ $(digest_of 1) == "$digest" ]] || fail "the second import wrote something"
+	[[ $(digest_of 1) == "$digest" ]] || fail "the second import changed the log"
 }
 
 row() {
@@ -227,22 +227,22 @@ row() {
 
 report() {
 	printf '\n'
-	row "events, of $origin" "$count"
-	row "events a second (by --rate)" $((count * 1000 / took))
-	row "writes stood still after SIGKILL" "$gap ms"
+	row "events from $origin" "$count"
+	row "events per second (limited by --rate)" $((count * 1000 / took))
+	row "write outage after SIGKILL" "$gap ms"
 	row "killed node caught up within" "$caught_up ms"
-	row "read from nodes 1, 2, 3" "the same $count events, each once, in one order"
-	row "imported again" "nothing was stored twice"
+	row "read from nodes 1, 2, 3" "the same $count events, each once, in the same order"
+	row "second import" "no duplicates"
 	row "digest on every node" "${digest//[{\"\}]/}"
-	printf '%sOK: nothing acknowledged was lost.%s\n\n' "$green" "$plain"
-	printf 'The cluster is still running: look at it in a browser, http://127.0.0.1:%s/\nTry:\n' $((port + 1))
+	printf '%sOK: no acknowledged event was lost.%s\n\n' "$green" "$plain"
+	printf 'The cluster is still running. Web UI: http://127.0.0.1:%s/\nTry:\n' $((port + 1))
 	printf '  export ANNAL_URL=%s\n' "$url"
 	printf '  %s status\n' "$annal"
 	printf '  %s read %s\n' "$annal" "$(example_stream)"
 	printf '  %s tail --all --after end\n' "$annal"
-	printf 'Kill a node:  %s kill 1 --dir %s\n' "$local_sh" "$dir"
-	printf 'Start it:     %s start --dir %s\n' "$local_sh" "$dir"
-	printf 'Stop them:    %s stop --dir %s\n' "$local_sh" "$dir"
+	printf 'Kill a node:       %s kill 1 --dir %s\n' "$local_sh" "$dir"
+	printf 'Restart it:        %s start --dir %s\n' "$local_sh" "$dir"
+	printf 'Stop the cluster:  %s stop --dir %s\n' "$local_sh" "$dir"
 }
 
 example_stream() {
@@ -253,19 +253,19 @@ main() {
 	local annal='' dir='' url='' origin='' count=0 dead='' gap=0 took=1 caught_up=0 digest=''
 	find_annal
 	mkdir -p "$work" || exit 1
-	step "1. A cluster of three nodes"
+	step "1. Start a three-node cluster"
 	make_way
 	start_cluster
-	printf '  It is in %s\n' "$dir"
+	printf '  Cluster directory: %s\n' "$dir"
 	make_events
-	step "2. $count events of $origin, for $import_seconds seconds; then the leader is killed"
+	step "2. Import $count events from $origin over $import_seconds seconds, and kill the leader midway"
 	import_with_a_killed_leader
-	step "3. Node $dead comes back"
-	"$local_sh" restart "$dead" --dir "$dir" || fail "node $dead does not start again"
+	step "3. Restart node $dead"
+	"$local_sh" restart "$dead" --dir "$dir" || fail "node $dead did not restart"
 	wait_until_equal
-	step "4. Every node is read from the first event to the last"
+	step "4. Read all events from every node and compare them"
 	prove
-	step "5. The same events are imported once more"
+	step "5. Import the same events again"
 	import_again
 	printf '%s\n' "$digest" >"$dir/left-by-demo"
 	report

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Fetch libraft 0.15.0, as Debian 12 has it, into a folder: for systems that have none, or another version.
-# apt gets it with lists of its own and checks Debian's signature; nothing of the system changes, no rights are needed.
+# Downloads Debian 12's libraft 0.15.0 into a directory, for systems that have another version or none.
+# apt uses private package lists and checks Debian's signature. This needs no root and does not change the system.
 #
-# usage: cluster/fetch-libraft.sh FOLDER     then FOLDER has include/raft.h and lib/libraft.a
-# DEBIAN_MIRROR=URL: where from; needed where apt itself uses no mirror of Debian, as on Ubuntu.
-# Exit codes: 0 it is there, 1 it could not be fetched; the reason is on stderr.
+# usage: cluster/fetch-libraft.sh DIRECTORY     creates DIRECTORY/include/raft.h and DIRECTORY/lib/libraft.a
+# DEBIAN_MIRROR=URL: the mirror to use; required if apt has no Debian mirror, as on Ubuntu.
+# Exit codes: 0 success, 1 failure, with the reason on stderr.
 set -eu
 
 readonly SUITE=bookworm VERSION=0.15.0
@@ -26,16 +26,16 @@ Build annal on Debian or Ubuntu, or install libraft $VERSION with its header you
 done
 
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
-[ -r "$keyring" ] || die "$keyring is missing, which Debian's signature is checked with.
+[ -r "$keyring" ] || die "$keyring is missing; it is needed to check Debian's signature.
 As root: apt-get install debian-archive-keyring"
 
 # The mirror that this machine uses for Debian itself.
 # shellcheck disable=SC2016 # apt-get replaces these
 mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(LABEL) $(REPO_URI)' 'Created-By: Packages' |
 	sed -n 's/^Debian //p' | head -n 1)}
-[ -n "$mirror" ] || die "version $VERSION comes from Debian $SUITE, and apt knows no mirror of Debian here.
-On Debian: apt-get update, as root. On Ubuntu, name one: DEBIAN_MIRROR=http://HOST/debian make
-(https://www.debian.org/mirror/list has them all)"
+[ -n "$mirror" ] || die "version $VERSION comes from Debian $SUITE, but apt has no Debian mirror configured.
+On Debian, run apt-get update as root. On Ubuntu, specify a mirror: DEBIAN_MIRROR=http://HOST/debian make
+(see https://www.debian.org/mirror/list)"
 
 folder=$1
 work=$folder.new
@@ -54,11 +54,11 @@ apt() {
 		-o Acquire::Languages=none "$@"
 }
 
-echo "  FETCH libraft $VERSION, of Debian $SUITE, into $folder: the system has another version, or none"
+echo "  FETCH libraft $VERSION from Debian $SUITE into $folder"
 if ! (cd "$work" && apt update && apt download "libraft-dev=$VERSION*") >"$work/log" 2>&1; then
 	cat "$work/log" >&2
-	die "version $VERSION could not be fetched from $mirror: is there a network?
-Once $SUITE has left the mirrors, name one that keeps it: DEBIAN_MIRROR=http://HOST/debian make"
+	die "cannot download version $VERSION from $mirror: check the network connection.
+If the mirror no longer has $SUITE, specify an archive mirror: DEBIAN_MIRROR=http://HOST/debian make"
 fi
 dpkg-deb -x "$work"/libraft-dev_*.deb "$work/package"
 rm -rf "$folder"

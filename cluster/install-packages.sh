@@ -1,6 +1,6 @@
 #!/bin/sh
-# Install the Debian packages named, those that are missing only; with sudo when not root.
-# Exit codes: 0 all there, 1 could not be installed.
+# Installs those of the given Debian packages that are missing, with sudo when not run as root.
+# Exit codes: 0 all are installed; otherwise the installation failed.
 set -eu
 
 if [ $# -eq 0 ] || [ "$1" = --help ]; then

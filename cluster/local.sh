@@ -15,32 +15,32 @@ usage() {
 Usage: cluster/local.sh COMMAND [OPTION]...
 
 Commands:
-  start            start all nodes; returns when every one of them takes writes. On an existing
-                   folder: start what is stopped there, with its data
-  stop [N]...      stop all nodes, or these (SIGTERM; SIGKILL after 20 seconds)
-  status           what runs, and what the cluster says of itself; where there is an
-                   administrator, ANNAL_URL has the login
-  url              the address of the cluster, for `annal --url` or ANNAL_URL
-  kill N...        kill nodes without warning (SIGKILL)
+  start            start all nodes and wait until each accepts writes; if the cluster exists,
+                   start its stopped nodes with their data
+  stop [N]...      stop all nodes, or the given ones (SIGTERM, then SIGKILL after 20 seconds)
+  status           show the processes and the cluster status; if the cluster has an
+                   administrator, set ANNAL_URL to a URL with credentials
+  url              print the cluster's URL, for `annal --url` or ANNAL_URL
+  kill N...        kill nodes (SIGKILL)
   pause N...       freeze nodes (SIGSTOP)
-  resume N...      let them go on (SIGCONT)
-  restart N...     stop nodes if they run, and start them
-  add N...         start new, empty nodes that are no members yet (`annal cluster add` brings them in)
+  resume N...      resume frozen nodes (SIGCONT)
+  restart N...     stop nodes if they are running, and start them
+  add N...         start new, empty nodes; make them members with `annal cluster add`
   wipe N...        delete the data of stopped nodes
 
 Options:
-  --nodes N        size of a new cluster: 1 to 9 (default 3)
-  --dir DIR        its folder (default ${TMPDIR:-/tmp}/annal-local-UID)
-  --base-port P    node N serves clients at port P+N and its peers at P+100+N (default 7000)
-  --hosts A.B.C    node N is at the address A.B.C.N (default: all at 127.0.0.1)
-  --secure         make a new cluster with a key: its connections are encrypted
-  --set NAME=VALUE a setting of annald, for all nodes; kept for later starts; may be given again
-  -h, --help       this
+  --nodes N        number of nodes in a new cluster: 1 to 9 (default 3)
+  --dir DIR        cluster directory (default ${TMPDIR:-/tmp}/annal-local-UID)
+  --base-port P    node N serves clients on port P+N and peers on port P+100+N (default 7000)
+  --hosts A.B.C    node N listens on the address A.B.C.N (default: all on 127.0.0.1)
+  --secure         create the cluster with a cluster key, which enables TLS and authentication
+  --set NAME=VALUE an annald setting for all nodes, kept for later starts; can be repeated
+  -h, --help       show this help
 
 Environment:
-  ANNAL_BIN_DIR    where annald and annal are (default: build/release, else the PATH)
+  ANNAL_BIN_DIR    directory of annald and annal (default: build/release, then PATH)
 
-Exit codes: 0 done; 1 it failed; 2 wrong usage; 3 there is no such cluster or node.
+Exit codes: 0 success; 1 failure; 2 invalid usage; 3 no such cluster or node.
 END
 }
 
@@ -60,7 +60,7 @@ die() {
 find_program() {
 	local name=$1 here
 	if [[ -n ${ANNAL_BIN_DIR:-} ]]; then
-		[[ -x $ANNAL_BIN_DIR/$name ]] || die 1 "no $name in ANNAL_BIN_DIR=$ANNAL_BIN_DIR"
+		[[ -x $ANNAL_BIN_DIR/$name ]] || die 1 "$name was not found in ANNAL_BIN_DIR=$ANNAL_BIN_DIR"
 		printf '%s\n' "$ANNAL_BIN_DIR/$name"
 		return
 	fi
@@ -68,7 +68,7 @@ find_program() {
 	if [[ -x $here/build/release/$name ]]; then
 		printf '%s\n' "$here/build/release/$name"
 	else
-		command -v "$name" || die 1 "no $name in $here/build/release nor in the PATH: run make"
+		command -v "$name" || die 1 "$name was not found in $here/build/release or in PATH: run make"
 	fi
 }
 
@@ -92,7 +92,7 @@ require_cluster() {
 
 require_node() {
 	[[ -f $(node_dir "$1")/annald.conf ]] ||
-		die 3 "there is no node $1 in $dir: it has $(known_nodes | paste -sd' ')"
+		die 3 "there is no node $1 in $dir; its nodes are $(known_nodes | paste -sd' ')"
 }
 
 # One `name=value` a line; settings have the name `set`.
@@ -165,7 +165,7 @@ encrypted() {
 write_node() {
 	local node=$1 folder
 	folder=$(node_dir "$node")
-	mkdir -p "$folder" || die 1 "cannot make $folder"
+	mkdir -p "$folder" || die 1 "cannot create $folder"
 	cat >"$folder/annald.conf" <<END
 [node]
 node-id = $node
@@ -222,8 +222,8 @@ is_port_open() {
 require_free_ports() {
 	local node=$1 port
 	for port in "$(client_port "$node")" "$(peer_port "$node")"; do
-		is_port_open "$port" && die 1 "port $port is in use, node $node needs it:" \
-			"stop what listens there or choose another --base-port"
+		is_port_open "$port" && die 1 "port $port is in use, but node $node needs it:" \
+			"stop the process that listens on it, or choose another --base-port"
 	done
 	return 0
 }
@@ -245,7 +245,7 @@ launch() {
 explain_death() {
 	local log
 	log=$(node_dir "$1")/annald.log
-	say "node $1 has ended; the last lines of $log:"
+	say "node $1 exited; the last lines of $log:"
 	tail -n 5 "$log" | sed 's/^/  /' >&2
 	exit 1
 }
@@ -276,7 +276,7 @@ takes_writes() {
 	answer=$("$annal" append "$PROBE_STREAM" --type probe --data '{}' --expect stream_exists \
 		--url "$(encrypted "$(client_address "$1")")" 2>&1) && return 0
 	if [[ $answer == *"was removed from the cluster"* ]]; then
-		printf 'local.sh: node %s was removed from the cluster: it runs, and serves nobody\n' "$1" >&2
+		printf 'local.sh: node %s was removed from the cluster: it is running but rejects requests\n' "$1" >&2
 		return 0
 	fi
 	if [[ $answer == *"there is an administrator"* ]]; then
@@ -317,7 +317,7 @@ stop_nodes() {
 		pid=${pids[node]}
 		until is_gone "$pid"; do
 			if ((SECONDS >= deadline)) && node_pid "$node" >/dev/null; then
-				say "node $node does not end after $STOP_SECONDS seconds: killed"
+				say "node $node did not stop within $STOP_SECONDS seconds; sending SIGKILL"
 				kill -KILL "$pid"
 				deadline=$((SECONDS + STOP_SECONDS))
 			fi
@@ -329,7 +329,7 @@ stop_nodes() {
 
 kill_node() {
 	local node=$1 pid
-	pid=$(node_pid "$node") || die 3 "node $node does not run"
+	pid=$(node_pid "$node") || die 3 "node $node is not running"
 	kill -KILL "$pid"
 	until is_gone "$pid"; do
 		sleep 0.01
@@ -339,7 +339,7 @@ kill_node() {
 
 signal_node() {
 	local signal=$1 node=$2 pid
-	pid=$(node_pid "$node") || die 3 "node $node does not run"
+	pid=$(node_pid "$node") || die 3 "node $node is not running"
 	kill "-$signal" "$pid" || die 1 "cannot signal node $node (pid $pid)"
 	# A signal is on its way for a moment.
 	while [[ $signal == STOP && $(process_state "$pid") != [TZ]* ]]; do
@@ -352,7 +352,7 @@ signal_node() {
 make_cluster() {
 	local node
 	for node in "$dir"/*; do
-		[[ -e $node ]] && die 1 "$dir is not empty and holds no cluster: choose another --dir"
+		[[ -e $node ]] && die 1 "$dir is not empty and contains no cluster: choose another --dir"
 	done
 	made_nodes=${nodes:-3}
 	made_port=${base_port:-7000}
@@ -361,7 +361,7 @@ make_cluster() {
 	for ((node = 1; node <= made_nodes; node++)); do
 		require_free_ports "$node"
 	done
-	mkdir -p "$dir" || die 1 "cannot make $dir"
+	mkdir -p "$dir" || die 1 "cannot create $dir"
 	if [[ -n $secure ]]; then
 		"$(find_program annald)" --make-cluster-key "$dir/cluster.key" >/dev/null || exit 1
 	fi
@@ -374,13 +374,13 @@ make_cluster() {
 check_existing_cluster() {
 	read_cluster
 	[[ -z $base_port || $base_port == "$made_port" ]] ||
-		die 2 "the cluster in $dir has base port $made_port, its members know each other by it"
+		die 2 "the cluster in $dir uses base port $made_port, which cannot be changed: omit --base-port or choose another --dir"
 	[[ -z $hosts || $hosts == "$made_hosts" ]] ||
-		die 2 "the nodes in $dir are at ${made_hosts:-127.0.0.1}, they know each other by it"
+		die 2 "the nodes in $dir use the addresses ${made_hosts:-127.0.0.1}, which cannot be changed: omit --hosts or choose another --dir"
 	[[ -z $secure || -f $dir/cluster.key ]] ||
-		die 2 "the cluster in $dir has no key: --secure is for a new one; choose another --dir"
+		die 2 "the cluster in $dir has no key, and --secure applies only to a new cluster: choose another --dir"
 	[[ -z $nodes || $nodes -le $made_nodes ]] ||
-		die 2 "the cluster in $dir was made with $made_nodes nodes: more come by \`local.sh add\`"
+		die 2 "the cluster in $dir was created with $made_nodes nodes: add more with \`local.sh add\`"
 	if ((${#settings[@]})); then
 		made_settings=("${settings[@]}")
 		write_cluster
@@ -402,11 +402,11 @@ command_start() {
 			wait_for_node is_listening "$node"
 		else
 			wait_for_node takes_writes "$node"
-		fi || die 1 "node $node does not work after $START_SECONDS seconds:" \
+		fi || die 1 "node $node is not ready after $START_SECONDS seconds:" \
 			"see $(node_dir "$node")/annald.log"
 	done
 	if [[ -n $has_administrator ]]; then
-		say "the first token has ended, since there is an administrator: log in by" \
+		say "the bootstrap token is disabled because there is an administrator: connect with" \
 			"annals://USER:PASSWORD@…, or annals://TOKEN@…"
 		cluster_url | sed 's|//.*@|//|'
 	else
@@ -427,7 +427,7 @@ command_status() {
 	local node pid state all_run=0
 	require_cluster
 	read_cluster
-	printf '%-6s %-8s %-9s %-18s %s\n' NODE PID STATE CLIENTS FOLDER
+	printf '%-6s %-8s %-9s %-18s %s\n' NODE PID STATE CLIENTS DIRECTORY
 	for node in $(known_nodes); do
 		state=running
 		if pid=$(node_pid "$node"); then
@@ -451,7 +451,7 @@ command_restart() {
 		launch "$node"
 	done
 	for node in "$@"; do
-		wait_for_node is_listening "$node" || die 1 "node $node does not listen after" \
+		wait_for_node is_listening "$node" || die 1 "node $node is not listening after" \
 			"$START_SECONDS seconds: see $(node_dir "$node")/annald.log"
 	done
 }
@@ -459,7 +459,7 @@ command_restart() {
 command_add() {
 	local node
 	for node in "$@"; do
-		[[ -e $(node_dir "$node") ]] && die 1 "node $node exists already: take a new number"
+		[[ -e $(node_dir "$node") ]] && die 1 "node $node already exists: choose an unused number"
 		require_free_ports "$node"
 	done
 	for node in "$@"; do
@@ -471,7 +471,7 @@ command_add() {
 command_wipe() {
 	local node
 	for node in "$@"; do
-		node_pid "$node" >/dev/null && die 1 "node $node runs: stop it before its data is deleted"
+		node_pid "$node" >/dev/null && die 1 "node $node is running: stop it before you delete its data"
 		rm -rf -- "$(node_dir "$node")/data"
 	done
 }
@@ -480,9 +480,9 @@ on_each_node() {
 	local node
 	require_cluster
 	read_cluster
-	((${#operands[@]})) || [[ $command == stop ]] || die 2 "$command which node? Say \`local.sh $command N\`"
+	((${#operands[@]})) || [[ $command == stop ]] || die 2 "$command requires a node number: \`local.sh $command N\`"
 	for node in "${operands[@]}"; do
-		[[ $node =~ ^[1-9][0-9]?$ ]] || die 2 "'$node' is no node number (1 to 99)"
+		[[ $node =~ ^[1-9][0-9]?$ ]] || die 2 "'$node' is not a node number (1 to 99)"
 		[[ $command == add ]] || require_node "$node"
 	done
 	case $command in
@@ -511,7 +511,7 @@ parse() {
 			;;
 		--secure) secure=yes ;;
 		--nodes | --dir | --base-port | --hosts | --set)
-			(($# > 1)) || die 2 "$1 needs a value"
+			(($# > 1)) || die 2 "$1 requires a value"
 			parse_option "$1" "$2"
 			shift
 			;;
@@ -547,7 +547,7 @@ main() {
 	dir=$(realpath -m -- "$dir") # the configuration's path tells our processes from others
 	case $command in
 	start | status | url)
-		((${#operands[@]} == 0)) || die 2 "$command takes no '${operands[0]}'"
+		((${#operands[@]} == 0)) || die 2 "unexpected argument '${operands[0]}' for $command"
 		;;
 	esac
 	case $command in

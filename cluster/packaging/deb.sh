@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds the Debian packages of this folder as git sees it, without what is ignored.
-# usage: cluster/packaging/deb.sh VERSION FOLDER      for the packages
+# Builds the Debian packages from the working tree, without the files that git ignores.
+# usage: cluster/packaging/deb.sh VERSION OUTPUT_DIRECTORY
 set -eu
 cd "$(dirname "$0")/../.."
 version=$1
@@ -25,7 +25,7 @@ END
 echo "  DEB   annal $version"
 if ! (cd "$tree" && ANNAL_COMMIT=$commit DEB_BUILD_OPTIONS="nocheck noautodbgsym ${DEB_BUILD_OPTIONS-}" dpkg-buildpackage -b -us -uc) >"$into/deb.log" 2>&1; then
 	tail -30 "$into/deb.log" >&2
-	echo "deb: the packages were not built; $into/deb.log has all" >&2
+	echo "deb: the build failed; see $into/deb.log" >&2
 	exit 1
 fi
 mv "$into"/source/*.deb "$into/"

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes the manual pages of what the programs say of themselves.
-# usage: cluster/packaging/man.sh FOLDER_OF_PROGRAMS FOLDER
+# Generates the manual pages from the programs' help text.
+# usage: cluster/packaging/man.sh PROGRAM_DIRECTORY OUTPUT_DIRECTORY
 set -eu
 programs=$1 into=$2
 mkdir -p "$into"
@@ -17,7 +17,7 @@ head_of() { # NAME SECTION SUMMARY
 }
 
 {
-	head_of annal 1 'work with an annal cluster'
+	head_of annal 1 'command-line client for the annal event store'
 	printf '.SH DESCRIPTION\n'
 	"$programs/annal" help | verbatim
 	"$programs/annal" help | sed -n 's/^  \([a-z]*\)  *[A-Z].*/\1/p' | while read -r command; do
@@ -27,14 +27,14 @@ head_of() { # NAME SECTION SUMMARY
 	printf '.SH SEE ALSO\n.BR annald (8)\n'
 } >"$into/annal.1"
 {
-	head_of annald 8 'a node of an annal cluster'
+	head_of annald 8 'server of the annal event store'
 	printf '.SH DESCRIPTION\n'
 	"$programs/annald" --help | sed '/^Settings:/,/^Exit codes:/{/^Exit codes:/!d}' | verbatim
 	printf '.SH SEE ALSO\n.BR annald.conf (5),\n.BR annal (1)\n'
 } >"$into/annald.8"
 {
-	head_of annald.conf 5 'settings of a node of an annal cluster'
-	printf '.SH DESCRIPTION\n/etc/annal/annald.conf has sections, and lines of the form name = value.\n.SH SETTINGS\n'
+	head_of annald.conf 5 'configuration file of annald'
+	printf '.SH DESCRIPTION\n/etc/annal/annald.conf consists of sections with lines of the form name = value.\n.SH SETTINGS\n'
 	"$programs/annald" --help | sed -n '/^\[/,/^Exit codes:/{/^Exit codes:/!p}' |
 		sed 's/^  --\([a-z-]*\) \(.*\)/  \1 = \2/' | verbatim
 	printf '.SH SEE ALSO\n.BR annald (8)\n'

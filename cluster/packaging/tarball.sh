@@ -1,6 +1,6 @@
 #!/bin/sh
-# Packs the programs with what belongs to them. They run where glibc is as new as here.
-# usage: cluster/packaging/tarball.sh VERSION FOLDER_OF_PROGRAMS FOLDER
+# Creates an archive of the programs, manual pages and unit files. The programs need this system's glibc or a newer one.
+# usage: cluster/packaging/tarball.sh VERSION PROGRAM_DIRECTORY OUTPUT_DIRECTORY
 set -eu
 cd "$(dirname "$0")/../.."
 version=$1 programs=$2 into=$3

@@ -134,7 +134,7 @@ class Watcher(threading.Thread):
         if node.pid() is None and number in self.world.cluster.nodes:
             code = self.world.cluster.controls[number].exit_code()
             tail = " | ".join(node.log_text().strip().split("\n")[-8:])
-            self.world.problem("node-died", f"node {number} ended by itself, exit code {code}: {tail}")
+            self.world.problem("node-died", f"node {number} exited unexpectedly with code {code}: {tail}")
             try:
                 node.restart()
             except ClusterError as error:
@@ -156,7 +156,7 @@ class Cell:
         self.packets = packets
         self.world = self.arena = None
         self.faults = []
-        self.violations = [("aborted", "the cell did not come to its end")]
+        self.violations = [("aborted", "the scenario did not finish")]
 
     def run(self):
         os.makedirs(self.folder)
@@ -223,10 +223,10 @@ class Cell:
         for fault in self.faults:
             if fault.struck < least:
                 violations.append(
-                    ("too-calm", f"{fault.name} struck {fault.struck} times, {least} are due: {fault.details}")
+                    ("too-few-faults", f"{fault.name} took effect {fault.struck} times, not {least}: {fault.details}")
                 )
         if self.world.counts["ok"] < self.seconds * ACKED_PER_SECOND_MIN:
-            violations.append(("too-little", f"only {self.world.counts['ok']} appends were acknowledged"))
+            violations.append(("too-few-appends", f"only {self.world.counts['ok']} appends were acknowledged"))
         return self.world.problems + violations
 
     def end(self, cluster):
@@ -241,7 +241,7 @@ class Cell:
         cluster.close(failed=bool(self.violations))
         left = [family.name_of(pid) for pid in family.running()]
         if left:
-            self.violations.append(("left-running", f"at the end of the cell: {left}"))
+            self.violations.append(("left-running", f"at the end of the scenario: {left}"))
             family.kill_all()
         family.reap()
 
@@ -255,9 +255,9 @@ class Cell:
         counts = self.counts()
         changes, gap = (self.world.leader_changes, self.world.longest_gap) if self.world else (0, 0)
         return (
-            f"{self.name:<28} {self.size} nodes  struck: {struck}; appends ok {counts['ok']} "
-            f"refused {counts['refused']} unknown {counts['unknown']}; leader changes {changes}; "
-            f"longest gap {gap:.2f} s"
+            f"{self.name:<28} {self.size} nodes  injected: {struck}; appends ok {counts['ok']} "
+            f"rejected {counts['refused']} unknown {counts['unknown']}; leader changes {changes}; "
+            f"longest outage {gap:.2f} s"
         )
 
     def result(self):

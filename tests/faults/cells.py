@@ -42,7 +42,7 @@ def parse(name):
     kinds = []
     for part in name.split("+"):
         if part not in KINDS:
-            raise ValueError(f"there is no fault {part!r}: see --list")
+            raise ValueError(f"unknown fault {part!r}: see --list")
         kinds.append(KINDS[part])
     return kinds
 

@@ -35,7 +35,7 @@ class DiskFault(Fault):
 
 
 class DiskError(DiskFault):
-    name, about = "disk-error", "writes to the log, to tables, or syncs fail with EIO"
+    name, about = "disk-error", "writes to the log or the database, or syncs, fail with EIO"
     error, allocate = errno.EIO, 0
 
     def strike(self):
@@ -62,7 +62,7 @@ class DiskError(DiskFault):
 
 
 class DiskFull(DiskError):
-    name, about = "disk-full", "ENOSPC without a warning: writes, and the room for new files"
+    name, about = "disk-full", "writes and file allocations suddenly fail with ENOSPC"
     error = errno.ENOSPC
 
     def kinds(self):
@@ -71,7 +71,7 @@ class DiskFull(DiskError):
 
 
 class DiskLow(DiskFault):
-    name, about = "disk-low", "less free space than disk-free-bytes: the node is to refuse, and go on later"
+    name, about = "disk-low", "free space drops below disk-free-bytes; the node must reject writes, then recover"
 
     def strike(self):
         number = self.claim()
@@ -90,7 +90,7 @@ class DiskLow(DiskFault):
 
 class SmallDisk(DiskFault):
     name = "small-disk"
-    about = "a file system of its own (tmpfs) for one node, filled to the last byte; needs root"
+    about = "one node's file system (a tmpfs) is filled completely; requires root"
     needs_root = True
     rest = (1, 2)
     BYTES = 384 << 20
@@ -150,7 +150,7 @@ class SmallDisk(DiskFault):
 
 
 class DiskSlow(DiskFault):
-    name, about = "disk-slow", "each write and sync of one node takes 2 to 40 ms more"
+    name, about = "disk-slow", "each write and sync on one node takes 2 to 40 ms longer"
 
     def strike(self):
         number = self.claim()
@@ -190,7 +190,7 @@ class DiskStall(DiskSlow):
 
 
 class PowerCut(Fault):
-    name, about = "power-cut", "one node loses power: what it had not synced is gone, all or a part of it, or torn"
+    name, about = "power-cut", "one node loses power; its unsynced writes are lost, partly lost or torn"
     needs_journal = True
 
     def strike(self):
@@ -319,7 +319,7 @@ class Damage(DiskFault):
             self.release(number)
             return
         if kind in HARMLESS:
-            self.world.problem("refused", f"node {number} minds a {kind}: {verdict}")
+            self.world.problem("refused", f"node {number} rejected its data after a {kind}: {verdict}")
         self.ended_or_says(number)
         replace(self, number)
         self.release(number)
@@ -346,7 +346,7 @@ class Damage(DiskFault):
             code = self.cluster.controls[number].exit_code()
             self.details[f"exit code {code}"] = self.details.get(f"exit code {code}", 0) + 1
         if not re.search(r"annald: |level=error|\berror\b", node.log_text()[-4000:]):
-            self.world.problem("silent", f"node {number} says nothing about its damage")
+            self.world.problem("silent", f"node {number} did not report the corruption")
 
     def damage(self, path):
         raise NotImplementedError
@@ -367,7 +367,7 @@ def used_bytes(path):
 
 
 class BitFlip(Damage):
-    name, about = "bit-flip", "one bit of a file of a stopped node, each kind of file in turn"
+    name, about = "bit-flip", "one bit is flipped in a file of a stopped node, each kind of file in turn"
 
     def damage(self, path):
         offset = self.random.randrange(used_bytes(path))
@@ -381,7 +381,7 @@ class BitFlip(Damage):
 
 
 class Truncation(Damage):
-    name, about = "truncation", "a file of a stopped node cut short, or emptied, each kind of file in turn"
+    name, about = "truncation", "a file of a stopped node is truncated or emptied, each kind of file in turn"
 
     def damage(self, path):
         size = self.random.choice((0, self.random.randrange(used_bytes(path))))

@@ -83,7 +83,7 @@ class Fault:
 
 
 class Kill(Fault):
-    name, about = "kill", "SIGKILL of one node, started again after a while"
+    name, about = "kill", "one node is killed with SIGKILL and restarted later"
     leader = None
 
     def strike(self):
@@ -101,12 +101,12 @@ class Kill(Fault):
 
 
 class KillLeader(Kill):
-    name, about = "kill-leader", "SIGKILL of whoever leads"
+    name, about = "kill-leader", "the leader is killed with SIGKILL"
     leader = True
 
 
 class KillAll(Fault):
-    name, about = "kill-all", "SIGKILL of all nodes at once"
+    name, about = "kill-all", "all nodes are killed with SIGKILL at once"
     rest = (2, 4)
 
     def strike(self):
@@ -141,7 +141,7 @@ def is_zombie(pid):
 
 
 class Pause(Fault):
-    name, about = "pause", "SIGSTOP of one node, SIGCONT later"
+    name, about = "pause", "one node is frozen with SIGSTOP and resumed later"
     leader = None
 
     def strike(self):
@@ -163,12 +163,12 @@ def process_state(pid):
 
 
 class PauseLeader(Pause):
-    name, about = "pause-leader", "SIGSTOP of whoever leads, SIGCONT when another does"
+    name, about = "pause-leader", "the leader is frozen with SIGSTOP until another node is elected"
     leader = True
 
 
 class RollingRestart(Fault):
-    name, about = "rolling-restart", "SIGTERM and start, one node after the other, without a pause between"
+    name, about = "rolling-restart", "the nodes are stopped with SIGTERM and restarted in turn, without a pause"
     rest = (1, 3)
 
     def strike(self):
@@ -185,7 +185,7 @@ class RollingRestart(Fault):
 
 class Upgrade(Fault):
     name = "upgrade"
-    about = "as upgrades.md tells it: restart the followers, then the leader, each when lag is 0"
+    about = "the followers and then the leader are restarted, each at a lag of 0, as in an upgrade"
     rest = (1, 3)
 
     def strike(self):
@@ -258,7 +258,7 @@ class NetworkFault(Fault):
 
 
 class Partition(NetworkFault):
-    name, about = "partition", "a minority, or just one node, cut off from the rest, both ways"
+    name, about = "partition", "one node or a minority is cut off from the rest in both directions"
     effect = ("held", "refused", "reset")
     prefer_leader = None
 
@@ -273,12 +273,12 @@ class Partition(NetworkFault):
 
 
 class PartitionLeader(Partition):
-    name, about = "partition-leader", "whoever leads is cut off, both ways"
+    name, about = "partition-leader", "the leader is cut off in both directions"
     prefer_leader = True
 
 
 class OneWay(NetworkFault):
-    name, about = "one-way", "what one node sends does not arrive, or what is sent to it; the other way works"
+    name, about = "one-way", "traffic to or from one node is dropped; the other direction works"
     effect = ("held",)
 
     def links_to_strike(self):
@@ -291,7 +291,7 @@ class OneWay(NetworkFault):
 
 
 class BrokenLink(NetworkFault):
-    name, about = "broken-link", "two nodes do not reach each other, the others reach both"
+    name, about = "broken-link", "two nodes cannot reach each other, but the other nodes reach both"
     effect = ("held", "refused", "reset")
 
     def links_to_strike(self):
@@ -303,7 +303,7 @@ class BrokenLink(NetworkFault):
 
 
 class Delay(NetworkFault):
-    name, about = "delay", "10 to 150 ms each way, with as much jitter, on all links or those of one node"
+    name, about = "delay", "10 to 150 ms of latency and jitter, on all links or on those of one node"
     effect = ("delayed",)
 
     def links_to_strike(self):
@@ -322,7 +322,7 @@ class Delay(NetworkFault):
 
 
 class Cuts(Delay):
-    name, about = "cuts", "connections break at random: loss as a stream of bytes knows it"
+    name, about = "cuts", "connections are closed at random"
     effect = ("cut",)
 
     def state(self):
@@ -330,7 +330,7 @@ class Cuts(Delay):
 
 
 class SlowLink(Delay):
-    name, about = "slow-link", "20 to 500 KB a second"
+    name, about = "slow-link", "bandwidth is limited to 20 to 500 KB per second"
     effect = ("slowed",)
 
     def state(self):
@@ -353,7 +353,7 @@ class ClientFault(Fault):
 
 class SlowReader(ClientFault):
     name = "slow-reader"
-    about = "subscribers and readers that ask for everything and take nothing"
+    about = "subscribers and readers request all events but never read the responses"
     # LIMIT_NODE_UNSENT_BYTES and LIMIT_NODE_READ_BYTES, and as much as a node has besides. Without bounds the
     # ten readers alone would come to gigabytes.
     MEMORY_MAX = (256 + 256 + 128) << 20
@@ -366,7 +366,7 @@ class SlowReader(ClientFault):
             self.hit(self.is_stuck(number, before, self.random.uniform(3, 7)) and bool(sockets))
             memory = own_memory(self.cluster[number].pid())
             if memory > self.MEMORY_MAX:
-                self.world.problem("memory", f"node {number} has {memory >> 20} MiB with 20 slow readers")
+                self.world.problem("memory", f"node {number} uses {memory >> 20} MiB with 20 slow readers")
             for one in sockets:
                 one.close()
 
@@ -408,7 +408,7 @@ def own_memory(pid):
 
 
 class SlowLoris(ClientFault):
-    name, about = "slow-loris", "200 connections that send a byte of a message now and then"
+    name, about = "slow-loris", "200 connections send their requests one byte at a time"
 
     def strike(self):
         number = self.claim()  # the node counts what it cuts: a restart would forget it

@@ -103,7 +103,7 @@ def replace(fault, number):
 
 
 class Grow(Fault):
-    name, about = "grow", "a new node is added and pulls everything, then a member is removed, perhaps the leader"
+    name, about = "grow", "a new node joins and catches up; then a member, possibly the leader, is removed"
     rest = (0.5, 1.5)
 
     def strike(self):
@@ -125,7 +125,7 @@ class Grow(Fault):
 
 
 class Replace(Fault):
-    name, about = "replace", "a node is lost with its disk; a new one takes its place"
+    name, about = "replace", "a node and its disk are lost, and a new node replaces it"
     rest = (0.5, 1.5)
 
     def strike(self):
@@ -140,7 +140,7 @@ class Replace(Fault):
 
 
 class Transfer(Fault):
-    name, about = "transfer", "leadership is handed over, again and again"
+    name, about = "transfer", "leadership is transferred repeatedly"
 
     def strike(self):
         leader = self.world.leader
@@ -155,7 +155,7 @@ class Transfer(Fault):
 
 
 class ClockJump(Fault):
-    name, about = "clock-jump", "the wall clock of a node jumps, by a second or by years, back or ahead"
+    name, about = "clock-jump", "a node's wall clock jumps backward or forward, by a second or by years"
     JUMPS = (1, 60, 3600, 86400, 365 * 86400, 20 * 365 * 86400)
 
     def strike(self):
@@ -174,7 +174,7 @@ class ClockJump(Fault):
 
 
 class ClockDrift(Fault):
-    name, about = "clock-drift", "timers of a node run up to 30 % faster or slower for some seconds"
+    name, about = "clock-drift", "a node's timers run up to 30% faster or slower for a few seconds"
 
     def strike(self):
         number = self.claim()
@@ -228,7 +228,7 @@ class LimitFault(Fault):
 
 
 class FewFiles(LimitFault):
-    name, about = "few-files", "no more file descriptors: clients come, segments roll, peers reconnect"
+    name, about = "few-files", "file descriptors run out during connects, segment rollovers and reconnects"
     what = resource.RLIMIT_NOFILE
 
     def limit(self, pid):
@@ -260,7 +260,7 @@ class FewFiles(LimitFault):
 
 
 class LittleMemory(LimitFault):
-    name, about = "little-memory", "no more memory (RLIMIT_DATA): a clean end, or none"
+    name, about = "little-memory", "memory runs out (RLIMIT_DATA); the node must survive or exit cleanly"
     what = resource.RLIMIT_DATA
 
     def limit(self, pid):

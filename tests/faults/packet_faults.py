@@ -20,7 +20,7 @@ class PacketFault(Delay):
 
 
 class Loss(PacketFault):
-    name, about = "loss", "1 to 20 % of the packets are lost, each way"
+    name, about = "loss", "1 to 20% of the packets are lost in each direction"
     effect = ("loss",)
 
     def state(self):
@@ -28,7 +28,7 @@ class Loss(PacketFault):
 
 
 class Scrambled(PacketFault):
-    name, about = "scrambled", "packets overtake each other, and some come twice"
+    name, about = "scrambled", "packets are reordered and duplicated"
     effect = ("reorder", "duplicate")
 
     def state(self):
@@ -37,7 +37,7 @@ class Scrambled(PacketFault):
 
 class HalfOpen(NetworkFault):
     name = "half-open"
-    about = "a node is cut off without a word, killed and started meanwhile: the others' connections lead nowhere"
+    about = "a node restarts while it is cut off, which leaves half-open connections on its peers"
     needs_packets = True
     effect = ("held",)
     RECONNECT_SECONDS = 20
@@ -60,7 +60,7 @@ class HalfOpen(NetworkFault):
             self.cluster.links.set(pairs, by=self.name)
             self.hit(held > 0)
             if not self.is_back(node):
-                self.world.problem("half-open", f"node {number} is not back {self.RECONNECT_SECONDS} s after it could be")
+                self.world.problem("half-open", f"node {number} did not reconnect within {self.RECONNECT_SECONDS} s")
         self.release(number)
 
     def is_back(self, node):
@@ -78,7 +78,7 @@ class HalfOpen(NetworkFault):
 
 class Witness(NetworkFault):
     name = "witness"
-    about = "a node must pull records and gets none, while its vote is needed: it votes and stores, as a witness"
+    about = "a node cannot catch up while the quorum needs it; it must vote and store entries as a witness"
     needs_packets = True
     rest = (1, 2)
     FILL_BYTES, APPEND_BYTES, EVENT_BYTES = 14 << 20, 896 << 10, 128 << 10  # more than the log that is kept
@@ -120,15 +120,15 @@ class Witness(NetworkFault):
         self.cluster.links.set(pairs, by=self.name)
         self.hit(pulls and votes and goes_on)
         if not pulls:
-            self.world.problem("no-pull", f"node {witness} finds records elsewhere than in the logs, which lack them")
+            self.world.problem("no-pull", f"node {witness} did not need to catch up, although the logs were truncated")
         elif not goes_on:
-            self.world.problem("no-witness", f"no append is taken with node {witness} pulling and {gone} gone")
+            self.world.problem("no-witness", f"no append succeeded with node {witness} catching up and {gone} down")
         elif not votes:
-            self.world.problem("minority", f"appends are taken although node {witness} does not vote and {gone} are gone")
+            self.world.problem("minority", f"appends succeeded although node {witness} is no voter and {gone} are down")
         for number in gone:
             self.revive(number)
         if not self.wait_said(witness, seen, "from=pulling to=running") and pulls:
-            self.world.problem("pull", f"node {witness} still pulls {self.PATIENCE_SECONDS} s after it could")
+            self.world.problem("pull", f"node {witness} did not catch up within {self.PATIENCE_SECONDS} s")
 
     def logs_are_cut(self, witness):
         """Whether every other node keeps less log than has come since the witness was stopped."""

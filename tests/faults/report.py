@@ -23,12 +23,12 @@ pre { background: #f4f4f4; padding: 8px; white-space: pre-wrap; } small { color:
 
 
 LEGEND = (
-    "<p>In each picture:"
-    '<span class="key" style="background:#4a7fb5"></span>appends acknowledged, in half seconds'
-    '<span class="key" style="background:#f8d7da"></span>nothing acknowledged for a second or more'
-    '<span class="key" style="border-left:2px dotted #222; width:2px"></span>who leads from then on, by its number'
-    f'<span class="key" style="background:{COLORS[0]}"></span>a fault, from strike to repair, and what it struck: '
-    "point at it to read what was done. Below each is the command that runs that cell again, with the same plan.</p>"
+    "<p>In each chart:"
+    '<span class="key" style="background:#4a7fb5"></span>acknowledged appends, in half-second intervals'
+    '<span class="key" style="background:#f8d7da"></span>write outage of at least one second'
+    '<span class="key" style="border-left:2px dotted #222; width:2px"></span>new leader, with its node ID'
+    f'<span class="key" style="background:{COLORS[0]}"></span>a fault and its target, from injection to repair. '
+    "Hover over a fault for details. The command below each chart repeats the scenario with the same plan.</p>"
 )
 
 
@@ -43,7 +43,7 @@ def rows(results):
         )
 
 
-HEAD = ("cell", "nodes", "struck", "ok", "refused", "unknown", "leader changes", "longest gap", "verdict")
+HEAD = ("scenario", "nodes", "injected", "ok", "rejected", "unknown", "leader changes", "longest outage", "verdict")
 
 
 def table(results):
@@ -83,14 +83,14 @@ def picture(one):
     for begin, finish in gaps(one["acked"], end):
         parts.append(
             f'<rect x="{begin * scale:.1f}" y="0" width="{(finish - begin) * scale:.1f}" height="{HEIGHT}" '
-            f'fill="#f8d7da"><title>nothing acknowledged for {finish - begin:.2f} s</title></rect>'
+            f'fill="#f8d7da"><title>write outage of {finish - begin:.2f} s</title></rect>'
         )
     for index, count in enumerate(counts):
         tall = count / top * (HEIGHT - 14)
         parts.append(
             f'<rect x="{index * BUCKET * scale:.1f}" y="{HEIGHT - tall:.1f}" '
             f'width="{max(BUCKET * scale - 1, 0.5):.1f}" height="{tall:.1f}" fill="#4a7fb5">'
-            f"<title>{count / BUCKET:.0f} a second at {index * BUCKET:.1f} s</title></rect>"
+            f"<title>{count / BUCKET:.0f} per second at {index * BUCKET:.1f} s</title></rect>"
         )
     parts += leaders(one, scale)
     parts += lanes(one, names, scale)
@@ -112,7 +112,7 @@ def leaders(one, scale):
     for when, number in one.get("leaders", ()):
         yield (
             f'<line x1="{when * scale:.1f}" x2="{when * scale:.1f}" y1="0" y2="{HEIGHT}" stroke="#222" '
-            f'stroke-dasharray="2 3"><title>node {number} leads from {when:.2f} s on</title></line>'
+            f'stroke-dasharray="2 3"><title>node {number} became leader at {when:.2f} s</title></line>'
             f'<text x="{when * scale + 2:.1f}" y="9" font-size="10" fill="#222">{number}</text>'
         )
 
@@ -190,7 +190,7 @@ def name_of(one):
 def section(one, about):
     verdict = "passed" if one["passed"] else "failed"
     appends = one["appends"]
-    network = "packets" if one["packets"] else "connections"
+    network = "namespaces" if one["packets"] else "proxy"
     lines = [
         f'<h2 id="{html.escape(name_of(one))}">{html.escape(one["cell"])}, {one["nodes"]} nodes: '
         f'<span class="{verdict}">{verdict}</span></h2>',
@@ -201,9 +201,9 @@ def section(one, about):
         lines.append(f"<pre>{html.escape(text)}\n\nkept: {html.escape(str(one['folder']))}</pre>")
     lines += [
         picture(one),
-        f'<small>{appends["ok"]:,} appends acknowledged, {appends["refused"]:,} refused, {appends["unknown"]:,} of '
-        f'unknown outcome; {one["reads"]:,} reads checked; {one["leader_changes"]} changes of leader; longest time '
-        f'without an acknowledgement {one["longest_gap"]:.2f} s; a network of {network}</small><br>',
+        f'<small>{appends["ok"]:,} appends acknowledged, {appends["refused"]:,} rejected, {appends["unknown"]:,} with '
+        f'unknown outcome; {one["reads"]:,} reads checked; {one["leader_changes"]} leader changes; longest write '
+        f'outage {one["longest_gap"]:.2f} s; network: {network}</small><br>',
         f'<code class="again">{html.escape(summary.again(one))}</code>',
     ]
     return "\n".join(lines)
@@ -213,7 +213,7 @@ def struck_line(one, name, details, about):
     said = ", ".join(f"{key}: {value}" for key, value in sorted(details.items()) if key != "struck")
     times = one["struck"][name]
     return (
-        f"<small><b>{html.escape(name)}</b> struck {times} {'time' if times == 1 else 'times'}: {html.escape(about)}"
+        f"<small><b>{html.escape(name)}</b> injected {times} {'time' if times == 1 else 'times'}: {html.escape(about)}"
         f"{f' ({html.escape(said)})' if said else ''}</small><br>"
     )
 
@@ -229,19 +229,19 @@ def page(results, command, about):
     """`about`: what each fault is."""
     failed = [one for one in results if not one["passed"]]
     verdict = (
-        f'<p class="failed">{len(failed)} of {len(results)} cells failed: '
+        f'<p class="failed">{len(failed)} of {len(results)} scenarios failed: '
         + ", ".join(f'<a href="#{html.escape(name_of(one))}">{html.escape(name_of(one))}</a>' for one in failed)
-        if failed else f'<p class="passed">All {len(results)} cells passed.'
+        if failed else f'<p class="passed">All {len(results)} scenarios passed.'
     )
     head = "".join(f"<th>{name}</th>" for name in HEAD)
-    made = f"Made by <code>{html.escape(command)}</code>" if command else "Several runs in one report."
+    made = f"Generated by <code>{html.escape(command)}</code>" if command else "Merged from several runs."
     return (
         "<!DOCTYPE html><html lang=\"en\"><meta charset=\"utf-8\"><title>annal under faults</title>"
         f"<style>{STYLE}</style><h1>annal under faults</h1>{verdict}</p><p>{html.escape(summary.sentence(results))}</p>"
         f"<p>{made}</p><table><tr>{head}</tr>{''.join(body_of_table(results))}</table>"
-        "<p><i>struck</i>: how often each fault was seen to take effect. <i>ok</i>, <i>refused</i>, <i>unknown</i>: "
-        "appends, as the clients were answered. <i>longest gap</i>: the longest time without an acknowledged "
-        "append. A cell passes when the checker finds no promise broken and every fault has struck.</p>"
+        "<p><i>injected</i>: how often each fault took effect. <i>ok</i>, <i>rejected</i>, <i>unknown</i>: "
+        "the outcomes of the appends. <i>longest outage</i>: the longest time without an acknowledged "
+        "append. A scenario passes if the checker finds no violation and every fault took effect.</p>"
         f"{LEGEND}"
         + "\n".join(section(one, about) for one in results)
         + "</html>\n"

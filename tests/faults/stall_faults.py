@@ -77,7 +77,7 @@ class StallFault(DiskFault):
 
 class StalledFollower(StallFault):
     name = "stalled-follower"
-    about = "the disk of a follower takes seconds for each write: the others are as fast as before"
+    about = "each write on a follower takes seconds; the cluster's throughput must not drop"
     MEASURE_SECONDS = 2.0
     LEAST_SHARE = 0.4  # of the rate before: the machine has other things to do, too
 
@@ -102,7 +102,7 @@ class StalledFollower(StallFault):
                 before = min(before, after)
             if self.world.leader == leader and during < self.LEAST_SHARE * before:
                 self.world.problem(
-                    "slowed", f"{during:.0f} appends a second while the disk of node {number} stalls, {before:.0f} "
+                    "slowed", f"{during:.0f} appends per second while the disk of node {number} stalls, {before:.0f} "
                     "before and afterwards"
                 )
             self.note(before, during, effective)
@@ -124,7 +124,7 @@ class StalledFollower(StallFault):
 
 class StalledLeader(StallFault):
     name = "stalled-leader"
-    about = "the disk of the leader stands still: it resigns, and another one takes the appends"
+    about = "the leader's disk stalls; the leader must resign so that another node accepts appends"
     STALL_SECONDS = 10
     # Two election timeouts for a write that others have ended, an election, and a machine that is busy.
     GAP_SECONDS_MAX = 3
@@ -143,9 +143,9 @@ class StalledLeader(StallFault):
             self.set_delay(leader, 0)
             plan.update(resigned=bool(resigned), gap=round(gap, 2))
             if not resigned:
-                self.world.problem("no-resignation", f"node {leader} leads although its disk stands still")
+                self.world.problem("no-resignation", f"node {leader} is still the leader although its disk is stalled")
             elif gap > self.GAP_SECONDS_MAX:
-                self.world.problem("outage", f"nothing acknowledged for {gap:.1f} s while the disk of a leader stalls")
+                self.world.problem("outage", f"write outage of {gap:.1f} s while the leader's disk was stalled")
             self.hit(resigned and self.control(leader).get(nodes.DELAYED) > delayed)
             key = "longest gap in ms"
             self.details[key] = max(round(gap * 1000), self.details.get(key, 0))

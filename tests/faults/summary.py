@@ -14,12 +14,12 @@ def sentence(results):
     seconds = sum(one["seconds"] for one in results)
     lasted = f"{seconds:.0f} seconds" if seconds < 120 else f"{seconds / 60:.0f} minutes"
     return (
-        f"{len(results)} cells on {sizes} nodes, {sum(one['passed'] for one in results)} passed; "
-        f"{lasted} of faults, {struck} strikes; "
-        f"{total(results, 'ok'):,} appends acknowledged, {total(results, 'refused'):,} refused, "
-        f"{total(results, 'unknown'):,} of unknown outcome; {sum(one['reads'] for one in results):,} reads checked; "
-        f"{sum(one['leader_changes'] for one in results):,} changes of leader; "
-        f"longest time without an acknowledged append {max(one['longest_gap'] for one in results):.1f} s."
+        f"{len(results)} scenarios on {sizes} nodes, {sum(one['passed'] for one in results)} passed; "
+        f"{lasted} of faults, {struck} injections; "
+        f"{total(results, 'ok'):,} appends acknowledged, {total(results, 'refused'):,} rejected, "
+        f"{total(results, 'unknown'):,} with unknown outcome; {sum(one['reads'] for one in results):,} reads checked; "
+        f"{sum(one['leader_changes'] for one in results):,} leader changes; "
+        f"longest write outage {max(one['longest_gap'] for one in results):.1f} s."
     )
 
 
@@ -53,7 +53,7 @@ def by_fault(results):
 
 
 def markdown(results):
-    lines = [sentence(results), "", "| fault | cells | struck | longest gap alone | of these |", "|---|---|---|---|---|"]
+    lines = [sentence(results), "", "| fault | scenarios | injections | longest outage when alone | details |", "|---|---|---|---|---|"]
     for name, (cells, struck, details, gap) in sorted(by_fault(results).items()):
         said = ", ".join(f"{key} {value}" for key, value in sorted(details.items()))
         lines.append(f"| `{name}` | {cells} | {struck} | {f'{gap:.1f} s' if gap else ''} | {said} |")

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Failover of real processes: clients append, subscribers listen, nodes are killed, frozen and restarted;
-then calm, and the checker decides whether all of it can come from one log.
+"""Tests failover with real processes. Clients append and subscribe while nodes are killed, frozen and restarted.
+After the cluster has recovered, a checker verifies that the recorded history is consistent with a single log.
 
-Exits with 1 on a violation, and when too little happened for the run to mean anything. Every random
-choice comes from --seed (what the machine does meanwhile does not).
+Exits with 1 on a violation, or if there were too few faults or appends for a meaningful result. --seed determines
+every random choice, but not the operating system's scheduling.
 """
 
 import argparse
@@ -55,14 +55,14 @@ class Nemesis(threading.Thread):
             if number in self.down or node.pid() is not None:
                 continue
             tail = node.log_text().strip().split("\n")[-8:]
-            self.world.problem("node-died", f"node {number} ended by itself: " + " | ".join(tail))
+            self.world.problem("node-died", f"node {number} exited unexpectedly: " + " | ".join(tail))
             self.down[number] = ("kill", time.monotonic())
 
     def try_to_strike(self, now):
         try:
             self.strike(now)
         except ClusterError as error:  # a node ended by itself, or does not start again
-            self.world.problem("node-does-not-obey", str(error))
+            self.world.problem("fault-failed", str(error))
 
     def strike(self, now):
         minority = (len(self.world.cluster.nodes) - 1) // 2
@@ -151,9 +151,9 @@ class Watcher(threading.Thread):
         counts, struck = self.world.counts, self.nemesis.struck
         faults = " ".join(f"{how} {count}" for how, count in struck.items())
         return (
-            f"faults: {faults}; appends: ok {counts['ok']} refused {counts['refused']} "
+            f"faults: {faults}; appends: ok {counts['ok']} rejected {counts['refused']} "
             f"unknown {counts['unknown']}; leader changes {self.world.leader_changes}; "
-            f"longest gap {self.world.longest_gap:.2f} s"
+            f"longest write outage {self.world.longest_gap:.2f} s"
         )
 
 
@@ -188,9 +188,9 @@ def judge(world, subscribers, nemesis, seconds, logs, digests):
         violations += [(one.kind, one.detail) for one in found]
     faults = sum(nemesis.struck.values())
     if faults < max(1, seconds * FAULTS_PER_SECOND_MIN):
-        violations.append(("too-calm", f"only {faults} faults struck in {seconds} s"))
+        violations.append(("too-few-faults", f"only {faults} faults were injected in {seconds} s"))
     if world.counts["ok"] < seconds * ACKED_PER_SECOND_MIN:
-        violations.append(("too-little", f"only {world.counts['ok']} appends were acknowledged"))
+        violations.append(("too-few-appends", f"only {world.counts['ok']} appends were acknowledged"))
     return violations
 
 
@@ -200,13 +200,13 @@ def print_verdict(world, subscribers, nemesis, logs, violations):
     seen = sum(len(subscriber.received.events) for subscriber in subscribers)
     rows = [
         ("faults", " ".join(f"{how} {count}" for how, count in nemesis.struck.items())),
-        ("appends", " ".join(f"{name} {count}" for name, count in world.counts.items())),
+        ("appends", "ok {ok} rejected {refused} unknown {unknown}".format_map(world.counts)),
         ("leader changes", world.leader_changes),
-        ("longest gap", f"{world.longest_gap:.2f} s"),
+        ("longest outage", f"{world.longest_gap:.2f} s"),
         ("records", sizes),
-        ("reads", f"{len(world.reads)}, of checkpoints {len(world.checkpoint_reads)}"),
-        ("checkpoints", f"{len(world.checkpoints)} written, or tried"),
-        ("subscribers", f"{len(subscribers)} saw {seen} events, resumed {resumed} times"),
+        ("reads", f"{len(world.reads)} of events, {len(world.checkpoint_reads)} of checkpoints"),
+        ("checkpoints", f"{len(world.checkpoints)} writes attempted"),
+        ("subscribers", f"{len(subscribers)} received {seen} events and resumed {resumed} times"),
     ]
     counts = {}
     for kind, _ in violations:
@@ -222,19 +222,19 @@ def print_verdict(world, subscribers, nemesis, logs, violations):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n\n", maxsplit=1)[0])
-    parser.add_argument("--seconds", type=float, default=60)
-    parser.add_argument("--nodes", type=int, choices=(3, 5), default=3)
-    parser.add_argument("--clients", type=int, default=6)
-    parser.add_argument("--seed", type=int, default=None)
+    parser.add_argument("--seconds", type=float, default=60, help="duration of the faults (default 60)")
+    parser.add_argument("--nodes", type=int, choices=(3, 5), default=3, help="cluster size (default 3)")
+    parser.add_argument("--clients", type=int, default=6, help="number of clients (default 6)")
+    parser.add_argument("--seed", type=int, help="seed of the faults and requests (default: random)")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE",
-                        help="a setting of annald")
-    parser.add_argument("--keep", action="store_true", help="keep logs and data of a good run too")
+                        help="an annald setting for all nodes")
+    parser.add_argument("--keep", action="store_true", help="keep the logs and data even if the run passes")
     arguments = parser.parse_args()
     seed = arguments.seed if arguments.seed is not None else random.SystemRandom().getrandbits(32)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     print(f"failover: --seed {seed} --nodes {arguments.nodes} --seconds {arguments.seconds:g}", flush=True)
     cluster = Cluster(arguments.nodes, arguments.set)
-    violations = [("aborted", "the run did not come to its end")]
+    violations = [("aborted", "the run did not finish")]
     try:
         cluster.start()
         world = World(cluster, seed)

@@ -32,8 +32,8 @@ class DemoTest(unittest.TestCase):
     def demo(self):
         """(what it printed, the folder of its cluster)"""
         text = self.run_well(os.path.join(ROOT, "cluster", "demo.sh"))
-        self.assertIn("nothing acknowledged was lost", text)
-        folder = re.search(r"^  It is in (\S+)$", text, re.M).group(1)
+        self.assertIn("no acknowledged event was lost", text)
+        folder = re.search(r"^  Cluster directory: (\S+)$", text, re.M).group(1)
         self.addCleanup(subprocess.run, [SCRIPT, "stop", "--dir", folder], env=self.environment, check=False)
         return text, folder
 
@@ -41,9 +41,9 @@ class DemoTest(unittest.TestCase):
         _, first = self.demo()
         self.run_well(program("annal"), "append", "Mine-1", "--type", "Mine", "--data", "{}")
         text, second = self.demo()
-        self.assertRegex(text, rf"before is in {first}\n  Stopped and kept: ")
+        self.assertRegex(text, rf"cluster is in {first}\n  Stopped and kept: ")
         text, third = self.demo()
-        self.assertRegex(text, rf"before is in {second}\n  Deleted: ")
+        self.assertRegex(text, rf"cluster is in {second}\n  Deleted: ")
         self.run_well(SCRIPT, "stop", "--dir", third)
         self.run_well(SCRIPT, "start", "--dir", first)
         self.assertIn("Mine-1", self.run_well(program("annal"), "read", "Mine-1"))

@@ -115,7 +115,7 @@ class RunningTest(Script):
         before = os.listdir(self.cluster[1].data)
         code, text = self.in_cluster("wipe", "1")
         self.assertEqual(code, 1)
-        self.assertIn("runs", text)
+        self.assertIn("is running", text)
         self.assertEqual(os.listdir(self.cluster[1].data), before)
 
     def test_existing_node_is_not_added(self):
@@ -182,7 +182,7 @@ class SecureTest(Script):
         self.script("stop", "--dir", folder)
         code, said = self.script("start", "--dir", folder)
         self.assertEqual(code, 0, said)
-        self.assertIn("log in by annals://USER:PASSWORD@", said)
+        self.assertIn("connect with annals://USER:PASSWORD@", said)
         address = said.splitlines()[-1].replace("//", "//anna:correct%20horse@")
         done = subprocess.run(
             [program("annal"), "status", "--url", address], capture_output=True, text=True, check=False
