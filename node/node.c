@@ -27,7 +27,6 @@
 #include "node/client_state/claim.h"
 #include "node/cluster/disk_pressure.h"
 #include "node/cluster/divergence.h"
-#include "node/cluster/inquiry.h"
 #include "node/cluster/leader_contact.h"
 #include "node/cluster/level_watch.h"
 #include "node/cluster/member_monitor.h"
@@ -126,7 +125,7 @@ static void on_changed(void *arg)
 	router_changed(node->router);
 	read_points_role_changed(node->read_points);
 	notifier_role_changed(node->notifier);
-	level_watch_changed(node->level_watch);
+	level_watch_check(node);
 }
 
 /* Records were applied by the replica, or pulled from another node. */
@@ -293,11 +292,10 @@ static void begin_services(struct node *node)
 	node->applied = on_applied;
 	node->notifier = notifier_new(node);
 	node->idle_log = idle_log_new(node);
-	node->level_watch = level_watch_new(node);
 	node->catch_up = catch_up_new(node);
 	node->backup = backup_service_new(node);
 	node->contact = leader_contact_new(node);
-	node->member_monitor = member_monitor_new(node);
+	node->member_monitor = member_monitor_new(node, level_watch_check);
 	node->disk_pressure = disk_pressure_new(node);
 	node->divergence = divergence_new(node);
 	node->sampler = sampler_new(node);
@@ -478,7 +476,6 @@ static void take_down(struct node *node)
 	backup_service_join(node->backup);
 	node_run_posts(node);
 	backup_service_free(node->backup);
-	inquiries_free(node);
 	access_free(node->access);
 	expirer_free(node->expirer);
 	scrubber_free(node->scrubber);
@@ -490,7 +487,6 @@ static void take_down(struct node *node)
 	certificates_free(node->certificates);
 	catch_up_free(node->catch_up);
 	idle_log_free(node->idle_log);
-	level_watch_free(node->level_watch);
 	read_points_free(node->read_points);
 	read_queue_free(node->read_queue);
 	notifier_free(node->notifier);

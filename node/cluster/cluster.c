@@ -5,9 +5,11 @@
 #include "base/address.h"
 #include "base/clock.h"
 #include "base/format/feature_level.h"
+#include "base/text.h"
 #include "base/version.h"
 #include "node/access/access.h"
-#include "node/cluster/self_report.h"
+#include "node/backup/backup.h"
+#include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/leader/route.h"
 #include "node/net/session.h"
@@ -207,19 +209,61 @@ static const char *member_state(const struct node *node, const struct replica_st
 	return member->role == MEMBER_VOTER ? "follower" : "learner";
 }
 
-static void write_report(struct buffer *into, const struct self_report *report)
-{
-	const struct {
-		const char *name;
-		uint64_t value;
-	} figures[] = {{"disk_free_bytes", report->disk_free_bytes},
-		       {"disk_size_bytes", report->disk_size_bytes},
-		       {"last_backup_ms", report->last_backup_ms}};
+enum { POLLED_HELLO, POLLED_STATS };
 
-	write_text_or_nil(into, "version", report->version[0] != '\0', report->version);
-	for (size_t i = 0; i < sizeof figures / sizeof figures[0]; i++)
-		write_number_or_nil(into, figures[i].name, figures[i].value != REPORT_UNKNOWN,
-				    figures[i].value);
+static void write_own_metrics(struct buffer *into, const struct node *node,
+			      const struct replica_status *status)
+{
+	struct backup_status backup;
+
+	backup_service_get_status(node->backup, &backup);
+	write_text(into, "version", version_text());
+	write_number(into, "disk_free_bytes", status->disk_free_bytes);
+	write_number(into, "disk_size_bytes", status->disk_size_bytes);
+	write_number(into, "last_backup_ms", (uint64_t)(backup.last_ns / 1000000));
+}
+
+/* Returns a reader at the value of `name` in a map of any size, or an empty reader. */
+static struct mp_reader find_value(const struct buffer *map, const char *name)
+{
+	struct mp_reader reader = mp_reader_of(buffer_span(map));
+	struct span key;
+	uint32_t pairs = 0;
+
+	(void)mp_read_map(&reader, &pairs);
+	for (; pairs > 0 && mp_read_str(&reader, &key); pairs--)
+		if (span_equal_string(key, name))
+			return reader;
+		else if (!mp_read_skip(&reader))
+			break;
+	return (struct mp_reader){0};
+}
+
+/* Writes nil for whatever the member has not reported. The first release reports only its version. */
+static void write_polled_metrics(struct buffer *into, const struct member_results *polled,
+				 uint64_t id)
+{
+	static const char *const names[] = {"disk_free_bytes", "disk_size_bytes", "last_backup_ms"};
+	static const struct member_result none;
+	const struct member_result *member = &none;
+	char version[64] = "";
+	struct span text;
+	uint64_t number = 0;
+
+	for (uint32_t i = 0; i < polled->count; i++)
+		if (polled->members[i].id == id)
+			member = &polled->members[i];
+	struct mp_reader value = find_value(&member->results[POLLED_HELLO], "version");
+
+	if (mp_read_str(&value, &text))
+		text_copy_printable(text, version, sizeof version);
+	write_text_or_nil(into, "version", version[0] != '\0', version);
+	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+		value = find_value(&member->results[POLLED_STATS], names[i]);
+		bool known = mp_read_u64(&value, &number);
+
+		write_number_or_nil(into, names[i], known, number);
+	}
 }
 
 /* How far the records of any member go, as far as this node has heard. */
@@ -233,10 +277,10 @@ static uint64_t furthest_head(const struct replica_status *status, uint64_t own)
 	return furthest;
 }
 
-/* `report`: what the member says of itself; NULL: nobody was asked. */
+/* Includes the member's metrics unless `polled` is NULL. */
 static void write_member(struct buffer *into, const struct node *node,
 			 const struct replica_status *status, const struct member *member,
-			 const struct self_report *report)
+			 const struct member_results *polled)
 {
 	bool self = member->id == node->settings.node_id;
 	bool known = member->known || (self && status->role == REPLICA_LEADER);
@@ -245,7 +289,7 @@ static void write_member(struct buffer *into, const struct node *node,
 	bool is_known = self || member->told;
 	uint64_t furthest = furthest_head(status, own);
 
-	mp_write_map(into, report != NULL ? 13 : 9);
+	mp_write_map(into, polled != NULL ? 13 : 9);
 	write_number(into, "id", member->id);
 	write_text(into, "address", member->peer_address);
 	write_text(into, "client_address", member->client_address);
@@ -257,25 +301,14 @@ static void write_member(struct buffer *into, const struct node *node,
 	write_number_or_nil(into, "last_contact_ms",
 			    self || (known && member->last_contact_ms >= 0),
 			    self ? 0 : (uint64_t)member->last_contact_ms);
-	if (report != NULL)
-		write_report(into, report);
+	if (polled != NULL && self)
+		write_own_metrics(into, node, status);
+	else if (polled != NULL)
+		write_polled_metrics(into, polled, member->id);
 }
 
-/* Members may have changed while they were asked. */
-static const struct self_report *find_report(const struct self_reports *reports, uint64_t id)
-{
-	static const struct self_report none = {.disk_free_bytes = REPORT_UNKNOWN,
-						.disk_size_bytes = REPORT_UNKNOWN,
-						.last_backup_ms = REPORT_UNKNOWN};
-
-	for (uint32_t i = 0; i < reports->count; i++)
-		if (reports->of[i].id == id)
-			return &reports->of[i];
-	return &none;
-}
-
-/* Takes the reference. `reports` may be NULL. */
-static void answer_status_with(struct request *request, const struct self_reports *reports)
+/* Takes the reference. `polled` may be NULL. */
+static void answer_status_with(struct request *request, const struct member_results *polled)
 {
 	struct node *node = request->node;
 	const struct replica_status *status = node_replica_status(node);
@@ -292,8 +325,7 @@ static void answer_status_with(struct request *request, const struct self_report
 	mp_write_string(&result, "nodes");
 	mp_write_array(&result, status->member_count);
 	for (uint32_t i = 0; i < status->member_count; i++)
-		write_member(&result, node, status, &status->members[i],
-			     reports != NULL ? find_report(reports, status->members[i].id) : NULL);
+		write_member(&result, node, status, &status->members[i], polled);
 	write_number(&result, "head", store_head(node->store));
 	write_number(&result, "commit_index", status->commit_index);
 	write_number(&result, "applied_index", status->applied_index);
@@ -305,9 +337,17 @@ static void answer_status(struct request *request)
 	answer_status_with(request, NULL);
 }
 
+static void on_polled(const struct member_results *polled)
+{
+	answer_status_with(polled->request, polled);
+}
+
 static void ask_members(struct request *request)
 {
-	self_reports_get(request, answer_status_with);
+	static const struct member_poll_kind kind = {
+		{[POLLED_HELLO] = "hello", [POLLED_STATS] = "stats"}, 1000, on_polled};
+
+	member_monitor_poll(request->node->member_monitor, &kind, request);
 }
 
 void method_cluster_status(struct request *request)

@@ -1,4 +1,3 @@
-/* Pings the other members once per second and records their responses. */
 #include "node/cluster/member_monitor.h"
 
 #include "base/assert.h"
@@ -6,7 +5,7 @@
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "node/core/core.h"
-#include "node/request/arguments.h"
+#include "node/request/request.h"
 
 #include <stdio.h>
 #include <uv.h>
@@ -25,11 +24,33 @@ struct monitored {
 	struct member_report report;
 };
 
+/* A poll ends when its timer fires, and is freed when its late calls have ended too. */
+struct member_poll {
+	struct member_poll *next;
+	struct member_monitor *monitor;
+	const struct member_poll_kind *kind; /* NULL once the poll has ended */
+	struct peer_client *own_client;      /* to a node that is not a member */
+	uv_timer_t timer;
+	uint32_t references; /* the timer and the calls in flight */
+	struct member_results results;
+	struct member_poll_call {
+		struct peer_call call;
+		struct member_poll *poll;
+		struct buffer *result;
+	} calls[LIMIT_MEMBERS][MEMBER_POLL_METHODS];
+};
+
 struct member_monitor {
 	struct node *node;
+	void (*on_round)(struct node *node);
 	uv_timer_t timer;
 	struct monitored members[LIMIT_MEMBERS];
+	struct member_poll *polls;
 };
+
+static const uint8_t no_parameters[] = {0x80};
+
+/* ---- pings ---- */
 
 /* Returns LIMIT_MEMBERS if no slot has this id. */
 static uint32_t find_slot(const struct member_monitor *monitor, uint64_t id)
@@ -86,8 +107,6 @@ static void disconnect(struct monitored *member)
 
 static void send_ping(const struct node *node, struct monitored *member)
 {
-	static const uint8_t no_parameters[] = {0x80};
-
 	if (member->client == NULL)
 		member->client = peer_client_new(node->loop, node->identity, member->address);
 	member->ping_in_flight = true;
@@ -107,35 +126,9 @@ static bool is_still_member(const struct monitored *member, const struct replica
 	return false;
 }
 
-static void poll_member(struct member_monitor *monitor, const struct member *configured)
+/* Gives every other member a slot, and frees the slots of members that have left or moved. */
+static void follow_membership(struct member_monitor *monitor, const struct replica_status *status)
 {
-	uint32_t slot = find_slot(monitor, configured->id);
-
-	if (slot == LIMIT_MEMBERS) {
-		slot = find_slot(monitor, 0);
-		ASSERT(slot < LIMIT_MEMBERS);
-		monitor->members[slot].id = configured->id;
-		snprintf(monitor->members[slot].address, ADDRESS_TEXT_BYTES, "%s",
-			 configured->client_address);
-	}
-	struct monitored *member = &monitor->members[slot];
-
-	if (!configured->reached ||
-	    (member->ping_in_flight && ++member->rounds_waited >= PING_TIMEOUT_ROUNDS))
-		disconnect(member);
-	if (configured->reached && !member->ping_in_flight)
-		send_ping(monitor->node, member);
-}
-
-static void on_round(uv_timer_t *timer)
-{
-	struct member_monitor *monitor = CONTAINER_OF(timer, struct member_monitor, timer);
-	struct node *node = monitor->node;
-
-	if (node->stopping || node->replica == NULL)
-		return;
-	const struct replica_status *status = node_replica_status(node);
-
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
 		struct monitored *member = &monitor->members[slot];
 
@@ -144,9 +137,46 @@ static void on_round(uv_timer_t *timer)
 			*member = (struct monitored){0};
 		}
 	}
-	for (uint32_t i = 0; !status->removed && i < status->member_count; i++)
-		if (status->members[i].id != node->settings.node_id)
-			poll_member(monitor, &status->members[i]);
+	for (uint32_t i = 0; !status->removed && i < status->member_count; i++) {
+		const struct member *configured = &status->members[i];
+
+		if (configured->id == monitor->node->settings.node_id ||
+		    find_slot(monitor, configured->id) < LIMIT_MEMBERS)
+			continue;
+		uint32_t slot = find_slot(monitor, 0);
+
+		ASSERT(slot < LIMIT_MEMBERS);
+		monitor->members[slot].id = configured->id;
+		snprintf(monitor->members[slot].address, ADDRESS_TEXT_BYTES, "%s",
+			 configured->client_address);
+	}
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+	struct member_monitor *monitor = CONTAINER_OF(timer, struct member_monitor, timer);
+	struct node *node = monitor->node;
+
+	if (node->stopping || node->replica == NULL)
+		return;
+	const struct replica_status *status = node_replica_status(node);
+
+	follow_membership(monitor, status);
+	for (uint32_t i = 0; i < status->member_count; i++) {
+		uint32_t slot = find_slot(monitor, status->members[i].id);
+		bool reached = status->members[i].reached;
+
+		if (slot == LIMIT_MEMBERS)
+			continue;
+		struct monitored *member = &monitor->members[slot];
+
+		if ((!reached && member->report.is_current) ||
+		    (member->ping_in_flight && ++member->rounds_waited >= PING_TIMEOUT_ROUNDS))
+			disconnect(member);
+		if (reached && !member->ping_in_flight)
+			send_ping(node, member);
+	}
+	monitor->on_round(node);
 }
 
 const struct member_report *member_monitor_report(const struct member_monitor *monitor, uint64_t id)
@@ -166,13 +196,143 @@ void member_monitor_call(struct member_monitor *monitor, uint64_t id, struct pee
 	peer_client_call(monitor->members[slot].client, call, method, params);
 }
 
-struct member_monitor *member_monitor_new(struct node *node)
+/* ---- polls ---- */
+
+static void release_poll(struct member_poll *poll)
+{
+	if (--poll->references == 0)
+		memory_free(poll);
+}
+
+static void on_poll_timer_closed(uv_handle_t *handle)
+{
+	release_poll(CONTAINER_OF(handle, struct member_poll, timer));
+}
+
+static void end_poll(struct member_poll *poll, bool is_dropped)
+{
+	const struct member_poll_kind *kind = poll->kind;
+	struct request *request = poll->results.request;
+	struct member_poll **link = &poll->monitor->polls;
+
+	while (*link != poll)
+		link = &(*link)->next;
+	*link = poll->next;
+	poll->kind = NULL;
+	uv_close((uv_handle_t *)&poll->timer, on_poll_timer_closed);
+	peer_client_free(poll->own_client);
+	if (request != NULL && (is_dropped || request->answered))
+		request_release(request);
+	else if (!is_dropped)
+		kind->done(&poll->results);
+	for (uint32_t i = 0; i < poll->results.count; i++)
+		for (uint32_t method = 0; method < MEMBER_POLL_METHODS; method++)
+			buffer_close(&poll->results.members[i].results[method]);
+}
+
+static void on_poll_timer(uv_timer_t *timer)
+{
+	end_poll(CONTAINER_OF(timer, struct member_poll, timer), false);
+}
+
+static void on_poll_response(struct peer_call *call, enum peer_result result, struct span error,
+			     struct span value)
+{
+	struct member_poll_call *asked = CONTAINER_OF(call, struct member_poll_call, call);
+	struct member_poll *poll = asked->poll;
+
+	if (poll->kind != NULL && result == PEER_ANSWERED && error.size == 0)
+		buffer_append_span(asked->result, value);
+	/* This was the last call. The timer runs done(), because a connection may be closing right now. */
+	if (poll->kind != NULL && poll->references == 2)
+		uv_timer_start(&poll->timer, on_poll_timer, 0, 0);
+	release_poll(poll);
+}
+
+/* The poll ends at once unless a call is added. */
+static struct member_poll *start_poll(struct member_monitor *monitor,
+				      const struct member_poll_kind *kind, struct request *request)
+{
+	struct member_poll *poll = memory_zeroed(1, sizeof *poll);
+
+	poll->next = monitor->polls;
+	monitor->polls = poll;
+	poll->monitor = monitor;
+	poll->kind = kind;
+	poll->references = 1;
+	poll->results.node = monitor->node;
+	poll->results.request = request;
+	uv_timer_init(monitor->node->loop, &poll->timer);
+	uv_timer_start(&poll->timer, on_poll_timer, 0, 0);
+	return poll;
+}
+
+static void add_calls(struct member_poll *poll, uint32_t index, struct peer_client *client)
+{
+	const struct member_poll_kind *kind = poll->kind;
+	const struct request *request = poll->results.request;
+	int64_t timeout_ms = kind->timeout_ms;
+
+	if (request != NULL && request_left_ms(request) * 3 / 4 < timeout_ms)
+		timeout_ms = request_left_ms(request) * 3 / 4;
+	uv_timer_start(&poll->timer, on_poll_timer, timeout_ms > 0 ? (uint64_t)timeout_ms : 0, 0);
+	for (uint32_t i = 0; i < MEMBER_POLL_METHODS && kind->methods[i] != NULL; i++) {
+		struct member_poll_call *asked = &poll->calls[index][i];
+
+		asked->call.done = on_poll_response;
+		asked->poll = poll;
+		asked->result = &poll->results.members[index].results[i];
+		poll->references++;
+		peer_client_call(client, &asked->call, kind->methods[i],
+				 span_of(no_parameters, sizeof no_parameters));
+	}
+}
+
+void member_monitor_poll(struct member_monitor *monitor, const struct member_poll_kind *kind,
+			 struct request *request)
+{
+	const struct replica_status *status = node_replica_status(monitor->node);
+	struct member_poll *poll = start_poll(monitor, kind, request);
+
+	follow_membership(monitor, status);
+	poll->results.count = status->member_count;
+	for (uint32_t i = 0; i < status->member_count; i++) {
+		uint32_t slot = find_slot(monitor, status->members[i].id);
+
+		poll->results.members[i].id = status->members[i].id;
+		if (slot == LIMIT_MEMBERS)
+			continue;
+		struct monitored *member = &monitor->members[slot];
+
+		/* The ping opens the connection, and its timeout ends the calls to a silent member. */
+		if (!member->report.is_current && !member->ping_in_flight)
+			send_ping(monitor->node, member);
+		add_calls(poll, i, member->client);
+	}
+}
+
+void member_monitor_poll_address(struct member_monitor *monitor,
+				 const struct member_poll_kind *kind, struct request *request,
+				 const char *client_address)
+{
+	struct member_poll *poll = start_poll(monitor, kind, request);
+
+	poll->results.count = 1;
+	poll->own_client =
+		peer_client_new(monitor->node->loop, monitor->node->identity, client_address);
+	add_calls(poll, 0, poll->own_client);
+}
+
+/* ---- lifetime ---- */
+
+struct member_monitor *member_monitor_new(struct node *node, void (*on_round)(struct node *node))
 {
 	struct member_monitor *monitor = memory_zeroed(1, sizeof *monitor);
 
 	monitor->node = node;
+	monitor->on_round = on_round;
 	uv_timer_init(node->loop, &monitor->timer);
-	uv_timer_start(&monitor->timer, on_round, MEMBER_MONITOR_ROUND_MS / 2,
+	uv_timer_start(&monitor->timer, on_timer, MEMBER_MONITOR_ROUND_MS / 2,
 		       MEMBER_MONITOR_ROUND_MS);
 	return monitor;
 }
@@ -184,6 +344,8 @@ static void on_timer_closed(uv_handle_t *handle)
 
 void member_monitor_free(struct member_monitor *monitor)
 {
+	while (monitor->polls != NULL)
+		end_poll(monitor->polls, true);
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++)
 		disconnect(&monitor->members[slot]);
 	uv_close((uv_handle_t *)&monitor->timer, on_timer_closed);

@@ -19,6 +19,7 @@
 #include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "node/cluster/level_watch.h"
+#include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
@@ -348,13 +349,14 @@ static void move_here(struct request *request)
 	replica_member_move(request->node->replica, id, peer, client, on_moved, request);
 }
 
-static void on_level_answered(void *arg, uint32_t reads)
+static void on_level_polled(const struct member_results *results)
 {
-	struct request *request = arg;
+	struct request *request = results->request;
+	uint32_t reads = level_watch_parse_hello(buffer_span(&results->members[0].results[0]));
 	uint32_t level = node_replica_status(request->node)->level;
 	struct span address = {0};
 
-	if (reads >= level && !request->answered) {
+	if (reads >= level) {
 		add_here(request);
 		return;
 	}
@@ -375,12 +377,11 @@ static void on_level_answered(void *arg, uint32_t reads)
 	request_release(request);
 }
 
-/*
- * A node that cannot read what the others write would stop, or decide otherwise, so it is asked first. Every
- * version reads the first level.
- */
+/* Checks first that the new node supports the cluster's feature level. Otherwise it would stop or diverge. */
 static void admit_here(struct request *request)
 {
+	static const struct member_poll_kind hello = {
+		{"hello"}, LEVEL_POLL_TIMEOUT_MS, on_level_polled};
 	char peer[ADDRESS_TEXT_BYTES], client[ADDRESS_TEXT_BYTES];
 	enum member_role role = MEMBER_VOTER;
 	uint64_t id;
@@ -394,7 +395,7 @@ static void admit_here(struct request *request)
 		 find_member(request, id) != NULL)
 		add_here(request);
 	else
-		level_watch_ask(request->node->level_watch, client, on_level_answered, request);
+		member_monitor_poll_address(request->node->member_monitor, &hello, request, client);
 }
 
 static void assign_here(struct request *request);

@@ -20,7 +20,6 @@ struct access;
 struct admission;
 struct append_service;
 struct backup_service;
-struct inquiry;
 struct leader_contact;
 struct certificates;
 struct expirer;
@@ -34,7 +33,6 @@ struct checkpoint_waits;
 struct claims;
 struct deadlines;
 struct input_budget;
-struct level_watch;
 struct listener;
 struct idle_log;
 struct notifier;
@@ -71,10 +69,8 @@ struct node {
 	struct read_queue *read_queue;
 	struct notifier *notifier;
 	struct idle_log *idle_log;
-	struct level_watch *level_watch;
 	struct catch_up *catch_up;
 	struct backup_service *backup;
-	struct inquiry *inquiries; /* node/cluster/inquiry.c */
 	struct leader_contact *contact;
 	struct member_monitor *member_monitor;
 	struct disk_pressure *disk_pressure;
@@ -91,6 +87,7 @@ struct node {
 	uint64_t applied_position; /* what applied() has told last; 0: nothing yet */
 	int64_t started_ms;
 	bool stopping;
+	bool is_polling_levels; /* private to node/cluster/level_watch.c */
 	bool leaderless; /* no leader heard for long; node/cluster/leader_contact.c says so */
 	uint32_t writes_in_flight;      /* node/write/pending_write.c counts them */
 	struct free_list free_requests; /* private to request.c */

@@ -1,18 +1,15 @@
 /*
- * erasure_status: how far the nodes are with erasures (docs/reference/protocol.md).
+ * erasure_status: reports each node's progress with erasures (docs/reference/protocol.md).
  *
- *   request ─► `$erased` to each member ─► `$erasures` is read ─► answered
- *
- * Loop thread, but for the reading.
+ * The node polls the members with `$erased`, and then reads the stream `$erasures` on a worker.
  */
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/container_of.h"
 #include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/backup/backup.h"
-#include "node/cluster/inquiry.h"
+#include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
@@ -39,18 +36,14 @@ struct erased {
 	struct backup_history backups;
 };
 
-/* While nodes are asked it belongs to the inquiry. Then its request keeps it. */
+/* Belongs to its request (request->kept). */
 struct erasure_inquiry {
-	struct inquiry inquiry;
 	uint64_t erasure, before; /* 0: not given */
 	uint64_t limit;
+	uint32_t count;
+	uint64_t members[LIMIT_MEMBERS];
 	struct erased erased[LIMIT_MEMBERS];
 };
-
-static struct erasure_inquiry *erasure_inquiry_of(struct inquiry *inquiry)
-{
-	return CONTAINER_OF(inquiry, struct erasure_inquiry, inquiry);
-}
 
 /* ---- what this node says of itself ---- */
 
@@ -135,15 +128,6 @@ static bool read_erased(struct span result, struct erased *erased)
 	       read_backups(values[3], &erased->backups);
 }
 
-static void on_answer(struct inquiry *inquiry, uint32_t member, uint32_t method, struct span result)
-{
-	struct erased *erased = &erasure_inquiry_of(inquiry)->erased[member];
-
-	(void)method;
-	if (!read_erased(result, erased))
-		*erased = (struct erased){0};
-}
-
 /* ---- the list, on a worker ---- */
 
 static void write_stage(struct buffer *into, const char *name, const struct erased *erased,
@@ -160,12 +144,12 @@ static void write_nodes(struct buffer *into, const struct erasure_inquiry *inqui
 			const struct record *record)
 {
 	mp_write_string(into, "nodes");
-	mp_write_array(into, inquiry->inquiry.count);
-	for (uint32_t i = 0; i < inquiry->inquiry.count; i++) {
+	mp_write_array(into, inquiry->count);
+	for (uint32_t i = 0; i < inquiry->count; i++) {
 		const struct erased *erased = &inquiry->erased[i];
 
 		mp_write_map(into, 5);
-		result_u64(into, "id", inquiry->inquiry.members[i]);
+		result_u64(into, "id", inquiry->members[i]);
 		write_stage(into, "hidden", erased, erased->head >= record->position);
 		write_stage(into, "removed", erased, erased->number >= record->version);
 		write_stage(into, "scrubbed", erased, erased->scrubbed >= record->version);
@@ -197,7 +181,7 @@ static uint32_t write_older(struct buffer *into, const struct erasure_inquiry *i
 {
 	uint32_t count = 0;
 
-	for (uint32_t i = 0; i < inquiry->inquiry.count; i++) {
+	for (uint32_t i = 0; i < inquiry->count; i++) {
 		const struct backup_history *backups = &inquiry->erased[i].backups;
 
 		for (uint32_t at = 0; at < backups->count; at++) {
@@ -209,7 +193,7 @@ static uint32_t write_older(struct buffer *into, const struct erasure_inquiry *i
 			if (into == NULL)
 				continue;
 			mp_write_map(into, 3);
-			result_u64(into, "node", inquiry->inquiry.members[i]);
+			result_u64(into, "node", inquiry->members[i]);
 			result_u64(into, "position", made->position);
 			write_i64(into, "at", made->at_ns);
 		}
@@ -273,14 +257,6 @@ static int write_page(struct read_job *job, const struct page *page)
 	return rc;
 }
 
-/* This node may have applied more since it was asked. */
-static void look_again(struct erasure_inquiry *inquiry, struct store *store)
-{
-	for (uint32_t i = 0; i < inquiry->inquiry.count; i++)
-		if (inquiry->inquiry.members[i] == inquiry->inquiry.request->node->settings.node_id)
-			inquiry->erased[i].head = store_head(store);
-}
-
 static int run_status(struct read_job *job, struct store *store)
 {
 	struct erasure_inquiry *inquiry = job->request->kept;
@@ -295,7 +271,10 @@ static int run_status(struct read_job *job, struct store *store)
 	struct page page = {.end = true};
 	int rc = 0;
 
-	look_again(inquiry, store);
+	/* This node may have applied more records since the poll. */
+	for (uint32_t i = 0; i < inquiry->count; i++)
+		if (inquiry->members[i] == job->request->node->settings.node_id)
+			inquiry->erased[i].head = store_head(store);
 	buffer_init(&page.records);
 	if (inquiry->before != 1)
 		rc = store_read_stream(store, span_of_string(ERASURE_STREAM), &range, &page,
@@ -316,34 +295,32 @@ static void answer_absent(struct read_job *job)
 
 static const struct read_job_kind status_kind = {run_status, answer_absent, false, NULL};
 
-/* ---- the end of the questions ---- */
+/* ---- the request ---- */
 
-static void read_list(struct inquiry *inquiry)
+static void on_polled(const struct member_results *polled)
 {
-	struct request *request = inquiry->request;
+	struct request *request = polled->request;
+	struct erasure_inquiry *inquiry = request->kept;
 
-	if (request->answered) { /* its client has gone, or has waited long enough */
-		request_release(request);
-		memory_free(erasure_inquiry_of(inquiry));
-		return;
+	inquiry->count = polled->count;
+	for (uint32_t i = 0; i < polled->count; i++) {
+		const struct member_result *member = &polled->members[i];
+
+		inquiry->members[i] = member->id;
+		if (member->id == request->node->settings.node_id)
+			look_at_self(request->node, &inquiry->erased[i]);
+		else if (!read_erased(buffer_span(&member->results[0]), &inquiry->erased[i]))
+			inquiry->erased[i] = (struct erased){0};
 	}
-	for (uint32_t i = 0; i < inquiry->count; i++)
-		if (inquiry->members[i] == request->node->settings.node_id)
-			look_at_self(request->node, &erasure_inquiry_of(inquiry)->erased[i]);
-	ASSERT(request->kept == NULL);
-	request->kept = erasure_inquiry_of(inquiry);
 	struct read_job *job = read_job_new(request, &status_kind);
 
 	job->range.bytes_max = RESULT_BYTES;
 	read_job_begin(job, true);
 }
 
-/* ---- the way in ---- */
-
 void method_erasure_status(struct request *request)
 {
-	static const struct inquiry_kind kind = {
-		.methods = {"$erased"}, .answered = on_answer, .done = read_list};
+	static const struct member_poll_kind kind = {{"$erased"}, 1000, on_polled};
 	struct erasure_inquiry *inquiry;
 	uint64_t erasure = 0, before = 0, limit = LIMIT_DEFAULT;
 
@@ -358,5 +335,7 @@ void method_erasure_status(struct request *request)
 	inquiry->erasure = erasure;
 	inquiry->before = before;
 	inquiry->limit = limit;
-	inquiry_begin(&inquiry->inquiry, &kind, request);
+	ASSERT(request->kept == NULL);
+	request->kept = inquiry;
+	member_monitor_poll(request->node->member_monitor, &kind, request);
 }
