@@ -12,7 +12,8 @@
 /* Uses only write() and _exit(): functions that run at exit might need memory. */
 static _Noreturn void stop_without_memory(void)
 {
-	static const char line[] = "annal: out of memory: stopping, a restart recovers\n";
+	static const char line[] =
+		"annal: out of memory; exiting. No data is lost: restart the process\n";
 
 	log_last_words();
 	ssize_t written = write(STDERR_FILENO, line, sizeof line - 1);

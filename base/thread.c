@@ -19,7 +19,8 @@ void thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg)
 	if (status == 0)
 		return;
 	log_last_words();
-	dprintf(STDERR_FILENO, "annal: cannot start a thread: %s: stopping, a restart recovers\n",
+	dprintf(STDERR_FILENO,
+		"annal: cannot start a thread: %s; exiting. No data is lost: restart the process\n",
 		strerror(status));
 	_exit(EX_SOFTWARE); /* 70, as thread.h promises */
 }

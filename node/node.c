@@ -590,7 +590,8 @@ void node_run(struct node *node)
 	int status = uv_loop_close(node->loop);
 
 	if (status != 0)
-		log_debug("node", "a handle was left open", "reason=\"%s\"", uv_strerror(status));
+		log_debug("node", "a libuv handle was still open at shutdown", "reason=\"%s\"",
+			  uv_strerror(status));
 	data_dir_give_to_owner(node->settings.data_dir, &inside->owner);
 	close(inside->lock_fd);
 	requests_free_kept(node);

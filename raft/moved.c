@@ -71,9 +71,9 @@ void replica_compare_address(struct replica *replica)
 		 "this node's address differs from the one that the cluster has recorded",
 		 "known=%s/%s here=%s/%s do=\"%s%" PRIu64 " %s %s\"", known.peer, known.client,
 		 options->peer_advertise, options->client_advertise,
-		 replica->moves_itself
-			 ? "nothing, as the only member it runs this itself: annal cluster move "
-			 : "annal cluster move ",
+		 replica->moves_itself ? "none, because a single node runs this command itself: "
+					 "annal cluster move "
+				       : "annal cluster move ",
 		 options->node_id, options->peer_advertise, options->client_advertise);
 }
 

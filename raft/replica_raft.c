@@ -41,7 +41,8 @@ static int on_snapshot_wait(void *arg, uint64_t index, struct manifest *manifest
 	int status = flusher_wait(replica->options.flusher, index, SNAPSHOT_WAIT_MS);
 
 	if (status < 0) {
-		log_warn("replica", "no snapshot: the store did not become durable in time",
+		log_warn("replica",
+			 "skipped a raft snapshot because the database flush took too long",
 			 "index=%" PRIu64, index);
 		return status;
 	}
@@ -251,7 +252,8 @@ static void resume(struct replica *replica)
 	replica->resume_wanted = false;
 	apply_resync(replica->apply);
 	if (!store_covers(replica, &replica->manifest)) {
-		log_warn("replica", "the store does not cover the manifest yet: catching up again",
+		log_warn("replica",
+			 "the store is still behind the raft snapshot: catching up again",
 			 "index=%" PRIu64, replica->manifest.applied_index);
 		replica->pull_wanted = true;
 		return;

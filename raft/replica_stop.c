@@ -128,7 +128,7 @@ static void on_handed_over(void *arg, int status, const struct error *error)
 	struct replica *replica = arg;
 
 	if (status < 0)
-		log_info("replica", "stopping without a successor", "reason=\"%s\"",
+		log_info("replica", "stopping without transferring leadership", "reason=\"%s\"",
 			 error->message);
 	replica->handing_over = false;
 	replica_wake(replica);

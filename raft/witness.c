@@ -115,7 +115,7 @@ static void end(struct replica *replica)
 	struct instance *instance = replica->instance;
 	struct replica_status status;
 
-	log_info("replica", "no longer a witness: the missing records are available",
+	log_info("replica", "the missing records are available: leaving witness mode",
 		 "head=%" PRIu64, store_head(replica->options.store));
 	replica_get_status(replica, &status);
 	replica->last = status;
@@ -132,7 +132,9 @@ static void begin(struct replica *replica)
 	if (!try_begin(&replica->witness))
 		return;
 	replica->witness.log_bytes = 0;
-	log_warn("replica", "no member has the missing records yet: acting as a witness",
+	log_warn("replica",
+		 "no reachable member has the missing records: this node votes but applies nothing "
+		 "until one does (witness mode)",
 		 "index=%" PRIu64 " position=%" PRIu64, replica->manifest.applied_index,
 		 replica->manifest.position);
 	if (replica_open_instance(replica, false, &error) == 0)
@@ -151,8 +153,10 @@ static void on_handed_over(void *arg, int status, const struct error *error)
 {
 	(void)arg;
 	if (status < 0) /* the witness tries again later */
-		log_info("replica", "a witness remains the leader", "reason=\"%s\"",
-			 error->message);
+		log_info("replica",
+			 "this node is still the leader, but accepts no writes until it has caught "
+			 "up",
+			 "reason=\"%s\"", error->message);
 }
 
 static void hand_over(struct replica *replica)

@@ -199,7 +199,7 @@ int setting_parse(const struct setting *setting, const char *text, void *into, s
 		setting_bare(bare, again);
 		if (strcmp(bare, again) != 0)
 			return error_set(error, -EINVAL,
-					 "'%.200s' has quotes, a comment or a blank within quotes",
+					 "'%.200s' contains quotes, a comment or quoted whitespace",
 					 text);
 		text = bare;
 	}

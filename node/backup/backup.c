@@ -123,7 +123,7 @@ static int flush_first(struct backup_service *service, struct error *error)
 	int rc = flusher_wait(node->flusher, status.applied_index, FLUSH_WAIT_MS);
 
 	return rc == 0 ? 0
-		       : error_set(error, rc, "the store did not become durable in time: %s",
+		       : error_set(error, rc, "the database flush took too long: %s",
 				   strerror(-rc));
 }
 

@@ -467,10 +467,11 @@ static int end(struct catch_up *catch_up)
 				 : store_digest(node->store, &position, &hash, &catch_up->error);
 
 		if (rc == 0 && hash != asked->hash)
-			return error_set(&catch_up->error, -EBADMSG,
-					 "the records up to position %llu differ from the "
-					 "cluster's: remove this node's data and sync again",
-					 (unsigned long long)position);
+			return error_set(
+				&catch_up->error, -EBADMSG,
+				"the records up to position %llu differ from the cluster's: "
+				"replace this node with a new one that has an empty data directory",
+				(unsigned long long)position);
 		if (rc == 0 || rc == -ENOENT)
 			rc = replica_note_pulled(node->replica, manifest->applied_index,
 						 &catch_up->error);
@@ -601,7 +602,8 @@ static void take_newer(struct catch_up *catch_up)
 		return;
 	catch_up->has_newer = false;
 	catch_up->manifest = catch_up->newer;
-	log_info("catch_up", "a newer manifest is needed, since the peer has dropped checkpoints",
+	log_info("catch_up",
+		 "a newer manifest is needed, because the peer has garbage-collected records",
 		 "needed=%llu wanted=%llu", (unsigned long long)catch_up->needed,
 		 (unsigned long long)catch_up->manifest.position);
 }

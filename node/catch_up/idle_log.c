@@ -47,7 +47,7 @@ static void ask(struct idle_log *idle_log, const struct replica_status *status)
 	const struct consistency linearizable = {.kind = CONSISTENCY_LINEARIZABLE};
 
 	log_debug("log",
-		  "the raft log is long and idle: requesting an entry so that it can be compacted",
+		  "the raft log is idle but large: requesting a no-op entry to trigger compaction",
 		  "log_bytes=%" PRIu64 " last_index=%" PRIu64, status->log_bytes,
 		  status->last_index);
 	idle_log->looks = 0;

@@ -66,7 +66,7 @@ static void set_shortage(struct disk_pressure *pressure, bool has_shortage)
 			  "you free space or add nodes",
 			  "");
 	else
-		log_info("disk", "the shortage of disk space is over", "");
+		log_info("disk", "a majority of the voters has disk space again", "");
 }
 
 static void on_transferred(void *arg, int status, const struct error *error)

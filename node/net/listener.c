@@ -149,7 +149,7 @@ void listener_warn_of_few_files(const struct node_settings *settings)
 
 	if (connections < settings->max_connections)
 		log_warn("listener",
-			 "the limit of open files allows fewer connections than max-connections",
+			 "the open file limit allows fewer connections than max-connections",
 			 "connections=%u max-connections=%llu open-files=%u", connections,
 			 (unsigned long long)settings->max_connections, limit);
 }
@@ -188,7 +188,7 @@ static void on_pause_over(uv_timer_t *timer)
 static void pause_accepting(struct listener *listener, int problem)
 {
 	if (!listener->out_of_files)
-		log_error("listener", "cannot accept connections: raise the limit of open files",
+		log_error("listener", "cannot accept connections: raise the open file limit",
 			  "reason=\"%s\" connections=%u", strerror(problem),
 			  connections_count(listener->connections));
 	listener->out_of_files = true;
@@ -212,10 +212,10 @@ static bool refuse_beyond_limits(struct listener *listener, int fd, bool http_on
 	    connections_make_room(listener->connections))
 		return false;
 	if (count >= node->settings.max_connections)
-		log_warn("listener", "more connections than max-connections", "max=%llu",
-			 (unsigned long long)node->settings.max_connections);
+		log_warn("listener", "rejecting connections: max-connections has been reached",
+			 "max=%llu", (unsigned long long)node->settings.max_connections);
 	else
-		log_warn("listener", "more connections than the limit of open files allows",
+		log_warn("listener", "rejecting connections: the open file limit has been reached",
 			 "connections=%u open-files=%u", count, limit);
 	node->counters->connections_refused++;
 	/*

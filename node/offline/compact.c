@@ -44,7 +44,7 @@ static void print_progress(void *arg, uint64_t bytes)
 	if (now - compacting->printed_ms < PROGRESS_MS)
 		return;
 	compacting->printed_ms = now;
-	printf("%" PRIu64 " MiB copied, the file has %" PRIu64 "\n", bytes / MIB,
+	printf("%" PRIu64 " MiB copied of at most %" PRIu64 "\n", bytes / MIB,
 	       compacting->wanted / MIB);
 	fflush(stdout);
 }

@@ -330,7 +330,7 @@ static int run(struct recovery *recovery, int argc, char **argv, struct error *e
 	if (status == 0)
 		print_done(recovery);
 	else
-		error_prefix(error, "not finished, run the same command again");
+		error_prefix(error, "the recovery was not finished; run the same command again");
 	return status;
 }
 

@@ -29,8 +29,7 @@ static void print_report(const char *path, const struct verify_report *report)
 	       report->ingesting ? ", in the middle of catching up" : "");
 	if (report->holes > 0)
 		printf("%" PRIu64 " records were removed, in %" PRIu64
-		       " holes: superseded checkpoints, and what was "
-		       "truncated or deleted\n",
+		       " holes (superseded checkpoints, and truncated or deleted events)\n",
 		       report->dropped, report->holes);
 	for (uint64_t i = 0; i < described; i++)
 		printf("damaged: %s\n", report->problems[i]);

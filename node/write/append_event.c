@@ -174,14 +174,14 @@ static bool count_bytes(struct decode *decode, const struct record_fields *field
 
 	if (bytes > decoder->max_event) {
 		decode_write_place(decode, place);
-		snprintf(what, sizeof what, "%s is too large, in bytes", place);
+		snprintf(what, sizeof what, "%s has too many bytes", place);
 		return decode_too_large(decode, bytes, decoder->max_event, what);
 	}
 	decode->bytes += bytes;
 	decode->form->bytes += bytes;
 	if (decode->bytes > decoder->max_append)
 		return decode_too_large(decode, decode->bytes, decoder->max_append,
-					"the append is too large, in bytes");
+					"the append has too many bytes");
 	return true;
 }
 
@@ -220,7 +220,7 @@ static bool decode_event(struct decode *decode, struct span stream, struct mp_re
 	if (!split_event(decode, reader, &parts))
 		return false;
 	if (parts.data.data == NULL)
-		return decode_refuse(decode, "data", "is missing; it may be empty");
+		return decode_refuse(decode, "data", "is required, but may be empty");
 	if (!read_type(decode, parts.type, &fields.type) ||
 	    !read_content(decode, "data", parts.data, &fields.data) ||
 	    (parts.metadata.data != NULL &&

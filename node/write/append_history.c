@@ -26,7 +26,8 @@ static bool read_time(struct decode *decode, struct mp_reader *reader, int64_t n
 {
 	if (!mp_read_i64(reader, created) || *created < 0)
 		return decode_refuse(decode, "created",
-				     "must be a time in ns since 1970, or one for each event");
+				     "must be a timestamp in nanoseconds since 1970, or an array "
+				     "with one per event");
 	if (clock_is_of_larger_unit(*created))
 		return decode_refuse(decode, "created",
 				     "must be in nanoseconds since 1970 UTC: this value is in "
@@ -48,7 +49,7 @@ bool decode_created(struct decode *decode, struct span raw)
 			return decode_refuse(decode, "created", "must not be an empty array");
 		if (count > LIMIT_APPEND_EVENTS)
 			return decode_too_large(decode, count, LIMIT_APPEND_EVENTS,
-						"the append has too many times");
+						"the append has too many timestamps");
 		decode->times = count;
 	}
 	decode->date = now;
@@ -65,7 +66,7 @@ bool decode_created(struct decode *decode, struct span raw)
 bool decode_check_times(struct decode *decode)
 {
 	return decode->times == decode->form->event_count ||
-	       decode_refuse(decode, "created", "has %u times for %u events", decode->times,
+	       decode_refuse(decode, "created", "has %u timestamps for %u events", decode->times,
 			     decode->form->event_count);
 }
 

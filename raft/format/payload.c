@@ -51,23 +51,26 @@ int payload_open(struct span bytes, uint64_t expected_index, struct payload *pay
 		 struct error *error)
 {
 	if (bytes.size < PAYLOAD_HEADER_BYTES || bytes_le32(bytes.data) != MAGIC)
-		return error_set(error, -EBADMSG, "payload: %zu bytes without its header",
+		return error_set(error, -EBADMSG,
+				 "a log entry has only %zu bytes, which is less than its header",
 				 bytes.size);
 	size_t body_bytes = bytes_le32(bytes.data + 4);
 	uint64_t index = bytes_le64(bytes.data + 8);
 
 	if (payload_bytes(body_bytes) != bytes.size)
 		return error_set(error, -EBADMSG,
-				 "payload of index %" PRIu64 ": %zu bytes, its header says %zu",
+				 "the log entry at index %" PRIu64
+				 " has %zu bytes, but its header says %zu",
 				 index, bytes.size, payload_bytes(body_bytes));
 	if (payload_checksum(bytes.data, body_bytes) != bytes_le64(bytes.data + CHECKSUM_OFFSET) ||
 	    !padding_is_zero(bytes, body_bytes))
-		return error_set(error, -EBADMSG, "payload of index %" PRIu64 ": checksum mismatch",
+		return error_set(error, -EBADMSG,
+				 "the log entry at index %" PRIu64 " has a checksum mismatch",
 				 index);
 	if (expected_index != 0 && index != expected_index)
 		return error_set(error, -EBADMSG,
-				 "payload of index %" PRIu64 " found at index %" PRIu64, index,
-				 expected_index);
+				 "the log entry for index %" PRIu64 " was found at index %" PRIu64,
+				 index, expected_index);
 	payload->index = index;
 	payload->term = bytes_le64(bytes.data + 16);
 	payload->body = span_of(bytes.data + PAYLOAD_HEADER_BYTES, body_bytes);

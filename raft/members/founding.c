@@ -181,8 +181,8 @@ static unsigned judge_other_instance(const struct founding *founding, const stru
 {
 	if (serves(founding))
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
-			       "node %" PRIu64 " knows node %" PRIu64
-			       " with another data directory",
+			       "node %" PRIu64 " has seen node %" PRIu64
+			       " with a different data directory",
 			       hello->from, founding->node_id);
 	verdict_data_lost(founding, welcome, founding->node_id, 0);
 	welcome->verdict = HANDSHAKE_MISMATCH;
@@ -245,8 +245,9 @@ static unsigned judge_late_forming(const struct founding *founding, const struct
 	if (known == 0)
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
 			       "cluster %s was bootstrapped with different initial members than "
-			       "node %" PRIu64 " has: to join it, start that node with "
-			       "initial-members that do not list it, and add it",
+			       "those of node %" PRIu64
+			       ": to join, restart that node with an initial-members list that "
+			       "omits it, and then add it",
 			       founding->cluster_name, hello->from);
 	if (known != hello->instance)
 		return verdict_data_lost(founding, welcome, hello->from, 0);
@@ -286,8 +287,8 @@ static unsigned judge_joining(struct founding *founding, const struct handshake 
 {
 	if (!founding_is_joining(founding) || !knows_cluster(hello->cluster_id) ||
 	    hello->to_nonce == 0)
-		return verdict(welcome, HANDSHAKE_LATER, 0, "node %" PRIu64 " is forming",
-			       founding->node_id);
+		return verdict(welcome, HANDSHAKE_LATER, 0,
+			       "node %" PRIu64 " is still bootstrapping", founding->node_id);
 	if (hello->to_instance != 0 && hello->to_instance != founding->peers->instance)
 		return judge_other_instance(founding, hello, welcome);
 	memcpy(founding->peers->cluster_id, hello->cluster_id, CLUSTER_ID_BYTES);
@@ -440,7 +441,7 @@ static unsigned take_list(struct founding *founding, const struct handshake *wel
 	if (own == 0 || welcome->instance_count != founding->roster.count)
 		return problem_set(problem, FOUNDING_NOTHING,
 				   "cluster %s was bootstrapped with different initial members "
-				   "than node %" PRIu64 " has",
+				   "than those of node %" PRIu64,
 				   founding->cluster_name, founding->node_id);
 	for (uint32_t i = 0; i < welcome->instance_count; i++)
 		note_found(founding, welcome->instances[i].id, welcome->instances[i].instance);

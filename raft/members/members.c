@@ -348,7 +348,8 @@ static void step_settle(struct members *members, struct instance *instance, bool
 	} else if (clock_monotonic_ms() >= members->deadline_ms) {
 		over(members,
 		     error_set(&members->error, -ETIMEDOUT,
-			       whole ? "pending log entries did not settle within %d ms: try again"
+			       whole ? "the pending log entries were not committed within %d ms: "
+				       "try again"
 				     : "the member did not receive the complete log within %d ms: "
 				       "try again",
 			       MEMBERS_SETTLE_MS));

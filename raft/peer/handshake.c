@@ -110,12 +110,13 @@ int handshake_decode(struct span meta, struct handshake *handshake, struct error
 	struct endpoint endpoint;
 
 	if (meta.size < NUMBERS_BYTES)
-		return error_set(error, -EBADMSG, "handshake of %zu bytes", meta.size);
+		return error_set(error, -EBADMSG, "the handshake has an invalid size of %zu bytes",
+				 meta.size);
 	taken.version = bytes_le16(meta.data);
 	if (taken.version != HANDSHAKE_VERSION)
 		return error_set(error, -EPROTONOSUPPORT,
-				 "peer protocol version %u, expected version %u", taken.version,
-				 HANDSHAKE_VERSION);
+				 "the peer uses protocol version %u, but this node uses version %u",
+				 taken.version, HANDSHAKE_VERSION);
 	take_numbers(meta.data, &taken);
 	struct span rest = span_of(meta.data + NUMBERS_BYTES, meta.size - NUMBERS_BYTES);
 

@@ -125,7 +125,7 @@ static void on_link_timer(uv_timer_t *timer)
 	} else if (link->connection != NULL) {
 		transport_link_problem(
 			link, link->state == LINK_CONNECTING
-				      ? "nothing responds at its address"
+				      ? "no process is listening at its address"
 				      : "it accepts the connection but sends no handshake");
 		transport_connection_fail(link->connection);
 	}

@@ -191,7 +191,8 @@ static bool on_header(struct connection *connection)
 	}
 	/* A peer that has not introduced itself gets no memory for anything but a handshake. */
 	if (!raft && reader->header.type != WIRE_HELLO && reader->header.type != WIRE_WELCOME) {
-		transport_connection_refuse(connection, "a raft message before the handshake");
+		transport_connection_refuse(connection,
+					    "a raft message arrived before the handshake");
 		return false;
 	}
 	buffer_clear(&reader->meta);

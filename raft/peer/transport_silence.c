@@ -23,8 +23,8 @@ void transport_link_problem(struct link *link, const char *problem)
 static const char *what_is_wrong(bool up, bool heard)
 {
 	if (up)
-		return "a peer is silent: this node reaches it, but receives no response";
-	return heard ? "the path to a peer works one way: it reaches this node, but not the reverse"
+		return "this node can connect to the peer, but receives no response";
+	return heard ? "the peer can reach this node, but this node cannot reach the peer"
 		     : "a peer is unreachable";
 }
 
@@ -46,7 +46,7 @@ static void look_at(struct link *link, int64_t now)
 	if (now - since < SILENCE_MS || (link->warned_ms > 0 && now - link->warned_ms < AGAIN_MS))
 		return;
 	link->warned_ms = now;
-	log_warn("transport", "trouble with a peer",
+	log_warn("transport", "cannot communicate with a peer",
 		 "peer=%" PRIu64 " address=%s seconds=%" PRId64 " what=\"%s\" reason=\"%s\"",
 		 link->peer, link->endpoint, (now - since) / 1000, what_is_wrong(up, heard),
 		 up ? "it is frozen, or the return path is broken" : link->problem);

@@ -230,7 +230,8 @@ struct raft_buffer wire_payload_at(const struct raft_message *message, unsigned 
 int wire_decode_news(struct span meta, uint64_t *head, struct error *error)
 {
 	if (meta.size != 8)
-		return error_set(error, -EBADMSG, "status message of %zu bytes", meta.size);
+		return error_set(error, -EBADMSG,
+				 "a status message has an invalid size of %zu bytes", meta.size);
 	*head = bytes_le64(meta.data);
 	return 0;
 }
@@ -252,15 +253,18 @@ int wire_parse_header(const uint8_t bytes[WIRE_HEADER_BYTES], struct wire_header
 	};
 
 	if (bytes_le32(bytes) != MAGIC || (bytes[5] | bytes[6] | bytes[7]) != 0)
-		return error_set(error, -EBADMSG, "not a frame of annal's peer protocol");
+		return error_set(error, -EBADMSG,
+				 "the received data is not a frame of annal's peer protocol");
 	if (bytes[4] < WIRE_APPEND || bytes[4] > WIRE_NEWS)
 		return error_set(error, -EBADMSG, "unknown frame type %u", bytes[4]);
 	if (parsed.meta_bytes >
 	    (parsed.type == WIRE_APPEND ? WIRE_META_BYTES : WIRE_SMALL_META_BYTES))
-		return error_set(error, -EBADMSG, "frame of type %u with %u bytes of meta",
+		return error_set(error, -EBADMSG,
+				 "a frame of type %u has an invalid metadata size of %u bytes",
 				 bytes[4], parsed.meta_bytes);
 	if (parsed.payload_bytes > (has_payload(parsed.type) ? WIRE_PAYLOAD_BYTES : 0))
-		return error_set(error, -EBADMSG, "frame of type %u with %u bytes of payload",
+		return error_set(error, -EBADMSG,
+				 "a frame of type %u has an invalid payload size of %u bytes",
 				 bytes[4], parsed.payload_bytes);
 	*header = parsed;
 	return 0;
@@ -276,7 +280,7 @@ int wire_check_meta(const struct wire_header *header, struct span meta, struct e
 	bytes_set_le32(bytes + 8, header->meta_bytes);
 	bytes_set_le32(bytes + 12, header->payload_bytes);
 	if (meta_checksum(bytes, meta) != header->meta_checksum)
-		return error_set(error, -EBADMSG, "frame of type %u corrupted in transit",
+		return error_set(error, -EBADMSG, "a frame of type %u was corrupted in transit",
 				 (unsigned)header->type);
 	return 0;
 }
@@ -293,13 +297,16 @@ static int check_entry_content(const struct raft_entry *entry, uint64_t index, s
 		status = payload_open(bytes, index, &payload, error);
 		if (status == 0 && payload.term != entry->term)
 			status = error_set(error, -EBADMSG,
-					   "command of term %" PRIu64 " in an entry of term %llu",
+					   "a command from term %" PRIu64
+					   " is inside an entry from term %llu",
 					   payload.term, entry->term);
 		return status;
 	case RAFT_BARRIER:
 		return bytes.size == BARRIER_BYTES
 			       ? 0
-			       : error_set(error, -EBADMSG, "barrier of %zu bytes", bytes.size);
+			       : error_set(error, -EBADMSG,
+					   "a barrier entry has an invalid size of %zu bytes",
+					   bytes.size);
 	default:
 		status = configuration_decode(bytes, &configuration, error);
 		if (status == 0)
@@ -325,18 +332,25 @@ static int decode_entries(const struct wire_header *header, struct span meta, ui
 		entry->buf.base = payload + offset;
 		if (entry->type < RAFT_COMMAND || entry->type > RAFT_CHANGE ||
 		    (at[13] | at[14] | at[15]) != 0)
-			return error_set(error, -EBADMSG, "entry of unknown type %u", entry->type);
+			return error_set(error, -EBADMSG, "a log entry has the unknown type %u",
+					 entry->type);
 		if (entry->term < term || entry->term == 0 || entry->term > append->term)
-			return error_set(error, -EBADMSG, "entry of term %llu in a message of %llu",
-					 entry->term, append->term);
+			return error_set(
+				error, -EBADMSG,
+				"a log entry from term %llu is inside a message from term %llu",
+				entry->term, append->term);
 		if (entry->buf.len == 0 || entry->buf.len % 8 != 0 ||
 		    entry->buf.len > header->payload_bytes - offset)
-			return error_set(error, -EBADMSG, "entry of %zu bytes", entry->buf.len);
+			return error_set(error, -EBADMSG,
+					 "a log entry has an invalid size of %zu bytes",
+					 entry->buf.len);
 		term = entry->term;
 		offset += entry->buf.len;
 	}
 	if (offset != header->payload_bytes)
-		return error_set(error, -EBADMSG, "entries of %" PRIu64 " bytes in a payload of %u",
+		return error_set(error, -EBADMSG,
+				 "the log entries have %" PRIu64
+				 " bytes in total, but the payload has %u",
 				 offset, header->payload_bytes);
 	return 0;
 }
@@ -348,7 +362,7 @@ static int check_contents(const struct wire_header *header, const struct raft_me
 	int status = 0;
 
 	if (payload_checksum(message) != header->payload_checksum)
-		return error_set(error, -EBADMSG, "entries corrupted in transit");
+		return error_set(error, -EBADMSG, "the log entries were corrupted in transit");
 	for (unsigned i = 0; i < append->n_entries && status == 0; i++) {
 		uint64_t index = append->prev_log_index + 1 + i;
 
@@ -368,7 +382,10 @@ static int decode_append(const struct wire_header *header, struct span meta, voi
 	message->type = RAFT_IO_APPEND_ENTRIES;
 	if (meta.size < WIRE_APPEND_META_BYTES ||
 	    (meta.size - WIRE_APPEND_META_BYTES) % WIRE_ENTRY_META_BYTES != 0)
-		return error_set(error, -EBADMSG, "append with %zu bytes of meta", meta.size);
+		return error_set(
+			error, -EBADMSG,
+			"an AppendEntries message has an invalid metadata size of %zu bytes",
+			meta.size);
 	append->term = bytes_le64(meta.data);
 	append->prev_log_index = bytes_le64(meta.data + 8);
 	append->prev_log_term = bytes_le64(meta.data + 16);
@@ -377,10 +394,13 @@ static int decode_append(const struct wire_header *header, struct span meta, voi
 		(unsigned)((meta.size - WIRE_APPEND_META_BYTES) / WIRE_ENTRY_META_BYTES);
 	if (append->prev_log_index > INDEX_MAX || append->prev_log_term > append->term ||
 	    (append->prev_log_index == 0) != (append->prev_log_term == 0))
-		return error_set(error, -EBADMSG, "append after index %llu of term %llu",
+		return error_set(error, -EBADMSG,
+				 "an AppendEntries message has an invalid previous entry: index "
+				 "%llu, term %llu",
 				 append->prev_log_index, append->prev_log_term);
 	if (append->n_entries > 0 && payload == NULL)
-		return error_set(error, -EBADMSG, "empty entries");
+		return error_set(error, -EBADMSG,
+				 "an AppendEntries message has entries but no payload");
 	if (append->n_entries > 0) {
 		append->entries = raft_malloc(append->n_entries * sizeof *append->entries);
 		ASSERT(append->entries != NULL);
@@ -401,7 +421,9 @@ static int decode_snapshot(const struct wire_header *header, struct span meta, v
 
 	message->type = RAFT_IO_INSTALL_SNAPSHOT;
 	if (meta.size < SNAPSHOT_META_BYTES)
-		return error_set(error, -EBADMSG, "snapshot with %zu bytes of meta", meta.size);
+		return error_set(error, -EBADMSG,
+				 "a snapshot message has an invalid metadata size of %zu bytes",
+				 meta.size);
 	snapshot->term = bytes_le64(meta.data);
 	snapshot->last_index = bytes_le64(meta.data + 8);
 	snapshot->last_term = bytes_le64(meta.data + 16);
@@ -411,10 +433,12 @@ static int decode_snapshot(const struct wire_header *header, struct span meta, v
 	if (snapshot->last_index == 0 || snapshot->last_index > INDEX_MAX ||
 	    snapshot->last_term == 0 || snapshot->last_term > snapshot->term ||
 	    snapshot->conf_index > snapshot->last_index)
-		return error_set(error, -EBADMSG, "snapshot at index %llu of term %llu",
-				 snapshot->last_index, snapshot->last_term);
+		return error_set(
+			error, -EBADMSG,
+			"a snapshot message has an invalid last entry: index %llu, term %llu",
+			snapshot->last_index, snapshot->last_term);
 	if (payload_checksum(message) != header->payload_checksum)
-		return error_set(error, -EBADMSG, "snapshot corrupted in transit");
+		return error_set(error, -EBADMSG, "a snapshot was corrupted in transit");
 	if (manifest_decode(span_of(payload, header->payload_bytes), &manifest, error) < 0)
 		return -EBADMSG;
 	return configuration_decode(
@@ -429,7 +453,8 @@ static int decode_vote(struct span meta, uint64_t sender, struct raft_message *m
 
 	message->type = RAFT_IO_REQUEST_VOTE;
 	if (meta.size != VOTE_META_BYTES)
-		return error_set(error, -EBADMSG, "vote request of %zu bytes", meta.size);
+		return error_set(error, -EBADMSG, "a vote request has an invalid size of %zu bytes",
+				 meta.size);
 	uint64_t flags = bytes_le64(meta.data + 32);
 
 	vote->term = bytes_le64(meta.data);
@@ -452,11 +477,13 @@ static int decode_vote_result(struct span meta, struct raft_message *message, st
 
 	message->type = RAFT_IO_REQUEST_VOTE_RESULT;
 	if (meta.size != VOTE_RESULT_BYTES)
-		return error_set(error, -EBADMSG, "vote of %zu bytes", meta.size);
+		return error_set(error, -EBADMSG,
+				 "a vote response has an invalid size of %zu bytes", meta.size);
 	uint64_t flags = bytes_le64(meta.data + 8);
 
 	if (flags > (FLAG_GRANTED | FLAG_UNSAID))
-		return error_set(error, -EBADMSG, "vote with flags %" PRIx64, flags);
+		return error_set(error, -EBADMSG, "a vote response has the invalid flags %" PRIx64,
+				 flags);
 	result->term = bytes_le64(meta.data);
 	result->vote_granted = (flags & FLAG_GRANTED) != 0;
 	result->pre_vote = (flags & FLAG_ANSWERS_PRE_VOTE) != 0 ? raft_tribool_true
@@ -471,12 +498,15 @@ static int decode_append_result(struct span meta, struct raft_message *message, 
 
 	message->type = RAFT_IO_APPEND_ENTRIES_RESULT;
 	if (meta.size != RESULT_META_BYTES)
-		return error_set(error, -EBADMSG, "append result of %zu bytes", meta.size);
+		return error_set(error, -EBADMSG,
+				 "an AppendEntries response has an invalid size of %zu bytes",
+				 meta.size);
 	result->term = bytes_le64(meta.data);
 	result->rejected = bytes_le64(meta.data + 8);
 	result->last_log_index = bytes_le64(meta.data + 16);
 	if (result->rejected > INDEX_MAX || result->last_log_index > INDEX_MAX)
-		return error_set(error, -EBADMSG, "append result at index %llu",
+		return error_set(error, -EBADMSG,
+				 "an AppendEntries response has the invalid index %llu",
 				 result->last_log_index);
 	return 0;
 }
@@ -485,7 +515,9 @@ static int decode_timeout_now(struct span meta, struct raft_message *message, st
 {
 	message->type = RAFT_IO_TIMEOUT_NOW;
 	if (meta.size != TIMEOUT_META_BYTES)
-		return error_set(error, -EBADMSG, "leadership transfer of %zu bytes", meta.size);
+		return error_set(error, -EBADMSG,
+				 "a leadership transfer message has an invalid size of %zu bytes",
+				 meta.size);
 	message->timeout_now.term = bytes_le64(meta.data);
 	message->timeout_now.last_log_index = bytes_le64(meta.data + 8);
 	message->timeout_now.last_log_term = bytes_le64(meta.data + 16);

@@ -131,7 +131,7 @@ static int add_expectation(struct machine *machine, struct span content, struct 
 	    (machine->level < LEVEL_HISTORY || !expectation.written ||
 	     expectation.version >= LIMIT_FIRST_VERSION))
 		return error_set(error, -EBADMSG,
-				 "command: a stream that begins after version %llu",
+				 "invalid command: a stream cannot begin after version %llu",
 				 (unsigned long long)expectation.version);
 	ARRAY(machine->targets, struct machine_target)[target].written |= expectation.written;
 	buffer_append(&machine->expectations, &expectation, sizeof expectation);
@@ -146,7 +146,8 @@ static int add_condition(struct machine *machine, struct span content, struct er
 	struct query query;
 
 	if (number == LIMIT_CONDITIONS)
-		return error_set(error, -EBADMSG, "command: an item with more than %u conditions",
+		return error_set(error, -EBADMSG,
+				 "invalid command: an item has more than %u conditions",
 				 LIMIT_CONDITIONS);
 	int rc = command_parse_condition(content, &condition, error);
 	if (rc != 0)
@@ -168,11 +169,13 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 
 	if (record_parse(bare, &record) != 0 || record.bytes.size != bare.size ||
 	    seal_is_emptied(seal) || (seal_is_dated(seal) && machine->level < LEVEL_SCOPES))
-		return error_set(error, -EBADMSG, "command: a malformed record of %zu bytes",
+		return error_set(error, -EBADMSG,
+				 "invalid command: a record of %zu bytes is malformed",
 				 content.size);
 	if (record.stream.data[0] == '$' && system_is_checkpoint_stream(record.stream))
-		return error_set(error, -EBADMSG,
-				 "command: a checkpoint record outside a checkpoint section");
+		return error_set(
+			error, -EBADMSG,
+			"invalid command: a checkpoint record is outside a checkpoint section");
 	if (record.stream.data[0] == '$' && erasure_is_stream(record.stream)) {
 		struct erasure_record erasure;
 
@@ -191,7 +194,8 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 	write.target = find_target(machine, record.stream);
 	if (write.target == UINT32_MAX)
 		return error_set(error, -EBADMSG,
-				 "command: a record of stream %.*s, which has no expectation",
+				 "invalid command: a record belongs to stream %.*s, which has no "
+				 "expected version",
 				 (int)(record.stream.size < 100 ? record.stream.size : 100),
 				 (const char *)record.stream.data);
 	ARRAY(machine->targets, struct machine_target)[write.target].written = true;
@@ -220,7 +224,7 @@ static int add_checkpoint(struct machine *machine, struct span content, uint8_t 
 	    system_checkpoint_parse(&record, &checkpoint->value) != 0 ||
 	    (later && (machine->level < LEVEL_CLAIMS || machine->writes.size > 0)))
 		return error_set(error, -EBADMSG,
-				 "command: a malformed checkpoint record of %zu bytes",
+				 "invalid command: a checkpoint record of %zu bytes is malformed",
 				 section.record.size);
 	checkpoint->present = true;
 	checkpoint->asked = section;
@@ -235,13 +239,14 @@ static int add_life(struct machine *machine, struct span content, struct error *
 	struct pending_life *life = &machine->life;
 
 	if (machine->level < LEVEL_LIFE)
-		return error_set(error, -EBADMSG,
-				 "command: a stream lifecycle change below feature level 6");
+		return error_set(
+			error, -EBADMSG,
+			"invalid command: stream lifecycle changes require feature level 6");
 	int rc = command_parse_life(content, &life->asked, error);
 	if (rc == 0 && life->asked.stream.data[0] == '$' && machine->level < LEVEL_ENDS)
-		rc = error_set(
-			error, -EBADMSG,
-			"command: a lifecycle change of the audit log below feature level 7");
+		rc = error_set(error, -EBADMSG,
+			       "invalid command: lifecycle changes of the audit log require "
+			       "feature level 7");
 	if (rc == 0)
 		rc = find_or_add_target(machine, life->asked.stream, &life->target, error);
 	if (rc != 0)
@@ -288,7 +293,8 @@ static int check_times(const struct machine *machine, struct error *error)
 	    (count == COUNT(machine->writes, struct machine_write) &&
 	     machine->level >= LEVEL_HISTORY))
 		return 0;
-	return error_set(error, -EBADMSG, "command: %zu timestamps for %u events at level %u",
+	return error_set(error, -EBADMSG,
+			 "invalid command: it has %zu timestamps for %u events at feature level %u",
 			 count, COUNT(machine->writes, struct machine_write), machine->level);
 }
 

@@ -201,17 +201,20 @@ static int check_order(uint32_t tag, uint32_t before, uint32_t item, struct erro
 				 item, tag);
 	if (before == COMMAND_LIFE ||
 	    (tag == COMMAND_LIFE && before != 0 && before != COMMAND_EXPECTATION))
-		return error_set(error, -EBADMSG,
-				 "command: item %u has more than one stream lifecycle section",
-				 item);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command: item %u has more than one stream lifecycle section",
+			item);
 	if (before == COMMAND_CHECKPOINT)
 		return error_set(error, -EBADMSG,
-				 "command: item %u has a section after its checkpoint", item);
+				 "invalid command: item %u has a section after its checkpoint",
+				 item);
 	if (before == COMMAND_RECORD &&
 	    (tag == COMMAND_EXPECTATION || tag == COMMAND_CONDITION || tag == COMMAND_CREATED))
 		return error_set(
 			error, -EBADMSG,
-			"command: item %u has an expectation or a condition after a record", item);
+			"invalid command: item %u has an expectation or a condition after a record",
+			item);
 	return 0;
 }
 
@@ -221,18 +224,18 @@ static int check_sections(struct span sections, uint32_t item, struct error *err
 
 	while (sections.size > 0) {
 		if (sections.size < SECTION_HEADER_BYTES)
-			return error_set(error, -EBADMSG, "command: item %u ends inside a section",
-					 item);
+			return error_set(error, -EBADMSG,
+					 "invalid command: item %u ends inside a section", item);
 		uint32_t tag = sections.data[0], size = bytes_le32(sections.data) >> 8;
 
 		int rc = check_order(tag, before, item, error);
 		if (rc != 0)
 			return rc;
 		if (size > sections.size - SECTION_HEADER_BYTES)
-			return error_set(
-				error, -EBADMSG,
-				"command: a section of item %u has %u bytes where %zu are left",
-				item, size, sections.size - SECTION_HEADER_BYTES);
+			return error_set(error, -EBADMSG,
+					 "invalid command: a section of item %u declares %u bytes, "
+					 "but only %zu remain",
+					 item, size, sections.size - SECTION_HEADER_BYTES);
 		before = tag;
 		sections.data += SECTION_HEADER_BYTES + size;
 		sections.size -= SECTION_HEADER_BYTES + size;
@@ -244,13 +247,15 @@ static int check_items(struct span items, uint32_t count, struct error *error)
 {
 	for (uint32_t item = 0; item < count; item++) {
 		if (items.size < ITEM_HEADER_BYTES)
-			return error_set(error, -EBADMSG, "command: it ends before item %u of %u",
-					 item, count);
+			return error_set(error, -EBADMSG,
+					 "invalid command: it ends before item %u of %u", item,
+					 count);
 		size_t size = bytes_le32(items.data);
 
 		if (size > items.size - ITEM_HEADER_BYTES)
 			return error_set(error, -EBADMSG,
-					 "command: item %u of %u has %zu bytes where %zu are left",
+					 "invalid command: item %u of %u declares %zu bytes, but "
+					 "only %zu remain",
 					 item, count, size, items.size - ITEM_HEADER_BYTES);
 		int rc = check_sections(span_of(items.data + ITEM_HEADER_BYTES, size), item, error);
 		if (rc != 0)
@@ -259,7 +264,8 @@ static int check_items(struct span items, uint32_t count, struct error *error)
 		items.size -= ITEM_HEADER_BYTES + size;
 	}
 	if (items.size != 0)
-		return error_set(error, -EBADMSG, "command: %zu bytes after the last item",
+		return error_set(error, -EBADMSG,
+				 "invalid command: there are %zu extra bytes after the last item",
 				 items.size);
 	return 0;
 }
@@ -272,7 +278,8 @@ bool command_is_packed(struct span body)
 int command_parse(struct span body, struct command *command, struct error *error)
 {
 	if (body.size < COMMAND_HEADER_BYTES)
-		return error_set(error, -EBADMSG, "command: %zu bytes are too few", body.size);
+		return error_set(error, -EBADMSG, "invalid command: it is only %zu bytes long",
+				 body.size);
 	uint8_t kind = body.data[0], level = body.data[1];
 	uint32_t items = bytes_le32(body.data + 4);
 
@@ -283,7 +290,8 @@ int command_parse(struct span body, struct command *command, struct error *error
 		return error_set(error, -EBADMSG, "command: unknown level %u: upgrade this node",
 				 level);
 	if (kind == COMMAND_TERM && items != 0)
-		return error_set(error, -EBADMSG, "command: a no-op entry with %u items", items);
+		return error_set(error, -EBADMSG, "invalid command: a no-op entry has %u items",
+				 items);
 	struct span rest =
 		span_of(body.data + COMMAND_HEADER_BYTES, body.size - COMMAND_HEADER_BYTES);
 	int rc = check_items(rest, items, error);
@@ -304,12 +312,14 @@ int command_parse_expectation(struct span content, struct expectation *expectati
 {
 	if (content.size <= EXPECTATION_HEADER_BYTES ||
 	    content.size > EXPECTATION_HEADER_BYTES + RECORD_STREAM_BYTES_MAX)
-		return error_set(error, -EBADMSG, "command: an expectation of %zu bytes",
+		return error_set(error, -EBADMSG,
+				 "invalid command: an expectation of %zu bytes is malformed",
 				 content.size);
 	const uint8_t *at = content.data;
 
 	if (at[0] > EXPECTATION_BEHIND || at[1] > 1 || bytes_le16(at + 2) != 0)
-		return error_set(error, -EBADMSG, "command: an unknown kind of expectation: %u %u",
+		return error_set(error, -EBADMSG,
+				 "invalid command: an expectation has an unknown kind (%u, %u)",
 				 at[0], at[1]);
 	*expectation = (struct expectation){
 		.kind = at[0],
@@ -325,7 +335,8 @@ int command_parse_expectation(struct span content, struct expectation *expectati
 int command_parse_condition(struct span content, struct condition *condition, struct error *error)
 {
 	if (content.size <= CONDITION_HEADER_BYTES || bytes_le32(content.data + 4) != 0)
-		return error_set(error, -EBADMSG, "command: a condition of %zu bytes is malformed",
+		return error_set(error, -EBADMSG,
+				 "invalid command: a condition of %zu bytes is malformed",
 				 content.size);
 	*condition = (struct condition){
 		.index = bytes_le32(content.data),
@@ -340,7 +351,8 @@ int command_parse_checkpoint(struct span content, struct checkpoint_section *che
 			     struct error *error)
 {
 	if (content.size <= CHECKPOINT_HEADER_BYTES || bytes_le64(content.data) > CHECKPOINT_CLAIMS)
-		return error_set(error, -EBADMSG, "command: a checkpoint of %zu bytes is malformed",
+		return error_set(error, -EBADMSG,
+				 "invalid command: a checkpoint of %zu bytes is malformed",
 				 content.size);
 	*checkpoint = (struct checkpoint_section){
 		.has_if_position = (content.data[0] & CHECKPOINT_IF_POSITION) != 0,
@@ -356,7 +368,8 @@ int command_parse_checkpoint(struct span content, struct checkpoint_section *che
 int command_parse_created(struct span content, struct span *times, struct error *error)
 {
 	if (content.size == 0 || content.size % sizeof(int64_t) != 0)
-		return error_set(error, -EBADMSG, "command: a timestamp of %zu bytes",
+		return error_set(error, -EBADMSG,
+				 "invalid command: a timestamp section of %zu bytes is malformed",
 				 content.size);
 	*times = content;
 	return 0;
@@ -374,9 +387,10 @@ int command_parse_life(struct span content, struct life_section *life, struct er
 	if (content.size <= LIFE_HEADER_BYTES ||
 	    !may_end(span_of(content.data + LIFE_HEADER_BYTES, content.size - LIFE_HEADER_BYTES)) ||
 	    bytes_le64(content.data) < LIFE_TRUNCATE || bytes_le64(content.data) > LIFE_TOMBSTONE)
-		return error_set(error, -EBADMSG,
-				 "command: a stream lifecycle section of %zu bytes is malformed",
-				 content.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command: a stream lifecycle section of %zu bytes is malformed",
+			content.size);
 	*life = (struct life_section){
 		.action = (enum life_action)content.data[0],
 		.number = bytes_le64(content.data + 8),

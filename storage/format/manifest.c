@@ -32,16 +32,19 @@ void manifest_encode(const struct manifest *manifest, uint8_t into[MANIFEST_BYTE
 int manifest_decode(struct span bytes, struct manifest *manifest, struct error *error)
 {
 	if (bytes.size != MANIFEST_BYTES)
-		return error_set(error, -EBADMSG, "manifest: %zu bytes instead of %d", bytes.size,
+		return error_set(error, -EBADMSG,
+				 "invalid manifest: it has %zu bytes instead of %d", bytes.size,
 				 MANIFEST_BYTES);
 	if (memcmp(bytes.data, MAGIC, MAGIC_BYTES) != 0)
-		return error_set(error, -EBADMSG, "manifest: it does not begin with " MAGIC);
+		return error_set(error, -EBADMSG,
+				 "invalid manifest: it does not begin with " MAGIC);
 	if (bytes_le64(bytes.data + CHECKSUM_OFFSET) != checksum64(bytes.data, CHECKSUM_OFFSET))
-		return error_set(error, -EBADMSG, "manifest: the checksum is wrong");
+		return error_set(error, -EBADMSG, "invalid manifest: the checksum is wrong");
 	uint32_t level = (uint32_t)bytes.data[MAGIC_BYTES] - '0';
 
 	if (level < LEVEL_FIRST || level > LEVEL_HIGHEST)
-		return error_set(error, -EBADMSG, "manifest: unknown level: upgrade this node");
+		return error_set(error, -EBADMSG,
+				 "the manifest has an unknown feature level: upgrade this node");
 	manifest->level = level;
 	memcpy(manifest->cluster_id, bytes.data + 8, CLUSTER_ID_BYTES);
 	manifest->applied_index = bytes_le64(bytes.data + 24);

@@ -221,18 +221,21 @@ int query_parse(struct span bytes, struct query *query, struct error *error)
 
 	query_clear(query);
 	if (!take(&bytes, 4, &header))
-		return error_set(error, -EBADMSG, "query: %zu bytes are too few", bytes.size);
+		return error_set(error, -EBADMSG, "invalid query: it is only %zu bytes long",
+				 bytes.size);
 	uint32_t count = bytes_le32(header.data);
 
 	if (count > LIMIT_QUERY_ITEMS)
-		return error_set(error, -EBADMSG, "query: %u items, the limit is %u", count,
+		return error_set(error, -EBADMSG,
+				 "invalid query: it has %u items, but the limit is %u", count,
 				 LIMIT_QUERY_ITEMS);
 	for (uint32_t i = 0; i < count; i++)
 		if (!parse_item(&bytes, query))
-			return error_set(error, -EBADMSG, "query: item %u of %u is malformed", i,
-					 count);
+			return error_set(error, -EBADMSG,
+					 "invalid query: item %u of %u is malformed", i, count);
 	if (bytes.size > 0)
-		return error_set(error, -EBADMSG, "query: %zu bytes after the last item",
+		return error_set(error, -EBADMSG,
+				 "invalid query: there are %zu extra bytes after the last item",
 				 bytes.size);
 	return 0;
 }

@@ -70,7 +70,7 @@ static int get_version(struct reading_stream *reading, struct list_reader *list,
 	    !span_equal(record_stream(record->data), reading->name))
 		return tables_damage(
 			reading->contents->kv, error,
-			"the index of stream %.*s: version %llu is not at position %llu; the index",
+			"in the index of stream %.*s, version %llu is not at position %llu",
 			(int)(reading->name.size < 100 ? reading->name.size : 100),
 			(const char *)reading->name.data, (unsigned long long)reading->version,
 			(unsigned long long)position);
@@ -139,7 +139,7 @@ static int take_versions_from_tables(struct reading_stream *reading, struct kv_t
 
 	if (rc == -ENOENT)
 		return tables_damage(reading->contents->kv, error,
-				     "table stream: a row is missing; the table");
+				     "a row of table stream is missing");
 	if (rc != 0)
 		return rc;
 	rc = take_listed(reading, &list, txn, error);

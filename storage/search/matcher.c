@@ -442,7 +442,7 @@ static int get_record(struct matcher *matcher, uint64_t position, struct span *r
 	if (rc == 0)
 		rc = block_reader_get(&matcher->blocks, position, record, &hash, error);
 	if (rc == -ENOENT)
-		rc = tables_damage(matcher->tables.txn->kv, error, "the block table: position %llu",
+		rc = tables_damage(matcher->tables.txn->kv, error, "position %llu in table block",
 				   (unsigned long long)position);
 	if (rc == -ENODATA)
 		*hole = matcher->blocks.hole;
@@ -460,7 +460,7 @@ int matcher_record(struct matcher *matcher, uint64_t position, struct span *reco
 	ASSERT(rc != -ENODATA || matcher->tail == NULL);
 	if (rc == -ENODATA && matcher->listed == NULL)
 		rc = tables_damage(matcher->tables.txn->kv, error,
-				   "an index contains position %llu, which was removed; the index",
+				   "an index contains position %llu, which was removed",
 				   (unsigned long long)position);
 	return rc;
 }
@@ -493,7 +493,7 @@ static int look(struct matcher *matcher, const struct matcher_item *item, bool *
 	}
 	if (rc == -ENODATA)
 		rc = tables_damage(matcher->tables.txn->kv, error,
-				   "an index contains position %llu, which was removed; the index",
+				   "an index contains position %llu, which was removed",
 				   (unsigned long long)list_key(item->key, matcher->backward));
 	*next = item->key + 1;
 	if (rc != 0)

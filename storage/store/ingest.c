@@ -38,7 +38,7 @@ static int refuse(const struct record *record, struct error *error, const char *
 		  uint64_t wanted)
 {
 	return error_set(error, -EBADMSG,
-			 "ingest: the record at position %llu has %s; %llu is next",
+			 "the received record at position %llu has %s; the next position is %llu",
 			 (unsigned long long)record->position, why, (unsigned long long)wanted);
 }
 
@@ -206,7 +206,7 @@ static int take_record(struct store *store, struct span left, size_t *size, stru
 	if (record_parse(seal_open(left), record) != 0 ||
 	    !seal_hash(record->bytes, added->seal, store->contents.head.hash, &added->hash))
 		return error_set(error, -EBADMSG,
-				 "ingest: the record after position %llu is incomplete",
+				 "the received record after position %llu is incomplete",
 				 (unsigned long long)store->contents.head.position);
 	added->bytes = record->bytes.data;
 	added->size = (uint32_t)record->bytes.size;
@@ -228,7 +228,7 @@ static int take_record(struct store *store, struct span left, size_t *size, stru
 
 static int refuse_hole(const struct hole *hole, struct error *error, const char *why)
 {
-	return error_set(error, -EBADMSG, "ingest: the hole from position %llu to %llu %s",
+	return error_set(error, -EBADMSG, "the received hole from position %llu to %llu %s",
 			 (unsigned long long)hole->first, (unsigned long long)hole->last, why);
 }
 
@@ -262,7 +262,7 @@ static int take_hole(struct store *store, struct span left, size_t *size, struct
 
 	if (hole_parse(left, &hole) != 0)
 		return error_set(error, -EBADMSG,
-				 "ingest: the hole after position %llu is incomplete",
+				 "the received hole after position %llu is incomplete",
 				 (unsigned long long)store->contents.head.position);
 	int rc = check_hole(store, &hole, error);
 	if (rc != 0)
@@ -333,7 +333,7 @@ static int ingest_locked(struct store *store, struct span records, struct error 
 		return error_set(error, -ESHUTDOWN, "store %s stopped after an error",
 				 store->contents.kv->name);
 	if (!store->ingesting)
-		return error_set(error, -EINVAL, "ingest has not begun");
+		return error_set(error, -EINVAL, "the store is not catching up or restoring");
 	if (records.size == 0)
 		return 0;
 	store_check(store);
@@ -368,10 +368,11 @@ static int check_manifest(const struct store *store, const struct manifest *mani
 	const struct machine_head *head = &store->contents.head;
 
 	if (!store->ingesting)
-		return error_set(error, -EINVAL, "ingest has not begun");
+		return error_set(error, -EINVAL, "the store is not catching up or restoring");
 	if (head->position != manifest->position)
 		return error_set(
-			error, -EINVAL, "ingested up to position %llu, but the manifest says %llu",
+			error, -EINVAL,
+			"the received records end at position %llu, but the manifest ends at %llu",
 			(unsigned long long)head->position, (unsigned long long)manifest->position);
 	if (manifest->position < store->horizon)
 		return error_set(error, -EINVAL,
@@ -385,12 +386,12 @@ static int check_manifest(const struct store *store, const struct manifest *mani
 				 (unsigned long long)manifest->applied_index,
 				 (unsigned long long)store->applied_index);
 	if (head->hash != manifest->hash || head->created != manifest->created)
-		return error_set(
-			error, -EBADMSG,
-			"the records up to position %llu differ from the cluster's (hash %016llx, "
-			"expected %016llx): remove this node's data and sync again",
-			(unsigned long long)head->position, (unsigned long long)head->hash,
-			(unsigned long long)manifest->hash);
+		return error_set(error, -EBADMSG,
+				 "the records up to position %llu differ from the cluster's (hash "
+				 "%016llx, expected %016llx): replace this node with a new one "
+				 "that has an empty data directory",
+				 (unsigned long long)head->position, (unsigned long long)head->hash,
+				 (unsigned long long)manifest->hash);
 	if (store->has_identity &&
 	    memcmp(store->identity.cluster_id, manifest->cluster_id, CLUSTER_ID_BYTES) != 0)
 		return error_set(error, -EINVAL, "the manifest belongs to another cluster");

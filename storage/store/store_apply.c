@@ -236,7 +236,7 @@ static int finish(struct batch *batch, uint64_t index, int rc, struct error *err
 
 	store_end_lookup(store);
 	if (rc != 0) {
-		error_prefix(error, "apply index %llu", (unsigned long long)index);
+		error_prefix(error, "cannot apply raft index %llu", (unsigned long long)index);
 		store->failed = true;
 		return rc;
 	}
@@ -259,7 +259,7 @@ static int apply_command(struct batch *batch, uint64_t index, const struct apply
 		return error_set(error, -ESHUTDOWN, "store %s stopped after an error",
 				 store->contents.kv->name);
 	if (store->ingesting)
-		return error_set(error, -EBUSY, "store %s: records are being ingested",
+		return error_set(error, -EBUSY, "store %s is catching up and cannot apply commands",
 				 store->contents.kv->name);
 	if (index <= store->applied_index)
 		return 0;

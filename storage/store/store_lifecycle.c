@@ -69,7 +69,7 @@ static int change_all(struct store *store, struct versions *versions, struct err
 		if (record == NULL)
 			return tables_damage(
 				store->contents.kv, error,
-				"table stream: version %llu of %.*s is missing; the table",
+				"version %llu of %.*s is missing from table stream",
 				(unsigned long long)versions->next,
 				(int)(versions->stream.size < 100 ? versions->stream.size : 100),
 				(const char *)versions->stream.data);

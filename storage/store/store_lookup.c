@@ -119,7 +119,7 @@ int store_find_hash(struct store *store, uint64_t position, uint64_t *hash, stru
 			rc = block_read_one(txn, position, NULL, hash, &hole, error);
 		if (rc == -ENOENT)
 			return tables_damage(store->contents.kv, error,
-					     "the block table: position %llu",
+					     "position %llu in table block",
 					     (unsigned long long)position);
 		if (rc != -ENODATA)
 			return rc;
@@ -156,10 +156,9 @@ static int view_read(void *arg, uint64_t position, struct buffer *into, struct e
 	if (rc == 0)
 		rc = block_read_one(txn, position, into, &hash, &hole, error);
 	if (rc == -ENOENT || rc == -ENODATA)
-		rc = tables_damage(
-			store->contents.kv, error,
-			"an index points to position %llu, which has no record; the index",
-			(unsigned long long)position);
+		rc = tables_damage(store->contents.kv, error,
+				   "an index points to position %llu, which has no record",
+				   (unsigned long long)position);
 	return rc;
 }
 
@@ -226,7 +225,7 @@ static int listed_position(struct store *store, struct span stream, uint64_t ver
 	}
 	if (rc == -ENOENT)
 		rc = tables_damage(store->contents.kv, error,
-				   "table stream: version %llu of %.*s is missing; the table",
+				   "version %llu of %.*s is missing from table stream",
 				   (unsigned long long)version,
 				   (int)(stream.size < 100 ? stream.size : 100),
 				   (const char *)stream.data);

@@ -79,7 +79,7 @@ static int enter(struct lmdb_kv *kv, bool wait, struct error *error)
 		kv->open++;
 	pthread_mutex_unlock(&kv->lock);
 	if (!entered)
-		return error_set(error, -EAGAIN, "%s: the map is being grown", kv->path);
+		return error_set(error, -EAGAIN, "%s: the memory map is being resized", kv->path);
 	return 0;
 }
 
@@ -301,7 +301,8 @@ static int lmdb_put(struct kv_txn *base, enum kv_table table, struct span key, s
 	if (rc == 0)
 		rc = mdb_cursor_put(cursor, &mdb_key, &mdb_value, append ? MDB_APPEND : 0);
 	if (rc == MDB_KEYEXIST)
-		return error_set(error, -EINVAL, "append to table %s: the key is not the last",
+		return error_set(error, -EINVAL,
+				 "cannot append to table %s: the key is out of order",
 				 kv_table_name(table));
 	return rc == 0 ? 0 : lmdb_failed(lmdb_of(base->kv), rc, "put", error);
 }

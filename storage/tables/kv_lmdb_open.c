@@ -128,8 +128,8 @@ static int check_length(struct lmdb_kv *kv, struct error *error)
 	    is_only_short(kv, status.st_size, wanted, stat_main.ms_psize))
 		return 0;
 	return error_set(error, -EBADMSG,
-			 "%s/data.mdb is truncated: it has %lld bytes, expected %llu; remove this "
-			 "node's data and let it sync again as a new non-voter",
+			 "%s/data.mdb is truncated: it has %lld bytes, expected %llu; replace this "
+			 "node with a new one that has an empty data directory",
 			 kv->path, (long long)status.st_size, (unsigned long long)wanted);
 }
 

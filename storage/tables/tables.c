@@ -353,8 +353,8 @@ int tables_damage(struct kv *kv, struct error *error, const char *format, ...)
 	vsnprintf(what, sizeof what, format, arguments);
 	va_end(arguments);
 	return error_set(error, -EBADMSG,
-			 "store %s: %s is corrupt; move this node's data away, start it empty as a "
-			 "non-voter, and let it sync from its peers",
+			 "store %s is corrupt (%s): replace this node with a new one that has an "
+			 "empty data directory",
 			 kv->name, what);
 }
 
@@ -473,7 +473,7 @@ static int check_absent(struct kv_txn *txn, enum kv_table table, struct span key
 
 	if (in_order && is_whole(table, before) && is_whole(table, after))
 		return -ENOENT;
-	return tables_damage(txn->kv, error, "table %s, near a key that was not found,",
+	return tables_damage(txn->kv, error, "table %s, near a key that was not found",
 			     kv_table_name(table));
 }
 
@@ -501,7 +501,7 @@ static int get_number(struct kv_txn *txn, const char *key, uint64_t *number, str
 	if (rc != 0)
 		return rc;
 	if (value.size != NUMBER_BYTES || bytes_le64(value.data + 8) != checksum64(value.data, 8))
-		return tables_damage(txn->kv, error, "the value '%s' (meta)", key);
+		return tables_damage(txn->kv, error, "the value '%s' in table meta", key);
 	*number = bytes_le64(value.data);
 	return 0;
 }
@@ -517,7 +517,7 @@ static int get_hand(struct kv_txn *txn, struct tables_state *state, struct error
 		return rc == -ENOENT ? 0 : rc;
 	if (value.size != WAITING_BYTES ||
 	    bytes_le64(value.data + 24) != checksum64(value.data, 24))
-		return tables_damage(txn->kv, error, "the count of staged event IDs (meta)");
+		return tables_damage(txn->kv, error, "the count of staged event IDs in table meta");
 	state->hand.round = bytes_le64(value.data);
 	state->hand.key = bytes_le64(value.data + 8);
 	state->waiting = bytes_le64(value.data + 16);
@@ -541,7 +541,7 @@ static int get_numbers(struct kv_txn *txn, struct tables_state *state, struct er
 	rc = get_number(txn, HIDDEN_KEY, &state->hidden, error);
 	if (rc == -ENOENT && state->level >= LEVEL_LIFE)
 		return tables_damage(txn->kv, error,
-				     "the count of logically deleted records (meta)");
+				     "the count of logically deleted records in table meta");
 	state->erased = 0;
 	if (rc == 0 || rc == -ENOENT)
 		rc = get_number(txn, ERASED_KEY, &state->erased, error);
@@ -557,7 +557,7 @@ int tables_get_state(struct kv_txn *txn, struct tables_state *state, struct erro
 	int rc = get_meta(txn, STATE_KEY, &value, error);
 
 	if (rc == 0 && tables_state_decode(value, state) != 0)
-		rc = tables_damage(txn->kv, error, "the database state (meta)");
+		rc = tables_damage(txn->kv, error, "the database state in table meta");
 	return rc == 0 ? get_numbers(txn, state, error) : rc;
 }
 
@@ -567,7 +567,7 @@ int tables_get_identity(struct kv_txn *txn, struct store_identity *identity, str
 	int rc = get_meta(txn, IDENTITY_KEY, &value, error);
 
 	if (rc == 0 && tables_identity_decode(value, identity) != 0)
-		rc = tables_damage(txn->kv, error, "the identity (meta)");
+		rc = tables_damage(txn->kv, error, "the store's identity in table meta");
 	return rc;
 }
 

@@ -65,7 +65,9 @@ static void want_stream(struct verify *verify, const struct record *record)
 			     : record->version == stream->last_version + 1;
 
 	if (!follows)
-		verify_problem(verify, "position %llu: version %llu where stream %.*s is at %llu",
+		verify_problem(verify,
+			       "position %llu: the record has version %llu, but stream %.*s is at "
+			       "version %llu",
 			       NUMBER(record->position), NUMBER(record->version),
 			       SHOWN(record->stream), NUMBER(stream->last_version));
 	stream->last_version = record->version;

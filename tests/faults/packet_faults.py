@@ -116,7 +116,7 @@ class Witness(NetworkFault):
         for number in gone:
             self.cluster[number].kill()
         goes_on = pulls and self.goes_on(rest)
-        votes = self.wait_said(witness, seen, "acting as a witness", 1 if goes_on else self.PATIENCE_SECONDS)
+        votes = self.wait_said(witness, seen, "(witness mode)", 1 if goes_on else self.PATIENCE_SECONDS)
         self.cluster.links.set(pairs, by=self.name)
         self.hit(pulls and votes and goes_on)
         if not pulls:

@@ -239,11 +239,11 @@ class FewFilesTest(OwnCase):
             self.append(writer, "Large-1", events=[event(data=os.urandom(MIB))], timeout_ms=30000)
         self.assertEqual(len(self.cluster.running()), 3)
         for node in self.cluster.nodes.values():
-            self.assertIn("more connections than the limit of open files allows", node.log_text())
+            self.assertIn("the open file limit has been reached", node.log_text())
 
 
 class FewFilesAtStartTest(LoneCase):
-    WARNING = "the limit of open files allows fewer connections than max-connections"
+    WARNING = "the open file limit allows fewer connections than max-connections"
 
     def test_the_start_says_that_fewer_connections_are_taken(self) -> None:
         self.node.start(before=("prlimit", "--nofile=256:256"))

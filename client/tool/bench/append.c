@@ -205,7 +205,7 @@ bool bench_import(struct bench *bench, struct bench_row *row)
 	row->events = summary.stored + summary.duplicates;
 	row->seconds = summary.seconds;
 	snprintf(row->note, sizeof row->note,
-		 "%" PRIu64 " new, %" PRIu64 " already there, longest gap %.3f s", summary.stored,
+		 "%" PRIu64 " new, %" PRIu64 " duplicates, longest pause %.3f s", summary.stored,
 		 summary.duplicates, summary.longest_gap_seconds);
 	return outcome == TOOL_DONE;
 }

@@ -113,9 +113,9 @@ bool bench_backup(struct bench *bench, struct bench_row *row)
 
 		row->base = (double)alone->events / alone->seconds;
 		snprintf(row->note, sizeof row->note,
-			 "%" PRIu64 " backups, %.1f s and %" PRIu64
-			 " records each: %.0f MB/s of records, %.0f MB/s of file; %.0f appends a "
-			 "second without",
+			 "%" PRIu64 " backups of %.1f s and %" PRIu64
+			 " records each: %.0f MB/s read, %.0f MB/s written; %.0f appends/s without "
+			 "a backup",
 			 saving.count, each, saving.records,
 			 (double)saving.content_bytes / 1e6 / each,
 			 (double)saving.file_bytes / 1e6 / each, row->base);

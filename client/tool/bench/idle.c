@@ -173,7 +173,7 @@ static struct crowd *gather(struct bench *bench, const struct address *address)
 		return crowd;
 	tool_complain("bench: %u idle subscriptions: %s", SUBSCRIPTIONS,
 		      atomic_load(&crowd->failed) ? crowd->error.message
-						  : "not all were accepted in time");
+						  : "not all subscriptions were accepted in time");
 	leave(crowd);
 	return NULL;
 }
@@ -277,9 +277,9 @@ static void tell(struct bench_row *row, const struct side *with, const struct si
 	row->latency = with->row.latency;
 	row->base = (double)without->row.events / without->row.seconds;
 	snprintf(row->note, sizeof row->note,
-		 "with %u idle subscriptions on the leader: %.2f × the %.0f a second without, "
-		 "%.2f × the nodes' processor time for each; %.0f checkpoints/s in %.0f pieces; "
-		 "they take %.1f MiB",
+		 "with %u idle subscriptions on the leader: %.2f × the baseline of %.0f appends/s, "
+		 "%.2f × the CPU time per append; %.0f checkpoints/s in %.0f pieces; the "
+		 "subscriptions use %.1f MiB",
 		 SUBSCRIPTIONS, (double)row->events / row->seconds / row->base, row->base,
 		 without->ticks > 0 ? each / each_without : 0, (double)with->told / row->seconds,
 		 (double)with->pieces / row->seconds, (double)bytes / (double)MIB);

@@ -171,8 +171,7 @@ static void tell_condition(const struct bench *bench, struct bench_row *row, con
 
 	snprintf(row->note, sizeof row->note,
 		 "%s, %" PRIu64
-		 " events with it: %.0f a second without the condition, %.2f times as "
-		 "many",
+		 " tagged events: %.0f appends/s without the condition, %.2f times as many",
 		 what, bench->options->tagged, row->base, rate > 0 ? row->base / rate : 0);
 }
 
@@ -189,7 +188,7 @@ bool bench_condition_after(struct bench *bench, struct bench_row *row)
 
 	if (!compare_appends(bench, row, &condition))
 		return false;
-	tell_condition(bench, row, "a condition on one tag, after the last one");
+	tell_condition(bench, row, "a condition on one tag, after its last event");
 	return true;
 }
 
@@ -206,7 +205,8 @@ bool bench_condition_two_tags(struct bench *bench, struct bench_row *row)
 	tag_name(bench, "other", other);
 	if (!compare_appends(bench, row, &condition))
 		return false;
-	tell_condition(bench, row, "a condition on that tag and one of 1,000 events, after 0");
+	tell_condition(bench, row,
+		       "a condition on a common tag and a tag of 1,000 events, after position 0");
 	return true;
 }
 
@@ -268,7 +268,7 @@ bool bench_read_tag(struct bench *bench, struct bench_row *row)
 	if (!load_tagged(bench) || !compare_reads(bench, row, &(struct annal_query){&item, 1}))
 		return false;
 	snprintf(row->note, sizeof row->note,
-		 "events of a tag that one in ten has; %.0f a second of the same range without "
+		 "a tag that one in ten events has; %.0f events/s for the same range without a "
 		 "query",
 		 row->base);
 	return true;
@@ -282,7 +282,7 @@ bool bench_read_type(struct bench *bench, struct bench_row *row)
 	if (!load_tagged(bench) || !compare_reads(bench, row, &(struct annal_query){&item, 1}))
 		return false;
 	snprintf(row->note, sizeof row->note,
-		 "events of a type that one in ten is of; %.0f a second of the same range without "
+		 "a type that one in ten events has; %.0f events/s for the same range without a "
 		 "query",
 		 row->base);
 	return true;

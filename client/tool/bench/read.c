@@ -288,7 +288,8 @@ static void sum_up(const struct relay *relay, struct bench_row *row)
 	row->events = relay->count - missing;
 	row->errors = missing;
 	snprintf(row->note, sizeof row->note,
-		 "1,000 appends/s: acknowledged to delivered by %.100s; %" PRIu64 " missing",
+		 "latency from acknowledgment to delivery by %.100s, at 1,000 appends/s; %" PRIu64
+		 " missing",
 		 relay->node, missing);
 }
 

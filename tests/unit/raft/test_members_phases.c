@@ -303,12 +303,12 @@ static void each_phase_ends_in_time(void **state)
 	/* Not committed. */
 	lone_propose(&lone, &requests[1], 8);
 	assign(3, MEMBER_SPARE);
-	expect_deadline("settle", MEMBERS_SETTLE_MS, -ETIMEDOUT, "did not settle");
+	expect_deadline("settle", MEMBERS_SETTLE_MS, -ETIMEDOUT, "were not committed");
 	lone_replicate_but(&lone, 4);
 	assign(3, MEMBER_SPARE);
 	lone_now_ms += MEMBERS_SETTLE_MS;
 	members_step(&members, &lone.instance, false);
-	expect_told("settle with proposals in flight", -ETIMEDOUT, "did not settle");
+	expect_told("settle with proposals in flight", -ETIMEDOUT, "were not committed");
 	told.count = 0;
 
 	for (size_t i = 2; i < COUNT_OF(requests); i++) {

@@ -94,9 +94,9 @@ static void what_is_unknown_is_refused(void **state)
 		{0, COMMAND_TERM, "no-op entry"}, {1, 99, "unknown level 99"},
 		{2, 1, "unknown level"},          {4, 1, "after the last item"},
 		{4, 3, "ends before item 2"},     {7, 0xff, "ends before item 2"},
-		{19, 1, "item 0 of 2 has"},       {20, 0, "tag 0"},
+		{19, 1, "item 0 of 2 declares"},  {20, 0, "tag 0"},
 		{20, COMMAND_LIFE + 1, "tag 7"},  {20, COMMAND_RECORD, "after a record"},
-		{23, 0xff, "bytes where"},
+		{23, 0xff, "bytes, but only"},
 	};
 	struct span body = make_command();
 	struct command command;
