@@ -75,13 +75,17 @@ WITH_storage := $(B)/storage.a $(WITH_base)
 WITH_raft    := $(B)/raft.a $(WITH_storage)
 WITH_client  := $(B)/client.a $(WITH_base)
 WITH_node    := $(B)/node.a $(B)/raft.a $(B)/storage.a $(B)/client.a $(WITH_base)
-LIBS_base    := -lxxhash -lzstd
-LIBS_library := -lxxhash
-LIBS_storage := -llmdb -llz4 $(LIBS_base)
-LIBS_raft    := -lraft -luv $(LIBS_storage)
-LIBS_client  := -ljansson -lz $(LIBS_base)
-LIBS_http    := -l:libhttp_parser.a
-LIBS_node    := -lraft -luv -llmdb -llz4 $(LIBS_http) $(LIBS_client)
+# msgpack-c (msgpackc on Debian 12) and libmd are embedded, so that users of libannal need not link them.
+# The libraries are looked up when a recipe needs them, because `make deps` may install them in the same run.
+ARCHIVE       = $(firstword $(filter /%,$(foreach name,$(1),$(shell $(CC) -print-file-name=lib$(name).a))) -l:lib$(firstword $(1)).a)
+LIBS_embedded = $(call ARCHIVE,msgpack-c msgpackc) $(call ARCHIVE,md)
+LIBS_base     = -lxxhash -lzstd $(LIBS_embedded)
+LIBS_library  = -lxxhash
+LIBS_storage  = -llmdb -llz4 $(LIBS_base)
+LIBS_raft     = -lraft -luv $(LIBS_storage)
+LIBS_client   = -ljansson -lz $(LIBS_base)
+LIBS_http     = $(shell $(CC) $(CFLAGS) -E -include llhttp.h -x c /dev/null >/dev/null 2>&1 && echo -lllhttp || echo -lhttp_parser)
+LIBS_node     = -lraft -luv -llmdb -llz4 $(LIBS_http) $(LIBS_client)
 
 $(B)/%.o: %.c | $(LIBRAFT_READY)
 	@mkdir -p $(@D)
@@ -150,10 +154,10 @@ $(ANNAL): $(B)/client/tool/main.o $(B)/version.o $(WITH_client)
 	@echo "  LINK  $@"
 	@$(LINK) -o $@ $^ $(LIBS_client) -lm
 
-# One archive that a user links with, the base layer inside, and no names but annal_*.
+# One archive that a user links with, with the base layer, msgpack-c and libmd inside, and no names but annal_*.
 $(LIB_A): $(LIBRARY_OBJECTS)
 	@rm -f $@
-	@ld -r -o $(B)/libannal.o $^
+	@ld -r -o $(B)/libannal.o $^ $(LIBS_embedded)
 	@objcopy --wildcard --keep-global-symbol='annal_*' $(B)/libannal.o
 	@ar qcs $@ $(B)/libannal.o
 
@@ -161,7 +165,7 @@ $(LIB_A): $(LIBRARY_OBJECTS)
 $(LIB_SO): $(LIBRARY_OBJECTS) client/c/libannal.map
 	@echo "  LINK  $@"
 	@$(LINK) -shared -Wl,-z,nodelete -Wl,-soname,libannal.so.0 -Wl,--version-script=client/c/libannal.map \
-	    -o $@ $(filter %.o,$^) $(LIBS_library)
+	    -o $@ $(filter %.o,$^) $(LIBS_embedded) $(LIBS_library)
 
 # As its users see it: the public header alone.
 $(B)/examples/%.o: COMPILE += -Iclient/c
@@ -173,10 +177,13 @@ $(EXAMPLES): $(B)/%: $(B)/examples/%.o $(LIB_A)
 all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 
 # ---- packages: what is missing is installed, with sudo when not root ----
+# Debian 13 is the first to have llhttp, and it renamed msgpack-c's package.
+DEBIAN_13      := $(shell . /etc/os-release 2>/dev/null && [ "$$ID" = debian ] && [ "$${VERSION_ID:-13}" -ge 13 ] && echo yes)
 PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape node-preact libc6-dev libuv1-dev liblmdb-dev libxxhash-dev \
-                  libhttp-parser-dev libjansson-dev liblz4-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring \
+                  libjansson-dev liblz4-dev libmd-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring \
+                  $(if $(DEBIAN_13),libllhttp-dev libmsgpack-c-dev,libhttp-parser-dev libmsgpack-dev) \
                   $(shell grep -qs '^VERSION_CODENAME=bookworm' /etc/os-release && echo libraft-dev)
-PACKAGES_TEST  := libcmocka-dev libinih-dev libmsgpack-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
+PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev libinih-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
                   systemd libseccomp2
 deps: deps-build deps-test
 deps-build:

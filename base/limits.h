@@ -14,6 +14,9 @@
 
 /* What a client may send. */
 #define LIMIT_MESSAGE_BYTES       (16 * MIB)
+#define LIMIT_MESSAGE_VALUES      5000000u /* MessagePack values, including keys, arrays and maps */
+#define LIMIT_TREE_VALUES         600000u /* of a response or parameter that is unpacked (mp_tree.h) */
+#define LIMIT_TREE_BYTES          (16 * MIB)
 #define LIMIT_APPEND_BYTES        (8 * MIB)
 #define LIMIT_EVENT_BYTES         (4 * MIB)
 #define LIMIT_APPEND_EVENTS       10000u
@@ -141,6 +144,13 @@
 static_assert(LIMIT_EVENT_BYTES <= LIMIT_APPEND_BYTES, "one event is an append");
 static_assert(LIMIT_APPEND_BYTES < LIMIT_MESSAGE_BYTES, "an append travels in one message");
 static_assert(LIMIT_APPEND_BYTES < LIMIT_ENTRY_BYTES_MAX, "an append is one raft entry");
+static_assert(
+	LIMIT_APPEND_EVENTS * (3 * (1 + 2 * LIMIT_MAP_PAIRS) + LIMIT_TAGS_GIVEN + 1) +
+			LIMIT_TREE_VALUES / 2 <
+		LIMIT_MESSAGE_VALUES,
+	"an append may have full maps for every event, write and check, and conditions besides");
+static_assert(LIMIT_READ_EVENTS * (16 + LIMIT_TAGS) < LIMIT_TREE_VALUES,
+	      "any page can be unpacked");
 static_assert(LIMIT_EVENT_BYTES < LIMIT_READ_BYTES, "any event can be read");
 static_assert(LIMIT_READ_BYTES <= LIMIT_SESSION_READ_BYTES, "the largest page can be asked for");
 static_assert(LIMIT_SESSION_READ_BYTES <= LIMIT_NODE_READ_BYTES, "no session waits for ever");

@@ -1,7 +1,9 @@
+/* The scanner and the in-place reader of mp.h. */
 #include "base/mp.h"
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/mp_tree.h"
 
 /* What the first byte of a value says about the bytes behind it. */
 enum form {
@@ -97,6 +99,8 @@ void mp_scanner_init(struct mp_scanner *scanner, size_t bytes_max, uint32_t dept
 	ASSERT(depth_max <= LIMIT_DEPTH);
 	scanner->bytes_max = bytes_max;
 	scanner->depth_max = depth_max;
+	scanner->values_max = LIMIT_MESSAGE_VALUES;
+	scanner->values = 1;
 	scanner->offset = 0;
 	scanner->skip = 0;
 	scanner->depth = 0;
@@ -131,6 +135,7 @@ static void open_level(struct mp_scanner *scanner, uint64_t values)
 	ASSERT(scanner->depth < scanner->depth_max);
 	scanner->left[++scanner->depth] = values;
 	scanner->missing += values;
+	scanner->values += values;
 }
 
 static void close_levels(struct mp_scanner *scanner)
@@ -168,7 +173,7 @@ static enum mp_scan begin_value(struct mp_scanner *scanner, const uint8_t *at, s
 	close_levels(scanner);
 	if (is_too_long(scanner, (uint64_t)scanner->offset + scanner->skip))
 		return MP_SCAN_TOO_LONG;
-	return MP_SCAN_MORE;
+	return scanner->values > scanner->values_max ? MP_SCAN_TOO_MANY : MP_SCAN_MORE;
 }
 
 /* The size of a value that is no container; 0: it is a container, or has not arrived as a whole. */
@@ -197,15 +202,16 @@ static inline bool is_event_head(const uint8_t *at, size_t there)
 /*
  * The size of an array of up to 15 values; 0 if it has not arrived as a whole, or contains more
  * than scalars and, above the last of the levels, such arrays. Only small arrays are looked at,
- * because an incomplete one is scanned again when more has come.
+ * because an incomplete one is scanned again when more has come. Adds the values inside it to *values.
  */
-static size_t whole_array(const uint8_t *bytes, size_t there, uint32_t levels)
+static size_t whole_array(const uint8_t *bytes, size_t there, uint32_t levels, uint64_t *values)
 {
 	uint32_t count = bytes[0] & 0x0f;
 	size_t offset = 1;
 
 	if ((bytes[0] & 0xf0) != 0x90 || levels == 0)
 		return 0;
+	*values += count;
 	if (is_event_head(bytes, there)) {
 		offset = EVENT_HEAD_BYTES;
 		count -= EVENT_HEAD_VALUES;
@@ -216,7 +222,7 @@ static size_t whole_array(const uint8_t *bytes, size_t there, uint32_t levels)
 		size_t size = whole_scalar(bytes + offset, there - offset);
 
 		if (size == 0)
-			size = whole_array(bytes + offset, there - offset, levels - 1);
+			size = whole_array(bytes + offset, there - offset, levels - 1, values);
 		if (size == 0)
 			return 0;
 		offset += size;
@@ -242,10 +248,14 @@ static void skip_present(struct mp_scanner *scanner, const uint8_t *bytes, size_
 	while (left > 1 && offset < size) {
 		size_t whole = whole_scalar(bytes + offset, size - offset);
 
-		if (whole == 0)
-			whole = whole_array(bytes + offset, size - offset, levels);
-		if (whole == 0)
-			break;
+		if (whole == 0) {
+			uint64_t values = scanner->values;
+
+			whole = whole_array(bytes + offset, size - offset, levels, &values);
+			if (whole == 0 || values > scanner->values_max)
+				break;
+			scanner->values = values;
+		}
 		offset += whole;
 		left--;
 	}
@@ -373,130 +383,72 @@ bool mp_read_bool(struct mp_reader *reader, bool *value)
 	return true;
 }
 
-/*
- * Reads an integer of any form as 64 bits of two's complement. *negative tells values below 0 from
- * those above INT64_MAX. Returns the size of the value, 0 if it is no integer.
- */
-static inline size_t peek_integer(const struct mp_reader *reader, uint64_t *bits, bool *negative)
+/* Has msgpack-c decode the next value if it is a number. Returns NULL otherwise. *size is 0 then. */
+static const msgpack_object *peek_number(const struct mp_reader *reader, msgpack_object *number,
+					 size_t *size)
 {
-	const uint8_t *at = reader->at;
-	size_t left = bytes_left(reader);
-	int64_t value;
+	enum mp_type type = mp_read_type(reader);
 
-	if (left == 0)
-		return 0;
-	*negative = false;
-	if (at[0] <= 0x7f) {
-		*bits = at[0];
-		return 1;
-	}
-	if (shapes[at[0]].type != MP_TYPE_INT || left < 1u + shapes[at[0]].fixed)
-		return 0;
-	switch (at[0]) {
-	case 0xcc:
-		*bits = at[1];
-		return 2;
-	case 0xcd:
-		*bits = bytes_be16(at + 1);
-		return 3;
-	case 0xce:
-		*bits = bytes_be32(at + 1);
-		return 5;
-	case 0xcf:
-		*bits = bytes_be64(at + 1);
-		return 9;
-	case 0xd0:
-		value = (int8_t)at[1];
-		break;
-	case 0xd1:
-		value = (int16_t)bytes_be16(at + 1);
-		break;
-	case 0xd2:
-		value = (int32_t)bytes_be32(at + 1);
-		break;
-	case 0xd3:
-		value = (int64_t)bytes_be64(at + 1);
-		break;
-	default:
-		value = (int8_t)at[0];
-		break;
-	}
-	*bits = (uint64_t)value;
-	*negative = value < 0;
-	return 1u + shapes[at[0]].fixed;
+	*size = 0;
+	if ((type != MP_TYPE_INT && type != MP_TYPE_FLOAT) ||
+	    whole_scalar(reader->at, bytes_left(reader)) == 0)
+		return NULL;
+	(void)msgpack_unpack((const char *)reader->at, bytes_left(reader), size, NULL, number);
+	return number;
 }
 
+static bool advance_if(struct mp_reader *reader, bool is_read, const size_t *size)
+{
+	if (is_read)
+		reader->at += *size;
+	return is_read;
+}
+
+/* Decodes the unsigned forms itself: every request and response has several. */
 bool mp_read_u64(struct mp_reader *reader, uint64_t *value)
 {
-	uint64_t bits;
-	bool negative;
-	size_t size = peek_integer(reader, &bits, &negative);
+	const uint8_t *at = reader->at;
+	msgpack_object number;
+	size_t size;
 
-	if (size == 0 || negative)
+	if (at == reader->end || (at[0] > 0x7f && (at[0] & 0xfc) != 0xcc))
+		return advance_if(reader, mp_u64(peek_number(reader, &number, &size), value),
+				  &size);
+	size_t width = shapes[at[0]].fixed;
+
+	if (width >= bytes_left(reader))
 		return false;
-	*value = bits;
-	reader->at += size;
+	*value = width <= 1   ? at[width]
+		 : width == 2 ? bytes_be16(at + 1)
+		 : width == 4 ? bytes_be32(at + 1)
+			      : bytes_be64(at + 1);
+	reader->at += 1 + width;
 	return true;
 }
 
 bool mp_read_i64(struct mp_reader *reader, int64_t *value)
 {
-	uint64_t bits;
-	bool negative;
-	size_t size = peek_integer(reader, &bits, &negative);
+	msgpack_object number;
+	size_t size;
 
-	if (size == 0 || (!negative && bits > INT64_MAX))
-		return false;
-	*value = (int64_t)bits;
-	reader->at += size;
-	return true;
-}
-
-/* Reads a float that is a whole number which fits into 64 bits with a sign. */
-static bool read_whole_float(struct mp_reader *reader, int64_t *value)
-{
-	const uint8_t *at = reader->at;
-	size_t left = bytes_left(reader);
-	double wide;
-
-	if (left >= 9 && at[0] == 0xcb) {
-		uint64_t bits = bytes_be64(at + 1);
-
-		memcpy(&wide, &bits, sizeof wide);
-	} else if (left >= 5 && at[0] == 0xca) {
-		uint32_t bits = bytes_be32(at + 1);
-		float narrow;
-
-		memcpy(&narrow, &bits, sizeof narrow);
-		wide = (double)narrow;
-	} else {
-		return false;
-	}
-	/* False also if the value is no number. */
-	if (!(wide >= -0x1p63 && wide < 0x1p63) || (double)(int64_t)wide != wide)
-		return false;
-	*value = (int64_t)wide;
-	reader->at += at[0] == 0xcb ? 9 : 5;
-	return true;
+	return advance_if(reader, mp_i64(peek_number(reader, &number, &size), value), &size);
 }
 
 bool mp_read_whole(struct mp_reader *reader, uint64_t *value)
 {
-	struct mp_reader after = *reader;
-	int64_t whole;
+	msgpack_object number;
+	size_t size;
 
-	if (mp_read_u64(reader, value))
-		return true;
-	if (!read_whole_float(&after, &whole) || whole < 0)
-		return false;
-	*value = (uint64_t)whole;
-	*reader = after;
-	return true;
+	return mp_read_u64(reader, value) ||
+	       advance_if(reader, mp_whole(peek_number(reader, &number, &size), value), &size);
 }
 
 bool mp_read_signed(struct mp_reader *reader, int64_t *value)
 {
-	return mp_read_i64(reader, value) || read_whole_float(reader, value);
+	msgpack_object number;
+	size_t size;
+
+	return advance_if(reader, mp_signed(peek_number(reader, &number, &size), value), &size);
 }
 
 /* Reads a length, then `header` bytes and as many as the length says. All must be there. */
@@ -590,60 +542,47 @@ bool mp_read_map(struct mp_reader *reader, uint32_t *pairs)
 	return take_count(reader, FORM_MAP, 2, pairs);
 }
 
-/* The end of the next value, which may have any depth. NULL: it is cut short or invalid. */
-static const uint8_t *value_end(const struct mp_reader *reader)
+size_t mp_measure(struct span bytes, uint64_t *values)
 {
-	const uint8_t *at = reader->at;
-	size_t scalar = at < reader->end ? whole_scalar(at, bytes_left(reader)) : 0;
-	uint64_t missing = 1;
+	size_t offset = 0;
+	uint64_t missing = 1, count = 0;
 
-	if (scalar > 0)
-		return at + scalar;
-	while (missing > 0) {
-		size_t left = (size_t)(reader->end - at);
+	for (; missing > 0; missing--, count++) {
+		size_t left = bytes.size - offset;
 
 		/* `missing` is bounded by the bytes left, so it cannot overflow. */
-		if (missing > left || shapes[*at].form == FORM_INVALID)
-			return NULL;
-		size_t string = short_string(*at);
-
-		if (string > left)
-			return NULL;
-		if (string > 0) {
-			at += string;
-			missing--;
-			continue;
-		}
+		if (missing > left)
+			return 0;
+		const uint8_t *at = bytes.data + offset;
 		struct shape shape = shapes[*at];
-		size_t size = 1u + shape.length_size + shape.fixed;
+		size_t size = short_string(*at);
 
+		if (size == 0) {
+			size = 1u + shape.length_size + shape.fixed;
+			if (shape.form == FORM_INVALID || size > left)
+				return 0;
+			if (shape.form == FORM_BLOB)
+				size += declared_length(shape, at);
+			else if (shape.form != FORM_PLAIN)
+				missing += (uint64_t)declared_length(shape, at)
+					   << (shape.form == FORM_MAP);
+		}
 		if (size > left)
-			return NULL;
-		uint32_t length = shape.form == FORM_PLAIN ? 0 : declared_length(shape, at);
-
-		missing--;
-		if (shape.form == FORM_ARRAY)
-			missing += length;
-		else if (shape.form == FORM_MAP)
-			missing += UINT64_C(2) * length;
-		else if (length > left - size)
-			return NULL;
-		else
-			size += length;
-		at += size;
+			return 0;
+		offset += size;
 	}
-	return at;
+	*values = count;
+	return offset;
 }
 
 bool mp_read_skip(struct mp_reader *reader)
 {
-	const uint8_t *end = value_end(reader);
+	size_t left = bytes_left(reader), size = left > 0 ? whole_scalar(reader->at, left) : 0;
+	uint64_t values;
 
-	if (end == NULL)
-		return false;
-	ASSERT(end > reader->at && end <= reader->end);
-	reader->at = end;
-	return true;
+	if (size == 0)
+		size = mp_measure(span_of(reader->at, left), &values);
+	return advance_if(reader, size > 0, &size);
 }
 
 bool mp_read_raw(struct mp_reader *reader, struct span *value)
@@ -654,120 +593,4 @@ bool mp_read_raw(struct mp_reader *reader, struct span *value)
 		return false;
 	*value = span_of(begin, (size_t)(reader->at - begin));
 	return true;
-}
-
-/* ---- writer: each value in its shortest form ---- */
-
-/* The first byte, and `size` bytes of a number behind it. */
-static inline void put(struct buffer *buffer, uint8_t first, uint64_t number, uint32_t size)
-{
-	uint8_t *at = buffer_reserve(buffer, 9);
-
-	at[0] = first;
-	if (size > 0)
-		bytes_set_be64(at + 1, number << (64 - 8 * size));
-	buffer->size += 1u + size;
-}
-
-/* A length or count: within the first byte when it is below `few`, or behind that of three forms which the size fits. */
-static inline void put_length(struct buffer *buffer, uint8_t within, uint32_t few,
-			      const uint8_t forms[3], uint32_t length)
-{
-	if (length < few)
-		put(buffer, (uint8_t)(within | length), 0, 0);
-	else if (length <= UINT8_MAX && forms[0] != 0)
-		put(buffer, forms[0], length, 1);
-	else if (length <= UINT16_MAX)
-		put(buffer, forms[1], length, 2);
-	else
-		put(buffer, forms[2], length, 4);
-}
-
-void mp_write_nil(struct buffer *buffer)
-{
-	put(buffer, 0xc0, 0, 0);
-}
-
-void mp_write_bool(struct buffer *buffer, bool value)
-{
-	put(buffer, value ? 0xc3 : 0xc2, 0, 0);
-}
-
-void mp_write_u64(struct buffer *buffer, uint64_t value)
-{
-	if (value <= 0x7f)
-		put(buffer, (uint8_t)value, 0, 0);
-	else if (value <= UINT8_MAX)
-		put(buffer, 0xcc, value, 1);
-	else if (value <= UINT16_MAX)
-		put(buffer, 0xcd, value, 2);
-	else if (value <= UINT32_MAX)
-		put(buffer, 0xce, value, 4);
-	else
-		put(buffer, 0xcf, value, 8);
-}
-
-void mp_write_i64(struct buffer *buffer, int64_t value)
-{
-	if (value >= 0)
-		mp_write_u64(buffer, (uint64_t)value);
-	else if (value >= -32)
-		put(buffer, (uint8_t)value, 0, 0);
-	else if (value >= INT8_MIN)
-		put(buffer, 0xd0, (uint64_t)value, 1);
-	else if (value >= INT16_MIN)
-		put(buffer, 0xd1, (uint64_t)value, 2);
-	else if (value >= INT32_MIN)
-		put(buffer, 0xd2, (uint64_t)value, 4);
-	else
-		put(buffer, 0xd3, (uint64_t)value, 8);
-}
-
-void mp_write_double(struct buffer *buffer, double value)
-{
-	uint64_t bits;
-
-	memcpy(&bits, &value, sizeof bits);
-	put(buffer, 0xcb, bits, 8);
-}
-
-void mp_write_str(struct buffer *buffer, struct span value)
-{
-	static const uint8_t forms[] = {0xd9, 0xda, 0xdb};
-
-	ASSERT(value.size <= UINT32_MAX);
-	if (value.size > 0 &&
-	    value.size < 32) { /* nearly all names: one step for header and text */
-		uint8_t *at = buffer_reserve(buffer, 1 + value.size);
-
-		at[0] = (uint8_t)(0xa0 | value.size);
-		memcpy(at + 1, value.data, value.size);
-		buffer->size += 1 + value.size;
-		return;
-	}
-	put_length(buffer, 0xa0, 32, forms, (uint32_t)value.size);
-	buffer_append_span(buffer, value);
-}
-
-void mp_write_bin(struct buffer *buffer, struct span value)
-{
-	static const uint8_t forms[] = {0xc4, 0xc5, 0xc6};
-
-	ASSERT(value.size <= UINT32_MAX);
-	put_length(buffer, 0, 0, forms, (uint32_t)value.size);
-	buffer_append_span(buffer, value);
-}
-
-void mp_write_array(struct buffer *buffer, uint32_t count)
-{
-	static const uint8_t forms[] = {0, 0xdc, 0xdd};
-
-	put_length(buffer, 0x90, 16, forms, count);
-}
-
-void mp_write_map(struct buffer *buffer, uint32_t pairs)
-{
-	static const uint8_t forms[] = {0, 0xde, 0xdf};
-
-	put_length(buffer, 0x80, 16, forms, pairs);
 }

@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/process_id.h"
 #include "base/random.h"
-#include "base/sha1.h"
+#include <sha1.h>
 #include <string.h>
 #include <strings.h>
 
@@ -54,10 +54,14 @@ void uuid7_generate(uint8_t id[UUID_BYTES])
 
 void uuid5_of_name(const uint8_t name_space[UUID_BYTES], struct span name, uint8_t id[UUID_BYTES])
 {
-	const struct span parts[] = {span_of(name_space, UUID_BYTES), name};
-	uint8_t hash[SHA1_BYTES];
+	uint8_t hash[SHA1_DIGEST_LENGTH];
+	SHA1_CTX sha1;
 
-	sha1(parts, 2, hash);
+	SHA1Init(&sha1);
+	SHA1Update(&sha1, name_space, UUID_BYTES);
+	if (name.size > 0)
+		SHA1Update(&sha1, name.data, name.size);
+	SHA1Final(hash, &sha1);
 	hash[6] = (uint8_t)((hash[6] & 0x0f) | 0x50); /* the version */
 	hash[8] = (uint8_t)((hash[8] & 0x3f) | 0x80); /* the variant */
 	memcpy(id, hash, UUID_BYTES);

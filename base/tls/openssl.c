@@ -7,8 +7,6 @@
 #include <pthread.h>
 #include <stdio.h>
 
-#define LIBRARY "libssl.so.3"
-
 struct openssl openssl;
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -23,9 +21,11 @@ static void load(void)
 #undef X
 	};
 	void **functions = (void **)&openssl;
-	void *library = dlopen(LIBRARY, RTLD_NOW | RTLD_LOCAL);
+	void *library = dlopen("libssl.so.3", RTLD_NOW | RTLD_LOCAL);
 
 	static_assert(sizeof openssl == sizeof names, "a table of functions, and nothing else");
+	if (library == NULL)
+		library = dlopen("libssl.so.4", RTLD_NOW | RTLD_LOCAL);
 	if (library == NULL) {
 		snprintf(problem, sizeof problem, "%s", dlerror());
 		return;
@@ -33,7 +33,7 @@ static void load(void)
 	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
 		functions[i] = dlsym(library, names[i]);
 		if (functions[i] == NULL && problem[0] == '\0')
-			snprintf(problem, sizeof problem, LIBRARY " has no %s", names[i]);
+			snprintf(problem, sizeof problem, "libssl has no %s", names[i]);
 	}
 }
 
@@ -45,8 +45,8 @@ int openssl_load(struct error *error)
 	if (problem[0] == '\0')
 		return 0;
 	return error_set(error, -ENOSYS,
-			 "encryption needs OpenSSL 3, which cannot be loaded: install the package "
-			 "openssl (%s)",
+			 "encryption needs OpenSSL 3 or 4, which cannot be loaded: install the "
+			 "package openssl (%s)",
 			 problem);
 }
 

@@ -1,5 +1,5 @@
 /*
- * OpenSSL 3, loaded when it is first needed: a program that links libannal needs it only for encrypted connections.
+ * OpenSSL 3 or 4, loaded when it is first needed: a program that links libannal needs it only for encrypted connections.
  * The headers give the types, and this table the functions: openssl.SSL_new(context). Its macros that call functions
  * cannot be used. Only base/tls includes this. Any thread.
  */

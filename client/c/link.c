@@ -71,6 +71,7 @@ void link_close(struct link *link)
 static void begin_message(struct link *link)
 {
 	mp_scanner_init(&link->scanner, MESSAGE_BYTES, LIMIT_DEPTH);
+	link->scanner.values_max = LIMIT_TREE_VALUES;
 }
 
 static void opened(struct link *link, int64_t now_ms)
@@ -312,6 +313,9 @@ int link_next(struct link *link, struct span *message, struct error *error)
 	case MP_SCAN_TOO_DEEP:
 		return error_set(error, -EPROTO, "a response is nested deeper than %u levels",
 				 LIMIT_DEPTH);
+	case MP_SCAN_TOO_MANY:
+		return error_set(error, -EPROTO, "a response has more than %u values",
+				 LIMIT_TREE_VALUES);
 	case MP_SCAN_TOO_LONG:
 		break;
 	}

@@ -7,12 +7,16 @@
 
 #define BODY_KEPT_BYTES (64 * KIB) /* memory that waits for the next body */
 
+#ifdef LLHTTP_VERSION_MAJOR
+#define http_should_keep_alive llhttp_should_keep_alive
+#endif
+
 static struct http_reader *reader_of(http_parser *parser)
 {
 	return parser->data;
 }
 
-/* Returns what ends the parsing. From on_head, 1 and 2 mean something else to http-parser. */
+/* Returns what ends the parsing. From on_head, 1 and 2 mean something else to the parser. */
 static int refuse(struct http_reader *reader, unsigned status, const char *problem)
 {
 	reader->status = status;
@@ -28,7 +32,7 @@ static int on_begin(http_parser *parser)
 	return 0;
 }
 
-/* http-parser counts the head, too, but its bound is one for the whole process. */
+/* llhttp does not limit the head, and http-parser has only one limit for the whole process. */
 static bool fits_head(struct http_reader *reader, size_t size)
 {
 	reader->head_bytes += size;
@@ -109,7 +113,7 @@ static int on_value(http_parser *parser, const char *at, size_t size)
 	return 0;
 }
 
-/* Removes trailing whitespace. http-parser has skipped the leading whitespace. */
+/* Removes trailing whitespace. The parser has skipped the leading whitespace. */
 static void trim(struct buffer *value)
 {
 	while (value->size > 0 && isblank(value->data[value->size - 1]))
@@ -181,19 +185,70 @@ static int on_body(http_parser *parser, const char *at, size_t size)
 
 static int on_whole(http_parser *parser)
 {
-	struct http_reader *reader = reader_of(parser);
-
-	reader->whole = true;
+	reader_of(parser)->whole = true;
+#ifdef LLHTTP_VERSION_MAJOR
+	return HPE_PAUSED;
+#else
 	http_parser_pause(parser, 1);
 	return 0;
+#endif
 }
 
-/* ---- doors ---- */
+/* ---- the parser: parse() pauses after each request, and returns the number of bytes that it consumed ---- */
+
+static const http_parser_settings callbacks = {
+	.on_message_begin = on_begin,
+	.on_url = on_target,
+	.on_header_field = on_name,
+	.on_header_value = on_value,
+	.on_headers_complete = on_head,
+	.on_body = on_body,
+	.on_message_complete = on_whole,
+};
+
+#ifdef LLHTTP_VERSION_MAJOR
+static void init_parser(http_parser *parser)
+{
+	llhttp_init(parser, HTTP_REQUEST, &callbacks);
+	llhttp_set_lenient_version(parser, 1); /* on_head checks it, and responds with 505 */
+}
+
+static size_t parse(struct http_reader *reader, const char *bytes, size_t size)
+{
+	llhttp_resume(&reader->parser);
+	llhttp_errno_t status = llhttp_execute(&reader->parser, bytes, size);
+
+	if (status == HPE_PAUSED)
+		return (size_t)(llhttp_get_error_pos(&reader->parser) - bytes);
+	if (status != HPE_OK && reader->problem == NULL)
+		(void)refuse(reader, 400, llhttp_get_error_reason(&reader->parser));
+	return size;
+}
+#else
+static void init_parser(http_parser *parser)
+{
+	http_parser_init(parser, HTTP_REQUEST);
+}
+
+static size_t parse(struct http_reader *reader, const char *bytes, size_t size)
+{
+	http_parser_pause(&reader->parser, 0);
+	size_t taken = http_parser_execute(&reader->parser, &callbacks, bytes, size);
+	enum http_errno status = HTTP_PARSER_ERRNO(&reader->parser);
+
+	if (status != HPE_OK && status != HPE_PAUSED && reader->problem == NULL)
+		(void)refuse(reader, status == HPE_HEADER_OVERFLOW ? 431 : 400,
+			     http_errno_description(status));
+	return taken;
+}
+#endif
+
+/* ---- public functions ---- */
 
 void http_reader_init(struct http_reader *reader, uint64_t body_bytes_max)
 {
 	*reader = (struct http_reader){.body_bytes_max = body_bytes_max};
-	http_parser_init(&reader->parser, HTTP_REQUEST);
+	init_parser(&reader->parser);
 	reader->parser.data = reader;
 }
 
@@ -222,7 +277,6 @@ void http_reader_next(struct http_reader *reader)
 	reader->head_bytes = 0;
 	reader->name_bytes = 0;
 	reader->in_value = false;
-	http_parser_pause(&reader->parser, 0);
 }
 
 void http_reader_close(struct http_reader *reader)
@@ -236,40 +290,17 @@ void http_reader_close(struct http_reader *reader)
 #undef X
 }
 
-static enum http_reading state_of(struct http_reader *reader)
-{
-	enum http_errno found = HTTP_PARSER_ERRNO(&reader->parser);
-	bool asks = reader->asks;
-
-	reader->asks = false;
-	if (reader->whole)
-		return HTTP_READ_WHOLE;
-	if (found == HPE_OK)
-		return asks ? HTTP_READ_ASKS : HTTP_READ_MORE;
-	if (reader->problem == NULL)
-		(void)refuse(reader, found == HPE_HEADER_OVERFLOW ? 431 : 400,
-			     http_errno_description(found));
-	return HTTP_READ_BAD;
-}
-
 enum http_reading http_reader_take(struct http_reader *reader, const uint8_t *bytes, size_t size,
 				   size_t *taken)
 {
-	static const http_parser_settings settings = {
-		.on_message_begin = on_begin,
-		.on_url = on_target,
-		.on_header_field = on_name,
-		.on_header_value = on_value,
-		.on_headers_complete = on_head,
-		.on_body = on_body,
-		.on_message_complete = on_whole,
-	};
-
 	ASSERT(!reader->whole && reader->problem == NULL);
-	*taken = size == 0 ? 0
-			   : http_parser_execute(&reader->parser, &settings, (const char *)bytes,
-						 size);
-	return state_of(reader);
+	reader->asks = false;
+	*taken = size > 0 ? parse(reader, (const char *)bytes, size) : 0;
+	if (reader->whole)
+		return HTTP_READ_WHOLE;
+	if (reader->problem != NULL)
+		return HTTP_READ_BAD;
+	return reader->asks ? HTTP_READ_ASKS : HTTP_READ_MORE;
 }
 
 size_t http_reader_kept(const struct http_reader *reader)

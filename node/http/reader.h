@@ -1,13 +1,20 @@
 /*
- * Finds one HTTP request after the other in bytes that come in pieces. Parsing is http-parser's work; here is what is kept
- * of a request, and how much of it there may be. Pure; loop thread.
+ * Splits a byte stream into HTTP requests. llhttp does the parsing, or http-parser on systems without llhttp. This module
+ * decides what is kept of a request and enforces the size limits. Pure; loop thread.
  */
 #ifndef NODE_HTTP_READER_H
 #define NODE_HTTP_READER_H
 
 #include "base/buffer.h"
 
+#if __has_include(<llhttp.h>)
+#include <llhttp.h>
+#define http_method llhttp_method
+typedef llhttp_t http_parser;
+typedef llhttp_settings_t http_parser_settings;
+#else
 #include <http_parser.h>
+#endif
 
 #define HTTP_TARGET_BYTES 8192u  /* path and query */
 #define HTTP_HEAD_BYTES   16384u /* request line and headers, target included */

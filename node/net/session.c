@@ -11,7 +11,7 @@
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/mp.h"
+#include "base/mp_packer.h"
 #include "base/text.h"
 #include "node/core/core.h"
 #include "node/net/error_answer.h"
@@ -64,6 +64,7 @@ static void begin_message(struct session *session)
 	size_t more = session->input.of_node ? LIMIT_FORWARD_BYTES : 0;
 
 	mp_scanner_init(&session->scanner, session->node->settings.max_message + more, LIMIT_DEPTH);
+	session->scanner.values_max += more; /* each value takes at least a byte */
 }
 
 /*
@@ -235,13 +236,12 @@ void session_answer_result(struct session *session, uint32_t msgid, struct span 
 }
 
 /* The msgid is written in its widest form, so that every header has the same width. */
-static void write_page_header(uint8_t *at, uint32_t msgid)
+MP_PACKS static void write_page_header(uint8_t *at, uint32_t msgid)
 {
-	at[0] = 0x94;
-	at[1] = MESSAGE_RESPONSE;
-	at[2] = 0xce;
-	bytes_set_be32(at + 3, msgid);
-	at[7] = 0xc0;
+	msgpack_pack_array(MP_PACKER(at), 4);
+	msgpack_pack_uint8(MP_PACKER(at), MESSAGE_RESPONSE);
+	msgpack_pack_fix_uint32(MP_PACKER(at), msgid);
+	msgpack_pack_nil(MP_PACKER(at));
 }
 
 /* A page that is nearly empty is copied, so that its memory does not wait for a client that does not read. */
@@ -408,20 +408,17 @@ static void handle_message(struct session *session, struct span message)
 			     "or [2, method, params]");
 }
 
-static void refuse_too_long(struct session *session)
+static void refuse_too_large(struct session *session, uint64_t limit, uint64_t size,
+			     const char *message)
 {
-	uint64_t limit = session->node->settings.max_message;
-	char message[128];
-
-	snprintf(message, sizeof message, "a message is longer than max_message, %" PRIu64 " bytes",
-		 limit);
 	begin_last_error(&session->out);
-	error_answer_too_large(&session->out, limit, mp_scan_least(&session->scanner), message);
+	error_answer_too_large(&session->out, limit, size, message);
 	end_by_error(session, message);
 }
 
 static void refuse_bytes(struct session *session, enum mp_scan found)
 {
+	uint64_t bytes_max = session->node->settings.max_message;
 	char message[128];
 
 	switch (found) {
@@ -431,7 +428,15 @@ static void refuse_bytes(struct session *session, enum mp_scan found)
 		session_fail(session, STATUS_INVALID_ARGUMENT, message);
 		break;
 	case MP_SCAN_TOO_LONG:
-		refuse_too_long(session);
+		snprintf(message, sizeof message,
+			 "a message is longer than max_message, %" PRIu64 " bytes", bytes_max);
+		refuse_too_large(session, bytes_max, mp_scan_least(&session->scanner), message);
+		break;
+	case MP_SCAN_TOO_MANY:
+		snprintf(message, sizeof message,
+			 "a message has more than %u values: split it into smaller requests",
+			 LIMIT_MESSAGE_VALUES);
+		refuse_too_large(session, LIMIT_MESSAGE_VALUES, session->scanner.values, message);
 		break;
 	default:
 		session_fail(session, STATUS_INVALID_ARGUMENT, "the data is not valid MessagePack");

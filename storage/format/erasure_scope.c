@@ -1,8 +1,9 @@
 #include "storage/format/erasure_scope.h"
 
 #include "base/bytes.h"
-#include "base/sha1.h"
 #include "base/text.h"
+
+#include <sha1.h>
 
 #define HEADER_BYTES   (17u + SCOPE_SALT_BYTES)
 #define TERM_BYTES     (11u + SCOPE_DIGEST_BYTES)
@@ -13,14 +14,17 @@
 struct scope_term scope_term_of(const uint8_t salt[SCOPE_SALT_BYTES], enum scope_kind kind,
 				struct span name, uint64_t number)
 {
-	const struct span parts[] = {span_of(salt, SCOPE_SALT_BYTES), name};
 	struct scope_term term = {.kind = kind, .number = number};
-	uint8_t hash[SHA1_BYTES];
+	uint8_t hash[SHA1_DIGEST_LENGTH];
+	SHA1_CTX sha1;
 
-	if (kind != SCOPE_POSITION) {
-		sha1(parts, 2, hash);
-		memcpy(term.digest, hash, sizeof term.digest);
-	}
+	if (kind == SCOPE_POSITION)
+		return term;
+	SHA1Init(&sha1);
+	SHA1Update(&sha1, salt, SCOPE_SALT_BYTES);
+	SHA1Update(&sha1, name.data, name.size);
+	SHA1Final(hash, &sha1);
+	memcpy(term.digest, hash, sizeof term.digest);
 	return term;
 }
 

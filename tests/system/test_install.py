@@ -31,6 +31,11 @@ int main(void)
 	return strcmp(annal_version(), ANNAL_VERSION);
 }
 """
+HAS_ITS_OWN_LIBRARIES = """
+#include <msgpack.h>
+#include <sha1.h>
+void *theirs[] = {msgpack_unpack, msgpack_zone_new, SHA1Init};
+"""
 CMAKE_PROJECT = """
 cmake_minimum_required(VERSION 3.13)
 project(user C)
@@ -79,6 +84,20 @@ class InstallTest(unittest.TestCase):
                 source = os.path.join(ROOT, "examples", "orders.c")
                 folders = [f"-I{self.prefix}/include", f"-L{self.prefix}/lib"]
                 subprocess.run(["cc", "-o", output, source, *folders, *link], check=True)
+
+    def test_a_program_can_link_its_own_msgpack_c_and_libmd(self):
+        user = os.path.join(self.folder_of_a_user(), "user")
+        with open(f"{user}.c", "a", encoding="utf-8") as file:
+            file.write(HAS_ITS_OWN_LIBRARIES)
+        name = "msgpack-c" if glob.glob("/usr/lib/*/libmsgpack-c.a") else "msgpackc"
+        for library, listing in (("libannal.so", "--dynamic"), ("libannal.a", "--extern-only")):
+            with self.subTest(library):
+                path = os.path.join(self.prefix, "lib", library)
+                symbols = subprocess.check_output(["nm", listing, path], text=True)
+                self.assertNotRegex(symbols, "msgpack_|SHA1")
+                link = [path, "-lxxhash", f"-l:lib{name}.a", "-l:libmd.a"]
+                subprocess.run(["cc", f"-I{self.prefix}/include", f"{user}.c", "-o", user, *link], check=True)
+                self.check_user(user, shared=library.endswith(".so"))
 
     def folder_of_a_user(self):
         folder = tempfile.mkdtemp(dir=self.prefix)
@@ -133,7 +152,9 @@ class InstallTest(unittest.TestCase):
                 notices = archive.extractfile(name).read().decode()
         sections = set(re.findall(r"^==== (.*) ====$", notices, re.M))
         # d3-color is imported only by other d3 modules.
-        expected = {"libraft", "libhttp-parser", "liblmdb", "node-preact", "node-d3-scale", "node-d3-color"}
+        expected = {"libraft", "libmd", "liblmdb", "node-preact", "node-d3-scale", "node-d3-color"}
+        self.assertTrue(sections & {"libllhttp", "libhttp-parser"})
+        self.assertTrue(sections & {"libmsgpack-c", "libmsgpack"})
         self.assertLessEqual(expected | set(re.findall(r"common-licenses/([\w.-]*\w)", notices)), sections)
 
     def test_the_journal_shows_why_a_start_was_refused_among_the_errors(self):

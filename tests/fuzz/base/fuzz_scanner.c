@@ -6,7 +6,7 @@
  */
 #include "base/assert.h"
 #include "base/memory.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -42,6 +42,18 @@ static void check_bound(struct span bytes, size_t bytes_max, uint32_t depth_max)
 	ASSERT((outcome == MP_SCAN_VALUE) == fits);
 }
 
+static uint64_t count_values(const msgpack_object *value)
+{
+	uint64_t count = 1;
+
+	for (uint32_t i = 0; i < mp_count(value); i++)
+		count += count_values(mp_at(value, i));
+	for (uint32_t i = 0; i < mp_pairs(value); i++)
+		count += count_values(&value->via.map.ptr[i].key) +
+			 count_values(&value->via.map.ptr[i].val);
+	return count;
+}
+
 static void check_skip(struct span bytes, uint32_t depth_max)
 {
 	struct mp_reader reader = mp_reader_of(bytes);
@@ -53,6 +65,17 @@ static void check_skip(struct span bytes, uint32_t depth_max)
 
 	ASSERT(outcome == MP_SCAN_TOO_DEEP || skipped == (outcome == MP_SCAN_VALUE));
 	ASSERT(outcome != MP_SCAN_VALUE || reader.at == bytes.data + scanner.offset);
+	if (outcome != MP_SCAN_VALUE)
+		return;
+	/* Whatever the scanner passes, msgpack-c unpacks, into a tree of the size that both counts predict. */
+	uint64_t values;
+	MP_UNPACK(value, bytes);
+
+	ASSERT(mp_measure(bytes, &values) == scanner.offset);
+	ASSERT(value != NULL && count_values(value) == values);
+	mp_scanner_init(&scanner, SIZE_MAX, depth_max);
+	scanner.values_max = values - 1;
+	ASSERT(values <= 64 || mp_scan(&scanner, bytes.data, bytes.size) == MP_SCAN_TOO_MANY);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

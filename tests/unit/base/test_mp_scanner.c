@@ -19,6 +19,7 @@ static enum mp_scan scan_once(const char *bytes, size_t size, size_t max, uint32
 	struct span exact = unit_exact(bytes, size);
 
 	mp_scanner_init(&scanner, max, depth);
+	scanner.values_max = UINT64_MAX;
 	enum mp_scan outcome = mp_scan(&scanner, exact.data, exact.size);
 
 	*offset = scanner.offset;
@@ -203,6 +204,7 @@ static void sixteen_levels_of_the_largest_counts_do_not_overflow(void **state)
 	for (size_t i = 0; i < sizeof bytes; i += 5)
 		bytes[i] = 0xdf;
 	mp_scanner_init(&scanner, SIZE_MAX, LIMIT_DEPTH);
+	scanner.values_max = UINT64_MAX;
 	assert_int_equal(mp_scan(&scanner, bytes, sizeof bytes), MP_SCAN_MORE);
 	assert_true(scanner.missing ==
 		    LIMIT_DEPTH * (UINT64_C(2) * UINT32_MAX) - (LIMIT_DEPTH - 1));
@@ -334,6 +336,7 @@ static enum mp_scan scan_in_pieces(uint64_t *seed, struct span bytes, uint32_t p
 	size_t arrived = 0;
 
 	mp_scanner_init(&scanner, SIZE_MAX, depth_max);
+	scanner.values_max = UINT64_MAX;
 	do {
 		arrived += (size_t)(unit_random(seed) % (piece_max + 1));
 		if (arrived > bytes.size)
