@@ -57,27 +57,23 @@ static int look_behind(struct kv *kv, uint64_t last_block, const struct kv_pair 
 static int find_behind(struct kv *kv, uint64_t last_block, struct buffer *found,
 		       struct error *error)
 {
-	struct kv_cursor *cursor;
+	struct kv_scan scan;
 	struct tables_key key;
-	struct kv_pair pair;
 	struct kv_txn *txn;
 	int rc = kv_begin(kv, KV_READ, &txn, error);
 
 	if (rc != 0)
 		return rc;
 	tables_number_key(last_block + 1, &key);
-	rc = kv_cursor_open(txn, KV_BLOCK, &cursor, error);
-	if (rc == 0) {
-		rc = kv_cursor_seek(cursor, KV_AT_LEAST, tables_key_span(&key), &pair, error);
-		while (rc == 0) {
-			rc = look_behind(kv, last_block, &pair, found, error);
-			if (rc == 0)
-				rc = kv_cursor_seek(cursor, KV_NEXT, pair.key, &pair, error);
-		}
-		kv_cursor_close(cursor);
+	rc = kv_scan_open(&scan, txn, KV_BLOCK, tables_key_span(&key), error);
+	while (rc == 0) {
+		rc = look_behind(kv, last_block, &scan.pair, found, error);
+		if (rc == 0)
+			rc = kv_scan_next(&scan);
 	}
+	rc = kv_scan_close(&scan, rc);
 	kv_abort(txn);
-	return rc == -ENOENT ? 0 : rc;
+	return rc;
 }
 
 static int delete_all(struct kv_txn *txn, void *arg, struct error *error)

@@ -86,21 +86,16 @@ static int gather_row(struct gc *gc, const struct kv_pair *pair)
 static int gather_superseded(struct gc *gc)
 {
 	struct span prefix = span_of_string(SYSTEM_CHECKPOINT_PREFIX);
-	struct kv_cursor *cursor;
-	struct kv_pair pair;
-	int rc = kv_cursor_open(gc->read, KV_STREAM, &cursor, gc->error);
+	struct kv_scan scan;
+	int rc = kv_scan_open(&scan, gc->read, KV_STREAM, prefix, gc->error);
 
-	if (rc != 0)
-		return rc;
-	rc = kv_cursor_seek(cursor, KV_AT_LEAST, prefix, &pair, gc->error);
-	while (rc == 0 && system_is_checkpoint_stream(pair.key) &&
+	while (rc == 0 && system_is_checkpoint_stream(scan.pair.key) &&
 	       (room_left(gc) > 0 || !gc->more)) {
-		rc = gather_row(gc, &pair);
+		rc = gather_row(gc, &scan.pair);
 		if (rc == 0)
-			rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, gc->error);
+			rc = kv_scan_next(&scan);
 	}
-	kv_cursor_close(cursor);
-	return rc == -ENOENT ? 0 : rc;
+	return kv_scan_close(&scan, rc);
 }
 
 /* ---- records that are hidden for good ---- */

@@ -142,19 +142,8 @@ static int unpack(struct cleaning *cleaning, struct span chunk)
 
 static int load_chunk(struct cleaning *cleaning, const struct tables_row *row, uint64_t ordinal)
 {
-	struct gc *gc = cleaning->gc;
-	struct span value, chunk;
-	struct tables_key key;
-
-	tables_chunk_key(row->number, ordinal, &key);
-	int rc = kv_get(gc->write, tables_of_chunks(cleaning->kind), tables_key_span(&key), &value,
-			gc->error);
-
-	if (rc != 0)
-		return rc == -ENOENT ? damaged_list(cleaning) : rc;
-	if (tables_chunk_open(tables_key_span(&key), value, &chunk) != 0 || chunk.size == 0)
-		return damaged_list(cleaning);
-	return unpack(cleaning, chunk);
+	return chunks_read(cleaning->gc->write, cleaning->kind, row->number, ordinal,
+			   cleaning->positions, &cleaning->count, cleaning->gc->error);
 }
 
 /* The first chunk of the list, which was loaded. */

@@ -35,29 +35,24 @@ static int note_if_suspect(struct gc *gc, const struct kv_pair *pair)
 static int find_suspects(struct gc *gc, struct sweep_step *step)
 {
 	struct span from = tables_key_span(&step->store->gc_pass.next_tag);
-	struct kv_cursor *cursor;
-	struct kv_pair pair;
-	int rc = kv_cursor_open(gc->read, KV_TAG, &cursor, gc->error);
+	struct kv_scan scan;
+	int rc = kv_scan_open(&scan, gc->read, KV_TAG, from, gc->error);
 
-	if (rc != 0)
-		return rc;
-	rc = kv_cursor_seek(cursor, from.size > 0 ? KV_AT_LEAST : KV_FIRST, from, &pair, gc->error);
 	for (uint32_t rows = 0;
 	     rc == 0 && rows < ROWS_PER_STEP && gc->touched[TABLES_TAGS].count < TAGS_PER_STEP;
 	     rows++) {
-		rc = note_if_suspect(gc, &pair);
+		rc = note_if_suspect(gc, &scan.pair);
 		if (rc == 0)
-			rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, gc->error);
+			rc = kv_scan_next(&scan);
 	}
-	if (rc == 0 && pair.key.size > sizeof step->next.bytes)
+	if (rc == 0 && scan.pair.key.size > sizeof step->next.bytes)
 		rc = tables_damage(gc->read->kv, gc->error, "a key of table tag");
 	if (rc == 0) {
-		memcpy(step->next.bytes, pair.key.data, pair.key.size);
-		step->next.size = pair.key.size;
+		memcpy(step->next.bytes, scan.pair.key.data, scan.pair.key.size);
+		step->next.size = scan.pair.key.size;
 	}
-	kv_cursor_close(cursor);
 	step->ended = rc == -ENOENT;
-	return step->ended ? 0 : rc;
+	return kv_scan_close(&scan, rc);
 }
 
 static int sweep(struct kv_txn *txn, void *arg, struct error *error)

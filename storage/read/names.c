@@ -338,21 +338,17 @@ static int gather_rows(struct gathering *gathering, struct kv_txn *txn, struct s
 {
 	struct span after = gathering->range->after, from = start;
 	struct tables_key key;
-	struct kv_cursor *cursor;
-	struct kv_pair pair;
-	int rc = kv_cursor_open(txn, tables_of_names(gathering->kind), &cursor, error);
+	struct kv_scan scan;
 
-	if (rc != 0)
-		return rc;
 	if (after.size > 0)
 		tables_name_key(after, 0, &key);
 	if (after.size > 0 && span_compare(tables_key_span(&key), start) > 0)
 		from = tables_key_span(&key);
-	rc = kv_cursor_seek(cursor, from.size > 0 ? KV_AT_LEAST : KV_FIRST, from, &pair, error);
+	int rc = kv_scan_open(&scan, txn, tables_of_names(gathering->kind), from, error);
+
 	if (rc == 0)
-		rc = gather_from(gathering, cursor, &pair, start, error);
-	kv_cursor_close(cursor);
-	return rc == -ENOENT ? 0 : rc;
+		rc = gather_from(gathering, scan.cursor, &scan.pair, start, error);
+	return kv_scan_close(&scan, rc);
 }
 
 static int gather_one(struct gathering *gathering, struct kv_txn *txn, struct span name,

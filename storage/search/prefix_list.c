@@ -109,20 +109,15 @@ static int add_streams(struct making *making, uint64_t names, struct error *erro
 	struct span start = span_of(making->prefix.data, making->prefix.size < TABLES_NAME_BYTES_MAX
 								 ? making->prefix.size
 								 : TABLES_NAME_BYTES_MAX);
-	struct kv_cursor *cursor;
-	struct kv_pair pair;
-	int rc = kv_cursor_open(making->tables.txn, KV_STREAM, &cursor, error);
+	struct kv_scan scan;
+	int rc = kv_scan_open(&scan, making->tables.txn, KV_STREAM, start, error);
 
-	if (rc != 0)
-		return rc;
-	rc = kv_cursor_seek(cursor, KV_AT_LEAST, start, &pair, error);
-	for (; rc == 0 && span_begins_with(pair.key, start); names--) {
-		rc = names > 0 ? add_stream(making, &pair, error) : -E2BIG;
+	for (; rc == 0 && span_begins_with(scan.pair.key, start); names--) {
+		rc = names > 0 ? add_stream(making, &scan.pair, error) : -E2BIG;
 		if (rc == 0)
-			rc = kv_cursor_seek(cursor, KV_NEXT, start, &pair, error);
+			rc = kv_scan_next(&scan);
 	}
-	kv_cursor_close(cursor);
-	return rc == -ENOENT ? 0 : rc;
+	return kv_scan_close(&scan, rc);
 }
 
 /* ---- doors ---- */

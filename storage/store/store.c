@@ -44,18 +44,13 @@ static int load_identity(struct store *store, struct kv_txn *txn, struct error *
 /* Tables without a state must have no records. Otherwise a store that lost its state would pass for a new one. */
 static int check_empty(struct store *store, struct kv_txn *txn, struct error *error)
 {
-	struct kv_cursor *cursor;
-	struct kv_pair pair;
-	int rc = kv_cursor_open(txn, KV_BLOCK, &cursor, error);
+	struct kv_scan scan;
+	int rc = kv_scan_open(&scan, txn, KV_BLOCK, span_of(NULL, 0), error);
 
-	if (rc != 0)
-		return rc;
-	rc = kv_cursor_seek(cursor, KV_FIRST, span_of(NULL, 0), &pair, error);
-	kv_cursor_close(cursor);
 	if (rc == 0)
-		return tables_damage(store->contents.kv, error,
-				     "the database state (meta), which is missing,");
-	return rc == -ENOENT ? 0 : rc;
+		rc = tables_damage(store->contents.kv, error,
+				   "the database state (meta), which is missing,");
+	return kv_scan_close(&scan, rc);
 }
 
 static int load_hidden(struct store *store, struct kv_txn *txn, struct error *error)

@@ -5,27 +5,26 @@
 
 #include <errno.h>
 
-static int damaged(struct kv_txn *txn, const struct chunks_taken *taken, struct error *error)
+static int damaged(struct kv_txn *txn, enum tables_list kind, uint64_t number, struct error *error)
 {
-	return tables_damage(txn->kv, error, "list %llu of table %s",
-			     (unsigned long long)taken->number,
-			     kv_table_name(tables_of_chunks(taken->kind)));
+	return tables_damage(txn->kv, error, "list %llu of table %s", (unsigned long long)number,
+			     kv_table_name(tables_of_chunks(kind)));
 }
 
-/* Append the positions of the chunk at taken->ordinal to taken->after. The chunk itself stays in its table. */
-static int append_chunk(struct kv_txn *txn, const struct chunks_taken *taken,
-			const struct tables_key *key, uint32_t *count, struct error *error)
+int chunks_read(struct kv_txn *txn, enum tables_list kind, uint64_t number, uint64_t ordinal,
+		uint64_t *positions, uint32_t *count, struct error *error)
 {
 	struct span value, chunk;
-	uint64_t *room = (uint64_t *)(void *)buffer_reserve(taken->after,
-							    POSTING_COUNT_MAX * sizeof room[0]);
-	int rc = kv_get(txn, tables_of_chunks(taken->kind), tables_key_span(key), &value, error);
+	struct tables_key key;
+
+	tables_chunk_key(number, ordinal, &key);
+	int rc = kv_get(txn, tables_of_chunks(kind), tables_key_span(&key), &value, error);
 
 	if (rc != 0 && rc != -ENOENT)
 		return rc;
-	if (rc != 0 || tables_chunk_open(tables_key_span(key), value, &chunk) != 0 ||
-	    posting_unpack(chunk, room, count) != 0 || *count == 0)
-		return damaged(txn, taken, error);
+	if (rc != 0 || tables_chunk_open(tables_key_span(&key), value, &chunk) != 0 ||
+	    posting_unpack(chunk, positions, count) != 0 || *count == 0)
+		return damaged(txn, kind, number, error);
 	return 0;
 }
 
@@ -33,26 +32,27 @@ int chunks_take(struct kv_txn *txn, struct chunks_taken *taken, uint64_t last, s
 {
 	taken->behind = 0;
 	while (taken->ordinal < taken->end && taken->behind == 0) {
+		uint64_t *positions = (uint64_t *)(void *)buffer_reserve(
+			taken->after, POSTING_COUNT_MAX * sizeof positions[0]);
 		struct tables_key key;
 		uint32_t count;
+		int rc = chunks_read(txn, taken->kind, taken->number, taken->ordinal, positions,
+				     &count, error);
 
-		tables_chunk_key(taken->number, taken->ordinal, &key);
-		int rc = append_chunk(txn, taken, &key, &count, error);
 		if (rc != 0)
 			return rc;
-		const uint64_t *positions =
-			(const uint64_t *)(const void *)(taken->after->data + taken->after->size);
 		for (uint32_t i = count; i-- > 0 && positions[i] > last;)
 			taken->behind = positions[i];
 		if (positions[0] > last)
 			return 0;
 		taken->after->size += count * sizeof positions[0];
+		tables_chunk_key(taken->number, taken->ordinal, &key);
 		rc = kv_delete(txn, tables_of_chunks(taken->kind), tables_key_span(&key), error);
 		if (rc != 0)
 			return rc;
 		taken->ordinal += count;
 	}
-	return taken->ordinal <= taken->end ? 0 : damaged(txn, taken, error);
+	return taken->ordinal <= taken->end ? 0 : damaged(txn, taken->kind, taken->number, error);
 }
 
 int chunks_put(struct kv_txn *txn, enum tables_list kind, uint64_t number, uint64_t ordinal,

@@ -17,6 +17,9 @@ struct chunks_taken {
 		behind; /* then the first position of the closed chunks that is behind `last`; 0: none is */
 };
 
+/* Reads the closed chunk that starts at `ordinal`, up to POSTING_COUNT_MAX positions. A missing chunk is corruption. */
+int chunks_read(struct kv_txn *txn, enum tables_list kind, uint64_t number, uint64_t ordinal,
+		uint64_t *positions, uint32_t *count, struct error *error);
 /* Take and delete the chunks that begin at position `last` or before it. 0, or an error with a message. */
 int chunks_take(struct kv_txn *txn, struct chunks_taken *taken, uint64_t last, struct error *error);
 /* Write a closed chunk. The positions must fit into one. */

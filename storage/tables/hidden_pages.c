@@ -54,20 +54,16 @@ static int take_one(struct kv_txn *txn, const struct kv_pair *pair, struct hidde
 
 int hidden_read(struct kv_txn *txn, struct hidden *hidden, struct error *error)
 {
-	struct kv_cursor *cursor;
+	struct kv_scan scan;
 	struct tables_key first;
-	struct kv_pair pair;
-	int rc = kv_cursor_open(txn, KV_META, &cursor, error);
 
-	if (rc != 0)
-		return rc;
 	tables_hidden_key(0, &first);
-	rc = kv_cursor_seek(cursor, KV_AT_LEAST, tables_key_span(&first), &pair, error);
-	while (rc == 0 && tables_is_hidden_key(pair.key)) {
-		rc = take_one(txn, &pair, hidden, error);
+	int rc = kv_scan_open(&scan, txn, KV_META, tables_key_span(&first), error);
+
+	while (rc == 0 && tables_is_hidden_key(scan.pair.key)) {
+		rc = take_one(txn, &scan.pair, hidden, error);
 		if (rc == 0)
-			rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, error);
+			rc = kv_scan_next(&scan);
 	}
-	kv_cursor_close(cursor);
-	return rc == -ENOENT ? 0 : rc;
+	return kv_scan_close(&scan, rc);
 }

@@ -45,3 +45,21 @@ int kv_write(struct kv *kv, int (*write)(struct kv_txn *txn, void *arg, struct e
 			return rc;
 	}
 }
+
+int kv_scan_open(struct kv_scan *scan, struct kv_txn *txn, enum kv_table table, struct span from,
+		 struct error *error)
+{
+	*scan = (struct kv_scan){.error = error};
+	int rc = kv_cursor_open(txn, table, &scan->cursor, error);
+
+	return rc != 0 ? rc
+		       : kv_cursor_seek(scan->cursor, from.size > 0 ? KV_AT_LEAST : KV_FIRST, from,
+					&scan->pair, error);
+}
+
+int kv_scan_close(struct kv_scan *scan, int rc)
+{
+	if (scan->cursor != NULL)
+		kv_cursor_close(scan->cursor);
+	return rc == -ENOENT ? 0 : rc;
+}

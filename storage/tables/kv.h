@@ -334,4 +334,24 @@ static inline void kv_cursor_close(struct kv_cursor *cursor)
 	cursor->txn->kv->operations->cursor_close(cursor);
 }
 
+/* Visits the pairs of a table in key order, in a read transaction. */
+struct kv_scan {
+	struct kv_pair pair;
+	struct kv_cursor *cursor;
+	struct error *error;
+};
+
+/*
+ * Both return 0 with scan->pair set, -ENOENT at the end of the table, or another error. The scan starts at the first key ≥ `from`,
+ * which may be empty. kv_scan_close must follow in any case.
+ */
+int kv_scan_open(struct kv_scan *scan, struct kv_txn *txn, enum kv_table table, struct span from,
+		 struct error *error);
+static inline int kv_scan_next(struct kv_scan *scan)
+{
+	return kv_cursor_seek(scan->cursor, KV_NEXT, span_of(NULL, 0), &scan->pair, scan->error);
+}
+/* Returns `rc`, the last result of the scan, or 0 if that is -ENOENT. */
+int kv_scan_close(struct kv_scan *scan, int rc);
+
 #endif

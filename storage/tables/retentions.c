@@ -124,30 +124,26 @@ static int read_one(struct kv_txn *txn, const struct kv_pair *pair, struct reten
 	return rc;
 }
 
-static int read_kind(struct kv_txn *txn, struct kv_cursor *cursor, enum retention_kind kind,
-		     struct retentions *retentions, struct error *error)
+static int read_kind(struct kv_txn *txn, enum retention_kind kind, struct retentions *retentions,
+		     struct error *error)
 {
 	struct span prefix = span_of_string(retention_prefix(kind));
-	struct kv_pair pair;
-	int rc = kv_cursor_seek(cursor, KV_AT_LEAST, prefix, &pair, error);
+	struct kv_scan scan;
+	int rc = kv_scan_open(&scan, txn, KV_STREAM, prefix, error);
 
-	while (rc == 0 && span_extends(pair.key, retention_prefix(kind))) {
-		rc = read_one(txn, &pair, retentions, error);
+	while (rc == 0 && span_extends(scan.pair.key, retention_prefix(kind))) {
+		rc = read_one(txn, &scan.pair, retentions, error);
 		if (rc == 0)
-			rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, error);
+			rc = kv_scan_next(&scan);
 	}
-	return rc == -ENOENT ? 0 : rc;
+	return kv_scan_close(&scan, rc);
 }
 
 int retentions_read(struct kv_txn *txn, struct retentions *retentions, struct error *error)
 {
-	struct kv_cursor *cursor;
-	int rc = kv_cursor_open(txn, KV_STREAM, &cursor, error);
+	int rc = 0;
 
-	if (rc != 0)
-		return rc;
 	for (unsigned kind = 0; rc == 0 && kind < RETENTION_KINDS; kind++)
-		rc = read_kind(txn, cursor, (enum retention_kind)kind, retentions, error);
-	kv_cursor_close(cursor);
+		rc = read_kind(txn, (enum retention_kind)kind, retentions, error);
 	return rc;
 }

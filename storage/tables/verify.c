@@ -188,21 +188,15 @@ static int check_block(struct verify *verify, const struct kv_pair *pair)
 static int for_each(struct verify *verify, enum kv_table table,
 		    int (*visit)(struct verify *verify, const struct kv_pair *pair))
 {
-	struct kv_cursor *cursor;
-	struct kv_pair pair;
-	int rc = kv_cursor_open(verify->txn, table, &cursor, verify->error);
+	struct kv_scan scan;
+	int rc = kv_scan_open(&scan, verify->txn, table, span_of(NULL, 0), verify->error);
 
-	if (rc != 0)
-		return rc;
-	rc = kv_cursor_seek(cursor, KV_FIRST, span_of(NULL, 0), &pair, verify->error);
 	while (rc == 0) {
-		rc = visit(verify, &pair);
+		rc = visit(verify, &scan.pair);
 		if (rc == 0)
-			rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair,
-					    verify->error);
+			rc = kv_scan_next(&scan);
 	}
-	kv_cursor_close(cursor);
-	return rc == -ENOENT ? 0 : rc;
+	return kv_scan_close(&scan, rc);
 }
 
 static int count_pair(struct verify *verify, const struct kv_pair *pair)
@@ -266,27 +260,23 @@ static bool walk_chunk(struct walk *walk, struct span chunk)
 static int walk_closed(struct verify *verify, int kind, uint64_t number, struct walk *walk,
 		       bool *whole)
 {
-	struct kv_cursor *cursor;
+	struct kv_scan scan;
 	struct tables_key key;
-	struct kv_pair pair;
 	struct span chunk;
-	int rc = kv_cursor_open(verify->txn, tables_of_chunks((enum tables_list)kind), &cursor,
-				verify->error);
 
-	if (rc != 0)
-		return rc;
 	*whole = true;
 	tables_chunk_key(number, 0, &key);
-	rc = kv_cursor_seek(cursor, KV_AT_LEAST, tables_key_span(&key), &pair, verify->error);
-	while (rc == 0 && pair.key.size == 16 && bytes_be64(pair.key.data) == number) {
+	int rc = kv_scan_open(&scan, verify->txn, tables_of_chunks((enum tables_list)kind),
+			      tables_key_span(&key), verify->error);
+
+	while (rc == 0 && scan.pair.key.size == 16 && bytes_be64(scan.pair.key.data) == number) {
 		verify->chunks[kind]++;
-		*whole = *whole && bytes_be64(pair.key.data + 8) == walk->ordinal &&
-			 tables_chunk_open(pair.key, pair.value, &chunk) == 0 && chunk.size > 0 &&
-			 walk_chunk(walk, chunk);
-		rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, verify->error);
+		*whole = *whole && bytes_be64(scan.pair.key.data + 8) == walk->ordinal &&
+			 tables_chunk_open(scan.pair.key, scan.pair.value, &chunk) == 0 &&
+			 chunk.size > 0 && walk_chunk(walk, chunk);
+		rc = kv_scan_next(&scan);
 	}
-	kv_cursor_close(cursor);
-	return rc == -ENOENT ? 0 : rc;
+	return kv_scan_close(&scan, rc);
 }
 
 static bool take_number(struct verify *verify, uint64_t number)

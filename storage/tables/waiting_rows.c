@@ -59,24 +59,20 @@ static struct placed_id id_at(const struct open_row *row, size_t index)
 static int go_through(struct kv_txn *txn, bool (*take)(const struct open_row *row, void *arg),
 		      void *arg, struct error *error)
 {
-	struct kv_cursor *cursor;
+	struct kv_scan scan;
 	struct tables_key first;
 	struct open_row row;
-	struct kv_pair pair;
-	int rc = kv_cursor_open(txn, KV_META, &cursor, error);
 
-	if (rc != 0)
-		return rc;
 	tables_waiting_key(0, &first);
-	rc = kv_cursor_seek(cursor, KV_AT_LEAST, tables_key_span(&first), &pair, error);
-	while (rc == 0 && tables_is_waiting_key(pair.key)) {
-		rc = open_row(txn->kv, &pair, &row, error);
+	int rc = kv_scan_open(&scan, txn, KV_META, tables_key_span(&first), error);
+
+	while (rc == 0 && tables_is_waiting_key(scan.pair.key)) {
+		rc = open_row(txn->kv, &scan.pair, &row, error);
 		if (rc != 0 || !take(&row, arg))
 			break;
-		rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, error);
+		rc = kv_scan_next(&scan);
 	}
-	kv_cursor_close(cursor);
-	return rc == -ENOENT ? 0 : rc;
+	return kv_scan_close(&scan, rc);
 }
 
 struct gathered {
