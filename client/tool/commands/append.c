@@ -313,7 +313,12 @@ static enum tool_exit refused(const struct tool *tool, bool missed)
 	if (missed &&
 	    (error->code == ANNAL_WRONG_EXPECTED_VERSION || error->code == ANNAL_CONDITION_FAILED))
 		print_missed(tool, error);
-	return tool_failed(tool->client, "append");
+	enum tool_exit status = tool_failed(tool->client, "append");
+
+	/* A node that withholds the missed events also omits the version from its message. */
+	if (missed && error->events_count == 0 && error->violations_count == 1)
+		tool_list_violations(error);
+	return status;
 }
 
 /* ---- the step ---- */

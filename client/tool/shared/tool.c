@@ -83,13 +83,11 @@ static void describe_expectation(struct annal_expect expect, char text[32])
 		snprintf(text, 32, "%s", names[expect.kind]);
 }
 
-void tool_explain(const struct annal_error *error)
+void tool_list_violations(const struct annal_error *error)
 {
 	char expected[32];
 
-	/* The message itself names the first one, but that of a node of the first release names none. */
-	for (size_t i = strstr(error->message, " was expected") != NULL;
-	     i < error->violations_count; i++) {
+	for (size_t i = 0; i < error->violations_count; i++) {
 		const struct annal_violation *violation = &error->violations[i];
 
 		describe_expectation(violation->expect, expected);
@@ -98,10 +96,16 @@ void tool_explain(const struct annal_error *error)
 			      expected, violation->actual, (int)violation->state.size,
 			      (const char *)violation->state.data);
 	}
+}
+
+void tool_explain(const struct annal_error *error)
+{
+	if (error->violations_count > 1) /* the message describes only the first */
+		tool_list_violations(error);
 	if (error->code == ANNAL_CHECKPOINT_CONFLICT)
 		tool_complain("  stored checkpoint: position %" PRIu64 ", epoch %" PRIu64,
 			      error->position, error->epoch);
-	if (error->outcome_unknown && strstr(error->message, "may still happen") == NULL)
+	if (error->outcome_unknown)
 		tool_complain(
 			"  it may still happen; repeating an append with the same IDs is safe");
 }

@@ -77,6 +77,7 @@ enum tool_exit tool_failed(struct annal_client *client, const char *what);
 enum tool_exit tool_exit_for(enum annal_code code);
 /* Reports the parts of an error that has several. */
 void tool_explain(const struct annal_error *error);
+void tool_list_violations(const struct annal_error *error);
 
 /* A client for the URL with further options, "a=b&c=d"; NULL with a message. */
 struct annal_client *tool_connect(const struct tool *tool, const char *url, const char *options);
