@@ -9,10 +9,8 @@
 #include "base/memory.h"
 #include "node/access/audit.h"
 #include "node/accounts/audit_spool.h"
-#include "node/leader/route.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
-#include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include <uv.h>
 
@@ -69,33 +67,11 @@ static bool make_item(struct pending_write *write)
 	return right;
 }
 
-static void on_decided(struct proposal *proposal, const struct outcome *outcome)
-{
-	struct pending_write *write = (struct pending_write *)proposal;
-
-	write->code = outcome->code;
-	if (outcome->code == STATUS_OK)
-		write_result_position(write, outcome);
-	else
-		append_answer_error(&write->answer, outcome, 0);
-}
-
-static void audit_here(struct request *request)
-{
-	static const struct write_kind kind = {
-		.bytes = sizeof(struct pending_write),
-		.here = audit_here,
-		.decided = on_decided,
-		.done = write_done,
-	};
-	struct pending_write *write = write_new(request, &kind);
-
-	write_propose(write, make_item(write));
-}
-
 void method_audit(struct request *request)
 {
-	route_to_leader(request, audit_here);
+	static const struct write_kind kind = {.make = make_item, .decided = write_decided};
+
+	write_route(request, &kind);
 }
 
 /* ---- who calls it ---- */

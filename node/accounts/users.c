@@ -16,10 +16,8 @@
 #include "node/access/access.h"
 #include "node/access/accounts.h"
 #include "node/access/grants.h"
-#include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 
@@ -51,8 +49,6 @@ struct change {
 	const char *refused_argument; /* NULL: there is none of that name */
 	bool moved;
 };
-
-static void change_here(struct request *request);
 
 static struct change *change_of(struct pending_write *write)
 {
@@ -349,18 +345,12 @@ static const struct {
 	{method_token_revoke, CHANGE_DELETE, ACCOUNT_TOKEN},
 };
 
-static void change_here(struct request *request)
+static void change_begin(struct pending_write *write)
 {
-	static const struct write_kind kind = {
-		.bytes = sizeof(struct change),
-		.here = change_here,
-		.decided = change_decided,
-		.done = change_done,
-	};
-	struct change *change = change_of(write_new(request, &kind));
+	struct change *change = change_of(write);
 	size_t i = 0;
 
-	while (changes[i].method != request->method->handle)
+	while (changes[i].method != write->request->method->handle)
 		i++;
 	ASSERT(i < sizeof changes / sizeof changes[0]);
 	change->kind = changes[i].kind;
@@ -373,10 +363,15 @@ static void change_here(struct request *request)
 
 static void begin(struct request *request)
 {
-	if (request_method_needs_level(request, LEVEL_ACCESS))
-		route_to_leader(request, change_here);
-	else
-		request_release(request);
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct change),
+		.level = LEVEL_ACCESS,
+		.begin = change_begin,
+		.decided = change_decided,
+		.done = change_done,
+	};
+
+	write_route(request, &kind);
 }
 
 void method_user_put(struct request *request)

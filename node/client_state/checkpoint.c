@@ -7,7 +7,6 @@
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/text.h"
-#include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
@@ -36,9 +35,7 @@ bool checkpoint_get_consumer(struct request *request, struct span *consumer)
 	const char *wrong = given.data == NULL ? "is missing" : text_stream_name_problem(given);
 
 	*consumer = given;
-	if (wrong != NULL)
-		request_answer_invalid(request, "consumer", "consumer %s", wrong);
-	return wrong == NULL;
+	return request_arg_check(request, "consumer", wrong);
 }
 
 /* ---- writes ---- */
@@ -71,14 +68,10 @@ static bool make_put(struct pending_write *write)
 	    !request_arg_u64(request, "position", 0, UINT64_MAX, &checkpoint.position) ||
 	    !request_arg_u64(request, "epoch", 0, UINT64_MAX, &checkpoint.epoch) ||
 	    !request_arg_u64(request, "if_position", 0, UINT64_MAX, &asked.if_position) ||
-	    !request_arg_bool(request, "advance", &asked.advances))
+	    !request_arg_bool(request, "advance", &asked.advances) ||
+	    !request_arg_required(request, "position",
+				  "the last position that the consumer has processed"))
 		return false;
-	if (!arguments_find(&request->arguments, "position", &raw)) {
-		request_answer_invalid(request, "position",
-				       "position is missing: expected the last position that the "
-				       "consumer has processed");
-		return false;
-	}
 	asked.has_if_position = arguments_find(&request->arguments, "if_position", &raw);
 	make_item(write, consumer, &checkpoint, &asked);
 	return true;
@@ -98,18 +91,12 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 	result_u64(&write->answer, "log_position", outcome->position);
 }
 
-static void put_here(struct request *request)
-{
-	static const struct write_kind kind = {
-		.here = put_here, .make = make_put, .decided = put_decided};
-
-	write_begin(request, &kind);
-}
-
 void method_checkpoint_put(struct request *request)
 {
+	static const struct write_kind kind = {.make = make_put, .decided = put_decided};
+
 	if (request_arg_needs_level(request, "advance", LEVEL_CLAIMS))
-		route_to_leader(request, put_here);
+		write_route(request, &kind);
 	else
 		request_release(request);
 }
@@ -126,28 +113,11 @@ static bool make_delete(struct pending_write *write)
 	return true;
 }
 
-static void delete_decided(struct proposal *proposal, const struct outcome *outcome)
-{
-	struct pending_write *write = (struct pending_write *)proposal;
-
-	write->code = outcome->code;
-	if (outcome->code == STATUS_OK)
-		write_result_position(write, outcome);
-	else
-		append_answer_error(&write->answer, outcome, 0);
-}
-
-static void delete_here(struct request *request)
-{
-	static const struct write_kind kind = {
-		.here = delete_here, .make = make_delete, .decided = delete_decided};
-
-	write_begin(request, &kind);
-}
-
 void method_checkpoint_delete(struct request *request)
 {
-	route_to_leader(request, delete_here);
+	static const struct write_kind kind = {.make = make_delete, .decided = write_decided};
+
+	write_route(request, &kind);
 }
 
 /* ---- reads, on a worker ---- */

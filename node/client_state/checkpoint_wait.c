@@ -155,18 +155,13 @@ void checkpoint_waits_free(struct checkpoint_waits *waits)
 void method_checkpoint_wait(struct request *request)
 {
 	struct checkpoint_waits *waits = request->node->checkpoint_waits;
-	struct span consumer, raw;
+	struct span consumer;
 	uint64_t position = 0;
 
 	if (read_points_refuse_outside(request) || !checkpoint_get_consumer(request, &consumer) ||
-	    !request_arg_u64(request, "position", 0, UINT64_MAX, &position)) {
-		request_release(request);
-		return;
-	}
-	if (!arguments_find(&request->arguments, "position", &raw)) {
-		request_answer_invalid(
-			request, "position",
-			"position is missing: expected the position that the consumer must reach");
+	    !request_arg_u64(request, "position", 0, UINT64_MAX, &position) ||
+	    !request_arg_required(request, "position",
+				  "the position that the consumer must reach")) {
 		request_release(request);
 		return;
 	}

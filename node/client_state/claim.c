@@ -7,10 +7,8 @@
 #include "base/map.h"
 #include "base/memory.h"
 #include "base/text.h"
-#include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include <errno.h>
@@ -213,8 +211,6 @@ static void decide(struct claim *claim)
 	}
 }
 
-static void begin(struct request *request);
-
 static void on_looked(struct node_post *post)
 {
 	struct pending_write *write = write_of_post(post);
@@ -229,9 +225,7 @@ static void on_looked(struct node_post *post)
 		write_end(write);
 	} else if (claim->term == 0 || claim->term != term_of_leader(request->node)) {
 		/* What was seen may lack what an earlier leader has decided. */
-		request_hold(request);
-		write_end(write);
-		route_again(request, begin);
+		write_route_again(write);
 	} else {
 		decide(claim);
 	}
@@ -287,11 +281,8 @@ static bool get_name(struct request *request, const char *name, size_t bytes_max
 {
 	if (!request_arg_name(request, name, bytes_max, value))
 		return false;
-	const char *wrong = value->size == 0 ? "is missing" : text_stream_name_problem(*value);
-
-	if (wrong != NULL)
-		request_answer_invalid(request, name, "%s %s", name, wrong);
-	return wrong == NULL;
+	return request_arg_check(
+		request, name, value->size == 0 ? "is missing" : text_stream_name_problem(*value));
 }
 
 static bool get_arguments(struct claim *claim)
@@ -299,28 +290,20 @@ static bool get_arguments(struct claim *claim)
 	struct request *request = claim->write.request;
 
 	if (!get_name(request, "consumer", LIMIT_CONSUMER_BYTES, &claim->consumer) ||
-	    !get_name(request, "holder", LIMIT_HOLDER_BYTES, &claim->holder) ||
-	    (!claim->releases &&
-	     !request_arg_u64(request, "ttl_ms", 1, LIMIT_TIMEOUT_MS_MAX, &claim->ttl_ms)))
+	    !get_name(request, "holder", LIMIT_HOLDER_BYTES, &claim->holder))
 		return false;
-	if (claim->releases || claim->ttl_ms > 0)
-		return true;
-	request_answer_invalid(request, "ttl_ms",
-			       "ttl_ms is missing: expected the time after which the claim expires "
-			       "unless it is renewed");
-	return false;
+	return claim->releases ||
+	       (request_arg_u64(request, "ttl_ms", 1, LIMIT_TIMEOUT_MS_MAX, &claim->ttl_ms) &&
+		request_arg_required(request, "ttl_ms",
+				     "the time after which the claim expires "
+				     "unless it is renewed"));
 }
 
-static void begin(struct request *request)
+static void begin(struct pending_write *write)
 {
-	static const struct write_kind kind = {.bytes = sizeof(struct claim),
-					       .here = begin,
-					       .decided = on_decided,
-					       .done = on_done};
-	struct pending_write *write = write_new(request, &kind);
 	struct claim *claim = (struct claim *)write;
 
-	claim->releases = request->method->handle == method_release;
+	claim->releases = write->request->method->handle == method_release;
 	if (get_arguments(claim))
 		look_anew(claim);
 	else
@@ -329,10 +312,15 @@ static void begin(struct request *request)
 
 void method_claim(struct request *request)
 {
-	if (request_method_needs_level(request, LEVEL_CLAIMS))
-		route_to_leader(request, begin);
-	else
-		request_release(request);
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct claim),
+		.level = LEVEL_CLAIMS,
+		.begin = begin,
+		.decided = on_decided,
+		.done = on_done,
+	};
+
+	write_route(request, &kind);
 }
 
 void method_release(struct request *request)

@@ -13,7 +13,6 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/text.h"
-#include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
 #include "node/read/snapshot_find.h"
@@ -28,18 +27,6 @@
 #define AROUND_DATA_BYTES 512u
 #define DATA_BYTES_MAX    (LIMIT_EVENT_BYTES - AROUND_DATA_BYTES)
 static_assert(LIMIT_TYPE_BYTES + 64 < AROUND_DATA_BYTES, "a snapshot's record has room for it");
-
-/* The argument `stream` of a write: a name that events can be appended to. Required. */
-static bool get_stream(struct request *request, struct span *stream)
-{
-	if (!request_arg_stream(request, stream))
-		return false;
-	const char *wrong = text_stream_name_problem(*stream);
-
-	if (wrong != NULL)
-		request_answer_invalid(request, "stream", "stream %s", wrong);
-	return wrong == NULL;
-}
 
 /* ---- snapshot_get ---- */
 
@@ -115,7 +102,7 @@ void method_snapshot_get(struct request *request)
 
 	job->version = UINT64_MAX;
 	read_job_begin(
-		job, get_stream(request, &job->stream) &&
+		job, request_arg_writable_stream(request, &job->stream) &&
 			     request_arg_u64(request, "max_version", 0, UINT64_MAX, &job->version));
 }
 
@@ -166,11 +153,8 @@ static bool get_type(struct request *request, struct span *type)
 {
 	if (!request_arg_str(request, "type", type))
 		return false;
-	const char *wrong = type->size > 0 ? text_label_problem(*type) : NULL;
-
-	if (wrong != NULL)
-		request_answer_invalid(request, "type", "type %s", wrong);
-	return wrong == NULL;
+	return request_arg_check(request, "type",
+				 type->size > 0 ? text_label_problem(*type) : NULL);
 }
 
 static bool make_put(struct pending_write *write)
@@ -179,16 +163,12 @@ static bool make_put(struct pending_write *write)
 	struct expectation check = {.kind = EXPECTATION_AT_LEAST};
 	struct request *request = write->request;
 
-	if (!get_stream(request, &check.stream) ||
+	if (!request_arg_writable_stream(request, &check.stream) ||
 	    !request_arg_u64(request, "version", 1, UINT64_MAX, &snapshot.version) ||
-	    !get_type(request, &snapshot.type) || !get_data(request, &snapshot.data))
+	    !get_type(request, &snapshot.type) || !get_data(request, &snapshot.data) ||
+	    !request_arg_required(request, "version",
+				  "the version of the last event that the snapshot includes"))
 		return false;
-	if (snapshot.version == 0) {
-		request_answer_invalid(request, "version",
-				       "version is missing: expected the version of the last event "
-				       "that the snapshot includes");
-		return false;
-	}
 	size_t offset = command_item_begin(&write->item);
 
 	check.version = snapshot.version;
@@ -223,17 +203,11 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 		append_answer_error(&write->answer, outcome, 0);
 }
 
-static void put_here(struct request *request)
-{
-	static const struct write_kind kind = {
-		.here = put_here, .make = make_put, .decided = put_decided};
-
-	write_begin(request, &kind);
-}
-
 void method_snapshot_put(struct request *request)
 {
-	route_to_leader(request, put_here);
+	static const struct write_kind kind = {.make = make_put, .decided = put_decided};
+
+	write_route(request, &kind);
 }
 
 /* ---- snapshot_delete ---- */
@@ -354,17 +328,9 @@ static void delete_done(struct proposal *proposal, enum proposal_result result)
 	write_on_worker(write, run_look);
 }
 
-static void delete_here(struct request *request)
+static void delete_begin(struct pending_write *write)
 {
-	static const struct write_kind kind = {
-		.bytes = sizeof(struct deletion),
-		.here = delete_here,
-		.decided = delete_decided,
-		.done = delete_done,
-	};
-	struct pending_write *write = write_new(request, &kind);
-
-	if (get_stream(request, &((struct deletion *)write)->stream))
+	if (request_arg_writable_stream(write->request, &((struct deletion *)write)->stream))
 		write_on_worker(write, run_look);
 	else
 		write_end(write);
@@ -372,5 +338,12 @@ static void delete_here(struct request *request)
 
 void method_snapshot_delete(struct request *request)
 {
-	route_to_leader(request, delete_here);
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct deletion),
+		.begin = delete_begin,
+		.decided = delete_decided,
+		.done = delete_done,
+	};
+
+	write_route(request, &kind);
 }

@@ -17,10 +17,8 @@
 #include "base/memory.h"
 #include "base/text.h"
 #include "node/leader/read_point.h"
-#include "node/leader/route.h"
 #include "node/lifecycle/erasure_plan.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/request/query_decode.h"
 #include "node/write/append.h"
 #include "node/write/append_answer.h"
@@ -82,11 +80,7 @@ static bool get_stream(struct request *request, struct erasure_plan *plan)
 {
 	if (!request_arg_stream(request, &plan->stream))
 		return false;
-	const char *wrong = text_stream_name_problem(plan->stream);
-
-	if (wrong != NULL)
-		request_answer_invalid(request, "stream", "stream %s", wrong);
-	return wrong == NULL;
+	return request_arg_check(request, "stream", text_stream_name_problem(plan->stream));
 }
 
 static bool get_query(struct request *request, struct erase_write *erase)
@@ -448,22 +442,20 @@ static void plan_anew(struct erase_write *erase)
 		await_barrier(erase);
 }
 
-static void erase_here(struct request *request)
+static void begin(struct pending_write *write)
 {
-	static const struct write_kind kind = {
-		.bytes = sizeof(struct erase_write),
-		.here = erase_here,
-		.decided = decided,
-		.done = done,
-	};
-
-	plan_anew((struct erase_write *)write_new(request, &kind));
+	plan_anew((struct erase_write *)write);
 }
 
 void method_erase(struct request *request)
 {
-	if (request_method_needs_level(request, LEVEL_ENDS))
-		route_to_leader(request, erase_here);
-	else
-		request_release(request);
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct erase_write),
+		.level = LEVEL_ENDS,
+		.begin = begin,
+		.decided = decided,
+		.done = done,
+	};
+
+	write_route(request, &kind);
 }

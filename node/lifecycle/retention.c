@@ -6,11 +6,9 @@
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/text.h"
-#include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include "storage/format/retention_record.h"
@@ -35,9 +33,7 @@ static bool get_category(struct request *request, struct span category)
 
 	if (wrong == NULL && memchr(category.data, '-', category.size) != NULL)
 		wrong = TEXT_NO_CATEGORY;
-	if (wrong != NULL)
-		request_answer_invalid(request, "category", "category %s", wrong);
-	return wrong == NULL;
+	return request_arg_check(request, "category", wrong);
 }
 
 /* One of the two arguments `stream` and `category`. */
@@ -58,11 +54,7 @@ static bool get_whose(struct request *request, struct whose *whose)
 		return get_category(request, category);
 	}
 	*whose = (struct whose){RETENTION_STREAM, stream};
-	const char *wrong = text_stream_name_problem(stream);
-
-	if (wrong != NULL)
-		request_answer_invalid(request, "stream", "stream %s", wrong);
-	return wrong == NULL;
+	return request_arg_check(request, "stream", text_stream_name_problem(stream));
 }
 
 /* ---- retention_put ---- */
@@ -130,20 +122,12 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 	result_u64(&write->answer, "position", outcome->position);
 }
 
-static void put_here(struct request *request)
-{
-	static const struct write_kind kind = {
-		.here = put_here, .make = make_put, .decided = put_decided};
-
-	write_begin(request, &kind);
-}
-
 void method_retention_put(struct request *request)
 {
-	if (request_method_needs_level(request, LEVEL_ENDS))
-		route_to_leader(request, put_here);
-	else
-		request_release(request);
+	static const struct write_kind kind = {
+		.level = LEVEL_ENDS, .make = make_put, .decided = put_decided};
+
+	write_route(request, &kind);
 }
 
 /* ---- retention_get ---- */

@@ -5,10 +5,8 @@
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/text.h"
-#include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
 #include "node/write/pending_write.h"
@@ -42,17 +40,6 @@ static enum life_action action_of(const struct request *request)
 
 /* ---- the item ---- */
 
-static bool get_stream(struct request *request, struct span *stream)
-{
-	if (!request_arg_stream(request, stream))
-		return false;
-	const char *wrong = text_stream_name_problem(*stream);
-
-	if (wrong != NULL)
-		request_answer_invalid(request, "stream", "stream %s", wrong);
-	return wrong == NULL;
-}
-
 static bool get_expected(struct request *request, struct expectation *expectation)
 {
 	struct span raw = {0};
@@ -68,28 +55,21 @@ static bool get_expected(struct request *request, struct expectation *expectatio
 /* The first version that stays. */
 static bool get_before(struct request *request, uint64_t *before)
 {
-	struct span raw;
-
-	if (!request_arg_u64(request, "before", 1, UINT64_MAX, before))
-		return false;
-	if (arguments_find(&request->arguments, "before", &raw))
-		return true;
-	request_answer_invalid(
-		request, "before",
-		"before is missing: expected the version of the first event to keep");
-	return false;
+	return request_arg_u64(request, "before", 1, UINT64_MAX, before) &&
+	       request_arg_required(request, "before", "the version of the first event to keep");
 }
 
-static bool make_item(struct life_write *life)
+static bool make_item(struct pending_write *write)
 {
-	struct pending_write *write = &life->write;
+	struct life_write *life = (struct life_write *)write;
 	struct request *request = write->request;
-	struct life_section section = {.action = life->action};
+	struct life_section section = {.action = action_of(request)};
 	struct expectation expectation = {0};
 	uint8_t id[UUID_BYTES];
 
-	if (!get_stream(request, &section.stream) || !request_arg_id(request, id) ||
-	    !get_expected(request, &expectation) ||
+	life->action = section.action;
+	if (!request_arg_writable_stream(request, &section.stream) ||
+	    !request_arg_id(request, id) || !get_expected(request, &expectation) ||
 	    (life->action == LIFE_TRUNCATE && !get_before(request, &section.number)))
 		return false;
 	if (life->action == LIFE_DELETE)
@@ -159,25 +139,14 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 
 /* ---- the way in ---- */
 
-static void begin(struct request *request)
+void method_stream_life(struct request *request)
 {
 	static const struct write_kind kind = {
 		.bytes = sizeof(struct life_write),
-		.here = begin,
+		.level = LEVEL_LIFE,
+		.make = make_item,
 		.decided = decided,
-		.done = write_done,
 	};
-	struct pending_write *write = write_new(request, &kind);
-	struct life_write *life = (struct life_write *)write;
 
-	life->action = action_of(request);
-	write_propose(write, make_item(life));
-}
-
-void method_stream_life(struct request *request)
-{
-	if (request_method_needs_level(request, LEVEL_LIFE))
-		route_to_leader(request, begin);
-	else
-		request_release(request);
+	write_route(request, &kind);
 }

@@ -548,3 +548,26 @@ bool request_arg_stream(struct request *request, struct span *name)
 				       LIMIT_STREAM_NAME_BYTES, given.size);
 	return false;
 }
+
+bool request_arg_writable_stream(struct request *request, struct span *name)
+{
+	return request_arg_stream(request, name) &&
+	       request_arg_check(request, "stream", text_stream_name_problem(*name));
+}
+
+bool request_arg_required(struct request *request, const char *name, const char *expected)
+{
+	struct span raw;
+
+	if (arguments_find(&request->arguments, name, &raw))
+		return true;
+	request_answer_invalid(request, name, "%s is missing: expected %s", name, expected);
+	return false;
+}
+
+bool request_arg_check(struct request *request, const char *name, const char *problem)
+{
+	if (problem != NULL)
+		request_answer_invalid(request, name, "%s %s", name, problem);
+	return problem == NULL;
+}

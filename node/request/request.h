@@ -16,6 +16,7 @@ struct principal;
 struct query;
 struct session;
 struct request;
+struct write_kind;
 
 /* Whether the node has confirmed that its accounts are current enough for a request (node/accounts/admission.h). */
 enum request_standing {
@@ -57,6 +58,7 @@ struct request {
 	void (*told)(struct request *request, const char *outcome, struct span response);
 	/* Called before the response is sent. Returns true if it has responded with an error instead. May be NULL. */
 	bool (*withhold)(struct request *request, bool is_result);
+	const struct write_kind *write_kind; /* private to pending_write.c */
 	enum request_standing standing;
 	/* These belong to node/access. */
 	uint64_t authorized_at;
@@ -138,5 +140,11 @@ bool request_arg_name(struct request *request, const char *name, size_t bytes_ma
 bool request_arg_id(struct request *request, uint8_t id[UUID_BYTES]);
 /* A stream name to read from: 1…1,024 bytes of UTF-8, `$` allowed. Required. */
 bool request_arg_stream(struct request *request, struct span *name);
+/* The same for a stream that events can be appended to. */
+bool request_arg_writable_stream(struct request *request, struct span *name);
+/* Rejects an argument that is absent. `expected` describes it in the message. */
+bool request_arg_required(struct request *request, const char *name, const char *expected);
+/* Rejects an argument unless `problem`, the rest of a sentence about it, is NULL. */
+bool request_arg_check(struct request *request, const char *name, const char *problem);
 
 #endif

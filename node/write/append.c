@@ -4,7 +4,7 @@
  *
  *   method_append ── another node leads ──► the request is sent on to it (node/leader/route.h)
  *        │
- *   append_here      the arguments become a command ── one is wrong ──► answered
+ *   make_item        the arguments become a command ── one is wrong ──► answered
  *        │           it is proposed ── this node does not lead, is overloaded, stops ──► sent on, or answered
  *        ▼
  *    PROPOSED        written to the log, and by a majority; then applied ── leadership lost ──► answered
@@ -24,7 +24,6 @@
 #include "base/format/seal.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "node/leader/route.h"
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
@@ -59,7 +58,7 @@ struct append_service {
 };
 
 /* The steps, in their order. */
-static void append_here(struct request *request);
+static bool make_item(struct pending_write *write);
 static void on_decided(struct proposal *proposal, const struct outcome *outcome);
 static void on_done(struct proposal *proposal, enum proposal_result result);
 static void add_unseen(struct work *work);
@@ -77,11 +76,19 @@ static bool is_too_early(struct request *request)
 
 void method_append(struct request *request)
 {
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct append),
+		.unset = sizeof((struct append *)NULL)->unseen,
+		.make = make_item,
+		.decided = on_decided,
+		.done = on_done,
+	};
+
 	ASSERT(request->references == 1);
 	if (is_too_early(request))
 		request_release(request);
 	else
-		route_to_leader(request, append_here);
+		write_route(request, &kind);
 }
 
 static void answer_problem(struct request *request, const struct append_problem *problem)
@@ -93,10 +100,11 @@ static void answer_problem(struct request *request, const struct append_problem 
 }
 
 /* From the arguments to the command; false: the request has been answered. */
-static bool make_item(struct append *append)
+static bool make_item(struct pending_write *write)
 {
-	struct request *request = append->write.request;
-	struct buffer *item = &append->write.item;
+	struct append *append = (struct append *)write;
+	struct request *request = write->request;
+	struct buffer *item = &write->item;
 	struct append_problem problem;
 
 	uint32_t level = store_level(request->node->store);
@@ -110,20 +118,6 @@ static bool make_item(struct append *append)
 		return true;
 	answer_problem(request, &problem);
 	return false;
-}
-
-static void append_here(struct request *request)
-{
-	static const struct write_kind kind = {
-		.bytes = sizeof(struct append),
-		.unset = sizeof((struct append *)NULL)->unseen,
-		.here = append_here,
-		.decided = on_decided,
-		.done = on_done,
-	};
-	struct append *append = (struct append *)write_new(request, &kind);
-
-	write_propose(&append->write, make_item(append));
 }
 
 /* ---- the outcome: where it is applied ---- */

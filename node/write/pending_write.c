@@ -7,6 +7,8 @@
 #include "base/memory.h"
 #include "node/leader/route.h"
 #include "node/request/methods.h"
+#include "node/request/needs_level.h"
+#include "node/write/append_answer.h"
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -29,7 +31,7 @@ static struct pending_write *take_small(struct node *node, const struct write_ki
 	return write;
 }
 
-struct pending_write *write_new(struct request *request, const struct write_kind *kind)
+static struct pending_write *write_new(struct request *request, const struct write_kind *kind)
 {
 	struct pending_write *write = kind->bytes <= SMALL_BYTES ? take_small(request->node, kind)
 								 : memory_zeroed(1, kind->bytes);
@@ -87,6 +89,31 @@ void pending_writes_free_kept(struct node *node)
 
 /* ---- proposing ---- */
 
+static void begin_here(struct request *request)
+{
+	const struct write_kind *kind = request->write_kind;
+	struct pending_write *write = write_new(request, kind);
+
+	if (kind->begin != NULL)
+		kind->begin(write);
+	else
+		write_propose(write, kind->make(write));
+}
+
+void write_route(struct request *request, const struct write_kind *kind)
+{
+	request->write_kind = kind;
+	if (kind->level == 0 || request_method_needs_level(request, kind->level))
+		route_to_leader(request, begin_here);
+	else
+		request_release(request);
+}
+
+void write_route_again(struct pending_write *write)
+{
+	route_again(free_write(write), begin_here);
+}
+
 static void refuse_overload(struct request *request, const char *reason, const char *message)
 {
 	request->node->counters->append_overloads++;
@@ -106,12 +133,11 @@ static void refuse_full_disk(struct request *request)
 	refuse_overload(request, "disk", message);
 }
 
-static void refuse(struct request *request, const struct write_kind *kind,
-		   enum propose_refusal refusal)
+static void refuse(struct request *request, enum propose_refusal refusal)
 {
 	switch (refusal) {
 	case PROPOSE_NOT_LEADER:
-		route_again(request, kind->here);
+		route_again(request, begin_here);
 		break;
 	case PROPOSE_OVERLOADED_QUEUE:
 		refuse_overload(request, "queue", "too many appends are waiting to be proposed");
@@ -153,14 +179,7 @@ void write_propose(struct pending_write *write, bool made)
 	if (refusal == PROPOSE_ACCEPTED)
 		write->request->maybe_proposed = true;
 	else
-		refuse(free_write(write), kind, refusal);
-}
-
-void write_begin(struct request *request, const struct write_kind *kind)
-{
-	struct pending_write *write = write_new(request, kind);
-
-	write_propose(write, kind->make(write));
+		refuse(free_write(write), refusal);
 }
 
 /* ---- the end ---- */
@@ -201,6 +220,17 @@ void write_done(struct proposal *proposal, enum proposal_result result)
 		write_answer(write);
 	else
 		write_lost(write, result);
+}
+
+void write_decided(struct proposal *proposal, const struct outcome *outcome)
+{
+	struct pending_write *write = (struct pending_write *)proposal;
+
+	write->code = outcome->code;
+	if (outcome->code == STATUS_OK)
+		write_result_position(write, outcome);
+	else
+		append_answer_error(&write->answer, outcome, 0);
 }
 
 void write_result_position(struct pending_write *write, const struct outcome *outcome)

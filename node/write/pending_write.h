@@ -2,7 +2,7 @@
  * A write on the node that leads, from its request to its answer: what append, checkpoint_* and snapshot_* share.
  * (Steps 3 to 5 and 8 of the data path. append.c has the story of one.)
  *
- *   write_new ─► write_propose ── refused ──► answered, or sent on to the node that leads
+ *   write_route ─► write_propose ── refused ──► answered, or sent on to the node that leads
  *                     │
  *                  PROPOSED ── leadership lost ──► write_lost: answered
  *                     │ applied
@@ -25,10 +25,11 @@ struct pending_write;
 
 struct write_kind {
 	size_t bytes; /* of the struct that begins with a struct pending_write; 0: there is no more to it */
-	size_t unset; /* of them, at the end, which are not zeroed */
-	/* The method's way in on the node that leads; takes the reference. A request that finds no leader begins there again. */
-	void (*here)(struct request *request);
-	/* For write_begin: makes write->item. False: the request has been answered. */
+	size_t unset;   /* of them, at the end, which are not zeroed */
+	uint32_t level; /* the feature level that the method requires; 0: none */
+	/* Starts the write on the leader. NULL: make() builds the item, which is proposed at once. */
+	void (*begin)(struct pending_write *write);
+	/* Builds write->item. Returns false if it has responded with an error. */
 	bool (*make)(struct pending_write *write);
 	/* Sets write->code, and writes the answer: a result for OK, else an error. The outcome is gone after it. */
 	void (*decided)(struct proposal *proposal, const struct outcome *outcome);
@@ -47,10 +48,11 @@ struct pending_write {
 	struct node_post post;
 };
 
-/* Takes the reference to the request. The struct is zeroed but for what is declared here. */
-struct pending_write *write_new(struct request *request, const struct write_kind *kind);
-/* The whole way of a write that is made at once. Takes the reference to the request. */
-void write_begin(struct request *request, const struct write_kind *kind);
+/*
+ * Starts a write on this node once it leads, or forwards the request. Takes the reference to the request. The write's struct
+ * starts zeroed, except for what is declared here.
+ */
+void write_route(struct request *request, const struct write_kind *kind);
 /* Memory is kept for further writes until the node ends. */
 void pending_writes_free_kept(struct node *node);
 
@@ -62,11 +64,15 @@ void write_propose(struct pending_write *write, bool made);
 void write_answer(struct pending_write *write);
 /* The proposal was not decided, and this is answered. */
 void write_lost(struct pending_write *write, enum proposal_result result);
+/* Nothing was proposed, and this node may no longer lead: starts again when there is a leader. */
+void write_route_again(struct pending_write *write);
 /* The request has been answered otherwise, or nobody waits for an answer. */
 void write_end(struct pending_write *write);
 
 /* For the end of the kind's own done(): answers at once, whatever the result is. */
 void write_done(struct proposal *proposal, enum proposal_result result);
+/* A decided() that responds with {log_position} or the error. */
+void write_decided(struct proposal *proposal, const struct outcome *outcome);
 /* For decided(): the result {log_position}, where later reads find what was written. */
 void write_result_position(struct pending_write *write, const struct outcome *outcome);
 
