@@ -89,7 +89,8 @@ static void write_features(struct buffer *into)
 					       "retention",
 					       "subscribe_life",
 					       "erase",
-					       "text"};
+					       "text",
+					       "subscribe_marks"};
 	uint32_t count = sizeof features / sizeof features[0];
 
 	mp_write_string(into, "features");

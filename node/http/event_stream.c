@@ -19,11 +19,12 @@ static void write_id(struct buffer *into, uint64_t id)
 	append(into, text);
 }
 
-/* An event is an array that begins with its position and its version. */
-static void write_event(struct buffer *into, struct mp_reader *reader, bool by_stream)
+/* An event is an array that starts with its position and version. `erased` is at the next erased position, if any. */
+static void write_event(struct buffer *into, struct mp_reader *reader, struct mp_reader *erased,
+			bool by_stream)
 {
 	struct mp_reader ahead = *reader;
-	uint64_t position = 0, version = 0;
+	uint64_t position = 0, version = 0, marked;
 	uint32_t elements;
 
 	if (mp_read_array(&ahead, &elements) && mp_read_u64(&ahead, &position) &&
@@ -31,16 +32,28 @@ static void write_event(struct buffer *into, struct mp_reader *reader, bool by_s
 		write_id(into, by_stream ? version : position);
 	append(into, "data: ");
 	json_answer_write_event(into, reader);
+	ahead = *erased;
+	if (mp_read_u64(&ahead, &marked) && marked == position) {
+		*erased = ahead;
+		into->size--; /* the closing brace */
+		append(into, ",\"erased\":true}");
+	}
 	append(into, "\n\n");
 }
 
-static void write_events(struct buffer *into, struct mp_reader *reader, bool by_stream)
+/* Writes the rest of [subscription, [event…], position, [erased position…]?]. */
+static void write_events(struct buffer *into, struct mp_reader *reader, bool has_marks,
+			 bool by_stream)
 {
+	struct mp_reader erased = *reader;
 	uint32_t count = 0;
 
+	if (!has_marks || !mp_read_skip(&erased) || !mp_read_skip(&erased) ||
+	    !mp_read_array(&erased, &count))
+		erased.at = erased.end;
 	(void)mp_read_array(reader, &count);
 	while (count-- > 0)
-		write_event(into, reader, by_stream);
+		write_event(into, reader, &erased, by_stream);
 }
 
 /* [subscription, position], or [subscription, a map, position]: an error, or what was done to a stream. */
@@ -99,7 +112,7 @@ bool event_stream_write(struct buffer *into, struct span method, struct span par
 	if (!mp_read_array(&reader, &elements) || !mp_read_u64(&reader, &subscription))
 		return true;
 	if (span_equal_string(method, "events"))
-		write_events(into, &reader, by_stream);
+		write_events(into, &reader, elements > 3, by_stream);
 	else
 		write_state(into, method, &reader, by_stream);
 	return !span_equal_string(method, "dropped");

@@ -63,9 +63,9 @@ static bool add_part(struct writer *writer, struct span name, struct span value)
 
 static bool add(struct writer *writer, struct span name, struct span value)
 {
-	static const char *const others[] = {"query",  "after",       "from",
-					     "system", "need_leader", "consistency",
-					     "batch",  "life",        "erased"};
+	static const char *const others[] = {"query",       "after",       "from",  "system",
+					     "need_leader", "consistency", "batch", "life",
+					     "erased",      "marks"};
 
 	if (!text_is_utf8(value)) {
 		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES, "a parameter is not UTF-8");
@@ -88,7 +88,7 @@ static bool add(struct writer *writer, struct span name, struct span value)
 	text_copy_printable(name, shown, sizeof shown);
 	snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
 		 "there is no parameter '%s'; valid parameters are stream, type, tag, category, "
-		 "stream_prefix, query, after, from, system, life, erased, need_leader, "
+		 "stream_prefix, query, after, from, system, life, erased, marks, need_leader, "
 		 "consistency and batch",
 		 shown);
 	return false;

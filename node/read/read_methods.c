@@ -88,25 +88,13 @@ uint32_t result_marks(const struct read_job *job, struct store *store, struct pa
 {
 	struct buffer *into = &page->records;
 	struct buffer erased;
-	struct span record;
-	uint32_t count = 0;
 
 	if (!job->marks)
 		return 0;
-	struct mp_reader records =
-		mp_reader_of(span_of(into->data + PAGE_RECORDS, into->size - PAGE_RECORDS));
-
 	buffer_init(&erased);
-	for (uint32_t i = 0; i < page->count; i++) {
-		const uint8_t *at = records.at;
-		bool whole = mp_read_raw(&records, &record);
+	uint32_t count = store_find_erased(
+		store, span_of(into->data + PAGE_RECORDS, into->size - PAGE_RECORDS), &erased);
 
-		ASSERT(whole);
-		if (!store_is_erased(store, record_position(at)))
-			continue;
-		mp_write_u64(&erased, record_position(at));
-		count++;
-	}
 	mp_write_string(into, "erased");
 	mp_write_array(into, count);
 	buffer_append_span(into, buffer_span(&erased));
@@ -216,6 +204,14 @@ static void event_begin(struct read_job *job)
 
 static int event_end(struct read_job *job, struct store *store, int status)
 {
+	uint64_t position = status == 0 ? record_position(job->result.data + job->record_at) : 0;
+
+	if (position > 0 && store_is_erased(store, position)) {
+		job->result.data[0]++; /* the map's header counts one more pair */
+		mp_write_string(&job->result, "erased");
+		mp_write_array(&job->result, 1);
+		mp_write_u64(&job->result, position);
+	}
 	result_u64(&job->result, "head", store_head(store));
 	job->events = 1;
 	return status;

@@ -92,7 +92,7 @@ enum common_argument {
 	X("stream_info", method_stream_info, NEEDS_READ, METHOD_READS, "stream", "consistency")    \
 	X("subscribe", method_subscribe, NEEDS_READ, METHOD_BEGINS | METHOD_READS, "stream",       \
 	  "query", "after", "from", "batch", "window", "system", "life", "erased", "need_leader",  \
-	  "consistency")                                                                           \
+	  "marks", "consistency")                                                                  \
 	X("unsubscribe", method_unsubscribe, NEEDS_READ, 0, "subscription")                        \
 	X("load", method_load, NEEDS_READ, METHOD_READS, "stream", "limit", "max_bytes", "marks",  \
 	  "consistency")                                                                           \

@@ -23,6 +23,7 @@ struct subscribe_arguments {
 	bool system;
 	bool life;
 	bool skip_erased;
+	bool marks;
 	bool need_leader;
 	bool windowed;
 	uint64_t window;
@@ -38,6 +39,7 @@ static bool get_what(struct request *request, struct subscribe_arguments *argume
 	    !request_arg_raw(request, "stream", &stream) ||
 	    !request_arg_bool(request, "system", &arguments->system) ||
 	    !request_arg_bool(request, "life", &arguments->life) ||
+	    !request_arg_bool(request, "marks", &arguments->marks) ||
 	    !query_skips_erased(request, &arguments->skip_erased))
 		return false;
 	if (arguments->skip_erased && !query && stream.size > 0) {
@@ -247,6 +249,7 @@ static void begin(struct request *request, const struct subscribe_arguments *arg
 	subscription->with_system = arguments->system;
 	subscription->life = arguments->life;
 	subscription->skip_erased = arguments->skip_erased;
+	subscription->marks = arguments->marks;
 	subscription->need_leader = arguments->need_leader;
 	subscription->narrowed = arguments->narrowed;
 	subscription->at_end = at_end;

@@ -131,9 +131,9 @@ static enum subscription_state halt_of(const struct subscription *subscription)
 
 /* ---- notifications ---- */
 
-static void put_events_header(uint8_t *at, uint64_t number, uint32_t count)
+static void put_events_header(uint8_t *at, uint64_t number, uint32_t count, bool has_marks)
 {
-	at[0] = 0x93;
+	at[0] = has_marks ? 0x94 : 0x93;
 	at[1] = 0xcf;
 	bytes_set_be64(at + 2, number);
 	at[10] = 0xdd;
@@ -158,10 +158,23 @@ static void notify_events(struct subscription *subscription, struct buffer *mess
 			  uint64_t last)
 {
 	struct notifier *notifier = subscription->notifier;
+	struct span records =
+		span_of(message->data + EVENTS_HEADER_BYTES, message->size - EVENTS_HEADER_BYTES);
+	struct buffer erased;
 
 	ASSERT(count > 0 && last > subscription->position);
-	put_events_header(message->data, subscription->number, count);
+	buffer_init(&erased);
+	uint32_t marks = subscription->marks
+				 ? store_find_erased(notifier->node->store, records, &erased)
+				 : 0;
+
+	put_events_header(message->data, subscription->number, count, marks > 0);
 	mp_write_u64(message, last);
+	if (marks > 0) {
+		mp_write_array(message, marks);
+		buffer_append_span(message, buffer_span(&erased));
+		buffer_close(&erased);
+	}
 	session_notify(subscription->subscriber->session, "events", buffer_span(message));
 	subscription->position = last;
 	subscription->last_reported = last;

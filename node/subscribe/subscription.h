@@ -58,6 +58,7 @@ struct subscription {
 	bool with_system;
 	bool life; /* what is done to streams is told, too (life.h) */
 	bool skip_erased;
+	bool marks;       /* notifications list their erased events */
 	bool narrowed;    /* the answer says so */
 	bool need_leader; /* it ends when this node hears no leader */
 	bool cut_off;     /* LIVE: its client was told that this node hears no leader */

@@ -177,6 +177,8 @@ int store_read_kept(struct store *store, const struct record_place *place, struc
 bool store_is_hidden(struct store *store, uint64_t position);
 /* Whether an event has lost something by an erasure. Cheap. */
 bool store_is_erased(struct store *store, uint64_t position);
+/* Appends the positions of the erased events among `records` as MessagePack integers. Returns their number. */
+uint32_t store_find_erased(struct store *store, struct span records, struct buffer *positions);
 /* Whether an erasure has taken something of this record, a snapshot maybe, since it was read a moment ago. */
 bool store_has_erased(struct store *store, struct span record);
 

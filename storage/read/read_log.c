@@ -8,6 +8,7 @@
  */
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/mp.h"
 #include "storage/format/system_record.h"
 #include "storage/read/page.h"
 #include "storage/tables/block_reader.h"
@@ -283,6 +284,22 @@ bool store_is_hidden(struct store *store, uint64_t position)
 bool store_is_erased(struct store *store, uint64_t position)
 {
 	return is_hidden(&contents_of(store)->erasures.erased, position);
+}
+
+uint32_t store_find_erased(struct store *store, struct span records, struct buffer *positions)
+{
+	const struct hidden *erased = &contents_of(store)->erasures.erased;
+	struct mp_reader reader = mp_reader_of(records);
+	struct span record;
+	uint32_t count = 0;
+
+	while (hidden_count(erased) > 0 && mp_read_raw(&reader, &record)) {
+		if (!is_hidden(erased, record_position(record.data)))
+			continue;
+		mp_write_u64(positions, record_position(record.data));
+		count++;
+	}
+	return count;
 }
 
 bool store_has_erased(struct store *store, struct span record)
