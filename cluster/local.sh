@@ -74,10 +74,6 @@ find_program() {
 
 # ---- the folder ----
 
-node_dir() {
-	printf '%s\n' "$dir/node-$1"
-}
-
 known_nodes() {
 	local folder
 	for folder in "$dir"/node-*/; do
@@ -91,7 +87,7 @@ require_cluster() {
 }
 
 require_node() {
-	[[ -f $(node_dir "$1")/annald.conf ]] ||
+	[[ -f $dir/node-$1/annald.conf ]] ||
 		die 3 "there is no node $1 in $dir; its nodes are $(known_nodes | paste -sd' ')"
 }
 
@@ -118,18 +114,23 @@ write_cluster() {
 	} >"$dir/cluster"
 }
 
-client_port() { printf '%s\n' $((made_port + $1)); }
-peer_port() { printf '%s\n' $((made_port + 100 + $1)); }
-node_host() {
-	if [[ -n $made_hosts ]]; then printf '%s.%s\n' "$made_hosts" "$1"; else echo 127.0.0.1; fi
+# Sets the caller's `host`, `client_port` and `peer_port` to those of a node.
+locate() {
+	host=${made_hosts:+$made_hosts.$1}
+	host=${host:-127.0.0.1} client_port=$((made_port + $1)) peer_port=$((made_port + 100 + $1))
 }
-client_address() { printf '%s:%s\n' "$(node_host "$1")" "$(client_port "$1")"; }
-peer_address() { printf '%s:%s\n' "$(node_host "$1")" "$(peer_port "$1")"; }
+
+client_address() {
+	local host client_port peer_port
+	locate "$1"
+	printf '%s\n' "$host:$client_port"
+}
 
 initial_members() {
-	local node members=
+	local node host client_port peer_port members=
 	for ((node = 1; node <= made_nodes; node++)); do
-		members+="${members:+,}$node=$(peer_address "$node")/$(client_address "$node")"
+		locate "$node"
+		members+="${members:+,}$node=$host:$peer_port/$host:$client_port"
 	done
 	printf '%s\n' "$members"
 }
@@ -155,7 +156,7 @@ own_url() {
 encrypted() {
 	local whole
 	if [[ -f $dir/cluster.key ]]; then
-		whole=$("$(find_program annald)" --print-connection --config "$(node_dir 1)/annald.conf") || exit 1
+		whole=$("$(find_program annald)" --print-connection --config "$dir/node-1/annald.conf") || exit 1
 		printf '%s@%s?%s\n' "${whole%%@*}" "$1" "${whole#*\?}"
 	else
 		printf 'annal://%s\n' "$1"
@@ -163,8 +164,8 @@ encrypted() {
 }
 
 write_node() {
-	local node=$1 folder
-	folder=$(node_dir "$node")
+	local node=$1 folder=$dir/node-$1 host client_port peer_port
+	locate "$node"
 	mkdir -p "$folder" || die 1 "cannot create $folder"
 	cat >"$folder/annald.conf" <<END
 [node]
@@ -173,12 +174,12 @@ cluster-name = local
 data-dir = $folder/data
 
 [client]
-client-listen = $(client_address "$node")
-client-advertise = $(client_address "$node")
+client-listen = $host:$client_port
+client-advertise = $host:$client_port
 
 [peer]
-peer-listen = $(peer_address "$node")
-peer-advertise = $(peer_address "$node")
+peer-listen = $host:$peer_port
+peer-advertise = $host:$peer_port
 initial-members = $(initial_members)
 END
 	[[ -f $dir/cluster.key ]] || return 0
@@ -187,13 +188,25 @@ END
 
 # ---- processes ----
 
-# Prints the pid when the process of that node runs.
-node_pid() {
-	local folder pid
-	folder=$(node_dir "$1")
+# The functions that are called while waiting use shell builtins where they can: starting processes would take more CPU
+# time than the nodes do.
+
+# Sleeps for that many seconds, by reading from a pipe that stays empty.
+nap() {
+	[[ -n $empty_pipe ]] || exec {empty_pipe}<> <(:)
+	read -r -t "$1" -u "$empty_pipe" _ || true
+}
+
+# Succeeds if the node is running, and sets the caller's `pid`.
+find_pid() {
+	local folder=$dir/node-$1
 	[[ -r $folder/annald.pid ]] && read -r pid <"$folder/annald.pid" || return 1
-	[[ $pid =~ ^[0-9]+$ ]] && is_our_process "$pid" "$folder/annald.conf" || return 1
-	printf '%s\n' "$pid"
+	[[ $pid =~ ^[0-9]+$ ]] && is_our_process "$pid" "$folder/annald.conf"
+}
+
+is_running() {
+	local pid
+	find_pid "$1"
 }
 
 is_our_process() {
@@ -202,40 +215,45 @@ is_our_process() {
 		[[ ${argument##*/} == annald ]] && program=yes
 		[[ $argument == "$conf" ]] && config=yes
 	done 2>/dev/null <"/proc/$pid/cmdline"
-	[[ $program == yes && $config == yes && $(process_state "$pid") != Z ]]
+	[[ $program == yes && $config == yes ]] && ! has_state "$pid" Z
 }
 
-process_state() {
+# has_state PID LETTERS: succeeds if the process exists, and /proc shows one of these states.
+has_state() {
 	local stat
-	stat=$(cat "/proc/$1/stat" 2>/dev/null) || return 1
+	read -r stat 2>/dev/null <"/proc/$1/stat" || return 1
 	stat=${stat##*) } # the name in brackets may hold anything
-	printf '%s\n' "${stat%% *}"
+	[[ $2 == *"${stat%% *}"* ]]
 }
 
-# With a pid: as that process sees it, which may be in a network of its own.
-is_port_open() {
-	awk -v port="$(printf ':%04X' "$1")" \
-		'$4 == "0A" && substr($2, length($2) - 4) == port { found = 1 } END { exit !found }' \
-		"/proc/${2:-self}/net/tcp" "/proc/${2:-self}/net/tcp6" 2>/dev/null
+# Prints the listening TCP ports, each between spaces. With a pid: those in the network namespace of that process.
+listening_ports() {
+	local port
+	while read -r port; do
+		printf ' %d ' "0x$port"
+	done < <(awk '$4 == "0A" { print substr($2, length($2) - 3) }' "/proc/${1:-self}/net/tcp"{,6} 2>/dev/null)
 }
 
 require_free_ports() {
-	local node=$1 port
-	for port in "$(client_port "$node")" "$(peer_port "$node")"; do
-		is_port_open "$port" && die 1 "port $port is in use, but node $node needs it:" \
+	local node=$1 port host client_port peer_port
+	taken_ports=${taken_ports:-$(listening_ports) } # once for each command: the kernel takes long to list them
+	locate "$node"
+	for port in "$client_port" "$peer_port"; do
+		[[ $taken_ports == *" $port "* ]] && die 1 "port $port is in use, but node $node needs it:" \
 			"stop the process that listens on it, or choose another --base-port"
 	done
 	return 0
 }
 
 launch() {
-	local node=$1 annald folder setting flags=()
+	local node=$1 annald folder=$dir/node-$1 setting flags=()
 	annald=$(find_program annald) || exit
-	folder=$(node_dir "$node")
 	require_free_ports "$node"
 	for setting in "${made_settings[@]}"; do
 		flags+=("--${setting%%=*}" "${setting#*=}")
 	done
+	[[ -z $empty_pipe ]] || exec {empty_pipe}<&- # the node must not inherit it
+	empty_pipe=
 	setsid "$annald" --config "$folder/annald.conf" "${flags[@]}" \
 		>>"$folder/annald.log" 2>&1 </dev/null &
 	printf '%s\n' $! >"$folder/annald.pid"
@@ -244,7 +262,7 @@ launch() {
 
 explain_death() {
 	local log
-	log=$(node_dir "$1")/annald.log
+	log=$dir/node-$1/annald.log
 	say "node $1 exited; the last lines of $log:"
 	tail -n 5 "$log" | sed 's/^/  /' >&2
 	exit 1
@@ -253,21 +271,22 @@ explain_death() {
 # Between fork and exec a process does not look like ours yet, on a busy machine for long. (Z: it has ended.)
 is_forked() {
 	local pid
-	read -r pid <"$(node_dir "$1")/annald.pid" && grep -qs '^State:.[^Z]' "/proc/$pid/status"
+	read -r pid <"$dir/node-$1/annald.pid" && [[ -d /proc/$pid ]] && ! has_state "$pid" Z
 }
 
 # Until the condition holds for the node: 0. Its process ended: exit 1. Too long: 1.
 wait_for_node() {
 	local condition=$1 node=$2 deadline=$((SECONDS + START_SECONDS))
 	until "$condition" "$node"; do
-		node_pid "$node" >/dev/null || is_forked "$node" || explain_death "$node"
+		is_running "$node" || is_forked "$node" || explain_death "$node"
 		((SECONDS < deadline)) || return 1
-		sleep 0.05
+		nap 0.05
 	done
 }
 
 is_listening() {
-	is_port_open "$(client_port "$1")" "$(node_pid "$1")"
+	local pid
+	find_pid "$1" && [[ $(listening_ports "$pid") == *" $((made_port + $1)) "* ]]
 }
 
 # An append that must be refused by its expectation: decided by the whole cluster, writes nothing.
@@ -289,8 +308,9 @@ takes_writes() {
 
 # The same for who has no login: health is told to everybody, and without encryption.
 is_ready() {
-	local answer status=
-	exec {answer}<>"/dev/tcp/$(node_host "$1")/$(client_port "$1")" || return 1
+	local answer host client_port peer_port status=
+	locate "$1"
+	exec {answer}<>"/dev/tcp/$host/$client_port" || return 1
 	printf 'GET /readyz?write HTTP/1.0\r\nHost: localhost\r\n\r\n' >&"$answer"
 	read -r _ status _ <&"$answer"
 	exec {answer}>&-
@@ -301,7 +321,7 @@ is_ready() {
 is_gone() {
 	local threads
 	[[ -d /proc/$1 ]] || return 0
-	[[ $(process_state "$1") == Z ]] || return 1
+	has_state "$1" Z || return 1
 	threads=(/proc/"$1"/task/*)
 	((${#threads[@]} <= 1))
 }
@@ -309,41 +329,41 @@ is_gone() {
 stop_nodes() {
 	local node pid deadline=$((SECONDS + STOP_SECONDS)) pids=()
 	for node in "$@"; do
-		pid=$(node_pid "$node") || continue
+		find_pid "$node" || continue
 		kill -TERM "$pid" && kill -CONT "$pid" 2>/dev/null
 		pids[node]=$pid
 	done
 	for node in "${!pids[@]}"; do
 		pid=${pids[node]}
 		until is_gone "$pid"; do
-			if ((SECONDS >= deadline)) && node_pid "$node" >/dev/null; then
+			if ((SECONDS >= deadline)) && is_running "$node"; then
 				say "node $node did not stop within $STOP_SECONDS seconds; sending SIGKILL"
 				kill -KILL "$pid"
 				deadline=$((SECONDS + STOP_SECONDS))
 			fi
-			sleep 0.02
+			nap 0.02
 		done
-		rm -f "$(node_dir "$node")/annald.pid"
+		rm -f "$dir/node-$node/annald.pid"
 	done
 }
 
 kill_node() {
 	local node=$1 pid
-	pid=$(node_pid "$node") || die 3 "node $node is not running"
+	find_pid "$node" || die 3 "node $node is not running"
 	kill -KILL "$pid"
 	until is_gone "$pid"; do
-		sleep 0.01
+		nap 0.01
 	done
-	rm -f "$(node_dir "$node")/annald.pid"
+	rm -f "$dir/node-$node/annald.pid"
 }
 
 signal_node() {
 	local signal=$1 node=$2 pid
-	pid=$(node_pid "$node") || die 3 "node $node is not running"
+	find_pid "$node" || die 3 "node $node is not running"
 	kill "-$signal" "$pid" || die 1 "cannot signal node $node (pid $pid)"
 	# A signal is on its way for a moment.
-	while [[ $signal == STOP && $(process_state "$pid") != [TZ]* ]]; do
-		sleep 0.01
+	while [[ $signal == STOP ]] && ! has_state "$pid" TZ; do
+		nap 0.01
 	done
 }
 
@@ -393,7 +413,7 @@ command_start() {
 	if [[ -f $dir/cluster ]]; then check_existing_cluster; else make_cluster; fi
 	for node in $(known_nodes); do
 		((node > made_nodes || node <= ${nodes:-$made_nodes})) || continue
-		node_pid "$node" >/dev/null && continue
+		is_running "$node" && continue
 		launch "$node"
 		launched+=("$node")
 	done
@@ -403,7 +423,7 @@ command_start() {
 		else
 			wait_for_node takes_writes "$node"
 		fi || die 1 "node $node is not ready after $START_SECONDS seconds:" \
-			"see $(node_dir "$node")/annald.log"
+			"see $dir/node-$node/annald.log"
 	done
 	if [[ -n $has_administrator ]]; then
 		say "the bootstrap token is disabled because there is an administrator: connect with" \
@@ -430,14 +450,14 @@ command_status() {
 	printf '%-6s %-8s %-9s %-18s %s\n' NODE PID STATE CLIENTS DIRECTORY
 	for node in $(known_nodes); do
 		state=running
-		if pid=$(node_pid "$node"); then
-			[[ $(process_state "$pid") == T ]] && state=paused
+		if find_pid "$node"; then
+			has_state "$pid" T && state=paused
 		else
 			pid=- state=stopped
 		fi
 		[[ $state == running ]] || all_run=1
 		printf '%-6s %-8s %-9s %-18s %s\n' "$node" "$pid" "$state" \
-			"$(client_address "$node")" "$(node_dir "$node")"
+			"$(client_address "$node")" "$dir/node-$node"
 	done
 	printf '\n'
 	"$(find_program annal)" status --url "$(own_url)" || all_run=1
@@ -452,14 +472,14 @@ command_restart() {
 	done
 	for node in "$@"; do
 		wait_for_node is_listening "$node" || die 1 "node $node is not listening after" \
-			"$START_SECONDS seconds: see $(node_dir "$node")/annald.log"
+			"$START_SECONDS seconds: see $dir/node-$node/annald.log"
 	done
 }
 
 command_add() {
 	local node
 	for node in "$@"; do
-		[[ -e $(node_dir "$node") ]] && die 1 "node $node already exists: choose an unused number"
+		[[ -e $dir/node-$node ]] && die 1 "node $node already exists: choose an unused number"
 		require_free_ports "$node"
 	done
 	for node in "$@"; do
@@ -471,8 +491,8 @@ command_add() {
 command_wipe() {
 	local node
 	for node in "$@"; do
-		node_pid "$node" >/dev/null && die 1 "node $node is running: stop it before you delete its data"
-		rm -rf -- "$(node_dir "$node")/data"
+		is_running "$node" && die 1 "node $node is running: stop it before you delete its data"
+		rm -rf -- "$dir/node-$node/data"
 	done
 }
 
@@ -542,7 +562,7 @@ parse_option() {
 
 main() {
 	local command='' nodes='' base_port='' hosts='' secure='' has_administrator='' dir=${TMPDIR:-/tmp}/annal-local-$UID
-	local operands=() settings=() made_nodes=3 made_port=7000 made_hosts='' made_settings=()
+	local operands=() settings=() made_nodes=3 made_port=7000 made_hosts='' made_settings=() taken_ports='' empty_pipe=''
 	parse "$@"
 	dir=$(realpath -m -- "$dir") # the configuration's path tells our processes from others
 	case $command in
