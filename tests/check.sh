@@ -15,16 +15,14 @@ run=(make --no-print-directory)
 
 suite build "${run[@]}" -j2 all
 {
-	suite system-1 "${run[@]}" system TESTS='--part 1/3'
+	suite system "${run[@]}" system TESTS='--jobs 3'
 	suite clients "${run[@]}" check-clients
 } &
 {
-	suite system-2 "${run[@]}" system TESTS='--part 2/3'
 	suite lint nice "${run[@]}" lint
 	suite compat "${run[@]}" compat
 } &
 {
-	suite system-3 "${run[@]}" system TESTS='--part 3/3'
 	suite failover "${run[@]}" failover
 	suite model "${run[@]}" model-check
 } &

@@ -19,9 +19,15 @@ def shared_cluster(nodes, secure=False):
     if (nodes, secure) not in _shared:
         cluster = Cluster(nodes, secure=secure)
         _shared[nodes, secure] = cluster
-        atexit.register(lambda: cluster.close(failed=cluster in _failed))
         cluster.start()
     return _shared[nodes, secure]
+
+
+@atexit.register
+def close_shared_clusters():
+    while _shared:
+        _, cluster = _shared.popitem()
+        cluster.close(failed=cluster in _failed)
 
 
 class Case(unittest.TestCase):

@@ -1,78 +1,178 @@
 #!/usr/bin/env python3
-"""Runs the system tests: all of test_*.py, or those named (`test_append`, `test_append.AppendTest`, …), or
-`--part 1/2`: every second class, so that two runs beside each other do all. Ends with unittest's summary and one
-line of counts."""
+"""Runs the system tests: all of test_*.py, or those named (`test_append`, `test_append.AppendTest`, …).
 
+The tests mostly wait for nodes, so several worker processes take them from one queue. Prints a line for each test,
+then the failures, the slowest classes and the totals.
+"""
+
+from __future__ import annotations
+
+import argparse
+import collections
+import itertools
+import multiprocessing
 import os
 import signal
 import sys
 import time
 import unittest
+from collections.abc import Iterator
+from multiprocessing.connection import Connection, wait
+from types import FrameType
+from typing import Any
+
+from case import OwnCase, SharedCase, close_shared_clusters
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, HERE)
+SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
-class Result(unittest.TextTestResult):
-    """SIGTERM and Ctrl-C end the test that runs, as an exception, so that its cluster is stopped, and then all. The
-    exception alone would not do: unittest takes it for a failure of that test, and goes on with the next."""
+def tests_of(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
+    for part in suite:
+        yield from tests_of(part) if isinstance(part, unittest.TestSuite) else [part]
 
-    def __init__(self, *arguments, **options):
-        super().__init__(*arguments, **options)
-        self.seconds = {}  # of each class, with the cluster that its tests share
-        self._last = time.monotonic()
-        for number in (signal.SIGTERM, signal.SIGINT):
+
+def has_class_fixture(kind: Any) -> bool:
+    owner = next(base for base in kind.__mro__ if "setUpClass" in vars(base))
+    return kind.one_for_all if owner is OwnCase else owner is not unittest.TestCase
+
+
+def batches_of(suite: unittest.TestSuite) -> list[list[unittest.TestCase]]:
+    """Splits the suite into batches that one worker runs in order: whole classes if their tests share anything.
+
+    Classes that use the shared clusters are short and come last, so that those clusters do not idle during the others.
+    """
+    batches = []
+    for kind, tests in itertools.groupby(tests_of(suite), type):
+        together = has_class_fixture(kind) or issubclass(kind, SharedCase)
+        batches += [list(tests)] if together else [[test] for test in tests]
+    return sorted(batches, key=lambda batch: isinstance(batch[0], SharedCase))
+
+
+class Queue(unittest.TestSuite):
+    """A suite that forked processes run together. Each batch goes to the first process that is free."""
+
+    _cleanup = False  # TestSuite would remove finished tests by their index
+
+    def __init__(self, batches: list[list[unittest.TestCase]]) -> None:
+        super().__init__()
+        self.batches = batches
+        self.taken = multiprocessing.Value("i", 0)
+
+    def __iter__(self) -> Iterator[unittest.TestCase]:
+        while True:
+            with self.taken.get_lock():
+                number = self.taken.value
+                self.taken.value += 1
+            if number >= len(self.batches):
+                return
+            yield from self.batches[number]
+
+
+class Result(unittest.TestResult):
+    """Prints a line for each test. SIGTERM and Ctrl-C raise an exception in the running test, so that its cluster is
+    stopped, and skip the other tests."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.seconds: collections.Counter[str] = collections.Counter()  # by class, including its fixture
+        self.last_end = time.monotonic()
+        self.counts_before = (0, 0)
+        for number in SIGNALS:
             signal.signal(number, self.end)
 
-    def end(self, number, _):
-        self.stop()
-        self.failfast = True  # after a part of a test, too
-        sys.exit(128 + number)
+    def end(self, number: int, _: FrameType | None) -> None:
+        if not self.shouldStop:  # a second signal must not interrupt the cleanup
+            self.stop()
+            self.failfast = True  # also after a subtest
+            sys.exit(128 + number)
 
-    def stopTest(self, test):
+    def startTest(self, test: unittest.TestCase) -> None:
+        super().startTest(test)
+        self.counts_before = (len(self.failures) + len(self.errors), len(self.skipped))
+        print(f"start   {test.id()}", flush=True)
+
+    def stopTest(self, test: unittest.TestCase) -> None:
         super().stopTest(test)
-        now = time.monotonic()
-        name = type(test).__name__
-        self.seconds[name] = self.seconds.get(name, 0) + now - self._last
-        self._last = now
-
-    def print_slowest(self, count=10):
-        slowest = sorted(self.seconds.items(), key=lambda one: -one[1])[:count]
-        print("slowest: " + ", ".join(f"{name} {seconds:.1f} s" for name, seconds in slowest))
-
-
-def classes_of(suite):
-    """The suites of single classes, in order."""
-    parts = list(suite)
-    if any(isinstance(part, unittest.TestCase) for part in parts):
-        yield suite
-        return
-    for part in parts:
-        yield from classes_of(part)
+        seconds, self.last_end = time.monotonic() - self.last_end, time.monotonic()
+        self.seconds[test.id().rpartition(".")[0]] += seconds  # type: ignore[assignment]
+        failed, skipped = self.counts_before
+        outcome, reason = "ok", ""
+        if len(self.failures) + len(self.errors) > failed:
+            outcome = "FAILED"
+        elif len(self.skipped) > skipped:
+            outcome, reason = "skipped", f": {self.skipped[-1][1]}"
+        print(f"{outcome:7} {test.id()} ({seconds:.1f} s){reason}", flush=True)
 
 
-def part_of(text):
-    number, parts = (int(one) for one in text.split("/"))
-    everything = classes_of(unittest.defaultTestLoader.discover(HERE, pattern="test_*.py"))
-    chosen = [one for place, one in enumerate(everything) if place % parts == number - 1]
-    return unittest.TestSuite(chosen)
+class Totals:
+    def __init__(self) -> None:
+        self.run = self.skipped = 0
+        self.problems: list[tuple[str, str, str]] = []  # the test, the test or subtest, the traceback
+        self.seconds: collections.Counter[str] = collections.Counter()
+
+    def add(self, run: int, skipped: int, problems: list[tuple[str, str, str]], seconds: dict[str, int]) -> None:
+        self.run += run
+        self.skipped += skipped
+        self.problems += problems
+        self.seconds.update(seconds)
+
+    def report(self, seconds: float) -> None:
+        """Prints the totals in unittest's format, which tests/suites.sh counts."""
+        for _, name, traceback in self.problems:
+            print(f"\n{'=' * 70}\nFAIL: {name}\n{'-' * 70}\n{traceback}")
+        failed = len({test for test, _, _ in self.problems})
+        print("slowest: " + ", ".join(f"{name} {took:.1f} s" for name, took in self.seconds.most_common(10)))
+        print(f"Ran {self.run} tests in {seconds:.1f}s\n")
+        print(f"FAILED (failures={failed})" if failed else f"OK (skipped={self.skipped})" if self.skipped else "OK")
+        print(f"system: {self.run - failed - self.skipped} passed, {failed} failed, {self.skipped} skipped")
 
 
-def main():
-    names = sys.argv[1:]
-    if names[:1] == ["--part"]:
-        suite = part_of(names[1])
-    elif names:
-        suite = unittest.defaultTestLoader.loadTestsFromNames(names)
-    else:
-        suite = unittest.defaultTestLoader.discover(HERE, pattern="test_*.py")
-    result = unittest.TextTestRunner(verbosity=2, resultclass=Result).run(suite)
-    result.print_slowest()
-    # A test with several failed parts is in there once for each of them.
-    failed = {getattr(test, "test_case", test) for test, _ in result.failures + result.errors}
-    passed = result.testsRun - len(failed) - len(result.skipped)
-    print(f"system: {passed} passed, {len(failed)} failed, {len(result.skipped)} skipped")
-    return 0 if result.wasSuccessful() and result.testsRun else 1
+def work(queue: Queue, parent: Connection) -> None:
+    result = Result()
+    try:
+        queue.run(result)
+    finally:
+        close_shared_clusters()
+    problems = [(str(getattr(one, "test_case", one)), str(one), text) for one, text in result.failures + result.errors]
+    parent.send((result.testsRun, len(result.skipped), problems, result.seconds))
+
+
+def run(queue: Queue, jobs: int) -> Totals:
+    totals, workers = Totals(), {}
+    for _ in range(jobs):
+        ours, theirs = multiprocessing.Pipe(duplex=False)
+        workers[ours] = multiprocessing.get_context("fork").Process(target=work, args=(queue, theirs))
+        workers[ours].start()
+        theirs.close()
+
+    def end_workers(number: int, _: FrameType | None) -> None:
+        totals.problems.append(("run.py", "run.py", f"stopped by signal {number}"))
+        for worker in workers.values():
+            worker.terminate()
+
+    for number in SIGNALS:
+        signal.signal(number, end_workers)
+    while workers:
+        pipe: Any = wait(list(workers))[0]
+        try:
+            totals.add(*pipe.recv())
+        except EOFError:
+            totals.problems.append((workers[pipe].name, workers[pipe].name, "the worker exited without a result"))
+        workers.pop(pipe).join()
+    return totals
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--jobs", type=int, default=1, help="number of worker processes (default: 1)")
+    parser.add_argument("names", nargs="*", metavar="TEST")
+    options = parser.parse_args()
+    loader, begun = unittest.defaultTestLoader, time.monotonic()
+    suite = loader.loadTestsFromNames(options.names) if options.names else loader.discover(HERE, pattern="test_*.py")
+    totals = run(Queue(batches_of(suite)), options.jobs)
+    totals.report(time.monotonic() - begun)
+    return 0 if totals.run and not totals.problems else 1
 
 
 if __name__ == "__main__":

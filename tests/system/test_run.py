@@ -19,7 +19,7 @@ class EndedRunTest(unittest.TestCase):
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, bufsize=0,  # communicate() must find the rest
         )
         self.addCleanup(run.kill)
-        begun = run.stdout.read(len("test_"))
+        begun = run.stdout.readline()
         time.sleep(0.5)  # in the middle of the first test, or of the start of its cluster
         run.send_signal(signal.SIGTERM)
         output = (begun + run.communicate(timeout=120)[0]).decode()
@@ -27,7 +27,7 @@ class EndedRunTest(unittest.TestCase):
         for folder in folders:
             self.addCleanup(shutil.rmtree, os.path.dirname(folder))
         self.assertNotEqual(run.returncode, 0)
-        self.assertEqual(output.count(" ... "), 1, output)
+        self.assertEqual(output.count("start   "), 1, output)
         for folder in folders:
             running = subprocess.run(["pgrep", "-f", folder], stdout=subprocess.PIPE, check=False)
             self.assertEqual(running.stdout, b"", output)
