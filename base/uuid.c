@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/clock.h"
+#include "base/hex.h"
 #include "base/process_id.h"
 #include "base/random.h"
 #include <sha1.h>
@@ -79,29 +80,15 @@ bool uuid_is_v7(const uint8_t id[UUID_BYTES])
 
 void uuid_format(const uint8_t id[UUID_BYTES], char text[UUID_TEXT_BYTES])
 {
-	static const char digits[] = "0123456789abcdef";
 	char *at = text;
 
 	for (int i = 0; i < UUID_BYTES; i++) {
 		if (has_dash_before(i))
 			*at++ = '-';
-		*at++ = digits[id[i] >> 4];
-		*at++ = digits[id[i] & 0x0f];
+		hex_format(span_of(&id[i], 1), at);
+		at += 2;
 	}
-	*at++ = '\0';
-	ASSERT(at == text + UUID_TEXT_BYTES);
-}
-
-/* The digit's value, or -1. */
-static int hex_value(char digit)
-{
-	if (digit >= '0' && digit <= '9')
-		return digit - '0';
-	if (digit >= 'a' && digit <= 'f')
-		return digit - 'a' + 10;
-	if (digit >= 'A' && digit <= 'F')
-		return digit - 'A' + 10;
-	return -1;
+	ASSERT(at + 1 == text + UUID_TEXT_BYTES);
 }
 
 /* The digits with a dash at each of the four places, or at none; NULL, or what is behind them. */
@@ -112,12 +99,8 @@ static const char *parse_digits(const char *text, uint8_t id[UUID_BYTES])
 	for (int i = 0; i < UUID_BYTES; i++) {
 		if (dashes && has_dash_before(i) && *text++ != '-')
 			return NULL;
-		int high = hex_value(text[0]);
-		int low = high < 0 ? -1 : hex_value(text[1]);
-
-		if (low < 0)
+		if (!hex_parse(text, &id[i], 1))
 			return NULL;
-		id[i] = (uint8_t)(high << 4 | low);
 		text += 2;
 	}
 	return text;

@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/encoding.h"
+#include "base/hex.h"
 #include "base/text.h"
 #include <assert.h>
 
@@ -72,14 +73,6 @@ static const char *explain(const uint8_t *at, const uint8_t *end, const char *wa
 static bool is_digit(const uint8_t *at, const uint8_t *end)
 {
 	return at < end && *at >= '0' && *at <= '9';
-}
-
-static int hex_digit(uint8_t byte)
-{
-	if (byte >= '0' && byte <= '9')
-		return byte - '0';
-	byte |= 0x20;
-	return byte >= 'a' && byte <= 'f' ? byte - 'a' + 10 : -1;
 }
 
 /* Returns the end of the escape whose backslash is at `at`. */

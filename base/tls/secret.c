@@ -1,5 +1,6 @@
 #include "base/tls/secret.h"
 
+#include "base/hex.h"
 #include "base/tls/openssl.h"
 
 #define SCRYPT_N         16384u
@@ -27,13 +28,7 @@ bool secret_random(uint8_t *into, size_t size)
 
 void secret_text(const uint8_t secret[SECRET_BYTES], char text[SECRET_TEXT_BYTES])
 {
-	static const char digits[] = "0123456789abcdef";
-
-	for (uint32_t i = 0; i < SECRET_BYTES; i++) {
-		text[2 * i] = digits[secret[i] >> 4];
-		text[2 * i + 1] = digits[secret[i] & 15];
-	}
-	text[2 * SECRET_BYTES] = '\0';
+	hex_format(span_of(secret, SECRET_BYTES), text);
 }
 
 bool secret_hash(struct span data, uint8_t hash[SECRET_BYTES])

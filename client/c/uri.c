@@ -2,6 +2,7 @@
 #include "client/c/uri.h"
 
 #include "base/assert.h"
+#include "base/hex.h"
 #include "base/limits.h"
 #include "base/memory.h"
 #include "base/text.h"
@@ -92,15 +93,6 @@ static const struct {
 	{"password", parse_password},  {"token", parse_token},         {"ca", parse_ca},
 };
 
-static int hex_digit(char digit)
-{
-	if (digit >= '0' && digit <= '9')
-		return digit - '0';
-	if (digit >= 'a' && digit <= 'f')
-		return digit - 'a' + 10;
-	return digit >= 'A' && digit <= 'F' ? digit - 'A' + 10 : -1;
-}
-
 /* Decodes in place. False for a zero byte, which would end the value early. */
 static bool percent_decode(char *text)
 {
@@ -111,12 +103,11 @@ static bool percent_decode(char *text)
 			*into++ = *at;
 			continue;
 		}
-		int high = hex_digit(at[1]);
-		int low = high < 0 ? -1 : hex_digit(at[2]);
+		uint8_t byte;
 
-		if (low < 0 || high + low == 0)
+		if (!hex_parse(at + 1, &byte, 1) || byte == 0)
 			return false;
-		*into++ = (char)(high * 16 + low);
+		*into++ = (char)byte;
 		at += 2;
 	}
 	*into = '\0';

@@ -1,6 +1,7 @@
 #include "node/http/target.h"
 
 #include "base/assert.h"
+#include "base/hex.h"
 
 static struct span before(struct span text, uint8_t byte)
 {
@@ -37,14 +38,6 @@ struct http_target http_target_of(struct span text)
 	return (struct http_target){.path = path, .query = behind(text, path.size)};
 }
 
-static int digit_of(uint8_t byte)
-{
-	if (byte >= '0' && byte <= '9')
-		return byte - '0';
-	byte |= 0x20;
-	return byte >= 'a' && byte <= 'f' ? byte - 'a' + 10 : -1;
-}
-
 static bool decode(struct span text, struct buffer *into)
 {
 	buffer_clear(into);
@@ -52,12 +45,8 @@ static bool decode(struct span text, struct buffer *into)
 		uint8_t byte = text.data[i] == '+' ? ' ' : text.data[i];
 
 		if (byte == '%') {
-			int high = i + 2 < text.size ? digit_of(text.data[i + 1]) : -1;
-			int low = i + 2 < text.size ? digit_of(text.data[i + 2]) : -1;
-
-			if (high < 0 || low < 0)
+			if (i + 2 >= text.size || !hex_parse(text.data + i + 1, &byte, 1))
 				return false;
-			byte = (uint8_t)(high << 4 | low);
 			i += 2;
 		}
 		buffer_append(into, &byte, 1);

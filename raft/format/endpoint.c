@@ -60,15 +60,11 @@ static const char *cut(const char *text, char separator, char *part, size_t part
 
 static bool nonce_parse(const char *text, uint64_t *nonce)
 {
-	uint64_t value = 0;
 	size_t digits = strspn(text, "0123456789abcdef");
 
 	if (digits == 0 || digits > 16 || text[digits] != '\0')
 		return false;
-	for (size_t i = 0; i < digits; i++)
-		value = value << 4 |
-			(uint64_t)(text[i] <= '9' ? text[i] - '0' : text[i] - 'a' + 10);
-	*nonce = value;
+	*nonce = strtoull(text, NULL, 16);
 	return true;
 }
 

@@ -1,6 +1,7 @@
 #include "storage/backup/erased_list.h"
 
 #include "base/base64.h"
+#include "base/hex.h"
 #include "base/json/scan.h"
 #include "base/mp.h"
 #include "base/uuid.h"
@@ -87,22 +88,12 @@ static bool read_cluster_id(struct span json, uint8_t id[CLUSTER_ID_BYTES])
 /* Append the bytes of a hexadecimal string. An absent value is valid, and appends nothing. */
 static bool read_hex(struct span json, struct buffer *into)
 {
-	static const char digits[16] = {'0', '1', '2', '3', '4', '5', '6', '7',
-					'8', '9', 'a', 'b', 'c', 'd', 'e', 'f'};
 	struct span text = inner(json);
 
-	if (json.size > 0 && (json.data[0] != '"' || text.size % 2 != 0))
+	if ((json.size > 0 && (json.data[0] != '"' || text.size % 2 != 0)) ||
+	    !hex_parse(text.data, buffer_reserve(into, text.size / 2), text.size / 2))
 		return false;
-	for (size_t i = 0; i < text.size; i += 2) {
-		const char *high = memchr(digits, text.data[i], sizeof digits);
-		const char *low = memchr(digits, text.data[i + 1], sizeof digits);
-
-		if (high == NULL || low == NULL)
-			return false;
-		const uint8_t byte = (uint8_t)((high - digits) * 16 + (low - digits));
-
-		buffer_append(into, &byte, 1);
-	}
+	into->size += text.size / 2;
 	return true;
 }
 

@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/format/feature_level.h"
+#include "base/hex.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -56,6 +57,5 @@ int manifest_decode(struct span bytes, struct manifest *manifest, struct error *
 
 void cluster_id_format(const uint8_t id[CLUSTER_ID_BYTES], char text[CLUSTER_ID_TEXT_BYTES])
 {
-	for (size_t i = 0; i < CLUSTER_ID_BYTES; i++)
-		snprintf(text + 2 * i, 3, "%02x", id[i]);
+	hex_format(span_of(id, CLUSTER_ID_BYTES), text);
 }
