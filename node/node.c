@@ -179,8 +179,7 @@ static enum node_exit exit_of_store(int status)
 {
 	if (status == -ELIBBAD) /* the data is intact, but this program uses the wrong LMDB */
 		return NODE_EXIT_USAGE;
-	/* -ENOTSUP: the data is of a newer feature level. A restart does not help. */
-	return status == -EBADMSG || status == -ENOTSUP ? NODE_EXIT_DAMAGE : NODE_EXIT_DIRECTORY;
+	return node_exit_of_data(status);
 }
 
 static enum node_exit exit_of_replica(int status)
@@ -189,27 +188,12 @@ static enum node_exit exit_of_replica(int status)
 	case -EADDRINUSE:
 	case -EADDRNOTAVAIL:
 		return NODE_EXIT_PORT;
-	case -EBADMSG:
-		return NODE_EXIT_DAMAGE;
 	case -EEXIST:
 		return NODE_EXIT_OTHER;
 	case -EINVAL:
 		return NODE_EXIT_USAGE;
 	default:
-		return NODE_EXIT_DIRECTORY;
-	}
-}
-
-static enum node_exit exit_of_directory(int status)
-{
-	switch (status) {
-	case -EXDEV:
-	case -EEXIST:
-		return NODE_EXIT_OTHER;
-	case -EUCLEAN:
-		return NODE_EXIT_DAMAGE;
-	default:
-		return NODE_EXIT_DIRECTORY;
+		return node_exit_of_data(status);
 	}
 }
 
@@ -417,7 +401,8 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
 	int status = data_dir_check(settings->data_dir, settings->cluster_name, &lock_fd, error);
 
 	if (status != 0)
-		return exit_of_directory(status);
+		return status == -EXDEV || status == -EEXIST ? NODE_EXIT_OTHER
+							     : node_exit_of_data(status);
 	enum node_exit code = bind_ports(settings, &clients, error);
 
 	if (code != NODE_EXIT_OK)

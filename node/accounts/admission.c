@@ -340,11 +340,6 @@ struct admission *admission_new(struct node *node, void (*admitted)(struct reque
 	return admission;
 }
 
-static void on_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct admission, review));
-}
-
 void admission_free(struct admission *admission)
 {
 	if (admission == NULL)
@@ -352,5 +347,5 @@ void admission_free(struct admission *admission)
 	ASSERT(admission->first == NULL);
 	account_check_cancel(&admission->check);
 	remove_waiter(admission);
-	uv_close((uv_handle_t *)&admission->review, on_closed);
+	node_free_with_timer(admission, &admission->review);
 }

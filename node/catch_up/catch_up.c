@@ -715,9 +715,8 @@ static void tick(uv_timer_t *timer)
 struct catch_up *catch_up_new(struct node *node)
 {
 	struct catch_up *catch_up = memory_zeroed(1, sizeof *catch_up);
-	int rc = uv_timer_init(node->loop, &catch_up->timer);
 
-	ASSERT(rc == 0);
+	uv_timer_init(node->loop, &catch_up->timer);
 	catch_up->node = node;
 	catch_up->work.run = work_run;
 	catch_up->post.run = work_done;
@@ -728,11 +727,6 @@ struct catch_up *catch_up_new(struct node *node)
 	return catch_up;
 }
 
-static void timer_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct catch_up, timer));
-}
-
 void catch_up_free(struct catch_up *catch_up)
 {
 	if (catch_up == NULL)
@@ -741,7 +735,7 @@ void catch_up_free(struct catch_up *catch_up)
 	leave_peer(catch_up);
 	for (uint32_t i = 0; i < LIMIT_PULLS_IN_FLIGHT; i++)
 		buffer_close(&catch_up->slots[i].answer);
-	uv_close((uv_handle_t *)&catch_up->timer, timer_closed);
+	node_free_with_timer(catch_up, &catch_up->timer);
 }
 
 void catch_up_pull(struct catch_up *catch_up, const struct manifest *manifest)

@@ -87,21 +87,15 @@ static void look(uv_timer_t *timer)
 struct idle_log *idle_log_new(struct node *node)
 {
 	struct idle_log *idle_log = memory_zeroed(1, sizeof *idle_log);
-	int rc = uv_timer_init(node->loop, &idle_log->timer);
 
-	ASSERT(rc == 0);
+	uv_timer_init(node->loop, &idle_log->timer);
 	idle_log->node = node;
 	uv_timer_start(&idle_log->timer, look, LOOK_MS, LOOK_MS);
 	return idle_log;
 }
 
-static void timer_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct idle_log, timer));
-}
-
 void idle_log_free(struct idle_log *idle_log)
 {
 	stop_asking(idle_log);
-	uv_close((uv_handle_t *)&idle_log->timer, timer_closed);
+	node_free_with_timer(idle_log, &idle_log->timer);
 }

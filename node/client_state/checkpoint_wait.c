@@ -129,16 +129,10 @@ void checkpoint_waits_applied(struct checkpoint_waits *waits)
 struct checkpoint_waits *checkpoint_waits_new(struct node *node)
 {
 	struct checkpoint_waits *waits = memory_zeroed(1, sizeof *waits);
-	int rc = uv_timer_init(node->loop, &waits->timer);
 
-	ASSERT(rc == 0);
+	uv_timer_init(node->loop, &waits->timer);
 	waits->node = node;
 	return waits;
-}
-
-static void on_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct checkpoint_waits, timer));
 }
 
 void checkpoint_waits_free(struct checkpoint_waits *waits)
@@ -149,7 +143,7 @@ void checkpoint_waits_free(struct checkpoint_waits *waits)
 		request_answer_error(request, STATUS_SHUTTING_DOWN, "this node is stopping");
 		request_release(request);
 	}
-	uv_close((uv_handle_t *)&waits->timer, on_closed);
+	node_free_with_timer(waits, &waits->timer);
 }
 
 void method_checkpoint_wait(struct request *request)

@@ -112,12 +112,7 @@ struct disk_pressure *disk_pressure_new(struct node *node)
 	return pressure;
 }
 
-static void on_timer_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct disk_pressure, timer));
-}
-
 void disk_pressure_free(struct disk_pressure *pressure)
 {
-	uv_close((uv_handle_t *)&pressure->timer, on_timer_closed);
+	node_free_with_timer(pressure, &pressure->timer);
 }

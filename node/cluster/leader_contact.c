@@ -129,9 +129,8 @@ static void tick(uv_timer_t *timer)
 struct leader_contact *leader_contact_new(struct node *node)
 {
 	struct leader_contact *contact = memory_zeroed(1, sizeof *contact);
-	int rc = uv_timer_init(node->loop, &contact->timer);
 
-	ASSERT(rc == 0);
+	uv_timer_init(node->loop, &contact->timer);
 	contact->node = node;
 	uv_timer_start(&contact->timer, tick, TICK_MS, TICK_MS);
 	return contact;
@@ -170,14 +169,9 @@ bool leader_contact_clock_is_ahead(const struct leader_contact *contact)
 	return false;
 }
 
-static void timer_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct leader_contact, timer));
-}
-
 void leader_contact_free(struct leader_contact *contact)
 {
 	if (contact == NULL)
 		return;
-	uv_close((uv_handle_t *)&contact->timer, timer_closed);
+	node_free_with_timer(contact, &contact->timer);
 }

@@ -3,9 +3,11 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "base/memory.h"
 
 #include <errno.h>
 #include <unistd.h>
+#include <uv.h>
 
 void node_post(struct node *node, struct node_post *post)
 {
@@ -25,12 +27,31 @@ void node_run_posts(struct node *node)
 	}
 }
 
+static void on_timer_closed(uv_handle_t *timer)
+{
+	memory_free(timer->data);
+}
+
+void node_free_with_timer(void *owner, struct uv_timer_s *timer)
+{
+	timer->data = owner;
+	uv_close((uv_handle_t *)timer, on_timer_closed);
+}
+
 const struct replica_status *node_replica_status(struct node *node)
 {
 	if (!node->status_is_fresh && node->replica != NULL)
 		replica_get_status(node->replica, &node->status);
 	node->status_is_fresh = true;
 	return &node->status;
+}
+
+enum node_exit node_exit_of_data(int status)
+{
+	/* Corrupt; incomplete or diverged; of a newer feature level. A restart does not help. */
+	if (status == -EBADMSG || status == -EUCLEAN || status == -ENOTSUP)
+		return NODE_EXIT_DAMAGE;
+	return NODE_EXIT_DIRECTORY;
 }
 
 /* A service manager starts a node again, but for the codes that say that this mends nothing. */

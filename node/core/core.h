@@ -16,6 +16,7 @@
 #include "storage/store/store.h"
 
 struct uv_loop_s;
+struct uv_timer_s;
 struct access;
 struct admission;
 struct append_service;
@@ -122,6 +123,9 @@ enum node_exit {
 	NODE_EXIT_SIGNAL = 130,  /* a second signal */
 };
 
+/* Returns the exit code for an error that occurred while the data directory was opened or read. */
+enum node_exit node_exit_of_data(int status);
+
 /* Run `post->run(post)` on the loop thread; any thread may call it. */
 struct node_post {
 	struct mail mail;
@@ -130,6 +134,9 @@ struct node_post {
 void node_post(struct node *node, struct node_post *post);
 /* Runs what was posted until now. Loop thread. */
 void node_run_posts(struct node *node);
+
+/* Closes a timer, and then frees `owner`, the allocation that contains it. Loop thread. */
+void node_free_with_timer(void *owner, struct uv_timer_s *timer);
 
 /* Ends the process at once, without another write, and logs the message: the node cannot go on. Any thread. */
 _Noreturn void node_fail(struct node *node, const struct error *error);

@@ -187,11 +187,7 @@ static int check_not_diverged(const char *path, struct error *error)
 
 	if (status != 0)
 		return status;
-	return error_set(
-		error, -EUCLEAN,
-		"%s: this node has diverged from the majority (%s): keep a copy of its data "
-		"directory and replace the node",
-		mark_path, evidence);
+	return error_set(error, -EUCLEAN, "%s: " DATA_DIR_DIVERGED_FORMAT, mark_path, evidence);
 }
 
 int data_dir_check(const char *path, const char *cluster_name, int *lock_fd, struct error *error)

@@ -26,6 +26,10 @@ int data_dir_check(const char *path, const char *cluster_name, int *lock_fd, str
 /* Makes what is missing, and locks the folder if *lock_fd is -1. */
 int data_dir_make(const char *path, const char *cluster_name, int *lock_fd, struct error *error);
 
+/* The message of a node that has diverged, as a format whose argument is the evidence. */
+#define DATA_DIR_DIVERGED_FORMAT                                                                   \
+	"this node has diverged from the majority (%s): keep a copy of its data "                  \
+	"directory and replace the node"
 /* Durably records that the node has diverged from the majority. `evidence` is one line of text. */
 int data_dir_mark_diverged(const char *path, const char *evidence, struct error *error);
 

@@ -176,11 +176,6 @@ struct expirer *expirer_new(struct node *node)
 	return expirer;
 }
 
-static void on_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF((uv_timer_t *)handle, struct expirer, timer));
-}
-
 void expirer_free(struct expirer *expirer)
 {
 	if (expirer == NULL)
@@ -188,5 +183,5 @@ void expirer_free(struct expirer *expirer)
 	expiry_free(expirer->expiry);
 	buffer_close(&expirer->items);
 	buffer_close(&expirer->places);
-	uv_close((uv_handle_t *)&expirer->timer, on_closed);
+	node_free_with_timer(expirer, &expirer->timer);
 }

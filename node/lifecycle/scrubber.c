@@ -62,20 +62,14 @@ static void look(uv_timer_t *timer)
 struct scrubber *scrubber_new(struct node *node)
 {
 	struct scrubber *scrubber = memory_zeroed(1, sizeof *scrubber);
-	int rc = uv_timer_init(node->loop, &scrubber->timer);
 
-	ASSERT(rc == 0);
+	uv_timer_init(node->loop, &scrubber->timer);
 	scrubber->node = node;
 	uv_timer_start(&scrubber->timer, look, LOOK_MS, LOOK_MS);
 	return scrubber;
 }
 
-static void timer_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct scrubber, timer));
-}
-
 void scrubber_free(struct scrubber *scrubber)
 {
-	uv_close((uv_handle_t *)&scrubber->timer, timer_closed);
+	node_free_with_timer(scrubber, &scrubber->timer);
 }

@@ -145,16 +145,7 @@ int subcommand_complain(enum node_exit code, const char *message)
 
 enum node_exit subcommand_exit_of(int status)
 {
-	switch (status) {
-	case -EBADMSG:
-	case -EUCLEAN:
-	case -ENOTSUP: /* data of a newer feature level */
-		return NODE_EXIT_DAMAGE;
-	case -EXDEV:
-		return NODE_EXIT_OTHER;
-	case -EINVAL:
+	if (status == -EINVAL)
 		return NODE_EXIT_USAGE;
-	default:
-		return NODE_EXIT_DIRECTORY;
-	}
+	return status == -EXDEV ? NODE_EXIT_OTHER : node_exit_of_data(status);
 }

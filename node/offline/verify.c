@@ -64,14 +64,6 @@ static const char usage[] =
 	"usage: annald verify DIR\n"
 	"Checks every record, index and hash in the data directory DIR of a stopped node.";
 
-static int complain(int status, const struct error *error)
-{
-	bool is_permanent = status == -EBADMSG || status == -ENOTSUP;
-
-	return subcommand_complain(is_permanent ? NODE_EXIT_DAMAGE : NODE_EXIT_DIRECTORY,
-				   error->message);
-}
-
 static int verify_tables(const char *data_dir, const char *store)
 {
 	const struct kv_lmdb_options options = {.path = store, .read_only = true};
@@ -81,7 +73,7 @@ static int verify_tables(const char *data_dir, const char *store)
 	int status = kv_lmdb_open(&kv, &options, &error);
 
 	if (status != 0)
-		return complain(status, &error);
+		return subcommand_complain(node_exit_of_data(status), error.message);
 	struct verify_report *report = memory_zeroed(1, sizeof *report);
 
 	status = verify_store(kv, &verify, report, &error);
@@ -92,7 +84,7 @@ static int verify_tables(const char *data_dir, const char *store)
 		print_report(data_dir, report);
 	memory_free(report);
 	if (status != 0)
-		return complain(status, &error);
+		return subcommand_complain(node_exit_of_data(status), error.message);
 	return whole ? NODE_EXIT_OK : NODE_EXIT_DAMAGE;
 }
 

@@ -187,22 +187,16 @@ struct progress *progress_new(struct notifier *notifier,
 			      bool (*report)(struct subscription *subscription))
 {
 	struct progress *progress = memory_zeroed(1, sizeof *progress);
-	int rc = uv_timer_init(notifier->node->loop, &progress->timer);
 
-	ASSERT(rc == 0);
+	uv_timer_init(notifier->node->loop, &progress->timer);
 	progress->notifier = notifier;
 	progress->report = report;
 	progress->last = &progress->first;
 	return progress;
 }
 
-static void timer_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct progress, timer));
-}
-
 void progress_free(struct progress *progress)
 {
 	ASSERT(progress->first == NULL);
-	uv_close((uv_handle_t *)&progress->timer, timer_closed);
+	node_free_with_timer(progress, &progress->timer);
 }
