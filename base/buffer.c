@@ -3,6 +3,10 @@
 #include "base/assert.h"
 #include "base/memory.h"
 
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #define CAPACITY_MIN 64u
 
 static void buffer_check(const struct buffer *buffer)
@@ -54,6 +58,24 @@ void buffer_append(struct buffer *buffer, const void *data, size_t size)
 void buffer_append_span(struct buffer *buffer, struct span span)
 {
 	buffer_append(buffer, span.data, span.size);
+}
+
+void buffer_append_string(struct buffer *buffer, const char *text)
+{
+	buffer_append(buffer, text, strlen(text));
+}
+
+void buffer_append_format(struct buffer *buffer, const char *format, ...)
+{
+	va_list args;
+	char *text;
+
+	va_start(args, format);
+	int size = vasprintf(&text, format, args);
+
+	va_end(args);
+	buffer_append(buffer, memory_or_stop(size >= 0 ? text : NULL), (size_t)size);
+	free(text);
 }
 
 void buffer_consume(struct buffer *buffer, size_t size)

@@ -28,6 +28,10 @@ static inline uint8_t *buffer_reserve(struct buffer *buffer, size_t more)
 }
 void buffer_append(struct buffer *buffer, const void *data, size_t size);
 void buffer_append_span(struct buffer *buffer, struct span span);
+/* These two append text without its terminating zero. */
+void buffer_append_string(struct buffer *buffer, const char *text);
+void buffer_append_format(struct buffer *buffer, const char *format, ...)
+	__attribute__((format(printf, 2, 3)));
 static inline void buffer_append_le64(struct buffer *buffer, uint64_t value)
 {
 	bytes_set_le64(buffer_reserve(buffer, 8), value);

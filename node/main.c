@@ -125,8 +125,8 @@ static bool handle_words(int argc, char **argv, int *code)
 			return true;
 		}
 		if (strcmp(argv[i], "--version") == 0) {
-			buffer_append_span(&text, span_of_string("annald "));
-			buffer_append_span(&text, span_of_string(version_text()));
+			buffer_append_string(&text, "annald ");
+			buffer_append_string(&text, version_text());
 			buffer_append(&text, "\n", 1);
 		} else if (strcmp(argv[i], "--print-settings-markdown") == 0) {
 			print_settings(&text);

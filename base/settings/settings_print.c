@@ -2,31 +2,11 @@
 #include "base/assert.h"
 #include "base/settings/settings.h"
 #include "base/settings/settings_value.h"
-#include <stdarg.h>
 #include <stdio.h>
 
 #define COLUMNS          80
 #define FILE_VALUE_PIECE 120 /* bytes of a long value on one line of a file */
 #define HELP_INDENT      "        "
-
-static void add(struct buffer *into, const char *text)
-{
-	buffer_append(into, text, strlen(text));
-}
-
-__attribute__((format(printf, 2, 3))) static void add_format(struct buffer *into,
-							     const char *format, ...)
-{
-	char text[2 * SETTING_TEXT_BYTES];
-	va_list args;
-
-	va_start(args, format);
-	int size = vsnprintf(text, sizeof text, format, args);
-
-	va_end(args);
-	ASSERT(size >= 0 && (size_t)size < sizeof text);
-	add(into, text);
-}
 
 /* Words of `text`, each line behind `indent` and within 80 columns, as far as words allow. */
 static void add_wrapped(struct buffer *into, const char *indent, struct span text)
@@ -41,15 +21,15 @@ static void add_wrapped(struct buffer *into, const char *indent, struct span tex
 		while (at + size < end && at[size] != ' ')
 			size++;
 		if (column > 0 && column + 1 + size > COLUMNS) {
-			add(into, "\n");
+			buffer_append_string(into, "\n");
 			column = 0;
 		}
-		add(into, column == 0 ? indent : " ");
+		buffer_append_string(into, column == 0 ? indent : " ");
 		buffer_append(into, at, size);
 		column += size + (column == 0 ? strlen(indent) : 1);
 		at += size < (size_t)(end - at) ? size + 1 : size;
 	}
-	add(into, "\n");
+	buffer_append_string(into, "\n");
 }
 
 /* "from 1 to 64 MiB", "at least 1", or nothing. */
@@ -67,9 +47,9 @@ static void add_bounds(struct buffer *into, const struct setting *setting)
 		snprintf(max, sizeof max, "%llu", (unsigned long long)setting->max);
 	}
 	if (setting->max > 0)
-		add_format(into, "from %s to %s", min, max);
+		buffer_append_format(into, "from %s to %s", min, max);
 	else if (setting->min > 0)
-		add_format(into, "at least %s", min);
+		buffer_append_format(into, "at least %s", min);
 }
 
 /* Whether no setting before this one is of its section. */
@@ -102,7 +82,7 @@ for_each_by_section(const struct settings_table *table, struct buffer *into, con
 
 static void begin_help(const char *section, struct buffer *into)
 {
-	add_format(into, "\n[%s]\n", section);
+	buffer_append_format(into, "\n[%s]\n", section);
 }
 
 static void print_help(const struct settings_table *table, const struct setting *setting,
@@ -112,28 +92,29 @@ static void print_help(const struct settings_table *table, const struct setting 
 
 	(void)from;
 	buffer_init(&prose);
-	add_format(&prose, "%s (", setting->help);
+	buffer_append_format(&prose, "%s (", setting->help);
 	if (setting->default_value != NULL && setting->default_value[0] != '\0')
-		add_format(&prose, "default %s; ", setting->default_value);
+		buffer_append_format(&prose, "default %s; ", setting->default_value);
 	else if (setting->required)
-		add(&prose, "required; ");
+		buffer_append_string(&prose, "required; ");
 	size_t before = prose.size;
 
 	add_bounds(&prose, setting);
 	if (prose.size > before)
-		add(&prose, "; ");
+		buffer_append_string(&prose, "; ");
 	settings_environment_name(table, setting, &prose);
-	add(&prose, ")");
-	add_format(into, "  --%s %s\n", setting->name, setting_placeholder(setting));
+	buffer_append_string(&prose, ")");
+	buffer_append_format(into, "  --%s %s\n", setting->name, setting_placeholder(setting));
 	add_wrapped(into, HELP_INDENT, buffer_span(&prose));
 	buffer_close(&prose);
 }
 
 void settings_print_help(const struct settings_table *table, struct buffer *into)
 {
-	add(into,
-	    "Settings: flags override environment variables, which override the configuration\n"
-	    "file (--config FILE, with [section] and name = value lines).\n");
+	buffer_append_string(
+		into,
+		"Settings: flags override environment variables, which override the configuration\n"
+		"file (--config FILE, with [section] and name = value lines).\n");
 	for_each_by_section(table, into, NULL, begin_help, print_help);
 }
 
@@ -141,15 +122,17 @@ void settings_print_help(const struct settings_table *table, struct buffer *into
 
 static void begin_markdown(const char *section, struct buffer *into)
 {
-	add_format(into, "\n## `[%s]`\n\n", section);
-	add(into, "| name | default | bounds | environment | meaning |\n|---|---|---|---|---|\n");
+	buffer_append_format(into, "\n## `[%s]`\n\n", section);
+	buffer_append_string(
+		into,
+		"| name | default | bounds | environment | meaning |\n|---|---|---|---|---|\n");
 }
 
 static void add_cell_text(struct buffer *into, const char *text)
 {
 	for (; *text != '\0'; text++) {
 		if (*text == '|')
-			add(into, "\\");
+			buffer_append_string(into, "\\");
 		buffer_append(into, text, 1);
 	}
 }
@@ -158,18 +141,18 @@ static void print_markdown(const struct settings_table *table, const struct sett
 			   const void *from, struct buffer *into)
 {
 	(void)from;
-	add_format(into, "| `%s` | ", setting->name);
+	buffer_append_format(into, "| `%s` | ", setting->name);
 	if (setting->default_value != NULL && setting->default_value[0] != '\0')
-		add_format(into, "`%s`", setting->default_value);
+		buffer_append_format(into, "`%s`", setting->default_value);
 	else if (setting->required)
-		add(into, "required");
-	add(into, " | ");
+		buffer_append_string(into, "required");
+	buffer_append_string(into, " | ");
 	add_bounds(into, setting);
-	add(into, " | `");
+	buffer_append_string(into, " | `");
 	settings_environment_name(table, setting, into);
-	add(into, "` | ");
+	buffer_append_string(into, "` | ");
 	add_cell_text(into, setting->help);
-	add(into, " |\n");
+	buffer_append_string(into, " |\n");
 }
 
 void settings_print_markdown(const struct settings_table *table, struct buffer *into)
@@ -181,7 +164,7 @@ void settings_print_markdown(const struct settings_table *table, struct buffer *
 
 static void begin_file(const char *section, struct buffer *into)
 {
-	add_format(into, "%s[%s]\n", into->size > 0 ? "\n" : "", section);
+	buffer_append_format(into, "%s[%s]\n", into->size > 0 ? "\n" : "", section);
 }
 
 /* Whether a line may end before this byte: the reader drops blanks around it, and could take the
@@ -215,16 +198,16 @@ static void print_file(const struct settings_table *table, const struct setting 
 
 	setting_format(setting, from, value);
 	add_wrapped(into, "# ", span_of_string(setting->help));
-	add_format(into, "%s =%s", setting->name, *value == '\0' ? "" : " ");
+	buffer_append_format(into, "%s =%s", setting->name, *value == '\0' ? "" : " ");
 	while (strlen(at) > FILE_VALUE_PIECE) {
 		size_t size = piece_of(table, at, strlen(at));
 
 		buffer_append(into, at, size);
 		at += size;
 		if (*at != '\0')
-			add(into, "\n ");
+			buffer_append_string(into, "\n ");
 	}
-	add_format(into, "%s\n", at);
+	buffer_append_format(into, "%s\n", at);
 }
 
 void settings_print_file(const struct settings_table *table, const void *from, struct buffer *into)

@@ -216,7 +216,7 @@ static char *list_commands(int key, const char *before, void *input)
 	if (key != ARGP_KEY_HELP_PRE_DOC)
 		return (char *)(uintptr_t)before;
 	buffer_init(&text);
-	buffer_append_span(&text, span_of_string(before));
+	buffer_append_string(&text, before);
 	for (size_t i = 0; i < COMMANDS_COUNT; i++) {
 		char line[256];
 		int written = snprintf(line, sizeof line, "  %-10s %s\n", commands[i]->name,
@@ -224,10 +224,8 @@ static char *list_commands(int key, const char *before, void *input)
 
 		buffer_append(&text, line, (size_t)written);
 	}
-	buffer_append_span(
-		&text,
-		span_of_string("\n"
-			       "Run `annal help COMMAND` for details.\n\n" TOOL_QUERY_SYNTAX));
+	buffer_append_string(&text, "\n"
+				    "Run `annal help COMMAND` for details.\n\n" TOOL_QUERY_SYNTAX);
 	buffer_append(&text, "", 1);
 	return (char *)buffer_take(&text, &size); /* argp frees it */
 }

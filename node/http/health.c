@@ -15,18 +15,14 @@ struct checks {
 	uint32_t count;
 };
 
-static void append(struct buffer *into, const char *text)
-{
-	buffer_append_span(into, span_of_string(text));
-}
-
 static void add(struct checks *checks, const char *name, bool ok, const char *reason)
 {
-	append(checks->into, checks->count++ > 0 ? ",{\"name\":\"" : "{\"name\":\"");
-	append(checks->into, name);
-	append(checks->into, ok ? "\",\"ok\":true,\"reason\":" : "\",\"ok\":false,\"reason\":");
+	buffer_append_string(checks->into, checks->count++ > 0 ? ",{\"name\":\"" : "{\"name\":\"");
+	buffer_append_string(checks->into, name);
+	buffer_append_string(checks->into,
+			     ok ? "\",\"ok\":true,\"reason\":" : "\",\"ok\":false,\"reason\":");
 	json_write_string(checks->into, span_of_string(reason));
-	append(checks->into, "}");
+	buffer_append_string(checks->into, "}");
 	checks->all_ok &= ok;
 }
 
@@ -146,10 +142,10 @@ bool health_write(struct buffer *into, struct node *node, bool write)
 		check_quorum(&checks, node, status);
 		check_disk(&checks, status);
 	}
-	append(into,
-	       checks.all_ok ? "{\"ready\":true,\"checks\":[" : "{\"ready\":false,\"checks\":[");
+	buffer_append_string(into, checks.all_ok ? "{\"ready\":true,\"checks\":["
+						 : "{\"ready\":false,\"checks\":[");
 	buffer_append_span(into, buffer_span(&list));
-	append(into, "]}\n");
+	buffer_append_string(into, "]}\n");
 	buffer_close(&list);
 	return checks.all_ok;
 }

@@ -99,7 +99,7 @@ static int on_value(http_parser *parser, const char *at, size_t size)
 			if (separator_of(reader) == NULL)
 				return refuse(reader, 400,
 					      "a header that may appear only once is repeated");
-			buffer_append_span(reader->value, span_of_string(separator_of(reader)));
+			buffer_append_string(reader->value, separator_of(reader));
 		}
 	}
 	reader->in_value = true;

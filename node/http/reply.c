@@ -78,11 +78,6 @@ static const char *reason_of(unsigned status)
 	return "Error";
 }
 
-static void append(struct buffer *into, const char *text)
-{
-	buffer_append_span(into, span_of_string(text));
-}
-
 static void write_date(struct buffer *into)
 {
 	char text[64];
@@ -91,7 +86,7 @@ static void write_date(struct buffer *into)
 
 	if (gmtime_r(&now, &parts) != NULL &&
 	    strftime(text, sizeof text, "Date: %a, %d %b %Y %H:%M:%S GMT\r\n", &parts) > 0)
-		append(into, text);
+		buffer_append_string(into, text);
 }
 
 void http_head_write(struct buffer *into, const struct http_head *head)
@@ -99,41 +94,42 @@ void http_head_write(struct buffer *into, const struct http_head *head)
 	char text[256];
 
 	snprintf(text, sizeof text, "HTTP/1.1 %u %s\r\n", head->status, reason_of(head->status));
-	append(into, text);
+	buffer_append_string(into, text);
 	write_date(into);
 	if (head->type != NULL) {
 		snprintf(text, sizeof text,
 			 "Content-Type: %s\r\nX-Content-Type-Options: nosniff\r\n"
 			 "Cache-Control: no-store\r\n",
 			 head->type);
-		append(into, text);
+		buffer_append_string(into, text);
 	}
 	if (!head->endless && head->status != 204) {
 		snprintf(text, sizeof text, "Content-Length: %zu\r\n", head->body_bytes);
-		append(into, text);
+		buffer_append_string(into, text);
 	}
 	if (!head->keep_alive)
-		append(into, "Connection: close\r\n");
+		buffer_append_string(into, "Connection: close\r\n");
 	else if (head->is_http_1_0)
-		append(into, "Connection: keep-alive\r\n");
+		buffer_append_string(into, "Connection: keep-alive\r\n");
 	if (head->status == 401)
-		append(into, "WWW-Authenticate: Bearer\r\n");
+		buffer_append_string(into, "WWW-Authenticate: Bearer\r\n");
 	if (head->status == 503)
-		append(into, "Retry-After: 1\r\n");
+		buffer_append_string(into, "Retry-After: 1\r\n");
 	if (head->allowed.size > 0) {
-		append(into, "Access-Control-Allow-Origin: ");
+		buffer_append_string(into, "Access-Control-Allow-Origin: ");
 		buffer_append_span(into, head->allowed);
-		append(into, "\r\nAccess-Control-Allow-Credentials: true\r\nVary: Origin\r\n");
+		buffer_append_string(
+			into, "\r\nAccess-Control-Allow-Credentials: true\r\nVary: Origin\r\n");
 	}
-	append(into, head->more != NULL ? head->more : "");
-	append(into, "\r\n");
+	buffer_append_string(into, head->more != NULL ? head->more : "");
+	buffer_append_string(into, "\r\n");
 }
 
 void http_error_write(struct buffer *into, enum status_code code, const char *message)
 {
-	append(into, "{\"code\":\"");
-	append(into, status_name(code));
-	append(into, "\",\"message\":");
+	buffer_append_string(into, "{\"code\":\"");
+	buffer_append_string(into, status_name(code));
+	buffer_append_string(into, "\",\"message\":");
 	json_write_string(into, span_of_string(message));
-	append(into, "}\n");
+	buffer_append_string(into, "}\n");
 }

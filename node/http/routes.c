@@ -26,7 +26,7 @@ static void serve_livez(struct http_exchange *exchange, struct http_target targe
 
 	(void)target;
 	buffer_init(&body); /* that this runs is the answer */
-	buffer_append_span(&body, span_of_string("ok\n"));
+	buffer_append_string(&body, "ok\n");
 	http_exchange_reply(exchange, 200, HTTP_TEXT, &body, NULL);
 }
 

@@ -149,7 +149,7 @@ static int find_stored(struct store *store, const struct whose *whose, struct st
 
 	buffer_init(&name);
 	buffer_init(&page.records);
-	buffer_append_span(&name, span_of_string(retention_prefix(whose->kind)));
+	buffer_append_string(&name, retention_prefix(whose->kind));
 	buffer_append_span(&name, whose->name);
 	int rc = store_read_stream(store, buffer_span(&name), &range, &page, &status, error);
 

@@ -5,7 +5,6 @@
 #include "base/limits.h"
 #include "storage/tables/kv.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 
 /* X(bytes, how they follow from settings, what) with `settings` in scope of the bytes */
@@ -43,38 +42,31 @@ uint64_t memory_bound(const struct node_settings *settings)
 	return sum;
 }
 
-__attribute__((format(printf, 2, 3))) static void add(struct buffer *into, const char *format, ...)
-{
-	char text[512];
-	va_list args;
-
-	va_start(args, format);
-	int size = vsnprintf(text, sizeof text, format, args);
-
-	va_end(args);
-	ASSERT(size >= 0 && (size_t)size < sizeof text);
-	buffer_append(into, text, (size_t)size);
-}
-
 void memory_bound_print_markdown(const struct node_settings *settings, struct buffer *into)
 {
-	add(into, "## Memory\n\n"
-		  "Under any load, a node's memory is bounded by the sum of these parts (metric "
-		  "`memory_bound_bytes`):\n\n"
-		  "| Part | Formula | Default (MiB) |\n|---|---|--:|\n");
+	buffer_append_format(
+		into,
+		"## Memory\n\n"
+		"Under any load, a node's memory is bounded by the sum of these parts (metric "
+		"`memory_bound_bytes`):\n\n"
+		"| Part | Formula | Default (MiB) |\n|---|---|--:|\n");
 #define X(bytes, formula, what)                                                                    \
-	add(into, "| %s | %s | %llu |\n", what, formula, (unsigned long long)((bytes) / MIB));
+	buffer_append_format(into, "| %s | %s | %llu |\n", what, formula,                          \
+			     (unsigned long long)((bytes) / MIB));
 	PARTS(X)
 #undef X
-	add(into, "| **Total** | | **%llu** |\n\n",
-	    (unsigned long long)(memory_bound(settings) / MIB));
-	add(into, "The bound does not include:\n\n"
-		  "- Up to 256 KiB of input and 64 KiB of output per connection, once the "
-		  "node-wide budgets are used up.\n"
-		  "- About 300 bytes, plus the stream name, per subscription.\n");
-	add(into, "- One bit per position in ranges that contain deleted events: at most 120 MiB "
-		  "per billion.\n"
-		  "- Allocator fragmentation.\n"
-		  "- Mapped database pages. They belong to the page cache, which the kernel "
-		  "reclaims as needed.\n");
+	buffer_append_format(into, "| **Total** | | **%llu** |\n\n",
+			     (unsigned long long)(memory_bound(settings) / MIB));
+	buffer_append_format(
+		into, "The bound does not include:\n\n"
+		      "- Up to 256 KiB of input and 64 KiB of output per connection, once the "
+		      "node-wide budgets are used up.\n"
+		      "- About 300 bytes, plus the stream name, per subscription.\n");
+	buffer_append_format(
+		into,
+		"- One bit per position in ranges that contain deleted events: at most 120 MiB "
+		"per billion.\n"
+		"- Allocator fragmentation.\n"
+		"- Mapped database pages. They belong to the page cache, which the kernel "
+		"reclaims as needed.\n");
 }

@@ -68,15 +68,15 @@ static void write_text(const struct node_settings *settings, const struct cluste
 	add_members(&known, settings->initial_members);
 	if (known.size == 1 || !address_is_loopback(&settings->client_address))
 		add_address(&known, span_of_string(settings->client_advertise));
-	buffer_append_span(into, span_of_string("annals://"));
-	buffer_append_span(into, span_of_string(cluster_key_token(key)));
+	buffer_append_string(into, "annals://");
+	buffer_append_string(into, cluster_key_token(key));
 	buffer_append(into, "@", 1);
 	buffer_append(into, known.data + 1, known.size - 2);
-	buffer_append_span(into, span_of_string("?ca="));
+	buffer_append_string(into, "?ca=");
 	for (uint32_t i = 0; i < cluster_key_count(key); i++) {
 		if (i > 0)
 			buffer_append(into, ",", 1);
-		buffer_append_span(into, span_of_string(cluster_key_fingerprint(key, i)));
+		buffer_append_string(into, cluster_key_fingerprint(key, i));
 	}
 	buffer_append(into, "\n", 1);
 	buffer_close(&known);

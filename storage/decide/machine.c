@@ -254,11 +254,11 @@ static int add_life(struct machine *machine, struct span content, struct error *
 	life->present = true;
 	life->write = (struct machine_write){0};
 	buffer_clear(&machine->life_name);
-	buffer_append_span(&machine->life_name,
-			   span_of_string(life->asked.action == LIFE_TRUNCATE &&
-							  machine->level >= LEVEL_TRUNCATIONS
-						  ? LIFE_TRUNCATIONS_PREFIX
-						  : LIFE_PREFIX));
+	buffer_append_string(&machine->life_name,
+			     life->asked.action == LIFE_TRUNCATE &&
+					     machine->level >= LEVEL_TRUNCATIONS
+				     ? LIFE_TRUNCATIONS_PREFIX
+				     : LIFE_PREFIX);
 	buffer_append_span(&machine->life_name, life->asked.stream);
 	return find_or_add_target(machine, buffer_span(&machine->life_name), &life->write.target,
 				  error);

@@ -83,11 +83,6 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 
 /* ---- output ---- */
 
-static void append_text(struct buffer *into, const char *text)
-{
-	buffer_append_span(into, span_of_string(text));
-}
-
 /* {"version":…,"type":…,"created":…,"data":…} */
 static void append_snapshot(struct buffer *into, const struct annal_snapshot *snapshot)
 {
@@ -97,11 +92,11 @@ static void append_snapshot(struct buffer *into, const struct annal_snapshot *sn
 	snprintf(head, sizeof head,
 		 "{\"version\":%" PRIu64 ",\"created\":\"%s\",\"type\":", snapshot->version,
 		 created);
-	append_text(into, head);
+	buffer_append_string(into, head);
 	json_write_string(into, span_of(snapshot->type.data, snapshot->type.size));
-	append_text(into, ",");
+	buffer_append_string(into, ",");
 	tool_json_payload(into, "data", snapshot->data, TOOL_PAYLOAD_SHOWN);
-	append_text(into, "}");
+	buffer_append_string(into, "}");
 }
 
 static bool write_out(struct buffer *text)
@@ -146,7 +141,7 @@ static enum tool_exit run_get(struct tool *tool)
 		print_table(&snapshot);
 	} else {
 		append_snapshot(&text, &snapshot);
-		append_text(&text, "\n");
+		buffer_append_string(&text, "\n");
 		good = write_out(&text);
 	}
 	buffer_close(&text);
@@ -263,29 +258,29 @@ static enum annal_code print_loaded_json(struct loading *loading, bool *written)
 	char head[96];
 
 	buffer_init(&text);
-	append_text(&text, "{\"stream\":");
+	buffer_append_string(&text, "{\"stream\":");
 	json_write_string(&text, span_of_string(arguments->stream));
 	snprintf(head, sizeof head,
 		 ",\"version\":%" PRIu64 ",\"head\":%" PRIu64 ",\"snapshot\":", aggregate->version,
 		 aggregate->head);
-	append_text(&text, head);
+	buffer_append_string(&text, head);
 	if (aggregate->snapshot != NULL)
 		append_snapshot(&text, aggregate->snapshot);
 	else
-		append_text(&text, "null");
-	append_text(&text, ",\"events\":[");
+		buffer_append_string(&text, "null");
+	buffer_append_string(&text, ",\"events\":[");
 	for (bool first = true; *written; first = false) {
 		code = next_event(loading, &event);
 		if (code != ANNAL_OK || event == NULL)
 			break;
-		append_text(&text, first ? "" : ",");
-		append_text(&text, compact ? "" : "\n");
+		buffer_append_string(&text, first ? "" : ",");
+		buffer_append_string(&text, compact ? "" : "\n");
 		tool_event_line(&text, event, TOOL_PAYLOAD_SHOWN);
 		if (loading->erased)
 			tool_mark_erased(&text);
 		*written = write_out(&text);
 	}
-	append_text(&text, "]}\n");
+	buffer_append_string(&text, "]}\n");
 	if (*written && code == ANNAL_OK)
 		*written = write_out(&text);
 	buffer_close(&text);

@@ -179,7 +179,7 @@ static bool ask_password(const char *name, struct buffer *into)
 		    strcmp(first, again) == 0;
 
 	if (same)
-		buffer_append_span(into, span_of_string(first));
+		buffer_append_string(into, first);
 	else
 		tool_complain("user: the passwords do not match");
 	explicit_bzero(first, sizeof first);

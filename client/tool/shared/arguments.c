@@ -67,10 +67,8 @@ static void want_verb(struct argp_state *state, const char *given, const struct 
 
 	buffer_init(&names);
 	for (size_t i = 0; i < count; i++) {
-		buffer_append_span(&names, span_of_string(verbs[i].name));
-		buffer_append_span(&names, span_of_string(i + 2 < count    ? ", "
-							  : i + 2 == count ? " or "
-									   : ""));
+		buffer_append_string(&names, verbs[i].name);
+		buffer_append_string(&names, i + 2 < count ? ", " : i + 2 == count ? " or " : "");
 	}
 	if (given == NULL)
 		argp_error(state, "expected one of these next: %.*s", (int)names.size,
@@ -175,7 +173,7 @@ void tool_take_payload(struct argp_state *state, const char *argument, struct bu
 	if (argument[0] == '@' || strcmp(argument, "-") == 0)
 		read_payload(state, argument, into);
 	else
-		buffer_append_span(into, span_of_string(argument));
+		buffer_append_string(into, argument);
 	if (!warn_of_encoding(buffer_span(into)))
 		warn_of_broken_json(buffer_span(into));
 }

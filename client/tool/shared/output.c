@@ -11,11 +11,6 @@
 
 #define DATA_COLUMN_BYTES 100u
 
-static void append_text(struct buffer *into, const char *text)
-{
-	buffer_append_span(into, span_of_string(text));
-}
-
 static void append_number(struct buffer *into, const char *name, uint64_t value)
 {
 	char text[64];
@@ -26,11 +21,11 @@ static void append_number(struct buffer *into, const char *name, uint64_t value)
 
 static void append_string(struct buffer *into, const char *name, struct annal_bytes value)
 {
-	append_text(into, "\"");
-	append_text(into, name);
-	append_text(into, "\":");
+	buffer_append_string(into, "\"");
+	buffer_append_string(into, name);
+	buffer_append_string(into, "\":");
 	json_write_string(into, span_of(value.data, value.size));
-	append_text(into, ",");
+	buffer_append_string(into, ",");
 }
 
 void tool_event_line(struct buffer *into, const struct annal_event *event, enum tool_payload how)
@@ -39,7 +34,7 @@ void tool_event_line(struct buffer *into, const struct annal_event *event, enum 
 
 	annal_id_format(event->id, id);
 	tool_time(event->created_ns, created);
-	append_text(into, "{");
+	buffer_append_string(into, "{");
 	append_string(into, "stream", event->stream);
 	append_string(into, "id", annal_text(id));
 	append_string(into, "type", event->type);
@@ -50,25 +45,25 @@ void tool_event_line(struct buffer *into, const struct annal_event *event, enum 
 		append_number(into, "created_nanoseconds", (uint64_t)(event->created_ns % 1000));
 	if (event->data.size > 0) {
 		tool_json_payload(into, "data", event->data, how);
-		append_text(into, ",");
+		buffer_append_string(into, ",");
 	}
 	if (event->metadata.size > 0) {
 		tool_json_payload(into, "metadata", event->metadata, how);
-		append_text(into, ",");
+		buffer_append_string(into, ",");
 	}
-	append_text(into, "\"tags\":[");
+	buffer_append_string(into, "\"tags\":[");
 	for (size_t i = 0; i < event->tags_count; i++) {
-		append_text(into, i > 0 ? "," : "");
+		buffer_append_string(into, i > 0 ? "," : "");
 		json_write_string(into, span_of(event->tags[i].data, event->tags[i].size));
 	}
-	append_text(into, "]}");
+	buffer_append_string(into, "]}");
 }
 
 void tool_mark_erased(struct buffer *line)
 {
 	ASSERT(line->size > 0 && line->data[line->size - 1] == '}');
 	line->size--;
-	append_text(line, ",\"erased\":true}");
+	buffer_append_string(line, ",\"erased\":true}");
 }
 
 /* ---- tables ---- */
@@ -92,10 +87,10 @@ void tool_table_data(struct buffer *into, struct annal_bytes data)
 	if (data.size == 0)
 		return;
 	if (!text_is_utf8(span)) {
-		append_text(into, "base64:");
+		buffer_append_string(into, "base64:");
 		span.size = span.size < DATA_COLUMN_BYTES / 2 ? span.size : DATA_COLUMN_BYTES / 2;
 		base64_encode(into, span);
-		append_text(into, span.size < data.size ? "..." : "");
+		buffer_append_string(into, span.size < data.size ? "..." : "");
 		return;
 	}
 	span.size = span.size < DATA_COLUMN_BYTES ? span.size : DATA_COLUMN_BYTES;
@@ -111,7 +106,7 @@ void tool_table_data(struct buffer *into, struct annal_bytes data)
 	while (size > 0 && line[size - 1] == ' ') /* such as the last newline of a file */
 		size--;
 	tool_visible(into, span_of(line, size));
-	append_text(into, span.size < data.size ? "..." : "");
+	buffer_append_string(into, span.size < data.size ? "..." : "");
 }
 
 static void append_row(struct buffer *into, const struct annal_event *event)
@@ -124,9 +119,9 @@ static void append_row(struct buffer *into, const struct annal_event *event)
 
 	buffer_append(into, head, (size_t)size);
 	tool_cell(into, cut(event->stream, 120), -30);
-	append_text(into, " ");
+	buffer_append_string(into, " ");
 	tool_cell(into, cut(event->type, 80), -18);
-	append_text(into, " ");
+	buffer_append_string(into, " ");
 	tool_table_data(into, event->data);
 }
 
@@ -152,7 +147,7 @@ bool tool_print_event(struct tool_printer *printer, const struct annal_event *ev
 	if (printer->erased && printer->format != TOOL_FORMAT_TABLE)
 		tool_mark_erased(&printer->line);
 	else if (printer->erased && event->data.size == 0)
-		append_text(&printer->line, "(erased)");
+		buffer_append_string(&printer->line, "(erased)");
 	if (printer->format == TOOL_FORMAT_JSON)
 		fputs(printer->count > 0 ? ",\n" : "\n", stdout);
 	else
@@ -190,16 +185,16 @@ bool tool_print_life(struct tool_printer *printer, const struct annal_event *eve
 
 		buffer_append(&printer->line, head, (size_t)size);
 		if (event->data.size > 0)
-			append_text(&printer->line, "the content of some events");
+			buffer_append_string(&printer->line, "the content of some events");
 		else
 			tool_cell(&printer->line, cut(event->stream, 120), -30);
-		append_text(&printer->line, " is ");
+		buffer_append_string(&printer->line, " is ");
 		buffer_append(&printer->line, event->type.data, event->type.size);
 	} else {
 		json_t *line = life_json(event);
 		char *text = json_dumps(line, JSON_ENSURE_ASCII | JSON_COMPACT);
 
-		append_text(&printer->line, text != NULL ? text : "{}");
+		buffer_append_string(&printer->line, text != NULL ? text : "{}");
 		free(text);
 		json_decref(line);
 	}
