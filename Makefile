@@ -32,6 +32,8 @@ LINK     = $(CC) -pthread $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-L%/lib) $(LDFLAGS)
 
 .DEFAULT_GOAL := all
 .DELETE_ON_ERROR:
+# Without this, make tries its built-in rules on every source, header and dependency file, which takes half a second.
+.SUFFIXES:
 
 # ---- libraft: what the guard reads is in 0.15.0 alone. Debian 12 has it; elsewhere it is fetched and linked statically ----
 # Later versions define a number. `make LIBRAFT=` takes the system's, whatever it is.
@@ -189,17 +191,23 @@ deps: deps-build deps-test
 deps-build:
 	@cluster/install-packages.sh $(PACKAGES_BUILD)
 	@$(MAKE) --no-print-directory libraft
-deps-test:
+deps-test: deps-test-packages
+	@$(MAKE) --no-print-directory test-tools
+deps-test-packages:
 	@cluster/install-packages.sh $(PACKAGES_BUILD) $(PACKAGES_TEST)
+	@$(MAKE) --no-print-directory libraft
+# Downloads into build/, which tests/check.sh does during the build.
+test-tools: lint-tools nginx
+nginx:
 	@tests/system/fetch-nginx.sh build/nginx
-	@$(MAKE) --no-print-directory libraft lint-tools
+.PHONY: deps-test-packages test-tools nginx
 
 # ---- the commands of the README ----
 demo: deps-build
 	@$(MAKE) --no-print-directory -j2 all
 	@ANNAL_BIN_DIR=$(abspath $(B)) cluster/demo.sh
 
-check: deps-test
+check: deps-test-packages
 	@tests/check.sh
 
 # All to their ends, whatever the first ones find.

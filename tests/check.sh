@@ -1,9 +1,8 @@
 #!/bin/bash
-# The routine test suites: build, lint, unit tests, fuzz corpora, simulator, real processes.
-# One line for each suite when it has ended, the log of what failed, and at the end `N passed, N failed`.
-# What mostly waits (the system tests) runs beside what mostly computes, and goes first when it wakes.
+# Runs the routine test suites. Prints a line for each suite, the end of each failed suite's log, and then
+# `N passed, N failed`.
 #
-# usage: tests/check.sh [SUITE...]     (default: all of them)    Exit codes: 0 all passed, 1 not.
+# usage: tests/check.sh [SUITE...]     (default: all)    Exit codes: 0 all passed, 1 otherwise.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 
@@ -13,24 +12,29 @@ cd "$(dirname "$0")/.." || exit 1
 suites_begin build/check "$@"
 run=(make --no-print-directory)
 
-suite build "${run[@]}" -j2 all
-{
-	suite system "${run[@]}" system TESTS='--jobs 3'
-	suite clients "${run[@]}" check-clients
-} &
-{
-	suite lint nice "${run[@]}" lint
-	suite compat "${run[@]}" compat
-} &
+# Everything that two suites need is made first, so that no two of them write the same file.
+suite tools "${run[@]}" -j2 test-tools &
+! command -v npm >/dev/null || suite typescript tests/clients/typescript/build.sh &
+suite build "${run[@]}" -j2 system-programs build/release/tests/kv.a
+wait
+
+# These suites mostly wait for nodes.
+suite system "${run[@]}" system TESTS='--jobs 8' &
+suite clients "${run[@]}" check-clients &
+suite compat "${run[@]}" compat &
 {
 	suite failover "${run[@]}" failover
 	suite model "${run[@]}" model-check
+	suite fail-loops "${run[@]}" fail-check
+} &
+
+# These mostly compute, and use the CPU time that is left. Both sequences end with work that fills two cores.
+{
+	suite lint nice -n 5 "${run[@]}" lint
+	suite simulator nice -n 5 "${run[@]}" -j2 sim-check
 } &
 suite unit "${run[@]}" -k -j3 --output-sync unit
-# These mind no time: they take what processes that wait for each other leave.
-suite fuzz-replay nice "${run[@]}" -j2 fuzz-replay
-suite simulator nice "${run[@]}" -j2 sim-check
-suite fail-loops "${run[@]}" fail-check
+suite fuzz-replay nice -n 5 "${run[@]}" -j2 fuzz-replay
 wait
 
 suites_end
