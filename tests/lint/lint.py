@@ -173,6 +173,15 @@ def check_words(_root, source):
             yield number, "words", f"{match.group(0)}: finish it or take it out"
 
 
+def is_formatted(root, paths):
+    """Checks all C files with one process, which is much faster than one process for each."""
+    command = [CLANG_FORMAT, "--dry-run", "-Werror", *(path for path in paths if path.endswith((".c", ".h")))]
+    if not os.path.exists(CLANG_FORMAT):
+        return False
+    done = subprocess.run(command, cwd=root, stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    return done.returncode == 0
+
+
 def check_format(root, source):
     if not source.is_c():
         return
@@ -249,6 +258,8 @@ def tracked_files(root):
 def lint(root, paths, rules):
     """Every finding as (path, line, rule, message)."""
     findings = []
+    if "format" in rules and is_formatted(root, paths):
+        rules = [rule for rule in rules if rule != "format"]
     for path in paths:
         source = Source(root, path)
         for rule in rules:

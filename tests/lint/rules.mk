@@ -12,7 +12,7 @@ PYTHON_SOURCES = $(shell git ls-files --cached --others --exclude-standard -- '*
 
 $(LINT_TOOLS)/.complete: tests/lint/requirements.txt
 	@echo "  FETCH clang-format, clang-tidy, mypy and ruff into $(LINT_TOOLS)"
-	@{ $(PYTHON) -m venv --clear $(LINT_TOOLS) && $(LINT_TOOLS)/bin/pip install --quiet --requirement $<; } || \
+	@{ $(PYTHON) -m venv --clear $(LINT_TOOLS) && $(LINT_TOOLS)/bin/pip install --quiet --no-compile --requirement $<; } || \
 	    { echo "lint: they could not be installed: is there a network, and the package python3-venv?" >&2; exit 1; }
 	@touch $@
 lint-tools: $(LINT_TOOLS)/.complete
@@ -21,9 +21,20 @@ lint-tools: $(LINT_TOOLS)/.complete
 TIDY_SOURCES = $(filter-out $(shell grep -v '^\#' tests/lint/untidied.txt), \
                $(wildcard $(shell git ls-files --cached --others --exclude-standard -- '*.c' 2>/dev/null)))
 
+# The static analyzer explores at most this many states in each function. `make check-long` uses its default, which takes
+# six times as long.
+TIDY_STATES ?= 20000
+# The binary itself: the launcher in bin/ starts a Python interpreter for every file.
+CLANG_TIDY = $$(echo $(LINT_TOOLS)/lib/python*/site-packages/clang_tidy/data/bin/clang-tidy)
+
 lint-c: lint-tools $(LIBRAFT_READY)
-	@printf '%s\n' $(TIDY_SOURCES) | xargs -r -P 2 -I FILE $(LINT_TOOLS)/bin/clang-tidy --quiet FILE -- \
+	@printf '%s\n' $(TIDY_SOURCES) | xargs -r -P 2 -I FILE $(CLANG_TIDY) --quiet FILE -- \
+	    -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
 	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
+
+lint-c-long:
+	@$(MAKE) --no-print-directory lint-c TIDY_STATES=225000
+check-long: lint-c-long
 
 lint: lint-tools lint-c
 	@$(PYTHON) tests/lint/test_lint.py --quiet
@@ -43,4 +54,4 @@ format: lint-tools
 	@$(BIOME) check --write
 	@tests/page/lint.sh check --write
 
-.PHONY: lint lint-c lint-tools format
+.PHONY: lint lint-c lint-c-long lint-tools format
