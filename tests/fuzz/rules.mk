@@ -50,10 +50,11 @@ fuzz-build: $(FUZZ_TARGETS)
 fuzz:
 	@+$(FUZZ_MAKE) fuzz-run
 
-# A few thousand inputs: what counts is the time to compile, which is half without optimization.
+# Replaying a few thousand inputs takes less time than compiling. Leave out optimization, most debug information and the
+# coverage instrumentation, which only the search for new inputs uses.
 fuzz-replay: FUZZ_BUILD = $(B)/replay
 fuzz-replay:
-	@+$(FUZZ_MAKE) CFLAGS='$(CFLAGS) -O0' fuzz-run-seeds
+	@+$(FUZZ_MAKE) CFLAGS='$(CFLAGS) -O0 -gline-tables-only -fno-sanitize=fuzzer-no-link' fuzz-run-seeds
 
 fuzz-minimise:
 	@+$(FUZZ_MAKE) fuzz-run-minimise
