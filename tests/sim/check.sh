@@ -47,7 +47,7 @@ other_seed_differs() {
 row_is_missed() {
 	local row=$1 nodes=$2 first=$3 output failed form=()
 	eval "form=(--nodes $nodes $4)" # quoted as a shell has it: names of faults have blanks
-	output=$("$sim" "${form[@]}" --rows "all-$row" --seeds "$first-$((first + 99))" --expect-violation 2>&1)
+	output=$("$sim" "${form[@]}" --rows "all-$row" --seeds "$first-$((first + 99))" --jobs 1 --expect-violation 2>&1)
 	failed=$(sed -n 's/^seed \([0-9]*\),.*/\1/p' <<<"$output" | head -n 1)
 	[ -n "$failed" ] || { echo "$output"; return 1; }
 	"$sim" "${form[@]}" --one "$failed"

@@ -389,6 +389,8 @@ struct sim_look {
 	raft_index members;  /* the newest change of members in it, 0: none */
 	raft_index commit;
 	raft_term led_term; /* 0: it did not lead */
+	/* The last index that a snapshot replaces, and the newest change of members up to it. */
+	raft_index compacted, compacted_members;
 };
 
 struct sim_node {

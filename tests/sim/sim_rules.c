@@ -79,18 +79,23 @@ static void look_at_log(struct sim_node *node)
 /* ---- members ---- */
 
 /* The newest change of members that the log has, or that it had before a snapshot took its place. */
-static uint64_t members_of_log(const struct sim_node *node)
+static uint64_t members_of_log(struct sim_node *node)
 {
-	const struct raft_entry *entry = guard_entry(node->raft, node->look.members);
+	struct sim_look *look = &node->look;
+	const struct raft_entry *entry = guard_entry(node->raft, look->members);
 	raft_index index = node->raft->log.offset;
 
 	if (entry != NULL)
 		return sim_hash(entry->buf.base, entry->buf.len);
 	if (index < node->raft->log.snapshot.last_index)
 		index = node->raft->log.snapshot.last_index;
-	while (index > 0 && node->sim->truth[index].type != RAFT_CHANGE)
-		index--;
-	return node->sim->truth[index].hash;
+	if (index != look->compacted) {
+		look->compacted = index;
+		while (index > 0 && node->sim->truth[index].type != RAFT_CHANGE)
+			index--;
+		look->compacted_members = index;
+	}
+	return node->sim->truth[look->compacted_members].hash;
 }
 
 static void check_members(struct sim_node *node)
