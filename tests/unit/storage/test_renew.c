@@ -193,6 +193,7 @@ static void *read_on(void *arg)
 			     rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, &error))
 				counts[i] += 1 + pair.value.size;
 			kv_cursor_close(cursor);
+			usleep(500); /* the writer goes on while this transaction is open */
 		}
 		assert_int_equal(counts[0], counts[1]);
 		kv_abort(txn);
