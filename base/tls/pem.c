@@ -1,8 +1,11 @@
 #include "base/tls/pem.h"
 
+#include "base/memory.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
+
+#define READ_BYTES (256u * 1024u)
 
 int pem_load(const char *path, struct buffer *content, struct error *error)
 {
@@ -12,10 +15,10 @@ int pem_load(const char *path, struct buffer *content, struct error *error)
 	if (file < 0)
 		return error_set_errno(error, errno, "cannot read %s", path);
 	buffer_clear(content);
-	(void)buffer_reserve(content,
-			     2 * PEM_FILE_BYTES); /* no copy of a key stays behind in memory */
+	/* A key file must fit without a reallocation, which would leave a copy in memory. */
+	(void)buffer_reserve(content, 2 * READ_BYTES);
 	while (got > 0 && content->size <= PEM_FILE_BYTES) {
-		got = read(file, buffer_reserve(content, PEM_FILE_BYTES), PEM_FILE_BYTES);
+		got = read(file, buffer_reserve(content, READ_BYTES), READ_BYTES);
 		content->size += got > 0 ? (size_t)got : 0;
 	}
 	int problem = errno;
@@ -36,11 +39,8 @@ static int add_certificate(struct pem *pem, const unsigned char *data, long size
 	if (certificate == NULL)
 		return error_set(error, -EINVAL, "it contains a corrupt certificate: %s",
 				 openssl_reason());
-	if (pem->certificate_count == PEM_CERTIFICATES) {
-		openssl.X509_free(certificate);
-		return error_set(error, -EINVAL, "it holds more than %u certificates",
-				 PEM_CERTIFICATES);
-	}
+	pem->certificates =
+		memory_resize(pem->certificates, (pem->certificate_count + 1) * sizeof(X509 *));
 	pem->certificates[pem->certificate_count++] = certificate;
 	return 0;
 }
@@ -111,6 +111,7 @@ void pem_close(struct pem *pem)
 		openssl.X509_free(pem->certificates[i]);
 	for (uint32_t i = 0; i < pem->key_count; i++)
 		openssl.EVP_PKEY_free(pem->keys[i]);
+	memory_free(pem->certificates);
 	*pem = (struct pem){0};
 }
 

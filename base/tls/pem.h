@@ -5,13 +5,13 @@
 #include "base/buffer.h"
 #include "base/tls/openssl.h"
 
-#define PEM_FILE_BYTES   (256u * 1024u)
-#define PEM_CERTIFICATES 8u
-#define PEM_KEYS         2u
+#define PEM_FILE_BYTES                                                                             \
+	(16u * 1024u * 1024u) /* a bundle of all public authorities has about 250 KiB */
+#define PEM_KEYS 2u
 
 /* In the order of the file. Those that the owner moves out must leave a NULL. */
 struct pem {
-	X509 *certificates[PEM_CERTIFICATES];
+	X509 **certificates;
 	EVP_PKEY *keys[PEM_KEYS];
 	uint32_t certificate_count, key_count;
 };

@@ -19,6 +19,7 @@ static const struct {
 	{FEATURE_RETENTION, "retention"},
 	{FEATURE_SUBSCRIBE_LIFE, "subscribe_life"},
 	{FEATURE_ERASE, "erase"},
+	{FEATURE_SUBSCRIBE_MARKS, "subscribe_marks"},
 };
 
 #define COUNT (sizeof known / sizeof known[0])

@@ -43,15 +43,8 @@ static struct call *new_append(struct annal_client *client, const struct annal_a
 	if (call == NULL)
 		return NULL;
 	wire_append_with(&call->request, append, options);
-	if (call->request.bytes.size > LIMIT_MESSAGE_BYTES) {
-		client_fail(client, ANNAL_TOO_LARGE,
-			    "the append has %zu bytes, but the message limit is %llu",
-			    call->request.bytes.size, (unsigned long long)LIMIT_MESSAGE_BYTES);
-		client->error.public.size = call->request.bytes.size;
-		client->error.public.limit = LIMIT_MESSAGE_BYTES;
-		call_abandon(client, call);
+	if (call_rejects_size(client, call))
 		return NULL;
-	}
 	call->route = CALL_ROUTE_LEADER;
 	/* Every event has an id; checks and a checkpoint alone may be done twice. */
 	call->idempotent = !options->refuse_duplicate &&

@@ -83,6 +83,9 @@ enum annal_code call_run_into(struct annal_client *client, struct call *call, ui
 	struct waiter waiter = {.answer = answer};
 
 	ASSERT(!client->calling_back);
+	if (call_rejects_size(client, call))
+		return ANNAL_TOO_LARGE;
+	client->wrote = call->writes;
 	call->done = wake_waiter;
 	call->arg = &waiter;
 	call_start(client, call, timeout_ms);
@@ -117,5 +120,7 @@ enum annal_code call_run_write(struct annal_client *client, struct call *call, c
 
 enum annal_code call_bad_answer(struct annal_client *client, const char *method)
 {
-	return client_fail(client, ANNAL_BAD_ANSWER, "the response to %s is malformed", method);
+	client_fail(client, ANNAL_BAD_ANSWER, "the response to %s is malformed", method);
+	client->error.public.outcome_unknown = client->wrote;
+	return ANNAL_BAD_ANSWER;
 }

@@ -78,6 +78,21 @@ void call_abandon(struct annal_client *client, struct call *call)
 	recycle(client, call);
 }
 
+bool call_rejects_size(struct annal_client *client, struct call *call)
+{
+	size_t size = call->request.bytes.size;
+
+	if (size <= LIMIT_MESSAGE_BYTES)
+		return false;
+	decode_error_set(&client->error, ANNAL_TOO_LARGE,
+			 "the request has %zu bytes, but the message limit is %llu", size,
+			 (unsigned long long)LIMIT_MESSAGE_BYTES);
+	client->error.public.size = size;
+	client->error.public.limit = LIMIT_MESSAGE_BYTES;
+	call_abandon(client, call);
+	return true;
+}
+
 size_t call_count(const struct annal_client *client)
 {
 	return CLIENT_CALLS_MAX - client->free_count;
@@ -317,6 +332,16 @@ static void note_reason(struct annal_client *client, struct call *call, struct s
 	call->told_by_outsider = server->outsider;
 }
 
+/*
+ * Returns whether a node gives this error only after it has looked for the append's IDs, which
+ * proves that no earlier attempt was stored. Permissions and tombstones are checked before the IDs.
+ */
+static bool follows_id_check(enum annal_code code)
+{
+	return code == ANNAL_EVENT_ID_CONFLICT || code == ANNAL_WRONG_EXPECTED_VERSION ||
+	       code == ANNAL_CONDITION_FAILED || code == ANNAL_CHECKPOINT_CONFLICT;
+}
+
 static void refused(struct annal_client *client, struct call *call)
 {
 	const struct annal_error *error = &client->answer_error.public;
@@ -327,11 +352,7 @@ static void refused(struct annal_client *client, struct call *call)
 	uint64_t delay = learn_from_refusal(client, server);
 
 	if (!may_try_again(call, error)) {
-		/*
-		 * The node would have found the ids of an earlier attempt, so no attempt has stored
-		 * anything.
-		 */
-		if (error->code != ANNAL_TIMEOUT && call->has_ids)
+		if (call->has_ids && follows_id_check(error->code))
 			call->maybe_happened = false;
 		call_fail(client, call);
 		return;
@@ -432,6 +453,7 @@ void call_answer(struct annal_client *client, struct server *server,
 	} else {
 		decode_error_set(&client->answer_error, ANNAL_BAD_ANSWER,
 				 "%s responded with an error that has no code", server->text);
+		call->maybe_happened |= call->writes;
 		call_fail(client, call);
 	}
 }

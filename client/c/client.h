@@ -16,6 +16,7 @@
 
 #include "client/c/decode.h"
 #include "client/c/link.h"
+#include "client/c/marks.h"
 #include "client/c/uri.h"
 #include "client/c/wake.h"
 #include "client/c/wire.h"
@@ -80,6 +81,7 @@ struct server {
 	char text[ADDRESS_TEXT_BYTES];
 	struct lookup *lookup; /* looks its host up, or has done so */
 	int64_t lookup_ms;     /* when it was begun */
+	uint32_t turn;         /* selects the address that the next connection tries first */
 	struct link link;
 	bool greeted;
 	unsigned features; /* additions.h */
@@ -125,10 +127,12 @@ struct annal_client {
 	size_t callbacks; /* how many ran since annal_poll() began */
 	pid_t process;    /* that made the connections: fork() makes another one */
 	char retry_reason[768];
-	struct decode_error error;        /* what annal_client_error() returns */
-	struct decode_error answer_error; /* of the answer that is being handled */
-	struct buffer answer;             /* of the last blocking call */
-	struct server *answering;         /* whose answer a call_done is handling; NULL: no one's */
+	struct decode_error error;           /* what annal_client_error() returns */
+	struct decode_error answer_error;    /* of the answer that is being handled */
+	struct buffer answer;                /* of the last blocking call */
+	bool wrote;                          /* the last blocking call was a write */
+	const struct marks *decision_erased; /* of the decision that is being made, or NULL */
+	struct server *answering; /* whose answer a call_done is handling; NULL: no one's */
 	struct decode_versions versions;
 	struct decode_events page_events; /* events of the page that a callback gets */
 	LIST_HEAD(, annal_subscription) subscriptions;
@@ -140,8 +144,10 @@ struct annal_client {
 /* ---- server.c ---- */
 
 struct server *server_add(struct annal_client *client, const struct address *address);
-/* The next connection looks the name up again. */
-void server_forget_lookup(struct server *server);
+/* Makes the next connection resolve the name again, and start with another address than `failed` did. */
+void server_try_next_address(struct server *server, const struct link *failed);
+/* Returns whether a connection attempt should be abandoned for the host's next address. */
+bool server_address_is_slow(const struct annal_client *client, const struct link *link);
 /* Closes the connection. Its calls are still in flight: call_take_back() is next. */
 void server_failed(struct annal_client *client, struct server *server, const char *problem);
 /*
@@ -178,6 +184,8 @@ void server_describe_problems(const struct annal_client *client, char *text, siz
 
 /* A call with an empty request, or NULL with client->error set when all are in use. */
 struct call *call_new(struct annal_client *client);
+/* If the request exceeds the message limit, abandons the call, sets ANNAL_TOO_LARGE and returns true. */
+bool call_rejects_size(struct annal_client *client, struct call *call);
 void call_start(struct annal_client *client, struct call *call, uint32_t timeout_ms);
 void call_abandon(struct annal_client *client, struct call *call); /* instead of starting it */
 void call_dispatch(struct annal_client *client);
@@ -227,6 +235,9 @@ struct annal_subscription {
 	struct buffer query; /* which events of the whole store, as msgpack */
 	bool life;           /* what is done to streams is wanted, too */
 	bool skip_erased;
+	bool was_accepted;   /* by any node */
+	bool narrowed;       /* a node restricted the query to what the account may read */
+	uint32_t distrusted; /* certificates that were rejected in a row */
 	uint32_t window;
 	uint64_t
 		after; /* version or position of the last event that the user got: the subscription resumes behind it */
@@ -250,8 +261,10 @@ struct annal_subscription {
 	int64_t leaderless_ms; /* when a node said so last */
 	bool takes_any;        /* the present request allows a node that hears no leader */
 	bool tell_fell_behind;
+	bool outage_told;           /* since a node last accepted the subscription */
 	bool has_news;              /* something came since its user has asked for an item */
 	struct decode_events batch; /* points into link.in */
+	struct marks erased;        /* among the batch */
 	size_t batch_at;
 	uint64_t batch_position; /* safe to resume after the whole batch */
 	char cluster_id[40];     /* of the store that is followed; "": no node has told it */
@@ -304,7 +317,7 @@ enum annal_code call_run_into(struct annal_client *client, struct call *call, ui
 			      struct buffer *answer, struct span *result);
 /* Like call_run(), for a write whose answer tells at most the place of its record in the log. */
 enum annal_code call_run_write(struct annal_client *client, struct call *call, const char *method);
-/* An answer that does not decode: sets the error. */
+/* Sets the error for a malformed response. After a write, the outcome is unknown. */
 enum annal_code call_bad_answer(struct annal_client *client, const char *method);
 
 /* ---- read.c ---- */

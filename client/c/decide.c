@@ -1,91 +1,99 @@
 /*
- * Read, decide, append unless something new stands in the way; then decide again.
- *
- *   read on behind what was seen --> let the caller make events --> append on condition that nothing is new --> done
- *        ^                                                                       |
- *        +--refused by an event that was not seen, while there is time ----------+
+ * Reads the matching events, lets the caller decide, and appends on the condition that no other
+ * event matches. After a conflict, it reads everything again, because events from the previous
+ * attempt may have been deleted or erased since. No attempt starts after the timeout, but each
+ * request gets the full timeout, so that a slow decision is not sent without time for its response.
  */
 #include "client/c/page.h"
 
-#include "base/assert.h"
 #include "base/clock.h"
 #include "base/memory.h"
 
 #define PAGE_EVENTS 10000u
-#define LAST_ATTEMPT_SHARE                                                                         \
-	10 /* of the time: with less left there is no other attempt, which might end without an outcome */
 
 struct decision {
 	struct annal_client *client;
-	const char *stream; /* NULL: the whole store */
+	const char *stream; /* NULL: use the query */
 	const struct annal_query *query;
-	int64_t deadline_ms;
-	uint64_t seen; /* all events up to that position, or version of the stream, are there */
-	struct annal_event *events;
-	size_t count, capacity;
-	struct page **pages; /* that the events point into */
-	size_t pages_count, pages_capacity;
+	uint32_t timeout_ms;
+	uint64_t seen; /* `events` is complete up to this version of the stream, or position */
+	struct buffer events; /* struct annal_event */
+	struct buffer pages;  /* struct page *, which the events point into */
+	struct marks erased;
 };
 
-/* ---- what there is ---- */
+/* ---- reading ---- */
 
-static uint32_t left_ms(const struct decision *decision)
+static void forget_events(struct decision *decision)
 {
-	int64_t left = decision->deadline_ms - clock_monotonic_ms();
+	struct page **pages = (void *)decision->pages.data;
 
-	return left > 0 ? (uint32_t)left : 1;
+	for (size_t i = 0; i < decision->pages.size / sizeof(struct page *); i++)
+		page_free(pages[i]);
+	buffer_close(&decision->pages);
+	buffer_close(&decision->events);
+	marks_close(&decision->erased);
 }
 
-static void keep_page(struct decision *decision, struct page *page)
+/* Drops the events of earlier pages that were deleted before a later page was read. */
+static void drop_before(struct decision *decision, uint64_t first_version)
 {
-	decision->pages = decode_make_room(decision->pages, decision->pages_count,
-					   &decision->pages_capacity, sizeof(struct page *));
-	decision->pages[decision->pages_count++] = page;
-	for (size_t i = 0; i < page->public.count; i++) {
-		decision->events =
-			decode_make_room(decision->events, decision->count, &decision->capacity,
-					 sizeof decision->events[0]);
-		decision->events[decision->count++] = page->public.events[i];
-	}
+	const struct annal_event *events = (const void *)decision->events.data;
+	size_t gone = 0;
+
+	while (gone < decision->events.size / sizeof *events &&
+	       events[gone].version < first_version)
+		gone++;
+	if (gone > 0)
+		buffer_consume(&decision->events, gone * sizeof *events);
 }
 
-static enum annal_code read_on(struct decision *decision)
+static enum annal_code read_events(struct decision *decision)
 {
 	struct annal_read read = {.stream = decision->stream,
 				  .query = decision->query,
-				  .from = decision->seen + 1,
-				  .limit = PAGE_EVENTS};
-	const struct annal_page *last;
+				  .from = 1,
+				  .limit = PAGE_EVENTS,
+				  .timeout_ms = decision->timeout_ms};
+	struct wire_read_more more = {.marks = true};
+	struct page *page;
 
+	forget_events(decision);
+	decision->seen = 0;
 	do {
-		struct page *page = page_new();
-
-		read.timeout_ms = left_ms(decision);
+		page = page_new();
+		buffer_append(&decision->pages, &page, sizeof(struct page *));
 		enum annal_code code =
-			page_read(decision->client, &read, (struct span){0}, NULL, page);
+			page_read(decision->client, &read, (struct span){0}, &more, page);
 
-		if (code != ANNAL_OK) {
-			page_free(page);
-			return code == ANNAL_STREAM_NOT_FOUND ? ANNAL_OK : code;
+		if (code == ANNAL_UNKNOWN_METHOD && more.marks) { /* that node cannot erase */
+			more.marks = false;
+			continue;
 		}
-		if (page->narrowed) {
-			page_free(page);
+		if (code != ANNAL_OK)
+			return code == ANNAL_STREAM_NOT_FOUND ? ANNAL_OK : code;
+		if (page->narrowed)
 			return client_fail(decision->client, ANNAL_ACCESS_DENIED,
 					   "annal_decide needs all matching events, but this "
 					   "account may not read some of them");
-		}
-		keep_page(decision, page);
-		last = &page->public;
-		read.from = last->next;
-	} while (!last->end);
-	uint64_t end = decision->stream != NULL ? last->version : last->head;
-
-	if (end > decision->seen)
-		decision->seen = end;
+		drop_before(decision, page->public.first_version);
+		buffer_append_span(&decision->events,
+				   span_of(page->public.events,
+					   page->public.count * sizeof(struct annal_event)));
+		buffer_append_span(&decision->erased.positions,
+				   buffer_span(&page->erased.positions));
+		read.from = page->public.next;
+	} while (!page->public.end);
+	decision->seen = decision->stream != NULL ? page->public.version : page->public.head;
 	return ANNAL_OK;
 }
 
-/* ---- what is made of it ---- */
+bool annal_decision_is_erased(const struct annal_client *client, uint64_t position)
+{
+	return client->decision_erased != NULL && marks_has(client->decision_erased, position);
+}
+
+/* ---- appending ---- */
 
 /* A copy with room for one more, which the caller fills and frees. */
 static void *copy_with_room(const void *items, size_t count, size_t size)
@@ -128,8 +136,7 @@ static enum annal_code append_to_stream(struct decision *decision, struct annal_
 		copy_with_room(append->checks, append->checks_count, sizeof checks[0]);
 	size_t at = 0;
 
-	while (at < append->writes_count &&
-	       (writes[at].stream == NULL || strcmp(writes[at].stream, decision->stream) != 0))
+	while (at < append->writes_count && strcmp(writes[at].stream, decision->stream) != 0)
 		at++;
 	if (at < append->writes_count)
 		writes[at].expect = unchanged;
@@ -166,53 +173,55 @@ static void observe_conflict(const struct decision *decision)
 		client_observe(decision->client, error->events[error->events_count - 1].position);
 }
 
-static enum annal_code decide(struct decision *decision, uint32_t timeout_ms,
-			      annal_decision *decide_now, void *arg,
-			      struct annal_append_result *result)
+static enum annal_code decide_once(struct decision *decision, annal_decision *decide_now, void *arg,
+				   struct annal_append_result *result, bool *overtaken)
 {
 	struct annal_client *client = decision->client;
-	uint32_t time_ms = timeout_ms > 0 ? timeout_ms : client->options.timeout_ms;
-	enum annal_code code;
-	bool again;
+	const struct marks *outer = client->decision_erased; /* the callback may decide too */
+	struct annal_append append = {0};
+	enum annal_code code = read_events(decision);
 
-	decision->deadline_ms = clock_monotonic_ms() + time_ms;
-	do {
-		struct annal_append append = {0};
+	*overtaken = false;
+	if (code != ANNAL_OK)
+		return code;
+	client->decision_erased = &decision->erased;
+	decide_now(arg, (const void *)decision->events.data,
+		   decision->events.size / sizeof(struct annal_event), &append);
+	client->decision_erased = outer;
+	if (append.writes_count == 0 && append.checks_count == 0 && append.checkpoint == NULL) {
+		if (result != NULL)
+			*result = (struct annal_append_result){0};
+		return ANNAL_OK;
+	}
+	const char *problem = wire_append_problem(&append);
+	size_t conditions = append.conditions_count;
 
-		code = read_on(decision);
-		if (code != ANNAL_OK)
-			return code;
-		decide_now(arg, decision->events, decision->count, &append);
-		if (append.writes_count == 0 && append.checks_count == 0 &&
-		    append.checkpoint == NULL) {
-			if (result != NULL)
-				*result = (struct annal_append_result){0};
-			return ANNAL_OK;
-		}
-		size_t conditions = append.conditions_count;
-
-		append.want_conflict_events = true;
-		append.timeout_ms = left_ms(decision);
-		code = decision->stream != NULL ? append_to_stream(decision, &append, result)
-						: append_to_store(decision, &append, result);
-		again = is_overtaken(decision, code, conditions) &&
-			left_ms(decision) > time_ms / LAST_ATTEMPT_SHARE;
-		if (again)
-			observe_conflict(decision);
-	} while (again);
+	if (problem != NULL)
+		return client_fail(client, ANNAL_INVALID_ARGUMENT, "%s", problem);
+	append.want_conflict_events = true;
+	append.timeout_ms = decision->timeout_ms;
+	code = decision->stream != NULL ? append_to_stream(decision, &append, result)
+					: append_to_store(decision, &append, result);
+	*overtaken = is_overtaken(decision, code, conditions);
 	return code;
 }
 
-static enum annal_code decide_and_forget(struct decision *decision, uint32_t timeout_ms,
-					 annal_decision *decide_now, void *arg,
-					 struct annal_append_result *result)
+static enum annal_code decide(struct decision decision, annal_decision *decide_now, void *arg,
+			      struct annal_append_result *result)
 {
-	enum annal_code code = decide(decision, timeout_ms, decide_now, arg, result);
+	enum annal_code code;
+	bool overtaken;
 
-	for (size_t i = 0; i < decision->pages_count; i++)
-		page_free(decision->pages[i]);
-	memory_free(decision->pages);
-	memory_free(decision->events);
+	if (decision.timeout_ms == 0)
+		decision.timeout_ms = decision.client->options.timeout_ms;
+	int64_t deadline_ms = clock_monotonic_ms() + decision.timeout_ms;
+
+	do {
+		code = decide_once(&decision, decide_now, arg, result, &overtaken);
+		if (overtaken)
+			observe_conflict(&decision);
+	} while (overtaken && clock_monotonic_ms() < deadline_ms);
+	forget_events(&decision);
 	return code;
 }
 
@@ -220,17 +229,18 @@ enum annal_code annal_decide(struct annal_client *client, const struct annal_que
 			     annal_decision *decide_now, void *arg, uint32_t timeout_ms,
 			     struct annal_append_result *result)
 {
-	struct decision decision = {.client = client, .query = query};
-
-	return decide_and_forget(&decision, timeout_ms, decide_now, arg, result);
+	return decide((struct decision){.client = client, .query = query, .timeout_ms = timeout_ms},
+		      decide_now, arg, result);
 }
 
 enum annal_code annal_update(struct annal_client *client, const char *stream,
 			     annal_decision *decide_now, void *arg, uint32_t timeout_ms,
 			     struct annal_append_result *result)
 {
-	struct decision decision = {.client = client, .stream = stream};
-
-	ASSERT(stream != NULL);
-	return decide_and_forget(&decision, timeout_ms, decide_now, arg, result);
+	if (stream == NULL)
+		return client_fail(client, ANNAL_INVALID_ARGUMENT,
+				   "annal_update requires a stream");
+	return decide(
+		(struct decision){.client = client, .stream = stream, .timeout_ms = timeout_ms},
+		decide_now, arg, result);
 }

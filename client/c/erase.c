@@ -98,6 +98,8 @@ static bool is_unset(struct annal_strings part)
 static bool has_unset_part(const struct annal_query *query)
 {
 	for (size_t i = 0; query != NULL && i < query->count; i++) {
+		if (query->items == NULL)
+			return true;
 		const struct annal_query_item *item = &query->items[i];
 
 		if (is_unset(item->types) || is_unset(item->tags) || is_unset(item->categories) ||
@@ -120,7 +122,8 @@ static const char *problem_of(const struct annal_erase *erase)
 	if (has_unset_part(erase->query))
 		return "a part of the query has a NULL name: give it a value, or set the part's "
 		       "count to 0";
-	return erase->fields > 7 ? "fields must be a combination of enum annal_erased_field" : NULL;
+	return erase->fields > 7 ? "fields must be a combination of enum annal_erased_field"
+				 : wire_bytes_problem(erase->replacement);
 }
 
 static bool decode_erasure(struct span answer, struct annal_erasure *erasure)

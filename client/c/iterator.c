@@ -37,7 +37,7 @@ struct annal_iterator {
 	struct page *page;
 	struct ahead *ahead;
 	size_t at;
-	bool end;
+	bool end, narrowed;
 };
 
 static void ahead_free(struct ahead *ahead)
@@ -129,6 +129,7 @@ static enum annal_code next_page(struct annal_iterator *iterator)
 	page = &iterator->page->public;
 	iterator->at = 0;
 	iterator->end = page->end;
+	iterator->narrowed |= iterator->page->narrowed;
 	/* A node must not make the iterator read the same page for ever. */
 	if (!page->end && page->next == iterator->read.from && page->count == 0)
 		return call_bad_answer(iterator->client, "read: its next page is itself, and");
@@ -205,6 +206,11 @@ enum annal_code annal_iterator_next(struct annal_iterator *iterator,
 	}
 	*event = &iterator->page->public.events[iterator->at++];
 	return ANNAL_OK;
+}
+
+bool annal_iterator_is_narrowed(const struct annal_iterator *iterator)
+{
+	return iterator->narrowed;
 }
 
 bool annal_iterator_is_erased(const struct annal_iterator *iterator)

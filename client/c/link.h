@@ -20,6 +20,8 @@ struct link {
 	int fd;                /* -1 when closed */
 	struct lookup *lookup; /* all addresses of the host, while connecting */
 	const struct addrinfo *trying;
+	uint32_t turn;           /* as given to lookup_rotate() for this connection */
+	bool first_round;        /* as returned by it */
 	struct tls *tls;         /* NULL: not encrypted */
 	struct buffer encrypted; /* what has come, of an encrypted one */
 	struct buffer out;       /* of one that is not */

@@ -11,6 +11,7 @@
 
 struct lookup {
 	atomic_uint references;
+	const struct addrinfo *first; /* set by lookup_rotate(); NULL: the first of `found` */
 	atomic_bool done; /* everything below is set before, and does not change afterwards */
 	struct address address;
 	struct addrinfo *found;
@@ -123,5 +124,18 @@ const struct addrinfo *lookup_result(const struct lookup *lookup, struct error *
 	ASSERT(lookup_is_done(lookup));
 	if (lookup->found == NULL)
 		error_set(error, -EHOSTUNREACH, "cannot resolve the host: %s", lookup->error);
-	return lookup->found;
+	return lookup->first != NULL ? lookup->first : lookup->found;
+}
+
+bool lookup_rotate(struct lookup *lookup, uint32_t turn)
+{
+	uint32_t count = 0;
+
+	ASSERT(lookup_is_done(lookup));
+	for (const struct addrinfo *at = lookup->found; at != NULL; at = at->ai_next)
+		count++;
+	lookup->first = lookup->found;
+	for (uint32_t i = 0; count > 0 && i < turn % count; i++)
+		lookup->first = lookup->first->ai_next;
+	return turn < count;
 }

@@ -27,5 +27,10 @@ bool lookup_is_done(const struct lookup *lookup);
  * there are none.
  */
 const struct addrinfo *lookup_result(const struct lookup *lookup, struct error *error);
+/*
+ * Makes the result of a finished lookup start at address number `turn`, wrapping around. Returns
+ * whether this is still the first round through the addresses.
+ */
+bool lookup_rotate(struct lookup *lookup, uint32_t turn);
 
 #endif

@@ -64,13 +64,15 @@ bool page_decode(struct page *page, struct span answer)
 
 static bool decode_event_page(struct page *page, struct span answer)
 {
-	struct span event = {0};
+	struct span event = {0}, erased = {0};
 
 	page->public = (struct annal_page){0};
 	const struct decode_field fields[] = {{"event", DECODE_RAW, &event},
+					      {"erased", DECODE_RAW, &erased},
 					      {"head", DECODE_U64, &page->public.head}};
 
-	if (!DECODE_FIELDS(answer, fields) || !decode_event(event, &page->events))
+	if (!DECODE_FIELDS(answer, fields) || !decode_event(event, &page->events) ||
+	    !marks_decode(&page->erased, erased))
 		return false;
 	page->public.events = page->events.events;
 	page->public.count = 1;
@@ -200,14 +202,13 @@ static void read_done(struct annal_client *client, struct call *call, enum annal
 		      struct span answer)
 {
 	struct span erased = {0};
-	bool narrowed;
 	annal_read_done *done = call->read_done;
 	void *arg = call->arg;
 	struct page page = {0};
 
-	if (code == ANNAL_OK &&
-	    (!decode_page_into(answer, &page.public, &client->page_events, &erased, &narrowed) ||
-	     !marks_decode(&page.erased, erased))) {
+	if (code == ANNAL_OK && (!decode_page_into(answer, &page.public, &client->page_events,
+						   &erased, &page.narrowed) ||
+				 !marks_decode(&page.erased, erased))) {
 		decode_error_set(&client->answer_error, ANNAL_BAD_ANSWER,
 				 "the response to a read is malformed");
 		code = ANNAL_BAD_ANSWER;

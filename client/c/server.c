@@ -12,6 +12,7 @@
 
 #define GREETING_MS    2000 /* for connecting and the answer to the greeting */
 #define SLOW_MS        250  /* of these, after which another server is tried as well */
+#define CONNECT_MS     500  /* for connecting, if the host has an address that was never tried */
 #define PASSWORD_MS    3000 /* more for both, while a password is checked: that takes long */
 #define PING_MS        500  /* of silence while answers are awaited */
 #define DEAD_MS        2000 /* of silence although it was pinged */
@@ -84,16 +85,26 @@ void server_prefer_another(struct annal_client *client, const struct server *ser
 		client->current = (client->current + 1) % client->servers_count;
 }
 
-/*
- * Drops an address that may be outdated. A lookup that is still under way continues: it may take
- * longer than a call.
- */
-void server_forget_lookup(struct server *server)
+/* Drops addresses that may be outdated. A lookup in progress continues, because it can outlast a call. */
+static void forget_lookup(struct server *server)
 {
 	if (server->lookup == NULL || !lookup_is_done(server->lookup))
 		return;
 	lookup_release(server->lookup);
 	server->lookup = NULL;
+}
+
+void server_try_next_address(struct server *server, const struct link *failed)
+{
+	if (server->turn == failed->turn)
+		server->turn++;
+	forget_lookup(server);
+}
+
+bool server_address_is_slow(const struct annal_client *client, const struct link *link)
+{
+	return link->state == LINK_CONNECTING && link->first_round &&
+	       link->trying->ai_next != NULL && client->now_ms - link->heard_ms > CONNECT_MS;
 }
 
 void server_failed(struct annal_client *client, struct server *server, const char *problem)
@@ -104,7 +115,7 @@ void server_failed(struct annal_client *client, struct server *server, const cha
 	ASSERT(problem != server->problem);
 	server_check(client, server);
 	link_close(&server->link);
-	server_forget_lookup(server);
+	server_try_next_address(server, &server->link);
 	server_heard(server); /* no answer is expected any more */
 	server->greeted = false;
 	server->failures++;
@@ -119,7 +130,7 @@ int server_connect(struct annal_client *client, struct server *server, struct li
 		   struct error *error)
 {
 	if (client->now_ms - server->lookup_ms > LOOKUP_MS)
-		server_forget_lookup(server);
+		forget_lookup(server);
 	if (server->lookup == NULL) {
 		server->lookup = lookup_new(&server->address, error);
 		server->lookup_ms = client->now_ms;
@@ -128,6 +139,8 @@ int server_connect(struct annal_client *client, struct server *server, struct li
 	}
 	if (!lookup_is_done(server->lookup))
 		return 1;
+	link->turn = server->turn;
+	link->first_round = lookup_rotate(server->lookup, server->turn);
 	if (client->trust != NULL)
 		link_encrypt(link, client->trust, server->address.host);
 	int status = link_connect(link, server->lookup, client->now_ms, error);
@@ -360,7 +373,8 @@ void server_check_silence(struct annal_client *client, struct server *server)
 	if (!server->greeted) {
 		int64_t more_ms = client->options.password[0] != '\0' ? PASSWORD_MS : 0;
 
-		if (client->now_ms - since > GREETING_MS + more_ms)
+		if (client->now_ms - since > GREETING_MS + more_ms ||
+		    server_address_is_slow(client, &server->link))
 			server_failed(client, server, "no response to the handshake");
 		else if (client->now_ms - since > SLOW_MS + more_ms / 3)
 			server->silent = true;

@@ -18,6 +18,10 @@ struct aggregate {
 enum annal_code annal_snapshot_put(struct annal_client *client, const char *stream,
 				   const struct annal_snapshot *snapshot)
 {
+	const char *problem = wire_bytes_problem(snapshot->data);
+
+	if (problem != NULL || (problem = wire_bytes_problem(snapshot->type)) != NULL)
+		return client_fail(client, ANNAL_INVALID_ARGUMENT, "snapshot_put: %s", problem);
 	struct call *call = call_new_write(client, true);
 
 	if (call == NULL)

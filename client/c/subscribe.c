@@ -35,6 +35,16 @@ enum annal_code annal_subscription_next(struct annal_subscription *subscription,
 		       : ANNAL_OK;
 }
 
+bool annal_subscription_is_erased(const struct annal_subscription *subscription, uint64_t position)
+{
+	return marks_has(&subscription->erased, position);
+}
+
+bool annal_subscription_is_narrowed(const struct annal_subscription *subscription)
+{
+	return subscription->narrowed;
+}
+
 const char *annal_subscription_node(const struct annal_subscription *subscription)
 {
 	return subscription->state == SUBSCRIPTION_LIVE ? subscription->server->text : "";
@@ -129,6 +139,7 @@ void annal_subscription_free(struct annal_subscription *subscription)
 	link_close(&subscription->link);
 	buffer_close(&subscription->query);
 	decode_events_close(&subscription->batch);
+	marks_close(&subscription->erased);
 	decode_error_close(&subscription->end);
 	memory_free(subscription->stream);
 	memory_free(subscription);

@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "client/c/additions.h"
+#include <errno.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -16,6 +17,7 @@
 #define PING_MS         1000  /* of silence */
 #define DEAD_MS         4000  /* of silence although it was pinged */
 #define LEADERLESS_MS   10000 /* after which a node that hears a leader is looked for again */
+#define OUTAGE_FAILURES 5u    /* beyond one per node; the rests between them add up to a second */
 #define REST_MS_FIRST   20u
 #define REST_MS_MAX     500u
 
@@ -62,15 +64,26 @@ static void lose(struct annal_subscription *subscription, const char *problem)
 	subscription->retry_ms =
 		subscription->client->now_ms + (rest < REST_MS_MAX ? rest : REST_MS_MAX);
 	subscription->cursor++;
-	if (subscription->caught_up) {
+	if (subscription->caught_up ||
+	    (!subscription->outage_told &&
+	     subscription->failures > subscription->client->servers_count + OUTAGE_FAILURES)) {
 		subscription->caught_up = false;
+		subscription->outage_told = true;
 		subscription->tell_fell_behind = true;
 		subscription->has_news = true;
 	}
-	/* The name may have another address by the next attempt. */
 	if (subscription->server != NULL)
-		server_forget_lookup(subscription->server);
+		server_try_next_address(subscription->server, &subscription->link);
 	move_to(subscription, SUBSCRIPTION_RESTING);
+}
+
+/* Ends the subscription with the error in subscription->end. */
+static void finish(struct annal_subscription *subscription)
+{
+	link_close(&subscription->link);
+	subscription->batch.count = 0;
+	subscription->batch_at = 0;
+	move_to(subscription, SUBSCRIPTION_ENDED);
 }
 
 void subscription_lose(struct annal_subscription *subscription, const char *problem)
@@ -130,23 +143,19 @@ static void refused(struct annal_subscription *subscription, struct span body)
 	}
 	if (end->public.code == ANNAL_NO_LEADER)
 		note_leaderless(subscription);
-	if (may_resume(end->public.code)) {
+	if (may_resume(end->public.code))
 		lose(subscription, end->public.message);
-		return;
-	}
-	link_close(&subscription->link);
-	subscription->batch.count = 0;
-	subscription->batch_at = 0;
-	move_to(subscription, SUBSCRIPTION_ENDED);
+	else
+		finish(subscription);
 }
 
-static void write_request(struct annal_subscription *subscription)
+static void write_request(struct annal_subscription *subscription, bool marks)
 {
 	struct wire_request request;
 	bool need_leader = needs_leader(subscription);
 	/* "Caught up" means: with everything that this client has written or seen, too. */
 	uint64_t at_least = need_leader ? client_session_position(subscription->client) : 0;
-	uint32_t pairs = 3u + need_leader + subscription->life + subscription->skip_erased +
+	uint32_t pairs = 3u + marks + need_leader + subscription->life + subscription->skip_erased +
 			 wire_consistency_pairs(ANNAL_CONSISTENCY_SESSION, at_least);
 
 	subscription->takes_any = !need_leader;
@@ -163,6 +172,10 @@ static void write_request(struct annal_subscription *subscription)
 	wire_write_number(&request.bytes, "window", subscription->window);
 	if (subscription->life) {
 		mp_write_string(&request.bytes, "life");
+		mp_write_bool(&request.bytes, true);
+	}
+	if (marks) {
+		mp_write_string(&request.bytes, "marks");
 		mp_write_bool(&request.bytes, true);
 	}
 	if (subscription->skip_erased)
@@ -199,18 +212,30 @@ static void ask(struct annal_subscription *subscription)
 		return;
 	}
 	link_write(&subscription->link, buffer_span(&client->hello));
-	write_request(subscription);
 }
 
 static void accepted(struct annal_subscription *subscription, struct span body)
 {
 	uint64_t id = UINT64_MAX;
-	const struct decode_field fields[] = {{"subscription", DECODE_U64, &id}};
+	bool narrowed = false;
+	const struct decode_field fields[] = {{"subscription", DECODE_U64, &id},
+					      {"narrowed", DECODE_BOOL, &narrowed}};
 
 	if (!DECODE_FIELDS(body, fields) || id == UINT64_MAX) {
 		lose(subscription, "its response to subscribe is malformed");
 		return;
 	}
+	/* A node ends a connected subscription in the same way. */
+	if (narrowed && subscription->was_accepted && !subscription->narrowed) {
+		decode_error_set(
+			&subscription->end, ANNAL_ACCESS_DENIED,
+			"your permissions have changed and no longer cover this subscription");
+		finish(subscription);
+		return;
+	}
+	subscription->narrowed |= narrowed;
+	subscription->was_accepted = true;
+	subscription->outage_told = false;
 	subscription->id = id;
 	subscription->consumed = 0;
 	subscription->failures = 0;
@@ -219,50 +244,45 @@ static void accepted(struct annal_subscription *subscription, struct span body)
 }
 
 /*
- * The address may lead to another store now: one that was made anew, or restored from a backup.
- * What was seen of the store before says nothing about this one. Nodes of the first release do not
- * tell which store they have.
+ * Sends the request, unless the node lacks a feature or now serves another store, in which the
+ * subscription's position means nothing. Nodes of the first release report no cluster ID.
  */
-static void check_store(struct annal_subscription *subscription, struct span hello)
+static void take_hello(struct annal_subscription *subscription, struct span hello)
 {
 	char *known = subscription->cluster_id;
 	struct annal_bytes id = {0};
-	struct span features = {0};
+	struct span names = {0};
 	const struct decode_field fields[] = {{"cluster_id", DECODE_TEXT, &id},
-					      {"features", DECODE_RAW, &features}};
-	bool decoded = DECODE_FIELDS(hello, fields);
+					      {"features", DECODE_RAW, &names}};
+	bool has_id = DECODE_FIELDS(hello, fields) && id.size > 0 &&
+		      id.size < sizeof subscription->cluster_id;
+	unsigned features = features_decode(names);
 
-	if (subscription->life && (features_decode(features) & FEATURE_SUBSCRIBE_LIFE) == 0) {
+	if (has_id && known[0] == '\0')
+		memcpy(known, id.data, id.size);
+	if (subscription->life && (features & FEATURE_SUBSCRIBE_LIFE) == 0) {
 		lose(subscription,
 		     "it does not support lifecycle notifications: upgrade that node");
-		return;
-	}
-	if (subscription->skip_erased && (features_decode(features) & FEATURE_ERASE) == 0) {
+	} else if (subscription->skip_erased && (features & FEATURE_ERASE) == 0) {
 		lose(subscription, "it does not support skipping erased events: upgrade that node");
-		return;
+	} else if (has_id && !span_equal_string(decode_span(id), known)) {
+		decode_error_set(
+			&subscription->end, ANNAL_OTHER_STORE,
+			"the store was restored or recreated: its cluster ID is now %.*s instead "
+			"of %s, so earlier positions are no longer valid",
+			(int)id.size, (const char *)id.data, known);
+		finish(subscription);
+	} else {
+		write_request(subscription, (features & FEATURE_SUBSCRIBE_MARKS) != 0);
 	}
-	if (!decoded || id.size == 0 || id.size >= sizeof subscription->cluster_id)
-		return;
-	if (known[0] == '\0')
-		memcpy(known, id.data, id.size);
-	if (span_equal_string(decode_span(id), known))
-		return;
-	decode_error_set(&subscription->end, ANNAL_OTHER_STORE,
-			 "the store was restored or recreated: its cluster ID is now %.*s instead "
-			 "of %s, so earlier positions are no longer valid",
-			 (int)id.size, (const char *)id.data, known);
-	link_close(&subscription->link);
-	move_to(subscription, SUBSCRIPTION_ENDED);
 }
 
-/*
- * Takes the answer to the greeting or to the request. Nothing else may come before the subscription
- * is accepted.
- */
+/* Takes the response to hello or to subscribe. Nothing else may arrive before the subscription is accepted. */
 static void take_answer(struct annal_subscription *subscription, struct span bytes)
 {
 	struct decode_message message;
 
+	subscription->distrusted = 0;
 	if (!decode_message(bytes, &message) || message.kind != DECODE_RESPONSE)
 		lose(subscription, "it sent something other than a response");
 	else if (message.failed)
@@ -270,7 +290,7 @@ static void take_answer(struct annal_subscription *subscription, struct span byt
 	else if (message.msgid == MSGID_SUBSCRIBE)
 		accepted(subscription, message.body);
 	else
-		check_store(subscription, message.body);
+		take_hello(subscription, message.body);
 }
 
 static void receive(struct annal_subscription *subscription)
@@ -293,8 +313,19 @@ static void receive(struct annal_subscription *subscription)
 			status = 0;
 		}
 	}
-	if (status < 0)
+	if (status >= 0)
+		return;
+	/* A wrong `ca` does not fix itself. A subscription that has worked outlasts a bad certificate. */
+	subscription->distrusted = status == -EACCES ? subscription->distrusted + 1 : 0;
+	if (subscription->was_accepted ||
+	    subscription->distrusted < subscription->client->servers_count) {
 		lose(subscription, error.message);
+		return;
+	}
+	decode_error_set(&subscription->end, ANNAL_UNREACHABLE,
+			 "no node could be verified: %s (%.400s)", subscription->server->text,
+			 error.message);
+	finish(subscription);
 }
 
 static void check_silence(struct annal_subscription *subscription)
@@ -313,8 +344,9 @@ static void check_silence(struct annal_subscription *subscription)
 		since = subscription->starving_ms;
 	int64_t silence = client->now_ms - since;
 
-	if (silence >
-	    (subscription->state == SUBSCRIPTION_ASKING ? subscription->asking_ms : DEAD_MS)) {
+	if (silence > (subscription->state == SUBSCRIPTION_ASKING ? subscription->asking_ms
+								  : DEAD_MS) ||
+	    server_address_is_slow(client, &subscription->link)) {
 		lose(subscription, "it does not respond");
 	} else if (silence > PING_MS && subscription->pinged_ms <= since &&
 		   subscription->state == SUBSCRIPTION_LIVE) {
@@ -386,12 +418,18 @@ static void advance(struct annal_subscription *subscription, uint64_t position)
 		subscription->after = position;
 }
 
+/* Takes [number, events, position, erased positions?]. */
 static bool take_events(struct annal_subscription *subscription, struct span body)
 {
-	struct span events;
-	uint64_t id;
+	struct mp_reader reader = mp_reader_of(body);
+	struct span events, erased = {0};
+	uint32_t count;
 
-	if (!read_parameters(body, &id, &events, &subscription->batch_position) ||
+	if (!mp_read_array(&reader, &count) || count < 3 || !mp_read_skip(&reader) ||
+	    !mp_read_raw(&reader, &events) ||
+	    !mp_read_u64(&reader, &subscription->batch_position) ||
+	    (count > 3 && !mp_read_raw(&reader, &erased)) ||
+	    !marks_decode(&subscription->erased, erased) ||
 	    !decode_events(events, &subscription->batch))
 		return false;
 	subscription->batch_at = 0;

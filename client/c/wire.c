@@ -55,10 +55,19 @@ void wire_request_patch(struct wire_request *request, uint32_t msgid, uint32_t t
 
 /* ---- values ---- */
 
+/* A missing string becomes nil, which the node rejects with the argument's name. */
+static void write_text_or_nil(struct buffer *buffer, const char *text)
+{
+	if (text != NULL)
+		mp_write_string(buffer, text);
+	else
+		mp_write_nil(buffer);
+}
+
 void wire_write_text(struct buffer *buffer, const char *key, const char *value)
 {
 	mp_write_string(buffer, key);
-	mp_write_string(buffer, value);
+	write_text_or_nil(buffer, value);
 }
 
 void wire_write_number(struct buffer *buffer, const char *key, uint64_t value)
@@ -85,7 +94,7 @@ static void write_strings(struct buffer *buffer, const char *key, const char *co
 	mp_write_string(buffer, key);
 	mp_write_array(buffer, (uint32_t)count);
 	for (size_t i = 0; i < count; i++)
-		mp_write_string(buffer, items[i]);
+		write_text_or_nil(buffer, items != NULL ? items[i] : NULL);
 }
 
 static void write_query_item(struct buffer *buffer, const struct annal_query_item *item)
@@ -118,7 +127,10 @@ void wire_write_query(struct buffer *buffer, const struct annal_query *query)
 	}
 	mp_write_array(buffer, (uint32_t)query->count);
 	for (size_t i = 0; i < query->count; i++)
-		write_query_item(buffer, &query->items[i]);
+		if (query->items != NULL)
+			write_query_item(buffer, &query->items[i]);
+		else
+			mp_write_nil(buffer);
 }
 
 static void write_expect(struct buffer *buffer, struct annal_expect expect)
@@ -169,6 +181,13 @@ void wire_request_forget_position(struct wire_request *request)
 
 /* ---- append ---- */
 
+const char *wire_bytes_problem(struct annal_bytes bytes)
+{
+	if (bytes.size > 0 && bytes.data == NULL)
+		return "a byte range has a size, but its data is NULL";
+	return bytes.size > INT32_MAX ? "a byte range has a negative size, or 2 GiB or more" : NULL;
+}
+
 static const char *events_problem(const struct annal_write *write)
 {
 	if (write->stream == NULL)
@@ -179,9 +198,14 @@ static const char *events_problem(const struct annal_write *write)
 		return "a write has more than 10,000 events";
 	if (write->expect.kind > ANNAL_EXPECT_VERSION)
 		return "the expectation is not a value of enum annal_expect_kind";
-	for (size_t i = 0; i < write->events_count; i++)
-		if (write->events[i].type == NULL)
-			return "an event has no type";
+	for (size_t i = 0; i < write->events_count; i++) {
+		const struct annal_new_event *event = &write->events[i];
+		const char *problem = event->type == NULL ? "an event has no type"
+							  : wire_bytes_problem(event->data);
+
+		if (problem != NULL || (problem = wire_bytes_problem(event->metadata)) != NULL)
+			return problem;
+	}
 	return NULL;
 }
 
@@ -194,6 +218,10 @@ const char *wire_append_problem(const struct annal_append *append)
 	if (append->writes_count > LIMIT_APPEND_EVENTS || append->checks_count > UINT16_MAX ||
 	    append->conditions_count > UINT16_MAX)
 		return "an append has at most 10,000 writes and 65,535 checks and conditions";
+	if ((append->writes_count > 0 && append->writes == NULL) ||
+	    (append->checks_count > 0 && append->checks == NULL) ||
+	    (append->conditions_count > 0 && append->conditions == NULL))
+		return "writes, checks or conditions is NULL, but its count is not 0";
 	for (size_t i = 0; i < append->writes_count; i++) {
 		const char *problem = events_problem(&append->writes[i]);
 
@@ -201,8 +229,9 @@ const char *wire_append_problem(const struct annal_append *append)
 			return problem;
 	}
 	for (size_t i = 0; i < append->checks_count; i++)
-		if (append->checks[i].stream == NULL)
-			return "a check has no stream";
+		if (append->checks[i].stream == NULL ||
+		    append->checks[i].expect.kind > ANNAL_EXPECT_VERSION)
+			return "a check has no stream, or an invalid expectation";
 	if (append->checkpoint != NULL && append->checkpoint->consumer == NULL)
 		return "the checkpoint has no consumer";
 	return NULL;

@@ -61,6 +61,8 @@ bool wire_generic(struct wire_request *request, const char *method, struct span 
 
 /* NULL when the append can be encoded, else what is wrong, as a sentence. */
 const char *wire_append_problem(const struct annal_append *append);
+/* Returns why a byte range from the caller cannot be encoded, or NULL. */
+const char *wire_bytes_problem(struct annal_bytes bytes);
 
 /* The consistency parameter: how many pairs it takes (0 or 1), and its bytes. */
 uint32_t wire_consistency_pairs(enum annal_consistency consistency, uint64_t at_least);

@@ -156,6 +156,8 @@ static enum annal_code follow(struct tool *tool, struct annal_subscription *subs
 			break;
 		if (item.kind == ANNAL_ITEM_LIFE && !tool_print_life(&printer, &item.event))
 			break;
+		printer.erased = item.kind == ANNAL_ITEM_EVENT &&
+				 annal_subscription_is_erased(subscription, item.position);
 		/*
 		 * The reader of stdout gets all events before this waits. If the reader has gone,
 		 * this ends.
@@ -249,11 +251,11 @@ static enum tool_exit run(struct tool *tool)
 	struct annal_subscription *subscription;
 
 	tool_catch_interruption();
-	if (arguments->stream == NULL)
-		tool_tell_narrowed(tool);
 	if (find_begin(tool->client, arguments, &subscribe) != ANNAL_OK ||
 	    annal_subscribe_with(tool->client, &subscribe, &more, &subscription) != ANNAL_OK)
 		return tool_failed(tool->client, "tail");
+	if (annal_subscription_is_narrowed(subscription))
+		tool_complain(TOOL_NARROWED);
 	enum annal_code code = follow(tool, subscription, arguments->limit);
 
 	annal_subscription_free(subscription);

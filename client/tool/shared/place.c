@@ -110,8 +110,7 @@ void tool_tell_narrowed(const struct tool *tool)
 	    annal_read(tool->client, &first, &page) != ANNAL_OK)
 		return;
 	if (annal_page_is_narrowed(page))
-		tool_complain("note: this account may not read all matching events, so some are "
-			      "left out");
+		tool_complain(TOOL_NARROWED);
 	annal_page_free(page);
 }
 
