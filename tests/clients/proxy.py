@@ -2,6 +2,7 @@
 
 import contextlib
 import socket
+import struct
 import threading
 import time
 
@@ -18,6 +19,8 @@ class Proxy:
         self.flowing.set()
         self.delay = 0.0
         self.lose_answers = 0  # how many answers are swallowed, each with the end of its connection
+        self.before_loss = lambda: None
+        self.opening = b""  # the first bytes that the latest client sent
         self.closed = False
         self.sockets = set()
         threading.Thread(target=self._accept, daemon=True).start()
@@ -33,6 +36,24 @@ class Proxy:
         for one in list(self.sockets):
             with contextlib.suppress(OSError):
                 one.shutdown(socket.SHUT_RDWR)
+
+    def lose_next_answer(self, meanwhile):
+        """Drops the next response and its connection, and calls `meanwhile` before the client notices."""
+        self.before_loss = meanwhile
+        self.lose_answers = 1
+
+    def server_name(self):
+        """Returns the SNI of the latest TLS ClientHello, or None if it has none."""
+        hello, at = self.opening, 43  # after the headers, the version and the random bytes
+        for width in (1, 2, 1):  # the session ID, cipher suites and compression methods
+            at += width + int.from_bytes(hello[at : at + width], "big")
+        at += 2
+        while at < len(hello):
+            extension, size = struct.unpack_from(">HH", hello, at)
+            if extension == 0:
+                return hello[at + 9 : at + 4 + size].decode()
+            at += 4 + size
+        return None
 
     def _accept(self):
         while not self.closed:
@@ -50,12 +71,16 @@ class Proxy:
                 threading.Thread(target=self._pass_on, args=(source, target, answers), daemon=True).start()
 
     def _pass_on(self, source, target, answers):
+        opens = not answers
         try:
             while data := source.recv(65536):
+                if opens:
+                    self.opening, opens = data, False
                 self.flowing.wait()
                 time.sleep(self.delay)
                 if answers and self.lose_answers > 0:
                     self.lose_answers -= 1
+                    self.before_loss()
                     break
                 target.sendall(data)
         except OSError:

@@ -1,11 +1,18 @@
 #!/usr/bin/env python3
-"""Runs the cases of this folder against clients: `run.py [--client python]... [WORD]...`. With words, only cases whose
-names have one of them. README.md says what cases and clients look like."""
+"""Runs the cases in this directory against clients: `run.py [--client python]... [WORD]...`. With words, runs only the
+tests whose names contain one of them. README.md describes cases and drivers.
+
+Each file of cases or tests is one job per client, with its own cluster. Jobs spend most of their time waiting for
+timeouts, so several run at once."""
 
 import argparse
+import concurrent.futures
 import glob
+import io
 import json
+import multiprocessing
 import os
+import select
 import subprocess
 import sys
 import time
@@ -17,12 +24,14 @@ sys.path[:0] = [HERE, os.path.join(ROOT, "tests", "system")]
 
 import test_protocol  # noqa: E402
 from annal_rpc import RpcError  # noqa: E402
-from cluster import Cluster, program  # noqa: E402
+from cluster import program  # noqa: E402
 from pages import LANGUAGES, PagesTest  # noqa: E402
-from proxy import Proxy  # noqa: E402
+from stores import One, Secure, Three  # noqa: E402
 
 ANY = "…"
 ANSWER_SECONDS = 60
+JOBS = 6
+ABOUT_THE_STEP = {"client", "row", "result", "error", "within_ms", "eventually_ms", "lengths", "repeat", "save"}
 PYTHON_PATH = {"PYTHONPATH": os.path.join(ROOT, "client", "python"), "PYTHONDONTWRITEBYTECODE": "1"}
 NODE_PATH = {"NODE_PATH": os.path.join(ROOT, "build", "typescript", "user", "node_modules")}
 BIN_DIR = {"ANNAL_BIN_DIR": os.path.dirname(program("annal"))}
@@ -40,14 +49,17 @@ LIBRARIES = {"c", "python", "typescript"}  # the others have only cases that nam
 class Client:
     """A program that answers lines."""
 
-    def __init__(self, name, url):
+    def __init__(self, name, url, variables=None):
         command, environment = CLIENTS[name]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-        self.process = subprocess.Popen([*command, url], text=True, env={**os.environ, **environment}, **pipes)
+        environment = {**os.environ, **environment, **(variables or {})}
+        self.process = subprocess.Popen([*command, url], text=True, env=environment, **pipes)
 
     def ask(self, **request):
         self.process.stdin.write(json.dumps(request) + "\n")
         self.process.stdin.flush()
+        if not select.select([self.process.stdout], [], [], ANSWER_SECONDS)[0]:
+            raise AssertionError(f"no response within {ANSWER_SECONDS} s to {request}")
         line = self.process.stdout.readline()
         if not line:
             raise AssertionError(f"the client ended with {self.process.wait()} at {request}")
@@ -55,7 +67,9 @@ class Client:
 
     def close(self):
         self.process.kill()
-        self.process.communicate()
+        self.process.wait()
+        self.process.stdin.close()
+        self.process.stdout.close()
 
 
 class AsConnection:
@@ -80,110 +94,23 @@ class AsConnection:
         return answer["result"]
 
 
-class One:
-    """A node behind a proxy, for all cases that want no more."""
-
-    def __init__(self):
-        self.cluster = Cluster(1).start()
-        self.proxy = Proxy(self.cluster[1].address)
-
-    def url(self):
-        return f"annal://{self.proxy.address}?follow=off"
-
-    def fault(self, name):
-        if name == "freeze":
-            self.proxy.flowing.clear()
-        elif name == "lose_answer":
-            self.proxy.lose_answers = 1
-        elif name == "cut":
-            self.proxy.cut()
-        elif name == "restore":
-            self.cluster[1].stop()
-            self.cluster[1].wipe()
-            self.cluster[1].restart()
-            self.cluster.wait_writable()
-        else:
-            assert name == "thaw", name
-            self.heal()
-
-    def heal(self):
-        self.proxy.flowing.set()
-
-    def close(self):
-        self.proxy.close()
-        self.cluster.close()
-
-
-class Three:
-    """A cluster whose leader is struck."""
-
-    def __init__(self):
-        self.cluster = Cluster(3).start()
-        self.struck = []
-
-    def url(self):
-        """The leader first, so that followers of events begin there."""
-        leader = self.cluster.leader()
-        others = [node for node in self.cluster.nodes.values() if node is not leader]
-        return "annal://" + ",".join(node.address for node in [leader, *others])
-
-    def fault(self, name):
-        if name == "heal":
-            self.heal()
-            return
-        leader = self.cluster.leader()
-        if name == "remove_leader":
-            self.cluster.wait_converged()  # a voter that was struck before is heard again
-            self.remove(leader)
-            return
-        {"kill_leader": leader.kill, "pause_leader": leader.pause}[name]()
-        self.struck.append(leader)
-
-    def remove(self, node):
-        """The leader may not have heard yet of one that was frozen before."""
-        deadline = time.monotonic() + 30
-        while True:
-            try:
-                self.cluster.followers()[0].call("cluster_remove", {"id": node.number, "timeout_ms": 30000}, 35)
-                return
-            except RpcError as error:
-                if "has not responded" not in str(error) or time.monotonic() > deadline:
-                    raise
-            time.sleep(0.2)
-
-    def heal(self):
-        for node in self.struck:
-            if node.pid() is None:
-                node.restart()
-            else:
-                node.resume()
-        self.struck.clear()
-
-    def close(self):
-        self.heal()
-        self.cluster.close()
-
-
 _stores = {}
 
 
-def store(client, nodes):
-    """Each client has stores of its own: the cases leave events, and a cluster that lacks a node."""
-    if (client, nodes) not in _stores:
-        close_stores()
-        _stores[client, nodes] = {1: One, 3: Three}[nodes]()
-    return _stores[client, nodes]
-
-
-def close_stores():
-    while _stores:
-        _stores.popitem()[1].close()
+def store_for(case):
+    """Returns the cluster that the cases of this job share."""
+    kind = Three if case.get("nodes") == 3 else Secure if case.get("secure") else One
+    if kind not in _stores:
+        _stores[kind] = kind()
+    return _stores[kind]
 
 
 def matches(wanted, found):
-    """Maps may have more than is wanted."""
+    """Maps may have more keys than expected, and "…text…" matches any string that contains the text."""
     if wanted == ANY:
         return True
+    if isinstance(wanted, str) and wanted.startswith(ANY) and wanted.endswith(ANY):
+        return isinstance(found, str) and wanted.strip(ANY) in found
     if isinstance(wanted, dict) and isinstance(found, dict):
         return all(name in found and matches(part, found[name]) for name, part in wanted.items())
     if isinstance(wanted, list) and isinstance(found, list):
@@ -195,38 +122,58 @@ def numbered(value, number):
     return json.loads(json.dumps(value).replace("#", str(number)))
 
 
+def resolved(value, saved):
+    """Replaces each "@NAME.KEY" with that field of the result that an earlier step saved as NAME."""
+    if isinstance(value, dict):
+        return {key: resolved(part, saved) for key, part in value.items()}
+    if isinstance(value, list):
+        return [resolved(part, saved) for part in value]
+    if isinstance(value, str) and value.startswith("@"):
+        name, key = value[1:].split(".")
+        return saved[name][key]
+    return value
+
+
 class CaseTest(unittest.TestCase):
     def __init__(self, client, case):
         super().__init__("run_case")
         self.client = client
         self.case = case
         self.clients = {}
+        self.saved = {}
 
     def __str__(self):
         return f"{self.client}: {self.case['case']}"
 
     def run_case(self):
-        if self.client not in self.case.get("clients", LIBRARIES):
-            self.skipTest(f"{self.client} has no such thing")
-        self.store = store(self.client, self.case.get("nodes", 1))
+        self.store = store_for(self.case)
         needs = self.case.get("needs")
         if needs and needs not in self.store.cluster[1].call("hello"):
             self.skipTest(f"the node tells no {needs}")
         self.addCleanup(self.store.heal)
         for step in self.case["steps"]:
             if "fault" in step:
-                self.store.fault(step["fault"])
-                continue
-            for number in range(step.get("repeat", 1)):
-                self.do(numbered(step, number) if "repeat" in step else step)
+                self.store.fault(step["fault"], step)
+            elif "connect" in step:
+                self.connect(step["connect"], step)
+            elif "server_name" in step:
+                self.assertEqual(self.store.proxy.server_name(), step["server_name"])
+            else:
+                for number in range(step.get("repeat", 1)):
+                    self.do(resolved(numbered(step, number) if "repeat" in step else step, self.saved))
+
+    def connect(self, name, step):
+        url = self.store.user_url(name, step["grants"]) if "grants" in step else self.store.url()
+        url = step["url"].format(**self.store.places()) if "url" in step else url
+        variables = {key: value.format(**self.store.places()) for key, value in step.get("env", {}).items()}
+        self.clients[name] = Client(self.client, url, variables)
+        self.addCleanup(self.clients[name].close)
 
     def ask(self, step):
         name = step.get("client", "a")
         if name not in self.clients:
-            self.clients[name] = Client(self.client, self.store.url())
-            self.addCleanup(self.clients[name].close)
-        about_the_answer = ("client", "row", "result", "error", "within_ms", "eventually_ms", "lengths", "repeat")
-        return self.clients[name].ask(**{key: part for key, part in step.items() if key not in about_the_answer})
+            self.connect(name, {})
+        return self.clients[name].ask(**{key: part for key, part in step.items() if key not in ABOUT_THE_STEP})
 
     def is_so(self, step, answer):
         if "error" in step:
@@ -243,12 +190,14 @@ class CaseTest(unittest.TestCase):
         begun = time.monotonic()
         answer = self.ask(step)
         while not self.is_so(step, answer) and (time.monotonic() - begun) * 1000 < step.get("eventually_ms", 0):
-            time.sleep(0.1)
+            time.sleep(0.05)
             answer = self.ask(step)
         taken = (time.monotonic() - begun) * 1000
         self.assertTrue(self.is_so(step, answer), f"\nstep   {json.dumps(step)}\nanswer {json.dumps(answer)}")
         least, most = step.get("within_ms", (0, ANSWER_SECONDS * 1000))
         self.assertTrue(least <= taken <= most, f"{step} took {taken:.0f} ms")
+        if "save" in step:
+            self.saved[step["save"]] = answer["result"]
 
 
 class ProtocolTest(test_protocol.ProtocolTest):
@@ -272,18 +221,18 @@ class ProtocolTest(test_protocol.ProtocolTest):
                     page.run(block)
 
 
-def cases():
+def case_jobs(client):
     for path in sorted(glob.glob(os.path.join(HERE, "cases", "*.json"))):
         with open(path, encoding="utf-8") as file:
-            yield from json.load(file)
+            yield [CaseTest(client, case) for case in json.load(file) if client in case.get("clients", LIBRARIES)]
 
 
-def of_python():
-    """What only the Python client has."""
-    for name, value in PYTHON_PATH.items():
-        os.environ[name] = value  # for what the tests start
+def python_jobs():
+    """Yields the tests that only the Python client has, file by file."""
+    os.environ.update(PYTHON_PATH)  # for the programs that the tests start
     sys.path.insert(0, PYTHON_PATH["PYTHONPATH"])
-    yield from each(unittest.defaultTestLoader.discover(os.path.join(HERE, "python")))
+    for module in unittest.defaultTestLoader.discover(os.path.join(HERE, "python")):
+        yield list(each(module))
 
 
 class OfTypeScript(unittest.TestCase):
@@ -315,26 +264,53 @@ def installed():
     return sorted(set(CLIENTS) - {"typescript"})
 
 
+def jobs_of(client):
+    yield from case_jobs(client)
+    if client in LIBRARIES:
+        yield [ProtocolTest(client)]
+    if client in LANGUAGES:
+        yield [PagesTest(client)]
+    if client == "python":
+        yield from python_jobs()
+    if client == "typescript":
+        yield from ([OfTypeScript(path)] for path in sorted(glob.glob(os.path.join(HERE, "typescript", "*.test.js"))))
+
+
+_jobs = []  # the workers inherit it
+
+
+def run_job(number):
+    """Returns whether the job passed, and its report."""
+    report = io.StringIO()
+    try:
+        result = unittest.TextTestRunner(report, verbosity=2).run(unittest.TestSuite(_jobs[number]))
+    finally:
+        while _stores:
+            _stores.popitem()[1].close()
+    return result.wasSuccessful(), report.getvalue()
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--client", action="append", choices=sorted(CLIENTS))
+    parser.add_argument("--jobs", type=int, default=JOBS)
     parser.add_argument("words", nargs="*")
     options = parser.parse_args()
-    suite = unittest.TestSuite()
     for client in options.client or installed():
-        named = [case for case in cases() if client in LIBRARIES or client in case.get("clients", ())]
-        tests = [CaseTest(client, case) for case in named]
-        tests += [ProtocolTest(client)] if client in LIBRARIES else []
-        tests += [PagesTest(client)] if client in LANGUAGES else []
-        tests += of_python() if client == "python" else []
-        if client == "typescript":
-            tests += map(OfTypeScript, sorted(glob.glob(os.path.join(HERE, "typescript", "*.test.js"))))
-        suite.addTests(one for one in tests if not options.words or any(word in str(one) for word in options.words))
-    try:
-        result = unittest.TextTestRunner(verbosity=2).run(suite)
-    finally:
-        close_stores()
-    return 0 if result.wasSuccessful() and result.testsRun else 1
+        for job in jobs_of(client):
+            chosen = [test for test in job if not options.words or any(word in str(test) for word in options.words)]
+            _jobs.extend([chosen] if chosen else [])
+    begun, failures = time.monotonic(), []
+    with concurrent.futures.ProcessPoolExecutor(options.jobs, multiprocessing.get_context("fork")) as pool:
+        for passed, report in pool.map(run_job, range(len(_jobs))):
+            if passed:
+                print(report.rsplit("\n\n---", 1)[0], flush=True)
+            else:
+                failures.append(report)
+    print(*failures, sep="\n")
+    print(f"Ran {sum(map(len, _jobs))} tests in {time.monotonic() - begun:.3f}s\n")
+    print(f"FAILED ({len(failures)} of {len(_jobs)} jobs)" if failures or not _jobs else "OK")
+    return 1 if failures or not _jobs else 0
 
 
 if __name__ == "__main__":

@@ -1,11 +1,12 @@
 /* libannal for the cases: a request a line on standard input, an answer a line. See ../README.md. */
-#include "tests/clients/c/process.h"
+#include "tests/clients/c/consumers.h"
 #include "tests/clients/c/values.h"
 
 #include "base/assert.h"
 #include "base/memory.h"
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #define BLOCKS_MAX  4096
 #define PAGE_EVENTS 10000
@@ -234,19 +235,6 @@ static json_t *do_add_up(json_t *request)
 
 /* ---- read and follow ---- */
 
-static json_t *shown(const struct annal_event *event)
-{
-	json_t *tags = json_array();
-	json_t *data = json_loadb(event->data.data, event->data.size, JSON_DECODE_ANY, NULL);
-
-	for (size_t i = 0; i < event->tags_count; i++)
-		json_array_append_new(tags, json_stringn(event->tags[i].data, event->tags[i].size));
-	return json_pack("{s:I, s:I, s:s%, s:s%, s:o, s:o}", "position",
-			 (json_int_t)event->position, "version", (json_int_t)event->version,
-			 "stream", event->stream.data, event->stream.size, "type", event->type.data,
-			 event->type.size, "data", data != NULL ? data : json_null(), "tags", tags);
-}
-
 static bool is_set(const json_t *request, const char *name)
 {
 	return json_is_true(json_object_get(request, name));
@@ -254,7 +242,7 @@ static bool is_set(const json_t *request, const char *name)
 
 static json_t *shown_marked(const struct annal_event *event, bool marks, bool erased)
 {
-	json_t *object = shown(event);
+	json_t *object = values_of_event(event);
 
 	if (marks)
 		json_object_set_new(object, "erased", json_boolean(erased));
@@ -332,7 +320,8 @@ static json_t *do_event(json_t *request)
 	if (annal_read_version(client, text(request, "stream"), number(request, "version"),
 			       &page) != ANNAL_OK)
 		return NULL;
-	json_t *event = shown(&page->events[0]);
+	json_t *event = shown_marked(&page->events[0], true,
+				     annal_page_is_erased(page, page->events[0].position));
 
 	annal_page_free(page);
 	return event;
@@ -430,7 +419,10 @@ static json_t *do_next(json_t *request)
 			return NULL;
 		}
 		if (item.kind == ANNAL_ITEM_EVENT)
-			json_array_append_new(events, shown(&item.event));
+			json_array_append_new(
+				events, shown_marked(&item.event, is_set(request, "marks"),
+						     annal_subscription_is_erased(followed,
+										  item.position)));
 		if (item.kind == ANNAL_ITEM_LIFE)
 			json_array_append_new(
 				events, json_pack("{s:s%, s:s%, s:I}", "life", item.event.type.data,
@@ -441,20 +433,80 @@ static json_t *do_next(json_t *request)
 	return events;
 }
 
+static json_t *do_follow_problem(json_t *request)
+{
+	struct annal_item item;
+
+	if (annal_subscribe_async(client, &(struct annal_subscribe){0}, &followed) != ANNAL_OK ||
+	    annal_subscription_next(followed, (uint32_t)number(request, "timeout_ms"), &item) !=
+		    ANNAL_OK)
+		return json_string(annal_client_error(client)->message);
+	return item.kind == ANNAL_ITEM_FELL_BEHIND
+		       ? json_string(annal_subscription_problem(followed))
+		       : json_null();
+}
+
+/* ---- consumers and decisions ---- */
+
 static json_t *do_process(json_t *request)
 {
-	/* The thread uses it for ever. */
-	json_t *mine = json_deep_copy(request);
-	struct process *process = calloc(1, sizeof *process);
+	json_t *copy = json_deep_copy(request);
 
-	*process = (struct process){.url = url,
-				    .name = text(mine, "name"),
-				    .query = query(json_object_get(mine, "query")),
-				    .category = text(mine, "category"),
-				    .type = text(mine, "type")};
-	blocks_count = 0;
-	process_start(process);
+	consumers_start(url, copy, query(json_object_get(copy, "query")));
+	blocks_count = 0; /* the consumer keeps the query */
 	return json_null();
+}
+
+static json_t *do_handled(json_t *request)
+{
+	return consumers_report(text(request, "name"));
+}
+
+static json_t *do_stop(json_t *request)
+{
+	(void)request;
+	consumers_stop();
+	return json_null();
+}
+
+static json_t *answer(json_t *request);
+
+/* Records `calls` and `seen` in the request. */
+static void decide(void *request, const struct annal_event *events, size_t count,
+		   struct annal_append *append)
+{
+	json_t *meanwhile = json_object_get(request, "meanwhile"), *seen = json_array();
+	json_t *list = json_pack("[O]", json_object_get(request, "event"));
+	uint64_t calls = number(request, "calls");
+
+	for (size_t i = 0; i < count; i++)
+		json_array_append_new(
+			seen, shown_marked(&events[i], true,
+					   annal_decision_is_erased(client, events[i].position)));
+	json_object_set_new(request, "seen", seen);
+	json_object_set_new(request, "calls", json_integer((json_int_t)calls + 1));
+	for (size_t i = 0; calls == 0 && i < json_array_size(meanwhile); i++)
+		json_decref(answer(json_array_get(meanwhile, i)));
+	usleep(1000 * (useconds_t)number(request, "sleep_ms"));
+	fill_writes(append, list, NULL);
+	json_decref(list);
+}
+
+static json_t *do_decide(json_t *request)
+{
+	const struct annal_query matching = query(json_object_get(request, "query"));
+	const char *stream = text(request, "stream");
+	uint32_t timeout_ms = (uint32_t)number(request, "timeout_ms");
+	struct annal_append_result result;
+	json_t *told = appended(
+		stream != NULL
+			? annal_update(client, stream, decide, request, timeout_ms, &result)
+			: annal_decide(client, &matching, decide, request, timeout_ms, &result),
+		&result);
+
+	if (told != NULL)
+		json_object_update(told, request);
+	return told;
 }
 
 /* ---- checkpoints, and any method ---- */
@@ -620,55 +672,12 @@ static json_t *do_call(json_t *request)
 
 /* ---- errors ---- */
 
-static json_t *violations(const struct annal_error *error)
-{
-	json_t *list = json_array();
-
-	for (size_t i = 0; i < error->violations_count; i++) {
-		const struct annal_violation *one = &error->violations[i];
-		json_t *expected = one->expect.kind == ANNAL_EXPECT_VERSION
-					   ? json_integer((json_int_t)one->expect.version)
-					   : json_string(one->expect.kind == ANNAL_EXPECT_NO_STREAM
-								 ? "no_stream"
-								 : "stream_exists");
-
-		json_array_append_new(list,
-				      json_pack("{s:s%, s:o, s:I, s:s%}", "stream",
-						one->stream.data, one->stream.size, "expected",
-						expected, "actual", (json_int_t)one->actual,
-						"state", one->state.data, one->state.size));
-	}
-	return list;
-}
-
-static json_t *text_of(struct annal_bytes bytes)
-{
-	return bytes.size > 0 ? json_stringn(bytes.data, bytes.size) : json_null();
-}
-
-/* As the struct has it. */
-static json_t *of_struct(const struct annal_error *error)
-{
-	json_t *events = json_array();
-	json_t *told = json_pack("{s:s, s:s, s:I, s:o, s:o}", "code", annal_code_name(error->code),
-				 "message", error->message, "position", (json_int_t)error->position,
-				 "violations", violations(error), "events", events);
-
-	for (size_t i = 0; i < error->events_count; i++)
-		json_array_append_new(events, shown(&error->events[i]));
-	json_object_set_new(told, "epoch", json_integer((json_int_t)error->epoch));
-	json_object_set_new(told, "stream", text_of(error->stream));
-	json_object_set_new(told, "consumer", text_of(error->consumer));
-	json_object_set_new(told, "argument", text_of(error->argument));
-	return told;
-}
-
 static json_t *failed(const json_t *request)
 {
 	const struct annal_error *error = annal_client_error(client);
 	bool as_sent = strcmp(text(request, "do"), "call") == 0 && error->fields.size > 0;
 	json_t *told = as_sent ? values_from_wire(span_of(error->fields.data, error->fields.size))
-			       : of_struct(error);
+			       : values_of_error(error);
 
 	json_object_set_new(told, "outcome_unknown", json_boolean(error->outcome_unknown));
 	return json_pack("{s:o}", "error", told);
@@ -692,7 +701,11 @@ static const struct {
 	{"snapshot", do_snapshot},
 	{"follow", do_follow},
 	{"next", do_next},
+	{"follow_problem", do_follow_problem},
 	{"process", do_process},
+	{"handled", do_handled},
+	{"stop", do_stop},
+	{"decide", do_decide},
 	{"checkpoint_get", do_checkpoint_get},
 	{"checkpoint_advance", do_checkpoint_advance},
 	{"checkpoint_wait", do_checkpoint_wait},

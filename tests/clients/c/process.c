@@ -1,11 +1,13 @@
 /*
- * What is made of an event is appended together with the checkpoint of the consumer, on condition that the checkpoint is
- * still where this program found it. Of two programs that handle the same event one is refused, and goes on behind what the
- * other has done. Ids follow from the event that was handled, so what is made of it twice is stored once.
+ * An event's output is appended together with the consumer's checkpoint, on the condition that the
+ * checkpoint has not moved. If two programs handle the same event, one is rejected and resumes from
+ * the stored position. The output's ID is derived from its cause, so a replay stores it only once.
  *
- *   claim --> look where the checkpoint is --> follow from there --> handle each event
- *     ^                                                                  |
- *     +--the checkpoint was set back, or the store is another one--------+
+ *   claim --> subscribe after the checkpoint --> handle each event
+ *     ^                                                 |
+ *     +--the checkpoint was moved, or the claim lost----+
+ *
+ * A second thread renews the claim with its own client, so a handler can take any amount of time.
  */
 #include "tests/clients/c/process.h"
 
@@ -17,184 +19,239 @@
 #include <time.h>
 #include <unistd.h>
 
-#define CLAIM_MS 10000
-#define REST_US  200000
+#define REST_MS  100
+#define STORE_MS 1000 /* the longest time for which progress without output stays unstored */
 
 struct worker {
-	const struct process *process;
-	struct annal_client *client;
+	struct process *process;
+	struct annal_client *client, *keeper;
 	char holder[ANNAL_ID_TEXT_BYTES];
+	atomic_bool keeping;
 	uint64_t epoch;
-	uint64_t stored; /* the checkpoint, as the store has it */
-	uint64_t done;   /* the last event that this program need not handle */
-	time_t claimed;
+	uint64_t stored; /* the checkpoint, as far as this program knows */
+	uint64_t done;   /* the last position that needs no handling */
+	int64_t stored_ms, verified_ms;
 };
 
-static void claim(struct worker *worker)
+static int64_t now_ms(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+static bool goes_on(const struct worker *worker)
+{
+	return !worker->process->stopping && worker->process->failed_at == 0;
+}
+
+static bool is_temporary(enum annal_code code)
+{
+	return code == ANNAL_NO_LEADER || code == ANNAL_TIMEOUT || code == ANNAL_OVERLOADED ||
+	       code == ANNAL_NOT_READY || code == ANNAL_SHUTTING_DOWN || code == ANNAL_UNREACHABLE;
+}
+
+/* ---- the claim and the checkpoint ---- */
+
+static enum annal_code claim(struct worker *worker, struct annal_client *client,
+			     struct annal_claim *claimed)
+{
+	const struct process *process = worker->process;
+
+	return annal_claim(client, process->name, worker->holder, process->claim_ms, claimed);
+}
+
+/* Errors need no handling here: the worker meets them too, in verify(). */
+static void *keep_claim(void *arg)
+{
+	struct worker *worker = arg;
+	struct annal_claim claimed;
+
+	while (worker->keeping) {
+		annal_poll(worker->keeper,
+			   worker->process->claim_ms / 3); /* an interruptible sleep */
+		if (worker->keeping)
+			(void)claim(worker, worker->keeper, &claimed);
+	}
+	return NULL;
+}
+
+/* Checks, at intervals, that the claim is still held and that nobody has moved the checkpoint. */
+static enum annal_code verify(struct worker *worker)
 {
 	struct annal_claim claimed;
 
-	if (time(NULL) - worker->claimed < CLAIM_MS / 3000)
-		return;
-	while (annal_claim(worker->client, worker->process->name, worker->holder, CLAIM_MS,
-			   &claimed) != ANNAL_OK)
-		usleep(REST_US); /* another one is at work, or no leader is there */
+	if (now_ms() - worker->verified_ms < worker->process->claim_ms / 3)
+		return ANNAL_OK;
+	enum annal_code code = claim(worker, worker->client, &claimed);
+
+	worker->verified_ms = now_ms();
+	if (code != ANNAL_OK)
+		return is_temporary(code) ? ANNAL_OK : code;
 	worker->epoch = claimed.epoch;
-	worker->claimed = time(NULL);
+	return claimed.position == worker->stored ? ANNAL_OK : ANNAL_CHECKPOINT_CONFLICT;
 }
 
-/* Where the checkpoint is now. */
-static uint64_t look(struct worker *worker)
+static enum annal_code store(struct worker *worker)
 {
-	struct annal_checkpoint_info info;
-	enum annal_code code;
+	const struct annal_checkpoint checkpoint = {worker->process->name, worker->done,
+						    worker->epoch};
+	enum annal_code code = ANNAL_OK;
 
-	while ((code = annal_checkpoint_get(worker->client, worker->process->name, &info)) !=
-	       ANNAL_OK) {
-		if (code == ANNAL_NOT_FOUND)
-			return 0;
-		usleep(REST_US);
-	}
-	return info.position;
+	if (worker->done > worker->stored)
+		code = annal_checkpoint_put(worker->client, &checkpoint, &worker->stored);
+	if (code == ANNAL_OK)
+		worker->stored = worker->done;
+	worker->stored_ms = now_ms();
+	return code;
 }
 
-/* Who follows events with that correlation id sees all that came of the first one. */
-static void write_metadata(const struct annal_event *cause, char *text, size_t size)
+/* ---- one event ---- */
+
+/* Returns metadata that links an output to its cause. The caller frees it. */
+static char *metadata_of(const struct annal_event *cause)
 {
 	json_t *known = json_loadb(cause->metadata.data, cause->metadata.size, 0, NULL);
 	const char *correlation = json_string_value(json_object_get(known, "correlation_id"));
 	char id[ANNAL_ID_TEXT_BYTES];
 
 	annal_id_format(cause->id, id);
-	snprintf(text, size, "{\"correlation_id\":\"%s\",\"causation_id\":\"%s\"}",
-		 correlation != NULL ? correlation : id, id);
+	json_t *metadata = json_pack("{s:s, s:s}", "correlation_id",
+				     correlation != NULL ? correlation : id, "causation_id", id);
+	char *text = json_dumps(metadata, JSON_COMPACT);
+
+	json_decref(metadata);
 	json_decref(known);
+	return text;
 }
 
-/* What is made of the event, and the checkpoint, in one step. */
-static enum annal_code append(struct worker *worker, const struct annal_event *event,
-			      struct annal_append_result *result)
+/* Appends the output and the checkpoint atomically. */
+static enum annal_code append(struct worker *worker, const struct annal_event *cause,
+			      const char *stream, struct annal_new_event output)
 {
-	char name[256], stream[1100], metadata[512];
-	const char *rest = memchr(event->stream.data, '-', event->stream.size);
-	size_t rest_size = 0;
+	char name[1100], *metadata = metadata_of(cause);
 	uint8_t id[ANNAL_ID_BYTES];
-
-	if (rest != NULL)
-		rest_size = event->stream.size - (size_t)(rest - (const char *)event->stream.data);
-	snprintf(stream, sizeof stream, "%s%.*s", worker->process->category, (int)rest_size,
-		 rest != NULL ? rest : "");
-	snprintf(name, sizeof name, "%s/0", worker->process->name);
-	annal_id_from_name(event->id, name, id);
-	write_metadata(event, metadata, sizeof metadata);
-	const struct annal_new_event made = {.id = id,
-					     .type = worker->process->type,
-					     .data = event->data,
-					     .metadata = annal_text(metadata)};
-	const struct annal_write write = {.stream = stream, .events = &made, .events_count = 1};
-	const struct annal_checkpoint checkpoint = {.consumer = worker->process->name,
-						    .position = event->position,
-						    .epoch = worker->epoch};
+	struct annal_append_result result;
+	const struct annal_write write = {.stream = stream, .events = &output, .events_count = 1};
+	const struct annal_checkpoint checkpoint = {worker->process->name, cause->position,
+						    worker->epoch};
 	const struct annal_append whole = {
 		.writes = &write, .writes_count = 1, .checkpoint = &checkpoint};
 	const struct annal_append_options options = {.size = sizeof options,
 						     .if_position = &worker->stored};
 
-	return annal_append_with(worker->client, &whole, &options, result);
+	snprintf(name, sizeof name, "%s/0", worker->process->name);
+	annal_id_from_name(cause->id, name, id);
+	output.id = id;
+	output.metadata = annal_text(metadata);
+	enum annal_code code = annal_append_with(worker->client, &whole, &options, &result);
+
+	free(metadata);
+	/* A duplicate, or a conflicting ID, means that the event was handled before. */
+	if (code == ANNAL_OK && !result.duplicate)
+		worker->stored = checkpoint.position;
+	return code == ANNAL_EVENT_ID_CONFLICT ? ANNAL_OK : code;
 }
 
-/* What an item points to is gone with the next call: this stays. The caller frees it. */
-static void *copy_event(const struct annal_event *event, struct annal_event *copy)
+static enum annal_code handle(struct worker *worker, const struct annal_event *event, bool erased)
 {
-	struct annal_bytes *parts[] = {&copy->stream, &copy->data, &copy->metadata};
-	char *bytes = malloc(event->stream.size + event->data.size + event->metadata.size + 1),
-	     *at = bytes;
+	struct process *process = worker->process;
+	struct annal_new_event output = {0};
+	const char *stream = NULL;
+	uint64_t position = event->position;
 
-	*copy = *event;
-	for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
-		if (parts[i]->size > 0)
-			memcpy(at, parts[i]->data, parts[i]->size);
-		parts[i]->data = at;
-		at += parts[i]->size;
+	if (!process->handle(process->arg, event, erased, &stream, &output)) {
+		process->failed_at = position;
+		fprintf(stderr, "%s: failed at position %llu of stream %.*s\n", process->name,
+			(unsigned long long)position, (int)event->stream.size,
+			(const char *)event->stream.data);
+		return ANNAL_OK;
 	}
-	return bytes;
+	enum annal_code code = stream != NULL ? append(worker, event, stream, output) : ANNAL_OK;
+
+	if (code == ANNAL_OK)
+		worker->done = position;
+	return code;
 }
 
-/* False: begin again, at the checkpoint. */
-static bool handle(struct worker *worker, const struct annal_event *event)
-{
-	const struct annal_error *error = annal_client_error(worker->client);
-	struct annal_append_result result;
+/* ---- the loop ---- */
 
-	while (event->position > worker->done) {
-		claim(worker);
-		switch (append(worker, event, &result)) {
-		case ANNAL_OK:
-			/* Of one that was there before the checkpoint is not stored again. */
-			worker->stored = result.duplicate ? look(worker) : event->position;
-			worker->done = event->position;
-			break;
-		case ANNAL_EVENT_ID_CONFLICT: /* handled before, when something else was made of it */
-			worker->done = event->position;
-			break;
-		case ANNAL_CHECKPOINT_CONFLICT: /* another program was ahead */
-			if (error->position < worker->stored)
-				return false;
-			if (error->epoch > worker->epoch)
-				worker->claimed = 0;
-			worker->stored = error->position;
-			if (worker->done < worker->stored)
-				worker->done = worker->stored;
-			break;
-		default:
-			usleep(REST_US);
-		}
+static enum annal_code take_items(struct worker *worker, struct annal_subscription *subscription)
+{
+	enum annal_code code = ANNAL_OK;
+	struct annal_item item;
+
+	while (code == ANNAL_OK && goes_on(worker)) {
+		code = annal_subscription_next(subscription, REST_MS, &item);
+		if (code == ANNAL_OK && item.kind == ANNAL_ITEM_EVENT)
+			code = handle(worker, &item.event,
+				      annal_subscription_is_erased(subscription, item.position));
+		else if (code == ANNAL_OK && item.position > worker->done)
+			worker->done = item.position;
+		if (code == ANNAL_OK && (item.kind == ANNAL_ITEM_NONE || !goes_on(worker) ||
+					 now_ms() - worker->stored_ms >= STORE_MS))
+			code = store(worker);
+		if (code == ANNAL_OK)
+			code = verify(worker);
 	}
-	return true;
+	return code == ANNAL_OK ? store(worker) : code;
 }
 
-static void *work(void *arg)
+static enum annal_code follow(struct worker *worker)
 {
-	struct worker worker = {.process = arg};
+	struct annal_subscription *subscription;
+	struct annal_claim claimed;
+	pthread_t keeper;
+	enum annal_code code = claim(worker, worker->client, &claimed);
+
+	if (code != ANNAL_OK)
+		return code;
+	const struct annal_subscribe subscribe = {.query = &worker->process->query,
+						  .after = claimed.position};
+
+	worker->epoch = claimed.epoch;
+	worker->stored = worker->done = claimed.position;
+	code = annal_subscribe(worker->client, &subscribe, &subscription);
+	if (code != ANNAL_OK)
+		return code;
+	worker->keeping = true;
+	if (pthread_create(&keeper, NULL, keep_claim, worker) != 0)
+		abort();
+	/* The checkpoint would pass over the events that this account may not read. */
+	code = annal_subscription_is_narrowed(subscription) ? ANNAL_ACCESS_DENIED
+							    : take_items(worker, subscription);
+	worker->keeping = false;
+	annal_client_wake(worker->keeper);
+	pthread_join(keeper, NULL);
+	annal_subscription_free(subscription);
+	return code;
+}
+
+enum annal_code process_run(struct process *process)
+{
+	struct worker worker = {.process = process,
+				.client = annal_client_new(process->url, NULL, 0),
+				.keeper = annal_client_new(process->url, NULL, 0)};
+	enum annal_code code = worker.client != NULL ? ANNAL_OK : ANNAL_INVALID_ARGUMENT;
 	uint8_t id[ANNAL_ID_BYTES];
 
-	worker.client = annal_client_new(worker.process->url, NULL, 0);
 	annal_new_id(id);
 	annal_id_format(id, worker.holder);
-	for (;;) {
-		struct annal_subscription *subscription;
-		struct annal_item item;
-		bool goes_on = true;
-
-		claim(&worker);
-		worker.stored = worker.done = look(&worker);
-		const struct annal_subscribe subscribe = {.query = &worker.process->query,
-							  .after = worker.stored};
-
-		if (annal_subscribe(worker.client, &subscribe, &subscription) != ANNAL_OK)
-			continue;
-		while (goes_on &&
-		       annal_subscription_next(subscription, CLAIM_MS / 10, &item) == ANNAL_OK) {
-			if (item.kind == ANNAL_ITEM_EVENT) {
-				struct annal_event event;
-				void *bytes = copy_event(&item.event, &event);
-
-				goes_on = handle(&worker, &event);
-				free(bytes);
-			} else {
-				claim(&worker);
-			}
+	while (code == ANNAL_OK && goes_on(&worker)) {
+		code = follow(&worker);
+		if (is_temporary(code))
+			fprintf(stderr, "%s: %s\n", process->name,
+				annal_client_error(worker.client)->message);
+		if (is_temporary(code) || code == ANNAL_CLAIM_HELD ||
+		    code == ANNAL_CHECKPOINT_CONFLICT || code == ANNAL_OTHER_STORE) {
+			code = ANNAL_OK;
+			usleep(REST_MS * 1000);
 		}
-		annal_subscription_free(subscription);
 	}
-	return NULL;
-}
-
-void process_start(struct process *process)
-{
-	pthread_t thread;
-
-	if (pthread_create(&thread, NULL, work, process) != 0)
-		abort();
-	pthread_detach(thread);
+	if (worker.epoch > 0)
+		(void)annal_release(worker.client, process->name, worker.holder);
+	annal_client_free(worker.keeper);
+	annal_client_free(worker.client);
+	return code;
 }

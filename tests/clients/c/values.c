@@ -149,3 +149,58 @@ json_t *values_from_wire(struct span value)
 
 	return read_value(&reader);
 }
+
+json_t *values_of_event(const struct annal_event *event)
+{
+	json_t *tags = json_array();
+	json_t *data = json_loadb(event->data.data, event->data.size, JSON_DECODE_ANY, NULL);
+
+	for (size_t i = 0; i < event->tags_count; i++)
+		json_array_append_new(tags, json_stringn(event->tags[i].data, event->tags[i].size));
+	return json_pack("{s:I, s:I, s:s%, s:s%, s:o, s:o}", "position",
+			 (json_int_t)event->position, "version", (json_int_t)event->version,
+			 "stream", event->stream.data, event->stream.size, "type", event->type.data,
+			 event->type.size, "data", data != NULL ? data : json_null(), "tags", tags);
+}
+
+static json_t *violations(const struct annal_error *error)
+{
+	json_t *list = json_array();
+
+	for (size_t i = 0; i < error->violations_count; i++) {
+		const struct annal_violation *one = &error->violations[i];
+		json_t *expected = one->expect.kind == ANNAL_EXPECT_VERSION
+					   ? json_integer((json_int_t)one->expect.version)
+					   : json_string(one->expect.kind == ANNAL_EXPECT_NO_STREAM
+								 ? "no_stream"
+								 : "stream_exists");
+
+		json_array_append_new(list,
+				      json_pack("{s:s%, s:o, s:I, s:s%}", "stream",
+						one->stream.data, one->stream.size, "expected",
+						expected, "actual", (json_int_t)one->actual,
+						"state", one->state.data, one->state.size));
+	}
+	return list;
+}
+
+static json_t *text_or_null(struct annal_bytes bytes)
+{
+	return bytes.size > 0 ? json_stringn(bytes.data, bytes.size) : json_null();
+}
+
+json_t *values_of_error(const struct annal_error *error)
+{
+	json_t *events = json_array();
+	json_t *told = json_pack("{s:s, s:s, s:I, s:o, s:o}", "code", annal_code_name(error->code),
+				 "message", error->message, "position", (json_int_t)error->position,
+				 "violations", violations(error), "events", events);
+
+	for (size_t i = 0; i < error->events_count; i++)
+		json_array_append_new(events, values_of_event(&error->events[i]));
+	json_object_set_new(told, "epoch", json_integer((json_int_t)error->epoch));
+	json_object_set_new(told, "stream", text_or_null(error->stream));
+	json_object_set_new(told, "consumer", text_or_null(error->consumer));
+	json_object_set_new(told, "argument", text_or_null(error->argument));
+	return told;
+}

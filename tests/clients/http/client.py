@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""HTTP for the cases: a request a line on standard input, an answer a line. See ../README.md. It has what the cases of
-cases/life.json ask for."""
+"""HTTP for the cases: a request a line on standard input, an answer a line. See ../README.md. It supports the
+operations of the cases that name it."""
 
 import http.client
 import json
@@ -111,8 +111,7 @@ class Requests:
 
     def follow(self, request: Request) -> None:
         params = {"query": json.dumps(request["query"])} if "query" in request else {"stream": request["stream"]}
-        if request.get("life"):
-            params["life"] = "true"
+        params.update({name: "true" for name in ("life", "marks") if request.get(name)})
         connection = http.client.HTTPConnection(self.address)
         connection.request("GET", f"/v1/subscribe?{urlencode(params)}")
         self.events = self.received(connection.getresponse())
@@ -130,7 +129,7 @@ class Requests:
                     number = life.get("version", life.get("before", life.get("erasure")))
                     yield {"life": life["what"], "stream": life.get("stream", ""), "version": number}
                 elif kind == "":
-                    yield {name: told.get(name) for name in SHOWN}
+                    yield {"erased": told.get("erased", False), **{name: told.get(name) for name in SHOWN}}
             elif not line:
                 kind = ""
 

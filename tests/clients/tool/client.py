@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The command `annal` for the cases: a request a line on standard input, an answer a line. See ../README.md. It has
-what the cases of cases/life.json ask for."""
+"""The command `annal` for the cases: a request a line on standard input, an answer a line. See ../README.md.
+It supports the operations of the cases that name it."""
 
 import json
 import os
@@ -100,12 +100,19 @@ class Requests:
     def follow(self, request: Request) -> None:
         options = ["--life"] if request.get("life") else []
         command = [self.command[0], "tail", *self.command[1:], *target(request), *options]
-        self.tail = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        self.tail = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+    def follow_problem(self, _request: Request) -> str:
+        self.follow({"stream": "Any-1"})
+        assert self.tail is not None and self.tail.stderr is not None
+        return self.tail.stderr.readline()
 
     def next(self, request: Request) -> Any:
         assert self.tail is not None and self.tail.stdout is not None
-        lines = [json.loads(self.tail.stdout.readline()) for _ in range(request["count"])]
-        return [line if "life" in line else shown(line) for line in lines]
+        texts = [self.tail.stdout.readline() for _ in range(request["count"])]
+        if not all(texts):
+            raise Refused(self.tail.communicate()[1])
+        return [line if "life" in line else shown(line, request.get("marks", False)) for line in map(json.loads, texts)]
 
 
 def main() -> None:
@@ -116,7 +123,7 @@ def main() -> None:
         try:
             answer = {"result": method(request)}
         except Refused as refused:
-            found = re.search(r"[A-Z]+(_[A-Z]+)+", str(refused))
+            found = re.search(r"[A-Z]+(_[A-Z]+)+|UNREACHABLE", str(refused))
             answer = {"error": {"code": found and found[0], "message": str(refused)}}
         print(json.dumps(answer), flush=True)
     if requests.tail is not None:

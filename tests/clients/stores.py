@@ -1,0 +1,157 @@
+"""The clusters that cases run against, and the faults that each supports."""
+
+import os
+import re
+import socket
+import subprocess
+import tempfile
+import time
+
+from annal_rpc import RpcError
+from cluster import Cluster
+from proxy import Proxy
+
+
+class One:
+    """A single node behind a proxy."""
+
+    def __init__(self, **options):
+        self.cluster = Cluster(1, **options).start()
+        self.proxy = Proxy(self.cluster[1].address)
+        self.closed = socket.socket()  # bound, but not listening: connections to it are refused
+        self.closed.bind(("127.0.0.1", 0))
+
+    def url(self):
+        return f"annal://{self.proxy.address}?follow=off"
+
+    def places(self):
+        """Returns the values of the placeholders in a `connect` step."""
+        return {"port": self.proxy.address.split(":")[1], "closed_port": self.closed.getsockname()[1]}
+
+    def fault(self, name, step):
+        def meanwhile():
+            if "method" in step:
+                self.cluster[1].call(step["method"], step["params"])
+
+        if name == "freeze":
+            self.proxy.flowing.clear()
+        elif name == "lose_answer":
+            self.proxy.lose_next_answer(meanwhile)
+        elif name == "cut":
+            meanwhile()
+            self.proxy.cut()
+        elif name == "restore":
+            self.cluster[1].stop()
+            self.cluster[1].wipe()
+            self.cluster[1].restart()
+            self.cluster.wait_writable()
+        else:
+            assert name == "thaw", name
+            self.heal()
+
+    def heal(self):
+        self.proxy.flowing.set()
+
+    def close(self):
+        self.closed.close()
+        self.proxy.close()
+        self.cluster.close()
+
+
+def read(path):
+    with open(path, encoding="ascii") as file:
+        return file.read()
+
+
+class Secure(One):
+    """A single node with authentication. Its certificate is for localhost, and is signed by an intermediate authority.
+    The root is what a plain `openssl req -x509` makes, so it has no keyUsage."""
+
+    def __init__(self):
+        self.files = tempfile.mkdtemp(prefix="annal-test-")
+        root, other = self.certify("root"), self.certify("other")
+        middle = self.certify("middle", "root", "basicConstraints=critical,CA:TRUE", "keyUsage=keyCertSign")
+        leaf = self.certify("leaf", "middle", "basicConstraints=CA:FALSE", "subjectAltName=DNS:localhost")
+        self.write("chain", leaf + middle)
+        self.write("bundle", f"# Another authority\n{other}\n" * 600 + root)
+        settings = [f"tls-cert-file={self.files}/chain.pem", f"tls-key-file={self.files}/leaf.key"]
+        super().__init__(secure=True, settings=settings, folder=self.files)
+        own = re.search("-+BEGIN CERTIFICATE.*?END CERTIFICATE-+\n", read(self.cluster.key), re.S)[0]
+        self.write("cluster", own)
+        self.write("bundle-with-cluster", other * 20 + own)
+        self.fingerprint = re.search("sha256:[0-9a-f]+", self.cluster.url())[0]
+
+    def write(self, name, text):
+        with open(os.path.join(self.files, name + ".pem"), "w", encoding="ascii") as file:
+            file.write(text)
+
+    def certify(self, name, issuer=None, *extensions):
+        """Writes NAME.pem and NAME.key, and returns the certificate."""
+        command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+        command += ["-days", "2", "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.pem"]
+        command += ["-CA", f"{issuer}.pem", "-CAkey", f"{issuer}.key"] if issuer else []
+        command += [word for extension in extensions for word in ("-addext", extension)]
+        subprocess.run(command, cwd=self.files, check=True, capture_output=True)
+        return read(os.path.join(self.files, name + ".pem"))
+
+    def url(self, credentials=None):
+        return f"annals://{credentials or self.cluster.token()}@{self.proxy.address}?follow=off&ca={self.fingerprint}"
+
+    def places(self):
+        return {**super().places(), "token": self.cluster.token(), "files": self.files}
+
+    def user_url(self, name, grants):
+        """Creates a user, and returns the URL to connect as that user."""
+        password = "a-password-for-tests"
+        self.cluster[1].call("user_put", {"user": name, "password": password, "grants": grants}, timeout=60)
+        return self.url(f"{name}:{password}") + "&timeout_ms=30000"
+
+
+class Three:
+    """A cluster whose leader is killed, paused or removed."""
+
+    def __init__(self):
+        self.cluster = Cluster(3).start()
+        self.struck = []
+
+    def url(self):
+        """The leader first, so that followers of events begin there."""
+        leader = self.cluster.leader()
+        others = [node for node in self.cluster.nodes.values() if node is not leader]
+        return "annal://" + ",".join(node.address for node in [leader, *others])
+
+    def fault(self, name, _step):
+        if name == "heal":
+            self.heal()
+            return
+        leader = self.cluster.leader()
+        if name == "remove_leader":
+            self.cluster.wait_converged()  # a voter that was struck before is heard again
+            self.remove(leader)
+            return
+        {"kill_leader": leader.kill, "pause_leader": leader.pause}[name]()
+        self.struck.append(leader)
+
+    def remove(self, node):
+        """The leader may not have heard yet of one that was frozen before."""
+        deadline = time.monotonic() + 30
+        while True:
+            try:
+                self.cluster.followers()[0].call("cluster_remove", {"id": node.number, "timeout_ms": 30000}, 35)
+                return
+            except RpcError as error:
+                if "has not responded" not in str(error) or time.monotonic() > deadline:
+                    raise
+            time.sleep(0.2)
+
+    def heal(self):
+        for node in self.struck:
+            if node.pid() is None:
+                node.restart()
+            else:
+                node.resume()
+        self.struck.clear()
+
+    def close(self):
+        self.heal()
+        self.cluster.close()
