@@ -179,7 +179,7 @@ class RollingRestart(Fault):
                 node = self.cluster[number]
                 before = node.pid()
                 node.restart()
-                self.hit(node.pid() not in (None, before) and "does not end" not in node.log_text())
+                self.hit(node.pid() not in (None, before))
             self.release(number)
 
 

@@ -30,12 +30,12 @@ APPLY = (
     FRESH,
     SWITCH,
     ("apply: unpacked (LZ4)", ("pack_open",)),
-    ("apply: asked for ahead of use", ("ahead_step",)),
+    ("apply: asked for ahead of use", ("prefetch_step",)),
     ("apply: answers encoded", ("on_decided",)),
     ("apply: commands parsed", ("command_parse",)),
     ("apply: decided", ("machine_decide",)),
     ("apply: into the tail", ("tail_add",)),
-    ("apply: stamped, hashed", ("machine_stamp", "XXH3_64bits_withSeed")),
+    ("apply: stamped, hashed", ("stamp_all", "record_stamp", "XXH3_64bits_withSeed")),
     ("apply: else", None),
 )
 FLUSH = (
