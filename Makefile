@@ -210,9 +210,9 @@ demo: deps-build
 check: deps-test-packages
 	@tests/check.sh
 
-# All to their ends, whatever the first ones find.
+# Runs every part, even after one has failed.
 check-all:
-	@status=0; for part in check check-long check-frameworks check-openapi; do $(MAKE) $$part || status=1; done; exit $$status
+	@status=0; for part in check check-integration check-long; do $(MAKE) $$part || status=1; done; exit $$status
 
 bench: deps-build
 	@$(MAKE) --no-print-directory -j2 all
@@ -287,42 +287,63 @@ compile_commands.json: always | $(LIBRAFT_READY)
 clean:
 	rm -rf build
 
+define HELP
+Build and install
+  make                    build annald, annal, libannal.a and libannal.so in $(B)
+  make deps               install the missing build and test dependencies
+  make demo               start three nodes, import events, kill the leader, and verify that nothing was lost
+  make install            install the programs and the library              PREFIX=/usr/local DESTDIR=
+  make deb                build Debian packages in build/packages
+  make tarball            build an archive for other Linux systems
+
+Test
+  make check              lint, unit and system tests, and samples of the slower suites
+  make check-integration  packages, frameworks, PostgreSQL, web UI, OpenAPI, Prometheus, ASan    ONLY=check-page
+  make check-long         eight fault scenarios, upgrades with killed nodes, and the long model test
+  make check-all          all three of the above
+
+Single suites (see docs/internals/testing.md)
+  make lint               check layers, formatting, static analysis and types
+  make unit               unit tests; one program: make run-unit/storage/test_erasure
+  make system             system tests with real processes                  TESTS=test_append
+  make check-clients      the cases that all clients share                  CLIENT=python CASES='lost frozen'
+  make compat             compatibility with earlier releases               TESTS=test_upgrade
+  make check-packages     install the packages in a minimal Debian system   SUITES='bookworm trixie'
+  make check-frameworks   framework adapters and the PostgreSQL import      FRAMEWORK=emmett
+  make check-page         the web UI in Chromium                            TESTS=EventsTest
+  make check-openapi      Schemathesis and a generated client               SEED=1
+  make monitoring         the alerts and the dashboard, with Prometheus
+  make sim                simulate replication under faults                 SEEDS=1-5000 or SIM_SECONDS=600
+  make sim-whole          simulate complete nodes and clients               SEEDS=1-200
+  make sim-mutants        check that the simulator detects injected bugs; also sim-whole-mutants
+  make model              compare real nodes with an independent model      ARGS='--seed 7 --seeds 20'
+  make failover           kill, freeze and restart nodes under load         ARGS='--seconds 600'
+  make faults             inject disk, network, clock and process faults    ARGS='--list' or ARGS='--budget 60'
+  make fail-loops         fail each allocation and system call in turn      ARGS='--work node --kinds open'
+  make fuzz               run the fuzzers                                   FUZZ_SECONDS=60 FUZZ=fuzz_wire
+  make asan, make tsan    run tests under the address or thread sanitizer
+  make valgrind           run tests under Memcheck                          ARGS='--only base/test_buffer,system'
+  make cov                write a branch coverage report to build/cov/index.html
+
+Benchmark (see tests/bench/README.md)
+  make bench              measure a local cluster against the previous run  BENCH='--seconds 5'
+  make bench-pairs        compare this build with another one               BEFORE=DIR ROWS= PAIRS=4
+  make bench-peers        compare with NATS, Kafka, etcd, UmaDB, PostgreSQL and Redis    PEERS= ROWS=
+  make bench-scale        measure a store that grows to 50 million events   SCALE='--only store --resume'
+  make bench-profile      profile appends by stage, with flame graphs       ROWS= PROFILE=
+  make bench-figures      update the benchmark results in the manual (13 minutes on an idle machine)
+  make soak               check memory use under sustained full load        SECONDS=600
+
+Develop
+  make format             format the sources
+  make docs               regenerate the reference pages
+  make compile_commands.json    write a compilation database for clangd
+  make clean              remove the build directory
+endef
+
+help: export HELP_TEXT = $(HELP)
 help:
-	@echo "make            build annald, annal, libannal.a, libannal.so into $(B)"
-	@echo "make demo       a three-node cluster, real events, a killed leader, nothing lost"
-	@echo "make check      the routine test suites (installs what they need)"
-	@echo "make bench      measure a fresh local cluster, compare with the last run    BENCH='--seconds 5'"
-	@echo "make bench-scale  as the store grows, to 50 million events    SCALE='--only store --resume'"
-	@echo "make soak       memory of the nodes at full load, with slow ones among them    SECONDS=600"
-	@echo "make bench-peers  the same work on annal, NATS, Kafka, etcd, UmaDB, PostgreSQL, Redis   PEERS= ROWS="
-	@echo "make bench-figures  what README.md and docs/reference/benchmarks.md quote: 13 minutes on a quiet machine"
-	@echo "make bench-profile  what an append costs the nodes, by stage; flame graphs   ROWS= PROFILE="
-	@echo "make bench-pairs  a build that was kept and this one, in turns    BEFORE=DIR ROWS= PAIRS=4"
-	@echo "make sim        nodes in the simulator         SEEDS=1-5000, or SIM_SECONDS=600"
-	@echo "make sim-mutants    planted defects, which the simulator must find"
-	@echo "make sim-whole  whole nodes and clients, simulated   SEEDS=1-200"
-	@echo "make sim-whole-mutants   planted defects, which sim-whole must find"
-	@echo "make failover   real processes under faults    ARGS='--seconds 600'"
-	@echo "make model      real nodes against a model     ARGS='--seed 7 --seeds 20', ARGS='--help'"
-	@echo "make faults     every kind of fault            ARGS='--list', ARGS='--budget 60'"
-	@echo "make fail-loops the n-th allocation, the n-th system call fails   ARGS='--work node --kinds open'"
-	@echo "make compat     what the releases stored and offered still works   TESTS=test_upgrade"
-	@echo "make monitoring  a real Prometheus, with the alerts and the dashboard of cluster/monitoring"
-	@echo "make check-long what takes longer than check: eight cells of faults, upgrades with killed nodes, the model test"
-	@echo "make check-frameworks  the test suites of frameworks, against the adapters to them; wants the network"
-	@echo "make check-openapi  Schemathesis and a generated client against a real node; needs the network   SEED=1"
-	@echo "make check-all  check, check-long, check-frameworks and check-openapi"
-	@echo "make fuzz       every fuzz target              FUZZ_SECONDS=60 FUZZ='fuzz_wire …'"
-	@echo "make check-clients  one set of cases for all clients     CLIENT=python CASES='lost frozen'"
-	@echo "make lint       dependencies, format, function length    make format"
-	@echo "make asan|tsan  unit tests and instrumented nodes under a sanitizer; asan: the simulator, too"
-	@echo "make valgrind   unit tests, a node and the tool at work, under memcheck   ARGS='--only base/test_buffer,system'"
-	@echo "make cov        which branches the tests take; build/cov/index.html"
-	@echo "make install    DESTDIR=, PREFIX=/usr/local"
-	@echo "make deb        Debian packages of node, tool and library; make tarball: for other systems"
-	@echo "make docs       update the generated reference pages"
-	@echo "make compile_commands.json   write a compilation database for clangd"
-	@echo "make deps       install the Debian packages that are missing"
+	@printf '%s\n' "$$HELP_TEXT"
 
 include $(wildcard tests/*/*.mk) tests/sim/whole/rules.mk
 

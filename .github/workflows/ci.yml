@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-latest
     container:
       image: debian:12
-      # --init reaps the nodes that tests kill. Some tests create network and mount namespaces, which needs --privileged.
+      # --init reaps the nodes that tests kill. The package test and others create namespaces, which needs --privileged.
       options: --init --privileged
     timeout-minutes: 60
     steps:
@@ -23,9 +23,12 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - name: make check and make check-integration
+        run: .ci/run
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: check-logs
-          path: build/check/
+          path: |
+            build/check/
+            build/integration/

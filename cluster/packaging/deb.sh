@@ -30,4 +30,4 @@ if ! (cd "$tree" && ANNAL_COMMIT=$commit DEB_BUILD_OPTIONS="nocheck noautodbgsym
 fi
 mv "$into"/source/*.deb "$into/"
 rm -rf "$into/source"
-ls "$into"/*_"$version"_*.deb
+printf '%s\n' "$into"/*_"$version"_*.deb | tee "$into/debs"

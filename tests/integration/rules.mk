@@ -8,7 +8,25 @@
 #   INTEGRATION_SETUP     targets that several suites need; they are made before any suite starts
 # A suite must fail if something that it needs is missing. A skipped test counts as a failure.
 
-deps-integration: deps-test
+INTEGRATION_SUITES += asan-short
+INTEGRATION_SETUP  += all typescript-package
+# These take longest, so they start first.
+INTEGRATION_FIRST  := check-packages asan-short
+
+check-integration: deps-integration
+	@tests/integration/run.sh '$(INTEGRATION_SETUP)' \
+	    $(or $(ONLY),$(INTEGRATION_FIRST) $(filter-out $(INTEGRATION_FIRST),$(INTEGRATION_SUITES)))
+
+# asan-short: a sample of the system tests, with nodes and CLI under the address and undefined behavior sanitizers.
+ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_http test_erasure test_backup test_login
+asan-short:
+	@nice $(MAKE) --no-print-directory -j2 FLAVOUR=asan all
+	@$(MAKE) --no-print-directory FLAVOUR=asan system-sanitized SANITIZED_TESTS='$(ASAN_SHORT_TESTS)'
+
+typescript-package: deps-npm
+	@tests/clients/typescript/build.sh
+
+deps-integration: deps-test deps-npm
 	@cluster/install-packages.sh $(INTEGRATION_PACKAGES)
 	@tests/integration/unpack-server.sh $(INTEGRATION_SERVERS)
 
@@ -16,4 +34,4 @@ deps-integration: deps-test
 deps-npm:
 	@command -v npm >/dev/null || cluster/install-packages.sh npm
 
-.PHONY: deps-integration deps-npm
+.PHONY: check-integration asan-short typescript-package deps-integration deps-npm

@@ -1,8 +1,10 @@
-# monitoring: a real Prometheus scrapes a cluster, with the alerts of cluster/monitoring; a part of check-long.
-monitoring: all
-	@tests/monitoring/dashboard.sh
-	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system $(PYTHON) tests/monitoring/test_prometheus.py
+# monitoring: the alert rules and the dashboard of cluster/monitoring, with a real Prometheus that scrapes a cluster.
+INTEGRATION_SUITES  += monitoring
+INTEGRATION_SERVERS += prometheus
 
-check-long: monitoring
+monitoring: all deps-npm
+	@tests/integration/unpack-server.sh prometheus
+	@tests/monitoring/dashboard.sh
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system $(PYTHON) tests/monitoring/test_prometheus.py $(TESTS)
 
 .PHONY: monitoring

@@ -34,17 +34,8 @@ NO_LIMITS = {" for: .*": "", "(?<!==) > [0-9.]+( [*] 3600)?$": " >= 0", "< 0.15"
 
 
 def program(name: str) -> str:
-    """Where it is installed, or from Debian's package, unpacked into build/: installing it would start a service."""
-    folder = os.path.join(ROOT, "build", "prometheus")
-    unpacked = os.path.join(folder, "usr", "bin", name)
-    if installed := shutil.which(name):
-        return installed
-    if not os.path.exists(unpacked):
-        os.makedirs(folder, exist_ok=True)
-        subprocess.run(["apt-get", "download", "-qq", "prometheus"], cwd=folder, check=True)
-        package = next(file for file in os.listdir(folder) if file.endswith(".deb"))
-        subprocess.run(["dpkg-deb", "-x", package, "."], cwd=folder, check=True)
-    return unpacked
+    """Returns the path of the program: installed, or unpacked by tests/integration/unpack-server.sh."""
+    return shutil.which(name) or os.path.join(ROOT, "build", "servers", "usr", "bin", name)
 
 
 def free_port() -> int:

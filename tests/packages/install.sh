@@ -1,34 +1,50 @@
 #!/bin/bash
-# Installs the packages in a new Debian and runs the main job there: three nodes by the unit's command line and the file
-# of settings that the package brings, a killed leader, an upgrade that keeps data and settings.
-# usage: tests/packages/install.sh SUITE FOLDER_OF_PACKAGES       as root
+# Creates a minimal Debian system in a temporary directory, and tests the tarball and the packages in it (run.sh).
+# Mounts, processes and ports are in private namespaces, so the host's services are not affected.
+# usage: tests/packages/install.sh SUITE TARBALL DEB...       as root
 set -eu -o pipefail
-suite=$1 packages=$2
 here=$(cd "$(dirname "$0")" && pwd)
-root=$(mktemp -d "${TMPDIR:-/tmp}/annal-$suite-XXXXXX")
-chmod 755 "$root" # / of the new system
 
-clean() {
-	local mounted
-	for mounted in proc dev; do ! mountpoint -q "$root/$mounted" || umount -l "$root/$mounted"; done
-	rm -rf --one-file-system "$root"
+if [ "$1" != --inside ]; then
+	root=$(mktemp -d "${TMPDIR:-/tmp}/annal-$1-XXXXXX")
+	trap 'rm -rf --one-file-system "$root"' EXIT
+	unshare --mount --pid --fork --kill-child --mount-proc "$0" --inside "$root" "$@"
+	exit
+fi
+root=$2 suite=$3 tarball=$4
+shift 4
+clean_environment=(/usr/bin/env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8)
+
+# Prints the command's output only if it fails.
+quietly() {
+	"$@" >"$root/step.log" 2>&1 || { tail -n 30 "$root/step.log"; echo "FAILED: $*"; exit 1; }
 }
-trap clean EXIT
+
+in_root() {
+	chroot "$root" "${clean_environment[@]}" "$@"
+}
 
 # shellcheck disable=SC2016 # apt-get replaces these
-mirror=$(apt-get indextargets --format '$(LABEL) $(REPO_URI)' | sed -n 's/^Debian //p' | head -1)
-echo "$suite: a new system from $mirror"
-debootstrap --variant=minbase "$suite" "$root" "$mirror" >"$packages/$suite.log"
+mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(LABEL) $(REPO_URI)' | sed -n 's/^Debian //p' | sed -n 1p)}
+[ -n "$mirror" ] || { echo "apt knows no Debian mirror: run apt-get update, or set DEBIAN_MIRROR" >&2; exit 1; }
+echo "$suite: creating a minimal system from $mirror"
+mount -t tmpfs -o mode=755 annal-test "$root" # dpkg syncs after every file
+quietly debootstrap --variant=minbase "$suite" "$root" "$mirror"
 mount -t proc proc "$root/proc"
 mount --rbind /dev "$root/dev"
-mount --make-rslave "$root/dev"
-cp /etc/resolv.conf "$root/etc/resolv.conf"
-cp "$packages"/*.deb "$here/run.sh" "$root/root/"
+cp /etc/resolv.conf /etc/hosts "$root/etc/"
+apt-config dump | { grep -i '^Acquire::https\?::Proxy' || true; } >"$root/etc/apt/apt.conf.d/proxy"
+cp "$@" "$here/run.sh" "$root/root/"
 
-in_root() { chroot "$root" /usr/bin/env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8 "$@"; }
-in_root sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends /root/*.deb' >>"$packages/$suite.log" 2>&1 ||
-	{ tail -20 "$packages/$suite.log"; exit 1; }
-# A network of its own: the nodes have their usual ports.
-unshare --net --pid --fork --kill-child sh -c 'ip link set lo up; exec "$@"' - \
-	chroot "$root" /usr/bin/env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8 bash /root/run.sh
+echo "$suite: running the tarball's programs before any library is installed"
+tar -xf "$tarball" -C "$root/opt" --strip-components 1
+in_root /opt/bin/annald --version
+in_root /opt/bin/annal --version
+
+echo "$suite: installing the packages"
+quietly in_root sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends /root/*.deb'
+"${CC:-cc}" -I"$root/usr/include" "$here/../../examples/orders.c" "$root"/usr/lib/*/libannal.so -o "$root/root/example"
+
+# The nodes use their default ports, so they get a private network.
+unshare --net sh -c 'ip link set lo up; exec "$@"' - chroot "$root" "${clean_environment[@]}" bash /root/run.sh
 echo "$suite: the packages work"

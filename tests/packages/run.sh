@@ -1,5 +1,6 @@
 #!/bin/bash
-# In a new Debian with the packages installed, and nothing else of annal.
+# Runs in a minimal Debian system that has the packages installed: three nodes with the unit's command line and the
+# packaged configuration, a killed leader, a C program, backups, and a reinstallation that keeps data and settings.
 set -eu -o pipefail
 url=annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
 members='1=127.0.0.1:7101/127.0.0.1:7001,2=127.0.0.1:7102/127.0.0.1:7002,3=127.0.0.1:7103/127.0.0.1:7003'
@@ -25,34 +26,43 @@ start() {
 
 for node in 1 2 3; do start $node; done
 for node in 1 2 3; do annal ready --write --timeout 30000 --url "annal://127.0.0.1:700$node" || fail "node $node is not ready"; done
-annal append Order-1 --type OrderPlaced --data '{"total": 12}' --url "$url" >/dev/null
+annal append Order-9 --type OrderPlaced --data '{"total": 12}' --url "$url" >/dev/null
 
 leader=$(annal status --url "$url" --output json | grep -o '"leader_id": *[0-9]*' | grep -o '[0-9]*$')
 kill -KILL "${process[$leader]}"
-annal append Order-1 --type OrderPaid --expect 1 --timeout 20000 --url "$url" >/dev/null || fail "no append after the leader was killed"
-[ "$(annal read Order-1 --url "$url" --output ndjson | wc -l)" = 2 ] || fail "an event is missing"
+annal append Order-9 --type OrderPaid --expect 1 --timeout 20000 --url "$url" >/dev/null || fail "the append failed after the leader was killed"
+[ "$(annal read Order-9 --url "$url" --output ndjson | wc -l)" = 2 ] || fail "an event is missing"
+
+/root/example "$url" >/dev/null || fail "the example does not work with the installed libannal"
 
 install -d -o annal -g annal -m 700 /var/backups/annal
 other=$((leader % 3 + 1))
 for _ in 1 2 3; do
-	annal backup --to /var/backups/annal --keep 2 --url "annal://127.0.0.1:700$other" >/dev/null || fail "no backup"
+	annal backup --to /var/backups/annal --keep 2 --url "annal://127.0.0.1:700$other" >/dev/null || fail "the backup failed"
 	sleep 1
 done
-[ "$(find /var/backups/annal -name '*.annal' | wc -l)" = 2 ] || fail "not two backups were kept"
+[ "$(find /var/backups/annal -name '*.annal' | wc -l)" = 2 ] || fail "--keep 2 did not keep two backups"
 
-# The same packages again, as an upgrade is: settings that were changed, and data, stay.
+# A reinstallation takes the same steps as an upgrade. It must keep the data and the changed settings.
 echo '# mine' >>/etc/annal/annald.conf
-apt-get install -y -qq --reinstall --no-install-recommends /root/*.deb >/tmp/upgrade.log 2>&1 </dev/null || { tail /tmp/upgrade.log; fail "no upgrade"; }
+apt-get install -y -qq --reinstall --no-install-recommends /root/*.deb >/tmp/upgrade.log 2>&1 </dev/null || { tail /tmp/upgrade.log; fail "the reinstallation failed"; }
 grep -q '# mine' /etc/annal/annald.conf || fail "the settings were replaced"
 for node in "${!process[@]}"; do kill "${process[$node]}" 2>/dev/null || true; done
 wait
 for node in 1 2 3; do start $node; done
 annal ready --write --timeout 30000 --url "$url" || fail "not ready after the upgrade"
-[ "$(annal read Order-1 --url "$url" --output ndjson | wc -l)" = 2 ] || fail "an event is missing after the upgrade"
+[ "$(annal read Order-9 --url "$url" --output ndjson | wc -l)" = 2 ] || fail "an event is missing after the upgrade"
 
 zcat -f /usr/share/man/man1/annal.1* >/tmp/annal.1
-grep -q 'annal append' /tmp/annal.1 || fail "the manual says nothing of append"
-grep -q complete /usr/share/bash-completion/completions/annal || fail "no completion"
+grep -qx '.SH annal append' /tmp/annal.1 || fail "the manual page has no section on append"
+! grep -q 'Options of all commands' <(sed -n '/^.SH annal append/,$p' /tmp/annal.1) || fail "the manual page repeats the common options"
+zgrep -q '^  data-dir = ' /usr/share/man/man5/annald.conf.5* || fail "the manual page of annald.conf lacks data-dir"
+# shellcheck source=/dev/null
+. /usr/share/bash-completion/completions/annal
+# shellcheck disable=SC2034 # the input of _annal
+COMP_WORDS=(annal appe) COMP_CWORD=1
+_annal
+[ "${COMPREPLY[*]}" = append ] || fail "'annal appe' is completed to '${COMPREPLY[*]}'"
 for node in 1 2 3; do kill "${process[$node]}"; done
 wait
 apt-get purge -y -qq annal >/dev/null 2>&1

@@ -1,6 +1,9 @@
-# check-page: the page of a node in a real browser, while nodes are killed. TESTS=LiveTest runs that alone.
+# check-page: the web UI in Chromium, also while nodes are killed.     TESTS=EventsTest runs one class.
+PACKAGES_PAGE := chromium chromium-driver python3-selenium python3-msgpack curl openssl
+INTEGRATION_SUITES   += check-page
+INTEGRATION_PACKAGES += $(PACKAGES_PAGE)
+
 check-page: all
-	@cluster/install-packages.sh chromium chromium-driver python3-selenium python3-msgpack
+	@cluster/install-packages.sh $(PACKAGES_PAGE)
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/page/test_page.py $(TESTS)
-check-long: check-page
 .PHONY: check-page

@@ -1,0 +1,45 @@
+#!/bin/bash
+# Runs make targets as test suites, a few at a time and in the given order. Prints a line when a suite starts and when
+# it ends, and `N passed, N failed` at the end. `make check-integration` calls this script.
+#
+# usage: tests/integration/run.sh 'SETUP_TARGET...' SUITE...     Exit codes: 0 all passed, 1 otherwise.
+set -u -o pipefail
+cd "$(dirname "$0")/../.." || exit 1
+JOBS=${JOBS:-3} # the suites wait about as much as they compute
+
+# Makes one target, and fails if unittest or `node --test` reports a skipped test.
+if [ "$1" = --suite ]; then
+	make --no-print-directory "$2" 2>&1 | awk '
+		{ print; fflush() }
+		/^(OK|FAILED) \(.*skipped=|^(#|ℹ) skipped [1-9]/ { skipped = 1 }
+		END { if (skipped) print "ERROR: tests were skipped, which integration suites must not do"; exit skipped }'
+	exit
+fi
+
+# shellcheck source=tests/suites.sh
+. tests/suites.sh
+read -ra setup <<<"$1"
+shift
+
+# Runs each suite that no other worker has taken.
+work() {
+	local name
+	for name in "$@"; do
+		mkdir "$logs/$name.taken" 2>/dev/null || continue
+		echo "$name started, log: $logs/$name.log"
+		suite "$name" "$0" --suite "$name"
+	done
+}
+
+# A suite cannot prompt for a password, so sudo asks now.
+[ "$(id -u)" = 0 ] || [[ " $* " != *" check-packages "* ]] || sudo true
+
+suites_begin build/integration
+echo "setup started, log: $logs/setup.log"
+suite setup make --no-print-directory -k -j2 "${setup[@]}"
+for ((job = 0; job < JOBS; job++)); do
+	work "$@" &
+done
+wait
+rmdir "$logs"/*.taken
+suites_end
