@@ -132,7 +132,7 @@ static enum annal_code next_page(struct annal_iterator *iterator)
 	iterator->narrowed |= iterator->page->narrowed;
 	/* A node must not make the iterator read the same page for ever. */
 	if (!page->end && page->next == iterator->read.from && page->count == 0)
-		return call_bad_answer(iterator->client, "read: its next page is itself, and");
+		return call_bad_answer(iterator->client, "a read");
 	iterator->read.from = page->next;
 	ahead_start(iterator);
 	return ANNAL_OK;

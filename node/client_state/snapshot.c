@@ -132,7 +132,7 @@ static bool get_data(struct request *request, struct span *data)
 	struct span raw = {0};
 
 	if (!arguments_find(&request->arguments, "data", &raw)) {
-		request_answer_invalid(request, "data", "data is missing; it may be empty");
+		request_answer_invalid(request, "data", "data is required, but may be empty");
 		return false;
 	}
 	struct mp_reader reader = mp_reader_of(raw);

@@ -124,7 +124,7 @@ static int take_from_tables(struct reading_all *reading, struct kv_txn *txn, uin
 		rc = block_reader_get(&blocks, reading->position, &record, &hash, error);
 		if (rc == -ENOENT)
 			rc = tables_damage(reading->contents->kv, error,
-					   "the block table: position %llu",
+					   "position %llu in table block",
 					   (unsigned long long)reading->position);
 		if (rc == -ENODATA) {
 			rc = 0;
@@ -361,7 +361,7 @@ int store_read_position(struct store *store, uint64_t position, struct buffer *i
 				 "deleted or truncated",
 				 (unsigned long long)position);
 	if (rc == -ENOENT)
-		rc = tables_damage(contents->kv, error, "the block table: position %llu",
+		rc = tables_damage(contents->kv, error, "position %llu in table block",
 				   (unsigned long long)position);
 	return rc;
 }
@@ -372,7 +372,7 @@ static int check_id(struct contents *contents, const uint8_t *id, const struct b
 	if (memcmp(record_id(into->data + start), id, UUID_BYTES) == 0)
 		return 0;
 	return tables_damage(contents->kv, error,
-			     "table event_id: the event at position %llu has another ID; the table",
+			     "table event_id points to position %llu, whose event has another ID",
 			     (unsigned long long)record_position(into->data + start));
 }
 
@@ -405,9 +405,10 @@ int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buff
 	pthread_rwlock_rdlock(&contents->tail.lock);
 	int rc = get_one(contents, &lookup, error);
 	if (rc == -ENODATA || (rc == -ENOENT && lookup.position != 0))
-		return tables_damage(contents->kv, error,
-				     "table event_id points to position %llu; the table",
-				     (unsigned long long)lookup.position);
+		return tables_damage(
+			contents->kv, error,
+			"table event_id points to position %llu, which has no such event",
+			(unsigned long long)lookup.position);
 	if (rc == -ENOENT)
 		return error_set(error, -ENOENT, "there is no record with that ID");
 	if (rc == 0)
@@ -559,7 +560,7 @@ int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct
 	if (rc == -ENODATA)
 		return digest_in_hole(&lookup.hole, *position, hash, error);
 	if (rc == -ENOENT)
-		rc = tables_damage(contents->kv, error, "the block table: position %llu",
+		rc = tables_damage(contents->kv, error, "position %llu in table block",
 				   (unsigned long long)*position);
 	return rc;
 }
@@ -650,7 +651,7 @@ static int find_time_in_tables(struct kv_txn *txn, int64_t created, uint64_t las
 	}
 	block_reader_close(&blocks);
 	if (rc == -ENOENT)
-		rc = tables_damage(txn->kv, error, "the block table: position %llu",
+		rc = tables_damage(txn->kv, error, "position %llu in table block",
 				   (unsigned long long)at);
 	*position = at;
 	return rc;

@@ -49,7 +49,7 @@ static int check_empty(struct store *store, struct kv_txn *txn, struct error *er
 
 	if (rc == 0)
 		rc = tables_damage(store->contents.kv, error,
-				   "the database state (meta), which is missing,");
+				   "the database state is missing from table meta");
 	return kv_scan_close(&scan, rc);
 }
 
@@ -61,7 +61,7 @@ static int load_hidden(struct store *store, struct kv_txn *txn, struct error *er
 	if (rc == 0 && hidden_count(hidden) != store->durable.hidden)
 		rc = tables_damage(
 			store->contents.kv, error,
-			"%llu positions are logically deleted, expected %llu; their index (meta)",
+			"table meta marks %llu positions as logically deleted, expected %llu",
 			(unsigned long long)hidden_count(hidden),
 			(unsigned long long)store->durable.hidden);
 	return rc;

@@ -47,7 +47,7 @@ static int take_one(struct kv_txn *txn, const struct kv_pair *pair, struct hidde
 	    bytes_le64(pair->value.data + size) !=
 		    checksum64_seeded(pair->value.data, size, number))
 		return tables_damage(txn->kv, error,
-				     "the index of logically deleted positions (meta)");
+				     "the index of logically deleted positions in table meta");
 	hidden_load(hidden, number, size == 0 ? NULL : pair->value.data);
 	return 0;
 }

@@ -77,7 +77,8 @@ static int check_time(struct verify *verify, const struct record *record)
 		verify_problem(verify, "position %llu is not in table time",
 			       NUMBER(record->position));
 	else if (rc == 0 && value.size > 0)
-		verify_problem(verify, "position %llu has a value in table time, which holds none",
+		verify_problem(verify,
+			       "position %llu has a value in table time, which must hold only keys",
 			       NUMBER(record->position));
 	return rc == -ENOENT ? 0 : rc;
 }
@@ -380,8 +381,9 @@ static int check_row(struct verify *verify, int kind, const struct kv_pair *pair
 	bool may_be_empty = kind != TABLES_STREAMS &&
 			    hidden_count(&verify->hidden) + hidden_count(&verify->untagged) > 0;
 	if ((found == NULL && !may_be_empty) || wanted->found || !key_fits(pair->key, name)) {
-		verify_problem(verify, "table %s: a row for %.*s, which no record has", table,
-			       SHOWN(name));
+		verify_problem(verify,
+			       "table %s: there is a row for %.*s, but no record has that name",
+			       table, SHOWN(name));
 		return 0;
 	}
 	if (found != NULL)
@@ -451,13 +453,16 @@ static int check_list(struct verify *verify, int kind)
 	report_missing(verify, kind);
 	if (verify->state.lists[kind] != names || verify->rows[kind] > names ||
 	    (verify->rows[kind] < names && (kind == TABLES_STREAMS || !has_dead(verify))))
-		verify_problem(verify, "meta: %llu lists in table %s, but the records have %llu",
-			       NUMBER(verify->state.lists[kind]),
-			       kv_table_name(tables_of_names((enum tables_list)kind)),
-			       NUMBER(verify->rows[kind]));
+		verify_problem(
+			verify,
+			"meta: the state counts %llu lists in table %s, but the records have %llu",
+			NUMBER(verify->state.lists[kind]),
+			kv_table_name(tables_of_names((enum tables_list)kind)),
+			NUMBER(verify->rows[kind]));
 	rc = count_pairs(verify, tables_of_chunks((enum tables_list)kind), &pairs);
 	if (rc == 0 && pairs != verify->chunks[kind])
-		verify_problem(verify, "table %s: %llu chunks, but only %llu belong to a list",
+		verify_problem(verify,
+			       "table %s: there are %llu chunks, but only %llu belong to a list",
 			       kv_table_name(tables_of_chunks((enum tables_list)kind)),
 			       NUMBER(pairs), NUMBER(verify->chunks[kind]));
 	return rc;
@@ -479,15 +484,15 @@ static int check_counts(struct verify *verify)
 
 	if (ids != wanted)
 		verify_problem(verify,
-			       "table event_id: %llu IDs for %llu records other than checkpoints",
+			       "table event_id: there are %llu IDs, but %llu records need one",
 			       NUMBER(ids), NUMBER(wanted));
 	if (waiting_ids_count(&verify->waiting) != verify->waiting_found)
 		verify_problem(
 			verify, "meta: %llu event IDs are staged, but only %llu point to records",
 			NUMBER(waiting_ids_count(&verify->waiting)), NUMBER(verify->waiting_found));
 	if (times != verify->times)
-		verify_problem(verify, "table time: %llu entries, not %llu", NUMBER(times),
-			       NUMBER(verify->times));
+		verify_problem(verify, "table time: there are %llu entries, expected %llu",
+			       NUMBER(times), NUMBER(verify->times));
 	return 0;
 }
 
@@ -514,7 +519,7 @@ static void check_state(struct verify *verify)
 			"meta: %llu records are logically deleted, but the records imply %llu",
 			NUMBER(hidden_count(&verify->hidden)), NUMBER(verify->hidden_records));
 	if (state->events != verify->report->events)
-		verify_problem(verify, "meta: %llu events, but there are %llu",
+		verify_problem(verify, "meta: the state counts %llu events, but there are %llu",
 			       NUMBER(state->events), NUMBER(verify->report->events));
 	if (state->last_block != verify->last_block)
 		verify_problem(verify, "meta: the last block is recorded at %llu, but is at %llu",
@@ -527,16 +532,17 @@ static void check_state(struct verify *verify)
 			       NUMBER(state->last_event), NUMBER(verify->last_event));
 	if (state->checkpoint_streams != verify->checkpoint_streams ||
 	    state->superseded != verify->checkpoints - verify->checkpoint_streams)
-		verify_problem(
-			verify,
-			"meta: %llu streams of checkpoints and %llu superseded, but there are "
-			"%llu and %llu",
-			NUMBER(state->checkpoint_streams), NUMBER(state->superseded),
-			NUMBER(verify->checkpoint_streams),
-			NUMBER(verify->checkpoints - verify->checkpoint_streams));
+		verify_problem(verify,
+			       "meta: the state counts %llu checkpoint streams and %llu superseded "
+			       "checkpoints, but there are %llu and %llu",
+			       NUMBER(state->checkpoint_streams), NUMBER(state->superseded),
+			       NUMBER(verify->checkpoint_streams),
+			       NUMBER(verify->checkpoints - verify->checkpoint_streams));
 	if (!state->ingesting && (state->horizon > state->position ||
 				  (state->horizon == 0 && verify->report->holes > 0)))
-		verify_problem(verify, "meta: records were dropped, but not up to %llu",
+		verify_problem(verify,
+			       "meta: the garbage collection horizon %llu does not match the "
+			       "removed records",
 			       NUMBER(state->horizon));
 	int order = memcmp(state->greatest_v7, verify->greatest_v7, UUID_BYTES);
 	if (order < 0 || (order > 0 && verify->hidden_dropped == 0))

@@ -25,7 +25,7 @@ struct open_row {
 
 static int damaged(struct kv *kv, struct error *error)
 {
-	return tables_damage(kv, error, "the list of staged event IDs (meta)");
+	return tables_damage(kv, error, "the list of staged event IDs in table meta");
 }
 
 static int open_row(struct kv *kv, const struct kv_pair *pair, struct open_row *row,
