@@ -1,206 +1,400 @@
 /**
- * Processors of Emmett on the subscriptions of annal.
+ * What processes and read models share: the claim, the subscription, the checkpoint and the failure policy.
  *
- * One that reactor() or projector() makes is a process: its checkpoint is in annal, and of several programs one works
- * while it holds the claim. A processor that was made elsewhere keeps its own checkpoint, and gets all events here.
+ *     WAITING --claim acquired--> OPENING --position known--> FOLLOWING --stop(), failure--> progress stored, released
+ *        ^                                                        |
+ *        +--claim lost, checkpoint moved, store restored----------+
+ *
+ * `done` is the position up to which every event is handled. `stored` is the checkpoint's position, and each write of
+ * the checkpoint requires that it is still there.
  */
 
-import {
-  type AnyEvent,
-  type DefaultRecord,
-  EmmettError,
-  getProjectorId,
-  type MessageConsumer,
-  type MessageConsumerOptions,
-  type MessageProcessor,
-  type ProjectorOptions,
-  projector,
-  type ReactorOptions,
-  type ReadEvent,
-  type ReadEventMetadataWithGlobalPosition,
-  reactor,
-} from "@event-driven-io/emmett";
+import { inspect } from "node:util";
+import { Claim } from "./claim.js";
 import type { Client } from "./client.js";
-import type { StoredEvent } from "./events.js";
-import { newId } from "./events.js";
-import { refuseUnknown } from "./options.js";
-import { Process } from "./process.js";
-import type { Query, QueryItem } from "./query.js";
+import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js";
+import { type Batch, checkpointToWire, type StoredEvent } from "./events.js";
+import { checkEncodable } from "./options.js";
+import { nameList, type Query, queryToWire } from "./query.js";
+import type { Requests } from "./requests.js";
 import { endBySignal } from "./signals.js";
+import type { Subscription } from "./subscription.js";
+import { REPEAT_MS, reasonOf, warn } from "./warnings.js";
 
-type Metadata = ReadEventMetadataWithGlobalPosition;
-// biome-ignore lint/suspicious/noExplicitAny: processors of any events and any context run side by side
-type AnyProcessor = MessageProcessor<any, any, any, any>;
+const STORE_MS = 1000; // the interval between checkpoints while the consumer is catching up
+const FINISH_MS = 1000; // the timeout of the last checkpoint, and how long close() waits for a handler
+const UNAVAILABLE_MS = 200; // the pause after a call that no node answered
+const BACKOFF_MS = [100, 30_000] as const; // the first and the longest pause before a retry
+const ACTIONS: readonly unknown[] = ["stop", "retry", "skip"];
 
-/** What handlers get beside the event. `EventStore` is the one whose consumer it is. */
-export interface AnnalHandlerContext<EventStore = unknown> extends DefaultRecord {
-  eventStore: EventStore;
-  client: Client;
+/** "stop" ends this consumer, "retry" tries again with exponential backoff, and "skip" continues after the event. */
+export type FailureAction = "stop" | "retry" | "skip";
+
+/** An action, or a function that chooses one for each failure. `attempt` starts at 1. */
+export type FailurePolicy<Event = StoredEvent> =
+  FailureAction | ((error: unknown, event: Event, attempt: number) => FailureAction | Promise<FailureAction>);
+
+export interface ConsumerOptions<Event = StoredEvent> {
+  /** What to do when handling an event fails. The default is "stop". */
+  onError?: FailurePolicy<Event> | undefined;
 }
 
-export interface AnnalConsumerOptions extends MessageConsumerOptions {
-  /** Which events come: { categories: "guestStay" }. Without it, all. */
-  query?: Query;
-}
+/** Abandons the current work. The consumer then stops if it was asked to, and otherwise acquires its claim again. */
+export class Interrupted extends Error {}
 
-type Durable<Options> = Omit<Options, "checkpoints" | "processingScope">;
+/** Carries the error that ends a consumer, so that it is not mistaken for one from the consumer's own calls. */
+export class Fatal extends Error {}
 
-export interface AnnalConsumer<EventStore = unknown> extends MessageConsumer {
-  reactor<EventType extends AnyEvent = AnyEvent>(
-    options: Durable<ReactorOptions<EventType, Metadata, AnnalHandlerContext<EventStore>>>,
-  ): MessageProcessor<EventType, Metadata, AnnalHandlerContext<EventStore>>;
-  projector<EventType extends AnyEvent = AnyEvent>(
-    options: Durable<ProjectorOptions<EventType, Metadata, AnnalHandlerContext<EventStore>>>,
-  ): MessageProcessor<EventType, Metadata, AnnalHandlerContext<EventStore>>;
-}
+export abstract class Consumer {
+  /** The promise of run(), until the consumer has ended. */
+  running: Promise<void> | undefined;
+  protected readonly requests: Requests;
+  protected readonly claim: Claim;
+  protected stopping = false;
+  protected done = 0;
+  protected stored = 0;
+  protected epoch = 0;
+  /** The cluster ID that the positions belong to. */
+  protected store = "";
+  private storeAt = 0;
+  private warnAt = 0;
+  private readonly onError: FailurePolicy<never>;
+  private subscription: Subscription | undefined;
+  private endPause: (() => void) | undefined;
 
-/** An event as Emmett has it. */
-export function recorded<EventType extends AnyEvent>(event: StoredEvent): ReadEvent<EventType, Metadata> {
-  const metadata = {
-    ...event.metadata,
-    messageId: event.id,
-    streamName: event.stream,
-    streamPosition: BigInt(event.version),
-    globalPosition: BigInt(event.position),
-  };
-  return { kind: "Event", type: event.type, data: event.data, metadata } as ReadEvent<EventType, Metadata>;
-}
-
-/** Only events of these types, where the query does not name any. */
-function narrow(query: Query, types: readonly string[] | undefined): Query {
-  if (types === undefined || types.length === 0) return query;
-  const items: readonly QueryItem[] = Array.isArray(query) ? query : [query as QueryItem];
-  return items.map((item) => ({ ...item, types: item.types ?? types }));
-}
-
-/** The processor was closed: what comes now is for its next start. */
-class Ended extends Error {}
-
-/** A processor while it runs. */
-interface Runner {
-  run(): Promise<void>;
-  stop(): void;
-}
-
-export class Consumer<EventStore> implements AnnalConsumer<EventStore> {
-  readonly consumerId: string;
-  readonly processors: AnyProcessor[];
-  isRunning = false;
-  private readonly query: Query;
-  private readonly context: AnnalHandlerContext<EventStore>;
-  private readonly durable = new Map<AnyProcessor, Runner>();
-  private runners: Runner[] = [];
-  private running: Promise<void> = Promise.resolve();
-
-  constructor(client: Client, eventStore: EventStore, options: AnnalConsumerOptions) {
-    refuseUnknown(options, ["consumerId", "processors", "query"], "consumer()");
-    this.consumerId = options.consumerId ?? newId();
-    this.processors = [...(options.processors ?? [])];
-    this.query = options.query ?? {};
-    this.context = { eventStore, client };
-  }
-
-  reactor: AnnalConsumer<EventStore>["reactor"] = (options) => {
-    const upcast = options.messageOptions?.schema?.versioning?.upcast;
-    const types = upcast ? undefined : options.canHandle;
-    return this.add(reactor(options as Parameters<typeof reactor>[0]), types, options.startFrom) as never;
-  };
-
-  projector: AnnalConsumer<EventStore>["projector"] = (options) => {
-    const { projection, processorId = getProjectorId({ projectionName: projection.name ?? "unknown" }) } = options;
-    const types = projection.eventsOptions?.schema?.versioning?.upcast ? undefined : projection.canHandle;
-    const made = projector({ ...options, processorId } as unknown as Parameters<typeof projector>[0]);
-    return this.add(made, types, options.startFrom) as never;
-  };
-
-  private add(processor: AnyProcessor, types: readonly string[] | undefined, startFrom: unknown): AnyProcessor {
-    if (this.processors.some(({ id }) => id === processor.id)) {
-      throw new EmmettError(`processor '${processor.id}' is already registered`);
+  constructor(
+    protected readonly client: Client,
+    readonly name: string,
+    protected readonly query: Query,
+    { onError = "stop" }: ConsumerOptions<never>,
+  ) {
+    if (typeof name !== "string") throw new TypeError(`the consumer's name is ${inspect(name)}: expected a string`);
+    nameList(name, "the consumer's name");
+    checkEncodable({ consumer: name, query: queryToWire(query) }, "subscribe");
+    if (typeof onError !== "function" && !ACTIONS.includes(onError)) {
+      throw new TypeError(`onError is ${inspect(onError)}: expected ${ACTIONS.join(", ")} or a function`);
     }
-    const { client } = this.context;
-    let [replayed, until] = [0, 0]; // events up to `until` come again, because startFrom says so
-    const begin = async (stored: number) => {
-      const place = await processor.start(this.context); // undefined when it runs already
-      if (place === undefined) return replayed < until ? replayed : stored;
-      if (place === "END") return client.head();
-      if (place === "BEGINNING" && startFrom !== place) return stored;
-      [replayed, until] = [place === "BEGINNING" ? 0 : Number(place.lastCheckpoint), stored];
-      return replayed;
-    };
-    const handle = async (event: StoredEvent) => {
-      if (!processor.isActive) throw new Ended();
-      const result = await processor.handle([recorded(event)], this.context);
-      if (result?.type === "STOP" && result.error) throw result.error;
-      replayed = event.position;
-      if (result?.type === "STOP") runner.stop();
-    };
-    const runner = new Process(client, processor.id, narrow(this.query, types), handle, { storeEvery: 1, begin });
-    this.durable.set(processor, runner);
-    this.processors.push(processor);
-    return processor;
+    this.onError = onError;
+    this.requests = client.appender.requests;
+    this.claim = new Claim(this.requests, name, () => this.wake());
   }
 
-  /** One that was made elsewhere, and knows itself how far it is. */
-  private follower(processor: AnyProcessor): Runner {
-    const { client } = this.context;
-    const ending = new AbortController();
-    const run = async () => {
-      const place = await processor.start(this.context);
-      const known = typeof place === "object" ? Number(place.lastCheckpoint) : 0;
-      const after = place === "END" ? await client.head() : known;
-      for await (const { events } of client.follow(this.query, { after, signal: ending.signal })) {
-        for (const event of events) {
-          if (ending.signal.aborted || !processor.isActive) return;
-          const result = await processor.handle([recorded(event)], this.context);
-          if (result?.type !== "STOP") continue;
-          if (result.error) throw result.error;
-          return;
-        }
-      }
-    };
-    return { run, stop: () => ending.abort() };
+  /** Runs before each attempt to acquire the claim. */
+  protected async prepare(): Promise<void> {}
+
+  /** Returns the position to continue after. The claim is held, and `stored` is current. */
+  protected abstract open(): Promise<number>;
+
+  /** Handles a batch, and advances `done` past its events. */
+  protected abstract take(batch: Batch): Promise<void>;
+
+  /** Handles the rejection of a checkpoint at `wanted`. Returns the epoch to try again with, or nothing to drop it. */
+  protected abstract resolve(conflict: CheckpointConflict, wanted: number): number | undefined;
+
+  /** Whether take() also receives lifecycle notifications. */
+  protected abstract readonly life: boolean;
+
+  // ---- running ----
+
+  run(): Promise<void> {
+    this.stopping = false;
+    this.running ??= this.runUntilStopped();
+    return this.running;
   }
 
-  /** An error ends its processor alone, as in the other stores of Emmett: it is a warning of the program. */
-  private async run(processor: AnyProcessor, runner: Runner): Promise<void> {
+  stop(): void {
+    this.stopping = true;
+    this.wake();
+  }
+
+  private async runUntilStopped(): Promise<void> {
     try {
-      await runner.run();
+      do {
+        try {
+          while (!this.stopping) await this.runUntilInterrupted();
+        } finally {
+          await this.finish();
+        }
+      } while (!this.stopping); // run() was called again meanwhile
+    } finally {
+      this.running = undefined;
+    }
+  }
+
+  private async runUntilInterrupted(): Promise<void> {
+    try {
+      await this.persist(() => this.prepare());
+      while (!(await this.persist(() => this.claim.acquire()))) await this.pause(Claim.ttlMs / 10);
+      const checkpoint = await this.readCheckpoint();
+      this.done = this.stored = checkpoint.position;
+      this.epoch = Math.max(this.claim.epoch, checkpoint.epoch);
+      this.store = this.requests.machine.store;
+      this.done = await this.open();
+      await this.follow();
     } catch (error) {
-      if (!(error instanceof Ended)) {
-        const said = error instanceof Error ? (error.stack ?? error.message) : String(error);
-        process.emitWarning(`processor '${processor.id}' has ended: ${said}`, "AnnalWarning");
+      if (error instanceof Fatal) throw error.cause;
+      if (error instanceof OtherStore) {
+        this.warn("found that the store was restored or recreated");
+        this.done = this.stored;
+        await this.requests.io.sleep(UNAVAILABLE_MS);
+      } else if (!(error instanceof Interrupted || (error instanceof Closed && this.stopping))) {
+        this.warn(`is stopping: ${reasonOf(error)}`);
+        throw error;
+      }
+    }
+  }
+
+  private async follow(): Promise<void> {
+    const { io } = this.requests;
+    const target = { query: queryToWire(this.query), ...(this.life && { life: true }) };
+    const subscription = io.follow(target, this.done, { consumer: this.name, store: this.store });
+    this.subscription = subscription;
+    this.storeAt = io.now() + STORE_MS;
+    try {
+      for (;;) {
+        subscription.cancelled = false;
+        await this.checkIn();
+        const batch = await io.next(subscription);
+        if (batch === undefined && subscription.ended) throw new Interrupted();
+        if (batch === undefined) continue;
+        await this.take(subscription.lacksFlags ? await this.withErasureFlags(batch) : batch);
+        if (batch.live || this.isCheckpointDue()) await this.storeProgress();
       }
     } finally {
-      await processor.close(this.context);
+      io.unfollow(subscription);
+      this.subscription = undefined;
     }
   }
 
-  /** Resolves when all processors have ended: by stop(), by their own will, or by an error. */
-  start = (): Promise<void> => {
-    if (this.isRunning) return this.running;
-    if (this.processors.length === 0) {
-      return Promise.reject(new EmmettError("Cannot start consumer without at least a single processor"));
-    }
-    this.isRunning = true;
-    const ended = endBySignal(() => this.end());
-    this.runners = this.processors.map((processor) => this.durable.get(processor) ?? this.follower(processor));
-    const running = this.processors.map((processor, place) => this.run(processor, this.runners[place] as Runner));
-    this.running = Promise.all(running).then(() => {
-      this.isRunning = false;
-      ended();
+  /** Reads the events of a batch again, because older nodes flag erased events only in reads. */
+  private async withErasureFlags(batch: Batch): Promise<Batch> {
+    const [first, last] = [batch.events[0], batch.events.at(-1)];
+    if (!first || !last) return batch;
+    return { ...batch, events: await this.readRange(this.query, first.position - 1, last.position) };
+  }
+
+  protected readRange(query: Query, after: number, to: number): Promise<StoredEvent[]> {
+    return this.persist(async () => {
+      const events: StoredEvent[] = [];
+      for await (const event of this.client.read(query, { after, to, consistency: to })) events.push(event);
+      return events;
     });
-    return this.running;
-  };
-
-  private end(): void {
-    for (const runner of this.runners) runner.stop();
   }
 
-  /** Ends when the events in hand are done. */
-  stop = async (): Promise<void> => {
-    this.end();
-    await this.running;
-  };
+  /** Stores the progress and releases the claim, unless the cluster is unavailable. Never throws. */
+  async finish(): Promise<void> {
+    try {
+      if (this.done > this.stored) await this.putCheckpoint(FINISH_MS);
+    } catch (error) {
+      const expected = error instanceof Interrupted || error instanceof Closed;
+      if (!expected) this.warn(`could not store its checkpoint at ${this.done}: ${reasonOf(error)}`);
+    }
+    this.done = this.stored;
+    await this.claim.release();
+  }
 
-  close = (): Promise<void> => this.stop();
+  // ---- waiting ----
+
+  protected warn(what: string, detail?: string): void {
+    warn(`consumer '${this.name}' ${what}`, detail);
+  }
+
+  /** Ends a pause or a wait for events, so that the consumer notices a stop or a renewal. */
+  protected wake(): void {
+    this.endPause?.();
+    if (this.subscription) this.requests.io.cancel(this.subscription);
+  }
+
+  /** Waits for at most `ms`. Throws Interrupted if the consumer is stopping. */
+  private async pause(ms: number): Promise<void> {
+    if (!this.stopping) {
+      await new Promise<void>((resolve) => {
+        const timer = setTimeout(resolve, ms);
+        this.endPause = () => {
+          clearTimeout(timer);
+          resolve();
+        };
+      });
+    }
+    if (this.stopping) throw new Interrupted();
+  }
+
+  /** Repeats a call for as long as the cluster is unavailable. */
+  protected async persist<Result>(call: () => Promise<Result>): Promise<Result> {
+    for (;;) {
+      try {
+        const result = await call();
+        this.warnAt = 0;
+        return result;
+      } catch (error) {
+        if (!(error instanceof Unavailable)) throw error;
+        if (this.requests.io.now() >= this.warnAt) {
+          this.warnAt = this.requests.io.now() + REPEAT_MS;
+          this.warn(`is waiting for the cluster: ${error.message}`);
+        }
+        await this.pause(UNAVAILABLE_MS);
+      }
+    }
+  }
+
+  /** Runs between events. Throws Interrupted if the consumer must stop or start over. */
+  protected async checkIn(): Promise<void> {
+    const { renewed } = this.claim;
+    this.claim.renewed = undefined;
+    if (renewed && !this.stopping) await this.verify(renewed.position);
+    if (this.stopping) throw new Interrupted();
+    if (this.claim.lost) {
+      await this.storeProgress();
+      this.warn("lost its claim, and waits to acquire it again");
+      throw new Interrupted();
+    }
+  }
+
+  /** Starts over if someone else has moved the checkpoint. `position` comes from a renewal, and may be out of date. */
+  protected async verify(position: number | undefined): Promise<void> {
+    if (position === this.stored) return;
+    const checkpoint = await this.readCheckpoint();
+    if (checkpoint.position !== this.stored) this.moved(checkpoint.position);
+  }
+
+  // ---- the checkpoint ----
+
+  protected async readCheckpoint(): Promise<{ position: number; epoch: number }> {
+    const found = await this.persist(() => this.client.checkpointGet(this.name, { consistency: "linearizable" }));
+    return found ?? { position: 0, epoch: 0 };
+  }
+
+  protected moved(position: number): never {
+    this.warn(`starts over, because its checkpoint was ${position < this.stored ? "rewound" : "moved"} to ${position}`);
+    this.done = this.stored;
+    throw new Interrupted();
+  }
+
+  protected isCheckpointDue(): boolean {
+    return this.requests.io.now() >= this.storeAt;
+  }
+
+  protected async storeProgress(): Promise<void> {
+    if (this.done > this.stored) await this.persist(() => this.putCheckpoint());
+  }
+
+  protected async putCheckpoint(timeoutMs?: number): Promise<void> {
+    const position = this.done;
+    await this.writeCheckpoint(position, async (checkpoint) => {
+      const how = { toLeader: true, store: this.store };
+      await this.requests.send("checkpoint_put", checkpointToWire(checkpoint), { timeoutMs }, how);
+      return position;
+    });
+  }
+
+  /** Calls `write`, which stores the checkpoint and returns its position, and handles a conflict. */
+  protected async writeCheckpoint(
+    position: number,
+    write: (checkpoint: { consumer: string; position: number; epoch: number; ifPosition: number }) => Promise<number>,
+  ): Promise<void> {
+    for (let epoch: number | undefined = this.epoch; epoch !== undefined; ) {
+      try {
+        this.stored = await write({ consumer: this.name, position, epoch, ifPosition: this.stored });
+        break;
+      } catch (error) {
+        if (!(error instanceof CheckpointConflict)) throw error;
+        if (error.epoch > this.epoch) this.claim.lost = true;
+        epoch = this.resolve(error, position);
+      }
+    }
+    this.storeAt = this.requests.io.now() + STORE_MS;
+  }
+
+  // ---- failures ----
+
+  private async chooseAction(error: unknown, event: StoredEvent | undefined, attempt: number): Promise<FailureAction> {
+    if (error instanceof Unavailable) return "retry";
+    const { onError } = this;
+    const action = typeof onError === "function" ? await onError(error, event as never, attempt) : onError;
+    if (!ACTIONS.includes(action)) {
+      throw new TypeError(`onError returned ${inspect(action)}: expected ${ACTIONS.join(", ")}`, { cause: error });
+    }
+    return action === "skip" && event === undefined ? "retry" : action;
+  }
+
+  /** Applies the failure policy. Returns "skip", or "retry" after the backoff. Throws Fatal to stop. */
+  protected async failed(error: unknown, event: StoredEvent | undefined, attempt: number): Promise<FailureAction> {
+    if (error instanceof Interrupted) throw error;
+    if (error instanceof Closed && this.stopping) throw new Interrupted();
+    const where = event
+      ? ` on ${event.type} at position ${event.position} (stream ${event.stream}, version ${event.version})`
+      : ` after position ${this.done}`;
+    const report = (outcome: string) => {
+      const stack = attempt === 1 && error instanceof Error ? error.stack : undefined;
+      this.warn(`failed${where}, attempt ${attempt}: ${reasonOf(error)}; ${outcome}`, stack);
+    };
+    const action = await this.chooseAction(error, event, attempt).catch((cause) => {
+      report(`stopping, because onError failed too: ${reasonOf(cause)}`);
+      throw new Fatal("", { cause });
+    });
+    const ms = Math.min(BACKOFF_MS[0] * 2 ** (attempt - 1), BACKOFF_MS[1]);
+    report({ stop: "stopping", skip: "skipping it", retry: `retrying in ${ms / 1000} s` }[action]);
+    if (action === "stop") throw new Fatal("", { cause: error }); // finish() stores the progress
+    await this.storeProgress();
+    if (action === "skip") return action;
+    const { io } = this.requests;
+    for (const until = io.now() + ms; io.now() < until; ) {
+      await this.pause(until - io.now());
+      await this.checkIn();
+    }
+    return action;
+  }
+}
+
+/** The consumers that are registered with one client. */
+export class Consumers {
+  private readonly byName = new Map<string, Consumer>();
+
+  get running(): boolean {
+    return [...this.byName.values()].some((consumer) => consumer.running);
+  }
+
+  add(consumer: Consumer): void {
+    if (this.byName.has(consumer.name)) throw new TypeError(`consumer '${consumer.name}' is already registered`);
+    this.byName.set(consumer.name, consumer);
+  }
+
+  get(name: string): Consumer {
+    const consumer = this.byName.get(name);
+    if (!consumer) throw new TypeError(`there is no process or read model '${name}'`);
+    return consumer;
+  }
+
+  async run(names: readonly string[] = [...this.byName.keys()], signal?: AbortSignal): Promise<void> {
+    const chosen = names.map((name) => this.get(name));
+    if (chosen.length === 0) throw new TypeError("there is nothing to run: call process() or readModel() first");
+    if (signal?.aborted) return;
+    const stop = () => {
+      for (const consumer of chosen) consumer.stop();
+    };
+    signal?.addEventListener("abort", stop, { once: true });
+    const ended = endBySignal(stop);
+    const errors: unknown[] = [];
+    await Promise.all(chosen.map((consumer) => consumer.run().catch((error) => errors.push(error))));
+    signal?.removeEventListener("abort", stop);
+    ended();
+    if (errors.length > 0) throw errors[0];
+  }
+
+  stop(): void {
+    for (const consumer of this.byName.values()) consumer.stop();
+  }
+
+  /** Stops all consumers and stores their progress. It cannot wait for a handler indefinitely, which may be its caller. */
+  async close(): Promise<void> {
+    this.stop();
+    const consumers = [...this.byName.values()];
+    let timer: NodeJS.Timeout | undefined;
+    const late = new Promise((resolve) => {
+      timer = setTimeout(resolve, FINISH_MS);
+    });
+    await Promise.race([Promise.allSettled(consumers.map((consumer) => consumer.running)), late]);
+    clearTimeout(timer);
+    await Promise.all(consumers.map((consumer) => consumer.running && consumer.finish()));
+  }
 }

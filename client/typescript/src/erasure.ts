@@ -1,8 +1,10 @@
 // Erasures: what is to be erased, what was, and how far the nodes are with it.
 
-import { idFromBytes, idToBytes, toBytes } from "./events.js";
+import { idFromBytes, idToBytes } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
+import { serializable, toBytes } from "./payload.js";
 import { checkErasable, type Query, queryParam } from "./query.js";
+import type { Answer } from "./requests.js";
 
 /**
  * Selects the events to erase: by a query and the position `until`, which a dry run supplies, or by positions, IDs, or
@@ -72,9 +74,6 @@ export interface ErasureStatus {
   positions: number[] | undefined;
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: an answer
-type Answer = any;
-
 const WAYS = ["query", "query,until", "positions", "ids", "stream,versions"];
 
 export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unknown> {
@@ -120,16 +119,20 @@ export function readErasure(answers: readonly Answer[]): Erasure {
 export function readErasureStatus(answer: Answer): ErasureStatus {
   const { erasure, position, events, snapshots, fields, reason, positions } = answer;
   const time = (ns: unknown) => BigInt(ns as bigint);
-  return {
+  return serializable({
     ...{ erasure, position, events, snapshots, fields, reason, positions },
     createdNs: time(answer.created),
-    nodes: answer.nodes.map(({ id, hidden, removed, scrubbed, at }: Answer) => ({
-      id,
-      hidden: hidden ?? undefined,
-      removed: removed ?? undefined,
-      scrubbed: scrubbed ?? undefined,
-      atNs: at === null ? undefined : time(at),
-    })),
-    olderBackups: answer.older_backups.map(({ node, position, at }: Answer) => ({ node, position, atNs: time(at) })),
-  };
+    nodes: answer.nodes.map(({ id, hidden, removed, scrubbed, at }: Answer) =>
+      serializable({
+        id,
+        hidden: hidden ?? undefined,
+        removed: removed ?? undefined,
+        scrubbed: scrubbed ?? undefined,
+        atNs: at === null ? undefined : time(at),
+      }),
+    ),
+    olderBackups: answer.older_backups.map(({ node, position, at }: Answer) =>
+      serializable({ node, position, atNs: time(at) }),
+    ),
+  });
 }

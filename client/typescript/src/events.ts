@@ -1,94 +1,40 @@
 /** Events, and the other types that calls accept and return. */
 
-import { createHash, randomFillSync } from "node:crypto";
+import type { Parsed } from "./codecs.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
-import { type Names, nameList, type Query, queryToWire } from "./query.js";
+import { fromBytes } from "./payload.js";
+import type { Names, Query } from "./query.js";
 
 /** Maps event types to the types of their data. This default allows any type with any data. */
 // biome-ignore lint/suspicious/noExplicitAny: data of events that nobody has described
 export type AnyEvents = Record<string, any>;
-export type TypeOf<Events> = keyof Events & string;
+/** Converts a union of `{ type, data }` to a map from event types to the types of their data. A map is unchanged. */
+type EventMap<Events> = 0 extends 1 & Events
+  ? Events
+  : [Events] extends [{ type: string }]
+    ? string extends Events["type"]
+      ? Events
+      : { [One in Events as One["type"]]: "data" extends keyof One ? One["data"] : null }
+    : Events;
+export type TypeOf<Events> = keyof EventMap<Events> & string;
+type Side<Data, Name extends keyof Parsed<unknown, unknown>> = 0 extends 1 & Data
+  ? Data
+  : [Data] extends [Parsed<unknown, unknown>]
+    ? Data[Name]
+    : Data;
+/** The data of an event type, as reads return it. */
+export type DataOf<Events, Type extends TypeOf<Events>> = Side<EventMap<Events>[Type], "~output">;
+/** The data of an event type, as appends accept it. */
+type NewDataOf<Events, Type extends TypeOf<Events>> = Side<EventMap<Events>[Type], "~input">;
 /** An expected version or state of a stream. */
 export type Expected = number | "any" | "no_stream" | "stream_exists";
 /** Maps event types to functions that convert old data to its current form. */
 // biome-ignore lint/suspicious/noExplicitAny: earlier forms have no type any more
-export type Upcasters<Events = AnyEvents> = { [Type in TypeOf<Events>]?: (data: any) => Events[Type] };
-
-// ---- JSON at the edge ----
-
-const NO_BYTES = new Uint8Array(0);
-
-const LOST = [Map, Set, Promise, Error, RegExp];
-
-/** JSON.stringify() writes these as null and {}: whoever reads that has lost them. */
-function refuseLost(_name: string, value: unknown): unknown {
-  if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} cannot be encoded as JSON`);
-  const kind = LOST.find((one) => value instanceof one);
-  if (kind === Promise) throw new TypeError("a Promise cannot be encoded as JSON: await it");
-  if (kind) throw new TypeError(`a value of class ${kind.name} cannot be encoded as JSON`);
-  return value;
-}
-
-/** Encodes a payload: bytes are unchanged, null and undefined are empty, and anything else becomes JSON. */
-export function toBytes(value: unknown): Uint8Array {
-  if (value instanceof Uint8Array) return value;
-  if (value === undefined || value === null) return NO_BYTES;
-  const text = JSON.stringify(value);
-  if (text === undefined) throw new TypeError(`a ${typeof value} cannot be encoded as JSON`);
-  if (text.includes("null") || text.includes("{}")) JSON.stringify(value, refuseLost);
-  return Buffer.from(text);
-}
-
-export function fromBytes(value: Uint8Array, what: () => string): unknown {
-  if (value.length === 0) return null;
-  try {
-    return JSON.parse(Buffer.from(value.buffer, value.byteOffset, value.length).toString());
-  } catch {
-    throw new SyntaxError(`${what()} is not JSON: read its bytes instead`);
-  }
-}
-
-// ---- ids ----
-
-export function idFromBytes(bytes: Uint8Array): string {
-  const hex = Buffer.from(bytes).toString("hex");
-  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20)}`;
-}
-
-export function idToBytes(id: string): Uint8Array {
-  if (!/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(id)) throw new TypeError(`'${id}' is not a UUID`);
-  return Buffer.from(id.replaceAll("-", ""), "hex");
-}
-
-function stamp(bytes: Buffer, version: number): string {
-  bytes[6] = ((bytes[6] as number) & 0x0f) | (version << 4);
-  bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80;
-  return idFromBytes(bytes.subarray(0, 16));
-}
-
-const random = Buffer.alloc(4096); // drawn together, which is quicker
-let drawn = random.length;
-
-/** Return a new time-ordered UUID (version 7). */
-export function newId(): string {
-  if (drawn === random.length) {
-    randomFillSync(random);
-    drawn = 0;
-  }
-  const bytes = random.subarray(drawn, drawn + 16);
-  drawn += 16;
-  bytes.writeUIntBE(Date.now(), 0, 6);
-  return stamp(bytes, 7);
-}
-
-/** Return the UUID (version 5) for a name. The same name always gives the same UUID. */
-export function idFromName(namespace: string, name: string): string {
-  return stamp(createHash("sha1").update(idToBytes(namespace)).update(name).digest(), 5);
-}
+export type Upcasters<Events = AnyEvents> = { [Type in TypeOf<Events>]?: (data: any) => NewDataOf<Events, Type> };
 
 // ---- read ----
 
-/** A stored event of one type. */
+/** A stored event of one type. It is a plain object. */
 export interface EventOf<Type extends string, Data> {
   /** The event's position in the log: 1, 2, 3, … with gaps. */
   readonly position: number;
@@ -102,7 +48,7 @@ export interface EventOf<Type extends string, Data> {
   /** The part of the stream name before the first "-". */
   readonly category: string;
   readonly type: Type;
-  /** The data, parsed as JSON and passed through the type's upcaster. null if it is empty. */
+  /** The data, parsed as JSON and passed through the type's upcaster and codec. null if it is empty. */
   readonly data: Data;
   /** The data as stored. It shares memory with the rest of its page, so copy it if you keep it for long. */
   readonly dataBytes: Uint8Array;
@@ -111,13 +57,13 @@ export interface EventOf<Type extends string, Data> {
   readonly metadata: any;
   readonly metadataBytes: Uint8Array;
   readonly tags: readonly string[];
-  /** Whether the event was erased. Only reads with `marks` set this. */
+  /** Whether the event was erased. Its data is then null, or the erasure's replacement. */
   readonly erased?: boolean;
 }
 
 /** A stored event. Its `type` determines the type of its `data`. */
 export type StoredEvent<Events = AnyEvents, Type extends TypeOf<Events> = TypeOf<Events>> = {
-  [Name in Type]: EventOf<Name, Events[Name]>;
+  [Name in Type]: EventOf<Name, DataOf<Events, Name>>;
 }[Type];
 
 /** The types that a query names, or all. */
@@ -139,85 +85,6 @@ export type RawEvent = readonly [
   metadata: Uint8Array,
   tags: readonly string[],
 ];
-
-const UNREAD = Symbol();
-
-class ReadEvent implements EventOf<string, unknown> {
-  private read: unknown = UNREAD;
-
-  constructor(
-    private readonly raw: RawEvent,
-    private readonly upcasters: Upcasters,
-    readonly erased: boolean,
-  ) {}
-
-  get position() {
-    return exact(this.raw[0], "the position");
-  }
-  get version() {
-    return exact(this.raw[1], "the version");
-  }
-  get createdNs() {
-    return BigInt(this.raw[2]);
-  }
-  get created() {
-    return new Date(Number(this.createdNs / 1_000_000n));
-  }
-  get id() {
-    return idFromBytes(this.raw[3]);
-  }
-  get stream() {
-    return this.raw[4];
-  }
-  get category() {
-    return this.raw[4].split("-", 1)[0] as string;
-  }
-  get type() {
-    return this.raw[5];
-  }
-  get data() {
-    if (this.read === UNREAD) {
-      const value = fromBytes(this.raw[6], () => `the data of ${this}`);
-      const upcasters = this.upcasters;
-      this.read = Object.hasOwn(upcasters, this.type) ? upcasters[this.type]?.(value) : value;
-    }
-    return this.read;
-  }
-  get dataBytes() {
-    return this.raw[6];
-  }
-  get metadata(): unknown {
-    return fromBytes(this.raw[7], () => `the metadata of ${this}`);
-  }
-  get metadataBytes() {
-    return this.raw[7];
-  }
-  get tags() {
-    return this.raw[8];
-  }
-
-  toString(): string {
-    return `event ${this.position} (${this.type}, ${this.stream} ${this.version})`;
-  }
-
-  /** What JSON.stringify() and console.log() show. */
-  toJSON() {
-    const { position, version, created, id, stream, type, data, metadata, tags } = this;
-    return { position, version, created, id, stream, type, data, metadata, tags };
-  }
-
-  [Symbol.for("nodejs.util.inspect.custom")]() {
-    try {
-      return this.toJSON();
-    } catch {
-      return this.toString();
-    }
-  }
-}
-
-export function readEvent(raw: RawEvent, upcasters: Upcasters, erased = false): StoredEvent {
-  return new ReadEvent(raw, upcasters, erased);
-}
 
 /** A lifecycle notification: a stream was truncated, deleted, undeleted or tombstoned, or events were erased. */
 export interface Life {
@@ -257,15 +124,19 @@ interface NewEventFields<Type extends string> {
   id?: string | undefined;
 }
 
+type Bytes = ArrayBufferView | ArrayBuffer;
+
 /** An event to append. `data` is bytes or any JSON-serializable value. */
 export type NewEventOf<Type extends string, Data> = NewEventFields<Type> &
   (undefined extends Data
-    ? { data?: Data | Uint8Array }
+    ? { data?: Data | Bytes }
     : null extends Data
-      ? { data?: Data | Uint8Array }
-      : { data: Data | Uint8Array });
+      ? { data?: Data | Bytes }
+      : { data: Data | Bytes });
 
-export type NewEvent<Events = AnyEvents> = { [Type in TypeOf<Events>]: NewEventOf<Type, Events[Type]> }[TypeOf<Events>];
+export type NewEvent<Events = AnyEvents> = {
+  [Type in TypeOf<Events>]: NewEventOf<Type, NewDataOf<Events, Type>>;
+}[TypeOf<Events>];
 
 /** One event to append, or several. */
 export type NewEvents<Events = AnyEvents> = NewEvent<Events> | readonly NewEvent<Events>[];
@@ -274,64 +145,10 @@ export type NewEvents<Events = AnyEvents> = NewEvent<Events> | readonly NewEvent
 // biome-ignore lint/suspicious/noConfusingVoidType: a function without a return has nothing to append
 export type Made<Events = AnyEvents> = NewEvents<Events> | null | undefined | void;
 
-/** An event with its stream, id and tags as they will be. */
-export interface ReadyEvent {
-  stream: string;
-  id: string;
-  tags: string[];
-  wire: Record<string, unknown>;
-}
-
-function noEvent(given: unknown): TypeError {
-  return new TypeError(`${JSON.stringify(given)} is not an event to append: expected { stream, type, data }`);
-}
-
-export function eventList(events: Made): readonly NewEvent[] {
-  if (events === undefined || events === null) return [];
-  if (typeof events !== "object") throw noEvent(events);
-  return Array.isArray(events) ? events : [events as NewEvent];
-}
-
-/** Ids of events whose append had no certain end: the same objects are the same events until it has one. */
-const kept = new WeakMap<object, string>();
-
-export function keepIds(events: readonly NewEvent[], ready: readonly ReadyEvent[]): void {
-  events.forEach((event, place) => {
-    kept.set(event, (ready[place] as ReadyEvent).id);
-  });
-}
-
-export function forgetIds(events: readonly NewEvent[], ready: readonly ReadyEvent[]): void {
-  events.forEach((event, place) => {
-    if (kept.get(event) === ready[place]?.id) kept.delete(event);
-  });
-}
-
-export function readyEvent(event: NewEvent, moreTags: readonly string[] = []): ReadyEvent {
-  if (typeof event !== "object" || event === null) throw noEvent(event);
-  refuseUnknown(event, ["stream", "type", "data", "tags", "metadata", "id"], "an event to append");
-  const own =
-    event.tags === undefined || (Array.isArray(event.tags) && event.tags.length === 0)
-      ? []
-      : nameList(event.tags, "tags");
-  const tags = [...own, ...moreTags.filter((tag) => !own.includes(tag))];
-  const id = event.id ?? kept.get(event) ?? newId();
-  const stream = event.stream ?? tags[0]?.replace(":", "-") ?? `event-${id}`;
-  const wire: Record<string, unknown> = { type: event.type, data: toBytes(event.data), id: idToBytes(id) };
-  if (event.metadata !== undefined && event.metadata !== null) wire.metadata = toBytes(event.metadata);
-  if (tags.length > 0) wire.tags = tags;
-  return { stream, id, tags, wire };
-}
-
 /** Fails an append if an event after the position `after` matches the query. */
 export interface Condition<Type extends string = string> {
   failIf: Query<Type>;
   after?: number | undefined;
-}
-
-export function conditionToWire(condition: Condition): Record<string, unknown> {
-  refuseUnknown(condition, ["failIf", "after"], "a condition");
-  return { fail_if: queryToWire(condition.failIf), after: wholeNumber(condition.after ?? 0, "after") };
 }
 
 /** The result of an append. */
@@ -407,7 +224,7 @@ export function readSnapshot({ version, type, data }: any): Snapshot {
     type,
     dataBytes: data,
     get data() {
-      return fromBytes(data, () => "the snapshot");
+      return fromBytes(data, "the snapshot");
     },
   };
 }

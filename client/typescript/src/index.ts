@@ -1,17 +1,10 @@
 /** The TypeScript client for annal, a replicated event store. Start with connect(). */
 
-export {
-  type AppendOptions,
-  type CheckpointOptions,
-  type Client,
-  type ConnectOptions,
-  type Consistency,
-  connect,
-  type Fold,
-  type FollowOptions,
-  type Options,
-  type ReadOptions,
-} from "./client.js";
+export type { AppendOptions, MetadataHook } from "./append.js";
+export { type CheckpointOptions, type Client, type ConnectOptions, connect } from "./client.js";
+export type { Codec, Converter, EventsOf, Parsed, Schema } from "./codecs.js";
+export type { ConsumerOptions, FailureAction, FailurePolicy } from "./consumer.js";
+export type { Fold } from "./decisions.js";
 export type {
   ErasedField,
   Erasure,
@@ -45,30 +38,34 @@ export {
   type Violation,
   WrongExpectedVersion,
 } from "./errors.js";
-export {
-  type AnyEvents,
-  type Appended,
-  type Asked,
-  type Batch,
-  type Checkpoint,
-  type Condition,
-  type EventOf,
-  type Expected,
-  idFromName,
-  type Life,
-  type Loaded,
-  type Made,
-  type NewCheckpoint,
-  type NewEvent,
-  type NewEventOf,
-  type NewEvents,
-  newId,
-  type Retention,
-  type Snapshot,
-  type StoredCheckpoint,
-  type StoredEvent,
-  type StreamInfo,
-  type TypeOf,
-  type Upcasters,
+export type {
+  AnyEvents,
+  Appended,
+  Asked,
+  Batch,
+  Checkpoint,
+  Condition,
+  DataOf,
+  EventOf,
+  Expected,
+  Life,
+  Loaded,
+  Made,
+  NewCheckpoint,
+  NewEvent,
+  NewEventOf,
+  NewEvents,
+  Retention,
+  Snapshot,
+  StoredCheckpoint,
+  StoredEvent,
+  StreamInfo,
+  TypeOf,
+  Upcasters,
 } from "./events.js";
+export { idFromName, newId } from "./ids.js";
+export type { ProcessOptions } from "./process.js";
 export type { Names, Query, QueryItem } from "./query.js";
+export type { ReadModel } from "./read-model.js";
+export type { FollowOptions, ReadOptions } from "./reads.js";
+export type { Consistency, Options } from "./requests.js";

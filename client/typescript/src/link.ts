@@ -1,6 +1,7 @@
 /** One connection as bytes in and bytes out. Whoever has the sockets moves them. */
 
-import { Decoder, Encoder } from "@msgpack/msgpack";
+import { Encoder } from "@msgpack/msgpack";
+import { unpack } from "./unpack.js";
 
 export const MESSAGE_BYTES_MAX = 64 << 20; // more than any node sends
 export const REQUEST = 0;
@@ -14,8 +15,8 @@ export type Message = any[];
 export interface Owner {
   /** A whole message. */
   received(message: Message): void;
-  /** The connection is over. */
-  broken(why: string): void;
+  /** The connection has ended. `untrusted` means that the node's certificate was rejected. */
+  broken(why: string, untrusted?: boolean): void;
 }
 
 /** Closed once, by its owner; until then bytes go both ways. */
@@ -34,37 +35,11 @@ export class Link {
   ) {}
 }
 
-// What stands behind the first byte from 0xc4 on: [bytes of a length, fixed bytes]; arrays and maps are told apart below.
-const BEHIND: Record<number, [length: number, fixed: number]> = {
-  196: [1, 0], // bin
-  197: [2, 0],
-  198: [4, 0],
-  199: [1, 1], // ext
-  200: [2, 1],
-  201: [4, 1],
-  202: [0, 4], // float
-  203: [0, 8],
-  204: [0, 1], // uint
-  205: [0, 2],
-  206: [0, 4],
-  207: [0, 8],
-  208: [0, 1], // int
-  209: [0, 2],
-  210: [0, 4],
-  211: [0, 8],
-  212: [0, 2], // fixext
-  213: [0, 3],
-  214: [0, 5],
-  215: [0, 9],
-  216: [0, 17],
-  217: [1, 0], // str
-  218: [2, 0],
-  219: [4, 0],
-  220: [2, 0], // array
-  221: [4, 0],
-  222: [2, 0], // map
-  223: [4, 0],
-};
+// For each type byte from 0xc4 to 0xdf: the size of its length field, and the number of bytes that always follow.
+// biome-ignore format: bin, ext, float, uint, int, fixext, str, array, map
+const LENGTH_BYTES = Uint8Array.of(1, 2, 4, 1, 2, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4);
+// biome-ignore format: as above
+const FIXED_BYTES = Uint8Array.of(0, 0, 0, 1, 1, 1, 4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17, 0, 0, 0, 0, 0, 0, 0);
 
 /**
  * Finds where messages end, looking at each byte of a header once however small the pieces are, and decodes them when
@@ -76,7 +51,6 @@ export class Frames {
   private end = 0; // of what has come
   private at = 0; // the next value begins there
   private open = 1; // values that are still to come
-  private readonly decoder = new Decoder({ useBigInt64: true });
 
   feed(data: Buffer): void {
     const left = this.end - this.begin;
@@ -106,13 +80,13 @@ export class Frames {
       if (!this.skip()) return undefined;
     }
     if (this.at > this.end) return undefined;
-    const message = this.decoder.decode(this.buffer.subarray(this.begin, this.at));
+    const message = unpack(this.buffer, this.begin);
     this.begin = this.at;
     this.open = 1;
     if (!Array.isArray(message) || message.length !== (message[0] === RESPONSE ? 4 : 3)) {
       throw new Error("a message must have three or four elements");
     }
-    return plainNumbers(message) as Message;
+    return message;
   }
 
   /** Go behind the header of a value, and behind its bytes. False when the header has not come whole. */
@@ -126,10 +100,11 @@ export class Frames {
     else if (first >= 0x90 && first < 0xa0) values = first & 0x0f;
     else if (first >= 0xa0 && first < 0xc0) size += first & 0x1f;
     else if (first >= 0xc4 && first < 0xe0) {
-      const [length, fixed] = BEHIND[first] as [number, number];
+      const length = LENGTH_BYTES[first - 0xc4] as number;
       if (at + 1 + length > this.end) return false;
-      const count = length === 0 ? 0 : buffer.readUIntBE(at + 1, length);
-      size += length + fixed;
+      let count = 0;
+      for (let index = 1; index <= length; index++) count = count * 256 + (buffer[at + index] as number);
+      size += length + (FIXED_BYTES[first - 0xc4] as number);
       if (first < 0xdc) size += count;
       else values = first < 0xde ? count : 2 * count;
     }
@@ -138,24 +113,6 @@ export class Frames {
     if (this.at - this.begin + this.open > MESSAGE_BYTES_MAX) throw new Error("the message is too long");
     return true;
   }
-}
-
-/** Whole numbers as number while that is exact; only others stay bigint. Changes arrays and maps in place. */
-function plainNumbers(value: unknown): unknown {
-  if (typeof value === "bigint") {
-    const number = Number(value);
-    return Number.isSafeInteger(number) ? number : value;
-  }
-  if (Array.isArray(value)) {
-    for (let place = 0; place < value.length; place++) {
-      const part = value[place];
-      if (typeof part === "bigint" || typeof part === "object") value[place] = plainNumbers(part);
-    }
-  } else if (typeof value === "object" && value !== null && !(value instanceof Uint8Array)) {
-    const map = value as Record<string, unknown>;
-    for (const name in map) map[name] = plainNumbers(map[name]);
-  }
-  return value;
 }
 
 /** Messages as bytes. */

@@ -19,15 +19,17 @@ import {
   type AnnalError,
   Closed,
   errorOfAnswer,
+  InvalidArgument,
   NoLeader,
+  OtherStore,
   Timeout,
   TooLarge,
   Unavailable,
   Unsupported,
 } from "./errors.js";
-import { type RawEvent, readEvent, type Upcasters } from "./events.js";
 import { Link, type Owner, Writer } from "./link.js";
 import { type Call, FIRST_CALL, HELLO, Node } from "./node.js";
+import { EventReader } from "./reader.js";
 import type { Subscription } from "./subscription.js";
 
 const BACKOFF_MS = [10, 400] as const; // before a call is sent again
@@ -42,6 +44,8 @@ const WRITES = [
   ...["stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"],
 ];
 const REFUSED_EVERYWHERE = ["UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT"];
+// A node looks for an append's IDs before these checks, so they prove that no earlier attempt was stored.
+const CHECKED_AFTER_IDS = ["EVENT_ID_CONFLICT", "WRONG_EXPECTED_VERSION", "CONDITION_FAILED", "CHECKPOINT_CONFLICT"];
 const RETRIED = ["NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED"];
 const LEADER_IN_DOUBT = ["NO_LEADER", "NOT_LEADER", "TIMEOUT", "SHUTTING_DOWN", "NOT_READY"];
 
@@ -72,7 +76,8 @@ export class Machine {
 
   constructor(
     readonly address: Address,
-    readonly upcasters: Upcasters = {},
+    readonly reader = new EventReader(),
+    readonly warn: (message: string) => void = () => {},
   ) {
     for (const node of address.nodes) this.addNode(node);
   }
@@ -121,7 +126,7 @@ export class Machine {
   /** The connection ended, or could not be made. */
   lost(link: Link, why: string, untrusted = false): void {
     if (link.closed) return;
-    link.owner.broken(why);
+    link.owner.broken(why, untrusted);
     if (untrusted && link.owner instanceof Node) {
       link.owner.untrusted = true;
       this.giveUpIfNoneIsTrusted();
@@ -263,13 +268,25 @@ export class Machine {
       call.fail(new Unsupported(text));
       return;
     }
+    if (call.store && call.store !== this.store) {
+      call.fail(new OtherStore("the store was restored or recreated: not sent"));
+      return;
+    }
     this.msgid = this.msgid < 0xffffffff ? this.msgid + 1 : FIRST_CALL;
     const params: Record<string, unknown> = { ...call.params, timeout_ms: this.attemptMs(call) };
     if (call.inSession && this.position > 0 && this.address.session) {
       params.consistency = { at_least: this.position };
     }
     if (!forward && WRITES.includes(call.method)) params.forward = false;
-    const request = this.writer.request(this.msgid, call.method, params);
+    if (call.marks && node.features.has("erase")) params.marks = true;
+    let request: Uint8Array;
+    try {
+      request = this.writer.request(this.msgid, call.method, params);
+    } catch (error) {
+      // The parameters were checked when the call started, but the caller can modify them afterward.
+      call.fail(new InvalidArgument(`the request cannot be encoded: ${error}`));
+      return;
+    }
     if (request.length > node.messageBytesMax) {
       const [size, limit] = [request.length, node.messageBytesMax];
       const text = `the request has ${size} bytes, but ${node.address} accepts ${limit}: not sent`;
@@ -301,7 +318,7 @@ export class Machine {
       return;
     }
     const raws = (error as { events?: unknown }).events;
-    const events = Array.isArray(raws) ? raws.map((raw: RawEvent) => readEvent(raw, this.upcasters)) : [];
+    const events = Array.isArray(raws) ? this.reader.read(raws) : [];
     this.refused(node, call, errorOfAnswer(error, events));
   }
 
@@ -327,7 +344,7 @@ export class Machine {
     if (code === "NOT_LEADER") this.learnLeader(error.fields.leader);
     const mayRetry = RETRIED.includes(code) || (code === "TIMEOUT" && (call.repeatable || !error.outcomeUnknown));
     if (!mayRetry) {
-      if (call.hasIds && code !== "TIMEOUT") call.maybeHappened = false; // an earlier attempt would have been found
+      if (call.hasIds && CHECKED_AFTER_IDS.includes(code)) call.maybeHappened = false;
       call.fail(error);
       return;
     }

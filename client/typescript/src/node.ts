@@ -25,8 +25,12 @@ export interface CallOptions {
   hasIds?: boolean;
   /** A read that must see what this client knows of. */
   inSession?: boolean;
+  /** Asks for erasure flags if the node supports them. */
+  marks?: boolean;
   /** A feature of the node. */
   needs?: string | undefined;
+  /** The cluster ID that the request is meant for. It fails with OtherStore instead of reaching another store. */
+  store?: string | undefined;
 }
 
 /** One request until its end: `done`, then `result` or `error`. */
@@ -35,7 +39,9 @@ export class Call {
   readonly repeatable: boolean;
   readonly hasIds: boolean;
   readonly inSession: boolean;
+  readonly marks: boolean;
   readonly needs: string | undefined;
+  readonly store: string | undefined;
   node: Node | null = null;
   msgid = 0;
   attempts = 0;
@@ -58,7 +64,9 @@ export class Call {
     this.repeatable = options.repeatable ?? true;
     this.hasIds = options.hasIds ?? false;
     this.inSession = options.inSession ?? false;
+    this.marks = options.marks ?? false;
     this.needs = options.needs;
+    this.store = options.store;
   }
 
   succeed(result: unknown): void {

@@ -1,15 +1,70 @@
-/** What is checked before anything is sent. */
+/** Checks arguments before anything is sent, so that a bad one fails only the call that passed it. */
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
-/** A guard with a wrong name would guard nothing. */
+const DEPTH_MAX = 32;
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
+/** Returns "Object", "Array", "Map" and so on. Unlike instanceof, this works across realms, such as Jest's sandbox. */
+export function kindOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice(8, -1);
+}
+
+/** Returns true for an object that keeps its contents in properties, unlike an array, a Map or a Promise. */
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== "object" || value === null) return false;
+  return Object.getPrototypeOf(value) === Object.prototype || kindOf(value) === "Object";
+}
+
+/** Describes a value for an error message without showing the contents of objects, which may be secret. */
+function shown(value: unknown): string {
+  return typeof value === "object" && value !== null ? `a value of class ${kindOf(value)}` : inspect(value);
+}
+
+/** Returns the entries of an object or a Map. */
+export function entriesOf<Value>(map: object, what: string): [string, Value][] {
+  if (types.isMap(map)) return [...map] as [string, Value][];
+  if (isRecord(map) || types.isModuleNamespaceObject(map)) return Object.entries(map) as [string, Value][];
+  throw new TypeError(`${what} is ${shown(map)}: expected an object or a Map`);
+}
+
+/** Throws a TypeError unless `options` is an object with only known keys. A misspelled guard would guard nothing. */
 export function refuseUnknown(options: object, known: readonly string[], where: string): void {
-  if (typeof options !== "object" || options === null) {
-    throw new TypeError(`${where} has ${JSON.stringify(options)}: expected { ${known.join(", ")} }`);
-  }
+  if (!isRecord(options)) throw new TypeError(`${where} got ${shown(options)}: expected { ${known.join(", ")} }`);
   for (const name of Object.keys(options)) {
     if (!known.includes(name)) throw new TypeError(`${where} has no '${name}': the options are ${known.join(", ")}`);
   }
+}
+
+/** Returns the path and the problem of the first value that MessagePack would reject or alter, if there is one. */
+function encodingProblem(value: unknown, depth: number): string | undefined {
+  if (typeof value === "string") return LONE_SURROGATE.test(value) ? " is not valid Unicode" : undefined;
+  if (typeof value === "bigint") return value < -(2n ** 63n) || value >= 2n ** 64n ? " exceeds 64 bits" : undefined;
+  if (typeof value === "function" || typeof value === "symbol") return ` is ${shown(value)}`;
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return undefined;
+  if (depth > DEPTH_MAX) return " is circular or nested too deeply";
+  if (Array.isArray(value)) {
+    for (let index = 0; index < value.length; index++) {
+      const problem = encodingProblem(value[index], depth + 1);
+      if (problem) return `[${index}]${problem}`;
+    }
+    return undefined;
+  }
+  if (!isRecord(value)) return ` is ${shown(value)}`;
+  for (const name of Object.keys(value)) {
+    const problem = encodingProblem(value[name], depth + 1);
+    if (problem) return `.${name}${problem}`;
+  }
+  return undefined;
+}
+
+/** Throws a TypeError that names the parameter if a request cannot be encoded faithfully. */
+export function checkEncodable(params: object, method: string): void {
+  const problem = isRecord(params) ? encodingProblem(params, 0) : ` got ${shown(params)} as its parameters`;
+  if (problem || typeof method !== "string")
+    throw new TypeError(
+      `cannot send the request: ${shown(method).replaceAll("'", "")}${problem ?? " is not a method"}`,
+    );
 }
 
 /** For the wire, on which numbers of more than 32 bits are whole only as bigint. */

@@ -81,3 +81,17 @@ export function queryParam(query: Query | undefined): { query: unknown } {
 export function targetToWire(what: string | Query | undefined): { stream: string } | { query: unknown } {
   return typeof what === "string" ? { stream: what } : queryParam(what);
 }
+
+/**
+ * Returns the items of a query, restricted to one stream. The result is empty if the query cannot match that stream.
+ * @internal
+ */
+export function withinStream(query: Query, stream: string): QueryItem[] {
+  const allows = (names: Names | undefined, name: string) => names === undefined || nameList(names, "").includes(name);
+  const category = stream.split("-", 1)[0] as string;
+  return [query]
+    .flat()
+    .filter((item) => allows(item.streams, stream) && allows(item.categories, category))
+    .filter((item) => stream.startsWith(item.streamPrefix ?? ""))
+    .map(({ types, tags }) => ({ types, tags, streams: stream }));
+}

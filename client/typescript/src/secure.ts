@@ -1,8 +1,10 @@
 /** Whose certificate a node must show, for addresses that begin by annals:// */
 
 import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
-import { type ConnectionOptions, connect, type TLSSocket } from "node:tls";
+import { readdirSync, readFileSync } from "node:fs";
+import { isIP } from "node:net";
+import { delimiter, join } from "node:path";
+import tls, { type ConnectionOptions, type SecureContext, type TLSSocket } from "node:tls";
 
 const FINGERPRINT = "sha256:";
 const CLUSTER = "annal.cluster"; // the name in the certificate of each cluster
@@ -34,6 +36,38 @@ function certificatesIn(path: string): string[] {
   const found = text.match(CERTIFICATE);
   if (!found) throw new TypeError(`ca=${path}: the file contains no certificate`);
   return found;
+}
+
+// Where Debian, Red Hat, SUSE, and Alpine or macOS keep the system's certificate authorities.
+const SYSTEM_BUNDLES = [
+  "/etc/ssl/certs/ca-certificates.crt",
+  "/etc/pki/tls/certs/ca-bundle.crt",
+  "/etc/ssl/ca-bundle.pem",
+  "/etc/ssl/cert.pem",
+];
+
+function orNone(list: () => string[]): string[] {
+  try {
+    return list();
+  } catch {
+    return [];
+  }
+}
+
+/** Returns the authorities that Node.js trusts, and those of the system, which Node.js ignores by default. */
+function machineCertificates(): string[] {
+  const { SSL_CERT_FILE, SSL_CERT_DIR = "", NODE_EXTRA_CA_CERTS } = process.env;
+  const hashed = SSL_CERT_DIR.split(delimiter).flatMap((directory) =>
+    orNone(() => readdirSync(directory))
+      .filter((name) => /^[0-9a-f]{8}\.\d+$/.test(name))
+      .map((name) => join(directory, name)),
+  );
+  const files = [...(SSL_CERT_FILE ? [SSL_CERT_FILE] : SYSTEM_BUNDLES), ...hashed, NODE_EXTRA_CA_CERTS ?? ""];
+  const { getCACertificates } = tls as { getCACertificates?: (type: string) => string[] }; // since Node.js 22.15
+  const builtIn = getCACertificates
+    ? ["default", "system"].flatMap((type) => getCACertificates(type))
+    : tls.rootCertificates;
+  return [...new Set([...builtIn, ...files.flatMap((path) => orNone(() => certificatesIn(path)))])];
 }
 
 const OTHER_CLUSTER = "ANNAL_OTHER_CLUSTER";
@@ -83,6 +117,7 @@ export function whyNot(error: NodeJS.ErrnoException): string {
 export class Trust {
   private readonly known: string[];
   private readonly signers: string[] | undefined;
+  private context: SecureContext | undefined; // created once, because parsing a bundle is slow
 
   constructor(ca: string) {
     if (ca === "" || ca.startsWith(FINGERPRINT)) {
@@ -97,19 +132,21 @@ export class Trust {
     this.signers = certificates;
   }
 
-  /** Calls known() when the node is the right one: nothing may be sent before. Else the socket ends with an error. */
-  connect(host: string, port: number, known: () => void): TLSSocket {
-    const options: ConnectionOptions = { host, port, minVersion: "TLSv1.3" };
-    if (this.known.length > 0) {
-      // Compared below, before anything is sent.
-      Object.assign(options, { servername: CLUSTER, rejectUnauthorized: false });
-    } else if (this.signers) {
-      options.ca = this.signers;
-    }
-    const socket = connect(options, () => {
+  /** Calls known() once the node is verified; nothing may be sent before. Otherwise the socket ends with an error. */
+  connect(to: ConnectionOptions & { host: string }, known: () => void): TLSSocket {
+    const pinned = this.known.length > 0;
+    this.context ??= tls.createSecureContext({
+      minVersion: "TLSv1.3",
+      ca: pinned ? [] : (this.signers ?? machineCertificates()),
+    });
+    const options: ConnectionOptions = { ...to, secureContext: this.context };
+    // A pinned certificate is compared below instead.
+    if (pinned) Object.assign(options, { servername: CLUSTER, rejectUnauthorized: false });
+    else if (!isIP(to.host)) options.servername = to.host;
+    const socket = tls.connect(options, () => {
       const certificate = socket.getPeerX509Certificate();
       const shown = certificate ? hashOf(certificate) : "none";
-      if (this.known.length === 0 || this.known.includes(shown)) {
+      if (!pinned || this.known.includes(shown)) {
         known();
         return;
       }

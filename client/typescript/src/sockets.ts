@@ -1,18 +1,33 @@
 /** Moves the bytes of a machine through sockets, and has promises wait for it. */
 
-import { connect, type Socket } from "node:net";
+import { type LookupAddress, lookup } from "node:dns";
+import { connect, type LookupFunction, type Socket } from "node:net";
 import { splitNode } from "./address.js";
 import { Closed } from "./errors.js";
 import type { Batch } from "./events.js";
 import type { Link } from "./link.js";
 import type { Machine } from "./machine.js";
 import { type Call, CLOSED } from "./node.js";
+import { checkEncodable } from "./options.js";
 import { isUntrusted, whyNot } from "./secure.js";
-import { Subscription } from "./subscription.js";
+import { Subscription, type SubscriptionOptions, type Target } from "./subscription.js";
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
+/** Returns a resolver that starts the list of a name's addresses at the index `first`. */
+function lookupFrom(first: number): LookupFunction {
+  return (host, options, done) =>
+    lookup(host, { ...options, all: true }, (error, found) => {
+      if (error) return done(error, "", 0);
+      const rotated = found.map((_, index) => found[(first + index) % found.length] as LookupAddress);
+      const { address, family } = rotated[0] as LookupAddress;
+      return options.all ? done(null, rotated as never, 0) : done(null, address, family);
+    });
+}
+
 export class Sockets {
+  /** For each node, the index of the address to try first. It advances when an address does not respond. */
+  private readonly firstAddress = new Map<string, number>();
   private planned = false;
   private timer: NodeJS.Timeout | undefined;
   private readonly sockets = new Set<Socket>();
@@ -88,7 +103,13 @@ export class Sockets {
       this.send(socket, link);
     };
     link.trusted = trust === undefined;
-    const socket: Socket = trust ? trust.connect(host, port, known) : connect({ host, port, noDelay: true });
+    const first = this.firstAddress.get(link.address) ?? 0;
+    const options = { host, port, noDelay: true, autoSelectFamily: true, lookup: lookupFrom(first) };
+    const socket: Socket = trust ? trust.connect(options, known) : connect(options);
+    let responded = false;
+    socket.once("data", () => {
+      responded = true;
+    });
     let why = CLOSED;
     let untrusted = false;
     this.sockets.add(socket);
@@ -99,6 +120,7 @@ export class Sockets {
     });
     socket.on("close", () => {
       this.sockets.delete(socket);
+      if (!responded) this.firstAddress.set(link.address, first + 1);
       this.tell(() => this.machine.lost(link, why, untrusted));
     });
     if (!this.awake) socket.unref();
@@ -125,10 +147,11 @@ export class Sockets {
     });
   }
 
-  follow(what: { stream: string } | { query: unknown; life?: boolean; erased?: string }, after: number): Subscription {
+  follow(what: Target, after: number, options?: SubscriptionOptions): Subscription {
+    checkEncodable(what, "subscribe");
     if (this.machine.closed) throw new Closed("the client is closed");
     this.machine.now = this.now();
-    const subscription = new Subscription(this.machine, what, after);
+    const subscription = new Subscription(this.machine, what, after, options);
     this.plan();
     return subscription;
   }
@@ -144,30 +167,24 @@ export class Sockets {
     subscription.wake?.();
   }
 
-  /** The next batch; undefined when it was cancelled or has ended without an error, or at that time. */
-  async next(subscription: Subscription, until?: number): Promise<Batch | undefined> {
+  /** Returns the next batch, or undefined if the subscription was cancelled or has ended without an error. */
+  async next(subscription: Subscription): Promise<Batch | undefined> {
     for (;;) {
       const batch = subscription.take();
       if (this.machine.changed.size > 0) this.plan();
-      if (batch) return batch;
+      if (batch) {
+        await this.machine.reader.settle(batch.events);
+        return batch;
+      }
       if (subscription.error) {
-        Error.captureStackTrace(subscription.error); // of whoever waits for it
+        Error.captureStackTrace(subscription.error); // the caller's stack
         throw subscription.error;
       }
       if (subscription.ended || subscription.cancelled) return undefined;
-      if (until !== undefined && this.now() >= until) return undefined;
-      await this.news(subscription, until);
+      await new Promise<void>((resolve) => {
+        subscription.wake = resolve;
+      });
     }
-  }
-
-  private news(subscription: Subscription, until: number | undefined): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = until === undefined ? undefined : setTimeout(resolve, Math.max(1, until - this.now()));
-      subscription.wake = () => {
-        clearTimeout(timer);
-        resolve();
-      };
-    });
   }
 
   sleep(ms: number): Promise<void> {

@@ -7,12 +7,13 @@
  *        +--connection lost, dropped--+-------------------+--refused for good--> ended
  */
 
-import { type AnnalError, errorOfAnswer, OtherStore } from "./errors.js";
-import { type Batch, type Life, type RawEvent, readEvent } from "./events.js";
+import { AccessDenied, type AnnalError, errorOfAnswer, OtherStore } from "./errors.js";
+import type { Batch, Life, RawEvent } from "./events.js";
 import { type Link, type Message, NOTIFICATION, type Owner } from "./link.js";
 import { type Machine, refusesEverywhere } from "./machine.js";
 import { farewell, HELLO, type Node } from "./node.js";
 import { exact } from "./options.js";
+import { REPEAT_MS } from "./warnings.js";
 
 const ASKING_MS = 3000; // until the node has accepted it
 const PING_MS = 1000; // of silence
@@ -29,8 +30,19 @@ const SUBSCRIBE = 1; // message ids
 const STATE = 2;
 const RESUMED = ["NO_LEADER", "NOT_LEADER", "TIMEOUT", "OVERLOADED", "NOT_READY", "SHUTTING_DOWN", "INTERNAL"];
 
-interface Queued {
-  batch: Batch;
+export type Target = { stream: string } | { query: unknown; life?: boolean; erased?: string };
+
+export interface SubscriptionOptions {
+  /** The consumer that stores this subscription's position. It must not miss events that the account cannot read. */
+  consumer?: string;
+  /** The cluster ID that `after` belongs to. The default is the last one that the client has seen. */
+  store?: string;
+}
+
+/** A batch whose events are decoded when it is taken. */
+interface Queued extends Omit<Batch, "events"> {
+  raws: RawEvent[];
+  erased?: number[];
   bytes: number;
 }
 
@@ -39,6 +51,8 @@ export class Subscription implements Owner {
   cancelled = false; // its user waits no longer
   error: AnnalError | null = null; // why it ended
   wake: (() => void) | null = null;
+  /** Set once a node that supports erasure, but cannot flag erased events in subscriptions, has served this one. */
+  lacksFlags = false;
   private readonly place: 0 | 1; // of an event: its position or its version
   private store: string; // the one that `after` is of
   private link: Link | null = null;
@@ -55,14 +69,19 @@ export class Subscription implements Owner {
   private leaderless = 0; // answers in a row that name no leader
   private moves = 0; // from nodes that heard none
   private patientUntil = 0;
+  private narrowed: boolean | undefined; // whether permissions restrict the query; undefined until a node accepts it
+  private address = ""; // of the current node
+  private readonly problems = new Map<string, string>(); // why each node has failed since one last accepted it
+  private warnAt = 0;
 
   constructor(
     private readonly machine: Machine,
-    private readonly what: { stream: string } | { query: unknown; life?: boolean; erased?: string },
+    private readonly what: Target,
     private after: number,
+    private readonly options: SubscriptionOptions = {},
   ) {
     this.place = "stream" in what ? 1 : 0;
-    this.store = machine.store;
+    this.store = options.store || machine.store;
     this.cursor = machine.current;
     this.retryAt = this.since = machine.now;
     machine.subscriptions.add(this);
@@ -75,7 +94,7 @@ export class Subscription implements Owner {
     const next = this.queue.shift();
     if (next === undefined) return undefined;
     this.queuedBytes -= next.bytes;
-    this.consumed += next.batch.events.length;
+    this.consumed += next.raws.length;
     if (this.link !== null && this.id !== null) {
       if (this.consumed >= WINDOW / 2) {
         const credit = [NOTIFICATION, "credit", [this.id, this.consumed]];
@@ -84,7 +103,8 @@ export class Subscription implements Owner {
       }
       this.pause(this.link);
     }
-    return next.batch;
+    const { position, live, life } = next;
+    return { events: this.machine.reader.read(next.raws, next.erased), position, live, ...(life && { life }) };
   }
 
   end(error: AnnalError | null): void {
@@ -111,7 +131,19 @@ export class Subscription implements Owner {
     this.machine.changed.add(link);
   }
 
-  broken(_why: string): void {
+  /** Warns once as many attempts have failed as there are nodes. A rejected certificate is reported at once. */
+  private report(why: string, untrusted: boolean): void {
+    const { machine, problems } = this;
+    problems.set(this.address, why);
+    if (machine.now < this.warnAt || !(untrusted || this.failures + 1 >= machine.nodes.length)) return;
+    this.warnAt = machine.now + REPEAT_MS;
+    const reasons = Array.from(problems, ([address, problem]) => `${address} (${problem})`).join(", ");
+    const whose = this.options.consumer === undefined ? "follow()" : `consumer '${this.options.consumer}'`;
+    machine.warn(`${whose} cannot subscribe, and keeps trying: ${reasons}`);
+  }
+
+  broken(why: string, untrusted = false): void {
+    if (this.id === null) this.report(why, untrusted);
     this.disconnect();
     this.retryAt = this.machine.now + Math.min(REST_MS[0] * 2 ** Math.min(this.failures, 5), REST_MS[1]);
     this.failures += 1;
@@ -131,18 +163,27 @@ export class Subscription implements Owner {
     this.cursor = nodes.indexOf(node);
     this.since = this.pinged = machine.now;
     this.consumed = this.leaderless = 0;
+    this.address = node.address;
     this.link = machine.open(node.address, this);
+  }
+
+  /** Subscribes after the handshake, because a node rejects the parameters of features that it lacks. */
+  private subscribe(features: readonly unknown[]): void {
+    const { machine } = this;
+    const marks = features.includes("subscribe_marks");
+    this.lacksFlags ||= !marks && features.includes("erase");
     const request: Record<string, unknown> = {
       ...this.what,
       after: this.after,
       window: WINDOW,
       batch: BATCH,
+      marks: marks || undefined,
       timeout_ms: ASKING_MS,
     };
     // Live means: with what this client has seen, too.
-    if (machine.address.session && machine.position > 0 && this.failures < nodes.length)
+    if (machine.address.session && machine.position > 0 && this.failures < machine.nodes.length)
       request.consistency = { at_least: machine.position };
-    machine.write(this.link, machine.writer.request(SUBSCRIBE, "subscribe", request));
+    machine.write(this.link as Link, machine.writer.request(SUBSCRIBE, "subscribe", request));
   }
 
   forgive(absent: number): void {
@@ -176,7 +217,7 @@ export class Subscription implements Owner {
       return;
     }
     const [, method, params] = message;
-    if (method === "events") this.takeEvents(params[1], exact(params[2], "the position"));
+    if (method === "events") this.takeEvents(params[1], exact(params[2], "the position"), params[3]);
     else if (method === "caught_up" || method === "checkpoint" || method === "fell_behind") {
       this.takeMark(method, exact(params[1], "the position"));
     } else if (method === "life") this.takeLife(params[1], exact(params[2], "the position"));
@@ -187,26 +228,53 @@ export class Subscription implements Owner {
   private takeAnswer(msgid: unknown, error: unknown, answer: Record<string, unknown>): void {
     if (msgid === HELLO) {
       const problem = this.machine.examine(error, answer);
+      const features = Array.isArray(answer?.features) ? answer.features : [];
       if (refusesEverywhere(error)) this.end(errorOfAnswer(error));
       else if (problem) this.broken(problem);
-      else if ("life" in this.what && !(answer.features as unknown[] | undefined)?.includes("subscribe_life")) {
+      else if ("life" in this.what && !features.includes("subscribe_life")) {
         this.broken("it does not support lifecycle notifications");
-      } else if ("erased" in this.what && !(answer.features as unknown[] | undefined)?.includes("erase")) {
+      } else if ("erased" in this.what && !features.includes("erase")) {
         this.broken("it does not support skipping erased events");
-      } else this.checkStore(answer.cluster_id);
+      } else {
+        this.checkStore(answer.cluster_id);
+        if (!this.ended) this.subscribe(features);
+      }
     } else if (error !== null && error !== undefined) {
       this.refused(error);
     } else if (msgid === SUBSCRIBE) {
       this.id = exact(answer.subscription, "the subscription");
-      this.failures = 0;
+      this.failures = this.warnAt = 0;
+      this.problems.clear();
+      this.checkNarrowed(answer.narrowed === true);
     } else if (msgid === STATE) {
       this.checkLeader(answer);
     }
   }
 
+  /** The position of a narrowed subscription passes events that it did not deliver. */
+  private checkNarrowed(narrowed: boolean): void {
+    const { consumer } = this.options;
+    const fix = "grant it read access to them, or restrict the query with categories, streams or streamPrefix";
+    if (narrowed && (consumer !== undefined || this.narrowed === false)) {
+      const whose = consumer === undefined ? "follow()" : `consumer '${consumer}'`;
+      this.end(
+        new AccessDenied(`${whose} needs all matching events, but this account may not read some of them: ${fix}`, {
+          needs: "read",
+          consumer,
+        }),
+      );
+    } else if (narrowed && this.narrowed === undefined) {
+      this.machine.warn(
+        `follow() skips the matching events that this account may not read: if you store its position, ${fix}`,
+      );
+    }
+    this.narrowed = narrowed;
+  }
+
   /** A position of another store would leave events out, or repeat them. */
   private checkStore(store: unknown): void {
     if (typeof store !== "string" || !store) return;
+    this.machine.store ||= store;
     if (this.store && store !== this.store) {
       this.end(new OtherStore("the store was restored or recreated: resume from a position that it has"));
     }
@@ -237,17 +305,12 @@ export class Subscription implements Owner {
     else this.end(error);
   }
 
-  private takeEvents(raws: RawEvent[], position: number): void {
+  private takeEvents(raws: RawEvent[], position: number, erased: number[] | undefined): void {
     const { after, place } = this;
-    const upcasters = this.machine.upcasters;
     const fresh = raws[0] && raws[0][place] <= after ? raws.filter((raw) => raw[place] > after) : raws;
-    let bytes = 0;
-    const events = fresh.map((raw) => {
-      bytes += raw[6].length;
-      return readEvent(raw, upcasters);
-    });
+    const bytes = fresh.reduce((sum, raw) => sum + raw[6].length, 0);
     this.after = place ? exact(fresh.at(-1)?.[1] ?? after, "the version") : Math.max(after, position);
-    this.queue.push({ batch: { events, position: this.after, live: this.live }, bytes });
+    this.queue.push({ raws: fresh, erased, position: this.after, live: this.live, bytes });
     this.queuedBytes += bytes;
     this.pause(this.link as Link);
     this.wake?.();
@@ -259,7 +322,7 @@ export class Subscription implements Owner {
     const version = exact(told.before ?? told.version ?? 0, "the version");
     const positions = (told.positions as unknown[] | undefined)?.map((each) => exact(each, "a position"));
     const life = { what: told.what, stream: told.stream ?? "", version, positions } as Life;
-    this.queue.push({ batch: { events: [], position, live: this.live, life }, bytes: 0 });
+    this.queue.push({ raws: [], position, live: this.live, life, bytes: 0 });
     this.wake?.();
   }
 
@@ -269,9 +332,9 @@ export class Subscription implements Owner {
     if (method !== "checkpoint") this.live = method === "caught_up";
     if (!this.place) this.after = Math.max(after, position);
     if (this.after === after && Number(this.live) <= Number(live)) return;
-    const last = this.queue.at(-1)?.batch;
-    if (last?.events.length === 0 && last.life === undefined) this.queue.pop(); // told better by this one
-    this.queue.push({ batch: { events: [], position: this.after, live: this.live }, bytes: 0 });
+    const last = this.queue.at(-1);
+    if (last?.raws.length === 0 && last.life === undefined) this.queue.pop(); // told better by this one
+    this.queue.push({ raws: [], position: this.after, live: this.live, bytes: 0 });
     this.wake?.();
   }
 }

@@ -20,10 +20,11 @@ fi
 [ "${1-}" = tools ] && exit
 if [ ! -e "$user/.complete" ] || [ -n "$(find "$source" -newer "$user/.complete" -type f)" ]; then
 	echo "  TSC   client/typescript"
-	rm -rf "$package/src" "$package/dist"
-	cp -r "$source/src" "$source/tsconfig.json" "$source/README.md" "$package/"
-	(cd "$package" && node_modules/.bin/tsc && npm pack --ignore-scripts --pack-destination "$user" >/dev/null)
+	rm -rf "$package/src" "$package/dist" "$package/examples" "$user"/annal-client-*.tgz
+	cp -r "$source/src" "$source/examples" "$source"/tsconfig*.json "$source/README.md" "$source/LICENSE" "$package/"
+	(cd "$package" && npm run --silent build && npm pack --ignore-scripts --pack-destination "$user" >/dev/null)
 	cd "$user"
+	rm -rf package-lock.json node_modules/.package-lock.json node_modules/@annal
 	printf '{"private": true}\n' >package.json
 	npm install --prefer-offline ./annal-client-*.tgz >&2
 	touch .complete

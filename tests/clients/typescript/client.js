@@ -1,8 +1,12 @@
 #!/usr/bin/env node
 /** The TypeScript client for the cases: a request a line on standard input, an answer a line. See ../README.md. */
 
+const { once } = require("node:events");
 const { createInterface } = require("node:readline");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { isDeepStrictEqual } = require("node:util");
 const { AnnalError, connect } = require("@annal/client");
+const { inside } = require("./simulated.js");
 
 const query = (items) =>
   items?.map(({ stream_prefix: streamPrefix, ...item }) => (streamPrefix ? { ...item, streamPrefix } : item));
@@ -45,6 +49,29 @@ function fromWire(value) {
 const store = connect(process.argv[2]);
 let batches;
 const pending = [];
+const consumers = new Map(); // by name: what `handled` reports, and the promise of its end
+
+class HandlerFailure extends Error {
+  code = "HANDLER";
+  constructor(position) {
+    super("the case asked for a failure");
+    this.position = position;
+  }
+}
+
+function handlerOf(request, report) {
+  const { category, type, sleep_ms: sleepMs } = request;
+  const isAt = (key, event) => key in request && isDeepStrictEqual(event.data, request[key]);
+  let failures = request.fail_times ?? Number.POSITIVE_INFINITY;
+  return async (event) => {
+    report.calls.push(event.data);
+    report.erased.push(event.erased);
+    if (sleepMs) await sleep(sleepMs);
+    if (isAt("fail_at", event) && failures-- > 0) throw new HandlerFailure(event.position);
+    if (isAt("stop_at", event)) store.stop();
+    return type && { stream: category + event.stream.slice(event.category.length), type, data: event.data };
+  };
+}
 
 /** One function for each `do`. */
 const requests = {
@@ -108,26 +135,64 @@ const requests = {
     return null;
   },
 
-  async next({ count }) {
+  async next({ count, marks }) {
     while (pending.length < count) {
       const { events, life } = (await batches.next()).value;
-      pending.push(...events.map(shown));
+      pending.push(...events);
       if (life !== undefined) pending.push({ life: life.what, ...life });
     }
-    return pending.splice(0, count);
+    return pending.splice(0, count).map((one) => (one.life ? one : shownWith(marks)(one)));
   },
 
-  async process({ name, query: items, category, type }) {
-    store.process(name, query(items), (event) => ({
-      stream: category + event.stream.slice(event.category.length),
-      type,
-      data: event.data,
-    }));
-    store.run().catch((error) => {
-      console.error(error);
-      process.exit(1);
-    });
+  async follow_problem({ timeout_ms: timeoutMs }) {
+    const ending = new AbortController();
+    const { signal } = ending;
+    const warned = once(process, "warning", { signal }).then(([warning]) => warning.message);
+    const failed = (async () => {
+      for await (const _ of store.follow(undefined, { signal }));
+    })().catch((error) => error.message);
+    return Promise.race([warned, failed, sleep(timeoutMs, null, { signal })]).finally(() => ending.abort());
+  },
+
+  async process(request) {
+    const { name, on_error: onError, claim_ms: claimMs } = request;
+    if (claimMs) inside("claim.js").Claim.ttlMs = claimMs;
+    const report = { calls: [], erased: [], running: true, error: null };
+    const options = { onError, start: request.from_end ? "end" : undefined };
+    store.process(name, query(request.query), handlerOf(request, report), options);
+    const ended = store
+      .run({ names: [name] })
+      .catch(({ code, position }) => Object.assign(report, { error: { code, position } }))
+      .then(() => Object.assign(report, { running: false }));
+    consumers.set(name, { report, ended });
     return null;
+  },
+
+  async handled({ name }) {
+    return consumers.get(name).report;
+  },
+
+  async stop() {
+    store.stop();
+    await Promise.all([...consumers.values()].map(({ ended }) => ended));
+    return null;
+  },
+
+  async decide({ stream, query: items, event, meanwhile = [], ...request }) {
+    const result = { seen: [], calls: 0 };
+    const decision = async (seen) => {
+      result.seen = seen;
+      if (++result.calls === 1) for (const other of meanwhile) await requests[other.do](other);
+      await sleep(request.sleep_ms ?? 0);
+      return event;
+    };
+    const see = ({ data, erased }) => ({ data, erased });
+    const how = { initial: [], fold: (seen, one) => [...seen, see(one)], snapshotEvery: request.snapshot_every };
+    const options = { timeoutMs: request.timeout_ms };
+    const { versions } = await (stream === undefined
+      ? store.decide(query(items), (events) => decision(events.map(see)), options)
+      : store.update(stream, how, decision, options));
+    return { ...result, versions };
   },
 
   async checkpoint_get({ consumer }) {

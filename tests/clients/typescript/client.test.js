@@ -315,9 +315,9 @@ describe("decisions", () => {
   it("on one stream are done when it is deleted right behind them", async () => {
     const stream = `Brief-${name}`;
     const own = annal.connect();
-    const write = own.write.bind(own);
-    own.write = async (...given) => {
-      const appended = await write(...given);
+    const append = own.appender.append.bind(own.appender);
+    own.appender.append = async (...given) => {
+      const appended = await append(...given);
       await own.streamDelete(stream, { expect: appended.version });
       return appended;
     };
@@ -380,23 +380,6 @@ describe("a process", () => {
       (await outputs()).map((event) => event.data),
       [1, 2, 3, 4],
     );
-  });
-
-  it("that throws ends run() with its error", async () => {
-    await store.append(input(1));
-    let begun = false;
-    let ended = false;
-    store.process(`other-${name}`, { streams: `In-${name}` }, async () => {
-      begun = true;
-      await sleep(300);
-      ended = true;
-    });
-    store.process(name, { streams: `In-${name}` }, async () => {
-      while (!begun) await sleep(10);
-      throw new RangeError("mine");
-    });
-    await assert.rejects(store.run(), /mine/);
-    assert(ended, "the others are through with the event in hand");
   });
 
   it("that is ended by Ctrl-C or SIGTERM gives its claim up", async () => {

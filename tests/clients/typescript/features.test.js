@@ -5,6 +5,9 @@ const { createServer } = require("node:net");
 const { afterEach, describe, it } = require("node:test");
 const { decodeMulti, encode } = require("@msgpack/msgpack");
 const annal = require("@annal/client");
+const { inside } = require("./simulated.js");
+
+inside("claim.js").Claim.ttlMs = 2000;
 
 const NOTHING = new Uint8Array(0);
 
@@ -96,18 +99,26 @@ describe("a node that knows", () => {
     const claims = server.asked.filter((one) => one.method === "claim");
     assert.equal(claims.length, 3);
     assert.equal(new Set(claims.map((one) => one.params.holder)).size, 1);
-    assert(claims[2].time - claims[0].time > 1000);
+    assert(claims[2].time - claims[0].time > 200);
     assert.deepEqual(server.params("release")[0].holder, claims[0].params.holder);
     assert.deepEqual(server.params("append")[0].checkpoint, { consumer: "p", position: 1, epoch: 7, if_position: 0 });
   });
 
-  it("claims has a process that is fenced claim anew", async () => {
-    await begin({ claims: [7, null, 9], epoch: 8 });
+  it("claims lets a process that lost its claim store the finished work, and then wait", async () => {
+    await begin({ claims: [7, null], epoch: 8 });
+    server.claim = function () {
+      if (this.params("claim").length > 1) store.stop();
+      return Server.prototype.claim.call(this);
+    };
     await process(2);
     assert.deepEqual(
-      server.params("append").map((one) => one.checkpoint.epoch),
-      [7, 9],
+      server.params("append").map(({ checkpoint }) => [checkpoint.epoch, checkpoint.if_position]),
+      [
+        [7, 0],
+        [8, 0],
+      ],
     );
+    assert.equal(server.params("claim").length, 2);
   });
 
   it("no claims leaves it to the checkpoint", async () => {

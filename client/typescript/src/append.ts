@@ -1,0 +1,250 @@
+/** Builds append requests from events and expectations, and sends them. */
+
+import { inspect, types } from "node:util";
+import { decodeBytes, encode } from "./codecs.js";
+import { EventIdConflict, Refused } from "./errors.js";
+import {
+  type AnyEvents,
+  type Appended,
+  type Condition,
+  checkpointToWire,
+  type Expected,
+  type Made,
+  type NewCheckpoint,
+  type NewEvent,
+  readCheckpoint,
+  type TypeOf,
+} from "./events.js";
+import { idToBytes, newId } from "./ids.js";
+import { entriesOf, isRecord, refuseUnknown, wholeNumber } from "./options.js";
+import { isBytes, serializable, toBytes } from "./payload.js";
+import { nameList, queryToWire } from "./query.js";
+import type { Answer, Options, Params, Requests } from "./requests.js";
+
+const EXPECTATIONS: readonly unknown[] = ["any", "no_stream", "stream_exists"];
+const EVENT_FIELDS = ["stream", "type", "data", "tags", "metadata", "id"];
+
+type Expectations = Expected | Readonly<Record<string, Expected>> | ReadonlyMap<string, Expected>;
+
+export interface AppendOptions<Events = AnyEvents> extends Options {
+  /**
+   * The stream's expected version: a number, "no_stream" or "stream_exists". For several streams, pass { stream:
+   * version }, which may include streams that are not written. A mismatch throws WrongExpectedVersion.
+   */
+  expect?: Expectations | undefined;
+  /** If any event matches this condition, the append throws ConditionFailed. */
+  condition?: Condition<TypeOf<Events>> | readonly Condition<TypeOf<Events>>[] | undefined;
+  /** A checkpoint to store atomically with the events. */
+  checkpoint?: NewCheckpoint | undefined;
+}
+
+/** Returns metadata to add to the events of an append, or nothing. */
+export type MetadataHook = () => object | null | undefined;
+
+interface Write {
+  stream: string;
+  events: unknown[];
+  expected_version?: number | bigint | string;
+}
+
+/** An event with its final stream and ID. */
+interface ReadyEvent {
+  stream: string;
+  id: string;
+  wire: { type: string; data: Uint8Array; id: Uint8Array; metadata?: Uint8Array; tags?: string[] };
+}
+
+/** Returns the events as an array. Throws a TypeError for anything that is not an event. */
+export function eventList(events: Made): readonly NewEvent[] {
+  if (events === undefined || events === null) return [];
+  const listed: readonly NewEvent[] = Array.isArray(events) ? events : [events as NewEvent];
+  for (const event of listed) refuseUnknown(event, EVENT_FIELDS, "an event to append");
+  return listed;
+}
+
+/** Returns an event's metadata with defaults for the keys that it lacks. Metadata that has no keys is unchanged. */
+export function withDefaults(metadata: unknown, defaults: object | null | undefined): unknown {
+  if (!defaults) return metadata;
+  if (metadata === undefined || metadata === null) return defaults;
+  return isRecord(metadata) && !("toJSON" in metadata) ? { ...defaults, ...metadata } : metadata;
+}
+
+/**
+ * The IDs of event objects whose append had an unknown outcome, one for each time that the object occurred in it.
+ * Appending the objects again reuses the IDs, so the events are stored once.
+ */
+const unsettled = new WeakMap<object, string[]>();
+
+function keepIds(events: readonly NewEvent[], ready: readonly ReadyEvent[]): void {
+  for (const event of events) unsettled.set(event, []);
+  for (const [index, event] of events.entries()) unsettled.get(event)?.push((ready[index] as ReadyEvent).id);
+}
+
+function forgetIds(events: readonly NewEvent[], ready: readonly ReadyEvent[]): void {
+  events.forEach((event, index) => {
+    if (unsettled.get(event)?.[0] === ready[index]?.id) unsettled.delete(event);
+  });
+}
+
+function idsOf(events: readonly NewEvent[]): string[] {
+  let occurrences: Map<object, number> | undefined;
+  return events.map((event) => {
+    const kept = unsettled.get(event);
+    if (kept === undefined) return event.id ?? newId();
+    occurrences ??= new Map();
+    const earlier = occurrences.get(event) ?? 0;
+    occurrences.set(event, earlier + 1);
+    return event.id ?? kept[earlier] ?? newId();
+  });
+}
+
+/** Groups consecutive events of one stream into a write, which preserves their order in the log. */
+function writesOf(events: readonly ReadyEvent[]): Write[] {
+  const writes: Write[] = [];
+  for (const event of events) {
+    if (writes.at(-1)?.stream !== event.stream) writes.push({ stream: event.stream, events: [] });
+    writes.at(-1)?.events.push(event.wire);
+  }
+  return writes;
+}
+
+/** Adds each expectation to the stream's first write. Returns the checks for streams that are not written. */
+function expectOf(writes: readonly Write[], expect: Expectations): Params[] {
+  const first = new Map<string, Write>();
+  for (const write of writes) if (!first.has(write.stream)) first.set(write.stream, write);
+  let wanted: [string, Expected][];
+  if (typeof expect === "object" && expect !== null) {
+    wanted = entriesOf(expect, "expect");
+  } else {
+    const [stream] = first.keys();
+    if (first.size !== 1 || stream === undefined) {
+      throw new TypeError(`${first.size} streams are written: use expect: { stream: version }`);
+    }
+    wanted = [[stream, expect]];
+  }
+  const checks: Params[] = [];
+  for (const [stream, value] of wanted) {
+    if (!EXPECTATIONS.includes(value) && !(Number.isSafeInteger(value) && (value as number) >= 0)) {
+      const known = EXPECTATIONS.join(", ");
+      throw new RangeError(
+        `the expectation for '${stream}' is ${inspect(value)}: expected a version or one of ${known}`,
+      );
+    }
+    const expected = typeof value === "number" ? wholeNumber(value, "expect") : value;
+    const write = first.get(stream);
+    if (write) write.expected_version = expected;
+    else if (expected !== "any") checks.push({ stream, expected_version: expected });
+  }
+  return checks;
+}
+
+function conditionToWire(condition: Condition): Params {
+  refuseUnknown(condition, ["failIf", "after"], "a condition");
+  return { fail_if: queryToWire(condition.failIf), after: wholeNumber(condition.after ?? 0, "after") };
+}
+
+function requestOf(ready: readonly ReadyEvent[], { expect, condition = [], checkpoint }: AppendOptions): Params {
+  const writes = writesOf(ready);
+  const checks = expect === undefined ? [] : expectOf(writes, expect);
+  const conditions = (Array.isArray(condition) ? condition : [condition]).map(conditionToWire);
+  if (writes.length + checks.length + conditions.length === 0 && !checkpoint) {
+    throw new TypeError("there is nothing to append");
+  }
+  return {
+    writes: writes.length > 0 ? writes : undefined,
+    checks: checks.length > 0 ? checks : undefined,
+    condition: conditions.length > 0 ? conditions : undefined,
+    checkpoint: checkpoint && checkpointToWire(checkpoint),
+    on_conflict: "events",
+  };
+}
+
+/** Settings of an append that only the client itself uses. */
+interface Internal {
+  /** Tags to add to every event. */
+  tags?: readonly string[];
+  /** The cluster ID that the append is meant for. */
+  store?: string;
+}
+
+export class Appender {
+  private validated = Promise.resolve();
+
+  constructor(
+    readonly requests: Requests,
+    private readonly hook: MetadataHook | undefined,
+  ) {
+    if (hook !== undefined && typeof hook !== "function") throw new TypeError("metadata must be a function");
+  }
+
+  private sharedMetadata(): object | undefined {
+    const metadata = this.hook?.() ?? undefined;
+    if (metadata === undefined || isRecord(metadata)) return metadata;
+    const returned = types.isPromise(metadata) ? "a Promise" : inspect(metadata);
+    throw new TypeError(`the metadata hook returned ${returned}: expected an object, or nothing`);
+  }
+
+  private prepare(event: NewEvent, id: string, shared: object | undefined, moreTags: readonly string[]): ReadyEvent {
+    const hasTags = event.tags !== undefined && !(Array.isArray(event.tags) && event.tags.length === 0);
+    const own = hasTags ? nameList(event.tags as string[], "tags") : [];
+    const tags = [...own, ...moreTags.filter((tag) => !own.includes(tag))];
+    const stream = event.stream ?? tags[0]?.replace(":", "-") ?? `event-${id}`;
+    const codec = this.requests.machine.reader.codecs.get(event.type);
+    const data = encode(codec && isBytes(event.data) ? undefined : codec, event.data);
+    const wire: ReadyEvent["wire"] = { type: event.type, data, id: idToBytes(id) };
+    const metadata = withDefaults(event.metadata, shared);
+    if (metadata !== undefined && metadata !== null) wire.metadata = toBytes(metadata);
+    if (tags.length > 0) wire.tags = tags;
+    return { stream, id, wire };
+  }
+
+  /** Decodes the data as a reader would, so that no event is stored that its own codec rejects. */
+  private async validate(ready: readonly ReadyEvent[]): Promise<void> {
+    for (const { stream, wire } of ready) {
+      const codec = this.requests.machine.reader.codecs.get(wire.type);
+      if (codec) await decodeBytes(codec, wire.data, `the data of ${wire.type} for ${stream}`);
+    }
+  }
+
+  async append(
+    events: readonly NewEvent[],
+    options: AppendOptions,
+    { tags = [], store }: Internal = {},
+  ): Promise<Appended> {
+    const shared = events.length > 0 ? this.sharedMetadata() : undefined;
+    const ready = idsOf(events).map((id, index) => this.prepare(events[index] as NewEvent, id, shared, tags));
+    const request = requestOf(ready, options);
+    if (this.requests.machine.reader.codecs.size > 0) await this.inOrder(this.validate(ready));
+    let answer: Answer;
+    try {
+      answer = await this.requests.send("append", request, options, {
+        toLeader: true,
+        hasIds: ready.length > 0,
+        store,
+      });
+      forgetIds(events, ready);
+    } catch (error) {
+      if (error instanceof Refused && !(error instanceof EventIdConflict)) forgetIds(events, ready);
+      else keepIds(events, ready);
+      throw error;
+    }
+    const appended: Appended = {
+      firstPosition: answer.first_position ?? answer.position,
+      position: answer.position,
+      version: answer.versions[ready.at(-1)?.stream ?? ""] ?? 0,
+      versions: answer.versions,
+      duplicate: answer.duplicate,
+      createdNs: BigInt(answer.created ?? 0),
+    };
+    const { checkpoint } = options;
+    if (checkpoint && answer.checkpoint) appended.checkpoint = readCheckpoint(checkpoint.consumer, answer.checkpoint);
+    return serializable(appended);
+  }
+
+  /** Waits for a validation and for all earlier ones, so that appends are sent in the order of their calls. */
+  private inOrder(validation: Promise<void>): Promise<void> {
+    const turn = Promise.allSettled([this.validated, validation]);
+    this.validated = turn.then(() => {});
+    return turn.then(() => validation);
+  }
+}

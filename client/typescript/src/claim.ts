@@ -1,0 +1,92 @@
+/**
+ * A consumer's claim: the lease that keeps one instance active.
+ *
+ * While the claim is held, a timer renews it, however long the handler takes. The timer only records the outcome and
+ * calls `changed`; the consumer acts on it between events. On nodes without claims, every instance holds one.
+ */
+
+import { ClaimHeld, Unsupported } from "./errors.js";
+import { newId } from "./ids.js";
+import type { Answer, Requests } from "./requests.js";
+
+const RELEASE_MS = 1000;
+
+export class Claim {
+  /** How long a claim lasts without a renewal. */
+  static ttlMs = 10_000;
+
+  /** The fencing token for this holder's checkpoints, or 0 on nodes without claims. */
+  epoch = 0;
+  /** Set when another instance has held the claim since it was acquired. */
+  lost = false;
+  /** Set by each renewal, to the checkpoint's position if the node reports it. The consumer clears it. */
+  renewed: { position?: number } | undefined;
+  private readonly holder = newId();
+  private held = false;
+  private timer: NodeJS.Timeout | undefined;
+  private renewal: Promise<void> | undefined;
+
+  constructor(
+    private readonly requests: Requests,
+    private readonly consumer: string,
+    private readonly changed: () => void,
+  ) {}
+
+  /** Returns the node's response, or null if another instance holds the claim. */
+  private async request(timeoutMs?: number): Promise<Answer> {
+    const params = { consumer: this.consumer, holder: this.holder, ttl_ms: Claim.ttlMs };
+    try {
+      return await this.requests.send("claim", params, { timeoutMs }, { toLeader: true, needs: "claim" });
+    } catch (error) {
+      if (error instanceof Unsupported) return { epoch: 0 };
+      if (error instanceof ClaimHeld) return null;
+      throw error;
+    }
+  }
+
+  /** Tries to acquire the claim, and starts renewing it. Returns false if another instance holds it. */
+  async acquire(): Promise<boolean> {
+    await this.stopRenewing();
+    const granted = await this.request();
+    if (granted === null) return false;
+    [this.epoch, this.lost, this.renewed, this.held] = [granted.epoch, false, undefined, true];
+    this.renewIn(Claim.ttlMs / 3);
+    return true;
+  }
+
+  private renewIn(ms: number): void {
+    this.timer = setTimeout(() => {
+      this.renewal = this.renew();
+    }, ms);
+  }
+
+  private async renew(): Promise<void> {
+    let granted: Answer;
+    try {
+      granted = await this.request(Claim.ttlMs / 3);
+    } catch {
+      // A lasting problem also fails the consumer's own calls, which report it.
+      if (this.held) this.renewIn(Claim.ttlMs / 10);
+      return;
+    }
+    if (granted?.epoch === this.epoch) this.renewed = { position: granted.position };
+    else this.lost = true;
+    if (this.held && granted) this.renewIn(Claim.ttlMs / 3);
+    this.changed();
+  }
+
+  private async stopRenewing(): Promise<void> {
+    this.held = false;
+    clearTimeout(this.timer);
+    await this.renewal; // otherwise it could arrive after a release, and acquire the claim again
+  }
+
+  /** Gives up the claim, so that a standby does not have to wait until it expires. Never throws. */
+  async release(): Promise<void> {
+    await this.stopRenewing();
+    if (this.epoch === 0) return;
+    this.epoch = 0;
+    const params = { consumer: this.consumer, holder: this.holder };
+    await this.requests.send("release", params, { timeoutMs: RELEASE_MS }, { toLeader: true }).catch(() => {});
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * decide() and update(): read, call the application's decision, and append its result if nothing has changed.
+ *
+ * After a conflict, everything is read again, because events may have been deleted or erased as well as added. Once the
+ * append has succeeded, nothing can make the call fail.
+ */
+
+import { isDeepStrictEqual } from "node:util";
+import { type Appender, type AppendOptions, eventList } from "./append.js";
+import { type Codec, checkCodec, decodeBytes, encode } from "./codecs.js";
+import { AccessDenied, ConditionFailed, StreamDeleted, WrongExpectedVersion } from "./errors.js";
+import type { Appended, Made, StoredEvent } from "./events.js";
+import { exact, refuseUnknown, wholeNumber } from "./options.js";
+import { type Query, queryToWire } from "./query.js";
+import { type Options, type Params, type Requests, unlessMissing } from "./requests.js";
+import { reasonOf, warn } from "./warnings.js";
+
+const NARROWED = "decide() needs all matching events, but this account may not read some of them";
+
+/** How to compute a state from the events of a stream. */
+export interface Fold<State, Event> {
+  initial: State;
+  fold: (state: State, event: Event) => State;
+  /** Stores the state as a JSON snapshot after this many events. Later updates start from it. */
+  snapshotEvery?: number | undefined;
+  /** Change this whenever you change `fold`. Snapshots of other types are ignored. */
+  snapshotType?: string | undefined;
+  /** Converts a state that JSON would change, such as one with a Date, a Set or a class instance. */
+  snapshotCodec?: Codec<State> | undefined;
+}
+
+type Decision<Input> = (input: Input) => Made | Promise<Made>;
+type AnyFold = Fold<unknown, StoredEvent>;
+
+/** Runs `attempt` until its append does not conflict, or the timeout has passed. `attempt` reads until `deadline`. */
+async function untilStored(
+  appender: Appender,
+  options: Options,
+  attempt: (deadline: number) => Promise<[made: Made, guard: AppendOptions]>,
+): Promise<Appended | null> {
+  const { io, machine } = appender.requests;
+  const [ms, deadline] = appender.requests.deadlineOf(options);
+  for (;;) {
+    const [made, guard] = await attempt(io.now() + ms);
+    const events = eventList(made);
+    if (events.length === 0) return null;
+    try {
+      // The append gets a full timeout. With only the remainder, it could be stored but not confirmed.
+      return await appender.append(events, { ...options, ...guard });
+    } catch (error) {
+      const conflict = error instanceof ConditionFailed || error instanceof WrongExpectedVersion;
+      if (!conflict || io.now() >= deadline) throw error;
+      machine.observe(error.fields.position);
+      machine.observe(error.events.at(-1)?.position);
+    }
+  }
+}
+
+export function decide(
+  appender: Appender,
+  query: Query,
+  decision: Decision<StoredEvent[]>,
+  options: Options,
+): Promise<Appended | null> {
+  const { requests } = appender;
+  return untilStored(appender, options, async (deadline) => {
+    const request: Params = { query: queryToWire(query) };
+    const events: StoredEvent[] = [];
+    for (;;) {
+      const page = await requests.query("read_all", request, requests.left(options, deadline));
+      if (page.narrowed) throw new AccessDenied(NARROWED, { needs: "read" });
+      for (const event of await requests.events(page)) events.push(event);
+      if (page.end)
+        return [await decision(events), { condition: { failIf: query, after: exact(page.head, "the head") } }];
+      request.from = wholeNumber(page.next, "next");
+    }
+  });
+}
+
+interface Folded {
+  state: unknown;
+  /** The stream's version, which is higher than `folded` if its last events are gone. */
+  version: number;
+  /** The version of the last event in the state. */
+  folded: number;
+  /** The version of the snapshot that the state started from, or 0. */
+  restored: number;
+}
+
+/** Copies the initial state, which `fold` may modify. Only a codec can copy a class instance. */
+async function initialState({ initial, snapshotCodec: codec }: AnyFold): Promise<unknown> {
+  if (codec) {
+    try {
+      const copy = await decodeBytes(codec, encode(codec, initial), "the initial state");
+      if (isDeepStrictEqual(copy, initial)) return copy;
+    } catch {
+      // The initial state is never stored, so the codec does not have to accept it.
+    }
+  }
+  return structuredClone(initial);
+}
+
+/** Computes a stream's state. Returns null if events were deleted between two pages. */
+async function foldStream(
+  requests: Requests,
+  stream: string,
+  how: AnyFold,
+  options: () => Options,
+): Promise<Folded | null> {
+  const { fold, snapshotEvery = 0, snapshotType = "", snapshotCodec } = how;
+  const read = (from: number) => requests.query("read_stream", { stream, from: wholeNumber(from, "from") }, options());
+  const result = { state: await initialState(how), version: 0, folded: 0, restored: 0 };
+  let page = await unlessMissing(snapshotEvery > 0 ? requests.query("load", { stream }, options()) : read(1));
+  if (page === null) return result;
+  if (page.snapshot?.type === snapshotType) {
+    try {
+      result.state = await decodeBytes(snapshotCodec, page.snapshot.data, "it");
+      result.folded = result.restored = page.snapshot.version;
+    } catch (error) {
+      warn(`ignoring the snapshot of '${stream}': ${reasonOf(error)}`);
+    }
+  }
+  if (page.snapshot && result.restored === 0) page = await read(1);
+  const firstVersion = page.first_version;
+  for (;;) {
+    for (const event of await requests.events(page))
+      [result.state, result.folded] = [fold(result.state, event), event.version];
+    if (page.end) return { ...result, version: exact(page.version, "the version") };
+    page = await read(page.next);
+    if (page.first_version !== firstVersion) return null;
+  }
+}
+
+/** Removes what JSON drops from ordinary data: undefined properties, and the sign of -0. */
+function normalized(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(normalized);
+  if (value === 0) return 0;
+  if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype) return value;
+  const defined = Object.entries(value).filter(([, part]) => part !== undefined);
+  return Object.fromEntries(defined.map(([name, part]) => [name, normalized(part)]));
+}
+
+/** Returns the bytes of a snapshot that decodes to exactly this state, or null to skip it. Throws a TypeError. */
+async function encodeSnapshot(stream: string, state: unknown, codec: Codec | undefined): Promise<Uint8Array | null> {
+  let problem = "it changes when it is encoded and decoded";
+  try {
+    const bytes = encode(codec, state);
+    const decoded = await decodeBytes(codec, bytes, "the encoded state");
+    if (isDeepStrictEqual(decoded, state)) return bytes;
+    if (isDeepStrictEqual(decoded, normalized(state))) {
+      // Such states are common and rarely affect a decision, so they do not fail the call.
+      warn(`not storing a snapshot of '${stream}': its state has an undefined property or -0; use null or 0 instead`);
+      return null;
+    }
+  } catch (error) {
+    problem = reasonOf(error);
+  }
+  throw new TypeError(
+    `the state of '${stream}' cannot be stored as a snapshot (${problem}): pass a snapshotCodec that preserves it`,
+  );
+}
+
+export async function update(
+  appender: Appender,
+  stream: string,
+  how: AnyFold,
+  decision: Decision<unknown>,
+  options: Options,
+): Promise<Appended | null> {
+  refuseUnknown(how, ["initial", "fold", "snapshotEvery", "snapshotType", "snapshotCodec"], "update()");
+  const { requests } = appender;
+  const { snapshotEvery = 0, snapshotType: type = "", snapshotCodec } = how;
+  if (snapshotCodec !== undefined) checkCodec(snapshotCodec, "snapshotCodec");
+  let snapshot: Params | undefined;
+  const appended = await untilStored(appender, options, async (deadline) => {
+    let found: Folded | null = null;
+    while (found === null) found = await foldStream(requests, stream, how, () => requests.left(options, deadline));
+    const { state, version, folded, restored } = found;
+    // The state is encoded first, because the decision may modify it.
+    const due = snapshotEvery > 0 && folded - restored >= snapshotEvery;
+    const data = due ? await encodeSnapshot(stream, state, snapshotCodec) : null;
+    snapshot = data ? { stream, version: wholeNumber(folded, "version"), data, type } : undefined;
+    return [await decision(state), { expect: { [stream]: version } }];
+  });
+  if (appended && snapshot) {
+    await requests.send("snapshot_put", snapshot, options, { toLeader: true }).catch((error) => {
+      const deleted = error instanceof StreamDeleted || error instanceof WrongExpectedVersion;
+      if (!deleted) warn(`the events of '${stream}' were stored, but its snapshot was not: ${reasonOf(error)}`);
+    });
+  }
+  return appended;
+}

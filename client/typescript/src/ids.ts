@@ -1,0 +1,51 @@
+/** Event IDs: UUIDs as text in the API, and as 16 bytes on the wire. */
+
+import { createHash, randomFillSync } from "node:crypto";
+
+const DIGITS = Buffer.from("0123456789abcdef");
+const DASH = 45;
+
+/** Formats a UUID. Every event that is read passes through here, and a single call builds the string fastest. */
+export function idFromBytes(bytes: Uint8Array): string {
+  const high = (index: number) => DIGITS[(bytes[index] as number) >> 4] as number;
+  const low = (index: number) => DIGITS[(bytes[index] as number) & 15] as number;
+  // biome-ignore format: one line for each group of the UUID
+  return String.fromCharCode(
+    high(0), low(0), high(1), low(1), high(2), low(2), high(3), low(3), DASH,
+    high(4), low(4), high(5), low(5), DASH,
+    high(6), low(6), high(7), low(7), DASH,
+    high(8), low(8), high(9), low(9), DASH,
+    high(10), low(10), high(11), low(11), high(12), low(12), high(13), low(13), high(14), low(14), high(15), low(15),
+  );
+}
+
+export function idToBytes(id: string): Uint8Array {
+  if (!/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(id)) throw new TypeError(`'${id}' is not a UUID`);
+  return Buffer.from(id.replaceAll("-", ""), "hex");
+}
+
+function stamp(bytes: Buffer, version: number): string {
+  bytes[6] = ((bytes[6] as number) & 0x0f) | (version << 4);
+  bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80;
+  return idFromBytes(bytes.subarray(0, 16));
+}
+
+const random = Buffer.alloc(4096); // filled in bulk, which is faster
+let drawn = random.length;
+
+/** Return a new time-ordered UUID (version 7). */
+export function newId(): string {
+  if (drawn === random.length) {
+    randomFillSync(random);
+    drawn = 0;
+  }
+  const bytes = random.subarray(drawn, drawn + 16);
+  drawn += 16;
+  bytes.writeUIntBE(Date.now(), 0, 6);
+  return stamp(bytes, 7);
+}
+
+/** Return the UUID (version 5) for a name. The same name always gives the same UUID. */
+export function idFromName(namespace: string, name: string): string {
+  return stamp(createHash("sha1").update(idToBytes(namespace)).update(name).digest(), 5);
+}

@@ -1,0 +1,89 @@
+/** Converts payloads (data, metadata and snapshots) to bytes and back. */
+
+import { types } from "node:util";
+import { kindOf } from "./options.js";
+
+const NO_BYTES = new Uint8Array(0);
+const ALWAYS_LOST = ["Map", "Set", "Promise", "Error", "RegExp"];
+
+export function isBytes(value: unknown): value is ArrayBufferView | ArrayBufferLike {
+  return ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value);
+}
+
+/** Returns true if JSON.stringify() would drop the contents of an object. */
+function isOpaque(value: object): boolean {
+  if (Array.isArray(value) || types.isBoxedPrimitive(value) || types.isTypedArray(value)) return false;
+  const kind = kindOf(value);
+  if (ALWAYS_LOST.includes(kind) || Symbol.asyncIterator in value) return true;
+  return Object.keys(value).length === 0 && (kind !== "Object" || Symbol.iterator in value);
+}
+
+/** A replacer that throws for the values that JSON.stringify() silently writes as null or {}. */
+function rejectLost(this: Record<string, unknown>, name: string, value: unknown): unknown {
+  if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} cannot be encoded as JSON`);
+  if (value === null && types.isDate(this[name])) throw new TypeError("an invalid Date cannot be encoded as JSON");
+  if (typeof value === "object" && value !== null && isOpaque(value)) {
+    const fix = types.isPromise(value) ? "await it" : "convert it to plain data, or pass bytes as the whole payload";
+    throw new TypeError(
+      `a value of class ${value.constructor?.name || kindOf(value)} cannot be encoded as JSON: ${fix}`,
+    );
+  }
+  return value;
+}
+
+/** Encodes a payload: bytes are unchanged, null and undefined are empty, and anything else becomes JSON. */
+export function toBytes(value: unknown): Uint8Array {
+  if (value instanceof Uint8Array) return value;
+  if (value === undefined || value === null) return NO_BYTES;
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  if (types.isAnyArrayBuffer(value)) return new Uint8Array(value);
+  const text = JSON.stringify(value);
+  if (text === undefined) throw new TypeError(`a ${typeof value} cannot be encoded as JSON`);
+  if (text.includes("null") || text.includes("{}")) JSON.stringify(value, rejectLost);
+  return Buffer.from(text);
+}
+
+export const NOT_JSON = Symbol("not JSON");
+
+const byteSet = (characters: string) =>
+  Uint8Array.from({ length: 256 }, (_, byte) => +characters.includes(String.fromCharCode(byte)));
+const JSON_FIRST = byteSet('{["-0123456789tfn \t\r\n');
+const JSON_LAST = byteSet('}]"0123456789el \t\r\n');
+
+/** Returns the parsed payload, null if it is empty, or NOT_JSON. */
+export function parseJson(bytes: Uint8Array): unknown {
+  if (bytes.length === 0) return null;
+  // Exceptions are slow, so most binary payloads are recognized without one.
+  if (!JSON_FIRST[bytes[0] as number] || !JSON_LAST[bytes[bytes.length - 1] as number]) return NOT_JSON;
+  const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  try {
+    return JSON.parse(buffer.toString());
+  } catch {
+    return NOT_JSON;
+  }
+}
+
+export function notJson(what: string): SyntaxError {
+  return new SyntaxError(`${what} is not JSON: read its bytes instead`);
+}
+
+/** Returns the parsed payload, or null if it is empty. Throws a SyntaxError that names `what` if it is not JSON. */
+export function fromBytes(bytes: Uint8Array, what: string): unknown {
+  const value = parseJson(bytes);
+  if (value === NOT_JSON) throw notJson(what);
+  return value;
+}
+
+const BIGINTS_AS_TEXT: PropertyDescriptor = {
+  writable: true,
+  configurable: true,
+  value(this: object) {
+    const entries = Object.entries(this);
+    return Object.fromEntries(entries.map(([name, value]) => [name, typeof value === "bigint" ? `${value}` : value]));
+  },
+};
+
+/** Lets JSON.stringify() write the bigint fields of a result, as strings of digits. Returns the result. */
+export function serializable<Result extends object>(result: Result): Result {
+  return Object.defineProperty(result, "toJSON", BIGINTS_AS_TEXT);
+}
