@@ -263,6 +263,7 @@ struct sim_stored {
 	unsigned stream, type, tags;
 	uint64_t version, id, snapshot_of;
 	int64_t created;
+	uint64_t previous;   /* the position of the stream's previous record; 0: none */
 	uint64_t superseded; /* by the record at this position; 0: by none */
 	uint64_t
 		erased; /* the same: it has lost its tags from then on, and a snapshot all that it says */

@@ -30,11 +30,11 @@ static void see_stream(struct sim_model *model, unsigned stream)
 {
 	const struct sim_stream_model *facts = &model->streams[stream];
 
-	for (uint64_t at = 1; at <= model->head; at++) {
+	for (uint64_t at = facts->last_position; at != 0; at = model->stored[at].previous) {
 		struct sim_stored *stored = &model->stored[at];
 		bool hide = facts->state != STREAM_LIVE || stored->version < facts->first_version;
 
-		if (stored->stream != stream || hide == (stored->turn_count % 2 == 1))
+		if (hide == (stored->turn_count % 2 == 1))
 			continue;
 		stored->turns = memory_resize(stored->turns,
 					      (stored->turn_count + 1) * sizeof *stored->turns);
@@ -376,6 +376,7 @@ static void store(struct sim_model *model, struct sim_stored stored)
 		stream->begun_at = stored.version;
 	stream->state = STREAM_LIVE;
 	stored.created = model->created;
+	stored.previous = stream->last_position;
 	model->stored[++model->head] = stored;
 	if (sim_keeps_checkpoints(stored.stream) && stream->last_position != 0)
 		model->stored[stream->last_position].superseded = model->head;

@@ -368,9 +368,9 @@ static uint64_t count_visible(const struct sim_node *node, unsigned stream)
 	const struct sim_model *model = &node->sim->model;
 	uint64_t count = 0;
 
-	for (uint64_t at = 1; at <= model->head; at++)
-		count += model->stored[at].stream == stream &&
-			 !sim_model_hides(&model->stored[at], model->head);
+	for (uint64_t at = model->streams[stream].last_position; at != 0;
+	     at = model->stored[at].previous)
+		count += !sim_model_hides(&model->stored[at], model->head);
 	return count;
 }
 
