@@ -156,3 +156,13 @@ struct span mp_encoded(const msgpack_object *value)
 	return span_of(key.data + key.size,
 		       mp_measure(span_of(key.data + key.size, PTRDIFF_MAX), &values));
 }
+
+struct span mp_elements(struct span array)
+{
+	struct mp_reader reader = mp_reader_of(array);
+	uint32_t count;
+
+	if (!mp_read_array(&reader, &count))
+		return (struct span){0};
+	return span_of(reader.at, (size_t)(reader.end - reader.at));
+}

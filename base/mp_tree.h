@@ -82,5 +82,7 @@ static inline const msgpack_object *mp_at(const msgpack_object *array, uint32_t 
 const msgpack_object *mp_get(const msgpack_object *map, const char *key);
 /* Returns the encoded bytes of a value in a map, or an empty span for NULL. The value's key must be a non-empty str or bin. */
 struct span mp_encoded(const msgpack_object *value);
+/* Returns the bytes of an encoded array without its header. */
+struct span mp_elements(struct span array);
 
 #endif

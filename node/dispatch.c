@@ -14,6 +14,7 @@
 #include "node/request/methods.h"
 #include "node/request/unset.h"
 #include "node/subscribe/subscribe.h"
+#include <inttypes.h>
 #include <stdio.h>
 
 static const struct method methods[] = {
@@ -57,11 +58,10 @@ static void answer_unknown_method(struct request *request, struct span method)
 /* Finds the one map in the array, or an empty one if the array is empty. False: the array holds anything else. */
 static bool find_params_map(struct span params, struct span *map)
 {
-	static const uint8_t empty_map[] = {0x80};
 	struct mp_reader reader = mp_reader_of(params);
 	uint32_t count;
 
-	*map = span_of(empty_map, sizeof empty_map);
+	*map = MP_EMPTY_MAP;
 	if (!mp_read_array(&reader, &count))
 		return false;
 	if (count == 0)
@@ -111,6 +111,29 @@ static bool has_too_many_pairs(struct request *request)
 	return true;
 }
 
+/* Handlers may unpack any parameter except the lists of an append, which they read in place. */
+static bool has_too_many_values(struct request *request)
+{
+	if (request->params.size <= LIMIT_TREE_VALUES) /* each value takes at least a byte */
+		return false;
+	for (const char *const *name = request->method->arguments; *name != NULL; name++) {
+		bool in_place = request->method->handle == method_append &&
+				(strcmp(*name, "events") == 0 || strcmp(*name, "writes") == 0 ||
+				 strcmp(*name, "checks") == 0 || strcmp(*name, "created") == 0);
+		struct span raw;
+		uint64_t values;
+
+		if (in_place || !arguments_find(&request->arguments, *name, &raw) ||
+		    mp_measure(raw, &values) == 0 || values <= LIMIT_TREE_VALUES)
+			continue;
+		request_answer_invalid(request, *name,
+				       "%s must have at most %u values in total, not %" PRIu64,
+				       *name, LIMIT_TREE_VALUES, values);
+		return true;
+	}
+	return false;
+}
+
 /*
  * A connection says in `hello` that it is strict. Of a request that another node sends on, that node says it. `hello`
  * itself takes any key, since a client says there what it is.
@@ -154,10 +177,8 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 	}
 	arguments_name(&request->arguments, request->method->arguments);
 	arguments_values(&request->arguments, 0, ARGUMENTS_COMMON, given);
-	if (refuse_unknown_key(request, given) || !read_common_arguments(request, given) ||
-	    has_too_many_pairs(request))
-		return true;
-	return false;
+	return refuse_unknown_key(request, given) || !read_common_arguments(request, given) ||
+	       has_too_many_pairs(request) || has_too_many_values(request);
 }
 
 static bool refuse_while_stopping(struct request *request)

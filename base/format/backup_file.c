@@ -6,7 +6,7 @@
 #include "base/checksum.h"
 #include "base/format/feature_level.h"
 #include "base/format/seal.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -154,13 +154,11 @@ static int add_record(struct backup_chain *chain, struct span sealed, struct err
 
 static int add_hole(struct backup_chain *chain, struct span hole, struct error *error)
 {
-	struct mp_reader reader = mp_reader_of(hole);
+	MP_UNPACK(numbers, hole);
 	uint64_t first, last, before, after;
-	uint32_t count;
 
-	if (!mp_read_array(&reader, &count) || count != 4 || !mp_read_u64(&reader, &first) ||
-	    !mp_read_u64(&reader, &last) || !mp_read_u64(&reader, &before) ||
-	    !mp_read_u64(&reader, &after))
+	if (mp_count(numbers) != 4 || !mp_u64(mp_at(numbers, 0), &first) || !mp_u64(mp_at(numbers, 1), &last) ||
+	    !mp_u64(mp_at(numbers, 2), &before) || !mp_u64(mp_at(numbers, 3), &after))
 		return error_set(error, -EBADMSG,
 				 "the data after position %" PRIu64
 				 " is neither a record nor a hole",

@@ -3,9 +3,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
-
-#define U64 0xcf
-#define I64 0xd3
+#include "base/mp_packer.h"
 
 int64_t seal_date(struct span sealed)
 {
@@ -31,35 +29,24 @@ void seal_write_date(struct buffer *into, int64_t date)
 {
 	if (date == 0)
 		return;
-	uint8_t *at = buffer_reserve(into, SEAL_DATE_BYTES);
-
-	at[0] = 0x92;
-	at[1] = I64;
-	bytes_set_be64(at + 2, (uint64_t)date);
-	into->size += SEAL_DATE_BYTES;
+	mp_write_array(into, 2);
+	mp_write_wide_i64(into, date);
 }
 
-void seal_write_salt(struct buffer *into, uint64_t salt)
+MP_PACKS void seal_write_salt(struct buffer *into, uint64_t salt)
 {
 	uint8_t *at = buffer_reserve(into, SEAL_SALT_BYTES);
 
-	at[0] = 0x92;
-	at[1] = U64;
-	bytes_set_be64(at + 2, salt);
+	msgpack_pack_array(MP_PACKER(at), 2);
+	msgpack_pack_fix_uint64(MP_PACKER(at), salt);
 	into->size += SEAL_SALT_BYTES;
 }
 
 void seal_write_emptied(struct buffer *into, struct span record, uint64_t after, int64_t date)
 {
 	seal_write_date(into, date);
-	uint8_t *at = buffer_reserve(into, SEAL_EMPTIED_BYTES + record.size);
-
-	at[0] = 0x93;
-	at[1] = U64;
-	bytes_set_be64(at + 2, after);
-	at[10] = U64;
-	bytes_set_be64(at + 11,
-		       checksum64_seeded(record.data, record.size, after ^ (uint64_t)date));
-	memcpy(at + SEAL_EMPTIED_BYTES, record.data, record.size);
-	into->size += SEAL_EMPTIED_BYTES + record.size;
+	mp_write_array(into, 3);
+	mp_write_wide_u64(into, after);
+	mp_write_wide_u64(into, checksum64_seeded(record.data, record.size, after ^ (uint64_t)date));
+	buffer_append_span(into, record);
 }

@@ -88,9 +88,12 @@ struct principal *principal_of_bootstrap(struct access *access, const uint8_t ha
 		if (principal->is_bootstrap && !principal_has_ended(principal) &&
 		    memcmp(principal->secret, hash, SECRET_BYTES) == 0)
 			return principal;
-	principal = principal_new(access, ACCOUNT_BOOTSTRAP_WHO,
-				  span_of_string("\x91\xa5"
-						 "admin"));
+	struct buffer grants = {0};
+
+	mp_write_array(&grants, 1);
+	mp_write_string(&grants, "admin");
+	principal = principal_new(access, ACCOUNT_BOOTSTRAP_WHO, buffer_span(&grants));
+	buffer_close(&grants);
 	principal->is_bootstrap = true;
 	memcpy(principal->secret, hash, SECRET_BYTES);
 	return principal;

@@ -160,14 +160,12 @@ void audit_refusal(struct request *request, const char *who, enum status_code co
 /* `annal user put` first tries without a password, and prompts for one if the user is new. That attempt is not an event. */
 static bool only_lacks_password(const struct request *request, struct span error)
 {
-	struct arguments fields;
-	struct span argument, raw;
+	MP_UNPACK(map, error);
+	struct span raw;
 
 	return request->method->handle == method_user_put &&
 	       !arguments_find(&request->arguments, "password", &raw) &&
-	       arguments_index(&fields, error) &&
-	       access_find_text(&fields, "argument", &argument) &&
-	       span_equal_string(argument, "password");
+	       mp_equals(mp_get(map, "argument"), "password");
 }
 
 static void on_told(struct request *request, const char *outcome, struct span response)

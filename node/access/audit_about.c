@@ -52,59 +52,54 @@ static void write_bytes(struct about *about, struct span bytes)
 	json_write_string(about->json, span_of(text, size));
 }
 
-static void write_scalar(struct about *about, struct span raw)
+static void write_scalar(struct about *about, const msgpack_object *scalar)
 {
-	struct mp_reader reader = mp_reader_of(raw);
 	char other[32] = "null";
 	struct span text;
 	uint64_t value;
 	bool is_true;
 
-	if (mp_read_bytes(&reader, &text)) {
+	if (mp_bytes(scalar, &text)) {
 		if (text.size <= VALUE_BYTES) {
 			write_bytes(about, text);
 			return;
 		}
 		snprintf(other, sizeof other, "\"…\"");
-	} else if (mp_read_u64(&reader, &value)) {
+	} else if (mp_u64(scalar, &value)) {
 		snprintf(other, sizeof other, "%" PRIu64, value);
-	} else if (mp_read_bool(&reader, &is_true)) {
+	} else if (mp_bool(scalar, &is_true)) {
 		snprintf(other, sizeof other, "%s", is_true ? "true" : "false");
 	}
 	buffer_append_span(about->json, span_of_string(other));
 }
 
-static void write_value(struct about *about, struct span raw)
+static void write_value(struct about *about, const msgpack_object *value)
 {
-	struct mp_reader reader = mp_reader_of(raw);
-	struct span element;
-	uint32_t count, i = 0;
+	uint32_t i = 0;
 
-	if (!mp_read_array(&reader, &count)) {
-		write_scalar(about, raw);
+	if (!mp_is(value, MSGPACK_OBJECT_ARRAY)) {
+		write_scalar(about, value);
 		return;
 	}
 	buffer_append(about->json, "[", 1);
-	for (; i < count && i < VALUE_ELEMENTS && (i == 0 || !is_full(about)) &&
-	       mp_read_raw(&reader, &element);
-	     i++) {
+	for (; i < mp_count(value) && i < VALUE_ELEMENTS && (i == 0 || !is_full(about)); i++) {
 		if (i > 0)
 			buffer_append(about->json, ", ", 2);
-		write_scalar(about, element);
+		write_scalar(about, mp_at(value, i));
 	}
-	buffer_append_span(about->json, span_of_string(i < count ? ", \"…\"]" : "]"));
+	buffer_append_span(about->json, span_of_string(i < mp_count(value) ? ", \"…\"]" : "]"));
 }
 
-static void write_member(struct about *about, const char *name, struct span raw)
+static void write_member(struct about *about, const char *name, const msgpack_object *value)
 {
 	bool is_first = about->json->size == about->start;
 
-	if (is_full(about))
+	if (value == NULL || is_full(about))
 		return;
 	buffer_append_span(about->json, span_of_string(is_first ? "\"about\": {" : ", "));
 	json_write_string(about->json, span_of_string(name));
 	buffer_append(about->json, ": ", 2);
-	write_value(about, raw);
+	write_value(about, value);
 }
 
 static bool are_grants(struct span raw)
@@ -124,6 +119,7 @@ static bool are_grants(struct span raw)
  */
 static void write_argument(struct about *about, const char *name, struct span raw, bool succeeded)
 {
+	MP_UNPACK(value, raw);
 	bool names_account = strcmp(name, "user") == 0 || strcmp(name, "token") == 0;
 
 	about->mask = text_mask_tokens;
@@ -132,39 +128,29 @@ static void write_argument(struct about *about, const char *name, struct span ra
 	else if (succeeded && (strcmp(name, "stream") == 0 || strcmp(name, "category") == 0))
 		about->mask = NULL;
 	if (strcmp(name, "grants") != 0 || are_grants(raw))
-		write_member(about, name, raw);
+		write_member(about, name, value);
 }
 
 /* Records which erasure a request created, and the streams that it affected. */
 static void write_erasure(struct about *about, struct span result)
 {
 	static const char *const names[] = {"erasure", "position", "events", NULL};
-	struct arguments fields, remains;
-	struct span raw;
+	MP_UNPACK(map, result);
 
 	about->mask = NULL;
-	if (!arguments_index(&fields, result))
-		return;
 	for (size_t i = 0; names[i] != NULL; i++)
-		if (arguments_find(&fields, names[i], &raw))
-			write_member(about, names[i], raw);
-	if (arguments_find(&fields, "remains", &raw) && arguments_index(&remains, raw) &&
-	    arguments_find(&remains, "streams", &raw))
-		write_member(about, "streams", raw);
+		write_member(about, names[i], mp_get(map, names[i]));
+	write_member(about, "streams", mp_get(mp_get(map, "remains"), "streams"));
 }
 
 /* Records the streams that the query of an erasure names, which matters most if the request failed. */
 static void write_query_streams(struct about *about, struct span query)
 {
-	struct mp_reader reader = mp_reader_of(query);
-	struct arguments item;
-	struct span raw;
-	uint32_t count;
+	MP_UNPACK(items, query);
 
 	about->mask = text_mask_tokens;
-	if (mp_read_array(&reader, &count) && count == 1 && mp_read_raw(&reader, &raw) &&
-	    arguments_index(&item, raw) && arguments_find(&item, "streams", &raw))
-		write_member(about, "query_streams", raw);
+	if (mp_count(items) == 1)
+		write_member(about, "query_streams", mp_get(mp_at(items, 0), "streams"));
 }
 
 void audit_about_write(struct buffer *json, const struct request *request, struct span result)

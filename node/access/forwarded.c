@@ -37,17 +37,17 @@ void access_write_client(struct buffer *into, const struct request *request)
 static bool read_client(const struct request *request, struct client *client)
 {
 	struct span raw;
-	uint32_t count;
 
 	*client = (struct client){0};
 	if (!session_is_peer(request->session) ||
 	    !arguments_find(&request->arguments, "forward_by", &raw))
 		return false;
-	struct mp_reader reader = mp_reader_of(raw);
+	MP_UNPACK(by, raw);
 
-	client->has_fingerprint = mp_read_array(&reader, &count);
-	return mp_read_str(&reader, &client->who) && client->who.size > 0 &&
-	       (!client->has_fingerprint || mp_read_u64(&reader, &client->fingerprint));
+	client->has_fingerprint = mp_is(by, MSGPACK_OBJECT_ARRAY);
+	return mp_str(client->has_fingerprint ? mp_at(by, 0) : by, &client->who) &&
+	       client->who.size > 0 &&
+	       (!client->has_fingerprint || mp_u64(mp_at(by, 1), &client->fingerprint));
 }
 
 struct span access_client_of(const struct request *request)

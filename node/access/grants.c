@@ -2,6 +2,7 @@
 #include "node/access/grants.h"
 
 #include "base/assert.h"
+#include "base/mp_tree.h"
 #include "base/text.h"
 #include <errno.h>
 
@@ -89,25 +90,24 @@ static int parse_grant(struct span text, struct grant *grant, struct error *erro
 
 int grants_parse(struct grants *grants, struct span raw, struct error *error)
 {
-	struct mp_reader reader = mp_reader_of(raw);
-	uint32_t count;
 	int rc = 0;
 
 	buffer_init(&grants->text);
 	grants->count = 0;
-	if (!mp_read_array(&reader, &count))
-		return error_set(error, -EINVAL, "grants must be an array of strings");
+	buffer_append(&grants->text, raw.data, raw.size <= LIMIT_GRANTS_BYTES ? raw.size : 0);
+	MP_UNPACK(list, buffer_span(&grants->text));
+	uint32_t count = mp_count(list);
+
 	if (count > LIMIT_GRANTS || raw.size > LIMIT_GRANTS_BYTES)
-		return error_set(error, -EINVAL,
-				 "at most %u grants are allowed, with a total of %u bytes",
-				 LIMIT_GRANTS, (unsigned)LIMIT_GRANTS_BYTES);
-	buffer_append_span(&grants->text, raw);
-	reader = mp_reader_of(buffer_span(&grants->text));
-	(void)mp_read_array(&reader, &count);
+		rc = error_set(error, -EINVAL,
+			       "at most %u grants are allowed, with a total of %u bytes",
+			       LIMIT_GRANTS, (unsigned)LIMIT_GRANTS_BYTES);
+	else if (!mp_is(list, MSGPACK_OBJECT_ARRAY))
+		rc = error_set(error, -EINVAL, "grants must be an array of strings");
 	for (uint32_t i = 0; rc == 0 && i < count; i++) {
 		struct span text;
 
-		if (!mp_read_bytes(&reader, &text) || !text_is_utf8(text))
+		if (!mp_bytes(mp_at(list, i), &text) || !text_is_utf8(text))
 			rc = error_set(error, -EINVAL, "grants must be an array of strings");
 		else
 			rc = parse_grant(text, &grants->list[i], error);

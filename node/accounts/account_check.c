@@ -3,12 +3,11 @@
 #include "base/assert.h"
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "node/access/access.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/request/methods.h"
-
-static const uint8_t empty_map[] = {0x80};
 
 struct poll_call {
 	struct peer_call call;
@@ -74,11 +73,11 @@ static void on_confirmed(struct peer_call *call, enum peer_result result, struct
 			 struct span value)
 {
 	struct account_poll *poll = CONTAINER_OF(call, struct poll_call, call)->poll;
-	struct arguments fields;
+	MP_UNPACK(fields, value);
 	uint64_t position;
 
-	if (result == PEER_ANSWERED && error.size == 0 && arguments_index(&fields, value) &&
-	    arguments_find_u64(&fields, "accounts", &position))
+	if (result == PEER_ANSWERED && error.size == 0 &&
+	    mp_u64(mp_get(fields, "accounts"), &position))
 		end_check(poll, true, position);
 	poll->calls_in_flight--;
 	end_poll_if_idle(poll);
@@ -104,8 +103,7 @@ static void ask_leader(struct account_poll *poll, uint64_t id)
 	if (call == NULL)
 		return;
 	call->done = on_confirmed;
-	member_monitor_call(poll->node->member_monitor, id, call, "$confirm",
-			    span_of(empty_map, sizeof empty_map));
+	member_monitor_call(poll->node->member_monitor, id, call, "$confirm", MP_EMPTY_MAP);
 }
 
 /* The request names the voter, because a wrong client address could lead to a node that has already voted. */
@@ -175,7 +173,7 @@ void method_follows(struct request *request)
 	(void)arguments_find_u64(&request->arguments, "id", &id);
 	(void)arguments_find_u64(&request->arguments, "term", &term);
 	if (id == node->settings.node_id && term != 0 && term == replica_term(node->replica))
-		request_answer_result(request, span_of(empty_map, sizeof empty_map));
+		request_answer_result(request, MP_EMPTY_MAP);
 	else
 		request_answer_error(request, STATUS_NOT_LEADER,
 				     "this node does not follow that leader");

@@ -19,29 +19,17 @@
 
 /* ---- the method, on the node that leads ---- */
 
-static bool add_record(struct buffer *item, struct span map)
+static bool add_record(struct buffer *item, const msgpack_object *entry)
 {
 	struct record_fields fields = {.stream = span_of_string(SYSTEM_AUDIT_STREAM)};
-	struct arguments entry;
-	struct span id, type, data, raw;
+	struct span id;
 
-	if (!arguments_index(&entry, map) || !arguments_find(&entry, "id", &raw))
-		return false;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	if (!mp_read_bin(&reader, &id) || id.size != UUID_BYTES ||
-	    !arguments_find(&entry, "type", &raw))
-		return false;
-	reader = mp_reader_of(raw);
-	if (!mp_read_str(&reader, &type) || type.size == 0 || type.size > LIMIT_TYPE_BYTES ||
-	    !arguments_find(&entry, "data", &raw))
-		return false;
-	reader = mp_reader_of(raw);
-	if (!mp_read_bin(&reader, &data) || data.size > LIMIT_EVENT_BYTES)
+	if (!mp_bin(mp_get(entry, "id"), &id) || id.size != UUID_BYTES ||
+	    !mp_str(mp_get(entry, "type"), &fields.type) || fields.type.size == 0 ||
+	    fields.type.size > LIMIT_TYPE_BYTES || !mp_bin(mp_get(entry, "data"), &fields.data) ||
+	    fields.data.size > LIMIT_EVENT_BYTES)
 		return false;
 	fields.id = id.data;
-	fields.type = type;
-	fields.data = data;
 	command_item_add_record(item, &fields);
 	return true;
 }
@@ -51,16 +39,15 @@ static bool make_item(struct pending_write *write)
 	const struct expectation any = {.kind = EXPECTATION_ANY,
 					.written = true,
 					.stream = span_of_string(SYSTEM_AUDIT_STREAM)};
-	struct span raw = {0}, map;
-	uint32_t count = 0;
+	struct span raw = {0};
 	bool right = arguments_find(&write->request->arguments, "events", &raw);
-	struct mp_reader reader = mp_reader_of(raw);
+	MP_UNPACK(entries, raw);
 	size_t offset = command_item_begin(&write->item);
 
 	command_item_add_expectation(&write->item, &any);
-	right = right && mp_read_array(&reader, &count) && count > 0;
-	for (uint32_t i = 0; right && i < count; i++)
-		right = mp_read_raw(&reader, &map) && add_record(&write->item, map);
+	right = right && mp_count(entries) > 0;
+	for (uint32_t i = 0; right && i < mp_count(entries); i++)
+		right = add_record(&write->item, mp_at(entries, i));
 	command_item_end(&write->item, offset);
 	if (!right)
 		request_answer_invalid(write->request, "events", "events must be audit entries");
@@ -97,11 +84,8 @@ struct audit_writer {
 static void on_answer(void *arg, struct buffer *out)
 {
 	struct audit_writer *writer = arg;
-	struct mp_reader reader = mp_reader_of(buffer_span(out));
-	uint32_t elements;
-	uint64_t type, msgid;
-	bool done = mp_read_array(&reader, &elements) && mp_read_u64(&reader, &type) &&
-		    mp_read_u64(&reader, &msgid) && mp_read_nil(&reader);
+	MP_UNPACK(response, buffer_span(out));
+	bool done = mp_count(response) == 4 && mp_is(mp_at(response, 2), MSGPACK_OBJECT_NIL);
 
 	writer->asked = false;
 	writer->backs_off = !done;
@@ -134,13 +118,13 @@ static void on_close(void *arg)
  */
 static void take_events(struct audit_writer *writer)
 {
-	struct mp_reader left = mp_reader_of(buffer_span(&writer->left));
-	struct span array;
+	uint64_t values;
+	size_t size = mp_measure(buffer_span(&writer->left), &values);
 
 	writer->events_ms = clock_monotonic_ms();
-	if (writer->left.size > 0 && mp_read_raw(&left, &array)) {
-		buffer_append_span(&writer->events, array);
-		buffer_consume(&writer->left, array.size);
+	if (size > 0) {
+		buffer_append(&writer->events, writer->left.data, size);
+		buffer_consume(&writer->left, size);
 		return;
 	}
 	audit_take(writer->node->access, &writer->events);

@@ -224,22 +224,6 @@ static void write_own_metrics(struct buffer *into, const struct node *node,
 	write_number(into, "last_backup_ms", (uint64_t)(backup.last_ns / 1000000));
 }
 
-/* Returns a reader at the value of `name` in a map of any size, or an empty reader. */
-static struct mp_reader find_value(const struct buffer *map, const char *name)
-{
-	struct mp_reader reader = mp_reader_of(buffer_span(map));
-	struct span key;
-	uint32_t pairs = 0;
-
-	(void)mp_read_map(&reader, &pairs);
-	for (; pairs > 0 && mp_read_str(&reader, &key); pairs--)
-		if (span_equal_string(key, name))
-			return reader;
-		else if (!mp_read_skip(&reader))
-			break;
-	return (struct mp_reader){0};
-}
-
 /* Writes nil for whatever the member has not reported. The first release reports only its version. */
 static void write_polled_metrics(struct buffer *into, const struct member_results *polled,
 				 uint64_t id)
@@ -254,14 +238,14 @@ static void write_polled_metrics(struct buffer *into, const struct member_result
 	for (uint32_t i = 0; i < polled->count; i++)
 		if (polled->members[i].id == id)
 			member = &polled->members[i];
-	struct mp_reader value = find_value(&member->results[POLLED_HELLO], "version");
+	MP_UNPACK(hello, buffer_span(&member->results[POLLED_HELLO]));
+	MP_UNPACK(stats, buffer_span(&member->results[POLLED_STATS]));
 
-	if (mp_read_str(&value, &text))
+	if (mp_str(mp_get(hello, "version"), &text))
 		text_copy_printable(text, version, sizeof version);
 	write_text_or_nil(into, "version", version[0] != '\0', version);
 	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-		value = find_value(&member->results[POLLED_STATS], names[i]);
-		bool known = mp_read_u64(&value, &number);
+		bool known = mp_u64(mp_get(stats, names[i]), &number);
 
 		write_number_or_nil(into, names[i], known, number);
 	}

@@ -9,6 +9,7 @@
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/core/data_dir.h"
@@ -174,32 +175,31 @@ static void on_hello(struct peer_call *call, enum peer_result result, struct spa
 		     struct span value)
 {
 	struct compared *member = CONTAINER_OF(call, struct compared, hello);
-	struct arguments hello;
+	MP_UNPACK(hello, value);
 	struct span cluster;
 	uint64_t id;
 
 	member->calls_in_flight--;
 	member->is_identified = result == PEER_ANSWERED && error.size == 0 &&
-				arguments_index(&hello, value) &&
-				arguments_find_u64(&hello, "node_id", &id) && id == member->id &&
-				arguments_find_str(&hello, "cluster_id", &cluster) &&
+				mp_u64(mp_get(hello, "node_id"), &id) && id == member->id &&
+				mp_str(mp_get(hello, "cluster_id"), &cluster) &&
 				is_own_cluster(member->divergence->node, cluster);
 }
 
-static void compare(struct compared *member, const struct arguments *digest)
+static void compare(struct compared *member, const msgpack_object *digest)
 {
 	const struct mark *mark = &member->asked;
 	uint64_t position, index, applied_position;
 	char own_hash[HASH_TEXT_BYTES];
 	struct span hash;
 
-	if (!arguments_find_u64(digest, "position", &position) ||
-	    !arguments_find_str(digest, "hash", &hash) || hash.size != HASH_TEXT_BYTES - 1)
+	if (!mp_u64(mp_get(digest, "position"), &position) ||
+	    !mp_str(mp_get(digest, "hash"), &hash) || hash.size != HASH_TEXT_BYTES - 1)
 		return;
 	snprintf(own_hash, sizeof own_hash, "%016" PRIx64, mark->hash);
 	/* Releases up to level 9 do not report their applied index. */
-	bool has_index = arguments_find_u64(digest, "applied_index", &index) &&
-			 arguments_find_u64(digest, "applied_position", &applied_position);
+	bool has_index = mp_u64(mp_get(digest, "applied_index"), &index) &&
+			 mp_u64(mp_get(digest, "applied_position"), &applied_position);
 
 	if (position == mark->position && !span_equal_string(hash, own_hash)) {
 		snprintf(member->evidence, EVIDENCE_BYTES,
@@ -222,15 +222,14 @@ static void on_digest(struct peer_call *call, enum peer_result result, struct sp
 {
 	struct compared *member = CONTAINER_OF(call, struct compared, digest);
 	struct divergence *divergence = member->divergence;
-	struct arguments digest;
+	MP_UNPACK(digest, value);
 
 	member->calls_in_flight--;
 	/* An error proves nothing: the member may have removed the records around that position. */
 	if (result != PEER_ANSWERED || error.size > 0 || !member->is_identified ||
-	    divergence->is_notifying || !marks_are_equal(&member->asked, &divergence->mark) ||
-	    !arguments_index(&digest, value))
+	    divergence->is_notifying || !marks_are_equal(&member->asked, &divergence->mark))
 		return;
-	compare(member, &digest);
+	compare(member, digest);
 	if (member->evidence[0] == '\0')
 		return;
 	set_differs(member, member->asked.applied_index, member->evidence);
@@ -242,7 +241,6 @@ static void on_digest(struct peer_call *call, enum peer_result result, struct sp
 
 static void ask(struct compared *member, const struct member_report *report)
 {
-	static const uint8_t no_parameters[] = {0x80};
 	struct divergence *divergence = member->divergence;
 	struct member_monitor *monitor = divergence->node->member_monitor;
 	/* A member with a shorter log is asked for its head, which may be at the same Raft index. */
@@ -261,8 +259,7 @@ static void ask(struct compared *member, const struct member_report *report)
 	member->calls_in_flight = 2;
 	member->hello.done = on_hello;
 	member->digest.done = on_digest;
-	member_monitor_call(monitor, member->id, &member->hello, "hello",
-			    span_of(no_parameters, sizeof no_parameters));
+	member_monitor_call(monitor, member->id, &member->hello, "hello", MP_EMPTY_MAP);
 	member_monitor_call(monitor, member->id, &member->digest, "digest", buffer_span(&params));
 	buffer_close(&params);
 }
@@ -354,7 +351,6 @@ static void on_round(uv_timer_t *timer)
 
 void method_diverged(struct request *request)
 {
-	static const uint8_t empty_map[] = {0x80};
 	struct divergence *divergence = request->node->divergence;
 	uint64_t id = 0, index = 0;
 
@@ -366,7 +362,7 @@ void method_diverged(struct request *request)
 		if (member != NULL)
 			set_differs(member, index,
 				    "it has diverged from the majority and is exiting");
-		request_answer_result(request, span_of(empty_map, sizeof empty_map));
+		request_answer_result(request, MP_EMPTY_MAP);
 	}
 	request_release(request);
 }

@@ -1,20 +1,20 @@
 #include "node/cluster/level_watch.h"
 
 #include "base/format/feature_level.h"
+#include "base/mp_tree.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/request/arguments.h"
 
 uint32_t level_watch_parse_hello(struct span hello)
 {
-	struct arguments fields;
+	MP_UNPACK(fields, hello);
 	uint64_t level;
 
 	if (hello.size == 0)
 		return 0;
 	/* The first release does not send max_level. */
-	if (!arguments_index(&fields, hello) || !arguments_find_u64(&fields, "max_level", &level) ||
-	    level > UINT32_MAX)
+	if (!mp_u64(mp_get(fields, "max_level"), &level) || level > UINT32_MAX)
 		return LEVEL_FIRST;
 	return level_of(level);
 }

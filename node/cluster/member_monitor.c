@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "node/core/core.h"
 #include "node/request/request.h"
 
@@ -48,8 +49,6 @@ struct member_monitor {
 	struct member_poll *polls;
 };
 
-static const uint8_t no_parameters[] = {0x80};
-
 /* ---- pings ---- */
 
 /* Returns LIMIT_MEMBERS if no slot has this id. */
@@ -79,20 +78,19 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 {
 	struct monitored *member = CONTAINER_OF(call, struct monitored, ping);
 	struct member_report report = {.received_ms = clock_monotonic_ms(), .is_current = true};
-	struct arguments pong;
-	struct span raw;
+	MP_UNPACK(pong, value);
 	uint64_t time_ns;
 
 	member->ping_in_flight = false;
 	member->report.is_current = false;
-	if (result != PEER_ANSWERED || error.size > 0 || !arguments_index(&pong, value) ||
-	    !arguments_find_u64(&pong, "head", &report.head))
+	if (result != PEER_ANSWERED || error.size > 0 ||
+	    !mp_u64(mp_get(pong, "head"), &report.head))
 		return;
-	if (arguments_find_u64(&pong, "time", &time_ns) && time_ns <= INT64_MAX)
+	if (mp_u64(mp_get(pong, "time"), &time_ns) && time_ns <= INT64_MAX)
 		report.clock_offset_ns = least_clock_offset_ns(member, (int64_t)time_ns);
 	/* `last_event` and `disk_full` were added together; `disk_full` is present only when true. */
-	report.reports_disk = arguments_find(&pong, "last_event", &raw);
-	report.disk_full = arguments_find(&pong, "disk_full", &raw);
+	report.reports_disk = mp_get(pong, "last_event") != NULL;
+	report.disk_full = mp_get(pong, "disk_full") != NULL;
 	member->report = report;
 }
 
@@ -114,8 +112,7 @@ static void send_ping(const struct node *node, struct monitored *member)
 	member->sent_wall_ns = clock_realtime_ns();
 	member->sent_monotonic_ns = clock_monotonic_ns();
 	member->ping.done = on_pong;
-	peer_client_call(member->client, &member->ping, "ping",
-			 span_of(no_parameters, sizeof no_parameters));
+	peer_client_call(member->client, &member->ping, "ping", MP_EMPTY_MAP);
 }
 
 static bool is_still_member(const struct monitored *member, const struct replica_status *status)
@@ -283,8 +280,7 @@ static void add_calls(struct member_poll *poll, uint32_t index, struct peer_clie
 		asked->poll = poll;
 		asked->result = &poll->results.members[index].results[i];
 		poll->references++;
-		peer_client_call(client, &asked->call, kind->methods[i],
-				 span_of(no_parameters, sizeof no_parameters));
+		peer_client_call(client, &asked->call, kind->methods[i], MP_EMPTY_MAP);
 	}
 }
 

@@ -38,9 +38,7 @@
 
 static void answer_empty(struct request *request)
 {
-	static const uint8_t empty_map[] = {0x80};
-
-	request_answer_result(request, span_of(empty_map, sizeof empty_map));
+	request_answer_result(request, MP_EMPTY_MAP);
 }
 
 /*

@@ -1,6 +1,6 @@
 #include "node/http/event_stream.h"
 
-#include "base/mp.h"
+#include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/http/json_answer.h"
 #include <inttypes.h>
@@ -19,53 +19,37 @@ static void write_id(struct buffer *into, uint64_t id)
 	append(into, text);
 }
 
-/* An event is an array that starts with its position and version. `erased` is at the next erased position, if any. */
-static void write_event(struct buffer *into, struct mp_reader *reader, struct mp_reader *erased,
-			bool by_stream)
+/* `params` is [subscription, [event…], position, [erased position…]?]. An event starts with its position and version. */
+static void write_events(struct buffer *into, const msgpack_object *params, bool by_stream)
 {
-	struct mp_reader ahead = *reader;
-	uint64_t position = 0, version = 0, marked;
-	uint32_t elements;
+	const msgpack_object *events = mp_at(params, 1), *erased = mp_at(params, 3);
 
-	if (mp_read_array(&ahead, &elements) && mp_read_u64(&ahead, &position) &&
-	    mp_read_u64(&ahead, &version))
-		write_id(into, by_stream ? version : position);
-	append(into, "data: ");
-	json_answer_write_event(into, reader);
-	ahead = *erased;
-	if (mp_read_u64(&ahead, &marked) && marked == position) {
-		*erased = ahead;
-		into->size--; /* the closing brace */
-		append(into, ",\"erased\":true}");
+	for (uint32_t i = 0, next_erased = 0; i < mp_count(events); i++) {
+		const msgpack_object *event = mp_at(events, i);
+		uint64_t position = 0, version = 0, marked;
+
+		if (mp_u64(mp_at(event, 0), &position) && mp_u64(mp_at(event, 1), &version))
+			write_id(into, by_stream ? version : position);
+		append(into, "data: ");
+		json_answer_write_event(into, event);
+		if (mp_u64(mp_at(erased, next_erased), &marked) && marked == position) {
+			next_erased++;
+			into->size--; /* the closing brace */
+			append(into, ",\"erased\":true}");
+		}
+		append(into, "\n\n");
 	}
-	append(into, "\n\n");
-}
-
-/* Writes the rest of [subscription, [event…], position, [erased position…]?]. */
-static void write_events(struct buffer *into, struct mp_reader *reader, bool has_marks,
-			 bool by_stream)
-{
-	struct mp_reader erased = *reader;
-	uint32_t count = 0;
-
-	if (!has_marks || !mp_read_skip(&erased) || !mp_read_skip(&erased) ||
-	    !mp_read_array(&erased, &count))
-		erased.at = erased.end;
-	(void)mp_read_array(reader, &count);
-	while (count-- > 0)
-		write_event(into, reader, &erased, by_stream);
 }
 
 /* [subscription, position], or [subscription, a map, position]: an error, or what was done to a stream. */
-static void write_state(struct buffer *into, struct span method, struct mp_reader *reader,
+static void write_state(struct buffer *into, struct span method, const msgpack_object *params,
 			bool by_stream)
 {
-	struct mp_reader error = *reader;
 	uint64_t position = 0;
 	char text[64];
-	bool failed = mp_read_type(reader) == MP_TYPE_MAP && mp_read_skip(reader);
+	bool has_map = mp_is(mp_at(params, 1), MSGPACK_OBJECT_MAP);
 
-	(void)mp_read_u64(reader, &position);
+	(void)mp_u64(mp_at(params, has_map ? 2 : 1), &position);
 	append(into, "event: ");
 	buffer_append_span(into, method);
 	append(into, "\n");
@@ -73,9 +57,9 @@ static void write_state(struct buffer *into, struct span method, struct mp_reade
 		write_id(into, position);
 	snprintf(text, sizeof text, "data: {\"position\":%" PRIu64, position);
 	append(into, text);
-	if (failed) {
+	if (has_map) {
 		append(into, span_equal_string(method, "life") ? ",\"life\":" : ",\"error\":");
-		json_answer_write(into, &error);
+		json_answer_write(into, mp_at(params, 1));
 	}
 	append(into, "}\n\n");
 }
@@ -105,15 +89,13 @@ void event_stream_write_failure(struct buffer *into, struct span error)
 
 bool event_stream_write(struct buffer *into, struct span method, struct span params, bool by_stream)
 {
-	struct mp_reader reader = mp_reader_of(params);
-	uint64_t subscription;
-	uint32_t elements;
+	MP_UNPACK(list, params);
 
-	if (!mp_read_array(&reader, &elements) || !mp_read_u64(&reader, &subscription))
-		return true;
+	if (list == NULL) /* ending the stream is better than leaving a gap in it */
+		return false;
 	if (span_equal_string(method, "events"))
-		write_events(into, &reader, elements > 3, by_stream);
+		write_events(into, list, by_stream);
 	else
-		write_state(into, method, &reader, by_stream);
+		write_state(into, method, list, by_stream);
 	return !span_equal_string(method, "dropped");
 }

@@ -14,7 +14,6 @@
 #include "node/http/login.h"
 #include "node/http/routes.h"
 #include "node/net/session.h"
-#include "node/request/arguments.h"
 #include <uv.h>
 
 struct translator {
@@ -136,29 +135,28 @@ void http_exchange_refuse(struct http_exchange *exchange, enum status_code code,
 	http_exchange_reply(exchange, http_status_of(code), HTTP_JSON, &body, NULL);
 }
 
-static struct span code_of(struct span error)
+static unsigned status_of(const msgpack_object *error)
 {
-	struct arguments fields;
-	struct span value, code = {0};
+	struct span code = {0};
 
-	if (arguments_index(&fields, error) && arguments_find(&fields, "code", &value)) {
-		struct mp_reader reader = mp_reader_of(value);
-
-		(void)mp_read_bytes(&reader, &code);
-	}
-	return code;
+	(void)mp_bytes(mp_get(error, "code"), &code);
+	return http_status_of_name(code);
 }
 
 void http_exchange_reply_json(struct http_exchange *exchange, bool failed, struct span answer)
 {
-	struct mp_reader reader = mp_reader_of(answer);
+	MP_UNPACK(value, answer);
 	struct buffer body;
 
+	if (value == NULL) {
+		http_exchange_refuse(exchange, STATUS_INTERNAL,
+				     "the response has too many values to convert to JSON");
+		return;
+	}
 	buffer_init(&body);
-	json_answer_write(&body, &reader);
+	json_answer_write(&body, value);
 	buffer_append(&body, "\n", 1);
-	http_exchange_reply(exchange, failed ? http_status_of_name(code_of(answer)) : 200,
-			    HTTP_JSON, &body, NULL);
+	http_exchange_reply(exchange, failed ? status_of(value) : 200, HTTP_JSON, &body, NULL);
 }
 
 /* ---- calls ---- */
@@ -263,23 +261,19 @@ static void take_response(struct http_exchange *exchange, struct mp_reader *read
 /* The session has ended: what it says last is the answer to what was under way. */
 static void take_last_words(struct http_exchange *exchange, struct span params)
 {
-	struct mp_reader reader = mp_reader_of(params);
+	MP_UNPACK(list, params);
 	struct buffer body;
-	uint32_t count;
 
 	if (exchange->state == EXCHANGE_STREAMING) {
 		end(exchange);
 		return;
 	}
-	if (exchange->state == EXCHANGE_CLOSING || !mp_read_array(&reader, &count))
+	if (exchange->state == EXCHANGE_CLOSING)
 		return;
-	unsigned status = exchange->state == EXCHANGE_READING
-				  ? 408
-				  : http_status_of_name(code_of(
-					    span_of(reader.at, (size_t)(reader.end - reader.at))));
+	unsigned status = exchange->state == EXCHANGE_READING ? 408 : status_of(mp_at(list, 0));
 
 	buffer_init(&body);
-	json_answer_write(&body, &reader);
+	json_answer_write(&body, mp_at(list, 0));
 	exchange->reader.request.keep_alive = false;
 	http_exchange_reply(exchange, status, HTTP_JSON, &body, NULL);
 }
@@ -371,16 +365,12 @@ static size_t holds(const struct translator *translator)
 void http_exchange_stream(struct http_exchange *exchange, struct span result)
 {
 	const struct http_request *request = &exchange->reader.request;
-	struct arguments fields;
+	MP_UNPACK(map, result);
 	struct buffer id, events;
-	struct span after;
 
 	buffer_init(&id);
-	if (arguments_index(&fields, result) && arguments_find(&fields, "after", &after)) {
-		struct mp_reader reader = mp_reader_of(after);
-
-		json_answer_write(&id, &reader);
-	}
+	if (mp_get(map, "after") != NULL)
+		json_answer_write(&id, mp_get(map, "after"));
 	buffer_init(&events);
 	event_stream_begin(&events, buffer_span(id.size > 0 ? &id : &request->last_event_id));
 	buffer_close(&id);

@@ -2,12 +2,10 @@
 
 #include "base/assert.h"
 #include "base/base64.h"
-#include "base/bytes.h"
 #include "base/json/scan.h"
 #include "base/json/write.h"
 #include "base/text.h"
 #include "base/uuid.h"
-#include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 
@@ -21,37 +19,23 @@ static void append(struct buffer *into, const char *text)
 
 /* ---- scalars ---- */
 
-static void write_integer(struct buffer *into, struct mp_reader *reader)
+/* An event has three numbers, and snprintf would take a large share of the time for a page. */
+static void write_digits(struct buffer *into, uint64_t value)
 {
-	char text[32] = "null";
-	uint64_t large;
-	int64_t value;
+	char text[20];
+	size_t first = sizeof text;
 
-	if (mp_read_u64(reader, &large))
-		snprintf(text, sizeof text, "%" PRIu64, large);
-	else if (mp_read_i64(reader, &value))
-		snprintf(text, sizeof text, "%" PRId64, value);
-	append(into, text);
+	do
+		text[--first] = (char)('0' + value % 10);
+	while ((value /= 10) > 0);
+	buffer_append(into, text + first, sizeof text - first);
 }
 
-/* Nodes answer no fractions today; one that comes is written so that it is read as the same number. */
-static void write_float(struct buffer *into, struct mp_reader *reader)
+/* Writes enough digits for the number to be read back exactly. */
+static void write_float(struct buffer *into, double value)
 {
-	struct span raw = {0};
 	char text[40] = "null";
-	double value = NAN;
-	float narrow;
 
-	if (mp_read_raw(reader, &raw) && raw.size == 9) {
-		uint64_t bits = bytes_be64(raw.data + 1);
-
-		memcpy(&value, &bits, sizeof value);
-	} else if (raw.size == 5) {
-		uint32_t bits = bytes_be32(raw.data + 1);
-
-		memcpy(&narrow, &bits, sizeof narrow);
-		value = (double)narrow;
-	}
 	if (isfinite(value))
 		snprintf(text, sizeof text, "%.17g", value);
 	append(into, text);
@@ -64,14 +48,13 @@ static void write_base64(struct buffer *into, struct span bytes)
 	append(into, "\"");
 }
 
-static void write_bytes(struct buffer *into, struct mp_reader *reader)
+static void write_bytes(struct buffer *into, struct span bytes, bool is_str)
 {
 	char id[UUID_TEXT_BYTES];
-	struct span bytes = {0};
 
-	if (mp_read_str(reader, &bytes) && text_is_utf8(bytes)) {
+	if (is_str && text_is_utf8(bytes)) {
 		json_write_string(into, bytes);
-	} else if (bytes.data == NULL && mp_read_bin(reader, &bytes) && bytes.size == UUID_BYTES) {
+	} else if (!is_str && bytes.size == UUID_BYTES) {
 		uuid_format(bytes.data, id);
 		json_write_string(into, span_of_string(id));
 	} else {
@@ -111,18 +94,15 @@ static bool write_payload(struct buffer *into, struct span name, struct span byt
 
 /* ---- arrays and maps ---- */
 
-static void write_array(struct buffer *into, struct mp_reader *reader, bool of_events)
+static void write_array(struct buffer *into, const msgpack_object *array, bool of_events)
 {
-	uint32_t count = 0;
-
-	(void)mp_read_array(reader, &count);
 	append(into, "[");
-	for (uint32_t i = 0; i < count; i++) {
+	for (uint32_t i = 0; i < mp_count(array); i++) {
 		append(into, i > 0 ? "," : "");
-		if (of_events && mp_read_type(reader) == MP_TYPE_ARRAY)
-			json_answer_write_event(into, reader);
+		if (of_events && mp_is(mp_at(array, i), MSGPACK_OBJECT_ARRAY))
+			json_answer_write_event(into, mp_at(array, i));
 		else
-			json_answer_write(into, reader);
+			json_answer_write(into, mp_at(array, i));
 	}
 	append(into, "]");
 }
@@ -135,100 +115,94 @@ static bool is_opaque(struct span name)
 }
 
 /* The value of a member, by its name where that means more than the value's own type. */
-static void write_named(struct buffer *into, struct span name, struct mp_reader *reader)
+static void write_named(struct buffer *into, struct span name, const msgpack_object *value)
 {
-	bool is_array = mp_read_type(reader) == MP_TYPE_ARRAY;
+	bool is_array = mp_is(value, MSGPACK_OBJECT_ARRAY);
 	struct span bytes;
 
 	if (is_array && span_equal_string(name, "events"))
-		write_array(into, reader, true);
+		write_array(into, value, true);
 	else if (is_array && span_equal_string(name, "event"))
-		json_answer_write_event(into, reader);
-	else if (is_opaque(name) && mp_read_bin(reader, &bytes))
+		json_answer_write_event(into, value);
+	else if (is_opaque(name) && mp_bin(value, &bytes))
 		write_base64(into, bytes);
 	else
-		json_answer_write(into, reader);
+		json_answer_write(into, value);
 }
 
-static void write_map(struct buffer *into, struct mp_reader *reader)
+static void write_map(struct buffer *into, const msgpack_object *map)
 {
-	uint32_t pairs = 0;
 	bool comma = false;
-	struct span bytes;
+	struct span name, bytes;
 
-	(void)mp_read_map(reader, &pairs);
 	append(into, "{");
-	while (pairs-- > 0) {
-		struct span name = {0};
+	for (uint32_t i = 0; i < mp_pairs(map) && mp_bytes(&map->via.map.ptr[i].key, &name); i++) {
+		const msgpack_object *value = &map->via.map.ptr[i].val;
 
-		if (!mp_read_bytes(reader, &name))
-			break; /* answers have no other keys */
 		if ((span_equal_string(name, "data") || span_equal_string(name, "replacement")) &&
-		    mp_read_bin(reader, &bytes)) {
+		    mp_bin(value, &bytes)) {
 			comma |= write_payload(into, name, bytes, comma);
 			continue;
 		}
 		append(into, comma ? "," : "");
 		json_write_string(into, name);
 		append(into, ":");
-		write_named(into, name, reader);
+		write_named(into, name, value);
 		comma = true;
 	}
 	append(into, "}");
 }
 
-void json_answer_write_event(struct buffer *into, struct mp_reader *reader)
+void json_answer_write_event(struct buffer *into, const msgpack_object *event)
 {
 	static const char *const names[] = {"position", "version", "created",  "id",  "stream",
 					    "type",     "data",    "metadata", "tags"};
-	enum { NAMES = sizeof names / sizeof names[0] };
-	uint32_t count = 0;
 	struct span bytes;
 
-	(void)mp_read_array(reader, &count);
 	append(into, "{");
-	for (uint32_t i = 0; i < count; i++) {
-		if (i >= NAMES) { /* a later version tells more */
-			(void)mp_read_skip(reader);
-		} else if (strchr("dm", names[i][0]) != NULL && mp_read_bytes(reader, &bytes)) {
+	for (uint32_t i = 0; i < mp_count(event) && i < sizeof names / sizeof names[0]; i++) {
+		if (strchr("dm", names[i][0]) != NULL && mp_bytes(mp_at(event, i), &bytes)) {
 			write_payload(into, span_of_string(names[i]), bytes, true);
-		} else {
-			append(into, i > 0 ? ",\"" : "\"");
-			append(into, names[i]);
-			append(into, "\":");
-			json_answer_write(into, reader);
+			continue;
 		}
+		append(into, i > 0 ? ",\"" : "\"");
+		append(into, names[i]);
+		append(into, "\":");
+		json_answer_write(into, mp_at(event, i));
 	}
 	append(into, "}");
 }
 
-void json_answer_write(struct buffer *into, struct mp_reader *reader)
+void json_answer_write(struct buffer *into, const msgpack_object *value)
 {
-	bool value = false;
+	struct span bytes;
 
-	switch (mp_read_type(reader)) {
-	case MP_TYPE_INT:
-		write_integer(into, reader);
+	if (mp_bytes(value, &bytes)) {
+		write_bytes(into, bytes, value->type == MSGPACK_OBJECT_STR);
+		return;
+	}
+	switch (value != NULL ? value->type : MSGPACK_OBJECT_NIL) {
+	case MSGPACK_OBJECT_POSITIVE_INTEGER:
+		write_digits(into, value->via.u64);
 		break;
-	case MP_TYPE_FLOAT:
-		write_float(into, reader);
+	case MSGPACK_OBJECT_NEGATIVE_INTEGER:
+		append(into, "-");
+		write_digits(into, -value->via.u64);
 		break;
-	case MP_TYPE_STR:
-	case MP_TYPE_BIN:
-		write_bytes(into, reader);
+	case MSGPACK_OBJECT_FLOAT32:
+	case MSGPACK_OBJECT_FLOAT64:
+		write_float(into, value->via.f64);
 		break;
-	case MP_TYPE_ARRAY:
-		write_array(into, reader, false);
+	case MSGPACK_OBJECT_ARRAY:
+		write_array(into, value, false);
 		break;
-	case MP_TYPE_MAP:
-		write_map(into, reader);
+	case MSGPACK_OBJECT_MAP:
+		write_map(into, value);
 		break;
-	case MP_TYPE_BOOL:
-		(void)mp_read_bool(reader, &value);
-		append(into, value ? "true" : "false");
+	case MSGPACK_OBJECT_BOOLEAN:
+		append(into, value->via.boolean ? "true" : "false");
 		break;
 	default:
-		(void)mp_read_skip(reader);
 		append(into, "null");
 	}
 }

@@ -11,11 +11,10 @@
 #ifndef NODE_JSON_ANSWER_H
 #define NODE_JSON_ANSWER_H
 
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
-/* One value that a scanner has passed, which is read. */
-void json_answer_write(struct buffer *into, struct mp_reader *reader);
+void json_answer_write(struct buffer *into, const msgpack_object *value);
 /* An event as a result has it: an array. */
-void json_answer_write_event(struct buffer *into, struct mp_reader *reader);
+void json_answer_write_event(struct buffer *into, const msgpack_object *event);
 
 #endif

@@ -6,10 +6,9 @@
 
 #include "base/assert.h"
 #include "base/base64.h"
-#include "base/bytes.h"
 #include "base/encoding.h"
 #include "base/json/scan.h"
-#include "base/mp.h"
+#include "base/mp_packer.h"
 #include "base/text.h"
 #include <errno.h>
 #include <stdio.h>
@@ -225,16 +224,13 @@ static bool write_payload(struct writer *writer, size_t which, bool base64, stru
 
 static bool write_value(struct writer *writer, enum role role);
 
-#define HEADER_BYTES 5u
-
-static size_t begin_header(struct writer *writer, uint8_t kind)
+/* Leaves room for a header, which is packed when the count is known. */
+static size_t begin_header(struct writer *writer)
 {
-	size_t place = writer->into->size;
-	uint8_t header[HEADER_BYTES] = {kind};
-
-	buffer_append(writer->into, header, sizeof header);
+	(void)buffer_reserve(writer->into, MP_WIDE_HEADER_BYTES);
+	writer->into->size += MP_WIDE_HEADER_BYTES;
 	writer->at++;
-	return place;
+	return writer->into->size - MP_WIDE_HEADER_BYTES;
 }
 
 /* Returns whether an element follows. Consumes the comma before it, or the closing bracket. */
@@ -252,7 +248,7 @@ static bool has_next(struct writer *writer, uint8_t bracket)
 
 static bool write_array(struct writer *writer, enum role role)
 {
-	size_t header = begin_header(writer, 0xdd);
+	size_t header = begin_header(writer);
 	uint32_t count = 0;
 
 	while (has_next(writer, ']')) {
@@ -260,7 +256,7 @@ static bool write_array(struct writer *writer, enum role role)
 			return false;
 		count++;
 	}
-	bytes_set_be32(writer->into->data + header + 1, count);
+	mp_pack_wide_array(writer->into->data + header, count);
 	return true;
 }
 
@@ -296,7 +292,7 @@ static bool write_member(struct writer *writer, struct members *members)
 
 static bool write_map(struct writer *writer, enum role role)
 {
-	size_t header = begin_header(writer, 0xdf);
+	size_t header = begin_header(writer);
 	struct members members = {0};
 
 	while (has_next(writer, '}'))
@@ -308,7 +304,7 @@ static bool write_map(struct writer *writer, enum role role)
 		mp_write_bin(writer->into, span_of_string(members.has_null_data ? "null" : ""));
 		members.count++;
 	}
-	bytes_set_be32(writer->into->data + header + 1, members.count);
+	mp_pack_wide_map(writer->into->data + header, members.count);
 	return true;
 }
 

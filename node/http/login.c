@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/hash.h"
+#include "base/mp_tree.h"
 #include "base/tls/cipher.h"
 #include "base/tls/identity.h"
 #include "node/core/core.h"
@@ -193,21 +194,15 @@ static void on_tried(struct http_exchange *exchange, bool failed, struct span an
 
 static bool find_token(struct span params, struct span *token)
 {
-	struct arguments arguments;
-	struct span value;
+	MP_UNPACK(map, params);
 
-	if (!arguments_index(&arguments, params) || !arguments_find(&arguments, "token", &value))
-		return false;
-	struct mp_reader reader = mp_reader_of(value);
-
-	return mp_read_bytes(&reader, token);
+	return mp_bytes(mp_get(map, "token"), token);
 }
 
 void http_login_serve(struct http_exchange *exchange, struct http_target target)
 {
 	struct http_request *request = &exchange->reader.request;
 	char problem[JSON_PARAMS_PROBLEM_BYTES];
-	static const uint8_t no_params = 0x80; /* an empty map */
 	struct buffer params;
 	struct span token = {0};
 
@@ -226,8 +221,7 @@ void http_login_serve(struct http_exchange *exchange, struct http_target target)
 		buffer_clear(&request->authorization);
 		buffer_append_span(&request->authorization, span_of_string(SCHEME));
 		buffer_append_span(&request->authorization, token);
-		http_exchange_call(exchange, span_of_string("ping"), span_of(&no_params, 1),
-				   on_tried);
+		http_exchange_call(exchange, span_of_string("ping"), MP_EMPTY_MAP, on_tried);
 	}
 	buffer_close(&params);
 }

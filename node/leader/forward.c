@@ -63,17 +63,6 @@ uint64_t forward_term_of(const struct request *request)
 	return number_at(request, ARGUMENT_FORWARD_TERM);
 }
 
-static bool text_is(const struct arguments *fields, const char *name, const char *wanted)
-{
-	struct span raw, text;
-
-	if (!arguments_find(fields, name, &raw))
-		return false;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	return mp_read_str(&reader, &text) && span_equal_string(text, wanted);
-}
-
 enum forward_verdict forward_verdict_of(struct span error)
 {
 	static const struct {
@@ -93,14 +82,13 @@ enum forward_verdict forward_verdict_of(struct span error)
 		{STATUS_NO_LEADER, FORWARD_REFUSED},
 		{STATUS_SHUTTING_DOWN, FORWARD_REFUSED},
 	};
-	struct arguments fields;
+	MP_UNPACK(map, error);
+	const msgpack_object *code = mp_get(map, "code");
 
-	if (!arguments_index(&fields, error))
-		return FORWARD_OTHER;
-	if (text_is(&fields, "code", status_name(STATUS_TIMEOUT)))
-		return text_is(&fields, "outcome", "none") ? FORWARD_OTHER : FORWARD_UNKNOWN;
+	if (mp_equals(code, status_name(STATUS_TIMEOUT)))
+		return mp_equals(mp_get(map, "outcome"), "none") ? FORWARD_OTHER : FORWARD_UNKNOWN;
 	for (size_t i = 0; i < sizeof verdicts / sizeof verdicts[0]; i++)
-		if (text_is(&fields, "code", status_name(verdicts[i].code)))
+		if (mp_equals(code, status_name(verdicts[i].code)))
 			return verdicts[i].verdict;
 	return FORWARD_OTHER;
 }

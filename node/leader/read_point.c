@@ -52,40 +52,15 @@ static void ask(struct read_points *read_points);
 
 /* ---- the argument ---- */
 
-/* Finds a number in a map. */
-static bool find_u64(struct span map, const char *wanted, uint64_t *value)
+static bool read_consistency(const msgpack_object *value, struct consistency *consistency)
 {
-	struct mp_reader reader = mp_reader_of(map);
-	uint32_t pairs;
-	struct span key;
-
-	if (!mp_read_map(&reader, &pairs))
-		return false;
-	for (uint32_t i = 0; i < pairs; i++) {
-		if (!mp_read_bytes(&reader, &key))
-			return false;
-		if (span_equal_string(key, wanted))
-			return mp_read_whole(&reader, value);
-		if (!mp_read_skip(&reader))
-			return false;
-	}
-	return false;
-}
-
-static bool read_consistency(struct span raw, struct consistency *consistency)
-{
-	struct mp_reader reader = mp_reader_of(raw);
-	struct span text;
-
-	if (mp_read_bytes(&reader, &text)) {
-		if (span_equal_string(text, "linearizable"))
-			consistency->kind = CONSISTENCY_LINEARIZABLE;
-		else if (!span_equal_string(text, "local"))
-			return false;
-		return true;
-	}
-	consistency->kind = CONSISTENCY_AT_LEAST;
-	return find_u64(raw, "at_least", &consistency->position);
+	if (mp_equals(value, "linearizable"))
+		consistency->kind = CONSISTENCY_LINEARIZABLE;
+	else if (mp_whole(mp_get(value, "at_least"), &consistency->position))
+		consistency->kind = CONSISTENCY_AT_LEAST;
+	else
+		return mp_equals(value, "local");
+	return true;
 }
 
 bool consistency_from_request(struct request *request, struct consistency *consistency)
@@ -93,10 +68,13 @@ bool consistency_from_request(struct request *request, struct consistency *consi
 	struct span raw = {0};
 
 	*consistency = (struct consistency){.kind = CONSISTENCY_LOCAL};
-	if (!request_arg_raw(request, "consistency", &raw) ||
-	    (raw.size > 0 && misspelled_in_consistency(request, raw)))
+	if (!arguments_find(&request->arguments, "consistency", &raw))
+		return true;
+	MP_UNPACK(value, raw);
+
+	if (misspelled_in_consistency(request, value))
 		return false;
-	if (raw.size == 0 || read_consistency(raw, consistency))
+	if (read_consistency(value, consistency))
 		return true;
 	request_answer_invalid(
 		request, "consistency",
@@ -419,15 +397,17 @@ static void answered_elsewhere(struct peer_call *call, enum peer_result result, 
 			       struct span value)
 {
 	struct read_points *read_points = question_end(CONTAINER_OF(call, struct question, call));
+	MP_UNPACK(point, value);
 	uint64_t position, accounts;
 
 	if (read_points == NULL)
 		return;
-	if (result != PEER_ANSWERED || error.size > 0 || !find_u64(value, "position", &position)) {
+	if (result != PEER_ANSWERED || error.size > 0 ||
+	    !mp_whole(mp_get(point, "position"), &position)) {
 		question_failed(read_points);
 		return;
 	}
-	if (!find_u64(value, "accounts", &accounts)) /* an older leader */
+	if (!mp_whole(mp_get(point, "accounts"), &accounts)) /* an older leader */
 		accounts = position;
 	question_answered(read_points, position, accounts);
 }
@@ -634,11 +614,13 @@ static void held_ended(struct request *request)
 /* A read that names another consistency waits for that alone. */
 static bool is_local(const struct request *request)
 {
-	struct consistency consistency = {.kind = CONSISTENCY_LOCAL};
 	struct span raw;
 
-	return !arguments_find(&request->arguments, "consistency", &raw) ||
-	       (read_consistency(raw, &consistency) && consistency.kind == CONSISTENCY_LOCAL);
+	if (!arguments_find(&request->arguments, "consistency", &raw))
+		return true;
+	MP_UNPACK(value, raw);
+
+	return mp_equals(value, "local");
 }
 
 bool read_points_await_own_writes(struct read_points *read_points, struct request *request)

@@ -457,17 +457,11 @@ static void refused(struct route *route, struct route_target *target)
 /* Notes how far the request has written, so that later reads of its connection wait for that. */
 static void note_own_position(const struct request *request, struct span result)
 {
-	struct arguments fields;
-	struct span raw;
+	MP_UNPACK(map, result);
 	uint64_t position;
 
-	if (request->session == NULL || !arguments_index(&fields, result) ||
-	    (!arguments_find(&fields, "log_position", &raw) &&
-	     !arguments_find(&fields, "position", &raw)))
-		return;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	if (mp_read_u64(&reader, &position))
+	if (request->session != NULL && (mp_u64(mp_get(map, "log_position"), &position) ||
+					 mp_u64(mp_get(map, "position"), &position)))
 		session_note_own_position(request->session, position);
 }
 

@@ -15,6 +15,7 @@
 #include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/leader/read_point.h"
 #include "node/lifecycle/erasure_plan.h"
@@ -41,38 +42,25 @@ struct erase_write {
 
 /* ---- the arguments ---- */
 
-static bool is_wanted_value(struct span raw, enum erasure_by by)
+static bool get_list(struct request *request, struct erasure_plan *plan, const char *name, struct span raw)
 {
-	struct mp_reader reader = mp_reader_of(raw);
+	MP_UNPACK(list, raw);
+	bool by_ids = plan->by == ERASE_BY_IDS;
 	uint8_t id[UUID_BYTES];
+	struct span bytes;
 	uint64_t number;
 
-	if (by == ERASE_BY_IDS)
-		return arguments_read_id(raw, id);
-	return mp_read_u64(&reader, &number) && number > 0;
-}
-
-static bool get_list(struct request *request, struct erasure_plan *plan, const char *name,
-		     struct span raw)
-{
-	struct mp_reader reader = mp_reader_of(raw);
-	struct span value;
-
-	if (!mp_read_array(&reader, &plan->wanted_count) || plan->wanted_count == 0 ||
-	    plan->wanted_count > ERASURE_POSITIONS_MAX) {
-		request_answer_invalid(request, name, "%s must be an array of 1 to %u", name,
-				       ERASURE_POSITIONS_MAX);
+	if (mp_count(list) == 0 || mp_count(list) > ERASURE_POSITIONS_MAX) {
+		request_answer_invalid(request, name, "%s must be an array of 1 to %u", name, ERASURE_POSITIONS_MAX);
 		return false;
 	}
-	plan->wanted = span_of(reader.at, (size_t)(reader.end - reader.at));
-	for (uint32_t i = 0; i < plan->wanted_count; i++)
-		if (!mp_read_raw(&reader, &value) || !is_wanted_value(value, plan->by)) {
+	for (uint32_t i = 0; i < mp_count(list); i++)
+		if (by_ids ? !mp_bytes(mp_at(list, i), &bytes) || !arguments_parse_id(bytes, id) : !mp_u64(mp_at(list, i), &number) || number == 0) {
 			request_answer_invalid(request, name, "%s[%u] must be %s", name, i,
-					       plan->by == ERASE_BY_IDS
-						       ? "16 bytes, or the text of a UUID"
-						       : "a positive integer");
+					       by_ids ? "16 bytes, or the text of a UUID" : "a positive integer");
 			return false;
 		}
+	plan->wanted = mp_elements(raw);
 	return true;
 }
 
@@ -155,32 +143,24 @@ static bool get_events(struct request *request, struct erase_write *erase)
 	       get_list(request, erase->plan, name, raw);
 }
 
-static unsigned field_of(struct mp_reader *reader)
+static unsigned field_of(const msgpack_object *name)
 {
-	struct span name;
-
-	if (!mp_read_bytes(reader, &name))
-		return 0;
-	return span_equal_string(name, "data")       ? ERASE_DATA
-	       : span_equal_string(name, "metadata") ? ERASE_METADATA
-	       : span_equal_string(name, "tags")     ? ERASE_TAGS
-						     : 0;
+	return mp_equals(name, "data") ? ERASE_DATA : mp_equals(name, "metadata") ? ERASE_METADATA : mp_equals(name, "tags") ? ERASE_TAGS : 0;
 }
 
 static bool get_fields(struct request *request, struct erasure_plan *plan)
 {
 	struct span raw;
-	uint32_t count = 0;
 
 	plan->fields = ERASE_ALL;
 	if (!arguments_find(&request->arguments, "fields", &raw))
 		return true;
-	struct mp_reader reader = mp_reader_of(raw);
-	bool right = mp_read_array(&reader, &count) && count >= 1 && count <= 3;
+	MP_UNPACK(names, raw);
+	bool right = mp_count(names) >= 1 && mp_count(names) <= 3;
 
 	plan->fields = 0;
-	for (uint32_t i = 0; right && i < count; i++) {
-		unsigned field = field_of(&reader);
+	for (uint32_t i = 0; right && i < mp_count(names); i++) {
+		unsigned field = field_of(mp_at(names, i));
 
 		right = field != 0;
 		plan->fields |= field;

@@ -64,14 +64,14 @@ static int write_history(struct read_job *job, struct store *store, uint64_t hea
 static int write_anchors(struct read_job *job, struct store *store, const struct record *record,
 			 const struct erasure_record *erasure)
 {
-	struct mp_reader positions = mp_reader_of(erasure->packed);
+	struct span positions = erasure->packed;
 	uint64_t position, last = 0;
 	struct buffer anchors;
 	int rc = 0;
 
 	buffer_init(&anchors);
-	for (uint32_t i = 0; rc == 0 && i < erasure->count; i++)
-		if (mp_read_u64(&positions, &position) && position > last)
+	while (rc == 0 && erasure_next_position(&positions, &position))
+		if (position > last)
 			rc = add_anchor(store, position, &last, &anchors, &job->error);
 	if (rc == 0)
 		rc = add_anchor(store, record->position, &last, &anchors, &job->error);

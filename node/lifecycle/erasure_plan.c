@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/format/feature_level.h"
+#include "base/mp_tree.h"
 #include "node/request/arguments.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
@@ -248,10 +249,10 @@ static bool is_full(const struct erasure_plan *plan)
 static struct record_place place_of(const struct erasure_plan *plan, struct span raw,
 				    uint8_t id[UUID_BYTES])
 {
-	struct mp_reader reader = mp_reader_of(raw);
+	MP_UNPACK(value, raw);
 	uint64_t number = 0;
 	bool read = plan->by == ERASE_BY_IDS ? arguments_read_id(raw, id)
-					     : mp_read_u64(&reader, &number);
+					     : mp_u64(value, &number);
 
 	ASSERT(read); /* the arguments were checked */
 	return (struct record_place){.position = plan->by == ERASE_BY_POSITIONS ? number : 0,
@@ -305,23 +306,20 @@ static int add_wanted(struct erasure_plan *plan, struct store *store, struct spa
 		       : 0;
 }
 
-static int step_wanted(struct erasure_plan *plan, struct store *store, bool *again,
-		       struct error *error)
+static int step_wanted(struct erasure_plan *plan, struct store *store, bool *again, struct error *error)
 {
 	size_t bytes = 0;
-	struct span raw;
 	int rc = 0;
 
-	for (uint32_t i = 0;
-	     rc == 0 && i < STEP_EVENTS && bytes < STEP_BYTES && plan->left_count > 0; i++) {
-		bool read = mp_read_raw(&plan->left, &raw);
+	for (uint32_t i = 0; rc == 0 && i < STEP_EVENTS && bytes < STEP_BYTES && plan->left.size > 0; i++) {
+		uint64_t values;
+		struct span raw = span_of(plan->left.data, mp_measure(plan->left, &values));
 
-		ASSERT(read);
+		plan->left = span_of(raw.data + raw.size, plan->left.size - raw.size);
 		rc = add_wanted(plan, store, raw, error);
 		bytes += plan->record.size;
-		plan->left_count--;
 	}
-	*again = plan->left_count > 0;
+	*again = plan->left.size > 0;
 	return rc;
 }
 
@@ -449,7 +447,7 @@ static int add_query_scope(struct erasure_plan *plan, struct store *store, struc
 /* As snapshot_bytes counts them. */
 static size_t snapshot_bytes_of(const struct erasure_record *erasure)
 {
-	struct mp_reader streams = mp_reader_of(erasure->snapshots);
+	struct span streams = erasure->snapshots;
 	struct span stream;
 	uint64_t version;
 	size_t bytes = 0;
@@ -483,7 +481,6 @@ static int find_stored(struct erasure_plan *plan, struct store *store, struct er
 	}
 	plan->by = ERASE_BY_POSITIONS;
 	plan->wanted = erasure.packed;
-	plan->wanted_count = erasure.count;
 	plan->snapshot_count = erasure.snapshot_count;
 	return 0;
 }
@@ -496,8 +493,7 @@ static int begin(struct erasure_plan *plan, struct store *store, struct error *e
 
 	if (plan->until == 0 || plan->until > head)
 		plan->until = head;
-	plan->left = mp_reader_of(plan->wanted);
-	plan->left_count = plan->wanted_count;
+	plan->left = plan->wanted;
 	plan->begun = true;
 	plan->has_scope = store_level(store) >= LEVEL_SCOPES;
 	plan->scope = (struct erasure_scope){

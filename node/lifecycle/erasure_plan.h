@@ -31,8 +31,7 @@ enum erasure_by { ERASE_BY_POSITIONS, ERASE_BY_IDS, ERASE_BY_VERSIONS, ERASE_BY_
 struct erasure_plan {
 	/* What is asked for. Spans point into the request. */
 	enum erasure_by by;
-	struct span wanted; /* msgpack: so many values */
-	uint32_t wanted_count;
+	struct span wanted; /* MessagePack values, without an array header */
 	struct span stream; /* ERASE_BY_VERSIONS */
 	struct query query;
 	uint64_t from, until; /* positions; until 0: the head */
@@ -61,8 +60,7 @@ struct erasure_plan {
 
 	/* The steps. */
 	bool begun;
-	struct mp_reader left; /* of `wanted` */
-	uint32_t left_count;
+	struct span left; /* of `wanted` */
 	struct buffer record; /* the event that is looked at */
 };
 

@@ -8,6 +8,7 @@
 #include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "node/backup/backup.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
@@ -92,40 +93,23 @@ void method_erased(struct request *request)
 
 /* ---- what the others say ---- */
 
-static bool read_backups(struct span raw, struct backup_history *backups)
-{
-	struct mp_reader reader = mp_reader_of(raw);
-	uint32_t count;
-
-	if (!mp_read_array(&reader, &count) || count % 2 != 0 || count / 2 > BACKUPS_KNOWN)
-		return false;
-	backups->count = count / 2;
-	for (uint32_t i = 0; i < backups->count; i++)
-		if (!mp_read_i64(&reader, &backups->made[i].at_ns) ||
-		    !mp_read_u64(&reader, &backups->made[i].position))
-			return false;
-	return true;
-}
-
 static bool read_erased(struct span result, struct erased *erased)
 {
-	static const char *const names[] = {"head", "number", "at", "backups", "scrubbed", NULL};
-	struct arguments answer;
-	struct span values[5];
+	MP_UNPACK(map, result);
+	const msgpack_object *backups = mp_get(map, "backups");
 
-	if (!arguments_index(&answer, result))
+	if (!mp_is(backups, MSGPACK_OBJECT_ARRAY) || mp_count(backups) % 2 != 0 ||
+	    mp_count(backups) / 2 > BACKUPS_KNOWN)
 		return false;
-	arguments_find_all(&answer, names, values);
-	struct mp_reader head = mp_reader_of(values[0]);
-	struct mp_reader number = mp_reader_of(values[1]);
-	struct mp_reader at = mp_reader_of(values[2]);
-	struct mp_reader scrubbed = mp_reader_of(values[4]);
-
-	return values[0].size > 0 && mp_read_u64(&head, &erased->head) && values[1].size > 0 &&
-	       mp_read_u64(&number, &erased->number) && values[2].size > 0 &&
-	       mp_read_i64(&at, &erased->at_ns) && values[4].size > 0 &&
-	       mp_read_u64(&scrubbed, &erased->scrubbed) && values[3].size > 0 &&
-	       read_backups(values[3], &erased->backups);
+	erased->backups.count = mp_count(backups) / 2;
+	for (uint32_t i = 0; i < erased->backups.count; i++)
+		if (!mp_i64(mp_at(backups, 2 * i), &erased->backups.made[i].at_ns) ||
+		    !mp_u64(mp_at(backups, 2 * i + 1), &erased->backups.made[i].position))
+			return false;
+	return mp_u64(mp_get(map, "head"), &erased->head) &&
+	       mp_u64(mp_get(map, "number"), &erased->number) &&
+	       mp_i64(mp_get(map, "at"), &erased->at_ns) &&
+	       mp_u64(mp_get(map, "scrubbed"), &erased->scrubbed);
 }
 
 /* ---- the list, on a worker ---- */
@@ -164,14 +148,13 @@ static void write_nodes(struct buffer *into, const struct erasure_inquiry *inqui
 /* Returns the lowest position that the erasure may cover. Snapshots come after their events, so they do not lower it. */
 static uint64_t first_erased(const struct erasure_record *erasure)
 {
-	struct mp_reader positions = mp_reader_of(erasure->packed);
+	struct span positions = erasure->packed;
 	struct erasure_scope scope;
 	uint64_t first = 0;
 
 	if (erasure_scope_parse(erasure->scope, &scope) && scope.terms.size > 0)
 		return scope.from;
-	if (erasure->count > 0)
-		(void)mp_read_u64(&positions, &first);
+	(void)erasure_next_position(&positions, &first);
 	return first;
 }
 

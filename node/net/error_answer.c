@@ -2,7 +2,7 @@
 #include "node/net/error_answer.h"
 
 #include "base/assert.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 #include "base/text.h"
 
 void error_answer_begin(struct buffer *into, uint32_t extra, enum status_code code,
@@ -38,18 +38,13 @@ void error_answer_too_large(struct buffer *into, uint64_t limit, uint64_t size, 
 	mp_write_u64(into, size);
 }
 
-/* Nodes write the code first. */
 enum status_code error_answer_code(struct span error)
 {
-	struct mp_reader reader = mp_reader_of(error);
-	struct span key, name;
-	uint32_t pairs;
+	MP_UNPACK(map, error);
+	const msgpack_object *name = mp_get(map, "code");
 
-	if (!mp_read_map(&reader, &pairs) || !mp_read_bytes(&reader, &key) ||
-	    !mp_read_bytes(&reader, &name))
-		return STATUS_INTERNAL;
 	for (int code = STATUS_OK + 1; code < STATUS_COUNT; code++)
-		if (span_equal_string(name, status_name((enum status_code)code)))
+		if (mp_equals(name, status_name((enum status_code)code)))
 			return (enum status_code)code;
 	return STATUS_INTERNAL;
 }

@@ -8,7 +8,7 @@
 #include <inttypes.h>
 
 /* Well below the bound, so that the log says it once, and not each time that a message is done. */
-#define ROOM_BYTES (LIMIT_NODE_INPUT_BYTES / 4 * 3)
+#define ROOM_BYTES (INPUT_HELD_BYTES_MAX / 4 * 3)
 
 static struct input_list *list_of(struct input_budget *budget, const struct input_share *share)
 {
@@ -79,7 +79,7 @@ static void set_bytes(struct input_budget *budget, struct input_share *share, si
 	ASSERT(budget->bytes >= share->bytes);
 	budget->bytes = budget->bytes - share->bytes + bytes;
 	share->bytes = bytes;
-	if (!budget->pressed && budget->bytes > LIMIT_NODE_INPUT_BYTES) {
+	if (!budget->pressed && budget->bytes > INPUT_HELD_BYTES_MAX) {
 		budget->pressed = true;
 		log_warn("input",
 			 "client input uses too much memory: throttling the connections that use "
@@ -99,7 +99,7 @@ static void input_budget_check(const struct input_budget *budget)
 	bool any_waits = budget->in_message.first != NULL || budget->between_messages.first != NULL;
 
 	ASSERT(budget->bytes > ROOM_BYTES || !budget->pressed);
-	ASSERT(budget->bytes <= LIMIT_NODE_INPUT_BYTES || budget->pressed);
+	ASSERT(budget->bytes <= INPUT_HELD_BYTES_MAX || budget->pressed);
 	ASSERT(any_waits == (budget->waiting > 0) && (budget->pressed || !any_waits));
 	ASSERT(budget->admitted <= LIMIT_INPUT_ADMITTED && budget->nodes <= LIMIT_INPUT_NODES);
 }

@@ -1,6 +1,6 @@
 /*
  * What clients have sent and this node still holds, all of them together: messages that are not whole, and the
- * params of requests that are not answered. Beyond LIMIT_NODE_INPUT_BYTES the node is pressed until there is room again:
+ * params of requests that are not answered. Beyond INPUT_HELD_BYTES_MAX the node is pressed until there is room again:
  * a connection that holds more than LIMIT_PRESSED_IN_BYTES is not read then, one that holds less is read as ever.
  *
  *              holds too much, in the          the longest waiting, while fewer than              its message is whole,
@@ -18,9 +18,14 @@
 #ifndef NODE_INPUT_BUDGET_H
 #define NODE_INPUT_BUDGET_H
 
+#include "base/limits.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+/* The rest of the budget is reserved for the tree that a parameter is unpacked into. The loop handles one at a time. */
+#define INPUT_HELD_BYTES_MAX (LIMIT_NODE_INPUT_BYTES - LIMIT_TREE_BYTES)
 
 enum input_state { INPUT_READ, INPUT_WAITING, INPUT_ADMITTED };
 

@@ -69,9 +69,8 @@ static bool get_time(struct read_job *job)
 
 	if (!request_arg_raw(job->request, "time", &raw))
 		return false;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	bool is_integer = raw.size > 0 && mp_read_signed(&reader, &job->time);
+	MP_UNPACK(time, raw);
+	bool is_integer = mp_signed(time, &job->time);
 
 	if (is_integer && !clock_is_of_larger_unit(job->time))
 		return true;

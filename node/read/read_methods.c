@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/clock.h"
+#include "base/mp_packer.h"
 #include "base/text.h"
 #include "node/access/access.h"
 #include "node/core/page_pool.h"
@@ -18,28 +19,24 @@
 
 /* ---- results, on a worker ---- */
 
-/*
- * The records stand in the result where the page put them, between a header of known length and what
- * follows: "events" with a count of 32 bits comes first.
- */
-static const uint8_t page_header[] = {0x80, 0xa6, 'e', 'v', 'e', 'n', 't', 's', 0xdd, 0, 0, 0, 0};
-#define PAGE_HEADER_PAIRS (SESSION_PAGE_HEADROOM + 0)
-#define PAGE_HEADER_COUNT (SESSION_PAGE_HEADROOM + 9)
-#define PAGE_RECORDS      (SESSION_PAGE_HEADROOM + sizeof page_header)
+/* The records stay where the page put them. Room is left before them for a map header, the key "events" and an array header. */
+#define PAGE_RECORDS (SESSION_PAGE_HEADROOM + 1 + sizeof "events" + MP_WIDE_HEADER_BYTES)
 
 void result_page_begin(struct read_job *job, struct page *page)
 {
 	page_pool_take(job->request->node->page_pool, !job->kind->brief, &page->records);
-	(void)buffer_reserve(&page->records, SESSION_PAGE_HEADROOM);
-	page->records.size = SESSION_PAGE_HEADROOM;
-	buffer_append(&page->records, page_header, sizeof page_header);
+	(void)buffer_reserve(&page->records, PAGE_RECORDS);
+	page->records.size = PAGE_RECORDS;
 }
 
-void result_page_end(struct read_job *job, struct page *page, uint32_t pairs)
+MP_PACKS void result_page_end(struct read_job *job, struct page *page, uint32_t pairs)
 {
-	ASSERT(pairs < 16 && page->records.size >= SESSION_PAGE_HEADROOM + sizeof page_header);
-	page->records.data[PAGE_HEADER_PAIRS] = (uint8_t)(0x80u | pairs);
-	bytes_set_be32(page->records.data + PAGE_HEADER_COUNT, page->count);
+	uint8_t *at = page->records.data + SESSION_PAGE_HEADROOM;
+
+	ASSERT(pairs < 16 && page->records.size >= PAGE_RECORDS);
+	msgpack_pack_map(MP_PACKER(at), pairs);
+	msgpack_pack_str_with_body(MP_PACKER(at), "events", strlen("events"));
+	mp_pack_wide_array(at, page->count);
 	job->events = page->count;
 	job->result = page->records;
 	job->is_page = true;

@@ -158,35 +158,31 @@ static bool selects_something(struct span key, struct unknown_key *unknown)
 	return false;
 }
 
-static struct span name_of(const struct arguments *arguments, const struct argument_place *place)
-{
-	return (struct span){arguments->map.data + place->name_at, place->name_size};
-}
-
 static struct span value_of(const struct arguments *arguments, const struct argument_place *place)
 {
 	return (struct span){arguments->map.data + place->value_at, place->value_size};
 }
 
-/* A guard or a selection that another one of the same name would drop. Some languages have two keys that become one. */
+/* Rejects a repeated guard or selector, whose first value would be lost. In some languages, two distinct keys become one. */
+static bool may_change(struct span key, struct unknown_key *unknown)
+{
+	if (near_find_same(key, guards) == NULL && near_find_same(key, selectors) == NULL)
+		return true;
+	text_copy_printable(key, unknown->name, sizeof unknown->name);
+	snprintf(unknown->message, sizeof unknown->message, "is given twice with different values");
+	return false;
+}
+
 static bool is_dropped(const struct arguments *arguments, uint32_t kept,
 		       struct unknown_key *unknown)
 {
 	const struct argument_place *last = &arguments->places[kept];
-	struct span key = name_of(arguments, last);
 
-	for (uint32_t i = 0; i < kept; i++) {
-		const struct argument_place *place = &arguments->places[i];
-
-		if (arguments->numbers[i] != arguments->numbers[kept] ||
-		    span_equal(value_of(arguments, place), value_of(arguments, last)) ||
-		    (near_find_same(key, guards) == NULL && near_find_same(key, selectors) == NULL))
-			continue;
-		text_copy_printable(key, unknown->name, sizeof unknown->name);
-		snprintf(unknown->message, sizeof unknown->message,
-			 "is given twice with different values");
-		return true;
-	}
+	for (uint32_t i = 0; i < kept; i++)
+		if (arguments->numbers[i] == arguments->numbers[kept] &&
+		    !span_equal(value_of(arguments, &arguments->places[i]),
+				value_of(arguments, last)))
+			return !may_change(arguments_key(arguments, kept), unknown);
 	return false;
 }
 
@@ -213,7 +209,7 @@ void arguments_name(struct arguments *arguments, const char *const *known)
 	arguments->given = 0;
 	arguments->orderly = true;
 	for (uint32_t i = 0; i < arguments->indexed; i++) {
-		uint8_t number = number_of(name_of(arguments, &arguments->places[i]), known, next);
+		uint8_t number = number_of(arguments_key(arguments, i), known, next);
 		uint32_t bit = number < UNKNOWN ? UINT32_C(1) << number : 0;
 
 		arguments->numbers[i] = number;
@@ -246,7 +242,7 @@ bool arguments_keep_named(struct arguments *arguments, const char *const *known,
 		return true;
 	for (uint32_t i = 0; i < arguments->indexed; i++) {
 		const struct argument_place *place = &arguments->places[i];
-		struct span key = name_of(arguments, place);
+		struct span key = arguments_key(arguments, i);
 
 		if (arguments->numbers[i] != UNKNOWN) {
 			arguments->places[kept] = *place;
@@ -268,22 +264,52 @@ bool arguments_keep_known(struct arguments *arguments, const char *const *known,
 	return arguments_keep_named(arguments, known, unknown);
 }
 
+bool arguments_check_keys(const msgpack_object *map, const char *const *known, bool strict,
+			  struct unknown_key *unknown)
+{
+	const msgpack_object *seen[32] = {0}; /* by number */
+
+	for (uint32_t i = 0; i < mp_pairs(map); i++) {
+		const msgpack_object_kv *pair = &map->via.map.ptr[i];
+		struct span key = span_of_string("");
+
+		(void)mp_bytes(&pair->key, &key);
+		uint8_t number = number_of(key, known, 0);
+
+		if (number == UNKNOWN) {
+			if (!arguments_pass_over(key, known, strict, unknown) ||
+			    !selects_something(key, unknown))
+				return false;
+			continue;
+		}
+		if (seen[number] != NULL && !msgpack_object_equal(*seen[number], pair->val) &&
+		    !may_change(key, unknown))
+			return false;
+		seen[number] = &pair->val;
+	}
+	return true;
+}
+
 bool arguments_read_id(struct span value, uint8_t id[UUID_BYTES])
 {
 	struct mp_reader reader = mp_reader_of(value);
-	struct span given;
+	struct span bytes;
+
+	return mp_read_bytes(&reader, &bytes) && arguments_parse_id(bytes, id);
+}
+
+bool arguments_parse_id(struct span bytes, uint8_t id[UUID_BYTES])
+{
 	char text[64];
 
-	if (!mp_read_bytes(&reader, &given))
-		return false;
-	if (given.size == UUID_BYTES) {
-		memcpy(id, given.data, UUID_BYTES);
+	if (bytes.size == UUID_BYTES) {
+		memcpy(id, bytes.data, UUID_BYTES);
 		return true;
 	}
-	if (given.size >= sizeof text || memchr(given.data, 0, given.size) != NULL)
+	if (bytes.size >= sizeof text || memchr(bytes.data, 0, bytes.size) != NULL)
 		return false;
-	memcpy(text, given.data, given.size);
-	text[given.size] = '\0';
+	memcpy(text, bytes.data, bytes.size);
+	text[bytes.size] = '\0';
 	return uuid_parse(text, id);
 }
 
@@ -317,34 +343,3 @@ bool arguments_find_u64(const struct arguments *arguments, const char *name, uin
 	return mp_read_u64(&reader, value);
 }
 
-bool arguments_find_str(const struct arguments *arguments, const char *name, struct span *value)
-{
-	struct span raw;
-
-	if (!arguments_find(arguments, name, &raw))
-		return false;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	return mp_read_str(&reader, value);
-}
-
-void arguments_find_all(const struct arguments *arguments, const char *const *names,
-			struct span *values)
-{
-	for (size_t i = 0; names[i] != NULL; i++)
-		values[i] = (struct span){0};
-	for (uint32_t at = 0; at < arguments->indexed; at++) {
-		const struct argument_place *place = &arguments->places[at];
-		struct span name = {arguments->map.data + place->name_at, place->name_size};
-		size_t i = 0;
-
-		while (names[i] != NULL && !span_equal_string(name, names[i]))
-			i++;
-		if (names[i] == NULL)
-			continue;
-		values[i] = (struct span){0};
-		if (place->value_size > 0)
-			values[i] = (struct span){arguments->map.data + place->value_at,
-						  place->value_size};
-	}
-}

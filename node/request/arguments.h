@@ -7,7 +7,7 @@
 #define NODE_ARGUMENTS_H
 
 #include "base/limits.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 #include "base/uuid.h"
 
 #define ARGUMENTS_FORWARD_PAIRS 6u /* a node that forwards a request adds so many */
@@ -48,6 +48,11 @@ static inline bool arguments_has(const struct arguments *arguments, uint32_t num
 {
 	return (arguments->given >> number & 1) != 0;
 }
+static inline struct span arguments_key(const struct arguments *arguments, uint32_t index)
+{
+	return span_of(arguments->map.data + arguments->places[index].name_at,
+		       arguments->places[index].name_size);
+}
 /*
  * The values of `count` names of that list, from the number `first` on; no data: there is none, or it is nil. Of a name that
  * occurs twice the last one counts.
@@ -64,6 +69,9 @@ bool arguments_keep_named(struct arguments *arguments, const char *const *known,
 /* Both in one. */
 bool arguments_keep_known(struct arguments *arguments, const char *const *known,
 			  struct unknown_key *unknown);
+/* Applies the same rules to an unpacked map. The caller limits the number of pairs. */
+bool arguments_check_keys(const msgpack_object *map, const char *const *known, bool strict,
+			  struct unknown_key *unknown);
 /* The same for one key, of a map that is read without an index. */
 bool arguments_pass_over(struct span key, const char *const *known, bool strict,
 			 struct unknown_key *unknown);
@@ -75,11 +83,9 @@ bool arguments_pass_over(struct span key, const char *const *known, bool strict,
 bool arguments_find(const struct arguments *arguments, const char *name, struct span *value);
 /* Like arguments_find, for a value of one type. Returns false if the value is absent or has another type. */
 bool arguments_find_u64(const struct arguments *arguments, const char *name, uint64_t *value);
-bool arguments_find_str(const struct arguments *arguments, const char *name, struct span *value);
-/* Like arguments_find, for several names at once (the last is NULL): values[i] is that of names[i], or has no data. */
-void arguments_find_all(const struct arguments *arguments, const char *const *names,
-			struct span *values);
 /* An event's id: 16 bytes, as bin or as the str that some libraries make of bytes, or the text of a UUID. */
 bool arguments_read_id(struct span value, uint8_t id[UUID_BYTES]);
+bool arguments_parse_id(struct span bytes,
+			uint8_t id[UUID_BYTES]); /* the contents of that bin or str */
 
 #endif

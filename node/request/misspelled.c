@@ -16,20 +16,15 @@ static bool is_known(const struct request *request, struct span key)
 	return false;
 }
 
-/* Reads the keys from the params, because the request's index no longer has the unknown ones. */
+/* Indexes the params again, because the request's index no longer has the unknown keys. */
 static bool reject_near_miss(struct request *request, find_meant *find)
 {
-	struct mp_reader reader = mp_reader_of(request->params);
-	uint32_t pairs = 0;
+	struct arguments all;
+	char name[64];
 
-	(void)mp_read_map(&reader, &pairs);
-	for (uint32_t i = 0; i < pairs; i++) {
-		struct span key = {0};
-		char name[64];
-
-		if (!mp_read_bytes(&reader, &key))
-			(void)mp_read_skip(&reader);
-		(void)mp_read_skip(&reader);
+	(void)arguments_index_scanned(&all, request->params);
+	for (uint32_t i = 0; i < all.indexed; i++) {
+		struct span key = arguments_key(&all, i);
 		const char *meant = is_known(request, key) ? NULL : find(request, key);
 
 		if (meant == NULL)
@@ -74,17 +69,13 @@ bool misspelled_in_transfer(struct request *request)
 	return reject_near_miss(request, meant_in_transfer);
 }
 
-bool misspelled_in_consistency(struct request *request, struct span consistency)
+bool misspelled_in_consistency(struct request *request, const msgpack_object *consistency)
 {
 	static const char *const keys[] = {"at_least", NULL};
-	struct arguments parts;
 	struct unknown_key unknown;
 	char path[sizeof "consistency." + sizeof unknown.name];
 
-	if (!arguments_index(&parts, consistency))
-		return false;
-	parts.strict = true;
-	if (arguments_keep_known(&parts, keys, &unknown))
+	if (arguments_check_keys(consistency, keys, true, &unknown))
 		return false;
 	snprintf(path, sizeof path, "consistency.%s", unknown.name);
 	request_answer_invalid(request, path, "%s %s", path, unknown.message);

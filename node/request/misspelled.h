@@ -9,7 +9,7 @@
 #include "node/request/request.h"
 
 /* Rejects every unknown key of a `consistency` map, even if the connection is not strict. Ignores other types of value. */
-bool misspelled_in_consistency(struct request *request, struct span consistency);
+bool misspelled_in_consistency(struct request *request, const msgpack_object *consistency);
 /* Rejects near misses only, because a client may describe itself with keys of its own, such as `client_version`. */
 bool misspelled_in_hello(struct request *request);
 /* Rejects other names for the optional `id`. Without an ID, leadership would go to a node that was not meant. */

@@ -76,11 +76,9 @@ static bool refuse(struct decode *decode, const char *format, ...)
 	return false;
 }
 
-static bool refuse_type(struct decode *decode, const char *wanted, struct span value)
+static bool refuse_type(struct decode *decode, const char *wanted, const msgpack_object *value)
 {
-	struct mp_reader reader = mp_reader_of(value);
-
-	return refuse(decode, "must be %s, not %s", wanted, mp_type_name(mp_read_type(&reader)));
+	return refuse(decode, "must be %s, not %s", wanted, mp_kind(value));
 }
 
 /* ---- names ---- */
@@ -131,16 +129,15 @@ static bool is_repeated(const struct decode *decode, enum query_part part, struc
 	return false;
 }
 
-static bool read_names(struct decode *decode, enum query_part part, struct mp_reader *reader,
-		       uint32_t count, struct map *seen)
+static bool read_names(struct decode *decode, enum query_part part, const msgpack_object *names,
+		       struct map *seen)
 {
 	struct span name;
 
-	for (uint32_t i = 0; i < count; i++) {
+	for (uint32_t i = 0; i < mp_count(names); i++) {
 		decode->element = i;
-		if (!mp_read_bytes(reader, &name))
-			return refuse(decode, "must be a string, not %s",
-				      mp_type_name(mp_read_type(reader)));
+		if (!mp_bytes(mp_at(names, i), &name))
+			return refuse_type(decode, "a string", mp_at(names, i));
 		const char *wrong = name_problem(part, name, decode->strict);
 
 		if (wrong != NULL)
@@ -152,34 +149,32 @@ static bool read_names(struct decode *decode, enum query_part part, struct mp_re
 	return true;
 }
 
-static bool read_part(struct decode *decode, enum query_part part, struct span raw)
+static bool read_part(struct decode *decode, enum query_part part, const msgpack_object *names)
 {
-	struct mp_reader reader = mp_reader_of(raw);
+	uint32_t count = mp_count(names);
 	struct map seen;
-	uint32_t count;
 
 	decode->key = part_keys[part];
-	if (!mp_read_array(&reader, &count))
-		return refuse_type(decode, "a non-empty array of strings", raw);
+	if (!mp_is(names, MSGPACK_OBJECT_ARRAY))
+		return refuse_type(decode, "a non-empty array of strings", names);
 	if (count == 0)
 		return refuse(decode, "must not be empty: omit it, or list at least one name");
 	if (!count_names(decode, count))
 		return false;
 	map_init(&seen);
-	bool right = read_names(decode, part, &reader, count, count > FEW_NAMES ? &seen : NULL);
+	bool right = read_names(decode, part, names, count > FEW_NAMES ? &seen : NULL);
 
 	map_close(&seen);
 	return right;
 }
 
-static bool read_prefix(struct decode *decode, struct span raw)
+static bool read_prefix(struct decode *decode, const msgpack_object *value)
 {
-	struct mp_reader reader = mp_reader_of(raw);
 	struct span prefix;
 
 	decode->key = PREFIX_KEY;
-	if (!mp_read_bytes(&reader, &prefix))
-		return refuse_type(decode, "a non-empty string", raw);
+	if (!mp_bytes(value, &prefix))
+		return refuse_type(decode, "a non-empty string", value);
 	const char *wrong = text_stream_name_problem(prefix);
 
 	if (wrong != NULL)
@@ -192,94 +187,77 @@ static bool read_prefix(struct decode *decode, struct span raw)
 
 /* ---- items ---- */
 
-static bool has_any(const struct arguments *parts, const char *const *keys)
-{
-	struct span raw;
-
-	while (*keys != NULL && !arguments_find(parts, *keys, &raw))
-		keys++;
-	return *keys != NULL;
-}
-
-static bool keep_known(struct decode *decode, struct arguments *parts)
+static bool check_keys(struct decode *decode, const msgpack_object *item)
 {
 	static const char *const keys[] = {"types",   "tags",     "categories",
 					   "streams", PREFIX_KEY, NULL};
 	struct unknown_key unknown;
 
 	static_assert(sizeof keys / sizeof keys[0] == QUERY_PARTS + 2, "part_keys, and the prefix");
-	parts->strict = decode->strict;
-	if (arguments_keep_known(parts, keys, &unknown))
+	if (arguments_check_keys(item, keys, decode->strict, &unknown))
 		return true;
-	/* An item that has nothing else is itself what is wrong, as in the first release. */
-	if (!has_any(parts, keys))
-		return refuse(decode, "has the key %s, which %s", unknown.name, unknown.message);
-	decode->key = unknown.name;
-	return refuse(decode, "%s", unknown.message);
+	for (size_t i = 0; keys[i] != NULL; i++)
+		if (mp_get(item, keys[i]) != NULL) {
+			decode->key = unknown.name;
+			return refuse(decode, "%s", unknown.message);
+		}
+	/* Without any valid key, the error names the item, as it did in the first release. */
+	return refuse(decode, "has the key %s, which %s", unknown.name, unknown.message);
 }
 
-static bool read_item(struct decode *decode, struct mp_reader *reader)
+static bool read_item(struct decode *decode, const msgpack_object *item)
 {
-	struct arguments parts;
-	struct span map = {0}, raw;
-	uint32_t present = 0;
+	const msgpack_object *prefix = mp_get(item, PREFIX_KEY);
 
 	decode->key = NULL;
-	if (mp_read_type(reader) != MP_TYPE_MAP || !mp_read_raw(reader, &map))
-		return refuse(decode, "must be a map, not %s", mp_type_name(mp_read_type(reader)));
-	bool whole = arguments_index(&parts, map);
-
-	if (parts.pairs > LIMIT_MAP_PAIRS)
+	if (!mp_is(item, MSGPACK_OBJECT_MAP))
+		return refuse_type(decode, "a map", item);
+	if (mp_pairs(item) > LIMIT_MAP_PAIRS)
 		return refuse(decode, "must be a map of at most %u pairs, not %u", LIMIT_MAP_PAIRS,
-			      parts.pairs);
-	if (!whole)
-		return refuse(decode, "must be a map");
-	if (!keep_known(decode, &parts))
+			      mp_pairs(item));
+	if (!check_keys(decode, item))
 		return false;
 	query_add_item(decode->query);
 	for (int part = 0; part < QUERY_PARTS; part++) {
-		if (!arguments_find(&parts, part_keys[part], &raw))
-			continue;
-		if (!read_part(decode, (enum query_part)part, raw))
+		const msgpack_object *names = mp_get(item, part_keys[part]);
+
+		if (names != NULL && !read_part(decode, (enum query_part)part, names))
 			return false;
-		present++;
 	}
-	if (arguments_find(&parts, PREFIX_KEY, &raw))
-		return read_prefix(decode, raw);
-	decode->key = NULL;
-	if (present == 0)
-		return refuse(decode,
-			      "must have at least one of types, tags, categories, streams and "
-			      "stream_prefix");
-	return true;
+	if (prefix != NULL)
+		return read_prefix(decode, prefix);
+	/* Reading a part sets the key. */
+	return decode->key != NULL || refuse(decode, "must have at least one of types, tags, "
+						     "categories, streams and stream_prefix");
 }
 
-static bool read_items(struct decode *decode, struct span raw)
+static bool read_items(struct decode *decode, const msgpack_object *items)
 {
-	struct mp_reader reader = mp_reader_of(raw);
-	struct span text;
-	uint32_t count;
-
-	if (mp_read_bytes(&reader, &text) && span_equal_string(text, "all"))
+	if (mp_equals(items, "all"))
 		return true;
-	reader = mp_reader_of(raw);
-	if (!mp_read_array(&reader, &count))
+	if (!mp_is(items, MSGPACK_OBJECT_ARRAY))
 		return refuse(decode, "must be \"all\" or a non-empty array of maps");
-	if (count == 0)
+	if (mp_count(items) == 0)
 		return refuse(decode, "must not be empty: \"all\" matches every event");
-	if (count > LIMIT_QUERY_ITEMS)
+	if (mp_count(items) > LIMIT_QUERY_ITEMS)
 		return refuse(decode, "must have at most %u items, not %u", LIMIT_QUERY_ITEMS,
-			      count);
-	for (uint32_t i = 0; i < count; i++) {
-		decode->item = i;
-		if (!read_item(decode, &reader))
+			      mp_count(items));
+	for (decode->item = 0; decode->item < mp_count(items); decode->item++)
+		if (!read_item(decode, mp_at(items, decode->item)))
 			return false;
-	}
 	return true;
 }
 
 bool query_decode(struct span raw, const char *path, bool strict, struct query *query,
 		  struct query_problem *problem)
+{
+	MP_UNPACK(value, raw);
+
+	return query_decode_tree(value, path, strict, query, problem);
+}
+
+bool query_decode_tree(const msgpack_object *value, const char *path, bool strict,
+		       struct query *query, struct query_problem *problem)
 {
 	struct decode decode = {.path = path,
 				.strict = strict,
@@ -289,7 +267,7 @@ bool query_decode(struct span raw, const char *path, bool strict, struct query *
 				.element = NO_INDEX};
 
 	ASSERT(query->items.size == 0 && strlen(path) < PATH_BYTES_MAX);
-	if (read_items(&decode, raw))
+	if (read_items(&decode, value))
 		return true;
 	query_clear(query);
 	return false;

@@ -5,6 +5,7 @@
 #ifndef NODE_QUERY_DECODE_H
 #define NODE_QUERY_DECODE_H
 
+#include "base/mp_tree.h"
 #include "storage/format/query.h"
 
 struct request;
@@ -21,6 +22,8 @@ struct query_problem {
  */
 bool query_decode(struct span raw, const char *path, bool strict, struct query *query,
 		  struct query_problem *problem);
+bool query_decode_tree(const msgpack_object *value, const char *path, bool strict,
+		       struct query *query, struct query_problem *problem);
 /* The request's argument `query`; its names point into the params. False: it is wrong, and the request has been answered. */
 bool query_from_request(struct request *request, struct query *query, bool *given);
 /* The argument `erased` beside it: whether erased events are left out. The same. */

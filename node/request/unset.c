@@ -12,29 +12,17 @@ static bool is_query_part(struct span key)
 	       span_equal_string(key, "stream_prefix");
 }
 
-static struct span key_at(const struct arguments *map, uint32_t index)
+static bool rejects_item(struct request *request, uint32_t number, const msgpack_object *item)
 {
-	return span_of(map->map.data + map->places[index].name_at, map->places[index].name_size);
-}
-
-static bool is_nil_at(const struct arguments *map, uint32_t index)
-{
-	return map->places[index].value_size == 0;
-}
-
-static bool rejects_item(struct request *request, uint32_t number, struct span item)
-{
-	struct arguments parts;
 	char key[64], place[96];
 
-	if (!arguments_index(&parts, item))
-		return false;
-	for (uint32_t i = 0; i < parts.indexed; i++) {
-		bool known = is_query_part(key_at(&parts, i));
+	for (uint32_t i = 0; i < mp_pairs(item); i++) {
+		struct span name = span_of_string("");
+		bool known = mp_bytes(&item->via.map.ptr[i].key, &name) && is_query_part(name);
 
-		if (known && !is_nil_at(&parts, i))
+		if (known && item->via.map.ptr[i].val.type != MSGPACK_OBJECT_NIL)
 			continue;
-		text_copy_printable(key_at(&parts, i), key, sizeof key);
+		text_copy_printable(name, key, sizeof key);
 		snprintf(place, sizeof place, "query[%u].%s", number, key);
 		request_answer_invalid(request, place, "%s %s", place,
 				       known ? "is nil, which would widen the erasure: give it a "
@@ -49,17 +37,13 @@ static bool rejects_item(struct request *request, uint32_t number, struct span i
 
 static bool rejects_query(struct request *request)
 {
-	struct span query, item;
-	uint32_t count;
+	struct span raw = {0};
 
-	if (!arguments_find(&request->arguments, "query", &query))
-		return false;
-	struct mp_reader reader = mp_reader_of(query);
+	(void)arguments_find(&request->arguments, "query", &raw);
+	MP_UNPACK(query, raw);
 
-	if (!mp_read_array(&reader, &count) || count > LIMIT_QUERY_ITEMS)
-		return false;
-	for (uint32_t i = 0; i < count && mp_read_raw(&reader, &item); i++)
-		if (rejects_item(request, i, item))
+	for (uint32_t i = 0; i < mp_count(query); i++)
+		if (rejects_item(request, i, mp_at(query, i)))
 			return true;
 	return false;
 }
@@ -69,7 +53,8 @@ bool unset_rejects_erasure(struct request *request)
 	const struct arguments *arguments = &request->arguments;
 
 	for (uint32_t i = 0; i < arguments->indexed; i++) {
-		if (!is_nil_at(arguments, i) || !span_equal_string(key_at(arguments, i), "fields"))
+		if (arguments->places[i].value_size > 0 ||
+		    !span_equal_string(arguments_key(arguments, i), "fields"))
 			continue;
 		request_answer_invalid(request, "fields",
 				       "fields is nil: list the fields to erase, or omit the key "

@@ -92,7 +92,7 @@ static bool get_from(struct request *request, struct subscribe_arguments *argume
 
 static bool get_after(struct request *request, struct subscribe_arguments *arguments)
 {
-	struct span raw = {0}, text;
+	struct span raw = {0};
 	bool from;
 
 	if (!get_from(request, arguments, &from))
@@ -101,12 +101,11 @@ static bool get_after(struct request *request, struct subscribe_arguments *argum
 		return true;
 	if (!request_arg_raw(request, "after", &raw))
 		return false;
-	struct mp_reader reader = mp_reader_of(raw);
-	if (raw.size == 0 ||
-	    (mp_read_whole(&reader, &arguments->after) && arguments->after < UINT64_MAX))
+	MP_UNPACK(after, raw);
+
+	if (raw.size == 0 || (mp_whole(after, &arguments->after) && arguments->after < UINT64_MAX))
 		return true;
-	reader = mp_reader_of(raw);
-	arguments->end = mp_read_bytes(&reader, &text) && span_equal_string(text, "end");
+	arguments->end = mp_equals(after, "end");
 	if (!arguments->end)
 		request_answer_invalid(request, "after",
 				       "after must be the %s already seen (0: none), or \"end\"",
@@ -372,12 +371,10 @@ void method_unsubscribe(struct request *request)
 
 void subscribe_credit(struct session *session, struct span params)
 {
-	struct mp_reader reader = mp_reader_of(params);
-	uint32_t elements;
+	MP_UNPACK(list, params);
 	uint64_t number, count;
 
-	if (!mp_read_array(&reader, &elements) || elements < 2 ||
-	    !mp_read_whole(&reader, &number) || !mp_read_whole(&reader, &count))
+	if (!mp_whole(mp_at(list, 0), &number) || !mp_whole(mp_at(list, 1), &count))
 		return;
 	struct subscription *subscription = find(session, number);
 	if (subscription != NULL)

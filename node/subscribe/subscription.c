@@ -5,6 +5,7 @@
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/mp_packer.h"
 #include "node/access/access.h"
 #include "node/request/request.h"
 #include "node/subscribe/history_page.h"
@@ -131,13 +132,11 @@ static enum subscription_state halt_of(const struct subscription *subscription)
 
 /* ---- notifications ---- */
 
-static void put_events_header(uint8_t *at, uint64_t number, uint32_t count, bool has_marks)
+MP_PACKS static void put_events_header(uint8_t *at, uint64_t number, uint32_t count, bool has_marks)
 {
-	at[0] = has_marks ? 0x94 : 0x93;
-	at[1] = 0xcf;
-	bytes_set_be64(at + 2, number);
-	at[10] = 0xdd;
-	bytes_set_be32(at + 11, count);
+	msgpack_pack_array(MP_PACKER(at), has_marks ? 4 : 3);
+	msgpack_pack_fix_uint64(MP_PACKER(at), number);
+	mp_pack_wide_array(at, count);
 }
 
 static void notify_place(struct subscription *subscription, const char *method)

@@ -23,7 +23,8 @@ static bool refuse_at(struct decode *decode, const struct place *place, const ch
 	return decode_refuse(decode, argument, "%s", wrong);
 }
 
-static bool read_query(struct decode *decode, const struct place *place, struct span raw)
+static bool read_query(struct decode *decode, const struct place *place,
+		       const msgpack_object *value)
 {
 	struct query *query = &decode->decoder->query;
 	struct query_problem problem;
@@ -31,7 +32,7 @@ static bool read_query(struct decode *decode, const struct place *place, struct 
 
 	snprintf(path, sizeof path, "%s.fail_if", place->path);
 	query_clear(query);
-	if (!query_decode(raw, path, decode->strict, query, &problem)) {
+	if (!query_decode_tree(value, path, decode->strict, query, &problem)) {
 		static_assert(sizeof problem.argument <= sizeof decode->problem->argument &&
 				      sizeof problem.message <= sizeof decode->problem->message,
 			      "a problem of a query is one of an append");
@@ -48,34 +49,33 @@ static bool read_query(struct decode *decode, const struct place *place, struct 
 	return true;
 }
 
+static bool check_keys(struct decode *decode, const char *path, const msgpack_object *map,
+		       const char *const *keys)
+{
+	struct unknown_key unknown;
+
+	if (mp_pairs(map) > LIMIT_MAP_PAIRS || !mp_is(map, MSGPACK_OBJECT_MAP))
+		return decode_refuse(decode, path, "must be a map of at most %u pairs",
+				     LIMIT_MAP_PAIRS);
+	return arguments_check_keys(map, keys, decode->strict, &unknown) ||
+	       decode_refuse_unknown(decode, path, &unknown);
+}
+
 static bool decode_condition(struct decode *decode, const struct place *place,
-			     struct mp_reader *reader)
+			     const msgpack_object *map)
 {
 	static const char *const keys[] = {"fail_if", "after", NULL};
-	struct arguments parts;
-	struct span map, raw_query = {0}, raw_after = {0};
+	const msgpack_object *query = mp_get(map, "fail_if"), *position = mp_get(map, "after");
 	uint64_t after = 0;
 
-	if (mp_read_type(reader) != MP_TYPE_MAP || !mp_read_raw(reader, &map))
-		return refuse_at(decode, place, "", "must be a map");
-	bool whole = arguments_index(&parts, map);
-
-	if (parts.pairs > LIMIT_MAP_PAIRS)
-		return refuse_at(decode, place, "", "must be a map of at most 64 pairs");
-	if (!whole)
-		return refuse_at(decode, place, "", "must be a map");
-	if (!decode_keep_known(decode, place->path, &parts, keys))
+	if (!check_keys(decode, place->path, map, keys))
 		return false;
-	if (!arguments_find(&parts, "fail_if", &raw_query))
+	if (query == NULL)
 		return refuse_at(decode, place, ".fail_if", "is missing");
-	if (arguments_find(&parts, "after", &raw_after)) {
-		struct mp_reader number = mp_reader_of(raw_after);
-
-		if (!mp_read_whole(&number, &after))
-			return refuse_at(decode, place, ".after",
-					 "must be a position: an integer of at least 0");
-	}
-	if (!read_query(decode, place, raw_query))
+	if (position != NULL && !mp_whole(position, &after))
+		return refuse_at(decode, place, ".after",
+				 "must be a position: an integer of at least 0");
+	if (!read_query(decode, place, query))
 		return false;
 	command_item_add_condition(decode->item, place->index, after, &decode->decoder->query);
 	decode->form->has_others = true;
@@ -84,14 +84,13 @@ static bool decode_condition(struct decode *decode, const struct place *place,
 
 bool decode_conditions(struct decode *decode, struct span raw)
 {
-	struct mp_reader reader = mp_reader_of(raw);
+	MP_UNPACK(value, raw);
 	struct place place = {.path = "condition"};
-	uint32_t count;
+	uint32_t count = mp_count(value);
 
-	static_assert(LIMIT_MAP_PAIRS == 64, "decode_condition says so");
-	if (mp_read_type(&reader) == MP_TYPE_MAP)
-		return decode_condition(decode, &place, &reader);
-	if (!mp_read_array(&reader, &count))
+	if (mp_is(value, MSGPACK_OBJECT_MAP))
+		return decode_condition(decode, &place, value);
+	if (!mp_is(value, MSGPACK_OBJECT_ARRAY))
 		return decode_refuse_type(decode, "condition", "a map or a non-empty array of maps",
 					  raw);
 	if (count == 0)
@@ -102,7 +101,7 @@ bool decode_conditions(struct decode *decode, struct span raw)
 				     LIMIT_CONDITIONS, count);
 	for (; place.index < count; place.index++) {
 		snprintf(place.path, sizeof place.path, "condition[%u]", place.index);
-		if (!decode_condition(decode, &place, &reader))
+		if (!decode_condition(decode, &place, mp_at(value, place.index)))
 			return false;
 	}
 	return true;
@@ -110,33 +109,23 @@ bool decode_conditions(struct decode *decode, struct span raw)
 
 /* ---- the checkpoint ---- */
 
-static bool read_position(struct decode *decode, const struct arguments *parts, const char *name,
-			  uint64_t *value, bool *given)
+static bool read_number(struct decode *decode, const msgpack_object *map, const char *argument,
+			uint64_t *number)
 {
-	char argument[APPEND_PATH_BYTES];
-	struct span raw;
+	const msgpack_object *value = mp_get(map, argument + strlen("checkpoint."));
 
-	*given = arguments_find(parts, name, &raw);
-	if (!*given)
-		return true;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	snprintf(argument, sizeof argument, "checkpoint.%s", name);
-	return mp_read_whole(&reader, value) ||
-	       decode_refuse_type(decode, argument, "an integer of at least 0", raw);
+	return value == NULL || mp_whole(value, number) ||
+	       decode_refuse(decode, argument, "must be an integer of at least 0, not %s",
+			     mp_kind(value));
 }
 
-static bool read_consumer(struct decode *decode, const struct arguments *parts,
-			  struct span *consumer)
+static bool read_consumer(struct decode *decode, const msgpack_object *value, struct span *consumer)
 {
-	struct span raw;
-
-	if (!arguments_find(parts, "consumer", &raw))
+	if (value == NULL)
 		return decode_refuse(decode, "checkpoint.consumer", "is missing");
-	struct mp_reader reader = mp_reader_of(raw);
-
-	if (!mp_read_bytes(&reader, consumer))
-		return decode_refuse_type(decode, "checkpoint.consumer", "a string", raw);
+	if (!mp_bytes(value, consumer))
+		return decode_refuse(decode, "checkpoint.consumer", "must be a string, not %s",
+				     mp_kind(value));
 	const char *wrong = text_stream_name_problem(*consumer);
 
 	return wrong == NULL || decode_refuse(decode, "checkpoint.consumer", "%s", wrong);
@@ -145,25 +134,21 @@ static bool read_consumer(struct decode *decode, const struct arguments *parts,
 bool decode_checkpoint(struct decode *decode, struct span raw)
 {
 	static const char *const keys[] = {"consumer", "position", "if_position", "epoch", NULL};
+	MP_UNPACK(map, raw);
 	struct system_checkpoint checkpoint = {0};
 	struct record_fields fields;
 	uint8_t id[UUID_BYTES];
-	struct arguments parts;
 	struct span consumer;
 	uint64_t if_position = 0;
-	bool has_position, has_if_position, has_epoch;
-	bool whole = arguments_index(&parts, raw);
+	bool has_if_position = mp_get(map, "if_position") != NULL;
 
-	if (!whole || parts.pairs > LIMIT_MAP_PAIRS)
-		return decode_refuse(decode, "checkpoint", "must be a map of at most %u pairs",
-				     LIMIT_MAP_PAIRS);
-	if (!decode_keep_known(decode, "checkpoint", &parts, keys) ||
-	    !read_consumer(decode, &parts, &consumer) ||
-	    !read_position(decode, &parts, "position", &checkpoint.position, &has_position) ||
-	    !read_position(decode, &parts, "if_position", &if_position, &has_if_position) ||
-	    !read_position(decode, &parts, "epoch", &checkpoint.epoch, &has_epoch))
+	if (!check_keys(decode, "checkpoint", map, keys) ||
+	    !read_consumer(decode, mp_get(map, "consumer"), &consumer) ||
+	    !read_number(decode, map, "checkpoint.position", &checkpoint.position) ||
+	    !read_number(decode, map, "checkpoint.if_position", &if_position) ||
+	    !read_number(decode, map, "checkpoint.epoch", &checkpoint.epoch))
 		return false;
-	if (!has_position)
+	if (mp_get(map, "position") == NULL)
 		return decode_refuse(decode, "checkpoint.position", "is missing");
 	system_checkpoint_fields(consumer, &checkpoint, id, &decode->decoder->text, &fields);
 	command_item_add_checkpoint(decode->item, has_if_position ? &if_position : NULL, &fields);

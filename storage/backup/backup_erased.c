@@ -117,8 +117,8 @@ static void add_erasure(void *arg, const struct record *record,
 			const struct erasure_record *erasure)
 {
 	struct backup_erased *erased = arg;
-	struct mp_reader positions = mp_reader_of(erasure->packed);
-	struct mp_reader streams = mp_reader_of(erasure->snapshots);
+	struct span positions = erasure->packed;
+	struct span streams = erasure->snapshots;
 	struct missed missed = {.created = record->created, .erasure = *erasure};
 	struct placed placed = {.missed = missed_count(erased)};
 	struct span stream;
@@ -134,8 +134,7 @@ static void add_erasure(void *arg, const struct record *record,
 		missed.erasure.snapshot_count = 0;
 	if (missed.scope.until > erased->end)
 		missed.scope.until = erased->end;
-	for (uint32_t i = 0; i < erasure->count; i++)
-		if (mp_read_u64(&positions, &placed.position) && placed.position <= erased->end) {
+	while (erasure_next_position(&positions, &placed.position) && placed.position <= erased->end) {
 			buffer_append(&erased->listed, &placed, sizeof placed);
 			buffer_append(&missed.positions, &placed.position, sizeof placed.position);
 		}

@@ -2,7 +2,7 @@
 #include "storage/format/access_record.h"
 
 #include "base/assert.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
 #include <errno.h>
 
@@ -50,43 +50,24 @@ void account_fields(enum account_kind kind, struct span name, const struct accou
 			     name_bytes, fields);
 }
 
-static bool read_name(struct mp_reader *reader, const char *name)
-{
-	struct span found;
-
-	return mp_read_str(reader, &found) && span_equal_string(found, name);
-}
-
-static bool read_secret(struct mp_reader *reader, struct account *account)
-{
-	uint64_t kind;
-
-	if (!read_name(reader, "kind") || !mp_read_u64(reader, &kind) ||
-	    (kind != ACCOUNT_SCRYPT && kind != ACCOUNT_SHA256))
-		return false;
-	account->secret_kind = (enum account_secret)kind;
-	return read_name(reader, "salt") && mp_read_bin(reader, &account->salt) &&
-	       read_name(reader, "secret") && mp_read_bin(reader, &account->secret);
-}
-
 int account_parse(const struct record *record, struct account *account)
 {
-	struct mp_reader reader = mp_reader_of(record->data);
-	uint32_t pairs;
+	MP_UNPACK(map, record->data);
+	uint64_t kind;
 
 	*account = (struct account){0};
 	for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++)
 		account->deleted |= span_equal_string(record->type, kinds[i].deleted);
-	if (!system_is_access_stream(record->stream) || !mp_read_map(&reader, &pairs) ||
-	    pairs != (account->deleted ? 1 : 6) || !read_name(&reader, "made_by") ||
-	    !mp_read_str(&reader, &account->made_by))
+	if (!system_is_access_stream(record->stream) || mp_pairs(map) != (account->deleted ? 1 : 6) ||
+	    !mp_str(mp_get(map, "made_by"), &account->made_by))
 		return -EBADMSG;
 	if (account->deleted)
 		return 0;
-	return read_name(&reader, "grants") && mp_read_raw(&reader, &account->grants) &&
-			       read_name(&reader, "expires") &&
-			       mp_read_i64(&reader, &account->expires) &&
-			       read_secret(&reader, account)
-		       ? 0
-		       : -EBADMSG;
+	account->grants = mp_encoded(mp_get(map, "grants"));
+	if (account->grants.size == 0 || !mp_i64(mp_get(map, "expires"), &account->expires) ||
+	    !mp_u64(mp_get(map, "kind"), &kind) || (kind != ACCOUNT_SCRYPT && kind != ACCOUNT_SHA256) ||
+	    !mp_bin(mp_get(map, "salt"), &account->salt) || !mp_bin(mp_get(map, "secret"), &account->secret))
+		return -EBADMSG;
+	account->secret_kind = (enum account_secret)kind;
+	return 0;
 }

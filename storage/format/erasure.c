@@ -1,7 +1,7 @@
 #include "storage/format/erasure.h"
 
 #include "base/assert.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 #include "storage/format/erasure_scope.h"
 
 #include <errno.h>
@@ -41,13 +41,6 @@ void erasure_write_fields(struct buffer *into, unsigned fields)
 			mp_write_string(into, names[i]);
 }
 
-static bool read_name(struct mp_reader *reader, const char *name)
-{
-	struct span found;
-
-	return mp_read_str(reader, &found) && span_equal_string(found, name);
-}
-
 void erasure_add_snapshots(struct buffer *into, struct span stream, uint64_t version)
 {
 	mp_write_array(into, 2);
@@ -55,68 +48,62 @@ void erasure_add_snapshots(struct buffer *into, struct span stream, uint64_t ver
 	mp_write_u64(into, version);
 }
 
-bool erasure_next_snapshots(struct mp_reader *reader, struct span *stream, uint64_t *version)
+static bool read_snapshots(const msgpack_object *pair, struct span *stream, uint64_t *version)
 {
-	uint32_t count;
-
-	return reader->at < reader->end && mp_read_array(reader, &count) && count == 2 &&
-	       mp_read_str(reader, stream) && stream->size > 0 && mp_read_u64(reader, version);
+	return mp_count(pair) == 2 && mp_str(mp_at(pair, 0), stream) && stream->size > 0 && mp_u64(mp_at(pair, 1), version);
 }
 
-/* Numbers that increase. */
-static bool read_positions(struct mp_reader *reader, struct erasure_record *erasure)
+bool erasure_next_snapshots(struct span *rest, struct span *stream, uint64_t *version)
 {
-	uint64_t position, before = 0;
+	MP_UNPACK(pair, *rest);
 
-	if (!mp_read_array(reader, &erasure->count) || erasure->count > ERASURE_POSITIONS_MAX)
-		return false;
-	erasure->packed.data = reader->at;
-	for (uint32_t i = 0; i < erasure->count; i++, before = position)
-		if (!mp_read_u64(reader, &position) || position <= before)
-			return false;
-	erasure->packed.size = (size_t)(reader->at - erasure->packed.data);
-	return true;
+	*rest = pair_tree.rest;
+	return read_snapshots(pair, stream, version);
 }
 
-static bool read_snapshots(struct mp_reader *reader, struct erasure_record *erasure)
+bool erasure_next_position(struct span *rest, uint64_t *position)
 {
+	MP_UNPACK(number, *rest);
+
+	*rest = number_tree.rest;
+	return mp_u64(number, position);
+}
+
+static bool read_lists(const msgpack_object *positions, const msgpack_object *snapshots, struct erasure_record *erasure)
+{
+	uint64_t number, before = 0;
 	struct span stream;
-	uint64_t version;
 
-	if (!mp_read_array(reader, &erasure->snapshot_count) ||
-	    erasure->snapshot_count > ERASURE_POSITIONS_MAX)
+	erasure->count = mp_count(positions);
+	erasure->snapshot_count = mp_count(snapshots);
+	if (!mp_is(positions, MSGPACK_OBJECT_ARRAY) || erasure->count > ERASURE_POSITIONS_MAX ||
+	    !mp_is(snapshots, MSGPACK_OBJECT_ARRAY) || erasure->snapshot_count > ERASURE_POSITIONS_MAX)
 		return false;
-	erasure->snapshots.data = reader->at;
-	for (uint32_t i = 0; i < erasure->snapshot_count; i++)
-		if (!erasure_next_snapshots(reader, &stream, &version))
+	for (uint32_t i = 0; i < erasure->count; i++, before = number)
+		if (!mp_u64(mp_at(positions, i), &number) || number <= before)
 			return false;
-	erasure->snapshots.size = (size_t)(reader->at - erasure->snapshots.data);
+	for (uint32_t i = 0; i < erasure->snapshot_count; i++)
+		if (!read_snapshots(mp_at(snapshots, i), &stream, &number))
+			return false;
+	erasure->packed = mp_elements(mp_encoded(positions));
+	erasure->snapshots = mp_elements(mp_encoded(snapshots));
 	return true;
-}
-
-static bool read_scope(struct mp_reader *reader, struct erasure_record *erasure)
-{
-	struct erasure_scope scope;
-
-	return read_name(reader, "scope") && mp_read_bin(reader, &erasure->scope) &&
-	       erasure_scope_parse(erasure->scope, &scope);
 }
 
 int erasure_parse(const struct record *record, struct erasure_record *erasure)
 {
-	struct mp_reader reader = mp_reader_of(record->data);
-	uint32_t pairs;
+	*erasure = (struct erasure_record){0};
+	if (!erasure_is_stream(record->stream) || !span_equal_string(record->type, ERASURE_TYPE))
+		return -EBADMSG;
+	MP_UNPACK(map, record->data);
+	bool has_scope = mp_bin(mp_get(map, "scope"), &erasure->scope);
+	struct erasure_scope scope;
 	uint64_t fields;
 
-	*erasure = (struct erasure_record){0};
-	if (!erasure_is_stream(record->stream) || !span_equal_string(record->type, ERASURE_TYPE) ||
-	    !mp_read_map(&reader, &pairs) || pairs < 5 || pairs > 6 ||
-	    !read_name(&reader, "positions") || !read_positions(&reader, erasure) ||
-	    !read_name(&reader, "fields") || !mp_read_u64(&reader, &fields) || fields == 0 ||
-	    fields > ERASE_ALL || !read_name(&reader, "replacement") ||
-	    !mp_read_bin(&reader, &erasure->replacement) || !read_name(&reader, "reason") ||
-	    !mp_read_str(&reader, &erasure->reason) || !read_name(&reader, "snapshots") ||
-	    !read_snapshots(&reader, erasure) || (pairs == 6 && !read_scope(&reader, erasure)))
+	if (mp_pairs(map) != 5U + has_scope || !read_lists(mp_get(map, "positions"), mp_get(map, "snapshots"), erasure) ||
+	    !mp_u64(mp_get(map, "fields"), &fields) || fields == 0 || fields > ERASE_ALL ||
+	    !mp_bin(mp_get(map, "replacement"), &erasure->replacement) || !mp_str(mp_get(map, "reason"), &erasure->reason) ||
+	    (has_scope && !erasure_scope_parse(erasure->scope, &scope)))
 		return -EBADMSG;
 	erasure->fields = (unsigned)fields;
 	return 0;

@@ -50,9 +50,11 @@ void erasure_encode(const struct erasure_record *erasure, struct buffer *into);
 int erasure_parse(const struct record *record, struct erasure_record *erasure);
 /* Append the names of a set of enum erasure_field as a msgpack array. */
 void erasure_write_fields(struct buffer *into, unsigned fields);
-/* Append a pair of `snapshots`, and read the next one. False: there is none, or it is malformed. */
+/* Appends a pair of `snapshots`, or takes the next pair from a copy of that span. Returns false at the end. */
 void erasure_add_snapshots(struct buffer *into, struct span stream, uint64_t version);
-bool erasure_next_snapshots(struct mp_reader *reader, struct span *stream, uint64_t *version);
+bool erasure_next_snapshots(struct span *rest, struct span *stream, uint64_t *version);
+/* Takes the next position from a copy of `packed`. Returns false at the end. */
+bool erasure_next_position(struct span *rest, uint64_t *position);
 /*
  * Append an event without some of its fields. The rest of it does not change. A replacement for which its metadata leaves no
  * room is left out.

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/limits.h"
+#include "base/mp_packer.h"
 
 #include <errno.h>
 
@@ -11,17 +12,15 @@
 #define U64        0xcf
 #define NUMBERS    4
 
-void hole_encode(const struct hole *hole, uint8_t into[HOLE_BYTES])
+MP_PACKS void hole_encode(const struct hole *hole, uint8_t into[HOLE_BYTES])
 {
 	const uint64_t numbers[NUMBERS] = {hole->first, hole->last, hole->hash_before,
 					   hole->hash_after};
 
 	ASSERT(hole->first >= 1 && hole->first <= hole->last && hole->last <= LIMIT_POSITION);
-	into[0] = ARRAY_OF_4;
-	for (int i = 0; i < NUMBERS; i++) {
-		into[1 + 9 * i] = U64;
-		bytes_set_be64(into + 2 + 9 * i, numbers[i]);
-	}
+	msgpack_pack_array(MP_PACKER(into), NUMBERS);
+	for (int i = 0; i < NUMBERS; i++)
+		msgpack_pack_fix_uint64(MP_PACKER(into), numbers[i]);
 }
 
 bool hole_is_next(struct span bytes)

@@ -2,7 +2,7 @@
 #include "storage/format/life.h"
 
 #include "base/assert.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
 #include <errno.h>
 
@@ -35,17 +35,9 @@ void life_encode(const struct life_record *life, const uint8_t id[UUID_BYTES], s
 	buffer_close(&data);
 }
 
-static bool read_name(struct mp_reader *reader, const char *name)
-{
-	struct span found;
-
-	return mp_read_str(reader, &found) && span_equal_string(found, name);
-}
-
 int life_parse(const struct record *record, struct life_record *life)
 {
-	struct mp_reader reader = mp_reader_of(record->data);
-	uint32_t pairs;
+	MP_UNPACK(map, record->data);
 
 	*life = (struct life_record){0};
 	for (unsigned action = LIFE_TRUNCATE; action <= LIFE_TOMBSTONE; action++)
@@ -53,10 +45,8 @@ int life_parse(const struct record *record, struct life_record *life)
 			life->action = (enum life_action)action;
 	if (life->action == 0 || !life_is_stream(record->stream) ||
 	    (life_is_truncations(record->stream) && life->action != LIFE_TRUNCATE) ||
-	    !mp_read_map(&reader, &pairs) || pairs != 3 || !read_name(&reader, "version") ||
-	    !mp_read_u64(&reader, &life->version) || !read_name(&reader, "first_version") ||
-	    !mp_read_u64(&reader, &life->first_version) || !read_name(&reader, "until") ||
-	    !mp_read_signed(&reader, &life->until))
+	    mp_pairs(map) != 3 || !mp_u64(mp_get(map, "version"), &life->version) ||
+	    !mp_u64(mp_get(map, "first_version"), &life->first_version) || !mp_signed(mp_get(map, "until"), &life->until))
 		return -EBADMSG;
 	return 0;
 }

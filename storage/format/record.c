@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/format/seal.h"
-#include "base/mp.h"
+#include "base/mp_packer.h"
 #include "storage/format/stream.h"
 
 #include <errno.h>
@@ -25,52 +25,57 @@ enum {
 	ARRAY16 = 0xdc,
 };
 
-static void check_fields(const struct record_fields *fields)
+/* Returns an upper bound for the size of the record. */
+static size_t check_fields(const struct record_fields *fields)
 {
+	size_t size = RECORD_STREAM_OFFSET + 5 * MP_WIDE_HEADER_BYTES + fields->stream.size + fields->type.size + fields->data.size + fields->metadata.size;
+
 	ASSERT(fields->stream.size >= 1 && fields->stream.size <= RECORD_STREAM_BYTES_MAX);
 	ASSERT(fields->type.size >= 1 && fields->type.size <= LIMIT_TYPE_BYTES);
 	ASSERT(fields->data.size <= LIMIT_EVENT_BYTES);
 	ASSERT(fields->metadata.size <= LIMIT_EVENT_BYTES - fields->data.size);
 	ASSERT(fields->tag_count <= LIMIT_TAGS);
-	for (uint32_t i = 0; i < fields->tag_count; i++)
+	for (uint32_t i = 0; i < fields->tag_count; i++) {
 		ASSERT(fields->tags[i].size >= 1 && fields->tags[i].size <= LIMIT_TAG_BYTES);
+		size += 2 + fields->tags[i].size;
+	}
+	return size;
 }
 
-static void write_fixed(uint8_t *at, const uint8_t *id)
+/* Packs the numbers in their full width, so that record_stamp can replace them. */
+static inline uint8_t *pack_stamp(uint8_t *at, uint64_t position, uint64_t version, int64_t created)
 {
-	memset(at, 0, RECORD_STREAM_OFFSET);
-	at[0] = ARRAY_OF_9;
-	at[RECORD_POSITION_OFFSET - 1] = UINT64;
-	at[RECORD_VERSION_OFFSET - 1] = UINT64;
-	at[RECORD_CREATED_OFFSET - 1] = UINT64;
-	at[RECORD_ID_OFFSET - 2] = BIN8;
-	at[RECORD_ID_OFFSET - 1] = UUID_BYTES;
-	memcpy(at + RECORD_ID_OFFSET, id, UUID_BYTES);
+	msgpack_pack_fix_uint64(MP_PACKER(at), position);
+	msgpack_pack_fix_uint64(MP_PACKER(at), version);
+	if (created < 0)
+		msgpack_pack_fix_int64(MP_PACKER(at), created);
+	else
+		msgpack_pack_fix_uint64(MP_PACKER(at), (uint64_t)created);
+	return at;
 }
 
-void record_encode(struct buffer *buffer, const struct record_fields *fields)
+MP_PACKS void record_encode(struct buffer *buffer, const struct record_fields *fields)
 {
-	check_fields(fields);
-	size_t start = buffer->size;
-	write_fixed(buffer_reserve(buffer, RECORD_STREAM_OFFSET), fields->id);
-	buffer->size += RECORD_STREAM_OFFSET;
-	mp_write_str(buffer, fields->stream);
-	mp_write_str(buffer, fields->type);
-	mp_write_bin(buffer, fields->data);
-	mp_write_bin(buffer, fields->metadata);
-	mp_write_array(buffer, fields->tag_count);
+	uint8_t *start = buffer_reserve(buffer, check_fields(fields)), *at = start;
+
+	msgpack_pack_array(MP_PACKER(at), 9);
+	at = pack_stamp(at, 0, 0, 0);
+	msgpack_pack_bin_with_body(MP_PACKER(at), fields->id, UUID_BYTES);
+	msgpack_pack_str_with_body(MP_PACKER(at), fields->stream.data, fields->stream.size);
+	msgpack_pack_str_with_body(MP_PACKER(at), fields->type.data, fields->type.size);
+	msgpack_pack_bin_with_body(MP_PACKER(at), fields->data.data, fields->data.size);
+	msgpack_pack_bin_with_body(MP_PACKER(at), fields->metadata.data, fields->metadata.size);
+	msgpack_pack_array(MP_PACKER(at), fields->tag_count);
 	for (uint32_t i = 0; i < fields->tag_count; i++)
-		mp_write_str(buffer, fields->tags[i]);
-	ASSERT(buffer->size - start <= RECORD_BYTES_MAX);
+		msgpack_pack_str_with_body(MP_PACKER(at), fields->tags[i].data, fields->tags[i].size);
+	buffer->size += (size_t)(at - start);
+	ASSERT((size_t)(at - start) <= RECORD_BYTES_MAX && buffer->size <= buffer->capacity);
 }
 
-void record_stamp(uint8_t *record, uint64_t position, uint64_t version, int64_t created)
+MP_PACKS void record_stamp(uint8_t *record, uint64_t position, uint64_t version, int64_t created)
 {
 	ASSERT(record[0] == ARRAY_OF_9);
-	bytes_set_be64(record + RECORD_POSITION_OFFSET, position);
-	bytes_set_be64(record + RECORD_VERSION_OFFSET, version);
-	record[RECORD_CREATED_OFFSET - 1] = created < 0 ? INT64 : UINT64;
-	bytes_set_be64(record + RECORD_CREATED_OFFSET, (uint64_t)created);
+	(void)pack_stamp(record + 1, position, version, created);
 }
 
 /* ---- parse: strict, since equal events must be equal bytes on every node ---- */

@@ -1,7 +1,7 @@
 #include "storage/format/retention_record.h"
 
 #include "base/assert.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
 #include <errno.h>
 
@@ -49,23 +49,12 @@ void retention_fields(enum retention_kind kind, struct span name, const struct r
 		.data = span_of(text->data + name_bytes, text->size - name_bytes)};
 }
 
-static bool read_number(struct mp_reader *reader, const char *name, uint64_t *number)
-{
-	struct span found;
-
-	return mp_read_str(reader, &found) && span_equal_string(found, name) &&
-	       mp_read_u64(reader, number);
-}
-
 int retention_parse(const struct record *record, struct retention *retention)
 {
-	struct mp_reader reader = mp_reader_of(record->data);
+	MP_UNPACK(map, record->data);
 	struct retention read = {0};
-	uint32_t pairs;
 
-	if (!span_equal_string(record->type, TYPE) || !mp_read_map(&reader, &pairs) || pairs != 2 ||
-	    !read_number(&reader, "max_age_s", &read.max_age_s) ||
-	    !read_number(&reader, "max_count", &read.max_count))
+	if (!span_equal_string(record->type, TYPE) || mp_pairs(map) != 2 || !mp_u64(mp_get(map, "max_age_s"), &read.max_age_s) || !mp_u64(mp_get(map, "max_count"), &read.max_count))
 		return -EBADMSG;
 	*retention = read;
 	return 0;

@@ -2,7 +2,7 @@
 #include "storage/format/system_record.h"
 
 #include "base/assert.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
 #include <errno.h>
 
@@ -121,53 +121,36 @@ void system_snapshot_fields(struct span stream, const struct system_snapshot *sn
 			     fields);
 }
 
-static bool read_name(struct mp_reader *reader, const char *name)
+static bool read_claim(const msgpack_object *map, struct system_checkpoint *checkpoint)
 {
-	struct span found;
-
-	return mp_read_str(reader, &found) && span_equal_string(found, name);
-}
-
-/* Behind the epoch, while it is that of a claim. */
-static bool read_claim(struct mp_reader *reader, struct system_checkpoint *checkpoint)
-{
-	return read_name(reader, "holder") && mp_read_str(reader, &checkpoint->holder) &&
-	       checkpoint->holder.size > 0 && read_name(reader, "ttl_ms") &&
-	       mp_read_u64(reader, &checkpoint->ttl_ms);
+	return mp_pairs(map) == 4 && mp_str(mp_get(map, "holder"), &checkpoint->holder) && checkpoint->holder.size > 0 &&
+	       mp_u64(mp_get(map, "ttl_ms"), &checkpoint->ttl_ms);
 }
 
 int system_checkpoint_parse(const struct record *record, struct system_checkpoint *checkpoint)
 {
-	struct mp_reader reader = mp_reader_of(record->data);
-	uint32_t pairs;
+	MP_UNPACK(map, record->data);
 
 	*checkpoint = (struct system_checkpoint){
 		.deleted = span_equal_string(record->type, CHECKPOINT_DELETED)};
 	if (checkpoint->deleted)
 		return 0;
-	if (!span_equal_string(record->type, CHECKPOINT) || !mp_read_map(&reader, &pairs) ||
-	    (pairs != 2 && pairs != 4) || !read_name(&reader, "position") ||
-	    !mp_read_u64(&reader, &checkpoint->position) || !read_name(&reader, "epoch") ||
-	    !mp_read_u64(&reader, &checkpoint->epoch) ||
-	    (pairs == 4 && !read_claim(&reader, checkpoint)))
+	if (!span_equal_string(record->type, CHECKPOINT) || !mp_u64(mp_get(map, "position"), &checkpoint->position) || !mp_u64(mp_get(map, "epoch"), &checkpoint->epoch) ||
+	    (mp_pairs(map) != 2 && !read_claim(map, checkpoint)))
 		return -EBADMSG;
 	return 0;
 }
 
 int system_snapshot_parse(const struct record *record, struct system_snapshot *snapshot)
 {
-	struct mp_reader reader = mp_reader_of(record->data);
-	uint32_t pairs;
+	MP_UNPACK(map, record->data);
 
 	*snapshot = (struct system_snapshot){
 		.deleted = span_equal_string(record->type, SNAPSHOT_DELETED)};
 	if (snapshot->deleted)
 		return 0;
-	if (!span_equal_string(record->type, SNAPSHOT) || !mp_read_map(&reader, &pairs) ||
-	    pairs != 3 || !read_name(&reader, "version") ||
-	    !mp_read_u64(&reader, &snapshot->version) || !read_name(&reader, "type") ||
-	    !mp_read_str(&reader, &snapshot->type) || !read_name(&reader, "data") ||
-	    !mp_read_bin(&reader, &snapshot->data))
+	if (!span_equal_string(record->type, SNAPSHOT) || mp_pairs(map) != 3 || !mp_u64(mp_get(map, "version"), &snapshot->version) ||
+	    !mp_str(mp_get(map, "type"), &snapshot->type) || !mp_bin(mp_get(map, "data"), &snapshot->data))
 		return -EBADMSG;
 	return 0;
 }

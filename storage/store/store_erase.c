@@ -92,7 +92,7 @@ static void move_horizon(struct store *store, uint64_t position)
 static int each_stream(const struct erasure_record *erasure, list_snapshots *list, void *arg,
 		       struct buffer *places, struct error *error)
 {
-	struct mp_reader streams = mp_reader_of(erasure->snapshots);
+	struct span streams = erasure->snapshots;
 	struct span stream;
 	uint64_t from;
 	struct buffer name;

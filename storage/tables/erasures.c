@@ -45,14 +45,12 @@ static int compare_places(const void *left, const void *right)
 static void read_places(struct erasure *erasure, const struct erasure_record *record,
 			struct span snapshots)
 {
-	struct mp_reader reader = mp_reader_of(record->packed);
+	struct span positions = record->packed;
 	size_t more = snapshots.size / sizeof(struct erased_place);
 
 	erasure->places = memory_zeroed(record->count + more + 1, sizeof(struct erased_place));
-	for (; erasure->count < record->count; erasure->count++) {
-		bool read = mp_read_u64(&reader, &erasure->places[erasure->count].position);
-		ASSERT(read);
-	}
+	while (erasure_next_position(&positions, &erasure->places[erasure->count].position))
+		erasure->count++;
 	if (more == 0)
 		return;
 	memcpy(&erasure->places[erasure->count], snapshots.data, snapshots.size);
@@ -62,10 +60,10 @@ static void read_places(struct erasure *erasure, const struct erasure_record *re
 
 static void note_events(struct erasures *erasures, const struct erasure_record *record)
 {
-	struct mp_reader reader = mp_reader_of(record->packed);
+	struct span positions = record->packed;
 	uint64_t position;
 
-	for (uint32_t i = 0; i < record->count && mp_read_u64(&reader, &position); i++) {
+	while (erasure_next_position(&positions, &position)) {
 		hidden_set(&erasures->erased, position);
 		if ((record->fields & ERASE_TAGS) != 0)
 			hidden_set(&erasures->untagged, position);

@@ -161,9 +161,9 @@ static void note_untagged(struct verify *verify, struct span bytes)
 	if (record_parse(bytes, &record) != 0 || erasure_parse(&record, &erasure) != 0 ||
 	    (erasure.fields & ERASE_TAGS) == 0)
 		return; /* the record is checked later */
-	struct mp_reader positions = mp_reader_of(erasure.packed);
+	struct span positions = erasure.packed;
 
-	for (uint32_t i = 0; i < erasure.count && mp_read_u64(&positions, &position); i++)
+	while (erasure_next_position(&positions, &position))
 		hidden_set(&verify->untagged, position);
 }
 

@@ -138,7 +138,7 @@ static struct reach reach_of(const struct erase_request *request, uint32_t strea
 /* Returns the lowest version of the stream's snapshots that the record takes, or UINT64_MAX. */
 static uint64_t listed_version(const struct erasure_record *erasure, uint32_t stream)
 {
-	struct mp_reader reader = mp_reader_of(erasure->snapshots);
+	struct span reader = erasure->snapshots;
 	struct span name;
 	uint64_t version = 0;
 

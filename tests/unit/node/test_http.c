@@ -138,15 +138,15 @@ static void params_are_what_they_say(void **state)
 
 		assert_true(json_params_write(&found, span_of_string(cases[i].json), 14, problem));
 		notation_write(&wanted, &notation);
-		struct mp_reader readers[] = {mp_reader_of(buffer_span(&found)),
-					      mp_reader_of(buffer_span(&wanted))};
+		MP_UNPACK(found_map, buffer_span(&found));
+		MP_UNPACK(wanted_map, buffer_span(&wanted));
 
 		/* Headers of maps are wider in the one, so their JSON is compared. */
-		json_answer_write(&shown[0], &readers[0]);
-		json_answer_write(&shown[1], &readers[1]);
+		json_answer_write(&shown[0], found_map);
+		json_answer_write(&shown[1], wanted_map);
 		assert_int_equal(shown[0].size, shown[1].size);
 		assert_memory_equal(shown[0].data, shown[1].data, shown[1].size);
-		assert_int_equal(mp_read_type(&readers[0]), MP_TYPE_END);
+		assert_true(found_map != NULL && found_map_tree.rest.size == 0);
 		buffer_close(&found);
 		buffer_close(&wanted);
 		buffer_close(&shown[0]);
@@ -238,9 +238,9 @@ static void addresses_say_which_events(void **state)
 		assert_true(subscribe_params_write(
 			&params, http_target_of(span_of_string(cases[i].target)),
 			span_of_string(cases[i].last), &by_stream, problem));
-		struct mp_reader reader = mp_reader_of(buffer_span(&params));
+		MP_UNPACK(map, buffer_span(&params));
 
-		json_answer_write(&shown, &reader);
+		json_answer_write(&shown, map);
 		assert_int_equal(shown.size, strlen(cases[i].json));
 		assert_memory_equal(shown.data, cases[i].json, shown.size);
 		assert_int_equal(by_stream, cases[i].by_stream);

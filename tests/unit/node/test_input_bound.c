@@ -5,7 +5,7 @@
 #include "node/net/input_budget.h"
 
 #define SHARES 64
-#define LARGE  (LIMIT_NODE_INPUT_BYTES / 32) /* of 32 connections: the bound */
+#define LARGE  (INPUT_HELD_BYTES_MAX / 32) /* of 32 connections: the bound */
 
 static struct input_budget budget;
 static struct input_share shares[SHARES];
@@ -47,7 +47,7 @@ static void below_the_bound_all_are_read(void **state)
 	begin();
 	for (size_t i = 0; i < 32; i++)
 		assert_true(holds(i, LARGE, 1));
-	assert_int_equal(budget.bytes, LIMIT_NODE_INPUT_BYTES);
+	assert_int_equal(budget.bytes, INPUT_HELD_BYTES_MAX);
 	for (size_t i = 0; i < 32; i++)
 		input_end(&budget, &shares[i]);
 	assert_int_equal(budget.bytes, 0);
