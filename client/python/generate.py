@@ -28,9 +28,10 @@ class Client:
     {more}
     """
 
-    def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = {{}}) -> None:
+    def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = {{}}, types: EventTypes = (),
+                 metadata: MetadataHook | None = None) -> None:
         """{init}"""
-        self._client = AsyncClient(url, upcast=upcast, _io=BlockingIo)
+        self._client = AsyncClient(url, upcast=upcast, types=types, metadata=metadata, _io=BlockingIo)
 
     def __enter__(self) -> Client:
         return self
@@ -91,7 +92,7 @@ def generate() -> str:
         ast.unparse(part) for part in tree.body if isinstance(part, ast.ImportFrom) and part.module != "__future__"
     ]
     imports += ["from collections.abc import Iterator", "from ._blocking import BlockingIo, iterate, run"]
-    imports += ["from ._client import AsyncClient, Consistency, HandlerT, Made, State"]
+    imports += ["from ._client import AsyncClient, Consistency, HandlerT, Made, MetadataHook, State"]
     text = HEAD + "\n".join(imports) + CLASS.format(more=more, init=doc_of(init))
     return text + "\n" + "\n\n".join(map(method, public_methods(client))) + "\n"
 

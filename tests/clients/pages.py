@@ -16,7 +16,7 @@ import unittest
 
 from cluster import ROOT, Cluster
 
-PAGES = ("exactly-once", "conditional-appends", "migrating")
+PAGES = ("exactly-once", "read-models", "conditional-appends", "migrating")
 # By client: the column of its code in a table, and how a block of it begins.
 LANGUAGES = {"python": (1, "python"), "typescript": (2, "ts")}
 PRINTED = re.compile(r"(?:print|console\.log)\(.*?\).*?(?:#|//) (.+)$", re.M)

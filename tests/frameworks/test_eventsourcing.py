@@ -4,7 +4,9 @@ test has a store of its own, so that positions begin at 1."""
 import contextlib
 import io
 import os
+import subprocess
 import sys
+import tempfile
 import threading
 import unittest
 from unittest import mock
@@ -18,6 +20,7 @@ import bank  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from eventsourcing.dcb.tests import DCBRecorderTestCase  # noqa: E402
 from eventsourcing.persistence import (  # noqa: E402
+    DatabaseError,
     DataError,
     InfrastructureFactoryError,
     IntegrityError,
@@ -181,6 +184,24 @@ class WhatTheSuitesLeaveOut(WithStore):
         self.assertEqual(recorder.select_events(one), [mixed[0], mixed[2]])
         self.assertEqual(recorder.select_events(other, lte=7, desc=True), [mixed[3], mixed[1]])
 
+    def test_a_deleted_aggregate_can_be_created_again(self):
+        recorder, snapshots, one = self.recorder(), adapter.AnnalSnapshotRecorder(self.store, "Shop"), uuid4()
+        for count in (5, 2, 4):
+            events = [stored(one, version) for version in range(1, count + 1)]
+            for event in events:
+                recorder.insert_events([event])
+            self.assertRaises(IntegrityError, recorder.insert_events, [stored(one, 1)])
+            self.assertEqual(recorder.select_events(one), events)
+            self.assertEqual(recorder.select_events(one, gt=1), events[1:])
+            self.assertEqual(recorder.select_events(one, lte=2, desc=True), events[1::-1])
+            notified = [(one.originator_id, one.originator_version) for one in recorder.select_notifications(None, 9)]
+            self.assertEqual(notified, [(one, version) for version in range(1, count + 1)])
+            self.assertEqual(snapshots.select_events(one), [])
+            snapshots.insert_events([events[1]])
+            self.assertEqual(snapshots.select_events(one, lte=2), [events[1]])
+            self.store.stream_delete(f"Shop-{one}")
+            self.assertEqual(recorder.select_events(one), [])
+
     def test_versions_without_the_ones_before_are_refused(self):
         recorder, one = self.recorder(), uuid4()
         recorder.insert_events([stored(one, 1)])
@@ -266,6 +287,30 @@ class WhatTheSuitesLeaveOut(WithStore):
         nobody = annal.connect("annal://127.0.0.1:1?timeout_ms=100")
         with self.assertRaises(OperationalError):
             adapter.AnnalApplicationRecorder(nobody).max_notification_id()
+
+
+class WithNarrowToken(unittest.TestCase):
+    def test_nothing_is_tracked_or_decided_on_a_part_of_the_application(self):
+        key = os.path.join(self.enterContext(tempfile.TemporaryDirectory()), "key")
+        subprocess.run([annal.testing.find_program(), "--make-cluster-key", key], check=True, capture_output=True)
+        url = self.enterContext(annal.testing.node({"cluster-key-file": key})) + "&timeout_ms=60000"
+        admin = self.enterContext(annal.connect(url))
+        while True:  # a new cluster needs a moment to reach the feature level of tokens
+            with contextlib.suppress(annal.Unsupported):
+                token = admin.call("token_make", {"token": "part", "grants": ["read:Shop-a*"]}, write=True)["token"]
+                break
+        store = self.enterContext(annal.connect(f"annals://{token}@{url.partition('@')[2]}"))
+        recorder, decisions = adapter.AnnalApplicationRecorder(store, "Shop"), adapter.AnnalDCBRecorder(store, "Shop")
+        for call in (
+            lambda: recorder.select_notifications(None, 10),
+            recorder.max_notification_id,
+            lambda: next(recorder.subscribe()),
+            decisions.read,
+            lambda: next(decisions.subscribe()),
+        ):
+            with self.assertRaises(DatabaseError) as raised:
+                call()
+            self.assertIsInstance(raised.exception.__cause__, annal.AccessDenied)
 
 
 class WithCluster(unittest.TestCase):

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from ._client import AsyncClient
+from ._client import AsyncClient, MetadataHook
 from ._client_blocking import Client
+from ._codecs import Codec, EventTypes, Upcast
 from ._erasure import Erasure, ErasureNode, ErasureStatus
 from ._errors import (
     AccessDenied,
@@ -46,21 +47,28 @@ from ._events import (
     Retention,
     Snapshot,
     StreamInfo,
-    Upcast,
     new,
     new_id,
 )
 from ._query import Query, query
+from ._read_model import ReadModel
 
-__version__ = "0.1.0"
+__version__ = "0.2.0.dev0"
 
 
-def connect(url: str | None = None, *, upcast: Mapping[str, Upcast] = {}) -> Client:
+def connect(
+    url: str | None = None,
+    *,
+    upcast: Mapping[str, Upcast] = {},
+    types: EventTypes = (),
+    metadata: MetadataHook | None = None,
+) -> Client:
     """Return a client for the cluster at `url`, such as annal://HOST:PORT,…
 
     The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast` maps event types to functions that
-    convert old data to its current form."""
-    return Client(url, upcast=upcast)
+    convert old data to its current form. `types` registers the classes that `event.data` returns. `metadata` is called
+    for each append, and returns keys to add to the events' metadata."""
+    return Client(url, upcast=upcast, types=types, metadata=metadata)
 
 
 __all__ = [
@@ -74,6 +82,7 @@ __all__ = [
     "ClaimHeld",
     "Client",
     "Closed",
+    "Codec",
     "Condition",
     "ConditionFailed",
     "Erasure",
@@ -91,6 +100,7 @@ __all__ = [
     "OtherStore",
     "Overloaded",
     "Query",
+    "ReadModel",
     "Refused",
     "Retention",
     "Snapshot",

@@ -98,6 +98,8 @@ def parse(url: str) -> Address:
     if not isinstance(url, str):
         raise TypeError(f"the cluster URL must be a string: {SHAPE}")
     url = _bare(url)
+    if re.search("[\ud800-\udc7f\udd00-\udfff]", url):
+        raise ValueError("the URL is not valid Unicode")
     try:
         return _parse(url)
     except ValueError:

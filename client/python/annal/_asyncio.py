@@ -1,21 +1,28 @@
-"""Connections for AsyncClient, in the event loop that first used it."""
+"""Connections for AsyncClient. They belong to one event loop, and move to another only when that one has stopped."""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import socket
+import threading
 import time
 from collections.abc import Awaitable, Coroutine, Sequence
 from typing import Any, Callable, cast
 
-from ._address import split_node
+from . import _errors as errors
+from ._blocking import repeat_in_thread
 from ._events import Batch
 from ._io import Io
 from ._link import Link
 from ._machine import Machine
 from ._node import Call
+from ._places import look_up
 from ._secure import CLOSED
 from ._signals import ended_by_signal
 from ._subscription import Subscription
+
+OTHER_LOOP = "this AsyncClient is in use in another event loop: create one for each loop, or share a blocking Client"
 
 
 class Connection(asyncio.Protocol):
@@ -26,24 +33,42 @@ class Connection(asyncio.Protocol):
         self.link = link
         self.transport: asyncio.Transport | None = None
         self.reading = True
-        self.connecting = asyncio.get_running_loop().create_task(self.connect())
+        self.loop = asyncio.get_running_loop()
+        self.connecting = self.loop.create_task(self.connect())
 
     async def connect(self) -> None:
-        host, port = split_node(self.link.address)
         try:
-            await asyncio.get_running_loop().create_connection(lambda: self, host, port)
+            try:
+                found = look_up(self.link.address, socket.AI_NUMERICHOST)
+            except socket.gaierror:
+                found = await self.loop.run_in_executor(None, look_up, self.link.address)
+            family, kind, protocol, _, where = self.io.machine.places.choose(self.link, found)
+            connection = socket.socket(family, kind, protocol)
+            try:
+                connection.setblocking(False)
+                await self.loop.sock_connect(connection, where)
+            except BaseException:
+                connection.close()
+                raise
+            await self.loop.create_connection(lambda: self, sock=connection)
         except OSError as error:
-            self.lost(error.strerror or str(error))
+            self.lost(os.strerror(error.errno) if error.errno and error.errno > 0 else str(error))
+
+    def tell(self, what: Callable[[Machine], object]) -> None:
+        if self.loop is self.io.loop and not self.link.closed:
+            self.io.tell(what)
+        elif self.transport is not None:
+            self.transport.abort()
 
     def lost(self, why: str) -> None:
-        self.io.tell(lambda machine: machine.lost(self.link, why))
+        self.tell(lambda machine: machine.lost(self.link, why))
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        self.io.tell(lambda machine: machine.opened(self.link))
+        self.tell(lambda machine: machine.opened(self.link))
 
     def data_received(self, data: bytes) -> None:
-        self.io.tell(lambda machine: machine.received(self.link, data))
+        self.tell(lambda machine: machine.received(self.link, data))
 
     def connection_lost(self, error: Exception | None) -> None:
         self.lost(str(error) if error else CLOSED)
@@ -70,9 +95,11 @@ class Connection(asyncio.Protocol):
 class AsyncioIo(Io):
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self.loop: asyncio.AbstractEventLoop | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._planned = False
+        self._process = os.getpid()
+        self._moving = threading.Lock()
 
     def now(self) -> float:
         return time.monotonic()
@@ -86,22 +113,38 @@ class AsyncioIo(Io):
         self._plan()
 
     def _plan(self) -> None:
-        if not self._planned:
+        if not self._planned and self.loop is not None:
             self._planned = True
-            self._running_loop().call_soon(self._work)
+            self.loop.call_soon(self._work, self.loop)
 
-    def _running_loop(self) -> asyncio.AbstractEventLoop:
+    def _enter(self) -> asyncio.AbstractEventLoop:
+        """Return the running loop, moving the client to it. Raises RuntimeError if another running loop has it."""
         running = asyncio.get_running_loop()
-        if self._loop is not running:
-            if self._loop is not None:  # the connections ended with it
-                self.machine.disown()
-                self.machine.changed.clear()
-            self._loop = running
+        if self.loop is not running:
+            with self._moving:
+                self._move(running)
         return running
 
-    def _work(self) -> None:
+    def _move(self, running: asyncio.AbstractEventLoop) -> None:
+        old = self.loop
+        if old is not None and self._process == os.getpid() and not old.is_closed():
+            if old.is_running():
+                raise RuntimeError(OTHER_LOOP)
+            for call in self.machine.calls():  # their tasks must not hang if the old loop runs again
+                call.maybe_happened |= call.node is not None and call.to_leader
+                call.finish(error=errors.Closed("the client moved to another event loop before the response arrived"))
+            for subscription in self.machine.subscriptions:
+                subscription.tell()
+        self.machine.disown()
+        self.machine.changed.clear()
+        self.loop, self._process, self._planned, self._timer = running, os.getpid(), False, None
+        self._plan()
+
+    def _work(self, loop: asyncio.AbstractEventLoop) -> None:
+        if loop is not self.loop:
+            return
         self._planned = False
-        loop, machine = self._running_loop(), self.machine
+        machine = self.machine
         machine.now = self.now()
         due = machine.work()
         while machine.changed:
@@ -110,7 +153,7 @@ class AsyncioIo(Io):
             self._timer.cancel()
             self._timer = None
         if due != float("inf"):
-            self._timer = loop.call_later(max(0.0, due - self.now()), self._work)
+            self._timer = loop.call_later(max(0.0, due - self.now()), self._work, loop)
 
     def _apply(self, link: Link) -> None:
         if link.handle is not None:
@@ -121,36 +164,44 @@ class AsyncioIo(Io):
     # ---- waiting ----
 
     async def call(self, call: Call) -> Any:
-        done = self._running_loop().create_future()
+        done = self._enter().create_future()
         call.wake = lambda: None if done.done() else done.set_result(None)
         self.tell(lambda machine: machine.start(call))
         try:
             await done
         except asyncio.CancelledError:
-            self.machine.cancel(call)
+            if not call.done and self.loop is done.get_loop():
+                self.machine.cancel(call)
             raise
         if call.error is not None:
             raise call.error
         return call.result
 
-    def follow(self, what: Any, after: int) -> Subscription:
+    def follow(self, what: Any, after: int, reader: str = "") -> Subscription:
+        self._enter()
         self.machine.now = self.now()
-        subscription = Subscription(self.machine, what, after)
+        subscription = Subscription(self.machine, what, after, reader)
         self._plan()
         return subscription
 
     def unfollow(self, subscription: Subscription) -> None:
-        subscription.end(None)
-        if self._loop is not None and not self._loop.is_closed():
-            self._plan()
+        """A generator can be finalized outside the client's loop."""
+        subscription.wake = None
+        if self.loop is None or not self.loop.is_running():
+            subscription.end(None)
+        elif self.loop is asyncio._get_running_loop():
+            self.tell(lambda _: subscription.end(None))
+        else:
+            self.loop.call_soon_threadsafe(self.unfollow, subscription)
 
     def cancel(self, subscription: Subscription) -> None:
         subscription.cancelled = True
-        if self._loop is not None and not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(subscription.tell)
+        if self.loop is not None and not self.loop.is_closed():
+            self.loop.call_soon_threadsafe(subscription.tell)
 
     async def next(self, subscription: Subscription, until: float | None = None) -> Batch | None:
         while True:
+            loop = self._enter()
             batch = subscription.take()
             if self.machine.changed:
                 self._plan()
@@ -160,12 +211,18 @@ class AsyncioIo(Io):
                 if subscription.error is not None:
                     raise subscription.error
                 return None
+            if until is not None and self.now() >= until:
+                return None
             news = asyncio.Event()
             subscription.wake = news.set
+            # Before Python 3.12, wait_for() can swallow a cancellation.
+            timer = None if until is None else loop.call_later(until - self.now(), news.set)
             try:
-                await asyncio.wait_for(news.wait(), None if until is None else until - self.now())
-            except asyncio.TimeoutError:
-                return None
+                await news.wait()
+            finally:
+                subscription.wake = None
+                if timer is not None:
+                    timer.cancel()
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -182,19 +239,32 @@ class AsyncioIo(Io):
             raise cancelled
 
     async def together(self, tasks: Sequence[Callable[[], Awaitable[None]]], stop: Callable[[], None]) -> None:
-        running = [asyncio.ensure_future(task()) for task in tasks]
+        failed: list[Exception] = []
+
+        async def work(task: Callable[[], Awaitable[None]]) -> None:
+            try:
+                await task()
+            except Exception as error:
+                failed.append(error)
+
+        running = [asyncio.ensure_future(work(task)) for task in tasks]
         try:
             with ended_by_signal(stop):
                 await asyncio.gather(*running)
-        finally:
+        except BaseException:
             stop()
             for task in running:
                 task.cancel()
             await asyncio.gather(*running, return_exceptions=True)
+            raise
+        if failed:
+            raise failed[0]
+
+    def repeat(self, step: Callable[[Io], Awaitable[float | None]], delay: float) -> Callable[[], None]:
+        return repeat_in_thread(self.machine, step, delay)
 
     async def close(self) -> None:
+        loop = self._enter()
         self.machine.shut()
-        if self._loop is None:
-            return
-        self._work()
-        await asyncio.sleep(0)  # transports close in a turn of their own
+        self._work(loop)
+        await asyncio.sleep(0)  # transports close in the loop's next iteration

@@ -1,6 +1,9 @@
 """
-Sockets for Client, without a thread of their own. Of the threads that wait for answers, one moves the bytes for all of
-them. When it has its own answer, the next one takes over.
+Sockets for Client, without a background thread. One of the threads that wait for responses polls the sockets for all of
+them, and another takes over when it has its response.
+
+A finalizer or a signal handler can re-enter the client on a thread that is already inside it. Such a call uses a
+temporary connection, and closing is deferred until the interrupted code has finished its step.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ import selectors
 import socket
 import threading
 import time
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator, Sequence
 from typing import (
     Any,
@@ -17,19 +21,20 @@ from typing import (
     TypeVar,
 )
 
-from ._address import split_node
 from ._events import Batch
 from ._io import Io
 from ._link import Link
 from ._machine import Machine
 from ._node import Call
+from ._places import Place, look_up
 from ._secure import CLOSED
 from ._signals import ended_by_signal
 from ._subscription import Subscription
 
 RECEIVE_BYTES = 256 << 10
 T = TypeVar("T")
-Place = Any  # one of what getaddrinfo() finds
+
+_fork_locks: dict[int, threading.RLock] = {}  # by process ID: an inherited lock may be held by a thread that is gone
 
 
 def run(steps: Awaitable[T]) -> T:
@@ -54,11 +59,6 @@ def iterate(steps: AsyncIterator[T]) -> Iterator[T]:
             run(close())
 
 
-def look_up(address: str, flags: int = 0) -> list[Place]:
-    host, port = split_node(address)
-    return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
-
-
 def connect(place: Place) -> socket.socket:
     """A socket that is on its way there."""
     family, kind, protocol, _, where = place
@@ -75,17 +75,38 @@ def connect(place: Place) -> socket.socket:
     return connection
 
 
+def repeat_in_thread(
+    machine: Machine, step: Callable[[Io], Awaitable[float | None]], delay: float
+) -> Callable[[], None]:
+    """Implement Io.repeat() with a thread that has its own connection to the cluster of `machine`."""
+    io, stopped = BlockingIo(machine.sibling()), threading.Event()
+
+    def work(delay: float | None) -> None:
+        while delay is not None and not stopped.wait(delay):
+            delay = run(step(io))
+
+    def stop() -> None:
+        stopped.set()
+        run(io.close())  # ends a call in progress
+        thread.join()
+
+    thread = threading.Thread(target=work, args=(delay,), name="annal claim", daemon=True)
+    thread.start()
+    return stop
+
+
 class BlockingIo(Io):
     suspends = False
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self._refusals: dict[str, int] = {}  # of connections, by address
-        self._found: dict[Link, OSError | list[Place]] = {}  # where names of hosts lead to
         self._begin()
+        self._process = os.getpid()
 
     def _begin(self) -> None:
-        self._process = os.getpid()
+        self._found: dict[Link, OSError | list[Place]] = {}  # resolved host names
+        self._inside: set[int] = set()  # the threads that are in _locked()
+        self._deferred: deque[Callable[[], None]] = deque()
         self._lock = threading.Lock()  # of everything here, and of the machine
         self._changed = threading.Condition(self._lock)
         self._selector = selectors.DefaultSelector()
@@ -103,13 +124,53 @@ class BlockingIo(Io):
         self._bell.close()
         self._selector.close()
 
-    def _enter(self) -> None:
-        """After fork() each process has connections of its own."""
+    def _leave_parent(self) -> None:
+        """Give a forked child its own connections. Several of its threads can get here at once."""
+        process = os.getpid()
+        with _fork_locks.setdefault(process, threading.RLock()):
+            if self._process != process:
+                for inherited in (self._selector, self._alarm, self._bell):
+                    inherited.close()
+                self._begin()
+                self.machine.disown()
+                self._process = process
+
+    def _is_reentered(self) -> bool:
         if self._process != os.getpid():
-            for inherited in (self._selector, self._alarm, self._bell):
-                inherited.close()
-            self._begin()
-            self.machine.disown()
+            self._leave_parent()
+        return threading.get_ident() in self._inside
+
+    def _locked(self, work: Callable[[], T]) -> T:
+        if self._is_reentered():
+            raise RuntimeError("follow() cannot run in a signal handler or finalizer that interrupted the same client")
+        thread = threading.get_ident()
+        try:
+            self._inside.add(thread)
+            with self._lock:
+                self.machine.now = self.now()
+                try:
+                    return work()
+                finally:
+                    self._run_deferred()
+        finally:
+            self._inside.discard(thread)
+
+    def _end(self, ending: Callable[[], None]) -> None:
+        """Run a function that closes connections: now, or as soon as the interrupted code allows it."""
+        reentered = self._is_reentered()
+        self._deferred.append(ending)
+        if reentered:
+            self._ring()
+        else:
+            self._locked(self._run_deferred)
+
+    def _run_deferred(self) -> None:
+        while self._deferred:
+            self._deferred.popleft()()
+            self._apply()
+            self._changed.notify_all()
+            if self._polling:
+                self._ring()
 
     def now(self) -> float:
         return time.monotonic()
@@ -117,8 +178,6 @@ class BlockingIo(Io):
     # ---- sockets; under the lock ----
 
     def _lost(self, link: Link, error: OSError) -> None:
-        if not link.is_open:
-            self._refusals[link.address] = self._refusals.get(link.address, 0) + 1
         self.machine.lost(link, error.strerror or str(error))
 
     def _apply(self) -> None:
@@ -142,7 +201,6 @@ class BlockingIo(Io):
                 self._lost(link, error)
 
     def _open(self, link: Link) -> None:
-        """A name may stand for several places: each attempt takes the next."""
         found = self._found.pop(link, None)
         if found is None:
             try:
@@ -152,8 +210,7 @@ class BlockingIo(Io):
                 return
         if isinstance(found, OSError):
             raise found
-        place = found[self._refusals.get(link.address, 0) % len(found)]
-        link.handle = connect(place)
+        link.handle = connect(self.machine.places.choose(link, found))
         self._selector.register(link.handle, selectors.EVENT_WRITE, link)
 
     def _look_up(self, link: Link) -> None:
@@ -163,11 +220,14 @@ class BlockingIo(Io):
             found = look_up(link.address)
         except OSError as error:
             found = error
-        with self._lock:
+
+        def deliver() -> None:
             if not link.closed:
                 self._found[link] = found
                 self.machine.changed[link] = None
             self._ring()
+
+        self._locked(deliver)
 
     def _watch(self, link: Link, events: int) -> None:
         known = self._selector.get_map().get(link.handle)
@@ -228,6 +288,7 @@ class BlockingIo(Io):
         machine = self.machine
         machine.now = self.now()
         self._news = False
+        self._run_deferred()
         until = min(until, machine.work())
         self._apply()
         if self._news:
@@ -278,9 +339,7 @@ class BlockingIo(Io):
             pass
 
     async def call(self, call: Call) -> Any:
-        self._enter()
-        with self._lock:
-            self.machine.now = self.now()
+        def complete() -> None:
             call.wake = self._tell
             self.machine.start(call)
             try:
@@ -288,49 +347,53 @@ class BlockingIo(Io):
             except BaseException:
                 self.machine.cancel(call)
                 raise
+
+        if self._is_reentered():
+            return await self._call_separately(call)
+        self._locked(complete)
         if call.error is not None:
             raise call.error
         return call.result
 
-    def follow(self, what: Any, after: int) -> Subscription:
-        self._enter()
-        with self._lock:
-            self.machine.now = self.now()
-            subscription = Subscription(self.machine, what, after)
-            subscription.wake = self._tell
-            return subscription
+    async def _call_separately(self, call: Call) -> Any:
+        io = BlockingIo(self.machine.sibling())
+        try:
+            return await io.call(call)
+        finally:
+            self.machine.observe(io.machine.position)
+            await io.close()
+
+    def follow(self, what: Any, after: int, reader: str = "") -> Subscription:
+        subscription = self._locked(lambda: Subscription(self.machine, what, after, reader))
+        subscription.wake = self._tell
+        return subscription
 
     def unfollow(self, subscription: Subscription) -> None:
-        self._enter()
-        with self._lock:
-            subscription.end(None)
-            self._apply()
-            self._changed.notify_all()
-            if self._polling:
-                self._ring()
+        self._end(lambda: subscription.end(None))
 
     def cancel(self, subscription: Subscription) -> None:
         subscription.cancelled = True
         self._ring()
 
     async def next(self, subscription: Subscription, until: float | None = None) -> Batch | None:
-        self._enter()
-        with self._lock:
-            taken: list[Batch] = []
+        taken: list[Batch] = []
 
-            def ready() -> bool:
-                batch = subscription.take()
-                if batch is not None:
-                    taken.append(batch)
-                return batch is not None or subscription.ended or subscription.cancelled
+        def ready() -> bool:
+            batch = subscription.take()
+            if batch is not None:
+                taken.append(batch)
+            return batch is not None or subscription.ended or subscription.cancelled
 
+        def wait() -> None:
             self._wait(ready, float("inf") if until is None else until)
             self._apply()  # allow the node to send more
-            if taken:
-                return taken[0]
-            if subscription.error is not None:
-                raise subscription.error
-            return None
+
+        self._locked(wait)
+        if taken:
+            return taken[0]
+        if subscription.error is not None:
+            raise subscription.error
+        return None
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
@@ -342,8 +405,10 @@ class BlockingIo(Io):
         def work(task: Callable[[], Awaitable[None]]) -> None:
             try:
                 run(task())
-            except BaseException as error:
+            except Exception as error:
                 failed.append(error)
+            except BaseException as error:
+                failed.insert(0, error)
                 stop()
             finally:
                 left.release()
@@ -365,11 +430,8 @@ class BlockingIo(Io):
         if failed:
             raise failed[0]
 
+    def repeat(self, step: Callable[[Io], Awaitable[float | None]], delay: float) -> Callable[[], None]:
+        return repeat_in_thread(self.machine, step, delay)
+
     async def close(self) -> None:
-        self._enter()
-        with self._lock:
-            self.machine.shut()
-            self._apply()
-            self._changed.notify_all()
-            if self._polling:
-                self._ring()
+        self._end(self.machine.shut)

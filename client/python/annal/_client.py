@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import inspect
 import os
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
@@ -16,9 +15,11 @@ from typing import (
 )
 from uuid import UUID
 
-from . import _address
+from . import _address, _consumer, _decisions
 from . import _errors as errors
 from ._asyncio import AsyncioIo
+from ._codecs import EventTypes, Registry, Upcast, to_bytes
+from ._consumer import Consumer, OnError
 from ._erasure import Erasure, ErasureStatus, read_erasure, read_erasure_status
 from ._events import (
     Appended,
@@ -34,19 +35,19 @@ from ._events import (
     Retention,
     Snapshot,
     StreamInfo,
-    Upcast,
     condition_list,
     event_list,
+    mark_erased,
     new_id,
-    to_bytes,
     to_nanoseconds,
     whole_number,
 )
 from ._io import Io
 from ._machine import Machine
 from ._node import Call
-from ._process import Process
+from ._process import Process, Start
 from ._query import Names, Query, check_erasable, check_query, name_list
+from ._read_model import Projection, ReadModel
 from ._writes import expect_of, to_writes
 
 URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
@@ -57,10 +58,10 @@ State = TypeVar("State")
 Answer = TypeVar("Answer")
 MaybeAwaitable = Union[Answer, Awaitable[Answer]]
 Made = Union[None, NewEvents]
+MetadataHook = Callable[[], Union[Mapping[str, Any], None]]
 HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
 
-NARROWED = "decide() needs all matching events, but this account may not read some of them"
-LAST_ATTEMPT = 0.1  # with less of its time left, a decision is not tried again: it would end without an outcome
+MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events
 TIMEOUT_MAX = 3600  # seconds; what is longer is mostly meant as milliseconds
 
 
@@ -86,19 +87,35 @@ class AsyncClient:
         url: str | None = None,
         *,
         upcast: Mapping[str, Upcast] = {},
+        types: EventTypes = (),
+        metadata: MetadataHook | None = None,
         _io: Callable[[Machine], Io] | None = None,
     ) -> None:
         """`url` is annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast`
-        maps event types to functions that convert old data to its current form."""
+        maps event types to functions that convert old data to its current form. `types` registers the classes that
+        `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata."""
         address = _address.parse(url or _address.of_environment(os.environ) or URL_DEFAULT)
-        self._machine = Machine(address, upcast)
+        if metadata is not None and not callable(metadata):
+            raise TypeError(f"metadata is {metadata!r}: expected a function that returns a dict")
+        self._registry = Registry(types, upcast)
+        self._metadata = metadata
+        self._machine = Machine(address, self._registry.decoders)
         self._io = (_io or AsyncioIo)(self._machine)
-        self._processes: dict[str, Process] = {}
+        self._consumers: dict[str, Consumer] = {}
 
     async def close(self) -> None:
-        """Close all connections, ending any calls and subscriptions in progress."""
+        """Close all connections, ending any calls and subscriptions in progress. Running consumers first get the
+        default timeout to finish their current events and store their progress."""
         self.stop()
-        await self._io.close()
+        try:
+            _, deadline = self._left(None)
+            for consumer in list(self._consumers.values()):
+                while consumer.running and consumer is not _consumer.current.get() and self._io.now() < deadline:
+                    await self._io.sleep(0.01)
+                if consumer.running:
+                    await consumer.finish()
+        finally:
+            await self._io.close()
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -116,6 +133,8 @@ class AsyncClient:
 
     def observe(self, position: int) -> None:
         """Make later reads include everything up to this position."""
+        if isinstance(position, int) and position > 0:
+            whole_number(position, "position")
         self._machine.observe(position)
 
     # ---- calls ----
@@ -169,17 +188,17 @@ class AsyncClient:
         self, method: str, params: dict[str, Any], consistency: Consistency | None, timeout: float | None
     ) -> Any:
         needs = "erase" if params.get("marks") or params.get("erased") else "life" if params.get("deleted") else ""
+        if method in MARKED:  # nodes without erasure ignore the parameter
+            params = {**params, "marks": True}
         if consistency is None:
             return await self._call(method, params, timeout, in_session=True, needs=needs)
         asked = consistency if isinstance(consistency, str) else {"at_least": consistency}
         return await self._call(method, {**params, "consistency": asked}, timeout, needs=needs)
 
     def _events(self, page: dict[str, Any]) -> list[Event]:
-        events = [Event(raw, self._machine.upcast) for raw in page["events"]]
-        erased = frozenset(page.get("erased", ()))
-        for event in events if erased else ():
-            if event.position in erased:
-                event.mark_erased()
+        upcast = self._machine.upcast
+        events = [Event(raw, upcast) for raw in page["events"]]
+        mark_erased(events, page.get("erased", ()))
         return events
 
     async def call(
@@ -194,7 +213,10 @@ class AsyncClient:
         """Call any method of docs/reference/protocol.md. Set `write` if it changes anything, so that it is not retried
         after an unknown outcome. `needs` names a feature that the node must list in `hello`; otherwise the call is not
         sent."""
-        return await self._call(method, dict(params), timeout, writes=write, repeatable=not write, needs=needs)
+        if not isinstance(method, str) or not method.isascii():
+            raise TypeError(f"method is {method!r}: expected the name of a protocol method")
+        request = {**params, "timeout_ms": None}  # each attempt sets its own
+        return await self._call(method, request, timeout, writes=write, repeatable=not write, needs=needs)
 
     # ---- append ----
 
@@ -227,7 +249,10 @@ class AsyncClient:
     ) -> Appended:
         if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
             raise TypeError(f"{checkpoint!r} is not a Checkpoint(consumer, position)")
-        writes = to_writes(events)
+        metadata = self._metadata() if self._metadata is not None and events else None
+        if metadata is not None and not isinstance(metadata, Mapping):
+            raise TypeError(f"the metadata hook returned {metadata!r}: expected a dict or None")
+        writes = to_writes(events, self._registry, metadata)
         request: dict[str, Any] = {
             "writes": writes or None,
             "checks": (expect_of(writes, expect) if expect is not None else None) or None,
@@ -270,38 +295,11 @@ class AsyncClient:
         """Read the matching events, pass them to `decision`, and append its result on the condition that no new event
         matches.
 
-        After a conflict, `decision` is called again with the new events included. ConditionFailed is raised if the
-        conflicts continue until the timeout. Returns None if `decision` returns no event."""
+        After a conflict, the events are read again and `decision` is called again. ConditionFailed is raised if the
+        conflicts continue until the timeout. The append has a timeout of its own, however long `decision` took. Returns
+        None if `decision` returns no event."""
         check_query(query)
-        seconds, deadline = self._left(timeout)
-        events: list[Event] = []
-        seen = 0
-        conflict: errors.ConditionFailed | None = None
-        while True:
-            if conflict is not None and self._io.now() > deadline - seconds * LAST_ATTEMPT:
-                raise conflict
-            seen = await self._read_on(query, events, seen, deadline)
-            made = event_list(await self._result_of(decision(list(events))))
-            if not made:
-                return None
-            left = deadline - self._io.now()
-            try:
-                return await self._append(made, None, Condition(query, seen), None, max(left, 0.001))
-            except errors.ConditionFailed as error:
-                conflict = error
-                self.observe(error.position)
-
-    async def _read_on(self, query: Query, events: list[Event], seen: int, deadline: float) -> int:
-        """Add the events behind `seen`. Returns the position up to which all are there."""
-        request: dict[str, Any] = {"query": query.to_wire(), "from": seen + 1}
-        while True:
-            page = await self._read("read_all", request, None, max(deadline - self._io.now(), 0.001))
-            if page.get("narrowed"):
-                raise errors.AccessDenied(NARROWED, {"needs": "read"})
-            events.extend(Event(raw, self._machine.upcast) for raw in page["events"])
-            if page["end"]:
-                return max(seen, int(page["head"]))
-            request["from"] = page["next"]
+        return await _decisions.decide(self, query, decision, timeout)
 
     async def update(
         self,
@@ -312,6 +310,7 @@ class AsyncClient:
         *,
         snapshot_every: int = 0,
         snapshot_type: str = "",
+        snapshot_codec: Any = None,
         timeout: float | None = None,
     ) -> Appended | None:
         """Like decide(), for one stream. `fold` computes the state from the stream's events, and `decision` returns new
@@ -319,57 +318,12 @@ class AsyncClient:
         events for other streams.
 
         With `snapshot_every`, the state is stored as a JSON snapshot after that many events, and later updates start
-        from it. Change `snapshot_type` whenever you change `fold`; snapshots of other types are ignored."""
-        seconds, deadline = self._left(timeout)
-        state, folded, stored = copy.deepcopy(initial), 0, 0
-        conflict: errors.WrongExpectedVersion | None = None
-        if snapshot_every:
-            loaded = await self.load(stream, timeout=timeout)
-            if loaded.snapshot is not None and loaded.snapshot.type == snapshot_type:
-                state, folded = loaded.snapshot.data, loaded.snapshot.version
-                stored = folded
-            for event in loaded.events if loaded.snapshot is None or stored else ():
-                state, folded = fold(state, event), event.version
-        version = folded
-        while True:
-            if conflict is not None and deadline - self._io.now() < seconds * LAST_ATTEMPT:
-                raise conflict
-            async for events, seen in self._pages_behind(stream, version, deadline):
-                version = seen
-                for event in events:
-                    state, folded = fold(state, event), event.version
-            made = event_list(await self._result_of(decision(state)))
-            if not made:
-                return None
-            left = deadline - self._io.now()
-            try:
-                appended = await self._append(made, {stream: version}, None, None, max(left, 0.001))
-                break
-            except errors.WrongExpectedVersion as error:
-                conflict = error
-                if error.events:
-                    self.observe(error.events[-1].position)
-        if snapshot_every and folded - stored >= snapshot_every:
-            try:
-                await self.snapshot_put(stream, folded, state, snapshot_type)
-            except (errors.Unavailable, errors.StreamDeleted, errors.WrongExpectedVersion):
-                pass  # the next update will store one, or somebody has deleted the stream meanwhile
-        return appended
+        from it. Change `snapshot_type` whenever you change `fold`; snapshots of other types are ignored.
 
-    async def _pages_behind(
-        self, stream: str, version: int, deadline: float
-    ) -> AsyncIterator[tuple[Sequence[Event], int]]:
-        """Events, and the version that the stream has with them: a higher one where its last events are gone."""
-        request = {"stream": stream, "from": version + 1}
-        while True:
-            try:
-                page = await self._read("read_stream", request, None, max(deadline - self._io.now(), 0.001))
-            except errors.StreamNotFound:
-                return
-            yield self._events(page), max(version, page["version"] if page["end"] else page["next"] - 1)
-            if page["end"]:
-                return
-            request["from"] = page["next"]
+        `snapshot_codec` is the state's type, such as a dataclass or dict[int, str], or a Codec. It defaults to the type
+        of `initial`. If a snapshot would change the state, TypeError is raised before anything is appended."""
+        update = _decisions.Update(self, stream, fold, initial, snapshot_every, snapshot_type, snapshot_codec)
+        return await update.run(decision, timeout)
 
     # ---- read ----
 
@@ -391,8 +345,8 @@ class AsyncClient:
         `after` (exclusive) and `to` (inclusive) are versions for a stream, and positions otherwise. A stream that does
         not exist yields no events. `timeout` applies to each page.
 
-        With `marks`, `event.erased` identifies erased events. `skip_erased` omits them, but is not available for a
-        stream."""
+        `event.erased` identifies erased events. `skip_erased` omits them, but is not available for a stream. `marks`
+        only requires that the node supports erasure."""
         place, method = (1, "read_stream") if isinstance(what, str) else (0, "read_all")
         for name, value in (("after", after), ("to", to or 0), ("limit", limit or 0)):
             whole_number(value, name)
@@ -429,9 +383,11 @@ class AsyncClient:
         timeout: float | None = None,
     ) -> Event:
         """Return one event by position, by ID, or by stream and version. Raises NotFound if there is none."""
+        if id is not None and not isinstance(id, UUID):
+            raise TypeError(f"id is {id!r}: expected a uuid.UUID")
         request = {"position": position, "id": id and id.bytes, "stream": stream, "version": version}
         answer = await self._read("read_event", request, None, timeout)
-        return Event(answer["event"], self._machine.upcast)
+        return self._events({**answer, "events": [answer["event"]]})[0]
 
     async def count(self, query: Query | None = None, *, timeout: float | None = None) -> int:
         """Return the number of matching events."""
@@ -621,50 +577,75 @@ class AsyncClient:
         finally:
             self._io.unfollow(subscription)
 
-    def process(self, name: str, query: Query) -> Callable[[HandlerT], HandlerT]:
+    def process(
+        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning"
+    ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
         to append, or None.
 
         Its results are stored exactly once, despite crashes and concurrent instances, because they are appended
         atomically with the checkpoint `name`. One instance works while the others wait, if the nodes support claims.
         The handler is called again for an event whose results were not stored, so external side effects can happen
-        twice. New events derive their IDs, correlation_id and causation_id from the handled event."""
+        twice. New events derive their IDs, correlation_id and causation_id from the handled event.
 
-        check_query(query)
-        if not isinstance(name, str) or not name:
-            raise ValueError(f"the process name is {name!r}: expected a non-empty string")
+        `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
+        event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
+        a checkpoint ignores the existing events."""
+        process = Process(self, name, query, on_error, start)
 
         def register(handler: HandlerT) -> HandlerT:
             if not callable(handler):
                 raise TypeError(f"the handler of process '{name}' is {handler!r}: expected a function")
-            if name in self._processes:
-                raise ValueError(f"process '{name}' is already registered")
-            self._processes[name] = Process(self, name, query, handler)
+            self._register(process)
+            process.handler = handler
             return handler
 
         return register
 
+    def read_model(self, name: str, query: Query, model: ReadModel, *, on_error: OnError = "stop") -> None:
+        """Register a read model that run() keeps up to date with the matching events, deletions and erasures.
+
+        Its position is stored in the model's own transactions, so each event takes effect exactly once, and is mirrored
+        to the checkpoint `name`. One instance works while the others wait. If the store was restored, the consumer
+        stops with OtherStore until rebuild() is called. `on_error` is as in process()."""
+        self._register(Projection(self, name, query, model, on_error))
+
+    async def rebuild(self, name: str) -> None:
+        """Empty a registered read model, so that its running instance, or the next one, applies all events again."""
+        projection = self._consumers.get(name)
+        if not isinstance(projection, Projection):
+            raise ValueError(f"there is no read model {name!r}: register it with read_model() first")
+        await projection.rebuild()
+
+    def _register(self, consumer: Consumer) -> None:
+        if consumer.name in self._consumers:
+            raise ValueError(f"consumer '{consumer.name}' is already registered")
+        self._consumers[consumer.name] = consumer
+
     async def run(self, *names: str) -> None:
-        """Run the named processes, or all of them, until stop() is called. If one raises an error, all stop and the
-        error is raised. Ctrl-C or SIGTERM ends the program after the current events; a second signal ends it
-        immediately."""
+        """Run the named processes and read models, or all of them, until stop() is called. A consumer that fails logs
+        the error and stops alone; once all have stopped, the first error is raised. Ctrl-C or SIGTERM ends the program
+        after the current events; a second signal ends it immediately."""
         for name in names:
-            if name not in self._processes:
-                raise ValueError(f"there is no process {name!r}")
-        chosen = [self._processes[name] for name in names] if names else list(self._processes.values())
+            if name not in self._consumers:
+                raise ValueError(f"there is no process or read model {name!r}")
+        chosen = [self._consumers[name] for name in dict.fromkeys(names or self._consumers)]
         if not chosen:
             raise ValueError("there is no process to run: register one with @store.process(name, query)")
-        for process in chosen:
-            process.begin()
-        await self._io.together([process.run for process in chosen], lambda: self._stop(chosen))
+        for consumer in chosen:
+            if consumer.running:
+                raise RuntimeError(f"consumer '{consumer.name}' is already running")
+        for consumer in chosen:
+            consumer.begin()
+        await self._io.together([consumer.run for consumer in chosen], lambda: self._stop(chosen))
 
     def stop(self) -> None:
         """Make run() return after the current events. Safe to call from any thread and from signal handlers."""
-        self._stop(list(self._processes.values()))
+        self._stop(list(self._consumers.values()))
 
-    def _stop(self, processes: Sequence[Process]) -> None:
-        for process in processes:
-            process.stop()
+    def _stop(self, consumers: Sequence[Consumer]) -> None:
+        for consumer in consumers:
+            consumer.stop()
 
     # ---- checkpoints ----
 
@@ -741,8 +722,7 @@ class AsyncClient:
     # ---- snapshots ----
 
     async def load(self, stream: str, *, marks: bool = False, timeout: float | None = None) -> Loaded:
-        """Return a stream's latest snapshot and the events after it. With `marks`, `event.erased` identifies erased
-        events."""
+        """Return a stream's latest snapshot and the events after it. `marks` is as in read()."""
         _, deadline = self._left(timeout)
         try:
             answer = await self._read("load", {"stream": stream, "marks": marks or None}, None, timeout)

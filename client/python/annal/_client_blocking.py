@@ -9,7 +9,9 @@ from typing import Any, Callable
 from uuid import UUID
 
 from ._blocking import BlockingIo, iterate, run
-from ._client import AsyncClient, Consistency, HandlerT, Made, State
+from ._client import AsyncClient, Consistency, HandlerT, Made, MetadataHook, State
+from ._codecs import EventTypes, Upcast
+from ._consumer import OnError
 from ._erasure import Erasure, ErasureStatus
 from ._events import (
     Appended,
@@ -23,9 +25,10 @@ from ._events import (
     Retention,
     Snapshot,
     StreamInfo,
-    Upcast,
 )
+from ._process import Start
 from ._query import Names, Query
+from ._read_model import ReadModel
 
 
 class Client:
@@ -37,10 +40,18 @@ class Client:
     include this client's earlier writes.
     """
 
-    def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = {}) -> None:
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        upcast: Mapping[str, Upcast] = {},
+        types: EventTypes = (),
+        metadata: MetadataHook | None = None,
+    ) -> None:
         """`url` is annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast`
-        maps event types to functions that convert old data to its current form."""
-        self._client = AsyncClient(url, upcast=upcast, _io=BlockingIo)
+        maps event types to functions that convert old data to its current form. `types` registers the classes that
+        `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata."""
+        self._client = AsyncClient(url, upcast=upcast, types=types, metadata=metadata, _io=BlockingIo)
 
     def __enter__(self) -> Client:
         return self
@@ -51,7 +62,8 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Close all connections, ending any calls and subscriptions in progress."""
+        """Close all connections, ending any calls and subscriptions in progress. Running consumers first get the
+        default timeout to finish their current events and store their progress."""
         run(self._client.close())
 
     @property
@@ -108,8 +120,9 @@ class Client:
         """Read the matching events, pass them to `decision`, and append its result on the condition that no new event
         matches.
 
-        After a conflict, `decision` is called again with the new events included. ConditionFailed is raised if the
-        conflicts continue until the timeout. Returns None if `decision` returns no event."""
+        After a conflict, the events are read again and `decision` is called again. ConditionFailed is raised if the
+        conflicts continue until the timeout. The append has a timeout of its own, however long `decision` took. Returns
+        None if `decision` returns no event."""
         return run(self._client.decide(query, decision, timeout=timeout))
 
     def update(
@@ -121,6 +134,7 @@ class Client:
         *,
         snapshot_every: int = 0,
         snapshot_type: str = "",
+        snapshot_codec: Any = None,
         timeout: float | None = None,
     ) -> Appended | None:
         """Like decide(), for one stream. `fold` computes the state from the stream's events, and `decision` returns new
@@ -128,7 +142,10 @@ class Client:
         events for other streams.
 
         With `snapshot_every`, the state is stored as a JSON snapshot after that many events, and later updates start
-        from it. Change `snapshot_type` whenever you change `fold`; snapshots of other types are ignored."""
+        from it. Change `snapshot_type` whenever you change `fold`; snapshots of other types are ignored.
+
+        `snapshot_codec` is the state's type, such as a dataclass or dict[int, str], or a Codec. It defaults to the type
+        of `initial`. If a snapshot would change the state, TypeError is raised before anything is appended."""
         return run(
             self._client.update(
                 stream,
@@ -137,6 +154,7 @@ class Client:
                 initial,
                 snapshot_every=snapshot_every,
                 snapshot_type=snapshot_type,
+                snapshot_codec=snapshot_codec,
                 timeout=timeout,
             )
         )
@@ -159,8 +177,8 @@ class Client:
         `after` (exclusive) and `to` (inclusive) are versions for a stream, and positions otherwise. A stream that does
         not exist yields no events. `timeout` applies to each page.
 
-        With `marks`, `event.erased` identifies erased events. `skip_erased` omits them, but is not available for a
-        stream."""
+        `event.erased` identifies erased events. `skip_erased` omits them, but is not available for a stream. `marks`
+        only requires that the node supports erasure."""
         return iterate(
             self._client.read(
                 what,
@@ -329,20 +347,38 @@ class Client:
         omits erased events. With either option, `after` is a position even for a stream."""
         return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased))
 
-    def process(self, name: str, query: Query) -> Callable[[HandlerT], HandlerT]:
+    def process(
+        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning"
+    ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
         to append, or None.
 
         Its results are stored exactly once, despite crashes and concurrent instances, because they are appended
         atomically with the checkpoint `name`. One instance works while the others wait, if the nodes support claims.
         The handler is called again for an event whose results were not stored, so external side effects can happen
-        twice. New events derive their IDs, correlation_id and causation_id from the handled event."""
-        return self._client.process(name, query)
+        twice. New events derive their IDs, correlation_id and causation_id from the handled event.
+
+        `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
+        event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
+        a checkpoint ignores the existing events."""
+        return self._client.process(name, query, on_error=on_error, start=start)
+
+    def read_model(self, name: str, query: Query, model: ReadModel, *, on_error: OnError = "stop") -> None:
+        """Register a read model that run() keeps up to date with the matching events, deletions and erasures.
+
+        Its position is stored in the model's own transactions, so each event takes effect exactly once, and is mirrored
+        to the checkpoint `name`. One instance works while the others wait. If the store was restored, the consumer
+        stops with OtherStore until rebuild() is called. `on_error` is as in process()."""
+        self._client.read_model(name, query, model, on_error=on_error)
+
+    def rebuild(self, name: str) -> None:
+        """Empty a registered read model, so that its running instance, or the next one, applies all events again."""
+        run(self._client.rebuild(name))
 
     def run(self, *names: str) -> None:
-        """Run the named processes, or all of them, until stop() is called. If one raises an error, all stop and the
-        error is raised. Ctrl-C or SIGTERM ends the program after the current events; a second signal ends it
-        immediately."""
+        """Run the named processes and read models, or all of them, until stop() is called. A consumer that fails logs
+        the error and stops alone; once all have stopped, the first error is raised. Ctrl-C or SIGTERM ends the program
+        after the current events; a second signal ends it immediately."""
         run(self._client.run(*names))
 
     def stop(self) -> None:
@@ -388,8 +424,7 @@ class Client:
         return iterate(self._client.checkpoints(prefix))
 
     def load(self, stream: str, *, marks: bool = False, timeout: float | None = None) -> Loaded:
-        """Return a stream's latest snapshot and the events after it. With `marks`, `event.erased` identifies erased
-        events."""
+        """Return a stream's latest snapshot and the events after it. `marks` is as in read()."""
         return run(self._client.load(stream, marks=marks, timeout=timeout))
 
     def snapshot_put(

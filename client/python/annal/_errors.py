@@ -253,6 +253,15 @@ _CLASSES.update(
 )
 
 
+def narrowed(reader: str) -> AccessDenied:
+    """Return the error for a reader that would miss events permanently because of its grants."""
+    return AccessDenied(
+        f"{reader} needs all matching events, but this account may not read some of them: grant it read access, or "
+        "restrict the query with categories, streams or stream_prefix",
+        {"needs": "read"},
+    )
+
+
 def of_answer(fields: Mapping[str, Any], events: Sequence[Event] = ()) -> AnnalError:
     """Convert a node's error to an exception."""
     kind = _CLASSES.get(str(fields.get("code")), AnnalError)

@@ -2,70 +2,70 @@
 
 from __future__ import annotations
 
-import json
 import os
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import date, datetime, timedelta, timezone
-from typing import (
-    Any,
-    Callable,
-    NamedTuple,
-    Union,
-)
+from datetime import datetime, timedelta, timezone
+from typing import Any, NamedTuple, Union
 from uuid import UUID
 
+from ._codecs import Registry, Upcast, from_bytes, is_model, to_json
+from ._codecs import to_bytes as to_bytes
 from ._query import Names, Query, check_query, name_list
 
 Expected = Union[int, str]
 """A version, "any", "no_stream" or "stream_exists"."""
-Upcast = Callable[[Any], Any]
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-
-
-# ---- JSON at the edge ----
-
-
-def _plain(value: object) -> Any:
-    if isinstance(value, UUID):
-        return str(value)
-    if isinstance(value, (datetime, date)):
-        return value.isoformat()
-    if isinstance(value, (set, frozenset)):
-        return sorted(value)
-    raise TypeError(f"{type(value).__name__} cannot be encoded as JSON: {value!r}")
-
-
-def to_bytes(value: Any) -> bytes:
-    """Encode a payload: bytes are unchanged, None is empty, and anything else becomes JSON."""
-    if isinstance(value, (bytes, bytearray, memoryview)):
-        return bytes(value)
-    if value is None:
-        return b""
-    text = json.dumps(value, default=_plain, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-    return text.encode()
-
-
-def from_bytes(value: bytes, what: str) -> Any:
-    if not value:
-        return None
-    try:
-        return json.loads(value)
-    except ValueError:
-        raise ValueError(f"{what} is not JSON: read its bytes instead") from None
 
 
 # ---- read ----
 
 
 class Event:
-    """A stored event."""
+    """A stored event. In a unit test, create one with Event.of()."""
 
     __slots__ = ("_data", "_erased", "_raw", "_upcast")
 
     def __init__(self, raw: Sequence[Any], upcast: Mapping[str, Upcast] = {}) -> None:
         self._raw = raw
         self._upcast = upcast
+
+    @classmethod
+    def of(
+        cls,
+        type: Any,
+        data: Any = None,
+        *,
+        stream: str = "Test-1",
+        version: int = 1,
+        position: int = 1,
+        id: UUID | None = None,
+        created: int | datetime = 0,
+        metadata: Any = None,
+        tags: Names = (),
+        erased: bool = False,
+    ) -> Event:
+        """Create an event from its fields, without a store. As with new(), a dataclass or pydantic model can take the
+        place of `type` and `data`."""
+        given = NewEvent(stream, type, data, tags, metadata, id)
+        header = [position, version, to_nanoseconds(created, "created"), given.drawn_id().bytes, stream, given.type]
+        event = cls([*header, to_bytes(given.data), to_bytes(metadata), given.tags])
+        if not isinstance(given.data, (bytes, bytearray, memoryview)):
+            event._data = given.data
+        event._erased = erased
+        return event
+
+    def _asdict(self) -> dict[str, Any]:
+        """Return the fields as Event.of() accepts them. The name follows the results, which are named tuples."""
+        names = ("position", "version", "created", "id", "stream", "type", "data", "metadata", "tags", "erased")
+        return {name: getattr(self, name) for name in names}
+
+    def __getstate__(self) -> tuple[None, dict[str, Any]]:
+        """Pickle the decoded data instead of the client's upcasters and codecs, which often cannot be pickled."""
+        state = {"_raw": self._raw, "_upcast": {}, "_erased": self.erased}
+        if self.type in self._upcast or hasattr(self, "_data"):
+            state["_data"] = self.data
+        return None, state
 
     @property
     def position(self) -> int:
@@ -105,14 +105,22 @@ class Event:
 
     @property
     def data(self) -> Any:
-        """The data, parsed as JSON and passed through the type's upcaster. None if it is empty."""
+        """The data, parsed as JSON and passed through the type's upcaster and codec. None if it was erased."""
         try:
             return self._data
         except AttributeError:
-            value = from_bytes(self._raw[6], f"the data of {self!r}")
-        upcast = self._upcast.get(self._raw[5])
-        self._data: Any = value if upcast is None else upcast(value)
-        return self._data
+            pass
+        value = from_bytes(self._raw[6], self, "data")
+        decode = self._upcast.get(self._raw[5])
+        if decode is not None and not (value is None and self.erased):
+            try:
+                value = decode(value)
+            except Exception:
+                # Replacement data need not fit the type, and empty data may be erased without a flag that says so.
+                if value is not None and not self.erased:
+                    raise
+        self._data: Any = value
+        return value
 
     @property
     def data_bytes(self) -> bytes:
@@ -122,7 +130,7 @@ class Event:
     @property
     def metadata(self) -> Any:
         """The metadata, parsed as JSON. None if it is empty."""
-        return from_bytes(self._raw[7], f"the metadata of {self!r}")
+        return from_bytes(self._raw[7], self, "metadata")
 
     @property
     def metadata_bytes(self) -> bytes:
@@ -134,7 +142,7 @@ class Event:
 
     @property
     def erased(self) -> bool:
-        """Whether the event was erased. Only reads with `marks` set this."""
+        """Whether the event was erased."""
         try:
             return self._erased
         except AttributeError:
@@ -153,16 +161,23 @@ class Event:
         return hash(bytes(self._raw[3]))
 
 
+def mark_erased(events: Sequence[Event], positions: Iterable[int]) -> None:
+    erased = frozenset(positions)
+    for event in events if erased else ():
+        if event.position in erased:
+            event.mark_erased()
+
+
 class Life(NamedTuple):
     """A lifecycle notification: a stream was truncated, deleted, undeleted or tombstoned, or events were erased."""
 
     what: str
-    """ "truncated", "deleted", "undeleted" or "tombstoned"; "erased": events have lost what they say."""
+    """One of "truncated", "deleted", "undeleted", "tombstoned" and "erased"."""
     stream: str
     version: int
-    """Of the first event that is left, if it was truncated; else of the last one there was."""
+    """For a truncation, the first remaining version. Otherwise, the stream's last version."""
     positions: tuple[int, ...] = ()
-    """Of the events that were erased, in any stream: read them again, or forget what was made of them."""
+    """The erased events, in any stream. Read them again, or discard what was derived from them."""
 
 
 class Batch(list[Event]):
@@ -187,6 +202,8 @@ def whole_number(value: object, what: str) -> None:
         raise TypeError(f"{what} is {value!r}: expected an integer")
     if value < 0:
         raise ValueError(f"{what} is {value}: expected a non-negative number")
+    if value >= 1 << 64:
+        raise ValueError(f"{what} is {value}: expected a number that fits in 64 bits")
 
 
 def to_nanoseconds(time: int | datetime, what: str) -> int:
@@ -209,19 +226,24 @@ class NewEvent:
     """An event to append, created by new(). It gets its ID when it is first appended, so appending the same object
     again stores it only once."""
 
-    __slots__ = ("_stream", "data", "id", "metadata", "tags", "type")
+    __slots__ = ("_class", "_stream", "data", "id", "metadata", "tags", "type")
 
     def __init__(
         self,
         stream: str | None,
-        type: str,
+        type: Any,
         data: Any = None,
         tags: Names = (),
         metadata: Any = None,
         id: UUID | None = None,
     ) -> None:
+        self._class = None  # set if the type is named after the data's class, which a client may register otherwise
+        if not isinstance(type, (str, bytes)):
+            if not is_model(type.__class__) or data is not None:
+                raise TypeError(f"type is {type!r}: expected a string, or a dataclass or pydantic model without `data`")
+            self._class, type, data = type.__class__, type.__class__.__name__, type
         self._stream = stream
-        self.type = type
+        self.type: str = type
         self.data = data
         self.tags = name_list(tags, "tags") if tags or tags == "" else []
         self.metadata = metadata
@@ -243,25 +265,40 @@ class NewEvent:
     def __repr__(self) -> str:
         return f"new({self.stream!r}, {self.type!r}, {self.data!r}, {self.tags!r})"
 
-    def to_wire(self) -> dict[str, Any]:
-        event: dict[str, Any] = {"type": self.type, "data": to_bytes(self.data), "id": self.drawn_id().bytes}
-        if self.metadata is not None:
-            event["metadata"] = to_bytes(self.metadata)
+    def to_wire(self, registry: Registry | None = None, defaults: Mapping[str, Any] | None = None) -> dict[str, Any]:
+        """Encode the event with a client's event types and the result of its metadata hook."""
+        if registry is None or not registry.codecs:
+            name, data = self.type, to_bytes(self.data)
+        else:
+            name = registry.names.get(self._class, self.type) if self._class else self.type
+            data = registry.encode(name, self.data)
+        event: dict[str, Any] = {"type": name, "data": data, "id": self.drawn_id().bytes}
+        metadata = with_defaults(self.metadata, defaults) if defaults else self.metadata
+        if metadata is not None:
+            event["metadata"] = to_bytes(metadata)
         if self.tags:
             event["tags"] = self.tags
         return event
 
 
+def with_defaults(metadata: Any, defaults: Mapping[str, Any]) -> Any:
+    """Return the metadata with the keys that it lacks. Metadata that is not a JSON object is returned unchanged."""
+    if is_model(type(metadata)):
+        metadata = to_json(metadata)
+    return {**defaults, **(metadata or {})} if metadata is None or isinstance(metadata, dict) else metadata
+
+
 def new(
     stream: str | None,
-    type: str,
+    type: Any,
     data: Any = None,
     tags: Names = (),
     *,
     metadata: Any = None,
     id: UUID | None = None,
 ) -> NewEvent:
-    """Create an event to append. `data` and `metadata` are bytes or JSON-serializable values.
+    """Create an event to append. `data` and `metadata` are bytes or JSON-serializable values. `type` is a string, or a
+    dataclass or pydantic model that is both the type and the data: new("Order-1", OrderPlaced(total=12)).
 
     If `stream` is None, the name is derived from the first tag ("course:7" becomes "course-7"). Without tags, the event
     gets its own stream."""
@@ -355,7 +392,7 @@ class Snapshot(NamedTuple):
 
     @property
     def data(self) -> Any:
-        return from_bytes(self.data_bytes, "the snapshot")
+        return from_bytes(self.data_bytes, "the snapshot", "data")
 
 
 class Loaded(NamedTuple):

@@ -24,7 +24,7 @@ class Io:
         """Start it and wait for its end: its result, or its error raised."""
         raise NotImplementedError
 
-    def follow(self, what: Any, after: int) -> Subscription:
+    def follow(self, what: Any, after: int, reader: str = "") -> Subscription:
         raise NotImplementedError
 
     def unfollow(self, subscription: Subscription) -> None:
@@ -46,7 +46,13 @@ class Io:
         await steps
 
     async def together(self, tasks: Sequence[Callable[[], Awaitable[None]]], stop: Callable[[], None]) -> None:
-        """Run all of them side by side. When one fails, or this is cut off, stop() is called; then the others end."""
+        """Run the tasks concurrently until all have ended, then raise the first error. An interrupt, a cancellation or
+        SystemExit calls stop() to end the other tasks."""
+        raise NotImplementedError
+
+    def repeat(self, step: Callable[[Io], Awaitable[float | None]], delay: float) -> Callable[[], None]:
+        """Call step(io) in the background after `delay`, and again after each delay that it returns, even while the
+        caller blocks. Returns a function that ends this."""
         raise NotImplementedError
 
     async def close(self) -> None:

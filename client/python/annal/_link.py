@@ -13,6 +13,8 @@ MESSAGE_BYTES_MAX = 64 << 20  # more than any node sends
 
 BAD_MESSAGE = (msgpack.UnpackException, ValueError, LookupError, TypeError, AttributeError)  # what one raises
 
+UNENCODABLE = (TypeError, ValueError, OverflowError, RecursionError, BufferError)
+
 REQUEST, RESPONSE, NOTIFICATION = 0, 1, 2
 
 
@@ -23,8 +25,8 @@ class Owner:
         """A whole message, of three elements at least."""
         raise NotImplementedError
 
-    def broken(self, why: str) -> None:
-        """The connection is over."""
+    def broken(self, why: str, untrusted: bool = False) -> None:
+        """Handle the end of the connection. `untrusted` means that the node's certificate was rejected."""
         raise NotImplementedError
 
 
@@ -35,7 +37,20 @@ class Link:
        +---------------close---------------+
     """
 
-    __slots__ = ("address", "closed", "handle", "heard", "is_open", "out", "owner", "paused", "secure", "unpacker")
+    __slots__ = (
+        "address",
+        "closed",
+        "greeted",
+        "handle",
+        "heard",
+        "is_open",
+        "out",
+        "owner",
+        "paused",
+        "place",
+        "secure",
+        "unpacker",
+    )
 
     def __init__(self, address: str, owner: Owner, now: float) -> None:
         self.address = address
@@ -44,6 +59,8 @@ class Link:
         self.heard = now
         self.is_open = False
         self.closed = False
+        self.greeted = False  # a node of the cluster has responded to the handshake
+        self.place: Any = None  # the socket address that was chosen for `address`
         self.paused = False  # what has come is enough for now
         self.handle: Any = None  # of whoever has the sockets
         self.secure: Secure | None = None  # None: not encrypted, or not connected yet
@@ -66,8 +83,33 @@ class Writer:
     def __init__(self) -> None:
         self._packer = msgpack.Packer(unicode_errors="surrogateescape")
 
-    def pack(self, message: Sequence[Any]) -> bytes:
+    def pack(self, message: Any) -> bytes:
         return self._packer.pack(message)  # type: ignore[no-any-return]
 
     def request(self, msgid: int, method: str, params: dict[str, Any]) -> bytes:
         return self.pack((REQUEST, msgid, method, (params,)))
+
+    def arguments(self, method: str, params: dict[str, Any]) -> bytes:
+        """Encode a call's parameters as map entries. Raises TypeError or ValueError, naming the invalid argument."""
+        try:
+            return self.pack(params)[1 if len(params) < 16 else 3 if len(params) < 1 << 16 else 5 :]
+        except UNENCODABLE as error:
+            kind = TypeError if isinstance(error, TypeError) else ValueError
+            raise kind(f"{method}: cannot encode {self._find_invalid(params, 8).lstrip('.')}: {error}") from None
+
+    def attempt(self, msgid: int, method: str, arguments: bytes, count: int, more: dict[str, Any]) -> bytes:
+        """Encode a request from `count` encoded entries, and the parameters that differ between attempts."""
+        start = self.pack((REQUEST, msgid, method, (None,)))[:-1]
+        return b"".join((start, self._packer.pack_map_header(count + len(more)), self.pack(more)[1:], arguments))
+
+    def _find_invalid(self, value: Any, depth: int) -> str:
+        """Return the path to the part of a value that cannot be encoded."""
+        parts = (
+            value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, (list, tuple)) else ()
+        )
+        for key, part in parts if depth else ():
+            try:
+                self.pack(part)
+            except UNENCODABLE:
+                return (f"[{key}]" if isinstance(key, int) else f".{key}") + self._find_invalid(part, depth - 1)
+        return ""

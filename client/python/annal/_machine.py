@@ -22,10 +22,12 @@ from typing import TYPE_CHECKING, Any
 
 from . import _errors as errors
 from ._address import Address, split_node
-from ._events import Event, Upcast
+from ._codecs import Upcast
+from ._events import Event
 from ._link import BAD_MESSAGE, RESPONSE, Link, Owner, Writer
 from ._node import FIRST_CALL, HELLO, Call, Node
-from ._secure import Untrusted
+from ._places import Places
+from ._secure import CLOSED, Untrusted
 
 if TYPE_CHECKING:
     from ._subscription import Subscription
@@ -42,6 +44,8 @@ WRITES = (
     *("stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"),
 )
 REFUSED_EVERYWHERE = ("UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT")
+# A node reports these only after it has looked for the append's IDs, so they prove that no earlier attempt was stored.
+NOT_STORED = ("WRONG_EXPECTED_VERSION", "CONDITION_FAILED", "CHECKPOINT_CONFLICT", "EVENT_ID_CONFLICT")
 RETRIED = ("NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED")
 
 
@@ -56,6 +60,8 @@ class Machine:
         self.now = 0.0
         self.position = 0  # highest known: the token for reading own writes
         self.writer = Writer()
+        self.places = Places()
+        self.greeting: dict[str, Any] = {"client": "annal-python", "strict": True, **dict(address.greeting)}
         self.changed: dict[Link, None] = {}
         self.nodes: list[Node] = []
         self.leader: Node | None = None
@@ -71,6 +77,12 @@ class Machine:
         for node in address.nodes:
             self.add_node(node)
 
+    def sibling(self) -> Machine:
+        """Return a machine for the same cluster and session, with connections of its own."""
+        other = Machine(self.address._replace(nodes=tuple(node.address for node in self.nodes)), self.upcast)
+        other.cluster, other.store, other.position, other.closed = self.cluster, self.store, self.position, self.closed
+        return other
+
     # ---- links ----
 
     def open(self, address: str, owner: Owner) -> Link:
@@ -80,9 +92,7 @@ class Machine:
         return link
 
     def hello(self, msgid: int = HELLO) -> bytes:
-        greeting: dict[str, Any] = {"client": "annal-python", "strict": True}
-        greeting.update(self.address.greeting)
-        return self.writer.request(msgid, "hello", greeting)
+        return self.writer.request(msgid, "hello", self.greeting)
 
     def write(self, link: Link, data: bytes) -> None:
         link.out += data
@@ -90,11 +100,16 @@ class Machine:
 
     def close(self, link: Link) -> None:
         link.closed = True
+        self.places.note_closed(link)
         self.changed[link] = None
 
     def opened(self, link: Link) -> None:
         if self.address.trust is not None:
-            link.secure = self.address.trust.connect(split_node(link.address)[0])
+            try:
+                link.secure = self.address.trust.connect(split_node(link.address)[0])
+            except (OSError, ValueError) as error:  # an unusable ca= file or host name
+                self.lost(link, f"cannot set up TLS: {error}", untrusted=True)
+                return
         link.is_open = True
         self.changed[link] = None
 
@@ -123,10 +138,9 @@ class Machine:
         """The connection ended, or could not be made."""
         if link.closed:
             return
-        link.owner.broken(why)
-        if untrusted and isinstance(link.owner, Node):
-            link.owner.untrusted = True
-            self._give_up_if_none_is_trusted()
+        if why == CLOSED and not link.greeted:
+            why = f"{CLOSED} before the handshake: is this a client port?"
+        link.owner.broken(why, untrusted)
 
     # ---- nodes ----
 
@@ -185,8 +199,8 @@ class Machine:
             del self.waiting[call]
             call.finish(error=errors.of_answer(greeting_error))
 
-    def _give_up_if_none_is_trusted(self) -> None:
-        """That does not mend itself."""
+    def give_up_if_none_is_trusted(self) -> None:
+        """Fail the waiting calls, because retrying does not fix a certificate."""
         for call in list(self.waiting) if all(node.untrusted for node in self.nodes) else ():
             del self.waiting[call]
             call.finish(error=errors.Unavailable(f"no node could be verified: {self.problems()}"))
@@ -230,12 +244,17 @@ class Machine:
     # ---- calls ----
 
     def start(self, call: Call) -> None:
+        """Queue a call. Its arguments are encoded here, so that an invalid one fails this call alone, and at once."""
         if self.closed:
             raise errors.Closed("the client is closed")
+        call.arguments = self.writer.arguments(call.method, call.params)
         call.due = self.now
         call.deadline = self.now + call.timeout
         self._deadline = min(self._deadline, call.deadline)
         self.waiting[call] = None
+
+    def calls(self) -> list[Call]:
+        return [*self.waiting, *(call for node in self.nodes for call in node.in_flight.values())]
 
     def cancel(self, call: Call) -> None:
         """Nobody waits for it any more."""
@@ -260,12 +279,12 @@ class Machine:
             )
             return
         self._msgid = self._msgid + 1 if self._msgid < 0xFFFFFFFF else FIRST_CALL
-        params = {**call.params, "timeout_ms": self._attempt_ms(call)}
+        params: dict[str, Any] = {"timeout_ms": self._attempt_ms(call)}
         if call.in_session and self.position > 0 and self.address.session:
             params["consistency"] = {"at_least": self.position}
-        if not forward and call.method in WRITES:
+        if not forward and call.method in WRITES and "forward" not in call.params:
             params["forward"] = False
-        request = self.writer.request(self._msgid, call.method, params)
+        request = self.writer.attempt(self._msgid, call.method, call.arguments, len(call.params), params)
         if len(request) > node.message_bytes_max:
             told = {"size": len(request), "limit": node.message_bytes_max}
             text = (
@@ -318,8 +337,8 @@ class Machine:
             self.learn_leader(error.fields.get("leader"))
         may_retry = code in RETRIED or (code == "TIMEOUT" and (call.repeatable or not error.outcome_unknown))
         if not may_retry:
-            if call.has_ids and code != "TIMEOUT":
-                call.maybe_happened = False  # an earlier attempt would have been found by its ids
+            if call.has_ids and code in NOT_STORED:
+                call.maybe_happened = False
             call.finish(error=error)
             return
         retry_after = error.fields.get("retry_after_ms")
@@ -377,7 +396,7 @@ class Machine:
         return True
 
     def _expire_calls(self) -> None:
-        calls = [*self.waiting, *(call for node in self.nodes for call in node.in_flight.values())]
+        calls = self.calls()
         self._deadline = min((call.deadline for call in calls if call.deadline > self.now), default=float("inf"))
         for call in calls:
             if call.deadline <= self.now and not call.done:
@@ -415,20 +434,20 @@ class Machine:
         return due
 
     def disown(self) -> None:
-        """In the child after fork(): connections and what waits for answers are the parent's."""
+        """Forget the connections and calls of a parent process or of an earlier event loop."""
         self.waiting.clear()
         for node in self.nodes:
             node.in_flight.clear()
             if node.link is not None:
-                node.failed("closed after fork()")
+                node.failed("the connection belonged to another process or event loop")
             node.retry_at, node.failures = 0.0, 0
-        for one in self.subscriptions:
-            one.broken("closed after fork()")
+        for one in list(self.subscriptions):
+            one.broken("the connection belonged to another process or event loop")
 
     def shut(self) -> None:
         """Close everything; what waits ends."""
         self.closed = True
-        for call in [*self.waiting, *(call for node in self.nodes for call in node.in_flight.values())]:
+        for call in self.calls():
             if not call.done:
                 call.maybe_happened |= call.node is not None and call.to_leader
                 call.finish(error=errors.Closed("the client was closed before the response arrived"))

@@ -26,6 +26,7 @@ class Call:
     """One request until its end: `done`, then `result` or `error`."""
 
     __slots__ = (
+        "arguments",
         "attempts",
         "deadline",
         "done",
@@ -61,6 +62,7 @@ class Call:
     ) -> None:
         self.method = method
         self.params = params
+        self.arguments = b""  # the encoded parameters
         self.timeout = timeout
         self.to_leader = to_leader  # it writes, and has an outcome that matters
         self.repeatable = repeatable  # may be tried again although the outcome is unknown
@@ -125,10 +127,11 @@ class Node(Owner):
                 call.node = None
                 self.machine.answered(self, call, message[2], message[3])
 
-    def broken(self, why: str) -> None:
-        self.failed(
-            f"{CLOSED} before the handshake: is this a client port?" if why == CLOSED and not self.greeted else why
-        )
+    def broken(self, why: str, untrusted: bool = False) -> None:
+        self.failed(why)
+        if untrusted:
+            self.untrusted = True
+            self.machine.give_up_if_none_is_trusted()
 
     def _take_greeting(self, error: Any, answer: Any) -> None:
         problem = self.machine.examine(error, answer)
@@ -137,7 +140,8 @@ class Node(Owner):
             self.machine.give_up_if_refused(error)
             return
         self.machine.note_store(answer.get("cluster_id"))
-        self.greeted = True
+        assert self.link is not None
+        self.greeted = self.link.greeted = True
         self.failures = 0
         self.problem = ""
         self.untrusted = False

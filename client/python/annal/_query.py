@@ -52,6 +52,17 @@ class Query:
         return list(self.items) or "all"
 
 
+def matches(wanted: Query, stream: str, type: str, tags: list[str]) -> bool:
+    """Return whether an event with these fields matches the query."""
+    names = {"types": type, "streams": stream, "categories": stream.partition("-")[0]}
+    return not wanted.items or any(
+        all(name in item[part] for part, name in names.items() if part in item)
+        and all(tag in tags for tag in item.get("tags", ()))
+        and stream.startswith(item.get("stream_prefix", ""))
+        for item in wanted.items
+    )
+
+
 def check_query(given: object) -> None:
     if not isinstance(given, Query):
         raise TypeError(f"{given!r} is not a query: create one with query(types=…, tags=…, streams=…)")
@@ -78,5 +89,7 @@ def query(
     given = {name: names for name, names in parts.items() if names is not OMITTED}
     item: dict[str, Any] = {name: name_list(names, name) for name, names in given.items() if names is not None}
     if "stream_prefix" in item:
+        if len(item["stream_prefix"]) > 1:
+            raise TypeError(f"stream_prefix is {stream_prefix!r}: expected one string; combine queries with |")
         item["stream_prefix"] = item["stream_prefix"][0]
     return Query((item,) if item else (), tuple(name for name, names in given.items() if names is None))

@@ -55,6 +55,8 @@ class Trust:
     def context(self) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=None if self.known or not self.ca else self.ca)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
+        # Python 3.13 changed both flags. Verify as the other clients do: a private CA often lacks keyUsage.
+        context.verify_flags &= ~(ssl.VERIFY_X509_STRICT | getattr(ssl, "VERIFY_X509_PARTIAL_CHAIN", 0))
         if self.known:  # Secure compares the certificate itself, before anything is sent
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE

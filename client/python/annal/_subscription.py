@@ -9,12 +9,13 @@ place to go on from, on whichever node: nothing is left out, nothing comes twice
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Sequence
 from typing import Any, Callable
 
 from . import _errors as errors
-from ._events import Batch, Event, Life
+from ._events import Batch, Event, Life, mark_erased
 from ._link import NOTIFICATION, Link, Owner
 from ._machine import Machine, refuses_everywhere
 from ._node import HELLO, farewell
@@ -25,6 +26,7 @@ DEAD_SECONDS = 4.0  # of silence although it was pinged
 REST_SECONDS = (0.02, 0.5)  # first, most
 LEADERLESS_PINGS = 3  # the node hears no leader: it may be cut off or removed, and others have newer events
 LEADERLESS_SECONDS = 10.0  # when no node hears one, any will do for so long
+WARN_SECONDS = (2.0, 30.0)  # without a working node: until the first warning, and between warnings
 
 WINDOW = 8192  # events on their way at most
 BATCH = 1024
@@ -33,10 +35,17 @@ BYTES_MAX = 32 << 20  # received and not taken: then nothing more is read
 SUBSCRIBE, STATE = 1, 2  # message ids
 RESUMED = ("NO_LEADER", "NOT_LEADER", "TIMEOUT", "OVERLOADED", "NOT_READY", "SHUTTING_DOWN", "INTERNAL")
 
+log = logging.getLogger("annal")
+
 
 class Subscription(Owner):
-    def __init__(self, machine: Machine, what: dict[str, Any], after: int) -> None:
+    def __init__(self, machine: Machine, what: dict[str, Any], after: int, reader: str = "") -> None:
+        """`reader` names a subscriber that stores its position, and so must not miss events because of its grants."""
+        if machine.closed:
+            raise errors.Closed("the client is closed")
+        machine.writer.arguments("subscribe", {**what, "after": after})  # raises if they cannot be encoded
         self.machine = machine
+        self.reader = reader
         self.what = what  # {"stream": name} or {"query": query}
         self.place = 1 if "stream" in what else 0  # of an event: its version or its position
         self.after = after
@@ -44,7 +53,12 @@ class Subscription(Owner):
         self.cancelled = False  # its user waits no longer
         self.error: errors.AnnalError | None = None  # why it ended
         self.wake: Callable[[], None] | None = None
-        self._store = machine.store  # the one that `after` is of
+        self.store = machine.store  # the ID of the cluster that `after` refers to
+        self.lacks_marks = False  # a node could erase events, but not flag them in a subscription
+        self._narrowed: bool | None = None  # None until a node has accepted the subscription
+        self._problems: dict[str, str] = {}  # by node, since the subscription last worked
+        self._warn_at = 0.0
+        self._warned = False
         self._link: Link | None = None
         self._queue: deque[tuple[Batch, int]] = deque()  # with their bytes
         self._queued_bytes = 0
@@ -101,8 +115,9 @@ class Subscription(Owner):
             link.heard = self.machine.now
             self.machine.changed[link] = None
 
-    def broken(self, why: str) -> None:
+    def broken(self, why: str, untrusted: bool = False) -> None:
         if self._link is not None:
+            self._report(self._link.address, why, untrusted)
             self.machine.close(self._link)
             self._link = None
         first, most = REST_SECONDS
@@ -111,6 +126,18 @@ class Subscription(Owner):
         self._cursor += 1
         self._id = None
         self._live = False
+
+    def _report(self, address: str, why: str, untrusted: bool) -> None:
+        """Log why no node works. A failover, which ends within moments, is not worth a warning."""
+        now, (first, later) = self.machine.now, WARN_SECONDS
+        if not self._problems:
+            self._warn_at = now + first
+        self._problems[address] = why
+        all_failed = len(self._problems) >= len(self.machine.nodes)
+        if (all_failed and now >= self._warn_at) or (untrusted and not self._warned):
+            self._warn_at, self._warned = now + later, True
+            problems = ", ".join(f"{node} ({problem})" for node, problem in self._problems.items())
+            log.warning("%s cannot subscribe, and keeps trying: %s", self.reader or "follow()", problems)
 
     def _ask(self) -> None:
         nodes = self.machine.nodes
@@ -124,9 +151,18 @@ class Subscription(Owner):
         self._since = self._pinged = self.machine.now
         self._consumed = self._leaderless = 0
         self._link = self.machine.open(node.address, self)
+
+    def _subscribe(self, features: Sequence[str]) -> None:
+        """Send the request after the handshake, because a node rejects the parameters that it does not know."""
+        assert self._link is not None
+        self._link.greeted = True
         request = {**self.what, "after": self.after, "window": WINDOW, "batch": BATCH}
+        if "subscribe_marks" in features:
+            request["marks"] = True
+        elif "erase" in features:
+            self.lacks_marks = True
         request["timeout_ms"] = int(ASKING_SECONDS * 1000)
-        if self.machine.address.session and self.machine.position and self._failures < len(nodes):
+        if self.machine.address.session and self.machine.position and self._failures < len(self.machine.nodes):
             # Live means: with what this client has seen, too.
             request["consistency"] = {"at_least": self.machine.position}
         self.machine.write(self._link, self.machine.writer.request(SUBSCRIBE, "subscribe", request))
@@ -160,7 +196,7 @@ class Subscription(Owner):
             return
         method, params = message[1], message[2]
         if method == "events":
-            self._take_events(params[1], params[2])
+            self._take_events(params[1], params[2], params[3] if len(params) > 3 else ())
         elif method in ("caught_up", "checkpoint", "fell_behind"):
             self._take_mark(method, params[1])
         elif method == "life":
@@ -183,19 +219,31 @@ class Subscription(Owner):
                 self.broken("it does not support skipping erased events")
             else:
                 self._check_store(answer.get("cluster_id"))
+                if not self.ended:
+                    self._subscribe(answer.get("features") or ())
         elif error is not None:
             self._refused(error)
         elif msgid == SUBSCRIBE:
             self._id = answer["subscription"]
-            self._failures = 0
+            self._failures, self._warned = 0, False
+            self._problems.clear()
+            self._check_narrowed(bool(answer.get("narrowed")))
         elif msgid == STATE:
             self._check_leader(answer)
 
+    def _check_narrowed(self, narrowed: bool) -> None:
+        """Positions pass over the events that the account may not read. Grants can change between connections."""
+        if narrowed and (self.reader or self._narrowed is False):
+            self.end(errors.narrowed(self.reader or "follow()"))
+        elif narrowed and self._narrowed is None:
+            log.warning("follow() skips the streams that this account may not read, and so does a stored position")
+        self._narrowed = narrowed
+
     def _check_store(self, store: Any) -> None:
         """A position of another store would leave events out, or repeat them."""
-        if self._store and store and store != self._store:
+        if self.store and store and store != self.store:
             self.end(errors.OtherStore("the store was restored or recreated: resume from a position that it has"))
-        self._store = store or self._store
+        self.store = store or self.store
 
     def _check_leader(self, answer: dict[str, Any]) -> None:
         """Nodes that were cut off or removed may go on for ever with what they have."""
@@ -220,12 +268,13 @@ class Subscription(Owner):
         else:
             self.end(error)
 
-    def _take_events(self, raws: Sequence[Any], position: int) -> None:
+    def _take_events(self, raws: Sequence[Any], position: int, erased: Sequence[int]) -> None:
         assert self._link is not None
         upcast, after, place = self.machine.upcast, self.after, self.place
         if raws and raws[0][place] <= after:
             raws = [raw for raw in raws if raw[place] > after]
         events = [Event(raw, upcast) for raw in raws]
+        mark_erased(events, erased)
         if place:
             self.after = raws[-1][1] if raws else after
         else:

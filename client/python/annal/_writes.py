@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ._codecs import Registry
 from ._events import Expected, NewEvent
 
 EXPECTATIONS = ("any", "no_stream", "stream_exists")
@@ -18,13 +19,15 @@ def _checked(value: Any, stream: str) -> Expected:
     )
 
 
-def to_writes(events: Sequence[NewEvent]) -> list[dict[str, Any]]:
-    """Events of one stream that follow each other make one write, so that the log has all events in this order."""
+def to_writes(
+    events: Sequence[NewEvent], registry: Registry | None = None, metadata: Mapping[str, Any] | None = None
+) -> list[dict[str, Any]]:
+    """Group consecutive events of a stream into one write, so that the log keeps the order of all events."""
     writes: list[dict[str, Any]] = []
     for event in events:
         if not writes or writes[-1]["stream"] != event.stream:
             writes.append({"stream": event.stream, "events": []})
-        writes[-1]["events"].append(event.to_wire())
+        writes[-1]["events"].append(event.to_wire(registry, metadata))
     return writes
 
 

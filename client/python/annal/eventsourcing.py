@@ -1,14 +1,15 @@
 """The adapter for the eventsourcing framework. Enable it with PERSISTENCE_MODULE=annal.eventsourcing.
 
     aggregate event         an event in the stream NAME-ID, where NAME is the application's name;
-                            version = originator version + 1
+                            version = originator version + 1 + offset
     notification            an event in the category NAME; its ID is its position, so IDs have gaps
     tracking of UPSTREAM    the checkpoint NAME/UPSTREAM, stored atomically with the events
     snapshot                a snapshot of the aggregate's stream
     DCB event               an event in the stream NAME-TAG, where TAG is its first tag
 
 Each insert is one append. It carries the first version for each stream and the previous tracking position, so the
-store itself rejects conflicts.
+store itself rejects conflicts. The offset is 0 unless the stream was deleted and recreated, because a stream never
+reuses a version. Each event of such a stream has the offset in its metadata.
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ LATEST = "linearizable"  # reads see what anybody has stored, as in a database
 LEVEL_ARGUMENT = "writes[].first_version"  # refused by this name while the cluster is too young, or has older nodes
 INTERRUPT_SECONDS = 0.1  # after so long a wait looks whether it was interrupted
 TEXT_ID = {"originator_id": "text"}  # metadata of an event whose originator id reads like a UUID, and is a str
+OFFSET = "version_offset"  # the metadata key of the offset
+PAGE_EVENTS = 10000
 
 _ERRORS: tuple[tuple[type[errors.AnnalError], type[es.PersistenceError]], ...] = (
     (errors.Refused, es.IntegrityError),
@@ -79,6 +82,26 @@ def _reads_like_uuid(text: str) -> bool:
         return False
 
 
+def _metadata(event: Event) -> dict[str, Any]:
+    try:
+        metadata = event.metadata
+    except ValueError:
+        return {}
+    return metadata if isinstance(metadata, dict) else {}
+
+
+def _offset(event: Event) -> int:
+    return int(_metadata(event).get(OFFSET, 0))
+
+
+def _read_page(store: Client, request: dict[str, Any], needs: str = "") -> Any:
+    """Read a page of a query. Callers track positions or decide on the result, so it must not omit any stream."""
+    page = store.call("read_all", {**request, "consistency": LATEST}, needs=needs)
+    if page.get("narrowed"):
+        raise errors.narrowed("the application")
+    return page
+
+
 class AnnalRecorder(es.Recorder):
     """The base class of an application's recorders."""
 
@@ -89,6 +112,9 @@ class AnnalRecorder(es.Recorder):
 
     def _stream(self, originator_id: UUID | str) -> str:
         return f"{self.category}-{originator_id}"
+
+    def _read_offset(self, stream: str) -> int:
+        return next(map(_offset, self.store.read(stream, backward=True, limit=1, consistency=LATEST)), 0)
 
     def _consumer(self, application_name: str) -> str:
         return f"{self.category}/{application_name}"
@@ -198,11 +224,25 @@ class AnnalAggregateRecorder(AnnalRecorder, es.AggregateRecorder):
         self._insert(stored_events)
         return None
 
-    def _new_event(self, stored: es.StoredEvent) -> NewEvent:
+    def _new_event(self, stored: es.StoredEvent, offsets: Mapping[str, int]) -> NewEvent:
         originator_id = stored.originator_id
-        is_odd = isinstance(originator_id, str) and _reads_like_uuid(originator_id)
         stream = self._stream(originator_id)
-        return new(stream, stored.topic, bytes(stored.state), metadata=TEXT_ID if is_odd else None)
+        metadata: dict[str, Any] = {OFFSET: offsets[stream]} if offsets.get(stream) else {}
+        if isinstance(originator_id, str) and _reads_like_uuid(originator_id):
+            metadata |= TEXT_ID
+        return new(stream, stored.topic, bytes(stored.state), metadata=metadata or None)
+
+    @_translated()
+    def _offsets_after(self, conflict: errors.WrongExpectedVersion, first: Mapping[str, int]) -> dict[str, int]:
+        """Return the offsets of the conflicting streams. Only an aggregate's first event can recreate a stream."""
+        offsets = {}
+        for violation in conflict.violations:
+            version = first[violation.stream]
+            if violation.state == "deleted" and version - FIRST <= 1:
+                offsets[violation.stream] = violation.actual + 1 - version
+            elif violation.state == "live":
+                offsets[violation.stream] = self._read_offset(violation.stream)
+        return offsets
 
     def _insert(self, stored_events: Sequence[es.StoredEvent], tracking: es.Tracking | None = None) -> Sequence[int]:
         """All of them in one step, each at its version, or none. Returns their positions."""
@@ -216,8 +256,18 @@ class AnnalAggregateRecorder(AnnalRecorder, es.AggregateRecorder):
                 raise es.IntegrityError(f"the versions of {stored.originator_id} are not consecutive")
             first.setdefault(stream, version)
             last[stream] = version
-        position = self.record([self._new_event(stored) for stored in stored_events], tracking, first)
-        return list(range(position, position + len(stored_events)))
+        offsets = dict.fromkeys(first, 0)
+        while True:
+            events = [self._new_event(stored, offsets) for stored in stored_events]
+            try:
+                position = self.record(events, tracking, {name: first[name] + offsets[name] for name in first})
+                return list(range(position, position + len(stored_events)))
+            except es.IntegrityError as error:
+                if not isinstance(error.__cause__, errors.WrongExpectedVersion):
+                    raise
+                before, offsets = offsets, offsets | self._offsets_after(error.__cause__, first)
+                if offsets == before:
+                    raise
 
     @_translated()
     def select_events(
@@ -229,11 +279,18 @@ class AnnalAggregateRecorder(AnnalRecorder, es.AggregateRecorder):
         desc: bool = False,
         limit: int | None = None,
     ) -> Sequence[es.StoredEvent]:
-        after = 0 if gt is None else max(gt + FIRST, 0)
-        to = None if lte is None else lte + FIRST
         stream = self._stream(originator_id)
-        found = self.store.read(stream, after=after, to=to, backward=desc, limit=limit, consistency=LATEST)
-        return [es.StoredEvent(originator_id, one.version - FIRST, one.type, one.data_bytes) for one in found]
+
+        def read(shift: int) -> list[Event]:
+            after = 0 if gt is None else max(gt + shift, 0)
+            to = None if lte is None else max(lte + shift, 0)
+            return list(self.store.read(stream, after=after, to=to, backward=desc, limit=limit, consistency=LATEST))
+
+        found = read(FIRST)
+        offset = _offset(found[0]) if found else self._read_offset(stream) if lte is not None else 0
+        if offset and (gt is not None or lte is not None):
+            found = read(FIRST + offset)
+        return [es.StoredEvent(originator_id, one.version - FIRST - offset, one.type, one.data_bytes) for one in found]
 
 
 class AnnalSnapshotRecorder(AnnalRecorder, es.AggregateRecorder):
@@ -243,7 +300,8 @@ class AnnalSnapshotRecorder(AnnalRecorder, es.AggregateRecorder):
     def insert_events(self, stored_events: Sequence[es.StoredEvent], **kwargs: Any) -> Sequence[int] | None:
         for one in stored_events:
             stream = self._stream(one.originator_id)
-            self.store.snapshot_put(stream, one.originator_version + FIRST, bytes(one.state), one.topic)
+            version = one.originator_version + FIRST + self._read_offset(stream)
+            self.store.snapshot_put(stream, version, bytes(one.state), one.topic)
         return None
 
     @_translated()
@@ -258,12 +316,13 @@ class AnnalSnapshotRecorder(AnnalRecorder, es.AggregateRecorder):
     ) -> Sequence[es.StoredEvent]:
         found: list[es.StoredEvent] = []
         wanted = limit if desc else None  # the store finds the last one first
-        most = None if lte is None else lte + FIRST
+        shift = FIRST + self._read_offset(self._stream(originator_id))
+        most = None if lte is None else lte + shift
         while (most is None or most > 0) and (wanted is None or len(found) < wanted):
             snapshot = self.store.snapshot_get(self._stream(originator_id), most)
-            if snapshot is None or (gt is not None and snapshot.version <= gt + FIRST):
+            if snapshot is None or (gt is not None and snapshot.version <= gt + shift):
                 break
-            version = snapshot.version - FIRST
+            version = snapshot.version - shift
             found.append(es.StoredEvent(originator_id, version, snapshot.type, snapshot.data_bytes))
             most = snapshot.version - 1
         return found if desc else found[::-1][:limit]
@@ -278,8 +337,8 @@ class AnnalApplicationRecorder(AnnalAggregateRecorder, es.ApplicationRecorder):
 
     def _notification(self, event: Event) -> es.Notification:
         name = event.stream.partition("-")[2]
-        is_text = event.metadata_bytes or not _reads_like_uuid(name)
-        version = event.version - FIRST
+        is_text = "originator_id" in _metadata(event) or not _reads_like_uuid(name)
+        version = event.version - FIRST - _offset(event)
         return es.Notification(name if is_text else UUID(name), version, event.type, event.data_bytes, event.position)
 
     @_translated()
@@ -292,14 +351,25 @@ class AnnalApplicationRecorder(AnnalAggregateRecorder, es.ApplicationRecorder):
         *,
         inclusive_of_start: bool = True,
     ) -> Sequence[es.Notification]:
-        after = max((start or 0) - (1 if inclusive_of_start else 0), 0)
-        found = self.store.read(self._query(topics), after=after, to=stop, limit=limit, consistency=LATEST)
-        return [self._notification(event) for event in found]
+        first = max((start or 0) + (0 if inclusive_of_start else 1), 1)
+        request: dict[str, Any] = {"query": self._query(topics).to_wire(), "from": first, "to": stop}
+        found: list[Event] = []
+        while len(found) < limit and (stop is None or request["from"] <= stop):
+            page = _read_page(self.store, {**request, "limit": min(limit - len(found), PAGE_EVENTS)})
+            found += map(Event, page["events"])
+            if page["end"]:
+                break
+            request["from"] = page["next"]
+        return [self._notification(event) for event in found if stop is None or event.position <= stop]
 
     @_translated()
     def max_notification_id(self) -> int | None:
-        last = self.store.read(self._query(()), backward=True, limit=1, consistency=LATEST)
-        return next((event.position for event in last), None)
+        request = {"query": self._query(()).to_wire(), "direction": "backward", "limit": 1}
+        while True:
+            page = _read_page(self.store, request)
+            if page["events"] or page["end"]:
+                return Event(page["events"][0]).position if page["events"] else None
+            request["from"] = page["next"]
 
     def subscribe(self, gt: int | None = None, topics: Sequence[str] = ()) -> AnnalSubscription:
         return AnnalSubscription(self, gt, topics)
@@ -318,7 +388,7 @@ class _Follower:
 
     def __init__(self, store: Client, wanted: Query, after: int) -> None:
         self._io = store._client._io
-        self._subscription = self._io.follow({"query": wanted.to_wire()}, after)
+        self._subscription = self._io.follow({"query": wanted.to_wire()}, after, "the application")
         self._batch: Iterator[Event] = iter(())
 
     def stop(self) -> None:
@@ -405,7 +475,7 @@ class AnnalReadResponse(DCBReadResponse):
 
     def __init__(self, store: Client, wanted: Query, after: int, limit: int | None) -> None:
         self._store = store
-        self._request: dict[str, Any] = {"query": wanted.to_wire(), "from": after + 1, "consistency": LATEST}
+        self._request: dict[str, Any] = {"query": wanted.to_wire(), "from": after + 1}
         self._left = limit
         self._head: int | None = None
         self._events: Iterator[Event] = iter(())
@@ -419,8 +489,8 @@ class AnnalReadResponse(DCBReadResponse):
 
     @_translated()
     def _read_page(self) -> None:
-        self._request["limit"] = 10000 if self._left is None else min(self._left, 10000)
-        page = self._store.call("read_all", self._request, needs="last_event")
+        self._request["limit"] = PAGE_EVENTS if self._left is None else min(self._left, PAGE_EVENTS)
+        page = _read_page(self._store, self._request, "last_event")
         self._events = iter([Event(raw) for raw in page["events"]])
         self._done = page["end"]
         self._request["from"] = page["next"]

@@ -2,11 +2,15 @@
 """The Python client for the cases: a request a line on standard input, an answer a line. See ../README.md."""
 
 import json
+import logging
+import queue
 import sys
 import threading
+import time
 from uuid import UUID
 
 import annal
+import annal._claim
 
 
 def query(items):
@@ -58,6 +62,41 @@ def from_wire(value):
     return value
 
 
+class Consumer:
+    """A process that behaves as a `process` request says, and records its calls."""
+
+    def __init__(self, store, request):
+        self.store, self.request = store, request
+        self.calls, self.erased, self.error = [], [], None
+        options = {"on_error": request["on_error"]} if "on_error" in request else {}
+        start = "end" if request.get("from_end") else "beginning"
+        annal._claim.CLAIM_SECONDS = request.get("claim_ms", 10_000) / 1000
+        store.process(request["name"], query(request["query"]), start=start, **options)(self.handle)
+        self.thread = threading.Thread(target=self.run, daemon=True)
+        self.thread.start()
+
+    def run(self):
+        try:
+            self.store.run(self.request["name"])
+        except annal.AnnalError as error:
+            self.error = {"code": error.code}
+        except KeyError as error:
+            self.error = {"code": "HANDLER", "position": error.args[0]}
+
+    def handle(self, event):
+        request = self.request
+        self.erased.append(event.erased)
+        self.calls.append(event.data)
+        time.sleep(request.get("sleep_ms", 0) / 1000)
+        if event.data == request.get("fail_at", ...):
+            if self.calls.count(event.data) <= request.get("fail_times", float("inf")):
+                raise KeyError(event.position)
+        if event.data == request.get("stop_at", ...):
+            self.store.stop()
+        if "category" in request:
+            return annal.new(request["category"] + event.stream[len(event.category) :], request["type"], event.data)
+
+
 class Requests:
     """One method for each `do`."""
 
@@ -65,6 +104,7 @@ class Requests:
         self.store = annal.connect(url)
         self.batches = None
         self.pending = []
+        self.consumers = {}
 
     def append(self, request):
         condition = request.get("condition")
@@ -88,6 +128,29 @@ class Requests:
 
         appended = self.store.decide(query(request["query"]), decision)
         return appended and appended._asdict()
+
+    def decide(self, request):
+        seen = []
+
+        def decision(events):
+            for other in request.get("meanwhile", []) if not seen else ():
+                getattr(self, other["do"])(other)
+            seen.append([{"data": event.data, "erased": event.erased} for event in events])
+            time.sleep(request.get("sleep_ms", 0) / 1000)
+            return new(request["event"])
+
+        def fold(state, event):
+            return [*state, [event.data, event.erased]]
+
+        def decision_on_state(state):
+            return decision([annal.Event.of("T", data, erased=erased) for data, erased in state])
+
+        if "stream" in request:
+            options = {"snapshot_every": request.get("snapshot_every", 0), "timeout": seconds(request)}
+            appended = self.store.update(request["stream"], fold, decision_on_state, [], **options)
+        else:
+            appended = self.store.decide(query(request["query"]), decision, timeout=seconds(request))
+        return {"seen": seen[-1], "calls": len(seen), "versions": appended.versions}
 
     def read(self, request):
         names = ("after", "to", "backward", "limit", "marks", "skip_erased")
@@ -127,19 +190,41 @@ class Requests:
     def next(self, request):
         while len(self.pending) < request["count"]:
             batch = next(self.batches)
-            self.pending += [shown(event) for event in batch]
+            self.pending += [shown(event, request.get("marks")) for event in batch]
             if batch.life:
                 self.pending.append({"life": batch.life.what, **batch.life._asdict()})
         taken, self.pending = self.pending[: request["count"]], self.pending[request["count"] :]
         return taken
 
-    def process(self, request):
-        @self.store.process(request["name"], query(request["query"]))
-        def answer(event):
-            stream = request["category"] + event.stream[len(event.category) :]
-            return annal.new(stream, request["type"], event.data)
+    def follow_problem(self, request):
+        problems = queue.Queue()
+        logging.getLogger("annal").addFilter(lambda record: problems.put(record.getMessage()))
 
-        threading.Thread(target=self.store.run, daemon=True).start()
+        def follow():
+            try:
+                for _ in self.store.follow():
+                    pass
+            except annal.AnnalError as error:
+                problems.put(str(error))
+
+        threading.Thread(target=follow, daemon=True).start()
+        try:
+            return problems.get(timeout=seconds(request))
+        except queue.Empty:
+            return None
+
+    def process(self, request):
+        self.consumers[request["name"]] = Consumer(self.store, request)
+
+    def handled(self, request):
+        consumer = self.consumers[request["name"]]
+        running = consumer.thread.is_alive()
+        return {"calls": consumer.calls, "erased": consumer.erased, "running": running, "error": consumer.error}
+
+    def stop(self, _request):
+        self.store.stop()
+        for consumer in self.consumers.values():
+            consumer.thread.join()
 
     def checkpoint_get(self, request):
         found = self.store.checkpoint_get(request["consumer"])
@@ -200,6 +285,7 @@ def answer(requests, request):
 
 
 def main():
+    logging.getLogger("annal").addHandler(logging.NullHandler())
     requests = Requests(sys.argv[1])
     for line in sys.stdin:
         print(json.dumps(answer(requests, json.loads(line))), flush=True)

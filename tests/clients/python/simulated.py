@@ -129,9 +129,13 @@ class SimulatedIo(Io):
             raise call.error
         return call.result
 
-    def follow(self, what, after):
+    def follow(self, what, after, reader=""):
         self.machine.now = self.world.now
-        return Subscription(self.machine, what, after)
+        return Subscription(self.machine, what, after, reader)
+
+    def repeat(self, _step, _delay):
+        """The simulation has no threads, so claims are not renewed."""
+        return lambda: None
 
     def unfollow(self, subscription):
         subscription.end(None)

@@ -26,6 +26,8 @@ class AccessTest(unittest.TestCase):
             anna = {"user": "anna", "password": "correct horse", "grants": ["writer:Order-*"]}
             admin.call("user_put", anna, write=True, timeout=30)
             cls.token = admin.call("token_make", {"token": "shop", "grants": ["append:Order-*"]})["token"]
+            clerk = {"token": "clerk", "grants": ["writer:Order-*", "checkpoint:*"]}
+            cls.clerk = admin.call("token_make", clerk)["token"]
             admin.append([new("Order-1", "T", 1, tags="x"), new("Account-1", "T", 2, tags="x")])
 
     @staticmethod
@@ -55,6 +57,15 @@ class AccessTest(unittest.TestCase):
         anna = self.connect("user=anna&password=correct%20horse")
         self.assertRaisesRegex(annal.AccessDenied, "all matching", anna.decide, query(tags="x"), lambda events: [])
         anna.decide(query(categories="Order"), lambda events: new("Order-2", "U", len(events)))
+
+    def test_a_consumer_does_not_pass_over_events_that_it_may_not_read(self):
+        clerk, handled = self.connect(f"token={self.clerk}"), []
+        clerk.process("narrow", query(tags="x"), on_error="skip")(handled.append)
+        with self.assertLogs("annal", "ERROR"):
+            self.assertRaises(annal.AccessDenied, clerk.run)
+        self.assertEqual((handled, clerk.checkpoint_get("narrow").position), ([], 0))
+        with self.assertLogs("annal", "WARNING"):
+            self.assertEqual([event.stream for event in next(clerk.follow(query(tags="x")))], ["Order-1"])
 
     def test_a_token_logs_in(self):
         shop = self.connect(f"token={self.token}")

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import gc
-import importlib.util
 import inspect
 import io
 import os
@@ -11,7 +10,6 @@ import re
 import signal
 import socket
 import socketserver
-import sqlite3
 import subprocess
 import sys
 import threading
@@ -21,6 +19,8 @@ import unittest.mock
 import warnings
 from datetime import date, datetime
 from uuid import UUID, uuid4
+
+from support import example
 
 import annal
 import annal.testing
@@ -330,16 +330,6 @@ class ProcessTest(Case):
             self.until(lambda: len(list(self.store.read(f"Out-{self.name}"))) >= 4)
         self.assertEqual([event.data for event in self.store.read(f"Out-{self.name}")], [1, 2, 3, 4])
 
-    def test_an_error_of_a_handler_ends_run(self):
-        self.store.append(new(f"In-{self.name}", "Asked"))
-        self.store.process("other-" + self.name, query(streams="None-1"))(lambda event: None)
-
-        @self.store.process("failing-" + self.name, query(streams=f"In-{self.name}"))
-        def fail(event):
-            raise ZeroDivisionError
-
-        self.assertRaises(ZeroDivisionError, self.store.run)
-
     def assert_free(self, name):
         """Long before the claim of 10 s runs out."""
         deadline = time.monotonic() + 8
@@ -551,18 +541,12 @@ class PageTest(unittest.TestCase):
             self.addCleanup(os.environ.__setitem__, "ANNAL_URL", before)
             exec("\n".join(blocks), {})
         followed = ["Order-1 OrderPlaced", "Order-2 OrderPlaced"]
-        self.assertEqual(printed.getvalue().splitlines(), ["1 OrderPlaced {'total': 12}", *followed])
-
-    def example(self, name):
-        path = os.path.join(PACKAGE, "..", "..", "examples", name + ".py")
-        spec = importlib.util.spec_from_file_location(name, path)
-        module = importlib.util.module_from_spec(spec)
-        spec.loader.exec_module(module)
-        return module
+        commented = re.findall(r"^print\(.*  # (.*)$", "".join(blocks), re.M)
+        self.assertEqual(printed.getvalue().splitlines(), ["1 OrderPlaced {'total': 12}", *followed, *commented])
 
     def test_tickets(self):
         with contextlib.redirect_stdout(io.StringIO()) as printed:
-            self.example("tickets").main()
+            example("tickets").main()
         self.assertEqual(
             printed.getvalue().splitlines(),
             [
@@ -573,14 +557,6 @@ class PageTest(unittest.TestCase):
                 "to pay: [40]",
             ],
         )
-
-    def test_read_model_goes_on_where_it_was(self):
-        model, store, stream = self.example("read_model"), annal.connect(), f"Account-{uuid4()}"
-        database = sqlite3.connect(":memory:")
-        for charged, paid in ((10, 0), (5, 3)):
-            store.append(new(stream, "Charged", {"amount": charged}), new(stream, "Paid", {"amount": paid}))
-            model.follow(store, database, until_live=True)
-        self.assertEqual(database.execute("SELECT amount FROM owed WHERE customer = ?", (stream,)).fetchone(), (12,))
 
 
 if __name__ == "__main__":

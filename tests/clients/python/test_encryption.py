@@ -60,7 +60,12 @@ class EncryptionTest(unittest.TestCase):
             node = store.call("cluster_status")["nodes"][0]
         self.assertIn(node["client_address"], self.url)
         with annal.connect(self.url.replace(node["client_address"], node["address"]) + "&timeout_ms=1000") as store:
-            self.assertRaisesRegex(annal.Unavailable, "client-listen", store.head)
+            for _ in range(30):  # on a busy machine, a call can end before the handshake does
+                with self.assertRaises(annal.Unavailable) as raised:
+                    store.head()
+                if "client-listen" in str(raised.exception):
+                    break
+            self.assertIn("client-listen", str(raised.exception))
 
     def test_what_is_no_ca_is_refused_at_once(self):
         for ca, words in (("sha256:12", "64 hexadecimal"), ("/there/is/no/such/file", "start with sha256:"),

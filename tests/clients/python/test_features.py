@@ -72,7 +72,7 @@ class FeaturesTest(unittest.TestCase):
                 store.stop()
             return new("Out-1", "T")
 
-        process = store._processes["p"]
+        process = store._consumers["p"]
         process.begin()
         run(process.run())
         return handled

@@ -1,0 +1,271 @@
+"""Conversion between an application's values and JSON: dataclasses, pydantic models and custom codecs.
+
+pydantic is never imported. Its models are recognized by their methods.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import json
+import types
+from collections.abc import Iterable, Mapping
+from datetime import date, time
+from decimal import Decimal
+from enum import Enum
+from functools import cache, partial
+from typing import Any, Callable, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
+from uuid import UUID
+
+Upcast = Callable[[Any], Any]
+JSON_SCALARS = (type(None), bool, int, float, str)
+UNIONS = (Union, getattr(types, "UnionType", Union))
+
+
+class Codec(NamedTuple):
+    """Converts a value to and from JSON-serializable data."""
+
+    encode: Callable[[Any], Any]
+    decode: Callable[[Any], Any]
+
+
+EventTypes = Union[Iterable[type], Mapping[str, Any]]
+"""Classes, each stored under its name, or a mapping from event types to classes or codecs."""
+
+
+def is_model(kind: object) -> bool:
+    """Return True for a dataclass or a pydantic model class."""
+    return isinstance(kind, type) and (dataclasses.is_dataclass(kind) or hasattr(kind, "model_validate_json"))
+
+
+# ---- encoding ----
+
+
+def to_json(value: Any) -> Any:
+    """Convert a value to data that the json module can encode. Raises TypeError if that is not possible."""
+    if isinstance(value, Enum):
+        return to_json(value.value)
+    if isinstance(value, JSON_SCALARS):
+        return value
+    if isinstance(value, dict):
+        return {to_json(key): to_json(part) for key, part in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [to_json(part) for part in value]
+    if isinstance(value, (set, frozenset)):
+        parts = [to_json(part) for part in value]
+        try:
+            return sorted(parts)
+        except TypeError:
+            return parts
+    if isinstance(value, (UUID, Decimal)):
+        return str(value)
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if not is_model(type(value)):
+        raise TypeError(f"{type(value).__name__} cannot be encoded as JSON: {value!r}")
+    if dataclasses.is_dataclass(value):
+        return {field.name: to_json(getattr(value, field.name)) for field in dataclasses.fields(value)}
+    return value.model_dump(mode="json", by_alias=True, round_trip=True)
+
+
+_ENCODER = json.JSONEncoder(default=to_json, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def to_bytes(value: Any) -> bytes:
+    """Encode a payload: bytes are unchanged, None is empty, and anything else becomes JSON."""
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return bytes(value)
+    if value is None:
+        return b""
+    return _ENCODER.encode(value).encode()
+
+
+def from_bytes(value: bytes, owner: object, what: str) -> Any:
+    """Parse a payload as JSON. `what` and `owner` name it in the error."""
+    if not value:
+        return None
+    try:
+        return json.loads(value)
+    except ValueError:
+        raise ValueError(f"the {what} of {owner} is not JSON: read its bytes instead") from None
+
+
+# ---- decoding ----
+
+
+@cache
+def _annotations(kind: type) -> dict[str, Any]:
+    try:
+        return get_type_hints(kind)
+    except (NameError, TypeError) as error:
+        raise TypeError(f"cannot resolve the annotations of {kind.__name__}: {error}") from None
+
+
+def _expect(data: Any, json_type: type, annotation: Any) -> None:
+    if not isinstance(data, json_type):
+        raise TypeError(f"cannot decode {type(data).__name__} as {getattr(annotation, '__name__', annotation)}")
+
+
+def _decode_dataclass(kind: Any, data: Any) -> Any:
+    """Unknown keys are ignored, so that older code can read events with newer fields."""
+    _expect(data, dict, kind)
+    annotations = _annotations(kind)
+    fields = [field for field in dataclasses.fields(kind) if field.name in data]
+    values = {field.name: from_json(annotations[field.name], data[field.name]) for field in fields}
+    instance = kind(**{field.name: values[field.name] for field in fields if field.init})
+    for field in fields:
+        if not field.init:
+            object.__setattr__(instance, field.name, values[field.name])
+    return instance
+
+
+def _decode_union(members: tuple[Any, ...], data: Any) -> Any:
+    """Choose the first member that reproduces the data, or else the first that accepts it."""
+    if type(data) in members:
+        return data
+    accepted = []
+    for member in members:
+        if member in JSON_SCALARS:
+            continue
+        try:
+            value = from_json(member, data)
+        except (TypeError, ValueError, ArithmeticError):
+            continue
+        if to_json(value) == data:
+            return value
+        accepted.append(value)
+    if not accepted and not isinstance(data, JSON_SCALARS):
+        raise TypeError(f"cannot decode {type(data).__name__} as any of {members}")
+    return accepted[0] if accepted else data
+
+
+def _decode_key(annotation: Any, key: str) -> Any:
+    """JSON turns every key into a string, including numbers."""
+    annotation = getattr(annotation, "__supertype__", annotation)
+    if isinstance(annotation, type) and issubclass(annotation, Enum):
+        return annotation(next((one.value for one in annotation if str(one.value) == key), key))
+    return json.loads(key) if annotation in (bool, int, float) else from_json(annotation, key)
+
+
+def _decode_tuple(kind: Any, arguments: tuple[Any, ...], data: Any) -> Any:
+    _expect(data, list, kind)
+    if hasattr(kind, "_fields"):
+        annotations = _annotations(kind)
+        return kind(*(from_json(annotations.get(name, Any), part) for name, part in zip(kind._fields, data)))
+    if not arguments or arguments[-1] is ...:
+        arguments = (arguments[:1] or (Any,)) * len(data)
+    if len(arguments) != len(data):
+        raise ValueError(f"cannot decode {len(data)} values as a tuple of {len(arguments)}")
+    return tuple(map(from_json, arguments, data))
+
+
+def from_json(annotation: Any, data: Any) -> Any:
+    """Rebuild a value of the annotated type from parsed JSON. Strings, numbers and None are not validated."""
+    annotation = getattr(annotation, "__supertype__", annotation)  # NewType
+    kind, arguments = get_origin(annotation) or annotation, get_args(annotation)
+    if kind in UNIONS:
+        return _decode_union(arguments, data)
+    if kind is Literal:
+        return next((one for one in arguments if to_json(one) == data), data)
+    if kind in JSON_SCALARS or not isinstance(kind, type):
+        return data
+    if hasattr(kind, "model_validate_json"):
+        return kind.model_validate_json(json.dumps(data))
+    if dataclasses.is_dataclass(kind):
+        return _decode_dataclass(kind, data)
+    if data is None:
+        return None
+    if issubclass(kind, Enum):
+        return kind(data)
+    if issubclass(kind, (UUID, Decimal)):
+        return kind(str(data))
+    if issubclass(kind, (date, time)):
+        _expect(data, str, kind)
+        return kind.fromisoformat(data.replace("Z", "+00:00"))  # before 3.11, Python rejects the Z
+    if issubclass(kind, tuple):
+        return _decode_tuple(kind, arguments, data)
+    return _decode_collection(kind, arguments, data)
+
+
+def _decode_collection(kind: Any, arguments: tuple[Any, ...], data: Any) -> Any:
+    if issubclass(kind, Mapping):
+        _expect(data, dict, kind)
+        keys, values = (*arguments, Any, Any)[:2]
+        items = {_decode_key(keys, key): from_json(values, part) for key, part in data.items()}
+        return items if inspect.isabstract(kind) else kind(items)
+    if issubclass(kind, (list, set, frozenset)) or (arguments and issubclass(list, kind)):
+        _expect(data, list, kind)
+        parts = [from_json(arguments[0] if arguments else Any, part) for part in data]
+        return parts if inspect.isabstract(kind) else kind(parts)
+    return data
+
+
+def codec_of(given: Any, what: str) -> Codec:
+    """Return the codec for a Codec, a class, or an annotation such as dict[int, str]."""
+    if isinstance(given, Codec):
+        return given
+    if not isinstance(given, type) and get_origin(given) is None:
+        raise TypeError(f"{what} is {given!r}: expected a dataclass, a pydantic model, another type, or a Codec")
+    return Codec(to_json, partial(from_json, given))
+
+
+def is_same(a: Any, b: Any) -> bool:
+    """Compare two values deeply, including their types."""
+    if type(a) is not type(b):
+        return False
+    if isinstance(a, dict):
+        keys = {(type(key), key) for key in a} == {(type(key), key) for key in b}
+        return keys and all(is_same(a[key], b[key]) for key in a)
+    if isinstance(a, (list, tuple)):
+        return len(a) == len(b) and all(map(is_same, a, b))
+    if isinstance(a, (set, frozenset)):
+        return {(type(part), part) for part in a} == {(type(part), part) for part in b}
+    if dataclasses.is_dataclass(a):
+        return all(is_same(getattr(a, field.name), getattr(b, field.name)) for field in dataclasses.fields(a))
+    if is_model(type(a)):
+        return is_same(dict(a), dict(b)) and is_same(a.__pydantic_private__, b.__pydantic_private__)
+    if hasattr(a, "__dict__") and not isinstance(a, Enum) and a.__eq__(b) is NotImplemented:  # it has no __eq__
+        return is_same(vars(a), vars(b))
+    return bool(a == b)
+
+
+# ---- event types ----
+
+
+def _chain(upcast: Upcast, decode: Upcast, data: Any) -> Any:
+    return decode(upcast(data))
+
+
+class Registry:
+    """A client's event types: their names, codecs and upcasters."""
+
+    def __init__(self, given: EventTypes, upcast: Mapping[str, Upcast]) -> None:
+        if not isinstance(given, Iterable) or isinstance(given, str):
+            raise TypeError(f"types is {given!r}: expected a list of classes, or a mapping from names to classes")
+        pairs = given.items() if isinstance(given, Mapping) else [(getattr(one, "__name__", ""), one) for one in given]
+        self.codecs: dict[str, Codec] = {}
+        self.names: dict[type, str] = {}
+        decoders = dict(upcast)
+        for name, kind in pairs:
+            if not isinstance(name, str) or not name:
+                raise TypeError(f"types has {kind!r} without a name: use a mapping from event types to classes")
+            if name in self.codecs:
+                raise ValueError(f"types has two classes named {name}: use a mapping to give them different names")
+            codec = self.codecs[name] = codec_of(kind, f"types[{name!r}]")
+            decoders[name] = partial(_chain, upcast[name], codec.decode) if name in upcast else codec.decode
+            if is_model(kind):
+                self.names.setdefault(kind, name)
+        self.decoders: Mapping[str, Upcast] = decoders if self.codecs else upcast
+        """By event type, the function that turns parsed JSON into `event.data`."""
+
+    def encode(self, name: str, data: Any) -> bytes:
+        """Encode an event's data. Raises an error if a registered type could not be read back."""
+        codec = self.codecs.get(name)
+        if codec is None or isinstance(data, (bytes, bytearray, memoryview)):
+            return to_bytes(data)
+        encoded = to_bytes(codec.encode(data))
+        try:
+            (codec.decode if is_model(type(data)) else self.decoders[name])(from_bytes(encoded, name, "data"))
+        except (TypeError, ValueError, LookupError, ArithmeticError) as error:
+            raise ValueError(f"the data does not match the registered type {name}: {error}") from error
+        return encoded

@@ -1,0 +1,287 @@
+"""What processes and read models share: the claim, the subscription, the checkpoint and the failure policy.
+
+    claim --> resume --> subscribe --> handle batches --stop(), or a failure that stops--> store progress, release
+      ^                                    |
+      +--claim lost, checkpoint moved, store restored or unavailable
+
+`done` is the position up to which this instance has handled all events, and `stored` is the checkpoint as the store
+last reported it. Every write of the checkpoint is conditional on `stored` and fenced by the epoch.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Awaitable
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Callable, Literal, Union
+
+from . import _errors as errors
+from ._claim import RELEASE_SECONDS, Claim
+from ._events import Batch, Checkpoint, Event, mark_erased
+from ._query import Query, check_query
+from ._subscription import Subscription
+
+if TYPE_CHECKING:
+    from ._client import AsyncClient
+
+Action = Literal["stop", "retry", "skip"]
+OnError = Union[Action, Callable[[Exception, Union[Event, None], int], Union[Action, Awaitable[Action]]]]
+"""What a consumer does after a failure: an action, or a function of (error, event, attempt) that returns one."""
+
+ACTIONS = ("stop", "retry", "skip")
+STORE_SECONDS = 1.0  # between checkpoints while replaying history
+IDLE_SECONDS = 0.5  # between checks of the claim while no event arrives
+SLEEP_SECONDS = 0.05  # between checks for stop() while waiting
+REST_SECONDS = 0.2  # after a call that no node responded to
+RETRY_SECONDS = (0.1, 30.0)  # the first and the longest delay before a retry
+
+log = logging.getLogger("annal")
+current: ContextVar[Consumer | None] = ContextVar("annal consumer", default=None)
+
+
+class Restart(Exception):
+    """The claim or the checkpoint has changed: claim again, and resume from what is stored."""
+
+
+class Consumer:
+    wants_life = False
+
+    def __init__(self, store: AsyncClient, name: str, query: Query, on_error: OnError) -> None:
+        check_query(query)
+        if not isinstance(name, str) or not name:
+            raise ValueError(f"the consumer's name is {name!r}: expected a non-empty string")
+        if not callable(on_error) and on_error not in ACTIONS:
+            raise ValueError(f"on_error is {on_error!r}: expected 'stop', 'retry', 'skip' or a function")
+        self.store = store
+        self.io = store._io
+        self.name = name
+        self.query = query
+        self.on_error = on_error
+        self.stopping = False
+        self.stored = self.done = self.epoch = 0
+        self.cluster_id = ""  # of the store that the positions belong to
+        self.claim = Claim(self.io, name)
+        self._running_in = 0  # a process ID, because a forked child does not inherit the run
+        self._subscription: Subscription | None = None
+        self._store_at = self._verify_at = 0.0
+        self._logged: Exception | None = None
+
+    # ---- for subclasses ----
+
+    async def _prepare(self) -> None:
+        """Run before the claim is acquired."""
+
+    async def _resume(self, checkpoint: int) -> None:
+        """Set `done` and `stored`, given the stored checkpoint."""
+        raise NotImplementedError
+
+    async def _take(self, batch: Batch) -> None:
+        """Handle a batch and advance `done`."""
+        raise NotImplementedError
+
+    # ---- running ----
+
+    @property
+    def running(self) -> bool:
+        return self._running_in == os.getpid()
+
+    def begin(self) -> None:
+        self.stopping = False
+
+    def stop(self) -> None:
+        self.stopping = True
+        subscription = self._subscription
+        if subscription is not None:
+            self.io.cancel(subscription)
+
+    async def run(self) -> None:
+        current.set(self)
+        self.claim = Claim(self.io, self.name)
+        self.stored = self.done = self.epoch = 0
+        self._running_in = os.getpid()
+        try:
+            while not self.stopping:
+                await self._run_until_restart()
+        except Exception as error:
+            if self.stopping and isinstance(error, errors.Closed):
+                return
+            if error is not self._logged:
+                log.error("consumer '%s' stopped: %r", self.name, error)
+            raise
+        finally:
+            await self.io.finish(self._end())
+
+    async def _end(self) -> None:
+        try:
+            await self.finish()
+        finally:
+            self._running_in = 0
+
+    async def finish(self) -> None:
+        """Store the progress and release the claim, as far as the cluster is reachable."""
+        try:
+            await self._store(RELEASE_SECONDS)
+        except (Restart, errors.AnnalError):
+            pass
+        finally:
+            await self.claim.release()
+
+    async def _run_until_restart(self) -> None:
+        try:
+            await self._prepare()
+            if not await self.claim.acquire(self._sleep):
+                return
+            found = await self._read_checkpoint()
+            self.epoch = self.claim.epoch or found.epoch
+            if self.cluster_id != self.io.machine.store:
+                self.cluster_id, self.stored, self.done = self.io.machine.store, 0, 0
+            now = self.io.now()
+            self._store_at, self._verify_at = now + STORE_SECONDS, now + self.claim.seconds / 3
+            await self._resume(found.position)
+            await self._follow()
+        except Restart as restart:
+            if restart.args:
+                log.warning("consumer '%s': %s", self.name, restart)
+        except errors.Unavailable as error:
+            await self._rest(error)
+
+    async def _follow(self) -> None:
+        what = {"query": self.query.to_wire(), **({"life": True} if self.wants_life else {})}
+        subscription = self._subscription = self.io.follow(what, self.done, f"consumer '{self.name}'")
+        try:
+            while not self.stopping:
+                batch = await self._next(subscription)
+                if batch is None and subscription.ended:
+                    return
+                if batch and subscription.lacks_marks:
+                    await self._read_marks(batch)
+                if batch is not None:
+                    await self._take(batch)
+                    if batch.live:
+                        await self._store()
+                await self._tend()
+        finally:
+            self._subscription = None
+            self.io.unfollow(subscription)
+
+    async def _next(self, subscription: Subscription) -> Batch | None:
+        try:
+            batch = await self.io.next(subscription, self.io.now() + IDLE_SECONDS)
+        except errors.OtherStore:
+            pass
+        else:
+            if subscription.store == self.cluster_id or not self.cluster_id:
+                return batch
+        self.done = self.stored
+        raise Restart("the store was restored or recreated")
+
+    async def _read_marks(self, batch: Batch) -> None:
+        """Flag the erased events of a batch from a node of release cc85f2b, which flags them only in reads."""
+        request = {"query": self.query.to_wire(), "from": batch[0].position, "to": batch[-1].position}
+        while True:
+            page = await self.store._read("read_all", request, batch.position, None)
+            mark_erased(batch, page.get("erased", ()))
+            if page["end"] or page["next"] > batch[-1].position:
+                return
+            request["from"] = page["next"]
+
+    async def _sleep(self, seconds: float) -> bool:
+        """Wait, and return False as soon as the consumer is stopped."""
+        until = self.io.now() + seconds
+        while not self.stopping and self.io.now() < until:
+            await self.io.sleep(min(SLEEP_SECONDS, seconds))
+        return not self.stopping
+
+    async def _rest(self, error: Exception) -> None:
+        log.warning("consumer '%s': %s", self.name, error)
+        await self._sleep(REST_SECONDS)
+
+    # ---- the checkpoint ----
+
+    async def _tend(self) -> None:
+        """Run between events: notice a lost claim or a moved checkpoint, and store the progress when it is due."""
+        now = self.io.now()
+        if self.stopping:
+            return
+        if now >= self.claim.held_until:
+            raise Restart("its claim was lost or has expired") if self.claim.epoch else Restart()
+        if now >= self._store_at:
+            await self._store()
+        if now >= self._verify_at:
+            self._verify_at = now + self.claim.seconds / 3
+            await self._verify()
+
+    async def _read_checkpoint(self) -> Checkpoint:
+        return await self.store.checkpoint_get(self.name, consistency="linearizable") or Checkpoint(self.name, 0)
+
+    async def _verify(self) -> None:
+        try:
+            found = await self._read_checkpoint()
+        except errors.Unavailable:
+            return  # the subscription logs an outage
+        self._learn(found.position, found.epoch)
+
+    def _learn(self, position: int, epoch: int) -> None:
+        """Take note of the stored checkpoint. A write of this instance whose response was lost can have advanced it."""
+        if epoch > self.epoch:
+            raise Restart("another instance has claimed it")
+        if position != self.stored and not self.stored < position <= self.done:
+            raise Restart(f"its checkpoint was moved from {self.stored} to {position}")
+        self.stored = position
+
+    async def _store(self, timeout: float | None = None) -> None:
+        """Store `done` as the checkpoint. If the cluster is unavailable, a later call tries again."""
+        while self.done != self.stored and self.cluster_id == self.io.machine.store:
+            before = self.stored
+            try:
+                await self.store.checkpoint_put(
+                    self.name, self.done, epoch=self.epoch, if_position=before, timeout=timeout
+                )
+                self.stored = self.done
+            except errors.CheckpointConflict as conflict:
+                self._learn(conflict.position, conflict.epoch)
+            except errors.Unavailable as error:
+                log.warning("consumer '%s' could not store position %d: %s", self.name, self.done, error)
+            self._store_at = self.io.now() + STORE_SECONDS
+            if self.stored == before:
+                return
+
+    # ---- failures ----
+
+    async def _failed(self, error: Exception, event: Event | None, attempt: int) -> bool:
+        """Apply the failure policy. Returns True to skip the event, or False after the delay before a retry. Raises
+        `error` to stop the consumer."""
+        if isinstance(error, errors.Closed) and self.stopping:
+            raise error
+        await self._store()
+        action = await self._choose(error, event, attempt)
+        first, longest = RETRY_SECONDS
+        delay = min(first * 2 ** min(attempt - 1, 20), longest)
+        where = f"after position {self.done}"
+        if event is not None:
+            where = f"on {event.type} at position {event.position} (stream {event.stream}, version {event.version})"
+        log.log(
+            logging.ERROR if action == "stop" else logging.WARNING,
+            "consumer '%s' failed %s, attempt %d: %r; %s",
+            *(self.name, where, attempt, error),
+            {"stop": "stopping", "skip": "skipping it", "retry": f"retrying in {delay:g} s"}[action],
+            exc_info=error if attempt == 1 else None,
+        )
+        if action == "stop":
+            self._logged = error
+            raise error
+        until = self.io.now() + delay
+        while action == "retry" and self.io.now() < until and await self._sleep(SLEEP_SECONDS):
+            await self._tend()
+        return action == "skip"
+
+    async def _choose(self, error: Exception, event: Event | None, attempt: int) -> Action:
+        if isinstance(error, errors.Unavailable):  # the handler used the store during an outage
+            return "retry"
+        action = self.on_error
+        if callable(action):
+            action = await self.store._result_of(action(error, event, attempt))
+        if action not in ACTIONS:
+            raise ValueError(f"on_error returned {action!r}: expected 'stop', 'retry' or 'skip'") from error
+        return "retry" if action == "skip" and event is None else action

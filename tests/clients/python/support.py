@@ -1,0 +1,81 @@
+"""What the tests of the Python client share: a node for each test class, and waiting for conditions."""
+
+import importlib.util
+import logging
+import os
+import threading
+import time
+import unittest
+from concurrent.futures import Future
+from unittest import mock
+from uuid import uuid4
+
+import annal
+import annal.testing
+
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
+PATIENCE = 30  # seconds
+
+
+def example(name):
+    spec = importlib.util.spec_from_file_location(name, os.path.join(ROOT, "examples", name + ".py"))
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+def in_thread(work):
+    """Return a Future for the result of work()."""
+    future = Future()
+
+    def run():
+        try:
+            future.set_result(work())
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+class Collector(logging.Handler):
+    def __init__(self):
+        super().__init__()
+        self.lines = []
+
+    def emit(self, record):
+        self.lines.append(record.getMessage())
+
+
+class NodeCase(unittest.TestCase):
+    """`name` is unique to the test, and `logged` collects the client's log."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.url = cls.enterClassContext(annal.testing.node()) + f"?timeout_ms={PATIENCE}000"
+
+    def setUp(self):
+        collector, logger = Collector(), logging.getLogger("annal")
+        logger.addHandler(collector)
+        self.addCleanup(logger.removeHandler, collector)
+        self.logged = collector.lines
+        self.name = uuid4().hex
+        self.stream = f"In-{self.name}"
+        self.query = annal.query(streams=self.stream)
+        self.store = self.connect()
+
+    def connect(self, url=None, **options):
+        return self.enterContext(annal.connect(url or self.url, **options))
+
+    def short_claims(self, seconds=1.0):
+        self.enterContext(mock.patch("annal._claim.CLAIM_SECONDS", seconds))
+
+    def append(self, *values):
+        """Append one event to the test's stream for each value. Returns the last position."""
+        return self.store.append([annal.new(self.stream, "T", value) for value in values]).position
+
+    def until(self, condition):
+        deadline = time.monotonic() + PATIENCE
+        while not condition():
+            self.assertLess(time.monotonic(), deadline, self.logged)
+            time.sleep(0.01)

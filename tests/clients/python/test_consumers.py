@@ -1,0 +1,234 @@
+"""process(): the failure policy, checkpoints, claims and rewinds."""
+
+import asyncio
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+from support import PATIENCE, NodeCase, in_thread
+
+import annal
+from annal import new
+
+FREEZES = """
+import annal, annal._claim, signal, sys
+annal._claim.CLAIM_SECONDS = 0.5
+store = annal.connect(sys.argv[1])
+@store.process(sys.argv[2], annal.query(streams="In-" + sys.argv[2]))
+def handle(event):
+    print(event.data, flush=True)
+    if event.data == 1:
+        signal.raise_signal(signal.SIGSTOP)
+store.run()
+"""
+
+
+class ConsumerCase(NodeCase):
+    def start(self, handler, store=None, **options):
+        store = store or self.store
+        store.process(self.name, self.query, **options)(handler)
+        return in_thread(store.run)
+
+    def recorder(self, fail_at=None, times=1 << 30):
+        """Return a list of the data of each call, and a handler that fills it."""
+        calls = []
+
+        def handler(event):
+            calls.append(event.data)
+            if event.data == fail_at and calls.count(fail_at) <= times:
+                raise KeyError("to")
+
+        return calls, handler
+
+    def checkpoint(self):
+        return self.store.checkpoint_get(self.name, consistency="linearizable")
+
+    def move_checkpoint(self, position):
+        self.store.checkpoint_put(self.name, position, epoch=self.checkpoint().epoch)
+
+
+class FailureTest(ConsumerCase):
+    def test_stop_keeps_the_progress_names_the_event_and_leaves_other_consumers_running(self):
+        before, failing = self.append(1, 2), self.append(3)
+        others = []
+        self.store.process(f"other-{self.name}", self.query)(others.append)
+        running = self.start(self.recorder(fail_at=3)[1])
+        self.until(lambda: any(self.stream in line and f"position {failing}" in line for line in self.logged))
+        self.assertEqual(self.checkpoint().position, before)
+        self.store.checkpoint_wait(f"other-{self.name}", self.append(4))
+        self.assertFalse(running.done())
+        self.store.stop()
+        self.assertIsInstance(running.exception(PATIENCE), KeyError)
+        self.assertEqual(len(others), 4)
+
+    def test_retry_and_skip(self):
+        last = self.append(1, 2, 3)
+        for action, expected in (("retry", [1, 2, 2, 2, 3]), ("skip", [1, 2, 3])):
+            self.name += action
+            calls, handler = self.recorder(fail_at=2, times=2)
+            self.start(handler, self.connect(), on_error=action)
+            self.store.checkpoint_wait(self.name, last)
+            self.assertEqual(calls, expected)
+
+    def test_a_function_chooses_the_action_also_for_a_result_that_is_rejected(self):
+        self.store.append(new(f"Gone-{self.name}", "T"))
+        self.store.stream_tombstone(f"Gone-{self.name}")
+        results = {1: new(f"Gone-{self.name}", "T"), 2: new("Out-1", "T", object()), 3: "no event"}
+        failures = []
+
+        def policy(error, event, attempt):
+            failures.append((type(error), event.data, attempt))
+            return "retry" if event.data == 1 and attempt == 1 else "skip"
+
+        self.start(lambda event: results[event.data], on_error=policy)
+        self.store.checkpoint_wait(self.name, self.append(1, 2, 3))
+        gone = annal.StreamDeleted
+        self.assertEqual(failures, [(gone, 1, 1), (gone, 1, 2), (TypeError, 2, 1), (TypeError, 3, 1)])
+
+    def test_a_retry_ends_when_the_checkpoint_is_moved_past_the_event_or_on_stop(self):
+        self.short_claims()
+        calls, handler = self.recorder(fail_at=1)
+        failing = self.append(1)
+        self.append(2, 1)
+        running = self.start(handler, on_error="retry")
+        self.until(lambda: calls)
+        self.move_checkpoint(failing)
+        self.until(lambda: 2 in calls and calls[-1] == 1)
+        self.store.stop()
+        running.result(PATIENCE)
+        self.assertEqual(self.checkpoint().position, failing + 1)
+
+    def test_with_asyncio_a_failure_stops_one_consumer(self):
+        async def work():
+            async with annal.AsyncClient(self.url) as store:
+                store.process(self.name, self.query)(lambda event: 1 / 0)
+                store.process(f"other-{self.name}", self.query)(lambda event: asyncio.sleep(0))
+                running = asyncio.create_task(store.run())
+                self.append(1)
+                while not self.logged:
+                    await asyncio.sleep(0.01)
+                await store.checkpoint_wait(f"other-{self.name}", self.append(2))
+            await running
+
+        self.assertRaises(ZeroDivisionError, asyncio.run, work())
+
+    def test_invalid_options_are_rejected(self):
+        for options in ({"on_error": "ignore"}, {"start": "now"}):
+            self.assertRaises(ValueError, self.store.process, self.name, self.query, **options)
+
+
+class ProgressTest(ConsumerCase):
+    def test_nothing_is_repeated_after_stop_or_close(self):
+        self.append(*range(30))
+        calls, arrived = [], threading.Event()
+        for how, at in (("stop", 9), ("close", 19), ("stop", 29)):
+            store = self.connect()
+
+            def handler(event, store=store, at=at):
+                calls.append(event.data)
+                if event.data == at:
+                    arrived.set()
+                    self.until(lambda: store._client._consumers[self.name].stopping)
+
+            running = self.start(handler, store)
+            self.assertTrue(arrived.wait(PATIENCE))
+            arrived.clear()
+            getattr(store, how)()
+            running.result(PATIENCE)
+        self.assertEqual(calls, list(range(30)))
+
+    def test_a_cancelled_task_stores_its_progress(self):
+        before = self.append(1, 2)
+        self.append(3)
+
+        async def work():
+            async with annal.AsyncClient(self.url) as store:
+
+                @store.process(self.name, self.query)
+                async def handler(event):
+                    if event.data == 3:
+                        running.cancel()
+                        await asyncio.sleep(PATIENCE)
+
+                running = asyncio.create_task(store.run())
+                await asyncio.wait([running])
+
+        asyncio.run(work())
+        self.assertEqual(self.checkpoint().position, before)
+
+    def test_progress_is_stored_in_the_middle_of_a_batch(self):
+        last = self.append(*range(1000))
+        self.start(lambda event: time.sleep(0.05))
+        self.assertLess(self.store.checkpoint_wait(self.name, last - 999), last)
+
+    def test_start_at_the_end_applies_only_without_a_checkpoint(self):
+        self.append(1)
+        calls, handler = self.recorder()
+        running = self.start(handler, start="end")
+        self.until(self.checkpoint)
+        self.store.checkpoint_wait(self.name, self.append(2))
+        self.store.stop()
+        running.result(PATIENCE)
+        last = self.append(3)
+        in_thread(self.store.run)
+        self.store.checkpoint_wait(self.name, last)
+        self.assertEqual(calls, [2, 3])
+
+    def test_an_idle_consumer_follows_a_rewind(self):
+        self.short_claims()
+        calls, handler = self.recorder()
+        self.start(handler)
+        self.store.checkpoint_wait(self.name, self.append(1, 2))
+        self.move_checkpoint(0)
+        self.until(lambda: calls == [1, 2, 1, 2])
+
+    def test_a_reused_result_is_stored_for_each_event(self):
+        result = new(f"Out-{self.name}", "Counted")
+        self.start(lambda event: result)
+        inputs = [new(self.stream, "T") for _ in range(3)]
+        self.store.checkpoint_wait(self.name, self.store.append(inputs).position)
+        causes = [event.metadata["causation_id"] for event in self.store.read(f"Out-{self.name}")]
+        self.assertEqual(causes, [str(event.id) for event in inputs])
+        self.assertEqual((result.id, result.metadata), (None, None))
+
+
+class ClaimTest(ConsumerCase):
+    def test_a_handler_that_blocks_longer_than_the_claim_keeps_it(self):
+        self.short_claims()
+        renewals = []
+
+        def handler(_event):
+            claim = store._consumers[self.name].claim
+            expiry = claim.held_until
+            self.until(lambda: claim.held_until > expiry + claim.seconds)  # this blocks the event loop
+            renewals.append(claim.epoch == self.checkpoint().epoch)
+            store.stop()
+            return new(f"Out-{self.name}", "T")
+
+        self.append(1)
+        store = annal.AsyncClient(self.url)
+        store.process(self.name, self.query)(handler)
+
+        async def work():
+            async with store:
+                await store.run()
+
+        asyncio.run(work())
+        self.assertEqual((renewals, len(list(self.store.read(f"Out-{self.name}")))), ([True], 1))
+
+    def test_a_frozen_instance_loses_its_claim_and_does_not_continue_its_batch(self):
+        last = self.append(1, 2, 3)
+        command = [sys.executable, "-c", FREEZES, self.url, self.name]
+        with subprocess.Popen(command, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as frozen:
+            try:
+                self.assertEqual(frozen.stdout.readline(), "1\n")
+                calls, handler = self.recorder()
+                self.start(handler)
+                self.store.checkpoint_wait(self.name, last)
+                frozen.send_signal(signal.SIGCONT)
+                self.assertIn(self.name, frozen.stderr.readline())
+            finally:
+                frozen.kill()
+            self.assertEqual((calls, frozen.stdout.read()), ([1, 2, 3], ""))

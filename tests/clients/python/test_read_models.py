@@ -1,0 +1,171 @@
+"""read_model(), with the SQLite example as the model."""
+
+import sqlite3
+import tempfile
+import threading
+from contextlib import closing, contextmanager
+from unittest import mock
+
+from support import PATIENCE, NodeCase, example, in_thread
+
+import annal
+import annal.testing
+from annal import new, query
+
+Owed = example("read_model").Owed
+
+
+class ReadModelTest(NodeCase):
+    def setUp(self):
+        super().setUp()
+        self.short_claims()
+        self.path = self.enterContext(tempfile.TemporaryDirectory()) + "/owed.db"
+        self.query = query(stream_prefix=self.stream, types=["Charged", "Paid"])
+
+    def register(self, kind=Owed, url=None, **options):
+        store, model = self.connect(url), kind(self.path)
+        self.addCleanup(model.database.close)
+        self.addCleanup(store.close)
+        store.read_model(self.name, self.query, model, **options)
+        return store
+
+    def charge(self, customer, *amounts, store=None):
+        events = [new(f"{self.stream}{customer}", "Charged", {"amount": amount}) for amount in amounts]
+        return (store or self.store).append(events).position
+
+    def sql(self, statement):
+        with closing(sqlite3.connect(self.path, timeout=PATIENCE)) as database, database:
+            return database.execute(statement).fetchall()
+
+    def owed(self):
+        return {customer[-1]: amount for customer, amount in self.sql("SELECT * FROM owed")}
+
+    def test_it_resumes_from_its_own_database_whatever_the_checkpoint_says(self):
+        for amount, checkpoint in ((1, 0), (2, self.store.head() + 100), (4, 0)):
+            store = self.register()
+            last = self.charge("a", amount)
+            running = in_thread(store.run)
+            self.until(lambda amount=amount: self.owed() == {"a": amount * 2 - 1})
+            self.store.checkpoint_wait(self.name, last)
+            store.stop()
+            running.result(PATIENCE)
+            self.store.checkpoint_put(self.name, checkpoint, epoch=self.store.checkpoint_get(self.name).epoch)
+
+    def test_deletions_and_erasures_give_the_same_result_as_a_rebuild(self):
+        store = self.register()
+        in_thread(store.run)
+        self.store.append(new(f"{self.stream}d", "Renamed"))
+        for customer in "abcdef":
+            self.store.checkpoint_wait(self.name, self.charge(customer, 1, 2, 4))
+        self.store.stream_truncate(f"{self.stream}a", 2)
+        self.store.stream_delete(f"{self.stream}b")
+        self.charge("b", 8)
+        self.store.stream_tombstone(f"{self.stream}c")
+        self.store.stream_delete(f"{self.stream}d")
+        self.until(lambda: "d" not in self.owed())
+        self.store.stream_undelete(f"{self.stream}d")
+        self.store.erase(stream=f"{self.stream}e", versions=[2])
+        last = self.charge("f", 8)
+        expected = {"a": 6, "b": 8, "d": 7, "e": 5, "f": 15}
+        self.store.checkpoint_wait(self.name, last)
+        self.assertEqual(self.owed(), expected)
+
+        self.sql("UPDATE bookings SET amount = 0")
+        for caller in (store, self.register()):  # in the running program, and in another one
+            caller.rebuild(self.name)
+            caller.checkpoint_wait(self.name, last)
+            self.assertEqual(self.owed(), expected)
+
+    def test_a_failing_event_is_rolled_back_alone(self):
+        class Halfway(Owed):
+            def apply(self, tx, event):
+                super().apply(tx, event)
+                if event.data["amount"] == 4:
+                    raise KeyError
+
+        before = self.charge("a", 1, 2)
+        last = self.charge("a", 4, 8)
+        self.assertRaises(KeyError, self.register(Halfway).run)
+        self.assertEqual((self.owed(), self.store.checkpoint_get(self.name).position), ({"a": 3}, before))
+        in_thread(self.register(Halfway, on_error="skip").run)
+        self.store.checkpoint_wait(self.name, last)
+        self.assertEqual(self.owed(), {"a": 11})
+
+    def test_a_failure_of_the_database_or_of_forget_is_never_skipped(self):
+        failures = {"commit": 0, "forget": 1}
+
+        def fail(what):
+            failures[what] -= 1
+            if failures[what] >= 0:
+                raise sqlite3.OperationalError(what)
+
+        class Flaky(Owed):
+            @contextmanager
+            def transaction(self):
+                with super().transaction() as tx:
+                    yield tx
+                    fail("commit")
+
+            def forget(self, tx, life):
+                fail("forget")
+                super().forget(tx, life)
+
+        in_thread(self.register(Flaky, on_error="skip").run)
+        self.store.checkpoint_wait(self.name, self.charge("a", 1))
+        failures["commit"] = 3
+        self.store.checkpoint_wait(self.name, self.charge("b", 2))
+        self.store.stream_delete(f"{self.stream}a")
+        self.store.checkpoint_wait(self.name, self.charge("b", 4))
+        self.assertEqual(self.owed(), {"b": 6})
+
+    def test_a_stalled_instance_changes_nothing_when_it_resumes(self):
+        stall, stalled, resume, applied = threading.Event(), threading.Event(), threading.Event(), []
+
+        class Stalling(Owed):
+            def transaction(self):
+                if stall.is_set():
+                    stalled.set()
+                    resume.wait(PATIENCE)
+                return super().transaction()
+
+            def apply(self, tx, event):
+                applied.append(event.data["amount"])
+                super().apply(tx, event)
+
+        with mock.patch("annal._claim.CLAIM_SECONDS", 3600):  # so that it believes that it still has the claim
+            old = self.register(Stalling)
+            in_thread(old.run)
+            self.store.checkpoint_wait(self.name, self.charge("a", 1))
+        stall.set()
+        last = self.charge("a", 2)
+        self.assertTrue(stalled.wait(PATIENCE))
+        self.store.checkpoint_delete(self.name)  # this ends the claim
+        in_thread(self.register().run)
+        self.store.checkpoint_wait(self.name, last)
+        resume.set()
+        self.until(lambda: self.logged)
+        self.assertEqual((applied, self.owed()), ([1], {"a": 3}))
+
+    def test_another_store_is_detected_and_nothing_is_wiped_until_a_rebuild(self):
+        store = self.register()
+        in_thread(store.run)
+        self.store.checkpoint_wait(self.name, self.charge("a", 1))
+        store.close()
+        other = self.register(url=self.enterContext(annal.testing.node()), on_error="retry")
+        last = self.charge("b", *[1] * (self.store.head() + 10), store=other)  # the old position exists there too
+        self.assertRaises(annal.OtherStore, other.run)
+        self.assertEqual(self.owed(), {"a": 1})
+        other.rebuild(self.name)
+        in_thread(other.run)
+        other.checkpoint_wait(self.name, last, timeout=PATIENCE)
+        self.assertEqual(list(self.owed()), ["b"])
+
+    def test_a_model_that_breaks_the_contract_is_an_error(self):
+        self.assertRaises(TypeError, self.store.read_model, self.name, self.query, object())
+        self.assertRaises(ValueError, self.store.rebuild, self.name)
+        for error, methods in (
+            (TypeError, {"save": lambda *_: None}),
+            (RuntimeError, {"save": lambda *_: False}),
+            (TypeError, {"load": lambda *_: 0}),
+        ):
+            self.assertRaises(error, self.register(type("Broken", (Owed,), methods)).run)

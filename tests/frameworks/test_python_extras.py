@@ -1,0 +1,157 @@
+"""The tests of the Python client that need other packages: pydantic, psycopg with PostgreSQL, build and pip."""
+
+import email
+import glob
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+from datetime import UTC, datetime
+from decimal import Decimal
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+ROOT = os.path.dirname(os.path.dirname(HERE))
+PACKAGE = os.path.join(ROOT, "client", "python")
+sys.path[:0] = [PACKAGE, os.path.join(ROOT, "tests", "clients", "python")]
+
+import psycopg  # noqa: E402
+import pydantic  # noqa: E402
+from server import Server  # noqa: E402
+from support import NodeCase  # noqa: E402
+
+import annal  # noqa: E402
+from annal import new  # noqa: E402
+
+
+class Placed(pydantic.BaseModel, strict=True):
+    total: Decimal = pydantic.Field(gt=0)
+    placed_at: datetime = pydantic.Field(alias="placedAt")
+
+
+class Show(pydantic.BaseModel):
+    sold: dict[int, str] = {}
+    notes: dict = {}
+
+
+class Pydantic(NodeCase):
+    def test_models_are_stored_as_json_and_returned_by_type(self):
+        store, placed = self.connect(types=[Placed]), Placed(total=Decimal("1.50"), placedAt=datetime.now(UTC))
+        store.append(new(self.stream, placed))
+        self.assertRaises(ValueError, store.append, new(self.stream, "Placed", {"total": "-1"}))
+        self.assertEqual([event.data for event in store.read(self.stream)], [placed])
+        self.assertEqual(set(next(self.store.read(self.stream)).data), {"total", "placedAt"})
+
+    def sell(self, seat, field):
+        def fold(show, event):
+            getattr(show, field)[event.data] = "sold"
+            return show
+
+        def decision(show):
+            return None if seat in getattr(show, field) else new(self.stream, "Sold", seat)
+
+        return self.store.update(self.stream, fold, decision, Show(), snapshot_every=1) is not None
+
+    def test_a_model_is_the_codec_of_its_snapshots(self):
+        self.assertEqual([self.sell(seat, "sold") for seat in (1, 2, 3, 1)], [True, True, True, False])
+        self.assertEqual(self.store.snapshot_get(self.stream).version, 2)
+        self.assertRaises(TypeError, self.sell, 4, "notes")  # an untyped dict turns its keys into strings
+
+
+class PostgresReadModel(NodeCase):
+    def setUp(self):
+        super().setUp()
+        server = Server()
+        self.addCleanup(server.close)
+        self.database = server.create("shop")
+
+    def start(self, *options):
+        command = [sys.executable, os.path.join(ROOT, "examples", "read_model_postgres.py"), self.database, *options]
+        process = subprocess.Popen(command, env={**os.environ, "ANNAL_URL": self.url, "PYTHONPATH": PACKAGE})
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        return process
+
+    def sql(self, statement):
+        with psycopg.connect(self.database, autocommit=True) as connection:
+            return connection.execute(statement).fetchall()
+
+    def charge(self, customer, count):
+        """Charge 1, `count` times. Returns the last position."""
+        return self.store.append([new(f"Account-{customer}", "Charged", {"amount": 1}) for _ in range(count)]).position
+
+    def owed(self, position):
+        self.store.checkpoint_wait("owed", position, timeout=120)
+        return dict(self.sql("SELECT * FROM owed"))
+
+    def test_each_event_counts_once_through_a_crash_a_lost_connection_and_a_rebuild(self):
+        first, last = self.charge("a", 1), self.charge("a", 9999)
+        crashing = self.start()
+        self.store.checkpoint_wait("owed", first)
+        self.start()
+        crashing.kill()
+        self.assertEqual(self.owed(last), {"Account-a": 10000})
+
+        self.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop' AND state = 'idle'")
+        erased = self.charge("b", 3)
+        self.assertEqual(self.owed(erased), {"Account-a": 10000, "Account-b": 3})
+
+        self.store.stream_truncate("Account-a", 9996)
+        self.store.erase(positions=[erased])
+        expected = {"Account-a": 5, "Account-b": 3}
+        self.assertEqual(self.owed(self.charge("b", 1)), expected)
+
+        self.sql("UPDATE bookings SET amount = 0 RETURNING 1")
+        self.start("--rebuild")
+        self.until(lambda: dict(self.sql("SELECT * FROM owed")) == expected)
+
+
+class Packages(NodeCase):
+    """Each installation starts from a copy of the package's directory, so it cannot use the rest of the checkout."""
+
+    def setUp(self):
+        super().setUp()
+        self.directory = self.enterContext(tempfile.TemporaryDirectory())
+        self.repository = os.path.join(self.directory, "annal")
+        self.source = os.path.join(self.repository, "client", "python")
+        shutil.copytree(PACKAGE, self.source, ignore=shutil.ignore_patterns("build", "*.egg-info", ".*", "__pycache__"))
+
+    def run_command(self, *command, **environment):
+        environment = {**os.environ, **environment}
+        done = subprocess.run(command, cwd=self.directory, env=environment, capture_output=True, text=True)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done.stdout
+
+    def check_installation(self, requirement):
+        target = tempfile.mkdtemp(dir=self.directory)
+        self.run_command(sys.executable, "-m", "pip", "install", "--no-compile", "--target", target, requirement)
+        program = "import annal, sys; annal.connect(sys.argv[1]).append(annal.new(sys.argv[2], 'T', annal.__file__))"
+        self.run_command(sys.executable, "-S", "-c", program, self.url, self.stream, PYTHONPATH=target)
+        self.assertTrue(next(self.store.read(self.stream, backward=True)).data.startswith(target))
+
+        def files(directory):
+            found = glob.glob("annal/**/*.*", root_dir=directory, recursive=True)
+            return sorted(found)
+
+        self.assertEqual(files(target), files(self.source))
+        [info] = glob.glob(os.path.join(target, "annal-*.dist-info"))
+        with open(os.path.join(info, "METADATA"), encoding="utf-8") as file:
+            metadata = email.message_from_file(file)
+        self.assertEqual((metadata["Version"], metadata["License-Expression"]), (annal.__version__, "Apache-2.0"))
+        self.assertTrue(os.path.exists(os.path.join(info, "licenses", "LICENSE")))
+
+    def test_the_wheel_built_from_the_sdist_installs(self):
+        self.run_command(sys.executable, "-m", "build", "--outdir", "dist", self.source)
+        [wheel] = glob.glob(os.path.join(self.directory, "dist", "*.whl"))
+        self.check_installation(wheel)
+
+    def test_a_git_url_installs(self):
+        git = ("git", "-C", self.repository, "-c", "user.name=test", "-c", "user.email=test@example.org")
+        for arguments in (("init",), ("add", "."), ("commit", "--message", "Add the client")):
+            self.run_command(*git, *arguments)
+        self.check_installation(f"git+file://{self.repository}#subdirectory=client/python")
+
+
+if __name__ == "__main__":
+    unittest.main()
