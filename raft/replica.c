@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "raft/format/configuration.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -205,17 +206,23 @@ void replica_open_handles(struct replica *replica)
 
 /* ---- status ---- */
 
+static bool is_voter(const struct replica *replica, uint64_t id)
+{
+	const struct raft_server *server =
+		configuration_find(&replica->instance->raft.configuration, id);
+
+	return server != NULL && server->role == RAFT_VOTER;
+}
+
 static enum replica_role role_of(const struct replica *replica)
 {
 	const struct raft *raft = &replica->instance->raft;
 
-	for (unsigned i = 0; i < raft->configuration.n; i++)
-		if (raft->configuration.servers[i].id == raft->id &&
-		    raft->configuration.servers[i].role == RAFT_VOTER && !replica->removed)
-			return raft->state == RAFT_LEADER      ? REPLICA_LEADER
-			       : raft->state == RAFT_CANDIDATE ? REPLICA_CANDIDATE
-							       : REPLICA_FOLLOWER;
-	return raft->state == RAFT_LEADER ? REPLICA_LEADER : REPLICA_LEARNER;
+	if (raft->state == RAFT_LEADER)
+		return REPLICA_LEADER;
+	if (!is_voter(replica, raft->id) || replica->removed)
+		return REPLICA_LEARNER;
+	return raft->state == RAFT_CANDIDATE ? REPLICA_CANDIDATE : REPLICA_FOLLOWER;
 }
 
 static void fill_member(struct replica *replica, const struct raft_server *server,
@@ -522,16 +529,6 @@ static void refuse_loss_of_majority(struct replica *replica, uint64_t id)
 		  " has not responded%s: did you mean %" PRIu64 "?",
 		  heard, left, silent->id, since, silent->id);
 	members_refuse(&replica->members, -EINVAL, &error);
-}
-
-static bool is_voter(const struct replica *replica, uint64_t id)
-{
-	const struct raft_configuration *configuration = &replica->instance->raft.configuration;
-
-	for (unsigned i = 0; i < configuration->n; i++)
-		if (configuration->servers[i].id == id)
-			return configuration->servers[i].role == RAFT_VOTER;
-	return false;
 }
 
 void replica_member_assign(struct replica *replica, uint64_t id, enum member_role role,

@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
+#include "raft/format/configuration.h"
 
 #define TURN_ROUNDS  8  /* rounds of one turn; what is left is done in the next one */
 #define MANY_APPENDS 8u /* of one entry */
@@ -138,12 +139,10 @@ const char *replica_on_endpoint_of(void *arg, uint64_t peer)
 
 	if (replica->instance == NULL)
 		return NULL;
-	const struct raft_configuration *configuration = &replica->instance->raft.configuration;
+	const struct raft_server *server =
+		configuration_find(&replica->instance->raft.configuration, peer);
 
-	for (unsigned i = 0; i < configuration->n; i++)
-		if (configuration->servers[i].id == peer)
-			return configuration->servers[i].address;
-	return NULL;
+	return server != NULL ? server->address : NULL;
 }
 
 void replica_on_sending(void *arg)
@@ -163,7 +162,6 @@ void replica_on_raft_event(void *arg)
 	facts.state = raft->state;
 	facts.term = raft->current_term;
 	facts.configuration_index = raft->configuration_index;
-	facts.uncommitted_index = raft->configuration_uncommitted_index;
 	facts.members = raft->configuration.n;
 	facts.agreed = raft->configuration_index <= raft->commit_index;
 	if (raft->state == RAFT_FOLLOWER)

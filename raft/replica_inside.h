@@ -90,7 +90,7 @@ enum replica_work {
 struct raft_facts {
 	int state;
 	uint32_t members;
-	uint64_t term, leader_id, configuration_index, uncommitted_index;
+	uint64_t term, leader_id, configuration_index;
 	bool agreed; /* the configuration is committed: a node that was removed may be told so only then */
 };
 

@@ -96,3 +96,12 @@ int configuration_decode(struct span bytes, struct raft_configuration *configura
 	}
 	return 0;
 }
+
+const struct raft_server *configuration_find(const struct raft_configuration *configuration,
+					     uint64_t id)
+{
+	for (unsigned i = 0; configuration != NULL && i < configuration->n; i++)
+		if (configuration->servers[i].id == id)
+			return &configuration->servers[i];
+	return NULL;
+}

@@ -13,6 +13,9 @@
  * looking.
  */
 bool configuration_is_whole(struct span bytes);
+/* Returns the server with this ID, or NULL. `configuration` may be NULL. */
+const struct raft_server *configuration_find(const struct raft_configuration *configuration,
+					     uint64_t id);
 /* Decode a configuration as libraft encodes it, whose addresses must be endpoints; the caller closes it. -EBADMSG. */
 int configuration_decode(struct span bytes, struct raft_configuration *configuration,
 			 struct error *error);

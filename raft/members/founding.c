@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
+#include "raft/format/configuration.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -96,13 +97,10 @@ void founding_first_configuration(const struct founding *founding,
 bool founding_find_member(const struct raft_configuration *configuration, uint64_t id,
 			  struct endpoint *endpoint)
 {
+	const struct raft_server *server = configuration_find(configuration, id);
 	struct error error;
 
-	for (unsigned i = 0; configuration != NULL && i < configuration->n; i++)
-		if (configuration->servers[i].id == id)
-			return endpoint_parse(configuration->servers[i].address, endpoint,
-					      &error) == 0;
-	return false;
+	return server != NULL && endpoint_parse(server->address, endpoint, &error) == 0;
 }
 
 /* ---- what every handshake of this node says ---- */
@@ -506,14 +504,9 @@ unsigned founding_welcomed(struct founding *founding, uint64_t peer,
 
 bool founding_believes(const struct founding *founding, uint64_t peer, const char *endpoint)
 {
-	const struct raft_configuration *configuration = founding->configuration;
+	const struct raft_server *server = configuration_find(founding->configuration, peer);
 
-	if (!serves(founding))
-		return true;
-	for (unsigned i = 0; configuration != NULL && i < configuration->n; i++)
-		if (configuration->servers[i].id == peer)
-			return strcmp(configuration->servers[i].address, endpoint) == 0;
-	return false;
+	return !serves(founding) || (server != NULL && strcmp(server->address, endpoint) == 0);
 }
 
 void founding_judge_new_member(const struct founding *founding, uint64_t id,

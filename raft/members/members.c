@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/random.h"
+#include "raft/format/configuration.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -32,12 +33,7 @@ static enum member_role role_from_raft(int role)
 
 static const struct raft_server *server_of(const struct instance *instance, uint64_t id)
 {
-	const struct raft_configuration *configuration = &instance->raft.configuration;
-
-	for (unsigned i = 0; i < configuration->n; i++)
-		if (configuration->servers[i].id == id)
-			return &configuration->servers[i];
-	return NULL;
+	return configuration_find(&instance->raft.configuration, id);
 }
 
 bool members_has_other_voter(const struct instance *instance)
