@@ -41,13 +41,9 @@ int file_sync_parent(const char *path, struct error *error)
 	return file_sync_directory(directory, error);
 }
 
-static int write_synced(const char *path, struct span bytes, struct error *error)
+int file_write_and_close(int file, const char *path, struct span bytes, struct error *error)
 {
-	int file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	int status = 0;
-
-	if (file < 0)
-		return error_set_errno(error, errno, "cannot create %s", path);
 	ssize_t written = write(file, bytes.data, bytes.size);
 
 	if (written != (ssize_t)bytes.size)
@@ -66,7 +62,11 @@ int file_replace(const char *path, struct span bytes, struct error *error)
 
 	if ((size_t)size >= sizeof aside)
 		return error_set(error, -ENAMETOOLONG, "%.100s…: the path is too long", path);
-	int status = write_synced(aside, bytes, error);
+	int file = open(aside, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+
+	if (file < 0)
+		return error_set_errno(error, errno, "cannot create %s", aside);
+	int status = file_write_and_close(file, aside, bytes, error);
 
 	if (status == 0 && rename(aside, path) != 0)
 		status = error_set_errno(error, errno, "cannot rename %s", aside);

@@ -18,6 +18,8 @@ void file_fill_standard_streams(void);
 int file_sync_directory(const char *directory, struct error *error);
 /* Syncs the directory that holds the name of `path`. */
 int file_sync_parent(const char *path, struct error *error);
+/* Writes and syncs an open file, and closes it in any case. */
+int file_write_and_close(int file, const char *path, struct span bytes, struct error *error);
 /*
  * Make `bytes` the content of the file (for its owner alone), whole or not at all: they are written to
  * PATH.new first, which takes the name when it is synced.

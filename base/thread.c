@@ -40,3 +40,17 @@ void thread_lock_init(pthread_rwlock_t *lock)
 	pthread_rwlock_init(lock, &attributes);
 	pthread_rwlockattr_destroy(&attributes);
 }
+
+struct timespec thread_deadline_after(int64_t ms)
+{
+	struct timespec at;
+
+	clock_gettime(CLOCK_MONOTONIC, &at);
+	at.tv_sec += (time_t)(ms / 1000);
+	at.tv_nsec += (long)(ms % 1000) * 1000000;
+	if (at.tv_nsec >= 1000000000) {
+		at.tv_sec++;
+		at.tv_nsec -= 1000000000;
+	}
+	return at;
+}

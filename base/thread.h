@@ -6,6 +6,7 @@
 #define BASE_THREAD_H
 
 #include <pthread.h>
+#include <stdint.h>
 
 void thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg);
 
@@ -14,6 +15,9 @@ void thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg);
  * holds must not wait long.
  */
 void thread_give_way(void);
+
+/* Returns the time on CLOCK_MONOTONIC in `ms` milliseconds, for pthread_cond_timedwait. */
+struct timespec thread_deadline_after(int64_t ms);
 
 /* There may always be a reader. So a thread that waits to write comes before new readers. */
 void thread_lock_init(pthread_rwlock_t *lock);

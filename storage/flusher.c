@@ -51,20 +51,6 @@ static void flusher_check(struct flusher *flusher)
 
 /* ---- deadlines on the monotonic clock ---- */
 
-static struct timespec deadline_after(int64_t ms)
-{
-	struct timespec at;
-
-	clock_gettime(CLOCK_MONOTONIC, &at);
-	at.tv_sec += (time_t)(ms / 1000);
-	at.tv_nsec += (long)(ms % 1000) * 1000000;
-	if (at.tv_nsec >= 1000000000) {
-		at.tv_sec++;
-		at.tv_nsec -= 1000000000;
-	}
-	return at;
-}
-
 static void init_condition(pthread_cond_t *condition)
 {
 	pthread_condattr_t attributes;
@@ -100,7 +86,7 @@ static int64_t due_in_ms(const struct flusher *flusher, struct store_status *sta
  */
 static bool waits_in_vain(struct flusher *flusher)
 {
-	struct timespec deadline = deadline_after(ERASING_MS);
+	struct timespec deadline = thread_deadline_after(ERASING_MS);
 
 	return pthread_cond_timedwait(&flusher->wake, &flusher->lock, &deadline) == ETIMEDOUT;
 }
@@ -120,7 +106,7 @@ static void wait_for_reason(struct flusher *flusher)
 		} else if (due_ms < 0) {
 			pthread_cond_wait(&flusher->wake, &flusher->lock);
 		} else {
-			struct timespec deadline = deadline_after(due_ms);
+			struct timespec deadline = thread_deadline_after(due_ms);
 
 			pthread_cond_timedwait(&flusher->wake, &flusher->lock, &deadline);
 		}
@@ -187,7 +173,7 @@ static bool rest(struct flusher *flusher)
 		if (due_ms == 0 || left_ms == 0 || flusher->stopping)
 			return left_ms == 0;
 		struct timespec deadline =
-			deadline_after(due_ms > 0 && due_ms < left_ms ? due_ms : left_ms);
+			thread_deadline_after(due_ms > 0 && due_ms < left_ms ? due_ms : left_ms);
 
 		pthread_cond_timedwait(&flusher->wake, &flusher->lock, &deadline);
 	}
@@ -363,7 +349,7 @@ void flusher_scrub(struct flusher *flusher, uint64_t erasure)
 
 int flusher_wait(struct flusher *flusher, uint64_t index, uint32_t timeout_ms)
 {
-	struct timespec deadline = deadline_after(timeout_ms);
+	struct timespec deadline = thread_deadline_after(timeout_ms);
 	int rc = 0;
 
 	pthread_mutex_lock(&flusher->lock);

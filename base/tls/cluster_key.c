@@ -109,7 +109,6 @@ static int make_text(struct buffer *into, struct error *error)
 static int write_new_file(const char *path, struct span text, struct error *error)
 {
 	int file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	int status = 0;
 
 	if (file < 0 && errno == EEXIST)
 		return error_set(error, -EEXIST,
@@ -118,14 +117,8 @@ static int write_new_file(const char *path, struct span text, struct error *erro
 				 path);
 	if (file < 0)
 		return error_set_errno(error, errno, "cannot create %s", path);
-	ssize_t written = write(file, text.data, text.size);
+	int status = file_write_and_close(file, path, text, error);
 
-	if (written != (ssize_t)text.size)
-		status = error_set_errno(error, written < 0 ? errno : ENOSPC, "cannot write %s",
-					 path);
-	else if (fsync(file) != 0)
-		status = error_set_errno(error, errno, "cannot sync %s", path);
-	close(file);
 	if (status != 0)
 		(void)unlink(path);
 	return status == 0 ? file_sync_parent(path, error) : status;

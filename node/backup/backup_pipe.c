@@ -1,6 +1,7 @@
 #include "node/backup/backup_pipe.h"
 
 #include "base/assert.h"
+#include "base/thread.h"
 #include <errno.h>
 #include <time.h>
 
@@ -46,24 +47,10 @@ void backup_pipe_close(struct backup_pipe *pipe)
 
 /* ---- the thread ---- */
 
-static struct timespec after_ms(uint32_t ms)
-{
-	struct timespec time;
-
-	clock_gettime(CLOCK_MONOTONIC, &time);
-	time.tv_sec += ms / 1000;
-	time.tv_nsec += (long)(ms % 1000) * 1000000;
-	if (time.tv_nsec >= 1000000000) {
-		time.tv_sec++;
-		time.tv_nsec -= 1000000000;
-	}
-	return time;
-}
-
 /* Until the reader has asked for something. The mutex is held. */
 static int await_reader(struct backup_pipe *pipe)
 {
-	struct timespec until = after_ms(pipe->idle_ms);
+	struct timespec until = thread_deadline_after(pipe->idle_ms);
 	uint64_t asked = pipe->asked;
 	int failed = 0;
 

@@ -8,39 +8,24 @@
 #include "node/metrics/sampler.h"
 #include "node/metrics/stats.h"
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <sys/resource.h>
 
-#define LINE_BYTES 512
-
-static void __attribute__((format(printf, 2, 3))) line(struct buffer *into, const char *format, ...)
-{
-	char text[LINE_BYTES];
-	va_list list;
-
-	va_start(list, format);
-	int size = vsnprintf(text, sizeof text, format, list);
-
-	va_end(list);
-	buffer_append(into, text, size < LINE_BYTES ? (size_t)size : LINE_BYTES - 1);
-}
-
 static void begin(struct buffer *into, const char *name, const char *kind, const char *help)
 {
-	line(into, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, kind);
+	buffer_append_format(into, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, kind);
 }
 
 static void gauge(struct buffer *into, const char *name, const char *help, double value)
 {
 	begin(into, name, "gauge", help);
-	line(into, "%s %.15g\n", name, value);
+	buffer_append_format(into, "%s %.15g\n", name, value);
 }
 
 /* Any name, between quotes. */
 static void write_label(struct buffer *into, const char *label, struct span value)
 {
-	line(into, "{%s=\"", label);
+	buffer_append_format(into, "{%s=\"", label);
 	for (size_t i = 0; i < value.size; i++) {
 		char byte = (char)value.data[i];
 
@@ -62,15 +47,15 @@ static void write_durations(struct buffer *into, const char *name, const char *l
 
 	for (uint32_t i = 0; i < DURATIONS_BOUNDS; i++) {
 		count += durations_count(durations, i);
-		line(into, "%s_bucket{%sle=\"%g\"} %" PRIu64 "\n", name, labels,
-		     durations_bounds_us[i] / 1e6, count);
+		buffer_append_format(into, "%s_bucket{%sle=\"%g\"} %" PRIu64 "\n", name, labels,
+				     durations_bounds_us[i] / 1e6, count);
 	}
 	count += durations_count(durations, DURATIONS_BOUNDS);
 	if (labels[0] != '\0')
 		snprintf(bare, sizeof bare, "{%.*s}", (int)strlen(labels) - 1, labels);
-	line(into, "%s_bucket{%sle=\"+Inf\"} %" PRIu64 "\n", name, labels, count);
-	line(into, "%s_sum%s %.9f\n", name, bare, durations_sum_s(durations));
-	line(into, "%s_count%s %" PRIu64 "\n", name, bare, count);
+	buffer_append_format(into, "%s_bucket{%sle=\"+Inf\"} %" PRIu64 "\n", name, labels, count);
+	buffer_append_format(into, "%s_sum%s %.9f\n", name, bare, durations_sum_s(durations));
+	buffer_append_format(into, "%s_count%s %" PRIu64 "\n", name, bare, count);
 }
 
 static uint64_t answered(const struct method_counters *method)
@@ -87,9 +72,10 @@ static void write_errors(struct buffer *into, const struct method_counters *meth
 {
 	for (int code = STATUS_OK + 1; code < STATUS_COUNT; code++)
 		if (method->errors[code] > 0 || code == STATUS_INTERNAL)
-			line(into, "annal_errors_total{method=\"%s\",code=\"%s\"} %" PRIu64 "\n",
-			     method->name, status_name((enum status_code)code),
-			     method->errors[code]);
+			buffer_append_format(
+				into, "annal_errors_total{method=\"%s\",code=\"%s\"} %" PRIu64 "\n",
+				method->name, status_name((enum status_code)code),
+				method->errors[code]);
 }
 
 static void write_methods(struct buffer *into, const struct node_counters *counters)
@@ -102,8 +88,8 @@ static void write_methods(struct buffer *into, const struct node_counters *count
 		count++;
 	begin(into, "annal_requests_total", "counter", "Requests completed");
 	for (uint32_t i = 0; i < count; i++)
-		line(into, "annal_requests_total{method=\"%s\"} %" PRIu64 "\n", methods[i].name,
-		     answered(&methods[i]));
+		buffer_append_format(into, "annal_requests_total{method=\"%s\"} %" PRIu64 "\n",
+				     methods[i].name, answered(&methods[i]));
 	begin(into, "annal_errors_total", "counter", "Requests that returned an error");
 	for (uint32_t i = 0; i < count; i++)
 		write_errors(into, &methods[i]);
@@ -136,9 +122,10 @@ static void write_stats(struct buffer *into, struct node *node)
 			continue;
 		begin(into, name, figures[i].grows ? "counter" : "gauge", figures[i].meaning);
 		if (scale < 1)
-			line(into, "%s %.3f\n", name, (double)figures[i].value * scale);
+			buffer_append_format(into, "%s %.3f\n", name,
+					     (double)figures[i].value * scale);
 		else
-			line(into, "%s %" PRIu64 "\n", name, figures[i].value);
+			buffer_append_format(into, "%s %" PRIu64 "\n", name, figures[i].value);
 	}
 }
 
@@ -164,14 +151,17 @@ static void write_members(struct buffer *into, struct node *node)
 
 		if (member->id != node->settings.node_id && member->known &&
 		    member->last_contact_ms >= 0)
-			line(into, "annal_peer_last_contact_seconds{peer=\"%" PRIu64 "\"} %.3f\n",
-			     member->id, (double)member->last_contact_ms / 1000);
+			buffer_append_format(into,
+					     "annal_peer_last_contact_seconds{peer=\"%" PRIu64
+					     "\"} %.3f\n",
+					     member->id, (double)member->last_contact_ms / 1000);
 	}
 	begin(into, "annal_peer_connected", "gauge", "1 while there is a connection to the member");
 	for (uint32_t i = 0; i < status->member_count; i++)
 		if (status->members[i].id != node->settings.node_id)
-			line(into, "annal_peer_connected{peer=\"%" PRIu64 "\"} %d\n",
-			     status->members[i].id, status->members[i].reached ? 1 : 0);
+			buffer_append_format(
+				into, "annal_peer_connected{peer=\"%" PRIu64 "\"} %d\n",
+				status->members[i].id, status->members[i].reached ? 1 : 0);
 }
 
 /* ---- what was looked up a moment ago ---- */
@@ -183,18 +173,18 @@ static void write_consumers(struct buffer *into, const struct sample *found)
 	begin(into, "annal_consumer_lag_positions", "gauge",
 	      "Distance from a consumer's checkpoint to the last event; only on the leader");
 	for (uint32_t i = 0; i < found->count; i++) {
-		line(into, "annal_consumer_lag_positions");
+		buffer_append_format(into, "annal_consumer_lag_positions");
 		write_label(into, "consumer",
 			    span_of(found->names.data + consumers[i].offset, consumers[i].size));
-		line(into, " %" PRIu64 "\n", consumers[i].positions);
+		buffer_append_format(into, " %" PRIu64 "\n", consumers[i].positions);
 	}
 	begin(into, "annal_consumer_lag_seconds", "gauge",
 	      "Age of the first event after a consumer's checkpoint; 0 if there is none");
 	for (uint32_t i = 0; i < found->count; i++) {
-		line(into, "annal_consumer_lag_seconds");
+		buffer_append_format(into, "annal_consumer_lag_seconds");
 		write_label(into, "consumer",
 			    span_of(found->names.data + consumers[i].offset, consumers[i].size));
-		line(into, " %.3f\n", (double)consumers[i].lag_ns / 1e9);
+		buffer_append_format(into, " %.3f\n", (double)consumers[i].lag_ns / 1e9);
 	}
 	gauge(into, "annal_consumers_left_out",
 	      "Consumers whose lag is not reported because there are too many", found->left_out);
@@ -207,8 +197,10 @@ static void write_sample(struct buffer *into, struct node *node)
 	if (!found->known)
 		return;
 	begin(into, "annal_disk_used_bytes", "gauge", "Size of this node's files");
-	line(into, "annal_disk_used_bytes{what=\"tables\"} %" PRIu64 "\n", found->table_bytes);
-	line(into, "annal_disk_used_bytes{what=\"log\"} %" PRIu64 "\n", found->log_bytes);
+	buffer_append_format(into, "annal_disk_used_bytes{what=\"tables\"} %" PRIu64 "\n",
+			     found->table_bytes);
+	buffer_append_format(into, "annal_disk_used_bytes{what=\"log\"} %" PRIu64 "\n",
+			     found->log_bytes);
 	gauge(into, "annal_disk_reclaimable_bytes",
 	      "Free space inside the database files, available for reuse",
 	      (double)found->reclaimable_bytes);
@@ -231,7 +223,7 @@ static void write_process(struct buffer *into, struct node *node)
 	struct rlimit files;
 
 	begin(into, "annal_build_info", "gauge", "Always 1");
-	line(into, "annal_build_info{version=\"%s\"} 1\n", version_text());
+	buffer_append_format(into, "annal_build_info{version=\"%s\"} 1\n", version_text());
 	gauge(into, "process_start_time_seconds", "Unix time at which the process started",
 	      (double)(clock_realtime_ns() / 1000000 - up_ms) / 1000);
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
