@@ -70,15 +70,12 @@ struct visitor {
 static int visit_page(struct store *store, const struct name_page *page,
 		      const struct visitor *visitor, struct error *error)
 {
-	const struct name_entry *entries = (const void *)page->entries.data;
 	struct account_found found;
 	int rc = 0;
 
 	buffer_init(&found.record);
 	for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
-		struct span stream = span_of(page->text.data + entries[i].offset, entries[i].size);
-
-		rc = read_last(store, stream, &found, error);
+		rc = read_last(store, name_page_name(page, i), &found, error);
 		if (rc == 0 && found.version > 0)
 			visitor->visit(visitor->arg, buffer_span(&found.record));
 	}
@@ -105,12 +102,8 @@ static int visit_kind(struct store *store, enum account_kind kind, const struct 
 		if (rc == 0)
 			rc = visit_page(store, &page, visitor, error);
 		if (rc == 0 && page.count > 0) {
-			const struct name_entry *last =
-				(const struct name_entry *)(const void *)page.entries.data +
-				page.count - 1;
-
 			buffer_clear(&after);
-			buffer_append(&after, page.text.data + last->offset, last->size);
+			buffer_append_span(&after, name_page_name(&page, page.count - 1));
 			range.after = buffer_span(&after);
 		}
 	} while (rc == 0 && !page.end);

@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
+#include "node/read/system_read.h"
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
@@ -128,17 +129,13 @@ struct stored {
 	uint64_t head;
 };
 
-/* Reads the last record of a consumer's stream. */
-static int find_stored(struct store *store, struct span stream, struct stored *stored,
+static int find_stored(struct store *store, struct span consumer, struct stored *stored,
 		       struct error *error)
 {
-	const struct read_range range = {.backward = true, .limit = 1, .bytes_max = 1};
 	struct stream_status status;
 	struct page page = {0};
 	struct record record;
-
-	buffer_init(&page.records);
-	int rc = store_read_stream(store, stream, &range, &page, &status, error);
+	int rc = system_read_last(store, SYSTEM_CHECKPOINT_PREFIX, consumer, &page, &status, error);
 
 	*stored = (struct stored){.checkpoint = {.deleted = true}, .head = page.head};
 	if (rc == 0 && page.count > 0) {
@@ -155,14 +152,9 @@ static int find_stored(struct store *store, struct span stream, struct stored *s
 int checkpoint_find(struct store *store, struct span consumer, struct checkpoint_found *found,
 		    struct error *error)
 {
-	struct buffer name;
 	struct stored stored;
+	int rc = find_stored(store, consumer, &stored, error);
 
-	buffer_init(&name);
-	system_stream_name(SYSTEM_CHECKPOINT_PREFIX, consumer, &name);
-	int rc = find_stored(store, buffer_span(&name), &stored, error);
-
-	buffer_close(&name);
 	*found = (struct checkpoint_found){.stored = rc == 0 && !stored.checkpoint.deleted,
 					   .position = stored.checkpoint.position,
 					   .epoch = stored.checkpoint.epoch,
@@ -181,14 +173,9 @@ static void write_stored(struct buffer *into, const struct stored *stored)
 
 static int run_get(struct read_job *job, struct store *store)
 {
-	struct buffer name;
 	struct stored stored;
+	int rc = find_stored(store, job->stream, &stored, &job->error);
 
-	buffer_init(&name);
-	system_stream_name(SYSTEM_CHECKPOINT_PREFIX, job->stream, &name);
-	int rc = find_stored(store, buffer_span(&name), &stored, &job->error);
-
-	buffer_close(&name);
 	if (rc != 0)
 		return rc == -ENOENT ? -EBADMSG : rc;
 	if (stored.checkpoint.deleted)
@@ -222,106 +209,27 @@ void method_checkpoint_get(struct request *request)
 
 /* ---- the list ---- */
 
-/* A page of names of streams, and the entries of those that have a checkpoint. */
-struct list {
-	struct name_page names;
-	struct buffer entries; /* one map each */
-	uint32_t count;
-	uint32_t looked_at; /* how many of the names */
-};
-
-static struct span name_at(const struct list *list, uint32_t index)
-{
-	const struct name_entry *entry =
-		(const struct name_entry *)(const void *)list->names.entries.data + index;
-
-	ASSERT(index < list->names.count);
-	return span_of(list->names.text.data + entry->offset, entry->size);
-}
-
-/* Goes through the names, as long as their entries fit. */
-static int fill_list(struct read_job *job, struct store *store, struct list *list)
+static int write_entry(struct read_job *job, struct store *store, struct span consumer,
+		       struct buffer *into)
 {
 	struct stored stored;
+	int rc = find_stored(store, consumer, &stored, &job->error);
 
-	for (; list->looked_at < list->names.count; list->looked_at++) {
-		struct span stream = name_at(list, list->looked_at);
-
-		if (list->looked_at > 0 &&
-		    list->entries.size + stream.size + ENTRY_BYTES_MAX > job->range.bytes_max)
-			break;
-		int rc = find_stored(store, stream, &stored, &job->error);
-
-		if (rc != 0)
-			return rc;
-		if (stored.checkpoint.deleted)
-			continue;
-		mp_write_map(&list->entries, 4);
-		mp_write_string(&list->entries, "consumer");
-		mp_write_str(&list->entries, system_name(stream, SYSTEM_CHECKPOINT_PREFIX));
-		write_stored(&list->entries, &stored);
-		list->count++;
-	}
-	return 0;
-}
-
-static void write_list(struct buffer *into, const struct list *list)
-{
-	bool end = list->names.end && list->looked_at == list->names.count;
-
-	ASSERT(end || list->looked_at > 0);
+	if (rc != 0 || stored.checkpoint.deleted)
+		return rc;
 	mp_write_map(into, 4);
-	mp_write_string(into, "checkpoints");
-	mp_write_array(into, list->count);
-	buffer_append_span(into, buffer_span(&list->entries));
-	mp_write_string(into, "next");
-	if (end)
-		mp_write_nil(into);
-	else
-		mp_write_str(into, system_name(name_at(list, list->looked_at - 1),
-					       SYSTEM_CHECKPOINT_PREFIX));
-	mp_write_string(into, "end");
-	mp_write_bool(into, end);
-	result_u64(into, "head", list->names.head);
-}
-
-static int list_names(struct read_job *job, struct store *store, struct name_page *page)
-{
-	struct name_range range = {.kind = NAMES_STREAMS, .limit = job->names.limit};
-	struct buffer prefix, after;
-
-	buffer_init(&prefix);
-	buffer_init(&after);
-	system_stream_name(SYSTEM_CHECKPOINT_PREFIX, job->names.prefix, &prefix);
-	range.prefix = buffer_span(&prefix);
-	if (job->names.after.size > 0) {
-		system_stream_name(SYSTEM_CHECKPOINT_PREFIX, job->names.after, &after);
-		range.after = buffer_span(&after);
-	}
-	int rc = store_list_names(store, &range, page, &job->error);
-
-	buffer_close(&prefix);
-	buffer_close(&after);
-	return rc;
+	mp_write_string(into, "consumer");
+	mp_write_str(into, consumer);
+	write_stored(into, &stored);
+	return 0;
 }
 
 static int run_list(struct read_job *job, struct store *store)
 {
-	struct list list = {0};
+	static const struct system_list list = {SYSTEM_CHECKPOINT_PREFIX, "checkpoints",
+						ENTRY_BYTES_MAX, write_entry};
 
-	buffer_init(&list.names.entries);
-	buffer_init(&list.names.text);
-	buffer_init(&list.entries);
-	int rc = list_names(job, store, &list.names);
-
-	if (rc == 0)
-		rc = fill_list(job, store, &list);
-	if (rc == 0)
-		write_list(&job->result, &list);
-	buffer_close(&list.names.entries);
-	buffer_close(&list.names.text);
-	buffer_close(&list.entries);
-	return rc == -ENOENT ? -EBADMSG : rc; /* an empty list is a list */
+	return system_read_list(job, store, &list);
 }
 
 static const struct read_job_kind list_kind = {run_list, NULL, false, NULL};

@@ -8,6 +8,7 @@
 #include "base/memory.h"
 #include "base/text.h"
 #include "node/net/error_answer.h"
+#include "node/read/system_read.h"
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
@@ -133,22 +134,15 @@ static int parse_stored(struct claim *claim, struct span bytes)
 
 static int look(struct claim *claim)
 {
-	const struct read_range range = {.backward = true, .limit = 1, .bytes_max = 1};
 	struct stream_status status;
 	struct page page = {0};
-	struct buffer name;
+	int rc = system_read_last(claim->write.request->node->store, SYSTEM_CHECKPOINT_PREFIX,
+				  claim->consumer, &page, &status, &claim->error);
 
 	claim->position = claim->epoch = claim->stored_holder_bytes = 0;
-	buffer_init(&name);
-	buffer_init(&page.records);
-	system_stream_name(SYSTEM_CHECKPOINT_PREFIX, claim->consumer, &name);
-	int rc = store_read_stream(claim->write.request->node->store, buffer_span(&name), &range,
-				   &page, &status, &claim->error);
-
 	if (rc == 0 && page.count > 0)
 		rc = parse_stored(claim, buffer_span(&page.records));
 	buffer_close(&page.records);
-	buffer_close(&name);
 	return rc;
 }
 

@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
+#include "node/read/system_read.h"
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
@@ -141,17 +142,11 @@ struct stored {
 static int find_stored(struct store *store, const struct whose *whose, struct stored *stored,
 		       struct error *error)
 {
-	const struct read_range range = {.backward = true, .limit = 1, .bytes_max = 1};
 	struct stream_status status;
 	struct page page = {0};
 	struct record record;
-	struct buffer name;
-
-	buffer_init(&name);
-	buffer_init(&page.records);
-	buffer_append_string(&name, retention_prefix(whose->kind));
-	buffer_append_span(&name, whose->name);
-	int rc = store_read_stream(store, buffer_span(&name), &range, &page, &status, error);
+	int rc = system_read_last(store, retention_prefix(whose->kind), whose->name, &page, &status,
+				  error);
 
 	*stored = (struct stored){.revision = status.version, .head = page.head};
 	if (rc == 0 && page.count > 0 &&
@@ -159,7 +154,6 @@ static int find_stored(struct store *store, const struct whose *whose, struct st
 	     retention_parse(&record, &stored->retention) != 0))
 		rc = error_set(error, -EBADMSG, "the stored retention policy cannot be parsed");
 	buffer_close(&page.records);
-	buffer_close(&name);
 	return rc == -ENOENT ? -EBADMSG : rc;
 }
 

@@ -144,10 +144,8 @@ static void look_at_consumers(struct store *store, struct sample *found)
 	buffer_init(&page.text);
 	if (store_list_names(store, &range, &page, &error) != 0)
 		page.count = 0;
-	const struct name_entry *entries = (const void *)page.entries.data;
-
 	for (uint32_t i = 0; i < page.count && found->count < SAMPLER_CONSUMERS; i++) {
-		struct span stream = span_of(page.text.data + entries[i].offset, entries[i].size);
+		struct span stream = name_page_name(&page, i);
 
 		add_consumer(store, found, system_name(stream, SYSTEM_CHECKPOINT_PREFIX));
 		found->left_out = page.count - i - 1;

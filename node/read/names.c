@@ -25,26 +25,13 @@ static const char *result_key(enum name_kind kind)
 	return keys[kind];
 }
 
-static const struct name_entry *entry_of(const struct name_page *page, uint32_t index)
-{
-	ASSERT(index < page->count);
-	return (const struct name_entry *)(const void *)page->entries.data + index;
-}
-
-static struct span name_of(const struct name_page *page, uint32_t index)
-{
-	const struct name_entry *entry = entry_of(page, index);
-
-	return span_of(page->text.data + entry->offset, entry->size);
-}
-
 /* How many of the names fit. At least one does: a name is small beside the smallest message. */
 static uint32_t count_that_fits(const struct name_page *page, size_t bytes_max)
 {
 	size_t bytes = 0;
 
 	for (uint32_t i = 0; i < page->count; i++) {
-		bytes += name_of(page, i).size + ENTRY_BYTES_MAX;
+		bytes += name_page_name(page, i).size + ENTRY_BYTES_MAX;
 		if (bytes > bytes_max && i > 0)
 			return i;
 	}
@@ -63,14 +50,14 @@ static void write_names(struct read_job *job, const struct name_page *page)
 	mp_write_array(result, count);
 	for (uint32_t i = 0; i < count; i++) {
 		mp_write_array(result, 2);
-		mp_write_str(result, name_of(page, i));
-		mp_write_u64(result, entry_of(page, i)->count);
+		mp_write_str(result, name_page_name(page, i));
+		mp_write_u64(result, name_page_entry(page, i)->count);
 	}
 	mp_write_string(result, "next");
 	if (end)
 		mp_write_nil(result);
 	else
-		mp_write_str(result, name_of(page, count - 1));
+		mp_write_str(result, name_page_name(page, count - 1));
 	mp_write_string(result, "end");
 	mp_write_bool(result, end);
 	result_u64(result, "head", page->head);

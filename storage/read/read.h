@@ -148,6 +148,20 @@ struct name_page {
 	bool end;
 	uint64_t head;
 };
+
+static inline const struct name_entry *name_page_entry(const struct name_page *page, uint32_t index)
+{
+	ASSERT(index < page->count);
+	return (const struct name_entry *)(const void *)page->entries.data + index;
+}
+
+static inline struct span name_page_name(const struct name_page *page, uint32_t index)
+{
+	const struct name_entry *entry = name_page_entry(page, index);
+
+	return span_of(page->text.data + entry->offset, entry->size);
+}
+
 int store_list_names(struct store *store, const struct name_range *range, struct name_page *page,
 		     struct error *error);
 
