@@ -1,10 +1,10 @@
 #include "base/tls/trust.h"
 
+#include "base/hex.h"
 #include "base/memory.h"
 #include "base/tls/cluster_key.h"
 #include "base/tls/pem.h"
 #include "base/tls/tls_inside.h"
-#include <ctype.h>
 #include <errno.h>
 
 #define FINGERPRINT "sha256:"
@@ -15,14 +15,6 @@ struct tls_trust {
 	bool issuers; /* there are certificates that sign others */
 };
 
-static int digit_of(char letter)
-{
-	if (letter >= '0' && letter <= '9')
-		return letter - '0';
-	letter = (char)tolower((unsigned char)letter);
-	return letter >= 'a' && letter <= 'f' ? letter - 'a' + 10 : -1;
-}
-
 /* Colons between the digits are allowed, as other programs print them. */
 static bool parse_hash(const char **text, uint8_t hash[SECRET_BYTES])
 {
@@ -30,11 +22,8 @@ static bool parse_hash(const char **text, uint8_t hash[SECRET_BYTES])
 
 	for (uint32_t i = 0; i < SECRET_BYTES; i++) {
 		at += i > 0 && *at == ':';
-		int high = digit_of(*at), low = high >= 0 ? digit_of(at[1]) : -1;
-
-		if (low < 0)
+		if (!hex_parse(at, &hash[i], 1))
 			return false;
-		hash[i] = (uint8_t)(high << 4 | low);
 		at += 2;
 	}
 	*text = at;
