@@ -1,6 +1,6 @@
 # check-frameworks: the framework adapters and the PostgreSQL import. The packages in requirements.txt are installed
 #         into build/frameworks. FRAMEWORK=emmett runs one part; TESTS='Applications' runs tests of eventsourcing.
-# check-moving: only the PostgreSQL import and export.     TESTS='MovingIn Page'
+# check-moving: only the PostgreSQL import and export.     TESTS='test_postgres.Page test_postgres_history.Source'
 INTEGRATION_SUITES  += check-eventsourcing check-emmett check-moving
 INTEGRATION_SERVERS += postgresql pgbouncer
 INTEGRATION_SETUP   += $(FRAMEWORKS)/.complete
@@ -24,7 +24,8 @@ check-emmett: all deps-npm
 
 check-moving: all $(FRAMEWORKS)/.complete
 	@tests/integration/unpack-server.sh postgresql pgbouncer
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(FRAMEWORKS)/bin/python tests/frameworks/test_postgres.py $(TESTS)
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/frameworks $(FRAMEWORKS)/bin/python -m unittest --verbose \
+	    $(or $(TESTS),test_postgres test_postgres_history)
 
 # The figure of docs/guides/migrating.md.
 bench-moving: all $(FRAMEWORKS)/.complete

@@ -1,4 +1,4 @@
-"""`python -m annal.postgres` against a real PostgreSQL and a node: the tables of other stores, moved in and out."""
+"""Runs `python -m annal.postgres` against a real PostgreSQL server and a node, in both directions."""
 
 import json
 import os
@@ -57,11 +57,12 @@ class Case(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         os.environ.update(PYTHONPATH=os.path.join(ROOT, "client", "python"), PYTHONDONTWRITEBYTECODE="1")
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job would pass on "ignore"
         cls.server = Server()
         cls.addClassCleanup(cls.server.close)
 
     def setUp(self):
-        self.database = self.server.create(self._testMethodName)
+        self.database = self.server.create(self._testMethodName[:60])
         self.sql = self.enterContext(psycopg.connect(self.database, autocommit=True))
         self.url = self.enterContext(annal.testing.node())
         os.environ["ANNAL_URL"] = self.url
@@ -75,12 +76,25 @@ class Case(unittest.TestCase):
         self.addCleanup(process.kill)
         return process
 
-    def run_it(self, *arguments, code=0):
-        """What it says."""
-        process = self.start(arguments[0], self.database, *arguments[1:])
+    def finish(self, process, code=0):
+        """Returns the output."""
         said, _ = process.communicate(timeout=300)
         self.assertEqual(process.returncode, code, said)
+        self.assertNotIn("Traceback", said)
         return said
+
+    def run_it(self, *arguments, code=0):
+        return self.finish(self.start(arguments[0], self.database, *arguments[1:]), code)
+
+    def follow(self, *arguments):
+        """Starts an import with --follow, and waits until it has caught up."""
+        process = self.start("import", self.database, "--follow", *arguments)
+        self.assertTrue(any("new events follow" in line for line in process.stdout))
+        return process
+
+    def cut_over(self, process, code=0):
+        process.send_signal(signal.SIGINT)
+        return self.finish(process, code)
 
     def stored(self):
         return [(event.stream, event.version, event.type, event.data) for event in self.store.read()]
@@ -101,8 +115,8 @@ class MovingIn(Case):
             f" (1, 'account-1', 'Closed', NULL, '{{\"m\": 2}}', '{ID}2', '2020-02-03 04:05:07')"
         )
         said = self.run_it("import")
-        self.assertIn("each is one higher", said)
-        self.assertIn("the same on both sides: 2 events in 1 streams", said)
+        self.assertIn("versions start at 0", said)
+        self.assertIn("the same on both sides: 2 events in 1 stream", said)
         self.assertEqual(self.stored(), [("account-1", 1, "Opened", {"a": 1}), ("account-1", 2, "Closed", None)])
         first, last = self.store.read()
         self.assertEqual((str(first.id), str(first.created)), (ID + "1", "2020-02-03 04:05:06.789012+00:00"))
@@ -153,15 +167,15 @@ class MovingIn(Case):
     def test_names_that_are_not_there_are_told(self):
         self.sql.execute(EVENTS + ";" + MANY.format(streams=1, count=1))
         said = self.run_it("import", "--dry-run", "--rename-type", "Added=X", "--rename-category", "Cart=Basket,cart=X")
-        self.assertIn("--rename-type Added=…: no event has that so far, but ItemAdded", said)
-        self.assertIn("--rename-category cart=…: no event has that so far, but Cart", said)
-        self.assertNotIn("category Cart=", said)
+        self.assertIn("--rename-type Added: no event matches so far; the table has ItemAdded", said)
+        self.assertIn("--rename-category cart: no event matches so far; the table has Cart", said)
+        self.assertNotIn("category Cart:", said)
 
     def test_addresses_that_are_none_are_told_in_a_line(self):
         self.sql.execute(EVENTS)
         self.assertEqual(len(self.run_it("import", "--url", "127.0.0.1:7001", code=1).splitlines()), 1)
         process = self.start("import", "shop")
-        self.assertIn("postgresql:///shop is one", process.communicate(timeout=60)[0])
+        self.assertIn("postgresql:///shop", process.communicate(timeout=60)[0])
 
     def test_what_could_be_a_version_is_asked_for(self):
         self.sql.execute("CREATE TABLE events (id uuid, position bigint, stream text, type text)")
@@ -190,11 +204,11 @@ class MovingIn(Case):
             " 'B', 3, '2022-01-01')"
         )
         said = self.run_it("import", "--dry-run")
-        self.assertIn("versions of 1 streams have gaps or repeats (Cart-2)", said)
-        self.assertIn("1 events are older than one before them", said)
+        self.assertRegex(said, "version gaps in 1 stream .*: Cart-2")
+        self.assertIn("1 event will get a later timestamp", said)
         self.assertIn('{"stream": "Cart-1", "version": 5, "type": "A", "id"', said)
         self.assertEqual(self.stored(), [])
-        self.assertIn("1 events are later in annal", self.run_it("import"))
+        self.assertIn("1 event got a later timestamp", self.run_it("import"))
         self.assertEqual(
             [one[:3] for one in self.stored()],
             [("Cart-1", 5, "A"), ("Cart-1", 6, "B"), ("Cart-2", 1, "A"), ("Cart-2", 2, "B")],
@@ -206,7 +220,7 @@ class MovingIn(Case):
         self.sql.execute(MANY.format(count=10, streams=2))
         self.sql.execute("INSERT INTO events (stream_id, event_type, version) VALUES ('$x', 'A', 1)")
         said = self.run_it("import", code=1)
-        self.assertIn("begins with $, which is reserved: the first has global_position 11", said)
+        self.assertIn("'$x' is not a valid stream name", said)
         self.assertEqual(self.stored(), [])
         self.run_it("import", "--where", "stream_id <> '$x'")
         self.assertEqual(len(self.stored()), 10)
@@ -240,9 +254,9 @@ class MovingIn(Case):
         self.sql.execute("UPDATE events SET event_data = '1' WHERE version = 2 AND stream_id = '1'")
         said = self.run_it("import", code=1)
         self.assertIn("Cart-1 is different", said)
-        self.assertIn("1 of 2 streams are different", said)
+        self.assertIn("differences in 1 stream", said)
         self.sql.execute(ADD, ["0", "1", 6])  # but annal has a version 6
-        self.assertIn("does something else write there?", self.run_it("import", code=1))
+        self.assertIn("Cart-0 is at version 6 in annal", self.run_it("import", code=1))
 
     def test_follows_until_the_switch(self):
         """Transactions that draw their numbers early and end late lose nothing."""
@@ -310,24 +324,49 @@ class MovingOut(Case):
         self.store.append(annal.new("Cart-1", "New"))
         self.wait_for(lambda: self.rows("SELECT version FROM events WHERE event_type = 'New'") == [(21,)])
         process.send_signal(signal.SIGINT)
-        self.assertIn("the same command goes on from here", process.communicate(timeout=60)[0])
+        self.assertIn("run the same command again", process.communicate(timeout=60)[0])
 
     def test_other_tables_and_stores_stay(self):
         self.sql.execute("CREATE TABLE events (mine int)")
         self.store.append(annal.new("Order-1", "Placed"))
-        self.assertIn("events is another table", self.run_it("export", code=1))
+        self.assertIn("not created by an export", self.run_it("export", code=1))
         self.run_it("export", "--table", "history")
         with annal.testing.node() as url:
-            self.assertIn("of another store", self.run_it("export", "--table", "history", "--url", url, code=1))
+            self.assertIn("of another cluster", self.run_it("export", "--table", "history", "--url", url, code=1))
         self.assertEqual(self.rows("SELECT count(*) FROM history"), [(1,)])
+
+    def test_a_dropped_or_emptied_table_is_filled_again(self):
+        self.store.append([annal.new("Order-1", "Placed", n) for n in range(5)])
+        self.run_it("export")
+        complete = self.rows("SELECT * FROM events ORDER BY 1")
+        for damage in ("DROP TABLE events", "TRUNCATE events", "DELETE FROM events WHERE version IN (2, 4)"):
+            self.sql.execute(damage)
+            self.run_it("export")
+            self.assertEqual(self.rows("SELECT * FROM events ORDER BY 1"), complete, damage)
+
+    def test_an_undeleted_stream_is_added(self):
+        self.store.append(annal.new("Order-1", "Placed"), annal.new("Order-2", "Placed"))
+        self.store.stream_delete("Order-1")
+        self.run_it("export")
+        self.assertEqual(self.rows("SELECT stream_id FROM events"), [("Order-2",)])
+        self.store.stream_undelete("Order-1")
+        self.run_it("export")
+        self.assertEqual(self.rows("SELECT stream_id FROM events ORDER BY 1"), [("Order-1",), ("Order-2",)])
 
     def test_there_and_back(self):
         self.store.append([annal.new(f"Cart-{n % 7}", "Added", {"n": n}, f"sku:{n}") for n in range(100)])
+        self.store.append(annal.new("File-1", "Stored", b"\0\xff", metadata=b"\x01"))
         self.run_it("export")
-        events = [(e.stream, e.version, e.created, e.id, e.data, e.tags) for e in self.store.read()]
+
+        def history(store):
+            return [
+                (e.stream, e.version, e.created, e.id, e.data_bytes.replace(b" ", b""), e.metadata_bytes, e.tags)
+                for e in store.read()
+            ]
+
         with annal.testing.node() as url, annal.connect(url) as other:
             self.run_it("import", "--url", url)
-            self.assertEqual([(e.stream, e.version, e.created, e.id, e.data, e.tags) for e in other.read()], events)
+            self.assertEqual(history(other), history(self.store))
 
 
 class Page(Case):

@@ -1,3 +1,3 @@
-"""Moves events from tables of PostgreSQL into annal, and keeps a table of them up to date: docs/guides/migrating.md.
+"""Imports events from PostgreSQL, and mirrors them into a PostgreSQL table. See docs/guides/migrating.md.
 
-`python -m annal.postgres --help` says how. It needs psycopg, which the extra `postgres` installs."""
+Run `python -m annal.postgres --help` for usage. Requires psycopg, which the `postgres` extra installs."""

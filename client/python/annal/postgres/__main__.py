@@ -1,8 +1,9 @@
-"""python -m annal.postgres import|export: docs/guides/migrating.md."""
+"""The command line of `python -m annal.postgres`. See docs/guides/migrating.md."""
 
 from __future__ import annotations
 
 import argparse
+import os
 import signal
 import sys
 from collections.abc import Sequence
@@ -15,16 +16,17 @@ from ._say import Failure, say
 if TYPE_CHECKING:
     import psycopg
 
-IMPORT = """Moves the events of a table into annal, each once, however often it is begun. Knows the tables of
-message-db, Marten and Emmett, and those with the usual columns."""
-EXPORT = """Keeps a table of all events in PostgreSQL up to date, to be queried in SQL. Makes the table."""
+IMPORT = """Import the events of a PostgreSQL table into annal, then compare both sides. The table is only read, and an
+interrupted import resumes without duplicates. Recognizes the tables of message-db, Marten and Emmett, and tables with
+conventional column names."""
+EXPORT = """Mirror all events into a PostgreSQL table, so that you can query them with SQL. Creates the table if
+necessary."""
 
 
 def pairs(text: str) -> dict[str, str]:
-    """OLD=NEW,…"""
     found = [part.partition("=") for part in text.split(",")]
     if not all(old and equals for old, equals, _ in found):
-        raise argparse.ArgumentTypeError(f"{text!r} is not OLD=NEW,…")
+        raise argparse.ArgumentTypeError(f"expected OLD=NEW,... but got {text!r}")
     return {old: new for old, _, new in found}
 
 
@@ -53,29 +55,30 @@ class Repeatable(argparse.Action):
 
 def parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(
-        prog="python -m annal.postgres", description="Events from PostgreSQL to annal, and back."
+        prog="python -m annal.postgres", description="Copy events between PostgreSQL and annal."
     )
     commands = top.add_subparsers(dest="command", required=True, metavar="import|export")
-    into = commands.add_parser("import", help="from a table into annal", description=IMPORT)
-    out = commands.add_parser("export", help="from annal into a table", description=EXPORT)
+    into = commands.add_parser("import", help="import a table into annal", description=IMPORT)
+    out = commands.add_parser("export", help="mirror annal's events into a table", description=EXPORT)
     for one in (into, out):
         one.register("action", None, Repeatable)
         one.add_argument(
-            "database", nargs="?", default="", help="postgresql://USER@HOST/DATABASE; else PGHOST, PGDATABASE …"
+            "database", nargs="?", default="", help="postgresql://USER@HOST/DATABASE (default: the PG* variables)"
         )
-        one.add_argument("--url", help="of annal: annal://HOST:PORT,…; else ANNAL_URL")
-        one.add_argument("--follow", action="store_true", help="go on with new events, until Ctrl-C")
-    into.add_argument("--dry-run", action="store_true", help="say what would be moved, and what changes; store nothing")
-    into.add_argument("--table", help="SCHEMA.NAME, when it is not found")
-    into.add_argument("--map", type=pairs, default={}, metavar="COLUMN=FIELD,…", help="columns that have other names")
-    into.add_argument("--keep", type=names, default=[], metavar="COLUMN,…", help="columns that go into the metadata")
-    into.add_argument("--where", default="true", metavar="CONDITION", help="only these rows, in SQL")
-    into.add_argument("--category", help="of streams that have none in the table")
-    into.add_argument("--rename-type", type=pairs, default={}, metavar="OLD=NEW,…", help="types of events")
-    into.add_argument("--rename-category", type=pairs, default={}, metavar="OLD=NEW,…", help="what streams begin with")
-    into.add_argument("--name", help="under which annal keeps how far it is; else that of database and table")
-    into.add_argument("--digests", metavar="FILE", help="write the digests of each stream on both sides")
-    out.add_argument("--table", default="events", help="default: events")
+        one.add_argument("--url", help="the cluster, as annal://HOST:PORT,... (default: ANNAL_URL)")
+        one.add_argument("--follow", action="store_true", help="keep copying new events until Ctrl-C")
+    add = into.add_argument
+    add("--dry-run", action="store_true", help="validate the table and show the plan without storing anything")
+    add("--table", metavar="SCHEMA.NAME", help="the event table (default: detected by its name)")
+    add("--map", type=pairs, default={}, metavar="COLUMN=FIELD,...", help="map columns to event fields")
+    add("--keep", type=names, default=[], metavar="COLUMN,...", help="copy these columns into the metadata")
+    add("--where", default="true", metavar="CONDITION", help="import only the rows that match this SQL condition")
+    add("--category", help="the category for streams that have none in the table")
+    add("--rename-type", type=pairs, default={}, metavar="OLD=NEW,...", help="rename event types")
+    add("--rename-category", type=pairs, default={}, metavar="OLD=NEW,...", help="rename stream categories")
+    add("--name", help="the name of the progress checkpoint (default: DATABASE.SCHEMA.TABLE)")
+    add("--digests", metavar="FILE", help="write each stream's source and destination digests to this file")
+    out.add_argument("--table", default="events", help="the table to write (default: events)")
     return top
 
 
@@ -86,47 +89,65 @@ def connect_to(url: str | None) -> Client:
         raise Failure(str(error)) from None
 
 
+def connect_to_postgres(database: str) -> psycopg.Connection[Any]:
+    import psycopg
+
+    # Without an encoding, a SQL_ASCII database returns bytes instead of text.
+    given = psycopg.conninfo.conninfo_to_dict(database).get("client_encoding") or os.environ.get("PGCLIENTENCODING")
+    encoding = given if given and given not in ("SQL_ASCII", "auto") else "UTF8"
+    # A prepared statement would stay in a server session that a pooler shares with other applications.
+    return psycopg.connect(database, autocommit=True, prepare_threshold=None, client_encoding=encoding)
+
+
 def run_import(connection: psycopg.Connection[Any], options: argparse.Namespace) -> int:
-    from . import _in
-    from ._table import Options, Table
+    from . import _check, _in
+    from ._layout import Layout, Options
+    from ._source import Source
+    from ._table import Table
 
     columns, types, categories = options.map, options.rename_type, options.rename_category
     wanted = (options.table, columns, options.keep, options.where, options.category, types, categories, options.name)
-    table = Table(connection, Options(*wanted))
-    if options.follow and connection.execute("SELECT pg_is_in_recovery()").fetchone() == (True,):
-        raise Failure("this is a replica, which does not know who is writing: --follow wants the primary")
-    if options.dry_run:
-        _in.tell_plan(table)
-        for line in _in.samples(table):
-            print(line)
-        table.refuse_bad()
-        return 0
-    table.refuse_bad()
-    _in.tell_changes(table)
+    source = Source(connection)
+    with source.snapshot():
+        if options.follow and source.value("SELECT pg_is_in_recovery()"):
+            raise Failure("--follow requires the primary server, because a replica cannot see open transactions")
+        table = Table(source, Layout(source, Options(*wanted)))
+        table.survey()
+        if options.dry_run:
+            _in.print_plan(table)
+        _in.print_changes(table)
+        if options.dry_run:
+            _in.print_samples(table)
+            return 0
     with connect_to(options.url) as store:
-        mover = _in.Mover(table, store)
+        importer = _in.Importer(table, store)
 
         def stop(_signal: int, _frame: FrameType | None) -> None:
-            signal.signal(signal.SIGINT, signal.default_int_handler)  # the next one ends it at once
-            mover.stopping = True
+            signal.signal(signal.SIGINT, signal.default_int_handler)  # a second Ctrl-C exits immediately
+            importer.stopping = True
 
         signal.signal(signal.SIGINT, stop)
         if options.follow:
-            mover.follow()
+            importer.follow()
         else:
-            mover.move()
-            if mover.stopping:
+            importer.catch_up()
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            if importer.stopping:
                 raise KeyboardInterrupt
-        return 0 if _in.tell_compared(_in.compare(mover), options.digests) else 1
+        report = importer.verify(options.digests is not None)
+    _check.print_report(report)
+    if options.digests is not None:
+        _check.write_digests(report, options.digests)
+    if options.follow and report.newer:
+        raise Failure("the cutover is incomplete, because an application is still writing to the table")
+    return 1 if report.problems else 0
 
 
 def run_export(connection: psycopg.Connection[Any], options: argparse.Namespace) -> int:
-    from ._out import Writer
+    from ._out import Exporter
 
     with connect_to(options.url) as store:
-        writer = Writer(connection, store, options.table)
-        writer.run(options.follow)
-        say(f"{options.table} has all events up to position {writer.position}")
+        Exporter(connection, store, options.table).run(options.follow)
     return 0
 
 
@@ -135,21 +156,20 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         import psycopg
     except ImportError as error:
-        say(f"psycopg is wanted: pip install 'psycopg[binary]' ({error})")
+        say(f"psycopg is required ({error}): pip install 'psycopg[binary]'")
         return 1
     if options.database and "=" not in options.database and "://" not in options.database:
-        say(
-            f"'{options.database}' is no address of a database: postgresql:///{options.database} is one on this machine"
-        )
+        name = options.database if options.database.isidentifier() else "DATABASE"  # it may contain a password
+        say(f"the database must be given as a URL, such as postgresql:///{name} for a local server")
         return 1
     try:
-        with psycopg.connect(options.database, autocommit=True, application_name="annal") as connection:
+        with connect_to_postgres(options.database) as connection:
             return (run_import if options.command == "import" else run_export)(connection, options)
-    except (Failure, AnnalError, psycopg.Error) as error:
+    except (Failure, AnnalError, psycopg.Error, OSError) as error:
         say(str(error).strip())
         return 1
     except KeyboardInterrupt:
-        say("interrupted: the same command goes on from here")
+        say("interrupted: run the same command again to resume")
         return 130
 
 

@@ -1,336 +1,370 @@
-"""Moving in: from a table of PostgreSQL into annal, as often as it is begun, each event once."""
+"""Imports a table's rows into annal, each exactly once, however often the import is restarted.
+
+For each stream, the importer knows the last row that annal has (the tip), and appends the following rows with an
+expected version. It normally reads only the rows after the highest position that it has seen. Whenever that is not
+enough, it reconciles: it validates the whole table, compares it with annal, and rebuilds the tips. That happens
+
+- when an import resumes,
+- when a row has appeared below the highest position, because its transaction committed late, and
+- when a new row contradicts a tip, or annal rejects an append.
+
+A contradiction that remains after reconciling stops the import."""
 
 from __future__ import annotations
 
-import hashlib
+import itertools
 import json
-import re
 import time
-from collections.abc import Iterable, Iterator
-from typing import Any, NamedTuple
+from collections.abc import Iterator
+from datetime import datetime, timezone
+from typing import Any
 from uuid import UUID
-
-import msgpack  # type: ignore
 
 from .. import _errors as errors
 from .._client_blocking import Client
-from ._say import Failure, Progress, say
-from ._table import Row, Table
+from ._check import CALL_SECONDS, MISSING, SKIPPED, Report, Tip, check
+from ._say import Failure, Progress, counted, examples, say
+from ._table import AHEAD_SECONDS, FIRST, LAST, Row, Table, add_members
 
 APPEND_EVENTS = 5000
 APPEND_BYTES = 4 << 20
-CALL_SECONDS = 30.0
-GIVE_UP_SECONDS = 120.0  # without an answer from any node
-LOOK_SECONDS = 0.5  # between looks for new events
-AHEAD_SECONDS = 60.0  # by which the source's clock may be ahead
-EVENT_BYTES = 64  # about what an event takes beside its texts
-DIFFERENT_SHOWN = 10
+EVENT_OVERHEAD_BYTES = 64
+GIVE_UP_SECONDS = 120.0  # without a response from any node
+POLL_SECONDS = 0.5
+RECOUNT_SHARE = 0.02  # of the time can be spent counting old rows to find late ones
+VERIFY_ROUNDS = 3
 
 
-def batches(rows: Iterable[Row]) -> Iterator[list[Row]]:
-    """What is appended in one step."""
-    batch: list[Row] = []
-    size = 0
-    for row in rows:
-        more = EVENT_BYTES + len(row.data) + len(row.metadata) + 2 * len(row.stream) + len(row.type)
-        if batch and (len(batch) == APPEND_EVENTS or size + more > APPEND_BYTES):
-            yield batch
-            batch, size = [], 0
-        batch.append(row)
-        size += more
-    if batch:
-        yield batch
+class Conflict(Failure):
+    """The tips or the survey of the table may be out of date."""
 
 
-class Digest(NamedTuple):
-    events: int = 0
-    hash: bytes = b""
+class Batch:
+    """The events of one append."""
 
-    def add(self, *parts: Any) -> Digest:
-        """Of all events so far, each with its version, time, id, type, data, metadata and tags."""
-        return Digest(self.events + 1, hashlib.blake2b(self.hash + msgpack.packb(parts), digest_size=16).digest())
+    def __init__(self) -> None:
+        self.writes: list[dict[str, Any]] = []
+        self.created: list[int] = []
+        self.versions: dict[str, int] = {}
+        """The version that each stream will have afterwards."""
+        self.size = 0
+        self.position = 0
+
+    @staticmethod
+    def size_of(row: Row) -> int:
+        names = row.stream + row.stream + row.type + "".join(row.tags)
+        return EVENT_OVERHEAD_BYTES + len(row.data) + len(row.metadata) + len(names.encode())
+
+    def has_room(self, size: int) -> bool:
+        return not self.created or (len(self.created) < APPEND_EVENTS and self.size + size <= APPEND_BYTES)
+
+    def add(self, row: Row, id: bytes, version: int, size: int) -> None:
+        if not self.writes or self.writes[-1]["stream"] != row.stream:
+            self.writes.append({"stream": row.stream, "events": []})
+            if row.stream not in self.versions:
+                self.writes[-1]["first_version"] = version
+        event = {"type": row.type, "data": row.data, "id": id, "metadata": row.metadata, "tags": row.tags}
+        self.writes[-1]["events"].append(event)
+        self.created.append(row.created)
+        self.versions[row.stream] = version
+        self.size += size
+        self.position = max(self.position, row.turn)
 
 
-class Mover:
+class Importer:
     def __init__(self, table: Table, store: Client) -> None:
+        """The table must have been surveyed."""
         self.table = table
+        self.layout = table.layout
         self.store = store
-        self.consumer = f"moved-in:{table.name}"
+        self.consumer = f"moved-in:{self.layout.name}"
         self.stopping = False
-        """Set by Ctrl-C: do what is there, then end."""
-        stored = store.checkpoint_get(self.consumer, consistency="linearizable")
-        self.position = stored.position if stored else -1
-        self._check_position()
+        """Set by Ctrl-C."""
+        self.position = FIRST
+        """The table was read up to this position."""
+        self._rows_seen = 0
+        """The number of rows that the table had up to that position."""
+        self._recount_at = 0.0
+        self._tips: dict[str, Tip] = {}
+        self._taken_ids: set[bytes] = set()
+        """Those of the table's repeated IDs that an event has."""
+        self._checkpoint = self._read_checkpoint()
+        self._stale = self._checkpoint is not None
+        """The next pass must reconcile."""
 
-    def _check_position(self) -> None:
-        """The last event that was moved is in annal: else the checkpoint is of another table."""
-        last: Row | None = None
-        if self.position > 0:
-            last = next(self.table.rows(self.position - 1, self.position), None)
-        if last is None:
-            return
-        try:
-            found = self.store.event(id=UUID(bytes=last.id))
-        except errors.NotFound:
-            found = None
-        if found is None or (found.stream, found.type, found.data_bytes) != (last.stream, last.type, last.data):
-            raise Failure(
-                f"{self.table.name} was moved before, up to {self.position}, but its event there is another one in"
-                " annal: was it another table, or are there other options? --name NAME begins anew"
-            )
-
-    def version(self, stream: str, version: int, before: Digest) -> int:
-        """What both sides must agree on: where annal counts by itself, the order alone."""
-        counted = "version" not in self.table.columns or stream in self.table.renumbered
-        return before.events + 1 if counted else version
+    def _read_checkpoint(self) -> int | None:
+        stored = self.store.checkpoint_get(self.consumer, consistency="linearizable")
+        return stored.position if stored else None
 
     # ---- one append ----
 
-    def _request(self, batch: list[Row]) -> dict[str, Any]:
-        writes: list[dict[str, Any]] = []
-        seen: set[str] = set()
-        for row in batch:
-            if not writes or writes[-1]["stream"] != row.stream:
-                writes.append({"stream": row.stream, "events": []})
-                if row.version and row.stream not in seen and row.stream not in self.table.renumbered:
-                    writes[-1]["first_version"] = row.version
-                seen.add(row.stream)
-            event = {"type": row.type, "data": row.data, "id": row.id, "metadata": row.metadata, "tags": row.tags}
-            writes[-1]["events"].append(event)
-        checkpoint = {"consumer": self.consumer, "position": batch[-1].position, "if_position": max(self.position, 0)}
-        request: dict[str, Any] = {"writes": writes, "checkpoint": checkpoint}
-        if "created" in self.table.columns:
-            request["created"] = [row.created for row in batch]
-        return request
-
-    def _wait_for_time(self, batch: list[Row]) -> None:
-        """annal takes no time of the future: wait when the clock of PostgreSQL is a little ahead."""
-        latest = max(batch, key=lambda row: row.created)
-        if latest.created < time.time_ns() - AHEAD_SECONDS * 1e9:
+    def _wait_for_clock(self, latest: int) -> None:
+        """annal rejects future timestamps, so wait if PostgreSQL's clock is slightly ahead."""
+        if latest < time.time_ns() - AHEAD_SECONDS * 1e9:
             return
-        ahead = (latest.created - int(self.store.call("ping")["time"])) / 1e9
+        ahead = (latest - int(self.store.call("ping")["time"])) / 1e9
         if ahead > AHEAD_SECONDS:
-            raise Failure(
-                f"the event {latest.position} is {ahead:,.0f} s in the future, which annal refuses: correct its time,"
-                f" or leave times out with --map {self.table.columns['created']}="
-            )
+            raise Failure(f"a timestamp is {ahead:,.0f} s ahead of annal's clock: synchronize the clocks")
         time.sleep(max(ahead, 0))
 
-    def _send(self, request: dict[str, Any]) -> None:
-        """Until there is an answer. The events have ids, and the checkpoint says what was there: it counts once."""
-        begun = time.monotonic()
+    def _send(self, request: dict[str, Any]) -> Any:
+        """Retrying is safe, because the events have IDs."""
+        started = time.monotonic()
         while True:
             try:
-                self.store.call("append", request, write=True, needs="first_version", timeout=CALL_SECONDS)
-                return
+                return self.store.call("append", request, write=True, needs="first_version", timeout=CALL_SECONDS)
             except errors.Unavailable as error:
-                if time.monotonic() - begun > GIVE_UP_SECONDS:
+                if time.monotonic() - started > GIVE_UP_SECONDS:
                     raise
-                say(f"{error}: trying again")
+                say(f"{error}; retrying")
                 time.sleep(1)
 
-    def append(self, batch: list[Row]) -> None:
-        self._wait_for_time(batch)
+    def _append(self, batch: Batch) -> None:
+        before = self._checkpoint or 0
+        checkpoint = {"consumer": self.consumer, "position": max(before, batch.position), "if_position": before}
+        request: dict[str, Any] = {"writes": batch.writes, "checkpoint": checkpoint}
+        if "created" in self.layout.columns:
+            self._wait_for_clock(max(batch.created))
+            request["created"] = batch.created
+        other_names = "import under other names with --rename-category OLD=NEW, or exclude it with --where"
         try:
-            self._send(self._request(batch))
+            result = self._send(request)
         except errors.WrongExpectedVersion as error:
-            before = len(self.table.renumbered)
-            self.table.renumbered |= self.table.find_renumbered()  # a gap may be new
-            if len(self.table.renumbered) == before:
-                one = error.violations[0]
-                raise Failure(
-                    f"{one.stream} has {one.actual} events in annal, and the next one of the table would be another:"
-                    " does something else write there? --rename-category OLD=NEW gives streams another name"
-                ) from None
-            self._send(self._request(batch))
-        except errors.CheckpointConflict:
-            raise Failure(f"another program is moving {self.table.name}, too: this one ends") from None
+            found = error.violations[0]
+            raise Conflict(
+                f"stream {found.stream} is at version {found.actual} in annal, which does not match the table. If"
+                f" another program or import writes to it, {other_names}"
+            ) from None
         except errors.EventIdConflict as error:
-            column = self.table.columns.get("id", "id")
-            raise Failure(f"{error}: ids of the table are there twice; --map {column}= makes new ones") from None
+            raise Conflict(
+                f"an event ID of the table is already used in stream {error.fields.get('stream', '(not readable)')}."
+                " If the table was imported before, use the same options. Otherwise, derive new IDs with --name NAME"
+                + (f" --map {self.layout.columns['id']}=" if "id" in self.layout.columns else "")
+            ) from None
+        except errors.CheckpointConflict:
+            raise Failure(f"another process is importing {self.layout.name}; stopping this one") from None
         except errors.Unsupported:
-            raise Failure("this cluster cannot keep times and versions yet: upgrade all of its nodes") from None
-        self.position = batch[-1].position
+            raise Failure("this cluster cannot preserve timestamps and versions: upgrade all of its nodes") from None
+        if result["versions"] != batch.versions:  # the IDs were stored before, as other versions
+            raise Conflict(f"stream {batch.writes[0]['stream']} has these events at other versions: {other_names}")
+        self._checkpoint = result["checkpoint"]["position"]
 
-    # ---- all of them ----
+    # ---- one pass ----
 
-    def move(self, tell: bool = True) -> int:
-        """All that is there. Returns how many events."""
-        to = self.table.settled(self.position)
-        if to == self.position:
-            return 0
-        progress = Progress("moved", self.table.count(self.position, to))
-        for batch in batches(self.table.rows(self.position, to)):
-            self.append(batch)
-            progress.add(len(batch))
-            if self.stopping:
-                break
-        if tell:
+    def _with_id(self, row: Row) -> tuple[Row, bytes]:
+        """An ID can occur only once in annal, so later rows with the same ID get a spare one."""
+        id = self.layout.event_id(row.id, row.position)
+        if id not in self.table.repeated_ids:
+            return row, id
+        if id not in self._taken_ids:
+            self._taken_ids.add(id)
+            try:
+                self.store.call("read_event", {"id": id, "consistency": "linearizable"}, timeout=CALL_SECONDS)
+            except errors.NotFound:
+                return row, id
+        if row.id is not None:
+            try:
+                row = row._replace(metadata=add_members(row.metadata, {"original_id": json.dumps(row.id)}))
+            except ValueError as error:
+                raise Failure(
+                    f"another row has the ID {row.id}, and the row in {row.stream} cannot save it because {error}:"
+                    f" derive new IDs with --map {self.layout.columns['id']}="
+                ) from None
+        return row, self.layout.spare_id(row.position, row.stream, row.version)
+
+    def _look_for_late_rows(self) -> None:
+        started = time.monotonic()
+        count = self.table.count(FIRST, self.position)
+        self._recount_at = started + (time.monotonic() - started) / RECOUNT_SHARE
+        if count > self._rows_seen:
+            raise Conflict(f"found {counted(count - self._rows_seen, 'row')} that committed late")
+        self._rows_seen = count
+
+    def _new_rows(self, rows: Iterator[Row], to: int, reconciled: bool) -> Iterator[tuple[Row, int]]:
+        """Yields the rows that annal lacks, each with its version in annal."""
+        table, recounted = self.table, reconciled
+        for row in rows:
+            if row.turn > to:
+                self._stale = True
+                return
+            tip = self._tips.get(row.stream)
+            if tip is not None and row.order <= tip.order and reconciled:
+                continue
+            if tip is not None and (row.order <= tip.order or row.origin != tip.origin):
+                raise Conflict(f"a new row does not continue stream {row.stream}")
+            if row.version == 0 and not table.from_zero:
+                raise Conflict("the table's versions start at 0")
+            version = tip.version + 1 if tip else 1
+            if row.version is not None:
+                if not recounted and row.version != (tip.order + 1 if tip else 1 - table.from_zero):
+                    recounted = True
+                    self._look_for_late_rows()  # one of them may fill the gap
+                if tip is None and row.stream not in table.renumbered:
+                    version = row.version + table.from_zero
+            self._tips[row.stream] = Tip(row.origin, row.order, version)
+            yield row, version
+
+    def _copy(self, after: int, to: int, reconciled: bool, progress: Progress) -> None:
+        batch = Batch()
+        with self.table.rows(after, to) as rows:
+            for row, version in self._new_rows(rows, to, reconciled):
+                row, id = self._with_id(row)
+                size = Batch.size_of(row)
+                if not batch.has_room(size):
+                    self._append(batch)
+                    progress.add(len(batch.created))
+                    batch = Batch()
+                    if self.stopping:
+                        self._stale = True  # the tips are ahead of annal
+                        return
+                batch.add(row, id, version, size)
+        if batch.created:
+            self._append(batch)
+            progress.add(len(batch.created))
+
+    def _reject_other_import(self, report: Report) -> None:
+        """Stop if the checkpoint was stored for another table, or with options that give other events."""
+        if self._checkpoint and (report.streams_with("with different type") or (report.events and not report.equal)):
+            raise Failure(
+                f"{self.layout.name} was imported before, up to position {self._checkpoint}, but annal's events do not"
+                " match these rows. Use the same table and options as before, or start a new import with --name NAME"
+            )
+
+    def _reconcile(self) -> int:
+        """Returns the position after which rows are missing from annal."""
+        self.table.survey()
+        self._checkpoint = self._read_checkpoint()
+        report = check(self.table.source, self.layout, self.store, self._checkpoint or FIRST)
+        self._reject_other_import(report)
+        self._tips, self._taken_ids = report.tips, set()
+        if skipped := report.streams_with(SKIPPED):
+            say(f"annal lacks events that precede its last event in these streams: {examples(skipped)}")
+        return LAST if report.first_missing is None else report.first_missing - 1
+
+    def _pass(self, to: int, quiet: bool) -> int:
+        table = self.table
+        with table.source.snapshot():
+            reconciled, self._stale = self._stale, False
+            if reconciled:
+                after = self._reconcile()
+            else:
+                after = self.position
+                if time.monotonic() >= self._recount_at:
+                    self._look_for_late_rows()
+                if to == after:
+                    return 0
+                table.reject_invalid(after, to)
+            progress = Progress("imported", table.count(after, to))
+            self._copy(after, to, reconciled, progress)
+            self._rows_seen = table.count(FIRST, to) if reconciled else self._rows_seen + progress.total
+            self.position = to
+        if not quiet:
             progress.end()
         return progress.done
 
+    def catch_up(self, quiet: bool = False, final: bool = False) -> int:
+        """Import the rows that the table has now. Returns their number."""
+        to = self.table.settled(self.position, final)
+        if not self._stale:
+            try:
+                return self._pass(to, quiet)
+            except Conflict:
+                self._stale = True
+        return self._pass(to, quiet)
+
+    # ---- the whole import ----
+
     def follow(self) -> None:
-        """Until Ctrl-C, and then what has come by then."""
-        told = False
+        """Import new rows until Ctrl-C, and then the rows that were written by that time."""
+        self.catch_up()
+        if not self.stopping:
+            say("caught up; new events follow. To cut over, stop all writers to PostgreSQL, then press Ctrl-C")
         while not self.stopping:
-            if not self.move(tell=not told) and not told:
-                told = True
-                say(
-                    "all is moved, and new events follow. To switch: stop those who write into PostgreSQL, then press"
-                    " Ctrl-C here"
-                )
-            time.sleep(LOOK_SECONDS)
+            time.sleep(POLL_SECONDS)
+            self.catch_up(quiet=True)
         self.stopping = False
-        self.move()
+        self.catch_up(final=True)
 
-
-# ---- the same on both sides? ----
-
-
-ORIGINAL = re.compile(rb'\{"original_created":(\d+)(?:,|(?=\}))')
-
-
-def _own(created: int, metadata: bytes) -> tuple[int, bytes]:
-    """Time and metadata as they were appended: annal keeps a time that would go back in the metadata."""
-    found = ORIGINAL.match(metadata)
-    if found:
-        created, metadata = int(found[1]), b"{" + metadata[found.end() :]
-    return created, b"" if metadata == b"{}" else re.sub(rb"^\{\s+", b"{", metadata)
-
-
-class Compared(NamedTuple):
-    source: dict[str, Digest]
-    store: dict[str, Digest]
-    later: int
-    """Events that have a later time in annal than in the table."""
-
-    @property
-    def different(self) -> list[str]:
-        return [stream for stream, digest in self.source.items() if self.store.get(stream) != digest]
-
-
-def _of_table(mover: Mover, progress: Progress) -> tuple[dict[str, Digest], bytes | None]:
-    digests: dict[str, Digest] = {}
-    first: bytes | None = None
-    table = mover.table
-    for row in table.rows(-1, mover.position):
-        first = first or row.id
-        before = digests.get(row.stream, Digest())
-        created, metadata = _own(row.created, row.metadata)
-        digests[row.stream] = before.add(
-            mover.version(row.stream, row.version, before), created, row.id, row.type, row.data, metadata, row.tags
-        )
-        progress.add(1)
-    return digests, first
-
-
-def compare(mover: Mover) -> Compared:
-    """Reads all that was moved from both sides. What was appended to the streams in annal since does not count."""
-    progress = Progress("compared", 2 * mover.table.count(-1, mover.position))
-    source, first = _of_table(mover, progress)
-    digests: dict[str, Digest] = {}
-    later = 0
-    has_times = "created" in mover.table.columns
-    try:
-        place = mover.store.event(id=UUID(bytes=first)).position if first else None
-    except errors.NotFound:
-        place = None
-    while place is not None:
-        request = {"from": place, "limit": 10000, "consistency": "linearizable"}
-        page = mover.store.call("read_all", request, timeout=CALL_SECONDS)
-        for _, version, created, id, stream, type, data, metadata, tags, *_ in page["events"]:
-            before = digests.get(stream, Digest())
-            if stream not in source or before.events == source[stream].events:
-                continue
-            own, metadata = _own(created, metadata)
-            later += has_times and own != created
-            digests[stream] = before.add(
-                mover.version(stream, version, before), own if has_times else 0, bytes(id), type, data, metadata, tags
-            )
-            progress.add(1)
-        place = None if page["end"] else page["next"]
-    progress.end()
-    return Compared(source, digests, later)
-
-
-def tell_compared(compared: Compared, file: str | None) -> bool:
-    """What compare() found, each stream of it into `file`. True: all is the same."""
-    if file is not None:
-        with open(file, "w", encoding="utf-8") as out:
-            for stream, digest in sorted(compared.source.items()):
-                other = compared.store.get(stream, Digest())
-                line = {
-                    "stream": stream,
-                    "events": digest.events,
-                    "postgres": digest.hash.hex(),
-                    "annal": other.hash.hex(),
-                }
-                print(json.dumps(line, ensure_ascii=False), file=out)
-    if compared.later:
-        say(
-            f"{compared.later:,} events are later in annal, where time never goes back: their metadata has their own as"
-            " original_created"
-        )
-    different = compared.different
-    for stream in different[:DIFFERENT_SHOWN]:
-        has, wanted = compared.store.get(stream, Digest()).events, compared.source[stream].events
-        say(f"{stream} is different: {wanted:,} events in PostgreSQL, {has:,} of them in annal")
-    events = sum(digest.events for digest in compared.source.values())
-    if different:
-        say(f"{len(different):,} of {len(compared.source):,} streams are different")
-    else:
-        say(f"the same on both sides: {events:,} events in {len(compared.source):,} streams")
-    return not different
+    def verify(self, digests: bool) -> Report:
+        """Compare both sides, and import any rows that turn out to have committed late."""
+        for rounds_left in reversed(range(VERIFY_ROUNDS)):
+            report = check(self.table.source, self.layout, self.store, self.position, digests)
+            if not rounds_left or not report.streams_with(MISSING):
+                break
+            self._stale = True
+            self.catch_up()
+        return report
 
 
 # ---- before anything is stored ----
 
 
-def tell_plan(table: Table) -> None:
-    """What would be moved, and what changes."""
-    events, streams, back, first, last = table.summary()
-    say(f"{table.table} has {events:,} events in {streams:,} streams" + (f", from {first} to {last}" if events else ""))
-    say("columns: " + ", ".join(f"{column} → {field}" for field, column in table.columns.items()))
-    if "created" not in table.columns:
-        say("there is no column of times: events get the time at which they are moved")
-    if "version" not in table.columns:
-        say("there is no column of versions: each stream counts from 1")
-    tell_changes(table)
-    if back:
-        say(f"{back:,} events are older than one before them: they get its time, and keep their own in their metadata")
+def print_plan(table: Table) -> None:
+    """Describe the table for a dry run."""
+    layout = table.layout
+    events, streams, backward, *times = table.summary()
+    period = ""
+    if events and "created" in layout.columns:
+        first, last = (datetime.fromtimestamp(one // 10**6, timezone.utc) for one in times)
+        period = f", from {first} to {last}"
+    say(f"{layout.table} has {counted(events, 'event')} in {counted(streams, 'stream')}{period}")
+    say("columns: " + ", ".join(f"{column} → {field}" for field, column in layout.columns.items()))
+    if layout.kept:
+        say(f"copied into the metadata: {', '.join(layout.kept)}")
+    if layout.tag_tables:
+        say(f"tags from Marten's tag tables: {', '.join(f'{name}:VALUE' for name in layout.tag_tables)}")
+    if "created" not in layout.columns:
+        say("the table has no timestamp column, so events get the time of the import")
+    if "version" not in layout.columns:
+        say("the table has no version column, so each stream is numbered from 1 in the order of positions")
+    if backward:
+        say(f"{counted(backward, 'event')} will get a later timestamp, with the original saved in the metadata")
 
 
-def tell_changes(table: Table) -> None:
-    left = [name for name in table.kinds if name not in table.columns.values() and name not in table.keep]
-    if left:
-        say(f"left out: {', '.join(left)} (--keep COLUMN,… puts them into the metadata)")
+def print_changes(table: Table) -> None:
+    """Report everything that the import omits or adjusts."""
+    layout = table.layout
+    if unused := layout.unused_columns():
+        say(f"columns left out: {', '.join(unused)} (--keep COLUMN,... copies them into the metadata)")
+    for reason, count in table.count_hidden().items():
+        if reason == "tombstone":
+            say(f"skipping {counted(count, 'tombstone row')}, which Marten uses to fill gaps in its sequence")
+        else:
+            say(f"skipping {counted(count, 'row')} with {reason} set (--keep {reason} imports them as live events)")
     if table.from_zero:
-        say("versions begin with 0 in the table, with 1 in annal: each is one higher")
+        say("versions start at 0 in the table and at 1 in annal, so each version increases by one")
     if table.renumbered:
-        some = ", ".join(sorted(table.renumbered)[:3])
-        say(f"versions of {len(table.renumbered):,} streams have gaps or repeats ({some}): annal counts them from 1")
-    for option, name, there in table.renamed_nothing():
-        say(f"{option} {name}=…: no event has that so far, but {', '.join(there)}")
+        streams = counted(len(table.renumbered), "stream")
+        say(f"version gaps in {streams} will be closed by renumbering from 1: {examples(table.renumbered)}")
+    for option, renamed, find in (
+        ("--rename-type", layout.options.types, table.types),
+        ("--rename-category", layout.options.categories, table.categories),
+    ):
+        names = find() if renamed else set()
+        for name in renamed:
+            if names and name not in names:
+                say(f"{option} {name}: no event matches so far; the table has {examples(names, 10)}")
 
 
-def _json(value: bytes) -> Any:
+def _shown(value: bytes) -> Any:
     try:
         return json.loads(value)
     except ValueError:
-        return value.decode(errors="replace")
+        return value.decode(errors="replace") or None
 
 
-def samples(table: Table, count: int = 3) -> Iterator[str]:
-    """The first events as annal gets them."""
-    for row, _ in zip(table.rows(-1, 2**63 - 1), range(count)):
-        event: dict[str, Any] = {
-            "stream": row.stream,
-            "version": row.version or None,
-            "type": row.type,
-            "id": str(UUID(bytes=row.id)),
-        }
-        event.update({name: _json(value) for name, value in (("data", row.data), ("metadata", row.metadata)) if value})
-        event["tags"] = row.tags
-        yield json.dumps(
-            {name: value for name, value in event.items() if value != [] and value is not None}, ensure_ascii=False
-        )
+def print_samples(table: Table, count: int = 3) -> None:
+    """Print the first events to stdout."""
+    with table.rows(FIRST, LAST) as rows:
+        for row in itertools.islice(rows, count):
+            is_kept = row.version is not None and row.stream not in table.renumbered
+            event = {
+                "stream": row.stream,
+                "version": row.order + table.from_zero if is_kept else None,
+                "type": row.type,
+                "id": str(UUID(bytes=table.layout.event_id(row.id, row.position))),
+                "data": _shown(row.data),
+                "metadata": _shown(row.metadata),
+                "tags": row.tags or None,
+            }
+            print(json.dumps({name: value for name, value in event.items() if value is not None}, ensure_ascii=False))

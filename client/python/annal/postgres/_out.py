@@ -1,4 +1,4 @@
-"""Moving out: a table of PostgreSQL that has all events of annal, for those who query in SQL."""
+"""Mirrors annal's events into a PostgreSQL table."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from psycopg import sql
 
 from .._client_blocking import Client
 from .._events import Event
-from ._say import Failure, Progress, say
+from ._say import Failure, Progress, counted, say
 
+CALL_SECONDS = 30.0
 WRITE_EVENTS = 10000
 WRITE_BYTES = 16 << 20
 POSITIONS = """CREATE TABLE IF NOT EXISTS annal_positions (
@@ -32,12 +33,12 @@ EVENTS = """CREATE TABLE {} (
     UNIQUE (stream_id, version))"""
 COPY = """COPY {} (global_position, stream_id, stream_type, version, event_id, event_type, tags, created_at,
     event_data, data_bytes, metadata, metadata_bytes) FROM STDIN"""
-# What jsonb refuses: it knows neither "\u0000" nor endless depth, and bytes may be no JSON at all.
-REFUSED = (psycopg.DataError, psycopg.errors.StatementTooComplex, UnicodeError)
+# jsonb rejects "\u0000", very deep nesting, and payloads that are not JSON.
+NOT_JSONB = (psycopg.DataError, psycopg.errors.StatementTooComplex, UnicodeError)
 
 
-class Writer:
-    """Events and the position up to which they are all there are written in one transaction."""
+class Exporter:
+    """Writes each batch of events and the position that it reaches in one transaction."""
 
     def __init__(self, connection: psycopg.Connection[Any], store: Client, table: str) -> None:
         self.connection = connection
@@ -47,90 +48,122 @@ class Writer:
         self.position = self._open(str(store.call("hello")["cluster_id"]))
 
     def _open(self, cluster_id: str) -> int:
+        """Create the table if it does not exist. Returns the position up to which it was written."""
+        execute = self.connection.execute
         with self.connection.transaction():
-            self.connection.execute(POSITIONS)
-            found = self.connection.execute(
-                "SELECT cluster_id, position FROM annal_positions WHERE table_name = %s", [self.name]
+            execute(POSITIONS)
+            found = execute(
+                "SELECT cluster_id, position FROM annal_positions WHERE table_name = %s FOR UPDATE", [self.name]
             ).fetchone()
-            if found is None:
-                try:
-                    self.connection.execute(sql.SQL(EVENTS).format(self.table))
-                except psycopg.errors.DuplicateTable:
-                    raise Failure(
-                        f"{self.name} is another table, which stays as it is: --table NAME makes one"
-                    ) from None
-                self.connection.execute("INSERT INTO annal_positions VALUES (%s, %s, 0)", [self.name, cluster_id])
+            if execute("SELECT to_regclass(%s)", [self.table.as_string(self.connection)]).fetchone() == (None,):
+                if found is not None:
+                    say(f"table {self.name} was dropped; exporting all events again")
+                execute(sql.SQL(EVENTS).format(self.table))
+                execute("DELETE FROM annal_positions WHERE table_name = %s", [self.name])
+                execute("INSERT INTO annal_positions VALUES (%s, %s, 0)", [self.name, cluster_id])
                 return 0
+        if found is None:
+            raise Failure(
+                f"table {self.name} exists and was not created by an export: choose another with --table NAME"
+            )
         if found[0] != cluster_id:
             raise Failure(
-                f"{self.name} has the events of another store, or of this one before it was restored: --table NAME"
-                f" makes a new table. To use this name again, drop {self.name} and delete its row of annal_positions"
+                f"table {self.name} has the events of another cluster, or of this one before it was restored: drop the"
+                " table, or choose another with --table NAME"
             )
         return int(found[1])
 
-    def _holds(self, text: bytes) -> bool:
-        """Whether jsonb takes it."""
+    def _is_jsonb(self, text: bytes) -> bool:
         try:
             with self.connection.transaction():
                 self.connection.execute("SELECT %s::jsonb", [text.decode()])
             return True
-        except REFUSED:
+        except NOT_JSONB:
             return False
 
-    def _copy(self, events: Sequence[Event], careful: bool) -> None:
-        refused = {
-            value
-            for event in events
-            for value in (event.data_bytes, event.metadata_bytes)
-            if careful and value and not self._holds(value)
-        }
-        with self.connection.cursor() as cursor, cursor.copy(sql.SQL(COPY).format(self.table)) as copy:
+    def _copy(self, events: Sequence[Event], binary: set[bytes]) -> None:
+        query = sql.SQL(COPY).format(self.table)
+        with self.connection.transaction(), self.connection.cursor() as cursor, cursor.copy(query) as copy:
             for event in events:
                 values: list[Any] = [event.position, event.stream, event.category, event.version, event.id, event.type]
                 values += [event.tags, event.created]
                 for value in (event.data_bytes, event.metadata_bytes):
-                    values += [None, value] if value in refused else [value.decode() or None, None]
+                    values += [None, value] if value in binary else [value.decode() or None, None]
                 copy.write_row(values)
 
-    def write(self, events: Sequence[Event], position: int, careful: bool = False) -> None:
-        try:
-            with self.connection.transaction():
-                moved = self.connection.execute(
-                    "UPDATE annal_positions SET position = %s WHERE table_name = %s AND position = %s",
-                    [position, self.name, self.position],
-                )
-                if moved.rowcount != 1:
-                    raise Failure(f"another program writes {self.name}, too: this one ends")
-                self._copy(events, careful)
-        except REFUSED:
-            if careful:
-                raise
-            self.write(events, position, careful=True)
+    def _write(self, events: Sequence[Event], position: int) -> None:
+        with self.connection.transaction():
+            updated = self.connection.execute(
+                "UPDATE annal_positions SET position = %s WHERE table_name = %s AND position = %s",
+                [position, self.name, self.position],
+            )
+            if updated.rowcount != 1:
+                raise Failure(f"another process is exporting to {self.name}; stopping this one")
+            try:
+                self._copy(events, set())
+            except NOT_JSONB:
+                payloads = {value for event in events for value in (event.data_bytes, event.metadata_bytes)}
+                self._copy(events, {value for value in payloads if value and not self._is_jsonb(value)})
         self.position = position
 
-    def run(self, follow: bool) -> None:
-        """All events that there are; with `follow` new ones, too, as they come."""
-        newest = self.store.call("read_all", {"limit": 1, "direction": "backward", "consistency": "linearizable"})
-        last = int(newest["last_event"])
-        if not follow and self.position >= last:
-            return
-        progress = Progress("written", last - self.position)
+    def _verify(self) -> None:
+        """Compare the table's rows with a fresh read of the log, and add the events that it lacks.
+
+        The stored position does not prove that they are there: rows can be deleted, a stream can be undeleted, and an
+        earlier export may have used a token with fewer grants."""
+        query = sql.SQL("SELECT global_position, uuid_send(event_id) FROM {} WHERE global_position BETWEEN %s AND %s")
+        progress = Progress("verified", self.store.count())
+        start, added, extra, narrowed = 1, 0, 0, False
+        while start <= self.position:
+            request = {"from": start, "to": self.position, "limit": WRITE_EVENTS, "consistency": "linearizable"}
+            page = self.store.call("read_all", request, timeout=CALL_SECONDS)
+            end = self.position if page["end"] else page["next"] - 1
+            rows = dict(self.connection.execute(query.format(self.table), [start, end]).fetchall())
+            missing = set()
+            for position, _, _, id, *_ in page["events"]:
+                if position not in rows:
+                    missing.add(position)
+                elif rows.pop(position) != bytes(id):
+                    raise Failure(f"table {self.name} has another event at position {position}: drop it and rerun")
+            if missing:
+                events = self.store.read(after=min(missing) - 1, limit=len(page["events"]))
+                self._write([event for event in events if event.position in missing], self.position)
+            added, extra, narrowed = added + len(missing), extra + len(rows), narrowed or bool(page.get("narrowed"))
+            progress.add(len(page["events"]))
+            start = end + 1
+        progress.end()
+        if added:
+            say(f"added {counted(added, 'earlier event')} that {self.name} lacked")
+        if extra:
+            say(f"{self.name} also has {counted(extra, 'row')} that annal does not return, such as deleted events")
+        scope = "only the events that this token can read" if narrowed else "all events"
+        say(f"{self.name} has {scope}, up to position {self.position}")
+
+    def _export(self, last: int | None, progress: Progress) -> None:
+        """Write events until position `last` is reached, or forever."""
         waiting: list[Event] = []
         size = 0
         for batch in self.store.follow(after=self.position):
             waiting += batch
             size += sum(len(event.data_bytes) + len(event.metadata_bytes) for event in batch)
-            at_end = batch.position >= last
-            if not (at_end or batch.live or len(waiting) >= WRITE_EVENTS or size >= WRITE_BYTES):
-                continue
-            self.write(waiting, batch.position)
-            progress.add(len(waiting))
-            waiting, size = [], 0
-            if at_end and not follow:
-                break
-            if at_end and last:
-                last = 0
-                progress.end()
-                say(f"{self.name} has all events, and follows: Ctrl-C ends it, and it may begin again at any time")
-                progress = Progress("written", 0)
+            at_end = last is not None and batch.position >= last
+            if at_end or batch.live or len(waiting) >= WRITE_EVENTS or size >= WRITE_BYTES:
+                self._write(waiting, batch.position)
+                if last is not None:
+                    progress.add(len(waiting))
+                waiting, size = [], 0
+            if at_end:
+                return
+
+    def run(self, follow: bool) -> None:
+        """Export the existing events, and with `follow` also new ones until Ctrl-C."""
+        newest = self.store.call("read_all", {"limit": 1, "direction": "backward", "consistency": "linearizable"})
+        last = int(newest["last_event"])
+        progress = Progress("exported", last - self.position)
+        if self.position < last:
+            self._export(last, progress)
         progress.end()
+        self._verify()
+        if follow:
+            say("new events follow. Press Ctrl-C to stop; the same command resumes the export")
+            self._export(None, progress)

@@ -1,15 +1,16 @@
-"""What the program tells its user, on stderr."""
+"""Messages and progress reports, written to stderr."""
 
 from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Iterable
 
-LINE_SECONDS = 10.0  # between lines where there is no terminal
+LINE_SECONDS = 10.0  # between progress lines when stderr is not a terminal
 
 
 class Failure(Exception):
-    """Something that the user can mend, in words."""
+    """An error that the user can fix. It is printed without a traceback."""
 
 
 def say(text: str) -> None:
@@ -17,32 +18,41 @@ def say(text: str) -> None:
     print(f"{clear}annal: {text}", file=sys.stderr, flush=True)
 
 
-class Progress:
-    """How far it is: a line that is written anew on a terminal, else one now and then."""
+def counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
-    def __init__(self, what: str, total: int) -> None:
-        self.what = what
+
+def examples(names: Iterable[str], most: int = 3) -> str:
+    ordered = sorted(names)
+    return ", ".join(ordered[:most]) + (", ..." if len(ordered) > most else "")
+
+
+class Progress:
+    """Updates one line on a terminal, and otherwise prints a line periodically."""
+
+    def __init__(self, verb: str, total: int) -> None:
+        self.verb = verb
         self.total = total
         self.done = 0
-        self.begun = self.told = time.monotonic()
+        self.started = self.reported = time.monotonic()
+        self.terminal = sys.stderr.isatty()
 
     def add(self, count: int) -> None:
         self.done += count
         now = time.monotonic()
-        terminal = sys.stderr.isatty()
-        if now - self.told < (0.2 if terminal else LINE_SECONDS):
+        if now - self.reported < (0.2 if self.terminal else LINE_SECONDS):
             return
-        self.told = now
-        speed = self.done / (now - self.begun)
+        self.reported = now
+        speed = self.done / (now - self.started)
         left = max(self.total - self.done, 0) / speed if speed else 0
-        text = f"{self.what}: {self.done:,} of {self.total:,} events, {speed:,.0f} a second, {left:,.0f} s left"
-        if terminal:
+        text = f"{self.verb} {self.done:,} of {self.total:,} events ({speed:,.0f} per second, {left:,.0f} s left)"
+        if self.terminal:
             print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
         else:
             say(text)
 
     def end(self) -> None:
         if self.done:
-            seconds = time.monotonic() - self.begun
+            seconds = time.monotonic() - self.started
             speed = self.done / max(seconds, 0.001)
-            say(f"{self.what}: {self.done:,} events in {seconds:,.1f} s, {speed:,.0f} a second")
+            say(f"{self.verb} {counted(self.done, 'event')} in {seconds:,.1f} s ({speed:,.0f} per second)")

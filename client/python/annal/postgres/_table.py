@@ -1,347 +1,393 @@
-"""A table of events in PostgreSQL: which column is what, and its rows as events."""
+"""The importer's view of the table: validates its rows and converts them to events."""
 
 from __future__ import annotations
 
-import re
+import contextlib
+import json
 import time
-import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-import psycopg
 from psycopg import sql
 
-from .._events import to_bytes
-from ._say import Failure, say
+from ._layout import Layout
+from ._say import Failure, counted, say
+from ._source import Source
 
-# Where nobody says otherwise, the first of these columns that the table has, and that is nothing else yet.
-COLUMNS: dict[str, tuple[str, ...]] = {
-    "position": ("global_position", "seq_id", "position", "id"),
-    "stream": ("stream_name", "stream_id", "stream", "aggregate_id"),
-    "category": ("stream_type", "category", "aggregate_type"),
-    "type": ("event_type", "message_type", "type"),
-    "data": ("event_data", "message_data", "data", "payload"),
-    "metadata": ("metadata", "message_metadata", "headers"),
-    "id": ("event_id", "message_id", "id"),
-    "version": ("version", "stream_position", "position"),
-    "created": ("created_at", "created", "timestamp", "time", "occurred_at"),
-    "tags": ("tags",),
-}
-REQUIRED = ("position", "stream", "type")
-TABLES = ("message_store.messages", "messages", "mt_events", "emt_messages", "events")
-MARTEN_KEPT = ("correlation_id", "causation_id")
-CATEGORY = "Stream"  # of streams that are a UUID alone: else each would be a category
-GAP_SECONDS = 3.0  # so long a number that was drawn may wait for its row
-PAGE = 5000
+FIRST, LAST = -(2**63), 2**63 - 1  # bounds that include every position
+GAP_SECONDS = 3.0  # how long to wait for a row whose position was already taken from the sequence
+AHEAD_SECONDS = 60  # how far the source's clock can be ahead
 
 
 class Row(NamedTuple):
-    """One event, as annal gets it."""
-
     position: int
+    turn: int
+    """The highest position of this row and the earlier versions of its stream. Rows are imported in this order."""
+    origin: tuple[str | None, str | None, str]
+    """The tenant, category and stream in the table."""
     stream: str
-    version: int
-    """0: the table has none."""
+    version: int | None
+    """As in the table."""
     created: int
-    """Nanoseconds since 1970; 0: the table has none."""
+    """Nanoseconds since the Unix epoch, or 0 if the table has no timestamps."""
     type: str
-    id: bytes
+    id: str | None
     data: bytes
     metadata: bytes
     tags: list[str]
 
-
-class Options(NamedTuple):
-    """What the user says about the table."""
-
-    table: str | None = None
-    columns: Mapping[str, str] = {}
-    """Column to field; to "" when it is left out."""
-    keep: Sequence[str] = ()
-    where: str = "true"
-    category: str | None = None
-    types: Mapping[str, str] = {}
-    categories: Mapping[str, str] = {}
-    name: str | None = None
+    @property
+    def order(self) -> int:
+        """Sorts the rows of one stream."""
+        return self.position if self.version is None else self.version
 
 
-def _find(connection: psycopg.Connection[Any], wanted: str | None) -> str:
-    found = [
-        name
-        for name in ([wanted] if wanted else TABLES)
-        if connection.execute("SELECT to_regclass(%s)", [name]).fetchone() != (None,)
-    ]
-    if len(found) != 1:
-        several = f"there are several tables of events: {', '.join(found)}"
-        none = f"there is no table {wanted or ' or '.join(TABLES)}"
-        raise Failure(f"{several if found else none}: --table SCHEMA.NAME says which")
-    row = connection.execute(
-        "SELECT format('%%I.%%I', n.nspname, c.relname) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace"
-        " WHERE c.oid = %s::regclass",
-        found,
-    ).fetchone()
-    assert row is not None
-    return str(row[0])
+def _bytes(value: str | bytes | None) -> bytes:
+    return value.encode() if isinstance(value, str) else value or b""
 
 
-def _is(field: str, column: str, kinds: Mapping[str, str]) -> bool:
-    """Whether a column of such a name is that field: `position` is also what some call a version."""
-    if field == "tags":
-        return kinds[column].endswith("[]")
-    if field == "position" and column == "position":
-        return "version" in kinds or "stream_position" in kinds
-    return field != "position" or column != "id" or kinds[column] in ("integer", "bigint")
+def _is_object(metadata: bytes) -> bool:
+    try:
+        return isinstance(json.loads(metadata), dict)
+    except ValueError:
+        return False
 
 
-def _choose(table: str, kinds: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, str]:
-    """The column of each field."""
-    for column, field in wanted.items():
-        if column not in kinds:
-            raise Failure(f"{table} has no column {column}, but {', '.join(kinds)}")
-        if field and field not in COLUMNS:
-            raise Failure(f"an event has no {field}, but {', '.join(COLUMNS)}")
-    chosen = {field: column for column, field in wanted.items() if field}
-    for field, names in COLUMNS.items():
-        free = [name for name in names if name in kinds and name not in wanted and name not in chosen.values()]
-        free = [name for name in free if _is(field, name, kinds)]
-        if free:
-            chosen.setdefault(field, free[0])
-    for field in REQUIRED:
-        if field not in chosen:
-            raise Failure(
-                f"no column of {table} is known as {field}: --map COLUMN={field} names one of {', '.join(kinds)}"
-            )
-    if "timestamp" not in kinds.get(chosen.get("created", ""), "timestamp"):
-        raise Failure(f"{chosen['created']} is no timestamp: --map {chosen['created']}= leaves it out")
-    return chosen
+def add_members(metadata: bytes, members: dict[str, str]) -> bytes:
+    """Add members, given as JSON text, without reformatting the metadata. Raises ValueError with the reason."""
+    if metadata and not _is_object(metadata):
+        raise ValueError("its metadata is not a JSON object")
+    existing = json.loads(metadata) if metadata else {}
+    parts = []
+    for name, value in members.items():
+        if name not in existing:
+            parts.append(f"{json.dumps(name, ensure_ascii=False)}:{value}".encode())
+        elif existing[name] != json.loads(value):
+            raise ValueError(f"its metadata has a different value for {name}")
+    return b"{" + b",".join([*parts, metadata.lstrip()[1:].lstrip()]) if existing else b"{" + b",".join(parts) + b"}"
 
 
 class Table:
-    """The table, read as events in the order of their positions."""
+    """Ranges of positions exclude `after` and include `to`."""
 
-    def __init__(self, connection: psycopg.Connection[Any], options: Options) -> None:
-        self.connection = connection
-        connection.execute("SET default_transaction_read_only = on")
-        self.options = options
-        self.table = _find(connection, options.table)
-        found = connection.execute(
-            "SELECT attname, format_type(atttypid, NULL) FROM pg_attribute"
-            " WHERE attrelid = %s::regclass AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
-            [self.table],
-        )
-        self.kinds: dict[str, str] = {str(name): str(kind) for name, kind in found}
-        self.columns = _choose(self.table, self.kinds, options.columns)
-        self.name = options.name or f"{connection.info.dbname}.{self.table}"
-        self.keep = list(options.keep)
-        if self.table.endswith(".mt_events"):
-            self.keep += [name for name in MARTEN_KEPT if name in self.kinds and name not in self.keep]
-        for name in self.keep:
-            if name not in self.kinds:
-                raise Failure(f"{self.table} has no column {name}, but {', '.join(self.kinds)}")
-        self.events = self._select()
-        self.from_zero = self._value("SELECT min(version) = 0 FROM ({}) e") is True
-        """Its versions begin with 0, those of annal with 1."""
-        self.renumbered = self.find_renumbered()
+    def __init__(self, source: Source, layout: Layout) -> None:
+        self.source = source
+        self.layout = layout
+        self.from_zero = False
+        """The table's versions start at 0. Set by survey(), like the next two."""
+        self.renumbered: set[str] = set()
+        """Streams whose versions have gaps."""
+        self.repeated_ids: set[bytes] = set()
+        self._order = "version" if "version" in layout.columns else "position"
 
     # ---- the query ----
 
-    def _column(self, field: str) -> sql.Composable:
-        return sql.SQL("t.{}").format(sql.Identifier(self.columns[field]))
+    def _column(self, field: str, cast: str) -> sql.Composable:
+        column = self.layout.columns.get(field)
+        value = sql.Identifier("t", column) if column else sql.SQL("NULL")
+        return value + sql.SQL(f"::{cast}")
+
+    def _payload(self, field: str) -> sql.Composable:
+        return self._column(
+            field, "bytea" if self.layout.types.get(self.layout.columns.get(field, "")) == "bytea" else "text"
+        )
 
     def _category(self) -> sql.Composable:
-        """Of the stream, or NULL."""
-        other = self.options.category or (CATEGORY if self.kinds[self.columns["stream"]] == "uuid" else None)
-        found: sql.Composable = sql.SQL("NULL")
-        if "category" in self.columns:
-            found = self._column("category")
-        elif self.table.endswith(".mt_events"):
-            tenant = " AND s.tenant_id = t.tenant_id" if "tenant_id" in self.kinds else ""
-            streams = self.table[: -len("mt_events")] + "mt_streams"
-            found = sql.SQL(f"(SELECT s.type FROM {streams} s WHERE s.id = t.stream_id{tenant} LIMIT 1)")
-        return sql.SQL("coalesce(nullif({}::text, ''), {})").format(found, sql.Literal(other))
+        layout = self.layout
+        found = self._column("category", "text")
+        if layout.streams_table:
+            found = sql.SQL("(SELECT min(s.type) FROM {} s WHERE s.id = t.stream_id{})").format(
+                layout.streams_table, sql.SQL(" AND s.tenant_id = t.tenant_id" if "" in layout.has_tenant else "")
+            )
+        return sql.SQL("coalesce(nullif({}, ''), {})").format(found, layout.default_category)
 
-    def _select(self) -> sql.Composed:
-        """All events; the names of its columns are those of the fields."""
-        fields: dict[str, sql.Composable] = {
-            name: self._column(name) if name in self.columns else sql.SQL("NULL") for name in COLUMNS
-        }
-        created = sql.SQL("(extract(epoch FROM {}) * 1000000)::bigint").format(fields["created"])
-        fields["created"] = created if "created" in self.columns else sql.SQL("0::bigint")
-        fields["version"] = sql.SQL("{}::bigint").format(fields["version"])
-        fields["category"] = self._category()
-        fields["stream"] = sql.SQL("{}::text").format(fields["stream"])
-        fields["type"] = sql.SQL("{}::text").format(fields["type"])
-        fields["id"] = sql.SQL("{}::text").format(fields["id"])
-        fields["tags"] = sql.SQL("to_jsonb({})").format(
-            fields["tags"] if "tags" in self.columns else sql.SQL("NULL::text")
-        )
-        for name in ("data", "metadata"):
-            if self.kinds.get(self.columns.get(name, "")) != "bytea":
-                fields[name] = sql.SQL("{}::text").format(fields[name])
-        kept = [
-            part for name in self.keep for part in (sql.Literal(name), sql.SQL("t.{}").format(sql.Identifier(name)))
-        ]
-        fields["kept"] = sql.SQL("jsonb_strip_nulls(jsonb_build_object({}))").format(sql.SQL(", ").join(kept))
+    def _hidden(self) -> sql.Composable:
+        """Why the source store does not show a row to its readers, or NULL."""
+        layout = self.layout
+        reason: sql.Composable = sql.SQL("CASE WHEN false THEN ''")
+        if layout.marten:
+            # With UUIDs as keys, the tombstone stream has a random ID.
+            own = "t.stream_id::text = 'mt_tombstone'"
+            if layout.types.get("stream_id") == "uuid":
+                dotnet_type = "t.mt_dotnet_type" if "mt_dotnet_type" in layout.types else "NULL"
+                own = f"coalesce({dotnet_type} ~ '^(Marten|JasperFx)[.]', true)"
+            reason += sql.SQL(f" WHEN t.type = 'tombstone' AND {own} THEN 'tombstone'")
+        for flag in layout.flags:
+            reason += sql.SQL(" WHEN {} THEN {}").format(sql.Identifier("t", flag), flag)
+        return reason + sql.SQL(" END")
+
+    def _tags(self, after: int, to: int) -> tuple[sql.Composable, sql.Composable]:
+        """Returns the expression for the tags, and the joins that it needs."""
+        layout = self.layout
+        tags = self._column("tags", "text[]")
+        if layout.types.get(layout.columns.get("tags", ""), "").startswith("json"):
+            tags = sql.SQL("ARRAY(SELECT jsonb_array_elements_text(nullif({}, 'null')))").format(
+                self._column("tags", "jsonb")
+            )
+        joins: sql.Composable = sql.SQL("")
+        for number, (name, table) in enumerate(layout.tag_tables.items()):
+            # A tag table has no index that starts with seq_id, so a subquery per row would take quadratic time.
+            keys = ["seq_id", "tenant_id"] if name in layout.has_tenant else ["seq_id"]
+            joins += sql.SQL(
+                " LEFT JOIN (SELECT {keys}, array_agg({prefix} || value::text ORDER BY value) FROM {table}"
+                " WHERE seq_id > {after} AND seq_id <= {to} GROUP BY {keys}) {alias} ({renamed}, tag_list) ON {match}"
+            ).format(
+                keys=sql.SQL(", ".join(keys)),
+                renamed=sql.SQL(", ".join(f"tag_{key}" for key in keys)),
+                match=sql.SQL(" AND ".join(f"g{number}.tag_{key} = t.{key}" for key in keys)),
+                alias=sql.SQL(f"g{number}"),
+                prefix=f"{name}:",
+                table=table,
+                after=after,
+                to=to,
+            )
+            tags += sql.SQL(f" || g{number}.tag_list")
+        return tags, joins
+
+    def _selected(self, after: int, to: int) -> sql.Composed:
+        """The rows that match --where, with the table's own columns."""
         return sql.SQL(
-            "SELECT *, CASE WHEN category IS NULL OR stream = category OR starts_with(stream, category || '-')"
-            " THEN stream ELSE category || '-' || stream END AS name FROM (SELECT {} FROM {} t WHERE ({})) raw"
+            "(SELECT * FROM {table} t WHERE ({where}) AND {position} > {after} AND {position} <= {to})"
         ).format(
-            sql.SQL(", ").join(sql.SQL("{} AS {}").format(one, sql.Identifier(name)) for name, one in fields.items()),
-            sql.SQL(self.table),
-            sql.SQL(self.options.where),
+            table=sql.SQL(self.layout.table),
+            where=sql.SQL(self.layout.options.where),
+            position=sql.Identifier("t", self.layout.columns["position"]),
+            after=after,
+            to=to,
         )
 
-    def _ask(self, query: str, *values: int) -> list[tuple[Any, ...]]:
-        """The first `{}` in the query are the events, the next ones the values."""
-        asked = sql.SQL(query).format(self.events, *map(sql.Literal, values))
-        return self.connection.execute(asked).fetchall()
-
-    def _value(self, query: str, *values: int) -> Any:
-        return self._ask(query, *values)[0][0]
-
-    # ---- what it has ----
-
-    def find_renumbered(self) -> set[str]:
-        """Streams whose versions have gaps or go back: annal gives them versions of its own."""
-        if "version" not in self.columns:
-            return set()
-        found = self._ask(
-            "SELECT DISTINCT name FROM (SELECT name, version,"
-            " lag(version) OVER (PARTITION BY name ORDER BY position) AS before FROM ({}) e) v"
-            " WHERE version IS NULL OR version <> before + 1"
-        )
-        return {self.stream_of(str(name)) for (name,) in found}
-
-    def refuse_bad(self) -> None:
-        """Before anything is stored: rows that can be no events."""
-        conditions = {
-            "no position": "position IS NULL",
-            "no stream": "stream IS NULL OR stream = ''",
-            "a stream whose name begins with $, which is reserved": "name LIKE '$%'",
-            "a stream whose name is longer than 1,024 bytes": "octet_length(name) > 1024",
-            "no type": "type IS NULL OR type = ''",
-            "a type that is longer than 255 bytes": "octet_length(type) > 255",
-            "no time (--map COLUMN= leaves times out)": "created IS NULL",
-            "a time before 1970 (--map COLUMN= leaves times out)": "created < 0",
-            "more than 4 MiB": "coalesce(octet_length(data), 0) + coalesce(octet_length(metadata), 0) > 4194304",
-        }
-        counts = ", ".join(
-            f"count(*) FILTER (WHERE {one}), min(position) FILTER (WHERE {one})" for one in conditions.values()
-        )
-        found = self._ask(f"SELECT {counts} FROM ({{}}) e")[0]
-        bad = [
-            f"{found[2 * place]:,} events have {what}: the first has {self.columns['position']} {found[2 * place + 1]}"
-            for place, what in enumerate(conditions)
-            if found[2 * place]
+    def _events(self, query: str, after: int = FIRST, to: int = LAST) -> sql.Composed:
+        """Prefix a query that reads from `annal_events`, which has one column per field."""
+        layout = self.layout
+        tags, joins = self._tags(after, to)
+        created = sql.Identifier("t", layout.columns.get("created", "-"))
+        kept = [
+            sql.SQL("CASE WHEN {0}::text IS DISTINCT FROM {1} THEN to_jsonb({0})::text END").format(
+                sql.Identifier("t", column), default
+            )
+            for column, default in layout.kept.items()
         ]
-        if bad:
-            raise Failure("\n  ".join([*bad, "nothing was stored: --where CONDITION leaves events out"]))
-
-    def summary(self) -> tuple[int, int, int, Any, Any]:
-        """Events, streams, events that are older than one before them, first and last time."""
-        found = self._ask(
-            "SELECT count(*), count(DISTINCT name), count(*) FILTER (WHERE created < latest),"
-            " to_timestamp(min(created) / 1e6), to_timestamp(max(created) / 1e6)"
-            " FROM (SELECT name, created, max(created) OVER (ORDER BY position) AS latest FROM ({}) e) t"
-        )[0]
-        return int(found[0]), int(found[1]), int(found[2]), found[3], found[4]
-
-    def renamed_nothing(self) -> Iterator[tuple[str, str, list[str]]]:
-        """Names that are to be others, and that no event has: the option, the name, some that there are."""
-        for option, wanted, query in (
-            ("--rename-type", self.options.types, "SELECT DISTINCT type FROM ({}) e"),
-            ("--rename-category", self.options.categories, "SELECT DISTINCT split_part(name, '-', 1) FROM ({}) e"),
-        ):
-            there = sorted(str(name) for (name,) in self._ask(query)) if wanted else []
-            for name in wanted:
-                if there and name not in there:
-                    yield option, name, there[:10]
+        fields: dict[str, sql.Composable] = {
+            **{name: self._column(name, "bigint") for name in ("position", "version")},
+            **{name: self._column(name, "text") for name in ("stream", "type", "id")},
+            **{name: self._payload(name) for name in ("data", "data_bytes", "metadata", "metadata_bytes")},
+            "tenant": (sql.Identifier("t", layout.tenant) if layout.tenant else sql.SQL("NULL")) + sql.SQL("::text"),
+            "category": self._category(),
+            "created": sql.SQL("(extract(epoch FROM {}) * 1000000)::bigint").format(created)
+            if "created" in layout.columns
+            else sql.SQL("0::bigint"),
+            "tags": tags,
+            "kept": sql.SQL("ARRAY[{}]::text[]").format(sql.SQL(", ").join(kept)),
+        }
+        columns = sql.SQL(", ").join(value + sql.SQL(f' AS "{name}"') for name, value in fields.items())
+        return sql.SQL("WITH annal_events AS (SELECT {} FROM {} t{} WHERE {} IS NULL) {}").format(
+            columns, self._selected(after, to), joins, self._hidden(), sql.SQL(query)
+        )
 
     def count(self, after: int, to: int) -> int:
-        return int(self._value("SELECT count(*) FROM ({}) e WHERE position > {} AND position <= {}", after, to))
+        """Includes hidden rows, so that archiving a stream does not change the result."""
+        return int(self.source.value(sql.SQL("SELECT count(*) FROM {} t").format(self._selected(after, to))))
 
-    def settled(self, after: int) -> int:
-        """A position up to which no event can come any more, `after` when there is none behind it.
+    def count_hidden(self) -> dict[str, int]:
+        query = sql.SQL("SELECT {0}, count(*) FROM {1} t WHERE {0} IS NOT NULL GROUP BY 1")
+        return dict(self.source.query(query.format(self._hidden(), self._selected(FIRST, LAST))))
 
-        Numbers are drawn before their rows are seen. So those who write into the table at this moment are waited for;
-        and where numbers are missing, one may have been drawn for a transaction that has yet to begin."""
-        position = sql.Identifier(self.columns["position"])
-        query = sql.SQL("SELECT max({0}), count(*) FROM {1} WHERE {0} > {2}")
-        table = sql.SQL(self.table)
-        found = self.connection.execute(query.format(position, table, after)).fetchone()
-        if found is None or found[0] is None:
-            return after
-        begun = time.monotonic()
-        writers, told = self._writers(), False
-        while writers:
-            time.sleep(0.02)
-            writers &= self._writers()
-            if writers and not told and time.monotonic() - begun > GAP_SECONDS:
-                told = True
-                say(f"waits for a transaction that writes into {self.table}: see pg_locks")
-        if found[1] < found[0] - max(after, 0):
-            time.sleep(max(0.0, begun + GAP_SECONDS - time.monotonic()))
-        return int(found[0])
-
-    def _writers(self) -> set[str]:
-        return {
-            str(one)
-            for (one,) in self.connection.execute(
-                "SELECT virtualtransaction FROM pg_locks WHERE locktype = 'relation' AND relation = %s::regclass"
-                " AND database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND granted"
-                " AND mode IN ('RowExclusiveLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')",
-                [self.table],
+    def summary(self) -> tuple[Any, ...]:
+        """Returns the numbers of events, streams and backward timestamps, and the earliest and latest timestamp."""
+        return self.source.query(
+            self._events(
+                "SELECT count(*), count(DISTINCT (tenant, category, stream)), count(*) FILTER (WHERE created < latest),"
+                " min(created), max(created) FROM (SELECT tenant, category, stream, created,"
+                " max(created) OVER (ORDER BY position) AS latest FROM annal_events) e"
             )
+        )[0]
+
+    def types(self) -> set[str]:
+        return {name for (name,) in self.source.query(self._events("SELECT DISTINCT type FROM annal_events"))}
+
+    def categories(self) -> set[str]:
+        query = "SELECT DISTINCT split_part(coalesce(category, stream), '-', 1) FROM annal_events"
+        return {name for (name,) in self.source.query(self._events(query))}
+
+    # ---- validation ----
+
+    def reject_invalid(self, after: int = FIRST, to: int = LAST) -> None:
+        """Raise Failure if the range has rows that cannot become events."""
+        columns = self.layout.columns
+        size = " + ".join(
+            f"coalesce(octet_length({name}_bytes), octet_length({name}), 0)" for name in ("data", "metadata")
+        )
+        problems = {
+            "no stream": "stream IS NULL OR stream = ''",
+            "no type": "type IS NULL OR type = ''",
+            "a type longer than 255 bytes": "octet_length(type) > 255",
+            "more than 4 MiB of data and metadata": f"{size} > 4194304",
+            "more than 32 tags": "cardinality(tags) > 32",
+            "a tag that is empty or longer than 255 bytes": "cardinality(tags) > 0 AND EXISTS"
+            " (SELECT FROM unnest(tags) tag WHERE coalesce(octet_length(tag), 0) NOT BETWEEN 1 AND 255)",
         }
+        if "version" in columns:
+            ignore = f"(--map {columns['version']}= ignores the column)"
+            problems[f"a missing or negative version {ignore}"] = "version IS NULL OR version < 0"
+        if "created" in columns:
+            ignore = f"(--map {columns['created']}= ignores the column)"
+            future = f"extract(epoch FROM now()) + {AHEAD_SECONDS}"
+            problems[f"no timestamp {ignore}"] = "created IS NULL"
+            problems[f"a timestamp before March 1970 {ignore}"] = "created <> 0 AND created < 5097600000000"
+            problems[f"a timestamp in the future {ignore}"] = f"created > (({future}) * 1000000)::bigint"
+        counts = ", ".join(
+            f"count(*) FILTER (WHERE {one}), min(position) FILTER (WHERE {one})" for one in problems.values()
+        )
+        found = self.source.query(self._events(f"SELECT {counts} FROM annal_events", after, to))[0]
+        lines = [
+            f"found {counted(count, 'row')} with {problem}; the first has {columns['position']} {first}"
+            for problem, count, first in zip(problems, found[::2], found[1::2])
+            if count
+        ]
+        if lines:
+            raise Failure("\n  ".join([*lines, "correct these rows, or exclude them with --where CONDITION"]))
 
-    # ---- its rows ----
+    def _reject_unpositioned(self) -> None:
+        layout = self.layout
+        column = layout.columns["position"]
+        query = sql.SQL("SELECT count(*) FROM {} t WHERE ({}) AND {} IS NULL")
+        count = self.source.value(
+            query.format(sql.SQL(layout.table), sql.SQL(layout.options.where), sql.Identifier("t", column))
+        )
+        if count:
+            raise Failure(f"found {counted(count, 'row')} without {column}: exclude them with --where CONDITION")
 
-    def stream_of(self, name: str) -> str:
-        category, dash, rest = name.partition("-")
-        return self.options.categories.get(category, category) + dash + rest
+    def _merge_failure(self, name: str, one: Sequence[Any], other: Sequence[Any]) -> Failure:
+        column = self.layout.tenant
+        if one[0] != other[0] and "tenant" not in self.layout.columns:
+            return Failure(
+                f"the tenants {one[0]} and {other[0]} both have a stream {name}: add the tenant to the stream names"
+                f" with --map {column}=tenant, or select one tenant with --where"
+            )
+        first, second = ("/".join(part for part in origin if part) for origin in (one, other))
+        return Failure(f"the streams {first} and {second} would both be named {name}: use other names or --where")
 
-    def _id(self, text: str | None, position: int) -> bytes:
-        """That of the row when it is a UUID; else one that follows from it, the same each time."""
-        if text is not None:
-            try:
-                return uuid.UUID(text).bytes
-            except ValueError:
-                pass
-        return uuid.uuid5(uuid.NAMESPACE_URL, f"{self.name}/{position if text is None else text}").bytes
-
-    def _metadata(self, position: int, metadata: bytes, kept: Mapping[str, Any]) -> bytes:
-        if not kept:
-            return metadata
-        if not metadata or re.fullmatch(rb"\{\s*\}|null", metadata):
-            return to_bytes(kept)
-        if not metadata.startswith(b"{"):
-            raise Failure(f"the metadata of the event {position} is no JSON object: --keep has no place in it")
-        return to_bytes(kept)[:-1] + b"," + metadata[1:].lstrip()
-
-    def row(self, raw: tuple[Any, ...]) -> Row:
-        position, version, created, type, id, data, metadata, tags, kept, name = raw
-        if self.from_zero and version is not None:
-            version += 1
-        return Row(
-            int(position),
-            self.stream_of(name),
-            version or 0,
-            created * 1000,
-            self.options.types.get(type, type),
-            self._id(id, position),
-            to_bytes(data) if not isinstance(data, str) else data.encode(),
-            self._metadata(position, to_bytes(metadata) if not isinstance(metadata, str) else metadata.encode(), kept),
-            tags or [],
+    def _repeat_failure(self, name: str) -> Failure:
+        column = self.layout.columns[self._order]
+        other = f"order by position with --map {column}=" if self._order == "version" else "use --map COLUMN=version"
+        return Failure(
+            f"stream {name} has several rows with the same {column}, so their order is unknown. If another column"
+            f" separates these streams, use --map COLUMN=tenant or --map COLUMN=category; otherwise {other}"
         )
 
-    def rows(self, after: int, to: int) -> Iterator[Row]:
-        """Those behind `after`, up to and with `to`."""
-        query = sql.SQL(
-            "SELECT position, version, created, type, id, data, metadata, tags, kept, name FROM ({}) e"
-            " WHERE position > {} AND position <= {} ORDER BY position"
-        ).format(self.events, after, to)
-        with self.connection.transaction(), self.connection.cursor("annal") as cursor:
-            cursor.itersize = PAGE
-            cursor.execute(query)
-            for raw in cursor:
-                yield self.row(raw)
+    def survey(self) -> None:
+        """Validate the whole table, and find out how its versions and IDs must be adjusted."""
+        self._reject_unpositioned()
+        self.reject_invalid()
+        origins: dict[str, tuple[Any, ...]] = {}
+        self.from_zero, self.renumbered = False, set()
+        query = (
+            f"SELECT tenant, category, stream, count(*), count(DISTINCT {self._order}), min(version), max(version)"
+            " FROM annal_events GROUP BY 1, 2, 3"
+        )
+        with self.source.scan(self._events(query)) as streams:
+            for tenant, category, stream, rows, distinct, lowest, highest in streams:
+                name, origin = self._stream_name(tenant, category, stream), (tenant, category, stream)
+                if name.startswith("$") or len(name.encode()) > 1024 or min(name) < " " or "\x7f" in name:
+                    raise Failure(
+                        f"{name[:80]!r} is not a valid stream name, which has at most 1,024 bytes, no control"
+                        " characters and no leading $: use --category, --rename-category or --where"
+                    )
+                if origins.setdefault(name, origin) != origin:
+                    raise self._merge_failure(name, origins[name], origin)
+                if distinct != rows:
+                    raise self._repeat_failure(name)
+                self.from_zero |= lowest == 0
+                if lowest is not None and highest - lowest + 1 != rows:
+                    self.renumbered.add(name)
+        query = (
+            "SELECT min(id), min(position) FROM annal_events"
+            " GROUP BY coalesce(lower(translate(id, '-{}', '')), position::text) HAVING count(*) > 1"
+        )
+        self.repeated_ids = {self.layout.event_id(*row) for row in self.source.query(self._events(query))}
+
+    # ---- concurrent writers ----
+
+    def settled(self, after: int, final: bool) -> int:
+        """Returns a position up to which no more rows are expected, or `after` if there are no new rows.
+
+        A position is taken from its sequence before its row becomes visible, sometimes before the transaction starts.
+        Waiting keeps most such rows in order; the importer finds the rest later. With `final`, transactions that are
+        in progress finish first. Must not be called inside a snapshot."""
+        if final:
+            self._wait_for_writers()
+        query = sql.SQL("SELECT max({0}), min({0}), count(*) FROM {1} WHERE {0} > {2} AND {0} <= {3}")
+        names = sql.Identifier(self.layout.columns["position"]), sql.SQL(self.layout.table)
+        highest, lowest, count = self.source.query(query.format(*names, after, LAST))[0]
+        if highest is None:
+            return after
+        expected = highest - (after if after != FIRST else min(lowest - 1, 0))
+        deadline = time.monotonic() + GAP_SECONDS
+        while count < expected and time.monotonic() < deadline:
+            started = time.monotonic()
+            count = self.source.query(query.format(*names, after, highest))[0][2]
+            time.sleep(0.1 + time.monotonic() - started)
+        self._wait_for_writers()
+        return int(highest)
+
+    def _wait_for_writers(self) -> None:
+        query = (
+            "SELECT virtualtransaction, pid FROM pg_locks WHERE locktype = 'relation' AND granted"
+            " AND relation IN (SELECT %s::regclass UNION SELECT relid FROM pg_partition_tree(%s::regclass))"
+            " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+            " AND mode IN ('RowExclusiveLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')"
+        )
+        tables = [self.layout.table] * 2
+        writers = set(self.source.query(query, tables))
+        started, reported = time.monotonic(), False
+        while writers:
+            if not reported and time.monotonic() - started > GAP_SECONDS:
+                reported = True
+                pids = ", ".join(str(pid) for _, pid in writers)
+                say(f"waiting for open transactions that write to {self.layout.table} (process IDs: {pids})")
+            time.sleep(0.5 if reported else 0.02)
+            writers &= set(self.source.query(query, tables))
+
+    # ---- rows ----
+
+    def _stream_name(self, tenant: str | None, category: str | None, stream: str) -> str:
+        if category is not None and stream != category and not stream.startswith(f"{category}-"):
+            stream = f"{category}-{stream}"
+        category, dash, rest = stream.partition("-")
+        if "tenant" in self.layout.columns and tenant is not None:
+            dash = f"-{tenant}:" if dash else f"-{tenant}"
+        return self.layout.options.categories.get(category, category) + dash + rest
+
+    def _row(self, raw: tuple[Any, ...]) -> Row:
+        position, turn, tenant, category, stream, version, created, type, id, tags, kept, *payloads = raw
+        data = _bytes(payloads[0] if payloads[1] is None else payloads[1])
+        metadata = _bytes(payloads[2] if payloads[3] is None else payloads[3])
+        if metadata == b"null":  # annal can save the original timestamp only in empty metadata or in an object
+            metadata = b""
+        if any(kept):
+            members = {column: value for column, value in zip(self.layout.kept, kept) if value is not None}
+            try:
+                metadata = add_members(metadata, members)
+            except ValueError as error:
+                raise Failure(
+                    f"cannot keep {', '.join(members)} for the row with {self.layout.columns['position']} {position},"
+                    f" because {error}: remove the column from --keep, or ignore it with --map COLUMN="
+                ) from None
+        name = self._stream_name(tenant, category, stream)
+        type = self.layout.options.types.get(type, type)
+        origin = (tenant, category, stream)
+        return Row(position, turn, origin, name, version, created * 1000, type, id, data, metadata, tags or [])
+
+    @contextlib.contextmanager
+    def rows(self, after: int, to: int) -> Iterator[Iterator[Row]]:
+        """Iterate in the order of positions, except that no row comes before an earlier version of its stream.
+
+        A row whose turn is beyond `to` must wait for an earlier version that is outside the range."""
+        turn = "max(position) OVER (PARTITION BY tenant, category, stream ORDER BY version)"
+        query = (
+            "SELECT position, turn, tenant, category, stream, version, created, type, id, tags, kept, data, data_bytes,"
+            f" metadata, metadata_bytes FROM (SELECT *, {turn if self._order == 'version' else 'position'} AS turn"
+            f" FROM annal_events) e WHERE position <= {to} ORDER BY turn, version, tenant, category, stream"
+        )
+        with self.source.scan(self._events(query, after)) as found:
+            yield map(self._row, found)
