@@ -11,8 +11,10 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <zlib.h>
 #include <zstd.h>
 
 #define CHUNK_BYTES (1 * MIB)
@@ -60,7 +62,8 @@ struct sink {
 	const char *path; /* NULL: standard output */
 	char part
 		[PATH_MAX]; /* the name until the file is whole; "": it is written in place, as a device */
-	ZSTD_CStream *zstd; /* NULL: plain */
+	ZSTD_CStream *zstd; /* at most one of these two is set */
+	gzFile gzip;
 	enum tool_payload how;
 	struct buffer text, packed;
 };
@@ -69,7 +72,7 @@ static bool ends_with(const char *text, const char *end)
 {
 	size_t size = strlen(text), end_size = strlen(end);
 
-	return size >= end_size && strcmp(text + size - end_size, end) == 0;
+	return size >= end_size && strcasecmp(text + size - end_size, end) == 0;
 }
 
 /* Writes the lines that have gathered. False with errno set. */
@@ -78,6 +81,12 @@ static bool write_out(struct sink *sink, bool last)
 	ZSTD_inBuffer in = {sink->text.data, sink->text.size, 0};
 	size_t left = 1;
 
+	if (sink->gzip != NULL) {
+		bool good = gzfwrite(in.src, 1, in.size, sink->gzip) == in.size;
+
+		buffer_clear(&sink->text);
+		return good;
+	}
 	if (sink->zstd == NULL) {
 		bool good = sink->text.size == 0 || fwrite(sink->text.data, 1, sink->text.size,
 							   sink->file) == sink->text.size;
@@ -157,14 +166,16 @@ static bool open_sink(struct sink *sink, const char *path)
 		tool_complain("export: cannot open %s: %s", path, strerror(errno));
 		return false;
 	}
-	if (path != NULL && ends_with(path, ".zst"))
+	if (path != NULL && (ends_with(path, ".zst") || ends_with(path, ".zstd")))
 		sink->zstd = memory_or_stop(ZSTD_createCStream());
+	if (path != NULL && (ends_with(path, ".gz") || ends_with(path, ".gzip")))
+		sink->gzip = memory_or_stop(gzdopen(dup(fileno(sink->file)), "w"));
 	return true;
 }
 
 static enum tool_exit close_file(struct sink *sink, enum tool_exit outcome)
 {
-	bool whole = outcome == TOOL_DONE;
+	bool whole = (sink->gzip == NULL || gzclose(sink->gzip) == Z_OK) && outcome == TOOL_DONE;
 
 	if (whole && fsync(fileno(sink->file)) != 0 && errno != EINVAL && errno != EROFS)
 		whole = false;
@@ -206,6 +217,21 @@ static enum annal_code find_begin(struct annal_client *client, const struct argu
 	return code == ANNAL_OK ? tool_place_find(client, &arguments->from, &read->from) : code;
 }
 
+/* A lagging node would omit acknowledged events. Without a quorum, its events are still worth saving. */
+static enum annal_consistency choose_consistency(struct annal_client *client)
+{
+	const struct annal_read read = {.limit = 1, .consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
+	struct annal_page *page = NULL;
+	enum annal_code code = annal_read(client, &read, &page);
+
+	annal_page_free(page);
+	if (tool_exit_for(code) != TOOL_UNREACHABLE)
+		return ANNAL_CONSISTENCY_LINEARIZABLE;
+	tool_complain("export: cannot reach the leader (%s), so recent events may be missing",
+		      annal_code_name(code));
+	return ANNAL_CONSISTENCY_SESSION;
+}
+
 static enum tool_exit run(struct tool *tool)
 {
 	const struct arguments *arguments = tool->arguments;
@@ -225,6 +251,7 @@ static enum tool_exit run(struct tool *tool)
 	if (arguments->stream == NULL)
 		tool_tell_narrowed(tool);
 	tool_catch_interruption();
+	read.consistency = choose_consistency(tool->client);
 	enum annal_code code = write_events(tool->client, &read, &sink, &count, &written);
 
 	if (tool_interrupted) {
@@ -239,21 +266,23 @@ static enum tool_exit run(struct tool *tool)
 		outcome = TOOL_REFUSED;
 	}
 	bool to_file = sink.path != NULL;
+	const char *compression = sink.zstd != NULL   ? "zstd-compressed"
+				  : sink.gzip != NULL ? "gzip-compressed"
+						      : "uncompressed";
 
 	outcome = close_sink(&sink, outcome);
 	if (to_file && outcome == TOOL_DONE)
-		fprintf(stderr, "annal: export: %" PRIu64 " events in %s\n", count,
-			arguments->path);
+		fprintf(stderr, "annal: export: %" PRIu64 " events in %s (%s NDJSON)\n", count,
+			arguments->path, compression);
 	return outcome;
 }
 
 const struct tool_command tool_export = {
 	.name = "export",
 	.operands = "[FILE]",
-	.summary = "Export events as NDJSON, compressed if FILE ends in .zst.",
-	.details = "`annal import` reads the file into any cluster. It preserves the order within "
-		   "each "
-		   "stream, but not necessarily across streams.\n\n"
+	.summary = "Export events as NDJSON, compressed if FILE ends in .zst or .gz.",
+	.details = "`annal import` reads the file into any cluster, and preserves the order of its "
+		   "events.\n\n"
 		   "Examples:\n"
 		   "  annal export events.ndjson.zst\n"
 		   "  annal export orders.ndjson --category Order",

@@ -1,4 +1,4 @@
-/* `annal import`: reads the lines of a file, and hands them to batches (import_batches.c). */
+/* `annal import`: parses the lines of a file into batches, which import_batches.c stores. */
 #include "client/tool/transfer/import_inside.h"
 
 #include "base/clock.h"
@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#define BATCH_BYTES     (1 * MIB)
-#define GIVE_UP_SECONDS 60u
+#define RATE_BATCHES_PER_SECOND 20u
+#define GIVE_UP_SECONDS         60u
 
 enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE };
 
@@ -84,103 +84,65 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 
 /* ---- lines ---- */
 
-static bool belongs_to(const struct import *import, const struct tool_line *line,
-		       const char *stream)
+static bool is_full(const struct import *import)
 {
 	const struct batch *batch = import->filling;
-	enum tool_history_kind history = tool_history_of(&import->history, line);
+	uint64_t rate = import->arguments->rate;
 
-	return !line->has_expect && history == batch->history &&
-	       (history != HISTORY_NONE ||
-		strcmp((const char *)batch->bytes.data + batch->lines[0].stream_at, stream) == 0);
+	return batch->count == BATCH_EVENTS || batch->bytes.size >= BATCH_BYTES ||
+	       (rate > 0 && batch->count >= rate / RATE_BATCHES_PER_SECOND);
 }
 
-/* Adds a parsed line, whose bytes are `own`, to the batch that is being filled. */
-static void add_line(struct import *import, const struct tool_line *line, struct span own,
-		     uint64_t number)
+static void take_line(struct import *import, struct span text)
 {
 	struct batch *batch = import->filling;
-
-	if (batch == NULL) {
-		import_wait_for_room(import);
-		if (import->free == NULL)
-			return;
-		batch = import->free;
-		import->free = batch->next_free;
-		batch->count = 0;
-		batch->history = tool_history_of(&import->history, line);
-		import->filling = batch;
-	}
-	size_t shift = batch->bytes.size;
-	struct tool_line *into = &batch->lines[batch->count];
-
-	buffer_append_span(&batch->bytes, own);
-	*into = *line;
-	into->stream_at += shift;
-	into->type_at += shift;
-	into->data_at += shift;
-	into->metadata_at += shift;
-	into->tags_at += shift;
-	batch->numbers[batch->count++] = number;
-	if (batch->count == BATCH_EVENTS || batch->bytes.size >= BATCH_BYTES)
-		import_submit(import);
-}
-
-static void take_line(struct import *import, struct span text, struct buffer *own)
-{
-	struct tool_line line;
+	struct batch_event *event = &batch->events[batch->count];
+	struct tool_line *line = &event->line;
 	struct error error;
 
-	if (text.size == 0)
-		return;
 	import->lines++;
-	buffer_clear(own);
-	if (tool_line_parse(text, &import->fields, &line, own, &error) != 0) {
+	*event = (struct batch_event){.number = import->source.line};
+	if (tool_line_parse(text, &import->fields, line, &batch->bytes, &error) != 0) {
+		if (!import->arguments->skip_bad)
+			import_flush(import);
 		import_tell_bad(import, import->source.line, error.message);
 		return;
 	}
-	const char *stream = (const char *)own->data + line.stream_at;
+	const char *stream = batch_stream(batch, batch->count++);
 
-	if (!line.has_id)
-		tool_prescan_derive_id(&import->look, &line, own->data, text,
+	if (!line->has_id)
+		tool_prescan_derive_id(&import->look, line, batch->bytes.data, text,
 				       tool_order_number(&import->order, stream));
-	if (tool_line_has_blanks(&line, own->data) && import->with_blanks++ == 0)
+	event->misordered = tool_order_check(&import->order, line, stream, &error) != 0;
+	if (tool_line_has_blanks(line, batch->bytes.data) && import->with_blanks++ == 0)
 		import->first_with_blanks = import->source.line;
-	import->history.erased += line.erased;
-	if (import->filling != NULL && !belongs_to(import, &line, stream))
+	import->erased += line->erased;
+	if (is_full(import))
 		import_submit(import);
-	add_line(import, &line, buffer_span(own), import->source.line);
 }
 
 static void read_lines(struct import *import)
 {
-	struct buffer own;
 	struct error error;
 	struct span text;
 	int status = 1;
 
-	buffer_init(&own);
-	while (!import->stop && (status = tool_source_next(&import->source, &text, &error)) == 1) {
-		import_look_for_interruption(import);
-		if (import->stop) /* the last line may be cut short by the interruption */
-			break;
-		take_line(import, text, &own);
-		/* Lets the client send and receive between lines. */
-		if (import->lines % 64 == 0) {
-			annal_poll(import->tool->client, 0);
-			import_show_progress(import);
-		}
+	import->source.on_idle = import_flush;
+	import->source.idle_arg = import;
+	/* An interruption can truncate the last line. */
+	while (!import->stop && (status = tool_source_next(&import->source, &text, &error)) == 1 &&
+	       !tool_interrupted) {
+		if (text.size > 0)
+			take_line(import, text);
+		if (import->lines % 64 == 0)
+			import_poll(import, 0);
 	}
-	buffer_close(&own);
-	import_look_for_interruption(import);
-	if (status < 0 && !import->told_interrupted) {
+	import_poll(import, 0);
+	if (import_flush(import) && status < 0) {
 		tool_progress_clear();
 		tool_complain("import: %s", error.message);
 		import_stop(import, TOOL_REFUSED);
 	}
-	if (!import->stop)
-		import_submit(import);
-	import_wait_for_all(import);
 }
 
 /* ---- the whole ---- */
@@ -204,15 +166,13 @@ static struct import *new_import(struct tool *tool, const struct import_argument
 
 	import->tool = tool;
 	import->arguments = arguments;
-	import->batches = memory_zeroed(BATCHES, sizeof *import->batches);
-	for (uint32_t i = 0; i < BATCHES; i++) {
-		struct batch *batch = &import->batches[i];
-
-		batch->import = import;
-		buffer_init(&batch->bytes);
-		batch->next_free = import->free;
-		import->free = batch;
-	}
+	import->filling = &import->batches[0];
+	import->sending = &import->batches[1];
+	import->append_limit = BATCH_EVENTS;
+	buffer_init(&import->filling->bytes);
+	buffer_init(&import->sending->bytes);
+	map_init(&import->append.streams);
+	map_init(&import->renumbered);
 	import->begin_ns = clock_monotonic_ns();
 	import->acknowledged_ns = import->begin_ns;
 	import->progress_ms = import->begin_ns / 1000000;
@@ -230,10 +190,10 @@ static void free_import(struct import *import)
 {
 	tool_source_close(&import->source);
 	tool_order_close(&import->order);
-	tool_history_close(&import->history);
-	for (uint32_t i = 0; i < BATCHES; i++)
-		buffer_close(&import->batches[i].bytes);
-	memory_free(import->batches);
+	buffer_close(&import->filling->bytes);
+	buffer_close(&import->sending->bytes);
+	map_close(&import->append.streams);
+	map_close(&import->renumbered);
 	memory_free(import);
 }
 
@@ -251,12 +211,20 @@ static void tell_notes(const struct import *import)
 			      import->with_blanks, import->first_with_blanks);
 	if (import->lines == 0 && import->outcome == TOOL_DONE)
 		tool_complain("import: %s has no events", import->source.name);
-	if (import->placed_anew > 0)
+	if (import->erased > 0)
+		tool_complain("import: %" PRIu64 " events had been erased before the export, and "
+			      "were imported without their erased fields",
+			      import->erased);
+	if (import->adjusted > 0)
 		tool_complain("import: %" PRIu64
-			      " events got a new \"created\" and position; use --keep "
-			      "created,position to save the original values in their metadata",
-			      import->placed_anew);
-	tool_history_tell(&import->history);
+			      " events got a different \"created\" or version than in the file, "
+			      "because %s",
+			      import->adjusted,
+			      import->fields.keeps_times
+				      ? "the store had later events, or the file skips versions or "
+					"counts them from 0"
+				      : "this cluster cannot preserve them; --keep created,version "
+					"saves the original values in the metadata");
 	if (import->outcome == TOOL_INTERRUPTED)
 		tool_complain("import: %" PRIu64 " events of the first %" PRIu64
 			      " lines are stored: run the same command again to resume without "
@@ -275,8 +243,7 @@ static void import_source(struct import *import)
 		return;
 	}
 	import->source.interrupted = &tool_interrupted;
-	tool_history_open(&import->history, import->tool->client);
-	import->fields.keeps_times = import->history.kept;
+	import_inspect_cluster(import);
 	import->outcome = tool_prescan_run(&import->look);
 	import->bad = import->outcome == TOOL_DONE ? 0 : import->look.bad_events;
 	if (import->outcome != TOOL_DONE)
@@ -332,10 +299,8 @@ const struct tool_command tool_import = {
 	.summary = "Import events from an NDJSON or JSON file.",
 	.details = "An event is {\"stream\":TEXT, \"type\":TEXT, \"id\":UUID, \"data\":JSON, "
 		   "\"metadata\":JSON, \"tags\":[TEXT...]}. For a payload that is not JSON, use "
-		   "data_text or data_base64, and likewise for metadata. Each stream keeps the "
-		   "order of "
-		   "the file, but nearby events of different streams can be reordered. You can "
-		   "rerun an "
+		   "data_text or data_base64, and likewise for metadata. Events are stored in "
+		   "the order of the file. You can rerun an "
 		   "interrupted import without creating duplicates.\n\n"
 		   "Examples:\n"
 		   "  annal import events.ndjson.zst --rate 5000\n"

@@ -1,89 +1,110 @@
-/* What the files of `annal import` share. */
+/* State that the files of `annal import` share. */
 #ifndef CLIENT_TOOL_TRANSFER_IMPORT_INSIDE_H
 #define CLIENT_TOOL_TRANSFER_IMPORT_INSIDE_H
 
 #include "base/limits.h"
-#include "client/tool/transfer/compare.h"
-#include "client/tool/transfer/history.h"
-#include "client/tool/transfer/line.h"
 #include "client/tool/transfer/order.h"
 #include "client/tool/transfer/prescan.h"
+#include "client/tool/transfer/probe.h"
 #include "client/tool/transfer/source.h"
 #include "client/tool/transfer/transfer.h"
 
-#define BATCHES      512u
-#define BATCH_EVENTS HISTORY_EVENTS
+#define BATCH_EVENTS 2048u
+#define BATCH_BYTES  (1 * MIB)
 
-struct import;
+struct batch_event {
+	struct tool_line line;
+	uint64_t number;   /* of the line in the file */
+	uint64_t position; /* of the stored event with this ID, once that is known */
+	bool misordered;   /* appending it would put it after a later event of its stream */
+};
 
+/* Consecutive events of the file. */
 struct batch {
-	struct import *import;
-	struct batch *next_free;
-	struct batch *blocked; /* the next batch of the same stream */
-	struct batch *same_hash;
-	enum tool_history_kind history; /* kept: then it is of many streams, and alone in flight */
-	const char *stream;
-	uint32_t count;
-	uint32_t
-		single; /* the event that is in flight when they are sent one by one; else UINT32_MAX */
-	struct tool_compare same; /* while its events are compared with those that are stored */
 	struct buffer bytes;
-	struct tool_line lines[BATCH_EVENTS];
-	uint64_t numbers[BATCH_EVENTS];
+	uint32_t count;
+	uint32_t done;            /* events that were stored, found or rejected */
+	uint32_t probed_until;    /* the IDs before this index were probed */
+	uint32_t rechecked_until; /* likewise, after all earlier events were stored */
+	struct batch_event events[BATCH_EVENTS];
+};
+
+/* The append of the first `count` events of the batch that are not done. */
+struct import_append {
+	uint32_t count;             /* 0: there is no append */
+	struct annal_error outcome; /* only the code and the message */
+	bool retry;                 /* the next attempt will not request the versions that failed */
+	struct map streams;         /* name -> its number of events */
+	uint32_t writes_count;
+	struct annal_write writes[BATCH_EVENTS];
+	struct annal_new_event events[BATCH_EVENTS];
+	const char *tags[BATCH_EVENTS * LIMIT_TAGS];
+	int64_t created_ns[BATCH_EVENTS];
+	uint64_t first_versions[BATCH_EVENTS];
 };
 
 struct import_arguments {
 	const char *path;
-	uint64_t rate; /* events a second; 0: no bound */
+	uint64_t rate; /* events per second; 0: unlimited */
 	uint64_t give_up_seconds;
 	bool skip_bad;
 	struct tool_fields fields;
-	const char *from; /* "": any file */
+	const char *from; /* --source, or "" */
 };
 
 struct import {
 	struct tool *tool;
 	const struct import_arguments *arguments;
 	struct tool_source source;
-	struct batch *batches;
-	struct batch *free;
-	struct batch *filling;
-	struct batch *by_stream[BATCHES]; /* the last batch of each stream, by hash */
-	size_t pending_bytes;
 	struct tool_prescan look;
 	struct tool_order order;
-	struct tool_fields fields;
-	struct tool_history history;
-	enum tool_history_kind sent_history; /* by the last batch */
-	uint64_t lines, sent, stored, duplicates, bad;
-	uint64_t placed_anew; /* exported events that have another time now */
-	uint64_t with_blanks,
-		first_with_blanks; /* events with names that begin or end with a blank; the first line */
-	uint64_t known_without_id,
-		first_of_those; /* events without an id that were stored already; the first line */
+	struct tool_fields fields; /* keeps_times: the cluster can preserve times and versions */
+
+	struct batch batches[2];
+	struct batch *filling, *sending;
+	struct import_append append;
+	uint32_t append_limit; /* lowered while searching for a rejected event */
+	struct tool_probe probes[BATCH_EVENTS];
+	struct map renumbered; /* names of streams whose versions differ from the file's */
+	int64_t latest_ns;     /* the log's last timestamp, or 0 until it is needed */
+
+	uint64_t lines, submitted, stored, duplicates, bad, erased;
+	uint64_t adjusted; /* events that got another timestamp or version than in the file */
+	uint64_t with_blanks, first_with_blanks;   /* names that start or end with a space */
+	uint64_t known_without_id, first_of_those; /* duplicates among events without an ID */
 	int64_t begin_ns, acknowledged_ns, longest_gap_ns;
+	int64_t waiting_since_ns; /* for --give-up */
 	int64_t progress_ms;
 	enum tool_exit outcome;
 	bool stop;
 	bool told_interrupted;
-	/* Used for one append at a time. */
-	struct annal_new_event events[BATCH_EVENTS];
-	const char *tags[BATCH_EVENTS * LIMIT_TAGS];
 };
 
-/* ---- batches on their way (import_batches.c) ---- */
+static inline const char *batch_stream(const struct batch *batch, uint32_t index)
+{
+	return (const char *)batch->bytes.data + batch->events[index].line.stream_at;
+}
 
-/* Wait until there is room for another batch and the rate allows it. */
-void import_wait_for_room(struct import *import);
-/* Sends the batch that is being filled, or queues it behind the last batch of its stream. */
+/* ---- import_append.c ---- */
+
+/* Sets `fields.keeps_times`. */
+void import_inspect_cluster(struct import *import);
+/*
+ * Starts to append as many of the next events of `sending` as fit in one append, but at least one.
+ * The response sets the outcome. If it succeeds, the events are done or have their positions.
+ */
+void import_append_start(struct import *import);
+
+/* ---- import_batches.c ---- */
+
+/* Finishes the previous batch, and starts to send the one that is being filled. */
 void import_submit(struct import *import);
-void import_wait_for_all(struct import *import);
-
-/* Reports a line or an event that cannot be stored. */
+/* Stores all events that have been read. Takes a `struct import`; returns false if it has stopped. */
+bool import_flush(void *arg);
+/* Lets the client send and receive, notices an interruption, and shows progress. */
+void import_poll(struct import *import, uint32_t timeout_ms);
+/* Reports a line that cannot be stored, and stops the import unless --skip-bad is set. */
 void import_tell_bad(struct import *import, uint64_t number, const char *message);
 void import_stop(struct import *import, enum tool_exit outcome);
-/* After an interruption no line is read any more, but appends that are in flight are waited for. */
-void import_look_for_interruption(struct import *import);
-void import_show_progress(struct import *import);
 
 #endif

@@ -9,7 +9,6 @@ void tool_order_init(struct tool_order *order)
 {
 	map_init(&order->numbers);
 	map_init(&order->versions);
-	order->position = 0;
 }
 
 void tool_order_close(struct tool_order *order)
@@ -35,20 +34,16 @@ uint64_t tool_order_number(struct tool_order *order, const char *stream)
 int tool_order_check(struct tool_order *order, const struct tool_line *line, const char *stream,
 		     struct error *error)
 {
-	if (line->version == 0)
+	if (line->version == 0 && !line->from_zero)
 		return 0;
-	if (line->position > order->position) {
-		order->position = line->position;
-		return 0;
-	}
 	uint64_t *last = find(&order->versions, stream);
 
-	if (line->version <= *last)
+	if (line->version < *last)
 		return error_set(error, -EINVAL,
 				 "version %" PRIu64 " of stream %.60s comes after version %" PRIu64
-				 ", and would be stored in that order. Sort the file first: jq -s "
+				 ". Reverse a newest-first file with tac, or sort it: jq -s "
 				 "-c 'sort_by(.version)[]' FILE | annal import -",
-				 line->version, stream, *last);
-	*last = line->version;
+				 line->version, stream, *last - 1);
+	*last = line->version + 1;
 	return 0;
 }

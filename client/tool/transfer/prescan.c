@@ -1,12 +1,12 @@
 #include "client/tool/transfer/prescan.h"
 
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/limits.h"
 #include "base/map.h"
 #include "base/memory.h"
 #include "client/tool/transfer/order.h"
+#include "client/tool/transfer/probe.h"
 #include <errno.h>
 #include <inttypes.h>
 
@@ -14,19 +14,11 @@
 /* Ids of a file that are compared: mistakes show in the first ones, and more would cost memory. */
 #define IDS_KEPT 200000u
 
-/*
- * No stream has this version. So an append that expects it stores nothing, but tells which event
- * ids are known.
- */
-#define NEVER (LIMIT_POSITION - 1)
-
-struct probe {
-	struct looking *looking;
+/* An event without an ID that is waiting for its probe. */
+struct pending {
 	uint8_t id[ANNAL_ID_BYTES];
-	size_t stream_at; /* where its name begins in looking->names */
+	char stream[LIMIT_STREAM_NAME_BYTES + 1];
 	uint64_t line;
-	uint64_t there;  /* its version, 0: it is not there */
-	uint64_t actual; /* version of the stream, when it is not */
 };
 
 struct looking {
@@ -35,12 +27,11 @@ struct looking {
 	struct map ids; /* id of an event -> hash of its content */
 	/* Hash of a stream's name -> version of its last event that is stored, or NEW. */
 	struct map found;
-	struct buffer names;
-	struct probe *probes;
+	struct pending pending[PROBES];
+	struct tool_probe probes[PROBES];
 	uint32_t probes_count;
 	bool any_without_id, any_there;
-	enum annal_code failed;
-	char message[512];
+	struct annal_error failure;
 };
 
 #define NEW UINT64_MAX /* the later events of the stream are not stored yet */
@@ -71,81 +62,9 @@ void tool_prescan_derive_id(const struct tool_prescan *look, struct tool_line *l
 		tool_line_derive_id(line, bytes, number, look->from);
 }
 
-/* ---- what is there ---- */
+/* ---- events without IDs ---- */
 
-static struct annal_new_event event_of(const struct probe *probe)
-{
-	return (struct annal_new_event){.id = probe->id, .type = "probe"};
-}
-
-static const char *stream_of(const struct probe *probe)
-{
-	return (const char *)probe->looking->names.data + probe->stream_at;
-}
-
-static void probe_done(void *arg, enum annal_code code, const struct annal_append_result *result,
-		       const struct annal_error *error)
-{
-	struct probe *probe = arg;
-	struct looking *looking = probe->looking;
-
-	if (code == ANNAL_OK) {
-		ASSERT(result->duplicate);
-		probe->there = result->version;
-	} else if (code == ANNAL_WRONG_EXPECTED_VERSION && error->violations_count > 0) {
-		probe->actual = error->violations[0].actual;
-	} else if (code != ANNAL_EVENT_ID_CONFLICT && looking->failed == ANNAL_OK) {
-		looking->failed = code;
-		snprintf(looking->message, sizeof looking->message, "%s", error->message);
-	}
-}
-
-/* Asks for each event by itself. */
-static void ask_for_each(struct looking *looking)
-{
-	struct annal_client *client = looking->look->tool->client;
-
-	for (uint32_t i = 0; i < looking->probes_count; i++) {
-		struct probe *probe = &looking->probes[i];
-		const struct annal_new_event event = event_of(probe);
-		const struct annal_write write = {.stream = stream_of(probe),
-						  .expect = {ANNAL_EXPECT_VERSION, NEVER},
-						  .events = &event,
-						  .events_count = 1};
-		const struct annal_append append = {.writes = &write, .writes_count = 1};
-
-		if (annal_append_async(client, &append, probe_done, probe) != ANNAL_OK)
-			looking->failed = ANNAL_MISUSE;
-	}
-	while (annal_in_flight(client) > 0)
-		annal_poll(client, 100);
-}
-
-/* Asks for all events in one append. True: none is stored, as for a new file. */
-static bool are_all_new(struct looking *looking)
-{
-	struct annal_new_event *events = memory_zeroed(looking->probes_count, sizeof *events);
-	struct annal_write *writes = memory_zeroed(looking->probes_count, sizeof *writes);
-	const struct annal_append append = {.writes = writes,
-					    .writes_count = looking->probes_count};
-
-	for (uint32_t i = 0; i < looking->probes_count; i++) {
-		events[i] = event_of(&looking->probes[i]);
-		writes[i] = (struct annal_write){.stream = stream_of(&looking->probes[i]),
-						 .expect = {ANNAL_EXPECT_VERSION, NEVER},
-						 .events = &events[i],
-						 .events_count = 1};
-	}
-	enum annal_code code = annal_append(looking->look->tool->client, &append, NULL);
-
-	memory_free(events);
-	memory_free(writes);
-	return code == ANNAL_WRONG_EXPECTED_VERSION;
-}
-
-/* ---- what that means ---- */
-
-static int tell_doubt(struct looking *looking, const struct probe *probe)
+static int tell_doubt(struct looking *looking, const struct pending *event)
 {
 	char message[ERROR_MESSAGE_BYTES];
 
@@ -154,62 +73,65 @@ static int tell_doubt(struct looking *looking, const struct probe *probe)
 		 "with other events between or after them. If this is a different file, use "
 		 "--source NAME to import its events as new. If it is an edited copy of an "
 		 "imported file, import only the changed lines, with --source",
-		 stream_of(probe));
-	return tell(looking, probe->line, message);
+		 event->stream);
+	return tell(looking, event->line, message);
 }
 
 /*
  * The events of a stream may be stored up to some place and not behind it, or all, or none.
  * Anything else means that this is another file, or one that was changed.
  */
-static int judge(struct looking *looking, const struct probe *probe)
+static int judge(struct looking *looking, const struct tool_probe *probe,
+		 const struct pending *event)
 {
-	const char *stream = stream_of(probe);
+	const char *stream = probe->stream;
 	uint64_t hash = checksum64(stream, strlen(stream));
 	uint64_t *found = map_put(&looking->found, span_of(&hash, sizeof hash), 0);
 
-	if (probe->there > 0) {
-		if (*found == NEW || probe->there <= *found)
-			return tell_doubt(looking, probe);
+	if (probe->position > 0) {
+		if (*found == NEW || probe->version <= *found)
+			return tell_doubt(looking, event);
 		looking->any_there = true;
-		*found = probe->there;
+		*found = probe->version;
 		return 0;
 	}
-	if (*found != 0 && *found != NEW && probe->actual > *found)
-		return tell_doubt(looking, probe);
+	if (*found != 0 && *found != NEW && probe->version > *found)
+		return tell_doubt(looking, event);
 	*found = NEW;
 	return 0;
 }
 
 static int end_probes(struct looking *looking)
 {
+	struct annal_client *client = looking->look->tool->client;
 	int status = 0;
 
 	if (looking->probes_count == 0)
 		return 0;
-	if (!are_all_new(looking) || looking->any_there)
-		ask_for_each(looking);
-	if (looking->failed != ANNAL_OK) {
+	if (looking->failure.code == ANNAL_OK &&
+	    (looking->any_there ||
+	     !tool_probe_none(client, looking->probes, looking->probes_count)))
+		tool_probe_all(client, looking->probes, looking->probes_count, &looking->failure);
+	if (looking->failure.code != ANNAL_OK) {
 		tool_complain("import: %s: %s; nothing was stored",
-			      annal_code_name(looking->failed), looking->message);
+			      annal_code_name(looking->failure.code), looking->failure.message);
 		return -EIO;
 	}
 	for (uint32_t i = 0; i < looking->probes_count && status == 0; i++)
-		status = judge(looking, &looking->probes[i]);
+		status = judge(looking, &looking->probes[i], &looking->pending[i]);
 	looking->probes_count = 0;
-	buffer_clear(&looking->names);
 	return status;
 }
 
-static struct probe *add_probe(struct looking *looking, const char *stream)
+static void add_probe(struct looking *looking, const char *stream, const uint8_t *id)
 {
-	struct probe *probe = &looking->probes[looking->probes_count++];
+	struct pending *event = &looking->pending[looking->probes_count];
 
-	*probe = (struct probe){.looking = looking,
-				.stream_at = looking->names.size,
-				.line = looking->look->source->line};
-	buffer_append(&looking->names, stream, strlen(stream) + 1);
-	return probe;
+	memcpy(event->id, id, ANNAL_ID_BYTES);
+	snprintf(event->stream, sizeof event->stream, "%s", stream);
+	event->line = looking->look->source->line;
+	looking->probes[looking->probes_count++] =
+		(struct tool_probe){.stream = event->stream, .id = event->id};
 }
 
 /*
@@ -218,13 +140,12 @@ static struct probe *add_probe(struct looking *looking, const char *stream)
  */
 static void look_for_released_ids(struct looking *looking, struct span text, const char *stream)
 {
-	struct probe *probe = add_probe(looking, stream);
+	uint8_t id[ANNAL_ID_BYTES];
+	struct tool_probe probe = {.stream = stream, .id = id};
 
-	released_id(text, probe->line, probe->id);
-	ask_for_each(looking);
-	looking->look->released_ids = probe->there > 0;
-	looking->probes_count = 0;
-	buffer_clear(&looking->names);
+	released_id(text, looking->look->source->line, id);
+	tool_probe_all(looking->look->tool->client, &probe, 1, &looking->failure);
+	looking->look->released_ids = probe.position > 0;
 }
 
 static int look_at_missing_id(struct looking *looking, struct tool_line *line, struct span text,
@@ -237,7 +158,7 @@ static int look_at_missing_id(struct looking *looking, struct tool_line *line, s
 		look_for_released_ids(looking, text, stream);
 	looking->any_without_id = true;
 	tool_prescan_derive_id(looking->look, line, bytes, text, number);
-	memcpy(add_probe(looking, stream)->id, line->id, ANNAL_ID_BYTES);
+	add_probe(looking, stream, line->id);
 	return looking->probes_count == PROBES ? end_probes(looking) : 0;
 }
 
@@ -327,21 +248,18 @@ enum tool_exit tool_prescan_run(struct tool_prescan *look)
 	tool_order_init(&looking->order);
 	map_init(&looking->ids);
 	map_init(&looking->found);
-	buffer_init(&looking->names);
-	looking->probes = memory_zeroed(PROBES, sizeof looking->probes[0]);
 	tool_source_look(look->source);
 	int status = look_at_all(looking);
 
 	(void)tool_source_begin_again(look->source);
-	enum tool_exit outcome = status == 0                   ? TOOL_DONE
-				 : looking->failed != ANNAL_OK ? tool_exit_for(looking->failed)
-							       : TOOL_REFUSED;
+	enum tool_exit outcome = status == 0 ? TOOL_DONE
+				 : looking->failure.code != ANNAL_OK
+					 ? tool_exit_for(looking->failure.code)
+					 : TOOL_REFUSED;
 
 	tool_order_close(&looking->order);
 	map_close(&looking->ids);
 	map_close(&looking->found);
-	buffer_close(&looking->names);
-	memory_free(looking->probes);
 	memory_free(looking);
 	return outcome;
 }

@@ -15,6 +15,7 @@
 #define LINE_BYTES_MAX (4 * LIMIT_EVENT_BYTES) /* JSON may be longer than what it says */
 #define LOOK_BYTES     (16 * MIB)
 #define SILENCE_MS     1000
+#define IDLE_MS        20
 #define HEAD_BYTES     (64 * KIB) /* looked at to know what it is */
 
 static bool is_interrupted(const struct tool_source *source)
@@ -24,16 +25,20 @@ static bool is_interrupted(const struct tool_source *source)
 
 /* ---- bytes ---- */
 
+static bool is_readable(const struct tool_source *source, int timeout_ms)
+{
+	struct pollfd poll_fd = {.fd = source->fd, .events = POLLIN};
+
+	return source->bytes_all > 0 || poll(&poll_fd, 1, timeout_ms) != 0;
+}
+
 /*
  * While looking, the file is not read to its end if it is a pipe whose writer pauses: the events
  * that have come should not wait.
  */
 static bool is_silent(struct tool_source *source)
 {
-	struct pollfd poll_fd = {.fd = source->fd, .events = POLLIN};
-
-	source->silent =
-		source->looking && source->bytes_all == 0 && poll(&poll_fd, 1, SILENCE_MS) == 0;
+	source->silent = source->looking && !is_readable(source, SILENCE_MS);
 	return source->silent;
 }
 
@@ -44,6 +49,9 @@ static int read_more(struct tool_source *source, struct error *error)
 
 	if (is_silent(source))
 		return 0;
+	if (source->on_idle != NULL && !is_readable(source, IDLE_MS) &&
+	    !source->on_idle(source->idle_arg))
+		return -ECANCELED;
 	do
 		got = read(source->fd, buffer_reserve(&source->raw, CHUNK_BYTES), CHUNK_BYTES);
 	while (got < 0 && errno == EINTR && !is_interrupted(source));

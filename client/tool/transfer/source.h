@@ -23,7 +23,10 @@ struct tool_source {
 	const char *name; /* for messages */
 	int fd;
 	const volatile sig_atomic_t *interrupted; /* set: the file ends here; NULL: never */
-	bool end;                                 /* of the file */
+	/* If set, called before waiting for a pipe that has paused. Returns false to stop reading. */
+	bool (*on_idle)(void *arg);
+	void *idle_arg;
+	bool end;            /* of the file */
 	uint64_t line;       /* where the event begins that was handed out last */
 	uint64_t bytes_read; /* of the file */
 	uint64_t bytes_all;  /* 0: not known */

@@ -1,0 +1,176 @@
+/*
+ * Builds one append of `annal import` from consecutive events of many streams, and records its
+ * result. A new stream starts at the version in the file. If the stream has other events, or the
+ * file skips versions, its events get the next free versions and are counted as adjusted.
+ */
+#include "client/tool/transfer/import_inside.h"
+
+#include "base/clock.h"
+#include "base/format/feature_level.h"
+#include <sys/param.h>
+
+#define LEVEL_WAIT_MS 3000 /* a new cluster raises its feature level soon after it starts */
+
+void import_inspect_cluster(struct import *import)
+{
+	struct annal_client *client = import->tool->client;
+	int64_t deadline_ms = clock_monotonic_ms() + LEVEL_WAIT_MS;
+	struct annal_cluster_identity identity = {0};
+	enum annal_code code;
+
+	do {
+		code = annal_cluster_identity(client, &identity);
+		if (code != ANNAL_OK || identity.level == 0 || identity.level >= LEVEL_HISTORY)
+			break;
+		annal_poll(client, 50);
+	} while (clock_monotonic_ms() < deadline_ms);
+	import->fields.keeps_times = code == ANNAL_OK && identity.level >= LEVEL_HISTORY;
+}
+
+/* Returns the timestamp of the store's last event, or 1 if there is none or it cannot be read. */
+static int64_t read_latest(struct annal_client *client)
+{
+	const struct annal_read last = {.backward = true, .limit = 1};
+	struct annal_page *page = NULL;
+	bool found = annal_read(client, &last, &page) == ANNAL_OK && page->count > 0;
+	int64_t latest_ns = found ? page->events[0].created_ns : 1;
+
+	annal_page_free(page);
+	return latest_ns;
+}
+
+static void count_adjusted(struct import *import, const struct annal_append_result *result)
+{
+	const struct import_append *append = &import->append;
+	const struct batch *batch = import->sending;
+	int64_t highest_ns = 0;
+
+	/* Replaces each stream's number of events with its version before the append. */
+	for (size_t i = 0; i < result->versions_count; i++) {
+		struct annal_bytes name = result->versions[i].stream;
+		uint64_t *entry = map_get(&append->streams, span_of(name.data, name.size));
+
+		if (entry != NULL)
+			*entry = result->versions[i].version - *entry;
+	}
+	for (uint32_t i = 0; i < append->count; i++)
+		highest_ns = MAX(highest_ns, append->created_ns[i]);
+	if (result->created_ns > highest_ns) /* the log was already later than all of them */
+		import->latest_ns = result->created_ns;
+	for (uint32_t i = 0; i < append->count; i++) {
+		const struct tool_line *line = &batch->events[batch->done + i].line;
+		struct span stream = span_of_string(batch_stream(batch, batch->done + i));
+		uint64_t version = ++*map_get(&append->streams, stream);
+
+		import->adjusted += line->from_zero ||
+				    (line->version != 0 && line->version != version) ||
+				    (line->created_ns != 0 && line->created_ns < import->latest_ns);
+		import->latest_ns = MAX(import->latest_ns, line->created_ns);
+	}
+}
+
+/* Notes the streams that are not at the file's versions. Returns true if that was the only cause. */
+static bool learn_renumbered(struct import *import, const struct annal_error *error)
+{
+	const struct import_append *append = &import->append;
+	size_t learned = 0;
+
+	for (size_t i = 0; i < error->violations_count; i++) {
+		uint64_t write = error->violations[i].index;
+
+		if (write >= append->writes_count || append->first_versions[write] == 0)
+			continue;
+		map_put(&import->renumbered, span_of_string(append->writes[write].stream), 0);
+		learned++;
+	}
+	return learned > 0 && learned == error->violations_count;
+}
+
+static void on_response(void *arg, enum annal_code code, const struct annal_append_result *result,
+			const struct annal_error *error)
+{
+	struct import *import = arg;
+	struct import_append *append = &import->append;
+	struct batch *batch = import->sending;
+
+	append->outcome.code = code;
+	if (code != ANNAL_OK) {
+		snprintf(append->outcome.message, sizeof append->outcome.message, "%s",
+			 error->message);
+		append->retry =
+			code == ANNAL_WRONG_EXPECTED_VERSION && learn_renumbered(import, error);
+	} else if (result->duplicate) {
+		for (uint32_t i = 0; i < append->count; i++)
+			batch->events[batch->done + i].position = result->first_position + i;
+	} else {
+		count_adjusted(import, result);
+		import->stored += append->count;
+		batch->done += append->count;
+	}
+}
+
+/* The node checks only the first expectation of a stream, and takes times for all events or none. */
+static bool fits(const struct import *import, const struct batch_event *event, const char *stream)
+{
+	const struct import_append *append = &import->append;
+
+	return append->count < import->append_limit && event->position == 0 && !event->misordered &&
+	       (event->line.created_ns == 0) == (append->created_ns[0] == 0) &&
+	       (!event->line.has_expect ||
+		map_get(&append->streams, span_of_string(stream)) == NULL);
+}
+
+static void add_event(struct import *import, const struct tool_line *line, const char *stream)
+{
+	struct import_append *append = &import->append;
+	uint32_t index = append->count++, write = append->writes_count;
+	bool is_first = ++*map_put(&append->streams, span_of_string(stream), 0) == 1;
+
+	tool_line_event(line, import->sending->bytes.data, &append->events[index],
+			&append->tags[(size_t)index * LIMIT_TAGS]);
+	append->created_ns[index] = line->created_ns;
+	if (write > 0 && strcmp(append->writes[write - 1].stream, stream) == 0) {
+		append->writes[write - 1].events_count++;
+		return;
+	}
+	bool keeps_version = is_first && import->fields.keeps_times && !line->has_expect &&
+			     line->version <= LIMIT_FIRST_VERSION &&
+			     map_get(&import->renumbered, span_of_string(stream)) == NULL;
+
+	append->writes[write] = (struct annal_write){.stream = stream,
+						     .expect = line->expect,
+						     .events = &append->events[index],
+						     .events_count = 1};
+	append->first_versions[write] = keeps_version ? line->version : 0;
+	append->writes_count++;
+}
+
+void import_append_start(struct import *import)
+{
+	struct annal_client *client = import->tool->client;
+	struct import_append *append = &import->append;
+	const struct batch *batch = import->sending;
+	struct annal_append_options options = {.size = sizeof options};
+	uint32_t at = batch->done;
+
+	append->count = append->writes_count = 0;
+	append->retry = false;
+	map_clear(&append->streams);
+	do {
+		add_event(import, &batch->events[at].line, batch_stream(batch, at));
+		at++;
+	} while (at < batch->count && fits(import, &batch->events[at], batch_stream(batch, at)));
+	if (append->created_ns[0] != 0 && import->latest_ns == 0)
+		import->latest_ns = read_latest(client);
+	if (import->fields.keeps_times) {
+		options.each_created_ns = append->created_ns[0] != 0 ? append->created_ns : NULL;
+		options.first_versions = append->first_versions;
+	}
+	const struct annal_append request = {.writes = append->writes,
+					     .writes_count = append->writes_count};
+	enum annal_code code =
+		annal_append_async_with(client, &request, &options, on_response, import);
+
+	if (code != ANNAL_OK)
+		on_response(import, code, NULL, annal_client_error(client));
+}

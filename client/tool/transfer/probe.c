@@ -1,0 +1,74 @@
+#include "client/tool/transfer/probe.h"
+
+#include "base/limits.h"
+#include "base/memory.h"
+#include <stdio.h>
+
+#define IMPOSSIBLE_VERSION (LIMIT_POSITION - 1)
+
+static void note_failure(struct annal_error *failure, const struct annal_error *error)
+{
+	if (failure->code != ANNAL_OK)
+		return;
+	failure->code = error->code;
+	snprintf(failure->message, sizeof failure->message, "%s", error->message);
+}
+
+static void on_response(void *arg, enum annal_code code, const struct annal_append_result *result,
+			const struct annal_error *error)
+{
+	struct tool_probe *probe = arg;
+
+	if (code == ANNAL_OK) {
+		probe->position = result->position;
+		probe->version = result->version;
+	} else if (code == ANNAL_WRONG_EXPECTED_VERSION && error->violations_count > 0) {
+		probe->version = error->violations[0].actual;
+	} else if (code != ANNAL_EVENT_ID_CONFLICT) {
+		note_failure(probe->failure, error);
+	}
+}
+
+enum annal_code tool_probe_all(struct annal_client *client, struct tool_probe *probes,
+			       uint32_t count, struct annal_error *failure)
+{
+	*failure = (struct annal_error){0};
+	for (uint32_t i = 0; i < count; i++) {
+		const struct annal_new_event event = {.id = probes[i].id, .type = "probe"};
+		const struct annal_write write = {
+			.stream = probes[i].stream,
+			.expect = {ANNAL_EXPECT_VERSION, IMPOSSIBLE_VERSION},
+			.events = &event,
+			.events_count = 1};
+		const struct annal_append append = {.writes = &write, .writes_count = 1};
+
+		probes[i].position = probes[i].version = 0;
+		probes[i].failure = failure;
+		if (annal_append_async(client, &append, on_response, &probes[i]) != ANNAL_OK)
+			note_failure(failure, annal_client_error(client));
+	}
+	while (annal_in_flight(client) > 0)
+		annal_poll(client, 100);
+	return failure->code;
+}
+
+bool tool_probe_none(struct annal_client *client, const struct tool_probe *probes, uint32_t count)
+{
+	struct annal_new_event *events = memory_zeroed(count, sizeof *events);
+	struct annal_write *writes = memory_zeroed(count, sizeof *writes);
+	const struct annal_append append = {.writes = writes, .writes_count = count};
+
+	for (uint32_t i = 0; i < count; i++) {
+		events[i] = (struct annal_new_event){.id = probes[i].id, .type = "probe"};
+		writes[i] =
+			(struct annal_write){.stream = probes[i].stream,
+					     .expect = {ANNAL_EXPECT_VERSION, IMPOSSIBLE_VERSION},
+					     .events = &events[i],
+					     .events_count = 1};
+	}
+	enum annal_code code = annal_append(client, &append, NULL);
+
+	memory_free(events);
+	memory_free(writes);
+	return code == ANNAL_WRONG_EXPECTED_VERSION;
+}

@@ -1,0 +1,27 @@
+/*
+ * Finds out whether an event ID is stored, without storing anything and without the read grant. A
+ * probe is an append that expects an impossible version: the node checks for duplicates first.
+ */
+#ifndef CLIENT_TOOL_TRANSFER_PROBE_H
+#define CLIENT_TOOL_TRANSFER_PROBE_H
+
+#include "client/c/annal.h"
+
+struct tool_probe {
+	const char *stream;
+	const uint8_t *id;
+	uint64_t position; /* of the stored event; 0 if the stream has no event with this ID */
+	uint64_t version;  /* of the stored event, or otherwise of the stream */
+	struct annal_error *failure; /* private */
+};
+
+/*
+ * Fills in the position and version of each probe. No other request may be in flight. Returns
+ * ANNAL_OK, or the first failure, whose code and message are also set in `failure`.
+ */
+enum annal_code tool_probe_all(struct annal_client *client, struct tool_probe *probes,
+			       uint32_t count, struct annal_error *failure);
+/* Checks all probes with one request. Returns true if none of the IDs is stored. */
+bool tool_probe_none(struct annal_client *client, const struct tool_probe *probes, uint32_t count);
+
+#endif

@@ -1,0 +1,181 @@
+"""`annal import` and `annal export` preserve the history: every event, its content, and the order of the log."""
+
+import gzip
+import json
+import random
+import re
+import subprocess
+import time
+import unittest
+import uuid
+
+import test_tool
+from cluster import program
+from test_import import REFUSED, ImportCase, lines_of
+
+PAYLOADS = (
+    b"",
+    b"null",
+    b' {"a" :\n1.10} ',
+    b'{"2":1,"1":"\\u00e9"}',
+    b"{}",
+    b"text\r\n",
+    b"\xff\0",
+    "é\u2028".encode(),
+)
+NAMES = ("a", "b-1", "b-1-2", 'q"\\', "Zoë 😀", "x" * 200)
+
+
+class OrderTest(ImportCase):
+    def interleaved(self, count, **fields):
+        """Returns a prefix, and events of one busy stream that alternate with events of new streams."""
+        prefix = self.new_stream() + "."
+        events = [
+            {"stream": f"{prefix}{number * (number % 2)}", "type": "T", "data": number, **fields}
+            for number in range(count)
+        ]
+        return prefix, events
+
+    def log(self, prefix):
+        return [event["data"] for event in self.good("export", "-", "--query", f"prefix={prefix}").lines()]
+
+    def test_the_log_has_the_order_of_the_file(self):
+        prefix, events = self.interleaved(5000)
+        for event in events[::997]:
+            event["expected_version"] = "any"
+        for event in events[::1201]:
+            event["created"] = "2020-01-01T00:00:00Z"
+        self.take(lines_of(*events))
+        self.assertEqual(self.log(prefix), list(range(5000)))
+
+    def test_rejected_and_stored_events_do_not_disturb_the_order(self):
+        prefix, events = self.interleaved(300)
+        for event in events:
+            event["id"] = str(uuid.uuid4())
+        events[200]["expected_version"] = events[251]["expected_version"] = 999
+        self.take(lines_of(*events[:100]))
+        stopped = self.bad(REFUSED, ":201: WRONG_EXPECTED_VERSION", "import", self.file(lines_of(*events))).json()
+        self.assertEqual((stopped["new"], stopped["already_there"]), (100, 100))
+        self.assertEqual(self.log(prefix), list(range(200)))
+        self.assertEqual(self.bad(REFUSED, ":252: ", "import", "-s", self.file(lines_of(*events))).json()["bad"], 2)
+        self.assertEqual(self.log(prefix), [number for number in range(300) if number not in (200, 251)])
+
+    def test_events_that_were_stored_in_another_order_are_recognized(self):
+        _, events = self.interleaved(200)
+        self.take(lines_of(*events[1::2], *events[::2]))
+        self.assertEqual(self.take(lines_of(*events))["already_there"], 200)
+
+    def test_reversed_versions_are_rejected(self):
+        for versions in ((2, 1), (1, 0), (0, 0)):
+            for positions in ((1, 2), (2, 1)):
+                _, events = self.events("A", "B", created="2020-01-01T00:00:00Z")
+                for event, version, position in zip(events, versions, positions):
+                    event.update(version=version, position=position)
+                self.refuse(lines_of(*events), f":2: version {versions[1]}")
+
+    def test_reversed_versions_are_rejected_after_the_validated_part(self):
+        stream, (first, second, third) = self.events("A", "B", "C")
+        first.update(version=1, id=str(uuid.uuid4()))
+        content = lines_of(first, {**third, "version": 3}) + (b" " * 65535 + b"\n") * 270
+        content += lines_of(first, {**second, "version": 2})
+        summary = self.bad(REFUSED, ":274: out of order", "import", self.file(content)).json()
+        self.assertEqual((summary["already_there"], self.types(stream)), (1, "A C"))
+
+    def test_an_event_is_not_appended_after_its_successor(self):
+        stream, events = self.events("A", "B", "C")
+        for event in events:
+            event["id"] = str(uuid.uuid4())
+        self.take(lines_of(events[0], events[2]))
+        self.refuse(lines_of(*events), ":2: out of order")
+        self.assertEqual(self.types(stream), "A C")
+
+    def test_a_deleted_event_does_not_hide_a_changed_one(self):
+        prefix, events = self.interleaved(4)
+        for event in events:
+            event["id"] = str(uuid.uuid4())
+        self.take(lines_of(*events))
+        self.good("stream", "delete", f"{prefix}1")
+        events[3]["data"] = "changed"
+        self.refuse(lines_of(*events), [":4: ", "different content"])
+
+    def test_events_from_a_slow_pipe_are_stored_while_it_is_open(self):
+        stream, events = self.events("A", "B")
+        command = [program("annal"), "import", "-"]
+        with subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=self.environment()
+        ) as process:
+            for event, wanted in zip(events, ("A", "A B")):
+                process.stdin.write(lines_of(event))
+                process.stdin.flush()
+                self.until(lambda wanted=wanted: self.types(stream) == wanted)
+            self.assertEqual(json.loads(process.communicate(timeout=60)[0])["new"], 2)
+
+    def test_an_export_is_compressed_as_its_name_says_or_names_its_format(self):
+        stream, events = self.events("A", "B")
+        self.take(lines_of(*events))
+        plain = self.good("export", "-", "--stream", stream).raw
+        for name, decode in (("a.gz", gzip.decompress), ("a.ndjson.GZ", gzip.decompress), ("a.csv", bytes)):
+            path = self.file(b"", name)
+            self.assertIn("NDJSON", self.good("export", path, "--stream", stream).err)
+            with open(path, "rb") as file:
+                self.assertEqual(decode(file.read()), plain)
+
+
+class RoundTripTest(ImportCase):
+    """Exports random histories, imports them into another store, and compares both stores."""
+
+    def write_history(self, connection, prefix, chance):
+        streams = [prefix + name for name in chance.sample(NAMES, chance.randint(1, len(NAMES)))]
+        created = time.time_ns() - 10**15
+        for stream in streams[:2]:
+            first = {"first_version": chance.choice((1, 2, 2**40)), "created": created}
+            connection.call("append", {"stream": stream, "events": [{"type": "First", "data": b""}], **first})
+        for _ in range(chance.randint(1, 8)):
+            events = [
+                {
+                    "type": chance.choice(NAMES),
+                    "data": chance.choice((*PAYLOADS, chance.randbytes(chance.randint(1, 300)))),
+                    "metadata": chance.choice(PAYLOADS),
+                    "tags": chance.sample(NAMES, chance.randint(0, 3)),
+                }
+                for _ in range(chance.choice((1, 3, 20, 900)))
+            ]
+            writes = [{"stream": chance.choice(streams), "events": [event]} for event in events]
+            times = [created + chance.randint(-(10**9), 10**12) for _ in events]
+            connection.call("append", {"writes": writes, **({"created": times} if chance.random() < 0.7 else {})})
+        if chance.random() < 0.5:
+            last = connection.call("stream_info", {"stream": streams[0]})["version"]
+            connection.call("stream_truncate", {"stream": streams[0], "before": last})
+
+    def history(self, connection, prefix):
+        request = {"query": [{"stream_prefix": prefix}], "limit": 10000, "max_bytes": 12000000}
+        page = connection.call("read_all", {**request, "consistency": "linearizable"})
+        self.assertTrue(page["end"] and page["events"])
+        return [event[1:] for event in page["events"]]
+
+    def test_export_import_export_gives_the_same_history(self):
+        source, target = test_tool.Other(self), test_tool.Other(self)
+        with source.node.connect() as here, target.node.connect() as there:
+            for seed in range(8):
+                with self.subTest(seed=seed):
+                    chance, prefix = random.Random(seed), f"Seed{seed}."
+                    self.write_history(here, prefix, chance)
+                    query = ("--query", f"prefix={prefix}")
+                    lines = self.good("export", "-", *query, url=source.url).raw.splitlines(keepends=True)
+                    path = self.file(b"", "export" + chance.choice((".ndjson", ".gz", ".zst")))
+                    self.good("export", path, *query, url=source.url)
+
+                    interrupted_at = chance.randrange(len(lines))
+                    self.good("import", "-", stdin=b"".join(lines[:interrupted_at]), url=target.url)
+                    resumed = self.good("import", path, url=target.url)
+                    self.assertEqual((resumed.err, resumed.json()["already_there"]), ("", interrupted_at))
+
+                    self.assertTrue(self.history(there, prefix) == self.history(here, prefix))
+                    again = self.good("export", "-", *query, url=target.url).raw.splitlines(keepends=True)
+                    self.assertEqual(len(again), len(lines))
+                    for pair in zip(again, lines):
+                        self.assertEqual(*(re.sub(rb'"position":\d+', b"", line, count=1) for line in pair))
+
+
+if __name__ == "__main__":
+    unittest.main()
