@@ -232,6 +232,8 @@ class EventsTest(SharedCase):
     def test_events_are_saved_as_a_file_for_import(self):
         hostile = event(HOSTILE, data({"big": 12345678901234567890123, "text": "a\n  b"}), tags=["a b"])
         self.append(self.client, self.stream, events=[hostile, event("Blob", bytes(range(256)))])
+        exact = b'{"2":1.0,"1":"\\u00e9","created":7,"head":{}}'
+        self.append(self.client, self.stream, events=[event("Exact", exact)])
         self.look(f"#/events?stream={self.stream}")
         with tempfile.TemporaryDirectory() as folder:
             self.browser.driver.execute_cdp_cmd(
@@ -244,7 +246,11 @@ class EventsTest(SharedCase):
             imported = subprocess.run([*tool, "-o", "json"], capture_output=True, text=True, timeout=30)
             self.assertEqual(imported.returncode, 0, imported.stderr)
             answer = json.loads(imported.stdout)
-            self.assertEqual((answer["already_there"], answer["new"]), (2, 0), imported.stdout)
+            self.assertEqual((answer["already_there"], answer["new"]), (3, 0), imported.stdout)
+            with open(file, "rb") as saved:
+                lines = saved.readlines()
+            self.assertEqual([json.loads(line)["version"] for line in lines], [1, 2, 3])
+            self.assertIn(exact, lines[2])
 
     def test_what_was_erased_is_told(self):
         answer, _ = self.append(self.client, self.stream, 2)

@@ -108,7 +108,7 @@ function refusal(response: Response, text: string): Refused {
   return new Refused(String(fields.code ?? response.status), String(fields.message ?? response.statusText), fields);
 }
 
-async function post(path: string, params: object): Promise<unknown> {
+async function post(path: string, params: object): Promise<string> {
   const response = await fetch(path, {
     method: "POST",
     headers: { ...AUTHENTICATION, "Content-Type": "application/json" },
@@ -117,13 +117,19 @@ async function post(path: string, params: object): Promise<unknown> {
     throw new Refused("UNREACHABLE", "This node is not responding. The page resumes when it does.", {});
   });
   const text = await response.text();
-  if (response.ok) return text === "" ? null : parseJson(text);
+  if (response.ok) return text;
   throw refusal(response, text);
 }
 
 export async function call<T>(method: string, params: object = {}): Promise<T> {
+  const text = await callText(method, params);
+  return (text === "" ? null : parseJson(text)) as T;
+}
+
+/** Like `call`, but returns the response without parsing it. */
+export async function callText(method: string, params: object): Promise<string> {
   try {
-    return (await post(`v1/${method}`, params)) as T;
+    return await post(`v1/${method}`, params);
   } catch (error) {
     if ((error as Refused).code === "UNAUTHENTICATED") window.dispatchEvent(new Event(NO_LOGIN));
     throw error;

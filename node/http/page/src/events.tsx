@@ -190,7 +190,7 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
             type="button"
             class="quiet"
             title="Save these events as a file for annal import"
-            onClick={() => save(page.events)}
+            onClick={() => save(page).catch((error: Error) => this.setState({ problem: error.message }))}
           >
             Save
           </button>

@@ -1,18 +1,28 @@
-/** Events as a file that `annal import` takes. */
-import type { StoredEvent } from "./api";
-import { Digits, writeJson } from "./json";
-import { milliseconds } from "./text";
+/** Saves events as a file for `annal import`. */
+import { callText, type Page } from "./api";
 
-function lineOf({ created, ...event }: StoredEvent): string {
-  const digits = created instanceof Digits ? created.text : String(created);
-  const seconds = new Date(milliseconds(created)).toISOString().slice(0, 19);
-  const time = { created: `${seconds}.${digits.slice(-9, -3)}Z`, created_nanoseconds: Number(digits.slice(-3)) };
-  return writeJson({ ...event, ...time }).replace(/\n\s*/g, "");
+/** Returns the event's line. The node's JSON is never parsed, because that would reorder keys and change escapes. */
+async function lineOf(position: number, erased: boolean): Promise<string> {
+  const response = await callText("read_event", { position });
+  const members = response.slice(
+    response.indexOf("{", 1) + 1,
+    response.lastIndexOf("}", response.lastIndexOf('"head"')),
+  );
+  // The first match is the event's own field, which precedes all text.
+  const withTime = members.replace(/"created":\s*(\d+)/, (_, nanoseconds: string) => {
+    const digits = nanoseconds.padStart(10, "0");
+    const seconds = new Date(Number(digits.slice(0, -9)) * 1000).toISOString().slice(0, 19);
+    return `"created":"${seconds}.${digits.slice(-9, -3)}Z","created_nanoseconds":${Number(digits.slice(-3))}`;
+  });
+  return `{${withTime}${erased ? ',"erased":true' : ""}}\n`;
 }
 
-export function save(events: StoredEvent[]): void {
+/** Saves the page's events oldest first, whatever order they are shown in. */
+export async function save(page: Page): Promise<void> {
+  const positions = page.events.map((event) => event.position).sort((one, other) => one - other);
+  const lines = await Promise.all(positions.map((one) => lineOf(one, page.erased?.includes(one) ?? false)));
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob(events.map((event) => `${lineOf(event)}\n`)));
+  link.href = URL.createObjectURL(new Blob(lines));
   link.download = "events.ndjson";
   link.click();
   URL.revokeObjectURL(link.href);
