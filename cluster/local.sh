@@ -226,17 +226,18 @@ has_state() {
 	[[ $2 == *"${stat%% *}"* ]]
 }
 
-# Prints the listening TCP ports, each between spaces. With a pid: those in the network namespace of that process.
+# Prints the listening ports in these /proc/net/tcp files, each between spaces. The kernel lists them first, and takes
+# long to list the connections.
 listening_ports() {
 	local port
 	while read -r port; do
 		printf ' %d ' "0x$port"
-	done < <(awk '$4 == "0A" { print substr($2, length($2) - 3) }' "/proc/${1:-self}/net/tcp"{,6} 2>/dev/null)
+	done < <(awk 'FNR > 1 { if ($4 != "0A") nextfile; print substr($2, length($2) - 3) }' "$@" 2>/dev/null)
 }
 
 require_free_ports() {
 	local node=$1 port host client_port peer_port
-	taken_ports=${taken_ports:-$(listening_ports) } # once for each command: the kernel takes long to list them
+	taken_ports=${taken_ports:-$(listening_ports /proc/net/tcp{,6}) } # once for each command
 	locate "$node"
 	for port in "$client_port" "$peer_port"; do
 		[[ $taken_ports == *" $port "* ]] && die 1 "port $port is in use, but node $node needs it:" \
@@ -286,7 +287,8 @@ wait_for_node() {
 
 is_listening() {
 	local pid
-	find_pid "$1" && [[ $(listening_ports "$pid") == *" $((made_port + $1)) "* ]]
+	# The node may be in its own network namespace.
+	find_pid "$1" && [[ $(listening_ports "/proc/$pid/net/tcp") == *" $((made_port + $1)) "* ]]
 }
 
 # An append that must be refused by its expectation: decided by the whole cluster, writes nothing.
