@@ -73,7 +73,7 @@ def compile_program(path: str, *arguments: str) -> None:
 
 def make(folder: str) -> None:
     handed = [f"{name}={os.environ[name]}" for name in HANDED_ON if os.environ.get(name)]
-    command = ["make", "-j2", "-C", folder, *FLAGS, *handed]
+    command = ["make", "--no-builtin-rules", "-j2", "-C", folder, *FLAGS, *handed]
     # Those are of the make that runs this.
     inherited = ("MAKEFLAGS", "MFLAGS", "MAKELEVEL", "FLAVOUR", *HANDED_ON)
     environment = {name: value for name, value in os.environ.items() if name not in inherited}
