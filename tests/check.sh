@@ -12,6 +12,14 @@ cd "$(dirname "$0")/.." || exit 1
 suites_begin build/check "$@"
 run=(make --no-print-directory)
 
+# Every new node fills its log segments with zeros, and syncs them. The suites that start hundreds of nodes keep
+# their files in memory if there is room; unit, failover, model and fail-loops always use the disk.
+in_memory=()
+if [ -z "${TMPDIR-}" ] && grep -qsP '^\S+ /dev/shm tmpfs rw(?!\S*noexec)' /proc/mounts &&
+	(($(df --output=avail -BG /dev/shm | tr -dc 0-9) >= 6)); then
+	in_memory=(env TMPDIR=/dev/shm)
+fi
+
 # Everything that two suites need is made first, so that no two of them write the same file.
 suite tools "${run[@]}" -j2 test-tools &
 ! command -v npm >/dev/null || suite typescript tests/clients/typescript/build.sh &
@@ -19,9 +27,9 @@ suite build "${run[@]}" -j2 system-programs build/release/tests/kv.a
 wait
 
 # These suites mostly wait for nodes.
-suite system "${run[@]}" system TESTS='--jobs 8' &
-suite clients "${run[@]}" check-clients &
-suite compat "${run[@]}" compat &
+suite system "${in_memory[@]}" "${run[@]}" system TESTS='--jobs 8' &
+suite clients "${in_memory[@]}" "${run[@]}" check-clients &
+suite compat "${in_memory[@]}" "${run[@]}" compat &
 {
 	suite failover "${run[@]}" failover
 	suite model "${run[@]}" model-check
