@@ -6,6 +6,7 @@ subscription are queued for it from the first one on, all others in `notificatio
 """
 
 import collections
+import functools
 import os
 import queue
 import select
@@ -70,12 +71,19 @@ def event(type="happened", data=b"", id=None, **more):
     return {"type": type, "data": data, "id": id if id is not None else new_id(), **more}
 
 
+@functools.cache
+def tls_context(path, _content):
+    """Creating a context takes longer than a handshake. The content is an argument because tests replace the file."""
+    return ssl.create_default_context(cafile=path)
+
+
 class EncryptedSocket:
     """A socket of Python's ssl that one thread may read while others write. All that ssl checks is checked, with the
     certificate of the cluster as the only one that is trusted."""
 
     def __init__(self, connection, certificate):
-        context = ssl.create_default_context(cafile=certificate)
+        with open(certificate, "rb") as file:
+            context = tls_context(certificate, file.read())
         self._tls = context.wrap_socket(connection, server_hostname="annal.cluster")
         self._tls.setblocking(False)
         self._lock = threading.Lock()

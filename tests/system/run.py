@@ -43,9 +43,10 @@ def batches_of(suite: unittest.TestSuite) -> list[list[unittest.TestCase]]:
     Classes that use the shared clusters are short and come last, so that those clusters do not idle during the others.
     """
     batches = []
-    for kind, tests in itertools.groupby(tests_of(suite), type):
+    for kind, group in itertools.groupby(tests_of(suite), type):
+        tests = list(group)
         together = has_class_fixture(kind) or issubclass(kind, SharedCase)
-        batches += [list(tests)] if together else [[test] for test in tests]
+        batches += [tests] if together else [[test] for test in tests]
     return sorted(batches, key=lambda batch: isinstance(batch[0], SharedCase))
 
 

@@ -7,7 +7,7 @@ import unittest
 import urllib.request
 
 from annal_rpc import ConnectionLost, NoAnswer, RpcError, event
-from case import OwnCase, SharedCase
+from case import OwnCase
 from cluster import program
 
 EXIT_DAMAGED = 4
@@ -102,8 +102,12 @@ class DivergenceTest(OwnCase):
         self.assert_only_the_mutant_stops(node, process)
 
 
-class IdleTest(SharedCase):
+class IdleTest(OwnCase):
+    """A shared cluster is not idle: it expires what other tests have left."""
+
     def test_comparing_writes_nothing(self):
+        self.leader = self.cluster.leader()
+        self.client = self.connect(self.leader)
         self.append(self.client, self.new_stream())
         self.cluster.wait_converged()
         before = self.client.call("stats")
