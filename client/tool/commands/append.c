@@ -411,9 +411,17 @@ static enum tool_exit run(struct tool *tool)
 			arguments->checkpoint.consumer != NULL ? &arguments->checkpoint : NULL,
 		.want_conflict_events = arguments->missed,
 	};
+
+	signal(SIGPIPE, SIG_IGN);
 	enum tool_exit outcome =
 		arguments->path != NULL ? append_batch(tool, &append) : append_one(tool, &append);
 
+	/* Reporting a failure would make a script append the events again. */
+	if (outcome == TOOL_DONE && (fflush(stdout) != 0 || ferror(stdout))) {
+		tool_complain("append: the events are stored, but the result cannot be written to "
+			      "stdout");
+		clearerr(stdout);
+	}
 	for (size_t i = 0; i < arguments->conditions_count; i++)
 		tool_query_free(arguments->queries[i]);
 	buffer_close(&arguments->data);

@@ -347,12 +347,15 @@ static enum tool_exit run_event(struct tool *tool)
 	}
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, "event");
-	bool written = true;
+	bool written = true, erased = annal_page_is_erased(page, page->events[0].position);
 
 	if (tool_format(tool) == TOOL_FORMAT_TABLE) {
 		print_one(&page->events[0]);
+		if (erased)
+			print_part("erased", annal_text("true"));
 	} else {
 		tool_printer_begin(&printer, tool_format(tool));
+		printer.erased = erased;
 		written = tool_print_event(&printer, &page->events[0]);
 		tool_printer_end(&printer);
 	}

@@ -250,7 +250,7 @@ static enum tool_exit run(struct tool *tool)
 						     .skip_erased = arguments->skip_erased};
 	struct annal_subscription *subscription;
 
-	tool_catch_interruption();
+	tool_catch_interruption_after_writes();
 	if (find_begin(tool->client, arguments, &subscribe) != ANNAL_OK ||
 	    annal_subscribe_with(tool->client, &subscribe, &more, &subscription) != ANNAL_OK)
 		return tool_failed(tool->client, "tail");

@@ -20,9 +20,10 @@ static void interrupt(int signal_number)
 	tool_interrupted = 1;
 }
 
-void tool_catch_interruption(void)
+static void catch_interruption(int flags)
 {
-	const struct sigaction action = {.sa_handler = interrupt, .sa_flags = (int)SA_RESETHAND};
+	const struct sigaction action = {.sa_handler = interrupt,
+					 .sa_flags = (int)SA_RESETHAND | flags};
 	struct sigaction hangup;
 
 	tool_interrupted = 0;
@@ -31,6 +32,16 @@ void tool_catch_interruption(void)
 	/* A closed terminal interrupts, too, unless nohup has made the signal ignored. */
 	if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler == SIG_DFL)
 		sigaction(SIGHUP, &action, NULL);
+}
+
+void tool_catch_interruption(void)
+{
+	catch_interruption(0);
+}
+
+void tool_catch_interruption_after_writes(void)
+{
+	catch_interruption(SA_RESTART);
 }
 
 /* ---- errors ---- */

@@ -64,6 +64,8 @@ struct tool_command {
 /* SIGINT or SIGTERM came since tool_catch_interruption(). A second one ends the program at once. */
 extern volatile sig_atomic_t tool_interrupted;
 void tool_catch_interruption(void);
+/* The same, but a write to a slow pipe is finished first, so that the reader gets no partial line. */
+void tool_catch_interruption_after_writes(void);
 
 /* Copies as much as fits, and ends it with a zero. */
 void tool_copy_text(char *into, size_t size, struct annal_bytes text);

@@ -9,6 +9,7 @@ struct script {
 	uint64_t index; /* of the condition that they fail for */
 	uint64_t after; /* that the last append expected: a position, or a version of S */
 	int appends;
+	uint64_t first_version; /* as the last page reports it */
 };
 
 static void answer_read(struct peer_request *request, const struct script *script)
@@ -24,7 +25,8 @@ static void answer_read(struct peer_request *request, const struct script *scrip
 	bool end = first >= script->stored;
 
 	peer_result(request);
-	mp_write_map(request->out, 5);
+	mp_write_map(request->out, 6);
+	wire_write_number(request->out, "first_version", end ? script->first_version : 1);
 	mp_write_string(request->out, "events");
 	mp_write_array(request->out, first <= script->stored);
 	if (first <= script->stored)
@@ -98,6 +100,7 @@ struct decided {
 	const char *stream; /* of what is made; NULL: nothing is */
 	size_t calls, counts[64];
 	size_t conditions;
+	uint64_t deleted; /* the number of leading events that it must not see */
 };
 
 static void note(void *arg, const struct annal_event *events, size_t count,
@@ -110,7 +113,7 @@ static void note(void *arg, const struct annal_event *events, size_t count,
 	struct decided *decided = arg;
 
 	for (size_t i = 0; i < count; i++)
-		assert_int_equal(events[i].version, i + 1);
+		assert_int_equal(events[i].version, decided->deleted + i + 1);
 	if (decided->calls < COUNT_OF(decided->counts))
 		decided->counts[decided->calls] = count;
 	decided->calls++;
@@ -165,6 +168,17 @@ static void another_stream_is_written_if_this_one_has_not_changed(void **state)
 	assert_int_equal(script.after, 2);
 }
 
+static void events_deleted_between_two_pages_are_dropped(void **state)
+{
+	struct script script = {.stored = 3, .first_version = 3};
+	struct decided decided = {.stream = "S", .deleted = 2};
+
+	(void)state;
+	assert_int_equal(run(&script, true, &decided, 0, NULL), ANNAL_OK);
+	assert_int_equal(decided.counts[0], 1);
+	assert_int_equal(script.after, 3);
+}
+
 static void nothing_may_be_the_decision(void **state)
 {
 	struct script script = {.stored = 1};
@@ -212,6 +226,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(it_decides_again_with_what_was_first),
 		cmocka_unit_test(another_stream_is_written_if_this_one_has_not_changed),
+		cmocka_unit_test(events_deleted_between_two_pages_are_dropped),
 		cmocka_unit_test(nothing_may_be_the_decision),
 		cmocka_unit_test(it_gives_up_when_the_time_is_over),
 		cmocka_unit_test(a_condition_of_the_decision_ends_it),

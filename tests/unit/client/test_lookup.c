@@ -9,13 +9,14 @@
 
 static atomic_bool over; /* ends the lookups that never answer */
 static atomic_int lookups;
+static char dead_port[8]; /* of the first addresses of the name "several" */
 
 static int is_named(const char *host, const char *name)
 {
 	return host != NULL && strcmp(host, name) == 0;
 }
 
-/* Replaces getaddrinfo() of the C library for the names "silent" and "slow". */
+/* Replaces getaddrinfo() of the C library for the names "silent", "slow" and "several". */
 int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
 		struct addrinfo **found)
 {
@@ -31,6 +32,12 @@ int getaddrinfo(const char *host, const char *service, const struct addrinfo *hi
 		if (atomic_load(&over))
 			return EAI_AGAIN;
 		usleep(10000);
+	}
+	if ((hints->ai_flags & AI_NUMERICHOST) == 0 && is_named(host, "several")) {
+		for (int i = 0; i < 3; i++, found = &(*found)->ai_next)
+			assert_int_equal(
+				next("127.0.0.1", i < 2 ? dead_port : service, hints, found), 0);
+		return 0;
 	}
 	return next(host, service, hints, found);
 }
@@ -123,6 +130,38 @@ static void a_name_that_takes_longer_than_a_call_is_found_by_a_later_one(void **
 	peers_end(&peers);
 }
 
+/* Nothing accepts at the first two addresses. Once the backlog is full, not even the kernel responds. */
+static void a_name_is_reached_although_its_first_addresses_are_silent(void **state)
+{
+	const struct annal_subscribe subscribe = {.stream = "S"};
+	struct annal_subscription *subscription;
+	struct sockaddr_in address = {.sin_family = AF_INET,
+				      .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	socklen_t size = sizeof address;
+	int dead = socket(AF_INET, SOCK_STREAM, 0);
+	struct peers peers;
+
+	(void)state;
+	assert_int_equal(bind(dead, (struct sockaddr *)&address, size), 0);
+	assert_int_equal(listen(dead, 0), 0);
+	getsockname(dead, (struct sockaddr *)&address, &size);
+	snprintf(dead_port, sizeof dead_port, "%u", (unsigned)ntohs(address.sin_port));
+	peers_begin(&peers, serve, NULL, "");
+	for (int subscribes = 0; subscribes < 2; subscribes++) {
+		struct annal_client *client = client_of("several", strchr(peers.addresses[0], ':'),
+							"timeout_ms=30000&follow=off");
+
+		assert_int_equal(subscribes ? annal_subscribe(client, &subscribe, &subscription)
+					    : append_one(client),
+				 ANNAL_OK);
+		if (subscribes)
+			annal_subscription_free(subscription);
+		annal_client_free(client);
+	}
+	peers_end(&peers);
+	close(dead);
+}
+
 static int give_up(void **state)
 {
 	(void)state;
@@ -135,6 +174,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_silent_name_server_holds_no_call),
+		cmocka_unit_test(a_name_is_reached_although_its_first_addresses_are_silent),
 		cmocka_unit_test(a_deadline_is_kept_while_a_name_is_looked_up),
 		cmocka_unit_test(a_name_that_takes_longer_than_a_call_is_found_by_a_later_one),
 	};

@@ -36,7 +36,9 @@ async function storedBehind(position: number): Promise<number | null> {
 async function rowOf(checkpoint: Checkpoint, lastEvent: number, now: number): Promise<Row> {
   const behind = Math.max(0, lastEvent - checkpoint.position);
   const since = behind === 0 ? null : await storedBehind(checkpoint.position);
-  return { ...checkpoint, behind, seconds: since === null ? 0 : (now - since) / 1000 };
+  // Later events that were deleted or have expired are no lag, as in the metrics.
+  if (since === null) return { ...checkpoint, behind: 0, seconds: 0 };
+  return { ...checkpoint, behind, seconds: (now - since) / 1000 };
 }
 
 export class Consumers extends Component<Record<string, never>, State> {
