@@ -443,14 +443,6 @@ bool mp_read_whole(struct mp_reader *reader, uint64_t *value)
 	       advance_if(reader, mp_whole(peek_number(reader, &number, &size), value), &size);
 }
 
-bool mp_read_signed(struct mp_reader *reader, int64_t *value)
-{
-	msgpack_object number;
-	size_t size;
-
-	return advance_if(reader, mp_signed(peek_number(reader, &number, &size), value), &size);
-}
-
 /* Reads a length, then `header` bytes and as many as the length says. All must be there. */
 static inline bool take_blob(struct mp_reader *reader, size_t header, size_t length,
 			     struct span *value)

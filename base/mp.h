@@ -94,12 +94,8 @@ static inline bool mp_read_nil(struct mp_reader *reader)
 bool mp_read_bool(struct mp_reader *reader, bool *value);
 bool mp_read_u64(struct mp_reader *reader, uint64_t *value); /* not for negative values */
 bool mp_read_i64(struct mp_reader *reader, int64_t *value);  /* not above INT64_MAX */
-/*
- * The same for values from clients. They also accept a float that is a whole number, because some
- * libraries pack all large numbers like that.
- */
+/* Also accepts a float without a fraction, like mp_whole. */
 bool mp_read_whole(struct mp_reader *reader, uint64_t *value);
-bool mp_read_signed(struct mp_reader *reader, int64_t *value);
 bool mp_read_str(struct mp_reader *reader, struct span *value);
 bool mp_read_bin(struct mp_reader *reader, struct span *value);
 bool mp_read_long_bytes(struct mp_reader *reader, struct span *value);

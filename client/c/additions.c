@@ -1,6 +1,6 @@
 #include "client/c/additions.h"
 
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
 static const struct {
 	enum feature feature;
@@ -26,16 +26,12 @@ static const struct {
 
 unsigned features_decode(struct span names)
 {
-	struct mp_reader reader = mp_reader_of(names);
+	MP_UNPACK(list, names);
 	unsigned features = 0;
-	struct span name;
-	uint32_t count;
 
-	if (names.size == 0 || !mp_read_array(&reader, &count))
-		return 0;
-	while (count-- > 0 && mp_read_str(&reader, &name))
+	for (uint32_t name = 0; name < mp_count(list); name++)
 		for (size_t i = 0; i < COUNT; i++)
-			if (span_equal_string(name, known[i].name))
+			if (mp_equals(mp_at(list, name), known[i].name))
 				features |= known[i].feature;
 	return features;
 }

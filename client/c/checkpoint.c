@@ -7,7 +7,6 @@
 struct checkpoints {
 	struct annal_checkpoints public; /* must be first: the user gives a pointer to it back */
 	struct annal_checkpoint_info *items;
-	size_t capacity;
 	uint8_t *raw;
 };
 
@@ -48,22 +47,16 @@ enum annal_code annal_checkpoint_delete(struct annal_client *client, const char 
 
 /* ---- read ---- */
 
-static bool decode_checkpoint(struct span map, struct annal_checkpoint_info *info, uint64_t *head)
+static bool decode_checkpoint(const msgpack_object *map, struct annal_checkpoint_info *info,
+			      uint64_t *head)
 {
-	struct span position = {
-		0}; /* raw, because every number is a valid position and none can mean that it is missing */
 	const struct decode_field fields[] = {{"consumer", DECODE_TEXT, &info->consumer},
-					      {"position", DECODE_RAW, &position},
 					      {"epoch", DECODE_U64, &info->epoch},
 					      {"updated", DECODE_I64, &info->updated_ns},
 					      {"head", DECODE_U64, head}};
 
 	*info = (struct annal_checkpoint_info){0};
-	if (!DECODE_FIELDS(map, fields))
-		return false;
-	struct mp_reader reader = mp_reader_of(position);
-
-	return mp_read_u64(&reader, &info->position);
+	return DECODE_MAP(map, fields) && mp_u64(mp_get(map, "position"), &info->position);
 }
 
 enum annal_code annal_checkpoint_get(struct annal_client *client, const char *consumer,
@@ -82,7 +75,9 @@ enum annal_code annal_checkpoint_get(struct annal_client *client, const char *co
 
 	if (code != ANNAL_OK)
 		return code;
-	if (!decode_checkpoint(answer, &decoded, &head))
+	MP_UNPACK(map, answer);
+
+	if (!decode_checkpoint(map, &decoded, &head))
 		return call_bad_answer(client, "checkpoint_get");
 	client_observe(client, head);
 	decoded.consumer = annal_text(consumer);
@@ -101,37 +96,24 @@ void annal_checkpoints_free(struct annal_checkpoints *checkpoints)
 	memory_free(whole);
 }
 
-static bool read_checkpoints(struct span array, struct checkpoints *list)
-{
-	struct mp_reader reader = mp_reader_of(array);
-	uint32_t count;
-	uint64_t head;
-	struct span map;
-
-	if (array.size == 0 || !mp_read_array(&reader, &count) || count > LIMIT_NAMES)
-		return false;
-	for (uint32_t i = 0; i < count; i++) {
-		list->items =
-			decode_make_room(list->items, i, &list->capacity, sizeof list->items[0]);
-		if (!mp_read_raw(&reader, &map) || !decode_checkpoint(map, &list->items[i], &head))
-			return false;
-	}
-	list->public.items = list->items;
-	list->public.count = count;
-	return true;
-}
-
 static bool decode_checkpoints(struct span answer, struct checkpoints *list)
 {
+	MP_UNPACK(map, answer);
+	const msgpack_object *array = mp_get(map, "checkpoints");
 	struct annal_checkpoints *public = &list->public;
-	struct span array = {0};
-	const struct decode_field fields[] = {{"checkpoints", DECODE_RAW, &array},
-					      {"next", DECODE_TEXT, &public->next},
+	const struct decode_field fields[] = {{"next", DECODE_TEXT, &public->next},
 					      {"end", DECODE_BOOL, &public->end},
 					      {"head", DECODE_U64, &public->head}};
+	uint64_t head;
 
-	return DECODE_FIELDS(answer, fields) && read_checkpoints(array, list) &&
-	       (public->end || public->next.size > 0);
+	public->items = list->items = decode_new_items(array, LIMIT_NAMES, sizeof list->items[0]);
+	if (list->items == NULL)
+		return false;
+	for (uint32_t i = 0; i < mp_count(array); i++)
+		if (!decode_checkpoint(mp_at(array, i), &list->items[i], &head))
+			return false;
+	public->count = mp_count(array);
+	return DECODE_MAP(map, fields) && (public->end || public->next.size > 0);
 }
 
 enum annal_code annal_checkpoint_list(struct annal_client *client, const struct annal_list *list,

@@ -211,7 +211,7 @@ enum annal_code annal_stream_undelete_until(struct annal_client *client, const c
 
 /* ---- cluster ---- */
 
-static bool decode_member(struct span map, struct annal_member *member)
+static bool decode_member(const msgpack_object *map, struct annal_member *member)
 {
 	const struct decode_field fields[] = {
 		{"id", DECODE_U64, &member->id},
@@ -229,22 +229,18 @@ static bool decode_member(struct span map, struct annal_member *member)
 					.head = ANNAL_ABSENT,
 					.lag = ANNAL_ABSENT,
 					.last_contact_ms = ANNAL_ABSENT};
-	return DECODE_FIELDS(map, fields);
+	return DECODE_MAP(map, fields);
 }
 
 static bool decode_members(struct span array, struct annal_cluster_status *status)
 {
-	struct mp_reader reader = mp_reader_of(array);
-	struct span map;
-	uint32_t count;
+	MP_UNPACK(list, array);
 
-	if (array.size == 0 || !mp_read_array(&reader, &count) || count > ANNAL_NODES_MAX)
-		return false;
-	for (uint32_t i = 0; i < count; i++)
-		if (!mp_read_raw(&reader, &map) || !decode_member(map, &status->nodes[i]))
+	for (uint32_t i = 0; i < mp_count(list); i++)
+		if (i == ANNAL_NODES_MAX ||
+		    !decode_member(mp_at(list, i), &status->nodes[status->nodes_count++]))
 			return false;
-	status->nodes_count = count;
-	return true;
+	return mp_is(list, MSGPACK_OBJECT_ARRAY);
 }
 
 enum annal_code annal_cluster_status(struct annal_client *client,

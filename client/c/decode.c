@@ -214,7 +214,6 @@ static bool read_events(struct mp_reader *reader, struct decode_events *events)
 
 	events->count = 0;
 	events->tags_count = 0;
-	events->found = true;
 	if (!mp_read_array(reader, &count))
 		return false;
 	for (uint32_t i = 0; i < count; i++)
@@ -245,85 +244,124 @@ bool decode_event(struct span event, struct decode_events *events)
 
 /* ---- maps ---- */
 
-static bool read_field(struct mp_reader *reader, const struct decode_field *field)
+static const struct decode_field *find_field(struct span key, const struct decode_field *fields,
+					     size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		if (span_equal_string(key, fields[i].name))
+			return &fields[i];
+	return NULL;
+}
+
+/* `encoded` is the value's bytes, or empty if the value is part of an unpacked map. */
+static bool read_field(const msgpack_object *value, struct span encoded,
+		       const struct decode_field *field)
 {
 	struct span span;
 
-	if (mp_read_nil(reader))
+	if (field == NULL || mp_is(value, MSGPACK_OBJECT_NIL))
 		return true;
 	switch (field->type) {
 	case DECODE_U64:
-		return mp_read_u64(reader, field->into);
+		return mp_u64(value, field->into);
 	case DECODE_I64:
-		return mp_read_i64(reader, field->into);
+		return mp_i64(value, field->into);
 	case DECODE_BOOL:
-		return mp_read_bool(reader, field->into);
+		return mp_bool(value, field->into);
 	case DECODE_RAW:
-		return mp_read_raw(reader, field->into);
-	case DECODE_EVENTS:
-		return read_events(reader, field->into);
+		*(struct span *)field->into = encoded.size > 0 ? encoded : mp_encoded(value);
+		return true;
 	case DECODE_TEXT:
-		if (!mp_read_str(reader, &span))
-			return false;
-		break;
 	case DECODE_BIN:
-		if (!mp_read_bytes(reader, &span))
-			return false;
 		break;
 	}
+	if (!(field->type == DECODE_TEXT ? mp_str(value, &span) : mp_bytes(value, &span)))
+		return false;
 	*(struct annal_bytes *)field->into = decode_bytes(span);
 	return true;
 }
 
-bool decode_fields(struct span map, const struct decode_field *fields, size_t count)
+bool decode_map(const msgpack_object *map, const struct decode_field *fields, size_t count)
 {
-	struct mp_reader reader = mp_reader_of(map);
-	uint32_t pairs;
 	struct span key;
 
-	if (map.size == 0 || !mp_read_map(&reader, &pairs))
-		return false;
-	while (pairs-- > 0) {
-		size_t i = 0;
+	for (uint32_t i = 0; i < mp_pairs(map); i++)
+		if (!mp_str(&map->via.map.ptr[i].key, &key) ||
+		    !read_field(&map->via.map.ptr[i].val, (struct span){0},
+				find_field(key, fields, count)))
+			return false;
+	return mp_is(map, MSGPACK_OBJECT_MAP);
+}
 
+bool decode_fields(struct span map, const struct decode_field *fields, size_t count)
+{
+	MP_UNPACK(unpacked, map);
+
+	return decode_map(unpacked, fields, count);
+}
+
+bool decode_page(struct span map, struct decode_events *events, const struct decode_field *fields,
+		 size_t count)
+{
+	struct mp_reader reader = mp_reader_of(map);
+	bool has_events = false;
+	struct span key, encoded;
+	uint32_t pairs = 0;
+
+	(void)mp_read_map(&reader, &pairs);
+	while (pairs-- > 0) {
 		if (!mp_read_str(&reader, &key))
 			return false;
-		while (i < count && !span_equal_string(key, fields[i].name))
-			i++;
-		if (i < count ? !read_field(&reader, &fields[i]) : !mp_read_skip(&reader))
+		bool is_events = span_equal_string(key, "events");
+
+		if (is_events ? !read_events(&reader, events) : !mp_read_raw(&reader, &encoded))
+			return false;
+		has_events |= is_events;
+		if (is_events)
+			continue;
+		MP_UNPACK(value, encoded);
+
+		if (!read_field(value, encoded, find_field(key, fields, count)))
 			return false;
 	}
-	return true;
+	return has_events;
+}
+
+void *decode_new_items(const msgpack_object *array, uint32_t count_max, size_t item_size)
+{
+	bool is_valid = mp_is(array, MSGPACK_OBJECT_ARRAY) && mp_count(array) <= count_max;
+
+	return is_valid ? memory_zeroed(mp_count(array), item_size) : NULL;
 }
 
 /* ---- answers ---- */
 
-static bool read_versions(struct span map, struct annal_append_result *result,
+static bool read_versions(const msgpack_object *map, struct annal_append_result *result,
 			  struct decode_versions *versions)
 {
-	struct mp_reader reader = mp_reader_of(map);
-	uint32_t pairs;
 	struct span stream;
 	uint64_t version;
 
-	if (!mp_read_map(&reader, &pairs) || pairs > LIMIT_APPEND_EVENTS)
+	if (!mp_is(map, MSGPACK_OBJECT_MAP) || mp_pairs(map) > LIMIT_APPEND_EVENTS)
 		return false;
-	for (uint32_t i = 0; i < pairs; i++) {
-		if (!mp_read_str(&reader, &stream) || !mp_read_u64(&reader, &version))
+	for (uint32_t i = 0; i < mp_pairs(map); i++) {
+		if (!mp_str(&map->via.map.ptr[i].key, &stream) ||
+		    !mp_u64(&map->via.map.ptr[i].val, &version))
 			return false;
 		versions->items = decode_make_room(versions->items, i, &versions->capacity,
 						   sizeof versions->items[0]);
 		versions->items[i] = (struct annal_stream_version){decode_bytes(stream), version};
 	}
 	result->versions = versions->items;
-	result->versions_count = pairs;
+	result->versions_count = mp_pairs(map);
 	return true;
 }
 
 bool decode_append_result(struct span map, bool has_events, struct annal_append_result *result,
 			  struct decode_versions *versions)
 {
-	struct span raw_versions = {0};
+	MP_UNPACK(response, map);
+	const msgpack_object *by_stream = mp_get(response, "versions");
 	const struct decode_field fields[] = {
 		{"first_position", DECODE_U64, &result->first_position},
 		{"position", DECODE_U64, &result->position},
@@ -331,14 +369,13 @@ bool decode_append_result(struct span map, bool has_events, struct annal_append_
 		{"version", DECODE_U64, &result->version},
 		{"created", DECODE_I64, &result->created_ns},
 		{"duplicate", DECODE_BOOL, &result->duplicate},
-		{"versions", DECODE_RAW, &raw_versions},
 	};
 
 	*result = (struct annal_append_result){0};
-	if (!DECODE_FIELDS(map, fields) || (has_events && result->position == 0) ||
+	if (!DECODE_MAP(response, fields) || (has_events && result->position == 0) ||
 	    result->first_position > result->position)
 		return false;
-	return raw_versions.size == 0 || read_versions(raw_versions, result, versions);
+	return by_stream == NULL || read_versions(by_stream, result, versions);
 }
 
 void decode_error_init(struct decode_error *error)
@@ -362,59 +399,38 @@ void decode_error_clear(struct decode_error *error)
 	buffer_clear(&error->raw);
 }
 
-/* A number or a word; a word of a later version counts as "any". */
-static bool read_expected(struct span raw, struct annal_expect *expected)
+/* Reads a version or a keyword. A keyword from a later release counts as "any". */
+static bool read_expected(const msgpack_object *value, struct annal_expect *expected)
 {
-	struct mp_reader reader = mp_reader_of(raw);
-	struct span word;
-
-	*expected = (struct annal_expect){.kind = ANNAL_EXPECT_ANY};
-	if (mp_read_u64(&reader, &expected->version)) {
-		expected->kind = ANNAL_EXPECT_VERSION;
-		return true;
-	}
-	if (!mp_read_str(&reader, &word))
-		return false;
-	if (span_equal_string(word, "no_stream"))
-		expected->kind = ANNAL_EXPECT_NO_STREAM;
-	else if (span_equal_string(word, "stream_exists"))
-		expected->kind = ANNAL_EXPECT_STREAM_EXISTS;
-	return true;
+	expected->kind = mp_u64(value, &expected->version)   ? ANNAL_EXPECT_VERSION
+			 : mp_equals(value, "no_stream")     ? ANNAL_EXPECT_NO_STREAM
+			 : mp_equals(value, "stream_exists") ? ANNAL_EXPECT_STREAM_EXISTS
+							     : ANNAL_EXPECT_ANY;
+	return value == NULL || expected->kind == ANNAL_EXPECT_VERSION ||
+	       mp_is(value, MSGPACK_OBJECT_STR);
 }
 
-static bool read_violation(struct span map, struct annal_violation *violation)
+static bool read_violations(const msgpack_object *array, struct decode_error *error)
 {
-	struct span expected = {0};
-	const struct decode_field fields[] = {
-		{"index", DECODE_U64, &violation->index},
-		{"stream", DECODE_TEXT, &violation->stream},
-		{"expected", DECODE_RAW, &expected},
-		{"actual", DECODE_U64, &violation->actual},
-		{"state", DECODE_TEXT, &violation->state},
-	};
-
-	*violation = (struct annal_violation){0};
-	return DECODE_FIELDS(map, fields) &&
-	       (expected.size == 0 || read_expected(expected, &violation->expect));
-}
-
-static bool read_violations(struct span array, struct decode_error *error)
-{
-	struct mp_reader reader = mp_reader_of(array);
-	uint32_t count;
-	struct span map;
-
-	if (!mp_read_array(&reader, &count) || count > VIOLATIONS_MAX)
+	memory_free(error->violations);
+	error->violations = decode_new_items(array, VIOLATIONS_MAX, sizeof error->violations[0]);
+	if (error->violations == NULL)
 		return false;
-	for (uint32_t i = 0; i < count; i++) {
-		error->violations =
-			decode_make_room(error->violations, i, &error->violations_capacity,
-					 sizeof error->violations[0]);
-		if (!mp_read_raw(&reader, &map) || !read_violation(map, &error->violations[i]))
+	for (uint32_t i = 0; i < mp_count(array); i++) {
+		struct annal_violation *violation = &error->violations[i];
+		const struct decode_field fields[] = {
+			{"index", DECODE_U64, &violation->index},
+			{"stream", DECODE_TEXT, &violation->stream},
+			{"actual", DECODE_U64, &violation->actual},
+			{"state", DECODE_TEXT, &violation->state},
+		};
+
+		if (!DECODE_MAP(mp_at(array, i), fields) ||
+		    !read_expected(mp_get(mp_at(array, i), "expected"), &violation->expect))
 			return false;
 	}
 	error->public.violations = error->violations;
-	error->public.violations_count = count;
+	error->public.violations_count = mp_count(array);
 	return true;
 }
 
@@ -431,13 +447,12 @@ bool decode_error(struct span map, struct decode_error *error)
 {
 	struct annal_error *public = &error->public;
 	struct annal_bytes code = {0}, message = {0}, outcome = {0}, reason = {0};
-	struct span violations = {0}, events = {0};
+	struct span events = {0};
 	const struct decode_field fields[] = {
 		{"code", DECODE_TEXT, &code},
 		{"message", DECODE_TEXT, &message},
 		{"outcome", DECODE_TEXT, &outcome},
 		{"reason", DECODE_TEXT, &reason},
-		{"violations", DECODE_RAW, &violations},
 		{"events", DECODE_RAW, &events},
 		{"retry_after_ms", DECODE_U64, &public->retry_after_ms},
 		{"position", DECODE_U64, &public->position},
@@ -460,9 +475,12 @@ bool decode_error(struct span map, struct decode_error *error)
 
 	decode_error_clear(error);
 	buffer_append_span(&error->raw, map);
-	if (!DECODE_FIELDS(buffer_span(&error->raw), fields) || code.size == 0)
+	MP_UNPACK(response, buffer_span(&error->raw));
+	const msgpack_object *violations = mp_get(response, "violations");
+
+	if (!DECODE_MAP(response, fields) || code.size == 0)
 		return false;
-	if (violations.size > 0 && !read_violations(violations, error))
+	if (violations != NULL && !read_violations(violations, error))
 		return false;
 	if (events.size > 0) {
 		if (!decode_events(events, &error->events))
@@ -498,15 +516,11 @@ void decode_error_set(struct decode_error *error, enum annal_code code, const ch
 
 void decode_farewell(struct span params, char text[DECODE_FAREWELL_BYTES])
 {
-	struct mp_reader reader = mp_reader_of(params);
-	struct annal_bytes code = {0}, message = {0};
-	const struct decode_field fields[] = {{"code", DECODE_TEXT, &code},
-					      {"message", DECODE_TEXT, &message}};
-	struct span map;
-	uint32_t count;
+	MP_UNPACK(list, params);
+	struct span code, message;
 
-	if (mp_read_array(&reader, &count) && count == 1 && mp_read_raw(&reader, &map) &&
-	    DECODE_FIELDS(map, fields) && code.size > 0 && message.size > 0)
+	if (mp_count(list) == 1 && mp_str(mp_get(mp_at(list, 0), "code"), &code) && code.size > 0 &&
+	    mp_str(mp_get(mp_at(list, 0), "message"), &message) && message.size > 0)
 		snprintf(text, DECODE_FAREWELL_BYTES, "it closed the connection: %.*s: %.*s",
 			 (int)code.size, (const char *)code.data, (int)message.size,
 			 (const char *)message.data);

@@ -8,7 +8,7 @@
 #ifndef CLIENT_DECODE_H
 #define CLIENT_DECODE_H
 
-#include "base/mp.h"
+#include "base/mp_tree.h"
 #include "client/c/annal.h"
 
 /* ---- messages ---- */
@@ -29,13 +29,12 @@ bool decode_message(struct span bytes, struct decode_message *message);
 /* ---- maps ---- */
 
 enum decode_type {
-	DECODE_U64,    /* uint64_t */
-	DECODE_I64,    /* int64_t */
-	DECODE_BOOL,   /* bool */
-	DECODE_TEXT,   /* struct annal_bytes, from str */
-	DECODE_BIN,    /* struct annal_bytes, from bin or str */
-	DECODE_RAW,    /* struct span: the value's bytes, whatever it is */
-	DECODE_EVENTS, /* struct decode_events, whose old events are dropped */
+	DECODE_U64,  /* uint64_t */
+	DECODE_I64,  /* int64_t */
+	DECODE_BOOL, /* bool */
+	DECODE_TEXT, /* struct annal_bytes, from str */
+	DECODE_BIN,  /* struct annal_bytes, from bin or str */
+	DECODE_RAW,  /* struct span: the value's bytes, whatever it is */
 };
 
 struct decode_field {
@@ -44,9 +43,14 @@ struct decode_field {
 	void *into; /* left alone if the map does not have the key, or has nil */
 };
 
-/* Reads the fields of a map. Keys that are not among them are ignored. */
+/* Reads the fields of a map, which is either unpacked or encoded. Other keys are ignored. */
+bool decode_map(const msgpack_object *map, const struct decode_field *fields, size_t count);
 bool decode_fields(struct span map, const struct decode_field *fields, size_t count);
+#define DECODE_MAP(map, fields)    decode_map(map, fields, sizeof(fields) / sizeof((fields)[0]))
 #define DECODE_FIELDS(map, fields) decode_fields(map, fields, sizeof(fields) / sizeof((fields)[0]))
+
+/* Allocates a zeroed item for each element. Returns NULL if the object is not an array of at most `count_max` elements. */
+void *decode_new_items(const msgpack_object *array, uint32_t count_max, size_t item_size);
 
 /* ---- events ---- */
 
@@ -55,13 +59,15 @@ struct decode_events {
 	size_t count, capacity;
 	struct annal_bytes *tags; /* of all events, one after the other */
 	size_t tags_count, tags_capacity;
-	bool found; /* set by decode_fields: the key was there */
 };
 
 void decode_events_init(struct decode_events *events);
 void decode_events_close(struct decode_events *events);
 /* Replaces the events of the list by those of a msgpack array. */
 bool decode_events(struct span array, struct decode_events *events);
+/* Like decode_fields for a page, whose key "events" is required and is read in place. */
+bool decode_page(struct span map, struct decode_events *events, const struct decode_field *fields,
+		 size_t count);
 /* One event, into a list that is emptied before. */
 bool decode_event(struct span event, struct decode_events *events);
 
@@ -84,7 +90,6 @@ struct decode_error {
 	struct annal_error public;
 	struct buffer raw;
 	struct annal_violation *violations;
-	size_t violations_capacity;
 	struct decode_events events;
 	bool outsider; /* the node that answered is no member of the cluster */
 };

@@ -189,7 +189,6 @@ enum annal_code annal_erase(struct annal_client *client, const struct annal_eras
 struct erasures {
 	struct annal_erasures public; /* must be first: the user gives a pointer to it back */
 	struct annal_erasure_status *items;
-	size_t capacity;
 	uint8_t *raw;
 };
 
@@ -208,122 +207,85 @@ void annal_erasures_free(struct annal_erasures *erasures)
 	memory_free(whole);
 }
 
-static unsigned decode_erased_fields(struct span array)
+static unsigned decode_erased_fields(const msgpack_object *names)
 {
-	struct mp_reader reader = mp_reader_of(array);
 	unsigned fields = 0;
-	struct span name;
-	uint32_t count;
 
-	if (array.size == 0 || !mp_read_array(&reader, &count))
-		return 0;
-	while (count-- > 0 && mp_read_str(&reader, &name))
-		fields |= span_equal_string(name, "data")       ? ANNAL_ERASE_DATA
-			  : span_equal_string(name, "metadata") ? ANNAL_ERASE_METADATA
-			  : span_equal_string(name, "tags")     ? ANNAL_ERASE_TAGS
-								: 0u;
+	for (uint32_t i = 0; i < mp_count(names); i++)
+		fields |= mp_equals(mp_at(names, i), "data")       ? ANNAL_ERASE_DATA
+			  : mp_equals(mp_at(names, i), "metadata") ? ANNAL_ERASE_METADATA
+			  : mp_equals(mp_at(names, i), "tags")     ? ANNAL_ERASE_TAGS
+								   : 0u;
 	return fields;
 }
 
-static bool decode_node(struct span map, struct annal_erasure_node *node)
+static bool decode_nodes(const msgpack_object *array, struct annal_erasure_status *status)
 {
-	const struct decode_field fields[] = {{"id", DECODE_U64, &node->id},
-					      {"hidden", DECODE_BOOL, &node->hidden},
-					      {"removed", DECODE_BOOL, &node->removed},
-					      {"scrubbed", DECODE_BOOL, &node->scrubbed},
-					      {"at", DECODE_I64, &node->at_ns}};
-	bool decoded = DECODE_FIELDS(map, fields);
+	struct annal_erasure_node *nodes = decode_new_items(array, LIMIT_NAMES, sizeof nodes[0]);
 
-	node->answered = node->at_ns != 0;
-	return decoded;
-}
-
-static bool decode_nodes(struct span array, struct annal_erasure_status *status)
-{
-	struct mp_reader reader = mp_reader_of(array);
-	struct annal_erasure_node *nodes = NULL;
-	size_t capacity = 0;
-	struct span map;
-	uint32_t count;
-	bool right = array.size > 0 && mp_read_array(&reader, &count);
-
-	for (uint32_t i = 0; right && i < count; i++) {
-		nodes = decode_make_room(nodes, i, &capacity, sizeof nodes[0]);
-		nodes[i] = (struct annal_erasure_node){0};
-		right = mp_read_raw(&reader, &map) && decode_node(map, &nodes[i]);
-		status->nodes_count = i + 1;
-	}
 	status->nodes = nodes;
-	return right;
+	for (uint32_t i = 0; nodes != NULL && i < mp_count(array); i++) {
+		const struct decode_field fields[] = {{"id", DECODE_U64, &nodes[i].id},
+						      {"hidden", DECODE_BOOL, &nodes[i].hidden},
+						      {"removed", DECODE_BOOL, &nodes[i].removed},
+						      {"scrubbed", DECODE_BOOL, &nodes[i].scrubbed},
+						      {"at", DECODE_I64, &nodes[i].at_ns}};
+
+		if (!DECODE_MAP(mp_at(array, i), fields))
+			return false;
+		nodes[i].answered = nodes[i].at_ns != 0;
+	}
+	status->nodes_count = mp_count(array);
+	return nodes != NULL;
 }
 
-static bool decode_backups(struct span array, struct annal_erasure_status *status)
+static bool decode_backups(const msgpack_object *array, struct annal_erasure_status *status)
 {
-	struct mp_reader reader = mp_reader_of(array);
-	struct annal_erasure_backup *backups = NULL;
-	size_t capacity = 0;
-	struct span map;
-	uint32_t count;
-	bool right = array.size > 0 && mp_read_array(&reader, &count);
+	struct annal_erasure_backup *backups =
+		decode_new_items(array, LIMIT_NAMES, sizeof backups[0]);
 
-	for (uint32_t i = 0; right && i < count; i++) {
-		backups = decode_make_room(backups, i, &capacity, sizeof backups[0]);
-		backups[i] = (struct annal_erasure_backup){0};
+	status->older_backups = backups;
+	for (uint32_t i = 0; backups != NULL && i < mp_count(array); i++) {
 		const struct decode_field fields[] = {
 			{"node", DECODE_U64, &backups[i].node},
 			{"position", DECODE_U64, &backups[i].position},
 			{"at", DECODE_I64, &backups[i].at_ns}};
 
-		right = mp_read_raw(&reader, &map) && DECODE_FIELDS(map, fields);
-		status->older_backups_count = i + 1;
+		if (!DECODE_MAP(mp_at(array, i), fields))
+			return false;
 	}
-	status->older_backups = backups;
-	return right;
+	status->older_backups_count = mp_count(array);
+	return backups != NULL;
 }
 
-static bool decode_status(struct span map, struct annal_erasure_status *status)
+static bool decode_status(const msgpack_object *map, struct annal_erasure_status *status)
 {
-	struct span nodes = {0}, backups = {0}, erased = {0}, positions = {0};
 	const struct decode_field fields[] = {{"erasure", DECODE_U64, &status->erasure},
 					      {"position", DECODE_U64, &status->position},
 					      {"created", DECODE_I64, &status->created_ns},
 					      {"events", DECODE_U64, &status->events},
 					      {"snapshots", DECODE_U64, &status->snapshots},
-					      {"fields", DECODE_RAW, &erased},
 					      {"reason", DECODE_TEXT, &status->reason},
-					      {"positions", DECODE_RAW, &positions},
-					      {"replacement", DECODE_BIN, &status->replacement},
-					      {"nodes", DECODE_RAW, &nodes},
-					      {"older_backups", DECODE_RAW, &backups}};
+					      {"replacement", DECODE_BIN, &status->replacement}};
 
-	if (!DECODE_FIELDS(map, fields))
-		return false;
-	status->fields = decode_erased_fields(erased);
-	status->positions = decode_bytes(positions);
-	return decode_nodes(nodes, status) && decode_backups(backups, status);
+	status->fields = decode_erased_fields(mp_get(map, "fields"));
+	status->positions = decode_bytes(mp_encoded(mp_get(map, "positions")));
+	return DECODE_MAP(map, fields) && decode_nodes(mp_get(map, "nodes"), status) &&
+	       decode_backups(mp_get(map, "older_backups"), status);
 }
 
 static bool decode_erasures(struct span answer, struct erasures *erasures)
 {
-	struct span array = {0}, map;
-	const struct decode_field fields[] = {{"erasures", DECODE_RAW, &array},
-					      {"next", DECODE_U64, &erasures->public.next}};
-	uint32_t count;
+	MP_UNPACK(map, answer);
+	const msgpack_object *array = mp_get(map, "erasures");
+	const struct decode_field fields[] = {{"next", DECODE_U64, &erasures->public.next}};
 
-	if (!DECODE_FIELDS(answer, fields) || array.size == 0)
-		return false;
-	struct mp_reader reader = mp_reader_of(array);
-	bool right = mp_read_array(&reader, &count);
-
-	for (uint32_t i = 0; right && i < count; i++) {
-		erasures->items = decode_make_room(erasures->items, i, &erasures->capacity,
-						   sizeof erasures->items[0]);
-		erasures->items[i] = (struct annal_erasure_status){0};
-		erasures->public.count = i + 1;
-		right = mp_read_raw(&reader, &map) && decode_status(map, &erasures->items[i]);
-	}
-	erasures->public.items = erasures->items;
-	return right;
+	erasures->public.items = erasures->items =
+		decode_new_items(array, LIMIT_NAMES, sizeof erasures->items[0]);
+	for (uint32_t i = 0; erasures->items != NULL && i < mp_count(array); i++)
+		if (!decode_status(mp_at(array, i), &erasures->items[erasures->public.count++]))
+			return false;
+	return erasures->items != NULL && DECODE_MAP(map, fields);
 }
 
 enum annal_code annal_erasure_status(struct annal_client *client, uint64_t erasure, uint64_t before,

@@ -1,24 +1,19 @@
 #include "client/c/marks.h"
 
-#include "base/mp.h"
+#include "base/mp_tree.h"
 
 bool marks_decode(struct marks *marks, struct span array)
 {
-	struct mp_reader reader = mp_reader_of(array);
+	MP_UNPACK(list, array);
 	uint64_t position;
-	uint32_t count;
 
 	buffer_clear(&marks->positions);
-	if (array.size == 0)
-		return true;
-	if (!mp_read_array(&reader, &count))
-		return false;
-	for (uint32_t i = 0; i < count; i++) {
-		if (!mp_read_u64(&reader, &position))
+	for (uint32_t i = 0; i < mp_count(list); i++) {
+		if (!mp_u64(mp_at(list, i), &position))
 			return false;
 		buffer_append(&marks->positions, &position, sizeof position);
 	}
-	return true;
+	return array.size == 0 || mp_is(list, MSGPACK_OBJECT_ARRAY);
 }
 
 /* A page may go backward. */

@@ -8,7 +8,6 @@
 struct names {
 	struct annal_names public; /* must be first: the user gives a pointer to it back */
 	struct annal_name *items;
-	size_t capacity;
 	uint8_t *raw;
 };
 
@@ -60,36 +59,23 @@ void list_begin(struct annal_client *client, struct call *call, const char *meth
 
 /* ---- answers ---- */
 
-static bool read_name(struct mp_reader *reader, struct annal_name *name)
-{
-	struct span text;
-	uint32_t count;
-
-	if (!mp_read_array(reader, &count) || count < 2 || !mp_read_str(reader, &text) ||
-	    !mp_read_u64(reader, &name->number))
-		return false;
-	name->name = decode_bytes(text);
-	while (count-- > 2)
-		if (!mp_read_skip(reader))
-			return false;
-	return true;
-}
-
+/* Each name is an array that begins with the text and a number. */
 static bool read_names(struct span array, struct names *names)
 {
-	struct mp_reader reader = mp_reader_of(array);
-	uint32_t count;
+	MP_UNPACK(list, array);
+	struct span text;
 
-	if (array.size == 0 || !mp_read_array(&reader, &count) || count > LIMIT_NAMES)
+	names->public.items = names->items =
+		decode_new_items(list, LIMIT_NAMES, sizeof names->items[0]);
+	if (names->items == NULL)
 		return false;
-	for (uint32_t i = 0; i < count; i++) {
-		names->items =
-			decode_make_room(names->items, i, &names->capacity, sizeof names->items[0]);
-		if (!read_name(&reader, &names->items[i]))
+	for (uint32_t i = 0; i < mp_count(list); i++) {
+		if (!mp_str(mp_at(mp_at(list, i), 0), &text) ||
+		    !mp_u64(mp_at(mp_at(list, i), 1), &names->items[i].number))
 			return false;
+		names->items[i].name = decode_bytes(text);
 	}
-	names->public.items = names->items;
-	names->public.count = count;
+	names->public.count = mp_count(list);
 	return true;
 }
 

@@ -33,7 +33,6 @@ static bool decode_page_into(struct span answer, struct annal_page *page,
 			     struct decode_events *list, struct span *erased, bool *narrowed)
 {
 	const struct decode_field fields[] = {
-		{"events", DECODE_EVENTS, list},
 		{"next", DECODE_U64, &page->next},
 		{"end", DECODE_BOOL, &page->end},
 		{"head", DECODE_U64, &page->head},
@@ -45,8 +44,7 @@ static bool decode_page_into(struct span answer, struct annal_page *page,
 	};
 
 	*narrowed = false;
-	list->found = false;
-	if (!DECODE_FIELDS(answer, fields) || !list->found)
+	if (!decode_page(answer, list, fields, sizeof fields / sizeof fields[0]))
 		return false;
 	page->events = list->events;
 	page->count = list->count;

@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/mp_packer.h"
 #include "base/uuid.h"
 
 #define MSGID_AT 3u /* behind array header, type and 0xce */
@@ -20,18 +21,18 @@ void wire_request_close(struct wire_request *request)
 void wire_request_begin(struct wire_request *request, const char *method, uint32_t pairs,
 			bool forwardable)
 {
-	static const uint8_t head[] = {0x94, 0x00, 0xce, 0, 0, 0, 0};
-	static const uint8_t number[] = {0xce, 0, 0, 0, 0};
 	struct buffer *bytes = &request->bytes;
 
 	buffer_clear(bytes);
-	buffer_append(bytes, head, sizeof head);
+	mp_write_array(bytes, 4);
+	mp_write_u64(bytes, 0);
+	mp_write_wide_u32(bytes, 0);
 	mp_write_string(bytes, method);
 	mp_write_array(bytes, 1);
 	mp_write_map(bytes, pairs + 1 + forwardable);
 	mp_write_string(bytes, "timeout_ms");
 	request->timeout_at = bytes->size + 1;
-	buffer_append(bytes, number, sizeof number);
+	mp_write_wide_u32(bytes, 0);
 	request->forward_at = 0;
 	request->at_least_at = 0;
 	if (forwardable) {
@@ -41,16 +42,17 @@ void wire_request_begin(struct wire_request *request, const char *method, uint32
 	}
 }
 
-void wire_request_patch(struct wire_request *request, uint32_t msgid, uint32_t timeout_ms,
-			bool forward)
+MP_PACKS void wire_request_patch(struct wire_request *request, uint32_t msgid, uint32_t timeout_ms,
+				 bool forward)
 {
-	uint8_t *data = request->bytes.data;
+	uint8_t *data = request->bytes.data, *at = data + request->forward_at;
 
 	ASSERT(request->timeout_at + 4 <= request->bytes.size);
 	bytes_set_be32(data + MSGID_AT, msgid);
 	bytes_set_be32(data + request->timeout_at, timeout_ms);
 	if (request->forward_at != 0)
-		data[request->forward_at] = forward ? 0xc3 : 0xc2;
+		(void)(forward ? msgpack_pack_true(MP_PACKER(at))
+			       : msgpack_pack_false(MP_PACKER(at)));
 }
 
 /* ---- values ---- */
@@ -157,7 +159,6 @@ void wire_write_consistency(struct wire_request *request, enum annal_consistency
 			    uint64_t at_least)
 {
 	struct buffer *buffer = &request->bytes;
-	uint8_t position[9] = {0xcf};
 
 	if (wire_consistency_pairs(consistency, at_least) == 0)
 		return;
@@ -169,8 +170,7 @@ void wire_write_consistency(struct wire_request *request, enum annal_consistency
 	mp_write_map(buffer, 1);
 	mp_write_string(buffer, "at_least");
 	request->at_least_at = buffer->size + 1;
-	bytes_set_be64(position + 1, at_least);
-	buffer_append(buffer, position, sizeof position);
+	mp_write_wide_u64(buffer, at_least);
 }
 
 void wire_request_forget_position(struct wire_request *request)

@@ -37,7 +37,7 @@ static void print_header(const struct exporter *exporter, struct span anchors)
 }
 
 /* Returns false if the map is not the next erasure. */
-static bool print_erasure(struct exporter *exporter, struct span map)
+static bool print_erasure(struct exporter *exporter, const msgpack_object *map)
 {
 	static const char *const keys[] = {"erasure",   "position",  "created", "fields",
 					   "snapshots", "positions", "scope",   "anchors"};
@@ -47,9 +47,9 @@ static bool print_erasure(struct exporter *exporter, struct span map)
 					      {"replacement", DECODE_BIN, &replacement}};
 	struct buffer text;
 
-	if (!DECODE_FIELDS(map, fields) || number != exporter->next)
+	if (!DECODE_MAP(map, fields) || number != exporter->next)
 		return false;
-	json_t *all = tool_json_from_msgpack(map), *line = json_object();
+	json_t *all = tool_json_from_tree(map), *line = json_object();
 
 	for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++) {
 		json_t *value = json_object_get(all, keys[i]);
@@ -71,16 +71,13 @@ static bool print_erasure(struct exporter *exporter, struct span map)
 
 static void print_page(struct exporter *exporter, struct annal_bytes result)
 {
-	struct span array = {0}, map;
-	const struct decode_field fields[] = {{"erasures", DECODE_RAW, &array}};
-	bool valid = DECODE_FIELDS(span_of(result.data, result.size), fields) && array.size > 0;
-	struct mp_reader reader = mp_reader_of(array);
-	uint32_t count = 0;
+	MP_UNPACK(map, decode_span(result));
+	const msgpack_object *list = mp_get(map, "erasures");
+	bool valid = mp_is(list, MSGPACK_OBJECT_ARRAY) &&
+		     (mp_count(list) > 0 || exporter->next > exporter->count);
 
-	valid = valid && mp_read_array(&reader, &count) &&
-		(count > 0 || exporter->next > exporter->count);
-	for (uint32_t i = 0; valid && i < count && exporter->next <= exporter->count; i++)
-		valid = mp_read_raw(&reader, &map) && print_erasure(exporter, map);
+	for (uint32_t i = 0; valid && i < mp_count(list) && exporter->next <= exporter->count; i++)
+		valid = print_erasure(exporter, mp_at(list, i));
 	exporter->is_malformed = !valid;
 }
 

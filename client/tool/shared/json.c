@@ -2,9 +2,8 @@
 #include "client/tool/shared/json.h"
 
 #include "base/base64.h"
-#include "base/bytes.h"
 #include "base/json/scan.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 #include "base/text.h"
 #include "client/tool/shared/cell.h"
 #include <inttypes.h>
@@ -164,104 +163,62 @@ static json_t *from_bytes(struct span bytes, bool is_text)
 	return text;
 }
 
-static json_t *from_float(struct mp_reader *reader)
-{
-	struct span raw;
-	double value = 0;
-	float narrow;
-	uint64_t bits;
-	uint32_t narrow_bits;
-
-	if (!mp_read_raw(reader, &raw))
-		return NULL;
-	if (raw.data[0] == 0xcb) {
-		bits = bytes_be64(raw.data + 1);
-		memcpy(&value, &bits, sizeof value);
-	} else {
-		narrow_bits = bytes_be32(raw.data + 1);
-		memcpy(&narrow, &narrow_bits, sizeof narrow);
-		value = (double)narrow;
-	}
-	return isfinite(value) ? json_real(value) : json_null();
-}
-
-static json_t *from_value(struct mp_reader *reader);
-
-static json_t *from_array(struct mp_reader *reader)
+static json_t *from_array(const msgpack_object *list)
 {
 	json_t *array = json_array();
-	uint32_t count;
 
-	if (!mp_read_array(reader, &count))
-		count = 0;
-	while (count-- > 0)
-		json_array_append_new(array, from_value(reader));
+	for (uint32_t i = 0; i < mp_count(list); i++)
+		json_array_append_new(array, tool_json_from_tree(mp_at(list, i)));
 	return array;
 }
 
-static json_t *from_map(struct mp_reader *reader)
+static json_t *from_map(const msgpack_object *map)
 {
 	json_t *object = json_object();
-	char key[256];
-	uint32_t pairs;
 	struct span name;
 
-	if (!mp_read_map(reader, &pairs))
-		pairs = 0;
-	while (pairs-- > 0) {
-		if (!mp_read_str(reader, &name)) {
+	for (uint32_t i = 0; i < mp_pairs(map); i++) {
+		if (!mp_str(&map->via.map.ptr[i].key, &name)) {
 			json_decref(object);
 			return NULL;
 		}
-		snprintf(key, sizeof key, "%.*s", (int)(name.size < 255 ? name.size : 255),
-			 (const char *)name.data);
-		json_object_set_new(object, key, from_value(reader));
+		json_object_setn_new(object, (const char *)name.data, name.size,
+				     tool_json_from_tree(&map->via.map.ptr[i].val));
 	}
 	return object;
 }
 
-static json_t *from_integer(struct mp_reader *reader)
-{
-	int64_t integer;
-	uint64_t large;
-
-	if (mp_read_i64(reader, &integer))
-		return json_integer(integer);
-	return mp_read_u64(reader, &large) ? json_real((double)large) : NULL;
-}
-
-/* A scanner has checked the bytes, which bounds the depth of this recursion. */
-static json_t *from_value(struct mp_reader *reader)
+json_t *tool_json_from_tree(const msgpack_object *value)
 {
 	struct span bytes;
-	bool boolean;
+	int64_t integer;
 
-	switch (mp_read_type(reader)) {
-	case MP_TYPE_NIL:
-		mp_read_nil(reader);
-		return json_null();
-	case MP_TYPE_BOOL:
-		return mp_read_bool(reader, &boolean) ? json_boolean(boolean) : NULL;
-	case MP_TYPE_INT:
-		return from_integer(reader);
-	case MP_TYPE_FLOAT:
-		return from_float(reader);
-	case MP_TYPE_STR:
-		return mp_read_str(reader, &bytes) ? from_bytes(bytes, text_is_utf8(bytes)) : NULL;
-	case MP_TYPE_BIN:
-		return mp_read_bin(reader, &bytes) ? from_bytes(bytes, false) : NULL;
-	case MP_TYPE_ARRAY:
-		return from_array(reader);
-	case MP_TYPE_MAP:
-		return from_map(reader);
+	if (value == NULL)
+		return NULL;
+	if (mp_bytes(value, &bytes))
+		return from_bytes(bytes, value->type == MSGPACK_OBJECT_STR && text_is_utf8(bytes));
+	if (mp_i64(value, &integer))
+		return json_integer(integer);
+	switch (value->type) {
+	case MSGPACK_OBJECT_BOOLEAN:
+		return json_boolean(value->via.boolean);
+	case MSGPACK_OBJECT_POSITIVE_INTEGER:
+		return json_real((double)value->via.u64);
+	case MSGPACK_OBJECT_FLOAT32:
+	case MSGPACK_OBJECT_FLOAT64:
+		return isfinite(value->via.f64) ? json_real(value->via.f64) : json_null();
+	case MSGPACK_OBJECT_ARRAY:
+		return from_array(value);
+	case MSGPACK_OBJECT_MAP:
+		return from_map(value);
 	default:
-		return mp_read_skip(reader) ? json_null() : NULL;
+		return json_null();
 	}
 }
 
 json_t *tool_json_from_msgpack(struct span value)
 {
-	struct mp_reader reader = mp_reader_of(value);
+	MP_UNPACK(unpacked, value);
 
-	return value.size > 0 ? from_value(&reader) : NULL;
+	return tool_json_from_tree(unpacked);
 }

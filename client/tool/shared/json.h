@@ -3,6 +3,7 @@
 #define CLIENT_TOOL_JSON_H
 
 #include "base/json/write.h"
+#include "base/mp_tree.h"
 #include "client/c/annal.h"
 
 #include <jansson.h>
@@ -20,5 +21,6 @@ bool tool_is_json(struct annal_bytes payload);
 json_t *tool_json_number(uint64_t value);
 /* The value as a JSON value: bin becomes hexadecimal text. NULL when it is no msgpack. */
 json_t *tool_json_from_msgpack(struct span value);
+json_t *tool_json_from_tree(const msgpack_object *value);
 
 #endif

@@ -1,5 +1,5 @@
 #include "base/bytes.h"
-#include "base/mp.h"
+#include "base/mp_tree.h"
 #include "tests/unit/unit.h"
 #include <math.h>
 #include <stdio.h>
@@ -311,10 +311,11 @@ static void floats_that_are_whole_numbers_are_read_as_those(void **state)
 
 		assert_int_equal(mp_read_whole(&reader, &whole), cases[i].is_whole);
 		assert_true((double)whole == (cases[i].is_whole ? cases[i].value : 77));
-		reader = mp_reader_of(buffer_span(&buffer));
-		assert_int_equal(mp_read_signed(&reader, &number), cases[i].is_signed);
+		assert_int_equal(mp_read_type(&reader) == MP_TYPE_END, cases[i].is_whole);
+		MP_UNPACK(value, buffer_span(&buffer));
+
+		assert_int_equal(mp_signed(value, &number), cases[i].is_signed);
 		assert_true((double)number == (cases[i].is_signed ? cases[i].value : 77));
-		assert_int_equal(mp_read_type(&reader) == MP_TYPE_END, cases[i].is_signed);
 		buffer_close(&buffer);
 	}
 }

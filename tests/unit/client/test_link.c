@@ -133,6 +133,7 @@ static void what_is_no_message_is_refused(void **state)
 		{"\xc1", "not MessagePack", 1},
 		{"HTTP/1.1 400 Bad Request\r\n\xc1", "not MessagePack", 27},
 		{"\xdd\xff\xff\xff\xff", "longer than", 5},
+		{"\xdd\x00\xf0\x00\x00", "more than 600000 values", 5},
 		{"\xc6\xff\xff\xff\xff", "longer than", 5},
 		{"\x91\x91\x91\x91\x91\x91\x91\x91\x91\x91\x91\x91\x91\x91\x91\x91\x91", "deeper",
 		 17},
