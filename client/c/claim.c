@@ -74,8 +74,7 @@ enum annal_code annal_checkpoint_advance(struct annal_client *client,
 	wire_request_begin(&call->request, "checkpoint_put", wire_checkpoint_pairs(checkpoint) + 1,
 			   true);
 	wire_write_checkpoint(&call->request.bytes, checkpoint);
-	mp_write_string(&call->request.bytes, "advance");
-	mp_write_bool(&call->request.bytes, true);
+	mp_put_bool(&call->request.bytes, "advance", true);
 	enum annal_code code = call_run(client, call, 0, &answer);
 
 	if (code != ANNAL_OK)

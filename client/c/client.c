@@ -76,8 +76,7 @@ static void write_hello(struct annal_client *client)
 	 * A node refuses keys that it does not know only if the client asks for that. Nodes of the
 	 * first release ignore this key, too.
 	 */
-	mp_write_string(&request.bytes, "strict");
-	mp_write_bool(&request.bytes, true);
+	mp_put_bool(&request.bytes, "strict", true);
 	wire_request_patch(&request, CLIENT_MSGID_HELLO, LIMIT_HANDSHAKE_MS, false);
 	client->hello = request.bytes;
 }

@@ -300,8 +300,8 @@ bool decode_fields(struct span map, const struct decode_field *fields, size_t co
 	return decode_map(unpacked, fields, count);
 }
 
-bool decode_page(struct span map, struct decode_events *events, const struct decode_field *fields,
-		 size_t count)
+bool decode_page_fields(struct span map, struct decode_events *events,
+			const struct decode_field *fields, size_t count)
 {
 	struct mp_reader reader = mp_reader_of(map);
 	bool has_events = false;

@@ -66,8 +66,8 @@ void decode_events_close(struct decode_events *events);
 /* Replaces the events of the list by those of a msgpack array. */
 bool decode_events(struct span array, struct decode_events *events);
 /* Like decode_fields for a page, whose key "events" is required and is read in place. */
-bool decode_page(struct span map, struct decode_events *events, const struct decode_field *fields,
-		 size_t count);
+bool decode_page_fields(struct span map, struct decode_events *events,
+			const struct decode_field *fields, size_t count);
 /* One event, into a list that is emptied before. */
 bool decode_event(struct span event, struct decode_events *events);
 

@@ -16,8 +16,7 @@ static void write_number_or_leave(struct buffer *into, const char *key, uint64_t
 static void write_numbers(struct buffer *into, const char *key, const uint64_t *numbers,
 			  size_t count)
 {
-	mp_write_string(into, key);
-	mp_write_array(into, (uint32_t)count);
+	mp_put_array(into, key, (uint32_t)count);
 	for (size_t i = 0; i < count; i++)
 		mp_write_u64(into, numbers[i]);
 }
@@ -33,8 +32,7 @@ static uint32_t write_events(struct buffer *into, const struct annal_erase *eras
 		return 1u + (erase->until > 0) + (erase->from > 0);
 	}
 	if (erase->ids != NULL) {
-		mp_write_string(into, "ids");
-		mp_write_array(into, (uint32_t)erase->count);
+		mp_put_array(into, "ids", (uint32_t)erase->count);
 		for (size_t i = 0; i < erase->count; i++)
 			mp_write_bin(into, span_of(erase->ids[i], ANNAL_ID_BYTES));
 		return 1;
@@ -52,8 +50,7 @@ static void write_fields(struct buffer *into, unsigned fields)
 {
 	static const char *const names[] = {"data", "metadata", "tags"};
 
-	mp_write_string(into, "fields");
-	mp_write_array(into, (uint32_t)__builtin_popcount(fields));
+	mp_put_array(into, "fields", (uint32_t)__builtin_popcount(fields));
 	for (unsigned i = 0; i < 3; i++)
 		if ((fields & 1u << i) != 0)
 			mp_write_string(into, names[i]);

@@ -38,8 +38,7 @@ static void list_begin_with(struct annal_client *client, struct call *call, cons
 	read_begin(client, call, method, list_pairs(list) + deleted);
 	if (deleted) {
 		call->needs = FEATURE_LIFE;
-		mp_write_string(bytes, "deleted");
-		mp_write_bool(bytes, true);
+		mp_put_bool(bytes, "deleted", true);
 	}
 	if (list->prefix != NULL)
 		wire_write_text(bytes, "prefix", list->prefix);
@@ -187,7 +186,6 @@ enum annal_code annal_position_at(struct annal_client *client, int64_t time_ns, 
 	if (call == NULL)
 		return ANNAL_MISUSE;
 	read_begin(client, call, "position_at", 1);
-	mp_write_string(&call->request.bytes, "time");
-	mp_write_i64(&call->request.bytes, time_ns);
+	mp_put_i64(&call->request.bytes, "time", time_ns);
 	return read_number(client, call, "position_at", "position", position);
 }

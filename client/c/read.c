@@ -44,7 +44,7 @@ static bool decode_page_into(struct span answer, struct annal_page *page,
 	};
 
 	*narrowed = false;
-	if (!decode_page(answer, list, fields, sizeof fields / sizeof fields[0]))
+	if (!decode_page_fields(answer, list, fields, sizeof fields / sizeof fields[0]))
 		return false;
 	page->events = list->events;
 	page->count = list->count;
@@ -299,8 +299,7 @@ enum annal_code annal_read_id(struct annal_client *client, const uint8_t id[ANNA
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	mp_write_string(&call->request.bytes, "id");
-	mp_write_bin(&call->request.bytes, span_of(id, ANNAL_ID_BYTES));
+	mp_put_bin(&call->request.bytes, "id", span_of(id, ANNAL_ID_BYTES));
 	return finish_read_event(client, call, page);
 }
 

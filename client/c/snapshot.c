@@ -153,8 +153,7 @@ enum annal_code annal_load_with(struct annal_client *client, const char *stream,
 	read_begin(client, call, "load", 1u + more.marks);
 	wire_write_text(&call->request.bytes, "stream", stream);
 	if (more.marks) {
-		mp_write_string(&call->request.bytes, "marks");
-		mp_write_bool(&call->request.bytes, true);
+		mp_put_bool(&call->request.bytes, "marks", true);
 	}
 	enum annal_code code = call_run(client, call, 0, &answer);
 

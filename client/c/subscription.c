@@ -171,18 +171,15 @@ static void write_request(struct annal_subscription *subscription, bool marks)
 	wire_write_number(&request.bytes, "after", subscription->after);
 	wire_write_number(&request.bytes, "window", subscription->window);
 	if (subscription->life) {
-		mp_write_string(&request.bytes, "life");
-		mp_write_bool(&request.bytes, true);
+		mp_put_bool(&request.bytes, "life", true);
 	}
 	if (marks) {
-		mp_write_string(&request.bytes, "marks");
-		mp_write_bool(&request.bytes, true);
+		mp_put_bool(&request.bytes, "marks", true);
 	}
 	if (subscription->skip_erased)
 		wire_write_text(&request.bytes, "erased", "skip");
 	if (need_leader) {
-		mp_write_string(&request.bytes, "need_leader");
-		mp_write_bool(&request.bytes, true);
+		mp_put_bool(&request.bytes, "need_leader", true);
 	}
 	wire_request_patch(&request, MSGID_SUBSCRIBE, (uint32_t)subscription->asking_ms, false);
 	link_write(&subscription->link, buffer_span(&request.bytes));

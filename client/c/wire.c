@@ -74,27 +74,23 @@ void wire_write_text(struct buffer *buffer, const char *key, const char *value)
 
 void wire_write_number(struct buffer *buffer, const char *key, uint64_t value)
 {
-	mp_write_string(buffer, key);
-	mp_write_u64(buffer, value);
+	mp_put_u64(buffer, key, value);
 }
 
 void wire_write_string(struct buffer *buffer, const char *key, struct annal_bytes value)
 {
-	mp_write_string(buffer, key);
-	mp_write_str(buffer, span_of(value.data, value.size));
+	mp_put_str(buffer, key, span_of(value.data, value.size));
 }
 
 void wire_write_bin(struct buffer *buffer, const char *key, struct annal_bytes value)
 {
-	mp_write_string(buffer, key);
-	mp_write_bin(buffer, span_of(value.data, value.size));
+	mp_put_bin(buffer, key, span_of(value.data, value.size));
 }
 
 static void write_strings(struct buffer *buffer, const char *key, const char *const *items,
 			  size_t count)
 {
-	mp_write_string(buffer, key);
-	mp_write_array(buffer, (uint32_t)count);
+	mp_put_array(buffer, key, (uint32_t)count);
 	for (size_t i = 0; i < count; i++)
 		write_text_or_nil(buffer, items != NULL ? items[i] : NULL);
 }
@@ -166,8 +162,7 @@ void wire_write_consistency(struct wire_request *request, enum annal_consistency
 		wire_write_text(buffer, "consistency", "linearizable");
 		return;
 	}
-	mp_write_string(buffer, "consistency");
-	mp_write_map(buffer, 1);
+	mp_put_map(buffer, "consistency", 1);
 	mp_write_string(buffer, "at_least");
 	request->at_least_at = buffer->size + 1;
 	mp_write_wide_u64(buffer, at_least);
@@ -270,16 +265,14 @@ static void write_write(struct buffer *buffer, const struct annal_write *write,
 		write_expect(buffer, write->expect);
 	if (first_version != 0)
 		wire_write_number(buffer, "first_version", first_version);
-	mp_write_string(buffer, "events");
-	mp_write_array(buffer, (uint32_t)write->events_count);
+	mp_put_array(buffer, "events", (uint32_t)write->events_count);
 	for (size_t i = 0; i < write->events_count; i++)
 		write_event(buffer, &write->events[i]);
 }
 
 static void write_conditions(struct buffer *buffer, const struct annal_append *append)
 {
-	mp_write_string(buffer, "condition");
-	mp_write_array(buffer, (uint32_t)append->conditions_count);
+	mp_put_array(buffer, "condition", (uint32_t)append->conditions_count);
 	for (size_t i = 0; i < append->conditions_count; i++) {
 		mp_write_map(buffer, 2);
 		mp_write_string(buffer, "fail_if");
@@ -290,8 +283,7 @@ static void write_conditions(struct buffer *buffer, const struct annal_append *a
 
 static void write_checks(struct buffer *buffer, const struct annal_append *append)
 {
-	mp_write_string(buffer, "checks");
-	mp_write_array(buffer, (uint32_t)append->checks_count);
+	mp_put_array(buffer, "checks", (uint32_t)append->checks_count);
 	for (size_t i = 0; i < append->checks_count; i++) {
 		mp_write_map(buffer, 2);
 		wire_write_text(buffer, "stream", append->checks[i].stream);
@@ -315,8 +307,8 @@ void wire_write_checkpoint(struct buffer *buffer, const struct annal_checkpoint 
 static void write_checkpoint_of(struct buffer *bytes, const struct annal_append *append,
 				const uint64_t *if_position)
 {
-	mp_write_string(bytes, "checkpoint");
-	mp_write_map(bytes, wire_checkpoint_pairs(append->checkpoint) + (if_position != NULL));
+	mp_put_map(bytes, "checkpoint",
+		   wire_checkpoint_pairs(append->checkpoint) + (if_position != NULL));
 	wire_write_checkpoint(bytes, append->checkpoint);
 	if (if_position != NULL)
 		wire_write_number(bytes, "if_position", *if_position);
@@ -337,8 +329,7 @@ static uint64_t first_version_of(const struct annal_append_options *options, siz
 static void write_writes(struct buffer *bytes, const struct annal_append *append,
 			 const struct annal_append_options *options)
 {
-	mp_write_string(bytes, "writes");
-	mp_write_array(bytes, (uint32_t)append->writes_count);
+	mp_put_array(bytes, "writes", (uint32_t)append->writes_count);
 	for (size_t i = 0; i < append->writes_count; i++) {
 		uint64_t first_version = first_version_of(options, i);
 
@@ -427,16 +418,14 @@ void wire_read_with(struct wire_request *request, const struct annal_read *read,
 			wire_write_query(bytes, read->query);
 	}
 	if (system) {
-		mp_write_string(bytes, "system");
-		mp_write_bool(bytes, true);
+		mp_put_bool(bytes, "system", true);
 	}
 	if (read->from > 0)
 		wire_write_number(bytes, "from", read->from);
 	if (more->to != NULL)
 		wire_write_number(bytes, "to", *more->to);
 	if (more->marks) {
-		mp_write_string(bytes, "marks");
-		mp_write_bool(bytes, true);
+		mp_put_bool(bytes, "marks", true);
 	}
 	if (more->skip_erased)
 		wire_write_text(bytes, "erased", "skip");

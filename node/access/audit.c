@@ -50,12 +50,9 @@ static void add_entry(struct access *access, const struct session *session, cons
 	buffer_append(&data, end, (size_t)size);
 	uuid7_generate(id);
 	mp_write_map(into, 3);
-	mp_write_string(into, "id");
-	mp_write_bin(into, span_of(id, sizeof id));
-	mp_write_string(into, "type");
-	mp_write_string(into, type);
-	mp_write_string(into, "data");
-	mp_write_bin(into, buffer_span(&data));
+	mp_put_bin(into, "id", span_of(id, sizeof id));
+	mp_put_string(into, "type", type);
+	mp_put_bin(into, "data", buffer_span(&data));
 	buffer_close(&data);
 	audit->count++;
 	audit->noted++;

@@ -58,11 +58,9 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 	buffer_init(&error);
 	audit_refusal(request, request->principal->who, STATUS_ACCESS_DENIED);
 	error_answer_begin(&error, field != NULL ? 2 : 1, STATUS_ACCESS_DENIED, message);
-	mp_write_string(&error, "needs");
-	mp_write_string(&error, needs);
+	mp_put_string(&error, "needs", needs);
 	if (field != NULL) {
-		mp_write_string(&error, field);
-		mp_write_str(&error, name);
+		mp_put_str(&error, field, name);
 	}
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);

@@ -116,10 +116,8 @@ static void ask_voter(struct account_poll *poll, uint64_t id)
 		return;
 	buffer_init(&params);
 	mp_write_map(&params, 2);
-	mp_write_string(&params, "id");
-	mp_write_u64(&params, id);
-	mp_write_string(&params, "term");
-	mp_write_u64(&params, replica_term(poll->node->replica));
+	mp_put_u64(&params, "id", id);
+	mp_put_u64(&params, "term", replica_term(poll->node->replica));
 	call->done = on_follows;
 	member_monitor_call(poll->node->member_monitor, id, call, "$follows", buffer_span(&params));
 	buffer_close(&params);
@@ -210,8 +208,7 @@ static void on_checked(struct account_check *check, bool confirmed, uint64_t pos
 	if (confirmed) {
 		buffer_init(&result);
 		mp_write_map(&result, 1);
-		mp_write_string(&result, "accounts");
-		mp_write_u64(&result, position);
+		mp_put_u64(&result, "accounts", position);
 		request_answer_result(request, buffer_span(&result));
 		buffer_close(&result);
 	} else {

@@ -141,8 +141,7 @@ static void send_events(struct audit_writer *writer)
 	mp_write_string(&message, "$audit");
 	mp_write_array(&message, 1);
 	mp_write_map(&message, 2);
-	mp_write_string(&message, "timeout_ms");
-	mp_write_u64(&message, TIMEOUT_MS);
+	mp_put_u64(&message, "timeout_ms", TIMEOUT_MS);
 	mp_write_string(&message, "events");
 	buffer_append_span(&message, buffer_span(&writer->events));
 	writer->asked = true;

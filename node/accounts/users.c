@@ -310,10 +310,8 @@ static void change_decided(struct proposal *proposal, const struct outcome *outc
 		write_refusal(change);
 	} else if (change->kind == CHANGE_MAKE) {
 		mp_write_map(answer, 2);
-		mp_write_string(answer, "token");
-		mp_write_string(answer, change->token);
-		mp_write_string(answer, "log_position");
-		mp_write_u64(answer, outcome->position);
+		mp_put_string(answer, "token", change->token);
+		mp_put_u64(answer, "log_position", outcome->position);
 	} else {
 		write_result_position(&change->write, outcome);
 	}

@@ -302,12 +302,9 @@ static void answer_result(struct backup_service *service, struct request *reques
 
 	buffer_init(&result);
 	mp_write_map(&result, 3);
-	mp_write_string(&result, "path");
-	mp_write_string(&result, service->path);
-	mp_write_string(&result, "position");
-	mp_write_u64(&result, service->progress.position);
-	mp_write_string(&result, "bytes");
-	mp_write_u64(&result, service->progress.bytes);
+	mp_put_string(&result, "path", service->path);
+	mp_put_u64(&result, "position", service->progress.position);
+	mp_put_u64(&result, "bytes", service->progress.bytes);
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
 }
@@ -391,14 +388,10 @@ static void answer_piece(struct backup_service *service, struct request *request
 
 	buffer_init(&result);
 	mp_write_map(&result, 4);
-	mp_write_string(&result, "piece");
-	mp_write_bin(&result, piece);
-	mp_write_string(&result, "end");
-	mp_write_bool(&result, piece.size == 0);
-	mp_write_string(&result, "position");
-	mp_write_u64(&result, atomic_load(&service->wanted));
-	mp_write_string(&result, "reached");
-	mp_write_u64(&result, atomic_load(&service->position));
+	mp_put_bin(&result, "piece", piece);
+	mp_put_bool(&result, "end", piece.size == 0);
+	mp_put_u64(&result, "position", atomic_load(&service->wanted));
+	mp_put_u64(&result, "reached", atomic_load(&service->position));
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
 	request_release(request);

@@ -63,9 +63,9 @@ static void answer(struct checkpoint_wait *wait)
 
 	buffer_init(&result);
 	mp_write_map(&result, 3);
-	result_u64(&result, "position", wait->found.position);
-	result_u64(&result, "epoch", wait->found.epoch);
-	result_u64(&result, "head", wait->found.head);
+	mp_put_u64(&result, "position", wait->found.position);
+	mp_put_u64(&result, "epoch", wait->found.epoch);
+	mp_put_u64(&result, "head", wait->found.head);
 	struct request *request = take(wait);
 
 	request_answer_result(request, buffer_span(&result));

@@ -66,14 +66,11 @@ static int run_get(struct read_job *job, struct store *store)
 		rc = -ENOENT;
 	} else if (rc == 0) {
 		mp_write_map(result, 5);
-		result_u64(result, "version", found.snapshot.version);
-		mp_write_string(result, "type");
-		mp_write_str(result, found.snapshot.type);
-		mp_write_string(result, "data");
-		mp_write_bin(result, found.snapshot.data);
-		mp_write_string(result, "created");
-		mp_write_i64(result, found.created);
-		result_u64(result, "head", found.head);
+		mp_put_u64(result, "version", found.snapshot.version);
+		mp_put_str(result, "type", found.snapshot.type);
+		mp_put_bin(result, "data", found.snapshot.data);
+		mp_put_i64(result, "created", found.created);
+		mp_put_u64(result, "head", found.head);
 	}
 	buffer_close(&found.record);
 	return rc;
@@ -186,8 +183,7 @@ static void write_no_stream(struct buffer *into, const struct violation *violati
 								     : STATUS_STREAM_TOMBSTONED;
 
 	error_answer_begin(into, 1, code, status_meaning(code));
-	mp_write_string(into, "stream");
-	mp_write_str(into, violation->expected.stream);
+	mp_put_str(into, "stream", violation->expected.stream);
 }
 
 static void put_decided(struct proposal *proposal, const struct outcome *outcome)

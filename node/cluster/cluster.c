@@ -23,18 +23,6 @@
 
 /* ---- writing ---- */
 
-static void write_text(struct buffer *into, const char *name, const char *value)
-{
-	mp_write_string(into, name);
-	mp_write_string(into, value);
-}
-
-static void write_number(struct buffer *into, const char *name, uint64_t value)
-{
-	mp_write_string(into, name);
-	mp_write_u64(into, value);
-}
-
 static void write_number_or_nil(struct buffer *into, const char *name, bool known, uint64_t value)
 {
 	mp_write_string(into, name);
@@ -93,8 +81,7 @@ static void write_features(struct buffer *into)
 					       "subscribe_marks"};
 	uint32_t count = sizeof features / sizeof features[0];
 
-	mp_write_string(into, "features");
-	mp_write_array(into, count);
+	mp_put_array(into, "features", count);
 	for (uint32_t i = 0; i < count; i++)
 		mp_write_string(into, features[i]);
 }
@@ -116,26 +103,25 @@ static void answer_hello(struct request *request)
 
 	buffer_init(&result);
 	mp_write_map(&result, 14);
-	write_text(&result, "server", "annal");
-	write_text(&result, "version", version_text());
-	write_number(&result, "protocol", 1);
-	write_text(&result, "cluster", node->settings.cluster_name);
+	mp_put_string(&result, "server", "annal");
+	mp_put_string(&result, "version", version_text());
+	mp_put_u64(&result, "protocol", 1);
+	mp_put_string(&result, "cluster", node->settings.cluster_name);
 	write_cluster_id(&result, node);
-	write_number(&result, "node_id", node->settings.node_id);
-	write_text(&result, "role", replica_role_name(status->role));
+	mp_put_u64(&result, "node_id", node->settings.node_id);
+	mp_put_string(&result, "role", replica_role_name(status->role));
 	write_number_or_nil(&result, "leader_id", status->leader_id != 0, status->leader_id);
 	write_text_or_nil(&result, "leader",
 			  status->leader_id != 0 && status->leader_address[0] != '\0',
 			  status->leader_address);
-	write_number(&result, "head", store_head(node->store));
-	write_number(&result, "last_event", store_last_event(node->store));
-	mp_write_string(&result, "limits");
-	mp_write_map(&result, 4);
-	write_number(&result, "max_event", node->settings.max_event);
-	write_number(&result, "max_append", node->settings.max_append);
-	write_number(&result, "max_message", node->settings.max_message);
-	write_number(&result, "max_depth", LIMIT_DEPTH);
-	write_number(&result, "max_level", node->settings.level_highest);
+	mp_put_u64(&result, "head", store_head(node->store));
+	mp_put_u64(&result, "last_event", store_last_event(node->store));
+	mp_put_map(&result, "limits", 4);
+	mp_put_u64(&result, "max_event", node->settings.max_event);
+	mp_put_u64(&result, "max_append", node->settings.max_append);
+	mp_put_u64(&result, "max_message", node->settings.max_message);
+	mp_put_u64(&result, "max_depth", LIMIT_DEPTH);
+	mp_put_u64(&result, "max_level", node->settings.level_highest);
 	write_features(&result);
 	answer(request, &result);
 }
@@ -168,14 +154,12 @@ void method_ping(struct request *request)
 	const struct replica_status *status = node_replica_status(node);
 
 	mp_write_map(&result, status->disk_full ? 5 : 4);
-	mp_write_string(&result, "time");
-	mp_write_i64(&result, clock_realtime_ns());
-	write_number(&result, "head", store_head(node->store));
-	write_number(&result, "last_event", store_last_event(node->store));
-	write_text(&result, "role", replica_role_name(status->role));
+	mp_put_i64(&result, "time", clock_realtime_ns());
+	mp_put_u64(&result, "head", store_head(node->store));
+	mp_put_u64(&result, "last_event", store_last_event(node->store));
+	mp_put_string(&result, "role", replica_role_name(status->role));
 	if (status->disk_full) {
-		mp_write_string(&result, "disk_full");
-		mp_write_bool(&result, true);
+		mp_put_bool(&result, "disk_full", true);
 	}
 	answer(request, &result);
 }
@@ -218,10 +202,10 @@ static void write_own_metrics(struct buffer *into, const struct node *node,
 	struct backup_status backup;
 
 	backup_service_get_status(node->backup, &backup);
-	write_text(into, "version", version_text());
-	write_number(into, "disk_free_bytes", status->disk_free_bytes);
-	write_number(into, "disk_size_bytes", status->disk_size_bytes);
-	write_number(into, "last_backup_ms", (uint64_t)(backup.last_ns / 1000000));
+	mp_put_string(into, "version", version_text());
+	mp_put_u64(into, "disk_free_bytes", status->disk_free_bytes);
+	mp_put_u64(into, "disk_size_bytes", status->disk_size_bytes);
+	mp_put_u64(into, "last_backup_ms", (uint64_t)(backup.last_ns / 1000000));
 }
 
 /* Writes nil for whatever the member has not reported. The first release reports only its version. */
@@ -275,11 +259,11 @@ static void write_member(struct buffer *into, const struct node *node,
 	uint64_t furthest = furthest_head(status, own);
 
 	mp_write_map(into, polled != NULL ? 13 : 9);
-	write_number(into, "id", member->id);
-	write_text(into, "address", member->peer_address);
-	write_text(into, "client_address", member->client_address);
-	write_text(into, "role", member_role_name(member->role));
-	write_text(into, "state", member_state(node, status, member));
+	mp_put_u64(into, "id", member->id);
+	mp_put_string(into, "address", member->peer_address);
+	mp_put_string(into, "client_address", member->client_address);
+	mp_put_string(into, "role", member_role_name(member->role));
+	mp_put_string(into, "state", member_state(node, status, member));
 	write_number_or_nil(into, "match", known, match);
 	write_number_or_nil(into, "head", is_known, head);
 	write_number_or_nil(into, "lag", is_known, furthest > head ? furthest - head : 0);
@@ -301,19 +285,18 @@ static void answer_status_with(struct request *request, const struct member_resu
 
 	buffer_init(&result);
 	mp_write_map(&result, 9);
-	write_text(&result, "cluster", node->settings.cluster_name);
+	mp_put_string(&result, "cluster", node->settings.cluster_name);
 	write_cluster_id(&result, node);
 	/* A level that is only proposed does not apply to requests yet, and may never be committed. */
-	write_number(&result, "level", store_level(request->node->store));
-	write_number(&result, "term", status->term);
+	mp_put_u64(&result, "level", store_level(request->node->store));
+	mp_put_u64(&result, "term", status->term);
 	write_number_or_nil(&result, "leader_id", status->leader_id != 0, status->leader_id);
-	mp_write_string(&result, "nodes");
-	mp_write_array(&result, status->member_count);
+	mp_put_array(&result, "nodes", status->member_count);
 	for (uint32_t i = 0; i < status->member_count; i++)
 		write_member(&result, node, status, &status->members[i], polled);
-	write_number(&result, "head", store_head(node->store));
-	write_number(&result, "commit_index", status->commit_index);
-	write_number(&result, "applied_index", status->applied_index);
+	mp_put_u64(&result, "head", store_head(node->store));
+	mp_put_u64(&result, "commit_index", status->commit_index);
+	mp_put_u64(&result, "applied_index", status->applied_index);
 	answer(request, &result);
 }
 

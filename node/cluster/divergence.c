@@ -105,10 +105,8 @@ static void notify_members(struct divergence *divergence)
 
 	buffer_init(&params);
 	mp_write_map(&params, 2);
-	mp_write_string(&params, "id");
-	mp_write_u64(&params, node->settings.node_id);
-	mp_write_string(&params, "index");
-	mp_write_u64(&params, divergence->mark.applied_index);
+	mp_put_u64(&params, "id", node->settings.node_id);
+	mp_put_u64(&params, "index", divergence->mark.applied_index);
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
 		struct compared *member = &divergence->members[slot];
 
@@ -251,8 +249,7 @@ static void ask(struct compared *member, const struct member_report *report)
 	buffer_init(&params);
 	mp_write_map(&params, has_position ? 1 : 0);
 	if (has_position) {
-		mp_write_string(&params, "position");
-		mp_write_u64(&params, divergence->mark.position);
+		mp_put_u64(&params, "position", divergence->mark.position);
 	}
 	member->asked = divergence->mark;
 	member->is_identified = false;

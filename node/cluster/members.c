@@ -179,8 +179,7 @@ static void answer_still_standby(struct request *request, uint64_t id)
 		 id);
 	buffer_init(&error);
 	error_answer_begin(&error, 1, STATUS_TIMEOUT, message);
-	mp_write_string(&error, "outcome");
-	mp_write_string(&error, "unknown");
+	mp_put_string(&error, "outcome", "unknown");
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }

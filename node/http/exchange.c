@@ -187,8 +187,7 @@ static void log_in(struct http_exchange *exchange)
 	buffer_init(&hello);
 	write_request(&hello, exchange->msgid, span_of_string("hello"));
 	mp_write_map(&hello, 1);
-	mp_write_string(&hello, "token");
-	mp_write_str(&hello, buffer_span(&exchange->token));
+	mp_put_str(&hello, "token", buffer_span(&exchange->token));
 	session_receive(exchange->session, hello.data, hello.size);
 	buffer_close(&hello);
 }

@@ -300,8 +300,8 @@ static bool write_map(struct writer *writer, enum role role)
 			return false;
 	if ((members.payloads & PAYLOAD_DATA) == 0 &&
 	    (role == ROLE_EVENT || members.has_null_data)) {
-		mp_write_string(writer->into, "data");
-		mp_write_bin(writer->into, span_of_string(members.has_null_data ? "null" : ""));
+		mp_put_bin(writer->into, "data",
+			   span_of_string(members.has_null_data ? "null" : ""));
 		members.count++;
 	}
 	mp_pack_wide_map(writer->into->data + header, members.count);

@@ -88,10 +88,8 @@ static void serve_metrics(struct http_exchange *exchange, struct http_target tar
 	(void)target;
 	buffer_init(&params);
 	mp_write_map(&params, 2);
-	mp_write_string(&params, "fresh");
-	mp_write_bool(&params, true);
-	mp_write_string(&params, "timeout_ms");
-	mp_write_u64(&params, METRICS_WAIT_MS);
+	mp_put_bool(&params, "fresh", true);
+	mp_put_u64(&params, "timeout_ms", METRICS_WAIT_MS);
 	http_exchange_call(exchange, span_of_string("stats"), buffer_span(&params), on_stats);
 	buffer_close(&params);
 }

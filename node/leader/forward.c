@@ -20,17 +20,12 @@ void forward_write(struct buffer *into, const struct request *request, uint64_t 
 
 	mp_write_map(into, pairs + 4u + request->arguments.strict + names_who);
 	buffer_append(into, reader.at, (size_t)(reader.end - reader.at));
-	mp_write_string(into, "forward");
-	mp_write_bool(into, false);
-	mp_write_string(into, "timeout_ms");
-	mp_write_u64(into, left_ms > 0 ? (uint64_t)left_ms : 1);
-	mp_write_string(into, "forward_turn");
-	mp_write_u64(into, epoch);
-	mp_write_string(into, "forward_term");
-	mp_write_u64(into, term);
+	mp_put_bool(into, "forward", false);
+	mp_put_u64(into, "timeout_ms", left_ms > 0 ? (uint64_t)left_ms : 1);
+	mp_put_u64(into, "forward_turn", epoch);
+	mp_put_u64(into, "forward_term", term);
 	if (request->arguments.strict) {
-		mp_write_string(into, "strict");
-		mp_write_bool(into, true);
+		mp_put_bool(into, "strict", true);
 	}
 	if (names_who) {
 		mp_write_string(into, "forward_by");

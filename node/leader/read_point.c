@@ -242,15 +242,13 @@ static void answer_no_barrier(struct read_points *read_points, struct waiter *wa
 		: status->removed ? NODE_REMOVED_MESSAGE
 				  : "no leader is known, so the read cannot be confirmed");
 	if (known) {
-		mp_write_string(&error, "outcome");
-		mp_write_string(&error, "none");
+		mp_put_string(&error, "outcome", "none");
 	} else {
-		mp_write_string(&error, "retry_after_ms");
-		mp_write_u64(&error, read_points->node->settings.election_timeout_ms);
+		mp_put_u64(&error, "retry_after_ms",
+			   read_points->node->settings.election_timeout_ms);
 	}
 	if (status->removed) {
-		mp_write_string(&error, "reason");
-		mp_write_string(&error, NODE_REMOVED_REASON);
+		mp_put_string(&error, "reason", NODE_REMOVED_REASON);
 	}
 	request_answer_error_map(waiter->request, buffer_span(&error));
 	buffer_close(&error);
@@ -429,8 +427,7 @@ static void ask_elsewhere(struct read_points *read_points, const struct replica_
 	}
 	buffer_init(&params);
 	mp_write_map(&params, 1);
-	mp_write_string(&params, "timeout_ms");
-	mp_write_u64(&params, SILENCE_MS);
+	mp_put_u64(&params, "timeout_ms", SILENCE_MS);
 	question->call.done = answered_elsewhere;
 	peer_client_call(read_points->leader, &question->call, "$read_barrier",
 			 buffer_span(&params));
@@ -671,10 +668,9 @@ static void barrier_ready(void *arg, uint64_t position)
 	} else {
 		buffer_init(&result);
 		mp_write_map(&result, 2);
-		mp_write_string(&result, "position");
-		mp_write_u64(&result, position);
-		mp_write_string(&result, "accounts");
-		mp_write_u64(&result, access != NULL ? access_position(access) : position);
+		mp_put_u64(&result, "position", position);
+		mp_put_u64(&result, "accounts",
+			   access != NULL ? access_position(access) : position);
 		request_answer_result(request, buffer_span(&result));
 		buffer_close(&result);
 	}

@@ -42,7 +42,8 @@ struct erase_write {
 
 /* ---- the arguments ---- */
 
-static bool get_list(struct request *request, struct erasure_plan *plan, const char *name, struct span raw)
+static bool get_list(struct request *request, struct erasure_plan *plan, const char *name,
+		     struct span raw)
 {
 	MP_UNPACK(list, raw);
 	bool by_ids = plan->by == ERASE_BY_IDS;
@@ -51,13 +52,16 @@ static bool get_list(struct request *request, struct erasure_plan *plan, const c
 	uint64_t number;
 
 	if (mp_count(list) == 0 || mp_count(list) > ERASURE_POSITIONS_MAX) {
-		request_answer_invalid(request, name, "%s must be an array of 1 to %u", name, ERASURE_POSITIONS_MAX);
+		request_answer_invalid(request, name, "%s must be an array of 1 to %u", name,
+				       ERASURE_POSITIONS_MAX);
 		return false;
 	}
 	for (uint32_t i = 0; i < mp_count(list); i++)
-		if (by_ids ? !mp_bytes(mp_at(list, i), &bytes) || !arguments_parse_id(bytes, id) : !mp_u64(mp_at(list, i), &number) || number == 0) {
+		if (by_ids ? !mp_bytes(mp_at(list, i), &bytes) || !arguments_parse_id(bytes, id)
+			   : !mp_u64(mp_at(list, i), &number) || number == 0) {
 			request_answer_invalid(request, name, "%s[%u] must be %s", name, i,
-					       by_ids ? "16 bytes, or the text of a UUID" : "a positive integer");
+					       by_ids ? "16 bytes, or the text of a UUID"
+						      : "a positive integer");
 			return false;
 		}
 	plan->wanted = mp_elements(raw);
@@ -145,7 +149,10 @@ static bool get_events(struct request *request, struct erase_write *erase)
 
 static unsigned field_of(const msgpack_object *name)
 {
-	return mp_equals(name, "data") ? ERASE_DATA : mp_equals(name, "metadata") ? ERASE_METADATA : mp_equals(name, "tags") ? ERASE_TAGS : 0;
+	return mp_equals(name, "data")       ? ERASE_DATA
+	       : mp_equals(name, "metadata") ? ERASE_METADATA
+	       : mp_equals(name, "tags")     ? ERASE_TAGS
+					     : 0;
 }
 
 static bool get_fields(struct request *request, struct erasure_plan *plan)
@@ -238,8 +245,7 @@ static void write_answer_map(struct buffer *into, const struct erase_write *eras
 	else
 		mp_write_nil(into);
 	if (erase->duplicate) {
-		mp_write_string(into, "duplicate");
-		mp_write_bool(into, true);
+		mp_put_bool(into, "duplicate", true);
 	}
 	buffer_append_span(into, erase->answer);
 }

@@ -37,12 +37,6 @@ static int add_anchor(struct store *store, uint64_t position, uint64_t *last,
 	return rc == -ENOENT ? 0 : rc; /* the hole has grown in the meantime */
 }
 
-static void write_bin(struct buffer *into, const char *name, struct span bytes)
-{
-	mp_write_string(into, name);
-	mp_write_bin(into, bytes);
-}
-
 /* The samples are about an eighth apart, so a backup of any age has some near its end. */
 static int write_history(struct read_job *job, struct store *store, uint64_t head)
 {
@@ -56,7 +50,7 @@ static int write_history(struct read_job *job, struct store *store, uint64_t hea
 
 		rc = add_anchor(store, next < head ? next : head, &last, &anchors, &job->error);
 	}
-	write_bin(&job->result, "anchors", buffer_span(&anchors));
+	mp_put_bin(&job->result, "anchors", buffer_span(&anchors));
 	buffer_close(&anchors);
 	return rc;
 }
@@ -75,7 +69,7 @@ static int write_anchors(struct read_job *job, struct store *store, const struct
 			rc = add_anchor(store, position, &last, &anchors, &job->error);
 	if (rc == 0)
 		rc = add_anchor(store, record->position, &last, &anchors, &job->error);
-	write_bin(&job->result, "anchors", buffer_span(&anchors));
+	mp_put_bin(&job->result, "anchors", buffer_span(&anchors));
 	buffer_close(&anchors);
 	return rc;
 }
@@ -90,18 +84,16 @@ static int write_erasure(struct read_job *job, struct store *store, struct span 
 		return error_set(&job->error, -EBADMSG, "a stored erasure cannot be parsed");
 	*records = span_of(records->data + record.bytes.size, records->size - record.bytes.size);
 	mp_write_map(into, 9);
-	result_u64(into, "erasure", record.version);
-	result_u64(into, "position", record.position);
-	mp_write_string(into, "created");
-	mp_write_i64(into, record.created);
+	mp_put_u64(into, "erasure", record.version);
+	mp_put_u64(into, "position", record.position);
+	mp_put_i64(into, "created", record.created);
 	mp_write_string(into, "fields");
 	erasure_write_fields(into, erasure.fields);
-	result_u64(into, "snapshots", erasure.snapshot_count);
-	mp_write_string(into, "positions");
-	mp_write_array(into, erasure.count);
+	mp_put_u64(into, "snapshots", erasure.snapshot_count);
+	mp_put_array(into, "positions", erasure.count);
 	buffer_append_span(into, erasure.packed);
-	write_bin(into, "replacement", erasure.replacement);
-	write_bin(into, "scope", erasure.scope);
+	mp_put_bin(into, "replacement", erasure.replacement);
+	mp_put_bin(into, "scope", erasure.scope);
 	return write_anchors(job, store, &record, &erasure);
 }
 
@@ -112,12 +104,11 @@ static int write_page(struct read_job *job, struct store *store, const struct pa
 	bool is_first = job->version == 1;
 
 	mp_write_map(&job->result, 3u + is_first);
-	result_u64(&job->result, "head", page->head);
-	result_u64(&job->result, "count", count);
+	mp_put_u64(&job->result, "head", page->head);
+	mp_put_u64(&job->result, "count", count);
 	int rc = is_first ? write_history(job, store, page->head) : 0;
 
-	mp_write_string(&job->result, "erasures");
-	mp_write_array(&job->result, page->count);
+	mp_put_array(&job->result, "erasures", page->count);
 	for (uint32_t i = 0; rc == 0 && i < page->count; i++)
 		rc = write_erasure(job, store, &records);
 	return rc;

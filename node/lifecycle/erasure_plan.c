@@ -251,8 +251,7 @@ static struct record_place place_of(const struct erasure_plan *plan, struct span
 {
 	MP_UNPACK(value, raw);
 	uint64_t number = 0;
-	bool read = plan->by == ERASE_BY_IDS ? arguments_read_id(raw, id)
-					     : mp_u64(value, &number);
+	bool read = plan->by == ERASE_BY_IDS ? arguments_read_id(raw, id) : mp_u64(value, &number);
 
 	ASSERT(read); /* the arguments were checked */
 	return (struct record_place){.position = plan->by == ERASE_BY_POSITIONS ? number : 0,
@@ -306,12 +305,14 @@ static int add_wanted(struct erasure_plan *plan, struct store *store, struct spa
 		       : 0;
 }
 
-static int step_wanted(struct erasure_plan *plan, struct store *store, bool *again, struct error *error)
+static int step_wanted(struct erasure_plan *plan, struct store *store, bool *again,
+		       struct error *error)
 {
 	size_t bytes = 0;
 	int rc = 0;
 
-	for (uint32_t i = 0; rc == 0 && i < STEP_EVENTS && bytes < STEP_BYTES && plan->left.size > 0; i++) {
+	for (uint32_t i = 0;
+	     rc == 0 && i < STEP_EVENTS && bytes < STEP_BYTES && plan->left.size > 0; i++) {
 		uint64_t values;
 		struct span raw = span_of(plan->left.data, mp_measure(plan->left, &values));
 
@@ -577,22 +578,15 @@ void erasure_plan_encode(const struct erasure_plan *plan, struct buffer *into)
 	buffer_close(&scope);
 }
 
-static void write_u64(struct buffer *into, const char *name, uint64_t value)
-{
-	mp_write_string(into, name);
-	mp_write_u64(into, value);
-}
-
 static void write_names(struct buffer *into, const char *name, const char *count_name,
 			const struct map *names)
 {
 	uint32_t told = names->count < ERASURE_NAMES_TOLD ? names->count : ERASURE_NAMES_TOLD;
 
-	mp_write_string(into, name);
-	mp_write_array(into, told);
+	mp_put_array(into, name, told);
 	for (uint32_t i = 0; i < told; i++)
 		mp_write_str(into, map_key(names, &names->entries[i]));
-	write_u64(into, count_name, names->count);
+	mp_put_u64(into, count_name, names->count);
 }
 
 uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *into)
@@ -600,11 +594,11 @@ uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *int
 	uint32_t count = erasure_plan_count(plan), pairs = 4;
 	const uint64_t *positions = (const uint64_t *)(const void *)plan->positions.data;
 
-	write_u64(into, "events", count);
-	write_u64(into, "snapshots",
-		  erasure_plan_is_empty(plan) && plan->erasure.position == 0
-			  ? 0
-			  : plan->snapshot_count);
+	mp_put_u64(into, "events", count);
+	mp_put_u64(into, "snapshots",
+		   erasure_plan_is_empty(plan) && plan->erasure.position == 0
+			   ? 0
+			   : plan->snapshot_count);
 	mp_write_string(into, "first_position");
 	if (count > 0)
 		mp_write_u64(into, positions[0]);
@@ -612,18 +606,16 @@ uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *int
 		mp_write_u64(into, plan->scope.from);
 	else
 		mp_write_nil(into);
-	mp_write_string(into, "remains");
-	mp_write_map(into, 4);
+	mp_put_map(into, "remains", 4);
 	write_names(into, "streams", "stream_count", &plan->streams);
 	write_names(into, "types", "type_count", &plan->types);
 	if (plan->missing_count > 0) {
-		mp_write_string(into, "missing");
-		mp_write_array(into, plan->missing_count);
+		mp_put_array(into, "missing", plan->missing_count);
 		buffer_append_span(into, buffer_span(&plan->missing));
 		pairs++;
 	}
 	if (plan->by == ERASE_BY_QUERY || plan->more) {
-		write_u64(into, "until", plan->until);
+		mp_put_u64(into, "until", plan->until);
 		mp_write_string(into, "next");
 		if (plan->more)
 			mp_write_u64(into, plan->from);

@@ -62,12 +62,6 @@ static void look_at_self(struct node *node, struct erased *erased)
 				  .backups = *backup.history};
 }
 
-static void write_i64(struct buffer *into, const char *name, int64_t value)
-{
-	mp_write_string(into, name);
-	mp_write_i64(into, value);
-}
-
 void method_erased(struct request *request)
 {
 	struct erased erased;
@@ -76,12 +70,11 @@ void method_erased(struct request *request)
 	look_at_self(request->node, &erased);
 	buffer_init(&result);
 	mp_write_map(&result, 5);
-	result_u64(&result, "head", erased.head);
-	result_u64(&result, "number", erased.number);
-	result_u64(&result, "scrubbed", erased.scrubbed);
-	write_i64(&result, "at", erased.at_ns);
-	mp_write_string(&result, "backups");
-	mp_write_array(&result, 2 * erased.backups.count);
+	mp_put_u64(&result, "head", erased.head);
+	mp_put_u64(&result, "number", erased.number);
+	mp_put_u64(&result, "scrubbed", erased.scrubbed);
+	mp_put_i64(&result, "at", erased.at_ns);
+	mp_put_array(&result, "backups", 2 * erased.backups.count);
 	for (uint32_t i = 0; i < erased.backups.count; i++) {
 		mp_write_i64(&result, erased.backups.made[i].at_ns);
 		mp_write_u64(&result, erased.backups.made[i].position);
@@ -127,13 +120,12 @@ static void write_stage(struct buffer *into, const char *name, const struct eras
 static void write_nodes(struct buffer *into, const struct erasure_inquiry *inquiry,
 			const struct record *record)
 {
-	mp_write_string(into, "nodes");
-	mp_write_array(into, inquiry->count);
+	mp_put_array(into, "nodes", inquiry->count);
 	for (uint32_t i = 0; i < inquiry->count; i++) {
 		const struct erased *erased = &inquiry->erased[i];
 
 		mp_write_map(into, 5);
-		result_u64(into, "id", inquiry->members[i]);
+		mp_put_u64(into, "id", inquiry->members[i]);
 		write_stage(into, "hidden", erased, erased->head >= record->position);
 		write_stage(into, "removed", erased, erased->number >= record->version);
 		write_stage(into, "scrubbed", erased, erased->scrubbed >= record->version);
@@ -176,9 +168,9 @@ static uint32_t write_older(struct buffer *into, const struct erasure_inquiry *i
 			if (into == NULL)
 				continue;
 			mp_write_map(into, 3);
-			result_u64(into, "node", inquiry->members[i]);
-			result_u64(into, "position", made->position);
-			write_i64(into, "at", made->at_ns);
+			mp_put_u64(into, "node", inquiry->members[i]);
+			mp_put_u64(into, "position", made->position);
+			mp_put_i64(into, "at", made->at_ns);
 		}
 	}
 	return count;
@@ -193,25 +185,22 @@ static int write_erasure(struct read_job *job, const struct record *record)
 	if (erasure_parse(record, &erasure) != 0)
 		return error_set(&job->error, -EBADMSG, "a stored erasure cannot be parsed");
 	mp_write_map(into, inquiry->erasure > 0 ? 11 : 9);
-	result_u64(into, "erasure", record->version);
-	result_u64(into, "position", record->position);
-	write_i64(into, "created", record->created);
-	result_u64(into, "events", erasure.count);
-	result_u64(into, "snapshots", erasure.snapshot_count);
+	mp_put_u64(into, "erasure", record->version);
+	mp_put_u64(into, "position", record->position);
+	mp_put_i64(into, "created", record->created);
+	mp_put_u64(into, "events", erasure.count);
+	mp_put_u64(into, "snapshots", erasure.snapshot_count);
 	mp_write_string(into, "fields");
 	erasure_write_fields(into, erasure.fields);
-	mp_write_string(into, "reason");
-	mp_write_str(into, erasure.reason);
+	mp_put_str(into, "reason", erasure.reason);
 	if (inquiry->erasure > 0) {
-		mp_write_string(into, "positions");
-		mp_write_array(into, erasure.count);
+		mp_put_array(into, "positions", erasure.count);
 		buffer_append_span(into, erasure.packed);
-		mp_write_string(into, "replacement");
-		mp_write_bin(into, erasure.replacement);
+		mp_put_bin(into, "replacement", erasure.replacement);
 	}
 	write_nodes(into, inquiry, record);
-	mp_write_string(into, "older_backups");
-	mp_write_array(into, write_older(NULL, inquiry, record, first_erased(&erasure)));
+	mp_put_array(into, "older_backups",
+		     write_older(NULL, inquiry, record, first_erased(&erasure)));
 	(void)write_older(into, inquiry, record, first_erased(&erasure));
 	return 0;
 }
@@ -223,8 +212,7 @@ static int write_page(struct read_job *job, const struct page *page)
 	int rc = 0;
 
 	mp_write_map(&job->result, 2);
-	mp_write_string(&job->result, "erasures");
-	mp_write_array(&job->result, page->count);
+	mp_put_array(&job->result, "erasures", page->count);
 	for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
 		if (record_parse(left, &record) != 0)
 			return error_set(&job->error, -EBADMSG,

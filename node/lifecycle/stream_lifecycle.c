@@ -86,12 +86,6 @@ static bool make_item(struct pending_write *write)
 
 /* ---- the answer ---- */
 
-static void write_u64(struct buffer *into, const char *name, uint64_t value)
-{
-	mp_write_string(into, name);
-	mp_write_u64(into, value);
-}
-
 static void write_result(struct buffer *into, enum life_action action,
 			 const struct outcome *outcome)
 {
@@ -99,14 +93,13 @@ static void write_result(struct buffer *into, enum life_action action,
 
 	mp_write_map(into, until ? 3 : 2);
 	if (action == LIFE_TRUNCATE)
-		write_u64(into, "first_version", outcome->life_first_version);
+		mp_put_u64(into, "first_version", outcome->life_first_version);
 	else
-		write_u64(into, "version", outcome->life_version);
-	write_u64(into, "position", outcome->position);
+		mp_put_u64(into, "version", outcome->life_version);
+	mp_put_u64(into, "position", outcome->position);
 	if (!until)
 		return;
-	mp_write_string(into, "undelete_until");
-	mp_write_i64(into, outcome->life_until);
+	mp_put_i64(into, "undelete_until", outcome->life_until);
 }
 
 static void write_refusal(struct buffer *into, const struct outcome *outcome)
@@ -119,11 +112,9 @@ static void write_refusal(struct buffer *into, const struct outcome *outcome)
 
 	error_answer_begin(into, is_alive ? 2 : 1, outcome->code, outcome->message);
 	if (is_alive) {
-		mp_write_string(into, "what");
-		mp_write_string(into, "deleted stream");
+		mp_put_string(into, "what", "deleted stream");
 	}
-	mp_write_string(into, "stream");
-	mp_write_str(into, outcome->conflict_stream);
+	mp_put_str(into, "stream", outcome->conflict_stream);
 }
 
 static void decided(struct proposal *proposal, const struct outcome *outcome)

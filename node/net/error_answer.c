@@ -10,10 +10,8 @@ void error_answer_begin(struct buffer *into, uint32_t extra, enum status_code co
 {
 	ASSERT(code != STATUS_OK && message != NULL);
 	mp_write_map(into, 2 + extra);
-	mp_write_string(into, "code");
-	mp_write_string(into, status_name(code));
-	mp_write_string(into, "message");
-	mp_write_string(into, message);
+	mp_put_string(into, "code", status_name(code));
+	mp_put_string(into, "message", message);
 	/* Messages quote arguments, and end up in the logs of applications. */
 	text_mask_tokens(into->data + into->size - strlen(message), strlen(message));
 }
@@ -22,8 +20,7 @@ void error_answer_absent(struct buffer *into, const char *message, const char *w
 			 const char *owner, struct span name)
 {
 	error_answer_begin(into, 2, STATUS_NOT_FOUND, message);
-	mp_write_string(into, "what");
-	mp_write_string(into, what);
+	mp_put_string(into, "what", what);
 	mp_write_string(into, owner);
 	mp_write_str(into, name);
 }
@@ -32,10 +29,8 @@ void error_answer_too_large(struct buffer *into, uint64_t limit, uint64_t size, 
 {
 	ASSERT(size > limit);
 	error_answer_begin(into, 2, STATUS_TOO_LARGE, message);
-	mp_write_string(into, "limit");
-	mp_write_u64(into, limit);
-	mp_write_string(into, "size");
-	mp_write_u64(into, size);
+	mp_put_u64(into, "limit", limit);
+	mp_put_u64(into, "size", size);
 }
 
 enum status_code error_answer_code(struct span error)

@@ -23,8 +23,8 @@ static int run_count(struct read_job *job, struct store *store)
 	if (!tally->end)
 		return READ_JOB_AGAIN;
 	mp_write_map(&job->result, 2 + job->narrowed);
-	result_u64(&job->result, "count", tally->count);
-	result_u64(&job->result, "head", tally->head);
+	mp_put_u64(&job->result, "count", tally->count);
+	mp_put_u64(&job->result, "head", tally->head);
 	if (job->narrowed)
 		result_narrowed(&job->result);
 	return 0;
@@ -56,8 +56,8 @@ static int run_position_at(struct read_job *job, struct store *store)
 	if (rc != 0)
 		return rc;
 	mp_write_map(&job->result, 2);
-	result_u64(&job->result, "position", position <= head ? position : head + 1);
-	result_u64(&job->result, "head", head);
+	mp_put_u64(&job->result, "position", position <= head ? position : head + 1);
+	mp_put_u64(&job->result, "head", head);
 	return 0;
 }
 

@@ -33,15 +33,11 @@ static void answer_digest(struct request *request, const struct digest *digest)
 	snprintf(hash, sizeof hash, "%016" PRIx64, digest->hash);
 	buffer_init(&result);
 	mp_write_map(&result, digest->store.ingesting ? 2 : 4);
-	mp_write_string(&result, "position");
-	mp_write_u64(&result, digest->position);
-	mp_write_string(&result, "hash");
-	mp_write_string(&result, hash);
+	mp_put_u64(&result, "position", digest->position);
+	mp_put_string(&result, "hash", hash);
 	if (!digest->store.ingesting) {
-		mp_write_string(&result, "applied_index");
-		mp_write_u64(&result, digest->store.applied_index);
-		mp_write_string(&result, "applied_position");
-		mp_write_u64(&result, digest->store.applied_position);
+		mp_put_u64(&result, "applied_index", digest->store.applied_index);
+		mp_put_u64(&result, "applied_position", digest->store.applied_position);
 	}
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);

@@ -21,13 +21,10 @@ static void write_snapshot(struct buffer *into, const struct snapshot_found *lat
 		return;
 	}
 	mp_write_map(into, 4);
-	result_u64(into, "version", latest->snapshot.version);
-	mp_write_string(into, "type");
-	mp_write_str(into, latest->snapshot.type);
-	mp_write_string(into, "data");
-	mp_write_bin(into, latest->snapshot.data);
-	mp_write_string(into, "created");
-	mp_write_i64(into, latest->created);
+	mp_put_u64(into, "version", latest->snapshot.version);
+	mp_put_str(into, "type", latest->snapshot.type);
+	mp_put_bin(into, "data", latest->snapshot.data);
+	mp_put_i64(into, "created", latest->created);
 }
 
 /* A large snapshot and a large event may not fit into one message: then the events come later. */

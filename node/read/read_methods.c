@@ -44,16 +44,14 @@ MP_PACKS void result_page_end(struct read_job *job, struct page *page, uint32_t 
 
 void result_u64(struct buffer *into, const char *name, uint64_t value)
 {
-	mp_write_string(into, name);
-	mp_write_u64(into, value);
+	mp_put_u64(into, name, value);
 }
 
 void result_place(struct buffer *into, const struct page *page)
 {
-	result_u64(into, "next", page->next);
-	mp_write_string(into, "end");
-	mp_write_bool(into, page->end);
-	result_u64(into, "head", page->head);
+	mp_put_u64(into, "next", page->next);
+	mp_put_bool(into, "end", page->end);
+	mp_put_u64(into, "head", page->head);
 }
 
 /* The store judges by the time of its last record, which stands still while nothing is written. */
@@ -64,21 +62,18 @@ static bool can_undelete(const struct stream_status *status)
 
 uint32_t result_state(struct buffer *into, const struct stream_status *status)
 {
-	mp_write_string(into, "state");
-	mp_write_string(into, stream_state_name(status->state));
-	result_u64(into, "version", status->version);
-	result_u64(into, "first_version", status->first_version);
+	mp_put_string(into, "state", stream_state_name(status->state));
+	mp_put_u64(into, "version", status->version);
+	mp_put_u64(into, "first_version", status->first_version);
 	if (!can_undelete(status))
 		return 3;
-	mp_write_string(into, "undelete_until");
-	mp_write_i64(into, status->undelete_until);
+	mp_put_i64(into, "undelete_until", status->undelete_until);
 	return 4;
 }
 
 void result_narrowed(struct buffer *into)
 {
-	mp_write_string(into, "narrowed");
-	mp_write_bool(into, true);
+	mp_put_bool(into, "narrowed", true);
 }
 
 uint32_t result_marks(const struct read_job *job, struct store *store, struct page *page)
@@ -92,8 +87,7 @@ uint32_t result_marks(const struct read_job *job, struct store *store, struct pa
 	uint32_t count = store_find_erased(
 		store, span_of(into->data + PAGE_RECORDS, into->size - PAGE_RECORDS), &erased);
 
-	mp_write_string(into, "erased");
-	mp_write_array(into, count);
+	mp_put_array(into, "erased", count);
 	buffer_append_span(into, buffer_span(&erased));
 	buffer_close(&erased);
 	return 1;
@@ -157,7 +151,7 @@ static int run_raw(struct read_job *job, struct store *store)
 		return rc;
 	}
 	result_place(&page.records, &page);
-	result_u64(&page.records, "horizon", transfer.horizon);
+	mp_put_u64(&page.records, "horizon", transfer.horizon);
 	mp_write_string(&page.records, "manifest");
 	manifest_encode(&transfer.manifest, bytes);
 	if (transfer.has_manifest)
@@ -185,7 +179,7 @@ static int run_all(struct read_job *job, struct store *store)
 	uint32_t pairs = 5 + result_marks(job, store, &page);
 
 	result_place(&page.records, &page);
-	result_u64(&page.records, "last_event", last_event);
+	mp_put_u64(&page.records, "last_event", last_event);
 	if (job->narrowed)
 		result_narrowed(&page.records);
 	result_page_end(job, &page, pairs + job->narrowed);
@@ -205,11 +199,10 @@ static int event_end(struct read_job *job, struct store *store, int status)
 
 	if (position > 0 && store_is_erased(store, position)) {
 		job->result.data[0]++; /* the map's header counts one more pair */
-		mp_write_string(&job->result, "erased");
-		mp_write_array(&job->result, 1);
+		mp_put_array(&job->result, "erased", 1);
 		mp_write_u64(&job->result, position);
 	}
-	result_u64(&job->result, "head", store_head(store));
+	mp_put_u64(&job->result, "head", store_head(store));
 	job->events = 1;
 	return status;
 }
@@ -250,12 +243,10 @@ static int run_info(struct read_job *job, struct store *store)
 	uint32_t pairs = 4 + result_state(result, &status);
 
 	result->data[0] = (uint8_t)(0x80u | pairs);
-	result_u64(result, "count", status.count);
-	mp_write_string(result, "created");
-	mp_write_i64(result, created);
-	mp_write_string(result, "updated");
-	mp_write_i64(result, status.updated);
-	result_u64(result, "head", status.head);
+	mp_put_u64(result, "count", status.count);
+	mp_put_i64(result, "created", created);
+	mp_put_i64(result, "updated", status.updated);
+	mp_put_u64(result, "head", status.head);
 	return 0;
 }
 
@@ -281,10 +272,8 @@ static void answer_no_event(struct read_job *job)
 	}
 	buffer_init(&error);
 	error_answer_begin(&error, 2, STATUS_NOT_FOUND, "the event was truncated or deleted");
-	mp_write_string(&error, "what");
-	mp_write_string(&error, "event");
-	mp_write_string(&error, "gone");
-	mp_write_bool(&error, true);
+	mp_put_string(&error, "what", "event");
+	mp_put_bool(&error, "gone", true);
 	request_answer_error_map(job->request, buffer_span(&error));
 	buffer_close(&error);
 }

@@ -233,8 +233,7 @@ static void answer_error(struct request *request, enum status_code code, const c
 	buffer_init(&error);
 	error_answer_begin(&error, argument != NULL ? 1 : 0, code, message);
 	if (argument != NULL) {
-		mp_write_string(&error, "argument");
-		mp_write_string(&error, argument);
+		mp_put_string(&error, "argument", argument);
 	}
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
@@ -270,11 +269,9 @@ void request_answer_retry(struct request *request, enum status_code code, const 
 
 	buffer_init(&error);
 	error_answer_begin(&error, reason != NULL ? 2 : 1, code, message);
-	mp_write_string(&error, "retry_after_ms");
-	mp_write_u64(&error, RETRY_AFTER_MS);
+	mp_put_u64(&error, "retry_after_ms", RETRY_AFTER_MS);
 	if (reason != NULL) {
-		mp_write_string(&error, "reason");
-		mp_write_string(&error, reason);
+		mp_put_string(&error, "reason", reason);
 	}
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
@@ -298,8 +295,7 @@ void request_answer_error_about(struct request *request, enum status_code code, 
 
 	buffer_init(&error);
 	error_answer_begin(&error, 1, code, message);
-	mp_write_string(&error, field);
-	mp_write_str(&error, value);
+	mp_put_str(&error, field, value);
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }
@@ -316,10 +312,8 @@ void request_answer_not_ready(struct request *request, uint64_t wanted, const ch
 
 	buffer_init(&error);
 	error_answer_begin(&error, 2, STATUS_NOT_READY, message);
-	mp_write_string(&error, "head");
-	mp_write_u64(&error, store_head(request->node->store));
-	mp_write_string(&error, "wanted");
-	mp_write_u64(&error, wanted);
+	mp_put_u64(&error, "head", store_head(request->node->store));
+	mp_put_u64(&error, "wanted", wanted);
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }
@@ -334,8 +328,7 @@ static void answer_timeout(struct request *request)
 			   request->maybe_proposed ? "the request timed out: it may still happen; "
 						     "retrying with the same event IDs is safe"
 						   : "the request timed out; nothing has happened");
-	mp_write_string(&error, "outcome");
-	mp_write_string(&error, request->maybe_proposed ? "unknown" : "none");
+	mp_put_string(&error, "outcome", request->maybe_proposed ? "unknown" : "none");
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 }

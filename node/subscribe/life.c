@@ -49,12 +49,6 @@ bool life_wants(const struct query *query, bool with_system, struct span bytes)
 	return record_parse(bytes, &record) == 0 && query_matches(query, &record);
 }
 
-static void write_number(struct buffer *into, const char *name, uint64_t value)
-{
-	mp_write_string(into, name);
-	mp_write_u64(into, value);
-}
-
 static void write_erasure(struct buffer *into, const struct record *record)
 {
 	struct erasure_record erasure;
@@ -62,11 +56,9 @@ static void write_erasure(struct buffer *into, const struct record *record)
 
 	ASSERT(rc == 0); /* it was applied */
 	mp_write_map(into, 3);
-	mp_write_string(into, "what");
-	mp_write_string(into, "erased");
-	write_number(into, "erasure", record->version);
-	mp_write_string(into, "positions");
-	mp_write_array(into, erasure.count);
+	mp_put_string(into, "what", "erased");
+	mp_put_u64(into, "erasure", record->version);
+	mp_put_array(into, "positions", erasure.count);
 	buffer_append_span(into, erasure.packed);
 }
 
@@ -81,17 +73,14 @@ static void write_life(struct buffer *into, const struct record *record)
 
 	ASSERT(rc == 0); /* it was applied */
 	mp_write_map(into, 3u + (life.until != 0));
-	mp_write_string(into, "what");
-	mp_write_string(into, what[life.action]);
-	mp_write_string(into, "stream");
-	mp_write_str(into, life_stream(record->stream));
+	mp_put_string(into, "what", what[life.action]);
+	mp_put_str(into, "stream", life_stream(record->stream));
 	if (life.action == LIFE_TRUNCATE)
-		write_number(into, "before", life.first_version);
+		mp_put_u64(into, "before", life.first_version);
 	else
-		write_number(into, "version", life.version);
+		mp_put_u64(into, "version", life.version);
 	if (life.until != 0) {
-		mp_write_string(into, "undelete_until");
-		mp_write_i64(into, life.until);
+		mp_put_i64(into, "undelete_until", life.until);
 	}
 }
 

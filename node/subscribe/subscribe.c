@@ -347,8 +347,7 @@ static void unsubscribe(struct request *request, uint64_t number)
 	}
 	buffer_init(&result);
 	mp_write_map(&result, 1);
-	mp_write_string(&result, "position");
-	mp_write_u64(&result, subscription_cursor(subscription));
+	mp_put_u64(&result, "position", subscription_cursor(subscription));
 	subscription_end(subscription);
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);

@@ -471,18 +471,14 @@ void subscription_answer(const struct subscription *subscription, struct request
 
 	buffer_clear(message);
 	mp_write_map(message, 2u + subscription->narrowed + subscription->at_end);
-	mp_write_string(message, "subscription");
-	mp_write_u64(message, subscription->number);
-	mp_write_string(message, "head");
-	mp_write_u64(message, head);
+	mp_put_u64(message, "subscription", subscription->number);
+	mp_put_u64(message, "head", head);
 	if (subscription->at_end) {
-		mp_write_string(message, "after");
-		mp_write_u64(message,
-			     subscription->live_stream != NULL ? subscription->version : head);
+		mp_put_u64(message, "after",
+			   subscription->live_stream != NULL ? subscription->version : head);
 	}
 	if (subscription->narrowed) {
-		mp_write_string(message, "narrowed");
-		mp_write_bool(message, true);
+		mp_put_bool(message, "narrowed", true);
 	}
 	request_answer_result(request, buffer_span(message));
 }
@@ -751,10 +747,8 @@ void subscription_drop(struct subscription *subscription, enum status_code code,
 	mp_write_array(&params, 3);
 	mp_write_u64(&params, subscription->number);
 	mp_write_map(&params, 2);
-	mp_write_string(&params, "code");
-	mp_write_string(&params, status_name(code));
-	mp_write_string(&params, "message");
-	mp_write_string(&params, message);
+	mp_put_string(&params, "code", status_name(code));
+	mp_put_string(&params, "message", message);
 	mp_write_u64(&params, subscription_cursor(subscription));
 	session_notify(subscription->subscriber->session, "dropped", buffer_span(&params));
 	buffer_close(&params);

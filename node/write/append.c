@@ -334,8 +334,7 @@ static void write_unseen(struct buffer *into, struct span records)
 		qsort(sorted, found, sizeof *sorted, compare_positions);
 	while (count < found && bytes + sorted[count].size <= LIMIT_CONFLICT_BYTES)
 		bytes += sorted[count++].size;
-	mp_write_string(into, "events");
-	mp_write_array(into, count);
+	mp_put_array(into, "events", count);
 	for (uint32_t i = 0; i < count; i++)
 		buffer_append_span(into, sorted[i]);
 	buffer_close(&spans);

@@ -237,8 +237,7 @@ void write_result_position(struct pending_write *write, const struct outcome *ou
 {
 	ASSERT(outcome->code == STATUS_OK);
 	mp_write_map(&write->answer, 1);
-	mp_write_string(&write->answer, "log_position");
-	mp_write_u64(&write->answer, outcome->position);
+	mp_put_u64(&write->answer, "log_position", outcome->position);
 }
 
 /* ---- on a worker ---- */

@@ -21,20 +21,15 @@ const char *account_stream_prefix(enum account_kind kind)
 static void write_account(const struct account *account, struct buffer *text)
 {
 	mp_write_map(text, account->deleted ? 1 : 6);
-	mp_write_string(text, "made_by");
-	mp_write_str(text, account->made_by);
+	mp_put_str(text, "made_by", account->made_by);
 	if (account->deleted)
 		return;
 	mp_write_string(text, "grants");
 	buffer_append_span(text, account->grants);
-	mp_write_string(text, "expires");
-	mp_write_i64(text, account->expires);
-	mp_write_string(text, "kind");
-	mp_write_u64(text, (uint64_t)account->secret_kind);
-	mp_write_string(text, "salt");
-	mp_write_bin(text, account->salt);
-	mp_write_string(text, "secret");
-	mp_write_bin(text, account->secret);
+	mp_put_i64(text, "expires", account->expires);
+	mp_put_u64(text, "kind", (uint64_t)account->secret_kind);
+	mp_put_bin(text, "salt", account->salt);
+	mp_put_bin(text, "secret", account->secret);
 }
 
 void account_fields(enum account_kind kind, struct span name, const struct account *account,
@@ -58,15 +53,18 @@ int account_parse(const struct record *record, struct account *account)
 	*account = (struct account){0};
 	for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++)
 		account->deleted |= span_equal_string(record->type, kinds[i].deleted);
-	if (!system_is_access_stream(record->stream) || mp_pairs(map) != (account->deleted ? 1 : 6) ||
+	if (!system_is_access_stream(record->stream) ||
+	    mp_pairs(map) != (account->deleted ? 1 : 6) ||
 	    !mp_str(mp_get(map, "made_by"), &account->made_by))
 		return -EBADMSG;
 	if (account->deleted)
 		return 0;
 	account->grants = mp_encoded(mp_get(map, "grants"));
 	if (account->grants.size == 0 || !mp_i64(mp_get(map, "expires"), &account->expires) ||
-	    !mp_u64(mp_get(map, "kind"), &kind) || (kind != ACCOUNT_SCRYPT && kind != ACCOUNT_SHA256) ||
-	    !mp_bin(mp_get(map, "salt"), &account->salt) || !mp_bin(mp_get(map, "secret"), &account->secret))
+	    !mp_u64(mp_get(map, "kind"), &kind) ||
+	    (kind != ACCOUNT_SCRYPT && kind != ACCOUNT_SHA256) ||
+	    !mp_bin(mp_get(map, "salt"), &account->salt) ||
+	    !mp_bin(mp_get(map, "secret"), &account->secret))
 		return -EBADMSG;
 	account->secret_kind = (enum account_secret)kind;
 	return 0;

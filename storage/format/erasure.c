@@ -12,22 +12,16 @@ void erasure_encode(const struct erasure_record *erasure, struct buffer *into)
 
 	ASSERT((erasure->count >= 1 || has_scope) && erasure->count <= ERASURE_POSITIONS_MAX);
 	mp_write_map(into, has_scope ? 6 : 5);
-	mp_write_string(into, "positions");
-	mp_write_array(into, erasure->count);
+	mp_put_array(into, "positions", erasure->count);
 	for (uint32_t i = 0; i < erasure->count; i++)
 		mp_write_u64(into, erasure->positions[i]);
-	mp_write_string(into, "fields");
-	mp_write_u64(into, erasure->fields);
-	mp_write_string(into, "replacement");
-	mp_write_bin(into, erasure->replacement);
-	mp_write_string(into, "reason");
-	mp_write_str(into, erasure->reason);
-	mp_write_string(into, "snapshots");
-	mp_write_array(into, erasure->snapshot_count);
+	mp_put_u64(into, "fields", erasure->fields);
+	mp_put_bin(into, "replacement", erasure->replacement);
+	mp_put_str(into, "reason", erasure->reason);
+	mp_put_array(into, "snapshots", erasure->snapshot_count);
 	buffer_append_span(into, erasure->snapshots);
 	if (has_scope) {
-		mp_write_string(into, "scope");
-		mp_write_bin(into, erasure->scope);
+		mp_put_bin(into, "scope", erasure->scope);
 	}
 }
 
@@ -50,7 +44,8 @@ void erasure_add_snapshots(struct buffer *into, struct span stream, uint64_t ver
 
 static bool read_snapshots(const msgpack_object *pair, struct span *stream, uint64_t *version)
 {
-	return mp_count(pair) == 2 && mp_str(mp_at(pair, 0), stream) && stream->size > 0 && mp_u64(mp_at(pair, 1), version);
+	return mp_count(pair) == 2 && mp_str(mp_at(pair, 0), stream) && stream->size > 0 &&
+	       mp_u64(mp_at(pair, 1), version);
 }
 
 bool erasure_next_snapshots(struct span *rest, struct span *stream, uint64_t *version)
@@ -69,7 +64,8 @@ bool erasure_next_position(struct span *rest, uint64_t *position)
 	return mp_u64(number, position);
 }
 
-static bool read_lists(const msgpack_object *positions, const msgpack_object *snapshots, struct erasure_record *erasure)
+static bool read_lists(const msgpack_object *positions, const msgpack_object *snapshots,
+		       struct erasure_record *erasure)
 {
 	uint64_t number, before = 0;
 	struct span stream;
@@ -77,7 +73,8 @@ static bool read_lists(const msgpack_object *positions, const msgpack_object *sn
 	erasure->count = mp_count(positions);
 	erasure->snapshot_count = mp_count(snapshots);
 	if (!mp_is(positions, MSGPACK_OBJECT_ARRAY) || erasure->count > ERASURE_POSITIONS_MAX ||
-	    !mp_is(snapshots, MSGPACK_OBJECT_ARRAY) || erasure->snapshot_count > ERASURE_POSITIONS_MAX)
+	    !mp_is(snapshots, MSGPACK_OBJECT_ARRAY) ||
+	    erasure->snapshot_count > ERASURE_POSITIONS_MAX)
 		return false;
 	for (uint32_t i = 0; i < erasure->count; i++, before = number)
 		if (!mp_u64(mp_at(positions, i), &number) || number <= before)
@@ -100,9 +97,11 @@ int erasure_parse(const struct record *record, struct erasure_record *erasure)
 	struct erasure_scope scope;
 	uint64_t fields;
 
-	if (mp_pairs(map) != 5U + has_scope || !read_lists(mp_get(map, "positions"), mp_get(map, "snapshots"), erasure) ||
+	if (mp_pairs(map) != 5U + has_scope ||
+	    !read_lists(mp_get(map, "positions"), mp_get(map, "snapshots"), erasure) ||
 	    !mp_u64(mp_get(map, "fields"), &fields) || fields == 0 || fields > ERASE_ALL ||
-	    !mp_bin(mp_get(map, "replacement"), &erasure->replacement) || !mp_str(mp_get(map, "reason"), &erasure->reason) ||
+	    !mp_bin(mp_get(map, "replacement"), &erasure->replacement) ||
+	    !mp_str(mp_get(map, "reason"), &erasure->reason) ||
 	    (has_scope && !erasure_scope_parse(erasure->scope, &scope)))
 		return -EBADMSG;
 	erasure->fields = (unsigned)fields;

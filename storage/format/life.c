@@ -23,12 +23,9 @@ void life_encode(const struct life_record *life, const uint8_t id[UUID_BYTES], s
 	ASSERT(life_is_stream(stream));
 	buffer_init(&data);
 	mp_write_map(&data, 3);
-	mp_write_string(&data, "version");
-	mp_write_u64(&data, life->version);
-	mp_write_string(&data, "first_version");
-	mp_write_u64(&data, life->first_version);
-	mp_write_string(&data, "until");
-	mp_write_i64(&data, life->until);
+	mp_put_u64(&data, "version", life->version);
+	mp_put_u64(&data, "first_version", life->first_version);
+	mp_put_i64(&data, "until", life->until);
 	fields.type = span_of_string(types[life->action]);
 	fields.data = buffer_span(&data);
 	record_encode(into, &fields);
@@ -46,7 +43,8 @@ int life_parse(const struct record *record, struct life_record *life)
 	if (life->action == 0 || !life_is_stream(record->stream) ||
 	    (life_is_truncations(record->stream) && life->action != LIFE_TRUNCATE) ||
 	    mp_pairs(map) != 3 || !mp_u64(mp_get(map, "version"), &life->version) ||
-	    !mp_u64(mp_get(map, "first_version"), &life->first_version) || !mp_signed(mp_get(map, "until"), &life->until))
+	    !mp_u64(mp_get(map, "first_version"), &life->first_version) ||
+	    !mp_signed(mp_get(map, "until"), &life->until))
 		return -EBADMSG;
 	return 0;
 }

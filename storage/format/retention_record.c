@@ -38,10 +38,8 @@ void retention_fields(enum retention_kind kind, struct span name, const struct r
 	size_t name_bytes = text->size;
 
 	mp_write_map(text, 2);
-	mp_write_string(text, "max_age_s");
-	mp_write_u64(text, retention->max_age_s);
-	mp_write_string(text, "max_count");
-	mp_write_u64(text, retention->max_count);
+	mp_put_u64(text, "max_age_s", retention->max_age_s);
+	mp_put_u64(text, "max_count", retention->max_count);
 	*fields = (struct record_fields){
 		.id = id,
 		.stream = span_of(text->data, name_bytes),
@@ -54,7 +52,9 @@ int retention_parse(const struct record *record, struct retention *retention)
 	MP_UNPACK(map, record->data);
 	struct retention read = {0};
 
-	if (!span_equal_string(record->type, TYPE) || mp_pairs(map) != 2 || !mp_u64(mp_get(map, "max_age_s"), &read.max_age_s) || !mp_u64(mp_get(map, "max_count"), &read.max_count))
+	if (!span_equal_string(record->type, TYPE) || mp_pairs(map) != 2 ||
+	    !mp_u64(mp_get(map, "max_age_s"), &read.max_age_s) ||
+	    !mp_u64(mp_get(map, "max_count"), &read.max_count))
 		return -EBADMSG;
 	*retention = read;
 	return 0;

@@ -58,16 +58,12 @@ static void write_checkpoint(const struct system_checkpoint *checkpoint, struct 
 		return;
 	}
 	mp_write_map(text, checkpoint->holder.size > 0 ? 4 : 2);
-	mp_write_string(text, "position");
-	mp_write_u64(text, checkpoint->position);
-	mp_write_string(text, "epoch");
-	mp_write_u64(text, checkpoint->epoch);
+	mp_put_u64(text, "position", checkpoint->position);
+	mp_put_u64(text, "epoch", checkpoint->epoch);
 	if (checkpoint->holder.size == 0)
 		return;
-	mp_write_string(text, "holder");
-	mp_write_str(text, checkpoint->holder);
-	mp_write_string(text, "ttl_ms");
-	mp_write_u64(text, checkpoint->ttl_ms);
+	mp_put_str(text, "holder", checkpoint->holder);
+	mp_put_u64(text, "ttl_ms", checkpoint->ttl_ms);
 }
 
 void system_checkpoint_fields(struct span consumer, const struct system_checkpoint *checkpoint,
@@ -110,12 +106,9 @@ void system_snapshot_fields(struct span stream, const struct system_snapshot *sn
 		mp_write_map(text, 0);
 	} else {
 		mp_write_map(text, 3);
-		mp_write_string(text, "version");
-		mp_write_u64(text, snapshot->version);
-		mp_write_string(text, "type");
-		mp_write_str(text, snapshot->type);
-		mp_write_string(text, "data");
-		mp_write_bin(text, snapshot->data);
+		mp_put_u64(text, "version", snapshot->version);
+		mp_put_str(text, "type", snapshot->type);
+		mp_put_bin(text, "data", snapshot->data);
 	}
 	system_record_fields(id, snapshot->deleted ? SNAPSHOT_DELETED : SNAPSHOT, text, name_bytes,
 			     fields);
@@ -123,8 +116,8 @@ void system_snapshot_fields(struct span stream, const struct system_snapshot *sn
 
 static bool read_claim(const msgpack_object *map, struct system_checkpoint *checkpoint)
 {
-	return mp_pairs(map) == 4 && mp_str(mp_get(map, "holder"), &checkpoint->holder) && checkpoint->holder.size > 0 &&
-	       mp_u64(mp_get(map, "ttl_ms"), &checkpoint->ttl_ms);
+	return mp_pairs(map) == 4 && mp_str(mp_get(map, "holder"), &checkpoint->holder) &&
+	       checkpoint->holder.size > 0 && mp_u64(mp_get(map, "ttl_ms"), &checkpoint->ttl_ms);
 }
 
 int system_checkpoint_parse(const struct record *record, struct system_checkpoint *checkpoint)
@@ -135,7 +128,9 @@ int system_checkpoint_parse(const struct record *record, struct system_checkpoin
 		.deleted = span_equal_string(record->type, CHECKPOINT_DELETED)};
 	if (checkpoint->deleted)
 		return 0;
-	if (!span_equal_string(record->type, CHECKPOINT) || !mp_u64(mp_get(map, "position"), &checkpoint->position) || !mp_u64(mp_get(map, "epoch"), &checkpoint->epoch) ||
+	if (!span_equal_string(record->type, CHECKPOINT) ||
+	    !mp_u64(mp_get(map, "position"), &checkpoint->position) ||
+	    !mp_u64(mp_get(map, "epoch"), &checkpoint->epoch) ||
 	    (mp_pairs(map) != 2 && !read_claim(map, checkpoint)))
 		return -EBADMSG;
 	return 0;
@@ -149,8 +144,10 @@ int system_snapshot_parse(const struct record *record, struct system_snapshot *s
 		.deleted = span_equal_string(record->type, SNAPSHOT_DELETED)};
 	if (snapshot->deleted)
 		return 0;
-	if (!span_equal_string(record->type, SNAPSHOT) || mp_pairs(map) != 3 || !mp_u64(mp_get(map, "version"), &snapshot->version) ||
-	    !mp_str(mp_get(map, "type"), &snapshot->type) || !mp_bin(mp_get(map, "data"), &snapshot->data))
+	if (!span_equal_string(record->type, SNAPSHOT) || mp_pairs(map) != 3 ||
+	    !mp_u64(mp_get(map, "version"), &snapshot->version) ||
+	    !mp_str(mp_get(map, "type"), &snapshot->type) ||
+	    !mp_bin(mp_get(map, "data"), &snapshot->data))
 		return -EBADMSG;
 	return 0;
 }

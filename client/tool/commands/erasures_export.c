@@ -89,18 +89,13 @@ static enum annal_code fetch(const struct exporter *exporter, const char *method
 
 	buffer_init(&params);
 	mp_write_map(&params, 1u + (linearizable ? 2 : exporter->head > 0));
-	mp_write_string(&params, key);
-	mp_write_u64(&params, exporter->next);
+	mp_put_u64(&params, key, exporter->next);
 	if (linearizable) {
-		mp_write_string(&params, "consistency");
-		mp_write_string(&params, "linearizable");
-		mp_write_string(&params, "timeout_ms");
-		mp_write_u64(&params, BARRIER_TIMEOUT_MS);
+		mp_put_string(&params, "consistency", "linearizable");
+		mp_put_u64(&params, "timeout_ms", BARRIER_TIMEOUT_MS);
 	} else if (exporter->head > 0) {
-		mp_write_string(&params, "consistency");
-		mp_write_map(&params, 1);
-		mp_write_string(&params, "at_least");
-		mp_write_u64(&params, exporter->head);
+		mp_put_map(&params, "consistency", 1);
+		mp_put_u64(&params, "at_least", exporter->head);
 	}
 	enum annal_code code = annal_call(exporter->client, ANNAL_TARGET_READ, method,
 					  (struct annal_bytes){params.data, params.size}, result);

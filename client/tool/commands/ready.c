@@ -39,13 +39,10 @@ static enum annal_code try_append(struct annal_client *client)
 
 	buffer_init(&params);
 	mp_write_map(&params, 1);
-	mp_write_string(&params, "checks");
-	mp_write_array(&params, 1);
+	mp_put_array(&params, "checks", 1);
 	mp_write_map(&params, 2);
-	mp_write_string(&params, "stream");
-	mp_write_string(&params, TEXT_READY_STREAM);
-	mp_write_string(&params, "expected_version");
-	mp_write_string(&params, "no_stream");
+	mp_put_string(&params, "stream", TEXT_READY_STREAM);
+	mp_put_string(&params, "expected_version", "no_stream");
 	enum annal_code code = annal_call(client, ANNAL_TARGET_READ, "append",
 					  (struct annal_bytes){params.data, params.size}, &result);
 

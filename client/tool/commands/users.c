@@ -209,21 +209,17 @@ static void write_change(struct buffer *params, const struct arguments *argument
 	buffer_clear(params);
 	mp_write_map(params,
 		     1u + grants + (arguments->password.size > 0) + (arguments->expires_ns != 0));
-	mp_write_string(params, key);
-	mp_write_string(params, arguments->name);
+	mp_put_string(params, key, arguments->name);
 	if (grants) {
-		mp_write_string(params, "grants");
-		mp_write_array(params, (uint32_t)arguments->grants_count);
+		mp_put_array(params, "grants", (uint32_t)arguments->grants_count);
 		for (size_t i = 0; i < arguments->grants_count; i++)
 			mp_write_string(params, arguments->grants[i]);
 	}
 	if (arguments->password.size > 0) {
-		mp_write_string(params, "password");
-		mp_write_str(params, buffer_span(&arguments->password));
+		mp_put_str(params, "password", buffer_span(&arguments->password));
 	}
 	if (arguments->expires_ns != 0) {
-		mp_write_string(params, "expires");
-		mp_write_i64(params, arguments->expires_ns);
+		mp_put_i64(params, "expires", arguments->expires_ns);
 	}
 }
 
@@ -331,8 +327,7 @@ static enum tool_exit list(struct tool *tool, const char *method, const char *ke
 		buffer_clear(&params);
 		mp_write_map(&params, after != NULL);
 		if (after != NULL) {
-			mp_write_string(&params, "after");
-			mp_write_string(&params, after);
+			mp_put_string(&params, "after", after);
 		}
 		json_decref(page);
 		if (call(tool, method, &params, &page) != ANNAL_OK)

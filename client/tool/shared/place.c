@@ -61,15 +61,11 @@ enum annal_code tool_find_end(struct annal_client *client, uint32_t timeout_ms, 
 
 	buffer_init(&params);
 	mp_write_map(&params, timeout_ms > 0 ? 4 : 3);
-	mp_write_string(&params, "prefix");
-	mp_write_string(&params, TEXT_READY_STREAM);
-	mp_write_string(&params, "limit");
-	mp_write_u64(&params, 1);
-	mp_write_string(&params, "consistency");
-	mp_write_string(&params, "linearizable");
+	mp_put_string(&params, "prefix", TEXT_READY_STREAM);
+	mp_put_u64(&params, "limit", 1);
+	mp_put_string(&params, "consistency", "linearizable");
 	if (timeout_ms > 0) {
-		mp_write_string(&params, "timeout_ms");
-		mp_write_u64(&params, timeout_ms);
+		mp_put_u64(&params, "timeout_ms", timeout_ms);
 	}
 	enum annal_code code = annal_call(client, ANNAL_TARGET_READ, "stream_list",
 					  (struct annal_bytes){params.data, params.size}, &result);
