@@ -268,14 +268,12 @@ class ClockTest(InterposeCase):
         self.assertGreater(self.control.get(nodes.REALTIME_ASKED), 0)
 
     def test_drift_goes_on_from_where_it_was(self):
-        text = "a = time.monotonic(); time.sleep(0.5); print(a, time.monotonic() - a)"
-        self.control.set_clock_rate(300000)
-        shown, passed = map(float, self.run_program(text).stdout.split())
-        self.assertTrue(0.6 < passed < 0.9, passed)
-        self.assertLess(abs(shown - time.monotonic()), 60)
-        self.control.set_clock_rate(-300000)
-        _, passed = map(float, self.run_program(text).stdout.split())
-        self.assertTrue(0.3 < passed < 0.5, passed)
+        text = "w = time.time(); a = time.monotonic(); time.sleep(0.5); print(a, time.monotonic() - a, time.time() - w)"
+        for parts_per_million, rate in ((300000, 1.3), (-300000, 0.7)):
+            self.control.set_clock_rate(parts_per_million)
+            shown, passed, wall = map(float, self.run_program(text).stdout.split())
+            self.assertTrue(0.49 * rate < passed < 1.02 * wall * rate, (rate, passed, wall))
+            self.assertLess(abs(shown - time.monotonic()), 60)
 
     def test_exit_code(self):
         self.run_program("sys.exit(71)")
@@ -347,16 +345,18 @@ class LinksTest(InterposeCase):
         one = self.connect()
         self.ask(one)
         self.links.set([(1, 2)], refuse=True)
-        with self.assertRaises(OSError):
-            self.assertNotEqual(self.ask(one), b"")
-            raise ConnectionResetError
+        self.assert_closed(one)
         self.links.set([(1, 2)], cut=1.0)
-        two = self.connect()
-        try:
-            self.assertEqual(self.ask(two), b"")
-        except ConnectionResetError:
-            pass
+        self.assert_closed(self.connect())
         self.assertEqual(self.links.counts([(1, 2)])["cut"], 1)
+
+    def assert_closed(self, connection):
+        """A closed connection reads as end of file or as a reset, depending on timing."""
+        connection.settimeout(30)
+        try:
+            self.assertEqual(self.ask(connection), b"")
+        except (BrokenPipeError, ConnectionResetError):
+            pass
 
     def test_two_who_ask_at_the_same_time_get_their_own_answers(self):
         def ask_often():
