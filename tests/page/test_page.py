@@ -16,6 +16,15 @@ from cluster import ROOT, program
 from selenium.webdriver.common.keys import Keys
 
 HOSTILE = "<img src=x onerror=\"document.title='caught'\">"
+# Lets the first request of a search for "Ulm" through, and holds the others until releaseSearch() is called.
+HOLD_SEARCH = """
+    const [send, released] = [fetch, new Promise((resolve) => { window.releaseSearch = resolve; })];
+    let requests = 0;
+    window.fetch = async (path, options) => {
+        if (options?.body?.includes("Ulm") && ++requests > 1) await released;
+        return send(path, options);
+    };
+"""
 
 
 def data(value):
@@ -201,15 +210,13 @@ class EventsTest(SharedCase):
         self.append(self.client, self.stream, events=[event("Noted", data({"city": "Ulm"}))])
         for _ in range(16):  # more than two answers look at
             self.append(self.client, self.stream, 10_000)
-        self.look("#/live")  # the next answers come slowly
-        slow = {"offline": False, "latency": 1000, "downloadThroughput": -1, "uploadThroughput": -1}
-        self.browser.driver.execute_cdp_cmd("Network.enable", {})
-        self.browser.driver.execute_cdp_cmd("Network.emulateNetworkConditions", slow)
+        self.look("#/live")
+        self.browser.driver.execute_script(HOLD_SEARCH)
         self.browser.driver.execute_script(f"location.hash = '#/events?stream={self.stream}&text=Ulm'")
         self.browser.wait_for("the progress", lambda: "Nothing yet, at position" in self.browser.text(".searching"))
         self.browser.all(".searching button")[0].click()
         self.browser.wait_for("how far it came", lambda: "Nothing was found up to" in self.browser.text(".empty"))
-        self.browser.driver.execute_cdp_cmd("Network.emulateNetworkConditions", {**slow, "latency": 0})
+        self.browser.driver.execute_script("releaseSearch()")
         self.browser.all(".empty a")[0].click()
         self.browser.wait_for("the event", lambda: "Ulm" in self.browser.text(".event"))
         self.browser.wait_for("the end", lambda: not self.browser.all(".searching"))
