@@ -1,4 +1,4 @@
-"""Emmett's suites for event stores and consumers, what they leave out, and the example while the leader is killed."""
+"""Runs the Emmett adapter's tests in emmett/ against a node, and the example while the leader is killed."""
 
 import os
 import subprocess
@@ -15,33 +15,27 @@ import annal  # noqa: E402
 import annal.testing  # noqa: E402
 
 FOLDER = os.path.join(ROOT, "build", "emmett")
-SUITES = os.path.join(FOLDER, "suites")
-CONSUMERS = os.path.join(SUITES, "emmett-esdb", "src", "eventStore", "consumers")
 PATIENCE = "?timeout_ms=60000"  # machines have other work
 SECONDS = 300
 
 
-class Suites(unittest.TestCase):
-    def run_suites(self, *files):
+class Adapter(unittest.TestCase):
+    def run_file(self, name):
         with annal.testing.node() as url:
-            command = ["node", "--test", "--test-reporter=spec", *files]
+            command = ["node", "--test", "--test-reporter=tap", name]
             env = {**os.environ, "ANNAL_URL": url + PATIENCE}
             done = subprocess.run(command, cwd=FOLDER, env=env, timeout=SECONDS, capture_output=True, text=True)
-        self.assertEqual(done.returncode, 0, done.stdout[-8000:] + done.stderr[-2000:])
-        self.assertNotIn("tests 0\n", done.stdout)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        self.assertRegex(done.stdout, r"\n# pass [1-9]")
 
-    def test_what_the_suites_leave_out(self):
-        self.run_suites("adapter.test.js")
+    def test_the_store_behaves_like_the_in_memory_store(self):
+        self.run_file("store.test.mjs")
 
-    @unittest.skipUnless(os.path.exists(SUITES), "EMMETT names no clone of Emmett's repository")
-    def test_event_stores(self):
-        self.run_suites("store.suite.js")
-
-    @unittest.skipUnless(os.path.exists(SUITES), "EMMETT names no clone of Emmett's repository")
     def test_consumers(self):
-        files = sorted(name for name in os.listdir(CONSUMERS) if name.endswith(".int.spec.js"))
-        self.assertEqual(len(files), 3)
-        self.run_suites(*(os.path.join(CONSUMERS, name) for name in files))
+        self.run_file("consumer.test.mjs")
+
+    def test_ranges_lost_responses_and_claims(self):
+        self.run_file("adapter.test.js")
 
 
 class Example(unittest.TestCase):

@@ -1,4 +1,4 @@
-/** What Emmett's suites leave out: expectations, ranges, errors, and several programs with one processor. */
+/** What Emmett's in-memory store is no model for: ranges, lost responses, claims and stored checkpoints. */
 
 const assert = require("node:assert/strict");
 const { randomUUID } = require("node:crypto");
