@@ -26,10 +26,8 @@ static void write_account(struct buffer *into, enum account_kind kind, struct sp
 	mp_write_str(into, name);
 	mp_write_string(into, "grants");
 	buffer_append_span(into, found->account.grants);
-	mp_write_string(into, "made_by");
-	mp_write_str(into, found->account.made_by);
-	mp_write_string(into, "updated");
-	mp_write_i64(into, found->updated);
+	mp_put_str(into, "made_by", found->account.made_by);
+	mp_put_i64(into, "updated", found->updated);
 	if (kind == ACCOUNT_USER)
 		return;
 	mp_write_string(into, "expires");

@@ -88,8 +88,8 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 		return;
 	}
 	mp_write_map(&write->answer, 2);
-	result_u64(&write->answer, "position", outcome->checkpoint_position);
-	result_u64(&write->answer, "log_position", outcome->position);
+	mp_put_u64(&write->answer, "position", outcome->checkpoint_position);
+	mp_put_u64(&write->answer, "log_position", outcome->position);
 }
 
 void method_checkpoint_put(struct request *request)
@@ -165,10 +165,9 @@ int checkpoint_find(struct store *store, struct span consumer, struct checkpoint
 /* 3 pairs */
 static void write_stored(struct buffer *into, const struct stored *stored)
 {
-	result_u64(into, "position", stored->checkpoint.position);
-	result_u64(into, "epoch", stored->checkpoint.epoch);
-	mp_write_string(into, "updated");
-	mp_write_i64(into, stored->updated);
+	mp_put_u64(into, "position", stored->checkpoint.position);
+	mp_put_u64(into, "epoch", stored->checkpoint.epoch);
+	mp_put_i64(into, "updated", stored->updated);
 }
 
 static int run_get(struct read_job *job, struct store *store)
@@ -182,7 +181,7 @@ static int run_get(struct read_job *job, struct store *store)
 		return -ENOENT;
 	mp_write_map(&job->result, 4);
 	write_stored(&job->result, &stored);
-	result_u64(&job->result, "head", stored.head);
+	mp_put_u64(&job->result, "head", stored.head);
 	return 0;
 }
 
@@ -218,8 +217,7 @@ static int write_entry(struct read_job *job, struct store *store, struct span co
 	if (rc != 0 || stored.checkpoint.deleted)
 		return rc;
 	mp_write_map(into, 4);
-	mp_write_string(into, "consumer");
-	mp_write_str(into, consumer);
+	mp_put_str(into, "consumer", consumer);
 	write_stored(into, &stored);
 	return 0;
 }

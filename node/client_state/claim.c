@@ -70,14 +70,7 @@ static void write_expires(struct buffer *into, uint64_t until_ms)
 {
 	int64_t left_ms = (int64_t)until_ms - clock_monotonic_ms();
 
-	mp_write_string(into, "expires");
-	mp_write_i64(into, clock_realtime_ns() + left_ms * NS_OF_MS);
-}
-
-static void write_number(struct buffer *into, const char *name, uint64_t value)
-{
-	mp_write_string(into, name);
-	mp_write_u64(into, value);
+	mp_put_i64(into, "expires", clock_realtime_ns() + left_ms * NS_OF_MS);
 }
 
 /* The claim holds from now on for its ttl. */
@@ -88,10 +81,10 @@ static void answer_holder(struct claim *claim)
 
 	*until_ms = (uint64_t)clock_monotonic_ms() + claim->ttl_ms;
 	mp_write_map(answer, 4);
-	write_number(answer, "epoch", claim->epoch);
-	write_number(answer, "position", claim->position);
+	mp_put_u64(answer, "epoch", claim->epoch);
+	mp_put_u64(answer, "position", claim->position);
 	write_expires(answer, *until_ms);
-	write_number(answer, "log_position", claim->epoch);
+	mp_put_u64(answer, "log_position", claim->epoch);
 	claim->write.code = STATUS_OK;
 	write_answer(&claim->write);
 }
@@ -105,10 +98,9 @@ static void answer_held(struct claim *claim, uint64_t until_ms)
 	snprintf(message, sizeof message, "'%.*s' holds this consumer until its claim expires",
 		 (int)claim->stored_holder_bytes, (const char *)claim->stored_holder);
 	error_answer_begin(answer, 3, STATUS_CLAIM_HELD, message);
-	mp_write_string(answer, "holder");
-	mp_write_str(answer, span_of(claim->stored_holder, claim->stored_holder_bytes));
+	mp_put_str(answer, "holder", span_of(claim->stored_holder, claim->stored_holder_bytes));
 	write_expires(answer, until_ms);
-	write_number(answer, "retry_after_ms", left_ms > 0 ? (uint64_t)left_ms : 0);
+	mp_put_u64(answer, "retry_after_ms", left_ms > 0 ? (uint64_t)left_ms : 0);
 	claim->write.code = STATUS_CLAIM_HELD;
 	write_answer(&claim->write);
 }

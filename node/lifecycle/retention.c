@@ -119,8 +119,8 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 	}
 	ASSERT(outcome->stream_count == 1);
 	mp_write_map(&write->answer, 2);
-	result_u64(&write->answer, "revision", outcome->streams[0].version);
-	result_u64(&write->answer, "position", outcome->position);
+	mp_put_u64(&write->answer, "revision", outcome->streams[0].version);
+	mp_put_u64(&write->answer, "position", outcome->position);
 }
 
 void method_retention_put(struct request *request)
@@ -192,10 +192,9 @@ static int run_get(struct read_job *job, struct store *store)
 		    first->max_age_s > 0 ? first->max_age_s : second->max_age_s);
 	write_value(&job->result, "max_count",
 		    first->max_count > 0 ? first->max_count : second->max_count);
-	result_u64(&job->result, "revision", own.revision);
-	mp_write_string(&job->result, "from");
-	mp_write_string(&job->result, from);
-	result_u64(&job->result, "head", own.head);
+	mp_put_u64(&job->result, "revision", own.revision);
+	mp_put_string(&job->result, "from", from);
+	mp_put_u64(&job->result, "head", own.head);
 	return 0;
 }
 

@@ -60,7 +60,7 @@ static void write_names(struct read_job *job, const struct name_page *page)
 		mp_write_str(result, name_page_name(page, count - 1));
 	mp_write_string(result, "end");
 	mp_write_bool(result, end);
-	result_u64(result, "head", page->head);
+	mp_put_u64(result, "head", page->head);
 }
 
 static int run_names(struct read_job *job, struct store *store)

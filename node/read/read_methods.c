@@ -42,11 +42,6 @@ MP_PACKS void result_page_end(struct read_job *job, struct page *page, uint32_t 
 	job->is_page = true;
 }
 
-void result_u64(struct buffer *into, const char *name, uint64_t value)
-{
-	mp_put_u64(into, name, value);
-}
-
 void result_place(struct buffer *into, const struct page *page)
 {
 	mp_put_u64(into, "next", page->next);

@@ -79,9 +79,8 @@ static void write_result(struct buffer *into, const struct listing *listing)
 		mp_write_str(into,
 			     system_name(name_page_name(&listing->names, listing->visited - 1),
 					 listing->list->prefix));
-	mp_write_string(into, "end");
-	mp_write_bool(into, end);
-	result_u64(into, "head", listing->names.head);
+	mp_put_bool(into, "end", end);
+	mp_put_u64(into, "head", listing->names.head);
 }
 
 int system_read_list(struct read_job *job, struct store *store, const struct system_list *list)
