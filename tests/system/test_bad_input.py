@@ -9,6 +9,7 @@ import time
 import msgpack
 from annal_rpc import ConnectionLost, EncryptedSocket, RpcError, event, packed
 from case import SharedCase
+from test_http import post
 
 KIB, MIB = 1 << 10, 1 << 20
 MEMORY_SLACK = 64 * MIB
@@ -66,6 +67,50 @@ class BadInputCase(SharedCase):
         self.assertIsInstance(params[0]["code"], str)
         self.assertTrue(params[0]["message"])
         return params[0]
+
+
+class ValuesTest(BadInputCase):
+    """Each value takes 24 bytes once it is unpacked, so small messages could otherwise use a lot of memory."""
+
+    def test_a_message_with_too_many_values_is_rejected_before_it_is_complete(self):
+        head = b"\x94\x00\x01\xa8read_all\x91\x81\xa5query"
+        for name, values in {
+            "declared by one header": b"\xdd\x00\xf0\x00\x00",
+            "in small arrays": b"\xdd\x00\x0f\x00\x00" + (b"\x9f" + bytes(15)) * 300_000,
+        }.items():
+            with self.subTest(name):
+                error = self.assert_closed_with_error(head + values)
+                self.assertEqual((error["code"], error["limit"]), ("TOO_LARGE", 5_000_000))
+        self.assert_unharmed()
+
+    def test_a_parameter_with_too_many_values_is_rejected(self):
+        many = [{"types": ["a"], "note": [0] * 600_000}]
+        self.assert_error("INVALID_ARGUMENT", self.client, "read_all", {"query": many}, argument="query")
+        many[0]["note"] = [0] * 599_000
+        self.assertIn("events", self.client.call("read_all", {"query": many}))
+        self.assert_unharmed()
+
+    def test_too_many_values_are_rejected_over_http(self):
+        status, error = post(self.leader.address, "read_all", {"query": [0] * 5_000_000})
+        self.assertEqual((status, error["code"], error["limit"]), (413, "TOO_LARGE", 5_000_000))
+        status, error = post(self.leader.address, "read_all", {"query": [[0] * 600_000]})
+        self.assertEqual((status, error["code"], error["argument"]), (400, "INVALID_ARGUMENT", "query"))
+        self.assert_unharmed()
+
+    def test_a_follower_forwards_a_message_with_the_most_values(self):
+        params = {"stream": self.new_stream(), "events": [{"type": "t", "data": b""}], "timeout_ms": 30000}
+        params["unknown"] = [0] * (5_000_000 - 19)
+        follower = next(node for node in self.cluster.nodes.values() if node is not self.leader)
+        self.assertEqual(self.connect(follower).call("append", params)["version"], 1)
+        params["unknown"].append(0)
+        self.assert_closed_with_error(packed([0, 1, "append", [params]]))
+
+    def test_the_most_events_with_the_most_tags_are_stored_and_read(self):
+        stream = self.new_stream()
+        events = [{"type": "t", "data": b"", "tags": [str(tag) for tag in range(32)] * 2}] * 10_000
+        self.client.call("append", {"stream": stream, "events": events, "timeout_ms": 30000})
+        status, page = post(self.leader.address, "read_stream", {"stream": stream, "limit": 10_000})
+        self.assertEqual((status, len(page["events"]), len(page["events"][-1]["tags"])), (200, 10_000, 32))
 
 
 class BytesTest(BadInputCase):
