@@ -259,7 +259,7 @@ class AsyncClient:
             "condition": condition_list(condition) if condition is not None else None,
             "checkpoint": checkpoint.to_wire() if checkpoint is not None else None,
         }
-        if all(part is None for part in request.values()):
+        if not writes and all(part is None for part in request.values()):
             raise ValueError("there is nothing to append")
         request["on_conflict"] = "events"
         answer = await self._call("append", request, timeout, writes=True, has_ids=bool(writes))

@@ -9,7 +9,7 @@ import dataclasses
 import inspect
 import json
 import types
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
@@ -193,10 +193,12 @@ def _decode_collection(kind: Any, arguments: tuple[Any, ...], data: Any) -> Any:
         keys, values = (*arguments, Any, Any)[:2]
         items = {_decode_key(keys, key): from_json(values, part) for key, part in data.items()}
         return items if inspect.isabstract(kind) else kind(items)
-    if issubclass(kind, (list, set, frozenset)) or (arguments and issubclass(list, kind)):
+    if issubclass(kind, (list, Set)) or (arguments and issubclass(list, kind)):
         _expect(data, list, kind)
         parts = [from_json(arguments[0] if arguments else Any, part) for part in data]
-        return parts if inspect.isabstract(kind) else kind(parts)
+        if inspect.isabstract(kind):
+            return set(parts) if issubclass(kind, Set) else parts
+        return kind(parts)
     return data
 
 

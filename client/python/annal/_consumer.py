@@ -134,8 +134,9 @@ class Consumer:
                 return
             found = await self._read_checkpoint()
             self.epoch = self.claim.epoch or found.epoch
-            if self.cluster_id != self.io.machine.store:
-                self.cluster_id, self.stored, self.done = self.io.machine.store, 0, 0
+            if self._is_other_store():
+                self.stored = self.done = 0
+            self.cluster_id = self.io.machine.store
             now = self.io.now()
             self._store_at, self._verify_at = now + STORE_SECONDS, now + self.claim.seconds / 3
             await self._resume(found.position)
@@ -212,6 +213,10 @@ class Consumer:
             self._verify_at = now + self.claim.seconds / 3
             await self._verify()
 
+    def _is_other_store(self) -> bool:
+        """The ID is unknown if the client connected before the node had joined its cluster."""
+        return self.cluster_id not in ("", self.io.machine.store)
+
     async def _read_checkpoint(self) -> Checkpoint:
         return await self.store.checkpoint_get(self.name, consistency="linearizable") or Checkpoint(self.name, 0)
 
@@ -232,7 +237,7 @@ class Consumer:
 
     async def _store(self, timeout: float | None = None) -> None:
         """Store `done` as the checkpoint. If the cluster is unavailable, a later call tries again."""
-        while self.done != self.stored and self.cluster_id == self.io.machine.store:
+        while self.done != self.stored and not self._is_other_store():
             before = self.stored
             try:
                 await self.store.checkpoint_put(

@@ -312,9 +312,11 @@ NewEvents = Union[NewEvent, Iterable[NewEvent]]
 def event_list(events: None | NewEvents) -> list[NewEvent]:
     if events is None:
         return []
-    if isinstance(events, (str, Mapping)) or not isinstance(events, (NewEvent, Iterable)):
+    if isinstance(events, NewEvent):
+        return [events]
+    if isinstance(events, (str, Mapping)) or not isinstance(events, Iterable):
         events = [events]  # type: ignore[list-item]
-    listed = [events] if isinstance(events, NewEvent) else list(events)
+    listed = list(events)
     for event in listed:
         if not isinstance(event, NewEvent):
             raise TypeError(f"{event!r} is not an event to append: create one with new(stream, type, data)")

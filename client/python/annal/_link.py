@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Sequence
 from typing import Any
 
@@ -16,6 +17,8 @@ BAD_MESSAGE = (msgpack.UnpackException, ValueError, LookupError, TypeError, Attr
 UNENCODABLE = (TypeError, ValueError, OverflowError, RecursionError, BufferError)
 
 REQUEST, RESPONSE, NOTIFICATION = 0, 1, 2
+REQUEST_START = struct.Struct(">3sI")  # an array of 4, REQUEST, and the message ID as a uint32
+PARAMS_START = struct.Struct(">2sI")  # an array of 1, and a map32
 
 
 class Owner:
@@ -92,15 +95,18 @@ class Writer:
     def arguments(self, method: str, params: dict[str, Any]) -> bytes:
         """Encode a call's parameters as map entries. Raises TypeError or ValueError, naming the invalid argument."""
         try:
-            return self.pack(params)[1 if len(params) < 16 else 3 if len(params) < 1 << 16 else 5 :]
+            packed: bytes = self._packer.pack(params)
+            return packed[1 if len(params) < 16 else 3 if len(params) < 1 << 16 else 5 :]
         except UNENCODABLE as error:
             kind = TypeError if isinstance(error, TypeError) else ValueError
             raise kind(f"{method}: cannot encode {self._find_invalid(params, 8).lstrip('.')}: {error}") from None
 
     def attempt(self, msgid: int, method: str, arguments: bytes, count: int, more: dict[str, Any]) -> bytes:
         """Encode a request from `count` encoded entries, and the parameters that differ between attempts."""
-        start = self.pack((REQUEST, msgid, method, (None,)))[:-1]
-        return b"".join((start, self._packer.pack_map_header(count + len(more)), self.pack(more)[1:], arguments))
+        pack = self._packer.pack
+        start = REQUEST_START.pack(b"\x94\x00\xce", msgid)
+        params = PARAMS_START.pack(b"\x91\xdf", count + len(more))
+        return b"".join((start, pack(method), params, pack(more)[1:], arguments))
 
     def _find_invalid(self, value: Any, depth: int) -> str:
         """Return the path to the part of a value that cannot be encoded."""

@@ -99,7 +99,7 @@ class Process(Consumer):
                 if self.stopping:
                     return  # the next start finds out whether it was stored
                 await self._rest(error)
-                if self.cluster_id != self.io.machine.store:
+                if self._is_other_store():
                     raise Restart("the store was restored or recreated") from None
                 continue
             except errors.CheckpointConflict as conflict:

@@ -4,6 +4,7 @@ import contextvars
 import enum
 import pickle
 import time
+from collections.abc import Set
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -44,7 +45,7 @@ class Placed:
     at: datetime | None = None
     by_seat: dict[int, Color] = field(default_factory=dict)
     by_id: dict[UUID, tuple[int, ...]] = field(default_factory=dict)
-    marks: frozenset[Point] = frozenset()
+    marks: Set[Point] = frozenset()
     kind: Literal["web", "shop"] = "web"
     parts: list["Placed"] = field(default_factory=list)
 
