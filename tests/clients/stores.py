@@ -22,7 +22,7 @@ class One:
         self.closed.bind(("127.0.0.1", 0))
 
     def url(self):
-        return f"annal://{self.proxy.address}?follow=off"
+        return f"annal://{self.proxy.address}?follow=off&timeout_ms=30000"
 
     def places(self):
         """Returns the values of the placeholders in a `connect` step."""
@@ -73,7 +73,7 @@ class Secure(One):
         middle = self.certify("middle", "root", "basicConstraints=critical,CA:TRUE", "keyUsage=keyCertSign")
         leaf = self.certify("leaf", "middle", "basicConstraints=CA:FALSE", "subjectAltName=DNS:localhost")
         self.write("chain", leaf + middle)
-        self.write("bundle", f"# Another authority\n{other}\n" * 600 + root)
+        self.write("bundle", ("# A description of the next authority\n" * 80 + other) * 150 + root)
         settings = [f"tls-cert-file={self.files}/chain.pem", f"tls-key-file={self.files}/leaf.key"]
         super().__init__(secure=True, settings=settings, folder=self.files)
         own = re.search("-+BEGIN CERTIFICATE.*?END CERTIFICATE-+\n", read(self.cluster.key), re.S)[0]
@@ -95,7 +95,8 @@ class Secure(One):
         return read(os.path.join(self.files, name + ".pem"))
 
     def url(self, credentials=None):
-        return f"annals://{credentials or self.cluster.token()}@{self.proxy.address}?follow=off&ca={self.fingerprint}"
+        options = f"follow=off&timeout_ms=30000&ca={self.fingerprint}"
+        return f"annals://{credentials or self.cluster.token()}@{self.proxy.address}?{options}"
 
     def places(self):
         return {**super().places(), "token": self.cluster.token(), "files": self.files}
@@ -104,7 +105,7 @@ class Secure(One):
         """Creates a user, and returns the URL to connect as that user."""
         password = "a-password-for-tests"
         self.cluster[1].call("user_put", {"user": name, "password": password, "grants": grants}, timeout=60)
-        return self.url(f"{name}:{password}") + "&timeout_ms=30000"
+        return self.url(f"{name}:{password}")
 
 
 class Three:
