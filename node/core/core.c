@@ -3,11 +3,9 @@
 
 #include "base/assert.h"
 #include "base/log.h"
-#include "base/memory.h"
 
 #include <errno.h>
 #include <unistd.h>
-#include <uv.h>
 
 void node_post(struct node *node, struct node_post *post)
 {
@@ -25,17 +23,6 @@ void node_run_posts(struct node *node)
 		mail = mail->next;
 		post->run(post);
 	}
-}
-
-static void on_timer_closed(uv_handle_t *timer)
-{
-	memory_free(timer->data);
-}
-
-void node_free_with_timer(void *owner, struct uv_timer_s *timer)
-{
-	timer->data = owner;
-	uv_close((uv_handle_t *)timer, on_timer_closed);
 }
 
 const struct replica_status *node_replica_status(struct node *node)

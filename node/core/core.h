@@ -135,7 +135,7 @@ void node_post(struct node *node, struct node_post *post);
 /* Runs what was posted until now. Loop thread. */
 void node_run_posts(struct node *node);
 
-/* Closes a timer, and then frees `owner`, the allocation that contains it. Loop thread. */
+/* Closes a timer, and then frees `owner`, the allocation that contains it (timer.c). Loop thread. */
 void node_free_with_timer(void *owner, struct uv_timer_s *timer);
 
 /* Ends the process at once, without another write, and logs the message: the node cannot go on. Any thread. */
