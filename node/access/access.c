@@ -54,11 +54,7 @@ struct principal *principal_new(struct access *access, const char *who, struct s
 	principal->access = access;
 	snprintf(principal->who, sizeof principal->who, "%s", who);
 	set_grants(principal, grants);
-	principal->next = access->principals;
-	principal->link = &access->principals;
-	if (principal->next != NULL)
-		principal->next->link = &principal->next;
-	access->principals = principal;
+	LIST_INSERT_HEAD(&access->principals, principal, in_access);
 	return principal;
 }
 
@@ -84,7 +80,8 @@ struct principal *principal_of_bootstrap(struct access *access, const uint8_t ha
 {
 	struct principal *principal;
 
-	for (principal = access->principals; principal != NULL; principal = principal->next)
+	for (principal = LIST_FIRST(&access->principals); principal != NULL;
+	     principal = LIST_NEXT(principal, in_access))
 		if (principal->is_bootstrap && !principal_has_ended(principal) &&
 		    memcmp(principal->secret, hash, SECRET_BYTES) == 0)
 			return principal;
@@ -106,7 +103,7 @@ void principal_attach(struct principal *principal, struct session *session)
 	principal->access->sessions++;
 	session_set_principal(session, principal);
 	/* The session may have requests or subscriptions that another identity started. */
-	if (*session_subscriptions(session) != NULL || session_requests_in_flight(session) > 1)
+	if (!LIST_EMPTY(session_subscriptions(session)) || session_requests_in_flight(session) > 1)
 		mark_changed(principal);
 }
 
@@ -126,15 +123,13 @@ static void free_unused_principals(struct access *access, int64_t now_ms)
 {
 	struct principal *next;
 
-	for (struct principal *principal = access->principals; principal != NULL;
+	for (struct principal *principal = LIST_FIRST(&access->principals); principal != NULL;
 	     principal = next) {
-		next = principal->next;
+		next = LIST_NEXT(principal, in_access);
 		if (principal->references > 0 ||
 		    (!principal_has_ended(principal) && principal->known_until_ms > now_ms))
 			continue;
-		*principal->link = next;
-		if (next != NULL)
-			next->link = principal->link;
+		LIST_REMOVE(principal, in_access);
 		detach_from_account(principal);
 		grants_close(&principal->grants);
 		memory_free(principal);
@@ -157,8 +152,8 @@ static void end_bootstrap_principals(struct access *access)
 {
 	const char *problem = access_bootstrap_problem(access);
 
-	for (struct principal *principal = access->principals; problem != NULL && principal != NULL;
-	     principal = principal->next)
+	for (struct principal *principal = LIST_FIRST(&access->principals);
+	     problem != NULL && principal != NULL; principal = LIST_NEXT(principal, in_access))
 		if (principal->is_bootstrap && !principal_has_ended(principal))
 			end_principal(principal, problem);
 }
@@ -239,8 +234,8 @@ static void on_tick(uv_timer_t *timer)
 {
 	struct access *access = CONTAINER_OF(timer, struct access, tick);
 
-	for (struct principal *principal = access->principals; principal != NULL;
-	     principal = principal->next) {
+	for (struct principal *principal = LIST_FIRST(&access->principals); principal != NULL;
+	     principal = LIST_NEXT(principal, in_access)) {
 		principal_end_if_expired(principal);
 		end_if_key_was_replaced(principal);
 	}
@@ -273,7 +268,7 @@ int access_new(struct access **access, struct node *node, const struct access_op
 	}
 	made->node = node;
 	made->options = *options;
-	made->late_last = &made->late;
+	STAILQ_INIT(&made->late);
 	made->workers = workers_new(LIMIT_LOGIN_THREADS, "annal-login");
 	uv_timer_init(node->loop, &made->tick);
 	uv_timer_start(&made->tick, on_tick, TICK_MS, TICK_MS);
@@ -290,11 +285,6 @@ void access_stop(struct access *access)
 	access->workers = NULL;
 }
 
-static void on_tick_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF((uv_timer_t *)handle, struct access, tick));
-}
-
 void access_free(struct access *access)
 {
 	if (access == NULL)
@@ -303,9 +293,9 @@ void access_free(struct access *access)
 	logins_stop(access);
 	buffer_close(&access->audit.entries);
 	free_unused_principals(access, INT64_MAX);
-	ASSERT(access->principals == NULL);
+	ASSERT(LIST_EMPTY(&access->principals));
 	account_table_close(&access->accounts);
-	uv_close((uv_handle_t *)&access->tick, on_tick_closed);
+	node_free_with_timer(access, &access->tick);
 }
 
 bool access_is_stranger(const struct access *access, const struct session *session)

@@ -2,6 +2,7 @@
 #ifndef NODE_ACCESS_INSIDE_H
 #define NODE_ACCESS_INSIDE_H
 
+#include "base/list.h"
 #include "base/tls/secret.h"
 #include "base/workers.h"
 #include "node/access/access.h"
@@ -16,7 +17,7 @@
 
 /* An authenticated identity. Sessions that authenticated with the same name and secret share one. */
 struct principal {
-	struct principal *next, **link;
+	LIST_ENTRY(principal) in_access;
 	struct access *access;
 	struct account_entry *entry; /* NULL for the bootstrap token, and once it has ended */
 	uint32_t references;         /* one for each session */
@@ -50,7 +51,7 @@ struct login;
 struct access {
 	struct node *node;
 	struct access_options options;
-	struct principal *principals;
+	LIST_HEAD(, principal) principals;
 	struct account_table accounts;
 	uint64_t generation;        /* counts changes of principals */
 	uint64_t notified;          /* `generation` when options.changed was last called */
@@ -58,9 +59,9 @@ struct access {
 	uint8_t salt[SECRET_BYTES]; /* of login_known; drawn at the start */
 	struct workers *workers;    /* for passwords */
 	uint32_t passwords;         /* that they have */
-	struct login *guesses;      /* logins by password that are not answered yet */
+	LIST_HEAD(, login) guesses; /* logins by password that are not answered yet */
 	struct failed_logins failed[LIMIT_LOGIN_ADDRESSES];
-	struct login *late, **late_last; /* in order: answers that wait */
+	STAILQ_HEAD(, login) late; /* in order: answers that wait */
 	struct audit_window audit;
 	uv_timer_t tick; /* answers them, and ends what has expired */
 	bool stopped;

@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/container_of.h"
 #include "base/hash.h"
+#include "base/list.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/text.h"
@@ -44,11 +45,11 @@ struct login {
 	uint64_t address;              /* the hash of where it comes from */
 	struct span secret;
 	uint8_t salt[SECRET_SALT_BYTES];
-	uint8_t hash[SECRET_BYTES];             /* of the secret, as accounts store it */
-	bool hashed;                            /* false: OpenSSL failed */
-	struct login *next_guess, **guess_link; /* in access->guesses; NULL: not there */
-	int64_t due_ms;                         /* of a delayed response */
-	struct login *next;
+	uint8_t hash[SECRET_BYTES]; /* of the secret, as accounts store it */
+	bool hashed;                /* false: OpenSSL failed */
+	LIST_ENTRY(login) in_guesses;
+	int64_t due_ms; /* of a delayed response */
+	STAILQ_ENTRY(login) in_late;
 };
 
 /* ---- failures, by address ---- */
@@ -79,20 +80,11 @@ static bool is_late(struct access *access, uint64_t address)
 
 static bool may_guess(struct access *access, uint64_t address)
 {
-	const struct login *guess = access->guesses;
+	const struct login *guess = LIST_FIRST(&access->guesses);
 
 	while (guess != NULL && guess->address != address)
-		guess = guess->next_guess;
+		guess = LIST_NEXT(guess, in_guesses);
 	return guess == NULL || !is_late(access, address);
-}
-
-static void list_guess(struct access *access, struct login *login)
-{
-	login->next_guess = access->guesses;
-	login->guess_link = &access->guesses;
-	if (login->next_guess != NULL)
-		login->next_guess->guess_link = &login->next_guess;
-	access->guesses = login;
 }
 
 /* ---- secrets ---- */
@@ -142,11 +134,8 @@ static void hash_password(struct work *work)
 
 static void free_login(struct login *login)
 {
-	if (login->guess_link != NULL) {
-		*login->guess_link = login->next_guess;
-		if (login->next_guess != NULL)
-			login->next_guess->guess_link = login->guess_link;
-	}
+	if (LIST_IS_LINKED(login, in_guesses))
+		LIST_REMOVE(login, in_guesses);
 	memory_free(login);
 }
 
@@ -331,8 +320,7 @@ static void on_hashed(struct login *login)
 		return;
 	}
 	login->due_ms = clock_monotonic_ms() + LIMIT_LOGIN_LATE_MS;
-	*access->late_last = login;
-	access->late_last = &login->next;
+	STAILQ_INSERT_TAIL(&access->late, login, in_late);
 }
 
 static void on_password_hashed(struct node_post *post)
@@ -345,23 +333,21 @@ static void on_password_hashed(struct node_post *post)
 
 static struct login *take_late(struct access *access)
 {
-	struct login *login = access->late;
+	struct login *login = STAILQ_FIRST(&access->late);
 
-	access->late = login->next;
-	if (access->late == NULL)
-		access->late_last = &access->late;
+	STAILQ_REMOVE_HEAD(&access->late, in_late);
 	return login;
 }
 
 void logins_answer_late(struct access *access, int64_t now_ms)
 {
-	while (access->late != NULL && access->late->due_ms <= now_ms)
+	while (!STAILQ_EMPTY(&access->late) && STAILQ_FIRST(&access->late)->due_ms <= now_ms)
 		answer(take_late(access));
 }
 
 void logins_stop(struct access *access)
 {
-	while (access->late != NULL) {
+	while (!STAILQ_EMPTY(&access->late)) {
 		struct login *login = take_late(access);
 
 		ASSERT(login->request->answered);
@@ -439,7 +425,7 @@ static void submit_password(struct login *login)
 	login->work.run = hash_password;
 	login->post.run = on_password_hashed;
 	access->passwords++;
-	list_guess(access, login);
+	LIST_INSERT_HEAD(&access->guesses, login, in_guesses);
 	session_hold(login->request->session, true);
 	workers_submit(access->workers, &login->work);
 }

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
+#include "base/list.h"
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/access/audit.h"
@@ -30,7 +31,7 @@ struct parked {
 	uint64_t round; /* the first round that started after the request arrived */
 	enum obstacle obstacle;
 	bool holds_session; /* later messages must not be authorized under the previous identity */
-	struct parked *next, **link;
+	TAILQ_ENTRY(parked) entry;
 };
 
 /*
@@ -40,7 +41,7 @@ struct parked {
 struct admission {
 	struct node *node;
 	void (*admitted)(struct request *request);
-	struct parked *first, **last;
+	TAILQ_HEAD(, parked) queue;
 	struct account_check check;
 	struct waiter waiter; /* for the barrier, or for the position */
 	bool in_round, has_waiter;
@@ -73,7 +74,7 @@ static void on_round_done(struct waiter *waiter, bool reached)
 	admission->confirmed = admission->started;
 	if (admission->confirmed >= admission->first_leasing)
 		admission->lease_until_ms = admission->started_ms + admission->lease_ms;
-	if (admission->first != NULL)
+	if (!TAILQ_EMPTY(&admission->queue))
 		uv_timer_start(&admission->review, on_review, 0, REVIEW_MS);
 }
 
@@ -211,11 +212,7 @@ static struct request *unpark(struct admission *admission, struct parked *parked
 {
 	struct request *request = parked->request;
 
-	*parked->link = parked->next;
-	if (parked->next != NULL)
-		parked->next->link = parked->link;
-	else
-		admission->last = parked->link;
+	TAILQ_REMOVE(&admission->queue, parked, entry);
 	session_requests(parked->session)->parked--;
 	if (parked->holds_session && request->session != NULL)
 		session_hold(parked->session, false);
@@ -276,10 +273,11 @@ static void on_review(uv_timer_t *timer)
 
 	ask_again_if_due(admission, now_ms);
 	admission->pass++;
-	for (struct parked *parked = admission->first; parked != NULL; parked = next) {
+	for (struct parked *parked = TAILQ_FIRST(&admission->queue); parked != NULL;
+	     parked = next) {
 		struct session_requests *requests = session_requests(parked->session);
 
-		next = parked->next;
+		next = TAILQ_NEXT(parked, entry);
 		parked->obstacle = obstacle_of(admission, parked->request, parked->round);
 		if (requests->blocked_in_pass == admission->pass)
 			continue;
@@ -291,7 +289,7 @@ static void on_review(uv_timer_t *timer)
 		else
 			requests->blocked_in_pass = admission->pass;
 	}
-	if (admission->first == NULL)
+	if (TAILQ_EMPTY(&admission->queue))
 		uv_timer_stop(timer);
 }
 
@@ -311,9 +309,7 @@ bool admission_parks(struct admission *admission, struct request *request)
 	parked->round = round;
 	parked->obstacle = obstacle;
 	parked->holds_session = request->method->handle == method_hello;
-	parked->link = admission->last;
-	*admission->last = parked;
-	admission->last = &parked->next;
+	TAILQ_INSERT_TAIL(&admission->queue, parked, entry);
 	requests->parked++;
 	if (parked->holds_session)
 		session_hold(request->session, true);
@@ -334,7 +330,7 @@ struct admission *admission_new(struct node *node, void (*admitted)(struct reque
 	admission->node = node;
 	admission->admitted = admitted;
 	admission->check.done = on_checked;
-	admission->last = &admission->first;
+	TAILQ_INIT(&admission->queue);
 	admission->lease_ms = elections_ms > LEASE_MS_MIN ? elections_ms : LEASE_MS_MIN;
 	uv_timer_init(node->loop, &admission->review);
 	return admission;
@@ -344,7 +340,7 @@ void admission_free(struct admission *admission)
 {
 	if (admission == NULL)
 		return;
-	ASSERT(admission->first == NULL);
+	ASSERT(TAILQ_EMPTY(&admission->queue));
 	account_check_cancel(&admission->check);
 	remove_waiter(admission);
 	node_free_with_timer(admission, &admission->review);

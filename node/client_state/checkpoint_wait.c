@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/container_of.h"
+#include "base/list.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"
@@ -13,13 +14,13 @@
 
 struct checkpoint_waits {
 	struct node *node;
-	struct checkpoint_wait *first;
+	LIST_HEAD(, checkpoint_wait) list;
 	uv_timer_t timer; /* runs when there is something new to look at */
 };
 
 struct checkpoint_wait {
 	struct checkpoint_waits *waits;
-	struct checkpoint_wait *next, **link;
+	LIST_ENTRY(checkpoint_wait) entry;
 	struct request
 		*request; /* one reference; NULL: nobody waits any more, but a worker still looks */
 	struct span consumer;
@@ -39,10 +40,8 @@ static struct request *take(struct checkpoint_wait *wait)
 {
 	struct request *request = wait->request;
 
-	*wait->link = wait->next;
-	if (wait->next != NULL)
-		wait->next->link = wait->link;
-	if (wait->waits->first == NULL)
+	LIST_REMOVE(wait, entry);
+	if (LIST_EMPTY(&wait->waits->list))
 		wait->waits->node->awaited_by.checkpoints = false;
 	request->ended = NULL;
 	request->handler = NULL;
@@ -113,7 +112,8 @@ static void on_timer(uv_timer_t *timer)
 {
 	struct checkpoint_waits *waits = CONTAINER_OF(timer, struct checkpoint_waits, timer);
 
-	for (struct checkpoint_wait *wait = waits->first; wait != NULL; wait = wait->next)
+	for (struct checkpoint_wait *wait = LIST_FIRST(&waits->list); wait != NULL;
+	     wait = LIST_NEXT(wait, entry))
 		if (wait->looking) /* perhaps at what was there before */
 			checkpoint_waits_applied(waits);
 		else
@@ -122,7 +122,7 @@ static void on_timer(uv_timer_t *timer)
 
 void checkpoint_waits_applied(struct checkpoint_waits *waits)
 {
-	if (waits->first != NULL && !uv_is_active((uv_handle_t *)&waits->timer))
+	if (!LIST_EMPTY(&waits->list) && !uv_is_active((uv_handle_t *)&waits->timer))
 		uv_timer_start(&waits->timer, on_timer, LOOK_MS, 0);
 }
 
@@ -137,8 +137,8 @@ struct checkpoint_waits *checkpoint_waits_new(struct node *node)
 
 void checkpoint_waits_free(struct checkpoint_waits *waits)
 {
-	while (waits->first != NULL) {
-		struct request *request = take(waits->first);
+	while (!LIST_EMPTY(&waits->list)) {
+		struct request *request = take(LIST_FIRST(&waits->list));
 
 		request_answer_error(request, STATUS_SHUTTING_DOWN, "this node is stopping");
 		request_release(request);
@@ -165,11 +165,7 @@ void method_checkpoint_wait(struct request *request)
 	wait->request = request;
 	wait->consumer = consumer;
 	wait->position = position;
-	wait->next = waits->first;
-	wait->link = &waits->first;
-	if (wait->next != NULL)
-		wait->next->link = &wait->next;
-	waits->first = wait;
+	LIST_INSERT_HEAD(&waits->list, wait, entry);
 	waits->node->awaited_by.checkpoints = true;
 	request->handler = wait;
 	request->ended = on_ended;

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
+#include "base/list.h"
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/core/core.h"
@@ -29,9 +30,7 @@ struct question {
 	struct read_points *read_points; /* NULL: abandoned */
 };
 
-struct queue {
-	struct waiter *first, *last;
-};
+TAILQ_HEAD(queue, waiter);
 
 struct read_points {
 	struct node *node;
@@ -84,37 +83,12 @@ bool consistency_from_request(struct request *request, struct consistency *consi
 
 /* ---- queues, and the heap of positions ---- */
 
-static void queue_add(struct queue *queue, struct waiter *waiter)
-{
-	waiter->next = NULL;
-	waiter->previous = queue->last;
-	if (queue->last != NULL)
-		queue->last->next = waiter;
-	else
-		queue->first = waiter;
-	queue->last = waiter;
-}
-
-static void queue_remove(struct queue *queue, struct waiter *waiter)
-{
-	if (waiter->previous != NULL)
-		waiter->previous->next = waiter->next;
-	else
-		queue->first = waiter->next;
-	if (waiter->next != NULL)
-		waiter->next->previous = waiter->previous;
-	else
-		queue->last = waiter->previous;
-	waiter->next = NULL;
-	waiter->previous = NULL;
-}
-
 static struct waiter *queue_take(struct queue *queue)
 {
-	struct waiter *waiter = queue->first;
+	struct waiter *waiter = TAILQ_FIRST(queue);
 
 	if (waiter != NULL)
-		queue_remove(queue, waiter);
+		TAILQ_REMOVE(queue, waiter, entry);
 	return waiter;
 }
 
@@ -181,8 +155,6 @@ static void read_points_check(const struct read_points *read_points)
 	ASSERT((read_points->count > 0) == read_points->node->awaited_by.reads);
 	ASSERT(read_points->count == 0 ||
 	       (read_points->heap[0]->place == 0 && read_points->heap[0]->position > 0));
-	ASSERT((read_points->arriving.first == NULL) == (read_points->arriving.last == NULL));
-	ASSERT((read_points->asking.first == NULL) == (read_points->asking.last == NULL));
 }
 
 /* ---- waiters ---- */
@@ -264,7 +236,9 @@ void read_points_give_up(struct read_points *read_points, struct waiter *waiter)
 			answer_not_reached(read_points, waiter);
 		return;
 	}
-	queue_remove(waiter->asking ? &read_points->asking : &read_points->arriving, waiter);
+	struct queue *queue = waiter->asking ? &read_points->asking : &read_points->arriving;
+
+	TAILQ_REMOVE(queue, waiter, entry);
 	if (asked)
 		answer_no_barrier(read_points, waiter);
 }
@@ -343,16 +317,13 @@ static void timer_fired(uv_timer_t *timer)
 
 static void question_failed(struct read_points *read_points)
 {
-	struct queue late = read_points->arriving;
-	struct waiter *waiter;
-
-	read_points->arriving = read_points->asking;
-	read_points->asking = (struct queue){0};
-	for (waiter = read_points->arriving.first; waiter != NULL; waiter = waiter->next)
-		waiter->asking = false;
-	while ((waiter = queue_take(&late)) != NULL)
-		queue_add(&read_points->arriving, waiter);
-	if (read_points->arriving.first == NULL)
+	for (struct waiter *at = TAILQ_FIRST(&read_points->asking); at != NULL;
+	     at = TAILQ_NEXT(at, entry))
+		at->asking = false;
+	/* All wait for the next question, those of the failed one first. */
+	TAILQ_CONCAT(&read_points->asking, &read_points->arriving, entry);
+	TAILQ_CONCAT(&read_points->arriving, &read_points->asking, entry);
+	if (TAILQ_EMPTY(&read_points->arriving))
 		return;
 	read_points->retrying = true;
 	wake_in(read_points, RETRY_MS);
@@ -440,17 +411,17 @@ static void ask(struct read_points *read_points)
 	const struct replica_status *status = node_replica_status(read_points->node);
 	bool here = replica_is_leader(read_points->node->replica);
 
-	if (read_points->question != NULL || read_points->arriving.first == NULL)
+	if (read_points->question != NULL || TAILQ_EMPTY(&read_points->arriving))
 		return;
 	if (!here && (status->leader_id == 0 || status->leader_address[0] == '\0' ||
 		      status->leader_id == read_points->node->settings.node_id)) {
 		question_failed(read_points);
 		return;
 	}
-	ASSERT(read_points->asking.first == NULL);
-	read_points->asking = read_points->arriving;
-	read_points->arriving = (struct queue){0};
-	for (struct waiter *at = read_points->asking.first; at != NULL; at = at->next)
+	ASSERT(TAILQ_EMPTY(&read_points->asking));
+	TAILQ_CONCAT(&read_points->asking, &read_points->arriving, entry);
+	for (struct waiter *at = TAILQ_FIRST(&read_points->asking); at != NULL;
+	     at = TAILQ_NEXT(at, entry))
 		at->asking = true;
 	read_points->question = memory_zeroed(1, sizeof *read_points->question);
 	read_points->question->read_points = read_points;
@@ -478,10 +449,11 @@ void read_points_role_changed(struct read_points *read_points)
 struct read_points *read_points_new(struct node *node)
 {
 	struct read_points *read_points = memory_zeroed(1, sizeof *read_points);
-	int rc = uv_timer_init(node->loop, &read_points->timer);
 
-	ASSERT(rc == 0);
+	uv_timer_init(node->loop, &read_points->timer);
 	read_points->node = node;
+	TAILQ_INIT(&read_points->arriving);
+	TAILQ_INIT(&read_points->asking);
 	return read_points;
 }
 
@@ -540,7 +512,7 @@ bool read_points_add(struct read_points *read_points, struct waiter *waiter,
 		heap_add(read_points, waiter);
 		return false;
 	}
-	queue_add(&read_points->arriving, waiter);
+	TAILQ_INSERT_TAIL(&read_points->arriving, waiter, entry);
 	if (!read_points->retrying)
 		ask(read_points);
 	return false;

@@ -18,6 +18,7 @@
 #ifndef NODE_READ_POINT_H
 #define NODE_READ_POINT_H
 
+#include "base/list.h"
 #include "node/request/request.h"
 
 struct read_points;
@@ -44,9 +45,9 @@ struct waiter {
 	/* Called once. false: the node is stopping, or was removed, and the request has been answered so. */
 	void (*done)(struct waiter *waiter, bool reached);
 	/* private */
-	uint64_t position;              /* 0: waits for a barrier */
-	size_t place;                   /* in the heap */
-	struct waiter *next, *previous; /* among those that wait for a barrier */
+	uint64_t position;         /* 0: waits for a barrier */
+	size_t place;              /* in the heap */
+	TAILQ_ENTRY(waiter) entry; /* among those that wait for a barrier */
 	bool asking, accounts_only;
 };
 

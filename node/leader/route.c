@@ -1,14 +1,15 @@
 /* The queue of requests for the leader, what was sent to it, and what may have been proposed when it is lost. */
 #include "node/leader/route.h"
-#include "node/net/error_answer.h"
 
 #include "base/assert.h"
+#include "base/list.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/core/core.h"
 #include "node/leader/forward.h"
 #include "node/leader/peer_client.h"
+#include "node/net/error_answer.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
 #include <uv.h>
@@ -26,7 +27,7 @@ struct route {
 	uint64_t number;            /* in the order in which they came */
 	struct forwarding *current; /* whose answer counts; NULL while queued */
 	struct forwarding *sent;    /* all sendings that are not answered, the newest first */
-	struct route *next, **link; /* in the queue */
+	TAILQ_ENTRY(route) entry;   /* in the queue */
 };
 
 /* One sending of a request to one leader. */
@@ -34,9 +35,9 @@ struct forwarding {
 	struct peer_call call;
 	struct route *route; /* NULL: another sending has answered the request */
 	struct route_target *target;
-	uint64_t term;                   /* the term in which that node leads */
-	struct forwarding *earlier;      /* of the same route */
-	struct forwarding *next, **link; /* of the same target, in order of sending */
+	uint64_t term;                 /* the term in which that node leads */
+	struct forwarding *earlier;    /* of the same route */
+	TAILQ_ENTRY(forwarding) entry; /* of the same target, in order of sending */
 };
 
 /* A node that leads as far as this one knows, or did so before. */
@@ -46,21 +47,20 @@ struct route_target {
 	char address[ADDRESS_TEXT_BYTES];
 	uint64_t epoch;
 	uint32_t in_flight;
-	struct forwarding *first, **last;
+	TAILQ_HEAD(, forwarding) sent;
 	bool refusing; /* it has refused a request of this epoch: no more of them are sent */
-	struct route_target *next, **link; /* among the retired */
-	uv_timer_t timer;                  /* runs once it is retired */
+	LIST_ENTRY(route_target) entry; /* among the retired */
+	uv_timer_t timer;               /* runs once it is retired */
 };
 
 struct router {
 	struct node *node;
-	struct route *first;
-	struct route **last;
+	TAILQ_HEAD(, route) queue;
 	uint64_t next_number;
 	uint64_t next_epoch;
 	uint64_t bytes;              /* params of all that are queued or sent */
 	struct route_target *target; /* NULL: none yet */
-	struct route_target *retired;
+	LIST_HEAD(, route_target) retired;
 	/* runs while a request waits for a later leader, since there may never be one */
 	uv_timer_t doubt;
 	uv_timer_t backoff;
@@ -75,10 +75,8 @@ static void on_doubt(uv_timer_t *timer);
 /* Retired targets have a list; the one that is in use stands alone. */
 static void router_check(const struct router *router)
 {
-	ASSERT(*router->last == NULL);
-	ASSERT((router->first == NULL) == (router->last == &router->first));
-	ASSERT(router->first == NULL || router->bytes > 0);
-	ASSERT(router->target == NULL || router->target->link == NULL);
+	ASSERT(TAILQ_EMPTY(&router->queue) || router->bytes > 0);
+	ASSERT(router->target == NULL || !LIST_IS_LINKED(router->target, entry));
 }
 
 /* ---- answers ---- */
@@ -164,45 +162,27 @@ void route_answer_no_leader(struct request *request)
 
 static void unlink_route(struct route *route)
 {
-	struct router *router = route->router;
-
-	ASSERT(route->link != NULL);
-	*route->link = route->next;
-	if (route->next != NULL)
-		route->next->link = route->link;
-	else
-		router->last = route->link;
-	route->next = NULL;
-	route->link = NULL;
+	ASSERT(TAILQ_IS_LINKED(route, entry));
+	TAILQ_UNLINK(&route->router->queue, route, entry);
 }
 
 static void link_last(struct route *route)
 {
-	struct router *router = route->router;
-
-	ASSERT(route->link == NULL);
-	route->next = NULL;
-	route->link = router->last;
-	*router->last = route;
-	router->last = &route->next;
+	ASSERT(!TAILQ_IS_LINKED(route, entry));
+	TAILQ_INSERT_TAIL(&route->router->queue, route, entry);
 }
 
 /* Puts a route back where it was: it is older than those that wait. */
 static void link_by_number(struct route *route)
 {
-	struct router *router = route->router;
-	struct route **link = &router->first;
+	struct route *later = TAILQ_FIRST(&route->router->queue);
 
-	while (*link != NULL && (*link)->number < route->number)
-		link = &(*link)->next;
-	if (*link == NULL) {
+	while (later != NULL && later->number < route->number)
+		later = TAILQ_NEXT(later, entry);
+	if (later == NULL)
 		link_last(route);
-		return;
-	}
-	route->next = *link;
-	route->link = link;
-	route->next->link = &route->next;
-	*link = route;
+	else
+		TAILQ_INSERT_BEFORE(later, route, entry);
 }
 
 /* Frees the route and returns its reference to the request. Forwarded calls that are still open continue without it. */
@@ -213,7 +193,7 @@ static struct request *free_route(struct route *route)
 	for (struct forwarding *sent = route->sent; sent != NULL; sent = sent->earlier)
 		sent->route = NULL;
 
-	ASSERT(route->link == NULL && route->router->bytes >= request->params.size);
+	ASSERT(!TAILQ_IS_LINKED(route, entry) && route->router->bytes >= request->params.size);
 	route->router->bytes -= request->params.size;
 	request->ended = NULL;
 	request->handler = NULL;
@@ -291,8 +271,8 @@ static void on_doubt(uv_timer_t *timer)
 	uint64_t term = node_replica_status(router->node)->term;
 	struct route *next;
 
-	for (struct route *route = router->first; route != NULL; route = next) {
-		next = route->next;
+	for (struct route *route = TAILQ_FIRST(&router->queue); route != NULL; route = next) {
+		next = TAILQ_NEXT(route, entry);
 		if (route->request->unsure_term == 0 || route->request->unsure_term < term)
 			continue;
 		unlink_route(route);
@@ -303,23 +283,14 @@ static void on_doubt(uv_timer_t *timer)
 
 /* ---- targets ---- */
 
-static void on_target_closed(uv_handle_t *handle)
-{
-	memory_free(handle->data);
-}
-
 static void close_target(struct route_target *target)
 {
-	if (target->link != NULL) {
-		*target->link = target->next;
-		if (target->next != NULL)
-			target->next->link = target->link;
-	}
-	target->link = NULL;
+	if (LIST_IS_LINKED(target, entry))
+		LIST_UNLINK(target, entry);
 	/* Every call to the target ends here, while the target still exists. */
 	peer_client_free(target->client);
 	ASSERT(target->in_flight == 0);
-	uv_close((uv_handle_t *)&target->timer, on_target_closed);
+	node_free_with_timer(target, &target->timer);
 }
 
 static void on_retired_long_enough(uv_timer_t *timer)
@@ -335,7 +306,8 @@ static void doubt_what_was_sent(struct router *router, const struct route_target
 {
 	uint64_t term = node_replica_status(router->node)->term;
 
-	for (struct forwarding *sent = target->first; sent != NULL; sent = sent->next)
+	for (struct forwarding *sent = TAILQ_FIRST(&target->sent); sent != NULL;
+	     sent = TAILQ_NEXT(sent, entry))
 		if (sent->route != NULL && sent->route->current == sent && sent->term < term &&
 		    may_be_sent_again(sent->route))
 			wait_for_later_leader(sent->route, sent->term);
@@ -347,11 +319,7 @@ static void retire_target(struct router *router)
 	struct route_target *target = router->target;
 
 	router->target = NULL;
-	target->next = router->retired;
-	target->link = &router->retired;
-	if (target->next != NULL)
-		target->next->link = &target->next;
-	router->retired = target;
+	LIST_INSERT_HEAD(&router->retired, target, entry);
 	peer_client_retire(target->client);
 	doubt_what_was_sent(router, target);
 	/* Used for a target without calls, too: this may run within one of its callbacks. */
@@ -362,7 +330,8 @@ static void retire_target(struct router *router)
 /* A leader that is elected again after a power cut never responds on its old connection, which is idle and so seems alive. */
 static bool waits_for_earlier_term(const struct route_target *target, uint64_t term)
 {
-	return target->refusing && target->first != NULL && target->first->term < term;
+	return target->refusing && !TAILQ_EMPTY(&target->sent) &&
+	       TAILQ_FIRST(&target->sent)->term < term;
 }
 
 static struct route_target *target_for(struct router *router, const char *address, uint64_t term)
@@ -377,7 +346,7 @@ static struct route_target *target_for(struct router *router, const char *addres
 	target = memory_zeroed(1, sizeof *target);
 	target->router = router;
 	target->epoch = ++router->next_epoch;
-	target->last = &target->first;
+	TAILQ_INIT(&target->sent);
 	target->client = peer_client_new(router->node->loop, router->node->identity, address);
 	snprintf(target->address, sizeof target->address, "%s", address);
 	uv_timer_init(router->node->loop, &target->timer);
@@ -529,11 +498,7 @@ static bool take_forwarding(struct forwarding *sent)
 	struct forwarding **at;
 	bool current;
 
-	*sent->link = sent->next;
-	if (sent->next != NULL)
-		sent->next->link = sent->link;
-	else
-		sent->target->last = sent->link;
+	TAILQ_REMOVE(&sent->target->sent, sent, entry);
 	if (route == NULL)
 		return false;
 	for (at = &route->sent; *at != sent; at = &(*at)->earlier)
@@ -563,7 +528,7 @@ static void on_call_done(struct peer_call *call, enum peer_result result, struct
 		target->refusing = true;
 	if (route != NULL && result == PEER_ANSWERED && error.size == 0) {
 		router->backoff_ms = 0;
-		if (route->link != NULL) /* it was queued again, for a later leader */
+		if (TAILQ_IS_LINKED(route, entry)) /* it was queued again, for a later leader */
 			unlink_route(route);
 		answered(route, error, value);
 	} else if (current) {
@@ -583,9 +548,7 @@ static struct forwarding *forwarding_new(struct route_target *target, struct rou
 	sent->term = term;
 	sent->earlier = route->sent;
 	route->sent = route->current = sent;
-	sent->link = target->last;
-	*target->last = sent;
-	target->last = &sent->next;
+	TAILQ_INSERT_TAIL(&target->sent, sent, entry);
 	target->in_flight++;
 	return sent;
 }
@@ -616,9 +579,9 @@ static void pump_here(struct router *router)
 {
 	uint64_t until = router->next_number;
 
-	while (router->first != NULL && router->first->number <= until &&
+	while (!TAILQ_EMPTY(&router->queue) && TAILQ_FIRST(&router->queue)->number <= until &&
 	       may_handle_here(router->node)) {
-		struct route *route = router->first;
+		struct route *route = TAILQ_FIRST(&router->queue);
 		void (*here)(struct request *) = route->here;
 
 		unlink_route(route);
@@ -641,15 +604,15 @@ static void pump_there(struct router *router)
 	struct route_target *target = target_for(router, status->leader_address, status->term);
 
 	/* A request that may have been proposed in this term holds up those behind it, to keep their order. */
-	while (router->first != NULL && !target->refusing &&
-	       router->first->request->unsure_term < status->term)
-		send_on(target, router->first, status->term);
+	while (!TAILQ_EMPTY(&router->queue) && !target->refusing &&
+	       TAILQ_FIRST(&router->queue)->request->unsure_term < status->term)
+		send_on(target, TAILQ_FIRST(&router->queue), status->term);
 }
 
 static void end_all(struct router *router, void (*answer)(struct request *request))
 {
-	while (router->first != NULL) {
-		struct route *route = router->first;
+	while (!TAILQ_EMPTY(&router->queue)) {
+		struct route *route = TAILQ_FIRST(&router->queue);
 
 		unlink_route(route);
 		struct request *request = free_route(route);
@@ -662,7 +625,7 @@ static void end_all(struct router *router, void (*answer)(struct request *reques
 /* Sends on what waits, if there is a leader. */
 static void pump(struct router *router)
 {
-	if (router->pumping || router->stopping || router->first == NULL ||
+	if (router->pumping || router->stopping || TAILQ_EMPTY(&router->queue) ||
 	    uv_is_active((uv_handle_t *)&router->backoff))
 		return;
 	router->pumping = true;
@@ -688,7 +651,7 @@ struct router *router_new(struct node *node)
 	struct router *router = memory_zeroed(1, sizeof *router);
 
 	router->node = node;
-	router->last = &router->first;
+	TAILQ_INIT(&router->queue);
 	buffer_init(&router->scratch);
 	uv_timer_init(node->loop, &router->doubt);
 	router->doubt.data = router;
@@ -697,19 +660,12 @@ struct router *router_new(struct node *node)
 	return router;
 }
 
-static void on_router_closed(uv_handle_t *handle)
-{
-	struct router *router = handle->data;
-
-	buffer_close(&router->scratch);
-	memory_free(router);
-}
-
 static void on_doubt_closed(uv_handle_t *handle)
 {
 	struct router *router = handle->data;
 
-	uv_close((uv_handle_t *)&router->backoff, on_router_closed);
+	buffer_close(&router->scratch);
+	node_free_with_timer(router, &router->backoff);
 }
 
 void router_free(struct router *router)
@@ -718,8 +674,8 @@ void router_free(struct router *router)
 	if (router->target != NULL)
 		close_target(router->target);
 	router->target = NULL;
-	while (router->retired != NULL)
-		close_target(router->retired);
+	while (!LIST_EMPTY(&router->retired))
+		close_target(LIST_FIRST(&router->retired));
 	end_all(router, answer_stopping);
 	ASSERT(router->bytes == 0);
 	uv_close((uv_handle_t *)&router->doubt, on_doubt_closed);
@@ -767,7 +723,7 @@ void route_to_leader(struct request *request, void (*here)(struct request *reque
 		remember_refusal(request);
 		answer_not_leader(request);
 		request_release(request);
-	} else if (leads && (router->first == NULL || !request->forward)) {
+	} else if (leads && (TAILQ_EMPTY(&router->queue) || !request->forward)) {
 		here(request);
 	} else {
 		enqueue(request, here);

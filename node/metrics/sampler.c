@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
+#include "base/list.h"
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"
 #include "node/core/core.h"
@@ -18,7 +19,7 @@ struct sampler_waiter {
 	struct request *request;
 	void (*respond)(struct request *request);
 	uint64_t round; /* the sample that it waits for */
-	struct sampler_waiter *next, **link;
+	LIST_ENTRY(sampler_waiter) entry;
 };
 
 struct sampler {
@@ -27,7 +28,7 @@ struct sampler {
 	struct node_post post;
 	bool working, with_consumers;
 	uint64_t round; /* samples started so far */
-	struct sampler_waiter *waiters;
+	LIST_HEAD(, sampler_waiter) waiters;
 	struct sample found;
 	struct sample next; /* the worker's, while it works */
 };
@@ -193,9 +194,7 @@ static void end_wait(struct request *request)
 	struct sampler_waiter *waiter = request->handler;
 	void (*respond)(struct request * request) = waiter->respond;
 
-	*waiter->link = waiter->next;
-	if (waiter->next != NULL)
-		waiter->next->link = waiter->link;
+	LIST_REMOVE(waiter, entry);
 	memory_free(waiter);
 	request->handler = NULL;
 	request->ended = NULL;
@@ -208,10 +207,10 @@ static void end_wait(struct request *request)
 /* Returns a waiter that the last sample satisfies, or NULL. A stopping node starts no further sample. */
 static struct sampler_waiter *find_satisfied(const struct sampler *sampler)
 {
-	struct sampler_waiter *waiter = sampler->waiters;
+	struct sampler_waiter *waiter = LIST_FIRST(&sampler->waiters);
 
 	while (waiter != NULL && waiter->round > sampler->round && !sampler->node->stopping)
-		waiter = waiter->next;
+		waiter = LIST_NEXT(waiter, entry);
 	return waiter;
 }
 
@@ -226,7 +225,7 @@ static void on_found(struct node_post *post)
 	while ((waiter = find_satisfied(sampler)) != NULL)
 		end_wait(waiter->request);
 	sampler->working = false;
-	if (sampler->waiters != NULL)
+	if (!LIST_EMPTY(&sampler->waiters))
 		start(sampler);
 }
 
@@ -249,14 +248,9 @@ void sampler_await(struct sampler *sampler, struct request *request,
 	}
 	struct sampler_waiter *waiter = memory_zeroed(1, sizeof *waiter);
 
-	*waiter = (struct sampler_waiter){.request = request,
-					  .respond = respond,
-					  .round = sampler->round + 1,
-					  .next = sampler->waiters,
-					  .link = &sampler->waiters};
-	if (waiter->next != NULL)
-		waiter->next->link = &waiter->next;
-	sampler->waiters = waiter;
+	*waiter = (struct sampler_waiter){
+		.request = request, .respond = respond, .round = sampler->round + 1};
+	LIST_INSERT_HEAD(&sampler->waiters, waiter, entry);
 	request->handler = waiter;
 	request->ended = end_wait;
 	if (!sampler->working)
@@ -275,7 +269,7 @@ struct sampler *sampler_new(struct node *node)
 
 void sampler_free(struct sampler *sampler)
 {
-	ASSERT(!sampler->working && sampler->waiters == NULL);
+	ASSERT(!sampler->working && LIST_EMPTY(&sampler->waiters));
 	clear(&sampler->found);
 	memory_free(sampler);
 }

@@ -450,9 +450,7 @@ static void end_connection(struct connection *connection)
 	connection->speaks = NULL;
 	unlink_dirty(connection);
 	connection->state = CONNECTION_GONE;
-	*connection->link = connection->next;
-	if (connection->next != NULL)
-		connection->next->link = connection->link;
+	LIST_REMOVE(connection, entry);
 	if (connection->refused)
 		connection->connections->refused--;
 	else
@@ -614,16 +612,16 @@ static void on_check(uv_timer_t *timer)
 	int64_t now_ms = clock_monotonic_ms();
 	struct connection *next;
 
-	for (struct connection *connection = connections->first; connection != NULL;
+	for (struct connection *connection = LIST_FIRST(&connections->all); connection != NULL;
 	     connection = next) {
-		next = connection->next;
+		next = LIST_NEXT(connection, entry);
 		if (connection->tls != NULL) {
 			tls_rest(connection->tls);
 			end_if_left(connection);
 		}
 		end_if_stuck(connection, now_ms);
 	}
-	if (connections->first == NULL)
+	if (LIST_EMPTY(&connections->all))
 		uv_timer_stop(timer);
 }
 
@@ -657,7 +655,7 @@ static void on_connections_closed(uv_handle_t *handle)
 
 void connections_free(struct connections *connections)
 {
-	ASSERT(connections->first == NULL && connections->dirty == NULL);
+	ASSERT(LIST_EMPTY(&connections->all) && connections->dirty == NULL);
 	uv_close((uv_handle_t *)&connections->turn, on_connections_closed);
 	uv_close((uv_handle_t *)&connections->check, on_connections_closed);
 }
@@ -686,11 +684,7 @@ static struct connection *new_connection(struct connections *connections, int fd
 		return NULL;
 	}
 	socket_prepare(&connection->tcp);
-	connection->next = connections->first;
-	connection->link = &connections->first;
-	if (connection->next != NULL)
-		connection->next->link = &connection->next;
-	connections->first = connection;
+	LIST_INSERT_HEAD(&connections->all, connection, entry);
 	if (!uv_is_active((uv_handle_t *)&connections->check))
 		uv_timer_start(&connections->check, on_check, CONNECTION_CHECK_MS,
 			       CONNECTION_CHECK_MS);
@@ -756,8 +750,8 @@ uint32_t connections_requests_in_flight(const struct connections *connections)
 {
 	uint32_t requests = 0;
 
-	for (const struct connection *connection = connections->first; connection != NULL;
-	     connection = connection->next)
+	for (const struct connection *connection = LIST_FIRST(&connections->all);
+	     connection != NULL; connection = LIST_NEXT(connection, entry))
 		if (connection->session != NULL)
 			requests += session_requests_in_flight(connection->session);
 	return requests;
@@ -766,16 +760,16 @@ uint32_t connections_requests_in_flight(const struct connections *connections)
 void connections_stop_reading(struct connections *connections)
 {
 	connections->done_reading = true;
-	for (struct connection *connection = connections->first; connection != NULL;
-	     connection = connection->next)
+	for (struct connection *connection = LIST_FIRST(&connections->all); connection != NULL;
+	     connection = LIST_NEXT(connection, entry))
 		if (connection->state == CONNECTION_OPEN)
 			set_reading(connection, false);
 }
 
 void connections_close_all(struct connections *connections)
 {
-	for (struct connection *connection = connections->first; connection != NULL;
-	     connection = connection->next) {
+	for (struct connection *connection = LIST_FIRST(&connections->all); connection != NULL;
+	     connection = LIST_NEXT(connection, entry)) {
 		if (connection->session != NULL)
 			session_cut_requests_short(connection->session);
 		transport_close(connection);
@@ -784,7 +778,7 @@ void connections_close_all(struct connections *connections)
 
 void connections_kill_all(struct connections *connections)
 {
-	while (connections->first != NULL)
-		end_connection(connections->first);
+	while (!LIST_EMPTY(&connections->all))
+		end_connection(LIST_FIRST(&connections->all));
 	uv_timer_stop(&connections->check);
 }

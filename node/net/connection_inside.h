@@ -2,6 +2,7 @@
 #ifndef NODE_CONNECTION_INSIDE_H
 #define NODE_CONNECTION_INSIDE_H
 
+#include "base/list.h"
 #include "node/net/connection.h"
 #include "node/net/output.h"
 #include "node/net/pace.h"
@@ -41,7 +42,7 @@ struct connection {
 	int64_t linger_until_ms;
 	int64_t stranger_since_ms; /* a login is wanted since then; 0: it is not, or there was one */
 	char name[SOCKET_NAME_BYTES]; /* of the other side */
-	struct connection *next, **link;
+	LIST_ENTRY(connection) entry;
 	struct connection *dirty_next;
 };
 
@@ -50,7 +51,7 @@ struct connections {
 	uv_idle_t turn; /* active while a connection is dirty: the loop does not sleep then */
 	uv_timer_t check;
 	unsigned handles;
-	struct connection *first;
+	LIST_HEAD(, connection) all;
 	struct connection *dirty;
 	uint32_t count, refused;
 	bool done_reading; /* the node stops */

@@ -13,7 +13,7 @@
 /* Only a connection that was refused may have no session. */
 void connection_check(const struct connection *connection)
 {
-	ASSERT(connection->state != CONNECTION_GONE && connection->link != NULL);
+	ASSERT(connection->state != CONNECTION_GONE && LIST_IS_LINKED(connection, entry));
 	ASSERT(connection->session != NULL || connection->state != CONNECTION_OPEN);
 	ASSERT(connection->sending.count == 0 || connection->writing || connection->broken);
 }
@@ -103,8 +103,8 @@ struct connection *connections_find_dispensable(const struct connections *connec
 {
 	struct connection *oldest = NULL, *oldest_waiting = NULL;
 
-	for (struct connection *connection = connections->first; connection != NULL;
-	     connection = connection->next) {
+	for (struct connection *connection = LIST_FIRST(&connections->all); connection != NULL;
+	     connection = LIST_NEXT(connection, entry)) {
 		bool lingers = connection->state == CONNECTION_LINGERING;
 
 		if (connection->refused || (!lingers && !connection_is_stranger(connection)))

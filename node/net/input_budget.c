@@ -18,13 +18,7 @@ static struct input_list *list_of(struct input_budget *budget, const struct inpu
 static void list_remove(struct input_budget *budget, struct input_share *share)
 {
 	ASSERT(share->state == INPUT_WAITING && budget->waiting > 0);
-	*share->link = share->next;
-	if (share->next != NULL)
-		share->next->link = share->link;
-	else
-		list_of(budget, share)->last = share->link;
-	share->next = NULL;
-	share->link = NULL;
+	TAILQ_REMOVE(list_of(budget, share), share, entry);
 	budget->waiting--;
 }
 
@@ -33,12 +27,9 @@ static void list_add(struct input_budget *budget, struct input_share *share)
 	struct input_list *list = list_of(budget, share);
 
 	ASSERT(share->state == INPUT_READ);
-	if (list->first == NULL)
-		list->last = &list->first;
-	share->next = NULL;
-	share->link = list->last;
-	*list->last = share;
-	list->last = &share->next;
+	if (TAILQ_EMPTY(list)) /* a budget starts zeroed */
+		TAILQ_INIT(list);
+	TAILQ_INSERT_TAIL(list, share, entry);
 	budget->waiting++;
 	share->state = INPUT_WAITING;
 }
@@ -59,11 +50,11 @@ static void let_go_on(struct input_budget *budget)
 {
 	struct input_share *share;
 
-	while (!budget->pressed && (share = budget->between_messages.first) != NULL) {
+	while (!budget->pressed && (share = TAILQ_FIRST(&budget->between_messages)) != NULL) {
 		back_to_read(budget, share);
 		share->go_on(share);
 	}
-	while ((share = budget->in_message.first) != NULL &&
+	while ((share = TAILQ_FIRST(&budget->in_message)) != NULL &&
 	       (!budget->pressed || budget->admitted < LIMIT_INPUT_ADMITTED)) {
 		back_to_read(budget, share);
 		if (budget->pressed) {
@@ -96,7 +87,8 @@ static void set_bytes(struct input_budget *budget, struct input_share *share, si
 /* Sessions wait only while the node is pressed, which begins at one bound and ends at a lower one. */
 static void input_budget_check(const struct input_budget *budget)
 {
-	bool any_waits = budget->in_message.first != NULL || budget->between_messages.first != NULL;
+	bool any_waits =
+		!TAILQ_EMPTY(&budget->in_message) || !TAILQ_EMPTY(&budget->between_messages);
 
 	ASSERT(budget->bytes > ROOM_BYTES || !budget->pressed);
 	ASSERT(budget->bytes <= INPUT_HELD_BYTES_MAX || budget->pressed);

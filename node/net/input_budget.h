@@ -19,6 +19,7 @@
 #define NODE_INPUT_BUDGET_H
 
 #include "base/limits.h"
+#include "base/list.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -37,12 +38,10 @@ struct input_share {
 	bool of_node;
 	/* The session may be read again: it is to ask input_may_read soon, but not from within this call. */
 	void (*go_on)(struct input_share *share);
-	struct input_share *next, **link; /* in one of the budget's lists, while WAITING */
+	TAILQ_ENTRY(input_share) entry; /* in one of the budget's lists, while WAITING */
 };
 
-struct input_list {
-	struct input_share *first, **last;
-};
+TAILQ_HEAD(input_list, input_share);
 
 /* All zero to begin with. */
 struct input_budget {

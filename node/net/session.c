@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/container_of.h"
+#include "base/list.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/mp_packer.h"
@@ -41,8 +42,8 @@ struct session {
 	uint64_t message_count;
 	uint64_t refused_epoch;
 	uint64_t own_position;
-	struct session_drain *drains;
-	struct subscription *subscriptions;
+	LIST_HEAD(, session_drain) drains;
+	struct session_subscriptions subscriptions;
 	struct principal *principal;
 	bool kept_in_message; /* `kept` is the beginning of one */
 	bool whole_waits;     /* `in` holds messages that a stall has held back */
@@ -94,7 +95,7 @@ static void session_check(const struct session *session)
 
 	ASSERT(!session->working);
 	ASSERT(session->unsent == session->out.size + session->given);
-	ASSERT((requests->waiting == NULL) == (requests->count == 0));
+	ASSERT(LIST_EMPTY(&requests->waiting) == (requests->count == 0));
 	ASSERT(!session->whole_waits || session->in.size > 0);
 	ASSERT(!session->failed || session->in.size == 0);
 }
@@ -163,9 +164,9 @@ void session_free(struct session *session)
 	session_check(session);
 	session->failed = true;
 	session->node->session_handlers->ended(session);
-	ASSERT(session->requests.waiting == NULL && session->requests.answered == NULL);
+	ASSERT(LIST_EMPTY(&session->requests.waiting) && LIST_EMPTY(&session->requests.answered));
 	ASSERT(session->requests.count == 0 && session->requests.bytes == 0);
-	ASSERT(session->drains == NULL && session->principal == NULL);
+	ASSERT(LIST_EMPTY(&session->drains) && session->principal == NULL);
 	session->node->unsent_bytes -= session->unsent;
 	input_end(session->node->input, &session->input);
 	buffer_close(&session->in);
@@ -557,31 +558,16 @@ uint64_t session_message_count(const struct session *session)
 
 /* ---- back-pressure ---- */
 
-static void link_drain(struct session_drain **list, struct session_drain *drain)
-{
-	ASSERT(drain->link == NULL);
-	drain->next = *list;
-	drain->link = list;
-	if (drain->next != NULL)
-		drain->next->link = &drain->next;
-	*list = drain;
-}
-
 void session_cancel_drain(struct session_drain *drain)
 {
-	if (drain->link == NULL)
-		return;
-	*drain->link = drain->next;
-	if (drain->next != NULL)
-		drain->next->link = drain->link;
-	drain->next = NULL;
-	drain->link = NULL;
+	if (LIST_IS_LINKED(drain, entry))
+		LIST_UNLINK(drain, entry);
 }
 
 void session_await_drain(struct session *session, struct session_drain *drain)
 {
-	ASSERT(drain->drained != NULL);
-	link_drain(&session->drains, drain);
+	ASSERT(drain->drained != NULL && !LIST_IS_LINKED(drain, entry));
+	LIST_INSERT_HEAD(&session->drains, drain, entry);
 }
 
 /*
@@ -590,16 +576,17 @@ void session_await_drain(struct session *session, struct session_drain *drain)
  */
 static void call_drained(struct session *session)
 {
-	struct session_drain *due = NULL, *drain, *next;
+	LIST_HEAD(, session_drain) due = {0};
+	struct session_drain *drain, *next;
 
-	for (drain = session->drains; drain != NULL; drain = next) {
-		next = drain->next;
+	for (drain = LIST_FIRST(&session->drains); drain != NULL; drain = next) {
+		next = LIST_NEXT(drain, entry);
 		if (session_unsent(session) < drain->below) {
 			session_cancel_drain(drain);
-			link_drain(&due, drain);
+			LIST_INSERT_HEAD(&due, drain, entry);
 		}
 	}
-	while ((drain = due) != NULL) {
+	while ((drain = LIST_FIRST(&due)) != NULL) {
 		session_cancel_drain(drain);
 		drain->drained(drain);
 	}
@@ -609,7 +596,7 @@ void session_set_unsent(struct session *session, size_t bytes)
 {
 	session->given = bytes;
 	count_unsent(session);
-	if (session->drains != NULL || session->paused)
+	if (!LIST_EMPTY(&session->drains) || session->paused)
 		mark_dirty(session);
 }
 
@@ -628,7 +615,7 @@ void session_flush(struct session *session)
 		session->working = false;
 		hand_over(session);
 	}
-	if (session->drains != NULL)
+	if (!LIST_EMPTY(&session->drains))
 		call_drained(session);
 	if (!session->failed)
 		tell_pause(session);
@@ -706,7 +693,7 @@ void session_set_refused_epoch(struct session *session, uint64_t epoch)
 	session->refused_epoch = epoch;
 }
 
-struct subscription **session_subscriptions(struct session *session)
+struct session_subscriptions *session_subscriptions(struct session *session)
 {
 	return &session->subscriptions;
 }

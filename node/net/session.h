@@ -14,6 +14,7 @@
 
 #include "base/buffer.h"
 #include "base/format/status_code.h"
+#include "base/list.h"
 
 struct node;
 struct principal;
@@ -92,10 +93,10 @@ bool session_is_admitted(const struct session *session);
  * answered, too. node/request/request.c keeps them.
  */
 struct session_requests {
-	struct request *waiting;
-	struct request *answered; /* a method still works for them */
-	uint32_t count;           /* of those that wait */
-	size_t bytes;             /* of their params */
+	LIST_HEAD(, request) waiting;
+	LIST_HEAD(, request) answered; /* a method still works for them */
+	uint32_t count;                /* of those that wait */
+	size_t bytes;                  /* of their params */
 	/* These belong to node/accounts/admission.c. */
 	uint32_t parked;
 	uint64_t blocked_in_pass;
@@ -160,11 +161,12 @@ bool session_is_pressed(const struct session *session); /* all sessions together
 struct session_drain {
 	size_t below;
 	void (*drained)(struct session_drain *drain);
-	struct session_drain *next, **link; /* private */
+	LIST_ENTRY(session_drain) entry; /* private */
 };
 void session_await_drain(struct session *session, struct session_drain *drain);
 void session_cancel_drain(struct session_drain *drain);
-/* The first of this session's subscriptions, which node/subscribe/ owns. */
-struct subscription **session_subscriptions(struct session *session);
+/* This session's subscriptions, which node/subscribe/ owns. */
+LIST_HEAD(session_subscriptions, subscription);
+struct session_subscriptions *session_subscriptions(struct session *session);
 
 #endif

@@ -18,71 +18,56 @@ void deadlines_free(struct deadlines *deadlines)
 	memory_free(deadlines);
 }
 
-static void link_into(struct deadline **list, struct deadline *deadline)
-{
-	ASSERT(deadline->link == NULL);
-	deadline->next = *list;
-	deadline->link = list;
-	if (deadline->next != NULL)
-		deadline->next->link = &deadline->next;
-	*list = deadline;
-}
-
-static void unlink_deadline(struct deadline *deadline)
-{
-	*deadline->link = deadline->next;
-	if (deadline->next != NULL)
-		deadline->next->link = deadline->link;
-	deadline->next = NULL;
-	deadline->link = NULL;
-}
-
-static struct deadline **slot_at(struct deadlines *deadlines, int64_t tick)
+static struct deadline_list *slot_at(struct deadlines *deadlines, int64_t tick)
 {
 	return &deadlines->slots[(uint64_t)tick % DEADLINE_SLOTS];
 }
 
-/* The slot of the first tick that begins at the deadline or later, and was not looked at yet. */
-static struct deadline **slot_for(struct deadlines *deadlines, const struct deadline *deadline)
+/* Uses the slot of the first tick that begins at the deadline or later, and was not looked at yet. */
+static void put_in_slot(struct deadlines *deadlines, struct deadline *deadline)
 {
 	int64_t tick = (deadline->at_ms + DEADLINE_TICK_MS - 1) / DEADLINE_TICK_MS;
+	struct deadline_list *slot =
+		slot_at(deadlines, tick > deadlines->tick ? tick : deadlines->tick + 1);
 
-	return slot_at(deadlines, tick > deadlines->tick ? tick : deadlines->tick + 1);
+	ASSERT(!LIST_IS_LINKED(deadline, entry));
+	LIST_INSERT_HEAD(slot, deadline, entry);
 }
 
 void deadlines_add(struct deadlines *deadlines, struct deadline *deadline)
 {
 	ASSERT(deadline->expired != NULL);
-	link_into(slot_for(deadlines, deadline), deadline);
+	put_in_slot(deadlines, deadline);
 	deadlines->count++;
 }
 
 void deadlines_remove(struct deadlines *deadlines, struct deadline *deadline)
 {
-	if (deadline->link == NULL)
+	if (!LIST_IS_LINKED(deadline, entry))
 		return;
 	ASSERT(deadlines->count > 0);
-	unlink_deadline(deadline);
+	LIST_UNLINK(deadline, entry);
 	deadlines->count--;
 }
 
 /* An expired() may remove other deadlines, of this slot too. So each time the first one of the list is taken. */
-static void expire_slot(struct deadlines *deadlines, struct deadline **slot, int64_t now_ms)
+static void expire_slot(struct deadlines *deadlines, struct deadline_list *slot, int64_t now_ms)
 {
-	struct deadline *later = NULL, *deadline;
+	struct deadline_list later = {0};
+	struct deadline *deadline;
 
-	while ((deadline = *slot) != NULL) {
+	while ((deadline = LIST_FIRST(slot)) != NULL) {
 		if (deadline->at_ms <= now_ms) {
 			deadlines_remove(deadlines, deadline);
 			deadline->expired(deadline);
 		} else { /* of a later round */
-			unlink_deadline(deadline);
-			link_into(&later, deadline);
+			LIST_UNLINK(deadline, entry);
+			LIST_INSERT_HEAD(&later, deadline, entry);
 		}
 	}
-	while ((deadline = later) != NULL) {
-		unlink_deadline(deadline);
-		link_into(slot_for(deadlines, deadline), deadline);
+	while ((deadline = LIST_FIRST(&later)) != NULL) {
+		LIST_UNLINK(deadline, entry);
+		put_in_slot(deadlines, deadline);
 	}
 }
 

@@ -5,6 +5,8 @@
 #ifndef NODE_DEADLINE_H
 #define NODE_DEADLINE_H
 
+#include "base/list.h"
+
 #include <stdint.h>
 
 #define DEADLINE_TICK_MS 5
@@ -15,13 +17,15 @@ struct deadline {
 	int64_t at_ms; /* clock_monotonic_ms() */
 	/* Called once, when the deadline has passed and is off the wheel. */
 	void (*expired)(struct deadline *deadline);
-	struct deadline *next, **link; /* private; `link` is NULL while it is on no wheel */
+	LIST_ENTRY(deadline) entry; /* private; linked while it is on a wheel */
 };
+
+LIST_HEAD(deadline_list, deadline);
 
 struct deadlines {
 	int64_t tick; /* the last one that was looked at */
 	uint32_t count;
-	struct deadline *slots[DEADLINE_SLOTS];
+	struct deadline_list slots[DEADLINE_SLOTS];
 };
 
 struct deadlines *deadlines_new(int64_t now_ms);

@@ -23,26 +23,6 @@
 #define SMALL_KEPT         1024u
 static_assert(sizeof(struct request) < SMALL_BYTES / 4 * 3, "most params fit behind it");
 
-static void link_into(struct request **first, struct request *request)
-{
-	ASSERT(request->session_link == NULL);
-	request->session_next = *first;
-	request->session_link = first;
-	if (request->session_next != NULL)
-		request->session_next->session_link = &request->session_next;
-	*first = request;
-}
-
-static void unlink_request(struct request *request)
-{
-	ASSERT(request->session_link != NULL);
-	*request->session_link = request->session_next;
-	if (request->session_next != NULL)
-		request->session_next->session_link = request->session_link;
-	request->session_next = NULL;
-	request->session_link = NULL;
-}
-
 /* The request has its answer, but its method may still work for it and use the session. */
 static void link_as_answered(struct request *request)
 {
@@ -51,8 +31,8 @@ static void link_as_answered(struct request *request)
 	ASSERT(requests->count > 0 && requests->bytes >= request->params.size);
 	requests->count--;
 	requests->bytes -= request->params.size;
-	unlink_request(request);
-	link_into(&requests->answered, request);
+	LIST_UNLINK(request, in_session);
+	LIST_INSERT_HEAD(&requests->answered, request, in_session);
 }
 
 static void on_expired(struct deadline *deadline);
@@ -61,8 +41,8 @@ static void on_expired(struct deadline *deadline);
 static void request_check(const struct request *request)
 {
 	ASSERT(request->references > 0);
-	ASSERT(request->session == NULL ? request->answered : request->session_link != NULL);
-	ASSERT(!request->answered || request->deadline.link == NULL);
+	ASSERT(request->session == NULL ? request->answered : LIST_IS_LINKED(request, in_session));
+	ASSERT(!request->answered || !LIST_IS_LINKED(&request->deadline, entry));
 }
 
 /* One block: the request and, behind it, its params. */
@@ -89,7 +69,7 @@ struct request *request_new(struct node *node, struct session *session, uint32_t
 	bool whole = arguments_index_scanned(&request->arguments, request->params);
 
 	ASSERT(whole || request->arguments.pairs > ARGUMENTS_MAX);
-	link_into(&requests->waiting, request);
+	LIST_INSERT_HEAD(&requests->waiting, request, in_session);
 	requests->count++;
 	requests->bytes += params.size;
 	return request;
@@ -109,7 +89,7 @@ void request_release(struct request *request)
 		return;
 	ASSERT(request->answered);
 	if (request->session != NULL)
-		unlink_request(request);
+		LIST_UNLINK(request, in_session);
 	if (request->kept != NULL)
 		memory_free(request->kept);
 	if (request->params.size > SMALL_PARAMS_BYTES ||
@@ -388,7 +368,7 @@ static void abandon(struct request *request)
 	request_hold(request);
 	deadlines_remove(request->node->deadlines, &request->deadline);
 	link_as_answered(request);
-	unlink_request(request);
+	LIST_UNLINK(request, in_session);
 	request->session = NULL;
 	request->answered = true;
 	tell_owner(request);
@@ -397,8 +377,8 @@ static void abandon(struct request *request)
 
 void requests_cut_short(struct session *session)
 {
-	while (session_requests(session)->waiting != NULL)
-		cut_short(session_requests(session)->waiting);
+	while (!LIST_EMPTY(&session_requests(session)->waiting))
+		cut_short(LIST_FIRST(&session_requests(session)->waiting));
 }
 
 void requests_abandon(struct session *session)
@@ -406,11 +386,11 @@ void requests_abandon(struct session *session)
 	struct session_requests *requests = session_requests(session);
 	struct request *request;
 
-	while (requests->waiting != NULL)
-		abandon(requests->waiting);
-	while ((request = requests->answered) != NULL) {
+	while (!LIST_EMPTY(&requests->waiting))
+		abandon(LIST_FIRST(&requests->waiting));
+	while ((request = LIST_FIRST(&requests->answered)) != NULL) {
 		request->session = NULL;
-		unlink_request(request);
+		LIST_UNLINK(request, in_session);
 		if (request->left != NULL)
 			request->left(request);
 	}

@@ -7,6 +7,7 @@
 #define NODE_REQUEST_H
 
 #include "base/format/status_code.h"
+#include "base/list.h"
 #include "base/mp.h"
 #include "node/request/arguments.h"
 #include "node/request/deadline.h"
@@ -66,8 +67,8 @@ struct request {
 	const struct principal *principal; /* valid only while the request is being authorized */
 	const struct query *query;         /* narrowed; valid only until a result is sent */
 	void *kept;                        /* memory of memory_alloc that goes with the request */
-	struct request *session_next, **session_link; /* private to request.c */
-	struct arguments arguments; /* last: most of its places are never touched */
+	LIST_ENTRY(request) in_session;    /* private to request.c */
+	struct arguments arguments;        /* last: most of its places are never touched */
 };
 
 /*

@@ -114,7 +114,8 @@ void feed_visit(void *arg, struct span record)
 	struct live_stream *live_stream = live_stream_of(notifier, record);
 	bool concerns = concerns_queries(notifier, record);
 	bool is_event = !record_is_system(record.data);
-	bool wanted = notifier->live.first != NULL && (notifier->live_system_count > 0 || is_event);
+	bool wanted =
+		!TAILQ_EMPTY(&notifier->live) && (notifier->live_system_count > 0 || is_event);
 
 	if (is_event)
 		notifier->last_event = record_position(record.data);

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/container_of.h"
+#include "base/list.h"
 #include "base/memory.h"
 #include "base/text.h"
 
@@ -11,7 +12,7 @@ struct label {
 	struct hash_table_link link;
 	enum label_kind kind;
 	uint32_t watch_count;
-	struct watch *watches;
+	LIST_HEAD(, watch) watches;
 	struct span name; /* behind the struct */
 };
 
@@ -19,7 +20,7 @@ struct label {
 struct watch {
 	struct label *label;
 	struct live_query *live_query;
-	struct watch *next, **link; /* of the label */
+	LIST_ENTRY(watch) entry; /* of the label */
 	uint32_t item;
 };
 
@@ -88,7 +89,7 @@ static struct label *label_make(struct live_queries *set, enum label_kind kind, 
 
 static void label_free(struct live_queries *set, struct label *label)
 {
-	ASSERT(label->watch_count == 0 && label->watches == NULL);
+	ASSERT(label->watch_count == 0 && LIST_EMPTY(&label->watches));
 	hash_table_remove(&set->labels, &label->link);
 	set->label_counts[label->kind]--;
 	if (label->kind == LABEL_PREFIX)
@@ -106,12 +107,8 @@ static void watch_put(struct live_queries *set, struct live_query *live_query, u
 
 	if (label == NULL)
 		label = label_make(set, kind, name);
-	*watch = (struct watch){
-		.label = label, .live_query = live_query, .item = item, .next = label->watches};
-	watch->link = &label->watches;
-	if (label->watches != NULL)
-		label->watches->link = &watch->next;
-	label->watches = watch;
+	*watch = (struct watch){.label = label, .live_query = live_query, .item = item};
+	LIST_INSERT_HEAD(&label->watches, watch, entry);
 	label->watch_count++;
 }
 
@@ -120,9 +117,7 @@ static void watch_remove(struct live_queries *set, struct watch *watch)
 	struct label *label = watch->label;
 
 	ASSERT(label->watch_count > 0);
-	*watch->link = watch->next;
-	if (watch->next != NULL)
-		watch->next->link = watch->link;
+	LIST_REMOVE(watch, entry);
 	if (--label->watch_count == 0)
 		label_free(set, label);
 }
@@ -213,7 +208,7 @@ static struct live_query *make(struct live_queries *set, const struct query *que
 	memcpy(live_query + 1, encoded.data, encoded.size);
 	live_query->encoded = span_of(live_query + 1, encoded.size);
 	live_query->bytes = bytes_of(query, encoded);
-	live_query->subscribers.live.last = &live_query->subscribers.live.first;
+	TAILQ_INIT(&live_query->subscribers.live);
 	query_init(&live_query->query);
 	int rc = query_parse(live_query->encoded, &live_query->query, &error);
 
@@ -255,7 +250,7 @@ void live_query_release(struct live_queries *set, struct live_query *live_query)
 	if (--live_query->references > 0)
 		return;
 	ASSERT(live_query->subscribers.chain_first == 0 &&
-	       live_query->subscribers.live.first == NULL);
+	       TAILQ_EMPTY(&live_query->subscribers.live));
 	for (uint32_t i = 0; i < live_query->watch_count; i++)
 		watch_remove(set, &live_query->watches[i]);
 	hash_table_remove(&set->queries, &live_query->link);
@@ -329,11 +324,12 @@ static bool match_label(void *arg, const struct label *label)
 	const struct matching *matching = arg;
 	const struct record *record = matching->record;
 
-	for (const struct watch *watch = label->watches; watch != NULL; watch = watch->next) {
+	for (const struct watch *watch = LIST_FIRST(&label->watches); watch != NULL;
+	     watch = LIST_NEXT(watch, entry)) {
 		struct live_query *live_query = watch->live_query;
 		const struct query *query = &live_query->query;
 
-		if (live_query->subscribers.live.first == NULL ||
+		if (TAILQ_EMPTY(&live_query->subscribers.live) ||
 		    live_query->matched == record->position ||
 		    !query_item_matches(query, query_item(query, watch->item), record))
 			continue;

@@ -30,12 +30,12 @@ static void pump(struct notifier *notifier);
 /* ---- handing out ---- */
 
 /* A subscription may leave the list while it is fed, but no other one does. */
-static void feed_list(struct subscription *first)
+static void feed_list(const struct subscription_list *list)
 {
 	struct subscription *next;
 
-	for (struct subscription *at = first; at != NULL; at = next) {
-		next = at->place_next;
+	for (struct subscription *at = TAILQ_FIRST(list); at != NULL; at = next) {
+		next = TAILQ_NEXT(at, in_place);
 		subscription_feed(at);
 	}
 }
@@ -47,8 +47,8 @@ static void hand_out(struct notifier *notifier, uint64_t last)
 	last = feed_join(notifier, last);
 	for (struct subscribers *subscribers = notifier->feed.touched; subscribers != NULL;
 	     subscribers = subscribers->touched_next)
-		feed_list(subscribers->live.first);
-	feed_list(notifier->live.first);
+		feed_list(&subscribers->live);
+	feed_list(&notifier->live);
 	feed_end(notifier);
 	notifier->seen = last;
 	progress_moved(notifier->progress);
@@ -153,8 +153,8 @@ struct notifier *notifier_new(struct node *node)
 	hash_table_init(&notifier->live_streams);
 	live_queries_init(&notifier->live_queries);
 	notifier->progress = progress_new(notifier, subscription_checkpoint);
-	subscription_list_init(&notifier->live);
-	subscription_list_init(&notifier->queue);
+	TAILQ_INIT(&notifier->live);
+	TAILQ_INIT(&notifier->queue);
 	buffer_init(&notifier->feed.records);
 	buffer_init(&notifier->message);
 	return notifier;

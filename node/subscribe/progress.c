@@ -28,7 +28,7 @@ struct progress {
 	struct notifier *notifier;
 	bool (*report)(struct subscription *subscription);
 	uv_timer_t timer;
-	struct subscription *first, **last;
+	struct subscription_list row;
 	uint64_t seen;        /* as of the tick before */
 	uint32_t quiet_ticks; /* since `seen` moved, or a subscription lacked a notification */
 };
@@ -47,22 +47,16 @@ static uint32_t now_tick(void)
 static void row_add(struct progress *progress, struct subscription *subscription)
 {
 	struct subscription *neighbour = subscription->subscriber->last_in_row;
-	struct subscription **place = progress->last;
 	uint32_t now = now_tick();
 
-	ASSERT(subscription->row_link == NULL);
-	subscription->reported_tick = now;
+	ASSERT(!TAILQ_IS_LINKED(subscription, in_row));
 	if (neighbour != NULL && now - neighbour->reported_tick <= JOIN_TICKS) {
-		place = &neighbour->row_next;
 		subscription->reported_tick = neighbour->reported_tick;
+		TAILQ_INSERT_AFTER(&progress->row, neighbour, subscription, in_row);
+	} else {
+		subscription->reported_tick = now;
+		TAILQ_INSERT_TAIL(&progress->row, subscription, in_row);
 	}
-	subscription->row_next = *place;
-	subscription->row_link = place;
-	if (*place != NULL)
-		(*place)->row_link = &subscription->row_next;
-	else
-		progress->last = &subscription->row_next;
-	*place = subscription;
 	subscription->subscriber->last_in_row = subscription;
 }
 
@@ -70,10 +64,10 @@ static void row_add(struct progress *progress, struct subscription *subscription
 static struct subscription *neighbour_before(const struct progress *progress,
 					     const struct subscription *subscription)
 {
-	if (subscription->row_link == &progress->first)
+	if (subscription == TAILQ_FIRST(&progress->row))
 		return NULL;
 	struct subscription *before =
-		CONTAINER_OF(subscription->row_link, struct subscription, row_next);
+		CONTAINER_OF(subscription->in_row.tqe_prev, struct subscription, in_row);
 
 	return before->subscriber == subscription->subscriber ? before : NULL;
 }
@@ -82,16 +76,10 @@ static void row_remove(struct progress *progress, struct subscription *subscript
 {
 	struct subscriber *subscriber = subscription->subscriber;
 
-	ASSERT(subscription->row_link != NULL);
+	ASSERT(TAILQ_IS_LINKED(subscription, in_row));
 	if (subscriber->last_in_row == subscription)
 		subscriber->last_in_row = neighbour_before(progress, subscription);
-	*subscription->row_link = subscription->row_next;
-	if (subscription->row_next != NULL)
-		subscription->row_next->row_link = subscription->row_link;
-	else
-		progress->last = subscription->row_link;
-	subscription->row_next = NULL;
-	subscription->row_link = NULL;
+	TAILQ_UNLINK(&progress->row, subscription, in_row);
 }
 
 void progress_enter(struct subscription *subscription)
@@ -102,7 +90,7 @@ void progress_enter(struct subscription *subscription)
 
 void progress_leave(struct subscription *subscription)
 {
-	if (subscription->row_link != NULL)
+	if (TAILQ_IS_LINKED(subscription, in_row))
 		row_remove(subscription->notifier->progress, subscription);
 }
 
@@ -110,7 +98,7 @@ void progress_reported(struct subscription *subscription)
 {
 	struct progress *progress = subscription->notifier->progress;
 
-	if (subscription->row_link == NULL)
+	if (!TAILQ_IS_LINKED(subscription, in_row))
 		return;
 	row_remove(progress, subscription);
 	row_add(progress, subscription);
@@ -146,7 +134,7 @@ static bool report_to_those_due(struct progress *progress)
 	bool lacking = false;
 
 	for (uint32_t looked = 0; looked < CHECKPOINTS_MAX; looked++) {
-		struct subscription *subscription = progress->first;
+		struct subscription *subscription = TAILQ_FIRST(&progress->row);
 
 		if (subscription == NULL || !is_due(subscription, now))
 			break;
@@ -169,13 +157,13 @@ static void tick(uv_timer_t *timer)
 	progress->seen = seen;
 	progress->quiet_ticks =
 		report_to_those_due(progress) || moved ? 0 : progress->quiet_ticks + 1;
-	if (progress->first == NULL || progress->quiet_ticks > 2 * QUIET_TICKS)
+	if (TAILQ_EMPTY(&progress->row) || progress->quiet_ticks > 2 * QUIET_TICKS)
 		uv_timer_stop(timer);
 }
 
 void progress_moved(struct progress *progress)
 {
-	if (progress->first == NULL || uv_is_active((uv_handle_t *)&progress->timer))
+	if (TAILQ_EMPTY(&progress->row) || uv_is_active((uv_handle_t *)&progress->timer))
 		return;
 	progress->quiet_ticks = 0;
 	uv_timer_start(&progress->timer, tick, TICK_MS, TICK_MS);
@@ -191,12 +179,12 @@ struct progress *progress_new(struct notifier *notifier,
 	uv_timer_init(notifier->node->loop, &progress->timer);
 	progress->notifier = notifier;
 	progress->report = report;
-	progress->last = &progress->first;
+	TAILQ_INIT(&progress->row);
 	return progress;
 }
 
 void progress_free(struct progress *progress)
 {
-	ASSERT(progress->first == NULL);
+	ASSERT(TAILQ_EMPTY(&progress->row));
 	node_free_with_timer(progress, &progress->timer);
 }

@@ -130,7 +130,7 @@ static bool get_flow(struct request *request, struct subscribe_arguments *argume
 
 static bool has_room(struct request *request)
 {
-	const struct subscription *other = *session_subscriptions(request->session);
+	const struct subscription *other = LIST_FIRST(session_subscriptions(request->session));
 
 	if (other == NULL || other->subscriber->count < LIMIT_SUBSCRIPTIONS)
 		return true;
@@ -308,7 +308,7 @@ void method_subscribe(struct request *request)
 
 static struct subscription *find(struct session *session, uint64_t number)
 {
-	struct subscription *any = *session_subscriptions(session);
+	struct subscription *any = LIST_FIRST(session_subscriptions(session));
 
 	if (any == NULL)
 		return NULL;
@@ -382,8 +382,8 @@ void subscribe_credit(struct session *session, struct span params)
 
 void subscriptions_end(struct session *session)
 {
-	struct subscription **first = session_subscriptions(session);
+	struct session_subscriptions *list = session_subscriptions(session);
 
-	while (*first != NULL)
-		subscription_end(*first);
+	while (!LIST_EMPTY(list))
+		subscription_end(LIST_FIRST(list));
 }

@@ -1,38 +1,9 @@
-/* Where subscriptions are found: lists of them, and the streams that live ones follow. See subscription.h. */
+/* Where subscriptions are found: the streams that live ones follow. See subscription.h. */
 #include "base/assert.h"
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "node/subscribe/subscription.h"
 #include "storage/format/record.h"
-
-/* ---- lists ---- */
-
-void subscription_list_init(struct subscription_list *list)
-{
-	list->first = NULL;
-	list->last = &list->first;
-}
-
-void subscription_list_add(struct subscription_list *list, struct subscription *subscription)
-{
-	ASSERT(subscription->place_link == NULL);
-	subscription->place_next = NULL;
-	subscription->place_link = list->last;
-	*list->last = subscription;
-	list->last = &subscription->place_next;
-}
-
-void subscription_list_remove(struct subscription_list *list, struct subscription *subscription)
-{
-	ASSERT(subscription->place_link != NULL);
-	*subscription->place_link = subscription->place_next;
-	if (subscription->place_next != NULL)
-		subscription->place_next->place_link = subscription->place_link;
-	else
-		list->last = subscription->place_link;
-	subscription->place_next = NULL;
-	subscription->place_link = NULL;
-}
 
 /* ---- live streams ---- */
 
@@ -58,7 +29,7 @@ struct live_stream *live_stream_hold(struct notifier *notifier, struct span name
 		live_stream = memory_zeroed(1, sizeof *live_stream + name.size);
 		memcpy(live_stream + 1, name.data, name.size);
 		live_stream->name = span_of(live_stream + 1, name.size);
-		subscription_list_init(&live_stream->subscribers.live);
+		TAILQ_INIT(&live_stream->subscribers.live);
 		hash_table_put(&notifier->live_streams, &live_stream->link, hash);
 	}
 	live_stream->references++;
@@ -71,7 +42,7 @@ void live_stream_release(struct notifier *notifier, struct live_stream *live_str
 	if (--live_stream->references > 0)
 		return;
 	ASSERT(live_stream->subscribers.chain_first == 0);
-	ASSERT(live_stream->subscribers.live.first == NULL);
+	ASSERT(TAILQ_EMPTY(&live_stream->subscribers.live));
 	hash_table_remove(&notifier->live_streams, &live_stream->link);
 	memory_free(live_stream);
 }
@@ -83,8 +54,8 @@ struct live_stream *live_stream_of(const struct notifier *notifier, struct span 
 	struct span name = record_stream(record.data);
 	struct live_stream *live_stream = live_stream_find(notifier, name, hash_table_hash(name));
 
-	return live_stream != NULL && live_stream->subscribers.live.first != NULL ? live_stream
-										  : NULL;
+	return live_stream != NULL && !TAILQ_EMPTY(&live_stream->subscribers.live) ? live_stream
+										   : NULL;
 }
 
 /* ---- of one subscription ---- */

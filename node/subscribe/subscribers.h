@@ -5,13 +5,13 @@
 #ifndef NODE_SUBSCRIBERS_H
 #define NODE_SUBSCRIBERS_H
 
+#include "base/list.h"
+
 #include <stdint.h>
 
 struct subscription;
 
-struct subscription_list {
-	struct subscription *first, **last;
-};
+TAILQ_HEAD(subscription_list, subscription);
 
 struct subscribers {
 	struct subscription_list live;

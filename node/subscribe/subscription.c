@@ -42,10 +42,10 @@ static void leave_live(struct subscription *subscription)
 	subscription->cut_off = false;
 	progress_leave(subscription);
 	if (subscribers != NULL) {
-		subscription_list_remove(&subscribers->live, subscription);
+		TAILQ_UNLINK(&subscribers->live, subscription, in_place);
 		return;
 	}
-	subscription_list_remove(&notifier->live, subscription);
+	TAILQ_UNLINK(&notifier->live, subscription, in_place);
 	notifier->live_system_count -= subscription->with_system || subscription->life;
 }
 
@@ -59,10 +59,10 @@ static void enter_live(struct subscription *subscription)
 	notifier->node->awaited_by.subscriptions = true;
 	progress_enter(subscription);
 	if (subscribers != NULL) {
-		subscription_list_add(&subscribers->live, subscription);
+		TAILQ_INSERT_TAIL(&subscribers->live, subscription, in_place);
 		return;
 	}
-	subscription_list_add(&notifier->live, subscription);
+	TAILQ_INSERT_TAIL(&notifier->live, subscription, in_place);
 	notifier->live_system_count += subscription->with_system || subscription->life;
 }
 
@@ -93,11 +93,11 @@ static void subscription_check(const struct subscription *subscription)
 	enum subscription_state state = subscription->state;
 
 	ASSERT(subscription->live_stream == NULL || subscription->live_query == NULL);
-	ASSERT((subscription->place_link != NULL) ==
+	ASSERT(TAILQ_IS_LINKED(subscription, in_place) ==
 	       (state == SUBSCRIPTION_LIVE || state == SUBSCRIPTION_QUEUED));
 	ASSERT((subscription->page != NULL) ==
 	       (state == SUBSCRIPTION_READING || state == SUBSCRIPTION_LOCATING));
-	ASSERT((subscription->drain.link != NULL) == (state == SUBSCRIPTION_DRAINING));
+	ASSERT(LIST_IS_LINKED(&subscription->drain, entry) == (state == SUBSCRIPTION_DRAINING));
 }
 
 /* The one place where the state changes. */
@@ -109,12 +109,12 @@ static void move(struct subscription *subscription, enum subscription_state to)
 	if (subscription->state == SUBSCRIPTION_LIVE)
 		leave_live(subscription);
 	else if (subscription->state == SUBSCRIPTION_QUEUED)
-		subscription_list_remove(&notifier->queue, subscription);
+		TAILQ_UNLINK(&notifier->queue, subscription, in_place);
 	subscription->state = (uint8_t)to;
 	if (to == SUBSCRIPTION_LIVE) {
 		enter_live(subscription);
 	} else if (to == SUBSCRIPTION_QUEUED) {
-		subscription_list_add(&notifier->queue, subscription);
+		TAILQ_INSERT_TAIL(&notifier->queue, subscription, in_place);
 	} else if (to == SUBSCRIPTION_DRAINING) {
 		subscription->drain.below = share_of(subscription) / 2 + 1;
 		subscription->drain.drained = drained;
@@ -604,8 +604,8 @@ static void page_start(struct subscription *subscription, struct request *reques
 /* Starts pages for the subscriptions that wait, in their order, while the node may have more. */
 static void queue_run(struct notifier *notifier)
 {
-	while (notifier->pages < LIMIT_SUBSCRIPTION_PAGES && notifier->queue.first != NULL) {
-		struct subscription *subscription = notifier->queue.first;
+	while (notifier->pages < LIMIT_SUBSCRIPTION_PAGES && !TAILQ_EMPTY(&notifier->queue)) {
+		struct subscription *subscription = TAILQ_FIRST(&notifier->queue);
 
 		if (!store_is_complete(notifier->node->store)) {
 			notifier->paused = notifier->node->awaited_by.subscriptions = true;
@@ -648,7 +648,7 @@ void subscription_credit(struct subscription *subscription, uint64_t count)
 
 static struct subscriber *subscriber_hold(struct session *session)
 {
-	struct subscription *other = *session_subscriptions(session);
+	struct subscription *other = LIST_FIRST(session_subscriptions(session));
 	struct subscriber *subscriber = other != NULL ? other->subscriber : NULL;
 
 	if (subscriber == NULL) {
@@ -662,7 +662,6 @@ static struct subscriber *subscriber_hold(struct session *session)
 struct subscription *subscription_new(struct notifier *notifier, struct session *session,
 				      struct span stream, const struct query *query)
 {
-	struct subscription **first = session_subscriptions(session);
 	struct live_query *live_query = NULL;
 
 	if (stream.size == 0 && !query_is_all(query)) {
@@ -680,11 +679,7 @@ struct subscription *subscription_new(struct notifier *notifier, struct session 
 	subscription->number = ++notifier->next_number;
 	hash_table_put(&notifier->numbers, &subscription->link,
 		       hash_table_hash_number(subscription->number));
-	subscription->session_next = *first;
-	subscription->session_link = first;
-	if (*first != NULL)
-		(*first)->session_link = &subscription->session_next;
-	*first = subscription;
+	LIST_INSERT_HEAD(session_subscriptions(session), subscription, in_session);
 	return subscription;
 }
 
@@ -719,9 +714,7 @@ void subscription_end(struct subscription *subscription)
 	move(subscription, SUBSCRIPTION_ENDED);
 	if (subscription->page != NULL)
 		subscription->page->subscription = NULL;
-	*subscription->session_link = subscription->session_next;
-	if (subscription->session_next != NULL)
-		subscription->session_next->session_link = subscription->session_link;
+	LIST_REMOVE(subscription, in_session);
 	hash_table_remove(&notifier->numbers, &subscription->link);
 	if (subscription->live_stream != NULL)
 		live_stream_release(notifier, subscription->live_stream);

@@ -5,6 +5,7 @@
 #include "base/buffer.h"
 #include "base/format/status_code.h"
 #include "base/hash_table.h"
+#include "base/list.h"
 #include "node/core/core.h"
 #include "node/net/session.h"
 #include "node/subscribe/live_queries.h"
@@ -35,9 +36,9 @@ struct subscriber {
 /* Ten thousand idle ones must be cheap: keep it small. */
 struct subscription {
 	struct hash_table_link link; /* by number */
-	struct subscription *session_next, **session_link;
-	struct subscription *place_next,
-		**place_link; /* LIVE: among those that are fed together; QUEUED: in the queue */
+	LIST_ENTRY(subscription) in_session;
+	/* LIVE: among those that are fed together; QUEUED: in the queue */
+	TAILQ_ENTRY(subscription) in_place;
 	struct notifier *notifier;
 	struct subscriber *subscriber;
 	/* It follows a stream, or a query with items; neither: all records. */
@@ -48,9 +49,9 @@ struct subscription {
 	uint64_t number;
 	uint64_t position; /* everything up to it was sent; while LIVE, everything up to `seen` */
 	uint64_t version;  /* of a stream: of the last event that was sent or skipped */
-	uint64_t last_reported;                    /* the last position that its client was told */
-	struct subscription *row_next, **row_link; /* LIVE: see progress.c */
-	uint64_t allowed;                          /* events that the window still allows */
+	uint64_t last_reported;           /* the last position that its client was told */
+	TAILQ_ENTRY(subscription) in_row; /* LIVE: see progress.c */
+	uint64_t allowed;                 /* events that the window still allows */
 	uint32_t batch;
 	uint32_t reported_tick;
 	uint8_t state;
@@ -127,9 +128,6 @@ struct notifier {
 
 /* ---- subscribers.c: where subscriptions are found ---- */
 
-void subscription_list_init(struct subscription_list *list);
-void subscription_list_add(struct subscription_list *list, struct subscription *subscription);
-void subscription_list_remove(struct subscription_list *list, struct subscription *subscription);
 struct live_stream *live_stream_hold(struct notifier *notifier, struct span name);
 void live_stream_release(struct notifier *notifier, struct live_stream *live_stream);
 /* The stream of a record, when it has live subscriptions; else NULL. */

@@ -447,7 +447,8 @@ static void a_token_change_checks_only_its_own_subscriptions(void **state)
 	assert_int_equal(crowd.sessions_checked, 1);
 	world->whole.node.access->options.changed = on_changed;
 	for (int i = 0; i < TOKENS; i++) {
-		assert_int_equal(*session_subscriptions(crowd.clients[i]->session) == NULL, i == 7);
+		assert_int_equal(LIST_EMPTY(session_subscriptions(crowd.clients[i]->session)),
+				 i == 7);
 		disconnect(crowd.clients[i]);
 	}
 	close_fixture(&fixture);

@@ -81,7 +81,7 @@ static void many_expire_when_due(void **state)
 		for (size_t i = 0; i < DEADLINES; i++) {
 			if (expired_ms[i] != 0)
 				assert_true(expired_ms[i] >= waiting[i].at_ms);
-			else if (waiting[i].link != NULL)
+			else if (LIST_IS_LINKED(&waiting[i], entry))
 				assert_true(now_ms <= waiting[i].at_ms + 2 * DEADLINE_TICK_MS);
 		}
 	}

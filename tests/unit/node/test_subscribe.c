@@ -240,9 +240,10 @@ static uint32_t partings(void)
 
 	for (size_t i = 0; i < COUNT_OF(subscribers); i++)
 		for (const struct subscription *at =
-			     *session_subscriptions(subscribers[i].client.session);
-		     at != NULL; at = at->session_next)
-			count += at->row_next != NULL && at->row_next->subscriber != at->subscriber;
+			     LIST_FIRST(session_subscriptions(subscribers[i].client.session));
+		     at != NULL; at = LIST_NEXT(at, in_session))
+			count += TAILQ_NEXT(at, in_row) != NULL &&
+				 TAILQ_NEXT(at, in_row)->subscriber != at->subscriber;
 	return count;
 }
 
