@@ -125,10 +125,7 @@ static void stop_node(struct divergence *divergence, const char *evidence)
 	struct node *node = divergence->node;
 	struct error error;
 
-	error_set(&divergence->verdict, -EBADMSG,
-		  "this node has diverged from the majority (%s): keep a copy of its data "
-		  "directory and replace the node",
-		  evidence);
+	error_set(&divergence->verdict, -EBADMSG, DATA_DIR_DIVERGED_FORMAT, evidence);
 	if (data_dir_mark_diverged(node->settings.data_dir, evidence, &error) != 0)
 		log_error("divergence", "cannot record the divergence: do not restart this node",
 			  "reason=\"%s\"", error.message);
@@ -387,12 +384,7 @@ struct divergence *divergence_new(struct node *node)
 	return divergence;
 }
 
-static void on_timer_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct divergence, timer));
-}
-
 void divergence_free(struct divergence *divergence)
 {
-	uv_close((uv_handle_t *)&divergence->timer, on_timer_closed);
+	node_free_with_timer(divergence, &divergence->timer);
 }

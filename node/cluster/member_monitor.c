@@ -333,16 +333,11 @@ struct member_monitor *member_monitor_new(struct node *node, void (*on_round)(st
 	return monitor;
 }
 
-static void on_timer_closed(uv_handle_t *handle)
-{
-	memory_free(CONTAINER_OF(handle, struct member_monitor, timer));
-}
-
 void member_monitor_free(struct member_monitor *monitor)
 {
 	while (monitor->polls != NULL)
 		end_poll(monitor->polls, true);
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++)
 		disconnect(&monitor->members[slot]);
-	uv_close((uv_handle_t *)&monitor->timer, on_timer_closed);
+	node_free_with_timer(monitor, &monitor->timer);
 }

@@ -6,17 +6,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-static void append(struct buffer *into, const char *text)
-{
-	buffer_append_span(into, span_of_string(text));
-}
-
 static void write_id(struct buffer *into, uint64_t id)
 {
 	char text[40];
 
 	snprintf(text, sizeof text, "id: %" PRIu64 "\n", id);
-	append(into, text);
+	buffer_append_string(into, text);
 }
 
 /* `params` is [subscription, [event…], position, [erased position…]?]. An event starts with its position and version. */
@@ -30,14 +25,14 @@ static void write_events(struct buffer *into, const msgpack_object *params, bool
 
 		if (mp_u64(mp_at(event, 0), &position) && mp_u64(mp_at(event, 1), &version))
 			write_id(into, by_stream ? version : position);
-		append(into, "data: ");
+		buffer_append_string(into, "data: ");
 		json_answer_write_event(into, event);
 		if (mp_u64(mp_at(erased, next_erased), &marked) && marked == position) {
 			next_erased++;
 			into->size--; /* the closing brace */
-			append(into, ",\"erased\":true}");
+			buffer_append_string(into, ",\"erased\":true}");
 		}
-		append(into, "\n\n");
+		buffer_append_string(into, "\n\n");
 	}
 }
 
@@ -50,18 +45,19 @@ static void write_state(struct buffer *into, struct span method, const msgpack_o
 	bool has_map = mp_is(mp_at(params, 1), MSGPACK_OBJECT_MAP);
 
 	(void)mp_u64(mp_at(params, has_map ? 2 : 1), &position);
-	append(into, "event: ");
+	buffer_append_string(into, "event: ");
 	buffer_append_span(into, method);
-	append(into, "\n");
+	buffer_append_string(into, "\n");
 	if (!by_stream)
 		write_id(into, position);
 	snprintf(text, sizeof text, "data: {\"position\":%" PRIu64, position);
-	append(into, text);
+	buffer_append_string(into, text);
 	if (has_map) {
-		append(into, span_equal_string(method, "life") ? ",\"life\":" : ",\"error\":");
+		buffer_append_string(into, span_equal_string(method, "life") ? ",\"life\":"
+									     : ",\"error\":");
 		json_answer_write(into, mp_at(params, 1));
 	}
-	append(into, "}\n\n");
+	buffer_append_string(into, "}\n\n");
 }
 
 bool event_stream_is_accepted(struct span accept)
@@ -71,20 +67,20 @@ bool event_stream_is_accepted(struct span accept)
 
 void event_stream_begin(struct buffer *into, struct span id)
 {
-	append(into, "retry: 1000\n");
+	buffer_append_string(into, "retry: 1000\n");
 	if (id.size > 0) {
-		append(into, "id: ");
+		buffer_append_string(into, "id: ");
 		buffer_append_span(into, id);
-		append(into, "\n");
+		buffer_append_string(into, "\n");
 	}
-	append(into, "\n");
+	buffer_append_string(into, "\n");
 }
 
 void event_stream_write_failure(struct buffer *into, struct span error)
 {
-	append(into, "event: dropped\ndata: {\"error\":");
+	buffer_append_string(into, "event: dropped\ndata: {\"error\":");
 	buffer_append_span(into, text_trim(error));
-	append(into, "}\n\n");
+	buffer_append_string(into, "}\n\n");
 }
 
 bool event_stream_write(struct buffer *into, struct span method, struct span params, bool by_stream)

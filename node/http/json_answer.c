@@ -12,11 +12,6 @@
 /* Readers of JSON refuse what is nested more deeply, some from 64 levels on: one event must not hide a whole page. */
 #define DATA_DEPTH_MAX 48u
 
-static void append(struct buffer *into, const char *text)
-{
-	buffer_append_span(into, span_of_string(text));
-}
-
 /* ---- scalars ---- */
 
 /* An event has three numbers, and snprintf would take a large share of the time for a page. */
@@ -38,14 +33,14 @@ static void write_float(struct buffer *into, double value)
 
 	if (isfinite(value))
 		snprintf(text, sizeof text, "%.17g", value);
-	append(into, text);
+	buffer_append_string(into, text);
 }
 
 static void write_base64(struct buffer *into, struct span bytes)
 {
-	append(into, "\"");
+	buffer_append_string(into, "\"");
 	base64_encode(into, bytes);
-	append(into, "\"");
+	buffer_append_string(into, "\"");
 }
 
 static void write_bytes(struct buffer *into, struct span bytes, bool is_str)
@@ -82,9 +77,9 @@ static bool write_payload(struct buffer *into, struct span name, struct span byt
 		return false;
 	bool is_json = scan_is_json(bytes) && scan_depth(bytes) <= DATA_DEPTH_MAX;
 
-	append(into, comma ? ",\"" : "\"");
+	buffer_append_string(into, comma ? ",\"" : "\"");
 	buffer_append_span(into, name);
-	append(into, is_json ? "\":" : "_base64\":");
+	buffer_append_string(into, is_json ? "\":" : "_base64\":");
 	if (is_json)
 		append_on_one_line(into, bytes);
 	else
@@ -96,15 +91,15 @@ static bool write_payload(struct buffer *into, struct span name, struct span byt
 
 static void write_array(struct buffer *into, const msgpack_object *array, bool of_events)
 {
-	append(into, "[");
+	buffer_append_string(into, "[");
 	for (uint32_t i = 0; i < mp_count(array); i++) {
-		append(into, i > 0 ? "," : "");
+		buffer_append_string(into, i > 0 ? "," : "");
 		if (of_events && mp_is(mp_at(array, i), MSGPACK_OBJECT_ARRAY))
 			json_answer_write_event(into, mp_at(array, i));
 		else
 			json_answer_write(into, mp_at(array, i));
 	}
-	append(into, "]");
+	buffer_append_string(into, "]");
 }
 
 /* Returns whether a member is always base64. Other values of 16 bytes are IDs. */
@@ -135,7 +130,7 @@ static void write_map(struct buffer *into, const msgpack_object *map)
 	bool comma = false;
 	struct span name, bytes;
 
-	append(into, "{");
+	buffer_append_string(into, "{");
 	for (uint32_t i = 0; i < mp_pairs(map) && mp_bytes(&map->via.map.ptr[i].key, &name); i++) {
 		const msgpack_object *value = &map->via.map.ptr[i].val;
 
@@ -144,13 +139,13 @@ static void write_map(struct buffer *into, const msgpack_object *map)
 			comma |= write_payload(into, name, bytes, comma);
 			continue;
 		}
-		append(into, comma ? "," : "");
+		buffer_append_string(into, comma ? "," : "");
 		json_write_string(into, name);
-		append(into, ":");
+		buffer_append_string(into, ":");
 		write_named(into, name, value);
 		comma = true;
 	}
-	append(into, "}");
+	buffer_append_string(into, "}");
 }
 
 void json_answer_write_event(struct buffer *into, const msgpack_object *event)
@@ -159,18 +154,18 @@ void json_answer_write_event(struct buffer *into, const msgpack_object *event)
 					    "type",     "data",    "metadata", "tags"};
 	struct span bytes;
 
-	append(into, "{");
+	buffer_append_string(into, "{");
 	for (uint32_t i = 0; i < mp_count(event) && i < sizeof names / sizeof names[0]; i++) {
 		if (strchr("dm", names[i][0]) != NULL && mp_bytes(mp_at(event, i), &bytes)) {
 			write_payload(into, span_of_string(names[i]), bytes, true);
 			continue;
 		}
-		append(into, i > 0 ? ",\"" : "\"");
-		append(into, names[i]);
-		append(into, "\":");
+		buffer_append_string(into, i > 0 ? ",\"" : "\"");
+		buffer_append_string(into, names[i]);
+		buffer_append_string(into, "\":");
 		json_answer_write(into, mp_at(event, i));
 	}
-	append(into, "}");
+	buffer_append_string(into, "}");
 }
 
 void json_answer_write(struct buffer *into, const msgpack_object *value)
@@ -186,7 +181,7 @@ void json_answer_write(struct buffer *into, const msgpack_object *value)
 		write_digits(into, value->via.u64);
 		break;
 	case MSGPACK_OBJECT_NEGATIVE_INTEGER:
-		append(into, "-");
+		buffer_append_string(into, "-");
 		write_digits(into, -value->via.u64);
 		break;
 	case MSGPACK_OBJECT_FLOAT32:
@@ -200,9 +195,9 @@ void json_answer_write(struct buffer *into, const msgpack_object *value)
 		write_map(into, value);
 		break;
 	case MSGPACK_OBJECT_BOOLEAN:
-		append(into, value->via.boolean ? "true" : "false");
+		buffer_append_string(into, value->via.boolean ? "true" : "false");
 		break;
 	default:
-		append(into, "null");
+		buffer_append_string(into, "null");
 	}
 }

@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/hash.h"
+#include "base/hex.h"
 #include "base/mp_tree.h"
 #include "base/tls/cipher.h"
 #include "base/tls/identity.h"
@@ -46,17 +47,14 @@ static bool seal(const struct http_exchange *exchange, struct span token, struct
 {
 	uint8_t sealed[SEALED_BYTES];
 	size_t size = token.size + CIPHER_OVERHEAD_BYTES;
-	char digits[3] = {SEALED};
+	char text[1 + 2 * SEALED_BYTES + 1] = {SEALED};
 
 	ASSERT(size <= sizeof sealed);
 	if (!cipher_seal(encryption_key(exchange),
 			 buffer_span(&exchange->reader.request.cookie_key), token, sealed))
 		return false;
-	buffer_append(value, digits, 1);
-	for (size_t i = 0; i < size; i++) {
-		snprintf(digits, sizeof digits, "%02x", sealed[i]);
-		buffer_append(value, digits, 2);
-	}
+	hex_format(span_of(sealed, size), text + 1);
+	buffer_append(value, text, 1 + 2 * size);
 	return true;
 }
 
@@ -66,15 +64,9 @@ static void unseal(const struct http_exchange *exchange, struct span hex, struct
 	const size_t size = hex.size / 2;
 	uint8_t sealed[SEALED_BYTES], plain[TOKEN_BYTES];
 
-	if (exchange->node->identity == NULL || size > sizeof sealed)
+	if (exchange->node->identity == NULL || size > sizeof sealed ||
+	    !hex_parse(hex.data, sealed, size))
 		return;
-	for (size_t i = 0; i < size; i++) {
-		const char digits[] = {(char)hex.data[2 * i], (char)hex.data[2 * i + 1], '\0'};
-
-		if (!isxdigit(hex.data[2 * i]) || !isxdigit(hex.data[2 * i + 1]))
-			return;
-		sealed[i] = (uint8_t)strtoul(digits, NULL, 16);
-	}
 	if (cipher_open(encryption_key(exchange), buffer_span(&exchange->reader.request.cookie_key),
 			span_of(sealed, size), plain))
 		buffer_append(token, plain, size - CIPHER_OVERHEAD_BYTES);

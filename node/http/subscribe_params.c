@@ -28,17 +28,12 @@ struct writer {
 	char *problem;
 };
 
-static void append(struct buffer *into, const char *text)
-{
-	buffer_append_span(into, span_of_string(text));
-}
-
 /* A value that is JSON stands for itself: 7, true, {"at_least":7}; any other is text: end, linearizable. */
 static void add_member(struct buffer *into, const char *name, struct span value)
 {
-	append(into, ",\"");
-	append(into, name);
-	append(into, "\":");
+	buffer_append_string(into, ",\"");
+	buffer_append_string(into, name);
+	buffer_append_string(into, "\":");
 	if (scan_is_json(value))
 		buffer_append_span(into, value);
 	else
@@ -50,7 +45,7 @@ static bool add_part(struct writer *writer, struct span name, struct span value)
 	for (size_t i = 0; i < PARTS; i++) {
 		if (!span_equal_string(name, parts[i].parameter))
 			continue;
-		append(&writer->names[i], writer->counts[i]++ > 0 ? "," : "");
+		buffer_append_string(&writer->names[i], writer->counts[i]++ > 0 ? "," : "");
 		json_write_string(&writer->names[i], value);
 		return true;
 	}
@@ -106,22 +101,22 @@ static void write_item(const struct writer *writer, struct buffer *json)
 {
 	bool comma = false;
 
-	append(json, "\"query\":[{");
+	buffer_append_string(json, "\"query\":[{");
 	for (size_t i = 0; i < PARTS; i++) {
 		if (writer->counts[i] == 0)
 			continue;
-		append(json, comma ? ",\"" : "\"");
-		append(json, parts[i].key);
-		append(json, "\":[");
+		buffer_append_string(json, comma ? ",\"" : "\"");
+		buffer_append_string(json, parts[i].key);
+		buffer_append_string(json, "\":[");
 		buffer_append_span(json, buffer_span(&writer->names[i]));
-		append(json, "]");
+		buffer_append_string(json, "]");
 		comma = true;
 	}
 	if (writer->prefix.size > 0) {
-		append(json, comma ? ",\"stream_prefix\":" : "\"stream_prefix\":");
+		buffer_append_string(json, comma ? ",\"stream_prefix\":" : "\"stream_prefix\":");
 		buffer_append_span(json, buffer_span(&writer->prefix));
 	}
-	append(json, "}]");
+	buffer_append_string(json, "}]");
 }
 
 static bool write_json(struct writer *writer, struct buffer *json)
@@ -136,21 +131,21 @@ static bool write_json(struct writer *writer, struct buffer *json)
 			 "stream_prefix");
 		return false;
 	}
-	append(json, "{");
+	buffer_append_string(json, "{");
 	if (is_by_stream(writer)) {
-		append(json, "\"stream\":");
+		buffer_append_string(json, "\"stream\":");
 		buffer_append_span(json, buffer_span(&writer->names[PART_STREAMS]));
 	} else if (has_item) {
 		write_item(writer, json);
 	} else if (!writer->has_query) {
-		append(json, "\"query\":\"all\"");
+		buffer_append_string(json, "\"query\":\"all\"");
 	}
 	struct span others = buffer_span(&writer->others);
 
 	if (json->size == 1 && others.size > 0) /* without the comma */
 		others = span_of(others.data + 1, others.size - 1);
 	buffer_append_span(json, others);
-	append(json, "}");
+	buffer_append_string(json, "}");
 	return true;
 }
 

@@ -646,13 +646,6 @@ void peer_client_call(struct peer_client *client, struct peer_call *call, const 
 	uv_prepare_start(&client->turn, on_turn_end);
 }
 
-size_t peer_client_unsent(const struct peer_client *client)
-{
-	size_t sending = client->link != NULL ? client->link->sending.size - client->link->sent : 0;
-
-	return client->out.size + sending;
-}
-
 void peer_client_retire(struct peer_client *client)
 {
 	ASSERT(!client->closing);
