@@ -325,7 +325,9 @@ class ReadTest(ToolCase):
     def test_at(self):
         (event,) = self.good("event", self.positions[3], "-o", "json").json()
         self.assertLessEqual(self.good("at", event["created"]).json()["position"], self.positions[3])
-        self.assertEqual(self.good("at", "1980-01-01").json()["position"], 1)
+        earliest = self.good("at", "1980-01-01").json()["position"]
+        (first,) = self.good("read", "--all", "--limit", 1).lines()  # other tests may have deleted earlier records
+        self.assertIn(earliest, range(1, first["position"] + 1))
         self.assertLessEqual(self.good("at", "-1h").json()["position"], self.positions[3])
         later = self.good("at", "2200-01-01T00:00:00+02:00").json()
         self.assertGreater(later["position"], later["head"])
