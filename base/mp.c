@@ -404,16 +404,21 @@ static bool advance_if(struct mp_reader *reader, bool is_read, const size_t *siz
 	return is_read;
 }
 
+__attribute__((noinline)) static bool read_signed_form(struct mp_reader *reader, uint64_t *value)
+{
+	msgpack_object number;
+	size_t size;
+
+	return advance_if(reader, mp_u64(peek_number(reader, &number, &size), value), &size);
+}
+
 /* Decodes the unsigned forms itself: every request and response has several. */
 bool mp_read_u64(struct mp_reader *reader, uint64_t *value)
 {
 	const uint8_t *at = reader->at;
-	msgpack_object number;
-	size_t size;
 
 	if (at == reader->end || (at[0] > 0x7f && (at[0] & 0xfc) != 0xcc))
-		return advance_if(reader, mp_u64(peek_number(reader, &number, &size), value),
-				  &size);
+		return read_signed_form(reader, value);
 	size_t width = shapes[at[0]].fixed;
 
 	if (width >= bytes_left(reader))
@@ -431,6 +436,8 @@ bool mp_read_i64(struct mp_reader *reader, int64_t *value)
 	msgpack_object number;
 	size_t size;
 
+	if (bytes_left(reader) >= 9 && reader->at[0] == 0xcf && reader->at[1] < 0x80) /* a time */
+		return mp_read_u64(reader, (uint64_t *)value);
 	return advance_if(reader, mp_i64(peek_number(reader, &number, &size), value), &size);
 }
 

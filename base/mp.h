@@ -5,7 +5,7 @@
  *   scanner  finds the end of a value whose bytes are still arriving, and checks its size, depth and number of values. It
  *            allocates nothing and does not trust a declared length. All input passes it first.
  *   reader   decodes in place, without a tree. It is only for the hot paths: the message envelope and parameter index,
- *            appended events, stored records and event pages. Each function returns false, and does not advance, if the
+ *            appends and their results, stored records and event pages. Each function returns false, and does not advance, if the
  *            next value has another type or is incomplete.
  *
  * An object belongs to one thread at a time.

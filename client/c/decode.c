@@ -244,8 +244,8 @@ bool decode_event(struct span event, struct decode_events *events)
 
 /* ---- maps ---- */
 
-static const struct decode_field *find_field(struct span key, const struct decode_field *fields,
-					     size_t count)
+static inline const struct decode_field *find_field(struct span key,
+						    const struct decode_field *fields, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
 		if (span_equal_string(key, fields[i].name))
@@ -253,9 +253,7 @@ static const struct decode_field *find_field(struct span key, const struct decod
 	return NULL;
 }
 
-/* `encoded` is the value's bytes, or empty if the value is part of an unpacked map. */
-static bool read_field(const msgpack_object *value, struct span encoded,
-		       const struct decode_field *field)
+static bool read_field(const msgpack_object *value, const struct decode_field *field)
 {
 	struct span span;
 
@@ -269,7 +267,7 @@ static bool read_field(const msgpack_object *value, struct span encoded,
 	case DECODE_BOOL:
 		return mp_bool(value, field->into);
 	case DECODE_RAW:
-		*(struct span *)field->into = encoded.size > 0 ? encoded : mp_encoded(value);
+		*(struct span *)field->into = mp_encoded(value);
 		return true;
 	case DECODE_TEXT:
 	case DECODE_BIN:
@@ -287,8 +285,7 @@ bool decode_map(const msgpack_object *map, const struct decode_field *fields, si
 
 	for (uint32_t i = 0; i < mp_pairs(map); i++)
 		if (!mp_str(&map->via.map.ptr[i].key, &key) ||
-		    !read_field(&map->via.map.ptr[i].val, (struct span){0},
-				find_field(key, fields, count)))
+		    !read_field(&map->via.map.ptr[i].val, find_field(key, fields, count)))
 			return false;
 	return mp_is(map, MSGPACK_OBJECT_MAP);
 }
@@ -300,31 +297,50 @@ bool decode_fields(struct span map, const struct decode_field *fields, size_t co
 	return decode_map(unpacked, fields, count);
 }
 
-bool decode_page_fields(struct span map, struct decode_events *events,
-			const struct decode_field *fields, size_t count)
+static bool read_field_in_place(struct mp_reader *reader, const struct decode_field *field)
+{
+	struct span text;
+
+	if (field == NULL || mp_read_nil(reader))
+		return field != NULL || mp_read_skip(reader);
+	switch (field->type) {
+	case DECODE_U64:
+		return mp_read_u64(reader, field->into);
+	case DECODE_I64:
+		return mp_read_i64(reader, field->into);
+	case DECODE_BOOL:
+		return mp_read_bool(reader, field->into);
+	case DECODE_RAW:
+		return mp_read_raw(reader, field->into);
+	default:
+		if (!mp_read_str(reader, &text))
+			return false;
+		*(struct annal_bytes *)field->into = decode_bytes(text);
+		return true;
+	}
+}
+
+bool decode_in_place(struct span map, struct decode_events *events,
+		     const struct decode_field *fields, size_t count)
 {
 	struct mp_reader reader = mp_reader_of(map);
-	bool has_events = false;
-	struct span key, encoded;
-	uint32_t pairs = 0;
+	bool lacks_events = events != NULL;
+	struct span key;
+	uint32_t pairs;
 
-	(void)mp_read_map(&reader, &pairs);
+	if (!mp_read_map(&reader, &pairs))
+		return false;
 	while (pairs-- > 0) {
 		if (!mp_read_str(&reader, &key))
 			return false;
-		bool is_events = span_equal_string(key, "events");
+		bool is_events = lacks_events && span_equal_string(key, "events");
 
-		if (is_events ? !read_events(&reader, events) : !mp_read_raw(&reader, &encoded))
+		if (is_events ? !read_events(&reader, events)
+			      : !read_field_in_place(&reader, find_field(key, fields, count)))
 			return false;
-		has_events |= is_events;
-		if (is_events)
-			continue;
-		MP_UNPACK(value, encoded);
-
-		if (!read_field(value, encoded, find_field(key, fields, count)))
-			return false;
+		lacks_events &= !is_events;
 	}
-	return has_events;
+	return !lacks_events;
 }
 
 void *decode_new_items(const msgpack_object *array, uint32_t count_max, size_t item_size)
@@ -336,32 +352,32 @@ void *decode_new_items(const msgpack_object *array, uint32_t count_max, size_t i
 
 /* ---- answers ---- */
 
-static bool read_versions(const msgpack_object *map, struct annal_append_result *result,
+static bool read_versions(struct span map, struct annal_append_result *result,
 			  struct decode_versions *versions)
 {
+	struct mp_reader reader = mp_reader_of(map);
+	uint32_t pairs;
 	struct span stream;
 	uint64_t version;
 
-	if (!mp_is(map, MSGPACK_OBJECT_MAP) || mp_pairs(map) > LIMIT_APPEND_EVENTS)
+	if (!mp_read_map(&reader, &pairs) || pairs > LIMIT_APPEND_EVENTS)
 		return false;
-	for (uint32_t i = 0; i < mp_pairs(map); i++) {
-		if (!mp_str(&map->via.map.ptr[i].key, &stream) ||
-		    !mp_u64(&map->via.map.ptr[i].val, &version))
+	for (uint32_t i = 0; i < pairs; i++) {
+		if (!mp_read_str(&reader, &stream) || !mp_read_u64(&reader, &version))
 			return false;
 		versions->items = decode_make_room(versions->items, i, &versions->capacity,
 						   sizeof versions->items[0]);
 		versions->items[i] = (struct annal_stream_version){decode_bytes(stream), version};
 	}
 	result->versions = versions->items;
-	result->versions_count = mp_pairs(map);
+	result->versions_count = pairs;
 	return true;
 }
 
 bool decode_append_result(struct span map, bool has_events, struct annal_append_result *result,
 			  struct decode_versions *versions)
 {
-	MP_UNPACK(response, map);
-	const msgpack_object *by_stream = mp_get(response, "versions");
+	struct span raw_versions = {0};
 	const struct decode_field fields[] = {
 		{"first_position", DECODE_U64, &result->first_position},
 		{"position", DECODE_U64, &result->position},
@@ -369,13 +385,14 @@ bool decode_append_result(struct span map, bool has_events, struct annal_append_
 		{"version", DECODE_U64, &result->version},
 		{"created", DECODE_I64, &result->created_ns},
 		{"duplicate", DECODE_BOOL, &result->duplicate},
+		{"versions", DECODE_RAW, &raw_versions},
 	};
 
 	*result = (struct annal_append_result){0};
-	if (!DECODE_MAP(response, fields) || (has_events && result->position == 0) ||
-	    result->first_position > result->position)
+	if (!decode_in_place(map, NULL, fields, sizeof fields / sizeof fields[0]) ||
+	    (has_events && result->position == 0) || result->first_position > result->position)
 		return false;
-	return by_stream == NULL || read_versions(by_stream, result, versions);
+	return raw_versions.size == 0 || read_versions(raw_versions, result, versions);
 }
 
 void decode_error_init(struct decode_error *error)

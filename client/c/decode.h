@@ -65,9 +65,12 @@ void decode_events_init(struct decode_events *events);
 void decode_events_close(struct decode_events *events);
 /* Replaces the events of the list by those of a msgpack array. */
 bool decode_events(struct span array, struct decode_events *events);
-/* Like decode_fields for a page, whose key "events" is required and is read in place. */
-bool decode_page_fields(struct span map, struct decode_events *events,
-			const struct decode_field *fields, size_t count);
+/*
+ * Like decode_fields, but without a tree, for the hot paths: pages and the results of appends. Unless `events` is NULL, the
+ * key "events" is required and fills it. DECODE_BIN is not supported.
+ */
+bool decode_in_place(struct span map, struct decode_events *events,
+		     const struct decode_field *fields, size_t count);
 /* One event, into a list that is emptied before. */
 bool decode_event(struct span event, struct decode_events *events);
 

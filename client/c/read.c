@@ -44,7 +44,7 @@ static bool decode_page_into(struct span answer, struct annal_page *page,
 	};
 
 	*narrowed = false;
-	if (!decode_page_fields(answer, list, fields, sizeof fields / sizeof fields[0]))
+	if (!decode_in_place(answer, list, fields, sizeof fields / sizeof fields[0]))
 		return false;
 	page->events = list->events;
 	page->count = list->count;

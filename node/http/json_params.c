@@ -96,7 +96,8 @@ static bool write_number(struct writer *writer, struct span number)
 
 	if (number.size > NUMBER_BYTES)
 		return refuse(writer, "a number has too many digits");
-	snprintf(text, sizeof text, "%.*s", (int)number.size, (const char *)number.data);
+	memcpy(text, number.data, number.size);
+	text[number.size] = '\0';
 	errno = 0;
 	if (text[0] == '-') {
 		long long value = strtoll(text, &behind, 10);

@@ -187,7 +187,7 @@ static bool is_dropped(const struct arguments *arguments, uint32_t kept,
 }
 
 /* Clients send names in the order of the list, mostly, so the search begins behind the one before. */
-static uint8_t number_of(struct span key, const char *const *known, uint8_t first)
+static inline uint8_t number_of(struct span key, const char *const *known, uint8_t first)
 {
 	uint8_t number = first;
 
@@ -342,4 +342,3 @@ bool arguments_find_u64(const struct arguments *arguments, const char *name, uin
 
 	return mp_read_u64(&reader, value);
 }
-
