@@ -20,3 +20,13 @@ bench-typescript: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) NODE_PATH=build/typescript/user/node_modules node tests/clients/typescript/bench.js
 
 .PHONY: check-clients bench-python bench-typescript
+
+# check-typescript-package: the TypeScript package in projects outside the checkout, with zod, SQLite and PostgreSQL.
+INTEGRATION_SUITES += check-typescript-package
+check-typescript-package: all deps-npm
+	@tests/integration/unpack-server.sh postgresql
+	@tests/clients/typescript/build.sh
+	@ANNAL_BIN_DIR=$(abspath $(B)) NODE_PATH=$(abspath build/typescript/user/node_modules) \
+	    $(PYTHON) tests/clients/typescript/integration/run.py
+
+.PHONY: check-typescript-package

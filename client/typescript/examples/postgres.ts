@@ -16,7 +16,8 @@ const SCHEMA = `
 `;
 
 const [connectionString, option] = process.argv.slice(2);
-const pool = new pg.Pool({ connectionString, allowExitOnIdle: true });
+// The timeout releases the locks of an instance that freezes inside a transaction.
+const pool = new pg.Pool({ connectionString, allowExitOnIdle: true, idle_in_transaction_session_timeout: 30_000 });
 // Without these listeners, a lost connection would end the program. The failed transaction is retried instead.
 pool.on("error", () => {});
 pool.on("connect", (connection) => connection.on("error", () => {}));

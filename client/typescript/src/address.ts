@@ -57,15 +57,23 @@ function setOption(address: Address, name: string, value: string): void {
   }
 }
 
+function decodeCredential(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    throw new TypeError("the credentials in the URL have an invalid percent escape: write % as %25");
+  }
+}
+
 /** TOKEN, or USER:PASSWORD */
 function loginOf(text: string): Record<string, string> {
-  const [user = "", password] = text.split(/:(.*)/s, 2).map(decodeURIComponent);
+  const [user = "", password] = text.split(/:(.*)/s, 2).map(decodeCredential);
   if (password !== undefined) return { user, password };
   return user === "" ? {} : { token: user };
 }
 
 function isHere(host: string): boolean {
-  return host.startsWith("127.") || host === "::1" || host === "localhost";
+  return /^127(\.\d+){1,3}$/.test(host) || host === "::1" || host === "localhost";
 }
 
 /** Errors end up in logs, so they never show what stands before an @. */

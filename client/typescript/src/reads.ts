@@ -82,7 +82,7 @@ export async function readOne(
   if ("id" in which) request.id = idToBytes(which.id);
   if ("position" in which) request.position = wholeNumber(which.position, "position");
   const { event, erased } = await requests.query("read_event", request, options);
-  return (await requests.events({ events: [event], erased: erased ? [event[0]] : [] }))[0] as StoredEvent;
+  return (await requests.events({ events: [event], erased }))[0] as StoredEvent;
 }
 
 /** `consumer` names a consumer that stores the position, and therefore needs all matching events. */

@@ -233,4 +233,4 @@ class World {
   }
 }
 
-module.exports = { inside, World };
+module.exports = { Dice, inside, World };

@@ -1,7 +1,7 @@
 /** Compiled, and run with nothing to do: what the types allow, and what they do not. */
 
 import { randomUUID } from "node:crypto";
-import { connect, type StoredEvent, WrongExpectedVersion } from "@annal/client";
+import { connect, type Schema, type StoredEvent, WrongExpectedVersion } from "@annal/client";
 
 type Events = { CourseOpened: { capacity: number }; Enrolled: { student: string }; Closed: null };
 
@@ -38,6 +38,38 @@ export async function typed() {
   });
   const handle = (event: StoredEvent<Events, "Enrolled">) => event.data.student;
   await store.decide({ types: "Enrolled" }, (events) => void events.map(handle));
+}
+
+type Cart = { type: "Added"; data: { price: number } } | { type: "Emptied" };
+
+export async function union() {
+  const store = connect<Cart>();
+  await store.append([{ type: "Added", data: { price: 1 } }, { type: "Emptied" }]);
+  // @ts-expect-error data of another type
+  await store.append({ type: "Added", data: { price: "1" } });
+  // @ts-expect-error no such type
+  await store.append({ type: "Removed" });
+  const price = (event: StoredEvent<Cart>) => (event.type === "Added" ? event.data.price : 0);
+  for await (const event of store.read("Cart-1")) price({ ...event });
+  store.process("p", { types: "Added" }, () => {}, {
+    onError: (_, event) => (event.data.price > 0 ? "retry" : "skip"),
+  });
+}
+
+export async function inferred(length: Schema<string, number>) {
+  const day = { encode: (date: Date) => date.toISOString(), decode: (text: string) => new Date(text) };
+  const store = connect({ types: { Due: day, Measured: length } });
+  await store.append([
+    { type: "Due", data: new Date() },
+    { type: "Measured", data: "text" },
+  ]);
+  // @ts-expect-error the schema accepts a string
+  await store.append({ type: "Measured", data: 4 });
+  for await (const event of store.read()) event.type === "Due" ? event.data.getTime() : event.data.toFixed();
+  connect<{ type: "Due"; data: Date }>({ types: { Due: day } });
+  connect<Cart>({ types: {} });
+  // @ts-expect-error the codec returns another type
+  connect<Cart>({ types: { Added: day } });
 }
 
 export async function untyped() {

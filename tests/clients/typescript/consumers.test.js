@@ -1,0 +1,233 @@
+/** Failure policies, shutdown and read models. The shared cases cover claims, rewinds and narrowed tokens. */
+
+const assert = require("node:assert/strict");
+const { spawn } = require("node:child_process");
+const { once } = require("node:events");
+const { describe, it } = require("node:test");
+const annal = require("@annal/client");
+const { all, until, useNode } = require("./fixture.js");
+const { inside } = require("./simulated.js");
+
+inside("claim.js").Claim.ttlMs = 1500;
+const test = useNode();
+const query = () => ({ categories: test.name });
+const checkpoint = async () => (await test.store.checkpointGet(test.name, { consistency: "linearizable" })).position;
+
+describe("a process", () => {
+  it("lets a function choose the action for each attempt", async () => {
+    const { store, name } = test;
+    const last = await test.put([1, 2, 3]);
+    const [calls, failures] = [[], []];
+    const handler = ({ data }) => {
+      calls.push(data);
+      if (data === 2) return { stream: "$reserved", type: "T" };
+    };
+    const onError = async (error, event, attempt) => {
+      failures.push([error.code, event.data, attempt]);
+      return attempt < 2 ? "retry" : "skip";
+    };
+    store.process(name, query(), handler, { onError });
+    store.run();
+    await store.checkpointWait(name, last);
+    assert.deepEqual(calls, [1, 2, 2, 3]);
+    assert.deepEqual(failures, [
+      ["INVALID_ARGUMENT", 2, 1],
+      ["INVALID_ARGUMENT", 2, 2],
+    ]);
+    assert(test.warnings[0].includes(`position ${last - 1} (stream ${test.stream}, version 2)`));
+  });
+
+  it("that fails leaves the others running, and run() throws its error at the end", async () => {
+    const { store, name } = test;
+    const failure = new RangeError("mine");
+    const last = await test.put([1, 2]);
+    store.process(name, query(), ({ data }) => assert(data === 1, failure));
+    store.process(`other-${name}`, query(), () => {});
+    const rejected = assert.rejects(store.run(), (error) => error === failure);
+    await until(() => test.warnings.length > 0);
+    await store.checkpointWait(`other-${name}`, await test.put([3]));
+    store.stop();
+    await rejected;
+    assert.equal(await checkpoint(), last - 1);
+  });
+
+  it("stores an output for each input if the handler returns the same object", async () => {
+    const { store, name } = test;
+    const output = Object.freeze({ stream: `Out-${name}`, type: "T", metadata: Object.freeze({}) });
+    store.process(name, query(), () => output);
+    store.run();
+    await store.checkpointWait(name, await test.put([1, 2, 3]));
+    assert.equal((await all(store.read(output.stream))).length, 3);
+  });
+
+  it("stores its progress when its client is closed, even by its own handler", async () => {
+    const last = await test.put([1, 2, 3]);
+    const worker = test.connect();
+    worker.process(test.name, query(), ({ data }) => (data === 3 ? worker.close() : undefined));
+    await worker.run();
+    assert.equal(await checkpoint(), last - 1);
+  });
+
+  it("makes progress if its handler blocks the event loop for longer than the claim lasts", async (context) => {
+    const program = `
+      require("${__dirname}/simulated.js").inside("claim.js").Claim.ttlMs = 300;
+      const store = require("@annal/client").connect("${test.node.url}");
+      store.process("${test.name}", ${JSON.stringify(query())}, () => {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 700);
+        return { stream: "Out-${test.name}", type: "T" };
+      });
+      store.run();
+      console.log("running");`;
+    const workers = [1, 2].map(() => spawn(process.execPath, ["-e", program]));
+    context.after(() => workers.map((worker) => worker.kill("SIGKILL")));
+    await Promise.all(workers.map((worker) => once(worker.stdout, "data")));
+    await test.store.checkpointWait(test.name, await test.put([1]));
+    assert.equal((await all(test.store.read(`Out-${test.name}`))).length, 1);
+  });
+});
+
+/** A transactional database in memory, with one row for each event. */
+class Model {
+  state = { bookmark: "", rows: [] };
+  failOn = () => false;
+
+  get values() {
+    return this.state.rows.map((row) => row.data);
+  }
+  async transaction(work) {
+    const draft = structuredClone(this.state);
+    await work(draft);
+    this.state = draft;
+  }
+  load(tx) {
+    return tx.bookmark;
+  }
+  save(tx, old, bookmark) {
+    if (tx.bookmark !== old) return false;
+    tx.bookmark = bookmark;
+    return true;
+  }
+  apply(tx, { position, stream, version, data, erased }) {
+    if (!erased) tx.rows.push({ position, stream, version, data });
+    if (this.failOn(data)) throw new RangeError(`cannot apply ${data}`);
+  }
+  forget(tx, { what, stream, version, positions }) {
+    if (this.failOn(what)) throw new RangeError(`cannot forget ${what}`);
+    const isGone = (row) => row.stream === stream && (what !== "truncated" || row.version < version);
+    tx.rows = tx.rows.filter((row) => !(what === "erased" ? positions.includes(row.position) : isGone(row)));
+  }
+  reset(tx) {
+    tx.rows = [];
+  }
+}
+
+describe("a read model", () => {
+  function start(model, options) {
+    const worker = test.connect();
+    worker.readModel(test.name, query(), model, options);
+    return { worker, running: worker.run() };
+  }
+  const reaches = (model, values) => until(() => String(model.values) === String(values));
+
+  it("continues from its bookmark, whatever the checkpoint says", async () => {
+    const model = new Model();
+    const first = start(model);
+    await test.store.checkpointWait(test.name, await test.put([1, 2]));
+    await first.worker.close();
+    const last = await test.put([3]);
+    await test.store.checkpointPut(test.name, last, { epoch: (await test.store.checkpointGet(test.name)).epoch });
+    start(model);
+    await reaches(model, [1, 2, 3]);
+  });
+
+  it("follows truncations, erasures, deletions and undeletions, live and after a rebuild", async () => {
+    const { store, stream, name } = test;
+    const model = new Model();
+    start(model);
+    const last = await test.put([1, 2, 3, 4]);
+    await reaches(model, [1, 2, 3, 4]);
+    await store.streamTruncate(stream, 2);
+    await store.erase({ positions: [last] });
+    await reaches(model, [2, 3]);
+    await store.streamDelete(stream);
+    await reaches(model, []);
+    await store.streamUndelete(stream);
+    await store.checkpointWait(name, await test.put([5]));
+    assert.deepEqual(model.values, [2, 3, 5]);
+
+    model.state.rows.push({ data: "stale" });
+    store.readModel(name, query(), model); // on a client that does not run it
+    await store.rebuild(name);
+    await store.checkpointWait(name, await test.put([6]));
+    assert.deepEqual(model.values, [2, 3, 5, 6]);
+  });
+
+  it("that is idle notices a rebuild by another program", async () => {
+    const model = new Model();
+    start(model);
+    await test.store.checkpointWait(test.name, await test.put([1]));
+    test.store.readModel(test.name, query(), model);
+    await test.store.rebuild(test.name);
+    await reaches(model, [1]);
+  });
+
+  it("keeps the events before a failure, and none of the failed one's changes", async () => {
+    const last = await test.put([1, 2, 3]);
+    const model = Object.assign(new Model(), { failOn: (data) => data === 2 });
+    await assert.rejects(start(model).running, RangeError);
+    assert.deepEqual([model.values, await checkpoint()], [[1], last - 2]);
+    start(model, { onError: "skip" });
+    await reaches(model, [1, 3]);
+  });
+
+  it("never skips a deletion", async () => {
+    let failures = 2;
+    const model = Object.assign(new Model(), { failOn: (what) => what === "deleted" && failures-- > 0 });
+    start(model, { onError: "skip" });
+    await test.store.checkpointWait(test.name, await test.put([1]));
+    await test.store.streamDelete(test.stream);
+    await reaches(model, []);
+    assert.equal(failures, -1);
+  });
+
+  it("applies each event once when a standby takes over", async () => {
+    const model = new Model();
+    const first = start(model);
+    await test.store.checkpointWait(test.name, await test.put([1]));
+    start(model);
+    await test.store.checkpointWait(test.name, await test.put([2]));
+    const before = model.state.bookmark;
+    await first.worker.close();
+    await until(() => model.state.bookmark !== before); // the new epoch fences the first instance
+    await test.store.checkpointWait(test.name, await test.put([3]));
+    assert.deepEqual(model.values, [1, 2, 3]);
+  });
+
+  it("applies an event once if a commit succeeds but reports an error", async () => {
+    const model = new Model();
+    let failures = 1;
+    model.transaction = async (work) => {
+      await Model.prototype.transaction.call(model, work);
+      if (model.values.length > 0 && failures-- > 0) throw new Error("the connection was lost");
+    };
+    start(model, { onError: "retry" });
+    await test.store.checkpointWait(test.name, await test.put([1]));
+    assert.deepEqual(model.values, [1]);
+  });
+
+  it("of another store stops, and is unchanged until it is rebuilt", async () => {
+    const last = await test.put([1]);
+    const model = new Model();
+    model.state = { bookmark: `${"0".repeat(32)}:1:${last}`, rows: [{ data: "old" }] };
+    const { worker, running } = start(model, { onError: "skip" });
+    await assert.rejects(running, annal.OtherStore);
+    assert.deepEqual(model.values, ["old"]);
+    await worker.rebuild(test.name);
+    worker.run();
+    await reaches(model, [1]);
+  });
+
+  it("reports a save() that never succeeds", async () => {
+    await assert.rejects(start(Object.assign(new Model(), { save: () => false })).running, TypeError);
+  });
+});

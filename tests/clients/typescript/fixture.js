@@ -1,0 +1,52 @@
+/** A node for all tests of a file, and helpers for them. */
+
+const { randomUUID } = require("node:crypto");
+const { after, afterEach, before, beforeEach } = require("node:test");
+const { setTimeout: sleep } = require("node:timers/promises");
+const annal = require("@annal/client");
+const { startNode } = require("@annal/client/testing");
+
+/** Starts a node. Each test gets a `store`, a unique `name`, a `stream` and its `warnings`; connect() adds clients. */
+function useNode() {
+  let clients = [];
+  const test = {
+    connect(options) {
+      clients.push(annal.connect({ url: `${test.node.url}?timeout_ms=30000`, ...options }));
+      return clients.at(-1);
+    },
+    /** Appends one event of the type T for each value, and returns the last position. */
+    async put(values, stream = test.stream) {
+      return (await test.store.append(values.map((data) => ({ stream, type: "T", data })))).position;
+    },
+  };
+  process.removeAllListeners("warning").on("warning", ({ message }) => test.warnings.push(message));
+  before(async () => {
+    test.node = await startNode();
+  });
+  after(() => test.node.stop());
+  beforeEach(() => {
+    const name = randomUUID().replaceAll("-", "");
+    Object.assign(test, { name, stream: `${name}-1`, store: test.connect(), warnings: [] });
+  });
+  afterEach(async () => {
+    await Promise.all(clients.map((client) => client.close()));
+    clients = [];
+  });
+  return test;
+}
+
+async function all(items) {
+  const found = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
+
+async function until(condition) {
+  const deadline = Date.now() + 60_000;
+  while (!(await condition())) {
+    if (Date.now() > deadline) throw new Error(`timed out waiting for ${condition}`);
+    await sleep(10);
+  }
+}
+
+module.exports = { all, until, useNode };

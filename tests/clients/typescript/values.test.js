@@ -1,0 +1,172 @@
+/** What goes in and out of the client: plain objects, bytes, codecs, snapshots and metadata. */
+
+const assert = require("node:assert/strict");
+const { AsyncLocalStorage } = require("node:async_hooks");
+const dns = require("node:dns");
+const { once } = require("node:events");
+const { createServer } = require("node:net");
+const { describe, it } = require("node:test");
+const annal = require("@annal/client");
+const { all, useNode } = require("./fixture.js");
+
+const test = useNode();
+const event = (data, more) => ({ stream: test.stream, type: "T", data, ...more });
+const stored = (store = test.store) => all(store.read(test.stream));
+
+describe("events and results", () => {
+  it("can be copied and sent as JSON", async () => {
+    const appended = await test.store.append(event({ total: 3 }, { metadata: { by: "me" } }));
+    const [read] = await stored();
+    assert.deepEqual({ ...read }, read);
+    assert.deepEqual(
+      [structuredClone(read).data, JSON.parse(JSON.stringify(read)).metadata],
+      [read.data, read.metadata],
+    );
+    await test.store.erase({ positions: [appended.position] });
+    const results = [appended, await test.store.streamInfo(test.stream), ...(await test.store.erasures({ limit: 1 }))];
+    for (const result of results) assert.equal(JSON.parse(JSON.stringify(result)).createdNs, String(result.createdNs));
+  });
+
+  it("can carry any kind of bytes", async () => {
+    const { buffer } = Uint8Array.of(0, 1, 2, 255);
+    await test.put([buffer, new DataView(buffer, 2), new Uint16Array(buffer, 0, 1)]);
+    const copies = (await stored()).map((read) => [...{ ...read }.dataBytes]);
+    assert.deepEqual(copies, [
+      [0, 1, 2, 255],
+      [2, 255],
+      [0, 1],
+    ]);
+  });
+
+  it("can name a stream __proto__", async () => {
+    const { version, versions } = await test.store.append({ stream: "__proto__", type: "T" });
+    assert.deepEqual([version, Object.entries(versions)], [1, [["__proto__", 1]]]);
+  });
+});
+
+describe("an append", () => {
+  it("honors a Map of expectations", async () => {
+    await assert.rejects(
+      test.store.append(event(1), { expect: new Map([[test.stream, 5]]) }),
+      annal.WrongExpectedVersion,
+    );
+  });
+
+  it("that contains one object twice can be repeated after an abort", async () => {
+    const twice = Array(2).fill(event(1));
+    await assert.rejects(test.store.append(twice, { signal: AbortSignal.abort() }), { name: "AbortError" });
+    assert.equal((await test.store.append(twice)).version, 2);
+  });
+
+  it("gets metadata from the hook, in the caller's context", async () => {
+    const request = new AsyncLocalStorage();
+    const store = test.connect({ metadata: () => request.getStore() });
+    const own = Object.freeze({ by: "event" });
+    const events = [event(1), event(2, { metadata: own }), event(3, { metadata: [1] })];
+    await request.run({ by: "hook", trace: 7 }, () => store.append(events));
+    await request.run({ trace: 8 }, () => store.decide({ streams: test.stream }, async () => event(4)));
+    await store.append(event(5));
+    const expected = [{ by: "hook", trace: 7 }, { by: "event", trace: 7 }, [1], { trace: 8 }, null];
+    assert.deepEqual(
+      (await stored()).map((read) => read.metadata),
+      expected,
+    );
+    await assert.rejects(test.connect({ metadata: async () => ({}) }).append(event(6)), TypeError);
+  });
+});
+
+describe("a codec", () => {
+  const validate = (text) => (typeof text === "string" ? { value: text.length } : { issues: [{ message: "no text" }] });
+  const schemas = {
+    synchronous: validate,
+    asynchronous: (text) => new Promise((done) => setTimeout(done, 5, validate(text))),
+  };
+
+  for (const [kind, validate] of Object.entries(schemas)) {
+    it(`can be a Standard Schema that is ${kind}`, async () => {
+      const store = test.connect({ types: { T: { "~standard": { version: 1, validate } } } });
+      await assert.rejects(store.append([event("a"), event(1)]), TypeError);
+      await store.append(event("abc"));
+      await test.put([2]);
+      const followed = (await store.follow(test.stream).next()).value.events;
+      const { events: conflicting } = await store.append(event("a"), { expect: 0 }).catch((error) => error);
+      for (const [valid, invalid] of [await stored(store), followed, conflicting]) {
+        assert.equal(valid.data, 3);
+        assert.throws(() => invalid.data, TypeError);
+      }
+    });
+  }
+
+  it("runs after the upcaster, and neither sees erased data", async () => {
+    const types = { T: { encode: (set) => ({ items: [...set] }), decode: ({ items }) => new Set(items) } };
+    const store = test.connect({ types, upcast: { T: (data) => (data.items ? data : { items: [data.item.id] }) } });
+    const last = await test.put([{ item: { id: 1 } }, { item: { id: 2 } }, { item: { id: 3 } }]);
+    await store.append(event(new Set([4])));
+    await store.erase({ positions: [last - 1] });
+    await store.erase({ positions: [last] }, { replacement: { gone: true } });
+    assert.deepEqual(
+      (await stored(store)).map(({ data, erased }) => [data, erased]),
+      [
+        [new Set([1]), false],
+        [null, true],
+        [{ gone: true }, true],
+        [new Set([4]), false],
+      ],
+    );
+  });
+});
+
+describe("a snapshot", () => {
+  class Seats {
+    sold = [];
+    add(seat) {
+      this.sold.push(seat);
+      return this;
+    }
+  }
+
+  it("that would change the state is rejected before anything is stored", async () => {
+    await test.put([1]);
+    for (const state of [{ at: new Date(0) }, new Set([1]), new Seats(), [undefined], { big: 1n }, Number.NaN]) {
+      const how = { initial: null, fold: () => state, snapshotEvery: 1 };
+      await assert.rejects(
+        test.store.update(test.stream, how, () => event(2)),
+        TypeError,
+      );
+    }
+    await test.store.update(test.stream, { initial: {}, fold: () => ({ a: undefined }), snapshotEvery: 1 }, () =>
+      event(3),
+    );
+    assert.deepEqual([(await stored()).length, await test.store.snapshotGet(test.stream)], [2, null]);
+  });
+
+  it("preserves a state through its codec, even if the decision modifies it", async () => {
+    const snapshotCodec = { encode: ({ sold }) => sold, decode: (sold) => Object.assign(new Seats(), { sold }) };
+    const how = { initial: new Seats(), fold: (seats, { data }) => seats.add(data), snapshotEvery: 1, snapshotCodec };
+    for (const seat of [1, 2, 3, 1]) {
+      await test.store.update(test.stream, how, (seats) =>
+        seats.sold.includes(seat) ? null : seats.add(0) && event(seat),
+      );
+    }
+    assert.deepEqual([(await stored()).length, (await test.store.snapshotGet(test.stream)).data], [3, [1, 2]]);
+  });
+
+  it("that cannot be read or stored does not fail the update", async () => {
+    await test.put([1]);
+    await test.store.snapshotPut(test.stream, 1, Uint8Array.of(255));
+    const how = { initial: "", fold: () => "x".repeat(17 << 20), snapshotEvery: 1 };
+    assert.equal((await test.store.update(test.stream, how, (state) => event(state.length))).version, 2);
+    assert.equal((await stored())[1].data, 17 << 20);
+  });
+});
+
+it("the next address of a name is tried if one accepts connections but is silent", async (context) => {
+  const port = Number(test.node.url.split(":").at(-1));
+  const silent = createServer((socket) => socket.resume()).listen(port, "127.0.0.2");
+  context.after(() => silent.close());
+  await once(silent, "listening");
+  const addresses = ["127.0.0.2", "127.0.0.1"].map((address) => ({ address, family: 4 }));
+  context.mock.method(dns, "lookup", (_host, _options, done) => setImmediate(done, null, addresses));
+  const store = test.connect({ url: `annal://store.test:${port}?follow=off&timeout_ms=30000` });
+  assert.equal(await store.count({ streams: test.stream }), 0);
+});
