@@ -78,15 +78,17 @@ WITH_raft    := $(B)/raft.a $(WITH_storage)
 WITH_client  := $(B)/client.a $(WITH_base)
 WITH_node    := $(B)/node.a $(B)/raft.a $(B)/storage.a $(B)/client.a $(WITH_base)
 # msgpack-c (msgpackc on Debian 12) and libmd are embedded, so that users of libannal need not link them.
-# The libraries are looked up when a recipe needs them, because `make deps` may install them in the same run.
+# The libraries are looked up when a recipe first needs them, because `make deps` may install them in the same run.
 ARCHIVE       = $(firstword $(filter /%,$(foreach name,$(1),$(shell $(CC) -print-file-name=lib$(name).a))) -l:lib$(firstword $(1)).a)
-LIBS_embedded = $(call ARCHIVE,msgpack-c msgpackc) $(call ARCHIVE,md)
+ONCE          = $(eval $(1) := $(2))$($(1))
+LIBS_embedded = $(call ONCE,LIBS_embedded,$(call ARCHIVE,msgpack-c msgpackc) $(call ARCHIVE,md))
 LIBS_base     = -lxxhash -lzstd $(LIBS_embedded)
 LIBS_library  = -lxxhash
 LIBS_storage  = -llmdb -llz4 $(LIBS_base)
 LIBS_raft     = -lraft -luv $(LIBS_storage)
 LIBS_client   = -ljansson -lz $(LIBS_base)
-LIBS_http     = $(shell $(CC) $(CFLAGS) -E -include llhttp.h -x c /dev/null >/dev/null 2>&1 && echo -lllhttp || echo -lhttp_parser)
+LIBS_http     = $(call ONCE,LIBS_http,$(shell $(CC) $(CFLAGS) -E -include llhttp.h -x c /dev/null >/dev/null 2>&1 && \
+                echo -lllhttp || echo -lhttp_parser))
 LIBS_node     = -lraft -luv -llmdb -llz4 $(LIBS_http) $(LIBS_client)
 
 $(B)/%.o: %.c | $(LIBRAFT_READY)
