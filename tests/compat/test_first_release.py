@@ -123,7 +123,7 @@ class FirstReleaseTest(unittest.TestCase):
         with self.assertRaises(annal_rpc.RpcError) as caught:
             self.cluster.leader().call("cluster_add", addresses, 15)
         self.assertEqual(caught.exception.code, "INVALID_ARGUMENT")
-        self.assertIn("level 2", str(caught.exception))
+        self.assertIn(f"level {levels.LEVEL}", str(caught.exception))
         self.upgrade_new(new)
         self.cluster.leader().call("cluster_add", {**addresses, "timeout_ms": 60000}, 65)
         levels.wait_level(new, levels.LEVEL)
