@@ -12,7 +12,8 @@ PYTHON_SOURCES = $(shell git ls-files --cached --others --exclude-standard -- '*
 
 $(LINT_TOOLS)/.complete: tests/lint/requirements.txt
 	@echo "  FETCH clang-format, clang-tidy, mypy and ruff into $(LINT_TOOLS)"
-	@{ $(PYTHON) -m venv --clear $(LINT_TOOLS) && $(LINT_TOOLS)/bin/pip install --quiet --no-compile --requirement $<; } || \
+	@rm -rf $(LINT_TOOLS)
+	@{ $(PYTHON) -m venv $(LINT_TOOLS) && $(LINT_TOOLS)/bin/pip install --quiet --no-compile --requirement $<; } || \
 	    { echo "lint: they could not be installed: is there a network, and the package python3-venv?" >&2; exit 1; }
 	@touch $@
 lint-tools: $(LINT_TOOLS)/.complete
