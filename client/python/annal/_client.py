@@ -97,6 +97,8 @@ class AsyncClient:
         address = _address.parse(url or _address.of_environment(os.environ) or URL_DEFAULT)
         if metadata is not None and not callable(metadata):
             raise TypeError(f"metadata is {metadata!r}: expected a function that returns a dict")
+        if address.trust is not None:
+            _ = address.trust.context  # loading a large bundle is slow, and must not count against a call's timeout
         self._registry = Registry(types, upcast)
         self._metadata = metadata
         self._machine = Machine(address, self._registry.decoders)

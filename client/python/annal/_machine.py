@@ -107,7 +107,7 @@ class Machine:
         if self.address.trust is not None:
             try:
                 link.secure = self.address.trust.connect(split_node(link.address)[0])
-            except (OSError, ValueError) as error:  # an unusable ca= file or host name
+            except (OSError, ValueError) as error:  # a host name that TLS cannot carry
                 self.lost(link, f"cannot set up TLS: {error}", untrusted=True)
                 return
         link.is_open = True

@@ -53,13 +53,20 @@ class Trust:
 
     @cached_property
     def context(self) -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=None if self.known or not self.ca else self.ca)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT) if self.known else self._load_authorities()
         context.minimum_version = ssl.TLSVersion.TLSv1_3
-        # Python 3.13 changed both flags. Verify as the other clients do: a private CA often lacks keyUsage.
-        context.verify_flags &= ~(ssl.VERIFY_X509_STRICT | getattr(ssl, "VERIFY_X509_PARTIAL_CHAIN", 0))
         if self.known:  # Secure compares the certificate itself, before anything is sent
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
+        return context
+
+    def _load_authorities(self) -> ssl.SSLContext:
+        try:
+            context = ssl.create_default_context(cafile=self.ca or None)
+        except OSError as error:
+            raise ValueError(f"ca={self.ca}: cannot load the certificates: {error}") from None
+        # Python 3.13 changed both flags. Verify as the other clients do: a private CA often lacks keyUsage.
+        context.verify_flags &= ~(ssl.VERIFY_X509_STRICT | getattr(ssl, "VERIFY_X509_PARTIAL_CHAIN", 0))
         return context
 
     def connect(self, host: str) -> Secure:
