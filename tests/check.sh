@@ -23,6 +23,8 @@ fi
 # Everything that two suites need is made first, so that no two of them write the same file.
 suite tools "${run[@]}" -j2 test-tools &
 ! command -v npm >/dev/null || suite typescript tests/clients/typescript/build.sh &
+# The tests start hundreds of interpreters, which do not write bytecode themselves.
+/usr/bin/python3 -m compileall -qq client/python/annal tests/system
 suite build "${run[@]}" -j2 system-programs build/release/tests/kv.a
 wait
 

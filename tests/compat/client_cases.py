@@ -9,6 +9,7 @@ module paths of the two other clients. `quick` leaves out the cases that inject 
 
 from __future__ import annotations
 
+import compileall
 import importlib
 import os
 import sys
@@ -34,6 +35,8 @@ def main(source: str, extent: str, *clients: str) -> int:
     sys.path.insert(0, os.path.join(source, "tests", "clients"))
     runner: Any = importlib.import_module("run")
     runner.PYTHON_PATH["PYTHONPATH"] = os.environ["CLIENT_PYTHON"]
+    if "python" in clients:  # each case starts an interpreter, which does not write bytecode itself
+        compileall.compile_dir(os.path.join(os.environ["CLIENT_PYTHON"], "annal"), quiet=1)
     runner.NODE_PATH["NODE_PATH"] = os.environ["CLIENT_NODE"]
     suite = unittest.TestSuite(
         runner.CaseTest(client, without_corrected(case))

@@ -235,7 +235,7 @@ class BytesTest(BadInputCase):
         self.assert_unharmed()
 
     def test_empty_connections(self):
-        connections = [self.connect() for _ in range(200)]
+        connections = [self.connect(self.leader) for _ in range(200)]
         self.assert_unharmed()
         for connection in connections:
             connection.close()
