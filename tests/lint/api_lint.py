@@ -68,7 +68,7 @@ def check_methods(root, api):
 def check_errors(root, api):
     codes = re.findall(r'\bX\(([A-Z_]+),[\s\\]*"', read(root, "base/format/status_code.h"))
     yield from differences("base/format/status_code.h", "error", codes, api.error_codes)
-    given = re.findall(r"\[ANSWER_(\w+)\] = (\d+)", read(root, "node/http/reply.c"))
+    given = re.findall(r"\[STATUS_(\w+)\] = (\d+)", read(root, "node/http/reply.c"))
     statuses = dict.fromkeys(codes, "400") | dict(given)
     for code, status in api.description["x-common-errors"].items():
         if statuses.get(code) != str(status):
