@@ -259,6 +259,7 @@ static const struct tool_command *find_command(const char *name)
 static error_t parse_command(int key, char *argument, struct argp_state *state)
 {
 	struct tool *tool = state->input;
+	bool takes_words = tool->command->verbs != NULL || tool->command->missing_operand != NULL;
 
 	if (key == ARGP_KEY_INIT) {
 		state->child_inputs[0] = tool;
@@ -269,8 +270,14 @@ static error_t parse_command(int key, char *argument, struct argp_state *state)
 		return 0;
 	if (key == ARGP_KEY_ARG && state->quoted == 0)
 		reject_url_operand(state, argument);
-	if (tool->command->parse != NULL)
-		return tool->command->parse(key, argument, state);
+	if (key == ARGP_KEY_END && takes_words)
+		tool_end_words(state);
+	if (tool->command->parse != NULL && tool->command->parse(key, argument, state) == 0)
+		return 0;
+	if (key == ARGP_KEY_ARG && takes_words) {
+		tool_take_word(state, argument);
+		return 0;
+	}
 	if (key == ARGP_KEY_ARG && tool->command->takes_query)
 		argp_error(state,
 			   "unexpected argument '%s': select events with options, such as "

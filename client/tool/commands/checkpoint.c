@@ -9,7 +9,6 @@
 #define KEY_TTL 256
 
 struct arguments {
-	struct tool_words words; /* verb, consumer, position or holder */
 	struct annal_checkpoint checkpoint;
 	bool has_if_position, advance;
 	uint64_t if_position, ttl_ms;
@@ -36,28 +35,27 @@ static const struct tool_verb verbs[] = {
 	{"wait", 2, 2, "checkpoint wait CONSUMER POSITION"},
 	{"claim", 2, 2, "checkpoint claim CONSUMER HOLDER [--ttl SECONDS]"},
 	{"release", 2, 2, "checkpoint release CONSUMER HOLDER"},
+	{0},
 };
 
 static void check_words(struct argp_state *state, struct arguments *arguments)
 {
-	const struct tool_words *words = &arguments->words;
-	const char *verb =
-		tool_find_verb(state, words, verbs, sizeof verbs / sizeof verbs[0])->name;
-	bool puts = strcmp(verb, "put") == 0;
+	const struct tool *tool = state->input;
+	bool puts = tool_verb_is(tool, "put");
 
 	if ((arguments->has_if_position || arguments->checkpoint.epoch > 0) && !puts)
 		argp_error(state, "--if-position and --epoch apply only to `checkpoint put`");
 	if (arguments->advance && (!puts || arguments->has_if_position))
 		argp_error(state, "--advance applies only to `checkpoint put`, and cannot be "
 				  "combined with --if-position");
-	if (arguments->ttl_ms > 0 && strcmp(verb, "claim") != 0)
+	if (arguments->ttl_ms > 0 && !tool_verb_is(tool, "claim"))
 		argp_error(state, "--ttl applies only to `checkpoint claim`");
-	if (arguments->list.prefix != NULL && strcmp(verb, "list") != 0)
+	if (arguments->list.prefix != NULL && !tool_verb_is(tool, "list"))
 		argp_error(state, "--prefix applies only to `checkpoint list`");
-	if (puts || strcmp(verb, "wait") == 0)
+	if (puts || tool_verb_is(tool, "wait"))
 		arguments->checkpoint.position =
-			tool_number(state, "POSITION", words->at[2], 0, UINT64_MAX);
-	arguments->checkpoint.consumer = words->at[1];
+			tool_number(state, "POSITION", tool->words[2], 0, UINT64_MAX);
+	arguments->checkpoint.consumer = tool->words[1];
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)
@@ -82,9 +80,6 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case 'p':
 		arguments->list.prefix = argument;
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_take_word(state, &arguments->words, argument);
 		return 0;
 	case ARGP_KEY_END:
 		check_words(state, arguments);
@@ -197,8 +192,8 @@ static enum tool_exit run_claim(struct tool *tool, const struct arguments *argum
 	struct annal_claim claim;
 	char expires[40];
 
-	if (annal_claim(tool->client, arguments->words.at[1], arguments->words.at[2],
-			(uint32_t)ttl_ms, &claim) != ANNAL_OK)
+	if (annal_claim(tool->client, tool->words[1], tool->words[2], (uint32_t)ttl_ms, &claim) !=
+	    ANNAL_OK)
 		return tool_failed(tool->client, "checkpoint");
 	tool_time(claim.expires_ns, expires);
 	tool_print_object(tool, json_pack("{s:o, s:o, s:s}", "epoch", tool_json_number(claim.epoch),
@@ -210,26 +205,26 @@ static enum tool_exit run_claim(struct tool *tool, const struct arguments *argum
 static enum tool_exit run(struct tool *tool)
 {
 	struct arguments *arguments = tool->arguments;
-	const char *verb = arguments->words.at[0], *consumer = arguments->words.at[1];
+	const char *consumer = tool->words[1];
 	enum annal_code code;
 
-	if (strcmp(verb, "get") == 0)
+	if (tool_verb_is(tool, "get"))
 		return run_get(tool, consumer);
-	if (strcmp(verb, "list") == 0)
+	if (tool_verb_is(tool, "list"))
 		return run_list(tool, &arguments->list);
-	if (arguments->advance || strcmp(verb, "wait") == 0)
+	if (arguments->advance || tool_verb_is(tool, "wait"))
 		return run_advance_or_wait(tool, arguments->advance, &arguments->checkpoint);
-	if (strcmp(verb, "claim") == 0)
+	if (tool_verb_is(tool, "claim"))
 		return run_claim(tool, arguments);
-	if (strcmp(verb, "release") == 0)
-		code = annal_release(tool->client, consumer, arguments->words.at[2]);
-	else if (strcmp(verb, "put") == 0)
+	if (tool_verb_is(tool, "release"))
+		code = annal_release(tool->client, consumer, tool->words[2]);
+	else if (tool_verb_is(tool, "put"))
 		code = annal_checkpoint_put(tool->client, &arguments->checkpoint,
 					    arguments->has_if_position ? &arguments->if_position
 								       : NULL);
 	else
 		code = annal_checkpoint_delete(tool->client, consumer);
-	return code == ANNAL_OK ? tool_print_done(tool, verb)
+	return code == ANNAL_OK ? tool_print_done(tool, tool->verb->name)
 				: tool_failed(tool->client, "checkpoint");
 }
 
@@ -244,6 +239,7 @@ const struct tool_command tool_checkpoint = {
 		   "Example:\n"
 		   "  annal checkpoint put mailer 1 --if-position 0 --epoch 3",
 	.options = options,
+	.verbs = verbs,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,

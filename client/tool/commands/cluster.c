@@ -422,7 +422,6 @@ const struct tool_command tool_status = {
 /* ---- cluster ---- */
 
 struct arguments {
-	struct tool_words words;
 	const char *role;
 	uint64_t id;
 };
@@ -440,17 +439,16 @@ static const struct tool_verb verbs[] = {
 	{"assign", 2, 2, "cluster assign ID voter|standby|spare"},
 	{"remove", 1, 1, "cluster remove ID"},
 	{"transfer", 0, 1, "cluster transfer [ID]"},
+	{0},
 };
 
 static void check_words(struct argp_state *state, struct arguments *arguments)
 {
-	const struct tool_words *words = &arguments->words;
-	const struct tool_verb *verb =
-		tool_find_verb(state, words, verbs, sizeof verbs / sizeof verbs[0]);
+	const struct tool *tool = state->input;
 
-	if (words->count > 1)
-		arguments->id = tool_number(state, "ID", words->at[1], 1, INT64_MAX);
-	if (arguments->role != NULL && strcmp(verb->name, "add") != 0)
+	if (tool->word_count > 1)
+		arguments->id = tool_number(state, "ID", tool->words[1], 1, INT64_MAX);
+	if (arguments->role != NULL && !tool_verb_is(tool, "add"))
 		argp_error(state, "--role applies only to `cluster add`");
 }
 
@@ -461,9 +459,6 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	switch (key) {
 	case 'r':
 		arguments->role = argument;
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_take_word(state, &arguments->words, argument);
 		return 0;
 	case ARGP_KEY_END:
 		check_words(state, arguments);
@@ -548,41 +543,35 @@ static enum tool_exit wait_for(const struct tool *tool, uint64_t id, bool patien
 }
 
 /* A spare holds no data, so there is nothing to wait for. */
-static bool is_to_have_data(const struct arguments *arguments)
+static bool is_to_have_data(const struct tool *tool, const char *role)
 {
-	const char *verb = arguments->words.at[0];
-
-	return strcmp(verb, "wait") == 0 ||
-	       (strcmp(verb, "add") == 0 &&
-		(arguments->role == NULL || strcmp(arguments->role, "spare") != 0));
+	return tool_verb_is(tool, "wait") ||
+	       (tool_verb_is(tool, "add") && (role == NULL || strcmp(role, "spare") != 0));
 }
 
 /* A voter has all records first, which can take longer than one request may. */
-static bool is_to_vote(const struct arguments *arguments)
+static bool is_to_vote(const struct tool *tool, const char *role)
 {
-	const char *const *words = arguments->words.at;
-
-	return (strcmp(words[0], "add") == 0 &&
-		(arguments->role == NULL || strcmp(arguments->role, "voter") == 0)) ||
-	       (strcmp(words[0], "assign") == 0 && strcmp(words[2], "voter") == 0);
+	return (tool_verb_is(tool, "add") && (role == NULL || strcmp(role, "voter") == 0)) ||
+	       (tool_verb_is(tool, "assign") && strcmp(tool->words[2], "voter") == 0);
 }
 
 static enum annal_code change(struct tool *tool)
 {
 	const struct arguments *arguments = tool->arguments;
-	const char *const *words = arguments->words.at;
+	const char *const *words = tool->words;
 	enum annal_code code = ANNAL_OK;
 
-	if (strcmp(words[0], "move") == 0)
+	if (tool_verb_is(tool, "move"))
 		code = annal_cluster_move(tool->client, arguments->id, words[2], words[3]);
-	else if (strcmp(words[0], "add") == 0)
+	else if (tool_verb_is(tool, "add"))
 		code = annal_cluster_add(tool->client, arguments->id, words[2], words[3],
 					 arguments->role);
-	else if (strcmp(words[0], "assign") == 0)
+	else if (tool_verb_is(tool, "assign"))
 		code = annal_cluster_assign(tool->client, arguments->id, words[2]);
-	else if (strcmp(words[0], "remove") == 0)
+	else if (tool_verb_is(tool, "remove"))
 		code = annal_cluster_remove(tool->client, arguments->id);
-	else if (strcmp(words[0], "transfer") == 0)
+	else if (tool_verb_is(tool, "transfer"))
 		code = annal_cluster_transfer(tool->client, arguments->id);
 	return code;
 }
@@ -590,13 +579,14 @@ static enum annal_code change(struct tool *tool)
 static enum tool_exit run(struct tool *tool)
 {
 	const struct arguments *arguments = tool->arguments;
-	const char *const *words = arguments->words.at;
+	const char *const *words = tool->words;
 
-	if (strcmp(words[0], "status") == 0)
+	if (tool_verb_is(tool, "status"))
 		return run_status(tool);
 	enum annal_code code = change(tool);
 
-	while (code == ANNAL_TIMEOUT && tool->timeout_ms == 0 && is_to_vote(arguments)) {
+	while (code == ANNAL_TIMEOUT && tool->timeout_ms == 0 &&
+	       is_to_vote(tool, arguments->role)) {
 		enum tool_exit caught_up = wait_for(tool, arguments->id, true);
 
 		if (caught_up != TOOL_DONE)
@@ -605,8 +595,9 @@ static enum tool_exit run(struct tool *tool)
 	}
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, words[0]);
-	enum tool_exit outcome =
-		is_to_have_data(arguments) ? wait_for(tool, arguments->id, false) : TOOL_DONE;
+	enum tool_exit outcome = is_to_have_data(tool, arguments->role)
+					 ? wait_for(tool, arguments->id, false)
+					 : TOOL_DONE;
 
 	return outcome == TOOL_DONE ? tool_print_done(tool, words[0]) : outcome;
 }
@@ -626,6 +617,7 @@ const struct tool_command tool_cluster = {
 		"  annal cluster status\n"
 		"  annal cluster add 4 10.0.0.4:7101 10.0.0.4:7001 --role standby",
 	.options = options,
+	.verbs = verbs,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
 	.timeout_ms = 60000, /* a new voter catches up first */

@@ -246,18 +246,6 @@ const struct tool_command tool_read = {
 
 /* ---- event ---- */
 
-struct event_arguments {
-	const char *which;
-};
-
-static error_t parse_event(int key, char *argument, struct argp_state *state)
-{
-	struct event_arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	return tool_parse_operand(key, argument, state, &arguments->which,
-				  "an event is required: a position, an ID or STREAM@VERSION");
-}
-
 static bool is_number(const char *text, uint64_t *value)
 {
 	char *end;
@@ -335,14 +323,13 @@ static void print_one(const struct annal_event *event)
 
 static enum tool_exit run_event(struct tool *tool)
 {
-	const struct event_arguments *arguments = tool->arguments;
 	struct annal_page *page;
 	struct tool_printer printer;
 	bool understood;
-	enum annal_code code = find_event(tool->client, arguments->which, &page, &understood);
+	enum annal_code code = find_event(tool->client, tool->words[0], &page, &understood);
 
 	if (!understood) {
-		tool_complain("'%s' is not a position, an ID or STREAM@VERSION", arguments->which);
+		tool_complain("'%s' is not a position, an ID or STREAM@VERSION", tool->words[0]);
 		return TOOL_USAGE;
 	}
 	if (code != ANNAL_OK)
@@ -369,7 +356,6 @@ const struct tool_command tool_event = {
 	.summary = "Show one event.",
 	.details = "Example:\n"
 		   "  annal event Order-42@1",
-	.parse = parse_event,
-	.arguments_size = sizeof(struct event_arguments),
+	.missing_operand = "an event is required: a position, an ID or STREAM@VERSION",
 	.run = run_event,
 };

@@ -15,7 +15,6 @@
 #define KEY_YES      259
 
 struct arguments {
-	struct tool_words words; /* a verb and a name */
 	bool of_category, has_revision, yes;
 	struct annal_retention retention;
 	uint64_t revision;
@@ -39,19 +38,19 @@ static const struct tool_verb verbs[] = {
 	{"put", 1, 1,
 	 "retention put NAME [--category] [--max-age TIME] [--max-count N] [--if-revision N]"},
 	{"remove", 1, 1, "retention remove NAME [--category] [--if-revision N]"},
+	{0},
 };
 
 static void check_words(struct argp_state *state, const struct arguments *arguments)
 {
-	const struct tool_verb *verb =
-		tool_find_verb(state, &arguments->words, verbs, sizeof verbs / sizeof verbs[0]);
+	const struct tool *tool = state->input;
 	bool bounded = arguments->retention.max_age_s > 0 || arguments->retention.max_count > 0;
 
-	if (bounded && verb != &verbs[1])
+	if (bounded && !tool_verb_is(tool, "put"))
 		argp_error(state, "--max-age and --max-count apply only to `retention put`");
-	if (!bounded && verb == &verbs[1])
+	if (!bounded && tool_verb_is(tool, "put"))
 		argp_error(state, "--max-age or --max-count is required");
-	if (arguments->has_revision && verb == &verbs[0])
+	if (arguments->has_revision && tool_verb_is(tool, "get"))
 		argp_error(state, "--if-revision applies only to put and remove");
 }
 
@@ -82,9 +81,6 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case KEY_YES:
 		arguments->yes = true;
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_take_word(state, &arguments->words, argument);
 		return 0;
 	case ARGP_KEY_END:
 		check_words(state, arguments);
@@ -136,7 +132,7 @@ static void show_loss(const char *stream, const char *category, const struct ret
 static enum tool_exit confirm_change(struct tool *tool, const char *stream, const char *category)
 {
 	const struct arguments *arguments = tool->arguments;
-	bool removes = strcmp(arguments->words.at[0], "remove") == 0;
+	bool removes = tool_verb_is(tool, "remove");
 	struct retention_loss loss;
 
 	if (arguments->yes || !tool_is_interactive() || (removes && category != NULL))
@@ -162,7 +158,7 @@ static enum tool_exit confirm_change(struct tool *tool, const char *stream, cons
 static enum tool_exit run(struct tool *tool)
 {
 	const struct arguments *arguments = tool->arguments;
-	const char *verb = arguments->words.at[0], *name = arguments->words.at[1];
+	const char *verb = tool->words[0], *name = tool->words[1];
 	const char *stream = arguments->of_category ? NULL : name;
 	const char *category = arguments->of_category ? name : NULL;
 	uint64_t revision;
@@ -199,6 +195,7 @@ const struct tool_command tool_retention = {
 		"  annal retention put Session --category --max-age 30d\n"
 		"  annal retention get Order-42",
 	.options = options,
+	.verbs = verbs,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,

@@ -12,7 +12,6 @@
 #include <inttypes.h>
 
 struct arguments {
-	struct tool_words words; /* verb, stream, version */
 	const char *type;
 	struct buffer data;
 	bool has_data, raw;
@@ -32,23 +31,22 @@ static const struct tool_verb verbs[] = {
 	{"get", 1, 1, "snapshot get STREAM [--max-version N] [--raw]"},
 	{"put", 2, 2, "snapshot put STREAM VERSION --data DATA [--type TYPE]"},
 	{"delete", 1, 1, "snapshot delete STREAM"},
+	{0},
 };
 
 static void check_words(struct argp_state *state, struct arguments *arguments)
 {
-	const struct tool_verb *verb =
-		tool_find_verb(state, &arguments->words, verbs, sizeof verbs / sizeof verbs[0]);
-	bool puts = strcmp(verb->name, "put") == 0, gets = strcmp(verb->name, "get") == 0;
+	const struct tool *tool = state->input;
+	bool puts = tool_verb_is(tool, "put"), gets = tool_verb_is(tool, "get");
 
 	if (arguments->has_data != puts)
-		tool_want_usage(state, verb);
+		tool_want_usage(state, tool->verb);
 	if (arguments->type != NULL && !puts)
 		argp_error(state, "--type applies only to `snapshot put`");
 	if ((arguments->max_version > 0 || arguments->raw) && !gets)
 		argp_error(state, "--max-version and --raw apply only to `snapshot get`");
 	if (puts)
-		arguments->version =
-			tool_number(state, "VERSION", arguments->words.at[2], 1, INT64_MAX);
+		arguments->version = tool_number(state, "VERSION", tool->words[2], 1, INT64_MAX);
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)
@@ -69,9 +67,6 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case 'r':
 		arguments->raw = true;
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_take_word(state, &arguments->words, argument);
 		return 0;
 	case ARGP_KEY_END:
 		check_words(state, arguments);
@@ -130,8 +125,8 @@ static enum tool_exit run_get(struct tool *tool)
 	struct buffer text;
 	bool good = true;
 
-	if (annal_snapshot_get(tool->client, arguments->words.at[1], arguments->max_version,
-			       &snapshot) != ANNAL_OK)
+	if (annal_snapshot_get(tool->client, tool->words[1], arguments->max_version, &snapshot) !=
+	    ANNAL_OK)
 		return tool_failed(tool->client, "snapshot");
 	buffer_init(&text);
 	if (arguments->raw) {
@@ -151,7 +146,7 @@ static enum tool_exit run_get(struct tool *tool)
 static enum tool_exit run(struct tool *tool)
 {
 	struct arguments *arguments = tool->arguments;
-	const char *verb = arguments->words.at[0], *stream = arguments->words.at[1];
+	const char *verb = tool->words[0], *stream = tool->words[1];
 	const struct annal_snapshot snapshot = {
 		.version = arguments->version,
 		.type = annal_text(arguments->type != NULL ? arguments->type : ""),
@@ -177,24 +172,13 @@ const struct tool_command tool_snapshot = {
 	.details = "Example:\n"
 		   "  annal snapshot put Order-42 1 --type Order --data '{\"total\":12}'",
 	.options = options,
+	.verbs = verbs,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };
 
 /* ---- load ---- */
-
-struct load_arguments {
-	const char *stream;
-};
-
-static error_t parse_load(int key, char *argument, struct argp_state *state)
-{
-	struct load_arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	return tool_parse_operand(key, argument, state, &arguments->stream,
-				  "a stream name is required");
-}
 
 /* Prints the events of the page at hand, then those of further pages. */
 struct loading {
@@ -208,7 +192,6 @@ struct loading {
 static enum annal_code next_event(struct loading *loading, const struct annal_event **event)
 {
 	const struct annal_aggregate *aggregate = loading->aggregate;
-	const struct load_arguments *arguments = loading->tool->arguments;
 
 	*event = NULL;
 	if (loading->at < aggregate->count) {
@@ -218,7 +201,7 @@ static enum annal_code next_event(struct loading *loading, const struct annal_ev
 	}
 	if (aggregate->end)
 		return ANNAL_OK;
-	const struct annal_read read = {.stream = arguments->stream, .from = aggregate->next};
+	const struct annal_read read = {.stream = loading->tool->words[0], .from = aggregate->next};
 	enum annal_code code = loading->iterator != NULL
 				       ? annal_iterator_next(loading->iterator, event)
 				       : tool_iterate_marked(loading->tool->client, &read, false,
@@ -250,7 +233,6 @@ static enum annal_code print_loaded_table(struct loading *loading, bool *written
 static enum annal_code print_loaded_json(struct loading *loading, bool *written)
 {
 	const struct annal_aggregate *aggregate = loading->aggregate;
-	const struct load_arguments *arguments = loading->tool->arguments;
 	bool compact = tool_format(loading->tool) == TOOL_FORMAT_NDJSON;
 	const struct annal_event *event;
 	enum annal_code code;
@@ -259,7 +241,7 @@ static enum annal_code print_loaded_json(struct loading *loading, bool *written)
 
 	buffer_init(&text);
 	buffer_append_string(&text, "{\"stream\":");
-	json_write_string(&text, span_of_string(arguments->stream));
+	json_write_string(&text, span_of_string(loading->tool->words[0]));
 	snprintf(head, sizeof head,
 		 ",\"version\":%" PRIu64 ",\"head\":%" PRIu64 ",\"snapshot\":", aggregate->version,
 		 aggregate->head);
@@ -289,11 +271,10 @@ static enum annal_code print_loaded_json(struct loading *loading, bool *written)
 
 static enum tool_exit run_load(struct tool *tool)
 {
-	const struct load_arguments *arguments = tool->arguments;
 	struct annal_aggregate *aggregate;
 	bool written = true;
 
-	if (tool_load_marked(tool->client, arguments->stream, &aggregate) != ANNAL_OK)
+	if (tool_load_marked(tool->client, tool->words[0], &aggregate) != ANNAL_OK)
 		return tool_failed(tool->client, "load");
 	struct loading loading = {.tool = tool, .aggregate = aggregate};
 	enum annal_code code = tool_format(tool) == TOOL_FORMAT_TABLE
@@ -301,7 +282,7 @@ static enum tool_exit run_load(struct tool *tool)
 				       : print_loaded_json(&loading, &written);
 
 	if (code == ANNAL_OK && aggregate->count == 0 && aggregate->snapshot == NULL)
-		tool_tell_why_empty(tool, "load", arguments->stream);
+		tool_tell_why_empty(tool, "load", tool->words[0]);
 	annal_iterator_free(loading.iterator);
 	annal_aggregate_free(aggregate);
 	if (code != ANNAL_OK)
@@ -315,7 +296,6 @@ const struct tool_command tool_load = {
 	.summary = "Show a stream's latest snapshot and the events after it.",
 	.details = "Example:\n"
 		   "  annal load Order-42 -o json",
-	.parse = parse_load,
-	.arguments_size = sizeof(struct load_arguments),
+	.missing_operand = "a stream name is required",
 	.run = run_load,
 };

@@ -11,7 +11,6 @@
 #define KEY_YES 256
 
 struct arguments {
-	struct tool_words words; /* a verb and a stream, or a stream alone */
 	uint64_t before, expected_version;
 	bool has_expected_version, yes;
 };
@@ -28,21 +27,18 @@ static const struct tool_verb verbs[] = {
 	{"delete", 1, 1, "stream delete NAME [--expect VERSION]"},
 	{"undelete", 1, 1, "stream undelete NAME"},
 	{"tombstone", 1, 1, "stream tombstone NAME [--expect VERSION] [--yes]"},
+	{0},
 };
 
 static void check_words(struct argp_state *state, const struct arguments *arguments)
 {
-	const struct tool_words *words = &arguments->words;
-	const struct tool_verb *verb = NULL;
+	const struct tool *tool = state->input;
 
-	if (words->count == 0)
-		argp_error(state, "a stream name is required");
-	if (words->count > 1)
-		verb = tool_find_verb(state, words, verbs, sizeof verbs / sizeof verbs[0]);
-	if ((verb == &verbs[0]) != (arguments->before > 0))
+	if (tool_verb_is(tool, "truncate") != (arguments->before > 0))
 		argp_error(state, "--before VERSION is required for `stream truncate`, and applies "
 				  "only to it");
-	if (arguments->has_expected_version && (verb == NULL || verb == &verbs[2]))
+	if (arguments->has_expected_version &&
+	    (tool->verb == NULL || tool_verb_is(tool, "undelete")))
 		argp_error(state, "--expect applies only to truncate, delete and tombstone");
 }
 
@@ -62,9 +58,6 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case KEY_YES:
 		arguments->yes = true;
 		return 0;
-	case ARGP_KEY_ARG:
-		tool_take_word(state, &arguments->words, argument);
-		return 0;
 	case ARGP_KEY_END:
 		check_words(state, arguments);
 		return 0;
@@ -79,7 +72,7 @@ static enum tool_exit info_failed(struct tool *tool, const char *stream)
 	enum tool_exit status = tool_failed(tool->client, "stream");
 
 	if (annal_client_error(tool->client)->code == ANNAL_STREAM_NOT_FOUND)
-		for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++)
+		for (size_t i = 0; verbs[i].name != NULL; i++)
 			if (strcmp(stream, verbs[i].name) == 0)
 				tool_complain("  to %s a stream, name it: `annal %s`", stream,
 					      verbs[i].usage);
@@ -122,7 +115,7 @@ static enum tool_exit run_info(struct tool *tool, const char *stream)
 static enum annal_code change(struct tool *tool, struct annal_stream_life *life)
 {
 	const struct arguments *arguments = tool->arguments;
-	const char *verb = arguments->words.at[0], *stream = arguments->words.at[1];
+	const char *verb = tool->words[0], *stream = tool->words[1];
 	const uint64_t *expected =
 		arguments->has_expected_version ? &arguments->expected_version : NULL;
 
@@ -159,7 +152,7 @@ static void show_tombstone_loss(struct tool *tool, const char *stream,
 /* Shows what a tombstone would delete, and asks. Returns TOOL_DONE to proceed. */
 static enum tool_exit confirm_tombstone(struct tool *tool, struct arguments *arguments)
 {
-	const char *stream = arguments->words.at[1];
+	const char *stream = tool->words[1];
 	struct annal_stream_info info;
 	enum annal_code code = annal_stream_info(tool->client, stream, &info);
 
@@ -187,10 +180,9 @@ static enum tool_exit run(struct tool *tool)
 	struct arguments *arguments = tool->arguments;
 	struct annal_stream_life life;
 
-	if (arguments->words.count == 1)
-		return run_info(tool, arguments->words.at[0]);
-	if (strcmp(arguments->words.at[0], "tombstone") == 0 && !arguments->yes &&
-	    tool_is_interactive()) {
+	if (tool->verb == NULL)
+		return run_info(tool, tool->words[0]);
+	if (tool_verb_is(tool, "tombstone") && !arguments->yes && tool_is_interactive()) {
 		enum tool_exit confirmed = confirm_tombstone(tool, arguments);
 
 		if (confirmed != TOOL_DONE)
@@ -198,10 +190,9 @@ static enum tool_exit run(struct tool *tool)
 	}
 	if (change(tool, &life) != ANNAL_OK)
 		return tool_failed(tool->client, "stream");
-	json_t *object = json_pack("{s:s, s:s}", "stream", arguments->words.at[1],
-				   arguments->words.at[0], "done");
+	json_t *object = json_pack("{s:s, s:s}", "stream", tool->words[1], tool->words[0], "done");
 
-	if (strcmp(arguments->words.at[0], "truncate") == 0)
+	if (tool_verb_is(tool, "truncate"))
 		json_object_set_new(object, "first_version", tool_json_number(life.first_version));
 	else
 		json_object_set_new(object, "version", tool_json_number(life.version));
@@ -222,6 +213,8 @@ const struct tool_command tool_stream = {
 		   "  annal stream Order-42\n"
 		   "  annal stream truncate Order-42 --before 2",
 	.options = options,
+	.verbs = verbs,
+	.missing_operand = "a stream name is required",
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,

@@ -16,8 +16,6 @@
 enum { KEY_PASSWORD = 256, KEY_EXPIRES };
 
 struct arguments {
-	struct tool_words words; /* verb, name */
-	const char *verb, *name;
 	const char *grants[GRANTS_MAX];
 	size_t grants_count;
 	struct buffer password; /* of --password; empty: it is asked for when it is needed */
@@ -77,52 +75,36 @@ static void refuse_blanks(struct argp_state *state, const char *grant)
 		argp_error(state, "'%s' has a space before or after the scope: remove it", grant);
 }
 
-/* The verb and the name; the rest are grants. */
-static void take_word(struct argp_state *state, struct arguments *arguments, char *word)
+static void take_grant(struct argp_state *state, struct arguments *arguments, const char *grant)
 {
-	if (arguments->words.count < 2)
-		tool_take_word(state, &arguments->words, word);
-	else if (arguments->grants_count < GRANTS_MAX)
-		arguments->grants[arguments->grants_count++] = word;
-	else
+	if (arguments->grants_count == GRANTS_MAX)
 		argp_error(state,
 			   "at most %d grants are allowed: use a prefix such as read:Order-* to "
 			   "cover many names",
 			   GRANTS_MAX);
-	if (arguments->grants_count > 0)
-		refuse_blanks(state, arguments->grants[arguments->grants_count - 1]);
+	else
+		arguments->grants[arguments->grants_count++] = grant;
+	refuse_blanks(state, grant);
 }
 
 static const struct tool_verb user_verbs[] = {
 	{"put", 1, 1, "user put NAME [GRANT...]"},
 	{"list", 0, 0, "user list"},
 	{"delete", 1, 1, "user delete NAME"},
+	{0},
 };
 
 static const struct tool_verb token_verbs[] = {
 	{"make", 1, 1, "token make NAME GRANT... [--expires TIME]"},
 	{"list", 0, 0, "token list"},
 	{"revoke", 1, 1, "token revoke NAME"},
+	{0},
 };
-
-/* The first verb takes grants and options, the others do not. */
-static void check_words(struct argp_state *state, struct arguments *arguments,
-			const struct tool_verb verbs[3])
-{
-	const struct tool_verb *verb = tool_find_verb(state, &arguments->words, verbs, 3);
-
-	if (verb != verbs && (arguments->grants_count > 0 || arguments->password.size > 0 ||
-			      arguments->expires_ns != 0))
-		tool_want_usage(state, verb);
-	arguments->verb = verb->name;
-	arguments->name = arguments->words.at[1];
-}
 
 static error_t parse(int key, char *argument, struct argp_state *state)
 {
 	struct tool *tool = state->input;
 	struct arguments *arguments = tool->arguments;
-	bool user = tool->command == &tool_user;
 
 	switch (key) {
 	case KEY_PASSWORD:
@@ -132,10 +114,16 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		arguments->expires_ns = take_expires(state, argument);
 		return 0;
 	case ARGP_KEY_ARG:
-		take_word(state, arguments, argument);
+		if (tool->word_count < 2) /* the verb and the name precede the grants */
+			return ARGP_ERR_UNKNOWN;
+		take_grant(state, arguments, argument);
 		return 0;
 	case ARGP_KEY_END:
-		check_words(state, arguments, user ? user_verbs : token_verbs);
+		/* Only the first verb takes grants and options. */
+		if (tool->verb != tool->command->verbs &&
+		    (arguments->grants_count > 0 || arguments->password.size > 0 ||
+		     arguments->expires_ns != 0))
+			tool_want_usage(state, tool->verb);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -202,14 +190,15 @@ static enum annal_code call(struct tool *tool, const char *method, const struct 
 	return code;
 }
 
-static void write_change(struct buffer *params, const struct arguments *arguments, const char *key)
+static void write_change(struct buffer *params, const struct arguments *arguments, const char *key,
+			 const char *name)
 {
 	bool grants = arguments->grants_count > 0;
 
 	buffer_clear(params);
 	mp_write_map(params,
 		     1u + grants + (arguments->password.size > 0) + (arguments->expires_ns != 0));
-	mp_put_string(params, key, arguments->name);
+	mp_put_string(params, key, name);
 	if (grants) {
 		mp_put_array(params, "grants", (uint32_t)arguments->grants_count);
 		for (size_t i = 0; i < arguments->grants_count; i++)
@@ -242,15 +231,15 @@ static enum tool_exit change(struct tool *tool, const char *method, const char *
 
 	buffer_init(&params);
 	if (puts && arguments->grants_count == 0 && arguments->password.size == 0 &&
-	    !ask_password(arguments->name, &arguments->password))
+	    !ask_password(tool->words[1], &arguments->password))
 		return TOOL_USAGE;
-	write_change(&params, arguments, key);
+	write_change(&params, arguments, key, tool->words[1]);
 	enum annal_code code = call(tool, method, &params, &result);
 
 	if (puts && lacks_password(tool, code)) {
-		if (!ask_password(arguments->name, &arguments->password))
+		if (!ask_password(tool->words[1], &arguments->password))
 			return TOOL_USAGE;
-		write_change(&params, arguments, key);
+		write_change(&params, arguments, key, tool->words[1]);
 		code = call(tool, method, &params, &result);
 	}
 	buffer_close(&params);
@@ -259,7 +248,7 @@ static enum tool_exit change(struct tool *tool, const char *method, const char *
 		return tool_failed(tool->client, tool->command->name);
 	if (json_object_get(result, "token") == NULL) {
 		json_decref(result);
-		result = json_pack("{s:s}", arguments->verb, "done");
+		result = json_pack("{s:s}", tool->verb->name, "done");
 	}
 	tool_print_object(tool, result);
 	return TOOL_DONE;
@@ -352,13 +341,11 @@ static enum tool_exit run_user(struct tool *tool)
 						     {"made_by", "MADE BY", -20},
 						     {"updated", "UPDATED", -27},
 						     {"grants", "GRANTS", -40}};
-	const struct arguments *arguments = tool->arguments;
 
-	if (strcmp(arguments->verb, "list") == 0)
+	if (tool_verb_is(tool, "list"))
 		return list(tool, "user_list", "users", columns,
 			    sizeof columns / sizeof columns[0]);
-	return change(tool, strcmp(arguments->verb, "put") == 0 ? "user_put" : "user_delete",
-		      "user");
+	return change(tool, tool_verb_is(tool, "put") ? "user_put" : "user_delete", "user");
 }
 
 static enum tool_exit run_token(struct tool *tool)
@@ -368,13 +355,11 @@ static enum tool_exit run_token(struct tool *tool)
 						     {"updated", "MADE", -27},
 						     {"expires", "EXPIRES", -27},
 						     {"grants", "GRANTS", -40}};
-	const struct arguments *arguments = tool->arguments;
 
-	if (strcmp(arguments->verb, "list") == 0)
+	if (tool_verb_is(tool, "list"))
 		return list(tool, "token_list", "tokens", columns,
 			    sizeof columns / sizeof columns[0]);
-	return change(tool, strcmp(arguments->verb, "make") == 0 ? "token_make" : "token_revoke",
-		      "token");
+	return change(tool, tool_verb_is(tool, "make") ? "token_make" : "token_revoke", "token");
 }
 
 #define GRANTS_HELP                                                                                \
@@ -390,6 +375,7 @@ const struct tool_command tool_user = {
 		   "\n\nExample:\n"
 		   "  annal user put anna writer:Order-* reader:*",
 	.options = user_options,
+	.verbs = user_verbs,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
 	.run = run_user,
@@ -402,6 +388,7 @@ const struct tool_command tool_token = {
 	.details = "`make` prints the new token only once. " GRANTS_HELP "\n\nExample:\n"
 		   "  annal token make checkout writer:Order-* --expires 90d",
 	.options = token_options,
+	.verbs = token_verbs,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),
 	.run = run_token,

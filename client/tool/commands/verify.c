@@ -5,24 +5,11 @@
 #include "base/clock.h"
 #include "base/format/backup_file.h"
 #include "base/uuid.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
 #include "client/tool/shared/time.h"
 #include <errno.h>
 #include <inttypes.h>
-
-struct arguments {
-	const char *path;
-};
-
-static error_t parse_verify(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	return tool_parse_operand(key, argument, state, &arguments->path,
-				  "the path of a backup file is required");
-}
 
 static void show(void *arg, uint64_t bytes, uint64_t all)
 {
@@ -54,11 +41,10 @@ static json_t *report_as_json(const char *path, const struct backup_report *repo
 
 static enum tool_exit run_verify(struct tool *tool)
 {
-	const struct arguments *arguments = tool->arguments;
 	int64_t next_ms = clock_monotonic_ms() + tool_progress_ms();
 	struct backup_report report;
 	struct error error;
-	int status = backup_file_verify(arguments->path, show, &next_ms, &report, &error);
+	int status = backup_file_verify(tool->words[0], show, &next_ms, &report, &error);
 
 	tool_progress_clear();
 	if (status != 0) {
@@ -66,7 +52,7 @@ static enum tool_exit run_verify(struct tool *tool)
 		return status == -ENOENT || status == -EACCES || status == -EISDIR ? TOOL_USAGE
 										   : TOOL_REFUSED;
 	}
-	tool_print_object(tool, report_as_json(arguments->path, &report));
+	tool_print_object(tool, report_as_json(tool->words[0], &report));
 	return TOOL_DONE;
 }
 
@@ -79,8 +65,7 @@ const struct tool_command tool_verify = {
 		   " directory, use `annald verify`.\n\n"
 		   "Example:\n"
 		   "  annal verify monday.backup",
-	.parse = parse_verify,
-	.arguments_size = sizeof(struct arguments),
+	.missing_operand = "the path of a backup file is required",
 	.offline = true,
 	.run = run_verify,
 };

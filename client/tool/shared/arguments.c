@@ -33,25 +33,23 @@ void tool_operand(struct argp_state *state, const char **into, const char *argum
 	*into = argument;
 }
 
-error_t tool_parse_operand(int key, char *argument, struct argp_state *state, const char **into,
-			   const char *wanted)
-{
-	if (key == ARGP_KEY_END && *into == NULL)
-		argp_error(state, "%s", wanted);
-	if (key != ARGP_KEY_ARG)
-		return ARGP_ERR_UNKNOWN;
-	tool_operand(state, into, argument);
-	return 0;
-}
-
 /* ---- verbs ---- */
 
-void tool_take_word(struct argp_state *state, struct tool_words *words, const char *argument)
+void tool_take_word(struct argp_state *state, const char *argument)
 {
-	if (words->count == sizeof words->at / sizeof words->at[0])
+	struct tool *tool = state->input;
+
+	if (tool->command->verbs == NULL)
+		tool_operand(state, &tool->words[0], argument);
+	if (tool->word_count == sizeof tool->words / sizeof tool->words[0])
 		argp_error(state, "unexpected argument '%s'", argument);
 	else
-		words->at[words->count++] = argument;
+		tool->words[tool->word_count++] = argument;
+}
+
+bool tool_verb_is(const struct tool *tool, const char *name)
+{
+	return tool->verb != NULL && strcmp(tool->verb->name, name) == 0;
 }
 
 void tool_want_usage(struct argp_state *state, const struct tool_verb *verb)
@@ -60,15 +58,15 @@ void tool_want_usage(struct argp_state *state, const struct tool_verb *verb)
 }
 
 /* `given` is missing, or none of the verbs. */
-static void want_verb(struct argp_state *state, const char *given, const struct tool_verb *verbs,
-		      size_t count)
+static void want_verb(struct argp_state *state, const char *given, const struct tool_verb *verbs)
 {
 	struct buffer names;
 
 	buffer_init(&names);
-	for (size_t i = 0; i < count; i++) {
-		buffer_append_string(&names, verbs[i].name);
-		buffer_append_string(&names, i + 2 < count ? ", " : i + 2 == count ? " or " : "");
+	for (const struct tool_verb *verb = verbs; verb->name != NULL; verb++) {
+		if (verb != verbs)
+			buffer_append_string(&names, verb[1].name != NULL ? ", " : " or ");
+		buffer_append_string(&names, verb->name);
 	}
 	if (given == NULL)
 		argp_error(state, "expected one of these next: %.*s", (int)names.size,
@@ -79,20 +77,23 @@ static void want_verb(struct argp_state *state, const char *given, const struct 
 	buffer_close(&names);
 }
 
-const struct tool_verb *tool_find_verb(struct argp_state *state, const struct tool_words *words,
-				       const struct tool_verb *verbs, size_t count)
+void tool_end_words(struct argp_state *state)
 {
-	const char *given = words->count > 0 ? words->at[0] : NULL;
+	struct tool *tool = state->input;
+	const struct tool_command *command = tool->command;
 
-	for (size_t i = 0; given != NULL && i < count; i++) {
-		if (strcmp(given, verbs[i].name) != 0)
-			continue;
-		if (words->count - 1 < verbs[i].least || words->count - 1 > verbs[i].most)
-			tool_want_usage(state, &verbs[i]);
-		return &verbs[i];
-	}
-	want_verb(state, given, verbs, count);
-	return verbs;
+	if (command->missing_operand != NULL && tool->word_count == 0)
+		argp_error(state, "%s", command->missing_operand);
+	if (command->missing_operand != NULL && tool->word_count == 1)
+		return;
+	for (const struct tool_verb *verb = command->verbs; verb->name != NULL; verb++)
+		if (tool->word_count > 0 && strcmp(tool->words[0], verb->name) == 0)
+			tool->verb = verb;
+	if (tool->verb == NULL)
+		want_verb(state, tool->words[0], command->verbs);
+	else if (tool->word_count - 1 < tool->verb->least ||
+		 tool->word_count - 1 > tool->verb->most)
+		tool_want_usage(state, tool->verb);
 }
 
 /* ---- payloads ---- */

@@ -24,28 +24,14 @@ const char *tool_split(struct argp_state *state, const char *option, const char 
 		       const char **rest);
 /* Takes an operand that may be given once, and refuses a second one. */
 void tool_operand(struct argp_state *state, const char **into, const char *argument);
-/* The parser of a command with one operand and no options. `wanted` is said when the operand is missing. */
-error_t tool_parse_operand(int key, char *argument, struct argp_state *state, const char **into,
-			   const char *wanted);
 
-/* ---- commands with verbs: `annal checkpoint put CONSUMER POSITION` ---- */
+/* ---- commands with `verbs` or `missing_operand` ---- */
 
-struct tool_verb {
-	const char *name;
-	size_t least, most; /* operands */
-	const char *usage;  /* "checkpoint put CONSUMER POSITION" */
-};
-
-/* The verb, then its operands. */
-struct tool_words {
-	const char *at[5];
-	size_t count;
-};
-
-void tool_take_word(struct argp_state *state, struct tool_words *words, const char *argument);
-/* The verb that was given, with as many operands as it takes. */
-const struct tool_verb *tool_find_verb(struct argp_state *state, const struct tool_words *words,
-				       const struct tool_verb *verbs, size_t count);
+/* Adds an operand to tool->words. */
+void tool_take_word(struct argp_state *state, const char *argument);
+/* Checks tool->words at the end of the command line, and sets tool->verb. */
+void tool_end_words(struct argp_state *state);
+bool tool_verb_is(const struct tool *tool, const char *name);
 /* Reports how the verb is used. */
 void tool_want_usage(struct argp_state *state, const struct tool_verb *verb);
 

@@ -21,6 +21,13 @@ enum tool_exit {
 
 enum tool_format { TOOL_FORMAT_AUTO, TOOL_FORMAT_TABLE, TOOL_FORMAT_JSON, TOOL_FORMAT_NDJSON };
 
+/* A subcommand, such as `put` in `annal checkpoint put CONSUMER POSITION`. */
+struct tool_verb {
+	const char *name;
+	size_t least, most; /* operands */
+	const char *usage;  /* "checkpoint put CONSUMER POSITION" */
+};
+
 struct tool {
 	const struct tool_command *command;
 	const char *url;
@@ -30,6 +37,10 @@ struct tool {
 	struct tool_query *query;
 	bool query_is_whole;
 	struct annal_query built_query;
+	/* For a command with `verbs` or `missing_operand`: its operands, starting with the verb. */
+	const char *words[5];
+	size_t word_count;
+	const struct tool_verb *verb; /* set before the command's parser gets ARGP_KEY_END */
 	void *arguments; /* of the command: command->arguments_size bytes, zeroed before parsing */
 	struct annal_client *client;
 };
@@ -43,7 +54,10 @@ struct tool_command {
 	const char *summary;  /* one line */
 	const char *details;  /* behind the summary in --help, with an example */
 	const struct argp_option *options;
-	/* An argp parser; `struct tool` is state->input. NULL: neither options nor operands. */
+	const struct tool_verb *verbs; /* ends with {0}; NULL: the command has no subcommands */
+	/* If set, the command takes one operand (or else a verb with its operands), and this is the error without any. */
+	const char *missing_operand;
+	/* An argp parser for all other arguments; `struct tool` is state->input. May be NULL. */
 	error_t (*parse)(int key, char *argument, struct argp_state *state);
 	size_t arguments_size;
 	bool takes_query;           /* has the options that say which events */
