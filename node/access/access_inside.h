@@ -98,11 +98,6 @@ struct account_entry *forwarded_account(const struct request *request);
 /* For request->hide: writes the error without what the client may not read. Returns false if there is nothing to remove. */
 bool redact_error(const struct request *request, struct span answer, struct buffer *into);
 
-/* ---- check.c ---- */
-
-/* Finds a text argument as methods read it. Returns false if it is absent or of another type. */
-bool access_find_text(const struct arguments *arguments, const char *key, struct span *text);
-
 /* ---- login.c ---- */
 
 /* Returns whether a `hello` carries credentials whose validity depends on the replicated accounts. */

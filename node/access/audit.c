@@ -158,10 +158,9 @@ void audit_refusal(struct request *request, const char *who, enum status_code co
 static bool only_lacks_password(const struct request *request, struct span error)
 {
 	MP_UNPACK(map, error);
-	struct span raw;
 
 	return request->method->handle == method_user_put &&
-	       !arguments_find(&request->arguments, "password", &raw) &&
+	       !arguments_given(&request->arguments, "password") &&
 	       mp_equals(mp_get(map, "argument"), "password");
 }
 

@@ -1,6 +1,9 @@
 /*
- * Whether a session may do what a request asks for. The verb comes from the table of methods, the names from the
- * arguments, which are read here as the method reads them later.
+ * Authorizes requests. The method table gives the required permission, and the names come from the request's parameter index,
+ * which the method's decoder uses too.
+ *
+ * This runs before the decoder and does not depend on it. Only the leader decodes an append, and a leader of an older release
+ * does not authorize forwarded requests. A request that is both forbidden and malformed must also be denied and audited.
  */
 #include "node/access/access_inside.h"
 
@@ -69,25 +72,10 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 
 /* ---- names ---- */
 
-bool access_find_text(const struct arguments *arguments, const char *key, struct span *text)
-{
-	struct span raw;
-
-	if (!arguments_find(arguments, key, &raw))
-		return false;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	return mp_read_bytes(&reader, text);
-}
-
 static bool is_true(const struct arguments *arguments, const char *key)
 {
-	struct span raw;
-	bool value = false;
-
-	if (!arguments_find(arguments, key, &raw))
-		return false;
-	struct mp_reader reader = mp_reader_of(raw);
+	struct mp_reader reader = arguments_reader(arguments, key);
+	bool value;
 
 	return mp_read_bool(&reader, &value) && value;
 }
@@ -99,7 +87,7 @@ static bool refuse_named(struct request *request, const struct arguments *argume
 	const struct grants *grants = &request->principal->grants;
 	struct span name;
 
-	return access_find_text(arguments, field, &name) && !grants_allow(grants, verb, name) &&
+	return arguments_find_bytes(arguments, field, &name) && !grants_allow(grants, verb, name) &&
 	       deny(request, verb, field, name);
 }
 
@@ -110,7 +98,7 @@ static bool refuse_category(struct request *request, enum method_needs verb)
 	char scope[LIMIT_STREAM_NAME_BYTES + 3];
 	struct span category;
 
-	if (!access_find_text(&request->arguments, "category", &category) ||
+	if (!arguments_find_bytes(&request->arguments, "category", &category) ||
 	    grants_allow_category(grants, verb, category))
 		return false;
 	if (category.size > LIMIT_STREAM_NAME_BYTES)
@@ -124,44 +112,40 @@ static bool refuse_category(struct request *request, enum method_needs verb)
 static bool asks_how_far_the_store_is(const struct request *request)
 {
 	const struct arguments *arguments = &request->arguments;
-	struct span prefix, raw;
+	struct span prefix;
 
 	return request->method->needs == NEEDS_READ &&
 	       (request->method->flags & METHOD_LISTS) != 0 &&
-	       access_find_text(arguments, "prefix", &prefix) &&
+	       arguments_find_bytes(arguments, "prefix", &prefix) &&
 	       span_equal_string(prefix, TEXT_READY_STREAM) &&
-	       !arguments_find(arguments, "category", &raw);
+	       !arguments_given(arguments, "category");
 }
 
 static bool asks_whether_appends_are_taken(const struct arguments *arguments)
 {
 	static const char *const others[] = {"stream", "events", "writes", "condition",
 					     "checkpoint"};
+	struct argument_maps checks = arguments_maps(arguments, "checks");
 	struct arguments check;
-	struct span raw, map, stream;
-	uint32_t count;
+	struct span stream;
 
 	for (size_t i = 0; i < sizeof others / sizeof others[0]; i++)
-		if (arguments_find(arguments, others[i], &raw))
+		if (arguments_given(arguments, others[i]))
 			return false;
-	if (!arguments_find(arguments, "checks", &raw))
-		return false;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	return mp_read_array(&reader, &count) && count == 1 && mp_read_raw(&reader, &map) &&
-	       arguments_index(&check, map) && access_find_text(&check, "stream", &stream) &&
+	return checks.left == 1 && arguments_next_map(&checks, &check) &&
+	       arguments_find_bytes(&check, "stream", &stream) &&
 	       span_equal_string(stream, TEXT_READY_STREAM);
 }
 
 /* Or ends a subscription to one, which has a number alone. */
 static bool names_system_streams(const struct arguments *arguments)
 {
-	struct span name, raw;
+	struct span name;
 
-	if (arguments_find(arguments, "subscription", &raw))
+	if (arguments_given(arguments, "subscription"))
 		return true;
-	return (access_find_text(arguments, "stream", &name) ||
-		access_find_text(arguments, "prefix", &name)) &&
+	return (arguments_find_bytes(arguments, "stream", &name) ||
+		arguments_find_bytes(arguments, "prefix", &name)) &&
 	       name.size > 0 && name.data[0] == '$';
 }
 
@@ -191,10 +175,10 @@ static bool refuse_list(struct request *request, enum method_needs verb, const c
 	struct span prefix = {0}, category;
 	char beginning[LIMIT_STREAM_NAME_BYTES + 2];
 
-	(void)access_find_text(&request->arguments, "prefix", &prefix);
+	(void)arguments_find_bytes(&request->arguments, "prefix", &prefix);
 	if (grants_allow_beginning(grants, verb, prefix) || asks_how_far_the_store_is(request))
 		return false;
-	if (access_find_text(&request->arguments, "category", &category) && category.size > 0 &&
+	if (arguments_find_bytes(&request->arguments, "category", &category) && category.size > 0 &&
 	    grants_allow_category(grants, verb, category) &&
 	    (prefix.size == 0 || prefix.data[0] != '$'))
 		return false;
@@ -212,18 +196,11 @@ static bool refuse_list(struct request *request, enum method_needs verb, const c
 /* Each map of `list` names a stream. */
 static bool refuse_list_of(struct request *request, const char *list, enum method_needs verb)
 {
-	struct span raw, map;
+	struct argument_maps maps = arguments_maps(&request->arguments, list);
 	struct arguments write;
-	uint32_t count;
 
-	if (!arguments_find(&request->arguments, list, &raw))
-		return false;
-	struct mp_reader reader = mp_reader_of(raw);
-
-	if (!mp_read_array(&reader, &count))
-		return false;
-	for (uint32_t i = 0; i < count && mp_read_raw(&reader, &map); i++)
-		if (arguments_index(&write, map) && refuse_named(request, &write, verb, "stream"))
+	while (arguments_next_map(&maps, &write))
+		if (refuse_named(request, &write, verb, "stream"))
 			return true;
 	return false;
 }
@@ -289,7 +266,7 @@ static bool refuse_erase(struct request *request)
 	const struct grants *grants = &request->principal->grants;
 	struct span stream;
 
-	if (access_find_text(&request->arguments, "stream", &stream))
+	if (arguments_find_bytes(&request->arguments, "stream", &stream))
 		return refuse_named(request, &request->arguments, NEEDS_ERASE, "stream");
 	return !grants_allow_beginning(grants, NEEDS_ERASE, span_of(NULL, 0)) &&
 	       deny(request, NEEDS_ERASE, "stream", span_of_string("*"));
@@ -363,17 +340,6 @@ static bool refuse_principal(struct request *request, struct principal *principa
 
 static void deny_query(struct request *request, const struct query *query);
 
-static bool may_read_query(const struct principal *principal, const struct query *query)
-{
-	struct query left;
-
-	query_init(&left);
-	bool may = grants_narrow(&principal->grants, query, &left) == NARROWING_NONE;
-
-	query_close(&left);
-	return may;
-}
-
 /* Returns the session's principal if its permissions have changed since the request was authorized, or else NULL. */
 static struct principal *changed_principal(const struct request *request)
 {
@@ -394,7 +360,8 @@ static bool withhold_response(struct request *request, bool is_result)
 		return false;
 	if (refuse_principal(request, principal))
 		return true;
-	if (!is_result || request->query == NULL || may_read_query(principal, request->query))
+	if (!is_result || request->query == NULL ||
+	    grants_allow_query(&principal->grants, request->query))
 		return false;
 	deny_query(request, request->query);
 	return true;
@@ -601,7 +568,7 @@ const char *access_follow_problem(const struct session *session, struct span str
 		return principal->ended;
 	if ((!with_system || grants_have(&principal->grants, NEEDS_USERS)) &&
 	    (stream.size > 0 ? grants_allow(&principal->grants, NEEDS_READ, stream)
-			     : may_read_query(principal, query)))
+			     : grants_allow_query(&principal->grants, query)))
 		return NULL;
 	return "your permissions have changed and no longer cover this subscription";
 }

@@ -372,3 +372,14 @@ enum narrowing grants_narrow(const struct grants *grants, const struct query *qu
 		       ? NARROWING_TOO_WIDE
 		       : NARROWING_NARROWED;
 }
+
+bool grants_allow_query(const struct grants *grants, const struct query *query)
+{
+	struct query left;
+
+	query_init(&left);
+	bool allowed = grants_narrow(grants, query, &left) == NARROWING_NONE;
+
+	query_close(&left);
+	return allowed;
+}

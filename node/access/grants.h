@@ -57,5 +57,7 @@ enum narrowing {
  */
 enum narrowing grants_narrow(const struct grants *grants, const struct query *query,
 			     struct query *into);
+/* Returns whether grants_narrow would leave the query as it is. */
+bool grants_allow_query(const struct grants *grants, const struct query *query);
 
 #endif

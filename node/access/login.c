@@ -467,8 +467,8 @@ bool login_needs_accounts(const struct request *request)
 {
 	struct span user = {0}, token = {0};
 
-	(void)access_find_text(&request->arguments, "user", &user);
-	(void)access_find_text(&request->arguments, "token", &token);
+	(void)arguments_find_bytes(&request->arguments, "user", &user);
+	(void)arguments_find_bytes(&request->arguments, "token", &token);
 	if (token.size == 0)
 		return user.size > 0;
 	return !request->node->access->options.first_again ||

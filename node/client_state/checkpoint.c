@@ -63,7 +63,7 @@ static bool make_put(struct pending_write *write)
 	struct request *request = write->request;
 	struct system_checkpoint checkpoint = {0};
 	struct checkpoint_section asked = {0};
-	struct span consumer, raw;
+	struct span consumer;
 
 	if (!checkpoint_get_consumer(request, &consumer) ||
 	    !request_arg_u64(request, "position", 0, UINT64_MAX, &checkpoint.position) ||
@@ -73,7 +73,7 @@ static bool make_put(struct pending_write *write)
 	    !request_arg_required(request, "position",
 				  "the last position that the consumer has processed"))
 		return false;
-	asked.has_if_position = arguments_find(&request->arguments, "if_position", &raw);
+	asked.has_if_position = arguments_given(&request->arguments, "if_position");
 	make_item(write, consumer, &checkpoint, &asked);
 	return true;
 }

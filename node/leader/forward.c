@@ -90,48 +90,32 @@ enum forward_verdict forward_verdict_of(struct span error)
 
 /* ---- whether a write may be sent again ---- */
 
-static bool has_id(struct mp_reader *reader)
+/* Returns whether the write has events, and each has an ID. */
+static bool have_ids(const struct arguments *write)
 {
+	struct argument_maps events = arguments_maps(write, "events");
 	struct arguments event;
-	struct span raw, id;
+	bool all = events.left > 0;
 
-	return mp_read_raw(reader, &raw) && arguments_index(&event, raw) &&
-	       arguments_find(&event, "id", &id);
-}
-
-static bool have_ids(struct span raw)
-{
-	struct mp_reader reader = mp_reader_of(raw);
-	uint32_t count;
-
-	if (!mp_read_array(&reader, &count) || count == 0)
-		return false;
-	for (uint32_t i = 0; i < count; i++)
-		if (!has_id(&reader))
-			return false;
-	return true;
+	while (all && arguments_next_map(&events, &event))
+		all = arguments_given(&event, "id");
+	return all;
 }
 
 bool forward_has_ids(const struct arguments *arguments)
 {
+	struct argument_maps writes = arguments_maps(arguments, "writes");
 	struct arguments write;
-	struct span raw, events;
-	uint32_t count;
+	bool all = writes.left > 0;
 
-	if (arguments_find(arguments, "id", &raw)) /* of the only record that it writes */
+	if (arguments_given(arguments, "id")) /* of the only record that it writes */
 		return true;
 	/* It would be refused for what it has done itself. */
-	if (arguments_find(arguments, "on_duplicate", &raw))
+	if (arguments_given(arguments, "on_duplicate"))
 		return false;
-	if (!arguments_find(arguments, "writes", &raw))
-		return arguments_find(arguments, "events", &events) && have_ids(events);
-	struct mp_reader reader = mp_reader_of(raw);
-
-	if (!mp_read_array(&reader, &count) || count == 0)
-		return false;
-	for (uint32_t i = 0; i < count; i++)
-		if (!mp_read_raw(&reader, &raw) || !arguments_index(&write, raw) ||
-		    !arguments_find(&write, "events", &events) || !have_ids(events))
-			return false;
-	return true;
+	if (!arguments_given(arguments, "writes"))
+		return have_ids(arguments);
+	while (all && arguments_next_map(&writes, &write))
+		all = have_ids(&write);
+	return all;
 }

@@ -69,7 +69,6 @@ static bool make_put(struct pending_write *write)
 	uint8_t id[UUID_BYTES];
 	struct whose whose;
 	struct buffer text;
-	struct span raw;
 
 	if (!get_whose(request, &whose) || !request_arg_id(request, id) ||
 	    !request_arg_u64(request, "max_age_s", 1, LIMIT_RETENTION_AGE_S,
@@ -77,7 +76,7 @@ static bool make_put(struct pending_write *write)
 	    !request_arg_u64(request, "max_count", 1, LIMIT_FIRST_VERSION, &retention.max_count) ||
 	    !request_arg_u64(request, "if_revision", 0, UINT64_MAX, &expectation.version))
 		return false;
-	if (arguments_find(&request->arguments, "if_revision", &raw))
+	if (arguments_given(&request->arguments, "if_revision"))
 		expectation.kind = EXPECTATION_VERSION;
 	buffer_init(&text);
 	retention_fields(whose.kind, whose.name, &retention, id, &text, &fields);

@@ -332,13 +332,50 @@ bool arguments_find(const struct arguments *arguments, const char *name, struct 
 	return false;
 }
 
-bool arguments_find_u64(const struct arguments *arguments, const char *name, uint64_t *value)
+bool arguments_given(const struct arguments *arguments, const char *name)
 {
 	struct span raw;
 
-	if (!arguments_find(arguments, name, &raw))
-		return false;
-	struct mp_reader reader = mp_reader_of(raw);
+	return arguments_find(arguments, name, &raw);
+}
+
+struct mp_reader arguments_reader(const struct arguments *arguments, const char *name)
+{
+	struct span raw = span_of(arguments->map.data, 0);
+
+	(void)arguments_find(arguments, name, &raw);
+	return mp_reader_of(raw);
+}
+
+bool arguments_find_u64(const struct arguments *arguments, const char *name, uint64_t *value)
+{
+	struct mp_reader reader = arguments_reader(arguments, name);
 
 	return mp_read_u64(&reader, value);
+}
+
+bool arguments_find_bytes(const struct arguments *arguments, const char *name, struct span *value)
+{
+	struct mp_reader reader = arguments_reader(arguments, name);
+
+	return mp_read_bytes(&reader, value);
+}
+
+struct argument_maps arguments_maps(const struct arguments *arguments, const char *name)
+{
+	struct argument_maps maps = {.reader = arguments_reader(arguments, name)};
+
+	(void)mp_read_array(&maps.reader, &maps.left);
+	return maps;
+}
+
+bool arguments_next_map(struct argument_maps *maps, struct arguments *map)
+{
+	struct span raw;
+
+	if (maps->left == 0 || !mp_read_raw(&maps->reader, &raw))
+		return false;
+	maps->left--;
+	(void)arguments_index(map, raw);
+	return true;
 }

@@ -81,8 +81,24 @@ bool arguments_pass_over(struct span key, const char *const *known, bool strict,
  * name that occurs twice the last one counts.
  */
 bool arguments_find(const struct arguments *arguments, const char *name, struct span *value);
+/* Returns whether arguments_find would find a value. */
+bool arguments_given(const struct arguments *arguments, const char *name);
+/* Returns a reader of the value. Every read fails if the value is absent. */
+struct mp_reader arguments_reader(const struct arguments *arguments, const char *name);
 /* Like arguments_find, for a value of one type. Returns false if the value is absent or has another type. */
 bool arguments_find_u64(const struct arguments *arguments, const char *name, uint64_t *value);
+bool arguments_find_bytes(const struct arguments *arguments, const char *name,
+			  struct span *value); /* str or bin */
+
+/* The elements of an array of maps, such as `writes` or `events`. */
+struct argument_maps {
+	struct mp_reader reader;
+	uint32_t left; /* elements; 0 if the value is absent or not an array */
+};
+struct argument_maps arguments_maps(const struct arguments *arguments, const char *name);
+/* Indexes the next element, or returns false at the end. Nothing is found in an element that cannot be indexed. */
+bool arguments_next_map(struct argument_maps *maps, struct arguments *map);
+
 /* An event's id: 16 bytes, as bin or as the str that some libraries make of bytes, or the text of a UUID. */
 bool arguments_read_id(struct span value, uint8_t id[UUID_BYTES]);
 bool arguments_parse_id(struct span bytes,

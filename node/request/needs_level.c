@@ -61,8 +61,7 @@ bool request_refuse_level(struct request *request, const char *name, uint32_t le
 bool request_arg_needs_level(struct request *request, const char *name, uint32_t level)
 {
 	uint32_t now = store_level(request->node->store);
-	struct span raw;
 
-	return now >= level || !arguments_find(&request->arguments, name, &raw) ||
+	return now >= level || !arguments_given(&request->arguments, name) ||
 	       request_refuse_level(request, name, level);
 }

@@ -300,17 +300,13 @@ void request_answer_not_ready(struct request *request, uint64_t wanted, const ch
 
 static void answer_timeout(struct request *request)
 {
-	struct buffer error;
-
 	request->node->counters->timeouts++;
-	buffer_init(&error);
-	error_answer_begin(&error, 1, STATUS_TIMEOUT,
-			   request->maybe_proposed ? "the request timed out: it may still happen; "
-						     "retrying with the same event IDs is safe"
-						   : "the request timed out; nothing has happened");
-	mp_put_string(&error, "outcome", request->maybe_proposed ? "unknown" : "none");
-	request_answer_error_map(request, buffer_span(&error));
-	buffer_close(&error);
+	request_answer_error_about(
+		request, STATUS_TIMEOUT,
+		request->maybe_proposed ? "the request timed out: it may still happen; "
+					  "retrying with the same event IDs is safe"
+					: "the request timed out; nothing has happened",
+		"outcome", span_of_string(request->maybe_proposed ? "unknown" : "none"));
 }
 
 void request_answer_unknown(struct request *request)
@@ -530,9 +526,7 @@ bool request_arg_writable_stream(struct request *request, struct span *name)
 
 bool request_arg_required(struct request *request, const char *name, const char *expected)
 {
-	struct span raw;
-
-	if (arguments_find(&request->arguments, name, &raw))
+	if (arguments_given(&request->arguments, name))
 		return true;
 	request_answer_invalid(request, name, "%s is missing: expected %s", name, expected);
 	return false;

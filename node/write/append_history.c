@@ -72,40 +72,21 @@ bool decode_check_times(struct decode *decode)
 
 /* ---- levels: an older leader would pass over it in silence ---- */
 
-static bool has_first_version(struct span map)
-{
-	struct arguments arguments;
-	struct span raw;
-
-	return arguments_index(&arguments, map) &&
-	       arguments_find(&arguments, "first_version", &raw);
-}
-
 static bool has_first_versions(const struct request *request)
 {
-	struct mp_reader reader;
-	struct span raw, map;
-	uint32_t count;
+	struct argument_maps writes = arguments_maps(&request->arguments, "writes");
+	struct arguments write;
 
-	if (!arguments_find(&request->arguments, "writes", &raw))
-		return false;
-	reader = mp_reader_of(raw);
-	if (!mp_read_array(&reader, &count))
-		return false;
-	while (count-- > 0 && mp_read_raw(&reader, &map))
-		if (has_first_version(map))
+	while (arguments_next_map(&writes, &write))
+		if (arguments_given(&write, "first_version"))
 			return true;
 	return false;
 }
 
 static bool has_times(const struct request *request)
 {
-	struct mp_reader reader;
-	struct span raw;
+	struct mp_reader reader = arguments_reader(&request->arguments, "created");
 
-	if (!arguments_find(&request->arguments, "created", &raw))
-		return false;
-	reader = mp_reader_of(raw);
 	return mp_read_type(&reader) == MP_TYPE_ARRAY;
 }
 

@@ -113,6 +113,11 @@ class AppendTest(ToolCase):
             *["append", stream, "--type", "T", "--expect", 1],
         )
 
+    def test_every_failed_expectation_is_listed(self):
+        streams = [self.new_stream(), self.new_stream()]
+        batch = "".join(json.dumps({"stream": name, "type": "T", "expected_version": 7}) + "\n" for name in streams)
+        self.bad(REFUSED, ["WRONG_EXPECTED_VERSION", *streams], "append", "--batch", "-", stdin=batch.encode())
+
     def test_if_none(self):
         first, tag = self.new_stream(), self.unique()
         condition = ["--if-none", f"type=Taken tag={tag}"]

@@ -319,6 +319,45 @@ static void conditions_hold_for_all_events_and_tell_no_foreign_place(void **stat
 	close_world(world);
 }
 
+static void redaction_depends_on_the_failed_condition_and_the_missed_events(void **state)
+{
+	struct world *world = open_world();
+	struct fake_client *admin = first_admin(world), *anna;
+
+	(void)state;
+	raise_level(world);
+	call(world, admin, "user_put",
+	     "{user: 'anna', password: 'long enough', grants: ['writer:Order-*', 'append:Log-*']}");
+	call(world, admin, "append", "{stream: 'Log-1', events: [{type: 'Secret', data: ''}]}");
+	call(world, admin, "append", "{stream: 'Order-1', events: [{type: 'Placed', data: ''}]}");
+	anna = log_in(world, "{user: 'anna', password: 'long enough'}");
+
+	const char *error =
+		call(world, anna, "append",
+		     "{stream: 'Order-2', events: [{type: 'T', data: ''}], condition: "
+		     "[{fail_if: [{streams: ['Order-9']}]}, {fail_if: [{types: ['Secret']}]}]}");
+
+	assert_says(error, "CONDITION_FAILED");
+	assert_true(has(error, "index") && !has(error, "position"));
+	error = call(world, anna, "append",
+		     "{stream: 'Order-2', events: [{type: 'T', data: ''}], condition: "
+		     "[{fail_if: [{types: ['Unused']}]}, {fail_if: [{streams: ['Order-1']}]}]}");
+	assert_says(error, "CONDITION_FAILED");
+	assert_true(has(error, "position"));
+	error = call(world, anna, "append",
+		     "{stream: 'Log-1', expected_version: 0, events: [{type: 'T', data: ''}], "
+		     "on_conflict: 'events'}");
+	assert_says(error, "WRONG_EXPECTED_VERSION");
+	assert_true(has(error, "violations") && !has(error, "Secret"));
+	error = call(world, anna, "append",
+		     "{stream: 'Order-1', expected_version: 0, events: [{type: 'T', data: ''}], "
+		     "on_conflict: 'events'}");
+	assert_says(error, "Placed");
+	disconnect(anna);
+	disconnect(admin);
+	close_world(world);
+}
+
 static void subscriptions_end_with_their_rights(void **state)
 {
 	struct world *world = open_world();
@@ -352,6 +391,7 @@ int main(void)
 		cmocka_unit_test(each_role_may_call_what_the_table_says),
 		cmocka_unit_test(a_refusal_names_the_grant_that_helps),
 		cmocka_unit_test(conditions_hold_for_all_events_and_tell_no_foreign_place),
+		cmocka_unit_test(redaction_depends_on_the_failed_condition_and_the_missed_events),
 		cmocka_unit_test(subscriptions_end_with_their_rights),
 	};
 
