@@ -1,6 +1,7 @@
 """An import from PostgreSQL preserves the history or stops, and never harms its source."""
 
 import os
+import random
 import signal
 import subprocess
 import unittest
@@ -207,6 +208,23 @@ class LateRows(HistoryCase):
         self.assertIn("Order-1 is different", self.run_it("import", code=1))
         self.assertEqual([event[2] for event in self.stored()], ["Placed", "Shipped"])
 
+    def test_writers_with_cached_sequence_numbers(self):
+        """Each session draws from its own range, so positions contradict both versions and the commit order."""
+        self.sql.execute(f"{VERSIONED}; CREATE SEQUENCE numbers CACHE 20")
+        sessions = [self.enterContext(psycopg.connect(self.database, autocommit=True)) for _ in range(3)]
+        process, chance, wanted = self.follow(), random.Random(1), {}
+        for number in range(90):
+            stream = f"Order-{chance.randrange(5)}"
+            wanted.setdefault(stream, []).append(f"T{number}")
+            chance.choice(sessions).execute(
+                "INSERT INTO events VALUES (nextval('numbers'), %s, %s, %s)",
+                [stream, len(wanted[stream]), f"T{number}"],
+            )
+            if number == 40:
+                self.wait_for(lambda: self.store.count() == 41)
+        self.cut_over(process)
+        self.assertEqual({stream: [event.type for event in self.store.read(stream)] for stream in wanted}, wanted)
+
     def test_the_cutover_waits_for_open_transactions(self):
         self.sql.execute(PLAIN)
         process = self.follow()
@@ -269,6 +287,13 @@ class Layouts(HistoryCase):
         self.reject("--map partition=tenant")
         self.run_it("import", "--map", "partition=tenant")
         self.assertEqual(self.history(), [("cart-a:1", 1, "T1"), ("cart-b:1", 1, "T2")])
+
+    def test_an_unknown_payload_column_is_not_dropped(self):
+        self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD body jsonb, ADD remark text")
+        self.insert((1, "Order-1", "A", "7", "x"))
+        self.reject("--map body=data")
+        self.assertIn("remark", self.run_it("import", "--map", "body=data").splitlines()[-1])
+        self.assertEqual(self.stored(), [("Order-1", 1, "A", 7)])
 
     def test_kept_columns_lose_nothing(self):
         self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD metadata jsonb, ADD price numeric, ADD extra jsonb")

@@ -10,6 +10,7 @@ import unittest
 import uuid
 
 import test_tool
+from case import OwnCase
 from cluster import program
 from test_import import REFUSED, ImportCase, lines_of
 
@@ -119,6 +120,18 @@ class OrderTest(ImportCase):
             self.assertIn("NDJSON", self.good("export", path, "--stream", stream).err)
             with open(path, "rb") as file:
                 self.assertEqual(decode(file.read()), plain)
+
+
+class FailoverTest(test_tool.Tool, OwnCase):
+    def test_the_order_survives_a_killed_leader(self):
+        events = [{"stream": f"S-{number * (number % 2)}", "type": "T", "data": number} for number in range(2000)]
+        command = [program("annal"), "import", self.file(lines_of(*events)), "--rate", "2000"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, env=self.environment()) as process:
+            leader = self.cluster.leader()
+            self.until(lambda: leader.call("count")["count"] > 0)
+            leader.kill()
+            self.assertEqual(json.loads(process.communicate(timeout=120)[0])["events"], 2000)
+        self.assertEqual([event["data"] for event in self.good("export").lines()], list(range(2000)))
 
 
 class RoundTripTest(ImportCase):

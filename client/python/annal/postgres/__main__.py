@@ -135,7 +135,7 @@ def run_import(connection: psycopg.Connection[Any], options: argparse.Namespace)
             if importer.stopping:
                 raise KeyboardInterrupt
         report = importer.verify(options.digests is not None)
-    _check.print_report(report)
+    _check.print_report(report, table.layout)
     if options.digests is not None:
         _check.write_digests(report, options.digests)
     if options.follow and report.newer:

@@ -92,7 +92,7 @@ class Report:
         self.newer = 0
         """Rows after the position up to which the table was compared."""
         self.renumbered: set[str] = set()
-        self.later_times = self.spare_ids = self.other_events = self.overtaken = 0
+        self.hidden = self.later_times = self.spare_ids = self.other_events = self.overtaken = 0
         self.digests: dict[str, dict[str, Any]] = {}
 
     def streams_with(self, problem: str) -> list[str]:
@@ -292,6 +292,7 @@ class _Check:
             has_spare_id = event is not None
             event = event or events.pop(row.id, None)
             if row.hidden:
+                report.hidden += 1
                 problems[HIDDEN] += event is not None
                 if event is not None and tip is not None:
                     tip = tip._replace(version=event.version)
@@ -391,7 +392,7 @@ def write_digests(report: Report, path: str) -> None:
             print(json.dumps({"stream": stream, **digests}, ensure_ascii=False), file=file)
 
 
-def print_report(report: Report) -> None:
+def print_report(report: Report, layout: Layout) -> None:
     for count, note in (
         (
             report.later_times,
@@ -416,6 +417,10 @@ def print_report(report: Report) -> None:
     if report.streams_with(SKIPPED):
         say("an event cannot be inserted before later events: unless you deleted it, import again into an empty store")
     totals = f"{counted(report.events, 'event')} in {counted(report.streams, 'stream')}"
+    omitted = [f"the columns {', '.join(layout.unused_columns())}"] if layout.unused_columns() else []
+    omitted += [counted(report.hidden, "archived, skipped or tombstone row")] if report.hidden else []
+    if omitted:
+        totals += f", without {' and '.join(omitted)}"
     if report.problems:
         say(f"verification failed: found differences in {counted(len(report.problems), 'stream')} (checked {totals})")
     elif report.newer:

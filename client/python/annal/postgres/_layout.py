@@ -156,6 +156,16 @@ class Layout:
         """Those of Marten's tables that must be joined by tenant too, as they are named in `tag_tables` or as ""."""
         if self.marten:
             self._find_marten_tables(source, schema)
+        self._reject_unmapped_payload()
+
+    def _reject_unmapped_payload(self) -> None:
+        if "data" in self.columns or "data_bytes" in self.columns:
+            return
+        for column in self.unused_columns():
+            if self.types[column] in ("json", "jsonb", "bytea") and column not in self.options.columns:
+                raise Failure(
+                    f"found no data column in {self.table}: use --map {column}=data, or ignore it with --map {column}="
+                )
 
     def _find_marten_tables(self, source: Source, schema: str) -> None:
         for name, qualified in source.query(
