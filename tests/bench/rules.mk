@@ -101,7 +101,7 @@ $(B)/bench/peers/bench-postgres: PEER_LIBS += -l:libpq.so.5
 $(PEER_PROGRAMS): $(B)/bench/peers/bench-%: $(B)/tests/bench/peers/store_%.o $(PEER_SHARED) $(WITH_client)
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"
-	@$(LINK) -o $@ $^ $(PEER_LIBS)
+	@$(LINK) -o $@ $^ $(PEER_LIBS) $(LIBS_embedded)
 
 peer-programs: $(PEER_PROGRAMS)
 

@@ -20,7 +20,7 @@ check-integration: deps-integration
 # asan-short: a sample of the system tests, with nodes and CLI under the address and undefined behavior sanitizers.
 ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_http test_erasure test_backup test_login
 asan-short:
-	@nice $(MAKE) --no-print-directory -j2 FLAVOUR=asan all
+	@nice -n 5 $(MAKE) --no-print-directory -j2 FLAVOUR=asan all
 	@$(MAKE) --no-print-directory FLAVOUR=asan system-sanitized SANITIZED_TESTS='$(ASAN_SHORT_TESTS)'
 
 typescript-package: deps-npm
