@@ -9,6 +9,9 @@ import unittest
 from annal_rpc import RpcError, event
 from cluster import Cluster
 
+# No test stops a node of a shared cluster, so a leader that is silent is only waiting for the CPU of a busy machine.
+SHARED_SETTINGS = ("election-timeout-ms=3000",)
+
 _shared = {}
 _failed = set()
 _names = itertools.count(1)
@@ -17,7 +20,7 @@ _names = itertools.count(1)
 def shared_cluster(nodes, secure=False):
     """Started when first asked for, stopped when the tests end."""
     if (nodes, secure) not in _shared:
-        cluster = Cluster(nodes, secure=secure)
+        cluster = Cluster(nodes, SHARED_SETTINGS, secure=secure)
         _shared[nodes, secure] = cluster
         cluster.start()
     return _shared[nodes, secure]

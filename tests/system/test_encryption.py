@@ -17,7 +17,7 @@ import time
 import unittest
 
 from annal_rpc import Connection, packed
-from case import Case
+from case import Case, OwnCase
 from cluster import ROOT, Cluster, program
 from keys import certificate_of, fingerprint_of, first_token_of, make_key
 
@@ -458,13 +458,11 @@ class Appender:
         self._thread.join()
 
 
-class RollingTest(Case):
+class RollingTest(OwnCase):
     """What operators do node by node while a program appends, and never hears that it could not."""
 
     def setUp(self):
-        self.cluster = Cluster(3)
-        self.addCleanup(self.cluster.close)
-        self.cluster.start()
+        super().setUp()
         self.confs = {}
         for node in self.cluster.nodes.values():
             with open(node.conf, encoding="utf-8") as file:
