@@ -154,16 +154,16 @@ static void link_retry(struct link *link, bool was_up)
 	transport->options.gone(transport->options.arg, link->peer);
 }
 
-/* Whether the peer has failed a handshake, which it need not know while connections without encryption are allowed. */
+/*
+ * Decides whether the next attempt is unencrypted: only with allow-plain, and only right after a failed TLS handshake. Every
+ * other attempt uses TLS, because the peer may have been restarted with a key or without allow-plain.
+ */
 static bool link_tries_plain(struct link *link)
 {
 	struct tls_identity *identity = link->transport->options.identity;
-	bool was_plain = link->plain;
 
-	if (identity == NULL || !tls_identity_allows_plain(identity) || link->understood ||
-	    link->state != LINK_GREETING)
-		return false;
-	link->plain = !was_plain;
+	link->plain = identity != NULL && tls_identity_allows_plain(identity) && !link->plain &&
+		      !link->understood && link->state == LINK_GREETING;
 	return link->plain;
 }
 

@@ -503,6 +503,8 @@ class RollingTest(OwnCase):
         self.check_load("both are taken")
         self.load.go_on_with(encrypted())
         self.check_load("the program encrypts")
+        # The others connected to the last node before it had the key. They must switch to TLS when it requires it.
+        self.confs = dict(reversed(self.confs.items()))
         self.configure(encrypted, cluster_key_file=key)
         self.check_load("all encrypt")
         self.assertNotEqual(run_tool("ping", url=plain())[0], 0)
