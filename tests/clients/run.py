@@ -279,15 +279,20 @@ def jobs_of(client):
 _jobs = []  # the workers inherit it
 
 
+def is_long(job):
+    """Returns whether the job waits for elections. Such jobs start first, so that they do not run alone at the end."""
+    return any(isinstance(test, CaseTest) and test.case.get("nodes") == 3 for test in job)
+
+
 def run_job(number):
-    """Returns whether the job passed, and its report."""
+    """Returns the names of the job's failed tests, and its report."""
     report = io.StringIO()
     try:
         result = unittest.TextTestRunner(report, verbosity=2).run(unittest.TestSuite(_jobs[number]))
     finally:
         while _stores:
             _stores.popitem()[1].close()
-    return result.wasSuccessful(), report.getvalue()
+    return [str(test) for test, _ in result.failures + result.errors], report.getvalue()
 
 
 def main():
@@ -300,16 +305,17 @@ def main():
         for job in jobs_of(client):
             chosen = [test for test in job if not options.words or any(word in str(test) for word in options.words)]
             _jobs.extend([chosen] if chosen else [])
+    _jobs.sort(key=lambda job: not is_long(job))
     begun, failures = time.monotonic(), []
     with concurrent.futures.ProcessPoolExecutor(options.jobs, multiprocessing.get_context("fork")) as pool:
-        for passed, report in pool.map(run_job, range(len(_jobs))):
-            if passed:
-                print(report.rsplit("\n\n---", 1)[0], flush=True)
-            else:
-                failures.append(report)
-    print(*failures, sep="\n")
+        for done in concurrent.futures.as_completed([pool.submit(run_job, number) for number in range(len(_jobs))]):
+            failed, report = done.result()
+            print(report if failed else report.rsplit("\n\n---", 1)[0], flush=True)
+            failures += failed
+    for name in failures:
+        print("failed:", name)
     print(f"Ran {sum(map(len, _jobs))} tests in {time.monotonic() - begun:.3f}s\n")
-    print(f"FAILED ({len(failures)} of {len(_jobs)} jobs)" if failures or not _jobs else "OK")
+    print(f"FAILED (failures={len(failures)})" if failures or not _jobs else "OK")
     return 1 if failures or not _jobs else 0
 
 
