@@ -343,8 +343,3 @@ void link_keep(struct link *link, struct span *value, struct buffer *into)
 	link->in = in;
 	link->taken = 0;
 }
-
-size_t link_unread(const struct link *link)
-{
-	return link->in.size - link->taken;
-}

@@ -81,6 +81,4 @@ int link_next(struct link *link, struct span *message, struct error *error);
  */
 void link_keep(struct link *link, struct span *value, struct buffer *into);
 
-size_t link_unread(const struct link *link); /* bytes received and not handed out */
-
 #endif

@@ -2,17 +2,14 @@
 #include "client/tool/shared/json.h"
 
 #include "base/base64.h"
+#include "base/hex.h"
 #include "base/json/scan.h"
+#include "base/memory.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "client/tool/shared/cell.h"
 #include <inttypes.h>
 #include <math.h>
-
-bool tool_is_json(struct annal_bytes payload)
-{
-	return scan_is_json(span_of(payload.data, payload.size));
-}
 
 /* Newlines in JSON are white space between its parts: strings have them escaped. */
 static void append_on_one_line(struct buffer *into, struct span json)
@@ -147,19 +144,14 @@ json_t *tool_json_number(uint64_t value)
 
 static json_t *from_bytes(struct span bytes, bool is_text)
 {
-	static const char digits[] = "0123456789abcdef";
-	struct buffer hex;
-	json_t *text;
-
 	if (is_text)
 		return json_stringn((const char *)bytes.data, bytes.size);
-	buffer_init(&hex);
-	for (size_t i = 0; i < bytes.size; i++) {
-		buffer_append(&hex, &digits[bytes.data[i] >> 4], 1);
-		buffer_append(&hex, &digits[bytes.data[i] & 15], 1);
-	}
-	text = json_stringn(hex.size > 0 ? (const char *)hex.data : "", hex.size);
-	buffer_close(&hex);
+	char *digits = memory_alloc(2 * bytes.size + 1);
+
+	hex_format(bytes, digits);
+	json_t *text = json_string(digits);
+
+	memory_free(digits);
 	return text;
 }
 

@@ -16,7 +16,6 @@ enum tool_payload {
 /* `"<name>":<JSON>` if it is JSON, `"<name>_text":"…"` for other text, else `"<name>_base64":"…"`. */
 void tool_json_payload(struct buffer *into, const char *name, struct annal_bytes payload,
 		       enum tool_payload how);
-bool tool_is_json(struct annal_bytes payload);
 /* From 2^63 on as text: jansson has no room for them. */
 json_t *tool_json_number(uint64_t value);
 /* The value as a JSON value: bin becomes hexadecimal text. NULL when it is no msgpack. */
