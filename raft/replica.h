@@ -99,6 +99,26 @@ struct replica_options {
 int replica_start(struct replica **replica, const struct replica_options *options,
 		  struct error *error);
 void replica_get_status(struct replica *replica, struct replica_status *status);
+
+/* Returns the member with this ID, or NULL. */
+static inline const struct member *replica_find_member(const struct replica_status *status,
+						       uint64_t id)
+{
+	for (uint32_t i = 0; i < status->member_count; i++)
+		if (status->members[i].id == id)
+			return &status->members[i];
+	return NULL;
+}
+
+/* Returns the highest head that any member has reported, and at least `own`. */
+static inline uint64_t replica_furthest_head(const struct replica_status *status, uint64_t own)
+{
+	for (uint32_t i = 0; i < status->member_count; i++)
+		if (status->members[i].told && status->members[i].head > own)
+			own = status->members[i].head;
+	return own;
+}
+
 bool replica_is_leader(const struct replica *replica); /* cheap */
 /* Returns replica_status.ready without collecting the whole status. */
 bool replica_is_ready(const struct replica *replica);

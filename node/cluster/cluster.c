@@ -235,17 +235,6 @@ static void write_polled_metrics(struct buffer *into, const struct member_result
 	}
 }
 
-/* How far the records of any member go, as far as this node has heard. */
-static uint64_t furthest_head(const struct replica_status *status, uint64_t own)
-{
-	uint64_t furthest = own;
-
-	for (uint32_t i = 0; i < status->member_count; i++)
-		if (status->members[i].told && status->members[i].head > furthest)
-			furthest = status->members[i].head;
-	return furthest;
-}
-
 /* Includes the member's metrics unless `polled` is NULL. */
 static void write_member(struct buffer *into, const struct node *node,
 			 const struct replica_status *status, const struct member *member,
@@ -256,7 +245,7 @@ static void write_member(struct buffer *into, const struct node *node,
 	uint64_t match = self ? status->last_index : member->match_index;
 	uint64_t own = store_head(node->store), head = self ? own : member->head;
 	bool is_known = self || member->told;
-	uint64_t furthest = furthest_head(status, own);
+	uint64_t furthest = replica_furthest_head(status, own);
 
 	mp_write_map(into, polled != NULL ? 13 : 9);
 	mp_put_u64(into, "id", member->id);

@@ -258,20 +258,12 @@ static void ask(struct compared *member, const struct member_report *report)
 	buffer_close(&params);
 }
 
-static bool is_configured(const struct replica_status *status, uint64_t id)
-{
-	for (uint32_t i = 0; i < status->member_count; i++)
-		if (status->members[i].id == id)
-			return true;
-	return false;
-}
-
 static void follow_membership(struct divergence *divergence, const struct replica_status *status)
 {
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
 		struct compared *member = &divergence->members[slot];
 
-		if (member->calls_in_flight == 0 && !is_configured(status, member->id))
+		if (member->calls_in_flight == 0 && replica_find_member(status, member->id) == NULL)
 			*member = (struct compared){.divergence = divergence};
 	}
 	for (uint32_t i = 0; i < status->member_count; i++) {

@@ -160,28 +160,19 @@ struct promotion {
 
 static const struct member *find_member(const struct request *request, uint64_t id)
 {
-	const struct replica_status *status = node_replica_status(request->node);
-
-	for (uint32_t i = 0; i < status->member_count; i++)
-		if (status->members[i].id == id)
-			return &status->members[i];
-	return NULL;
+	return replica_find_member(node_replica_status(request->node), id);
 }
 
 static void answer_still_standby(struct request *request, uint64_t id)
 {
-	struct buffer error;
 	char message[256];
 
 	snprintf(message, sizeof message,
 		 "node %" PRIu64 " is a standby and does not have all records yet: make it a voter "
 		 "with cluster_assign once it has caught up",
 		 id);
-	buffer_init(&error);
-	error_answer_begin(&error, 1, STATUS_TIMEOUT, message);
-	mp_put_string(&error, "outcome", "unknown");
-	request_answer_error_map(request, buffer_span(&error));
-	buffer_close(&error);
+	request_answer_error_about(request, STATUS_TIMEOUT, message, "outcome",
+				   span_of_string("unknown"));
 }
 
 static struct request *end_promotion(struct promotion *promotion)

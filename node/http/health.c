@@ -62,17 +62,6 @@ static void check_leader(struct checks *checks, const struct node *node,
 	add(checks, "leader", known, reason);
 }
 
-/* How far the records of any member go, as far as this node has heard. */
-static uint64_t furthest_head(const struct replica_status *status)
-{
-	uint64_t furthest = 0;
-
-	for (uint32_t i = 0; i < status->member_count; i++)
-		if (status->members[i].told && status->members[i].head > furthest)
-			furthest = status->members[i].head;
-	return furthest;
-}
-
 static void check_applied(struct checks *checks, struct node *node,
 			  const struct replica_status *status)
 {
@@ -80,7 +69,7 @@ static void check_applied(struct checks *checks, struct node *node,
 	struct store_status store;
 
 	store_get_status(node->store, &store);
-	uint64_t furthest = furthest_head(status);
+	uint64_t furthest = replica_furthest_head(status, 0);
 	uint64_t behind = furthest > store.head ? furthest - store.head : 0;
 	int64_t behind_ms = (clock_realtime_ns() - store.created) / 1000000;
 

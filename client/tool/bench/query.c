@@ -79,17 +79,12 @@ static bool append_tagged(struct bench *bench, struct annal_client *client, uint
 /* Reads the gauge durable_position of a node; 0: it does not say. */
 static uint64_t ask_durable(const struct bench *bench, const char *address)
 {
-	struct annal_bytes result;
-	uint64_t position = 0;
 	struct annal_client *client = tool_connect_to(bench->tool, address, TOOL_ONE_NODE);
+	json_t *stats = client != NULL ? tool_ask_stats(client) : NULL;
+	uint64_t position =
+		(uint64_t)json_integer_value(json_object_get(stats, "durable_position"));
 
-	if (client != NULL && annal_call(client, ANNAL_TARGET_READ, "stats",
-					 (struct annal_bytes){0}, &result) == ANNAL_OK) {
-		json_t *stats = tool_json_from_msgpack(span_of(result.data, result.size));
-
-		position = (uint64_t)json_integer_value(json_object_get(stats, "durable_position"));
-		json_decref(stats);
-	}
+	json_decref(stats);
 	annal_client_free(client);
 	return position;
 }

@@ -105,13 +105,7 @@ static void backup_done(void *arg, enum annal_code code, const struct annal_back
 /* Reads the progress from the node's gauges. Prints nothing if the node does not answer now. */
 static void look(struct backing_up *backing_up)
 {
-	struct annal_client *client = backing_up->tool->client;
-	struct annal_bytes result;
-
-	if (annal_call(client, ANNAL_TARGET_READ, "stats", (struct annal_bytes){0}, &result) !=
-	    ANNAL_OK)
-		return;
-	json_t *stats = tool_json_from_msgpack(span_of(result.data, result.size));
+	json_t *stats = tool_ask_stats(backing_up->tool->client);
 	json_int_t position = json_integer_value(json_object_get(stats, "backup_position"));
 	json_int_t wanted = json_integer_value(json_object_get(stats, "backup_wanted"));
 

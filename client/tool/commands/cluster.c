@@ -62,12 +62,7 @@ static void list_members(const struct annal_cluster_status *status, char text[ME
 /* How much it has pulled if it catches up, when it made its last backup, and the room on its disk. */
 static void ask_figures(struct annal_client *client, struct row *row)
 {
-	struct annal_bytes result;
-
-	if (annal_call(client, ANNAL_TARGET_READ, "stats", (struct annal_bytes){0}, &result) !=
-	    ANNAL_OK)
-		return;
-	json_t *stats = tool_json_from_msgpack(span_of(result.data, result.size));
+	json_t *stats = tool_ask_stats(client);
 	json_int_t head = json_integer_value(json_object_get(stats, "head"));
 	json_int_t wanted = json_integer_value(json_object_get(stats, "catch_up_wanted"));
 	bool active = json_integer_value(json_object_get(stats, "catch_up_active")) > 0;

@@ -214,3 +214,13 @@ json_t *tool_json_from_msgpack(struct span value)
 
 	return tool_json_from_tree(unpacked);
 }
+
+json_t *tool_ask_stats(struct annal_client *client)
+{
+	struct annal_bytes result;
+
+	if (annal_call(client, ANNAL_TARGET_READ, "stats", (struct annal_bytes){0}, &result) !=
+	    ANNAL_OK)
+		return NULL;
+	return tool_json_from_msgpack(span_of(result.data, result.size));
+}

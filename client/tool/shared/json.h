@@ -22,4 +22,7 @@ json_t *tool_json_number(uint64_t value);
 json_t *tool_json_from_msgpack(struct span value);
 json_t *tool_json_from_tree(const msgpack_object *value);
 
+/* Returns the metrics of the client's node, or NULL if the call fails. */
+json_t *tool_ask_stats(struct annal_client *client);
+
 #endif
