@@ -2,7 +2,6 @@
 #include "node/dispatch.h"
 
 #include "base/assert.h"
-#include "base/clock.h"
 #include "base/near.h"
 #include "base/text.h"
 #include "node/access/access.h"

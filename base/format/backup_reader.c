@@ -1,7 +1,6 @@
 /* Reading a backup file, front to back. */
 #include "base/format/backup_inside.h"
 
-#include "base/assert.h"
 #include "base/buffer.h"
 #include "base/checksum.h"
 #include "base/memory.h"

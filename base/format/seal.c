@@ -1,6 +1,5 @@
 #include "base/format/seal.h"
 
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/mp_packer.h"
@@ -47,6 +46,7 @@ void seal_write_emptied(struct buffer *into, struct span record, uint64_t after,
 	seal_write_date(into, date);
 	mp_write_array(into, 3);
 	mp_write_wide_u64(into, after);
-	mp_write_wide_u64(into, checksum64_seeded(record.data, record.size, after ^ (uint64_t)date));
+	mp_write_wide_u64(into,
+			  checksum64_seeded(record.data, record.size, after ^ (uint64_t)date));
 	buffer_append_span(into, record);
 }

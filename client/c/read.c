@@ -1,6 +1,5 @@
 #include "client/c/page.h"
 
-#include "base/assert.h"
 #include "base/memory.h"
 #include "client/c/additions.h"
 

@@ -1,7 +1,5 @@
 #include "node/access/accounts.h"
 
-#include "base/assert.h"
-
 #include <errno.h>
 
 #define PAGE_NAMES 256u

@@ -7,7 +7,6 @@
 #include "base/tls/identity.h"
 #include "node/core/core.h"
 #include <inttypes.h>
-#include <stdio.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <uv.h>

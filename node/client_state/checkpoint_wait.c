@@ -2,7 +2,6 @@
 
 #include "base/assert.h"
 #include "base/container_of.h"
-#include "base/list.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"

@@ -1,6 +1,5 @@
 #include "node/client_state/claim.h"
 
-#include "base/assert.h"
 #include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/log.h"

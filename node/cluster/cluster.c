@@ -2,9 +2,7 @@
  * What a node says of itself and of its cluster: hello, ping, cluster_status (docs/reference/protocol.md). The handlers
  * are declared in node/request/methods.h.
  */
-#include "base/address.h"
 #include "base/clock.h"
-#include "base/format/feature_level.h"
 #include "base/text.h"
 #include "base/version.h"
 #include "node/access/access.h"
@@ -15,8 +13,6 @@
 #include "node/net/session.h"
 #include "node/request/methods.h"
 #include "node/request/misspelled.h"
-#include <errno.h>
-#include <stdio.h>
 
 #define UNREACHABLE_ELECTIONS                                                                      \
 	3 /* election timeouts without a word: the member is told to be unreachable */

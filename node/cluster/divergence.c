@@ -5,7 +5,6 @@
  */
 #include "node/cluster/divergence.h"
 
-#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"

@@ -1,7 +1,6 @@
 /* Counts for how long no leader is heard, tells the parts that must know, and compares the members' clocks. */
 #include "node/cluster/leader_contact.h"
 
-#include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
 #include "base/log.h"

@@ -4,7 +4,6 @@
 #include "base/mp_tree.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
-#include "node/request/arguments.h"
 
 uint32_t level_watch_parse_hello(struct span hello)
 {

@@ -22,7 +22,6 @@
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/leader/route.h"
-#include "node/net/error_answer.h"
 #include "node/request/methods.h"
 #include "node/request/misspelled.h"
 

@@ -1,7 +1,6 @@
 /* The table of settings, and what it cannot check: addresses, relations, names with quotes or comments in them. */
 #include "node/core/settings.h"
 
-#include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/limits.h"
 #include "base/log.h"

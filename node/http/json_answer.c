@@ -1,6 +1,5 @@
 #include "node/http/json_answer.h"
 
-#include "base/assert.h"
 #include "base/base64.h"
 #include "base/json/scan.h"
 #include "base/json/write.h"

@@ -9,9 +9,7 @@
 #include "node/core/core.h"
 #include "node/http/json_params.h"
 #include "node/request/arguments.h"
-#include <ctype.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <strings.h>
 
 #define SCHEME      "Bearer "

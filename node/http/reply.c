@@ -2,7 +2,6 @@
 
 #include "base/assert.h"
 #include "base/json/write.h"
-#include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
 

@@ -1,6 +1,5 @@
 #include "node/http/target.h"
 
-#include "base/assert.h"
 #include "base/hex.h"
 
 static struct span before(struct span text, uint8_t byte)

@@ -6,7 +6,6 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/format/feature_level.h"
-#include "base/log.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "node/backup/backup.h"

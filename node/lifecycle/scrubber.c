@@ -1,6 +1,5 @@
 #include "node/lifecycle/scrubber.h"
 
-#include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
 #include "base/log.h"

@@ -4,7 +4,6 @@
  */
 #include "base/assert.h"
 #include "base/format/feature_level.h"
-#include "base/text.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"

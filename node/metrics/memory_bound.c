@@ -5,8 +5,6 @@
 #include "base/limits.h"
 #include "storage/tables/kv.h"
 
-#include <stdio.h>
-
 /* X(bytes, how they follow from settings, what) with `settings` in scope of the bytes */
 #define PARTS(X)                                                                                   \
 	X(2 * settings->tail_bytes, "2 × `tail-bytes`",                                            \

@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
-#include "base/list.h"
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"
 #include "node/core/core.h"

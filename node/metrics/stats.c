@@ -3,7 +3,6 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/log.h"
 #include "node/accounts/certificates.h"
 #include "node/backup/backup.h"
 #include "node/catch_up/catch_up.h"

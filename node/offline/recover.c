@@ -1,7 +1,6 @@
 /* Looks how far a data folder goes, says what would be lost, and makes a new cluster of it when that is accepted. */
 #include "node/offline/recover.h"
 
-#include "base/assert.h"
 #include "base/memory.h"
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"

@@ -1,7 +1,6 @@
 /* Makes a data folder from a backup: the raft part, the store, and a mark until both are whole. */
 #include "node/offline/restore.h"
 
-#include "base/assert.h"
 #include "base/clock.h"
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"

@@ -1,7 +1,6 @@
 /* Checks the tables of a data folder, and says in words what is damaged. */
 #include "node/offline/verify.h"
 
-#include "base/assert.h"
 #include "base/memory.h"
 #include "base/settings/settings.h"
 #include "node/core/core.h"

@@ -5,8 +5,6 @@
 #include "node/request/methods.h"
 #include "node/request/query_decode.h"
 
-#include <errno.h>
-
 /* More than any of their results comes to. */
 #define RESULT_BYTES 256u
 

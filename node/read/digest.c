@@ -8,7 +8,6 @@
 #include "base/memory.h"
 #include "node/core/core.h"
 #include "node/leader/read_point.h"
-#include "node/read/read_queue.h"
 #include "node/request/methods.h"
 #include <errno.h>
 #include <inttypes.h>

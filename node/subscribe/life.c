@@ -5,8 +5,6 @@
 #include "storage/format/erasure.h"
 #include "storage/format/life.h"
 
-#include <errno.h>
-
 #define LOOKS_MAX 65536u /* records of one page, if few of them are wanted */
 
 /* ---- notices ---- */

@@ -3,7 +3,6 @@
 
 #include "base/assert.h"
 #include "base/container_of.h"
-#include "base/list.h"
 #include "base/memory.h"
 #include "base/text.h"
 

@@ -5,11 +5,9 @@
 #include "node/subscribe/notify.h"
 #include "base/assert.h"
 #include "base/container_of.h"
-#include "base/log.h"
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/subscribe/subscription.h"
-#include "storage/format/record.h"
 
 #include <errno.h>
 

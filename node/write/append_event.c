@@ -1,7 +1,6 @@
 /* Events of an append: from their maps to records, whose position, version and time are set when they are applied. */
 #include "node/write/append_decoding.h"
 
-#include "base/assert.h"
 #include "base/random.h"
 #include "base/text.h"
 #include <stdio.h>

@@ -11,7 +11,6 @@
 #include "raft/engine/fsm.h"
 
 #include "base/assert.h"
-#include "base/log.h"
 #include "base/memory.h"
 #include "storage/format/command.h"
 

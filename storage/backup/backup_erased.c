@@ -13,7 +13,6 @@
 #include "base/format/seal.h"
 #include "base/map.h"
 #include "base/memory.h"
-#include "base/mp.h"
 #include "base/random.h"
 #include "base/uuid.h"
 #include "storage/backup/backup_erased.h"
@@ -134,10 +133,11 @@ static void add_erasure(void *arg, const struct record *record,
 		missed.erasure.snapshot_count = 0;
 	if (missed.scope.until > erased->end)
 		missed.scope.until = erased->end;
-	while (erasure_next_position(&positions, &placed.position) && placed.position <= erased->end) {
-			buffer_append(&erased->listed, &placed, sizeof placed);
-			buffer_append(&missed.positions, &placed.position, sizeof placed.position);
-		}
+	while (erasure_next_position(&positions, &placed.position) &&
+	       placed.position <= erased->end) {
+		buffer_append(&erased->listed, &placed, sizeof placed);
+		buffer_append(&missed.positions, &placed.position, sizeof placed.position);
+	}
 	while (erasure_next_snapshots(&streams, &stream, &version))
 		note_snapshots(erased, stream, version);
 	buffer_append(&erased->missed, &missed, sizeof missed);

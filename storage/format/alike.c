@@ -5,7 +5,6 @@
  */
 #include "storage/format/alike.h"
 
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/format/seal.h"
 #include "base/mp.h"

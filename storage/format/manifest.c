@@ -9,7 +9,6 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <stdio.h>
 
 #define MAGIC           "ANNALMF"
 #define MAGIC_BYTES     7

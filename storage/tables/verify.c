@@ -4,7 +4,6 @@
  */
 #include "storage/tables/verify_inside.h"
 
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/map.h"
 #include "base/memory.h"

@@ -2,7 +2,6 @@
 #include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/format/feature_level.h"
-#include "base/mp.h"
 #include "base/text.h"
 #include "storage/format/erasure.h"
 #include "storage/format/life.h"

@@ -14,7 +14,6 @@
 #include "client/c/decode.h"
 #include "client/c/link.h"
 #include "client/c/wire.h"
-#include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>

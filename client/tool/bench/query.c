@@ -5,7 +5,6 @@
  */
 #include "client/tool/bench/bench.h"
 
-#include "base/assert.h"
 #include "base/clock.h"
 #include "base/memory.h"
 #include "client/tool/shared/json.h"

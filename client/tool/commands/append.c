@@ -2,14 +2,12 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/limits.h"
-#include "base/memory.h"
 #include "base/text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 #include "client/tool/transfer/batch.h"
 #include <errno.h>
-#include <inttypes.h>
 
 #define CHECKS_MAX 256u
 

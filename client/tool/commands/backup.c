@@ -1,7 +1,6 @@
 /* `annal backup`. */
 #include "client/tool/commands/commands.h"
 
-#include "base/bytes.h"
 #include "base/clock.h"
 #include "client/tool/commands/backup_folder.h"
 #include "client/tool/commands/backup_output.h"

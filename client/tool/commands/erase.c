@@ -1,7 +1,6 @@
 /* `annal erase`: events lose what they say, after a look at what that would take, and a question. */
 #include "client/tool/commands/commands.h"
 
-#include "base/mp.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"

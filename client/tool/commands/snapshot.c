@@ -8,7 +8,6 @@
 #include "client/tool/shared/place.h"
 #include "client/tool/shared/time.h"
 
-#include <errno.h>
 #include <inttypes.h>
 
 struct arguments {

@@ -6,7 +6,6 @@
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -1,7 +1,6 @@
 /* `annal verify`: a backup file, without a cluster. */
 #include "client/tool/commands/commands.h"
 
-#include "base/bytes.h"
 #include "base/clock.h"
 #include "base/format/backup_file.h"
 #include "base/uuid.h"

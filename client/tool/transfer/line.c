@@ -11,7 +11,6 @@
 #include "client/tool/shared/time.h"
 #include "client/tool/shared/tool.h"
 #include <errno.h>
-#include <inttypes.h>
 
 #define WANTED   "expected {\"stream\":...,\"type\":...,\"data\":...}"
 #define KEPT_MAX 32u
