@@ -20,7 +20,9 @@ enum annal_code annal_snapshot_put(struct annal_client *client, const char *stre
 {
 	const char *problem = wire_bytes_problem(snapshot->data);
 
-	if (problem != NULL || (problem = wire_bytes_problem(snapshot->type)) != NULL)
+	if (problem == NULL)
+		problem = wire_bytes_problem(snapshot->type);
+	if (problem != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT, "snapshot_put: %s", problem);
 	struct call *call = call_new_write(client, true);
 

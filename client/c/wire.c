@@ -198,7 +198,9 @@ static const char *events_problem(const struct annal_write *write)
 		const char *problem = event->type == NULL ? "an event has no type"
 							  : wire_bytes_problem(event->data);
 
-		if (problem != NULL || (problem = wire_bytes_problem(event->metadata)) != NULL)
+		if (problem == NULL)
+			problem = wire_bytes_problem(event->metadata);
+		if (problem != NULL)
 			return problem;
 	}
 	return NULL;
@@ -467,7 +469,7 @@ bool wire_generic(struct wire_request *request, const char *method, struct span 
 	for (uint32_t i = 0; i < pairs; i++) {
 		if (take_timeout(&count_reader, timeout_ms))
 			timeouts++;
-		else if (!mp_read_skip(&count_reader) || !mp_read_skip(&count_reader))
+		else if (!mp_read_raw(&count_reader, &raw) || !mp_read_skip(&count_reader))
 			return false;
 	}
 	wire_request_begin(request, method, pairs - timeouts, false);
