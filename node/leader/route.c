@@ -426,11 +426,12 @@ static void refused(struct route *route, struct route_target *target)
 /* Notes how far the request has written, so that later reads of its connection wait for that. */
 static void note_own_position(const struct request *request, struct span result)
 {
-	MP_UNPACK(map, result);
+	struct arguments fields; /* an index, because every forwarded append comes through here */
 	uint64_t position;
 
-	if (request->session != NULL && (mp_u64(mp_get(map, "log_position"), &position) ||
-					 mp_u64(mp_get(map, "position"), &position)))
+	if (request->session != NULL && arguments_index(&fields, result) &&
+	    (arguments_find_u64(&fields, "log_position", &position) ||
+	     arguments_find_u64(&fields, "position", &position)))
 		session_note_own_position(request->session, position);
 }
 
