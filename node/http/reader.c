@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include <ctype.h>
+#include <stdio.h>
 #include <strings.h>
 
 #define BODY_KEPT_BYTES (64 * KIB) /* memory that waits for the next body */
@@ -213,9 +214,8 @@ static void init_parser(http_parser *parser)
 	llhttp_set_lenient_version(parser, 1); /* on_head checks it, and responds with 505 */
 }
 
-static size_t parse(struct http_reader *reader, const char *bytes, size_t size)
+static size_t execute(struct http_reader *reader, const char *bytes, size_t size)
 {
-	llhttp_resume(&reader->parser);
 	llhttp_errno_t status = llhttp_execute(&reader->parser, bytes, size);
 
 	if (status == HPE_PAUSED)
@@ -223,6 +223,30 @@ static size_t parse(struct http_reader *reader, const char *bytes, size_t size)
 	if (status != HPE_OK && reader->problem == NULL)
 		(void)refuse(reader, 400, llhttp_get_error_reason(&reader->parser));
 	return size;
+}
+
+/* Percent-encodes the non-ASCII bytes of the request line. curl sends them unencoded in a query, and llhttp rejects that. */
+static size_t parse(struct http_reader *reader, const char *bytes, size_t size)
+{
+	size_t taken = 0;
+
+	llhttp_resume(&reader->parser);
+	while (taken < size && !reader->whole && reader->problem == NULL) {
+		bool in_line =
+			!reader->in_body && reader->head_bytes == reader->request.target.size;
+		size_t end = in_line ? taken + 1 : size;
+		char escape[4];
+
+		if (in_line && !isascii(bytes[taken])) {
+			snprintf(escape, sizeof escape, "%%%02X", (unsigned char)bytes[taken++]);
+			(void)execute(reader, escape, 3);
+			continue;
+		}
+		while (end < size && isascii(bytes[end]) && bytes[end] != '\n')
+			end++;
+		taken += execute(reader, bytes + taken, end - taken);
+	}
+	return taken;
 }
 #else
 static void init_parser(http_parser *parser)

@@ -73,6 +73,11 @@ class MessageTest(SharedCase):
     def talk(self, request):
         return talk(self.leader.address, request)
 
+    def test_a_query_may_contain_unencoded_utf8_as_curl_sends_it(self):
+        """With llhttp too, which would reject it."""
+        response = self.talk("HEAD /v1/subscribe?stream=größe HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+        self.assertEqual(status_of(response), 200)
+
     def test_ambiguous_requests_are_rejected(self):
         chunks = b"\r\n\r\n2\r\n{}\r\n0\r\n\r\n"
         for rest, status in {
