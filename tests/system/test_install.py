@@ -146,7 +146,8 @@ class InstallTest(unittest.TestCase):
 
     def test_the_tarball_has_the_notices_of_all_code_inside(self):
         with tempfile.TemporaryDirectory() as folder:
-            command = [os.path.join(ROOT, "cluster/packaging/tarball.sh"), "0", os.path.join(self.prefix, "bin"), folder]
+            script = os.path.join(ROOT, "cluster/packaging/tarball.sh")
+            command = [script, "0", os.path.join(self.prefix, "bin"), folder]
             with tarfile.open(subprocess.check_output(command, text=True).strip()) as archive:
                 name = next(name for name in archive.getnames() if name.endswith("/THIRD-PARTY"))
                 notices = archive.extractfile(name).read().decode()
