@@ -343,7 +343,7 @@ static void warn_of_blanks(const char *what, const char *name)
 			      name);
 }
 
-static enum tool_exit append_one(struct tool *tool, struct annal_append *append)
+static enum tool_exit append_one(struct tool *tool, struct annal_append append)
 {
 	struct arguments *arguments = tool->arguments;
 	struct annal_append_result result;
@@ -367,9 +367,9 @@ static enum tool_exit append_one(struct tool *tool, struct annal_append *append)
 	warn_of_blanks("type", arguments->type);
 	for (size_t i = 0; i < arguments->tags_count; i++)
 		warn_of_blanks("tag", arguments->tags[i]);
-	append->writes = &write;
-	append->writes_count = 1;
-	if (append_step(tool, append, &result) != ANNAL_OK)
+	append.writes = &write;
+	append.writes_count = 1;
+	if (append_step(tool, &append, &result) != ANNAL_OK)
 		return refused(tool, arguments->missed);
 	print_result(tool, arguments->id, &result);
 	return TOOL_DONE;
@@ -412,7 +412,7 @@ static enum tool_exit run(struct tool *tool)
 
 	signal(SIGPIPE, SIG_IGN);
 	enum tool_exit outcome =
-		arguments->path != NULL ? append_batch(tool, &append) : append_one(tool, &append);
+		arguments->path != NULL ? append_batch(tool, &append) : append_one(tool, append);
 
 	/* Reporting a failure would make a script append the events again. */
 	if (outcome == TOOL_DONE && (fflush(stdout) != 0 || ferror(stdout))) {
