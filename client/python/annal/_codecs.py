@@ -10,7 +10,7 @@ import inspect
 import json
 import types
 from collections.abc import Iterable, Mapping, Set
-from datetime import date, time
+from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum
 from functools import cache, partial
@@ -134,7 +134,7 @@ def _decode_union(members: tuple[Any, ...], data: Any) -> Any:
         if to_json(value) == data:
             return value
         accepted.append(value)
-    if not accepted and not isinstance(data, JSON_SCALARS):
+    if not accepted and not (isinstance(data, JSON_SCALARS) and {bool, int, float, str}.intersection(members)):
         raise TypeError(f"cannot decode {type(data).__name__} as any of {members}")
     return accepted[0] if accepted else data
 
@@ -162,11 +162,16 @@ def _decode_tuple(kind: Any, arguments: tuple[Any, ...], data: Any) -> Any:
 def from_json(annotation: Any, data: Any) -> Any:
     """Rebuild a value of the annotated type from parsed JSON. Strings, numbers and None are not validated."""
     annotation = getattr(annotation, "__supertype__", annotation)  # NewType
+    if type(annotation).__name__ == "TypeAliasType":  # the type statement of Python 3.12
+        return from_json(annotation.__value__, data)
     kind, arguments = get_origin(annotation) or annotation, get_args(annotation)
     if kind in UNIONS:
         return _decode_union(arguments, data)
     if kind is Literal:
-        return next((one for one in arguments if to_json(one) == data), data)
+        values = [to_json(one) for one in arguments]
+        if data not in values:  # this is what tells the members of a tagged union apart
+            raise ValueError(f"{data!r} is not one of {values}")
+        return arguments[values.index(data)]
     if kind in JSON_SCALARS or not isinstance(kind, type):
         return data
     if hasattr(kind, "model_validate_json"):
@@ -191,7 +196,8 @@ def _decode_collection(kind: Any, arguments: tuple[Any, ...], data: Any) -> Any:
     if issubclass(kind, Mapping):
         _expect(data, dict, kind)
         keys, values = (*arguments, Any, Any)[:2]
-        items = {_decode_key(keys, key): from_json(values, part) for key, part in data.items()}
+        named = _annotations(kind) if hasattr(kind, "__total__") else {}  # TypedDict
+        items = {_decode_key(keys, key): from_json(named.get(key, values), part) for key, part in data.items()}
         return items if inspect.isabstract(kind) else kind(items)
     if issubclass(kind, (list, Set)) or (arguments and issubclass(list, kind)):
         _expect(data, list, kind)
@@ -215,6 +221,9 @@ def is_same(a: Any, b: Any) -> bool:
     """Compare two values deeply, including their types."""
     if type(a) is not type(b):
         return False
+    if isinstance(a, (dict, list, set)) or dataclasses.is_dataclass(a):
+        if hasattr(a, "__dict__") and not is_same(vars(a), vars(b)):  # attributes that are not fields or items
+            return False
     if isinstance(a, dict):
         keys = {(type(key), key) for key in a} == {(type(key), key) for key in b}
         return keys and all(is_same(a[key], b[key]) for key in a)
@@ -223,7 +232,10 @@ def is_same(a: Any, b: Any) -> bool:
     if isinstance(a, (set, frozenset)):
         return {(type(part), part) for part in a} == {(type(part), part) for part in b}
     if dataclasses.is_dataclass(a):
-        return all(is_same(getattr(a, field.name), getattr(b, field.name)) for field in dataclasses.fields(a))
+        names = [field.name for field in dataclasses.fields(a) if field.name not in getattr(a, "__dict__", ())]
+        return all(is_same(getattr(a, name), getattr(b, name)) for name in names)
+    if isinstance(a, (datetime, time)):  # JSON keeps the offset, but not a time zone's rules
+        return bool(a == b and a.tzinfo == b.tzinfo)
     if is_model(type(a)):
         return is_same(dict(a), dict(b)) and is_same(a.__pydantic_private__, b.__pydantic_private__)
     if hasattr(a, "__dict__") and not isinstance(a, Enum) and a.__eq__(b) is NotImplemented:  # it has no __eq__
@@ -232,6 +244,25 @@ def is_same(a: Any, b: Any) -> bool:
 
 
 # ---- event types ----
+
+
+def _check_classes(given: Any, decoded: Any) -> None:
+    """Raise TypeError if a nested dataclass is decoded as another one, as a subclass or a member of a union can be."""
+    parts: Iterable[tuple[Any, Any]] = ()
+    if dataclasses.is_dataclass(given) and dataclasses.is_dataclass(decoded):
+        if type(given) is not type(decoded):
+            raise TypeError(
+                f"{type(given).__name__} would be read back as {type(decoded).__name__}: annotate the field with a "
+                "union of classes that differ in their fields, or in a Literal field"
+            )
+        parts = ((getattr(given, one.name), getattr(decoded, one.name)) for one in dataclasses.fields(given))
+    elif isinstance(given, dict) and isinstance(decoded, dict):
+        parts = zip(given.values(), decoded.values())
+    elif isinstance(given, (list, tuple)) and isinstance(decoded, (list, tuple)):
+        parts = zip(given, decoded)
+    for part, decoded_part in parts:
+        if not isinstance(part, JSON_SCALARS):
+            _check_classes(part, decoded_part)
 
 
 def _chain(upcast: Upcast, decode: Upcast, data: Any) -> Any:
@@ -267,7 +298,10 @@ class Registry:
             return to_bytes(data)
         encoded = to_bytes(codec.encode(data))
         try:
-            (codec.decode if is_model(type(data)) else self.decoders[name])(from_bytes(encoded, name, "data"))
+            decode = codec.decode if is_model(type(data)) else self.decoders[name]
+            decoded = decode(from_bytes(encoded, name, "data"))
+            if type(decoded) is type(data) and type(data) in self.names:
+                _check_classes(data, decoded)
         except (TypeError, ValueError, LookupError, ArithmeticError) as error:
             raise ValueError(f"the data does not match the registered type {name}: {error}") from error
         return encoded

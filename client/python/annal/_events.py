@@ -55,11 +55,6 @@ class Event:
         event._erased = erased
         return event
 
-    def _asdict(self) -> dict[str, Any]:
-        """Return the fields as Event.of() accepts them. The name follows the results, which are named tuples."""
-        names = ("position", "version", "created", "id", "stream", "type", "data", "metadata", "tags", "erased")
-        return {name: getattr(self, name) for name in names}
-
     def __getstate__(self) -> tuple[None, dict[str, Any]]:
         """Pickle the decoded data instead of the client's upcasters and codecs, which often cannot be pickled."""
         state = {"_raw": self._raw, "_upcast": {}, "_erased": self.erased}

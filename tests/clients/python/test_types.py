@@ -5,10 +5,10 @@ import enum
 import pickle
 import time
 from collections.abc import Set
-from dataclasses import dataclass, field
-from datetime import UTC, date, datetime
+from dataclasses import dataclass, field, make_dataclass
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from decimal import Decimal
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypedDict
 from unittest import mock
 from uuid import UUID, uuid4
 
@@ -68,6 +68,29 @@ class TypesTest(NodeCase):
         self.assertEqual(found, [("Placed", placed), ("Other", {"a": 1})])
         self.assertEqual(next(self.store.read(self.stream)).data["total"], "12.50")
 
+    def test_a_field_comes_back_as_its_own_class_or_is_rejected(self):
+        class Line(TypedDict):
+            price: Decimal
+
+        def kinds(*fields):
+            return [make_dataclass(name, [("amount", int), *more]) for name, more in zip(("In", "Out"), fields)]
+
+        def round_trip(annotation, value):
+            kind = make_dataclass("T", [("value", annotation)])
+            store = self.connect(types=[kind])
+            store.append(new(self.stream, kind(value)))
+            self.assertEqual(next(store.read(self.stream, backward=True)).data, kind(value))
+
+        first, second = kinds([("kind", Literal["in"], "in")], [("kind", Literal["out"], "out")])
+        round_trip(first | second, second(1))
+        round_trip(Literal["cash"] | Card, Card("1"))
+        round_trip(Line, {"price": Decimal(1)})
+        round_trip(date | str, "soon")
+        first, second = kinds([], [])
+        self.assertRaises(ValueError, round_trip, list[first | second], [second(1)])
+        self.assertRaises(ValueError, round_trip, Card, type("Gold", (Card,), {})("1"))
+        self.assertRaises(ValueError, round_trip, Color | None, 7)
+
     def test_names_codecs_and_upcasters_combine(self):
         self.store.append(new(self.stream, "card.used", {"no": "1", "later": True}))
         store = self.connect(
@@ -91,7 +114,8 @@ class TypesTest(NodeCase):
     def test_an_event_can_be_built_from_its_fields(self):
         event = Event.of(Card("1"), stream="Order-7", version=2, metadata={"by": "me"}, tags="a:b")
         self.assertEqual((event.type, event.data, event.category, event.tags), ("Card", Card("1"), "Order", ["a:b"]))
-        self.assertEqual(Event.of(**event._asdict()), event)
+        fields = {name: getattr(event, name) for name in ("id", "stream", "version", "created", "metadata", "tags")}
+        self.assertEqual(Event.of(event.type, event.data, **fields), event)
         self.assertTrue(Event.of("T", erased=True).erased)
 
     def test_erased_events_say_so_and_bypass_upcasters_and_codecs(self):
@@ -159,6 +183,27 @@ class TypesTest(NodeCase):
             self.assertRaises(TypeError, self.sell, 2, fold, {})
         self.assertEqual(self.store.count(self.query), 1)
 
+    def test_state_with_more_than_its_json_form_is_rejected(self):
+        @dataclass
+        class Hall:
+            name: str = ""
+
+            def __post_init__(self):
+                self.sold = set()
+
+            def __contains__(self, seat):
+                return seat in self.sold
+
+        class Zone(tzinfo):
+            def utcoffset(self, when):
+                return timedelta(hours=2 if 3 < when.month < 11 else 1)
+
+        self.append(1)
+        self.assertRaises(TypeError, self.sell, 1, lambda hall, event: hall.sold.add(event.data) or hall, Hall())
+        opens = [datetime(2026, 6, 1, tzinfo=Zone())]
+        self.assertRaises(TypeError, self.sell, 1, lambda *_: opens, [], snapshot_codec=list[datetime])
+        self.assertEqual(self.store.count(self.query), 1)
+
     def test_snapshots_use_codecs(self):
         for initial, fold, codec in (
             ({}, lambda sold, event: {**sold, event.data: Card("1")}, dict[int, Card]),
@@ -182,7 +227,7 @@ class TypesTest(NodeCase):
     def test_a_snapshot_that_cannot_be_read_or_stored_does_not_fail_the_update(self):
         self.append(1)
         self.store.snapshot_put(self.stream, 1, b"\xff")
-        appended = self.sell(2, lambda sold, event: ["x" * (17 << 20)], [])
+        appended = self.sell(2, lambda sold, event: ["x" * (5 << 20)], [])
         self.assertEqual((appended.version, len(self.logged)), (2, 2))
 
     def test_a_slow_decision_is_stored_and_reported(self):
