@@ -171,6 +171,7 @@ class AsyncClient:
         has_ids: bool = False,
         in_session: bool = False,
         needs: str = "",
+        store: str = "",
     ) -> Any:
         sent = {name: value for name, value in params.items() if value is not None}
         seconds, _ = self._left(timeout)
@@ -183,6 +184,7 @@ class AsyncClient:
             has_ids=has_ids,
             in_session=in_session,
             needs=needs,
+            store=store,
         )
         return await self._io.call(call)
 
@@ -248,6 +250,7 @@ class AsyncClient:
         condition: Conditions | None,
         checkpoint: Checkpoint | None,
         timeout: float | None,
+        store: str = "",
     ) -> Appended:
         if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
             raise TypeError(f"{checkpoint!r} is not a Checkpoint(consumer, position)")
@@ -264,7 +267,7 @@ class AsyncClient:
         if not writes and all(part is None for part in request.values()):
             raise ValueError("there is nothing to append")
         request["on_conflict"] = "events"
-        answer = await self._call("append", request, timeout, writes=True, has_ids=bool(writes))
+        answer = await self._call("append", request, timeout, writes=True, has_ids=bool(writes), store=store)
         stored = answer.get("checkpoint")
         return Appended(
             answer.get("first_position", answer["position"]),
@@ -635,8 +638,7 @@ class AsyncClient:
         if not chosen:
             raise ValueError("there is no process to run: register one with @store.process(name, query)")
         for consumer in chosen:
-            if consumer.running:
-                raise RuntimeError(f"consumer '{consumer.name}' is already running")
+            consumer.check_idle()
         for consumer in chosen:
             consumer.begin()
         await self._io.together([consumer.run for consumer in chosen], lambda: self._stop(chosen))

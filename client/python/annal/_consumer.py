@@ -5,16 +5,18 @@
       +--claim lost, checkpoint moved, store restored or unavailable
 
 `done` is the position up to which this instance has handled all events, and `stored` is the checkpoint as the store
-last reported it. Every write of the checkpoint is conditional on `stored` and fenced by the epoch.
+last reported it. Every write of the checkpoint is conditional on `stored`, fenced by the epoch, and sent only to the
+cluster that the positions belong to.
 """
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
 from collections.abc import Awaitable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Callable, Literal, Union
+from typing import TYPE_CHECKING, Any, Callable, Literal, Union
 
 from . import _errors as errors
 from ._claim import RELEASE_SECONDS, Claim
@@ -86,6 +88,10 @@ class Consumer:
     def running(self) -> bool:
         return self._running_in == os.getpid()
 
+    def check_idle(self) -> None:
+        if self.running:
+            raise RuntimeError(f"consumer '{self.name}' is already running")
+
     def begin(self) -> None:
         self.stopping = False
 
@@ -96,14 +102,15 @@ class Consumer:
             self.io.cancel(subscription)
 
     async def run(self) -> None:
+        self.check_idle()  # two calls of run() can both be accepted before either starts
+        self._running_in = os.getpid()
         current.set(self)
         self.claim = Claim(self.io, self.name)
         self.stored = self.done = self.epoch = 0
-        self._running_in = os.getpid()
         try:
             while not self.stopping:
                 await self._run_until_restart()
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             if self.stopping and isinstance(error, errors.Closed):
                 return
             if error is not self._logged:
@@ -134,12 +141,14 @@ class Consumer:
                 return
             found = await self._read_checkpoint()
             self.epoch = self.claim.epoch or found.epoch
-            if self._is_other_store():
+            # The ID is unknown if the client connected before the node had joined its cluster.
+            if self.cluster_id not in ("", self.io.machine.store):
                 self.stored = self.done = 0
             self.cluster_id = self.io.machine.store
             now = self.io.now()
             self._store_at, self._verify_at = now + STORE_SECONDS, now + self.claim.seconds / 3
             await self._resume(found.position)
+            await self._store()
             await self._follow()
         except Restart as restart:
             if restart.args:
@@ -187,6 +196,16 @@ class Consumer:
                 return
             request["from"] = page["next"]
 
+    async def _result_of(self, value: Any) -> Any:
+        """Await the result of an application's function. If that raises CancelledError although this task was not
+        cancelled, it has failed. Before Python 3.11, the two cannot be told apart."""
+        try:
+            return await self.store._result_of(value)
+        except asyncio.CancelledError as error:
+            if self.io.suspends and getattr(asyncio.current_task(), "cancelling", lambda: True)():
+                raise
+            raise RuntimeError("it waited for a task that was cancelled") from error
+
     async def _sleep(self, seconds: float) -> bool:
         """Wait, and return False as soon as the consumer is stopped."""
         until = self.io.now() + seconds
@@ -213,10 +232,6 @@ class Consumer:
             self._verify_at = now + self.claim.seconds / 3
             await self._verify()
 
-    def _is_other_store(self) -> bool:
-        """The ID is unknown if the client connected before the node had joined its cluster."""
-        return self.cluster_id not in ("", self.io.machine.store)
-
     async def _read_checkpoint(self) -> Checkpoint:
         return await self.store.checkpoint_get(self.name, consistency="linearizable") or Checkpoint(self.name, 0)
 
@@ -237,19 +252,19 @@ class Consumer:
 
     async def _store(self, timeout: float | None = None) -> None:
         """Store `done` as the checkpoint. If the cluster is unavailable, a later call tries again."""
-        while self.done != self.stored and not self._is_other_store():
-            before = self.stored
+        while self.done != self.stored:
+            sent = Checkpoint(self.name, self.done, self.epoch, self.stored)
             try:
-                await self.store.checkpoint_put(
-                    self.name, self.done, epoch=self.epoch, if_position=before, timeout=timeout
-                )
-                self.stored = self.done
+                await self.store._call("checkpoint_put", sent.to_wire(), timeout, writes=True, store=self.cluster_id)
+                self.stored = sent.position
             except errors.CheckpointConflict as conflict:
                 self._learn(conflict.position, conflict.epoch)
+            except errors.OtherStore as error:
+                raise Restart(str(error)) from None
             except errors.Unavailable as error:
                 log.warning("consumer '%s' could not store position %d: %s", self.name, self.done, error)
             self._store_at = self.io.now() + STORE_SECONDS
-            if self.stored == before:
+            if self.stored == sent.if_position:
                 return
 
     # ---- failures ----
@@ -260,19 +275,22 @@ class Consumer:
         if isinstance(error, errors.Closed) and self.stopping:
             raise error
         await self._store()
-        action = await self._choose(error, event, attempt)
         first, longest = RETRY_SECONDS
         delay = min(first * 2 ** min(attempt - 1, 20), longest)
         where = f"after position {self.done}"
         if event is not None:
             where = f"on {event.type} at position {event.position} (stream {event.stream}, version {event.version})"
-        log.log(
-            logging.ERROR if action == "stop" else logging.WARNING,
-            "consumer '%s' failed %s, attempt %d: %r; %s",
-            *(self.name, where, attempt, error),
-            {"stop": "stopping", "skip": "skipping it", "retry": f"retrying in {delay:g} s"}[action],
-            exc_info=error if attempt == 1 else None,
-        )
+        outcomes = {"stop": "stopping", "skip": "skipping it", "retry": f"retrying in {delay:g} s"}
+        action = ""
+        try:
+            action = await self._choose(error, event, attempt)
+        finally:
+            log.log(
+                logging.WARNING if action in ("skip", "retry") else logging.ERROR,
+                "consumer '%s' failed %s, attempt %d: %r; %s",
+                *(self.name, where, attempt, error, outcomes.get(action, "on_error failed too")),
+                exc_info=error if attempt == 1 else None,
+            )
         if action == "stop":
             self._logged = error
             raise error
@@ -286,7 +304,7 @@ class Consumer:
             return "retry"
         action = self.on_error
         if callable(action):
-            action = await self.store._result_of(action(error, event, attempt))
+            action = await self._result_of(action(error, event, attempt))
         if action not in ACTIONS:
             raise ValueError(f"on_error returned {action!r}: expected 'stop', 'retry' or 'skip'") from error
         return "retry" if action == "skip" and event is None else action

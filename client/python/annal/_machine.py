@@ -271,6 +271,9 @@ class Machine:
 
     def _send(self, call: Call, node: Node, forward: bool) -> None:
         assert node.link is not None
+        if call.store and call.store != self.store:
+            call.finish(error=errors.OtherStore("the store was restored or recreated"))
+            return
         if call.needs and call.needs not in node.features:
             call.finish(
                 error=errors.Unsupported(

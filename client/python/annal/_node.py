@@ -43,6 +43,7 @@ class Call:
         "params",
         "repeatable",
         "result",
+        "store",
         "timeout",
         "to_leader",
         "wake",
@@ -59,6 +60,7 @@ class Call:
         has_ids: bool = False,
         in_session: bool = False,
         needs: str = "",
+        store: str = "",
     ) -> None:
         self.method = method
         self.params = params
@@ -69,6 +71,7 @@ class Call:
         self.has_ids = has_ids  # what an earlier attempt did is recognized
         self.in_session = in_session  # a read that must see what this client knows of
         self.needs = needs  # a feature of the node
+        self.store = store  # the ID of the cluster that its positions belong to
         self.node: Node | None = None
         self.msgid = 0
         self.attempts = 0

@@ -3,6 +3,9 @@
 The handler's result is appended atomically with the checkpoint, on the condition that the checkpoint has not moved. If
 two instances handle the same event, only one append succeeds. IDs are derived from the handled event, so an append that
 is retried, or repeated after a rewind, is stored once.
+
+A handler that holds the GIL stops the renewals of its claim. Its instance keeps the finished work, and stores it when
+it has the claim again. Otherwise, two such instances would take the claim from each other forever.
 """
 
 from __future__ import annotations
@@ -49,6 +52,7 @@ class Process(Consumer):
         if start not in ("beginning", "end"):
             raise ValueError(f"start is {start!r}: expected 'beginning' or 'end'")
         self.start = start
+        self._late: tuple[Event, list[NewEvent]] | None = None  # results from after the claim had expired
 
     async def _prepare(self) -> None:
         """A claim creates the checkpoint at position 0, so the end of the log must be stored first."""
@@ -60,7 +64,7 @@ class Process(Consumer):
 
     async def _resume(self, checkpoint: int) -> None:
         if not self.stored <= checkpoint <= self.done:  # otherwise, keep the progress that is not stored yet
-            self.done = checkpoint
+            self.done, self._late = checkpoint, None
         self.stored = checkpoint
 
     async def _take(self, batch: Batch) -> None:
@@ -75,15 +79,19 @@ class Process(Consumer):
         self.done = max(self.done, batch.position)
 
     async def _handle(self, event: Event, attempt: int) -> None:
-        appending = False
+        appending = expired = False
         try:
-            results = event_list(await self.store._result_of(self.handler(event)))
+            late, self._late = self._late, None
+            result = late[1] if late and late[0] == event else self.handler(event)
+            results = [] if result is None else event_list(await self._result_of(result))
             if results:
-                appending = True
+                appending, expired = True, self.io.now() >= self.claim.held_until
                 await self._append(results, event)
             else:
                 self.done = event.position
         except Exception as error:
+            if expired and isinstance(error, Restart):
+                self._late = event, results
             if appending and isinstance(error, (Restart, errors.AccessDenied, errors.Unauthenticated)):
                 raise  # not the event's fault, so it must not be skipped
             if await self._failed(error, event, attempt):
@@ -94,14 +102,14 @@ class Process(Consumer):
         while True:
             checkpoint = Checkpoint(self.name, cause.position, self.epoch, self.stored)
             try:
-                appended = await self.store.append(events, checkpoint=checkpoint)
+                appended = await self.store._append(events, None, None, checkpoint, None, self.cluster_id)
             except errors.Unavailable as error:
                 if self.stopping:
                     return  # the next start finds out whether it was stored
                 await self._rest(error)
-                if self._is_other_store():
-                    raise Restart("the store was restored or recreated") from None
                 continue
+            except errors.OtherStore as error:
+                raise Restart(str(error)) from None
             except errors.CheckpointConflict as conflict:
                 self._learn(conflict.position, conflict.epoch)
                 if self.stored == checkpoint.if_position:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Any, Protocol
 
 from . import _errors as errors
@@ -71,27 +71,39 @@ class Projection(Consumer):
         try:
             while self._turns[0] is not turn:
                 await self.io.sleep(TURN_SECONDS)
-            manager = await self.store._result_of(self.model.transaction())
-            if not hasattr(manager, "__aenter__"):
-                with manager as tx:
+            failure = None
+            async with AsyncExitStack() as stack:
+                tx = await self._begin(stack)
+                try:
                     yield tx
-            elif self.io.suspends:
-                async with manager as tx:
-                    yield tx
-            else:
-                raise TypeError("Client was given an async transaction: use AsyncClient instead")
+                except BaseException as error:
+                    failure = error
+                    raise
+            if failure is not None:  # the context manager has suppressed it
+                raise failure
         finally:
             self._turns.remove(turn)
 
+    async def _begin(self, stack: AsyncExitStack) -> Any:
+        manager = self.model.transaction()
+        if not hasattr(manager, "__aenter__"):  # many are also awaitable, with another meaning
+            manager = await self._result_of(manager)
+        if hasattr(manager, "__aenter__"):
+            if self.io.suspends:
+                return await stack.enter_async_context(manager)
+            if not hasattr(manager, "__enter__"):
+                raise TypeError("Client was given an async transaction: use AsyncClient instead")
+        return stack.enter_context(manager)
+
     async def _load(self, tx: Any) -> str:
-        bookmark = await self.store._result_of(self.model.load(tx))
-        if not isinstance(bookmark, str) or (bookmark and not BOOKMARK.fullmatch(bookmark)):
+        bookmark = await self._result_of(self.model.load(tx))
+        if not isinstance(bookmark, str):
             raise TypeError(f"load() of '{self.name}' returned {bookmark!r}: expected the saved bookmark, or ''")
         return bookmark
 
     async def _save(self, tx: Any, old: str, new: str) -> None:
         """Replace the bookmark. Raises Restart if another writer has changed it."""
-        saved = await self.store._result_of(self.model.save(tx, old, new))
+        saved = await self._result_of(self.model.save(tx, old, new))
         if not isinstance(saved, int):
             raise TypeError(f"save() of '{self.name}' returned {saved!r}: expected whether it replaced the bookmark")
         if saved:
@@ -117,7 +129,6 @@ class Projection(Consumer):
                 raise
             except Exception as error:
                 await self._failed(error, None, attempt)
-        await self._store()
 
     async def _take_over(self) -> None:
         if not self.cluster_id:  # the node had not joined its cluster when this client connected
@@ -127,6 +138,8 @@ class Projection(Consumer):
         async with self._transaction() as tx:
             old = await self._load(tx)
         found = BOOKMARK.fullmatch(old)
+        if old and not found:
+            raise ValueError(f"read model '{self.name}' has the invalid bookmark {old!r}: call rebuild({self.name!r})")
         position = int(found[2]) if found else 0
         if found and (found[1] != self.cluster_id or position > await self.store.head()):
             raise errors.OtherStore(
@@ -159,7 +172,7 @@ class Projection(Consumer):
             try:
                 async with self._transaction() as tx:
                     await self._save(tx, await self._load(tx), "")
-                    await self.store._result_of(self.model.reset(tx))
+                    await self._result_of(self.model.reset(tx))
                 break
             except Restart:
                 pass  # the active instance committed in between
@@ -168,6 +181,7 @@ class Projection(Consumer):
             try:
                 if found.position:
                     await self.store.checkpoint_put(self.name, 0, epoch=found.epoch)
+                self._verify_at = 0.0  # an instance in this program need not wait for its next check
                 return
             except errors.CheckpointConflict:
                 pass  # it was claimed in between
@@ -214,7 +228,7 @@ class Projection(Consumer):
         """Apply a notification or events in one transaction, which ends early on stop() and after about a second."""
         assert self._bookmark is not None
         self._applying = None
-        result_of, apply, now = self.store._result_of, self.model.apply, self.io.now
+        result_of, apply, now = self._result_of, self.model.apply, self.io.now
         async with self._transaction() as tx:
             await self._save(tx, self._bookmark, self._bookmark_at(position))
             if life is not None:

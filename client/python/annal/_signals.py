@@ -27,6 +27,18 @@ def _end(number: int, _frame: FrameType | None) -> None:
         stop()
 
 
+def _leave_parent() -> None:
+    """A forked child runs none of its parent's consumers, so SIGTERM must end it."""
+    global _running, _came
+    _running, _came = [], False
+    if signal.getsignal(signal.SIGTERM) is _end:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_leave_parent)
+
+
 @contextmanager
 def ended_by_signal(stop: Callable[[], None]) -> Iterator[None]:
     """Only the main thread can hear signals: elsewhere this does nothing."""
@@ -35,11 +47,12 @@ def ended_by_signal(stop: Callable[[], None]) -> Iterator[None]:
         return
     if signal.getsignal(signal.SIGTERM) is signal.SIG_DFL and not _came:
         signal.signal(signal.SIGTERM, _end)
-    _running.append(stop)
+    running = _running  # a fork replaces it
+    running.append(stop)
     try:
         yield
     finally:
-        _running.remove(stop)
+        running.remove(stop)
         if not _running and signal.getsignal(signal.SIGTERM) is _end:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
         if not _running and _came:

@@ -59,6 +59,7 @@ class NodeCase(unittest.TestCase):
         logger.addHandler(collector)
         self.addCleanup(logger.removeHandler, collector)
         self.logged = collector.lines
+        self.enterContext(mock.patch("annal._consumer.IDLE_SECONDS", 0.05))
         self.name = uuid4().hex
         self.stream = f"In-{self.name}"
         self.query = annal.query(streams=self.stream)

@@ -1,11 +1,13 @@
 """process(): the failure policy, checkpoints, claims and rewinds."""
 
 import asyncio
+import multiprocessing
 import signal
 import subprocess
 import sys
 import threading
 import time
+from unittest import mock
 
 from support import PATIENCE, NodeCase, in_thread
 
@@ -114,6 +116,66 @@ class FailureTest(ConsumerCase):
 
         self.assertRaises(ZeroDivisionError, asyncio.run, work())
 
+    def test_a_handler_that_awaits_a_cancelled_task_has_failed(self):
+        last = self.append(1, 2)
+
+        async def handler(event):
+            task = asyncio.create_task(asyncio.sleep(0))
+            if event.data == 1:
+                task.cancel()
+            await task
+
+        async def work():
+            async with annal.AsyncClient(self.url) as store:
+                store.process(self.name, self.query, on_error="skip")(handler)
+                running = asyncio.create_task(store.run())
+                await store.checkpoint_wait(self.name, last)
+            await running
+
+        asyncio.run(work())
+        self.assertEqual([self.stream in line for line in self.logged], [True])
+
+    def test_an_exit_or_a_failing_policy_is_logged_and_keeps_the_progress(self):
+        before = self.append(1)
+        self.append(2)
+        exiting = self.start(lambda event: sys.exit(3) if event.data == 2 else None, self.connect())
+        self.assertIsInstance(exiting.exception(PATIENCE), SystemExit)
+        self.assertIn(self.name, self.logged.pop())
+        failing = self.start(self.recorder(fail_at=2)[1], on_error=lambda *_: 1 / 0)
+        self.assertIsInstance(failing.exception(PATIENCE), ZeroDivisionError)
+        self.assertIn(self.stream, self.logged[0])
+        self.assertEqual(self.checkpoint().position, before)
+
+    def test_of_two_simultaneous_runs_one_is_rejected_and_the_other_works(self):
+        async def work():
+            async with annal.AsyncClient(self.url) as store:
+                store.process(self.name, self.query)(lambda event: None)
+                runs = asyncio.gather(store.run(), store.run(), return_exceptions=True)
+                await store.checkpoint_wait(self.name, last)
+            return [type(result) for result in await runs]
+
+        last = self.append(1)
+        self.assertEqual(asyncio.run(work()), [type(None), RuntimeError])
+
+    def test_a_handler_can_terminate_its_child_process(self):
+        context, codes = multiprocessing.get_context("fork"), []
+        started = context.Event()
+
+        @self.store.process(self.name, self.query)
+        def handler(_event):
+            child = context.Process(target=lambda: (started.set(), time.sleep(PATIENCE)))
+            child.start()
+            started.wait(PATIENCE)
+            child.terminate()
+            child.join()
+            codes.append(child.exitcode)
+            self.store.stop()
+
+        self.append(1)
+        self.addCleanup(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.SIG_DFL))
+        self.store.run()
+        self.assertEqual(codes, [-signal.SIGTERM])
+
     def test_invalid_options_are_rejected(self):
         for options in ({"on_error": "ignore"}, {"start": "now"}):
             self.assertRaises(ValueError, self.store.process, self.name, self.query, **options)
@@ -159,6 +221,7 @@ class ProgressTest(ConsumerCase):
         self.assertEqual(self.checkpoint().position, before)
 
     def test_progress_is_stored_in_the_middle_of_a_batch(self):
+        self.enterContext(mock.patch("annal._consumer.STORE_SECONDS", 0.1))
         last = self.append(*range(1000))
         self.start(lambda event: time.sleep(0.05))
         self.assertLess(self.store.checkpoint_wait(self.name, last - 999), last)
@@ -218,7 +281,28 @@ class ClaimTest(ConsumerCase):
         asyncio.run(work())
         self.assertEqual((renewals, len(list(self.store.read(f"Out-{self.name}")))), ([True], 1))
 
+    def test_a_handler_that_loses_the_claim_each_time_still_makes_progress(self):
+        self.short_claims()
+        calls = []
+
+        def handler(event):
+            """Lose the claim, as a handler does that holds the GIL for long while another instance waits."""
+            calls.append((event.data, self.checkpoint().position))
+            claim = self.store._client._consumers[self.name].claim
+            claim._end_renewals()
+            claim.held_until = 0
+            self.store.call("release", claim._names, write=True)
+            self.store.call("claim", {"consumer": self.name, "holder": "other", "ttl_ms": 1}, write=True)
+            return new(f"Out-{self.name}", "T") if event.data == 1 else None
+
+        first, second, last = self.append(1), self.append(2), self.append(3)
+        self.start(handler)
+        self.store.checkpoint_wait(self.name, last)
+        self.assertEqual(calls, [(1, 0), (2, first), (3, second)])
+        self.assertEqual(len(list(self.store.read(f"Out-{self.name}"))), 1)
+
     def test_a_frozen_instance_loses_its_claim_and_does_not_continue_its_batch(self):
+        self.short_claims()
         last = self.append(1, 2, 3)
         command = [sys.executable, "-c", FREEZES, self.url, self.name]
         with subprocess.Popen(command, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as frozen:

@@ -1,9 +1,11 @@
 """read_model(), with the SQLite example as the model."""
 
+import asyncio
 import sqlite3
+import subprocess
 import tempfile
 import threading
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from unittest import mock
 
 from support import PATIENCE, NodeCase, example, in_thread
@@ -118,6 +120,60 @@ class ReadModelTest(NodeCase):
         self.store.checkpoint_wait(self.name, self.charge("b", 4))
         self.assertEqual(self.owed(), {"b": 6})
 
+    def test_an_error_that_the_transaction_suppresses_is_still_a_failure(self):
+        class Suppressing(Owed):
+            @contextmanager
+            def transaction(self):
+                with suppress(KeyError), super().transaction() as tx:
+                    yield tx
+
+        before = self.charge("a", 1)
+        self.store.append(new(f"{self.stream}a", "Charged", {}))
+        self.assertIsInstance(in_thread(self.register(Suppressing).run).exception(PATIENCE), KeyError)
+        self.assertEqual((self.owed(), self.store.checkpoint_get(self.name).position), ({"a": 1}, before))
+
+    def test_a_transaction_can_also_be_awaitable_and_support_both_protocols(self):
+        class Both:
+            """Like the result of SQLAlchemy's engine.begin(), this must be entered instead of awaited."""
+
+            def __init__(self, inner):
+                self.inner = inner
+
+            def __await__(self):
+                raise AssertionError
+
+            def __enter__(self):
+                return self.inner.__enter__()
+
+            def __exit__(self, *error):
+                return self.inner.__exit__(*error)
+
+            async def __aenter__(self):
+                return self.__enter__()
+
+            async def __aexit__(self, *error):
+                return self.__exit__(*error)
+
+        class Model(Owed):
+            def transaction(self):
+                return Both(super().transaction())
+
+        async def work():
+            async with annal.AsyncClient(self.url) as store:
+                store.read_model(self.name, self.query, model)
+                running = asyncio.create_task(store.run())
+                await store.checkpoint_wait(self.name, last)
+            await running
+
+        model, last = Model(self.path), self.charge("a", 1)
+        self.addCleanup(model.database.close)
+        self.sql("UPDATE bookmarks SET value = 'invalid'")
+        blocking = self.register(Model)
+        self.assertRaises(ValueError, blocking.run)
+        blocking.rebuild(self.name)
+        asyncio.run(work())
+        self.assertEqual(self.owed(), {"a": 1})
+
     def test_a_stalled_instance_changes_nothing_when_it_resumes(self):
         stall, stalled, resume, applied = threading.Event(), threading.Event(), threading.Event(), []
 
@@ -146,19 +202,44 @@ class ReadModelTest(NodeCase):
         self.until(lambda: self.logged)
         self.assertEqual((applied, self.owed()), ([1], {"a": 3}))
 
-    def test_another_store_is_detected_and_nothing_is_wiped_until_a_rebuild(self):
-        store = self.register()
-        in_thread(store.run)
-        self.store.checkpoint_wait(self.name, self.charge("a", 1))
-        store.close()
-        other = self.register(url=self.enterContext(annal.testing.node()), on_error="retry")
-        last = self.charge("b", *[1] * (self.store.head() + 10), store=other)  # the old position exists there too
-        self.assertRaises(annal.OtherStore, other.run)
-        self.assertEqual(self.owed(), {"a": 1})
-        other.rebuild(self.name)
-        in_thread(other.run)
-        other.checkpoint_wait(self.name, last, timeout=PATIENCE)
-        self.assertEqual(list(self.owed()), ["b"])
+    def test_after_a_restore_a_read_model_waits_for_a_rebuild_and_a_process_drops_its_result(self):
+        client, peer = annal.testing._free_addresses(2)
+        self.enterContext(mock.patch("annal.testing._free_addresses", return_value=(client, peer)))
+        settings = {"node-id": "1", "cluster-name": "testing", "initial-members": f"1={peer}/{client}"}
+        settings |= {"client-listen": client, "client-advertise": client, "peer-listen": peer, "peer-advertise": peer}
+        url, backup = f"annal://{client}?timeout_ms={PATIENCE}000", self.path + ".annal"
+        handling, restored = threading.Event(), threading.Event()
+        store, worker = self.register(url=url, on_error="retry"), self.connect(url)
+
+        @worker.process("copies", self.query)
+        def copy(event):
+            handling.set()
+            restored.wait(PATIENCE)
+            return new("Copies-1", "T", event.stream[-1])
+
+        with annal.testing.node(settings):
+            with mock.patch("annal._claim.CLAIM_SECONDS", 3600):  # so that no renewal notices the restore
+                in_thread(worker.run)
+                store.checkpoint_wait("copies", 1)
+            running = in_thread(store.run)
+            store.call("backup", {"path": backup}, write=True)
+            store.checkpoint_wait(self.name, self.charge("a", 1, store=store))
+            self.assertTrue(handling.wait(PATIENCE))
+        settings["data-dir"] = self.path + ".restored"
+        flags = [part for name, value in settings.items() for part in (f"--{name}", value)]
+        subprocess.run([annal.testing.find_program(), "restore", backup, *flags], check=True, capture_output=True)
+        with annal.testing.node(settings), store, worker:
+            last = self.charge("b", *[1] * 10, store=self.connect(url))  # the old position exists there too
+            restored.set()
+            self.assertIsInstance(running.exception(PATIENCE), annal.OtherStore)
+            self.assertRaises(annal.OtherStore, store.run)
+            self.assertEqual(self.owed(), {"a": 1})
+            store.rebuild(self.name)
+            in_thread(store.run)
+            store.checkpoint_wait(self.name, last)
+            self.assertEqual(self.owed(), {"b": 10})
+            store.checkpoint_wait("copies", last)
+            self.assertEqual([event.data for event in store.read("Copies-1")], ["b"] * 10)
 
     def test_a_model_that_breaks_the_contract_is_an_error(self):
         self.assertRaises(TypeError, self.store.read_model, self.name, self.query, object())

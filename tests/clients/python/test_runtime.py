@@ -113,6 +113,8 @@ class RuntimeTest(NodeCase):
             async with annal.AsyncClient(url) as store:
                 return await store.head()
 
+        self.enterContext(mock.patch("annal._node.GREETING_SECONDS", 0.5))
+        self.enterContext(mock.patch("annal._subscription.ASKING_SECONDS", 0.5))
         url = f"annal://store.test:1?follow=off&timeout_ms={PATIENCE}000"
         with mock.patch("socket.getaddrinfo", look_up):
             store, follower = self.connect(url), self.connect(url)
