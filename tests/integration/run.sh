@@ -7,13 +7,12 @@ set -u -o pipefail
 cd "$(dirname "$0")/../.." || exit 1
 JOBS=${JOBS:-3} # the suites wait about as much as they compute
 
-# Makes one target, and fails if unittest or `node --test` reports a skipped test.
+# run.sh --suite TARGET: makes the target, and fails if unittest or `node --test` reports a skipped test in its log.
 if [ "$1" = --suite ]; then
-	make --no-print-directory "$2" 2>&1 | awk '
-		{ print; fflush() }
-		/^(OK|FAILED) \(.*skipped=|^(#|ℹ) skipped [1-9]/ { skipped = 1 }
-		END { if (skipped) print "ERROR: tests were skipped, which integration suites must not do"; exit skipped }'
-	exit
+	make --no-print-directory "$2" || exit
+	grep -qE '^OK \(.*skipped=|^(#|ℹ) skipped [1-9]' "build/integration/$2.log" || exit 0
+	echo "ERROR: tests were skipped, which integration suites must not do"
+	exit 1
 fi
 
 # shellcheck source=tests/suites.sh
