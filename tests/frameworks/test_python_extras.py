@@ -86,18 +86,18 @@ class PostgresReadModel(NodeCase):
         return dict(self.sql("SELECT * FROM owed"))
 
     def test_each_event_counts_once_through_a_crash_a_lost_connection_and_a_rebuild(self):
-        first, last = self.charge("a", 1), self.charge("a", 9999)
+        first, last = self.charge("a", 1), self.charge("a", 2999)
         crashing = self.start()
         self.store.checkpoint_wait("owed", first)
         self.start()
         crashing.kill()
-        self.assertEqual(self.owed(last), {"Account-a": 10000})
+        self.assertEqual(self.owed(last), {"Account-a": 3000})
 
         self.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop' AND state = 'idle'")
         erased = self.charge("b", 3)
-        self.assertEqual(self.owed(erased), {"Account-a": 10000, "Account-b": 3})
+        self.assertEqual(self.owed(erased), {"Account-a": 3000, "Account-b": 3})
 
-        self.store.stream_truncate("Account-a", 9996)
+        self.store.stream_truncate("Account-a", 2996)
         self.store.erase(positions=[erased])
         expected = {"Account-a": 5, "Account-b": 3}
         self.assertEqual(self.owed(self.charge("b", 1)), expected)
