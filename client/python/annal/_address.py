@@ -57,7 +57,9 @@ def _login(text: str) -> list[tuple[str, str]]:
 
 
 def _is_here(host: str) -> bool:
-    return host.startswith("127.") or host in ("::1", "localhost")
+    """A host name can start with "127." too, and resolve to any machine."""
+    loopback = re.fullmatch(r"127(\.(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)){1,3}", host, re.ASCII)
+    return bool(loopback) or host in ("::1", "localhost")
 
 
 def _without_login(url: str) -> str:

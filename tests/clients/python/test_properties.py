@@ -111,6 +111,12 @@ class UrlTest(unittest.TestCase):
             found = parse(url)
             self.assertEqual((*found[:4], dict(found.greeting)), fields)
 
+    def test_credentials_are_sent_unencrypted_only_to_a_loopback_address(self):
+        for host in ("127.0.0.1", "127.8.255.9", "127.1", "[::1]", "localhost"):
+            parse(f"annal://secret@{host}:1")
+        for host in ("127.example.test", "127.0.0.1.example.test", "127.0.0.256", "10.0.0.1"):
+            self.assertRaises(ValueError, parse, f"annal://secret@{host}:1")
+
     def test_an_unescaped_secret_is_accepted_or_rejected_without_being_shown(self):
         for dice in seeded(2000):
             secret = "SECRET".join("".join(dice.choices("@:/?&=,#% x", k=dice.randrange(3))) for _ in range(3))
