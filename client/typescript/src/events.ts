@@ -34,7 +34,7 @@ export type Upcasters<Events = AnyEvents> = { [Type in TypeOf<Events>]?: (data: 
 
 // ---- read ----
 
-/** A stored event of one type. It is a plain object. */
+/** A stored event of one type. Its fields are own properties, so it can be spread and cloned. */
 export interface EventOf<Type extends string, Data> {
   /** The event's position in the log: 1, 2, 3, … with gaps. */
   readonly position: number;

@@ -4,6 +4,7 @@ import { Encoder } from "@msgpack/msgpack";
 import { unpack } from "./unpack.js";
 
 export const MESSAGE_BYTES_MAX = 64 << 20; // more than any node sends
+const GUESS_BYTES_MAX = 1 << 20;
 export const REQUEST = 0;
 export const RESPONSE = 1;
 export const NOTIFICATION = 2;
@@ -50,6 +51,7 @@ export class Frames {
   private begin = 0; // of the message that is looked at
   private end = 0; // of what has come
   private at = 0; // the next value begins there
+  private lastSize = 0; // of the previous message; the next one is often as large, so it is copied only once
   private open = 1; // values that are still to come
 
   feed(data: Buffer): void {
@@ -61,7 +63,9 @@ export class Frames {
       this.end += data.length;
       return;
     } else {
-      const grown = Buffer.allocUnsafeSlow(2 * (left + data.length));
+      const grown = Buffer.allocUnsafeSlow(
+        Math.max(2 * (left + data.length), Math.min(this.lastSize + data.length, GUESS_BYTES_MAX)),
+      );
       this.buffer.copy(grown, 0, this.begin, this.end);
       data.copy(grown, left);
       this.buffer = grown;
@@ -81,6 +85,7 @@ export class Frames {
     }
     if (this.at > this.end) return undefined;
     const message = unpack(this.buffer, this.begin);
+    this.lastSize = this.at - this.begin;
     this.begin = this.at;
     this.open = 1;
     if (!Array.isArray(message) || message.length !== (message[0] === RESPONSE ? 4 : 3)) {

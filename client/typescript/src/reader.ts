@@ -1,38 +1,80 @@
 /**
- * Turns events from the wire into plain objects: JSON, then the upcaster, then the codec.
+ * Turns events from the wire into objects: JSON, then the upcaster, then the codec.
  *
  * A payload that cannot be decoded never fails the read. Its property throws when it is accessed instead, so the other
  * events, and the other fields of that event, stay usable.
  */
 
 import { type Codec, checkCodec, decode } from "./codecs.js";
-import type { RawEvent, StoredEvent } from "./events.js";
+import type { EventOf, RawEvent, StoredEvent } from "./events.js";
 import { idFromBytes } from "./ids.js";
 import { entriesOf, exact } from "./options.js";
 import { NOT_JSON, notJson, parseJson } from "./payload.js";
 
 type Upcaster = (data: unknown) => unknown;
-type Event = { -readonly [Name in keyof StoredEvent]: StoredEvent[Name] };
 
-function describe(event: Event): string {
-  return `event ${event.position} (${event.type}, ${event.stream} ${event.version})`;
-}
+/**
+ * Every field is an own property, so copies are complete. The methods are inherited, because defining them on each
+ * object as non-enumerable properties would cost a subscription a tenth of its throughput.
+ */
+class Event implements EventOf<string, unknown> {
+  readonly position: number;
+  readonly version: number;
+  readonly created: Date;
+  readonly createdNs: bigint;
+  readonly id: string;
+  readonly stream: string;
+  readonly category: string;
+  readonly type: string;
+  data: unknown;
+  readonly dataBytes: Uint8Array;
+  readonly metadata: unknown;
+  readonly metadataBytes: Uint8Array;
+  readonly tags: readonly string[];
+  readonly erased: boolean;
 
-const TO_JSON: PropertyDescriptor = {
-  writable: true,
-  configurable: true,
-  value(this: Event) {
+  constructor(raw: RawEvent, category: string, createdNs: bigint, createdMs: number, erased: boolean) {
+    this.position = exact(raw[0], "the position");
+    this.version = exact(raw[1], "the version");
+    this.created = new Date(createdMs);
+    this.createdNs = createdNs;
+    this.id = idFromBytes(raw[3]);
+    this.stream = raw[4];
+    this.category = category;
+    this.type = raw[5];
+    this.data = parseJson(raw[6]);
+    this.dataBytes = raw[6];
+    this.metadata = parseJson(raw[7]);
+    this.metadataBytes = raw[7];
+    this.tags = raw[8];
+    this.erased = erased;
+  }
+
+  toString(): string {
+    return `event ${this.position} (${this.type}, ${this.stream} ${this.version})`;
+  }
+
+  /** Returns what JSON.stringify() and console.log() show. */
+  toJSON(): object {
     const { position, version, created, id, stream, type, data, metadata, tags, erased } = this;
     return { position, version, created, id, stream, type, data, metadata, tags, ...(erased && { erased }) };
-  },
-};
+  }
+
+  [Symbol.for("nodejs.util.inspect.custom")](): unknown {
+    try {
+      return this.toJSON();
+    } catch {
+      return this.toString();
+    }
+  }
+}
 
 /** Binary payloads are valid, so the property is hidden from copies instead of making them throw. */
 function binary(name: string): PropertyDescriptor {
   return {
     enumerable: false,
     get(this: Event) {
-      throw notJson(`the ${name} of ${describe(this)}`);
+      throw notJson(`the ${name} of ${this}`);
     },
   };
 }
@@ -80,23 +122,7 @@ export class EventReader {
       this.createdNs = BigInt(raw[2]);
       this.createdMs = Number(this.createdNs / 1_000_000n);
     }
-    const event: Event = {
-      position: exact(raw[0], "the position"),
-      version: exact(raw[1], "the version"),
-      created: new Date(this.createdMs),
-      createdNs: this.createdNs,
-      id: idFromBytes(raw[3]),
-      stream: this.stream,
-      category: this.category,
-      type: raw[5],
-      data: parseJson(raw[6]),
-      dataBytes: raw[6],
-      metadata: parseJson(raw[7]),
-      metadataBytes: raw[7],
-      tags: raw[8],
-      erased,
-    };
-    Object.defineProperty(event, "toJSON", TO_JSON);
+    const event = new Event(raw, this.category, this.createdNs, this.createdMs, erased);
     if (event.metadata === NOT_JSON) Object.defineProperty(event, "metadata", BINARY_METADATA);
     if (event.data === NOT_JSON) Object.defineProperty(event, "data", BINARY_DATA);
     else if (this.converts && !(erased && event.dataBytes.length === 0)) this.convert(event);
@@ -108,7 +134,7 @@ export class EventReader {
     const codec = this.codecs.get(event.type);
     try {
       if (upcaster) event.data = upcaster(event.data);
-      if (codec) event.data = decode(codec, event.data, `the data of ${describe(event)}`);
+      if (codec) event.data = decode(codec, event.data, `the data of ${event}`);
     } catch (error) {
       this.reject(event, error);
       return;

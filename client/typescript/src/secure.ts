@@ -67,7 +67,8 @@ function machineCertificates(): string[] {
   const builtIn = getCACertificates
     ? ["default", "system"].flatMap((type) => getCACertificates(type))
     : tls.rootCertificates;
-  return [...new Set([...builtIn, ...files.flatMap((path) => orNone(() => certificatesIn(path)))])];
+  const all = [...builtIn, ...files.flatMap((path) => orNone(() => certificatesIn(path)))];
+  return [...new Map(all.map((text) => [text.replace(/\s/g, ""), text])).values()]; // the sources wrap lines differently
 }
 
 const OTHER_CLUSTER = "ANNAL_OTHER_CLUSTER";

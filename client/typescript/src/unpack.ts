@@ -12,7 +12,7 @@ const CACHED_BYTES_MAX = 64;
 /** The last string of each length, with its bytes. Keys, event types and stream names repeat often. */
 const recent = Array.from({ length: CACHED_BYTES_MAX + 1 }, (_, size) => ({
   text: "\0".repeat(size),
-  bytes: new Uint8Array(size),
+  bytes: new DataView(new ArrayBuffer(size)),
 }));
 
 class Unpacker {
@@ -53,15 +53,16 @@ class Unpacker {
   }
 
   private string(size: number): string {
-    const { bytes } = this;
+    const { bytes, view } = this;
     const at = this.take(size);
     const cached = recent[size];
     if (cached === undefined) return bytes.toString(undefined, at, at + size);
     const known = cached.bytes;
     let same = 0;
-    while (same < size && known[same] === bytes[at + same]) same++;
+    while (same + 4 <= size && known.getInt32(same, true) === view.getInt32(at + same, true)) same += 4;
+    while (same < size && known.getUint8(same) === bytes[at + same]) same++;
     if (same < size) {
-      for (; same < size; same++) known[same] = bytes[at + same] as number;
+      for (; same < size; same++) known.setUint8(same, bytes[at + same] as number);
       cached.text = bytes.toString(undefined, at, at + size);
     }
     return cached.text;

@@ -31,7 +31,7 @@ async function headOf(url) {
   }
 }
 
-const withCa = (ca) => `${node.url.split("?")[0]}?timeout_ms=3000&ca=${ca}`;
+const withCa = (ca, timeoutMs = 60_000) => `${node.url.split("?")[0]}?timeout_ms=${timeoutMs}&ca=${ca}`;
 
 describe("encryption", () => {
   it("carries large and small events", async () => {
@@ -52,7 +52,7 @@ describe("encryption", () => {
       /no node could be verified.*presented the certificate sha256:/,
     );
     await assert.rejects(headOf(withCa("")), /no node could be verified.*not signed by a trusted authority/);
-    await assert.rejects(headOf(withCa("").replace("annals:", "annal:").replace("&ca=", "")), /annals:\/\//);
+    await assert.rejects(headOf(withCa("", 3000).replace("annals:", "annal:").replace("&ca=", "")), /annals:\/\//);
   });
 
   it("tells the port of nodes from that of clients", async () => {

@@ -17,7 +17,9 @@ describe("events and results", () => {
   it("can be copied and sent as JSON", async () => {
     const appended = await test.store.append(event({ total: 3 }, { metadata: { by: "me" } }));
     const [read] = await stored();
-    assert.deepEqual({ ...read }, read);
+    const fields =
+      "position version created createdNs id stream category type data dataBytes metadata metadataBytes tags erased";
+    assert.deepEqual({ ...read }, Object.fromEntries(fields.split(" ").map((name) => [name, read[name]])));
     assert.deepEqual(
       [structuredClone(read).data, JSON.parse(JSON.stringify(read)).metadata],
       [read.data, read.metadata],
