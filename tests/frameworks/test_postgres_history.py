@@ -4,6 +4,7 @@ import os
 import random
 import signal
 import subprocess
+import threading
 import unittest
 from unittest import mock
 
@@ -12,7 +13,7 @@ from test_postgres import EMMETT, ID, MARTEN, MESSAGE_DB, Case
 
 import annal
 from annal.postgres import __main__ as program
-from annal.postgres import _table
+from annal.postgres import _in, _source, _table
 
 PLAIN = "CREATE TABLE events (global_position bigint, stream text, type text)"
 VERSIONED = "CREATE TABLE events (global_position bigint, stream text, version int, type text)"
@@ -77,6 +78,50 @@ class Source(HistoryCase):
         self.run_it("export", "--table", "history")
         self.assertEqual(session(), before)
         self.assertEqual([event[1] for event in self.stored()], [1, 2, 3, 4, 5, 6, 7])
+
+    def has_lock_waiter(self):
+        return self.sql.execute("SELECT FROM pg_locks WHERE NOT granted").fetchone() is not None
+
+    def test_the_import_makes_way_for_a_schema_change(self):
+        self.sql.execute(PLAIN)
+        self.insert(*((n, "Order-1", f"T{n}") for n in (1, 2, 3)))
+        admin = self.enterContext(psycopg.connect(self.database, autocommit=True))
+        change = threading.Thread(target=admin.execute, args=["ALTER TABLE events ADD remark text"])
+        append, waiting = _in.Importer._append, []
+
+        def append_during_the_change(importer, batch):
+            if change.ident is None:
+                change.start()
+                self.wait_for(self.has_lock_waiter)
+            waiting.append(self.has_lock_waiter())
+            append(importer, batch)
+
+        self.enterContext(mock.patch.object(_in.Importer, "_append", append_during_the_change))
+        self.enterContext(mock.patch.object(_in, "APPEND_EVENTS", 1))
+        self.enterContext(mock.patch.object(_source, "YIELD_SECONDS", 0))
+        self.addCleanup(signal.signal, signal.SIGINT, signal.default_int_handler)
+        with mock.patch("sys.stderr"):
+            self.assertEqual(program.main(["import", self.database]), 0)
+        change.join()
+        self.assertEqual(waiting, [True, False, False])
+        self.assertEqual([event[2] for event in self.stored()], ["T1", "T2", "T3"])
+
+    def test_a_table_that_is_being_rewritten_does_not_look_empty(self):
+        self.sql.execute(PLAIN)
+        self.insert((1, "Order-1", "Placed"))
+        with self.sql.transaction():
+            self.sql.execute("ALTER TABLE events ALTER global_position TYPE int")
+            process = self.start("import", self.database, "--dry-run")
+            self.wait_for(self.has_lock_waiter)
+        self.assertIn("1 event in 1 stream", self.finish(process))
+
+    def test_a_role_that_can_read_only_some_columns(self):
+        self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD address text; CREATE ROLE analyst LOGIN")
+        self.sql.execute("GRANT SELECT (global_position, stream, type) ON events TO analyst")
+        self.insert((1, "Order-1", "Placed", "private"))
+        self.database = self.database.replace("annal@", "analyst@")
+        self.run_it("import")
+        self.assertEqual(self.history(), [("Order-1", 1, "Placed")])
 
     def test_a_condition_cannot_write(self):
         self.sql.execute(f"{PLAIN}; CREATE SEQUENCE numbers")
@@ -144,6 +189,14 @@ class Streams(HistoryCase):
         self.sql.execute(f"{VERSIONED}; ALTER TABLE events ADD shop int")
         self.insert((1, "Order-1", 1, "A", 1), (2, "Order-1", 1, "B", 2))
         self.reject("--map COLUMN=tenant")
+
+    def test_a_table_without_versions_continues_a_stream_only_with_later_events(self):
+        self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD created timestamptz")
+        self.store.append(annal.new("Shop-1", "Opened"))  # all imported events get this later timestamp
+        self.insert(*((n, "Order-1", f"T{n}", f"202{n}-01-01") for n in (1, 2, 3, 4)))
+        for name, rows, code in (("a", "1", 0), ("b", "3, 4", 0), ("c", "2", 1)):
+            self.run_it("import", "--name", name, "--where", f"global_position IN ({rows})", code=code)
+        self.assertEqual([event.type for event in self.store.read("Order-1")], ["T1", "T3", "T4"])
 
     def test_renaming_cannot_merge_streams(self):
         self.sql.execute(PLAIN)
@@ -275,6 +328,17 @@ class Layouts(HistoryCase):
         self.run_it("import")
         self.assertEqual([event[2] for event in self.stored()], ["B"])
 
+    def test_an_import_that_did_not_keep_the_tenant_continues_with_the_named_option(self):
+        self.sql.execute(MARTEN_9)
+        into = "mt_events (seq_id, stream_id, version, type, tenant_id)"
+        self.insert((1, "cart-1", 1, "A", "*DEFAULT*"), (2, "cart-2", 1, "B", "north"), into=into)
+        self.run_it("import", "--map", "tenant_id=")  # stores what release cc85f2b stored
+        self.insert((3, "cart-2", 2, "C", "north"), into=into)
+        self.assertIn("add --map tenant_id=", self.run_it("import", code=1))
+        self.assertEqual(self.store.count(), 2)
+        self.run_it("import", "--map", "tenant_id=")
+        self.assertEqual(self.store.count(), 3)
+
     def test_emmett_partitions_and_archived_messages(self):
         self.sql.execute(EMMETT)
         for number, (partition, archived) in enumerate((("a", True), ("a", False), ("b", False))):
@@ -342,6 +406,16 @@ class Verification(HistoryCase):
         self.insert((4, "Order-2", 3, "D"))
         self.run_it("import", code=1)
         self.assertEqual([event[2] for event in self.stored()], ["C", "D"])
+
+    def test_an_erased_event_stays_erased_and_does_not_stop_later_rows(self):
+        self.sql.execute(MARTEN_9)
+        into = "mt_events (seq_id, stream_id, version, type, tenant_id)"
+        self.insert((1, "cart-1", 1, "A", "north"), into=into)
+        self.run_it("import")
+        self.store.erase(stream="cart-1", versions=[1], fields=["data", "metadata"])
+        self.insert((2, "cart-1", 2, "B", "north"), into=into)
+        self.assertIn("1 event erased in annal", self.run_it("import", code=1))
+        self.assertEqual([event.metadata for event in self.store.read()], [None, {"tenant_id": "north"}])
 
     def test_other_options_cannot_continue_an_import(self):
         self.sql.execute(PLAIN)

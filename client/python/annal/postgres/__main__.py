@@ -108,10 +108,13 @@ def run_import(connection: psycopg.Connection[Any], options: argparse.Namespace)
     columns, types, categories = options.map, options.rename_type, options.rename_category
     wanted = (options.table, columns, options.keep, options.where, options.category, types, categories, options.name)
     source = Source(connection)
-    with source.snapshot():
-        if options.follow and source.value("SELECT pg_is_in_recovery()"):
+    if source.value("SELECT pg_is_in_recovery()"):
+        if options.follow:
             raise Failure("--follow requires the primary server, because a replica cannot see open transactions")
-        table = Table(source, Layout(source, Options(*wanted)))
+        say("this server is a replica, which may lag: before the cutover, run the command against the primary")
+    table = Table(source, Layout(source, Options(*wanted)))
+    source.locked_table = table.layout.table if table.layout.lockable else None
+    with source.snapshot():
         table.survey()
         if options.dry_run:
             _in.print_plan(table)

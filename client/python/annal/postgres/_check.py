@@ -32,6 +32,7 @@ EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MISSING = "missing from annal"
 SKIPPED = "missing from annal, which has later events of the stream"
 DELETED = "deleted in annal"
+ERASED = "erased in annal"
 EXTRA = "only in annal"
 HIDDEN = "archived in PostgreSQL but readable in annal"
 MISORDERED = "out of order"
@@ -68,6 +69,7 @@ class StoredEvent(NamedTuple):
     position: int
     version: int
     content: Content
+    erased: bool
 
 
 class Tip(NamedTuple):
@@ -92,6 +94,8 @@ class Report:
         self.newer = 0
         """Rows after the position up to which the table was compared."""
         self.renumbered: set[str] = set()
+        self.unkept: set[str] = set()
+        """Columns that belong in the metadata, but that a stored event lacks."""
         self.hidden = self.later_times = self.spare_ids = self.other_events = self.overtaken = 0
         self.digests: dict[str, dict[str, Any]] = {}
 
@@ -226,22 +230,29 @@ class _Check:
 
     def _load(self, streams: set[str]) -> None:
         self.stored.update({stream: {} for stream in streams})
-        request = {"query": [{"streams": sorted(streams)}], "limit": 10000, "consistency": "linearizable"}
+        request = {
+            "query": [{"streams": sorted(streams)}],
+            "limit": 10000,
+            "marks": True,
+            "consistency": "linearizable",
+        }
         while True:
             page = self.store.call("read_all", request, timeout=CALL_SECONDS)
             if page.get("narrowed"):
                 raise Failure("cannot verify the import: the token needs the read grant for all imported streams")
+            erased = set(page.get("erased", ()))
             for position, version, created, id, stream, type, data, metadata, tags, *_ in page["events"]:
                 content = Content(type, _hash(data), metadata, sorted(tags), created)
-                self.stored[stream][bytes(id)] = StoredEvent(position, version, content)
+                self.stored[stream][bytes(id)] = StoredEvent(position, version, content, position in erased)
             if page["end"]:
                 return
             request["from"] = page["next"]
 
-    def prefetch(self, rows: Iterator[SourceRow], progress: Progress) -> Iterator[SourceRow]:
+    def prefetch(self, source: Source, rows: Iterator[SourceRow], progress: Progress) -> Iterator[SourceRow]:
         """Yields the rows, each after the events of its stream were loaded."""
         current = ""
         while chunk := list(itertools.islice(rows, CHUNK_ROWS)):
+            source.yield_to_others()
             self.stored = {name: events for name, events in self.stored.items() if name == current}
             streams = {row.stream for row in chunk if _can_exist(row.stream)} - self.stored.keys()
             if streams:
@@ -260,6 +271,7 @@ class _Check:
                 self.report.later_times += 1
             if has_spare_id and "original_id" not in wanted:
                 found.pop("original_id", None)
+            self.report.unkept.update(name for name in row.kept if name not in found and not event.erased)
             if any(wanted.setdefault(name, value) != value for name, value in row.kept.items()):
                 wanted = [wanted, row.kept]
         elif row.kept:
@@ -276,6 +288,17 @@ class _Check:
             return 0
         return 0 if info["count"] else int(info["version"])
 
+    def _can_follow(self, row: SourceRow, earlier: list[StoredEvent]) -> bool:
+        """Whether a table without versions continues these events, instead of repeating or overlapping them."""
+        if row.version is not None or self.layout.tenant:
+            return False
+        if row.content.timestamp is None:
+            return (row.content.type, row.content.data) != (earlier[0].content.type, earlier[0].content.data)
+        last = earlier[-1].content
+        metadata = _parse(last.metadata)
+        original = metadata.get("original_created") if isinstance(metadata, dict) else None
+        return row.content.timestamp > (original if isinstance(original, int) else last.timestamp or 0)
+
     def check_stream(self, rows: Iterator[SourceRow], name: str) -> None:
         report, events = self.report, self.stored.get(name, {})
         problems: Counter[str] = Counter()
@@ -284,6 +307,7 @@ class _Check:
         last_missing: SourceRow | None = None
         first_missing: int | None = None
         first: StoredEvent | None = None
+        first_row: SourceRow | None = None
         tip: Tip | None = None
         shifts: set[int] = set()
         has_gaps, previous = False, None
@@ -297,6 +321,7 @@ class _Check:
                 if event is not None and tip is not None:
                     tip = tip._replace(version=event.version)
                 continue
+            first_row = first_row or row
             has_gaps |= previous is not None and row.version != previous + 1
             previous = row.version
             if event is None:
@@ -314,6 +339,8 @@ class _Check:
             wanted, found = self._comparable(row, event, has_spare_id)
             if wanted == found:
                 report.equal += 1
+            elif event.erased:
+                problems[ERASED] += 1
             else:
                 problems.update(f"with different {key}" for key, a, b in zip(Content._fields, wanted, found) if a != b)
             problems[MISORDERED] += tip is not None and event.version < tip.version
@@ -330,6 +357,10 @@ class _Check:
         if last_missing is not None and tip is None and (version := self._deleted_up_to(name)):
             report.tips[name] = Tip(last_missing.origin, last_missing.order, version)
             problems[DELETED], missing = missing, 0
+        earlier = [event for event in events.values() if first is None or event.version < first.version]
+        continues = False
+        if first_row is not None and earlier and (continues := self._can_follow(first_row, earlier)):
+            report.tips[name] = Tip(first_row.origin, first_row.order - 1, earlier[-1].version)
         problems[MISSING] += missing
         if first_missing is not None and (report.first_missing is None or first_missing < report.first_missing):
             report.first_missing = first_missing
@@ -339,8 +370,8 @@ class _Check:
             problems["with different version"] += count
         if first is not None and tip is not None:
             report.tips[name] = tip
-            # Other events can follow the imported ones, and can precede them if the table's versions say so.
-            start = first.version if shifts and shifts <= {0, 1} else 0
+            # Other events can follow the imported ones, and can precede them if the table continues the stream.
+            start = first.version if continues or (shifts and shifts <= {0, 1}) else 0
             problems[EXTRA] += sum(start < event.version < tip.version for event in events.values())
             report.other_events += len(events) - problems[EXTRA]
         if count:
@@ -378,7 +409,7 @@ def check(source: Source, layout: Layout, store: Client, to: int, digests: bool 
         reader = _Reader(source, layout)
         progress = Progress("verified", source.value(reader.query(sql.SQL("count(*)"))))
         with source.scan(reader.sorted_query()) as raw:
-            rows = run.prefetch(map(reader.interpret, raw), progress)
+            rows = run.prefetch(source, map(reader.interpret, raw), progress)
             for (_, name), stream in itertools.groupby(rows, lambda row: (row.origin, row.stream)):
                 run.check_stream(stream, name)
     run.count_overtaken()

@@ -15,15 +15,16 @@ from __future__ import annotations
 import itertools
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime, timezone
-from typing import Any
+from typing import Any, TypeVar
 from uuid import UUID
 
 from .. import _errors as errors
 from .._client_blocking import Client
-from ._check import CALL_SECONDS, MISSING, SKIPPED, Report, Tip, check
+from ._check import CALL_SECONDS, ERASED, MISSING, SKIPPED, Report, Tip, check
 from ._say import Failure, Progress, counted, examples, say
+from ._source import Blocking
 from ._table import AHEAD_SECONDS, FIRST, LAST, Row, Table, add_members
 
 APPEND_EVENTS = 5000
@@ -33,6 +34,8 @@ GIVE_UP_SECONDS = 120.0  # without a response from any node
 POLL_SECONDS = 0.5
 RECOUNT_SHARE = 0.02  # of the time can be spent counting old rows to find late ones
 VERIFY_ROUNDS = 3
+
+T = TypeVar("T")
 
 
 class Conflict(Failure):
@@ -116,6 +119,7 @@ class Importer:
             except errors.Unavailable as error:
                 if time.monotonic() - started > GIVE_UP_SECONDS:
                     raise
+                self.table.source.yield_to_others()
                 say(f"{error}; retrying")
                 time.sleep(1)
 
@@ -214,6 +218,7 @@ class Importer:
                     self._append(batch)
                     progress.add(len(batch.created))
                     batch = Batch()
+                    self.table.source.yield_to_others()
                     if self.stopping:
                         self._stale = True  # the tips are ahead of annal
                         return
@@ -224,7 +229,14 @@ class Importer:
 
     def _reject_other_import(self, report: Report) -> None:
         """Stop if the checkpoint was stored for another table, or with options that give other events."""
-        if self._checkpoint and (report.streams_with("with different type") or (report.events and not report.equal)):
+        if self._checkpoint and (unkept := sorted(report.unkept - {*self.layout.options.keep})):
+            raise Failure(
+                f"{self.layout.name} was imported before without {', '.join(unkept)} in the metadata, as release"
+                f" cc85f2b did. To continue that import, add --map {','.join(f'{column}=' for column in unkept)}"
+            )
+        erased = sum(problems[ERASED] for problems in report.problems.values())
+        none_match = report.events > erased and not report.equal
+        if self._checkpoint and (report.streams_with("with different type") or none_match):
             raise Failure(
                 f"{self.layout.name} was imported before, up to position {self._checkpoint}, but annal's events do not"
                 " match these rows. Use the same table and options as before, or start a new import with --name NAME"
@@ -262,15 +274,24 @@ class Importer:
             progress.end()
         return progress.done
 
+    def _until_undisturbed(self, work: Callable[[], T]) -> T:
+        """Repeat the work whenever it had to make way for a schema change."""
+        while True:
+            try:
+                return work()
+            except Blocking as reason:
+                say(f"{reason}; continuing after it")
+                self._stale = True
+
     def catch_up(self, quiet: bool = False, final: bool = False) -> int:
         """Import the rows that the table has now. Returns their number."""
         to = self.table.settled(self.position, final)
         if not self._stale:
             try:
-                return self._pass(to, quiet)
+                return self._until_undisturbed(lambda: self._pass(to, quiet))
             except Conflict:
                 self._stale = True
-        return self._pass(to, quiet)
+        return self._until_undisturbed(lambda: self._pass(to, quiet))
 
     # ---- the whole import ----
 
@@ -288,7 +309,9 @@ class Importer:
     def verify(self, digests: bool) -> Report:
         """Compare both sides, and import any rows that turn out to have committed late."""
         for rounds_left in reversed(range(VERIFY_ROUNDS)):
-            report = check(self.table.source, self.layout, self.store, self.position, digests)
+            report = self._until_undisturbed(
+                lambda: check(self.table.source, self.layout, self.store, self.position, digests)
+            )
             if not rounds_left or not report.streams_with(MISSING):
                 break
             self._stale = True

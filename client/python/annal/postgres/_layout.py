@@ -157,6 +157,16 @@ class Layout:
         if self.marten:
             self._find_marten_tables(source, schema)
         self._reject_unmapped_payload()
+        self.readable: list[str] = source.value(
+            "SELECT ARRAY(SELECT name FROM unnest(%s::text[]) name WHERE has_column_privilege(%s, name, 'SELECT'))",
+            [list(self.types), self.table],
+        )
+        """The columns that this role may read."""
+        self.lockable: bool = source.value(
+            "SELECT relkind IN ('r', 'p') AND has_table_privilege(oid, 'SELECT') FROM pg_class"
+            " WHERE oid = %s::regclass",
+            [self.table],
+        )
 
     def _reject_unmapped_payload(self) -> None:
         if "data" in self.columns or "data_bytes" in self.columns:

@@ -146,9 +146,11 @@ class Table:
 
     def _selected(self, after: int, to: int) -> sql.Composed:
         """The rows that match --where, with the table's own columns."""
+        names = dict.fromkeys([*self.layout.readable, *self.layout.columns.values(), *self.layout.kept])
         return sql.SQL(
-            "(SELECT * FROM {table} t WHERE ({where}) AND {position} > {after} AND {position} <= {to})"
+            "(SELECT {columns} FROM {table} t WHERE ({where}) AND {position} > {after} AND {position} <= {to})"
         ).format(
+            columns=sql.SQL(", ").join(map(sql.Identifier, names)),
             table=sql.SQL(self.layout.table),
             where=sql.SQL(self.layout.options.where),
             position=sql.Identifier("t", self.layout.columns["position"]),
@@ -262,7 +264,8 @@ class Table:
         if one[0] != other[0] and "tenant" not in self.layout.columns:
             return Failure(
                 f"the tenants {one[0]} and {other[0]} both have a stream {name}: add the tenant to the stream names"
-                f" with --map {column}=tenant, or select one tenant with --where"
+                f" with --map {column}=tenant, or select one tenant with --where. If {column} does not separate"
+                f" tenants, use --map {column}="
             )
         first, second = ("/".join(part for part in origin if part) for origin in (one, other))
         return Failure(f"the streams {first} and {second} would both be named {name}: use other names or --where")
@@ -384,9 +387,12 @@ class Table:
 
         A row whose turn is beyond `to` must wait for an earlier version that is outside the range."""
         turn = "max(position) OVER (PARTITION BY tenant, category, stream ORDER BY version)"
+        disorder = f"SELECT EXISTS (SELECT FROM (SELECT position < {turn} AS early FROM annal_events) e WHERE early)"
+        if self._order != "version" or not self.source.value(self._events(disorder, after)):
+            turn = "position"  # an index can then replace two sorts of all payloads
         query = (
             "SELECT position, turn, tenant, category, stream, version, created, type, id, tags, kept, data, data_bytes,"
-            f" metadata, metadata_bytes FROM (SELECT *, {turn if self._order == 'version' else 'position'} AS turn"
+            f" metadata, metadata_bytes FROM (SELECT *, {turn} AS turn"
             f" FROM annal_events) e WHERE position <= {to} ORDER BY turn, version, tenant, category, stream"
         )
         with self.source.scan(self._events(query, after)) as found:
