@@ -2,8 +2,10 @@
 
 import gzip
 import json
+import os
 import random
 import re
+import resource
 import subprocess
 import time
 import unittest
@@ -11,7 +13,7 @@ import uuid
 
 import test_tool
 from case import OwnCase
-from cluster import program
+from cluster import Cluster, program
 from test_import import REFUSED, ImportCase, lines_of
 
 PAYLOADS = (
@@ -90,6 +92,25 @@ class OrderTest(ImportCase):
         self.refuse(lines_of(*events), ":2: out of order")
         self.assertEqual(self.types(stream), "A C")
 
+    def test_an_event_that_ends_up_after_its_distant_successor_fails_every_run(self):
+        _, (first, second) = self.events("A", "B")
+        _, others = self.interleaved(2100)  # more than one batch
+        for event in (first, second):
+            event["id"] = str(uuid.uuid4())
+        self.take(lines_of(second))
+        for _ in range(2):
+            self.bad(REFUSED, ":2102: out of order", "import", self.file(lines_of(first, *others, second)))
+
+    def test_a_distant_repetition_is_not_out_of_order(self):
+        stream, events = self.events("A", "B", "C")
+        _, others = self.interleaved(2100)
+        for event in events:
+            event["id"] = str(uuid.uuid4())
+        self.take(lines_of(events[0]))
+        for _ in range(2):
+            self.take(lines_of(*events, *others, *events[:2]))
+        self.assertEqual(self.types(stream), "A B C")
+
     def test_a_deleted_event_does_not_hide_a_changed_one(self):
         prefix, events = self.interleaved(4)
         for event in events:
@@ -120,6 +141,35 @@ class OrderTest(ImportCase):
             self.assertIn("NDJSON", self.good("export", path, "--stream", stream).err)
             with open(path, "rb") as file:
                 self.assertEqual(decode(file.read()), plain)
+
+    def test_an_export_that_cannot_be_written_fails_and_keeps_the_old_file(self):
+        stream, events = self.events("A")
+        self.take(lines_of({**events[0], "data": random.Random(1).randbytes(4000).hex()}))
+        for name in ("a.ndjson", "a.gz", "a.zst"):
+            path = self.file("before", name)
+            done = subprocess.run(
+                [program("annal"), "export", path, "--stream", stream],
+                env=self.environment(),
+                capture_output=True,
+                timeout=60,
+                restore_signals=False,  # SIGXFSZ stays ignored, so the write fails as on a full disk
+                preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (1000, 1000)),
+                check=False,
+            )
+            self.assertEqual(done.returncode, REFUSED, done)
+            self.assertEqual(os.listdir(os.path.dirname(path)), [name])
+            self.assertEqual(os.path.getsize(path), len("before"))
+
+    def test_an_export_without_a_leader_warns_and_saves_what_the_node_has(self):
+        cluster = Cluster(2)
+        self.addCleanup(cluster.close)
+        cluster.start()
+        self.good("append", "Order-1", "--type", "Placed", url=cluster.url())
+        url = "annal://" + cluster.leader().address
+        cluster.followers()[0].kill()
+        result = self.good("export", "-", "--timeout", 1000, url=url)
+        self.assertIn("may be missing", result.err)
+        self.assertEqual([event["type"] for event in result.lines()], ["Placed"])
 
 
 class FailoverTest(test_tool.Tool, OwnCase):

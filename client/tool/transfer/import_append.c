@@ -103,6 +103,10 @@ static void on_response(void *arg, enum annal_code code, const struct annal_appe
 		for (uint32_t i = 0; i < append->count; i++)
 			batch->events[batch->done + i].position = result->first_position + i;
 	} else {
+		for (uint32_t i = 0; i < append->writes_count; i++)
+			tool_order_appended(&import->order,
+					    span_of_string(append->writes[i].stream),
+					    result->first_position);
 		count_adjusted(import, result);
 		import->stored += append->count;
 		batch->done += append->count;

@@ -172,6 +172,14 @@ static void compare_next(struct import *import, const struct annal_event *stored
 		import_tell_bad(import, event->number, message);
 		return;
 	}
+	if (!tool_order_found(&import->order, batch_stream(batch, batch->done - 1),
+			      event->position)) {
+		batch->done--;
+		reject_next(import, "out of order",
+			    "the store has this event before an earlier line of its stream. Import "
+			    "the file into a store that has none of these events");
+		return;
+	}
 	import->duplicates++;
 	/* Exports of release 4bef205 have only microseconds. */
 	import->adjusted += stored != NULL && line->created_ns != 0 &&

@@ -6,10 +6,13 @@
 #include "base/map.h"
 #include "client/tool/transfer/line.h"
 
-/* Both maps are keyed by a hash of the stream's name. */
+/* The first three maps are keyed by a hash of the stream's name. */
 struct tool_order {
-	struct map numbers;  /* the number of events without an ID */
-	struct map versions; /* the highest version, plus one */
+	struct map numbers;   /* the number of events without an ID */
+	struct map versions;  /* the highest version, plus one */
+	struct map positions; /* the highest position of the stream's events so far */
+	struct map found; /* a bitmap of the positions that were found, keyed by position / 64 */
+	uint64_t first_appended; /* 0: nothing was appended */
 };
 
 void tool_order_init(struct tool_order *order);
@@ -19,5 +22,12 @@ uint64_t tool_order_number(struct tool_order *order, const char *stream);
 /* Returns -EINVAL if an earlier line of the stream had the same or a higher version. */
 int tool_order_check(struct tool_order *order, const struct tool_line *line, const char *stream,
 		     struct error *error);
+/* Records that events of the stream were appended, none of them before `position`. */
+void tool_order_appended(struct tool_order *order, struct span stream, uint64_t position);
+/*
+ * Records that a line is already stored. Returns false if the store has it before an earlier line
+ * of its stream, unless the line repeats an earlier one.
+ */
+bool tool_order_found(struct tool_order *order, const char *stream, uint64_t position);
 
 #endif
