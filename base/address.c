@@ -147,6 +147,9 @@ int address_resolve_to_listen(const struct address *address, const char *setting
 
 bool address_is_loopback(const struct address *address)
 {
-	return strncmp(address->host, "127.", 4) == 0 || strcmp(address->host, "::1") == 0 ||
-	       strcmp(address->host, "localhost") == 0;
+	struct in_addr ip;
+
+	if (inet_pton(AF_INET, address->host, &ip) == 1)
+		return ntohl(ip.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+	return strcmp(address->host, "::1") == 0 || strcmp(address->host, "localhost") == 0;
 }

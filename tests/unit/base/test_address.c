@@ -87,12 +87,35 @@ static void the_longest_host_has_255_bytes(void **state)
 	assert_non_null(strstr(error.message, "longer than 255 bytes"));
 }
 
+static void a_host_name_that_looks_like_loopback_is_not(void **state)
+{
+	static const struct {
+		const char *text;
+		bool is_loopback;
+	} cases[] = {{"127.0.0.1:1", true},
+		     {"127.3.2.1:1", true},
+		     {"[::1]:1", true},
+		     {"localhost:1", true},
+		     {"127.example.org:1", false},
+		     {"127.0.0.1.example.org:1", false},
+		     {"128.0.0.1:1", false}};
+	struct address address;
+	struct error error;
+
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		assert_int_equal(address_parse(cases[i].text, &address, &error), 0);
+		assert_int_equal(address_is_loopback(&address), cases[i].is_loopback);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(addresses_are_taken_apart_and_put_together_again),
 		cmocka_unit_test(what_is_no_address_is_refused_with_the_reason),
 		cmocka_unit_test(the_longest_host_has_255_bytes),
+		cmocka_unit_test(a_host_name_that_looks_like_loopback_is_not),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
