@@ -10,6 +10,7 @@
 
 #ifdef LLHTTP_VERSION_MAJOR
 #define http_should_keep_alive llhttp_should_keep_alive
+#define FRAMING_BYTES          (80 * KIB) /* in a row, as in http-parser */
 #endif
 
 static struct http_reader *reader_of(http_parser *parser)
@@ -216,25 +217,34 @@ static void init_parser(http_parser *parser)
 
 static size_t execute(struct http_reader *reader, const char *bytes, size_t size)
 {
+	size_t body_bytes = reader->request.body.size;
 	llhttp_errno_t status = llhttp_execute(&reader->parser, bytes, size);
 
 	if (status == HPE_PAUSED)
 		return (size_t)(llhttp_get_error_pos(&reader->parser) - bytes);
 	if (status != HPE_OK && reader->problem == NULL)
 		(void)refuse(reader, 400, llhttp_get_error_reason(&reader->parser));
+	/* llhttp skips any amount of whitespace and chunk extensions without a callback. */
+	reader->framing_bytes =
+		reader->request.body.size > body_bytes ? 0 : reader->framing_bytes + size;
+	if (reader->framing_bytes > FRAMING_BYTES && reader->problem == NULL)
+		(void)refuse(reader, 431, "a header or chunk extension is too long");
 	return size;
 }
 
-/* Percent-encodes the non-ASCII bytes of the request line. curl sends them unencoded in a query, and llhttp rejects that. */
+/*
+ * Rewrites two things that http-parser accepts and llhttp rejects: non-ASCII bytes in the request line, which curl sends in a
+ * query, and lines of the head that end without CR. llhttp 9.2 has an option for the latter, but it fails on the request line.
+ */
 static size_t parse(struct http_reader *reader, const char *bytes, size_t size)
 {
 	size_t taken = 0;
 
 	llhttp_resume(&reader->parser);
 	while (taken < size && !reader->whole && reader->problem == NULL) {
-		bool in_line =
-			!reader->in_body && reader->head_bytes == reader->request.target.size;
-		size_t end = in_line ? taken + 1 : size;
+		bool in_head = !reader->in_body;
+		bool in_line = in_head && reader->head_bytes == reader->request.target.size;
+		size_t end = in_head ? taken + 1 : size;
 		char escape[4];
 
 		if (in_line && !isascii(bytes[taken])) {
@@ -242,8 +252,11 @@ static size_t parse(struct http_reader *reader, const char *bytes, size_t size)
 			(void)execute(reader, escape, 3);
 			continue;
 		}
+		if (in_head && bytes[taken] == '\n' && !reader->after_cr)
+			(void)execute(reader, "\r", 1);
 		while (end < size && isascii(bytes[end]) && bytes[end] != '\n')
 			end++;
+		reader->after_cr = bytes[end - 1] == '\r';
 		taken += execute(reader, bytes + taken, end - taken);
 	}
 	return taken;
@@ -299,6 +312,8 @@ void http_reader_next(struct http_reader *reader)
 	reader->whole = false;
 	reader->begun = false;
 	reader->head_bytes = 0;
+	reader->framing_bytes = 0;
+	reader->after_cr = false;
 	reader->name_bytes = 0;
 	reader->in_value = false;
 }

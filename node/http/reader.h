@@ -67,6 +67,9 @@ struct http_reader {
 	uint64_t body_bytes_max;
 	unsigned status; /* of HTTP_READ_BAD */
 	const char *problem;
+	/* These are only for llhttp. */
+	size_t framing_bytes; /* since the request began or its body last grew */
+	bool after_cr;
 };
 
 void http_reader_init(struct http_reader *reader, uint64_t body_bytes_max);

@@ -95,6 +95,17 @@ class MessageTest(SharedCase):
                 response = self.talk(b"POST /v1/ping " + rest)
                 self.assertEqual((status_of(response), response.count(b"\r\nDate: ")), (status, 1))
 
+    def test_only_the_lines_of_the_head_may_end_without_cr(self):
+        self.assertEqual(status_of(self.talk(b"GET /livez HTTP/1.0\n\n")), 200)
+        head = b"POST /v1/ping HTTP/1.1\nHost: localhost\nTransfer-Encoding: chunked\n\n"
+        self.assertEqual(self.talk((head + b"2\r\n{}\r\n0\r\n\r\n") * 2).count(b" 200 OK"), 2)
+        self.assertEqual(status_of(self.talk(head + b"2\n{}\r\n0\r\n\r\n")), 400)
+
+    def test_whitespace_and_chunk_extensions_are_limited(self):
+        head = b"POST /v1/ping HTTP/1.1\r\nHost: localhost\r\n"
+        for endless in (b"Any:" + b" " * 100_000, b"Transfer-Encoding: chunked\r\n\r\n2;" + b"x" * 100_000):
+            self.assertEqual(status_of(self.talk(head + endless)), 431)
+
     def test_trailers_are_not_headers(self):
         request = b"POST /v1/ping HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n"
         for trailer in (b"Origin: https://other.example", b"Host: other.example"):
