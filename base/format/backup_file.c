@@ -157,8 +157,9 @@ static int add_hole(struct backup_chain *chain, struct span hole, struct error *
 	MP_UNPACK(numbers, hole);
 	uint64_t first, last, before, after;
 
-	if (mp_count(numbers) != 4 || !mp_u64(mp_at(numbers, 0), &first) || !mp_u64(mp_at(numbers, 1), &last) ||
-	    !mp_u64(mp_at(numbers, 2), &before) || !mp_u64(mp_at(numbers, 3), &after))
+	if (mp_count(numbers) != 4 || !mp_u64(mp_at(numbers, 0), &first) ||
+	    !mp_u64(mp_at(numbers, 1), &last) || !mp_u64(mp_at(numbers, 2), &before) ||
+	    !mp_u64(mp_at(numbers, 3), &after))
 		return error_set(error, -EBADMSG,
 				 "the data after position %" PRIu64
 				 " is neither a record nor a hole",

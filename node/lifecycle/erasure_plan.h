@@ -60,7 +60,7 @@ struct erasure_plan {
 
 	/* The steps. */
 	bool begun;
-	struct span left; /* of `wanted` */
+	struct span left;     /* of `wanted` */
 	struct buffer record; /* the event that is looked at */
 };
 

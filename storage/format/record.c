@@ -28,7 +28,8 @@ enum {
 /* Returns an upper bound for the size of the record. */
 static size_t check_fields(const struct record_fields *fields)
 {
-	size_t size = RECORD_STREAM_OFFSET + 5 * MP_WIDE_HEADER_BYTES + fields->stream.size + fields->type.size + fields->data.size + fields->metadata.size;
+	size_t size = RECORD_STREAM_OFFSET + 5 * MP_WIDE_HEADER_BYTES + fields->stream.size +
+		      fields->type.size + fields->data.size + fields->metadata.size;
 
 	ASSERT(fields->stream.size >= 1 && fields->stream.size <= RECORD_STREAM_BYTES_MAX);
 	ASSERT(fields->type.size >= 1 && fields->type.size <= LIMIT_TYPE_BYTES);
@@ -67,7 +68,8 @@ MP_PACKS void record_encode(struct buffer *buffer, const struct record_fields *f
 	msgpack_pack_bin_with_body(MP_PACKER(at), fields->metadata.data, fields->metadata.size);
 	msgpack_pack_array(MP_PACKER(at), fields->tag_count);
 	for (uint32_t i = 0; i < fields->tag_count; i++)
-		msgpack_pack_str_with_body(MP_PACKER(at), fields->tags[i].data, fields->tags[i].size);
+		msgpack_pack_str_with_body(MP_PACKER(at), fields->tags[i].data,
+					   fields->tags[i].size);
 	buffer->size += (size_t)(at - start);
 	ASSERT((size_t)(at - start) <= RECORD_BYTES_MAX && buffer->size <= buffer->capacity);
 }
