@@ -46,7 +46,7 @@ static void answer_unknown_method(struct request *request, struct span method)
 
 	text_copy_printable(method, name, sizeof name);
 	if (meant != NULL && meant[0] != '$') /* those are for nodes alone */
-		snprintf(message, sizeof message, "there is no method '%s': did you mean `%s`?",
+		snprintf(message, sizeof message, "there is no method '%s'; did you mean `%s`?",
 			 name, meant);
 	else
 		snprintf(message, sizeof message, "there is no method '%s'", name);
@@ -126,7 +126,7 @@ static bool has_too_many_values(struct request *request)
 		    mp_measure(raw, &values) == 0 || values <= LIMIT_TREE_VALUES)
 			continue;
 		request_answer_invalid(request, *name,
-				       "%s must have at most %u values in total, not %" PRIu64,
+				       "%s must contain at most %u values in total, not %" PRIu64,
 				       *name, LIMIT_TREE_VALUES, values);
 		return true;
 	}

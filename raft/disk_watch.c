@@ -58,7 +58,9 @@ static void warn_of_scarce(struct disk_watch *watch)
 	bool scarce = disk_watch_judge(watch->scarce, watch->found_bytes / 2, watch->floor_bytes);
 
 	if (scarce && !watch->scarce)
-		log_warn("disk", "free space is less than twice disk-free-bytes: free disk space",
+		log_warn("disk",
+			 "disk space is low: free space is less than twice disk-free-bytes; free "
+			 "up disk space",
 			 "path=%s free=%" PRIu64 " floor=%" PRIu64, watch->path, watch->found_bytes,
 			 watch->floor_bytes);
 	watch->scarce = scarce;
@@ -72,8 +74,8 @@ static void judge_reserve(struct disk_watch *watch)
 
 	if (exhausted && !watch->exhausted)
 		log_error("disk",
-			  "the disk reserve is exhausted: all writes are rejected until you free "
-			  "space",
+			  "the disk reserve is exhausted: all writes are rejected until disk space "
+			  "is freed",
 			  "path=%s free=%" PRIu64, watch->path, watch->found_bytes);
 	watch->exhausted = exhausted;
 }

@@ -71,7 +71,7 @@ void replica_compare_address(struct replica *replica)
 		 "this node's address differs from the one that the cluster has recorded",
 		 "known=%s/%s here=%s/%s do=\"%s%" PRIu64 " %s %s\"", known.peer, known.client,
 		 options->peer_advertise, options->client_advertise,
-		 replica->moves_itself ? "none, because a single node runs this command itself: "
+		 replica->moves_itself ? "no action is required; a single node automatically runs: "
 					 "annal cluster move "
 				       : "annal cluster move ",
 		 options->node_id, options->peer_advertise, options->client_advertise);

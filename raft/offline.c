@@ -55,7 +55,7 @@ static int make_raft_directory(const char *data_dir, char path[PATH_BYTES], stru
 {
 	path_in(data_dir, "raft", path);
 	if (mkdir(path, 0700) < 0 && errno != EEXIST)
-		return error_set_errno(error, errno, "create %s", path);
+		return error_set_errno(error, errno, "cannot create %s", path);
 	return 0;
 }
 
@@ -162,7 +162,8 @@ static int take_facts(struct offline *offline, struct error *error)
 				 ? manifest_decode(
 					   span_of(snapshot->bufs[0].base, snapshot->bufs[0].len),
 					   &facts->manifest, error)
-				 : error_set(error, -EBADMSG, "the snapshot contains no manifest");
+				 : error_set(error, -EBADMSG,
+					     "the raft snapshot contains no manifest");
 	}
 	if (status == 0 && offline->count > 0) {
 		facts->last_index = offline->start + offline->count - 1;
@@ -396,8 +397,8 @@ int offline_begin(struct offline *offline, const struct manifest *manifest, uint
 	if (status == 0)
 		status = put_snapshot(offline, manifest, index, term);
 	if (status != 0)
-		return error_set(error, -EIO, "create the log in %s: %s", offline->directory,
-				 offline->io.raft_io.errmsg);
+		return error_set(error, -EIO, "cannot create the raft log in %s: %s",
+				 offline->directory, offline->io.raft_io.errmsg);
 	return save_peers(offline, error);
 }
 

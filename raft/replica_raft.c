@@ -405,7 +405,7 @@ static void on_gone(void *arg, uint64_t peer)
 	/* Nodes that have the records, and room for new ones, try first. */
 	if (witness_runs(replica) || replica->disk.low)
 		after_ms += (int)replica->options.election_timeout_ms;
-	log_info("replica", "the leader is gone", "leader=%" PRIu64, peer);
+	log_info("replica", "lost the connection to the leader", "leader=%" PRIu64, peer);
 	uv_timer_start(&replica->campaign, on_campaign, (uint64_t)after_ms, 0);
 }
 

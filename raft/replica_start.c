@@ -42,10 +42,10 @@ static int lock_directory(struct replica *replica, struct error *error)
 
 	path_in(replica, "raft", path);
 	if (mkdir(path, 0700) < 0 && errno != EEXIST)
-		return error_set_errno(error, errno, "create %s", path);
+		return error_set_errno(error, errno, "cannot create %s", path);
 	replica->lock = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (replica->lock < 0)
-		return error_set_errno(error, errno, "open %s", path);
+		return error_set_errno(error, errno, "cannot open %s", path);
 	if (flock(replica->lock, LOCK_EX | LOCK_NB) < 0)
 		return error_set_errno(error, errno, "%s is in use by another process", path);
 	return 0;
@@ -80,7 +80,7 @@ static int forget_hardstate(struct replica *replica, struct error *error)
 	path_in(replica, "hardstate", path);
 	return unlink(path) == 0 || errno == ENOENT
 		       ? 0
-		       : error_set_errno(error, errno, "remove %s", path);
+		       : error_set_errno(error, errno, "cannot remove %s", path);
 }
 
 static int make_peers(struct replica *replica, const char *path, struct error *error)
@@ -95,8 +95,8 @@ static int make_peers(struct replica *replica, const char *path, struct error *e
 		return status;
 	if (has_log || store_get_identity(replica->options.store, &identity, &ignored) == 0)
 		return error_set(error, -EBADMSG,
-				 "%s is missing, but the directory has data: empty the directory "
-				 "and add the node again under a new ID",
+				 "%s is missing, but the directory contains data: empty the "
+				 "directory and add the node again under a new ID",
 				 path);
 	replica->peers =
 		(struct peers){.node_id = replica->options.node_id, .instance = random_u64() | 1};

@@ -133,8 +133,8 @@ static void begin(struct replica *replica)
 		return;
 	replica->witness.log_bytes = 0;
 	log_warn("replica",
-		 "no reachable member has the missing records: this node votes but applies nothing "
-		 "until one does (witness mode)",
+		 "entering witness mode: no reachable member has the missing records; this node "
+		 "votes but applies no entries until the records are available",
 		 "index=%" PRIu64 " position=%" PRIu64, replica->manifest.applied_index,
 		 replica->manifest.position);
 	if (replica_open_instance(replica, false, &error) == 0)
@@ -235,7 +235,7 @@ int witness_end_wait(struct replica *replica, struct error *error)
 	}
 	uv_mutex_unlock(&witness->lock);
 	if (status != 0)
-		return error_set(error, -ETIMEDOUT, "raft did not close within 5 s");
+		return error_set(error, -ETIMEDOUT, "raft did not close within 5 seconds");
 	return 0;
 }
 

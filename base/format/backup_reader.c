@@ -182,14 +182,14 @@ static int unpack(struct backup_reader *reader, const struct backup_frame *frame
 	uint8_t *into;
 
 	if (checksum64(reader->packed.data, frame->packed_bytes) != frame->packed_checksum)
-		return damaged(reader, error, "the checksum of its content is wrong");
+		return damaged(reader, error, "checksum mismatch in the frame's content");
 	buffer_clear(&reader->content);
 	into = buffer_reserve(&reader->content, frame->content_bytes);
 	size_t size = ZSTD_decompressDCtx(reader->zstd, into, frame->content_bytes,
 					  reader->packed.data, frame->packed_bytes);
 
 	if (ZSTD_isError(size) || size != frame->content_bytes)
-		return damaged(reader, error, "its content cannot be decompressed");
+		return damaged(reader, error, "the frame's content cannot be decompressed");
 	reader->content.size = size;
 	return 0;
 }
@@ -217,14 +217,14 @@ static int read_frame(struct backup_reader *reader, const uint8_t *bytes, struct
 	struct backup_frame frame;
 
 	if (!backup_frame_decode(bytes, reader->checksum, &frame, &reader->checksum))
-		return damaged(reader, error, "the checksum of its header is wrong");
+		return damaged(reader, error, "checksum mismatch in the frame header");
 	if (frame.number != reader->report.frames + 1 ||
 	    frame.position != reader->chain.position + 1)
-		return damaged(reader, error, "it does not follow the frame before it");
+		return damaged(reader, error, "the frame is out of sequence");
 	if (frame.content_bytes == 0 || frame.content_bytes > BACKUP_CONTENT_BYTES_MAX ||
 	    frame.packed_bytes == 0 ||
 	    frame.packed_bytes > ZSTD_COMPRESSBOUND(BACKUP_CONTENT_BYTES_MAX))
-		return damaged(reader, error, "its size is out of bounds");
+		return damaged(reader, error, "the frame's size is out of bounds");
 	if (frame.packed_bytes > reader->report.file_bytes - reader->at)
 		return cut_off(reader, error, "within a frame");
 	buffer_clear(&reader->packed);
@@ -267,8 +267,7 @@ static int read_trailer(struct backup_reader *reader, const uint8_t *bytes, stru
 	struct backup_trailer trailer;
 
 	if (!backup_trailer_decode(bytes, reader->checksum, &trailer))
-		return error_set(error, -EBADMSG,
-				 "%s is corrupt: the checksum of its trailer is wrong",
+		return error_set(error, -EBADMSG, "%s is corrupt: checksum mismatch in its trailer",
 				 reader->path);
 	if (trailer.frames != reader->report.frames || trailer.records != chain->records ||
 	    trailer.holes != chain->holes ||
@@ -276,17 +275,18 @@ static int read_trailer(struct backup_reader *reader, const uint8_t *bytes, stru
 	    trailer.file_bytes != reader->at)
 		return error_set(error, -EBADMSG,
 				 "%s is corrupt: its trailer lists %" PRIu32 " frames and %" PRIu64
-				 " records, but the file has %" PRIu64 " and %" PRIu64,
+				 " records, but the file contains %" PRIu64 " frames and %" PRIu64
+				 " records",
 				 reader->path, trailer.frames, trailer.records,
 				 reader->report.frames, chain->records);
 	if (chain->position != header->position || trailer.position != header->position ||
 	    chain->hash != header->hash || trailer.hash != header->hash)
-		return error_set(error, -EBADMSG,
-				 "%s is corrupt: its records end at position %" PRIu64
-				 " with hash %016" PRIx64 ", but its header says %" PRIu64
-				 " and %016" PRIx64,
-				 reader->path, chain->position, chain->hash, header->position,
-				 header->hash);
+		return error_set(
+			error, -EBADMSG,
+			"%s is corrupt: its records end at position %" PRIu64
+			" with hash %016" PRIx64 ", but its header specifies position %" PRIu64
+			" and hash %016" PRIx64,
+			reader->path, chain->position, chain->hash, header->position, header->hash);
 	return check_end(reader, error);
 }
 
@@ -306,8 +306,7 @@ int backup_reader_next(struct backup_reader *reader, struct span *items, struct 
 		return rc;
 	}
 	if (memcmp(bytes, BACKUP_TRAILER_MAGIC, BACKUP_MAGIC_BYTES) != 0)
-		return damaged(reader, error,
-			       "it starts with neither a frame header nor the trailer");
+		return damaged(reader, error, "expected a frame header or the trailer");
 	rc = read_exactly(reader, bytes + BACKUP_FRAME_HEADER_BYTES,
 			  BACKUP_TRAILER_BYTES - BACKUP_FRAME_HEADER_BYTES, where, error);
 	return rc != 0 ? rc : read_trailer(reader, bytes, error);

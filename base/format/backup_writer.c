@@ -220,7 +220,8 @@ int backup_writer_add(struct backup_writer *writer, struct span items, struct er
 		if (rc != 0)
 			return rc;
 		if (size > BACKUP_CONTENT_BYTES_MAX - BACKUP_CONTENT_BYTES)
-			return error_set(error, -EBADMSG, "a record of %zu bytes is too large",
+			return error_set(error, -EBADMSG,
+					 "a record of %zu bytes is too large for a backup file",
 					 size);
 		if (writer->content.size == 0)
 			writer->first_position = before + 1;
@@ -253,11 +254,11 @@ int backup_writer_complete(struct backup_writer *writer, struct error *error)
 	int rc = 0;
 
 	if (chain->position != writer->header.position || chain->hash != writer->header.hash)
-		return error_set(error, -EBADMSG,
-				 "the records end at position %" PRIu64 " with hash %016" PRIx64
-				 ", expected %" PRIu64 " and %016" PRIx64,
-				 chain->position, chain->hash, writer->header.position,
-				 writer->header.hash);
+		return error_set(
+			error, -EBADMSG,
+			"the backup's records end at position %" PRIu64 " with hash %016" PRIx64
+			", expected position %" PRIu64 " and hash %016" PRIx64,
+			chain->position, chain->hash, writer->header.position, writer->header.hash);
 	if (writer->content.size > 0)
 		rc = write_frame(writer, error);
 	struct backup_trailer trailer = {.frames = writer->frames,

@@ -238,7 +238,7 @@ static const uint8_t *scan_opening(struct levels *levels, const uint8_t *at, con
 	struct span key;
 
 	if (levels->depth == LEVELS)
-		return wrong(problem, at, "it is nested too deeply");
+		return wrong(problem, at, "the JSON is nested too deeply");
 	const uint8_t *next = scan_space(at + 1, end);
 
 	*empty = next < end && *next == (object ? '}' : ']');

@@ -147,7 +147,8 @@ static int parse_text(const char *text, char into[SETTING_TEXT_BYTES], struct er
 	for (size_t i = 0; i < size; i++)
 		if ((unsigned char)text[i] < 0x20 || text[i] == 0x7f)
 			return error_set(error, -EINVAL,
-					 "the value has a control character at byte %zu", i + 1);
+					 "the value contains a control character at byte %zu",
+					 i + 1);
 	if (size > 0 && (text[0] == ' ' || text[size - 1] == ' '))
 		return error_set(error, -EINVAL, "'%.200s' has leading or trailing whitespace",
 				 text);
@@ -213,9 +214,10 @@ int setting_parse(const struct setting *setting, const char *text, void *into, s
 	case SETTING_BOOL:
 		if (setting_parse_bool(text, field))
 			return 0;
-		return error_set(error, -EINVAL,
-				 "'%.200s' is neither true nor false (or yes/no, on/off, 1/0)",
-				 text);
+		return error_set(
+			error, -EINVAL,
+			"'%.200s' is neither true nor false; use true/false, yes/no, on/off or 1/0",
+			text);
 	}
 	ASSERT(false && "a kind of setting");
 	return 0;

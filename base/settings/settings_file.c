@@ -192,7 +192,7 @@ static int decode(struct buffer *text, struct error *error)
 	int status = encoding_convert(encoding, text, &decoded, error);
 
 	if (status == 0 && text->size > 0)
-		status = error_set(error, -EINVAL, "it ends in the middle of a character");
+		status = error_set(error, -EINVAL, "the file ends in the middle of a character");
 	buffer_close(text);
 	*text = decoded;
 	return status;
@@ -209,7 +209,8 @@ static int load(const char *path, struct buffer *text, struct error *error)
 	int status = 0;
 
 	if (ferror(file))
-		status = error_set_errno(error, errno, "%.300s: cannot be read", path);
+		status = error_set_errno(error, errno, "configuration file %.300s cannot be read",
+					 path);
 	else if (text->size == FILE_BYTES_MAX)
 		status = error_set(error, -EFBIG,
 				   "%.300s: line 1: the file is larger than 1 MiB, the limit for a "

@@ -61,21 +61,22 @@ static int take_chain(struct tls_identity *identity, struct pem *pem, bool first
 	EVP_PKEY *key = pem->certificate_count > 0 ? pem_key_of(pem, pem->certificates[0]) : NULL;
 
 	if (pem->certificate_count == 0)
-		return error_set(error, -EINVAL, "it contains no certificate");
+		return error_set(error, -EINVAL, "the file contains no certificate");
 	if (key == NULL)
-		return error_set(error, -EINVAL,
-				 "its first certificate does not match the private key");
+		return error_set(
+			error, -EINVAL,
+			"the first certificate in the file does not match the private key");
 	identity->own_ends_s = end_of(pem->certificates[0]);
 	if (!first && identity->own_ends_s <= time(NULL))
-		return error_set(error, -EINVAL, "its certificate has expired: renew it");
+		return error_set(error, -EINVAL, "the certificate has expired: renew it");
 	int status = add_certificate(&identity->own, pem->certificates[0], key, error);
 
 	for (uint32_t i = 1; i < pem->certificate_count && status == 0; i++)
 		if (openssl.SSL_CTX_ctrl(identity->own, SSL_CTRL_CHAIN_CERT, 1,
 					 pem->certificates[i]) != 1)
-			status =
-				error_set(error, -EINVAL, "OpenSSL rejected its certificate %u: %s",
-					  i + 1, openssl_reason());
+			status = error_set(error, -EINVAL,
+					   "OpenSSL rejected certificate %u in the file: %s", i + 1,
+					   openssl_reason());
 	return status;
 }
 

@@ -33,7 +33,7 @@ static void load(void)
 	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
 		functions[i] = dlsym(library, names[i]);
 		if (functions[i] == NULL && problem[0] == '\0')
-			snprintf(problem, sizeof problem, "libssl has no %s", names[i]);
+			snprintf(problem, sizeof problem, "libssl does not provide %s", names[i]);
 	}
 }
 

@@ -37,7 +37,7 @@ static int add_certificate(struct pem *pem, const unsigned char *data, long size
 	X509 *certificate = openssl.d2i_X509(NULL, &data, size);
 
 	if (certificate == NULL)
-		return error_set(error, -EINVAL, "it contains a corrupt certificate: %s",
+		return error_set(error, -EINVAL, "the file contains a corrupt certificate: %s",
 				 openssl_reason());
 	pem->certificates =
 		memory_resize(pem->certificates, (pem->certificate_count + 1) * sizeof(X509 *));
@@ -50,16 +50,18 @@ static int add_key(struct pem *pem, const char *name, const char *header, const 
 {
 	if (strcmp(name, "ENCRYPTED PRIVATE KEY") == 0 || strstr(header, "ENCRYPTED") != NULL)
 		return error_set(error, -EINVAL,
-				 "its private key is protected by a password: remove the password "
+				 "the private key is protected by a password: remove the password "
 				 "(openssl pkey -in OLD -out NEW)");
 	EVP_PKEY *key = openssl.d2i_AutoPrivateKey(NULL, &data, size);
 
 	if (key == NULL)
-		return error_set(error, -EINVAL, "it contains a corrupt private key: %s",
+		return error_set(error, -EINVAL, "the file contains a corrupt private key: %s",
 				 openssl_reason());
 	if (pem->key_count == PEM_KEYS) {
 		openssl.EVP_PKEY_free(key);
-		return error_set(error, -EINVAL, "it holds more than %u private keys", PEM_KEYS);
+		return error_set(error, -EINVAL,
+				 "too many private keys in the file: it holds more than %u",
+				 PEM_KEYS);
 	}
 	pem->keys[pem->key_count++] = key;
 	return 0;
@@ -98,7 +100,7 @@ int pem_parse(struct pem *pem, struct span text, struct error *error)
 	unsigned long last = openssl.ERR_peek_last_error();
 
 	if (status == 0 && last != 0 && ERR_GET_REASON(last) != PEM_R_NO_START_LINE)
-		status = error_set(error, -EINVAL, "it is not a complete PEM file: %s",
+		status = error_set(error, -EINVAL, "the file is not a complete PEM file: %s",
 				   openssl_reason());
 	openssl.ERR_clear_error();
 	openssl.BIO_free(bio);

@@ -33,13 +33,13 @@ static void refuse_for_time(const X509 *certificate, bool expired, struct error 
 	write_time(gmtime_r(&seconds, &at), now);
 	if (expired)
 		error_set(error, -EACCES,
-			  "the node's certificate has expired: it was valid until %s, and this "
-			  "machine's clock says %s; renew the certificate, or set the clock",
+			  "the node's certificate has expired: it was valid until %s, and the "
+			  "local time is %s; renew the certificate, or correct the clock",
 			  moment, now);
 	else
 		error_set(error, -EACCES,
-			  "the node's certificate is valid only from %s, and this machine's clock "
-			  "says %s: set the clock",
+			  "the node's certificate is valid only from %s, but the local time is %s; "
+			  "correct the clock",
 			  moment, now);
 }
 
@@ -72,7 +72,7 @@ void refusal_of_certificate(const X509 *certificate, int problem, const char *ho
 	case X509_V_ERR_IP_ADDRESS_MISMATCH:
 		error_set(error, -EACCES,
 			  "the node's certificate is not valid for \"%.200s\": connect with a host "
-			  "name that it lists",
+			  "name listed in the certificate",
 			  host);
 		return;
 	case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
@@ -81,8 +81,8 @@ void refusal_of_certificate(const X509 *certificate, int problem, const char *ho
 	case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
 	case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
 		error_set(error, -EACCES,
-			  "the node's certificate is not signed by a trusted authority: specify it "
-			  "with ca= (annald --print-connection prints the URL)");
+			  "the node's certificate is not signed by a trusted authority: specify "
+			  "the CA with ca= (annald --print-connection prints the URL)");
 		return;
 	default:
 		error_set(error, -EACCES, "the node's certificate was rejected: %s",

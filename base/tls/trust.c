@@ -36,8 +36,8 @@ static int take_fingerprints(struct tls_trust *trust, const char *ca, struct err
 
 	while (*at != '\0') {
 		if (trust->pins.count == TLS_PINS)
-			return error_set(error, -EINVAL, "ca=%.80s… has more than %u fingerprints",
-					 ca, TLS_PINS);
+			return error_set(error, -EINVAL,
+					 "ca=%.80s… lists more than %u fingerprints", ca, TLS_PINS);
 		if (strncmp(at, FINGERPRINT, strlen(FINGERPRINT)) != 0 ||
 		    (at += strlen(FINGERPRINT),
 		     !parse_hash(&at, trust->pins.hashes[trust->pins.count++])))
@@ -62,7 +62,7 @@ static int take_certificates(struct tls_trust *trust, const struct pem *pem, str
 	X509_STORE *store = openssl.SSL_CTX_get_cert_store(trust->context);
 
 	if (pem->certificate_count == 0)
-		return error_set(error, -EINVAL, "it contains no certificate");
+		return error_set(error, -EINVAL, "the file contains no certificate");
 	for (uint32_t i = 0; i < pem->certificate_count; i++) {
 		X509 *certificate = pem->certificates[i];
 
@@ -110,7 +110,8 @@ int tls_trust_new(struct tls_trust **trust, const char *ca, struct error *error)
 
 	made->context = tls_context_new();
 	if (made->context == NULL)
-		status = error_set(error, -EIO, "this OpenSSL does not support TLS 1.3: %s",
+		status = error_set(error, -EIO,
+				   "the installed version of OpenSSL does not support TLS 1.3: %s",
 				   openssl_reason());
 	else if (ca[0] == '\0')
 		made->issuers = openssl.SSL_CTX_set_default_verify_paths(made->context) == 1;

@@ -42,9 +42,9 @@ static void set_grants(struct principal *principal, struct span grants)
 	grants_close(&principal->grants);
 	if (grants_parse(&principal->grants, grants, &error) == 0)
 		return;
-	log_error("access", "grants that this version does not know", "who=\"%s\" reason=\"%s\"",
-		  principal->who, error.message);
-	end_principal(principal, "has grants that this version does not know");
+	log_error("access", "an account has grants that this version does not support",
+		  "who=\"%s\" reason=\"%s\"", principal->who, error.message);
+	end_principal(principal, "has grants that this version does not support");
 }
 
 struct principal *principal_new(struct access *access, const char *who, struct span grants)
@@ -144,8 +144,8 @@ const char *access_bootstrap_problem(const struct access *access)
 
 	if (access->options.first_again || until == 0 || until <= clock_realtime_ns())
 		return NULL;
-	return "is disabled because there is an administrator: authenticate as one, or start the "
-	       "node with --reset-login";
+	return "is disabled because there is an administrator: authenticate as an administrator, "
+	       "or start the node with --reset-login";
 }
 
 static void end_bootstrap_principals(struct access *access)

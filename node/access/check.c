@@ -444,11 +444,10 @@ void access_answer_unconfirmed(struct request *request)
 
 	if (!status->removed && status->state != REPLICA_FORMING) {
 		if (request->standing == REQUEST_NO_QUORUM)
-			request_answer_retry(
-				request, STATUS_NO_LEADER, NULL,
-				"this node cannot confirm credentials and permissions without a "
-				"leader; until there is one, it only reports its status to "
-				"operators");
+			request_answer_retry(request, STATUS_NO_LEADER, NULL,
+					     "this node cannot confirm credentials and permissions "
+					     "without a leader; until a leader is elected, it "
+					     "serves only status requests from operators");
 		else
 			request_answer_not_ready(
 				request, 0,
@@ -537,10 +536,11 @@ bool access_narrow(struct request *request, struct query *query, bool *narrowed)
 	if (narrowing == NARROWING_NOTHING)
 		deny_query(request, query);
 	else if (narrowing == NARROWING_TOO_WIDE)
-		request_answer_invalid(request, "query",
-				       "the query, restricted to what this user may read, has more "
-				       "than %u items or %u names: split it into smaller queries",
-				       LIMIT_QUERY_ITEMS, LIMIT_QUERY_NAMES);
+		request_answer_invalid(
+			request, "query",
+			"after applying this user's read permissions, the query has more than %u "
+			"items or %u names; split it into smaller queries",
+			LIMIT_QUERY_ITEMS, LIMIT_QUERY_NAMES);
 	return narrowing == NARROWING_NONE;
 }
 

@@ -52,7 +52,7 @@ static const char *scope_problem(struct span scope)
 	if (scope.size > LIMIT_STREAM_NAME_BYTES)
 		return "has a scope that exceeds the maximum length of a name";
 	if (star != NULL && star != scope.data + scope.size - 1)
-		return "has a * before its end: a scope is a name, or a prefix followed by *";
+		return "has a * before its end: a scope must be a name, or a prefix followed by *";
 	return NULL;
 }
 

@@ -155,8 +155,8 @@ static const char *why_not(const struct login *login)
 		return "the user name or password is wrong";
 	if (is_of_the_form(login->secret))
 		return "there is no such token, or it was revoked";
-	return "this is not a token: a token has no spaces and ends with 64 hexadecimal digits; "
-	       "users authenticate with a name and password";
+	return "this is not a token: a token contains no spaces and ends with 64 hexadecimal "
+	       "digits; to authenticate as a user, pass a name and password";
 }
 
 static void record_refusal(const struct login *login, enum status_code code)
@@ -276,7 +276,7 @@ static bool log_in(const struct login *login)
 	if (!login->hashed) {
 		const char *message = login->kind == LOGIN_USER ? SECRET_NO_SCRYPT : SECRET_NO_HASH;
 
-		log_error("access", "cannot check a secret", "reason=\"%s\"", message);
+		log_error("access", "cannot verify a password or token", "reason=\"%s\"", message);
 		request_answer_error(request, STATUS_UNAUTHENTICATED, "%s", message);
 		return false;
 	}

@@ -118,7 +118,8 @@ bool redact_error(const struct request *request, struct span answer, struct buff
 			  status_meaning(STATUS_WRONG_EXPECTED_VERSION), into);
 	else if (code_is(&error, STATUS_EVENT_ID_CONFLICT) && !may_read_conflict(grants, &error))
 		keep_only(&error, "id", STATUS_EVENT_ID_CONFLICT,
-			  "an ID of this request is already used in a stream that you may not read",
+			  "an event ID in this request is already used in a stream that you may "
+			  "not read",
 			  into);
 	else
 		return false;

@@ -174,7 +174,7 @@ void method_follows(struct request *request)
 		request_answer_result(request, MP_EMPTY_MAP);
 	else
 		request_answer_error(request, STATUS_NOT_LEADER,
-				     "this node does not follow that leader");
+				     "this node is not a follower of the specified leader");
 	request_release(request);
 }
 

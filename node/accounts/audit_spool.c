@@ -23,7 +23,7 @@ static void write_file(const struct audit_spool *kept)
 
 	write_path(kept->node, path);
 	if (file_replace(path, buffer_span(&kept->file), &error) != 0)
-		log_warn("audit", "cannot save pending entries to disk", "reason=\"%s\"",
+		log_warn("audit", "cannot save pending audit entries to disk", "reason=\"%s\"",
 			 error.message);
 }
 
@@ -81,7 +81,7 @@ void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer
 	    bytes_le64(read.data) == checksum64(read.data + SUM_BYTES, read.size - SUM_BYTES))
 		buffer_append(into, read.data + SUM_BYTES, read.size - SUM_BYTES);
 	else if (read.size > 0)
-		log_warn("audit", "pending entries saved on disk are corrupt and were lost",
+		log_warn("audit", "pending audit entries saved on disk are corrupt and were lost",
 			 "file=%s", path);
 	buffer_close(&read);
 }

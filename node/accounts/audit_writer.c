@@ -93,7 +93,8 @@ static void on_answer(void *arg, struct buffer *out)
 		buffer_clear(&writer->events);
 		writer->taken++;
 	} else if (!writer->has_warned) {
-		log_warn("audit", "entries are pending: the leader has not accepted them", "");
+		log_warn("audit", "audit entries are pending: the leader has not accepted them yet",
+			 "");
 	}
 	writer->has_warned = !done;
 	buffer_clear(out);

@@ -80,8 +80,9 @@ static void remind(struct certificates *certificates)
 		certificates->reminded_ms = now_ms;
 		if (node->identity == NULL)
 			log_warn("encryption",
-				 "other machines can connect, and nothing is encrypted: generate a "
-				 "key with annald --make-cluster-key FILE and set cluster-key-file",
+				 "this node accepts connections from other machines, and nothing "
+				 "is encrypted; generate a key with annald --make-cluster-key FILE "
+				 "and set cluster-key-file",
 				 "client=%s peer=%s", node->settings.client_listen,
 				 node->settings.peer_listen);
 		else
@@ -105,7 +106,7 @@ static void warn_of_open_key(const char *path)
 	if (stat(path, &status) == 0 && (status.st_mode & S_IROTH) != 0)
 		log_warn("encryption",
 			 "every user of this machine can read the cluster key, which gives full "
-			 "access: restrict it to the user that runs annald (chmod o=)",
+			 "access; restrict the file to the user that runs annald (chmod o=)",
 			 "file=%s", path);
 }
 
@@ -153,7 +154,7 @@ static void take(struct certificates *certificates)
 		certificates->fresh = NULL;
 		certificates->warned_ms = 0;
 		log_info("encryption",
-			 certificates->status == 0 ? "the changed key and certificates are in use"
+			 certificates->status == 0 ? "reloaded the changed key and certificates"
 						   : "the cluster key in use matches its file",
 			 "certificate=%s days=%" PRId64,
 			 cluster_key_fingerprint(tls_identity_key(node->identity), 0),

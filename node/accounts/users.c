@@ -91,7 +91,7 @@ static bool get_password(struct request *request, struct span *password)
 	if (password->data == NULL ||
 	    (password->size >= PASSWORD_BYTES_MIN && password->size <= LIMIT_PASSWORD_BYTES))
 		return true;
-	request_answer_invalid(request, "password", "password must have %u to %u bytes",
+	request_answer_invalid(request, "password", "password must be %u to %u bytes long",
 			       PASSWORD_BYTES_MIN, LIMIT_PASSWORD_BYTES);
 	return false;
 }
@@ -120,8 +120,9 @@ static bool get_expires(struct request *request, int64_t *expires)
 	*expires = (int64_t)value;
 	if (value == 0 || *expires > clock_realtime_ns())
 		return true;
-	request_answer_invalid(request, "expires",
-			       "expires must be in the future, in nanoseconds since 1970 UTC");
+	request_answer_invalid(
+		request, "expires",
+		"expires must be a time in the future, in nanoseconds since 1970 UTC");
 	return false;
 }
 
@@ -204,7 +205,7 @@ static bool judge(struct change *change)
 			"grants is missing: expected a list of permissions, such as [\"reader:*\"]";
 		change->refused_argument = "grants";
 	} else if (change->kind == CHANGE_PUT && change->password.data == NULL && !there) {
-		change->refusal = "password is missing: a new user requires one";
+		change->refusal = "password is missing: a new user requires a password";
 		change->refused_argument = "password";
 	}
 	return change->refusal == NULL;

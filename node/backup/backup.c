@@ -117,7 +117,8 @@ static int flush_first(struct backup_service *service, struct error *error)
 
 	store_get_status(node->store, &status);
 	if (status.ingesting)
-		return error_set(error, -EBUSY, "this node lacks records and is catching up");
+		return error_set(error, -EBUSY,
+				 "cannot make a backup while this node is catching up");
 	if (status.applied_index == 0)
 		return 0;
 	int rc = flusher_wait(node->flusher, status.applied_index, FLUSH_WAIT_MS);
@@ -198,8 +199,8 @@ static bool go_on(void *arg, const struct backup_progress *progress)
 	}
 	service->status =
 		error_set(&service->error, -ENOSPC,
-			  "the backup would leave less than disk-free-bytes on the disk of the "
-			  "data directory: back up to another disk, or free space");
+			  "the backup would leave less than disk-free-bytes free on the data "
+			  "directory's disk; back up to another disk, or free up space");
 	return false;
 }
 
@@ -577,15 +578,17 @@ static bool may_read(struct backup_service *service, struct request *request, ui
 		   service->request->session == request->session;
 
 	if (own && service->reading != NULL) {
-		request_answer_retry(
-			request, STATUS_OVERLOADED, "backup",
-			"another request on this connection is waiting for the next piece");
+		request_answer_retry(request, STATUS_OVERLOADED, "backup",
+				     "another request on this connection is already waiting for "
+				     "the next piece of the backup");
 	} else if (own) {
 		uint64_t next = backup_pipe_offset(&service->pipe);
 
 		if (offset != next)
-			request_answer_invalid(request, "offset",
-					       "the next piece begins at %" PRIu64, next);
+			request_answer_invalid(
+				request, "offset",
+				"invalid offset: the next piece of the backup begins at %" PRIu64,
+				next);
 	} else if (offset > 0) {
 		request_answer_not_found(request, "backup",
 					 "no backup is in progress on this connection: the data "

@@ -189,7 +189,7 @@ static void leave_peer(struct catch_up *catch_up)
 	if (peer == NULL)
 		return;
 	if (catch_up->peer_lost != NULL)
-		log_warn("catch_up", "abandoning a peer", "peer=%s reason=\"%s\"",
+		log_warn("catch_up", "stopped catching up from a peer", "peer=%s reason=\"%s\"",
 			 catch_up->peer_address, catch_up->peer_lost);
 	catch_up->peer = NULL;
 	catch_up->peer_lost = NULL;
@@ -223,7 +223,7 @@ static bool have_peer(struct catch_up *catch_up)
 		count = list_peers(catch_up, peers);
 	}
 	if (count == 0)
-		log_warn("catch_up", "no other member has a client address", "");
+		log_warn("catch_up", "cannot catch up: no other member has a client address", "");
 	if (catch_up->peers_tried >= count) {
 		pause_peers(catch_up);
 		return false;
@@ -267,8 +267,8 @@ static void lose_peer(struct catch_up *catch_up, const char *reason)
 static const char *reason_of(enum peer_result result)
 {
 	if (result == PEER_ANSWERED)
-		return "it responded with an error";
-	return result == PEER_NEVER_SENT ? "it cannot be reached" : "the connection was lost";
+		return "the peer responded with an error";
+	return result == PEER_NEVER_SENT ? "the peer cannot be reached" : "the connection was lost";
 }
 
 static void answered(struct peer_call *call, enum peer_result result, struct span error,
@@ -387,7 +387,7 @@ static int look_at_horizon(struct catch_up *catch_up, const struct pull_page *pa
 	if (is_ours && status.head < needed)
 		return 0;
 	return error_set(&catch_up->error, -EAGAIN,
-			 "the peer has no manifest of position %llu or later",
+			 "the peer has no manifest at position %llu or later",
 			 (unsigned long long)needed);
 }
 
@@ -427,8 +427,9 @@ static int ingest_slot(struct catch_up *catch_up, struct slot *slot)
 				 (unsigned long long)slot->from);
 	if (page.count > slot->to - slot->from + 1)
 		return error_set(&catch_up->error, -EBADMSG,
-				 "received %u records for positions %llu to %llu", page.count,
-				 (unsigned long long)slot->from, (unsigned long long)slot->to);
+				 "invalid response: received %u records for positions %llu to %llu",
+				 page.count, (unsigned long long)slot->from,
+				 (unsigned long long)slot->to);
 	int rc = pull_page_cut(&page, slot->from, slot->to, store_head(store), &items, &has_hole,
 			       &catch_up->error);
 	if (rc == 0)
@@ -539,7 +540,7 @@ static void slot_refused(struct catch_up *catch_up, struct slot *slot)
 	if (!is_refused(catch_up, slot->peer_id) && catch_up->refused_count < LIMIT_MEMBERS)
 		catch_up->refused[catch_up->refused_count++] = slot->peer_id;
 	if (slot->peer_number == catch_up->peer_number)
-		lose_peer(catch_up, "its records do not match the local log");
+		lose_peer(catch_up, "the peer's records do not match the local log");
 	if (list_peers(catch_up, peers) > 0)
 		return;
 	catch_up->error.code = -EAGAIN; /* after another start another member may be there */
@@ -565,7 +566,7 @@ static void slot_ingested(struct catch_up *catch_up, struct slot *slot)
 	bool is_wanted = slot->from <= slot->to && slot->from <= last_wanted(catch_up);
 
 	if (is_wanted && !has_more) {
-		slot_put_back(catch_up, slot, "it does not have these records yet");
+		slot_put_back(catch_up, slot, "the peer does not have the requested records yet");
 		return;
 	}
 	if (is_wanted) {
@@ -631,7 +632,7 @@ static void work_done(struct node_post *post)
 		take_newer(catch_up);
 	if (catch_up->status == -EAGAIN && catch_up->state == CATCH_UP_FETCHING)
 		slot_put_back(catch_up, slot_at(catch_up, 0),
-			      "it lacks a manifest that covers the records it removed");
+			      "the peer lacks a manifest that covers the records it removed");
 	else if (catch_up->status == -EBADMSG && catch_up->state == CATCH_UP_FETCHING)
 		slot_refused(catch_up, slot_at(catch_up, 0));
 	else if (catch_up->status != 0)
@@ -670,7 +671,7 @@ static void look_for_silence(struct catch_up *catch_up, int64_t now)
 		const struct slot *slot = slot_at(catch_up, i);
 
 		if (slot->state == SLOT_ASKED && now - slot->asked_ms > SILENCE_MS)
-			lose_peer(catch_up, "it does not respond");
+			lose_peer(catch_up, "the peer does not respond");
 	}
 }
 

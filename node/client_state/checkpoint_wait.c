@@ -80,7 +80,8 @@ static void on_looked(struct node_post *post)
 	if (wait->request == NULL) {
 		memory_free(wait);
 	} else if (wait->status != 0) {
-		log_error("checkpoint", "cannot read", "reason=\"%s\"", wait->error.message);
+		log_error("checkpoint", "cannot read a checkpoint", "reason=\"%s\"",
+			  wait->error.message);
 		request_answer_error(wait->request, STATUS_INTERNAL, "%s", wait->error.message);
 		request_release(take(wait));
 	} else if (wait->found.stored && wait->found.position >= wait->position) {

@@ -94,7 +94,8 @@ static void answer_held(struct claim *claim, uint64_t until_ms)
 	int64_t left_ms = (int64_t)until_ms - clock_monotonic_ms();
 	char message[LIMIT_HOLDER_BYTES + 64];
 
-	snprintf(message, sizeof message, "'%.*s' holds this consumer until its claim expires",
+	snprintf(message, sizeof message,
+		 "this consumer is claimed by '%.*s' until that claim expires",
 		 (int)claim->stored_holder_bytes, (const char *)claim->stored_holder);
 	error_answer_begin(answer, 3, STATUS_CLAIM_HELD, message);
 	mp_put_str(answer, "holder", span_of(claim->stored_holder, claim->stored_holder_bytes));
@@ -205,7 +206,8 @@ static void on_looked(struct node_post *post)
 	if (request->answered) {
 		write_end(write);
 	} else if (claim->status != 0) {
-		log_error("claim", "cannot read", "reason=\"%s\"", claim->error.message);
+		log_error("claim", "cannot read the checkpoint of a claimed consumer",
+			  "reason=\"%s\"", claim->error.message);
 		request_answer_error(request, STATUS_INTERNAL, "%s", claim->error.message);
 		write_end(write);
 	} else if (claim->term == 0 || claim->term != term_of_leader(request->node)) {

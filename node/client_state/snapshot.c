@@ -78,7 +78,8 @@ static int run_get(struct read_job *job, struct store *store)
 
 static void write_absent(struct buffer *into, struct span stream)
 {
-	error_answer_absent(into, "the stream has no such snapshot", "snapshot", "stream", stream);
+	error_answer_absent(into, "the requested snapshot of the stream does not exist", "snapshot",
+			    "stream", stream);
 }
 
 static void answer_absent(struct read_job *job)
@@ -269,7 +270,8 @@ static void on_looked(struct node_post *post)
 		return;
 	}
 	if (deletion->status != 0) {
-		log_error("snapshot", "cannot read", "reason=\"%s\"", deletion->error.message);
+		log_error("snapshot", "cannot read the snapshots of a stream", "reason=\"%s\"",
+			  deletion->error.message);
 		request_answer_error(write->request, STATUS_INTERNAL, "%s",
 				     deletion->error.message);
 		write_end(write);

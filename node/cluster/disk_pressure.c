@@ -62,11 +62,11 @@ static void set_shortage(struct disk_pressure *pressure, bool has_shortage)
 	replica_set_disk_shortage(pressure->node->replica, has_shortage);
 	if (has_shortage)
 		log_error("disk",
-			  "no majority of the voters has disk space: appends are rejected until "
-			  "you free space or add nodes",
+			  "too few voters have enough disk space to form a majority: appends are "
+			  "rejected until you free space or add nodes",
 			  "");
 	else
-		log_info("disk", "a majority of the voters has disk space again", "");
+		log_info("disk", "a majority of the voters has enough disk space again", "");
 }
 
 static void on_transferred(void *arg, int status, const struct error *error)
@@ -79,8 +79,8 @@ static void on_transferred(void *arg, int status, const struct error *error)
 
 static void hand_over(struct disk_pressure *pressure, uint64_t successor)
 {
-	log_warn("disk", "transferring leadership to a node that has disk space", "to=%" PRIu64,
-		 successor);
+	log_warn("disk", "transferring leadership to a node that has enough disk space",
+		 "to=%" PRIu64, successor);
 	pressure->is_transferring = true;
 	pressure->last_successor = successor;
 	replica_transfer(pressure->node->replica, successor, on_transferred, pressure);

@@ -75,8 +75,9 @@ static void set_differs(struct compared *member, uint64_t index, const char *evi
 {
 	if (!member->differs)
 		log_error("divergence",
-			  "a member's log differs from this node's: replace the node that exits; "
-			  "if none does, start all voters so that a majority can decide",
+			  "a member's log differs from this node's. The diverged node will exit "
+			  "and must be replaced; if no node exits, start all voters so that a "
+			  "majority can identify it",
 			  "peer=%" PRIu64 " reason=\"%s\"", member->id, evidence);
 	member->differs = true;
 	member->differs_index = index;
@@ -197,13 +198,14 @@ static void compare(struct compared *member, const msgpack_object *digest)
 
 	if (position == mark->position && !span_equal_string(hash, own_hash)) {
 		snprintf(member->evidence, EVIDENCE_BYTES,
-			 "the running hash at position %" PRIu64 " is %s here and %.16s there",
+			 "the running hash at position %" PRIu64
+			 " is %s on this node and %.16s on the peer",
 			 position, own_hash, (const char *)hash.data);
 	} else if (has_index && index > 0 && index == mark->applied_index &&
 		   applied_position != mark->applied_position) {
 		snprintf(member->evidence, EVIDENCE_BYTES,
-			 "the head at Raft index %" PRIu64 " is %" PRIu64 " here and %" PRIu64
-			 " there",
+			 "the head at Raft index %" PRIu64 " is %" PRIu64
+			 " on this node and %" PRIu64 " on the peer",
 			 index, mark->applied_position, applied_position);
 	} else if (position == mark->position && (!has_index || index >= mark->applied_index)) {
 		member->agrees = true;
@@ -346,7 +348,7 @@ void method_diverged(struct request *request)
 
 		if (member != NULL)
 			set_differs(member, index,
-				    "it has diverged from the majority and is exiting");
+				    "the member has diverged from the majority and is exiting");
 		request_answer_result(request, MP_EMPTY_MAP);
 	}
 	request_release(request);

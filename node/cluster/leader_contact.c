@@ -96,12 +96,12 @@ static void compare_clocks(struct leader_contact *contact, const struct replica_
 		if (!report->is_current || llabs(report->clock_offset_ns) <= CLOCK_DIFF_NS)
 			continue;
 		contact->next_clock_warning = contact->ticks + WARN_AGAIN;
-		log_warn(
-			"contact",
-			"the clocks of two nodes differ: synchronize them. Events get the leader's "
-			"time, and none expire while the leader's clock is a minute ahead",
-			"peer=%llu ahead_ms=%lld", (unsigned long long)id,
-			(long long)(report->clock_offset_ns / 1000000));
+		log_warn("contact",
+			 "the clocks of two nodes differ: synchronize them. Events are timestamped "
+			 "by the leader, and no events expire while the leader's clock is a minute "
+			 "ahead",
+			 "peer=%llu ahead_ms=%lld", (unsigned long long)id,
+			 (long long)(report->clock_offset_ns / 1000000));
 	}
 }
 

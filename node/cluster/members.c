@@ -107,7 +107,8 @@ static bool read_role(struct request *request, bool required, enum member_role *
 	if (name.data == NULL && !required)
 		return true;
 	if (name.data == NULL) {
-		request_answer_invalid(request, "role", "role is missing: voter, standby or spare");
+		request_answer_invalid(request, "role",
+				       "role is missing: expected voter, standby or spare");
 		return false;
 	}
 	for (int each = MEMBER_VOTER; each <= MEMBER_SPARE; each++)
@@ -350,16 +351,16 @@ static void on_level_polled(const struct member_results *results)
 	(void)request_arg_str(request, "client_address", &address);
 	/* Whoever adds a node that does not run has both addresses to look at; the first one is named. */
 	if (reads == 0)
-		request_answer_invalid(
-			request, "peer_address",
-			"peer_address: no node responds there or at client_address, %.*s: is it "
-			"running? Its support for the cluster's feature level %u cannot be checked",
-			(int)address.size, (const char *)address.data, level);
+		request_answer_invalid(request, "peer_address",
+				       "no node responds at peer_address or at client_address "
+				       "(%.*s), so its support for the cluster's feature level %u "
+				       "cannot be checked; is it running?",
+				       (int)address.size, (const char *)address.data, level);
 	else
 		request_answer_invalid(
 			request, "id",
-			"id: the node's version supports feature level %u, but the cluster is at "
-			"level %u: start it with the same version as the other nodes",
+			"the node's version supports feature level %u, but the cluster is at level "
+			"%u; start the node with the same version as the other nodes",
 			reads, level);
 	request_release(request);
 }

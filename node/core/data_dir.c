@@ -128,8 +128,10 @@ static int check_mark(const char *path, const char *mark, struct error *error)
 
 	path_in(path, "unfinished", mark_path);
 	if (access(mark_path, F_OK) != 0)
-		return errno == ENOENT ? 0
-				       : error_set_errno(error, errno, "check for %s", mark_path);
+		return errno == ENOENT
+			       ? 0
+			       : error_set_errno(error, errno, "cannot check whether %s exists",
+						 mark_path);
 	int status = read_line(mark_path, found, sizeof found, error);
 
 	/* The mark is empty when it was cut off before anything was done to the folder. */

@@ -267,10 +267,11 @@ static int judge_name(const char *setting, const char *value, bool exists, struc
 	if (!exists)
 		return error_set(error, -EINVAL,
 				 "%s: quotes, a # comment, a ~ or a $ would become part of the "
-				 "name: %.300s; write %s = %.300s",
+				 "name %.300s; write %s = %.300s instead",
 				 setting, value, setting, meant);
 	log_warn("settings",
-		 "this name contains quotes, a comment, a ~ or a $, which are used literally",
+		 "a setting's value contains quotes, a comment, a ~ or a $, which are used "
+		 "literally",
 		 "%s=%s", setting, value);
 	return 0;
 }
@@ -341,10 +342,10 @@ static int prepare_security(struct node_settings *settings, struct error *error)
 		return error_set(error, -EINVAL,
 				 "tls-key-file is set without tls-cert-file: set both");
 	if (has_certificate && settings->cluster_key_file[0] == '\0')
-		return error_set(
-			error, -EINVAL,
-			"tls-cert-file requires cluster-key-file, which the nodes use to "
-			"authenticate each other: generate it with annald --make-cluster-key FILE");
+		return error_set(error, -EINVAL,
+				 "tls-cert-file requires cluster-key-file, which the nodes use to "
+				 "authenticate each other; generate the key with annald "
+				 "--make-cluster-key FILE");
 	if (settings->tls_key_file[0] == '\0')
 		memcpy(settings->tls_key_file, settings->tls_cert_file,
 		       sizeof settings->tls_key_file);

@@ -209,7 +209,7 @@ static bool write_payload(struct writer *writer, size_t which, bool base64, stru
 	}
 	if ((members->payloads & payload) != 0) {
 		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
-			 "an object may have only one `%s` or `%s_base64`", name, name);
+			 "an object may contain only one `%s` or `%s_base64` key", name, name);
 		return false;
 	}
 	members->payloads |= payload;
@@ -331,7 +331,7 @@ static bool refuse_text(struct span json, const struct scan_problem *problem, ch
 {
 	if (problem->at == json.data + json.size)
 		snprintf(sentence, JSON_PARAMS_PROBLEM_BYTES,
-			 "the body is not valid JSON: it ends too early: %s", problem->what);
+			 "the body is not valid JSON: it ends too early (%s)", problem->what);
 	else
 		snprintf(sentence, JSON_PARAMS_PROBLEM_BYTES,
 			 "the body is not valid JSON: at byte %zu: %s",
@@ -379,7 +379,7 @@ bool json_params_write(struct buffer *into, struct span json, uint32_t depth_max
 		return refuse_text(json, &found, problem);
 	}
 	if (next_byte(&writer) != '{')
-		return refuse(&writer,
-			      "the body must be one JSON object: the method's arguments by name");
+		return refuse(&writer, "the body must be one JSON object that contains the "
+				       "method's named arguments");
 	return write_value(&writer, ROLE_ANY);
 }

@@ -54,8 +54,8 @@ static void serve_readyz(struct http_exchange *exchange, struct http_target targ
 
 	if (!read_checks(&target, &write)) {
 		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT,
-				     "/readyz has only one parameter: /readyz?write also checks "
-				     "whether appends are accepted");
+				     "/readyz accepts only one parameter: use /readyz?write to "
+				     "also check whether appends are accepted");
 		return;
 	}
 	buffer_init(&body);
@@ -270,8 +270,8 @@ static bool refuse_site(struct http_exchange *exchange)
 		return false;
 	if (!site_is_ours(settings, host)) {
 		reply_text(exchange, 403, STATUS_ACCESS_DENIED,
-			   "this node does not accept the name in the Host header: use its IP "
-			   "address, or add the name to http-hosts",
+			   "this node does not accept the name in the Host header: use the node's "
+			   "IP address, or add the name to http-hosts",
 			   NULL);
 		return true;
 	}

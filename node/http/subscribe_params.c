@@ -63,7 +63,8 @@ static bool add(struct writer *writer, struct span name, struct span value)
 					     "erased",      "marks"};
 
 	if (!text_is_utf8(value)) {
-		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES, "a parameter is not UTF-8");
+		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
+			 "a query parameter is not valid UTF-8");
 		return false;
 	}
 	if (add_part(writer, name, value))

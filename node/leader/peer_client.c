@@ -321,7 +321,7 @@ static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *buf)
 	if (client == NULL || count == 0)
 		return;
 	if (count < 0 && client->state == PEER_CONNECTING) {
-		refuse_handshake(client, "it closed the connection");
+		refuse_handshake(client, "the peer closed the connection");
 		return;
 	}
 	if (count < 0) {

@@ -194,8 +194,8 @@ static void answer_not_reached(struct read_points *read_points, struct waiter *w
 
 	if (!removed)
 		snprintf(message, sizeof message,
-			 "this node has applied positions up to %llu, and %llu was not reached in "
-			 "time",
+			 "this node has applied positions up to %llu and did not reach position "
+			 "%llu in time",
 			 (unsigned long long)store_head(read_points->node->store),
 			 (unsigned long long)waiter->position);
 	request_answer_not_ready(waiter->request, removed ? 0 : waiter->position, message);

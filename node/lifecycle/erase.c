@@ -52,15 +52,15 @@ static bool get_list(struct request *request, struct erasure_plan *plan, const c
 	uint64_t number;
 
 	if (mp_count(list) == 0 || mp_count(list) > ERASURE_POSITIONS_MAX) {
-		request_answer_invalid(request, name, "%s must be an array of 1 to %u", name,
-				       ERASURE_POSITIONS_MAX);
+		request_answer_invalid(request, name, "%s must be an array of 1 to %u elements",
+				       name, ERASURE_POSITIONS_MAX);
 		return false;
 	}
 	for (uint32_t i = 0; i < mp_count(list); i++)
 		if (by_ids ? !mp_bytes(mp_at(list, i), &bytes) || !arguments_parse_id(bytes, id)
 			   : !mp_u64(mp_at(list, i), &number) || number == 0) {
 			request_answer_invalid(request, name, "%s[%u] must be %s", name, i,
-					       by_ids ? "16 bytes, or the text of a UUID"
+					       by_ids ? "16 bytes or a UUID string"
 						      : "a positive integer");
 			return false;
 		}
@@ -90,8 +90,8 @@ static bool get_query(struct request *request, struct erase_write *erase)
 			"query must select specific events: \"all\" is not allowed here");
 	else if (plan->until == 0 && !erase->dry_run)
 		request_answer_invalid(request, "until",
-				       "until is missing: expected the last position that may be "
-				       "erased, which a dry_run returns");
+				       "until is missing: specify the last position that may be "
+				       "erased, as returned by a dry_run");
 	return !query_is_all(&plan->query) && (plan->until > 0 || erase->dry_run);
 }
 
@@ -128,15 +128,16 @@ static bool get_events(struct request *request, struct erase_write *erase)
 
 	if (given != 1) {
 		request_answer_invalid(request, given == 0 ? "positions" : name,
-				       "select the events to erase with one of positions, ids, "
-				       "query, or stream with versions");
+				       "select the events to erase with exactly one of positions, "
+				       "ids, query, or stream with versions");
 		return false;
 	}
 	if (arguments_find(&request->arguments, "stream", &found) &&
 	    erase->plan->by != ERASE_BY_VERSIONS) {
-		request_answer_invalid(request, "stream",
-				       "stream requires versions. To erase all events of a stream, "
-				       "use the query [{\"streams\": [NAME]}]");
+		request_answer_invalid(
+			request, "stream",
+			"versions is required when stream is specified; to erase all events of a "
+			"stream, use the query [{\"streams\": [NAME]}]");
 		return false;
 	}
 	if (erase->plan->by == ERASE_BY_QUERY)
@@ -189,14 +190,15 @@ static bool get_replacement(struct request *request, struct erasure_plan *plan)
 
 	if (!mp_read_bytes(&reader, &plan->replacement) ||
 	    plan->replacement.size > ERASURE_DATA_BYTES_MAX) {
-		request_answer_invalid(request, "replacement",
-				       "replacement must be the new data, of at most %u bytes",
-				       ERASURE_DATA_BYTES_MAX);
+		request_answer_invalid(
+			request, "replacement",
+			"replacement must contain the new event data and be at most %u bytes long",
+			ERASURE_DATA_BYTES_MAX);
 		return false;
 	}
 	if ((plan->fields & ERASE_DATA) == 0)
 		request_answer_invalid(request, "replacement",
-				       "replacement requires fields to include data");
+				       "replacement is allowed only if fields includes \"data\"");
 	return (plan->fields & ERASE_DATA) != 0;
 }
 
@@ -353,7 +355,8 @@ static void on_step(struct node_post *post)
 	if (erase->status == -E2BIG)
 		request_answer_invalid(request, "positions", "%s", erase->error.message);
 	if (erase->status != 0 && !request->answered) {
-		log_error("erase", "cannot read", "reason=\"%s\"", erase->error.message);
+		log_error("erase", "cannot read the events to erase", "reason=\"%s\"",
+			  erase->error.message);
 		request_answer_error(request, STATUS_INTERNAL, "%s", erase->error.message);
 	}
 	if (request->answered) {

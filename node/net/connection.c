@@ -586,7 +586,7 @@ static void end_if_stuck(struct connection *connection, int64_t now_ms)
 		end_connection(connection);
 	} else if (connection_is_in_stuck(connection, now_ms)) {
 		session_fail(connection->session, STATUS_INVALID_ARGUMENT,
-			     "a message was not completed in time");
+			     "the client did not finish sending a message in time");
 	} else if (connection_is_login_overdue(connection, now_ms)) {
 		session_fail(connection->session, STATUS_UNAUTHENTICATED,
 			     "the connection did not authenticate in time");

@@ -77,7 +77,7 @@ static int refuse_address(const struct address *address, const char *setting, in
 	address_format(address, text);
 	if (status == -EADDRINUSE)
 		return error_set(error, status,
-				 "cannot listen on %s: address already in use: stop the process "
+				 "cannot listen on %s: address already in use; stop the process "
 				 "that uses it, or change %s",
 				 text, setting);
 	if (status == -EADDRNOTAVAIL)
@@ -99,8 +99,8 @@ int listener_bind(const struct address *address, const char *setting,
 		return status;
 	if (address_is_only_here(address, found))
 		log_warn("listener",
-			 "this name resolves to a loopback address, so other machines cannot "
-			 "connect: use an IP address, or 0.0.0.0 for all interfaces",
+			 "the listen address resolves to a loopback address, so other machines "
+			 "cannot connect; use an IP address, or 0.0.0.0 for all interfaces",
 			 "%s=%s", setting, address->host);
 	status = bind_all(found, sockets);
 	freeaddrinfo(found);

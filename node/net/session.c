@@ -381,8 +381,9 @@ static void handle_notification(struct session *session, struct mp_reader *reade
 	struct span method;
 
 	if (!mp_read_bytes(reader, &method) || mp_read_type(reader) != MP_TYPE_ARRAY)
-		session_fail(session, STATUS_INVALID_ARGUMENT,
-			     "invalid MessagePack-RPC: a notification is [2, method, [params…]]");
+		session_fail(
+			session, STATUS_INVALID_ARGUMENT,
+			"invalid MessagePack-RPC: a notification must be [2, method, [params…]]");
 	else
 		session->node->session_handlers->notification(session->node, session, method,
 							      what_is_left(reader));
@@ -396,17 +397,17 @@ static void handle_message(struct session *session, struct span message)
 
 	session->message_count++;
 	if (!mp_read_array(&reader, &elements) || elements == 0 || !mp_read_u64(&reader, &type))
-		session_fail(
-			session, STATUS_INVALID_ARGUMENT,
-			"invalid MessagePack-RPC: a message is an array that begins with its type");
+		session_fail(session, STATUS_INVALID_ARGUMENT,
+			     "invalid MessagePack-RPC: a message must be an array that begins with "
+			     "its type");
 	else if (type == MESSAGE_REQUEST && elements == 4)
 		handle_request(session, &reader);
 	else if (type == MESSAGE_NOTIFY && elements == 3)
 		handle_notification(session, &reader);
 	else
 		session_fail(session, STATUS_INVALID_ARGUMENT,
-			     "invalid MessagePack-RPC: a client sends [0, msgid, method, params] "
-			     "or [2, method, params]");
+			     "invalid MessagePack-RPC: a client must send [0, msgid, method, "
+			     "params] or [2, method, params]");
 }
 
 static void refuse_too_large(struct session *session, uint64_t limit, uint64_t size,
@@ -430,12 +431,12 @@ static void refuse_bytes(struct session *session, enum mp_scan found)
 		break;
 	case MP_SCAN_TOO_LONG:
 		snprintf(message, sizeof message,
-			 "a message is longer than max_message, %" PRIu64 " bytes", bytes_max);
+			 "a message is longer than max_message (%" PRIu64 " bytes)", bytes_max);
 		refuse_too_large(session, bytes_max, mp_scan_least(&session->scanner), message);
 		break;
 	case MP_SCAN_TOO_MANY:
 		snprintf(message, sizeof message,
-			 "a message has more than %u values: split it into smaller requests",
+			 "a message contains more than %u values: split it into smaller requests",
 			 LIMIT_MESSAGE_VALUES);
 		refuse_too_large(session, LIMIT_MESSAGE_VALUES, session->scanner.values, message);
 		break;

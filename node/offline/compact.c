@@ -156,7 +156,7 @@ int compact_command(int argc, char **argv)
 	if (!file_bytes(compacting.store, &compacting.wanted)) {
 		error_set(
 			&error, -ENOENT,
-			"%s is not a node's data directory (data-dir): it has no `store/data.mdb`",
+			"%s is not a node's data directory (data-dir): `store/data.mdb` is missing",
 			argv[0]);
 		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	}

@@ -323,8 +323,8 @@ static int run(struct recovery *recovery, int argc, char **argv, struct error *e
 	fflush(stdout);
 	if (!recovery->accepted)
 		return error_set(error, -EINVAL,
-				 "nothing was done: pass --accept-loss once you have chosen this "
-				 "node and no other node of the cluster can come back");
+				 "nothing was done; pass --accept-loss if you have chosen this "
+				 "node for recovery and all other nodes are permanently lost");
 	status = do_it(recovery, error);
 	if (status == 0)
 		print_done(recovery);

@@ -197,7 +197,7 @@ static void print_done(const struct restore *restore)
 	char cluster[CLUSTER_ID_TEXT_BYTES];
 
 	cluster_id_format(restore->manifest.cluster_id, cluster);
-	printf("%s holds everything up to position %" PRIu64 " (%.1f s)\n", settings->data_dir,
+	printf("%s contains all records up to position %" PRIu64 " (%.1f s)\n", settings->data_dir,
 	       restore->manifest.position,
 	       (double)(clock_monotonic_ms() - restore->began_ms) / 1000);
 	if (restore->join)
@@ -216,9 +216,9 @@ static int check_header(const struct restore *restore, struct error *error)
 {
 	if (restore->join && restore->header.node_id == restore->settings.node_id)
 		return error_set(error, -EINVAL,
-				 "node-id is %" PRIu64
-				 ", the node that made the backup: a joining node requires an ID "
-				 "that its cluster has never used",
+				 "node-id %" PRIu64
+				 " belongs to the node that made the backup; a joining node "
+				 "requires an ID that its cluster has never used",
 				 restore->settings.node_id);
 	return 0;
 }

@@ -90,10 +90,10 @@ int subcommand_check_repeated(int argc, char **argv, struct error *error)
 
 			if (span_equal(earlier.name, flag.name) &&
 			    strcmp(earlier.value, flag.value) != 0)
-				return error_set(
-					error, -EINVAL,
-					"--%.*s is given twice with different values: give it once",
-					(int)flag.name.size, (const char *)flag.name.data);
+				return error_set(error, -EINVAL,
+						 "--%.*s is given twice with different values: "
+						 "specify it only once",
+						 (int)flag.name.size, (const char *)flag.name.data);
 		}
 	}
 	return 0;
@@ -120,7 +120,7 @@ int subcommand_read_settings(int argc, char **argv, const char *data_dir,
 					     &first_operand, error);
 
 	if (status == 0 && first_operand < count)
-		status = error_set(error, -EINVAL, "\"%.100s\" is not expected here",
+		status = error_set(error, -EINVAL, "unexpected argument \"%.100s\"",
 				   all[first_operand]);
 	memory_free(all);
 	return status != 0 ? status : node_settings_prepare(settings, error);

@@ -348,9 +348,9 @@ static bool get_raw(struct read_job *job)
 	job->is_raw = true;
 	if (!job->range.backward && query_is_all(&job->query) && job->range.text.size == 0)
 		return true;
-	request_answer_invalid(
-		job->request, "raw",
-		"raw pages contain all records in forward order: omit query, direction and text");
+	request_answer_invalid(job->request, "raw",
+			       "raw cannot be combined with query, direction or text: raw pages "
+			       "contain all records in forward order");
 	return false;
 }
 
@@ -360,7 +360,7 @@ static bool get_text(struct request *request, struct span *text)
 		return false;
 	if (text->data == NULL || (text->size >= 1 && text->size <= TEXT_SEARCHED_BYTES))
 		return true;
-	request_answer_invalid(request, "text", "text must have 1 to %u bytes, not %zu",
+	request_answer_invalid(request, "text", "text must be 1 to %u bytes long, not %zu",
 			       TEXT_SEARCHED_BYTES, text->size);
 	return false;
 }
@@ -391,7 +391,7 @@ static bool get_id(struct read_job *job, struct span raw)
 {
 	if (!arguments_read_id(raw, job->id)) {
 		request_answer_invalid(job->request, "id",
-				       "id must be bin of 16 bytes, or the text of a UUID");
+				       "id must be 16 bytes of binary data or a UUID string");
 		return false;
 	}
 	job->kind = &id_kind;
@@ -408,7 +408,7 @@ static bool get_version(struct read_job *job)
 		return false;
 	if (job->version != 0)
 		return true;
-	request_answer_invalid(request, "version", "stream requires version");
+	request_answer_invalid(request, "version", "version is required when stream is specified");
 	return false;
 }
 
@@ -425,7 +425,7 @@ static bool get_event(struct read_job *job)
 	if ((position.size > 0) + (id.size > 0) + by_version != 1) {
 		request_answer_invalid(
 			request, "position",
-			"identify the event by exactly one of: position; id; stream and version");
+			"specify the event by exactly one of position, id, or stream with version");
 		return false;
 	}
 	if (by_version)

@@ -129,7 +129,7 @@ static void answer_failure(struct read_job *job)
 		job->kind->answer_absent(job);
 		return;
 	}
-	log_error("read", "cannot read", "reason=\"%s\"", job->error.message);
+	log_error("read", "cannot read from the store", "reason=\"%s\"", job->error.message);
 	request_answer_error(job->request, STATUS_INTERNAL, "%s", job->error.message);
 }
 

@@ -107,7 +107,7 @@ static bool count_names(struct decode *decode, uint32_t count)
 	if (count > LIMIT_QUERY_NAMES - decode->names) {
 		decode->item = NO_INDEX;
 		decode->key = NULL;
-		return refuse(decode, "must have at most %u names in total across its items",
+		return refuse(decode, "must contain at most %u names in total across its items",
 			      LIMIT_QUERY_NAMES);
 	}
 	decode->names += count;
@@ -227,7 +227,7 @@ static bool read_item(struct decode *decode, const msgpack_object *item)
 	if (prefix != NULL)
 		return read_prefix(decode, prefix);
 	/* Reading a part sets the key. */
-	return decode->key != NULL || refuse(decode, "must have at least one of types, tags, "
+	return decode->key != NULL || refuse(decode, "must specify at least one of types, tags, "
 						     "categories, streams and stream_prefix");
 }
 
@@ -238,7 +238,7 @@ static bool read_items(struct decode *decode, const msgpack_object *items)
 	if (!mp_is(items, MSGPACK_OBJECT_ARRAY))
 		return refuse(decode, "must be \"all\" or a non-empty array of maps");
 	if (mp_count(items) == 0)
-		return refuse(decode, "must not be empty: \"all\" matches every event");
+		return refuse(decode, "must not be empty: use \"all\" to match every event");
 	if (mp_count(items) > LIMIT_QUERY_ITEMS)
 		return refuse(decode, "must have at most %u items, not %u", LIMIT_QUERY_ITEMS,
 			      mp_count(items));

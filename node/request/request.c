@@ -429,8 +429,8 @@ bool request_arg_u64(struct request *request, const char *name, uint64_t min, ui
 	else if (max == UINT64_MAX)
 		request_answer_invalid(request, name, "%s must be at least %" PRIu64, name, min);
 	else
-		request_answer_invalid(request, name, "%s must be %" PRIu64 " to %" PRIu64, name,
-				       min, max);
+		request_answer_invalid(request, name, "%s must be between %" PRIu64 " and %" PRIu64,
+				       name, min, max);
 	return false;
 }
 
@@ -478,7 +478,7 @@ bool request_arg_name(struct request *request, const char *name, size_t bytes_ma
 	if (!request_arg_str(request, name, &given))
 		return false;
 	if (given.size > bytes_max) {
-		request_answer_invalid(request, name, "%s must have at most %zu bytes, not %zu",
+		request_answer_invalid(request, name, "%s must be at most %zu bytes long, not %zu",
 				       name, bytes_max, given.size);
 		return false;
 	}
@@ -496,7 +496,7 @@ bool request_arg_id(struct request *request, uint8_t id[UUID_BYTES])
 	}
 	if (arguments_read_id(raw, id))
 		return true;
-	request_answer_invalid(request, "id", "id must be 16 bytes, or the text of a UUID");
+	request_answer_invalid(request, "id", "id must be 16 bytes or a UUID string");
 	return false;
 }
 
@@ -511,9 +511,11 @@ bool request_arg_stream(struct request *request, struct span *name)
 		return true;
 	}
 	if (given.data == NULL)
-		request_answer_invalid(request, "stream", "stream is missing: the stream's name");
+		request_answer_invalid(request, "stream",
+				       "stream is missing: expected the name of a stream");
 	else
-		request_answer_invalid(request, "stream", "stream must have 1 to %u bytes, not %zu",
+		request_answer_invalid(request, "stream",
+				       "stream must be 1 to %u bytes long, not %zu",
 				       LIMIT_STREAM_NAME_BYTES, given.size);
 	return false;
 }

@@ -43,15 +43,16 @@ static bool get_what(struct request *request, struct subscribe_arguments *argume
 	    !query_skips_erased(request, &arguments->skip_erased))
 		return false;
 	if (arguments->skip_erased && !query && stream.size > 0) {
-		request_answer_invalid(
-			request, "erased",
-			"erased requires a query: a stream subscription delivers every version");
+		request_answer_invalid(request, "erased",
+				       "erased can be used only with a query, because a stream "
+				       "subscription delivers every version");
 		return false;
 	}
 	if (arguments->life && !query && stream.size > 0) {
-		request_answer_invalid(request, "life",
-				       "life requires a query, because it reports log positions: "
-				       "use [{\"streams\": [NAME]}] to follow one stream");
+		request_answer_invalid(
+			request, "life",
+			"life can be used only with a query, because lifecycle notifications "
+			"report log positions; use [{\"streams\": [NAME]}] to follow one stream");
 		return false;
 	}
 	if (query && stream.size > 0) {
@@ -108,7 +109,8 @@ static bool get_after(struct request *request, struct subscribe_arguments *argum
 	arguments->end = mp_equals(after, "end");
 	if (!arguments->end)
 		request_answer_invalid(request, "after",
-				       "after must be the %s already seen (0: none), or \"end\"",
+				       "after must be the last %s already seen, 0 to start from "
+				       "the beginning, or \"end\"",
 				       arguments->stream.size > 0 ? "version" : "position");
 	return arguments->end;
 }
@@ -331,7 +333,7 @@ static void answer_not_found(struct request *request, uint64_t number)
 {
 	char message[96];
 
-	snprintf(message, sizeof message, "this connection has no subscription %llu",
+	snprintf(message, sizeof message, "subscription %llu does not exist on this connection",
 		 (unsigned long long)number);
 	request_answer_not_found(request, "subscription", message);
 }

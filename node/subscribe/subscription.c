@@ -512,8 +512,9 @@ static void take_place(struct subscription *subscription, struct history_page *p
 
 static void page_failed(struct subscription *subscription, struct history_page *page)
 {
-	log_error("subscribe", "cannot read", "subscription=%llu reason=\"%s\"",
-		  (unsigned long long)subscription->number, page->error.message);
+	log_error("subscribe", "cannot read events for a subscription",
+		  "subscription=%llu reason=\"%s\"", (unsigned long long)subscription->number,
+		  page->error.message);
 	subscription_drop(subscription, STATUS_INTERNAL, page->error.message);
 }
 

@@ -44,7 +44,7 @@ static bool read_query(struct decode *decode, const struct place *place,
 	decode->names += query_name_count(query);
 	if (decode->names > LIMIT_QUERY_NAMES)
 		return decode_refuse(decode, "condition",
-				     "must have at most %u names in total across its queries",
+				     "must contain at most %u names in total across its queries",
 				     LIMIT_QUERY_NAMES);
 	return true;
 }
@@ -74,7 +74,7 @@ static bool decode_condition(struct decode *decode, const struct place *place,
 		return refuse_at(decode, place, ".fail_if", "is missing");
 	if (position != NULL && !mp_whole(position, &after))
 		return refuse_at(decode, place, ".after",
-				 "must be a position: an integer of at least 0");
+				 "must be a position (an integer of at least 0)");
 	if (!read_query(decode, place, query))
 		return false;
 	command_item_add_condition(decode->item, place->index, after, &decode->decoder->query);
@@ -97,7 +97,7 @@ bool decode_conditions(struct decode *decode, struct span raw)
 		return decode_refuse(decode, "condition",
 				     "must not be empty: omit it, or add a condition");
 	if (count > LIMIT_CONDITIONS)
-		return decode_refuse(decode, "condition", "must be at most %u maps, not %u",
+		return decode_refuse(decode, "condition", "must contain at most %u maps, not %u",
 				     LIMIT_CONDITIONS, count);
 	for (; place.index < count; place.index++) {
 		snprintf(place.path, sizeof place.path, "condition[%u]", place.index);

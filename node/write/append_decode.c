@@ -165,8 +165,8 @@ static bool check_later(struct decode *decode, uint64_t mentioned, const struct 
 		return true;
 	return decode_refuse(
 		decode, later->kind == EXPECTATION_BEHIND ? "first_version" : "expected_version",
-		"must match writes[%u], where the stream first appears, or the version that the "
-		"stream has reached by this write",
+		"must match either writes[%u], where the stream first appears, or the stream's "
+		"version after the preceding writes",
 		place);
 }
 
@@ -282,8 +282,8 @@ static bool decode_check(struct decode *decode, struct mp_reader *reader, uint32
 
 	if (*mentioned != 0)
 		return decode_refuse(decode, "stream",
-				     "is already written or checked by this append: state the "
-				     "expectation there");
+				     "is already written or checked by this append: specify the "
+				     "expected version in that write or check");
 	*mentioned = index + UINT64_C(1);
 	expectation.stream = check.stream;
 	command_item_add_expectation(decode->item, &expectation);

@@ -54,7 +54,8 @@ static bool split_event(struct decode *decode, struct mp_reader *reader, struct 
 			return false;
 		if (part != NULL && part->data != NULL && decode->strict &&
 		    !span_equal(*part, value))
-			return decode_refuse(decode, "", "has `%.*s` twice with different values",
+			return decode_refuse(decode, "",
+					     "specifies `%.*s` twice with different values",
 					     (int)name.size, (const char *)name.data);
 		if (part != NULL)
 			*part = value;
@@ -93,8 +94,9 @@ static bool refuse_id(struct decode *decode, struct span raw)
 	struct span given;
 
 	if (!mp_read_bytes(&reader, &given))
-		return decode_refuse_type(decode, "id", "16 bytes or the text of a UUID", raw);
-	return decode_refuse(decode, "id", "must have 16 bytes, or be the text of a UUID, not %zu",
+		return decode_refuse_type(decode, "id", "16 bytes or a UUID string", raw);
+	return decode_refuse(decode, "id",
+			     "must be 16 bytes or a UUID string, but is %zu bytes long",
 			     given.size);
 }
 
@@ -173,14 +175,14 @@ static bool count_bytes(struct decode *decode, const struct record_fields *field
 
 	if (bytes > decoder->max_event) {
 		decode_write_place(decode, place);
-		snprintf(what, sizeof what, "%s has too many bytes", place);
+		snprintf(what, sizeof what, "%s exceeds the size limit in bytes", place);
 		return decode_too_large(decode, bytes, decoder->max_event, what);
 	}
 	decode->bytes += bytes;
 	decode->form->bytes += bytes;
 	if (decode->bytes > decoder->max_append)
 		return decode_too_large(decode, decode->bytes, decoder->max_append,
-					"the append has too many bytes");
+					"the append exceeds the size limit in bytes");
 	return true;
 }
 

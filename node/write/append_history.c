@@ -33,8 +33,9 @@ static bool read_time(struct decode *decode, struct mp_reader *reader, int64_t n
 				     "must be in nanoseconds since 1970 UTC: this value is in "
 				     "early 1970, so it probably uses a larger unit");
 	return *created <= now ||
-	       decode_refuse(decode, "created",
-			     "must not be in the future: all later events would get that time");
+	       decode_refuse(
+		       decode, "created",
+		       "must not be in the future: all later events would receive that timestamp");
 }
 
 bool decode_created(struct decode *decode, struct span raw)

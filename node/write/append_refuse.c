@@ -92,5 +92,5 @@ bool decode_too_large(struct decode *decode, uint64_t size, uint64_t limit, cons
 bool decode_refuse_item_size(struct decode *decode)
 {
 	return decode_too_large(decode, decode->item->size, APPEND_ITEM_BYTES_MAX,
-				"the append's log entry has too many bytes");
+				"the append's log entry exceeds the size limit in bytes");
 }

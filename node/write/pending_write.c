@@ -127,8 +127,8 @@ static void refuse_full_disk(struct request *request)
 	char message[200];
 
 	snprintf(message, sizeof message,
-		 "the leader or a majority of the voters has too little free space, less than "
-		 "disk-free-bytes (%" PRIu64 " MiB): free disk space or add nodes",
+		 "too little free space on the leader or on a majority of the voters: less than "
+		 "disk-free-bytes (%" PRIu64 " MiB) remains; free disk space or add nodes",
 		 (request->node->settings.disk_free_bytes + MIB - 1) / MIB);
 	refuse_overload(request, "disk", message);
 }
@@ -143,7 +143,8 @@ static void refuse(struct request *request, enum propose_refusal refusal)
 		refuse_overload(request, "queue", "too many appends are waiting to be proposed");
 		break;
 	case PROPOSE_OVERLOADED_STORE:
-		refuse_overload(request, "store", "the database cannot keep up with the log");
+		refuse_overload(request, "store",
+				"the database cannot keep up with the rate of appends");
 		break;
 	case PROPOSE_OVERLOADED_DISK:
 		refuse_full_disk(request);

@@ -94,12 +94,14 @@ static int open_command(const struct fsm *fsm, const struct raft_buffer *buffer,
 	if (status < 0)
 		return status;
 	if (index <= fsm->seen_index)
-		return error_set(error, -EBADMSG, "index %" PRIu64 " comes after index %" PRIu64,
+		return error_set(error, -EBADMSG,
+				 "log entries are out of order: index %" PRIu64
+				 " comes after index %" PRIu64,
 				 index, fsm->seen_index);
 	if (payload->term > fsm->raft->current_term)
 		return error_set(error, -EBADMSG,
-				 "index %" PRIu64 " has term %" PRIu64
-				 ", but this node is in term %llu",
+				 "the log entry at index %" PRIu64 " has term %" PRIu64
+				 ", but this node is only in term %llu",
 				 index, payload->term, fsm->raft->current_term);
 	return 0;
 }

@@ -155,8 +155,8 @@ static int open_hardstate(struct instance *instance, const struct instance_optio
 		hardstate_file_open(&instance->hardstate, path, options->create, loaded, error);
 
 	if (status == -ENOENT)
-		error_prefix(error, "this directory has had a raft log, but its hard state (term "
-				    "and vote) is missing");
+		error_prefix(error, "the data directory previously contained a raft log, but its "
+				    "hard state (term and vote) is missing");
 	return status;
 }
 

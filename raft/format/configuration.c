@@ -40,10 +40,11 @@ static int decode_server(struct span *rest, struct raft_configuration *configura
 	int role = end[1];
 
 	if (id == 0 || role > RAFT_SPARE)
-		return error_set(error, -EBADMSG,
-				 "the membership configuration has an invalid member: ID %" PRIu64
-				 ", role %d",
-				 id, role);
+		return error_set(
+			error, -EBADMSG,
+			"the membership configuration contains an invalid member: ID %" PRIu64
+			", role %d",
+			id, role);
 	if (raft_configuration_add(configuration, id, address, role) != 0)
 		return error_set(error, -EBADMSG,
 				 "the membership configuration lists the ID %" PRIu64
@@ -60,7 +61,8 @@ int configuration_load(struct span bytes, struct raft_configuration *configurati
 
 	raft_configuration_init(configuration);
 	if (bytes.size < 9 || bytes.data[0] != CONFIGURATION_FORMAT)
-		return error_set(error, -EBADMSG, "the data is not a membership configuration");
+		return error_set(error, -EBADMSG,
+				 "the data is not a valid membership configuration");
 	uint64_t count = bytes_le64(bytes.data + 1);
 	struct span rest = span_of(bytes.data + 9, bytes.size - 9);
 

@@ -110,7 +110,8 @@ static int roster_insert(struct roster *roster, const struct roster_member *memb
 	uint32_t at = roster->count;
 
 	if (roster->count == LIMIT_MEMBERS)
-		return error_set(error, -EINVAL, "more than %u initial members", LIMIT_MEMBERS);
+		return error_set(error, -EINVAL, "the list contains more than %u initial members",
+				 LIMIT_MEMBERS);
 	for (uint32_t i = 0; i < roster->count; i++) {
 		if (roster->members[i].id == member->id)
 			return error_set(error, -EINVAL, "node ID %" PRIu64 " is listed twice",

@@ -52,7 +52,7 @@ int payload_open(struct span bytes, uint64_t expected_index, struct payload *pay
 {
 	if (bytes.size < PAYLOAD_HEADER_BYTES || bytes_le32(bytes.data) != MAGIC)
 		return error_set(error, -EBADMSG,
-				 "a log entry has only %zu bytes, which is less than its header",
+				 "a log entry of %zu bytes is shorter than the entry header",
 				 bytes.size);
 	size_t body_bytes = bytes_le32(bytes.data + 4);
 	uint64_t index = bytes_le64(bytes.data + 8);
@@ -60,7 +60,7 @@ int payload_open(struct span bytes, uint64_t expected_index, struct payload *pay
 	if (payload_bytes(body_bytes) != bytes.size)
 		return error_set(error, -EBADMSG,
 				 "the log entry at index %" PRIu64
-				 " has %zu bytes, but its header says %zu",
+				 " is %zu bytes long, but its header specifies %zu",
 				 index, bytes.size, payload_bytes(body_bytes));
 	if (payload_checksum(bytes.data, body_bytes) != bytes_le64(bytes.data + CHECKSUM_OFFSET) ||
 	    !padding_is_zero(bytes, body_bytes))

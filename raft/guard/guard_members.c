@@ -78,7 +78,9 @@ int guard_members_logged(struct guard *guard, raft_index start, const struct raf
 			continue;
 		if (configuration_load(span_of(entries[i].buf.base, entries[i].buf.len),
 				       &configuration, error) < 0) {
-			error_prefix(error, "the members at index %llu of the raft log", index);
+			error_prefix(error,
+				     "invalid membership entry at index %llu of the raft log",
+				     index);
 			return -EBADMSG;
 		}
 		/* A copy of the same change is there already. The log counts, because all nodes agree upon it. */

@@ -159,7 +159,7 @@ static int check_payloads(const struct loaded *loaded, struct error *error)
 		if (payload.term != entry->term)
 			return error_set(error, -EBADMSG,
 					 "the raft log is corrupt at index %llu: an entry of term "
-					 "%llu has a payload of term %" PRIu64,
+					 "%llu contains a payload of term %" PRIu64,
 					 index, entry->term, payload.term);
 	}
 	return 0;
@@ -173,8 +173,8 @@ static int check_length(const struct guard *guard, const struct loaded *loaded, 
 
 	if (last < synced)
 		return error_set(error, -EBADMSG,
-				 "the raft log ends at index %llu, but reached %" PRIu64
-				 " on stable storage: its tail is corrupt or missing. " HOW_TO_MEND,
+				 "the raft log ends at index %llu, but was previously synced up to "
+				 "index %" PRIu64 ": its tail is corrupt or missing. " HOW_TO_MEND,
 				 last, synced);
 	if (last < applied && guard->hard.pulled_index < applied)
 		return error_set(
@@ -194,8 +194,9 @@ static int check_term(const struct guard *guard, const struct loaded *loaded, st
 	if (last <= term)
 		return 0;
 	return error_set(error, -EBADMSG,
-			 "the raft log has an entry of term %llu, but this node's hard state ends "
-			 "at term %" PRIu64 ": it is corrupt or an old copy. " HOW_TO_MEND,
+			 "the raft log contains an entry of term %llu, but this node's hard state "
+			 "ends at term %" PRIu64
+			 ": the hard state is corrupt or an old copy. " HOW_TO_MEND,
 			 last, term);
 }
 

@@ -94,9 +94,10 @@ static int read_slots(struct hardstate_file *file, struct hardstate *state, stru
 	ssize_t size = pread(file->descriptor, bytes, sizeof bytes, 0);
 
 	if (size < 0)
-		return error_set_errno(error, errno, "read %s", file->path);
+		return error_set_errno(error, errno, "cannot read %s", file->path);
 	if ((size_t)size < sizeof bytes)
-		return error_set(error, -EBADMSG, "%s is too short to be a hard state", file->path);
+		return error_set(error, -EBADMSG, "%s is too short to be a hard state file",
+				 file->path);
 	for (int i = 0; i < 2; i++) {
 		const uint8_t *slot = bytes + i * SLOT_BYTES;
 
@@ -127,9 +128,10 @@ static int write_slots(struct hardstate_file *file, const struct hardstate *stat
 	ssize_t size = pwrite(file->descriptor, slots, sizeof slots, 0);
 
 	if (size != (ssize_t)sizeof slots)
-		return error_set_errno(error, size < 0 ? errno : ENOSPC, "write %s", file->path);
+		return error_set_errno(error, size < 0 ? errno : ENOSPC, "cannot write %s",
+				       file->path);
 	if (fdatasync(file->descriptor) != 0)
-		return error_set_errno(error, errno, "sync %s", file->path);
+		return error_set_errno(error, errno, "cannot sync %s", file->path);
 	file->sequence = even + 1;
 	file->noted = 0;
 	return 0;
@@ -138,7 +140,8 @@ static int write_slots(struct hardstate_file *file, const struct hardstate *stat
 static int open_descriptor(struct hardstate_file *file, struct error *error)
 {
 	file->descriptor = open(file->path, O_RDWR | O_CLOEXEC);
-	return file->descriptor >= 0 ? 0 : error_set_errno(error, errno, "open %s", file->path);
+	return file->descriptor >= 0 ? 0
+				     : error_set_errno(error, errno, "cannot open %s", file->path);
 }
 
 static int map_notes(struct hardstate_file *file, struct error *error)
@@ -146,15 +149,16 @@ static int map_notes(struct hardstate_file *file, struct error *error)
 	struct stat found;
 
 	if (fstat(file->descriptor, &found) != 0)
-		return error_set_errno(error, errno, "stat %s", file->path);
+		return error_set_errno(error, errno, "cannot stat %s", file->path);
 	if (found.st_size != FILE_BYTES)
-		return error_set(error, -EBADMSG, "%s has %lld bytes instead of %d", file->path,
+		return error_set(error, -EBADMSG,
+				 "%s has an invalid size: %lld bytes instead of %d", file->path,
 				 (long long)found.st_size, FILE_BYTES);
 	void *mapped =
 		mmap(NULL, FILE_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, file->descriptor, 0);
 
 	if (mapped == MAP_FAILED)
-		return error_set_errno(error, errno, "map %s", file->path);
+		return error_set_errno(error, errno, "cannot map %s", file->path);
 	file->mapped = mapped;
 	file->notes = file->mapped + NOTES_OFFSET;
 	return 0;
@@ -170,7 +174,9 @@ static int is_missing(const char *path, struct error *error)
 
 	if (stat(path, &found) == 0)
 		return found.st_size == 0;
-	return errno == ENOENT ? 1 : error_set_errno(error, errno, "check for %s", path);
+	return errno == ENOENT
+		       ? 1
+		       : error_set_errno(error, errno, "cannot check whether %s exists", path);
 }
 
 static int create(const char *path, struct error *error)

@@ -214,7 +214,7 @@ static int load(struct wal *wal, struct wal_loaded *loaded, struct error *error)
 	if (status == 0)
 		return 0;
 	wal_loaded_free(loaded);
-	return error_set_errno(error, -status, "watch the raft log");
+	return error_set_errno(error, -status, "cannot watch the raft log");
 }
 
 static void start(struct wal *wal, const struct wal_loaded *loaded)

@@ -99,12 +99,12 @@ int wal_list(const char *directory, struct wal_listing *listing, struct error *e
 
 	*listing = (struct wal_listing){0};
 	if (opened == NULL)
-		return error_set_errno(error, errno, "open %s", directory);
+		return error_set_errno(error, errno, "cannot open %s", directory);
 	while (status == 0 && (errno = 0, entry = readdir(opened)) != NULL)
 		if (entry->d_name[0] != '.')
 			status = take_name(entry->d_name, listing, error);
 	if (status == 0 && errno != 0)
-		status = error_set_errno(error, errno, "list %s", directory);
+		status = error_set_errno(error, errno, "cannot list %s", directory);
 	closedir(opened);
 	if (listing->segment_count > 1)
 		qsort(listing->segments, listing->segment_count, sizeof *listing->segments,
@@ -235,7 +235,7 @@ static int make(const struct wal_files *files, const char *path, struct error *e
 	int file = open_segment(path, O_CREAT | O_TRUNC);
 
 	if (file < 0)
-		return error_set_errno(error, errno, "create %s", path);
+		return error_set_errno(error, errno, "cannot create %s", path);
 	int problem;
 
 	do { /* on some file systems any signal ends it */
@@ -249,7 +249,7 @@ static int make(const struct wal_files *files, const char *path, struct error *e
 	problem = problem == 0 ? errno : problem;
 	close(file);
 	(void)unlink(path);
-	return error_set_errno(error, problem, "allocate space for %s", path);
+	return error_set_errno(error, problem, "cannot allocate space for %s", path);
 }
 
 static int make_or_use(struct wal_files *files, uint64_t number, struct error *error)
@@ -376,7 +376,7 @@ static int erase(const char *path, struct error *error)
 	if (file < 0 && errno == ENOENT)
 		return 0;
 	if (file < 0 || fstat(file, &found) != 0) {
-		int status = error_set_errno(error, errno, "open %s", path);
+		int status = error_set_errno(error, errno, "cannot open %s", path);
 
 		if (file >= 0)
 			close(file);
@@ -384,7 +384,7 @@ static int erase(const char *path, struct error *error)
 	}
 	(void)write_zeros(file, (size_t)found.st_size); /* a disk may have no room even for that */
 	close(file);
-	return unlink(path) == 0 ? 0 : error_set_errno(error, errno, "remove %s", path);
+	return unlink(path) == 0 ? 0 : error_set_errno(error, errno, "cannot remove %s", path);
 }
 
 /*
@@ -394,8 +394,9 @@ static int erase(const char *path, struct error *error)
 static int drop_old(struct wal_files *files, const char *path, const char *spare,
 		    struct error *error)
 {
-	int status = rename(path, spare) == 0 ? file_sync_directory(files->directory, error)
-					      : error_set_errno(error, errno, "remove %s", path);
+	int status = rename(path, spare) == 0
+			     ? file_sync_directory(files->directory, error)
+			     : error_set_errno(error, errno, "cannot remove %s", path);
 
 	return status == 0 ? erase(spare, error) : status;
 }
@@ -416,7 +417,7 @@ static int drop(struct wal_files *files, uint64_t number, struct error *error)
 	} else {
 		status = unlink(path);
 	}
-	return status == 0 ? 0 : error_set_errno(error, errno, "remove %s", path);
+	return status == 0 ? 0 : error_set_errno(error, errno, "cannot remove %s", path);
 }
 
 int wal_files_return(struct wal_files *files, uint64_t number, struct error *error)

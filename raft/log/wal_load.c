@@ -47,12 +47,12 @@ static int open_reader(struct reader *reader, struct error *error)
 	reader->at = reader->size = 0;
 	reader->file = open(reader->path, O_RDONLY | O_CLOEXEC);
 	if (reader->file < 0)
-		return error_set_errno(error, errno, "open %s", reader->path);
+		return error_set_errno(error, errno, "cannot open %s", reader->path);
 	if (fstat(reader->file, &found) != 0) {
 		int problem = errno;
 
 		close(reader->file);
-		return error_set_errno(error, problem, "stat %s", reader->path);
+		return error_set_errno(error, problem, "cannot stat %s", reader->path);
 	}
 	reader->file_bytes = (uint64_t)found.st_size;
 	return 0;
@@ -82,7 +82,7 @@ static int read_window(struct reader *reader, uint64_t at, size_t size, struct e
 				    size - reader->size, (off_t)(at + reader->size));
 
 		if (got < 0)
-			return error_set_errno(error, errno, "read %s", reader->path);
+			return error_set_errno(error, errno, "cannot read %s", reader->path);
 		if (got == 0)
 			break;
 		reader->size += (size_t)got;
@@ -201,7 +201,7 @@ static int check_rest(struct loading *loading, uint64_t number, uint64_t at, str
 	if (found <= 0)
 		return found;
 	return error_set(error, -EBADMSG,
-			 "the raft log is corrupt: %s has an invalid write at byte %" PRIu64
+			 "the raft log is corrupt: %s contains an invalid write at byte %" PRIu64
 			 ", before index %" PRIu64 ". " HOW_TO_MEND,
 			 reader->path, at, write.first_index);
 }
@@ -286,12 +286,12 @@ static int write_again(const char *path, uint64_t at, struct span bytes, struct 
 	int file = open(path, O_WRONLY | O_CLOEXEC | O_DSYNC);
 
 	if (file < 0)
-		return error_set_errno(error, errno, "open %s", path);
+		return error_set_errno(error, errno, "cannot open %s", path);
 	ssize_t written = wal_file_write(file, bytes.data, bytes.size, at);
 	int problem = written < 0 ? errno : written < (ssize_t)bytes.size ? ENOSPC : 0;
 
 	close(file);
-	return problem == 0 ? 0 : error_set_errno(error, problem, "write %s", path);
+	return problem == 0 ? 0 : error_set_errno(error, problem, "cannot write %s", path);
 }
 
 /*

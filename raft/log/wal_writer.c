@@ -305,7 +305,7 @@ static int write_sealed(const struct wal_writer *writer, struct error *error)
 			continue;
 		if (written <= 0)
 			return error_set_errno(error, written < 0 ? errno : ENOSPC,
-					       "write to segment %llu",
+					       "cannot write to raft log segment %llu",
 					       (unsigned long long)writer->segment);
 		at += (size_t)written;
 		left = span_of(left.data + written, left.size - (size_t)written);

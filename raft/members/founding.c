@@ -155,9 +155,10 @@ static unsigned verdict_data_lost(const struct founding *founding, struct handsh
 				  uint64_t id, unsigned effect)
 {
 	return verdict(welcome, HANDSHAKE_DATA_LOST, effect,
-		       "node %" PRIu64 " of cluster %s previously had another data directory. Its "
-		       "data is lost: remove it (annal cluster remove %" PRIu64
-		       "), start it under a new ID, and add the new node (annal cluster add)",
+		       "node %" PRIu64
+		       " of cluster %s previously had another data directory. Its data is lost: "
+		       "remove the node (annal cluster remove %" PRIu64
+		       "), start it under a new ID, and add it again (annal cluster add)",
 		       id, founding->cluster_name, id);
 }
 
@@ -179,8 +180,8 @@ static unsigned judge_other_instance(const struct founding *founding, const stru
 {
 	if (serves(founding))
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
-			       "node %" PRIu64 " has seen node %" PRIu64
-			       " with a different data directory",
+			       "node %" PRIu64 " reports that node %" PRIu64
+			       " previously had a different data directory",
 			       hello->from, founding->node_id);
 	verdict_data_lost(founding, welcome, founding->node_id, 0);
 	welcome->verdict = HANDSHAKE_MISMATCH;
@@ -210,9 +211,9 @@ static bool judge_basics(const struct founding *founding, const struct handshake
 		 memcmp(founding->peers->cluster_id, hello->cluster_id, CLUSTER_ID_BYTES) != 0)
 		verdict(welcome, HANDSHAKE_MISMATCH, 0,
 			"node %" PRIu64 " belongs to another cluster with the same name '%s' as "
-			"that of node %" PRIu64
-			": to join a cluster, start the node with an empty directory and with "
-			"initial-members that do not list it",
+			"the cluster of node %" PRIu64
+			"; to join a cluster, start the node with an empty directory and omit it "
+			"from initial-members",
 			hello->from, founding->cluster_name, founding->node_id);
 	else
 		return false;
@@ -267,8 +268,8 @@ static unsigned judge_forming(struct founding *founding, const struct handshake 
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
 			       "node %" PRIu64
 			       " lists itself in its initial-members, so it is waiting to "
-			       "bootstrap a new cluster: restart it with initial-members that list "
-			       "members of cluster %s but not itself, then add it",
+			       "bootstrap a new cluster; restart it with only existing members of "
+			       "cluster %s in initial-members, then add it",
 			       founding->node_id, founding->cluster_name);
 	if (hello->members_hash != roster_hash(&founding->roster))
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
@@ -363,8 +364,8 @@ static unsigned judge_member(struct founding *founding, const struct handshake *
 
 	if (!known && is_out_of_place(founding, hello))
 		return verdict(welcome, HANDSHAKE_LATER, 0,
-			       "node %" PRIu64 " does not know member %" PRIu64, founding->node_id,
-			       hello->from);
+			       "node %" PRIu64 " does not recognize node %" PRIu64 " as a member",
+			       founding->node_id, hello->from);
 	bool added = known && peers_record(founding->peers, hello->from, nonce, hello->instance);
 
 	return verdict(welcome, HANDSHAKE_ACCEPTED, added ? FOUNDING_RECORDED : 0, "%s", "");
@@ -472,7 +473,8 @@ static unsigned welcomed_member(struct founding *founding, uint64_t peer,
 
 	if (recorded != 0 && recorded != welcome->instance)
 		return problem_set(problem, FOUNDING_NOTHING,
-				   "node %" PRIu64 " came back with another data directory", peer);
+				   "node %" PRIu64 " restarted with a different data directory",
+				   peer);
 	return peers_record(founding->peers, peer, endpoint.nonce, welcome->instance)
 		       ? FOUNDING_USE | FOUNDING_RECORDED
 		       : FOUNDING_USE;
@@ -523,8 +525,8 @@ void founding_judge_new_member(const struct founding *founding, uint64_t id,
 			    welcome->from, id);
 	else if (welcome->verdict == HANDSHAKE_ACCEPTED && !ours)
 		problem_set(problem, FOUNDING_NOTHING,
-			    "it is bootstrapping its own cluster: restart it with initial-members "
-			    "that do not list it");
+			    "the node is bootstrapping its own cluster; omit the node from its "
+			    "initial-members and restart it");
 	else if (welcome->verdict > HANDSHAKE_LATER && !ours)
 		problem_set(problem, FOUNDING_NOTHING, "%s", welcome->reason);
 }

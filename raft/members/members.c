@@ -305,11 +305,10 @@ static bool has_successor(struct members *members, const struct instance *instan
 		return true;
 	if (contact_ms >= 0)
 		snprintf(since, sizeof since, " for %.1f s", (double)contact_ms / 1000);
-	over(members,
-	     error_set(&members->error, -EINVAL,
-		       "node %" PRIu64
-		       " has not responded%s, so it cannot take over: the leader is unchanged",
-		       members->id, since));
+	over(members, error_set(&members->error, -EINVAL,
+				"node %" PRIu64 " has not responded%s, so it cannot take over "
+				"leadership; the leader is unchanged",
+				members->id, since));
 	return false;
 }
 
@@ -424,8 +423,9 @@ static void not_taken_over(struct members *members)
 	if (members->hand_overs < MEMBERS_HAND_OVERS_MAX)
 		settle(members);
 	else
-		over(members, error_set(&members->error, -ETIMEDOUT,
-					"node %" PRIu64 " did not take over", members->id));
+		over(members,
+		     error_set(&members->error, -ETIMEDOUT,
+			       "node %" PRIu64 " did not take over leadership", members->id));
 }
 
 static void step_taking_over(struct members *members, struct instance *instance)
@@ -446,7 +446,8 @@ static void step_taking_over(struct members *members, struct instance *instance)
 		not_taken_over(members);
 	} else if (clock_monotonic_ms() >= members->deadline_ms) {
 		over(members, error_set(&members->error, -ETIMEDOUT,
-					"node %" PRIu64 " did not take over in time", members->id));
+					"node %" PRIu64 " did not take over leadership in time",
+					members->id));
 	}
 }
 
@@ -537,8 +538,9 @@ static int find_address(struct members *members, const struct instance *instance
 		if (configuration->servers[i].id != members->id &&
 		    endpoint_parse(configuration->servers[i].address, &endpoint, &ignored) == 0 &&
 		    strcmp(endpoint.peer, members->endpoint.peer) == 0)
-			return error_set(&members->error, -EEXIST, "%s is the address of node %llu",
-					 endpoint.peer, configuration->servers[i].id);
+			return error_set(&members->error, -EEXIST,
+					 "%s is already the address of node %llu", endpoint.peer,
+					 configuration->servers[i].id);
 	return 0;
 }
 
@@ -556,7 +558,7 @@ void members_add(struct members *members, struct instance *instance, uint64_t id
 	else if (server_of(instance, id) != NULL)
 		status = error_set(error, -EEXIST, "node %" PRIu64 " is a member already", id);
 	else if (instance->raft.configuration.n >= LIMIT_MEMBERS)
-		status = error_set(error, -EINVAL, "a cluster has at most %u members",
+		status = error_set(error, -EINVAL, "a cluster can have at most %u members",
 				   LIMIT_MEMBERS);
 	else
 		status = endpoint_set(&members->endpoint, peer, client, random_u64() | 1, error);
@@ -671,7 +673,8 @@ void members_transfer(struct members *members, struct instance *instance, uint64
 	}
 	server = server_of(instance, members->id);
 	if (members->id == 0)
-		over(members, error_set(&members->error, -EINVAL, "there is no other voter"));
+		over(members, error_set(&members->error, -EINVAL,
+					"cannot transfer leadership: there is no other voter"));
 	else if (server == NULL)
 		over(members,
 		     error_set(&members->error, -ENOENT, "node %" PRIu64 " is not a member", id));

@@ -64,7 +64,7 @@ static int peers_decode(struct span bytes, struct peers *peers, struct error *er
 
 	if (bytes.size < HEAD_BYTES + 8 || memcmp(bytes.data, MAGIC, 8) != 0 ||
 	    bytes_le64(bytes.data + bytes.size - 8) != checksum64(bytes.data, bytes.size - 8))
-		return error_set(error, -EBADMSG, "damaged");
+		return error_set(error, -EBADMSG, "the file is corrupt");
 	taken.node_id = bytes_le64(bytes.data + 8);
 	taken.instance = bytes_le64(bytes.data + 16);
 	memcpy(taken.cluster_id, bytes.data + 24, CLUSTER_ID_BYTES);
@@ -76,7 +76,8 @@ static int peers_decode(struct span bytes, struct peers *peers, struct error *er
 	    taken.record_count > PEERS_RECORDS ||
 	    bytes.size != HEAD_BYTES + taken.initial_count * INITIAL_BYTES +
 				  taken.record_count * RECORD_BYTES + 8)
-		return error_set(error, -EBADMSG, "written by another version");
+		return error_set(error, -EBADMSG,
+				 "the file was written by an incompatible version");
 	take_lists(bytes.data + HEAD_BYTES, &taken);
 	*peers = taken;
 	return 0;
@@ -88,9 +89,9 @@ int peers_read(const char *path, struct peers *peers, struct error *error)
 	int file = open(path, O_RDONLY | O_CLOEXEC);
 
 	if (file < 0)
-		return error_set_errno(error, errno, "open %s", path);
+		return error_set_errno(error, errno, "cannot open %s", path);
 	ssize_t size = read(file, bytes, sizeof bytes);
-	int status = size < 0 ? error_set_errno(error, errno, "read %s", path)
+	int status = size < 0 ? error_set_errno(error, errno, "cannot read %s", path)
 			      : peers_decode(span_of(bytes, (size_t)size), peers, error);
 
 	close(file);

@@ -125,8 +125,8 @@ static void on_link_timer(uv_timer_t *timer)
 	} else if (link->connection != NULL) {
 		transport_link_problem(
 			link, link->state == LINK_CONNECTING
-				      ? "no process is listening at its address"
-				      : "it accepts the connection but sends no handshake");
+				      ? "no process is listening at the peer's address"
+				      : "the peer accepts the connection but sends no handshake");
 		transport_connection_fail(link->connection);
 	}
 }
@@ -245,7 +245,7 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
 	if (link->closing) {
 		link_maybe_free(link);
 	} else if (status < 0 || found == NULL) {
-		transport_link_problem(link, "its host name cannot be resolved");
+		transport_link_problem(link, "the peer's host name cannot be resolved");
 		transport_complain(link->transport, link->peer, link->endpoint, link->problem);
 		transport_link_fail(link);
 	} else {
@@ -562,7 +562,7 @@ static int transport_listen(struct transport *transport, struct error *error)
 		return 0;
 	address_format(address, text);
 	return error_set(error, problem == -EADDRINUSE ? problem : -EADDRNOTAVAIL,
-			 "listen for peers on %s: %s", text, uv_strerror(problem));
+			 "cannot listen for peers on %s: %s", text, uv_strerror(problem));
 }
 
 static void free_when_closed(void *arg)

@@ -104,9 +104,8 @@ static bool meet(struct connection *connection, uint8_t first)
 		connection->tls = tls_accept_node(identity);
 		return true;
 	}
-	transport_connection_refuse(
-		connection,
-		"it uses TLS and this node does not: set the same cluster-key-file on this node");
+	transport_connection_refuse(connection, "the peer uses TLS and this node does not: set the "
+						"same cluster-key-file on this node");
 	return false;
 }
 

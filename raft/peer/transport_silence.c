@@ -49,7 +49,8 @@ static void look_at(struct link *link, int64_t now)
 	log_warn("transport", "cannot communicate with a peer",
 		 "peer=%" PRIu64 " address=%s seconds=%" PRId64 " what=\"%s\" reason=\"%s\"",
 		 link->peer, link->endpoint, (now - since) / 1000, what_is_wrong(up, heard),
-		 up ? "it is frozen, or the return path is broken" : link->problem);
+		 up ? "the peer is frozen, or its responses do not reach this node"
+		    : link->problem);
 }
 
 void transport_look_for_silence(struct transport *transport)

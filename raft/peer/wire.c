@@ -297,8 +297,8 @@ static int check_entry_content(const struct raft_entry *entry, uint64_t index, s
 		status = payload_open(bytes, index, &payload, error);
 		if (status == 0 && payload.term != entry->term)
 			status = error_set(error, -EBADMSG,
-					   "a command from term %" PRIu64
-					   " is inside an entry from term %llu",
+					   "term mismatch: a command from term %" PRIu64
+					   " is inside a log entry from term %llu",
 					   payload.term, entry->term);
 		return status;
 	case RAFT_BARRIER:
@@ -335,10 +335,10 @@ static int decode_entries(const struct wire_header *header, struct span meta, ui
 			return error_set(error, -EBADMSG, "a log entry has the unknown type %u",
 					 entry->type);
 		if (entry->term < term || entry->term == 0 || entry->term > append->term)
-			return error_set(
-				error, -EBADMSG,
-				"a log entry from term %llu is inside a message from term %llu",
-				entry->term, append->term);
+			return error_set(error, -EBADMSG,
+					 "term mismatch: a log entry from term %llu is inside a "
+					 "message from term %llu",
+					 entry->term, append->term);
 		if (entry->buf.len == 0 || entry->buf.len % 8 != 0 ||
 		    entry->buf.len > header->payload_bytes - offset)
 			return error_set(error, -EBADMSG,
@@ -349,8 +349,8 @@ static int decode_entries(const struct wire_header *header, struct span meta, ui
 	}
 	if (offset != header->payload_bytes)
 		return error_set(error, -EBADMSG,
-				 "the log entries have %" PRIu64
-				 " bytes in total, but the payload has %u",
+				 "the log entries total %" PRIu64
+				 " bytes, but the payload is %u bytes long",
 				 offset, header->payload_bytes);
 	return 0;
 }
@@ -464,7 +464,9 @@ static int decode_vote(struct span meta, uint64_t sender, struct raft_message *m
 	vote->disrupt_leader = (flags & FLAG_DISRUPT) != 0;
 	vote->pre_vote = (flags & FLAG_PRE_VOTE) != 0;
 	if (vote->candidate_id != sender)
-		return error_set(error, -EBADMSG, "node %" PRIu64 " requests votes for node %llu",
+		return error_set(error, -EBADMSG,
+				 "invalid vote request: node %" PRIu64
+				 " requests votes for node %llu instead of itself",
 				 sender, vote->candidate_id);
 	if (flags > (FLAG_DISRUPT | FLAG_PRE_VOTE) || vote->last_log_index > INDEX_MAX)
 		return error_set(error, -EBADMSG, "malformed vote request");

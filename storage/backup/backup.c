@@ -31,7 +31,8 @@ static int header_of(struct store *store, struct backup_header *header, struct e
 	} while (status.durable_position != manifest.position ||
 		 status.durable_index != manifest.applied_index);
 	if (status.ingesting) /* the index does not say yet how far the records go */
-		return error_set(error, -EBUSY, "this node lacks records and is catching up");
+		return error_set(error, -EBUSY,
+				 "cannot make a backup while this node is catching up");
 	*header = (struct backup_header){.node_id = identity.node_id,
 					 .created = clock_realtime_ns(),
 					 .position = manifest.position,
@@ -54,7 +55,8 @@ static int copy_piece(struct store *store, struct backup_writer *writer, uint64_
 	int rc = store_read_raw(store, &range, page, error);
 
 	if (rc == 0 && page->count == 0)
-		rc = error_set(error, -EBADMSG, "the store has no record at position %" PRIu64,
+		rc = error_set(error, -EBADMSG,
+			       "the record at position %" PRIu64 " is missing from the store",
 			       from);
 	return rc != 0 ? rc : backup_writer_add(writer, buffer_span(&page->records), error);
 }

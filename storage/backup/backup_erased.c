@@ -233,18 +233,16 @@ static int check_history(const struct source *source, const char *backup, struct
 			 : 0;
 
 	if (rc == 0 && comparison.agreed == 0)
-		return error_set(
-			error, -EINVAL,
-			"%s has the erasures of another cluster, and no common history with "
-			"the backup was found: use a list from the backup's cluster",
-			source->path);
+		return error_set(error, -EINVAL,
+				 "%s lists the erasures of another cluster, which shares no known "
+				 "history with the backup; use a list from the backup's cluster",
+				 source->path);
 	if (rc == 0 && comparison.differed != 0)
-		return error_set(
-			error, -EINVAL,
-			"%s has the erasures of another cluster, whose history differs from "
-			"the backup's at position %" PRIu64
-			": use a list from the backup's cluster, or an earlier backup",
-			source->path, comparison.differed);
+		return error_set(error, -EINVAL,
+				 "%s lists the erasures of another cluster, whose history differs "
+				 "from the backup's at position %" PRIu64
+				 "; use a list from the backup's cluster, or an earlier backup",
+				 source->path, comparison.differed);
 	return rc;
 }
 

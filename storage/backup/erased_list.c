@@ -218,7 +218,7 @@ static int take_line(struct erased_list *list, const char *path, uint64_t index,
 				 index + 1, path);
 	if (number != index)
 		return error_set(error, -EBADMSG,
-				 "line %" PRIu64 " of %s has erasure %" PRIu64
+				 "line %" PRIu64 " of %s contains erasure %" PRIu64
 				 " instead of %" PRIu64
 				 ": export the list again with `annal erasures --export`",
 				 index + 1, path, number, index);
@@ -237,11 +237,11 @@ static int read_lines(FILE *file, const char *path, struct erased_list *list, st
 		rc = take_line(list, path, lines++, span_of(text, (size_t)size), error);
 	free(text);
 	if (rc == 0 && (ferror(file) || lines == 0))
-		return error_set(error, -EIO, "%s cannot be read to its end", path);
+		return error_set(error, -EIO, "cannot read %s to the end", path);
 	if (rc == 0 && list->has_count && lines - 1 != list->count)
 		return error_set(error, -EBADMSG,
-				 "%s has %" PRIu64
-				 " erasures, but its first line announces %" PRIu64
+				 "%s contains %" PRIu64
+				 " erasures, but its first line declares %" PRIu64
 				 ": export the list again with `annal erasures --export`",
 				 path, lines - 1, list->count);
 	return rc;

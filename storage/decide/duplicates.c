@@ -145,8 +145,8 @@ static int answer_conflict(struct machine *machine, struct outcome *outcome, str
 	outcome->conflict_stream = record_stream(record);
 	outcome->conflict_version = record_version(record);
 	snprintf(outcome->message, sizeof outcome->message,
-		 "some event IDs of this append are already stored, but not all of them in this "
-		 "order and in these streams: the first is at position %llu",
+		 "some event IDs of this append are already stored, but the append is not an exact "
+		 "retry (same events, order and streams); the first is at position %llu",
 		 (unsigned long long)positions[index]);
 	return 0;
 }

@@ -63,7 +63,7 @@ static bool decide_on(const struct life_ask *ask, struct life_record *record,
 	case LIFE_TRUNCATE:
 		if (ask->facts->state == STREAM_LIVE)
 			return truncate_before(ask, record);
-		refuse(ask, STATUS_STREAM_DELETED, "is deleted: it has no events", outcome);
+		refuse(ask, STATUS_STREAM_DELETED, "is deleted and cannot be truncated", outcome);
 		return false;
 	case LIFE_DELETE:
 		return delete (ask, record);

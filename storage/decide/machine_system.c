@@ -24,9 +24,10 @@ static int find_checkpoint(struct machine *machine, const struct machine_target 
 		return rc;
 	if (record_parse(buffer_span(&machine->stored), &record) != 0 ||
 	    system_checkpoint_parse(&record, stored) != 0)
-		return error_set(error, -EBADMSG,
-				 "the stored checkpoint at version %llu of its stream is corrupt",
-				 (unsigned long long)target->facts.version);
+		return error_set(
+			error, -EBADMSG,
+			"the checkpoint stored at version %llu of the consumer's stream is corrupt",
+			(unsigned long long)target->facts.version);
 	return 0;
 }
 

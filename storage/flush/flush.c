@@ -221,7 +221,7 @@ static int advance_facts(struct flush *flush, enum tables_list kind, const struc
 		if (facts->version != version)
 			return tables_damage(
 				flush->txn->kv, flush->error,
-				"a row of table stream has version %llu instead of %llu",
+				"a row in the 'stream' table has version %llu instead of %llu",
 				(unsigned long long)facts->version, (unsigned long long)version);
 		advance_first(flush, which, list, &before, facts);
 		return 0;
@@ -256,7 +256,7 @@ static int put_list(struct flush *flush, struct listing *listing, const struct n
 	/* Without a record, all that the stream had was removed where it comes from. */
 	if (rc == -ENOENT && list->count == 0 && flush->state->horizon == 0)
 		return tables_damage(flush->txn->kv, flush->error,
-				     "a row of table stream is missing");
+				     "a row is missing from the 'stream' table");
 	if (rc == -ENOENT) {
 		row = (struct tables_row){.number = ++flush->state->lists[listing->kind]};
 		rc = 0;

@@ -39,7 +39,7 @@ int manifest_decode(struct span bytes, struct manifest *manifest, struct error *
 		return error_set(error, -EBADMSG,
 				 "invalid manifest: it does not begin with " MAGIC);
 	if (bytes_le64(bytes.data + CHECKSUM_OFFSET) != checksum64(bytes.data, CHECKSUM_OFFSET))
-		return error_set(error, -EBADMSG, "invalid manifest: the checksum is wrong");
+		return error_set(error, -EBADMSG, "invalid manifest: checksum mismatch");
 	uint32_t level = (uint32_t)bytes.data[MAGIC_BYTES] - '0';
 
 	if (level < LEVEL_FIRST || level > LEVEL_HIGHEST)

@@ -49,8 +49,8 @@ void outcome_tell_too_wide(const struct condition *condition, struct outcome *ou
 	outcome->condition_index = condition->index;
 	snprintf(outcome->message, sizeof outcome->message,
 		 "condition %u would scan too many events (the limit is %u without an index, or %u "
-		 "for each of its parts): narrow it by types, tags, categories or streams, or with "
-		 "a later `after`",
+		 "for each of its parts); narrow the condition by types, tags, categories or "
+		 "streams, or increase `after`",
 		 condition->index, LIMIT_CONDITION_SCAN, LIMIT_CONDITION_SEEKS);
 }
 
@@ -73,7 +73,8 @@ void outcome_tell_condition(const struct condition *condition, uint64_t position
 	outcome->condition_index = condition->index;
 	outcome->condition_position = position;
 	snprintf(outcome->message, sizeof outcome->message,
-		 "condition %u failed: the event at position %llu, after %llu, matches it",
+		 "condition %u failed: a matching event exists at position %llu, which is after "
+		 "position %llu",
 		 condition->index, (unsigned long long)position,
 		 (unsigned long long)condition->after);
 }

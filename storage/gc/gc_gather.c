@@ -40,9 +40,9 @@ static int gather_stream(struct gc *gc, struct span name)
 	int rc = list_reader_open(&list, gc->read, TABLES_STREAMS, name, gc->error);
 
 	if (rc != 0)
-		return rc == -ENOENT
-			       ? tables_damage(gc->read->kv, gc->error, "a row of table stream")
-			       : rc;
+		return rc == -ENOENT ? tables_damage(gc->read->kv, gc->error,
+						     "a row in the 'stream' table")
+				     : rc;
 	const struct stream_facts *facts = &list.row.facts;
 	uint64_t superseded = facts->version - facts->first_version;
 	uint64_t count = superseded;
@@ -73,7 +73,7 @@ static int gather_row(struct gc *gc, const struct kv_pair *pair)
 	struct tables_row row;
 
 	if (tables_row_decode(pair->key, pair->value, &row) != 0)
-		return tables_damage(gc->read->kv, gc->error, "a row of table stream");
+		return tables_damage(gc->read->kv, gc->error, "a row in the 'stream' table");
 	if (row.facts.version <= row.facts.first_version)
 		return 0;
 	if (room_left(gc) == 0) {
@@ -109,7 +109,7 @@ static int begin_stream(struct gc *gc, struct span name, uint64_t position, uint
 	int rc = list_reader_open(&list, gc->read, TABLES_STREAMS, name, gc->error);
 
 	if (rc == -ENOENT)
-		return tables_damage(gc->read->kv, gc->error, "a row of table stream");
+		return tables_damage(gc->read->kv, gc->error, "a row in the 'stream' table");
 	if (rc != 0)
 		return rc;
 	stream.facts = list.row.facts;

@@ -129,7 +129,8 @@ static int is_dead(struct cleaning *cleaning, uint64_t position, bool *dead)
 
 static int damaged_list(const struct cleaning *cleaning)
 {
-	return tables_damage(cleaning->gc->read->kv, cleaning->gc->error, "a list of table %s",
+	return tables_damage(cleaning->gc->read->kv, cleaning->gc->error,
+			     "a position list in table %s",
 			     kv_table_name(tables_of_names(cleaning->kind)));
 }
 

@@ -28,7 +28,7 @@ int gc_put_row(struct gc *gc, enum tables_list kind, const struct tables_key *ke
 
 static int damaged_list(struct gc *gc)
 {
-	return tables_damage(gc->read->kv, gc->error, "the list of a stream");
+	return tables_damage(gc->read->kv, gc->error, "the position list of a stream");
 }
 
 static int find_created(struct gc *gc, uint64_t position, int64_t *created)

@@ -25,7 +25,7 @@ static int note_if_suspect(struct gc *gc, const struct kv_pair *pair)
 
 	if (tables_row_decode(pair->key, pair->value, &row) != 0 ||
 	    posting_unpack(row.chunk, positions, &count) != 0)
-		return tables_damage(gc->read->kv, gc->error, "a row of table tag");
+		return tables_damage(gc->read->kv, gc->error, "a row in the 'tag' table");
 	if (count == 0 || is_hidden(gc->pass->hidden, positions[count - 1]) ||
 	    is_hidden(&gc->pass->erasures->untagged, positions[count - 1]))
 		(void)map_put(&gc->touched[TABLES_TAGS], pair->key, 0);
@@ -46,7 +46,7 @@ static int find_suspects(struct gc *gc, struct sweep_step *step)
 			rc = kv_scan_next(&scan);
 	}
 	if (rc == 0 && scan.pair.key.size > sizeof step->next.bytes)
-		rc = tables_damage(gc->read->kv, gc->error, "a key of table tag");
+		rc = tables_damage(gc->read->kv, gc->error, "a key in the 'tag' table");
 	if (rc == 0) {
 		memcpy(step->next.bytes, scan.pair.key.data, scan.pair.key.size);
 		step->next.size = scan.pair.key.size;

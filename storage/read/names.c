@@ -293,7 +293,7 @@ static int gather_row(struct gathering *gathering, struct kv_txn *txn, const str
 	struct tables_row row;
 
 	if (tables_row_decode(pair->key, pair->value, &row) != 0)
-		return tables_damage(txn->kv, error, "a row of table %s",
+		return tables_damage(txn->kv, error, "a row in table %s",
 				     kv_table_name(tables_of_names(gathering->kind)));
 	struct span name = row.name.size > 0 ? row.name : pair->key;
 

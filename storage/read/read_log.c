@@ -124,7 +124,7 @@ static int take_from_tables(struct reading_all *reading, struct kv_txn *txn, uin
 		rc = block_reader_get(&blocks, reading->position, &record, &hash, error);
 		if (rc == -ENOENT)
 			rc = tables_damage(reading->contents->kv, error,
-					   "position %llu in table block",
+					   "position %llu in the 'block' table",
 					   (unsigned long long)reading->position);
 		if (rc == -ENODATA) {
 			rc = 0;
@@ -314,9 +314,10 @@ bool store_has_erased(struct store *store, struct span record)
 
 static int refuse_gone(struct error *error, uint64_t position)
 {
-	return error_set(error, -EIDRM,
-			 "the record at position %llu was deleted, or truncated with its stream",
-			 (unsigned long long)position);
+	return error_set(
+		error, -EIDRM,
+		"the record at position %llu was removed when its stream was deleted or truncated",
+		(unsigned long long)position);
 }
 
 /* What was erased is taken out of the record that was appended to `into`. */
@@ -361,7 +362,7 @@ int store_read_position(struct store *store, uint64_t position, struct buffer *i
 				 "deleted or truncated",
 				 (unsigned long long)position);
 	if (rc == -ENOENT)
-		rc = tables_damage(contents->kv, error, "position %llu in table block",
+		rc = tables_damage(contents->kv, error, "position %llu in the 'block' table",
 				   (unsigned long long)position);
 	return rc;
 }
@@ -371,9 +372,10 @@ static int check_id(struct contents *contents, const uint8_t *id, const struct b
 {
 	if (memcmp(record_id(into->data + start), id, UUID_BYTES) == 0)
 		return 0;
-	return tables_damage(contents->kv, error,
-			     "table event_id points to position %llu, whose event has another ID",
-			     (unsigned long long)record_position(into->data + start));
+	return tables_damage(
+		contents->kv, error,
+		"the event ID index points to position %llu, whose event has a different ID",
+		(unsigned long long)record_position(into->data + start));
 }
 
 /* Returns -EIDRM for a hidden record, or -ENOENT once it has lost its id: other nodes may have removed it by then. */
@@ -407,7 +409,7 @@ int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buff
 	if (rc == -ENODATA || (rc == -ENOENT && lookup.position != 0))
 		return tables_damage(
 			contents->kv, error,
-			"table event_id points to position %llu, which has no such event",
+			"the event ID index points to position %llu, where no such event exists",
 			(unsigned long long)lookup.position);
 	if (rc == -ENOENT)
 		return error_set(error, -ENOENT, "there is no record with that ID");
@@ -434,9 +436,10 @@ static int find_listed(struct kv_txn *txn, struct span stream, uint64_t version,
 	if (rc != 0)
 		return rc;
 	if (version > list.row.facts.version)
-		rc = error_set(error, -ENOENT, "the stream is not at that version yet");
+		rc = error_set(error, -ENOENT,
+			       "the stream has not reached the requested version yet");
 	else if (version < list.row.facts.first_version)
-		rc = error_set(error, -EIDRM, "that version was removed");
+		rc = error_set(error, -EIDRM, "the requested version was removed");
 	else
 		rc = list_reader_get(&list, version, position, error);
 	list_reader_close(&list);
@@ -503,7 +506,7 @@ int store_read_version(struct store *store, struct span stream, uint64_t version
 	struct stream_status status;
 
 	if (version == 0)
-		return error_set(error, -ENOENT, "versions begin at 1");
+		return error_set(error, -ENOENT, "invalid version: stream versions begin at 1");
 	int rc = store_read_stream(store, stream, &range, &page, &status, error);
 	bool found = rc == 0 && page.count > 0 &&
 		     record_version(page.records.data + into->size) == version;
@@ -512,7 +515,8 @@ int store_read_version(struct store *store, struct span stream, uint64_t version
 	if (rc == 0 && !found) {
 		page.records.size = into->size;
 		rc = error_set(error, is_gone ? -EIDRM : -ENOENT,
-			       "the stream has no readable version %llu: it has %llu to %llu",
+			       "the stream has no readable version %llu: the available versions "
+			       "are %llu to %llu",
 			       (unsigned long long)version,
 			       (unsigned long long)status.first_version,
 			       (unsigned long long)status.version);
@@ -528,11 +532,12 @@ static int digest_in_hole(const struct hole *hole, uint64_t position, uint64_t *
 		*hash = hole->hash_after;
 		return 0;
 	}
-	return error_set(error, -ENOENT,
-			 "the running hash at position %llu is no longer known, because the "
-			 "records from %llu to %llu were removed; it is known at %llu",
-			 (unsigned long long)position, (unsigned long long)hole->first,
-			 (unsigned long long)hole->last, (unsigned long long)hole->last);
+	return error_set(
+		error, -ENOENT,
+		"the running hash at position %llu is no longer known, because the records from "
+		"%llu to %llu were removed; the hash is available at position %llu",
+		(unsigned long long)position, (unsigned long long)hole->first,
+		(unsigned long long)hole->last, (unsigned long long)hole->last);
 }
 
 int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct error *error)
@@ -551,8 +556,10 @@ int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct
 	}
 	if (*position > head) {
 		pthread_rwlock_unlock(&contents->tail.lock);
-		return error_set(error, -ENOENT, "position %llu is beyond the head %llu",
-				 (unsigned long long)*position, (unsigned long long)head);
+		return error_set(
+			error, -ENOENT,
+			"position %llu is beyond the head of the log, which is at position %llu",
+			(unsigned long long)*position, (unsigned long long)head);
 	}
 	int rc = get_one(contents, &lookup, error);
 	if (rc == 0)
@@ -560,7 +567,7 @@ int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct
 	if (rc == -ENODATA)
 		return digest_in_hole(&lookup.hole, *position, hash, error);
 	if (rc == -ENOENT)
-		rc = tables_damage(contents->kv, error, "position %llu in table block",
+		rc = tables_damage(contents->kv, error, "position %llu in the 'block' table",
 				   (unsigned long long)*position);
 	return rc;
 }
@@ -651,7 +658,7 @@ static int find_time_in_tables(struct kv_txn *txn, int64_t created, uint64_t las
 	}
 	block_reader_close(&blocks);
 	if (rc == -ENOENT)
-		rc = tables_damage(txn->kv, error, "position %llu in table block",
+		rc = tables_damage(txn->kv, error, "position %llu in the 'block' table",
 				   (unsigned long long)at);
 	*position = at;
 	return rc;

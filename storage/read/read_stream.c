@@ -103,7 +103,7 @@ static int take_versions(struct reading_stream *reading, struct list_reader *lis
 	int rc = 0;
 
 	if (reading->version > list->row.facts.version)
-		return tables_damage(reading->contents->kv, error, "a row of table stream");
+		return tables_damage(reading->contents->kv, error, "a row in the 'stream' table");
 	know_first_version(reading, &list->row.facts);
 	while (rc == 0 && !done_stream(reading) && reading->version <= list->row.facts.version) {
 		struct span record;
@@ -139,7 +139,7 @@ static int take_versions_from_tables(struct reading_stream *reading, struct kv_t
 
 	if (rc == -ENOENT)
 		return tables_damage(reading->contents->kv, error,
-				     "a row of table stream is missing");
+				     "a row is missing from the 'stream' table");
 	if (rc != 0)
 		return rc;
 	rc = take_listed(reading, &list, txn, error);

@@ -113,7 +113,7 @@ static uint64_t tail_last_at_most(struct list_cursor *cursor, uint64_t position)
 
 static int damaged(const struct list_cursor *cursor, struct error *error)
 {
-	return tables_damage(cursor->tables->txn->kv, error, "list %llu of table %s",
+	return tables_damage(cursor->tables->txn->kv, error, "position list %llu in table %s",
 			     (unsigned long long)cursor->number,
 			     kv_table_name(tables_of_chunks(cursor->kind)));
 }

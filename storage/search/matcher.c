@@ -442,7 +442,8 @@ static int get_record(struct matcher *matcher, uint64_t position, struct span *r
 	if (rc == 0)
 		rc = block_reader_get(&matcher->blocks, position, record, &hash, error);
 	if (rc == -ENOENT)
-		rc = tables_damage(matcher->tables.txn->kv, error, "position %llu in table block",
+		rc = tables_damage(matcher->tables.txn->kv, error,
+				   "position %llu in the 'block' table",
 				   (unsigned long long)position);
 	if (rc == -ENODATA)
 		*hole = matcher->blocks.hole;

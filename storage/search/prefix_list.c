@@ -89,7 +89,7 @@ static int add_stream(struct making *making, const struct kv_pair *pair, struct 
 	struct tables_row row;
 
 	if (tables_row_decode(pair->key, pair->value, &row) != 0)
-		return tables_damage(making->tables.txn->kv, error, "a row of table %s",
+		return tables_damage(making->tables.txn->kv, error, "a row in table %s",
 				     kv_table_name(KV_STREAM));
 	if (!span_begins_with(row.name.size > 0 ? row.name : pair->key, making->prefix))
 		return 0;

@@ -233,7 +233,7 @@ static int skip_in_tables(struct deciding *deciding, uint64_t *at, struct error 
 			rc = skip(deciding, at, count) ? 0 : refuse(error);
 	}
 	block_reader_close(&blocks);
-	return rc == -ENOENT ? tables_damage(txn->kv, error, "position %llu in table block",
+	return rc == -ENOENT ? tables_damage(txn->kv, error, "position %llu in the 'block' table",
 					     (unsigned long long)*at)
 			     : rc;
 }

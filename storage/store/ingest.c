@@ -333,7 +333,8 @@ static int ingest_locked(struct store *store, struct span records, struct error 
 		return error_set(error, -ESHUTDOWN, "store %s stopped after an error",
 				 store->contents.kv->name);
 	if (!store->ingesting)
-		return error_set(error, -EINVAL, "the store is not catching up or restoring");
+		return error_set(error, -EINVAL,
+				 "internal error: the store is not catching up or restoring");
 	if (records.size == 0)
 		return 0;
 	store_check(store);
@@ -368,21 +369,23 @@ static int check_manifest(const struct store *store, const struct manifest *mani
 	const struct machine_head *head = &store->contents.head;
 
 	if (!store->ingesting)
-		return error_set(error, -EINVAL, "the store is not catching up or restoring");
+		return error_set(error, -EINVAL,
+				 "internal error: the store is not catching up or restoring");
 	if (head->position != manifest->position)
 		return error_set(
 			error, -EINVAL,
 			"the received records end at position %llu, but the manifest ends at %llu",
 			(unsigned long long)head->position, (unsigned long long)manifest->position);
 	if (manifest->position < store->horizon)
-		return error_set(error, -EINVAL,
-				 "superseded records up to position %llu have been removed: a "
-				 "manifest at that position or later is required, not %llu",
-				 (unsigned long long)store->horizon,
-				 (unsigned long long)manifest->position);
+		return error_set(
+			error, -EINVAL,
+			"superseded records up to position %llu have been removed: the manifest "
+			"must be at that position or later, but is at position %llu",
+			(unsigned long long)store->horizon, (unsigned long long)manifest->position);
 	if (manifest->applied_index < store->applied_index)
 		return error_set(error, -EINVAL,
-				 "the manifest's index %llu is older than the store's %llu",
+				 "the manifest's raft index %llu is older than the store's applied "
+				 "index %llu",
 				 (unsigned long long)manifest->applied_index,
 				 (unsigned long long)store->applied_index);
 	if (head->hash != manifest->hash || head->created != manifest->created)

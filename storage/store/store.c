@@ -49,7 +49,7 @@ static int check_empty(struct store *store, struct kv_txn *txn, struct error *er
 
 	if (rc == 0)
 		rc = tables_damage(store->contents.kv, error,
-				   "the database state is missing from table meta");
+				   "the database state is missing from the 'meta' table");
 	return kv_scan_close(&scan, rc);
 }
 
@@ -61,7 +61,7 @@ static int load_hidden(struct store *store, struct kv_txn *txn, struct error *er
 	if (rc == 0 && hidden_count(hidden) != store->durable.hidden)
 		rc = tables_damage(
 			store->contents.kv, error,
-			"table meta marks %llu positions as logically deleted, expected %llu",
+			"the 'meta' table marks %llu positions as logically deleted, expected %llu",
 			(unsigned long long)hidden_count(hidden),
 			(unsigned long long)store->durable.hidden);
 	return rc;
@@ -333,7 +333,8 @@ int store_get_identity(struct store *store, struct store_identity *identity, str
 		*identity = store->identity;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	return has_identity ? 0
-			    : error_set(error, -ENODATA, "store %s has no identity yet",
+			    : error_set(error, -ENODATA,
+					"store %s has no identity (cluster and node ID) yet",
 					store->contents.kv->name);
 }
 
@@ -348,9 +349,11 @@ int store_set_identity(struct store *store, const struct store_identity *identit
 		       struct error *error)
 {
 	store_lock_flush(store);
-	int rc = store->has_identity ? error_set(error, -EEXIST, "store %s already has an identity",
-						 store->contents.kv->name)
-				     : tables_write_identity(store->contents.kv, identity, error);
+	int rc = store->has_identity
+			 ? error_set(error, -EEXIST,
+				     "store %s already has an identity (cluster and node ID)",
+				     store->contents.kv->name)
+			 : tables_write_identity(store->contents.kv, identity, error);
 	if (rc == 0) {
 		pthread_mutex_lock(&store->apply_lock);
 		pthread_rwlock_wrlock(&store->contents.tail.lock);

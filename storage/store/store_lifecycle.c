@@ -69,7 +69,7 @@ static int change_all(struct store *store, struct versions *versions, struct err
 		if (record == NULL)
 			return tables_damage(
 				store->contents.kv, error,
-				"version %llu of %.*s is missing from table stream",
+				"version %llu of stream %.*s is missing from the 'stream' table",
 				(unsigned long long)versions->next,
 				(int)(versions->stream.size < 100 ? versions->stream.size : 100),
 				(const char *)versions->stream.data);

@@ -119,7 +119,7 @@ int store_find_hash(struct store *store, uint64_t position, uint64_t *hash, stru
 			rc = block_read_one(txn, position, NULL, hash, &hole, error);
 		if (rc == -ENOENT)
 			return tables_damage(store->contents.kv, error,
-					     "position %llu in table block",
+					     "position %llu in the 'block' table",
 					     (unsigned long long)position);
 		if (rc != -ENODATA)
 			return rc;
@@ -157,7 +157,7 @@ static int view_read(void *arg, uint64_t position, struct buffer *into, struct e
 		rc = block_read_one(txn, position, into, &hash, &hole, error);
 	if (rc == -ENOENT || rc == -ENODATA)
 		rc = tables_damage(store->contents.kv, error,
-				   "an index points to position %llu, which has no record",
+				   "an index points to position %llu, where no record exists",
 				   (unsigned long long)position);
 	return rc;
 }
@@ -225,7 +225,7 @@ static int listed_position(struct store *store, struct span stream, uint64_t ver
 	}
 	if (rc == -ENOENT)
 		rc = tables_damage(store->contents.kv, error,
-				   "version %llu of %.*s is missing from table stream",
+				   "version %llu of stream %.*s is missing from the 'stream' table",
 				   (unsigned long long)version,
 				   (int)(stream.size < 100 ? stream.size : 100),
 				   (const char *)stream.data);

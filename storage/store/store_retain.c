@@ -61,9 +61,10 @@ static int hide_few(struct store *store, struct oldest_stream *oldest, struct sp
 			position = oldest_position(oldest, version);
 		if (rc != 0 || position == 0)
 			return rc != 0 ? rc
-				       : tables_damage(store->contents.kv, error,
-						       "version %llu is missing from table stream",
-						       (unsigned long long)version);
+				       : tables_damage(
+						 store->contents.kv, error,
+						 "version %llu is missing from the 'stream' table",
+						 (unsigned long long)version);
 		hidden_set(&store->contents.hidden, position);
 	}
 	return 0;

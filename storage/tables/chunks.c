@@ -7,8 +7,8 @@
 
 static int damaged(struct kv_txn *txn, enum tables_list kind, uint64_t number, struct error *error)
 {
-	return tables_damage(txn->kv, error, "list %llu of table %s", (unsigned long long)number,
-			     kv_table_name(tables_of_chunks(kind)));
+	return tables_damage(txn->kv, error, "position list %llu in table %s",
+			     (unsigned long long)number, kv_table_name(tables_of_chunks(kind)));
 }
 
 int chunks_read(struct kv_txn *txn, enum tables_list kind, uint64_t number, uint64_t ordinal,

@@ -19,7 +19,7 @@ int in_memory_open(struct in_memory *memory, int file, const char *path, struct 
 	void *map = mmap(NULL, FILE_BYTES_MAX, PROT_READ, MAP_SHARED, file, 0);
 
 	if (map == MAP_FAILED)
-		return error_set_errno(error, errno, "map %s/data.mdb", path);
+		return error_set_errno(error, errno, "cannot map %s/data.mdb", path);
 	memory->map = map;
 	return 0;
 }

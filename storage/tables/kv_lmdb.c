@@ -559,9 +559,9 @@ static int lmdb_open_copy(struct kv *base, uint64_t room, struct kv **copy, stru
 	int size = snprintf(path, sizeof path, "%s/" OLD_FILES_DIRECTORY, kv->path);
 
 	if (size < 0 || (size_t)size >= sizeof path)
-		return error_set(error, -ENAMETOOLONG, "%s: the path is too long", kv->path);
+		return error_set(error, -ENAMETOOLONG, "the path %s is too long", kv->path);
 	if (statvfs(kv->path, &status) != 0)
-		return error_set_errno(error, errno, "check the free space of %s", kv->path);
+		return error_set_errno(error, errno, "cannot check the free space of %s", kv->path);
 	if ((uint64_t)status.f_bavail * status.f_frsize < room + used_bytes(kv))
 		return error_set(error, -ENOSPC,
 				 "%s: not enough disk space for a copy of the database", kv->path);

@@ -23,7 +23,7 @@ static int sync_parent(const char *path, struct error *error)
 	int size = snprintf(parent, sizeof parent, "%s/..", path);
 
 	if (size < 0 || (size_t)size >= sizeof parent)
-		return error_set(error, -ENAMETOOLONG, "%s: the path is too long", path);
+		return error_set(error, -ENAMETOOLONG, "the path %s is too long", path);
 	return file_sync_directory(parent, error);
 }
 
@@ -34,9 +34,11 @@ static int make_directory(const struct kv_lmdb_options *options, struct error *e
 	if (options->create && mkdir(options->path, DIRECTORY_MODE) == 0)
 		return sync_parent(options->path, error);
 	if (options->create && errno != EEXIST)
-		return error_set_errno(error, errno, "create store directory %s", options->path);
+		return error_set_errno(error, errno, "cannot create the store directory %s",
+				       options->path);
 	if (stat(options->path, &status) != 0)
-		return error_set_errno(error, errno, "store directory %s", options->path);
+		return error_set_errno(error, errno, "cannot access the store directory %s",
+				       options->path);
 	if (!S_ISDIR(status.st_mode))
 		return error_set(error, -ENOTDIR, "%s is not a directory", options->path);
 	return 0;
@@ -54,7 +56,7 @@ static int check_file(const struct kv_lmdb_options *options, struct error *error
 		return error_set_errno(error, errno, "%s", path);
 	}
 	if (status.st_size == 0 && !options->create)
-		return error_set(error, -EBADMSG, "%s is empty: it holds no store", path);
+		return error_set(error, -EBADMSG, "%s is empty and does not contain a store", path);
 	return 0;
 }
 
@@ -192,12 +194,11 @@ static int explain_invalid(const struct lmdb_kv *kv, struct error *error)
 
 	if (!has_format(kv, other))
 		return lmdb_failed(kv, MDB_INVALID, "open", error);
-	return error_set(
-		error, -ELIBBAD,
-		"%s/data.mdb is in the file format of LMDB %s, which LMDB %d.%d.%d in this "
-		"annald cannot read. Do not delete it: run an annald that uses LMDB %s. To "
-		"change the format, restore a backup or add a new node",
-		kv->path, other->series, major, minor, patch, other->series);
+	return error_set(error, -ELIBBAD,
+			 "%s/data.mdb is in the file format of LMDB %s, but this annald uses LMDB "
+			 "%d.%d.%d and cannot read it. Do not delete the file: run an annald that "
+			 "uses LMDB %s. To change the format, restore a backup or add a new node",
+			 kv->path, other->series, major, minor, patch, other->series);
 }
 
 /* Open the largest map that can be reserved: first the size that was asked for, then smaller ones. */
@@ -232,7 +233,8 @@ static int open_tables(struct lmdb_kv *kv, const struct kv_lmdb_options *options
 			continue;
 		mdb_txn_abort(txn);
 		if (rc == MDB_NOTFOUND)
-			return error_set(error, -EBADMSG, "%s holds no store: there is no table %s",
+			return error_set(error, -EBADMSG,
+					 "%s does not contain a store: there is no table %s",
 					 kv->path, name);
 		return lmdb_failed(kv, rc, "open the database", error);
 	}

@@ -8,7 +8,7 @@
 
 static int damaged_list(const struct list_reader *reader, struct error *error)
 {
-	return tables_damage(reader->txn->kv, error, "list %llu of table %s",
+	return tables_damage(reader->txn->kv, error, "position list %llu in table %s",
 			     (unsigned long long)reader->row.number,
 			     kv_table_name(tables_of_chunks(reader->kind)));
 }

@@ -20,7 +20,7 @@ static int path_of(const char *directory, const char *name, char path[PATH_BYTES
 
 	return size > 0 && size < PATH_BYTES
 		       ? 0
-		       : error_set(error, -ENAMETOOLONG, "%s: the path is too long", directory);
+		       : error_set(error, -ENAMETOOLONG, "the path %s is too long", directory);
 }
 
 int old_files_replace(const char *directory, bool *replaced, struct error *error)
@@ -103,7 +103,7 @@ static int clean_file(const char *directory, const char *name, uint64_t *bytes, 
 	if (problem == 0 && left == 0 && unlink(path) != 0)
 		problem = errno;
 	*bytes -= size - left < (off_t)*bytes ? (uint64_t)(size - left) : *bytes;
-	return problem == 0 ? 0 : error_set_errno(error, problem, "clean %s", path);
+	return problem == 0 ? 0 : error_set_errno(error, problem, "cannot clean %s", path);
 }
 
 int old_files_clean(const char *directory, uint64_t bytes, bool *more, struct error *error)
@@ -121,7 +121,7 @@ int old_files_clean(const char *directory, uint64_t bytes, bool *more, struct er
 	}
 	if (rc == 0 && rmdir(folder) != 0 && errno != ENOENT) {
 		*more = bytes == 0;
-		rc = *more ? 0 : error_set_errno(error, errno, "remove %s", folder);
+		rc = *more ? 0 : error_set_errno(error, errno, "cannot remove %s", folder);
 	}
 	return rc;
 }

@@ -112,7 +112,7 @@ static int read_one(struct kv_txn *txn, const struct kv_pair *pair, struct reten
 	struct buffer bytes;
 
 	if (tables_row_decode(pair->key, pair->value, &row) != 0)
-		return tables_damage(txn->kv, error, "a row of table stream");
+		return tables_damage(txn->kv, error, "a row in the 'stream' table");
 	buffer_init(&bytes);
 	int rc = read_last(txn, row.name.size > 0 ? row.name : pair->key, &bytes, error);
 

@@ -612,6 +612,6 @@ int tables_get_id(struct kv_txn *txn, const uint8_t id[UUID_BYTES], uint64_t *po
 	if (!span_equal(around.after.key, key))
 		return check_absent(txn, KV_EVENT_ID, key, &around, error);
 	if (tables_id_decode(key, around.after.value, position) != 0)
-		return tables_damage(txn->kv, error, "a row of table event_id");
+		return tables_damage(txn->kv, error, "a row in the 'event_id' table");
 	return 0;
 }

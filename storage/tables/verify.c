@@ -54,8 +54,10 @@ static int check_id(struct verify *verify, const struct record *record)
 	if (position != record->position && is_hidden(&verify->hidden, record->position))
 		verify->reused_ids++;
 	else if (position != record->position)
-		verify_problem(verify, "position %llu: its ID %s points to position %llu",
-			       NUMBER(record->position), text, NUMBER(position));
+		verify_problem(
+			verify,
+			"position %llu: the index entry for its ID %s points to position %llu",
+			NUMBER(record->position), text, NUMBER(position));
 	if (uuid_is_v7(record->id) && memcmp(record->id, verify->greatest_v7, UUID_BYTES) > 0)
 		memcpy(verify->greatest_v7, record->id, UUID_BYTES);
 	return 0;
@@ -73,11 +75,12 @@ static int check_time(struct verify *verify, const struct record *record)
 	tables_time_key(record->created, record->position, &key);
 	int rc = kv_get(verify->txn, KV_TIME, tables_key_span(&key), &value, verify->error);
 	if (rc == -ENOENT)
-		verify_problem(verify, "position %llu is not in table time",
+		verify_problem(verify, "position %llu is missing from the 'time' table",
 			       NUMBER(record->position));
 	else if (rc == 0 && value.size > 0)
 		verify_problem(verify,
-			       "position %llu has a value in table time, which must hold only keys",
+			       "position %llu has a value in the 'time' table, which must contain "
+			       "only keys",
 			       NUMBER(record->position));
 	return rc == -ENOENT ? 0 : rc;
 }
@@ -93,7 +96,8 @@ static int check_record(struct verify *verify, struct span bytes, uint64_t posit
 		return 0;
 	}
 	if (record.position != position)
-		verify_problem(verify, "position %llu: the record has position %llu",
+		verify_problem(verify,
+			       "position %llu: the record stored there specifies position %llu",
 			       NUMBER(position), NUMBER(record.position));
 	if (record.created < verify->created)
 		verify_problem(
@@ -139,7 +143,7 @@ static int check_block_records(struct verify *verify, const struct block *block)
 
 		if (!block_holds(block, position) || block_find(block, position, &entry) != 0 ||
 		    entry.index != i || entry.first != position) {
-			verify_problem(verify, "the block at position %llu: its holes are wrong",
+			verify_problem(verify, "the block at position %llu contains invalid holes",
 				       NUMBER(block->first_position));
 			return 0;
 		}
@@ -148,7 +152,8 @@ static int check_block_records(struct verify *verify, const struct block *block)
 		if (entry.is_hole) {
 			check_hole(verify, block, &entry);
 		} else if (block_record(block, i, &record, &verify->hash) != 0) {
-			verify_problem(verify, "position %llu: the record is corrupt (checksum)",
+			verify_problem(verify,
+				       "position %llu: the record is corrupt (checksum mismatch)",
 				       NUMBER(entry.first));
 			verify->hash = block_hash_after(block, i);
 		} else {
@@ -174,7 +179,8 @@ static int check_block(struct verify *verify, const struct kv_pair *pair)
 		verify_problem(verify, "a block begins at position %llu, expected %llu",
 			       NUMBER(key), NUMBER(verify->next_position));
 	else if (block.hash_before != verify->hash)
-		verify_problem(verify, "the running hash is broken before position %llu",
+		verify_problem(verify,
+			       "the running hash does not match the records before position %llu",
 			       NUMBER(key));
 	if (pair->value.size > BLOCK_BYTES_MAX && block.count > 1)
 		verify_problem(verify, "the block at position %llu is too large", NUMBER(key));
@@ -381,7 +387,7 @@ static int check_row(struct verify *verify, int kind, const struct kv_pair *pair
 			    hidden_count(&verify->hidden) + hidden_count(&verify->untagged) > 0;
 	if ((found == NULL && !may_be_empty) || wanted->found || !key_fits(pair->key, name)) {
 		verify_problem(verify,
-			       "table %s: there is a row for %.*s, but no record has that name",
+			       "table %s: there is a row for %.*s, but no record uses that name",
 			       table, SHOWN(name));
 		return 0;
 	}
@@ -393,8 +399,9 @@ static int check_row(struct verify *verify, int kind, const struct kv_pair *pair
 		begin_stream(verify, name, wanted, &walk);
 	if (!take_number(verify, row.number))
 		verify_problem(verify,
-			       "table %s: %.*s has number %llu, which is taken or too large", table,
-			       SHOWN(name), NUMBER(row.number));
+			       "table %s: %.*s has list number %llu, which is already in use or "
+			       "out of range",
+			       table, SHOWN(name), NUMBER(row.number));
 	int rc = walk_closed(verify, kind, row.number, &walk, &whole);
 	if (rc == 0 &&
 	    (!whole || !walk_chunk(&walk, row.chunk) || !is_as_wanted(&row, &walk, wanted)))
@@ -428,7 +435,7 @@ static void report_missing(struct verify *verify, int kind)
 		struct span name = map_key(names, &names->entries[i]);
 
 		if (!wanted[i].found)
-			verify_problem(verify, "table %s: there is no row for %.*s",
+			verify_problem(verify, "table %s: the row for %.*s is missing",
 				       kv_table_name(tables_of_names((enum tables_list)kind)),
 				       SHOWN(name));
 	}
@@ -454,7 +461,7 @@ static int check_list(struct verify *verify, int kind)
 	    (verify->rows[kind] < names && (kind == TABLES_STREAMS || !has_dead(verify))))
 		verify_problem(
 			verify,
-			"meta: the state counts %llu lists in table %s, but the records have %llu",
+			"meta: the state counts %llu lists in table %s, but the records imply %llu",
 			NUMBER(verify->state.lists[kind]),
 			kv_table_name(tables_of_names((enum tables_list)kind)),
 			NUMBER(verify->rows[kind]));
@@ -482,9 +489,10 @@ static int check_counts(struct verify *verify)
 			  verify->waiting_found;
 
 	if (ids != wanted)
-		verify_problem(verify,
-			       "table event_id: there are %llu IDs, but %llu records need one",
-			       NUMBER(ids), NUMBER(wanted));
+		verify_problem(
+			verify,
+			"table event_id: there are %llu IDs, but %llu records require an entry",
+			NUMBER(ids), NUMBER(wanted));
 	if (waiting_ids_count(&verify->waiting) != verify->waiting_found)
 		verify_problem(
 			verify, "meta: %llu event IDs are staged, but only %llu point to records",
@@ -521,14 +529,20 @@ static void check_state(struct verify *verify)
 		verify_problem(verify, "meta: the state counts %llu events, but there are %llu",
 			       NUMBER(state->events), NUMBER(verify->report->events));
 	if (state->last_block != verify->last_block)
-		verify_problem(verify, "meta: the last block is recorded at %llu, but is at %llu",
-			       NUMBER(state->last_block), NUMBER(verify->last_block));
+		verify_problem(
+			verify,
+			"meta: the last block is recorded at position %llu, but was found at %llu",
+			NUMBER(state->last_block), NUMBER(verify->last_block));
 	if (state->last_record != verify->last_record)
-		verify_problem(verify, "meta: the last record is recorded at %llu, but is at %llu",
-			       NUMBER(state->last_record), NUMBER(verify->last_record));
+		verify_problem(
+			verify,
+			"meta: the last record is recorded at position %llu, but was found at %llu",
+			NUMBER(state->last_record), NUMBER(verify->last_record));
 	if (state->last_event != verify->last_event)
-		verify_problem(verify, "meta: the last event is recorded at %llu, but is at %llu",
-			       NUMBER(state->last_event), NUMBER(verify->last_event));
+		verify_problem(
+			verify,
+			"meta: the last event is recorded at position %llu, but was found at %llu",
+			NUMBER(state->last_event), NUMBER(verify->last_event));
 	if (state->checkpoint_streams != verify->checkpoint_streams ||
 	    state->superseded != verify->checkpoints - verify->checkpoint_streams)
 		verify_problem(verify,
@@ -545,7 +559,8 @@ static void check_state(struct verify *verify)
 			       NUMBER(state->horizon));
 	int order = memcmp(state->greatest_v7, verify->greatest_v7, UUID_BYTES);
 	if (order < 0 || (order > 0 && verify->hidden_dropped == 0))
-		verify_problem(verify, "meta: the greatest UUIDv7 is wrong");
+		verify_problem(verify,
+			       "meta: the greatest UUIDv7 does not match the stored event IDs");
 }
 
 static int load_state(struct verify *verify)

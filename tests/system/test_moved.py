@@ -67,7 +67,7 @@ class MovedNodeTest(MovedCase):
         self.assertIn(command, line)
         self.append(self.connect(), "S-1")
         stranger = ["cluster", "move", moved.number, other.peer_address, other.address]
-        self.assertIn("is the address of node", self.annal(*stranger, code=2))
+        self.assertIn("the address of node", self.annal(*stranger, code=2))
         self.annal("cluster", "move", moved.number, "127.0.0.1:9", moved.address, code=2)
         self.annal(*command.split()[1:])
         self.cluster.wait_converged()

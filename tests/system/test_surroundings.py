@@ -214,7 +214,7 @@ class NameTest(LoneCase):
         before = self.names("127.0.1.1 debian\n")
         self.node.address = f"127.0.1.1:{self.node.port + 1}"
         self.node.start(*self.listen_on("debian"), before=before)
-        self.assertIn("this name resolves to a loopback address", self.node.log_text())
+        self.assertIn("resolves to a loopback address", self.node.log_text())
         self.assertIn("client-listen=debian", self.node.log_text())
 
 

@@ -147,10 +147,10 @@ static void what_is_no_key_is_refused_by_a_sentence(void **state)
 	struct span none = span_of("", 0);
 
 	(void)state;
-	check_refused(none, none, "it is not a cluster key");
-	check_refused(span_of_string("hello\n"), none, "it is not a cluster key");
-	check_refused(span_of(a.data, key_size), none, "it is not a cluster key");
-	check_refused(span_of(certificate, a.size - key_size), none, "it is not a cluster key");
+	check_refused(none, none, "is not a cluster key");
+	check_refused(span_of_string("hello\n"), none, "is not a cluster key");
+	check_refused(span_of(a.data, key_size), none, "is not a cluster key");
+	check_refused(span_of(certificate, a.size - key_size), none, "is not a cluster key");
 	check_refused(span_of(certificate, a.size - key_size), buffer_span(&b),
 		      "no matching private key");
 	for (size_t size = 0; size + 1 < a.size; size += 7)

@@ -261,7 +261,7 @@ static void what_is_found_is_compared_with_what_was_recorded(void **state)
 	} cases[] = {
 		{"all that there is", {2, 2, 3, 0}, 3, 0, NULL},
 		{"less than the log has", {2, 2, 2, 0}, 3, 0, NULL},
-		{"a log that was longer", {2, 2, 4, 0}, 0, 0, "but reached 4 on stable storage"},
+		{"a log that was longer", {2, 2, 4, 0}, 0, 0, "synced up to index 4"},
 		{"a store that is ahead", {2, 2, 3, 0}, 4, 0, "the store has applied 4"},
 		{"a store that was filled", {2, 2, 3, 4}, 4, 0, NULL},
 		{"filled with less", {2, 2, 3, 3}, 4, 0, "the store has applied 4"},
@@ -338,9 +338,10 @@ static void an_entry_that_is_not_what_it_says_is_damage(void **state)
 			entry.term = 3;
 		lone_hold(&lone, entry);
 		assert_int_equal(lone_try_start(&lone), RAFT_CORRUPT);
-		assert_non_null(strstr(guard_damage(lone.instance.guard)->message,
-				       which == 0 ? "corrupt at index 4"
-						  : "an entry of term 3 has a payload of term 2"));
+		assert_non_null(
+			strstr(guard_damage(lone.instance.guard)->message,
+			       which == 0 ? "corrupt at index 4"
+					  : "an entry of term 3 contains a payload of term 2"));
 		lone_close(&lone);
 	}
 }
@@ -362,7 +363,7 @@ static void a_damaged_command_ends_the_node(void **state)
 		raft_term term;
 		const char *said;
 	} cases[] = {
-		{2, 9, "index 2 has term 9, but this node is in term 2"},
+		{2, 9, "index 2 has term 9, but this node is only in term 2"},
 		{7, 2, "a committed command is corrupt"},
 	};
 

@@ -220,7 +220,8 @@ static void what_cannot_be_is_refused_in_the_next_turn(void **state)
 		    &told);
 	lone_replicate(&lone);
 	turn();
-	expect_told("an address that is taken", -EEXIST, "127.0.0.1:1002 is the address of node 2");
+	expect_told("an address that is taken", -EEXIST,
+		    "127.0.0.1:1002 is already the address of node 2");
 	told.count = 0;
 	transfer(3);
 	turn();
@@ -509,7 +510,7 @@ static void a_hand_over_that_nothing_is_heard_of_ends_in_time(void **state)
 	transfer(2);
 	turn();
 	expect_deadline("transfer", MEMBERS_SETTLE_MS, -ETIMEDOUT,
-			"node 2 did not take over in time");
+			"node 2 did not take over leadership in time");
 	end();
 }
 
