@@ -69,10 +69,10 @@ static bool take_options(struct annal_client *client, const struct annal_append_
 	if (given == NULL)
 		return true;
 	if (given->size < sizeof given->size || given->size > sizeof *options) {
-		client_fail(
-			client, ANNAL_INVALID_ARGUMENT,
-			"the options' size is %zu: set it to sizeof(struct annal_append_options)",
-			given->size);
+		client_fail(client, ANNAL_INVALID_ARGUMENT,
+			    "invalid options size %zu: set the size field to sizeof(struct "
+			    "annal_append_options)",
+			    given->size);
 		return false;
 	}
 	memcpy(options, given, given->size);

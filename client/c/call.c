@@ -27,10 +27,10 @@ struct call *call_new(struct annal_client *client)
 		return NULL;
 	}
 	if (client->free_count == 0) {
-		decode_error_set(
-			&client->error, ANNAL_MISUSE,
-			"%u calls are in flight: call annal_poll() until some have completed",
-			CLIENT_CALLS_MAX);
+		decode_error_set(&client->error, ANNAL_MISUSE,
+				 "too many calls in flight (%u); call annal_poll() until some have "
+				 "completed",
+				 CLIENT_CALLS_MAX);
 		return NULL;
 	}
 	uint32_t slot = client->free_slots[--client->free_count];
@@ -85,8 +85,8 @@ bool call_rejects_size(struct annal_client *client, struct call *call)
 	if (size <= LIMIT_MESSAGE_BYTES)
 		return false;
 	decode_error_set(&client->error, ANNAL_TOO_LARGE,
-			 "the request has %zu bytes, but the message limit is %llu", size,
-			 (unsigned long long)LIMIT_MESSAGE_BYTES);
+			 "the request is too large: %zu bytes, but the message limit is %llu bytes",
+			 size, (unsigned long long)LIMIT_MESSAGE_BYTES);
 	client->error.public.size = size;
 	client->error.public.limit = LIMIT_MESSAGE_BYTES;
 	call_abandon(client, call);
@@ -204,10 +204,10 @@ static void send_call(struct annal_client *client, struct call *call, struct ser
 static void refuse_unknown(struct annal_client *client, struct call *call,
 			   const struct server *node)
 {
-	decode_error_set(
-		&client->answer_error, ANNAL_UNKNOWN_METHOD,
-		"the node at %s does not support '%s': upgrade that node; nothing was sent",
-		node->text, feature_name(call->needs & ~node->features));
+	decode_error_set(&client->answer_error, ANNAL_UNKNOWN_METHOD,
+			 "the node at %s does not support '%s', so the request was not sent; "
+			 "upgrade that node",
+			 node->text, feature_name(call->needs & ~node->features));
 	call_fail(client, call);
 }
 
@@ -380,7 +380,7 @@ static void lost(struct annal_client *client, struct call *call, const char *pro
 		wait_again(client, call, 0);
 		return;
 	}
-	decode_error_set(&client->answer_error, ANNAL_UNREACHABLE, "%s: %s: the outcome is unknown",
+	decode_error_set(&client->answer_error, ANNAL_UNREACHABLE, "%s: %s; the outcome is unknown",
 			 server->text, problem);
 	call_fail(client, call);
 }
@@ -452,7 +452,7 @@ void call_answer(struct annal_client *client, struct server *server,
 		refused(client, call);
 	} else {
 		decode_error_set(&client->answer_error, ANNAL_BAD_ANSWER,
-				 "%s responded with an error that has no code", server->text);
+				 "%s sent an error response without an error code", server->text);
 		call->maybe_happened |= call->writes;
 		call_fail(client, call);
 	}
@@ -502,10 +502,10 @@ static void expire(struct annal_client *client, struct call *call)
 		decode_error_set(error, ANNAL_TIMEOUT, "no response from %s within %u ms",
 				 call->server->text, call->timeout_ms);
 	} else if (call->maybe_happened) {
-		decode_error_set(
-			error, ANNAL_TIMEOUT,
-			"not confirmed within %u ms, but it may still happen; last error: %.380s",
-			call->timeout_ms, client->retry_reason);
+		decode_error_set(error, ANNAL_TIMEOUT,
+				 "the request was not confirmed within %u ms, but it may still "
+				 "happen; last error: %.380s",
+				 call->timeout_ms, client->retry_reason);
 	} else if (call->last_code == ANNAL_NOT_LEADER) {
 		server_describe_problems(client, problems, sizeof problems);
 		decode_error_set(error, ANNAL_NO_LEADER,

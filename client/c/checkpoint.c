@@ -21,7 +21,7 @@ enum annal_code annal_checkpoint_put(struct annal_client *client,
 
 	if (checkpoint->consumer == NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the checkpoint has no consumer");
+				   "the checkpoint does not specify a consumer name");
 	struct call *call = call_new_write(client, idempotent);
 
 	if (call == NULL)

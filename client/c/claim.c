@@ -65,7 +65,7 @@ enum annal_code annal_checkpoint_advance(struct annal_client *client,
 
 	if (checkpoint->consumer == NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the checkpoint has no consumer");
+				   "the checkpoint does not specify a consumer name");
 	struct call *call = call_new_write(client, true);
 
 	if (call == NULL)
@@ -96,7 +96,7 @@ enum annal_code annal_checkpoint_wait(struct annal_client *client, const char *c
 					      {"head", DECODE_U64, &head}};
 
 	if (consumer == NULL)
-		return client_fail(client, ANNAL_INVALID_ARGUMENT, "a consumer is required");
+		return client_fail(client, ANNAL_INVALID_ARGUMENT, "a consumer name is required");
 	struct call *call = call_new_read(client);
 
 	if (call == NULL)

@@ -235,7 +235,7 @@ static void take_message(struct annal_client *client, struct server *server, str
 
 	if (!decode_message(bytes, &message)) {
 		server_failed(client, server,
-			      "it sent a message that is not part of the annal protocol");
+			      "the node sent a message that is not part of the annal protocol");
 	} else if (message.kind == DECODE_NOTIFICATION) {
 		/* Without a subscription only "error" comes, and then the end of the connection. */
 		if (span_equal_string(message.method, "error")) {
@@ -267,9 +267,9 @@ static void receive(struct annal_client *client, struct server *server)
 		status = 0;
 	}
 	if (status == -ECONNRESET && !server->greeted)
-		server_failed(
-			client, server,
-			"it closed the connection before the handshake: is this a client port?");
+		server_failed(client, server,
+			      "the node closed the connection before the handshake; check that "
+			      "this is a client port");
 	else if (status < 0)
 		server_failed(client, server, error.message);
 	server->distrusted = status == -EACCES;

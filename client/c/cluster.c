@@ -37,10 +37,10 @@ enum annal_code annal_call(struct annal_client *client, enum annal_target target
 	    (params.size > 0 && !is_one_value(decode_span(params))) ||
 	    !wire_generic(&call->request, method, decode_span(params), &timeout_ms)) {
 		call_abandon(client, call);
-		return client_fail(
-			client, ANNAL_INVALID_ARGUMENT,
-			"params must be one MessagePack map, and the method name at most %u bytes",
-			LIMIT_METHOD_NAME_BYTES);
+		return client_fail(client, ANNAL_INVALID_ARGUMENT,
+				   "params must be a single MessagePack map, and the method name "
+				   "must be at most %u bytes long",
+				   LIMIT_METHOD_NAME_BYTES);
 	}
 	enum annal_code code = call_run(client, call, timeout_ms, &answer);
 
@@ -347,7 +347,7 @@ enum annal_code annal_cluster_remove(struct annal_client *client, uint64_t id)
 {
 	if (id == 0)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "a node ID is required, starting at 1");
+				   "invalid node ID 0: node IDs start at 1");
 	return call_about_node(client, "cluster_remove", id);
 }
 

@@ -75,7 +75,7 @@ static enum annal_code read_events(struct decision *decision)
 		if (page->narrowed)
 			return client_fail(decision->client, ANNAL_ACCESS_DENIED,
 					   "annal_decide needs all matching events, but this "
-					   "account may not read some of them");
+					   "account is not allowed to read some of them");
 		drop_before(decision, page->public.first_version);
 		buffer_append_span(&decision->events,
 				   span_of(page->public.events,

@@ -538,10 +538,10 @@ void decode_farewell(struct span params, char text[DECODE_FAREWELL_BYTES])
 
 	if (mp_count(list) == 1 && mp_str(mp_get(mp_at(list, 0), "code"), &code) && code.size > 0 &&
 	    mp_str(mp_get(mp_at(list, 0), "message"), &message) && message.size > 0)
-		snprintf(text, DECODE_FAREWELL_BYTES, "it closed the connection: %.*s: %.*s",
+		snprintf(text, DECODE_FAREWELL_BYTES, "the node closed the connection: %.*s: %.*s",
 			 (int)code.size, (const char *)code.data, (int)message.size,
 			 (const char *)message.data);
 	else
 		snprintf(text, DECODE_FAREWELL_BYTES,
-			 "it closed the connection without giving a reason");
+			 "the node closed the connection without giving a reason");
 }

@@ -117,8 +117,8 @@ static const char *problem_of(const struct annal_erase *erase)
 	if ((erase->stream != NULL) != (erase->versions != NULL))
 		return "stream and versions must be given together";
 	if (has_unset_part(erase->query))
-		return "a part of the query has a NULL name: give it a value, or set the part's "
-		       "count to 0";
+		return "a filter of the query contains a NULL name; provide a name, or set the "
+		       "filter's count to 0";
 	return erase->fields > 7 ? "fields must be a combination of enum annal_erased_field"
 				 : wire_bytes_problem(erase->replacement);
 }

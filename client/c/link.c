@@ -307,8 +307,9 @@ int link_next(struct link *link, struct span *message, struct error *error)
 		begin_message(link);
 		return 1;
 	case MP_SCAN_INVALID:
-		return error_set(error, -EPROTO,
-				 "the response is not MessagePack: is this an annal node?");
+		return error_set(
+			error, -EPROTO,
+			"the response is not MessagePack; check that this is an annal node");
 	case MP_SCAN_TOO_DEEP:
 		return error_set(error, -EPROTO, "a response is nested deeper than %u levels",
 				 LIMIT_DEPTH);

@@ -165,7 +165,7 @@ bool read_options_take(struct annal_client *client, const struct annal_read_opti
 	if (options == NULL)
 		return true;
 	if (options->size < sizeof *options)
-		problem = "the read options must have their size set";
+		problem = "the size field of the read options is not set";
 	else if (options->skip_erased && of_stream)
 		problem = "skip_erased cannot be combined with a stream";
 	more->marks = options->marks;

@@ -255,10 +255,10 @@ static void greeting_refused(struct annal_client *client, struct server *server,
 	char problem[256];
 
 	if (!decode_error(body, &client->answer_error)) {
-		server_failed(client, server, "its handshake is not that of an annal node");
+		server_failed(client, server, "the handshake response is not from an annal node");
 		return;
 	}
-	snprintf(problem, sizeof problem, "it rejected the handshake: %s: %.180s",
+	snprintf(problem, sizeof problem, "the node rejected the handshake: %s: %.180s",
 		 annal_code_name(error->code), error->message);
 	server_failed(client, server, problem);
 }
@@ -277,7 +277,7 @@ static bool refuse_other_cluster(struct annal_client *client, struct server *ser
 		memcpy(client->cluster, cluster, sizeof cluster);
 	if (strcmp(client->cluster, cluster) == 0)
 		return false;
-	snprintf(problem, sizeof problem, "it belongs to cluster '%.100s', not to '%.100s'",
+	snprintf(problem, sizeof problem, "the node belongs to cluster '%.100s', not to '%.100s'",
 		 cluster, client->cluster);
 	server_failed(client, server, problem);
 	return true;
@@ -320,11 +320,11 @@ void server_greeting(struct annal_client *client, struct server *server,
 	}
 	if (!DECODE_FIELDS(message->body, fields) ||
 	    !span_equal_string(decode_span(product), "annal")) {
-		server_failed(client, server, "its handshake is not that of an annal node");
+		server_failed(client, server, "the handshake response is not from an annal node");
 		return;
 	}
 	if (protocol != 1) {
-		server_failed(client, server, "it does not support protocol version 1");
+		server_failed(client, server, "the node does not support protocol version 1");
 		return;
 	}
 	if (refuse_other_cluster(client, server, cluster))
@@ -385,7 +385,7 @@ void server_check_silence(struct annal_client *client, struct server *server)
 	if (server->busy_ms > since)
 		since = server->busy_ms;
 	if (client->now_ms - since > DEAD_MS) {
-		server_failed(client, server, "it does not respond");
+		server_failed(client, server, "the node does not respond");
 	} else if (client->now_ms - since > PING_MS && server->pinged_ms <= since) {
 		server->pinged_ms = client->now_ms;
 		link_write(&server->link, buffer_span(&client->ping));
@@ -401,7 +401,7 @@ static const char *describe_problem(const struct server *server)
 	if (server->link.state == LINK_CONNECTING)
 		return "the connection is not established yet";
 	if (server->link.state == LINK_OPEN)
-		return server->greeted ? "connected" : "connected, but it does not respond";
+		return server->greeted ? "connected" : "connected, but the node does not respond";
 	return "not tried";
 }
 

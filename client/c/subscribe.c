@@ -64,7 +64,7 @@ const char *annal_subscription_problem(struct annal_subscription *subscription)
 
 	snprintf(subscription->described, sizeof subscription->described, "%s%s%s: %s",
 		 adds ? before : "", adds ? "; " : "", server->text,
-		 subscription->link.state == LINK_OPEN ? "connected, but it does not respond"
+		 subscription->link.state == LINK_OPEN ? "connected, but the node does not respond"
 						       : "the connection is not established yet");
 	return subscription->described;
 }
@@ -151,7 +151,7 @@ enum annal_code annal_subscribe_async(struct annal_client *client,
 {
 	if (subscribe->from_end)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "from_end requires a blocking call");
+				   "from_end is supported only by the blocking subscribe function");
 	*into = new_subscription(client, subscribe, subscribe->after);
 	(*into)->has_news = true; /* the loop is to connect */
 	return ANNAL_OK;
@@ -181,7 +181,7 @@ enum annal_code annal_subscribe_with(struct annal_client *client,
 		return ANNAL_MISUSE;
 	if (options != NULL && options->size < sizeof *options)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the subscription options must have their size set");
+				   "the size field of the subscription options is not set");
 	if ((life || skip_erased) && subscribe->stream != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
 				   "%s requires a query instead of a stream",

@@ -138,7 +138,7 @@ static void refused(struct annal_subscription *subscription, struct span body)
 	struct decode_error *end = &subscription->end;
 
 	if (!decode_error(body, end)) {
-		lose(subscription, "its error has no code");
+		lose(subscription, "the node sent an error response without an error code");
 		return;
 	}
 	if (end->public.code == ANNAL_NO_LEADER)
@@ -219,7 +219,7 @@ static void accepted(struct annal_subscription *subscription, struct span body)
 					      {"narrowed", DECODE_BOOL, &narrowed}};
 
 	if (!DECODE_FIELDS(body, fields) || id == UINT64_MAX) {
-		lose(subscription, "its response to subscribe is malformed");
+		lose(subscription, "the response to subscribe is malformed");
 		return;
 	}
 	/* A node ends a connected subscription in the same way. */
@@ -258,10 +258,9 @@ static void take_hello(struct annal_subscription *subscription, struct span hell
 	if (has_id && known[0] == '\0')
 		memcpy(known, id.data, id.size);
 	if (subscription->life && (features & FEATURE_SUBSCRIBE_LIFE) == 0) {
-		lose(subscription,
-		     "it does not support lifecycle notifications: upgrade that node");
+		lose(subscription, "the node does not support lifecycle notifications; upgrade it");
 	} else if (subscription->skip_erased && (features & FEATURE_ERASE) == 0) {
-		lose(subscription, "it does not support skipping erased events: upgrade that node");
+		lose(subscription, "the node does not support skipping erased events; upgrade it");
 	} else if (has_id && !span_equal_string(decode_span(id), known)) {
 		decode_error_set(
 			&subscription->end, ANNAL_OTHER_STORE,
@@ -281,7 +280,7 @@ static void take_answer(struct annal_subscription *subscription, struct span byt
 
 	subscription->distrusted = 0;
 	if (!decode_message(bytes, &message) || message.kind != DECODE_RESPONSE)
-		lose(subscription, "it sent something other than a response");
+		lose(subscription, "the node sent a message that is not a response");
 	else if (message.failed)
 		refused(subscription, message.body);
 	else if (message.msgid == MSGID_SUBSCRIBE)
@@ -334,7 +333,7 @@ static void check_silence(struct annal_subscription *subscription)
 		return; /* input is left to be handed out: the user is slow, not the node */
 	if (subscription->state == SUBSCRIPTION_LIVE && subscription->takes_any &&
 	    !subscription->caught_up && needs_leader(subscription)) {
-		lose(subscription, "it has no contact with a leader; another node may have");
+		lose(subscription, "the node has no contact with a leader");
 		return;
 	}
 	if (subscription->starving_ms > since)
@@ -344,7 +343,7 @@ static void check_silence(struct annal_subscription *subscription)
 	if (silence > (subscription->state == SUBSCRIPTION_ASKING ? subscription->asking_ms
 								  : DEAD_MS) ||
 	    server_address_is_slow(client, &subscription->link)) {
-		lose(subscription, "it does not respond");
+		lose(subscription, "the node does not respond");
 	} else if (silence > PING_MS && subscription->pinged_ms <= since &&
 		   subscription->state == SUBSCRIPTION_LIVE) {
 		subscription->pinged_ms = client->now_ms;
@@ -510,7 +509,7 @@ static void take_notification(struct annal_subscription *subscription, struct sp
 	if (!good || message.kind == DECODE_RESPONSE) { /* the answer to a ping */
 		if (!good)
 			lose(subscription,
-			     "it sent a message that is not part of the annal protocol");
+			     "the node sent a message that is not part of the annal protocol");
 		return;
 	}
 	if (span_equal_string(message.method, "events"))

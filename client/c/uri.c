@@ -16,8 +16,8 @@
 #define ENCRYPTED_SCHEME "annals://"
 #define SHAPE            "annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE[&...]]"
 #define WITHHELD                                                                                   \
-	"It is not shown because it may contain a secret. In a password, write / ? & @ as %%2F "   \
-	"%%3F %%26 %%40"
+	"The text is not shown because it may contain a secret. In a password, write / ? & @ as "  \
+	"%%2F %%3F %%26 %%40"
 
 typedef int option_parse(struct uri *uri, const char *value, struct error *error);
 
@@ -31,7 +31,8 @@ static int parse_timeout(struct uri *uri, const char *value, struct error *error
 	if (value[0] < '0' || value[0] > '9' || *end != '\0' || errno != 0 || number == 0 ||
 	    number > LIMIT_TIMEOUT_MS_MAX)
 		return error_set(error, -EINVAL,
-				 "timeout_ms=%s: expected a number of milliseconds from 1 to %u",
+				 "invalid option timeout_ms=%s: expected a number of milliseconds "
+				 "from 1 to %u",
 				 value, LIMIT_TIMEOUT_MS_MAX);
 	uri->timeout_ms = (uint32_t)number;
 	return 0;
@@ -49,13 +50,15 @@ static int parse_read_from(struct uri *uri, const char *value, struct error *err
 			return 0;
 		}
 	}
-	return error_set(error, -EINVAL, "read_from=%s: expected leader, follower or any", value);
+	return error_set(error, -EINVAL,
+			 "invalid option read_from=%s: expected leader, follower or any", value);
 }
 
 static int parse_switch(const char *name, bool *into, const char *value, struct error *error)
 {
 	if (strcmp(value, "on") != 0 && strcmp(value, "off") != 0)
-		return error_set(error, -EINVAL, "%s=%s: expected on or off", name, value);
+		return error_set(error, -EINVAL, "invalid option %s=%s: expected on or off", name,
+				 value);
 	*into = strcmp(value, "on") == 0;
 	return 0;
 }
@@ -123,10 +126,10 @@ static int parse_option(struct uri *uri, char *pair, struct error *error)
 				 "option '%.100s' has no value: expected %.100s=...", pair, pair);
 	*value++ = '\0';
 	if (!percent_decode(value))
-		return error_set(
-			error, -EINVAL,
-			"%.100s=: each %% must be followed by two hexadecimal digits other than 00",
-			pair);
+		return error_set(error, -EINVAL,
+				 "invalid value for option %.100s: each %% must be followed by two "
+				 "hexadecimal digits other than 00",
+				 pair);
 	for (unsigned i = 0; i < sizeof options / sizeof options[0]; i++)
 		if (strcmp(pair, options[i].name) == 0)
 			return options[i].parse(uri, value, error);
@@ -202,7 +205,8 @@ static int parse_hosts(struct uri *uri, const char *text, size_t size, struct er
 
 		skip_blanks(&text, &length);
 		if (uri->count == ANNAL_NODES_MAX)
-			return error_set(error, -EINVAL, "more than %d addresses", ANNAL_NODES_MAX);
+			return error_set(error, -EINVAL, "the URL contains more than %d addresses",
+					 ANNAL_NODES_MAX);
 		if (!cut(text, length, part))
 			return error_set(error, -EINVAL, "address '%.40s...' is too long", text);
 		int status = address_parse(part, &uri->addresses[uri->count], error);
@@ -210,7 +214,8 @@ static int parse_hosts(struct uri *uri, const char *text, size_t size, struct er
 		if (status != 0)
 			return status;
 		if (uri->addresses[uri->count].port == 0)
-			return error_set(error, -EINVAL, "'%s': the port must be from 1 to 65535",
+			return error_set(error, -EINVAL,
+					 "invalid address '%s': the port must be from 1 to 65535",
 					 part);
 		uri->count++;
 		if (comma == NULL)
@@ -320,7 +325,9 @@ static int parse_bare(const char *text, struct uri *uri, struct error *error)
 		status = parse_hosts(&parsed, hosts, hosts_size, error);
 	/* Without an '@', the text may be credentials whose host is missing. */
 	if (status != 0 && encrypted && strchr(text, '@') == NULL)
-		error_set(error, status, "annals://[CREDENTIALS@]HOST:PORT is expected. " WITHHELD);
+		error_set(error, status,
+			  "the URL is invalid: annals://[CREDENTIALS@]HOST:PORT is "
+			  "expected. " WITHHELD);
 	if (status == 0)
 		status = check_plain_login(&parsed, error);
 	if (status == 0 && *rest == '/')

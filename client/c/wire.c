@@ -179,23 +179,25 @@ void wire_request_forget_position(struct wire_request *request)
 const char *wire_bytes_problem(struct annal_bytes bytes)
 {
 	if (bytes.size > 0 && bytes.data == NULL)
-		return "a byte range has a size, but its data is NULL";
-	return bytes.size > INT32_MAX ? "a byte range has a negative size, or 2 GiB or more" : NULL;
+		return "invalid byte range: the size is not 0, but the data is NULL";
+	return bytes.size > INT32_MAX
+		       ? "invalid byte range: the size must be non-negative and less than 2 GiB"
+		       : NULL;
 }
 
 static const char *events_problem(const struct annal_write *write)
 {
 	if (write->stream == NULL)
-		return "a write has no stream";
+		return "a write does not specify a stream";
 	if (write->events_count == 0 || write->events == NULL)
-		return "a write has no events";
+		return "a write must contain at least one event";
 	if (write->events_count > LIMIT_APPEND_EVENTS)
 		return "a write has more than 10,000 events";
 	if (write->expect.kind > ANNAL_EXPECT_VERSION)
 		return "the expectation is not a value of enum annal_expect_kind";
 	for (size_t i = 0; i < write->events_count; i++) {
 		const struct annal_new_event *event = &write->events[i];
-		const char *problem = event->type == NULL ? "an event has no type"
+		const char *problem = event->type == NULL ? "an event does not specify a type"
 							  : wire_bytes_problem(event->data);
 
 		if (problem == NULL)
@@ -214,7 +216,8 @@ const char *wire_append_problem(const struct annal_append *append)
 		return "an append needs a write, a check or a checkpoint";
 	if (append->writes_count > LIMIT_APPEND_EVENTS || append->checks_count > UINT16_MAX ||
 	    append->conditions_count > UINT16_MAX)
-		return "an append has at most 10,000 writes and 65,535 checks and conditions";
+		return "an append can contain at most 10,000 writes and 65,535 checks and "
+		       "conditions";
 	if ((append->writes_count > 0 && append->writes == NULL) ||
 	    (append->checks_count > 0 && append->checks == NULL) ||
 	    (append->conditions_count > 0 && append->conditions == NULL))
@@ -228,9 +231,9 @@ const char *wire_append_problem(const struct annal_append *append)
 	for (size_t i = 0; i < append->checks_count; i++)
 		if (append->checks[i].stream == NULL ||
 		    append->checks[i].expect.kind > ANNAL_EXPECT_VERSION)
-			return "a check has no stream, or an invalid expectation";
+			return "invalid check: the stream is missing or the expectation is invalid";
 	if (append->checkpoint != NULL && append->checkpoint->consumer == NULL)
-		return "the checkpoint has no consumer";
+		return "the checkpoint does not specify a consumer name";
 	return NULL;
 }
 

@@ -185,7 +185,9 @@ static void reject_url_operand(struct argp_state *state, const char *operand)
 	if (strncasecmp(operand, "annals://", strlen("annals://")) == 0 ||
 	    (strncasecmp(operand, "annal://", strlen("annal://")) == 0 &&
 	     strpbrk(operand, "@?") != NULL))
-		argp_error(state, "a URL is not an operand: give it with --url or in ANNAL_URL");
+		argp_error(
+			state,
+			"a URL cannot be passed as a positional argument; use --url or ANNAL_URL");
 }
 
 static error_t parse_first(int key, char *argument, struct argp_state *state)
@@ -284,7 +286,8 @@ static error_t parse_command(int key, char *argument, struct argp_state *state)
 			   "--category NAME or --query 'stream=NAME'",
 			   argument);
 	if (key == ARGP_KEY_ARG)
-		argp_error(state, "unexpected argument '%s': this command takes no operands",
+		argp_error(state,
+			   "unexpected argument '%s': this command takes no positional arguments",
 			   argument);
 	return ARGP_ERR_UNKNOWN;
 }
@@ -348,8 +351,8 @@ static void parse_command_line(struct tool *tool, int argc, char **argv)
 static void explain_default(const struct tool *tool, struct annal_client *client)
 {
 	if (tool->url == url_default && annal_client_error(client)->code == ANNAL_UNREACHABLE)
-		tool_complain("  neither --url nor ANNAL_URL names a cluster, so this machine was "
-			      "tried: `annald --data-dir DIR` starts a node here");
+		tool_complain("  neither --url nor ANNAL_URL is set, so the default local address "
+			      "was used; to start a local node, run `annald --data-dir DIR`");
 }
 
 /*
@@ -443,7 +446,7 @@ int main(int argc, char **argv)
 		return TOOL_USAGE;
 	parse(&first_argp, argc, argv, ARGP_IN_ORDER, &first);
 	if (first.at == 0) {
-		tool_complain("a command is missing: `annal help` lists them");
+		tool_complain("a command is missing; run `annal help` for a list of commands");
 		return TOOL_USAGE;
 	}
 	if (strcmp(argv[first.at], "version") == 0) {

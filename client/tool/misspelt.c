@@ -97,11 +97,10 @@ static bool complain(const struct known *known, const char *command, const char 
 	if (near == NULL)
 		near = near_find(span_of(name, size), known->names);
 	if (near != NULL)
-		tool_complain("there is no option --%.*s: did you mean --%s?", (int)size, name,
-			      near);
+		tool_complain("unknown option --%.*s: did you mean --%s?", (int)size, name, near);
 	else
-		tool_complain("there is no option --%.*s: `%s --help` lists them", (int)size, name,
-			      command);
+		tool_complain("unknown option --%.*s; run `%s --help` for a list of options",
+			      (int)size, name, command);
 	return false;
 }
 
@@ -134,7 +133,9 @@ bool misspelt_check(const struct argp_option *const lists[MISSPELT_LISTS], const
 			if (option->arg != NULL && strchr(*at, '=') == NULL && at[1] != NULL)
 				at++;
 		} else if (name != NULL && find_long(&known, name, true) != NULL) {
-			tool_complain("'%s': options start with two dashes: --%s", *at, name);
+			tool_complain(
+				"invalid option '%s': options start with two dashes, as in --%s",
+				*at, name);
 			return false;
 		} else if ((*at)[0] == '-' && (*at)[1] >= '0' && (*at)[1] <= '9') {
 			tool_complain("'%s' looks like an option: put `--` before a name that "
@@ -204,11 +205,12 @@ void misspelt_command(const char *name, const char *const *known)
 			program = "";
 		}
 	if (near != NULL)
-		tool_complain("there is no command '%s': did you mean `%s%s`? `annal help` lists "
-			      "all commands",
+		tool_complain("unknown command '%s': did you mean `%s%s`? Run `annal help` for a "
+			      "list of commands",
 			      name, program, near);
 	else
-		tool_complain("there is no command '%s': `annal help` lists them", name);
+		tool_complain("unknown command '%s'; run `annal help` for a list of commands",
+			      name);
 }
 
 bool misspelt_check_environment(void)

@@ -27,8 +27,10 @@ bool repeated_is_duplicate(struct repeated *repeated, const struct argp_option *
 			continue;
 		/* The values are not shown: a URL may contain a password. */
 		if (strcmp(repeated->seen[i].value, value) != 0)
-			argp_error(state, "--%s is given twice with different values: give it once",
-				   option->name);
+			argp_error(
+				state,
+				"--%s is given twice with different values; specify it only once",
+				option->name);
 		return true;
 	}
 	ASSERT(repeated->count < REPEATED_OPTIONS_MAX);

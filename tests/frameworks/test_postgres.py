@@ -167,8 +167,8 @@ class MovingIn(Case):
     def test_names_that_are_not_there_are_told(self):
         self.sql.execute(EVENTS + ";" + MANY.format(streams=1, count=1))
         said = self.run_it("import", "--dry-run", "--rename-type", "Added=X", "--rename-category", "Cart=Basket,cart=X")
-        self.assertIn("--rename-type Added: no event matches so far; the table has ItemAdded", said)
-        self.assertIn("--rename-category cart: no event matches so far; the table has Cart", said)
+        self.assertIn("--rename-type Added: no event matches so far; the table contains ItemAdded", said)
+        self.assertIn("--rename-category cart: no event matches so far; the table contains Cart", said)
         self.assertNotIn("category Cart:", said)
 
     def test_addresses_that_are_none_are_told_in_a_line(self):
@@ -208,7 +208,7 @@ class MovingIn(Case):
         self.assertIn("1 event will get a later timestamp", said)
         self.assertIn('{"stream": "Cart-1", "version": 5, "type": "A", "id"', said)
         self.assertEqual(self.stored(), [])
-        self.assertIn("1 event got a later timestamp", self.run_it("import"))
+        self.assertIn("1 event received a later timestamp", self.run_it("import"))
         self.assertEqual(
             [one[:3] for one in self.stored()],
             [("Cart-1", 5, "A"), ("Cart-1", 6, "B"), ("Cart-2", 1, "A"), ("Cart-2", 2, "B")],
@@ -332,7 +332,7 @@ class MovingOut(Case):
         self.assertIn("not created by an export", self.run_it("export", code=1))
         self.run_it("export", "--table", "history")
         with annal.testing.node() as url:
-            self.assertIn("of another cluster", self.run_it("export", "--table", "history", "--url", url, code=1))
+            self.assertIn("from another cluster", self.run_it("export", "--table", "history", "--url", url, code=1))
         self.assertEqual(self.rows("SELECT count(*) FROM history"), [(1,)])
 
     def test_a_dropped_or_emptied_table_is_filled_again(self):

@@ -66,7 +66,7 @@ class WithoutIdTest(ImportCase):
         stream, events = self.events("Started", "Ended")
         first, second = lines_of(*events), lines_of(events[0], {**events[1], "data": 2})
         self.take(first)
-        self.refuse(second, [":2: ", "already has some of", "--source NAME"])
+        self.refuse(second, [":2: ", "already contains some of", "--source NAME"])
         for new in (2, 0):
             self.assertEqual(self.take(second, "--source", "tuesday")["new"], new)
         self.assertEqual(self.types(stream), "Started Ended Started Ended")
@@ -77,7 +77,7 @@ class WithoutIdTest(ImportCase):
         for changed in range(3):
             lines = [dict(event) for event in events]
             lines[changed]["data"] = "changed"
-            self.refuse(lines_of(*lines), "already has some of")
+            self.refuse(lines_of(*lines), "already contains some of")
         self.assertEqual(self.types(stream), "A B C")
 
     def test_a_bad_line_that_is_taken_out_changes_nothing(self) -> None:

@@ -176,7 +176,7 @@ class ToolTest(LoginCase):
         self.cluster.wait_converged()
         for words in (["read", "--all"], ["export"], ["count"], ["tail", "--all", "--limit", "1"]):
             done = self.run_tool(token, *words)
-            self.assertEqual((done.returncode, "may not read all" in done.stderr), (0, True), (words, done.stderr))
+            self.assertEqual((done.returncode, "allowed to read all" in done.stderr), (0, True), (words, done.stderr))
             self.assertNotIn("Account-1", done.stdout)
             self.assertEqual(self.run_tool(first, *words).stderr, "", words)
         self.assertEqual(self.run_tool(token, "read", "--category", "Order").stderr, "")

@@ -47,8 +47,8 @@ class NotReadyTest(OwnCase):
         self.cluster[2].kill()
         with self.cluster[3].connect() as connection:  # it may have led, and notices after a moment
             self.until(lambda: connection.call("hello")["leader_id"] is None)
-        self.assert_not_ready(self.cluster[3], "it has no contact with a leader: NO_LEADER")
-        self.assert_not_ready(self.cluster[1], "it does not respond: UNREACHABLE")
+        self.assert_not_ready(self.cluster[3], "the node has no contact with a leader: NO_LEADER")
+        self.assert_not_ready(self.cluster[1], "the node does not respond: UNREACHABLE")
 
 
 class FullDiskTest(OwnCase):

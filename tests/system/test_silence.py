@@ -338,7 +338,7 @@ class TailTest(SharedCase):
         with socket.create_server(("127.0.0.1", 0)) as silent:
             address = f"127.0.0.1:{silent.getsockname()[1]}"
             tail = self.tail("--url", f"annal://{address}", "--timeout", "1000")
-            self.assertIn(f"{address}: connected, but it does not respond", tail.communicate(timeout=30)[1])
+            self.assertIn(f"{address}: connected, but the node does not respond", tail.communicate(timeout=30)[1])
             self.assertEqual(tail.returncode, 3)
             # Another node that answers is found in time.
             both = f"annal://{address},{self.cluster[1].address}"

@@ -56,8 +56,8 @@ class HelpTest(ToolCase):
     def test_wrong_usage(self):
         for words, arguments in (
             ("command is missing", []),
-            ("no command 'begin'", ["begin"]),
-            ("no command 'begin'", ["help", "begin"]),
+            ("unknown command 'begin'", ["begin"]),
+            ("unknown command 'begin'", ["help", "begin"]),
             ("did you mean `annal append`?", ["appned", "S"]),
             ("did you mean `annal streams`?", ["ls"]),
             ("did you mean `annal tail`?", ["sub", "ship.7"]),
@@ -72,9 +72,9 @@ class HelpTest(ToolCase):
             ("goes in --data", ["append", "S", "{}", "--type", "T"]),
             ("did you mean --expect?", ["append", "S", "--type", "T", "--expected-version", "1"]),
             ("did you mean --version?", ["append", "S", "--type", "T", "--verison"]),
-            ("`annal read --help` lists them", ["read", "S", "--colour=red"]),
-            ("two dashes: --type", ["append", "S", "-type", "T"]),
-            ("two dashes: --all", ["read", "\N{EN DASH}all"]),
+            ("`annal read --help` for a list of options", ["read", "S", "--colour=red"]),
+            ("two dashes, as in --type", ["append", "S", "-type", "T"]),
+            ("two dashes, as in --all", ["read", "\N{EN DASH}all"]),
             ("--from cannot be combined", ["read", "--all", "--from", "1", "--since", "1h"]),
             ("--to 1 comes before --from 2", ["read", "S", "--from", "2", "--to", "1"]),
             ("when reading --backward", ["read", "S", "--from", "1", "--to", "2", "--backward"]),
@@ -145,7 +145,7 @@ class HelpTest(ToolCase):
                 self.bad(UNREACHABLE, "refused", *command, "--timeout", "1000", url=url)
 
     def test_nobody_there_and_nobody_named(self):
-        hint = "neither --url nor ANNAL_URL names a cluster"
+        hint = "neither --url nor ANNAL_URL is set"
         own_network = "-n" if os.geteuid() == 0 else "-rn"  # no other cluster answers there
         alone = ["unshare", own_network, program("annal"), "status", "--timeout", "1000"]
         for url, hinted in (("", True), ("annal://127.0.0.1:7001", False)):

@@ -32,7 +32,7 @@ class UsersTest(Tool, SharedCase):
         self.bad(USAGE, "'write:*' must begin with one of", "user", "put", "bob", "write:*", "--password", password)
         self.bad(USAGE, "requires a scope", "user", "put", "bob", "reader", "--password", password)
         for blank in ("reader: Order-*", "reader:Order-7 "):
-            self.bad(USAGE, "remove it", "user", "put", "bob", blank, "--password", password)
+            self.bad(USAGE, "remove the space", "user", "put", "bob", blank, "--password", password)
         many = [f"read:Order-{number}" for number in range(65)]
         self.bad(USAGE, "at most 64 grants are allowed", "token", "make", "bob", *many)
         self.bad(USAGE, "letters, digits", "user", "put", "bob smith", "reader:*", "--password", password)

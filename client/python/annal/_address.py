@@ -15,7 +15,7 @@ SHAPE = "annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE[&...]]"
 NODE = re.compile(r"(\[[^\[\]\s]+\]|[^\[\]\s:;/@]+):([0-9]{1,5})")
 VARIABLE = "ANNAL_URL"
 MISSPELT = ("ANNAL_URLS", "ANNAL_URI", "ANNAL_ULR", "ANNAL_UR", "ANNALURL")
-WITHHELD = "It is not shown because it may contain a secret. In a password, write / ? & @ as %2F %3F %26 %40"
+WITHHELD = "The text is not shown because it may contain a secret. In a password, write / ? & @ as %2F %3F %26 %40"
 OPTIONS = ("timeout_ms", "read_from", "session", "follow", "client", "user", "password", "token", "ca")
 
 
@@ -44,7 +44,7 @@ def split_node(text: str) -> tuple[str, int]:
 
 def _choice(name: str, value: str, choices: tuple[str, ...]) -> str:
     if value not in choices:
-        raise ValueError(f"{name}={value}: expected {' or '.join(choices)}")
+        raise ValueError(f"invalid option {name}={value}: expected {' or '.join(choices)}")
     return value
 
 
@@ -130,7 +130,9 @@ def _parse(url: str) -> Address:
     for name, value in parse_qsl(options, keep_blank_values=True, strict_parsing=bool(options)):
         if name == "timeout_ms":
             if not value.isdecimal() or not 1 <= int(value) <= 3_600_000:
-                raise ValueError(f"timeout_ms={value}: expected a number from 1 to 3600000")
+                raise ValueError(
+                    f"invalid option timeout_ms={value}: expected a number of milliseconds from 1 to 3600000"
+                )
             address = address._replace(timeout=int(value) / 1000)
         elif name == "read_from":
             address = address._replace(read_from=_choice(name, value, ("leader", "follower", "any")))

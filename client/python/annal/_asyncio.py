@@ -22,7 +22,7 @@ from ._secure import CLOSED
 from ._signals import ended_by_signal
 from ._subscription import Subscription
 
-OTHER_LOOP = "this AsyncClient is in use in another event loop: create one for each loop, or share a blocking Client"
+OTHER_LOOP = "this AsyncClient is in use in another event loop; create one client per loop, or share a blocking Client"
 
 
 class Connection(asyncio.Protocol):

@@ -43,7 +43,7 @@ def run(steps: Awaitable[T]) -> T:
         next(steps.__await__())
     except StopIteration as end:
         return end.value  # type: ignore[no-any-return]
-    raise AssertionError("it was suspended")
+    raise AssertionError("internal error: a blocking coroutine was suspended")
 
 
 def iterate(steps: AsyncIterator[T]) -> Iterator[T]:

@@ -96,7 +96,7 @@ class AsyncClient:
         `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata."""
         address = _address.parse(url or _address.of_environment(os.environ) or URL_DEFAULT)
         if metadata is not None and not callable(metadata):
-            raise TypeError(f"metadata is {metadata!r}: expected a function that returns a dict")
+            raise TypeError(f"invalid metadata hook {metadata!r}: expected a function that returns a dict")
         if address.trust is not None:
             _ = address.trust.context  # loading a large bundle is slow, and must not count against a call's timeout
         self._registry = Registry(types, upcast)
@@ -145,9 +145,9 @@ class AsyncClient:
         """Seconds, and when they are over."""
         seconds = self._machine.address.timeout if timeout is None else timeout
         if not isinstance(seconds, (int, float)):
-            raise TypeError(f"timeout is {timeout!r}: expected a number of seconds")
+            raise TypeError(f"invalid timeout {timeout!r}: expected a number of seconds")
         if not 0 < seconds <= TIMEOUT_MAX:
-            raise ValueError(f"timeout is {timeout!r}: expected more than 0 and at most {TIMEOUT_MAX} seconds")
+            raise ValueError(f"invalid timeout {timeout!r}: must be greater than 0 and at most {TIMEOUT_MAX} seconds")
         return seconds, self._io.now() + seconds
 
     async def _result_of(self, value: MaybeAwaitable[Answer]) -> Answer:
@@ -218,7 +218,7 @@ class AsyncClient:
         after an unknown outcome. `needs` names a feature that the node must list in `hello`; otherwise the call is not
         sent."""
         if not isinstance(method, str) or not method.isascii():
-            raise TypeError(f"method is {method!r}: expected the name of a protocol method")
+            raise TypeError(f"invalid method {method!r}: expected the name of a protocol method")
         request = {**params, "timeout_ms": None}  # each attempt sets its own
         return await self._call(method, request, timeout, writes=write, repeatable=not write, needs=needs)
 
@@ -265,7 +265,7 @@ class AsyncClient:
             "checkpoint": checkpoint.to_wire() if checkpoint is not None else None,
         }
         if not writes and all(part is None for part in request.values()):
-            raise ValueError("there is nothing to append")
+            raise ValueError("there is nothing to append: pass at least one event, check, condition or checkpoint")
         request["on_conflict"] = "events"
         answer = await self._call("append", request, timeout, writes=True, has_ids=bool(writes), store=store)
         stored = answer.get("checkpoint")
@@ -284,7 +284,7 @@ class AsyncClient:
         wanted = name_list(tags, "tags")
         made = [one for some in events for one in event_list(some)]
         if not made:
-            raise ValueError("there is no event to carry the tag")
+            raise ValueError("unique() requires at least one event")
         for event in made:
             event.tags = [*event.tags, *(tag for tag in wanted if tag not in event.tags)]
         conditions = [Condition(Query(({"tags": [tag]},))) for tag in wanted]
@@ -389,7 +389,7 @@ class AsyncClient:
     ) -> Event:
         """Return one event by position, by ID, or by stream and version. Raises NotFound if there is none."""
         if id is not None and not isinstance(id, UUID):
-            raise TypeError(f"id is {id!r}: expected a uuid.UUID")
+            raise TypeError(f"invalid id {id!r}: expected a uuid.UUID")
         request = {"position": position, "id": id and id.bytes, "stream": stream, "version": version}
         answer = await self._read("read_event", request, None, timeout)
         return self._events({**answer, "events": [answer["event"]]})[0]
@@ -489,9 +489,11 @@ class AsyncClient:
         only reports them, and returns a value for `until`. `replacement` is new data for the events. A query can take
         several requests, and `timeout` applies to each."""
         if query is not None and not isinstance(query, Query):
-            raise TypeError(f"query is {query!r}: expected query(streams=…), or `stream` with `versions`")
+            raise TypeError(f"invalid query {query!r}: expected query(streams=…), or `stream` with `versions`")
         if fields is None:
-            raise ValueError("fields is None: name the fields to erase, or leave it out to erase all three")
+            raise ValueError(
+                "fields cannot be None: list the fields to erase, or omit it to erase data, metadata and tags"
+            )
         lists = {"positions": positions, "versions": versions, "fields": fields}
         request: dict[str, Any] = {name: list(each) for name, each in lists.items() if each is not None}
         if query is not None:
@@ -600,7 +602,7 @@ class AsyncClient:
 
         def register(handler: HandlerT) -> HandlerT:
             if not callable(handler):
-                raise TypeError(f"the handler of process '{name}' is {handler!r}: expected a function")
+                raise TypeError(f"invalid handler {handler!r} for process '{name}': expected a function")
             self._register(process)
             process.handler = handler
             return handler
@@ -711,7 +713,9 @@ class AsyncClient:
                 return stored.position
             if self._io.now() >= deadline:
                 at = stored.position if stored else 0
-                raise errors.Timeout(f"'{consumer}' is at {at}, and did not reach {position} within {seconds:g} s")
+                raise errors.Timeout(
+                    f"consumer '{consumer}' did not reach position {position} within {seconds:g} s; it is at {at}"
+                )
             await self._io.sleep(0.02)
 
     async def checkpoint_delete(self, consumer: str, *, timeout: float | None = None) -> None:

@@ -213,7 +213,7 @@ def codec_of(given: Any, what: str) -> Codec:
     if isinstance(given, Codec):
         return given
     if not isinstance(given, type) and get_origin(given) is None:
-        raise TypeError(f"{what} is {given!r}: expected a dataclass, a pydantic model, another type, or a Codec")
+        raise TypeError(f"invalid {what} {given!r}: expected a dataclass, a pydantic model, another type, or a Codec")
     return Codec(to_json, partial(from_json, given))
 
 
@@ -274,16 +274,18 @@ class Registry:
 
     def __init__(self, given: EventTypes, upcast: Mapping[str, Upcast]) -> None:
         if not isinstance(given, Iterable) or isinstance(given, str):
-            raise TypeError(f"types is {given!r}: expected a list of classes, or a mapping from names to classes")
+            raise TypeError(f"invalid types {given!r}: expected a list of classes, or a mapping from names to classes")
         pairs = given.items() if isinstance(given, Mapping) else [(getattr(one, "__name__", ""), one) for one in given]
         self.codecs: dict[str, Codec] = {}
         self.names: dict[type, str] = {}
         decoders = dict(upcast)
         for name, kind in pairs:
             if not isinstance(name, str) or not name:
-                raise TypeError(f"types has {kind!r} without a name: use a mapping from event types to classes")
+                raise TypeError(
+                    f"cannot derive an event type from {kind!r} in types; use a mapping from event types to classes"
+                )
             if name in self.codecs:
-                raise ValueError(f"types has two classes named {name}: use a mapping to give them different names")
+                raise ValueError(f"types contains two classes named {name}; use a mapping to give them different names")
             codec = self.codecs[name] = codec_of(kind, f"types[{name!r}]")
             decoders[name] = partial(_chain, upcast[name], codec.decode) if name in upcast else codec.decode
             if is_model(kind):

@@ -52,9 +52,9 @@ class Consumer:
     def __init__(self, store: AsyncClient, name: str, query: Query, on_error: OnError) -> None:
         check_query(query)
         if not isinstance(name, str) or not name:
-            raise ValueError(f"the consumer's name is {name!r}: expected a non-empty string")
+            raise ValueError(f"invalid consumer name {name!r}: expected a non-empty string")
         if not callable(on_error) and on_error not in ACTIONS:
-            raise ValueError(f"on_error is {on_error!r}: expected 'stop', 'retry', 'skip' or a function")
+            raise ValueError(f"invalid on_error {on_error!r}: expected 'stop', 'retry', 'skip' or a function")
         self.store = store
         self.io = store._io
         self.name = name
@@ -204,7 +204,7 @@ class Consumer:
         except asyncio.CancelledError as error:
             if self.io.suspends and getattr(asyncio.current_task(), "cancelling", lambda: True)():
                 raise
-            raise RuntimeError("it waited for a task that was cancelled") from error
+            raise RuntimeError("an application callback awaited a task that was canceled") from error
 
     async def _sleep(self, seconds: float) -> bool:
         """Wait, and return False as soon as the consumer is stopped."""

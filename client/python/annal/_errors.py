@@ -256,8 +256,8 @@ _CLASSES.update(
 def narrowed(reader: str) -> AccessDenied:
     """Return the error for a reader that would miss events permanently because of its grants."""
     return AccessDenied(
-        f"{reader} needs all matching events, but this account may not read some of them: grant it read access, or "
-        "restrict the query with categories, streams or stream_prefix",
+        f"{reader} needs all matching events, but this account is not allowed to read some of them; "
+        "grant it read access, or restrict the query with categories, streams or stream_prefix",
         {"needs": "read"},
     )
 

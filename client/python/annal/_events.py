@@ -194,11 +194,11 @@ class Batch(list[Event]):
 
 def whole_number(value: object, what: str) -> None:
     if not isinstance(value, int) or isinstance(value, bool):
-        raise TypeError(f"{what} is {value!r}: expected an integer")
+        raise TypeError(f"invalid {what} {value!r}: expected an integer")
     if value < 0:
-        raise ValueError(f"{what} is {value}: expected a non-negative number")
+        raise ValueError(f"invalid {what} {value}: expected a non-negative number")
     if value >= 1 << 64:
-        raise ValueError(f"{what} is {value}: expected a number that fits in 64 bits")
+        raise ValueError(f"invalid {what} {value}: expected a number that fits in 64 bits")
 
 
 def to_nanoseconds(time: int | datetime, what: str) -> int:
@@ -206,7 +206,9 @@ def to_nanoseconds(time: int | datetime, what: str) -> int:
         whole_number(time, what)
         return time
     if time.tzinfo is None:
-        raise ValueError(f"{what} is {time}, which has no time zone: use one, as in datetime.now(timezone.utc)")
+        raise ValueError(
+            f"invalid {what} {time}: the time zone is missing; specify one, as in datetime.now(timezone.utc)"
+        )
     return (time - _EPOCH) // timedelta(microseconds=1) * 1000
 
 
@@ -235,7 +237,9 @@ class NewEvent:
         self._class = None  # set if the type is named after the data's class, which a client may register otherwise
         if not isinstance(type, (str, bytes)):
             if not is_model(type.__class__) or data is not None:
-                raise TypeError(f"type is {type!r}: expected a string, or a dataclass or pydantic model without `data`")
+                raise TypeError(
+                    f"invalid type {type!r}: expected a string, or a dataclass or pydantic model without `data`"
+                )
             self._class, type, data = type.__class__, type.__class__.__name__, type
         self._stream = stream
         self.type: str = type
@@ -243,7 +247,7 @@ class NewEvent:
         self.tags = name_list(tags, "tags") if tags or tags == "" else []
         self.metadata = metadata
         if id is not None and not isinstance(id, UUID):
-            raise TypeError(f"id is {id!r}: expected a uuid.UUID")
+            raise TypeError(f"invalid id {id!r}: expected a uuid.UUID")
         self.id = id
 
     @property
@@ -314,7 +318,7 @@ def event_list(events: None | NewEvents) -> list[NewEvent]:
     listed = list(events)
     for event in listed:
         if not isinstance(event, NewEvent):
-            raise TypeError(f"{event!r} is not an event to append: create one with new(stream, type, data)")
+            raise TypeError(f"{event!r} is not a new event; create one with new(stream, type, data)")
     return listed
 
 
@@ -359,7 +363,9 @@ class Appended(NamedTuple):
     def version(self) -> int:
         """The new version of the stream, if only one was written."""
         if len(self.versions) != 1:
-            raise ValueError(f"{len(self.versions)} streams were written: use versions instead")
+            raise ValueError(
+                f"{len(self.versions)} streams were written, so there is no single version; use versions instead"
+            )
         return next(iter(self.versions.values()))
 
 

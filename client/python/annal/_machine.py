@@ -132,14 +132,14 @@ class Machine:
                 link.owner.received(message)
         except BAD_MESSAGE:
             if not link.closed:
-                link.owner.broken("it sent a message that is not part of the annal protocol")
+                link.owner.broken("the node sent a message that is not part of the annal protocol")
 
     def lost(self, link: Link, why: str, untrusted: bool = False) -> None:
         """The connection ended, or could not be made."""
         if link.closed:
             return
         if why == CLOSED and not link.greeted:
-            why = f"{CLOSED} before the handshake: is this a client port?"
+            why = f"{CLOSED} before the handshake; check that this is a client port"
         link.owner.broken(why, untrusted)
 
     # ---- nodes ----
@@ -175,15 +175,15 @@ class Machine:
         """Why a node that answered the greeting so is of no use; "": it is."""
         if error is not None:
             message = error.get("message") if isinstance(error, dict) else error
-            return f"it rejected the handshake: {message}"
+            return f"the node rejected the handshake: {message}"
         if not isinstance(answer, dict) or answer.get("server") != "annal":
-            return "its handshake is not that of an annal node"
+            return "the handshake response is not from an annal node"
         if answer.get("protocol") != 1:
-            return "it does not support protocol version 1"
+            return "the node does not support protocol version 1"
         cluster = str(answer.get("cluster"))
         self.cluster = self.cluster or cluster
         if cluster != self.cluster:  # addresses change hands
-            return f"it belongs to cluster '{cluster}', not to '{self.cluster}'"
+            return f"the node belongs to cluster '{cluster}', not to '{self.cluster}'"
         return ""
 
     def note_store(self, store: Any) -> None:
@@ -277,7 +277,8 @@ class Machine:
         if call.needs and call.needs not in node.features:
             call.finish(
                 error=errors.Unsupported(
-                    f"{node.address} runs annal {node.version}, which does not support '{call.needs}': not sent"
+                    f"{node.address} runs annal {node.version}, which does not support '{call.needs}', "
+                    "so the request was not sent"
                 )
             )
             return
@@ -291,7 +292,8 @@ class Machine:
         if len(request) > node.message_bytes_max:
             told = {"size": len(request), "limit": node.message_bytes_max}
             text = (
-                f"the request has {len(request)} bytes, but {node.address} accepts {node.message_bytes_max}: not sent"
+                f"the request was not sent: it has {len(request)} bytes, "
+                f"but {node.address} accepts at most {node.message_bytes_max}"
             )
             call.finish(error=errors.TooLarge(text, told))
             return
@@ -372,7 +374,9 @@ class Machine:
                 self.prefer_another(node)
             error = errors.Timeout(f"no response from {node.address} {within}")
         elif call.maybe_happened:
-            error = errors.Timeout(f"not confirmed {within}, but it may still happen: {call.last_error}")
+            error = errors.Timeout(
+                f"the request was not confirmed {within}, but it may still happen; last error: {call.last_error}"
+            )
         elif call.last_error is not None and call.last_error.code != "NOT_LEADER":
             error = call.last_error
             error.args = (f"{error} (tried {call.attempts} times {within})",)

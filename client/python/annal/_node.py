@@ -189,13 +189,13 @@ class Node(Owner):
             return
         since = max(link.heard, self.asked)
         if now - since > DEAD_SECONDS:
-            self.failed("it does not respond")
+            self.failed("the node does not respond")
         elif now - since > PING_SECONDS and self.pinged <= since:
             self.pinged = now
             self.machine.write(link, self.machine.writer.request(PING, "ping", {}))
 
     def describe(self) -> str:
-        state = "connected" if self.greeted else "it does not respond" if self.link else "not tried"
+        state = "connected" if self.greeted else "the node does not respond" if self.link else "not tried"
         return f"{self.address} ({self.problem or state})"
 
 

@@ -50,7 +50,7 @@ class Process(Consumer):
     def __init__(self, store: AsyncClient, name: str, query: Query, on_error: OnError, start: Start) -> None:
         super().__init__(store, name, query, on_error)
         if start not in ("beginning", "end"):
-            raise ValueError(f"start is {start!r}: expected 'beginning' or 'end'")
+            raise ValueError(f"invalid start {start!r}: expected 'beginning' or 'end'")
         self.start = start
         self._late: tuple[Event, list[NewEvent]] | None = None  # results from after the claim had expired
 

@@ -13,13 +13,13 @@ OMITTED: Any = ...
 def name_list(names: Names, what: str) -> list[str]:
     """One name, or several."""
     if isinstance(names, Mapping) or not isinstance(names, Iterable):  # of a dict, only the keys would be taken
-        raise TypeError(f"{what} is {names!r}: expected a string or a list of strings")
+        raise TypeError(f"invalid {what} {names!r}: expected a string or a list of strings")
     listed = [names] if isinstance(names, str) else list(names)
     if not listed:
         raise ValueError(f"{what} is empty: omit it, or give at least one name")
     for name in listed:
         if not isinstance(name, str) or not name:
-            raise ValueError(f"{what} has {name!r}: expected a non-empty string")
+            raise ValueError(f"invalid name {name!r} in {what}: expected a non-empty string")
     return listed
 
 
@@ -90,6 +90,8 @@ def query(
     item: dict[str, Any] = {name: name_list(names, name) for name, names in given.items() if names is not None}
     if "stream_prefix" in item:
         if len(item["stream_prefix"]) > 1:
-            raise TypeError(f"stream_prefix is {stream_prefix!r}: expected one string; combine queries with |")
+            raise TypeError(
+                f"invalid stream_prefix {stream_prefix!r}: expected a single string; combine queries with |"
+            )
         item["stream_prefix"] = item["stream_prefix"][0]
     return Query((item,) if item else (), tuple(name for name, names in given.items() if names is None))

@@ -56,7 +56,9 @@ class Projection(Consumer):
         super().__init__(store, name, query, on_error)
         missing = [method for method in METHODS if not callable(getattr(model, method, None))]
         if missing:
-            raise TypeError(f"read model '{name}' lacks the methods {', '.join(missing)}: see annal.ReadModel")
+            raise TypeError(
+                f"read model '{name}' does not implement the methods {', '.join(missing)}: see annal.ReadModel"
+            )
         self.model = model
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
         self._applying: Event | None = None
@@ -105,13 +107,15 @@ class Projection(Consumer):
         """Replace the bookmark. Raises Restart if another writer has changed it."""
         saved = await self._result_of(self.model.save(tx, old, new))
         if not isinstance(saved, int):
-            raise TypeError(f"save() of '{self.name}' returned {saved!r}: expected whether it replaced the bookmark")
+            raise TypeError(
+                f"save() of '{self.name}' returned {saved!r}: expected True if it replaced the bookmark, or False"
+            )
         if saved:
             return
         if await self._load(tx) != old:
             raise Restart("its bookmark was changed by another instance or a rebuild")
         if old != new:  # some databases do not count a row whose value stays the same
-            raise RuntimeError(f"save() of '{self.name}' did not replace the bookmark: does its row exist?")
+            raise RuntimeError(f"save() of '{self.name}' did not replace the bookmark; check that its row exists")
 
     def _bookmark_at(self, position: int) -> str:
         return f"{self.cluster_id}:{self.epoch}:{position}"
@@ -143,7 +147,7 @@ class Projection(Consumer):
         position = int(found[2]) if found else 0
         if found and (found[1] != self.cluster_id or position > await self.store.head()):
             raise errors.OtherStore(
-                f"read model '{self.name}' was built from another store, or this one was restored: check the URL, "
+                f"read model '{self.name}' was built from another store, or the store was restored; check the URL, "
                 f"or call rebuild({self.name!r})"
             )
         # If the claim is still current after the load, `old` cannot be the bookmark of a successor.

@@ -7,7 +7,7 @@ import re
 import ssl
 from functools import cached_property
 
-CLOSED = "it closed the connection"
+CLOSED = "the node closed the connection"
 FINGERPRINT = "sha256:"
 NODES_ALONE = "this is the peer port, which is only for cluster nodes: use the client-listen port"
 CLUSTER = "annal.cluster"  # the name in the certificate of each cluster
@@ -34,7 +34,7 @@ def _clusters_in(path: str) -> frozenset[str]:
             certificates = [ssl.PEM_cert_to_DER_cert(text) for text in CERTIFICATE.findall(file.read())]
     except OSError as error:
         raise ValueError(
-            f"ca must be a file or start with {FINGERPRINT}, but cannot read {path}: {error.strerror}"
+            f"cannot read {path}: {error.strerror}; ca must be a file or start with {FINGERPRINT}"
         ) from error
     if not certificates:
         raise ValueError(f"ca={path}: the file contains no certificate")
@@ -102,8 +102,8 @@ class Secure:
             shown = hashlib.sha256(self._tls.getpeercert(binary_form=True) or b"").hexdigest()
             if shown not in self._trust.known:
                 raise Untrusted(
-                    f"the node presented the certificate {FINGERPRINT}{shown}, which is not that of this cluster: "
-                    "compare with annald --print-connection there"
+                    f"the node presented the certificate {FINGERPRINT}{shown}, which is not that of this cluster; "
+                    "compare it with the output of annald --print-connection on that node"
                 )
         self._open = True
         self.send(b"")
@@ -150,10 +150,10 @@ class Secure:
 def _sentence(error: ssl.SSLCertVerificationError) -> str:
     problem = str(getattr(error, "verify_message", error))
     if "expired" in problem or "not yet valid" in problem:
-        return f"the node's certificate: {problem}: renew it, or correct this machine's clock"
+        return f"the node's certificate is not valid now ({problem}); renew it, or correct this machine's clock"
     if "mismatch" in problem or "not valid for" in problem:
         return f"the node's certificate is for another name: {problem}"
     return (
-        f"the node's certificate is not signed by a trusted authority ({problem}): name it by ca= (annald "
-        "--print-connection prints the URL)"
+        f"the node's certificate is not signed by a trusted authority ({problem}); if you trust the issuer, "
+        "name it by ca=FILE, or use the URL from annald --print-connection"
     )

@@ -137,7 +137,7 @@ class Subscription(Owner):
         if (all_failed and now >= self._warn_at) or (untrusted and not self._warned):
             self._warn_at, self._warned = now + later, True
             problems = ", ".join(f"{node} ({problem})" for node, problem in self._problems.items())
-            log.warning("%s cannot subscribe, and keeps trying: %s", self.reader or "follow()", problems)
+            log.warning("%s cannot subscribe and will keep trying: %s", self.reader or "follow()", problems)
 
     def _ask(self) -> None:
         nodes = self.machine.nodes
@@ -182,7 +182,7 @@ class Subscription(Owner):
         if link.paused:
             return now + PING_SECONDS
         if silence > (ASKING_SECONDS if self._id is None else DEAD_SECONDS):
-            self.broken("it does not respond")
+            self.broken("the node does not respond")
         elif self._id is not None and now - self._pinged > PING_SECONDS:
             self._pinged = now
             self.machine.write(link, self.machine.hello(STATE))
@@ -214,9 +214,9 @@ class Subscription(Owner):
             elif problem:
                 self.broken(problem)
             elif "life" in self.what and "subscribe_life" not in (answer.get("features") or ()):
-                self.broken("it does not support lifecycle notifications")
+                self.broken("the node does not support lifecycle notifications; upgrade it")
             elif "erased" in self.what and "erase" not in (answer.get("features") or ()):
-                self.broken("it does not support skipping erased events")
+                self.broken("the node does not support skipping erased events; upgrade it")
             else:
                 self._check_store(answer.get("cluster_id"))
                 if not self.ended:
@@ -236,13 +236,20 @@ class Subscription(Owner):
         if narrowed and (self.reader or self._narrowed is False):
             self.end(errors.narrowed(self.reader or "follow()"))
         elif narrowed and self._narrowed is None:
-            log.warning("follow() skips the streams that this account may not read, and so does a stored position")
+            log.warning(
+                "follow() skips the streams that this account is not allowed to read; "
+                "resuming from a stored position will not deliver their events later"
+            )
         self._narrowed = narrowed
 
     def _check_store(self, store: Any) -> None:
         """A position of another store would leave events out, or repeat them."""
         if self.store and store and store != self.store:
-            self.end(errors.OtherStore("the store was restored or recreated: resume from a position that it has"))
+            self.end(
+                errors.OtherStore(
+                    "the store was restored or recreated; resume from a position that exists in the current store"
+                )
+            )
         self.store = store or self.store
 
     def _check_leader(self, answer: dict[str, Any]) -> None:
@@ -259,7 +266,7 @@ class Subscription(Owner):
             self._moves = 0
             self._patient_until = now + LEADERLESS_SECONDS
         else:
-            self.broken("it has no contact with a leader")
+            self.broken("the node has no contact with a leader")
 
     def _refused(self, fields: Any) -> None:
         error = errors.of_answer(fields)

@@ -15,7 +15,7 @@ def _checked(value: Any, stream: str) -> Expected:
     if value in EXPECTATIONS or (isinstance(value, int) and not isinstance(value, bool) and value >= 0):
         return value  # type: ignore[no-any-return]
     raise ValueError(
-        f"the expectation for {stream!r} is {value!r}: expected a version or one of {', '.join(EXPECTATIONS)}"
+        f"invalid expectation {value!r} for stream {stream!r}: expected a version or one of {', '.join(EXPECTATIONS)}"
     )
 
 
@@ -38,7 +38,10 @@ def expect_of(writes: list[dict[str, Any]], expect: Expected | Mapping[str, Expe
         first.setdefault(write["stream"], write)
     if not isinstance(expect, Mapping):
         if len(first) != 1:
-            raise ValueError(f"{len(first)} streams are written: use expect={{stream: version}}")
+            raise ValueError(
+                f"the append writes to {len(first)} streams, so a single expected version is ambiguous; "
+                "use expect={stream: version}"
+            )
         expect = {next(iter(first)): expect}
     checks = []
     for stream, wanted in expect.items():

@@ -131,7 +131,9 @@ class AnnalRecorder(es.Recorder):
         if known.position >= wanted:
             known = self._look_up(consumer)  # it may have been set back
         if known.position >= wanted:
-            raise es.IntegrityError(f"{consumer} is at {known.position}: {wanted} is not after it")
+            raise es.IntegrityError(
+                f"cannot track notification {wanted}: {consumer} is already at position {known.position}"
+            )
         return Checkpoint(consumer, wanted, known.epoch, known.position)
 
     @_translated()
@@ -445,7 +447,7 @@ class AnnalDCBRecorder(AnnalRecorder, DCBRecorder):
     @_translated()
     def append(self, events: Sequence[DCBEvent], condition: DCBAppendCondition | None = None) -> int:
         if not events:
-            raise es.ProgrammingError("there is no event to append")
+            raise es.ProgrammingError("at least one event is required")
         made = [
             new(f"{self.category}-{one.tags[0]}" if one.tags else self.category, one.type, one.data, one.tags)
             for one in events

@@ -30,7 +30,7 @@ def find_program(name: str = "annald") -> str:
     found = None if asked else shutil.which(name)
     if found is None:
         where = f"in ANNAL_BIN_DIR={asked}" if asked else "in the PATH, and ANNAL_BIN_DIR is not set"
-        raise FileNotFoundError(f"there is no {name} {where}: build annal, or install it")
+        raise FileNotFoundError(f"cannot find {name} {where}; build annal, or install it")
     return found
 
 

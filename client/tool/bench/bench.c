@@ -122,7 +122,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 			argp_error(state, "--backup-dir: '%s' is not an absolute path", argument);
 		return 0;
 	case ARGP_KEY_ARG:
-		argp_error(state, "unexpected argument '%s': bench takes no operands", argument);
+		argp_error(state, "unexpected argument '%s': bench takes no positional arguments",
+			   argument);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -277,7 +278,7 @@ static bool check_rows(const struct bench_options *wanted)
 		return false;
 	}
 	if (!any)
-		tool_complain("bench: --rows names no known workload: see `annal bench --help`");
+		tool_complain("bench: --rows matches no known workload; see `annal bench --help`");
 	return any;
 }
 

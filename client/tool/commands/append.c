@@ -127,12 +127,12 @@ static void add_check(struct argp_state *state, struct arguments *arguments, cha
 		   *stream = tool_split(state, "--check", "STREAM=VERSION", text, &version);
 
 	if (arguments->checks_count == CHECKS_MAX)
-		argp_error(state, "there are more than %u checks", CHECKS_MAX);
+		argp_error(state, "an append can have at most %u checks", CHECKS_MAX);
 	struct annal_check *check = &arguments->checks[arguments->checks_count++];
 
 	*check = (struct annal_check){stream, tool_expect(state, "--check", version)};
 	if (check->expect.kind == ANNAL_EXPECT_ANY)
-		argp_error(state, "--check: 'any' checks nothing");
+		argp_error(state, "--check cannot expect 'any', because that checks nothing");
 }
 
 static void check_all(struct argp_state *state, struct arguments *arguments)

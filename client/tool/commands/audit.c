@@ -23,7 +23,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	struct arguments *arguments = ((struct tool *)state->input)->arguments;
 
 	if (key == ARGP_KEY_ARG)
-		argp_error(state, "unexpected argument '%s': this command takes no operands",
+		argp_error(state,
+			   "unexpected argument '%s': this command takes no positional arguments",
 			   argument);
 	if (key != 'n')
 		return ARGP_ERR_UNKNOWN;

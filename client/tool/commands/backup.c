@@ -128,16 +128,15 @@ static enum tool_exit wait_for_head(struct tool *tool, struct arguments *argumen
 	if (code == ANNAL_UNREACHABLE || tool_exit_for(code) != TOOL_UNREACHABLE)
 		return tool_failed(tool->client, "backup");
 	if (arguments->allow_stale) {
-		tool_complain(
-			"backup: warning: the node cannot confirm that it is current (%s), so "
-			"acknowledged events may be missing",
-			annal_code_name(code));
+		tool_complain("backup: warning: the node cannot confirm that it is up to date "
+			      "(%s), so acknowledged events may be missing",
+			      annal_code_name(code));
 		return TOOL_DONE;
 	}
 	tool_complain(
-		"backup: the node cannot confirm that it is current (%s): it was removed from "
-		"the cluster, is catching up, or cannot reach a leader. No backup was "
-		"written. Use another node, or --allow-stale to back up what this node has",
+		"backup: the node cannot confirm that it is up to date (%s): it was removed from "
+		"the cluster, is catching up, or cannot reach a leader. No backup was written. Use "
+		"another node, or pass --allow-stale to back up this node's data anyway",
 		annal_code_name(code));
 	return TOOL_UNREACHABLE;
 }

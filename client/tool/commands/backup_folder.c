@@ -92,8 +92,9 @@ static bool is_superseded(const char *path, const struct backup_header *newest,
 			      "a restore",
 			      path);
 	else if (header->position > newest->position)
-		tool_complain("backup: --keep skips %s: it has later events than the new backup",
-			      path);
+		tool_complain(
+			"backup: --keep skips %s: it contains later events than the new backup",
+			path);
 	else
 		return true;
 	return false;

@@ -488,9 +488,9 @@ static struct annal_client *connect_to_member(const struct tool *tool, uint64_t 
 static void tell_lack(uint64_t id, bool answers, uint64_t head, uint64_t wanted)
 {
 	if (answers)
-		tool_complain("node %" PRIu64 " is a member and has %" PRIu64 " of %" PRIu64
-			      " positions so far: run `annal cluster wait %" PRIu64
-			      "` to wait for the rest",
+		tool_complain("node %" PRIu64 " is a member but has replicated only %" PRIu64
+			      " of %" PRIu64 " positions; run `annal cluster wait %" PRIu64
+			      "` to wait until it catches up",
 			      id, head, wanted, id);
 	else
 		tool_complain("node %" PRIu64

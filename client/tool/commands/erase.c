@@ -65,7 +65,7 @@ static void take_one(struct argp_state *state, struct arguments *arguments, int 
 					    : &arguments->versions;
 
 	if (*count == LIST_MAX)
-		argp_error(state, "at most %u events can be named at a time", LIST_MAX);
+		argp_error(state, "at most %u events can be specified in one command", LIST_MAX);
 	if (key != KEY_ID)
 		arguments->numbers[*count] =
 			tool_number(state, key == KEY_POSITION ? "--position" : "--versions", text,
@@ -293,9 +293,9 @@ static bool is_sure(const struct sum *sum)
 static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 {
 	if (erase->until > sum->until)
-		tool_complain(
-			"erase: note: the log ends at position %llu, so the erasure ends there",
-			(unsigned long long)sum->until);
+		tool_complain("erase: note: the log ends at position %llu, so the erasure applies "
+			      "only up to that position",
+			      (unsigned long long)sum->until);
 	if (sum->events == 0 && sum->first_position > 0)
 		tool_complain(
 			"erase: note: no stored event matches; check the spelling. The erasure "

@@ -85,7 +85,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	struct arguments *arguments = ((struct tool *)state->input)->arguments;
 
 	if (key == ARGP_KEY_ARG)
-		argp_error(state, "unexpected argument '%s': this command takes no operands",
+		argp_error(state,
+			   "unexpected argument '%s': this command takes no positional arguments",
 			   argument);
 	if (key != 'p')
 		return ARGP_ERR_UNKNOWN;
@@ -148,7 +149,7 @@ static enum tool_exit run_digest(struct tool *tool)
 
 	if (position > 0 && is_beyond(tool, position, &head)) {
 		tool_complain("digest: position %" PRIu64
-			      " is beyond the head of the store, which is %" PRIu64,
+			      " is beyond the head of the store (position %" PRIu64 ")",
 			      position, head);
 		return TOOL_REFUSED;
 	}

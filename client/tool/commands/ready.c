@@ -20,7 +20,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	struct arguments *arguments = ((struct tool *)state->input)->arguments;
 
 	if (key == ARGP_KEY_ARG)
-		argp_error(state, "unexpected argument '%s': this command takes no operands",
+		argp_error(state,
+			   "unexpected argument '%s': this command takes no positional arguments",
 			   argument);
 	if (key != 'w')
 		return ARGP_ERR_UNKNOWN;
@@ -54,12 +55,12 @@ static const char *reason(enum annal_code code)
 {
 	switch (code) {
 	case ANNAL_UNREACHABLE:
-		return "it does not respond";
+		return "the node does not respond";
 	case ANNAL_NO_LEADER:
-		return "it has no contact with a leader";
+		return "the node has no contact with a leader";
 	case ANNAL_TIMEOUT:
 	case ANNAL_NOT_READY:
-		return "it has not caught up with the leader";
+		return "the node has not caught up with the leader";
 	default:
 		return "it refuses";
 	}

@@ -24,7 +24,7 @@ static const struct argp_option options[] = {
 	{"category", 'c', NULL, 0, "NAME is a category; the limits apply to each of its streams",
 	 0},
 	{"max-age", KEY_AGE, "TIME", 0,
-	 "With `put`: the maximum age, such as 30d or 1d12h (units s m h d w)", 0},
+	 "With `put`: the maximum age, such as 30d or 1d12h (units: s, m, h, d, w)", 0},
 	{"max-count", KEY_COUNT, "N", 0, "With `put`: keep the newest N events", 0},
 	{"if-revision", KEY_REVISION, "N", 0,
 	 "With `put` and `remove`: fail unless the policy is at revision N", 0},
@@ -67,7 +67,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		if (!tool_span_parse(argument, &seconds) || seconds == 0)
 			argp_error(state,
 				   "--max-age: '%s' is not a duration such as 30d, 12h or 1d12h "
-				   "(units s m h d w)",
+				   "(units: s, m, h, d, w)",
 				   argument);
 		arguments->retention.max_age_s = (uint64_t)seconds;
 		return 0;
@@ -174,8 +174,8 @@ static enum tool_exit run(struct tool *tool)
 				&revision) != ANNAL_OK)
 		return tool_failed(tool->client, "retention");
 	if (stream != NULL && strchr(stream, '-') == NULL)
-		tool_complain("retention: this applies only to the stream %s; use --category for "
-			      "all streams %s-…",
+		tool_complain("retention: this policy applies only to the stream %s; use "
+			      "--category for all streams named %s-…",
 			      stream, stream);
 	tool_print_object(tool,
 			  json_pack("{s:s, s:s, s:o}", stream != NULL ? "stream" : "category", name,

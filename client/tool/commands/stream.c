@@ -35,8 +35,8 @@ static void check_words(struct argp_state *state, const struct arguments *argume
 	const struct tool *tool = state->input;
 
 	if (tool_verb_is(tool, "truncate") != (arguments->before > 0))
-		argp_error(state, "--before VERSION is required for `stream truncate`, and applies "
-				  "only to it");
+		argp_error(state, "--before VERSION is required for `stream truncate`, and is not "
+				  "valid for other commands");
 	if (arguments->has_expected_version &&
 	    (tool->verb == NULL || tool_verb_is(tool, "undelete")))
 		argp_error(state, "--expect applies only to truncate, delete and tombstone");

@@ -34,7 +34,7 @@ static const struct argp_option user_options[] = {
 
 static const struct argp_option token_options[] = {
 	{"expires", KEY_EXPIRES, "TIME", 0,
-	 "With `make`: a lifetime such as 90d or 12h (units s m h d w), or a date", 0},
+	 "With `make`: a lifetime such as 90d or 12h (units: s, m, h, d, w), or a date", 0},
 	{0},
 };
 
@@ -72,7 +72,8 @@ static void refuse_blanks(struct argp_state *state, const char *grant)
 	const char *scope = strchr(grant, ':');
 
 	if (scope != NULL && (scope[1] == ' ' || grant[strlen(grant) - 1] == ' '))
-		argp_error(state, "'%s' has a space before or after the scope: remove it", grant);
+		argp_error(state, "'%s' has a space before or after the scope; remove the space",
+			   grant);
 }
 
 static void take_grant(struct argp_state *state, struct arguments *arguments, const char *grant)

@@ -69,7 +69,7 @@ static void want_verb(struct argp_state *state, const char *given, const struct 
 		buffer_append_string(&names, verb->name);
 	}
 	if (given == NULL)
-		argp_error(state, "expected one of these next: %.*s", (int)names.size,
+		argp_error(state, "expected one of these subcommands: %.*s", (int)names.size,
 			   (const char *)names.data);
 	else
 		argp_error(state, "'%s': expected %.*s", given, (int)names.size,
@@ -119,10 +119,10 @@ static bool warn_of_encoding(struct span payload)
 
 	if (encoding.mark_bytes == 0 && (encoding.unit_bytes == 1 || !begins))
 		return false;
-	tool_complain(
-		"note: this is stored unchanged, %s. JSON must be UTF-8 without a byte order mark",
-		encoding.unit_bytes == 1 ? "with a leading byte order mark"
-					 : "in UTF-16 or UTF-32");
+	tool_complain("note: the input is stored unchanged, %s. JSON must be UTF-8 without a byte "
+		      "order mark",
+		      encoding.unit_bytes == 1 ? "with a leading byte order mark"
+					       : "in UTF-16 or UTF-32");
 	return true;
 }
 
@@ -137,7 +137,7 @@ static void warn_of_broken_json(struct span payload)
 
 	if (behind != NULL)
 		problem = (struct scan_problem){behind, "unexpected text after the value"};
-	tool_complain("note: this looks like JSON but is invalid at byte %zu: %s: %.*s",
+	tool_complain("note: the input looks like JSON but is invalid at byte %zu: %s: %.*s",
 		      (size_t)(problem.at - text.data) + 1, problem.what,
 		      text.size < 60 ? (int)text.size : 60, (const char *)text.data);
 }
@@ -160,7 +160,7 @@ static void read_payload(struct argp_state *state, const char *argument, struct 
 	 */
 	if (into->size > LIMIT_EVENT_BYTES)
 		argp_failure(state, TOOL_REFUSED, 0,
-			     "%s has more than %llu bytes: too large for an event", argument,
+			     "%s is too large for an event: the limit is %llu bytes", argument,
 			     (unsigned long long)LIMIT_EVENT_BYTES);
 	if (into->size == 0)
 		tool_complain("note: %s is empty", file == stdin ? "stdin" : argument + 1);

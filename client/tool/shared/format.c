@@ -11,8 +11,8 @@
 /* Without json-parse, JSON in the column `data` would be stored as a text. */
 #define TABLE(separator)                                                                           \
 	"looks like CSV, not JSON: " WANTED "; mlr --icsv " separator                              \
-	"--ojsonl json-parse -f data FILE | annal import - converts it (--map says which column "  \
-	"is which)"
+	"--ojsonl json-parse -f data FILE | annal import - converts it (use --map to assign "      \
+	"columns to fields)"
 #define TAR_MARK_AT 257u
 
 /* ---- lines ---- */
@@ -147,7 +147,7 @@ const char *tool_format_problem(struct span text)
 		 "is compressed with xz: xz -dc FILE | annal import -"},
 		{"SQLite format 3", "is an SQLite database, not JSON: " WANTED
 				    "; export them with sqlite3 -json FILE 'SELECT ...'"},
-		{"PGDMP", "is a dump of PostgreSQL, not JSON: " WANTED
+		{"PGDMP", "is a PostgreSQL dump, not JSON: " WANTED
 			  "; export them with psql -At -c 'SELECT to_jsonb(e) FROM events e'"},
 		{"PAR1", "is a Parquet file, not JSON: " WANTED},
 		{"Obj\x01", "is an Avro file, not JSON: " WANTED},

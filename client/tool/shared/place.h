@@ -31,7 +31,8 @@ enum annal_code tool_find_end(struct annal_client *client, uint32_t timeout_ms, 
 void tool_tell_why_empty(const struct tool *tool, const char *command, const char *stream);
 /* Says so when the user may read a part alone of what the query means. */
 void tool_tell_narrowed(const struct tool *tool);
-#define TOOL_NARROWED "note: this account may not read all matching events, so some are left out"
+#define TOOL_NARROWED                                                                              \
+	"note: this account is not allowed to read all matching events, so some are left out"
 
 /*
  * Versions cannot be found by time. So a stream that is read from a time on is read as a query over

@@ -188,11 +188,12 @@ static int read_name(struct cursor *cursor, const char *separators, const char *
 		}
 		if (is_foreign(cursor->at, cursor->out == value))
 			return wrong(cursor, cursor->at,
-				     "a value with this character must be in quotes");
+				     "a value that contains this character must be in quotes");
 		if (is_hidden_blank(cursor->at))
-			return wrong(cursor, cursor->at,
-				     "this is a non-ASCII space, as found in web pages: type a "
-				     "plain space, or quote the value if the space is part of it");
+			return wrong(
+				cursor, cursor->at,
+				"found a non-ASCII space, possibly copied from a web page; type a "
+				"plain space, or quote the value if the space is part of it");
 		if (*cursor->at == '\\' && *++cursor->at == '\0')
 			return wrong(cursor, begin, "expected a character after the backslash");
 		*cursor->out++ = *cursor->at++;
@@ -290,7 +291,7 @@ int tool_query_parse(struct tool_query *query, const char *text, struct error *e
 		return 0;
 	do {
 		if (query->items_count == LIMIT_QUERY_ITEMS)
-			return wrong(&cursor, cursor.at, "there are more than 64 items");
+			return wrong(&cursor, cursor.at, "a query can have at most 64 items");
 		status = read_item(&cursor, query->items_count++);
 	} while (status == 0 && *cursor.at++ == ';');
 	static_assert(LIMIT_QUERY_ITEMS == 64, "the message says so");

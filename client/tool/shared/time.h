@@ -11,7 +11,7 @@ bool tool_time_parse(const char *text, int64_t now_ns, int64_t *time_ns);
 /* A length of time such as 30d or 1d12h. */
 bool tool_span_parse(const char *text, int64_t *seconds);
 #define TOOL_TIME_WANTED                                                                           \
-	"expected 2026-01-31T12:00:00Z, 2026-01-31, @1767225600, now, -1h or -1d12h (units s m h " \
-	"d w)"
+	"expected 2026-01-31T12:00:00Z, 2026-01-31, @1767225600, now, -1h or -1d12h (units: s, "   \
+	"m, h, d, w)"
 
 #endif

@@ -117,8 +117,8 @@ void tool_explain(const struct annal_error *error)
 		tool_complain("  stored checkpoint: position %" PRIu64 ", epoch %" PRIu64,
 			      error->position, error->epoch);
 	if (error->outcome_unknown)
-		tool_complain(
-			"  it may still happen; repeating an append with the same IDs is safe");
+		tool_complain("  the request may still happen; repeating an append with the same "
+			      "IDs is safe");
 }
 
 enum tool_exit tool_failed(struct annal_client *client, const char *what)

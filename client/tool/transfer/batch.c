@@ -38,8 +38,8 @@ static int read_lines(struct tool_batch *batch, struct tool_source *source,
 			continue;
 		if (batch->count == LIMIT_APPEND_EVENTS)
 			return error_set(error, -EINVAL,
-					 "%s has more than the %u events that fit in one append: "
-					 "use `annal import` instead",
+					 "%s exceeds the limit of %u events per append; use `annal "
+					 "import` instead",
 					 source->name, LIMIT_APPEND_EVENTS);
 		if (tool_line_parse(text, NULL, &batch->lines[batch->count], &batch->bytes,
 				    &problem) != 0 ||

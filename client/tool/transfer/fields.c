@@ -38,9 +38,10 @@ static int add_rule(struct tool_fields *fields, const char *name, enum tool_fiel
 		    struct error *error)
 {
 	if (name[0] == '\0')
-		return error_set(error, -EINVAL, "a name is empty");
+		return error_set(error, -EINVAL, "a field name is empty");
 	if (fields->count == TOOL_FIELD_RULES)
-		return error_set(error, -EINVAL, "there are more than %u names", TOOL_FIELD_RULES);
+		return error_set(error, -EINVAL, "at most %u field names can be specified",
+				 TOOL_FIELD_RULES);
 	for (size_t i = 0; i < fields->count; i++)
 		if (strcmp(fields->rules[i].name, name) == 0)
 			return error_set(error, -EINVAL, "'%s' is given twice", name);

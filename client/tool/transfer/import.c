@@ -216,9 +216,8 @@ static void tell_notes(const struct import *import)
 			      "were imported without their erased fields",
 			      import->erased);
 	if (import->adjusted > 0)
-		tool_complain("import: %" PRIu64
-			      " events got a different \"created\" or version than in the file, "
-			      "because %s",
+		tool_complain("import: %" PRIu64 " events were stored with a different \"created\" "
+						 "or version than in the file, because %s",
 			      import->adjusted,
 			      import->fields.keeps_times
 				      ? "the store had later events, or the file skips versions or "
@@ -226,8 +225,8 @@ static void tell_notes(const struct import *import)
 				      : "this cluster cannot preserve them; --keep created,version "
 					"saves the original values in the metadata");
 	if (import->outcome == TOOL_INTERRUPTED)
-		tool_complain("import: %" PRIu64 " events of the first %" PRIu64
-			      " lines are stored: run the same command again to resume without "
+		tool_complain("import: %" PRIu64 " events from the first %" PRIu64
+			      " lines are stored; run the same command again to resume without "
 			      "duplicates",
 			      import->stored + import->duplicates, import->source.line);
 }

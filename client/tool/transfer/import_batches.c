@@ -175,9 +175,10 @@ static void compare_next(struct import *import, const struct annal_event *stored
 	if (!tool_order_found(&import->order, batch_stream(batch, batch->done - 1),
 			      event->position)) {
 		batch->done--;
-		reject_next(import, "out of order",
-			    "the store has this event before an earlier line of its stream. Import "
-			    "the file into a store that has none of these events");
+		reject_next(
+			import, "out of order",
+			"this event is already stored, ahead of an event that precedes it in the "
+			"file. Import the file into a store that contains none of these events");
 		return;
 	}
 	import->duplicates++;
@@ -259,7 +260,7 @@ static void check_misordered(struct import *import)
 	}
 	reject_next(import, "out of order",
 		    "this event would be stored after a later event of its stream. Sort the file "
-		    "by version, or import it into a store that has none of these events");
+		    "by version, or import it into a store that contains none of these events");
 }
 
 /* Makes progress with the next event of the batch that is being sent. */

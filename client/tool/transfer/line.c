@@ -109,8 +109,8 @@ static int refuse_unknown(const struct parts *parts, struct error *error)
 		return 0;
 	if (parts->unknown_list && parts->values[TOOL_FIELD_STREAM].data == NULL)
 		return error_set(error, -EINVAL,
-				 "this is not an event, but its \"%s\" may contain events: jq -c "
-				 "'.%s[]' FILE | annal import -",
+				 "this object is not an event, but its \"%s\" field may contain "
+				 "events; try jq -c '.%s[]' FILE | annal import -",
 				 name, name);
 	if (parts->map[0] != '\0')
 		return error_set(error, -EINVAL,
@@ -146,7 +146,7 @@ static int split(struct span text, const struct tool_fields *fields, struct part
 	if (object.at == end || *object.at != '{') {
 		if (scan_value(object.at, end, &problem) == NULL)
 			return no_json(&problem, text, error);
-		return error_set(error, -EINVAL, "this is not an object: " WANTED);
+		return error_set(error, -EINVAL, "the value is not an object: " WANTED);
 	}
 	while (status == 0 && (more = scan_member(&object, &key, &value, &problem)) == 1)
 		status = take_member(parts, fields, key, value, error);
@@ -322,7 +322,8 @@ static int take_payload(const struct parts *parts, enum tool_field field, size_t
 		return wrong(error, names[forms[2].data != NULL ? 2 : 1],
 			     "cannot be combined with another form of the same payload");
 	if (forms[3].data != NULL && forms[0].data == NULL)
-		return wrong(error, names[3], "requires the payload that it belongs to");
+		return wrong(error, names[3],
+			     "cannot be used without the corresponding JSON payload field");
 	if (forms[0].data != NULL)
 		status = take_json(parts, field, bytes, error);
 	else if (forms[1].data != NULL)

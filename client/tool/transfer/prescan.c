@@ -69,9 +69,9 @@ static int tell_doubt(struct looking *looking, const struct pending *event)
 	char message[ERROR_MESSAGE_BYTES];
 
 	snprintf(message, sizeof message,
-		 "this event has no id, and stream %.60s already has some of this file's events, "
-		 "with other events between or after them. If this is a different file, use "
-		 "--source NAME to import its events as new. If it is an edited copy of an "
+		 "this event has no id, and stream %.60s already contains some of this file's "
+		 "events, with other events between or after them. If this is a different file, "
+		 "use --source NAME to import its events as new. If it is an edited copy of an "
 		 "imported file, import only the changed lines, with --source",
 		 event->stream);
 	return tell(looking, event->line, message);

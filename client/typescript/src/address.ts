@@ -4,7 +4,8 @@ import { Trust } from "./secure.js";
 
 const SCHEME = /^annal(s?):\/\//i;
 const SHAPE = "annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE[&...]]";
-const WITHHELD = "It is not shown because it may contain a secret. In a password, write / ? & @ as %2F %3F %26 %40";
+const WITHHELD =
+  "The text is not shown because it may contain a secret. In a password, write / ? & @ as %2F %3F %26 %40";
 const NODE = /^(\[[^[\]\s]+\]|[^[\]\s:;/@]+):(\d{1,5})$/;
 const GREETING = ["client", "user", "password", "token"];
 const OPTIONS = ["timeout_ms", "read_from", "session", "follow", ...GREETING, "ca"];
@@ -41,7 +42,7 @@ function choice(name: string, value: string, choices: string[]): string {
 function setOption(address: Address, name: string, value: string): void {
   if (name === "timeout_ms") {
     if (!/^\d{1,7}$/.test(value) || Number(value) < 1 || Number(value) > 3_600_000) {
-      throw new TypeError(`timeout_ms=${value}: expected a number from 1 to 3600000`);
+      throw new TypeError(`invalid option timeout_ms=${value}: expected a number of milliseconds from 1 to 3600000`);
     }
     address.timeoutMs = Number(value);
   } else if (name === "read_from") {

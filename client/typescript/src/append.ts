@@ -118,7 +118,9 @@ function expectOf(writes: readonly Write[], expect: Expectations): Params[] {
   } else {
     const [stream] = first.keys();
     if (first.size !== 1 || stream === undefined) {
-      throw new TypeError(`${first.size} streams are written: use expect: { stream: version }`);
+      throw new TypeError(
+        `the append writes to ${first.size} streams, so a single expected version is ambiguous; use expect: { stream: version }`,
+      );
     }
     wanted = [[stream, expect]];
   }
@@ -127,7 +129,7 @@ function expectOf(writes: readonly Write[], expect: Expectations): Params[] {
     if (!EXPECTATIONS.includes(value) && !(Number.isSafeInteger(value) && (value as number) >= 0)) {
       const known = EXPECTATIONS.join(", ");
       throw new RangeError(
-        `the expectation for '${stream}' is ${inspect(value)}: expected a version or one of ${known}`,
+        `invalid expectation ${inspect(value)} for stream '${stream}': expected a version or one of ${known}`,
       );
     }
     const expected = typeof value === "number" ? wholeNumber(value, "expect") : value;
@@ -148,7 +150,7 @@ function requestOf(ready: readonly ReadyEvent[], { expect, condition = [], check
   const checks = expect === undefined ? [] : expectOf(writes, expect);
   const conditions = (Array.isArray(condition) ? condition : [condition]).map(conditionToWire);
   if (writes.length + checks.length + conditions.length === 0 && !checkpoint) {
-    throw new TypeError("there is nothing to append");
+    throw new TypeError("there is nothing to append: pass at least one event, check, condition or checkpoint");
   }
   return {
     writes: writes.length > 0 ? writes : undefined,

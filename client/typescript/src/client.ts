@@ -130,7 +130,7 @@ export class Client<Events = AnyEvents> {
     refuseUnknown(options, EACH, "unique()");
     const wanted = nameList(tags, "tags");
     const made = eventList(events);
-    if (made.length === 0) throw new TypeError("there is no event to carry the tag");
+    if (made.length === 0) throw new TypeError("unique() requires at least one event");
     const condition = wanted.map((tag) => ({ failIf: { tags: tag } }));
     return this.appender.append(made, { ...options, condition }, { tags: wanted });
   }
@@ -254,7 +254,7 @@ export class Client<Events = AnyEvents> {
   }
 
   private end(method: string, params: Params, options: Options & { expect?: number }, needs = "life"): Promise<Answer> {
-    refuseUnknown(options, [...EACH, "expect"], "ending a stream");
+    refuseUnknown(options, [...EACH, "expect"], "deleting or tombstoning a stream");
     const { expect } = options;
     const expected = expect === undefined ? undefined : wholeNumber(expect, "expect");
     // By the id a node recognizes an earlier attempt, whatever others have done in between.
@@ -483,7 +483,7 @@ export class Client<Events = AnyEvents> {
       const at = stored?.position ?? 0;
       if (stored && at >= position) return at;
       if (this.requests.io.now() >= deadline) {
-        throw new Timeout(`'${consumer}' is at ${at}, and did not reach ${position} within ${ms} ms`);
+        throw new Timeout(`consumer '${consumer}' did not reach position ${position} within ${ms} ms; it is at ${at}`);
       }
       await this.requests.io.sleep(20);
     }
@@ -546,7 +546,7 @@ export class Client<Events = AnyEvents> {
   }
 
   private async delete(method: string, params: Params, options: Options): Promise<void> {
-    refuseUnknown(options, EACH, "deleting");
+    refuseUnknown(options, EACH, "a delete operation");
     try {
       await this.requests.send(method, params, options, { toLeader: true });
     } catch (error) {

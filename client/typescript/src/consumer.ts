@@ -15,7 +15,7 @@ import type { Client } from "./client.js";
 import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js";
 import { type Batch, checkpointToWire, type StoredEvent } from "./events.js";
 import { checkEncodable } from "./options.js";
-import { nameList, type Query, queryToWire } from "./query.js";
+import { type Query, queryToWire } from "./query.js";
 import type { Requests } from "./requests.js";
 import { endBySignal } from "./signals.js";
 import type { Subscription } from "./subscription.js";
@@ -68,11 +68,12 @@ export abstract class Consumer {
     protected readonly query: Query,
     { onError = "stop" }: ConsumerOptions<never>,
   ) {
-    if (typeof name !== "string") throw new TypeError(`the consumer's name is ${inspect(name)}: expected a string`);
-    nameList(name, "the consumer's name");
+    if (typeof name !== "string" || !name) {
+      throw new TypeError(`invalid consumer name ${inspect(name)}: expected a non-empty string`);
+    }
     checkEncodable({ consumer: name, query: queryToWire(query) }, "subscribe");
     if (typeof onError !== "function" && !ACTIONS.includes(onError)) {
-      throw new TypeError(`onError is ${inspect(onError)}: expected ${ACTIONS.join(", ")} or a function`);
+      throw new TypeError(`invalid onError ${inspect(onError)}: expected ${ACTIONS.join(", ")} or a function`);
     }
     this.onError = onError;
     this.requests = client.appender.requests;
@@ -245,7 +246,7 @@ export abstract class Consumer {
     if (this.stopping) throw new Interrupted();
     if (this.claim.lost) {
       await this.storeProgress();
-      this.warn("lost its claim, and waits to acquire it again");
+      this.warn("lost its claim and is waiting to acquire it again");
       throw new Interrupted();
     }
   }
@@ -265,7 +266,9 @@ export abstract class Consumer {
   }
 
   protected moved(position: number): never {
-    this.warn(`starts over, because its checkpoint was ${position < this.stored ? "rewound" : "moved"} to ${position}`);
+    this.warn(
+      `is restarting because its checkpoint was ${position < this.stored ? "rewound" : "moved"} to ${position}`,
+    );
     this.done = this.stored;
     throw new Interrupted();
   }

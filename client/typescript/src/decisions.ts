@@ -15,7 +15,7 @@ import { type Query, queryToWire } from "./query.js";
 import { type Options, type Params, type Requests, unlessMissing } from "./requests.js";
 import { reasonOf, warn } from "./warnings.js";
 
-const NARROWED = "decide() needs all matching events, but this account may not read some of them";
+const NARROWED = "decide() needs all matching events, but this account is not allowed to read some of them";
 
 /** How to compute a state from the events of a stream. */
 export interface Fold<State, Event> {

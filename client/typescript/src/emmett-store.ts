@@ -144,7 +144,7 @@ export class Store implements AnnalEventStore {
     events: EventType[],
     options: Appending<EventType, EventPayloadType> = {},
   ): Promise<AppendToStreamResultWithGlobalPosition> => {
-    if (events.length === 0) throw new this.emmett.ValidationError("There is no event to append");
+    if (events.length === 0) throw new this.emmett.ValidationError("At least one event is required");
     const { expectedStreamVersion = this.emmett.NO_CONCURRENCY_CHECK, schema } = options;
     const stored: Event[] = this.emmett.downcastRecordedMessages(events, schema?.versioning);
     const made = events.map((event, place) => this.toAppend(streamName, event, stored[place] as Event));

@@ -80,12 +80,16 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
   refuseUnknown(which, ["query", "until", "positions", "ids", "stream", "versions"], "erase()");
   const given = Object.keys(which).filter((name) => which[name as keyof ToErase] !== undefined);
   if (!WAYS.includes(given.sort().join())) {
-    throw new TypeError("erase() takes one of { query, until? }, { positions }, { ids } and { stream, versions }");
+    throw new TypeError(
+      "erase() requires exactly one of { query, until? }, { positions }, { ids } or { stream, versions }",
+    );
   }
   refuseUnknown(how, ["fields", "replacement", "reason", "keepSnapshots", "dryRun"], "erase()");
   const { fields, reason, keepSnapshots, dryRun } = how;
   if ("fields" in how && !Array.isArray(fields)) {
-    throw new TypeError(`fields is ${fields}: name the fields in an array, or leave it out to erase all three`);
+    throw new TypeError(
+      `fields cannot be ${fields}: list the fields to erase, or omit it to erase data, metadata and tags`,
+    );
   }
   const replacement = how.replacement === undefined ? undefined : toBytes(how.replacement);
   const request = { fields, replacement, reason, keep_snapshots: keepSnapshots, dry_run: dryRun };

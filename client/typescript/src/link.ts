@@ -89,7 +89,7 @@ export class Frames {
     this.begin = this.at;
     this.open = 1;
     if (!Array.isArray(message) || message.length !== (message[0] === RESPONSE ? 4 : 3)) {
-      throw new Error("a message must have three or four elements");
+      throw new Error("invalid message: expected three or four elements");
     }
     return message;
   }

@@ -119,7 +119,7 @@ export class Machine {
         link.owner.received(message);
       }
     } catch {
-      this.lost(link, "it sent a message that is not part of the annal protocol");
+      this.lost(link, "the node sent a message that is not part of the annal protocol");
     }
   }
 
@@ -164,14 +164,14 @@ export class Machine {
   /** Why a node that answered the greeting so is of no use; "": it is. */
   examine(error: unknown, answer: Record<string, unknown> | null): string {
     if (error !== null && error !== undefined) {
-      return `it rejected the handshake: ${(error as { message?: unknown }).message ?? error}`;
+      return `the node rejected the handshake: ${(error as { message?: unknown }).message ?? error}`;
     }
-    if (answer?.server !== "annal") return "its handshake is not that of an annal node";
-    if (answer.protocol !== 1) return "it does not support protocol version 1";
+    if (answer?.server !== "annal") return "the handshake response is not from an annal node";
+    if (answer.protocol !== 1) return "the node does not support protocol version 1";
     const cluster = String(answer.cluster);
     this.cluster ||= cluster;
     if (cluster === this.cluster) return "";
-    return `it belongs to cluster '${cluster}', not to '${this.cluster}'`; // addresses change hands
+    return `the node belongs to cluster '${cluster}', not to '${this.cluster}'`; // addresses change hands
   }
 
   /** After a restore no read must wait for positions of the store before. */
@@ -264,12 +264,12 @@ export class Machine {
 
   private send(call: Call, node: Node, forward: boolean): void {
     if (call.needs && !node.features.has(call.needs)) {
-      const text = `${node.address} runs annal ${node.version}, which does not support '${call.needs}': not sent`;
+      const text = `${node.address} runs annal ${node.version}, which does not support '${call.needs}', so the request was not sent`;
       call.fail(new Unsupported(text));
       return;
     }
     if (call.store && call.store !== this.store) {
-      call.fail(new OtherStore("the store was restored or recreated: not sent"));
+      call.fail(new OtherStore("the store was restored or recreated, so the request was not sent"));
       return;
     }
     this.msgid = this.msgid < 0xffffffff ? this.msgid + 1 : FIRST_CALL;
@@ -289,7 +289,7 @@ export class Machine {
     }
     if (request.length > node.messageBytesMax) {
       const [size, limit] = [request.length, node.messageBytesMax];
-      const text = `the request has ${size} bytes, but ${node.address} accepts ${limit}: not sent`;
+      const text = `the request was not sent: it has ${size} bytes, but ${node.address} accepts at most ${limit}`;
       call.fail(new TooLarge(text, { size, limit }));
       return;
     }
@@ -384,7 +384,10 @@ export class Machine {
     const within = `within ${call.timeoutMs} ms`;
     const last = call.lastError;
     if (node !== null) return new Timeout(`no response from ${node.address} ${within}`);
-    if (call.maybeHappened) return new Timeout(`not confirmed ${within}, but it may still happen: ${last?.message}`);
+    if (call.maybeHappened)
+      return new Timeout(
+        `the request was not confirmed ${within}, but it may still happen; last error: ${last?.message}`,
+      );
     if (last === null) return new Unavailable(`no node responded ${within}: ${this.problems()}`);
     if (last.code === "NOT_LEADER") return new NoLeader(`no leader was found ${within}: ${this.problems()}`);
     last.message += ` (tried ${call.attempts} times ${within})`;

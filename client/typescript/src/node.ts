@@ -7,7 +7,7 @@ import type { Machine } from "./machine.js";
 const GREETING_MS = 2000; // for connecting and the answer to the greeting
 const SLOW_MS = 250; // of these; then another node is tried beside it
 const PASSWORD_MS = 3000; // more for both, while a password is checked: that takes long
-export const CLOSED = "it closed the connection";
+export const CLOSED = "the node closed the connection";
 const PING_MS = 500; // of silence while answers are awaited
 const DEAD_MS = 2000; // of silence although it was pinged
 const RETRY_MS = [25, 800] as const; // before a node is connected to again: first, most
@@ -81,7 +81,7 @@ export class Call {
   }
 
   private end(): void {
-    if (this.done) throw new Error("a call has one end");
+    if (this.done) throw new Error("internal error: the call was completed twice");
     this.done = true;
     this.wake?.();
   }
@@ -152,7 +152,8 @@ export class Node implements Owner {
 
   broken(reason: string): void {
     const machine = this.machine;
-    const why = reason === CLOSED && !this.greeted ? `${CLOSED} before the handshake: is this a client port?` : reason;
+    const why =
+      reason === CLOSED && !this.greeted ? `${CLOSED} before the handshake; check that this is a client port` : reason;
     if (this.link !== null) {
       machine.close(this.link);
       this.link = null;
@@ -183,7 +184,7 @@ export class Node implements Owner {
     if (this.inFlight.size === 0 && !this.owes) return;
     const since = Math.max(this.link.heard, this.asked);
     if (now - since > DEAD_MS) {
-      this.broken("it does not respond");
+      this.broken("the node does not respond");
     } else if (now - since > PING_MS && this.pinged <= since) {
       this.pinged = now;
       this.machine.write(this.link, this.machine.writer.request(PING, "ping", {}));
@@ -191,7 +192,7 @@ export class Node implements Owner {
   }
 
   describe(): string {
-    const state = this.greeted ? "connected" : this.link ? "it does not respond" : "not tried";
+    const state = this.greeted ? "connected" : this.link ? "the node does not respond" : "not tried";
     return `${this.address} (${this.problem || state})`;
   }
 }

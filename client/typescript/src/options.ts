@@ -25,14 +25,16 @@ function shown(value: unknown): string {
 export function entriesOf<Value>(map: object, what: string): [string, Value][] {
   if (types.isMap(map)) return [...map] as [string, Value][];
   if (isRecord(map) || types.isModuleNamespaceObject(map)) return Object.entries(map) as [string, Value][];
-  throw new TypeError(`${what} is ${shown(map)}: expected an object or a Map`);
+  throw new TypeError(`invalid ${what} (${shown(map)}): expected an object or a Map`);
 }
 
 /** Throws a TypeError unless `options` is an object with only known keys. A misspelled guard would guard nothing. */
 export function refuseUnknown(options: object, known: readonly string[], where: string): void {
-  if (!isRecord(options)) throw new TypeError(`${where} got ${shown(options)}: expected { ${known.join(", ")} }`);
+  if (!isRecord(options))
+    throw new TypeError(`invalid argument for ${where}: expected { ${known.join(", ")} }, got ${shown(options)}`);
   for (const name of Object.keys(options)) {
-    if (!known.includes(name)) throw new TypeError(`${where} has no '${name}': the options are ${known.join(", ")}`);
+    if (!known.includes(name))
+      throw new TypeError(`unknown option '${name}' for ${where}: the options are ${known.join(", ")}`);
   }
 }
 
@@ -70,7 +72,7 @@ export function checkEncodable(params: object, method: string): void {
 /** For the wire, on which numbers of more than 32 bits are whole only as bigint. */
 export function wholeNumber(value: number, what: string): number | bigint {
   if (!Number.isSafeInteger(value) || value < 0) {
-    throw new RangeError(`${what} is ${inspect(value)}: expected an integer from 0 to 2^53 - 1`);
+    throw new RangeError(`invalid ${what} ${inspect(value)}: expected an integer from 0 to 2^53 - 1`);
   }
   return value > 0xffffffff ? BigInt(value) : value;
 }

@@ -54,7 +54,7 @@ export class Process extends Consumer {
     super(client, name, query, options);
     if (typeof handler !== "function") throw new TypeError(`process '${name}' has no handler function`);
     if (![undefined, "beginning", "end"].includes(options.start)) {
-      throw new TypeError(`start is ${inspect(options.start)}: expected beginning or end`);
+      throw new TypeError(`invalid start ${inspect(options.start)}: expected 'beginning' or 'end'`);
     }
   }
 

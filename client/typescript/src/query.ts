@@ -25,13 +25,13 @@ const PARTS = ["types", "tags", "categories", "streams", "streamPrefix"] as cons
 /** @internal */
 export function nameList(names: Names, what: string): string[] {
   if (typeof names !== "string" && typeof names?.[Symbol.iterator] !== "function") {
-    throw new TypeError(`${what} is ${JSON.stringify(names)}: expected a string or an array of strings`);
+    throw new TypeError(`invalid ${what} ${JSON.stringify(names)}: expected a string or an array of strings`);
   }
   const listed = typeof names === "string" ? [names] : [...names];
   if (listed.length === 0) throw new TypeError(`${what} is empty: omit it, or give at least one name`);
   for (const name of listed) {
     if (typeof name !== "string" || !name) {
-      throw new TypeError(`${what} has ${JSON.stringify(name)}: expected a non-empty string`);
+      throw new TypeError(`invalid name ${JSON.stringify(name)} in ${what}: expected a non-empty string`);
     }
   }
   return listed;
@@ -55,7 +55,7 @@ function itemToWire(item: QueryItem): Record<string, unknown> {
 /** @internal */
 export function queryToWire(query: Query): "all" | Record<string, unknown>[] {
   const items = (Array.isArray(query) ? query : [query]).map(itemToWire);
-  if (items.length === 0) throw new TypeError("the query has no item: omit it to select all events");
+  if (items.length === 0) throw new TypeError("the query is empty; omit it to select all events");
   return items.some((item) => Object.keys(item).length === 0) ? "all" : items;
 }
 

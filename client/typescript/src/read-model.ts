@@ -52,7 +52,8 @@ export class ReadModelConsumer extends Consumer {
   ) {
     super(client, name, query, options);
     const missing = METHODS.filter((method) => typeof model?.[method] !== "function");
-    if (missing.length > 0) throw new TypeError(`read model '${name}' lacks the methods ${missing.join(", ")}`);
+    if (missing.length > 0)
+      throw new TypeError(`read model '${name}' does not implement the methods ${missing.join(", ")}`);
   }
 
   // ---- the application's database ----

@@ -45,7 +45,7 @@ export class Requests {
   deadlineOf(options: Options): [ms: number, deadline: number] {
     const ms = options.timeoutMs ?? this.machine.address.timeoutMs;
     if (typeof ms !== "number" || !(ms > 0 && ms <= TIMEOUT_MS_MAX)) {
-      throw new RangeError(`timeoutMs is ${inspect(ms)}: expected a number above 0 and at most ${TIMEOUT_MS_MAX}`);
+      throw new RangeError(`invalid timeoutMs ${inspect(ms)}: must be greater than 0 and at most ${TIMEOUT_MS_MAX}`);
     }
     return [ms, this.io.now() + ms];
   }

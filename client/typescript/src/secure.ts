@@ -30,7 +30,7 @@ function certificatesIn(path: string): string[] {
     text = readFileSync(path, "latin1");
   } catch (error) {
     throw new TypeError(
-      `ca must be a file or start with ${FINGERPRINT}, but cannot read ${path}: ${(error as Error).message}`,
+      `cannot read ${path}: ${(error as Error).message}; ca must be a file or start with ${FINGERPRINT}`,
     );
   }
   const found = text.match(CERTIFICATE);
@@ -94,12 +94,12 @@ export function isUntrusted(error: NodeJS.ErrnoException): boolean {
 /** Why a connection was not made, as a sentence. */
 export function whyNot(error: NodeJS.ErrnoException): string {
   if (UNSIGNED.includes(error.code ?? "")) {
-    return `the node's certificate is not signed by a trusted authority (${error.message}): name it by ca= (annald --print-connection prints the URL)`;
+    return `the node's certificate is not signed by a trusted authority (${error.message}); if you trust the issuer, name it by ca=FILE, or use the URL from annald --print-connection`;
   }
   switch (error.code) {
     case "CERT_HAS_EXPIRED":
     case "CERT_NOT_YET_VALID":
-      return `the node's ${error.message}: renew it, or correct this machine's clock`;
+      return `the node's certificate is not valid now (${error.message}); renew it, or correct this machine's clock`;
     case "ERR_TLS_CERT_ALTNAME_INVALID":
       return `the node's certificate is for another name: ${error.message}`;
     case "ERR_SSL_WRONG_VERSION_NUMBER":
@@ -107,7 +107,7 @@ export function whyNot(error: NodeJS.ErrnoException): string {
     case "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED":
       return "this is the peer port, which is only for cluster nodes: use the client-listen port";
     default:
-      return error.message || error.code || "the connection broke";
+      return error.message || error.code || "the connection was lost";
   }
 }
 
@@ -151,7 +151,7 @@ export class Trust {
         known();
         return;
       }
-      const message = `the node presented the certificate ${FINGERPRINT}${shown}, which is not that of this cluster: compare with annald --print-connection there`;
+      const message = `the node presented the certificate ${FINGERPRINT}${shown}, which is not that of this cluster; compare it with the output of annald --print-connection on that node`;
       socket.destroy(Object.assign(new Error(message), { code: OTHER_CLUSTER }));
     });
     socket.setNoDelay(true);

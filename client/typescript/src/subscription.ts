@@ -139,7 +139,7 @@ export class Subscription implements Owner {
     this.warnAt = machine.now + REPEAT_MS;
     const reasons = Array.from(problems, ([address, problem]) => `${address} (${problem})`).join(", ");
     const whose = this.options.consumer === undefined ? "follow()" : `consumer '${this.options.consumer}'`;
-    machine.warn(`${whose} cannot subscribe, and keeps trying: ${reasons}`);
+    machine.warn(`${whose} cannot subscribe and will keep trying: ${reasons}`);
   }
 
   broken(why: string, untrusted = false): void {
@@ -201,7 +201,7 @@ export class Subscription implements Owner {
     if (link.paused) return now + PING_MS;
     const silence = now - Math.max(link.heard, this.since);
     if (silence > (this.id === null ? ASKING_MS : DEAD_MS)) {
-      this.broken("it does not respond");
+      this.broken("the node does not respond");
     } else if (this.id !== null && now - this.pinged > PING_MS) {
       this.pinged = now;
       this.machine.write(link, this.machine.hello(STATE));
@@ -232,9 +232,9 @@ export class Subscription implements Owner {
       if (refusesEverywhere(error)) this.end(errorOfAnswer(error));
       else if (problem) this.broken(problem);
       else if ("life" in this.what && !features.includes("subscribe_life")) {
-        this.broken("it does not support lifecycle notifications");
+        this.broken("the node does not support lifecycle notifications; upgrade it");
       } else if ("erased" in this.what && !features.includes("erase")) {
-        this.broken("it does not support skipping erased events");
+        this.broken("the node does not support skipping erased events; upgrade it");
       } else {
         this.checkStore(answer.cluster_id);
         if (!this.ended) this.subscribe(features);
@@ -258,14 +258,17 @@ export class Subscription implements Owner {
     if (narrowed && (consumer !== undefined || this.narrowed === false)) {
       const whose = consumer === undefined ? "follow()" : `consumer '${consumer}'`;
       this.end(
-        new AccessDenied(`${whose} needs all matching events, but this account may not read some of them: ${fix}`, {
-          needs: "read",
-          consumer,
-        }),
+        new AccessDenied(
+          `${whose} needs all matching events, but this account is not allowed to read some of them; ${fix}`,
+          {
+            needs: "read",
+            consumer,
+          },
+        ),
       );
     } else if (narrowed && this.narrowed === undefined) {
       this.machine.warn(
-        `follow() skips the matching events that this account may not read: if you store its position, ${fix}`,
+        `follow() skips the matching events that this account is not allowed to read; if you store its position, ${fix}`,
       );
     }
     this.narrowed = narrowed;
@@ -276,7 +279,9 @@ export class Subscription implements Owner {
     if (typeof store !== "string" || !store) return;
     this.machine.store ||= store;
     if (this.store && store !== this.store) {
-      this.end(new OtherStore("the store was restored or recreated: resume from a position that it has"));
+      this.end(
+        new OtherStore("the store was restored or recreated; resume from a position that exists in the current store"),
+      );
     }
     this.store = store;
   }
@@ -295,7 +300,7 @@ export class Subscription implements Owner {
       this.moves = 0;
       this.patientUntil = now + LEADERLESS_MS;
     } else {
-      this.broken("it has no contact with a leader");
+      this.broken("the node has no contact with a leader");
     }
   }
 

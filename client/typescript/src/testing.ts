@@ -26,7 +26,7 @@ function findProgram(name: string): string {
     }
   }
   const where = asked ? `in ANNAL_BIN_DIR=${asked}` : "in the PATH, and ANNAL_BIN_DIR is not set";
-  throw new Error(`there is no ${name} ${where}: build annal, or install it`);
+  throw new Error(`cannot find ${name} ${where}; build annal, or install it`);
 }
 
 /** Listens at any port below those that the system gives to connections: one could take it before the node does. */

@@ -157,7 +157,7 @@ class EventTest(Case):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             store = annal.connect(f"annal://127.0.0.1:{server.server_address[1]}")
             self.addCleanup(store.close)
-            with self.assertRaisesRegex(annal.Unavailable, "before the handshake: is this a client port?"):
+            with self.assertRaisesRegex(annal.Unavailable, "before the handshake; check that this is a client port"):
                 store.head(timeout=2)
             server.shutdown()
 

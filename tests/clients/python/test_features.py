@@ -106,7 +106,7 @@ class FeaturesTest(unittest.TestCase):
         self.process(store, 1)
         self.assertEqual(node.asked, [])
         self.assertEqual(node.appended[0]["checkpoint"]["if_position"], 0)
-        with self.assertRaisesRegex(annal.Unsupported, "does not support 'claim': not sent"):
+        with self.assertRaisesRegex(annal.Unsupported, "does not support 'claim', so the request was not sent"):
             run(store.call("claim", {"consumer": "p"}, needs="claim"))
 
     def test_whom_nodes_do_not_let_in_is_told_at_once(self):

@@ -160,20 +160,20 @@ describe("what is no request", () => {
   it("tells a text and a bigint from a number", async () => {
     await assert.rejects(
       store.append({ stream: "A-1", type: "T" }, { expect: "1" }),
-      /^RangeError: the expectation .* is '1'/,
+      /^RangeError: invalid expectation '1'/,
     );
     await assert.rejects(
       store.append({ stream: "A-1", type: "T" }, { expect: 1n }),
-      /^RangeError: the expectation .* is 1n/,
+      /^RangeError: invalid expectation 1n/,
     );
-    await assert.rejects(store.checkpointPut("c", "3"), /position is '3': expected an integer/);
+    await assert.rejects(store.checkpointPut("c", "3"), /invalid position '3': expected an integer/);
   });
 
   it("is told when a port does not greet", async () => {
     const server = createServer((socket) => socket.once("data", () => socket.end())).listen(0, "127.0.0.1");
     await once(server, "listening");
     const elsewhere = annal.connect(`annal://127.0.0.1:${server.address().port}`);
-    await assert.rejects(elsewhere.head({ timeoutMs: 2000 }), /before the handshake: is this a client port\?/);
+    await assert.rejects(elsewhere.head({ timeoutMs: 2000 }), /check that this is a client port/);
     await elsewhere.close();
     server.close();
   });

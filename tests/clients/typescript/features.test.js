@@ -127,7 +127,7 @@ describe("a node that knows", () => {
     assert.equal(server.params("append")[0].checkpoint.if_position, 0);
     await assert.rejects(store.call("claim", { consumer: "p" }, { needs: "claim" }), (error) => {
       assert(error instanceof annal.Unsupported);
-      return /does not support 'claim': not sent/.test(error.message);
+      return /does not support 'claim', so the request was not sent/.test(error.message);
     });
   });
 

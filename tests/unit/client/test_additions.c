@@ -70,7 +70,7 @@ static void an_older_node_is_not_asked(void **state)
 	(void)state;
 	assert_int_equal(annal_claim(client, "me", "a", 1000, &claim), ANNAL_UNKNOWN_METHOD);
 	assert_non_null(strstr(annal_client_error(client)->message,
-			       "does not support 'claim': upgrade that node"));
+			       "does not support 'claim', so the request was not sent"));
 	assert_int_equal(annal_checkpoint_advance(client, &checkpoint, NULL), ANNAL_UNKNOWN_METHOD);
 	assert_int_equal(script.requests, 0);
 	end(&peers, client);

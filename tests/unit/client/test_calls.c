@@ -405,7 +405,7 @@ static void a_node_of_another_cluster_gets_nothing(void **state)
 	assert_non_null(client);
 	assert_int_equal(append_one(client, NULL), ANNAL_NO_LEADER);
 	assert_non_null(strstr(annal_client_error(client)->message,
-			       "it belongs to cluster 'staging', not to 'orders'"));
+			       "belongs to cluster 'staging', not to 'orders'"));
 	annal_client_free(client);
 	peers_end(&peers);
 	for (int i = 0; i < script.step; i++)
@@ -678,7 +678,7 @@ static void why_a_node_closes_is_told(void **state)
 	client = peers_client(&peers);
 	assert_int_equal(append_one(client, NULL), ANNAL_TIMEOUT); /* it may have happened */
 	assert_non_null(strstr(annal_client_error(client)->message,
-			       "it closed the connection: TOO_LARGE: as the script says"));
+			       "the node closed the connection: TOO_LARGE: as the script says"));
 	annal_client_free(client);
 	peers_end(&peers);
 }

@@ -168,7 +168,7 @@ static void a_bad_line_is_told(void **state)
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":1,\"data\":2}",
 		 "\"data\" appears twice"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data_text\":\"\\ud83d\"}", "surrogate"},
-		{"{\"stream\":\"S\",\"type\":\"T\",\"data_space\":[]}", "requires the payload"},
+		{"{\"stream\":\"S\",\"type\":\"T\",\"data_space\":[]}", "JSON payload field"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"data\":1,\"data_space\":[2,\" \"]}",
 		 "not a list"},
 		{"{\"stream\":\"S\",\"type\":\"T\",\"created\":\"2019-05-01T10:00:00Z\"}",

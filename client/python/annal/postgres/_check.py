@@ -427,9 +427,9 @@ def print_report(report: Report, layout: Layout) -> None:
     for count, note in (
         (
             report.later_times,
-            "got a later timestamp, to keep time from going back; see original_created in the metadata",
+            "received a later timestamp, so that timestamps never decrease; see original_created in the metadata",
         ),
-        (report.spare_ids, "got a derived ID, because another event has the same ID or position"),
+        (report.spare_ids, "received a derived ID, because another event has the same ID or position"),
         (
             report.overtaken,
             "came after a higher position, because of a late commit or the order of a stream's versions",
@@ -446,7 +446,10 @@ def print_report(report: Report, layout: Layout) -> None:
     if report.streams_with(HIDDEN):
         say("to hide an archived stream in annal too, run: annal stream delete NAME")
     if report.streams_with(SKIPPED):
-        say("an event cannot be inserted before later events: unless you deleted it, import again into an empty store")
+        say(
+            "a missing event cannot be inserted before later events; unless you deleted it on purpose, "
+            "import again into an empty store"
+        )
     totals = f"{counted(report.events, 'event')} in {counted(report.streams, 'stream')}"
     omitted = [f"the columns {', '.join(layout.unused_columns())}"] if layout.unused_columns() else []
     omitted += [counted(report.hidden, "archived, skipped or tombstone row")] if report.hidden else []

@@ -150,7 +150,9 @@ class Importer:
         except errors.Unsupported:
             raise Failure("this cluster cannot preserve timestamps and versions: upgrade all of its nodes") from None
         if result["versions"] != batch.versions:  # the IDs were stored before, as other versions
-            raise Conflict(f"stream {batch.writes[0]['stream']} has these events at other versions: {other_names}")
+            raise Conflict(
+                f"stream {batch.writes[0]['stream']} already contains these events at different versions; {other_names}"
+            )
         self._checkpoint = result["checkpoint"]["position"]
 
     # ---- one pass ----
@@ -195,7 +197,7 @@ class Importer:
             if tip is not None and row.order <= tip.order and reconciled:
                 continue
             if tip is not None and (row.order <= tip.order or row.origin != tip.origin):
-                raise Conflict(f"a new row does not continue stream {row.stream}")
+                raise Conflict(f"a new row does not have the next version of stream {row.stream}")
             if row.version == 0 and not table.from_zero:
                 raise Conflict("the table's versions start at 0")
             version = tip.version + 1 if tip else 1
@@ -250,7 +252,7 @@ class Importer:
         self._reject_other_import(report)
         self._tips, self._taken_ids = report.tips, set()
         if skipped := report.streams_with(SKIPPED):
-            say(f"annal lacks events that precede its last event in these streams: {examples(skipped)}")
+            say(f"these streams are missing events in annal before their last imported event: {examples(skipped)}")
         return LAST if report.first_missing is None else report.first_missing - 1
 
     def _pass(self, to: int, quiet: bool) -> int:
@@ -299,7 +301,10 @@ class Importer:
         """Import new rows until Ctrl-C, and then the rows that were written by that time."""
         self.catch_up()
         if not self.stopping:
-            say("caught up; new events follow. To cut over, stop all writers to PostgreSQL, then press Ctrl-C")
+            say(
+                "caught up; new events follow as they are committed. To cut over, "
+                "stop all writers to PostgreSQL, then press Ctrl-C"
+            )
         while not self.stopping:
             time.sleep(POLL_SECONDS)
             self.catch_up(quiet=True)
@@ -337,7 +342,7 @@ def print_plan(table: Table) -> None:
     if layout.tag_tables:
         say(f"tags from Marten's tag tables: {', '.join(f'{name}:VALUE' for name in layout.tag_tables)}")
     if "created" not in layout.columns:
-        say("the table has no timestamp column, so events get the time of the import")
+        say("the table has no timestamp column, so events are timestamped with the time of the import")
     if "version" not in layout.columns:
         say("the table has no version column, so each stream is numbered from 1 in the order of positions")
     if backward:
@@ -366,7 +371,7 @@ def print_changes(table: Table) -> None:
         names = find() if renamed else set()
         for name in renamed:
             if names and name not in names:
-                say(f"{option} {name}: no event matches so far; the table has {examples(names, 10)}")
+                say(f"{option} {name}: no event matches so far; the table contains {examples(names, 10)}")
 
 
 def _shown(value: bytes) -> Any:

@@ -112,7 +112,7 @@ def _choose_columns(table: str, types: Mapping[str, str], wanted: Mapping[str, s
     for field in REQUIRED:
         if field not in chosen:
             raise Failure(
-                f"cannot tell which column of {table} holds the {field}: use --map COLUMN={field} with one of"
+                f"cannot determine which column of {table} contains the {field}; use --map COLUMN={field} with one of"
                 f" {', '.join(types)}"
             )
     if types[chosen["position"]] not in (*INTEGERS, "numeric"):

@@ -68,8 +68,8 @@ class Exporter:
             )
         if found[0] != cluster_id:
             raise Failure(
-                f"table {self.name} has the events of another cluster, or of this one before it was restored: drop the"
-                " table, or choose another with --table NAME"
+                f"table {self.name} contains events from another cluster, or from before this cluster was restored;"
+                " drop the table, or choose another with --table NAME"
             )
         return int(found[1])
 
@@ -124,7 +124,10 @@ class Exporter:
                 if position not in rows:
                     missing.add(position)
                 elif rows.pop(position) != bytes(id):
-                    raise Failure(f"table {self.name} has another event at position {position}: drop it and rerun")
+                    raise Failure(
+                        f"table {self.name} contains a different event at position {position}; "
+                        "drop the table and run the command again"
+                    )
             if missing:
                 events = self.store.read(after=min(missing) - 1, limit=len(page["events"]))
                 self._write([event for event in events if event.position in missing], self.position)
@@ -165,5 +168,5 @@ class Exporter:
         progress.end()
         self._verify()
         if follow:
-            say("new events follow. Press Ctrl-C to stop; the same command resumes the export")
+            say("new events follow as they are appended. Press Ctrl-C to stop; the same command resumes the export")
             self._export(None, progress)

@@ -57,8 +57,8 @@ class Source:
             ) from None
         except psycopg.errors.CharacterNotInRepertoire as error:
             raise Failure(
-                f"the table has text that is not UTF-8 ({error.diag.message_primary}): name its encoding in"
-                " PGCLIENTENCODING, for example LATIN1"
+                f"the table has text that is not UTF-8 ({error.diag.message_primary}); set PGCLIENTENCODING"
+                " to its encoding, for example LATIN1"
             ) from None
         finally:
             self._in_snapshot = False

@@ -293,7 +293,7 @@ class Table:
                 name, origin = self._stream_name(tenant, category, stream), (tenant, category, stream)
                 if name.startswith("$") or len(name.encode()) > 1024 or min(name) < " " or "\x7f" in name:
                     raise Failure(
-                        f"{name[:80]!r} is not a valid stream name, which has at most 1,024 bytes, no control"
+                        f"{name[:80]!r} is not a valid stream name: a name must have at most 1,024 bytes, no control"
                         " characters and no leading $: use --category, --rename-category or --where"
                     )
                 if origins.setdefault(name, origin) != origin:
