@@ -47,15 +47,16 @@ int backup_header_decode(const uint8_t from[BACKUP_HEADER_BYTES], struct backup_
 {
 	if (memcmp(from, MAGIC, MAGIC_BYTES) != 0)
 		return error_set(error, -EBADMSG,
-				 "it is not an annal backup, or its header is corrupt: it does not "
-				 "begin with " MAGIC);
+				 "the file is not an annal backup, or its header is corrupt: it "
+				 "does not begin with " MAGIC);
 	*checksum = checksum64(from, HEADER_CHECKSUM);
 	if (bytes_le64(from + HEADER_CHECKSUM) != *checksum)
-		return error_set(error, -EBADMSG, "its header is corrupt: checksum mismatch");
+		return error_set(error, -EBADMSG,
+				 "the backup's header is corrupt: checksum mismatch");
 	header->level = bytes_le32(from + 8);
 	if (header->level < LEVEL_FIRST || header->level > LEVEL_HIGHEST)
 		return error_set(error, -EBADMSG,
-				 "it has feature level %" PRIu64
+				 "the backup requires feature level %" PRIu64
 				 ", but this program supports only up to level %" PRIu32,
 				 header->level, LEVEL_HIGHEST);
 	memcpy(header->cluster_id, from + 16, BACKUP_CLUSTER_ID_BYTES);
@@ -141,7 +142,7 @@ static int add_record(struct backup_chain *chain, struct span sealed, struct err
 		position = bytes_be64(record.data + RECORD_POSITION_OFFSET);
 	if (position != chain->position + 1)
 		return error_set(error, -EBADMSG,
-				 "position %" PRIu64
+				 "records are out of sequence: position %" PRIu64
 				 " is followed by a record with position %" PRIu64,
 				 chain->position, position);
 	if (!seal_hash(record, seal_size(sealed), chain->hash, &chain->hash))

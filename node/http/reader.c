@@ -140,7 +140,7 @@ static int check_framing(struct http_reader *reader)
 		return 0;
 	if (request->is_http_1_0)
 		return refuse(reader, 400,
-			      "HTTP/1.0 has no Transfer-Encoding: send Content-Length");
+			      "HTTP/1.0 does not support Transfer-Encoding: send Content-Length");
 	if (!equals_ignoring_case(&request->transfer_encoding, "chunked"))
 		return refuse(reader, (parser->flags & F_CHUNKED) != 0 ? 501 : 400,
 			      "the only supported Transfer-Encoding is chunked");
