@@ -346,15 +346,16 @@ static void log_end(const struct backup_service *service)
 	long long took_ms = (long long)(clock_monotonic_ms() - service->began_ms);
 
 	if (service->status == 0)
-		log_info("backup", "done",
+		log_info("backup", "backup finished",
 			 "path=\"%s\" position=%" PRIu64 " bytes=%" PRIu64 " ms=%lld",
 			 service->path, service->progress.position, service->progress.bytes,
 			 took_ms);
 	else if (service->status == -ECANCELED)
-		log_info("backup", "canceled", "path=\"%s\" ms=%lld", service->path, took_ms);
+		log_info("backup", "backup canceled", "path=\"%s\" ms=%lld", service->path,
+			 took_ms);
 	else
-		log_warn("backup", "failed", "path=\"%s\" reason=\"%s\" ms=%lld", service->path,
-			 service->error.message, took_ms);
+		log_warn("backup", "backup failed", "path=\"%s\" reason=\"%s\" ms=%lld",
+			 service->path, service->error.message, took_ms);
 }
 
 static void answer_fetch_failure(struct backup_service *service, struct request *request)
@@ -477,7 +478,7 @@ static void begin(struct backup_service *service, struct request *request)
 	atomic_store(&service->wanted, 0);
 	atomic_store(&service->bytes, 0);
 	request->handler = service;
-	log_info("backup", "begins", "path=\"%s\" head=%" PRIu64, service->path,
+	log_info("backup", "backup started", "path=\"%s\" head=%" PRIu64, service->path,
 		 store_head(service->node->store));
 	int failed = pthread_create(&service->thread, NULL, thread_run, service);
 

@@ -585,7 +585,7 @@ static void finish(struct catch_up *catch_up)
 	leave_peer(catch_up);
 	for (uint32_t i = 0; i < LIMIT_PULLS_IN_FLIGHT; i++)
 		buffer_close(&catch_up->slots[i].answer);
-	log_info("catch_up", "done", "position=%llu records=%llu",
+	log_info("catch_up", "catch-up finished", "position=%llu records=%llu",
 		 (unsigned long long)catch_up->manifest.position,
 		 (unsigned long long)(catch_up->manifest.position - catch_up->started_from));
 	replica_resume(catch_up->node->replica);
@@ -615,7 +615,7 @@ static void begin_fetching(struct catch_up *catch_up)
 	catch_up->reported_head = catch_up->ingested;
 	catch_up->reported_ms = clock_monotonic_ms();
 	catch_up->next_from = catch_up->ingested + 1;
-	log_info("catch_up", "begins", "head=%llu wanted=%llu",
+	log_info("catch_up", "catch-up begins", "head=%llu wanted=%llu",
 		 (unsigned long long)catch_up->ingested,
 		 (unsigned long long)catch_up->manifest.position);
 }
@@ -685,7 +685,7 @@ static void report(struct catch_up *catch_up, int64_t now)
 	catch_up->rate = (head - catch_up->reported_head) * 1000 / (uint64_t)past_ms;
 	catch_up->reported_head = head;
 	catch_up->reported_ms = now;
-	log_info("catch_up", "progress",
+	log_info("catch_up", "catch-up in progress",
 		 "head=%llu wanted=%llu percent=%llu records_per_second=%llu",
 		 (unsigned long long)head, (unsigned long long)wanted,
 		 (unsigned long long)(wanted == 0 ? 100 : head * 100 / wanted),

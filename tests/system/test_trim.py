@@ -52,7 +52,7 @@ class HolesTest(OwnCase):
     def wait_caught_up(self, node):
         """It has all records a moment before it says so."""
         deadline = time.monotonic() + 60
-        while not re.search('catch_up .*msg="done"', node.log_text()):
+        while not re.search('catch_up .*msg="catch-up finished"', node.log_text()):
             self.assertLess(time.monotonic(), deadline, node.log_text())
             time.sleep(0.1)
 
