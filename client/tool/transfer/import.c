@@ -217,7 +217,7 @@ static void tell_notes(const struct import *import)
 			      import->erased);
 	if (import->adjusted > 0)
 		tool_complain("import: %" PRIu64 " events were stored with a different \"created\" "
-						 "or version than in the file, because %s",
+			      "or version than in the file, because %s",
 			      import->adjusted,
 			      import->fields.keeps_times
 				      ? "the store had later events, or the file skips versions or "
