@@ -210,7 +210,7 @@ class AppendTest(ToolCase):
 
     def test_a_bad_batch_is_told_with_its_line(self):
         text = b'{"stream":"S","type":"T"}\n\n{"stream":"S"}\n'
-        self.bad(REFUSED, ':3: "type" is missing', "append", "--batch", self.file(text))
+        self.bad(REFUSED, ":3: \"type\" is missing", "append", "--batch", self.file(text))
         self.bad(REFUSED, "has no events", "append", "--batch", self.file(b"\n"))
 
 
@@ -405,15 +405,8 @@ class ReadTest(ToolCase):
         stream = self.new_stream()
         shown = self.event(stream, type="T\x1b[2J", data='{"n": 1}', metadata="by hand", tags='a,"b "')
         text = self.good("event", f"{stream}@1", "-o", "table").out
-        for part in (
-            r"type +T\\u001b\[2J$",
-            rf"id +{shown['id']}$",
-            r"tags +a$",
-            r'^ +"b "$',
-            r'data +\{"n": 1\}$',
-            r'metadata_text +"by hand"$',
-            r"created +20.*Z$",
-        ):
+        for part in (r"type +T\\u001b\[2J$", rf"id +{shown['id']}$", r"tags +a$", r'^ +"b "$', r'data +\{"n": 1\}$',
+                     r'metadata_text +"by hand"$', r"created +20.*Z$"):
             self.assertRegex(text, re.compile(part, re.M))
 
     def test_control_characters_do_not_reach_a_terminal(self):
@@ -424,9 +417,8 @@ class ReadTest(ToolCase):
                 with self.subTest([*command, output]):
                     result = self.good(*command, "-o", output)
                     allowed = "\n" if command[0] != "export" else "\n\x7f\x9b"  # each byte of data
-                    self.assertEqual(
-                        [one for one in result.out if ord(one) < 32 or 127 <= ord(one) < 160 if one not in allowed], []
-                    )
+                    self.assertEqual([one for one in result.out if ord(one) < 32 or 127 <= ord(one) < 160
+                                      if one not in allowed], [])
 
     def test_a_name_with_a_character_of_no_width_looks_like_no_other(self):
         kind = self.unique("K")
@@ -705,17 +697,8 @@ class LostNodesTest(Tool, OwnCase):
 
     def test_an_append_to_a_node_of_no_cluster_says_so(self):
         node = self.cluster.add(4)
-        self.bad(
-            UNREACHABLE,
-            "is not in a cluster yet",
-            "append",
-            self.new_stream(),
-            "--type",
-            "T",
-            "--timeout",
-            1000,
-            url="annal://" + node.address,
-        )
+        self.bad(UNREACHABLE, "is not in a cluster yet", "append", self.new_stream(), "--type", "T",
+                 "--timeout", 1000, url="annal://" + node.address)
 
     def test_status_asks_all_nodes_at_once(self):
         for number in (1, 2):
