@@ -46,7 +46,7 @@ static void answer_unknown_method(struct request *request, struct span method)
 
 	text_copy_printable(method, name, sizeof name);
 	if (meant != NULL && meant[0] != '$') /* those are for nodes alone */
-		snprintf(message, sizeof message, "there is no method '%s'; did you mean `%s`?",
+		snprintf(message, sizeof message, "there is no method '%s': did you mean `%s`?",
 			 name, meant);
 	else
 		snprintf(message, sizeof message, "there is no method '%s'", name);

@@ -525,8 +525,8 @@ static void refuse_loss_of_majority(struct replica *replica, uint64_t id)
 	if (silent->last_contact_ms >= 1000)
 		snprintf(since, sizeof since, " for %" PRId64 " s", silent->last_contact_ms / 1000);
 	error_set(&error, -EINVAL,
-		  "the change would leave %u of %u voters reachable, because node %" PRIu64
-		  " has not responded%s; did you mean %" PRIu64 "?",
+		  "the change would leave %u of %u voters; node %" PRIu64
+		  " has not responded%s: did you mean %" PRIu64 "?",
 		  heard, left, silent->id, since, silent->id);
 	members_refuse(&replica->members, -EINVAL, &error);
 }
