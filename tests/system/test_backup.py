@@ -268,8 +268,11 @@ class BackupTest(BackupCase):
 
     def stopped_during_backup(self, node):
         """False: the backup ended before; then it is removed, and the node runs again."""
-        pending = self.connect(node).begin("backup", {"path": self.path(), "timeout_ms": 60000})
-        node.stop()
+        connection, pid = self.connect(node), node.pid()
+        pending = connection.begin("backup", {"path": self.path(), "timeout_ms": 60000})
+        connection.call("ping")  # the backup has started
+        os.kill(pid, signal.SIGTERM)  # node.stop() starts a shell, which can take longer than the backup
+        self.until(lambda: node.pid() is None, "the node did not stop")
         try:
             pending.wait(20)
         except (RpcError, ConnectionLost):

@@ -90,15 +90,22 @@ static bool run_command(struct pulse *pulse, const char *command, uint64_t id)
 	return status == 0;
 }
 
-/* Finds a node that leads, or one that does not, and its address. False after a complaint. */
+/* Waits out an election, and finds the leader or another node. Returns false after printing an error. */
 static bool find_node(struct pulse *pulse, bool leader, uint64_t *id,
 		      char address[ANNAL_ADDRESS_BYTES])
 {
 	struct annal_cluster_status *status = memory_zeroed(1, sizeof *status);
 	bool found = false;
 
-	if (annal_cluster_status(pulse->client, status) != ANNAL_OK)
-		tool_failed(pulse->client, "bench");
+	for (int64_t end = clock_monotonic_ms() + COMMAND_MS; clock_monotonic_ms() < end;
+	     pulse_for(pulse, CALM_MS)) {
+		if (annal_cluster_status(pulse->client, status) != ANNAL_OK) {
+			tool_failed(pulse->client, "bench");
+			break;
+		}
+		if (status->leader_id > 0)
+			break;
+	}
 	for (size_t i = 0; i < status->nodes_count && status->leader_id > 0; i++) {
 		const struct annal_member *node = &status->nodes[i];
 

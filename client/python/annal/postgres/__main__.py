@@ -146,6 +146,11 @@ def run_import(connection: psycopg.Connection[Any], options: argparse.Namespace)
     return 1 if report.problems else 0
 
 
+def is_interrupt(error: BaseException | None) -> bool:
+    """Ctrl-C can reach psycopg while it opens or closes a transaction, and its cleanup then raises another error."""
+    return error is not None and (isinstance(error, KeyboardInterrupt) or is_interrupt(error.__context__))
+
+
 def run_export(connection: psycopg.Connection[Any], options: argparse.Namespace) -> int:
     from ._out import Exporter
 
@@ -168,10 +173,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         with connect_to_postgres(options.database) as connection:
             return (run_import if options.command == "import" else run_export)(connection, options)
-    except (Failure, AnnalError, psycopg.Error, OSError) as error:
-        say(str(error).strip())
-        return 1
-    except KeyboardInterrupt:
+    except (Failure, AnnalError, psycopg.Error, OSError, KeyboardInterrupt) as error:
+        if not is_interrupt(error):
+            say(str(error).strip())
+            return 1
         say("interrupted: run the same command again to resume")
         return 130
 
