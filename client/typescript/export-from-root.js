@@ -6,6 +6,7 @@
  */
 
 const { writeFileSync } = require("node:fs");
+const { dirname } = require("node:path");
 const { main, types, exports: entries, typesVersions } = require("./package.json");
 
 const root = require.resolve("../../package.json");
@@ -13,4 +14,7 @@ const moved = JSON.stringify({ main, types, exports: entries, typesVersions }).r
   "dist/",
   "client/typescript/dist/",
 );
-writeFileSync(root, `${JSON.stringify({ ...require(root), ...JSON.parse(moved) }, null, 2)}\n`);
+// `npm install` in a clone runs this too. For a Git URL it runs again, when the clone is packed.
+const { npm_lifecycle_event: script, npm_command: command, npm_config_local_prefix: project } = process.env;
+const isInClone = script === "prepare" && ["install", "ci"].includes(command) && project === dirname(root);
+if (!isInClone) writeFileSync(root, `${JSON.stringify({ ...require(root), ...JSON.parse(moved) }, null, 2)}\n`);

@@ -77,6 +77,11 @@ function isHere(host: string): boolean {
   return /^127(\.\d+){1,3}$/.test(host) || host === "::1" || host === "localhost";
 }
 
+/** Returns true if a connection to `node` would send a password or token to another machine without TLS. */
+export function exposesSecret({ greeting, trust }: Address, node: string): boolean {
+  return !trust && Boolean(greeting.password || greeting.token) && !isHere(splitNode(node)[0]);
+}
+
 /** Errors end up in logs, so they never show what stands before an @. */
 function withoutLogin(place: string): string {
   return place.includes("@") ? `...${place.slice(place.lastIndexOf("@") + 1)}` : place;

@@ -13,7 +13,7 @@ import { inspect } from "node:util";
 import { Claim } from "./claim.js";
 import type { Client } from "./client.js";
 import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js";
-import { type Batch, checkpointToWire, type StoredEvent } from "./events.js";
+import { type Batch, checkpointToWire, type NewCheckpoint, type StoredEvent } from "./events.js";
 import { checkEncodable } from "./options.js";
 import { type Query, queryToWire } from "./query.js";
 import type { Requests } from "./requests.js";
@@ -25,6 +25,7 @@ const STORE_MS = 1000; // the interval between checkpoints while the consumer is
 const FINISH_MS = 1000; // the timeout of the last checkpoint, and how long close() waits for a handler
 const UNAVAILABLE_MS = 200; // the pause after a call that no node answered
 const BACKOFF_MS = [100, 30_000] as const; // the first and the longest pause before a retry
+const LOST = "lost its claim, and waits to acquire it again";
 const ACTIONS: readonly unknown[] = ["stop", "retry", "skip"];
 
 /** "stop" ends this consumer, "retry" tries again with exponential backoff, and "skip" continues after the event. */
@@ -89,8 +90,8 @@ export abstract class Consumer {
   /** Handles a batch, and advances `done` past its events. */
   protected abstract take(batch: Batch): Promise<void>;
 
-  /** Handles the rejection of a checkpoint at `wanted`. Returns the epoch to try again with, or nothing to drop it. */
-  protected abstract resolve(conflict: CheckpointConflict, wanted: number): number | undefined;
+  /** Handles the rejection of a checkpoint at `wanted`. Returns whether it still has to be stored. */
+  protected abstract resolve(conflict: CheckpointConflict, wanted: number): boolean;
 
   /** Whether take() also receives lifecycle notifications. */
   protected abstract readonly life: boolean;
@@ -127,6 +128,8 @@ export abstract class Consumer {
       await this.persist(() => this.prepare());
       while (!(await this.persist(() => this.claim.acquire()))) await this.pause(Claim.ttlMs / 10);
       const checkpoint = await this.readCheckpoint();
+      // A higher epoch may be that of an instance that has taken over meanwhile.
+      if (checkpoint.epoch > this.claim.epoch && !(await this.persist(() => this.claim.acquire()))) return;
       this.done = this.stored = checkpoint.position;
       this.epoch = Math.max(this.claim.epoch, checkpoint.epoch);
       this.store = this.requests.machine.store;
@@ -185,7 +188,7 @@ export abstract class Consumer {
   /** Stores the progress and releases the claim, unless the cluster is unavailable. Never throws. */
   async finish(): Promise<void> {
     try {
-      if (this.done > this.stored) await this.putCheckpoint(FINISH_MS);
+      if (this.done > this.stored) await this.putCheckpoint({ isLast: true });
     } catch (error) {
       const expected = error instanceof Interrupted || error instanceof Closed;
       if (!expected) this.warn(`could not store its checkpoint at ${this.done}: ${reasonOf(error)}`);
@@ -244,9 +247,9 @@ export abstract class Consumer {
     this.claim.renewed = undefined;
     if (renewed && !this.stopping) await this.verify(renewed.position);
     if (this.stopping) throw new Interrupted();
+    if (this.claim.lost) await this.storeProgress(); // which may regain the claim
     if (this.claim.lost) {
-      await this.storeProgress();
-      this.warn("lost its claim and is waiting to acquire it again");
+      this.warn(LOST);
       throw new Interrupted();
     }
   }
@@ -281,28 +284,43 @@ export abstract class Consumer {
     if (this.done > this.stored) await this.persist(() => this.putCheckpoint());
   }
 
-  protected async putCheckpoint(timeoutMs?: number): Promise<void> {
+  /** The last checkpoint before the consumer ends has a short timeout, and does not wait for the claim. */
+  protected async putCheckpoint({ isLast = false } = {}): Promise<void> {
     const position = this.done;
-    await this.writeCheckpoint(position, async (checkpoint) => {
-      const how = { toLeader: true, store: this.store };
+    const put = async (checkpoint: NewCheckpoint) => {
+      const [timeoutMs, how] = [isLast ? FINISH_MS : undefined, { toLeader: true, store: this.store }];
       await this.requests.send("checkpoint_put", checkpointToWire(checkpoint), { timeoutMs }, how);
       return position;
-    });
+    };
+    await this.writeCheckpoint(position, put, isLast);
   }
 
-  /** Calls `write`, which stores the checkpoint and returns its position, and handles a conflict. */
+  /**
+   * Calls `write`, which stores the checkpoint and returns its position, and handles conflicts.
+   *
+   * If the claim was lost, the finished work is kept until the claim is regained or the new holder has passed it.
+   * Otherwise, instances whose handler blocks the event loop would take the claim from each other forever.
+   */
   protected async writeCheckpoint(
     position: number,
-    write: (checkpoint: { consumer: string; position: number; epoch: number; ifPosition: number }) => Promise<number>,
+    write: (checkpoint: NewCheckpoint) => Promise<number>,
+    isLast = false,
   ): Promise<void> {
-    for (let epoch: number | undefined = this.epoch; epoch !== undefined; ) {
+    for (let hasWarned = false; ; ) {
       try {
-        this.stored = await write({ consumer: this.name, position, epoch, ifPosition: this.stored });
+        this.stored = await write({ consumer: this.name, position, epoch: this.epoch, ifPosition: this.stored });
         break;
       } catch (error) {
         if (!(error instanceof CheckpointConflict)) throw error;
-        if (error.epoch > this.epoch) this.claim.lost = true;
-        epoch = this.resolve(error, position);
+        const isFenced = error.epoch > this.epoch;
+        this.claim.lost ||= isFenced;
+        if (!this.resolve(error, position)) break;
+        if (!isFenced) continue;
+        if (isLast) throw new Interrupted();
+        if (!hasWarned) this.warn(LOST);
+        hasWarned = true;
+        if (await this.persist(() => this.claim.acquire())) this.epoch = Math.max(this.claim.epoch, error.epoch);
+        else await this.pause(Claim.ttlMs / 10);
       }
     }
     this.storeAt = this.requests.io.now() + STORE_MS;
@@ -322,7 +340,7 @@ export abstract class Consumer {
 
   /** Applies the failure policy. Returns "skip", or "retry" after the backoff. Throws Fatal to stop. */
   protected async failed(error: unknown, event: StoredEvent | undefined, attempt: number): Promise<FailureAction> {
-    if (error instanceof Interrupted) throw error;
+    if (error instanceof Interrupted || error instanceof Fatal) throw error;
     if (error instanceof Closed && this.stopping) throw new Interrupted();
     const where = event
       ? ` on ${event.type} at position ${event.position} (stream ${event.stream}, version ${event.version})`

@@ -140,13 +140,27 @@ function normalized(value: unknown): unknown {
   return Object.fromEntries(defined.map(([name, part]) => [name, normalized(part)]));
 }
 
+/** Counts the references to mutable objects that are also referenced elsewhere in the value. */
+function sharedReferences(value: unknown, seen = new Set<object>()): number {
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return 0;
+  if (seen.has(value)) return Object.isFrozen(value) ? 0 : 1;
+  seen.add(value);
+  const parts = value instanceof Map || value instanceof Set ? [...value.values()] : Object.values(value);
+  return parts.reduce((sum: number, part) => sum + sharedReferences(part, seen), 0);
+}
+
 /** Returns the bytes of a snapshot that decodes to exactly this state, or null to skip it. Throws a TypeError. */
 async function encodeSnapshot(stream: string, state: unknown, codec: Codec | undefined): Promise<Uint8Array | null> {
   let problem = "it changes when it is encoded and decoded";
   try {
     const bytes = encode(codec, state);
     const decoded = await decodeBytes(codec, bytes, "the encoded state");
-    if (isDeepStrictEqual(decoded, state)) return bytes;
+    if (isDeepStrictEqual(decoded, state)) {
+      // A fold that modifies a shared object would change only one of its copies after the snapshot is loaded.
+      if (sharedReferences(state) <= sharedReferences(decoded)) return bytes;
+      warn(`not storing a snapshot of '${stream}': its state contains the same object twice; copy or freeze it`);
+      return null;
+    }
     if (isDeepStrictEqual(decoded, normalized(state))) {
       // Such states are common and rarely affect a decision, so they do not fail the call.
       warn(`not storing a snapshot of '${stream}': its state has an undefined property or -0; use null or 0 instead`);

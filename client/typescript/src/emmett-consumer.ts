@@ -19,6 +19,7 @@ import type {
 } from "@event-driven-io/emmett";
 import type { Client } from "./client.js";
 import { Interrupted } from "./consumer.js";
+import { AccessDenied, CheckpointConflict } from "./errors.js";
 import type { StoredEvent } from "./events.js";
 import { newId } from "./ids.js";
 import { refuseUnknown } from "./options.js";
@@ -129,6 +130,29 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
     return isDefault ? id : `${id}:${partition}:${version}`;
   }
 
+  /**
+   * Earlier clients stored the checkpoint of every partition and version under the processor's ID. The first processor
+   * with that ID that this client runs takes it over. A marker records this, so that later ones start on their own.
+   */
+  private async adoptCheckpoint(id: string, name: string): Promise<void> {
+    const { client } = this.context;
+    const get = (consumer: string) => client.checkpointGet(consumer, { consistency: "linearizable" });
+    const marker = `${id}:upgraded`;
+    try {
+      const shared = await get(id);
+      if ((name !== id && !shared) || (await get(marker))) return;
+      const isInUse = [...this.durable.values()].some((other) => other.name === id);
+      if (shared && !isInUse && !(await get(name))) {
+        await client.checkpointPut(name, shared.position, { ifPosition: 0 });
+        warn(`processor '${name}' continues from the checkpoint '${id}', which you can delete after the upgrade`);
+      }
+      await client.checkpointPut(marker, Number.MAX_SAFE_INTEGER); // at this position, it never shows a lag
+    } catch (error) {
+      // Another instance was first, or the account may use only its processor's checkpoint.
+      if (!(error instanceof CheckpointConflict || error instanceof AccessDenied)) throw error;
+    }
+  }
+
   private add(processor: AnyProcessor, types: readonly string[] | undefined, identity: Identity): AnyProcessor {
     const name = this.checkpointName(processor.id, identity);
     if (this.processors.some((other) => (this.durable.get(other)?.name ?? other.id) === name)) {
@@ -154,7 +178,8 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
       replayed = event.position;
       if (result?.type === "STOP") runner.stop();
     };
-    const runner = new Process(client, name, narrow(this.query, types), handle, { storeEach: true, begin });
+    const prepare = () => this.adoptCheckpoint(processor.id, name);
+    const runner = new Process(client, name, narrow(this.query, types), handle, { storeEach: true, prepare, begin });
     this.durable.set(processor, runner);
     this.processors.push(processor);
     return processor;

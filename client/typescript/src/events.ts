@@ -41,7 +41,7 @@ export interface EventOf<Type extends string, Data> {
   /** The event's version in its stream: 1, 2, 3, … */
   readonly version: number;
   readonly created: Date;
-  /** The timestamp, in nanoseconds since the Unix epoch. */
+  /** The timestamp, in nanoseconds since the Unix epoch. Copies omit it, so that they can be written as JSON. */
   readonly createdNs: bigint;
   readonly id: string;
   readonly stream: string;

@@ -14,7 +14,7 @@
  * link in `changed` what the link says: open it, send `out`, close it, read on or not. Times are milliseconds.
  */
 
-import { type Address, splitNode } from "./address.js";
+import { type Address, exposesSecret, splitNode } from "./address.js";
 import {
   type AnnalError,
   Closed,
@@ -80,6 +80,10 @@ export class Machine {
     readonly warn: (message: string) => void = () => {},
   ) {
     for (const node of address.nodes) this.addNode(node);
+    // Credentials before the @ are rejected instead. Those in options have always been accepted.
+    if (address.nodes.some((node) => exposesSecret(address, node))) {
+      warn("the URL's password or token is sent without encryption: start the URL with annals://");
+    }
   }
 
   // ---- links ----
@@ -152,7 +156,8 @@ export class Machine {
       return;
     }
     const known = this.nodes.find((node) => node.address === address);
-    const node = known ?? (this.address.follow ? this.addNode(address) : null);
+    const mayFollow = this.address.follow && !exposesSecret(this.address, address);
+    const node = known ?? (mayFollow ? this.addNode(address) : null);
     if (node) this.leader = node;
   }
 
@@ -268,7 +273,7 @@ export class Machine {
       call.fail(new Unsupported(text));
       return;
     }
-    if (call.store && call.store !== this.store) {
+    if (call.store && call.store !== node.store) {
       call.fail(new OtherStore("the store was restored or recreated, so the request was not sent"));
       return;
     }

@@ -91,6 +91,8 @@ export class Node implements Owner {
   link: Link | null = null;
   greeted = false;
   features: ReadonlySet<unknown> = new Set();
+  /** Its cluster ID. During a restore, nodes of both stores can be reachable. */
+  store = "";
   version = "";
   messageBytesMax = MESSAGE_BYTES_MAX;
   inFlight = new Map<number, Call>();
@@ -135,6 +137,7 @@ export class Node implements Owner {
       return;
     }
     this.machine.noteStore(answer.cluster_id);
+    this.store = this.machine.store;
     this.greeted = true;
     this.failures = 0;
     this.problem = "";

@@ -26,6 +26,8 @@ export interface ProcessOptions<Event = StoredEvent> extends ConsumerOptions<Eve
 interface AdapterOptions extends ProcessOptions {
   /** Stores the checkpoint after every event. */
   storeEach?: boolean;
+  /** Runs before each attempt to acquire the claim. */
+  prepare?: () => Promise<void>;
   /** Returns the position to continue after, given the stored one. It is called whenever the claim is acquired. */
   begin?: (stored: number) => Promise<number>;
 }
@@ -61,6 +63,7 @@ export class Process extends Consumer {
   /** Acquiring a claim creates a checkpoint, so the starting position must be stored before. */
   protected override async prepare(): Promise<void> {
     const { client, name } = this;
+    await this.options.prepare?.();
     if (this.options.start !== "end" || (await client.checkpointGet(name, { consistency: "linearizable" }))) return;
     await client.checkpointPut(name, await client.head(), { ifPosition: 0 }).catch((error) => {
       if (!(error instanceof CheckpointConflict)) throw error; // otherwise another instance was first
@@ -122,13 +125,10 @@ export class Process extends Consumer {
     }
   }
 
-  protected resolve({ position, epoch }: CheckpointConflict, wanted: number): number | undefined {
+  protected resolve({ position }: CheckpointConflict, wanted: number): boolean {
     if (position < this.stored) this.moved(position);
     this.stored = position;
     this.done = Math.max(this.done, position);
-    if (position >= wanted) return undefined; // another instance was ahead, or an earlier attempt has succeeded
-    // The work is finished, and the position alone prevents duplicates, so it is stored even under another holder's
-    // epoch. Otherwise, instances whose handler blocks the event loop would take the claim from each other forever.
-    return Math.max(epoch, this.epoch);
+    return position < wanted; // otherwise another instance was ahead, or an earlier attempt has succeeded
   }
 }

@@ -13,6 +13,7 @@ import type { Batch, Life, StoredEvent } from "./events.js";
 import { type Query, withinStream } from "./query.js";
 import { reasonOf } from "./warnings.js";
 
+const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
 const METHODS = ["transaction", "load", "save", "apply", "forget", "reset"] as const;
 
 /** A read model in your database. The methods may be asynchronous, and their calls never overlap. */
@@ -62,11 +63,18 @@ export class ReadModelConsumer extends Consumer {
   private transaction<Result>(work: (transaction: unknown) => Promise<Result>): Promise<Result> {
     const run = async () => {
       let outcome: Promise<Result> | undefined;
-      await this.model.transaction(async (transaction) => {
-        outcome = work(transaction);
-        await outcome;
+      let hasEnded = false;
+      await this.model.transaction((transaction) => {
+        hasEnded = false;
+        outcome = work(transaction).finally(() => {
+          hasEnded = true;
+        });
+        const ended = outcome.then(() => {});
+        ended.catch(() => {}); // transaction() may ignore this promise
+        return ended;
       });
-      if (!outcome) throw new TypeError(`transaction() of read model '${this.name}' must call and await its argument`);
+      if (!outcome || !hasEnded)
+        throw new TypeError(`transaction() of read model '${this.name}' must call and await its argument`);
       return outcome; // rejects even if transaction() has swallowed the error
     };
     const result = this.lastTransaction.then(run);
@@ -82,10 +90,18 @@ export class ReadModelConsumer extends Consumer {
     );
   }
 
-  /** Replaces the bookmark `old` and runs `work`, in one transaction. Returns false if the bookmark has changed. */
-  private async replace(old: string, bookmark: string, work: (transaction: unknown) => unknown): Promise<boolean> {
+  /**
+   * Replaces the bookmark `old`, or else the current one, and runs `work`, in one transaction. Returns false if the
+   * bookmark has changed.
+   */
+  private async replace(
+    old: string | null,
+    bookmark: string,
+    work: (transaction: unknown) => unknown,
+  ): Promise<boolean> {
     try {
       await this.transaction(async (transaction) => {
+        old ??= await this.load(transaction);
         if (!(await this.model.save(transaction, old, bookmark))) throw new BookmarkChanged();
         await work(transaction);
       });
@@ -101,11 +117,38 @@ export class ReadModelConsumer extends Consumer {
     );
   }
 
-  /** Runs `work`, and moves the bookmark to `position`. Starts over if someone else has changed the bookmark. */
+  /**
+   * Runs `work`, and moves the bookmark to `position`, or to an earlier position that `work` returns. Starts over if
+   * someone else has changed the bookmark.
+   */
   private async commit(position: number, work: (transaction: unknown) => unknown): Promise<void> {
-    const bookmark = `${this.store || this.requests.machine.store}:${this.epoch}:${position}`;
-    if (!(await this.replace(this.bookmark, bookmark, work))) this.startOver();
-    [this.bookmark, this.done] = [bookmark, position];
+    const at = (place: number) => `${this.store || this.requests.machine.store}:${this.epoch}:${place}`;
+    let reached = position;
+    let hasFailed = false;
+    const isReplaced = await this.replace(this.bookmark, at(position), async (transaction) => {
+      hasFailed = true;
+      reached = ((await work(transaction)) as number | undefined) ?? position;
+      if (reached < position && !(await this.model.save(transaction, at(position), at(reached)))) {
+        throw new BookmarkChanged();
+      }
+      hasFailed = false;
+    }).catch(async (error) => {
+      if (hasFailed) await this.checkRolledBack(at(position));
+      throw error;
+    });
+    if (!isReplaced) {
+      this.warn("starts over, because its bookmark is not the one that it last saved");
+      this.startOver();
+    }
+    [this.bookmark, this.done] = [at(reached), reached];
+  }
+
+  /** Stops if a failed transaction was committed, because its bookmark then covers events that were not applied. */
+  private async checkRolledBack(bookmark: string): Promise<void> {
+    const found = await this.transaction((transaction) => this.load(transaction)).catch(() => this.bookmark);
+    if (found !== bookmark || found === this.bookmark) return;
+    const fix = `make it roll back, and then call rebuild("${this.name}")`;
+    this.giveUp(new TypeError(`transaction() of read model '${this.name}' committed after an error: ${fix}`));
   }
 
   private startOver(): never {
@@ -155,22 +198,38 @@ export class ReadModelConsumer extends Consumer {
 
   protected async take({ events, life, position }: Batch): Promise<void> {
     if (life) return this.takeLife(life, position);
-    if (events.length > 1) {
-      try {
-        return await this.commit(position, async (transaction) => {
-          for (const event of events) await this.model.apply(transaction, event);
-        });
-      } catch (error) {
-        if (error instanceof Interrupted) throw error;
-        // The batch is repeated with one transaction per event, which isolates the failure and reports it.
-      }
+    const rest = () => events.filter((event) => event.position > this.done);
+    while (rest().length > 1 && (await this.applyTogether(rest(), position))) {
+      if (position === this.done) return;
+      await this.storeProgress();
+      await this.checkIn();
     }
-    for (const event of events) {
+    // After a failure, one transaction per event isolates it and reports it.
+    for (const event of rest()) {
       await this.checkIn();
       await this.advance(event === events.at(-1) ? position : event.position, (_, apply) => apply(event));
       if (this.isCheckpointDue()) await this.storeProgress();
     }
     if (position > this.done) await this.advance(position, () => {});
+  }
+
+  /** Applies the events, or as many as time permits, in one transaction. Returns false if it has failed. */
+  private async applyTogether(events: readonly StoredEvent[], position: number): Promise<boolean> {
+    const { io } = this.requests;
+    try {
+      await this.commit(position, async (transaction) => {
+        const until = io.now() + TRANSACTION_MS;
+        for (const event of events) {
+          await this.model.apply(transaction, event);
+          if (this.stopping || io.now() >= until) return event.position;
+        }
+        return position;
+      });
+      return true;
+    } catch (error) {
+      if (error instanceof Interrupted || error instanceof Fatal) throw error;
+      return false;
+    }
   }
 
   private async takeLife(life: Life, position: number): Promise<void> {
@@ -212,14 +271,14 @@ export class ReadModelConsumer extends Consumer {
     await super.verify(position);
   }
 
-  protected resolve(conflict: CheckpointConflict, wanted: number): undefined {
+  protected resolve(conflict: CheckpointConflict, wanted: number): boolean {
     if (conflict.position !== wanted) this.startOver();
     this.stored = wanted; // an earlier attempt has succeeded
+    return false;
   }
 
   async rebuild(): Promise<void> {
-    const load = () => this.transaction((transaction) => this.load(transaction));
-    while (!(await this.replace(await load(), "", (transaction) => this.model.reset(transaction))));
+    while (!(await this.replace(null, "", (transaction) => this.model.reset(transaction))));
     try {
       const checkpoint = await this.client.checkpointGet(this.name, { consistency: "linearizable" });
       if (checkpoint) await this.client.checkpointPut(this.name, 0, { epoch: checkpoint.epoch });

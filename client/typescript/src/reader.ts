@@ -14,14 +14,14 @@ import { NOT_JSON, notJson, parseJson } from "./payload.js";
 type Upcaster = (data: unknown) => unknown;
 
 /**
- * Every field is an own property, so copies are complete. The methods are inherited, because defining them on each
- * object as non-enumerable properties would cost a subscription a tenth of its throughput.
+ * The fields are own properties, so copies have them. `createdNs` is inherited, because JSON.stringify() would reject a
+ * copy with a bigint. So are the methods: non-enumerable own properties would cost a tenth of the read throughput.
  */
 class Event implements EventOf<string, unknown> {
   readonly position: number;
   readonly version: number;
   readonly created: Date;
-  readonly createdNs: bigint;
+  readonly #createdNs: bigint;
   readonly id: string;
   readonly stream: string;
   readonly category: string;
@@ -37,7 +37,7 @@ class Event implements EventOf<string, unknown> {
     this.position = exact(raw[0], "the position");
     this.version = exact(raw[1], "the version");
     this.created = new Date(createdMs);
-    this.createdNs = createdNs;
+    this.#createdNs = createdNs;
     this.id = idFromBytes(raw[3]);
     this.stream = raw[4];
     this.category = category;
@@ -48,6 +48,10 @@ class Event implements EventOf<string, unknown> {
     this.metadataBytes = raw[7];
     this.tags = raw[8];
     this.erased = erased;
+  }
+
+  get createdNs(): bigint {
+    return this.#createdNs;
   }
 
   toString(): string {

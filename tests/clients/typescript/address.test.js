@@ -27,6 +27,20 @@ it("errors show no secrets", () => {
   assert.deepEqual(parseAddress("annal://db1:7001?user=a@b").greeting, { user: "a@b" });
 });
 
+it("credentials do not follow a leader on another machine without TLS, and a warning reports exposed ones", () => {
+  const warnings = [];
+  const machineOf = (url) =>
+    new (inside("machine.js").Machine)(parseAddress(url), undefined, (text) => warnings.push(text));
+  const counts = ["annal://127.0.0.1:7001", "annals://t@127.0.0.1:7001", "annal://t@127.0.0.1:7001"].map((url) => {
+    const machine = machineOf(url);
+    machine.learnLeader("db2:7001");
+    return machine.nodes.length;
+  });
+  assert.deepEqual([counts, warnings.length], [[2, 2, 1], 0]);
+  machineOf("annal://db1:7001?token=t");
+  assert.equal(warnings.length, 1);
+});
+
 it("blanks and quotes around it are no part of it", () => {
   for (const url of [" annal://a:1, b:2\n", '"annal://a:1,b:2"', "' annal://a:1 ,b:2'"]) {
     assert.deepEqual(parseAddress(url).nodes, ["a:1", "b:2"], url);

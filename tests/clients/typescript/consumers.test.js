@@ -68,6 +68,36 @@ describe("a process", () => {
     assert.equal(await checkpoint(), last - 1);
   });
 
+  it("keeps its result, but does not store it, while another instance holds the claim", async () => {
+    const { store, name } = test;
+    const output = { stream: `Out-${name}`, type: "T" };
+    const other = { consumer: name, holder: "other" };
+    const takeOver = async () => {
+      const { epoch } = await store.checkpointGet(name, { consistency: "linearizable" });
+      await store.checkpointPut(name, 0, { epoch: epoch + 1 }); // ends the current claim
+      await store.append({ stream: `Filler-${name}`, type: "T" });
+      await store.call("claim", { ...other, ttl_ms: 60_000 }, { write: true });
+    };
+    let calls = 0;
+    store.process(name, query(), async () => {
+      calls++;
+      await until(() =>
+        takeOver().then(
+          () => true,
+          () => false,
+        ),
+      );
+      return output;
+    });
+    const last = await test.put([1]);
+    store.run();
+    await until(() => test.warnings.length > 0);
+    assert.deepEqual(await all(store.read(output.stream)), []);
+    await store.call("release", other, { write: true });
+    await store.checkpointWait(name, last);
+    assert.deepEqual([calls, (await all(store.read(output.stream))).length], [1, 1]);
+  });
+
   it("makes progress if its handler blocks the event loop for longer than the claim lasts", async (context) => {
     const program = `
       require("${__dirname}/simulated.js").inside("claim.js").Claim.ttlMs = 300;
@@ -225,6 +255,43 @@ describe("a read model", () => {
     await worker.rebuild(test.name);
     worker.run();
     await reaches(model, [1]);
+  });
+
+  it("commits the part of a batch that it has applied when it is stopped", async () => {
+    await test.put([1, 2, 3, 4]);
+    const model = new Model();
+    const { worker, running } = start(model);
+    model.failOn = (data) => data === 2 && worker.stop();
+    await running;
+    assert.deepEqual(model.values, [1, 2]);
+    start(model);
+    await reaches(model, [1, 2, 3, 4]);
+  });
+
+  it("stops if transaction() commits after an error", async () => {
+    await test.put([1, 2, 3]);
+    const model = Object.assign(new Model(), { failOn: (data) => data === 2 });
+    model.transaction = (work) => work(model.state).catch(() => {});
+    await assert.rejects(start(model, { onError: "retry" }).running, TypeError);
+  });
+
+  it("stops if transaction() does not wait for its work", async () => {
+    const model = new Model();
+    model.transaction = async (work) => void work(model.state);
+    await assert.rejects(start(model).running, TypeError);
+  });
+
+  it("can be rebuilt while its bookmark keeps changing, or is invalid", async () => {
+    const model = new Model();
+    let changes = 0;
+    model.transaction = (work) => {
+      assert(changes < 10);
+      model.state.bookmark = `invalid ${changes++}`;
+      return Model.prototype.transaction.call(model, work);
+    };
+    test.store.readModel(test.name, query(), model);
+    await test.store.rebuild(test.name);
+    assert.equal(model.state.bookmark, "");
   });
 
   it("reports a save() that never succeeds", async () => {

@@ -104,20 +104,20 @@ describe("a node that knows", () => {
     assert.deepEqual(server.params("append")[0].checkpoint, { consumer: "p", position: 1, epoch: 7, if_position: 0 });
   });
 
-  it("claims lets a process that lost its claim store the finished work, and then wait", async () => {
-    await begin({ claims: [7, null], epoch: 8 });
-    server.claim = function () {
-      if (this.params("claim").length > 1) store.stop();
-      return Server.prototype.claim.call(this);
+  it("claims makes a process regain a lost claim before it stores the finished work", async () => {
+    await begin({ claims: [7, null, 9], epoch: 8 });
+    let handled = 0;
+    store.process("p", {}, () => {
+      handled++;
+      return { stream: "Out-1", type: "Answered" };
+    });
+    server.append = function (params) {
+      if (params.checkpoint.epoch === 9) store.stop();
+      return Server.prototype.append.call(this, params);
     };
-    await process(2);
-    assert.deepEqual(
-      server.params("append").map(({ checkpoint }) => [checkpoint.epoch, checkpoint.if_position]),
-      [
-        [7, 0],
-        [8, 0],
-      ],
-    );
+    await store.run();
+    const epochs = new Set(server.params("append").map(({ checkpoint }) => checkpoint.epoch));
+    assert.deepEqual([handled, ...epochs], [1, 7, 9]);
   });
 
   it("no claims leaves it to the checkpoint", async () => {

@@ -17,13 +17,13 @@ describe("events and results", () => {
   it("can be copied and sent as JSON", async () => {
     const appended = await test.store.append(event({ total: 3 }, { metadata: { by: "me" } }));
     const [read] = await stored();
-    const fields =
-      "position version created createdNs id stream category type data dataBytes metadata metadataBytes tags erased";
+    const fields = "position version created id stream category type data dataBytes metadata metadataBytes tags erased";
     assert.deepEqual({ ...read }, Object.fromEntries(fields.split(" ").map((name) => [name, read[name]])));
     assert.deepEqual(
       [structuredClone(read).data, JSON.parse(JSON.stringify(read)).metadata],
       [read.data, read.metadata],
     );
+    assert.deepEqual(JSON.parse(JSON.stringify({ ...read, more: 1 })).data, read.data);
     await test.store.erase({ positions: [appended.position] });
     const results = [appended, await test.store.streamInfo(test.stream), ...(await test.store.erasures({ limit: 1 }))];
     for (const result of results) assert.equal(JSON.parse(JSON.stringify(result)).createdNs, String(result.createdNs));
@@ -151,6 +151,28 @@ describe("a snapshot", () => {
       );
     }
     assert.deepEqual([(await stored()).length, (await test.store.snapshotGet(test.stream)).data], [3, [1, 2]]);
+  });
+
+  it("never splits an object that the state contains twice", async () => {
+    const fold = (state, { data }) => {
+      if (state === null)
+        return Object.fromEntries(
+          Array(2)
+            .fill([])
+            .map((sold, index) => [index, sold]),
+        );
+      state[0].push(data);
+      return state;
+    };
+    await test.put([1]);
+    const seen = [];
+    for (const seat of [2, 3]) {
+      await test.store.update(test.stream, { initial: null, fold, snapshotEvery: 1 }, (state) => {
+        seen.push(state[1]);
+        return event(seat);
+      });
+    }
+    assert.deepEqual(seen, [[], [2]]);
   });
 
   it("that cannot be read or stored does not fail the update", async () => {

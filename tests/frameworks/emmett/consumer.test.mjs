@@ -167,6 +167,14 @@ describe("a reactor", () => {
     }
   });
 
+  it("takes over the checkpoint that an earlier client stored under its ID, once", async () => {
+    const { lastEventGlobalPosition } = await store.appendToStream(stream, readings(1));
+    await client.checkpointPut(category, Number(lastEventGlobalPosition));
+    await store.appendToStream(stream, readings(5));
+    assert.deepEqual(await react({ version: 2, stopAfter }), [5]);
+    assert.deepEqual(await react({ version: 3, stopAfter }), [1, 5]);
+  });
+
   it("calls its hooks around the events", async () => {
     await store.appendToStream(stream, readings(5));
     const calls = [];
