@@ -18,8 +18,8 @@ bool call_may_block(struct annal_client *client)
 	if (!client->calling_back)
 		return true;
 	client_fail(client, ANNAL_MISUSE,
-		    "a blocking function was called from a callback; use the asynchronous function "
-		    "instead");
+		    "cannot call a blocking function from a callback; use the asynchronous "
+		    "function instead");
 	return false;
 }
 

@@ -21,7 +21,7 @@ enum annal_code annal_checkpoint_put(struct annal_client *client,
 
 	if (checkpoint->consumer == NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the checkpoint does not specify a consumer name");
+				   "invalid checkpoint: a consumer name is required");
 	struct call *call = call_new_write(client, idempotent);
 
 	if (call == NULL)

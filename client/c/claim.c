@@ -7,8 +7,8 @@ static struct call *begin(struct annal_client *client, const char *method, const
 			  const char *holder, uint32_t pairs)
 {
 	if (consumer == NULL || holder == NULL) {
-		client_fail(client, ANNAL_INVALID_ARGUMENT, "%s: consumer and holder are required",
-			    method);
+		client_fail(client, ANNAL_INVALID_ARGUMENT,
+			    "%s: a consumer name and a holder name are required", method);
 		return NULL;
 	}
 	/* Done twice, it is renewed. */
@@ -65,7 +65,7 @@ enum annal_code annal_checkpoint_advance(struct annal_client *client,
 
 	if (checkpoint->consumer == NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the checkpoint does not specify a consumer name");
+				   "invalid checkpoint: a consumer name is required");
 	struct call *call = call_new_write(client, true);
 
 	if (call == NULL)

@@ -38,8 +38,8 @@ enum annal_code annal_call(struct annal_client *client, enum annal_target target
 	    !wire_generic(&call->request, method, decode_span(params), &timeout_ms)) {
 		call_abandon(client, call);
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "params must be a single MessagePack map, and the method name "
-				   "must be at most %u bytes long",
+				   "invalid request: params must be a single MessagePack map, and "
+				   "the method name must be at most %u bytes long",
 				   LIMIT_METHOD_NAME_BYTES);
 	}
 	enum annal_code code = call_run(client, call, timeout_ms, &answer);

@@ -239,7 +239,7 @@ enum annal_code annal_update(struct annal_client *client, const char *stream,
 {
 	if (stream == NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "annal_update requires a stream");
+				   "annal_update requires a stream name");
 	return decide(
 		(struct decision){.client = client, .stream = stream, .timeout_ms = timeout_ms},
 		decide_now, arg, result);

@@ -307,19 +307,21 @@ int link_next(struct link *link, struct span *message, struct error *error)
 		begin_message(link);
 		return 1;
 	case MP_SCAN_INVALID:
-		return error_set(
-			error, -EPROTO,
-			"the response is not MessagePack; check that this is an annal node");
+		return error_set(error, -EPROTO,
+				 "the response is not MessagePack; check that the address belongs "
+				 "to an annal node");
 	case MP_SCAN_TOO_DEEP:
-		return error_set(error, -EPROTO, "a response is nested deeper than %u levels",
+		return error_set(error, -EPROTO,
+				 "invalid response: values are nested deeper than %u levels",
 				 LIMIT_DEPTH);
 	case MP_SCAN_TOO_MANY:
-		return error_set(error, -EPROTO, "a response has more than %u values",
+		return error_set(error, -EPROTO,
+				 "invalid response: the message contains more than %u values",
 				 LIMIT_TREE_VALUES);
 	case MP_SCAN_TOO_LONG:
 		break;
 	}
-	return error_set(error, -EPROTO, "a response is longer than %llu bytes",
+	return error_set(error, -EPROTO, "invalid response: the message is longer than %llu bytes",
 			 (unsigned long long)MESSAGE_BYTES);
 }
 

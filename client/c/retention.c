@@ -11,7 +11,7 @@ static bool check_whose(struct annal_client *client, const char *method, const c
 	if ((stream == NULL) != (category == NULL))
 		return true;
 	client_fail(client, ANNAL_INVALID_ARGUMENT,
-		    "%s: exactly one of stream and category is required", method);
+		    "%s: specify either a stream or a category, but not both", method);
 	return false;
 }
 

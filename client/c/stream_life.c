@@ -22,7 +22,7 @@ static enum annal_code run(struct annal_client *client, const struct life *life,
 		{"undelete_until", DECODE_I64, &decoded.undelete_until_ns}};
 
 	if (life->stream == NULL)
-		return client_fail(client, ANNAL_INVALID_ARGUMENT, "%s: a stream is required",
+		return client_fail(client, ANNAL_INVALID_ARGUMENT, "%s: a stream name is required",
 				   life->method);
 	/* By the id a node recognizes an earlier attempt, whatever others have done to the stream in between. */
 	struct call *call = call_new_write(client, true);

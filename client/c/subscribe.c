@@ -181,10 +181,11 @@ enum annal_code annal_subscribe_with(struct annal_client *client,
 		return ANNAL_MISUSE;
 	if (options != NULL && options->size < sizeof *options)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the size field of the subscription options is not set");
+				   "invalid subscription options: set the size field to the size "
+				   "of the options struct");
 	if ((life || skip_erased) && subscribe->stream != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "%s requires a query instead of a stream",
+				   "the %s option requires a query instead of a stream",
 				   life ? "life" : "skip_erased");
 	if (subscribe->from_end)
 		code = find_end(client, subscribe, &after);

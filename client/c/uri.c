@@ -164,9 +164,9 @@ static int parse_options(struct uri *uri, const char *text, struct error *error)
 
 		/* The option may be the rest of a secret that contains an unescaped '&'. */
 		if (status != 0 && after_secret)
-			return error_set(
-				error, -EINVAL,
-				"an option after password= or token= is invalid. " WITHHELD);
+			return error_set(error, -EINVAL,
+					 "the URL contains an invalid option after password= or "
+					 "token=. " WITHHELD);
 		if (status != 0)
 			return status;
 		after_secret |= strncmp(text, "password=", strlen("password=")) == 0 ||
@@ -198,7 +198,8 @@ static int parse_hosts(struct uri *uri, const char *text, size_t size, struct er
 	const char *end = text + size;
 
 	if (size == 0)
-		return error_set(error, -EINVAL, "the URL has no HOST:PORT: expected %s", SHAPE);
+		return error_set(error, -EINVAL, "the URL has no HOST:PORT address: expected %s",
+				 SHAPE);
 	for (;;) {
 		const char *comma = memchr(text, ',', (size_t)(end - text));
 		size_t length = (size_t)((comma == NULL ? end : comma) - text);
@@ -236,7 +237,7 @@ static int parse_login(struct uri *uri, const char **text, size_t *size, struct 
 
 	if (!cut(*text, login, part))
 		return error_set(error, -EINVAL,
-				 "the credentials before the @ are longer than %d bytes",
+				 "the credentials in the URL are longer than %d bytes",
 				 URI_TEXT_BYTES - 1);
 	char *colon = strchr(part, ':');
 
@@ -244,7 +245,7 @@ static int parse_login(struct uri *uri, const char **text, size_t *size, struct 
 		*colon++ = '\0';
 	if (!percent_decode(part) || (colon != NULL && !percent_decode(colon)))
 		return error_set(error, -EINVAL,
-				 "in the credentials before the @, each %% must be followed by two "
+				 "invalid credentials in the URL: each %% must be followed by two "
 				 "hexadecimal digits");
 	memcpy(colon != NULL ? uri->user : uri->token, part, strlen(part) + 1);
 	if (colon != NULL)
@@ -271,7 +272,7 @@ static int check_encryption(const struct uri *uri, struct error *error)
 {
 	if (uri->ca[0] != '\0' && !uri->encrypted)
 		return error_set(error, -EINVAL,
-				 "ca= requires an encrypted connection: start the URL "
+				 "the ca option requires an encrypted connection: start the URL "
 				 "with " ENCRYPTED_SCHEME);
 	return 0;
 }
@@ -298,9 +299,9 @@ static int check_login(const char *rest, struct error *error)
 
 	if (at == NULL || (equals != NULL && equals < at && rest[strspn(rest, "/")] == '?'))
 		return 0;
-	return error_set(
-		error, -EINVAL,
-		"the credentials before the @ contain / or ?: write them as %%2F and %%3F");
+	return error_set(error, -EINVAL,
+			 "the credentials in the URL contain '/' or '?'; encode these characters "
+			 "as %%2F and %%3F");
 }
 
 static int parse_bare(const char *text, struct uri *uri, struct error *error)

@@ -62,7 +62,8 @@ static error_t parse_format(struct tool *tool, const char *argument, struct argp
 			return 0;
 		}
 	}
-	argp_error(state, "--output: '%s' is not table, json or ndjson", argument);
+	argp_error(state, "--output: '%s' is not a valid format: expected table, json or ndjson",
+		   argument);
 	return EINVAL;
 }
 
@@ -147,8 +148,8 @@ static error_t parse_query(int key, char *argument, struct argp_state *state)
 	if (key < KEY_QUERY_TYPE || key > KEY_QUERY)
 		return ARGP_ERR_UNKNOWN;
 	if (tool->query_is_whole || (key == KEY_QUERY && !tool_query_is_empty(tool->query)))
-		argp_error(state,
-			   "--query cannot be combined with other filters: put them in the query");
+		argp_error(state, "--query cannot be combined with other filters: add those "
+				  "filters to the query");
 	tool->query_is_whole = key == KEY_QUERY;
 	if (key != KEY_QUERY)
 		warn_of_star(query_options[key - KEY_QUERY_TYPE].name, argument);

@@ -92,7 +92,7 @@ class WithoutIdTest(ImportCase):
         stream, events = self.events("A")
         self.good("import", "-", stdin=lines_of(*events))
         again = self.good("import", "-", stdin=lines_of(*events))
-        self.assertIn("already stored with the same content: 1 ", again.err)
+        self.assertIn("skipped 1 event(s) without an ID", again.err)
         self.good("import", "-", "--source", "again", stdin=lines_of(*events))
         self.assertEqual(self.types(stream), "A A")
 

@@ -38,7 +38,7 @@ def split_node(text: str) -> tuple[str, int]:
     """ "[::1]:7001" → ("::1", 7001)"""
     found = NODE.fullmatch(text)
     if found is None or not 1 <= int(found[2]) <= 65535:
-        raise ValueError(f"'{text}' is not HOST:PORT with a port from 1 to 65535")
+        raise ValueError(f"invalid address '{text}': expected HOST:PORT with a port from 1 to 65535")
     return found[1].strip("[]"), int(found[2])
 
 
@@ -98,7 +98,7 @@ def _secret_in_doubt(url: str) -> bool:
 def parse(url: str) -> Address:
     """Parses a cluster URL. Raises ValueError, whose message never contains a password or token."""
     if not isinstance(url, str):
-        raise TypeError(f"the cluster URL must be a string: {SHAPE}")
+        raise TypeError(f"the cluster URL must be a string of the form {SHAPE}")
     url = _bare(url)
     if re.search("[\ud800-\udc7f\udd00-\udfff]", url):
         raise ValueError("the URL is not valid Unicode")
@@ -147,5 +147,5 @@ def _parse(url: str) -> Address:
         else:
             raise ValueError(f"unknown option '{name}': the options are {', '.join(OPTIONS)}")
     if ca and not encrypted:
-        raise ValueError(f"ca= requires an encrypted connection: start the URL with {ENCRYPTED}")
+        raise ValueError(f"the ca option requires an encrypted connection: start the URL with {ENCRYPTED}")
     return address._replace(greeting=tuple(greeting), trust=Trust(ca) if encrypted else None)

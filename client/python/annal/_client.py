@@ -157,7 +157,7 @@ class AsyncClient:
         if not self._io.suspends:
             if inspect.iscoroutine(value):
                 value.close()
-            raise TypeError("Client was given an async function: use AsyncClient instead")
+            raise TypeError("the blocking Client cannot run an async function: use AsyncClient instead")
         return await value
 
     async def _call(
@@ -253,7 +253,7 @@ class AsyncClient:
         store: str = "",
     ) -> Appended:
         if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
-            raise TypeError(f"{checkpoint!r} is not a Checkpoint(consumer, position)")
+            raise TypeError(f"invalid checkpoint {checkpoint!r}: expected a Checkpoint(consumer, position)")
         metadata = self._metadata() if self._metadata is not None and events else None
         if metadata is not None and not isinstance(metadata, Mapping):
             raise TypeError(f"the metadata hook returned {metadata!r}: expected a dict or None")
@@ -714,7 +714,8 @@ class AsyncClient:
             if self._io.now() >= deadline:
                 at = stored.position if stored else 0
                 raise errors.Timeout(
-                    f"consumer '{consumer}' did not reach position {position} within {seconds:g} s; it is at {at}"
+                    f"consumer '{consumer}' did not reach position {position} within {seconds:g} s"
+                    f" (current position: {at})"
                 )
             await self._io.sleep(0.02)
 

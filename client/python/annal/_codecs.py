@@ -170,7 +170,7 @@ def from_json(annotation: Any, data: Any) -> Any:
     if kind is Literal:
         values = [to_json(one) for one in arguments]
         if data not in values:  # this is what tells the members of a tagged union apart
-            raise ValueError(f"{data!r} is not one of {values}")
+            raise ValueError(f"invalid value {data!r}: expected one of {values}")
         return arguments[values.index(data)]
     if kind in JSON_SCALARS or not isinstance(kind, type):
         return data
@@ -285,7 +285,9 @@ class Registry:
                     f"cannot derive an event type from {kind!r} in types; use a mapping from event types to classes"
                 )
             if name in self.codecs:
-                raise ValueError(f"types contains two classes named {name}; use a mapping to give them different names")
+                raise ValueError(
+                    f"the types argument contains two classes named {name}; use a mapping to name them differently"
+                )
             codec = self.codecs[name] = codec_of(kind, f"types[{name!r}]")
             decoders[name] = partial(_chain, upcast[name], codec.decode) if name in upcast else codec.decode
             if is_model(kind):

@@ -245,7 +245,7 @@ class Consumer:
     def _learn(self, position: int, epoch: int) -> None:
         """Take note of the stored checkpoint. A write of this instance whose response was lost can have advanced it."""
         if epoch > self.epoch:
-            raise Restart("another instance has claimed it")
+            raise Restart("another instance has claimed the consumer")
         if position != self.stored and not self.stored < position <= self.done:
             raise Restart(f"its checkpoint was moved from {self.stored} to {position}")
         self.stored = position

@@ -159,7 +159,7 @@ class Update:
         except (TypeError, ValueError, ArithmeticError) as error:
             raise TypeError(f"{problem}: {error}; {fix}") from error
         if not same:
-            raise TypeError(f"{problem}: it changes when it is encoded and decoded; {fix}")
+            raise TypeError(f"{problem}: encoding and decoding the state changes its value; {fix}")
         return data
 
     async def _store_snapshot(self, data: bytes, timeout: float | None) -> None:

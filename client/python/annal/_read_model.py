@@ -94,7 +94,7 @@ class Projection(Consumer):
             if self.io.suspends:
                 return await stack.enter_async_context(manager)
             if not hasattr(manager, "__enter__"):
-                raise TypeError("Client was given an async transaction: use AsyncClient instead")
+                raise TypeError("the blocking Client cannot run an async transaction: use AsyncClient instead")
         return stack.enter_context(manager)
 
     async def _load(self, tx: Any) -> str:
@@ -115,7 +115,9 @@ class Projection(Consumer):
         if await self._load(tx) != old:
             raise Restart("its bookmark was changed by another instance or a rebuild")
         if old != new:  # some databases do not count a row whose value stays the same
-            raise RuntimeError(f"save() of '{self.name}' did not replace the bookmark; check that its row exists")
+            raise RuntimeError(
+                f"save() of '{self.name}' did not replace the bookmark; check that the bookmark row exists"
+            )
 
     def _bookmark_at(self, position: int) -> str:
         return f"{self.cluster_id}:{self.epoch}:{position}"

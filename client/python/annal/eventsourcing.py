@@ -255,7 +255,7 @@ class AnnalAggregateRecorder(AnnalRecorder, es.AggregateRecorder):
         for stored in stored_events:
             stream, version = self._stream(stored.originator_id), stored.originator_version + FIRST
             if last.get(stream, version - 1) != version - 1:
-                raise es.IntegrityError(f"the versions of {stored.originator_id} are not consecutive")
+                raise es.IntegrityError(f"the event versions of aggregate {stored.originator_id} are not consecutive")
             first.setdefault(stream, version)
             last[stream] = version
         offsets = dict.fromkeys(first, 0)
@@ -552,7 +552,7 @@ class AnnalFactory(es.InfrastructureFactory[AnnalTrackingRecorder], DCBInfrastru
         topic = self.env.get(key)
         found = resolve_topic(topic) if topic else default
         if not issubclass(found, default):
-            raise es.InfrastructureFactoryError(f"{key} names {found}, which is not a {default.__name__}")
+            raise es.InfrastructureFactoryError(f"invalid {key}: {found} is not a subclass of {default.__name__}")
         return found
 
     def aggregate_recorder(self, purpose: str = "events") -> es.AggregateRecorder:

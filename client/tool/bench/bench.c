@@ -323,7 +323,7 @@ static bool write_json(const char *path, json_t *results)
 	int status = json_dump_file(object, path, JSON_INDENT(1));
 
 	if (status != 0)
-		tool_complain("bench: cannot write %s", path);
+		tool_complain("bench: cannot write the results to %s", path);
 	json_decref(object);
 	return status == 0;
 }

@@ -116,7 +116,8 @@ static bool find_node(struct pulse *pulse, bool leader, uint64_t *id,
 		found = true;
 	}
 	if (!found)
-		tool_complain("bench: there is no leader, or the cluster has only one node");
+		tool_complain("bench: cannot measure failover: there is no leader, or the cluster "
+			      "has only one node");
 	memory_free(status);
 	return found;
 }

@@ -129,7 +129,7 @@ static bool load_tagged(struct bench *bench)
 	if (good)
 		settle(bench, client, loading.last);
 	else
-		tool_complain("bench: the tagged events cannot be appended: %s",
+		tool_complain("bench: cannot append the tagged events for the query workloads: %s",
 			      annal_code_name(loading.code));
 	annal_client_free(client);
 	bench->tagged_first = loading.first;

@@ -132,7 +132,8 @@ static void add_check(struct argp_state *state, struct arguments *arguments, cha
 
 	*check = (struct annal_check){stream, tool_expect(state, "--check", version)};
 	if (check->expect.kind == ANNAL_EXPECT_ANY)
-		argp_error(state, "--check cannot expect 'any', because that checks nothing");
+		argp_error(state, "--check does not accept 'any', because 'any' matches every "
+				  "version and so checks nothing");
 }
 
 static void check_all(struct argp_state *state, struct arguments *arguments)
@@ -144,7 +145,7 @@ static void check_all(struct argp_state *state, struct arguments *arguments)
 		argp_error(state, "--batch cannot be combined with a stream or event options: put "
 				  "the events in the file");
 	if (arguments->path == NULL && (arguments->stream == NULL || arguments->type == NULL))
-		argp_error(state, "expected a stream and --type, or --batch");
+		argp_error(state, "missing arguments: specify a stream and --type, or use --batch");
 	if (arguments->has_after && arguments->conditions_count == 0)
 		argp_error(state, "--after requires --if-none");
 	if (arguments->checkpoint.epoch > 0 && arguments->checkpoint.consumer == NULL)
@@ -250,8 +251,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case ARGP_KEY_ARG:
 		if (arguments->stream != NULL)
 			argp_error(state,
-				   "unexpected argument '%s': '%s' is the stream, and the event's "
-				   "data goes in --data",
+				   "unexpected argument '%s': the stream is already specified as "
+				   "'%s', and event data goes in --data",
 				   argument, arguments->stream);
 		arguments->stream = argument;
 		return 0;

@@ -53,8 +53,9 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 		tool_operand(state, &arguments->path, argument);
 		if (argument[0] != '/' && strcmp(argument, "-") != 0)
 			argp_error(state,
-				   "'%s' is not an absolute path: the node writes the file to its "
-				   "own disk. To write it here, use `annal backup - >FILE`",
+				   "'%s' is not an absolute path: the node writes the backup to "
+				   "its own disk. To save the backup on this machine, use `annal "
+				   "backup - >FILE`",
 				   argument);
 		return 0;
 	case ARGP_KEY_END:
@@ -146,8 +147,9 @@ static enum tool_exit check_position(const struct arguments *arguments, uint64_t
 {
 	if (position >= arguments->head || arguments->allow_stale)
 		return TOOL_DONE;
-	tool_complain("backup: the backup is stale: it ends at position %" PRIu64
-		      ", but the cluster had reached %" PRIu64 ". Run the command again",
+	tool_complain("backup: the backup is stale: it contains events only up to position %" PRIu64
+		      ", but the cluster had already reached position %" PRIu64
+		      ". Run the command again",
 		      position, arguments->head);
 	return TOOL_REFUSED;
 }

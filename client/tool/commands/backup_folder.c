@@ -40,14 +40,15 @@ int backup_folder_verify(const char *path, struct error *error)
 	int status = backup_file_verify(path, NULL, NULL, &report, error);
 
 	if (status == -ENOENT)
-		return error_set(error, status,
-				 "%s is not on this machine: the node wrote it to its own disk. "
-				 "Run `annal backup --to` on the node's machine",
-				 path);
+		return error_set(
+			error, status,
+			"cannot verify the backup: %s is not on this machine, because the node "
+			"wrote it to its own disk. Run `annal backup --to` on the node's machine",
+			path);
 	if (status == -EACCES)
 		return error_set(error, status,
-				 "cannot verify %s: it belongs to the node's user. Run this "
-				 "command as that user or as root",
+				 "cannot verify %s: the file is owned by the user that runs the "
+				 "node. Run this command as that user or as root",
 				 path);
 	return status;
 }
@@ -88,8 +89,8 @@ static bool is_superseded(const char *path, const struct backup_header *newest,
 	else if (backup_file_peek(path, header, &error) != 0)
 		tool_complain("backup: --keep skips a file: %s", error.message);
 	else if (memcmp(header->cluster_id, newest->cluster_id, sizeof header->cluster_id) != 0)
-		tool_complain("backup: --keep skips %s: it is from another cluster, or from before "
-			      "a restore",
+		tool_complain("backup: --keep skips %s: the backup is from another cluster, or was "
+			      "taken before this cluster was restored",
 			      path);
 	else if (header->position > newest->position)
 		tool_complain(

@@ -13,8 +13,8 @@ bool backup_output_is_fit(void)
 {
 	if (!isatty(STDOUT_FILENO))
 		return true;
-	tool_complain("backup: standard output is a terminal: redirect it to a file (`annal backup "
-		      "- >FILE`) or a pipe");
+	tool_complain("backup: cannot write the backup because standard output is a terminal; "
+		      "redirect the output to a file (`annal backup - >FILE`) or a pipe");
 	return false;
 }
 

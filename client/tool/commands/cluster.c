@@ -494,7 +494,7 @@ static void tell_lack(uint64_t id, bool answers, uint64_t head, uint64_t wanted)
 			      id, head, wanted, id);
 	else
 		tool_complain("node %" PRIu64
-			      " is a member but does not respond: run `annal cluster wait %" PRIu64
+			      " is a member but does not respond; run `annal cluster wait %" PRIu64
 			      "` to wait for it",
 			      id, id);
 }

@@ -107,11 +107,12 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 		   (arguments->stream != NULL) + by_query;
 
 	if (ways == 0)
-		argp_error(state,
-			   "select the events to erase with a stream, a query, --position or --id");
+		argp_error(state, "missing arguments: select the events to erase with a stream, a "
+				  "query, --position or --id");
 	if (ways > 1)
-		argp_error(state, "use only one of a stream, a query, --position and --id. In a "
-				  "query, stream=NAME selects a stream");
+		argp_error(state,
+			   "use only one of the following: a stream, a query, --position or --id. "
+			   "To restrict a query to one stream, add stream=NAME to the query");
 	if (arguments->versions > 0 && arguments->stream == NULL)
 		argp_error(state, "--versions requires a stream");
 	if (arguments->erase.until > 0 &&
@@ -293,8 +294,8 @@ static bool is_sure(const struct sum *sum)
 static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 {
 	if (erase->until > sum->until)
-		tool_complain("erase: note: the log ends at position %llu, so the erasure applies "
-			      "only up to that position",
+		tool_complain("erase: note: the last position in the log is %llu, so the erasure "
+			      "applies only up to that position",
 			      (unsigned long long)sum->until);
 	if (sum->events == 0 && sum->first_position > 0)
 		tool_complain(

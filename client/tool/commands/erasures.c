@@ -48,7 +48,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_ARG:
 		if (arguments->erasure > 0)
-			argp_error(state, "unexpected argument '%s': give only one NUMBER",
+			argp_error(state,
+				   "unexpected argument '%s': specify only one erasure number",
 				   argument);
 		arguments->erasure = tool_number(state, "NUMBER", argument, 1, UINT64_MAX);
 		return 0;

@@ -49,7 +49,7 @@ static void check_range(struct argp_state *state, const struct read_arguments *a
 
 	if (arguments->has_to && from->given && !from->is_time &&
 	    (backward ? arguments->to > from->number : arguments->to < from->number))
-		argp_error(state, "--to %llu comes before --from %llu%s",
+		argp_error(state, "invalid range: --to %llu comes before --from %llu%s",
 			   (unsigned long long)arguments->to, (unsigned long long)from->number,
 			   backward ? " when reading --backward"
 				    : ": use --backward to read in that direction");
@@ -67,7 +67,9 @@ static void check_read(struct argp_state *state, struct read_arguments *argument
 		argp_error(state, "a stream cannot be combined with filters: use --query "
 				  "'stream=NAME type=...' instead");
 	if ((arguments->all || chosen) == (arguments->stream != NULL))
-		argp_error(state, "expected a stream, --all, or a filter such as --type");
+		argp_error(
+			state,
+			"missing arguments: specify a stream, --all, or a filter such as --type");
 	if (arguments->stream != NULL && arguments->read.system)
 		argp_error(state, "--system requires --all");
 	if (chosen && arguments->read.system)
@@ -329,7 +331,9 @@ static enum tool_exit run_event(struct tool *tool)
 	enum annal_code code = find_event(tool->client, tool->words[0], &page, &understood);
 
 	if (!understood) {
-		tool_complain("'%s' is not a position, an ID or STREAM@VERSION", tool->words[0]);
+		tool_complain("'%s' is not a position, an event ID or a reference of the form "
+			      "STREAM@VERSION",
+			      tool->words[0]);
 		return TOOL_USAGE;
 	}
 	if (code != ANNAL_OK)

@@ -51,7 +51,8 @@ static void check_words(struct argp_state *state, const struct arguments *argume
 	if (!bounded && tool_verb_is(tool, "put"))
 		argp_error(state, "--max-age or --max-count is required");
 	if (arguments->has_revision && tool_verb_is(tool, "get"))
-		argp_error(state, "--if-revision applies only to put and remove");
+		argp_error(state,
+			   "--if-revision applies only to `retention put` and `retention remove`");
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)
@@ -114,11 +115,11 @@ static enum tool_exit run_get(struct tool *tool, const char *stream, const char 
 static void show_loss(const char *stream, const char *category, const struct retention_loss *loss)
 {
 	if (stream != NULL)
-		tool_complain("this permanently deletes %" PRIu64 " of the %" PRIu64
-			      " events of %s",
+		tool_complain("this will permanently delete %" PRIu64 " of the %" PRIu64
+			      " events in stream %s",
 			      loss->lost, loss->events, stream);
 	else
-		tool_complain("this permanently deletes up to %" PRIu64 " of the %" PRIu64
+		tool_complain("this will permanently delete up to %" PRIu64 " of the %" PRIu64
 			      " events in %s%" PRIu64 " streams of the category %s%s",
 			      loss->lost, loss->events, loss->incomplete ? "the first " : "",
 			      loss->streams, category,
@@ -141,8 +142,8 @@ static enum tool_exit confirm_change(struct tool *tool, const char *stream, cons
 		retention_loss_find(tool->client, stream, category, &arguments->retention, &loss);
 
 	if (code == ANNAL_ACCESS_DENIED)
-		tool_complain("this may permanently delete events; counting them requires read "
-			      "permission");
+		tool_complain("this policy may permanently delete events; the events cannot be "
+			      "counted without read permission");
 	else if (code != ANNAL_OK)
 		return tool_failed(tool->client, "retention");
 	else if (removes && loss.lost == 0)

@@ -39,7 +39,9 @@ static void check_words(struct argp_state *state, const struct arguments *argume
 				  "valid for other commands");
 	if (arguments->has_expected_version &&
 	    (tool->verb == NULL || tool_verb_is(tool, "undelete")))
-		argp_error(state, "--expect applies only to truncate, delete and tombstone");
+		argp_error(
+			state,
+			"--expect applies only to the truncate, delete and tombstone subcommands");
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)
@@ -74,8 +76,9 @@ static enum tool_exit info_failed(struct tool *tool, const char *stream)
 	if (annal_client_error(tool->client)->code == ANNAL_STREAM_NOT_FOUND)
 		for (size_t i = 0; verbs[i].name != NULL; i++)
 			if (strcmp(stream, verbs[i].name) == 0)
-				tool_complain("  to %s a stream, name it: `annal %s`", stream,
-					      verbs[i].usage);
+				tool_complain(
+					"  to %s a stream, specify the stream name: `annal %s`",
+					stream, verbs[i].usage);
 	return status;
 }
 
@@ -135,18 +138,18 @@ static void show_tombstone_loss(struct tool *tool, const char *stream,
 	int64_t until_ns = 0;
 
 	if (info->count > 0)
-		tool_complain("tombstoning %s permanently deletes %" PRIu64
+		tool_complain("tombstoning %s will permanently delete %" PRIu64
 			      " event%s (versions %" PRIu64 " to %" PRIu64 ") and its snapshots",
 			      stream, info->count, info->count == 1 ? "" : "s", info->first_version,
 			      info->version);
 	else if (annal_stream_undelete_until(tool->client, stream, &until_ns) == ANNAL_OK &&
 		 until_ns != 0)
-		tool_complain(
-			"%s is soft-deleted; tombstoning it permanently deletes its events up "
-			"to version %" PRIu64 ", which can still be undeleted",
-			stream, info->version);
+		tool_complain("stream %s is soft-deleted, and its events up to version %" PRIu64
+			      " can still be undeleted; tombstoning the stream will delete them "
+			      "permanently",
+			      stream, info->version);
 	else
-		tool_complain("%s has no events", stream);
+		tool_complain("stream %s has no events", stream);
 }
 
 /* Shows what a tombstone would delete, and asks. Returns TOOL_DONE to proceed. */
@@ -157,8 +160,8 @@ static enum tool_exit confirm_tombstone(struct tool *tool, struct arguments *arg
 	enum annal_code code = annal_stream_info(tool->client, stream, &info);
 
 	if (code == ANNAL_ACCESS_DENIED) {
-		tool_complain("tombstoning %s permanently deletes all its events; counting them "
-			      "requires read permission",
+		tool_complain("tombstoning %s will permanently delete all its events; the events "
+			      "cannot be counted without read permission",
 			      stream);
 	} else if (code != ANNAL_OK) {
 		return tool_failed(tool->client, "stream");

@@ -46,14 +46,16 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 	bool chosen = !tool_query_is_empty(tool->query);
 
 	if (chosen && arguments->stream != NULL)
-		argp_error(state, "a stream cannot be combined with filters: follow --query "
+		argp_error(state, "a stream cannot be combined with filters: use --query "
 				  "'stream=NAME type=...' instead");
 	if (arguments->life && arguments->stream != NULL)
 		argp_error(state, "--life requires --all or a query, such as 'stream=NAME'");
 	if (arguments->skip_erased && arguments->stream != NULL)
 		argp_error(state, "--skip-erased requires --all or a query, such as 'stream=NAME'");
 	if ((arguments->all || chosen) == (arguments->stream != NULL))
-		argp_error(state, "expected a stream, --all, or a filter such as --type");
+		argp_error(
+			state,
+			"missing arguments: specify a stream, --all, or a filter such as --type");
 	if (arguments->after.given + arguments->from_end + arguments->from.given +
 		    (arguments->last > 0) >
 	    1)

@@ -42,8 +42,8 @@ static const struct argp_option token_options[] = {
 static void take_password(struct argp_state *state, const char *argument, struct buffer *into)
 {
 	if (argument[0] != '@' && strcmp(argument, "-") != 0)
-		argp_error(state, "--password: expected @FILE or -, because other users can see "
-				  "the command line");
+		argp_error(state, "--password: expected @FILE, or - for stdin; a literal password "
+				  "is not accepted, because other users can see the command line");
 	tool_take_secret(state, argument, into);
 	if (into->size == 0)
 		argp_error(state, "--password: %s is empty", argument);
@@ -157,10 +157,9 @@ static bool ask_password(const char *name, struct buffer *into)
 	char prompt[160], first[PASSWORD_BYTES + 2] = "", again[PASSWORD_BYTES + 2] = "";
 
 	if (!isatty(STDIN_FILENO)) {
-		tool_complain(
-			"user: '%s' needs a password: give --password @FILE, or run this in a "
-			"terminal",
-			name);
+		tool_complain("user: '%s' needs a password; use --password @FILE, or run this "
+			      "command in a terminal to be prompted",
+			      name);
 		return false;
 	}
 	snprintf(prompt, sizeof prompt, "Password for %.100s: ", name);

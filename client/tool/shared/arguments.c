@@ -28,8 +28,9 @@ uint64_t tool_number(struct argp_state *state, const char *name, const char *tex
 void tool_operand(struct argp_state *state, const char **into, const char *argument)
 {
 	if (*into != NULL)
-		argp_error(state, "unexpected argument '%s': '%s' was already given", argument,
-			   *into);
+		argp_error(state,
+			   "unexpected argument '%s': this argument was already specified as '%s'",
+			   argument, *into);
 	*into = argument;
 }
 
@@ -193,7 +194,7 @@ void tool_take_secret(struct argp_state *state, const char *argument, struct buf
 	if (encoding.unit_bytes == 1)
 		buffer_append_span(&text, buffer_span(&file));
 	else if (encoding_convert(encoding, &file, &text, &error) != 0)
-		argp_error(state, "%s is not text: %s", argument, error.message);
+		argp_error(state, "cannot read %s as text: %s", argument, error.message);
 	while (text.size > 0 &&
 	       (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r'))
 		text.size--;
@@ -216,8 +217,10 @@ struct annal_expect tool_expect(struct argp_state *state, const char *name, cons
 		expect = (struct annal_expect){ANNAL_EXPECT_VERSION,
 					       tool_number(state, name, text, 0, UINT64_MAX)};
 	else
-		argp_error(state, "%s: '%s' is not a version, any, no_stream or stream_exists",
-			   name, text);
+		argp_error(
+			state,
+			"%s: '%s' is not a version number, 'any', 'no_stream' or 'stream_exists'",
+			name, text);
 	return expect;
 }
 

@@ -93,7 +93,7 @@ void tool_tell_why_empty(const struct tool *tool, const char *command, const cha
 		tool_complain("%s: the stream is tombstoned", command);
 	else
 		tool_complain("%s: all events of the stream were truncated or have expired. The "
-			      "next event gets version %" PRIu64,
+			      "next event will have version %" PRIu64,
 			      command, info.version + 1);
 }
 

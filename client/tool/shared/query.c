@@ -52,7 +52,8 @@ static int add_value(struct tool_query *query, uint32_t item, enum tool_query_pa
 {
 	ASSERT(part < TOOL_QUERY_PARTS);
 	if (text[0] == '\0')
-		return error_set(error, -EINVAL, "the value of %s is empty", part_names[part]);
+		return error_set(error, -EINVAL, "the value of the %s filter is empty",
+				 part_names[part]);
 	if (query->values_count == LIMIT_QUERY_NAMES)
 		return error_set(error, -EINVAL, "a query can have at most %u values",
 				 LIMIT_QUERY_NAMES);
@@ -329,10 +330,10 @@ int tool_query_build(struct tool_query *query, struct annal_query *into, struct 
 		size_t copies = prefixes.count > 0 ? prefixes.count : 1;
 
 		if (count + copies > LIMIT_QUERY_ITEMS)
-			return error_set(
-				error, -EINVAL,
-				"a query can have at most %u items, and each prefix counts as one",
-				LIMIT_QUERY_ITEMS);
+			return error_set(error, -EINVAL,
+					 "a query can have at most %u items; each stream prefix "
+					 "counts as a separate item",
+					 LIMIT_QUERY_ITEMS);
 		for (size_t k = 0; k < copies; k++) {
 			query->items[count] = item;
 			if (prefixes.count > 0)

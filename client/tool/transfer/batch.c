@@ -55,7 +55,8 @@ static int read_lines(struct tool_batch *batch, struct tool_source *source,
 					 source->name);
 	}
 	if (status == 0 && batch->count == 0)
-		return error_set(error, -EINVAL, "%s has no events", source->name);
+		return error_set(error, -EINVAL, "nothing to append: %s has no events",
+				 source->name);
 	return status;
 }
 

@@ -262,7 +262,7 @@ static enum tool_exit run(struct tool *tool)
 	} else if (code != ANNAL_OK) {
 		outcome = tool_failed(tool->client, "export");
 	} else if (!written) {
-		tool_complain("export: cannot write: %s", strerror(errno));
+		tool_complain("export: cannot write the output: %s", strerror(errno));
 		outcome = TOOL_REFUSED;
 	}
 	bool to_file = sink.path != NULL;

@@ -38,13 +38,13 @@ static int add_rule(struct tool_fields *fields, const char *name, enum tool_fiel
 		    struct error *error)
 {
 	if (name[0] == '\0')
-		return error_set(error, -EINVAL, "a field name is empty");
+		return error_set(error, -EINVAL, "field names must not be empty");
 	if (fields->count == TOOL_FIELD_RULES)
 		return error_set(error, -EINVAL, "at most %u field names can be specified",
 				 TOOL_FIELD_RULES);
 	for (size_t i = 0; i < fields->count; i++)
 		if (strcmp(fields->rules[i].name, name) == 0)
-			return error_set(error, -EINVAL, "'%s' is given twice", name);
+			return error_set(error, -EINVAL, "field '%s' is given twice", name);
 	fields->rules[fields->count++] = (struct tool_field_rule){name, field};
 	return 0;
 }

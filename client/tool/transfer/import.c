@@ -73,7 +73,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_END:
 		if (arguments->path == NULL)
-			argp_error(state, "a file is required, or - for stdin");
+			argp_error(state, "an input file is required; use - to read from stdin");
 		if (arguments->give_up_seconds == 0)
 			arguments->give_up_seconds = GIVE_UP_SECONDS;
 		return 0;
@@ -201,13 +201,15 @@ static void free_import(struct import *import)
 static void tell_notes(const struct import *import)
 {
 	if (import->known_without_id > 0)
-		tool_complain("import: skipped events without an ID that were already stored with "
-			      "the same content: %" PRIu64 " (first at line %" PRIu64
+		tool_complain("import: skipped %" PRIu64
+			      " event(s) without an ID, because the same content is already stored "
+			      "(first at line %" PRIu64
 			      "). If they are new events, use --source NAME",
 			      import->known_without_id, import->first_of_those);
 	if (import->with_blanks > 0)
-		tool_complain("import: a stream, type or tag starts or ends with a space, which is "
-			      "part of its name: %" PRIu64 " events (first at line %" PRIu64 ")",
+		tool_complain("import: %" PRIu64
+			      " events have a stream name, type or tag that starts or ends with a "
+			      "space (first at line %" PRIu64 "); the spaces were not removed",
 			      import->with_blanks, import->first_with_blanks);
 	if (import->lines == 0 && import->outcome == TOOL_DONE)
 		tool_complain("import: %s has no events", import->source.name);
@@ -216,8 +218,9 @@ static void tell_notes(const struct import *import)
 			      "were imported without their erased fields",
 			      import->erased);
 	if (import->adjusted > 0)
-		tool_complain("import: %" PRIu64 " events were stored with a different \"created\" "
-			      "or version than in the file, because %s",
+		tool_complain("import: %" PRIu64
+			      " events were stored with a different \"created\" or version value "
+			      "than the file specifies, because %s",
 			      import->adjusted,
 			      import->fields.keeps_times
 				      ? "the store had later events, or the file skips versions or "

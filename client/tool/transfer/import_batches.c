@@ -100,7 +100,7 @@ static bool has_responded(struct import *import, const struct annal_error *outco
 	}
 	if (!import->stop && (now_ns - import->waiting_since_ns) / 1000000000 >= (int64_t)limit) {
 		tool_progress_clear();
-		tool_complain("import: nothing was acknowledged for %" PRIu64
+		tool_complain("import: stopped because no append was acknowledged for %" PRIu64
 			      " s: %s: %s; run the command again to resume",
 			      limit, annal_code_name(outcome->code), outcome->message);
 		import_stop(import, TOOL_UNREACHABLE);

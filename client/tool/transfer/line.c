@@ -85,7 +85,9 @@ static int take_member(struct parts *parts, const struct tool_fields *fields, st
 	if (field == TOOL_FIELD_KEPT || field == TOOL_FIELD_DROPPED)
 		parts->settled += is_place(name);
 	if (field == TOOL_FIELD_KEPT && parts->kept == KEPT_MAX) {
-		status = error_set(error, -EINVAL, "at most %u fields can be kept", KEPT_MAX);
+		status = error_set(error, -EINVAL,
+				   "at most %u fields of an event can be kept in its metadata",
+				   KEPT_MAX);
 	} else if (field == TOOL_FIELD_KEPT) {
 		parts->kept_names[parts->kept] = key;
 		parts->kept_values[parts->kept++] = value;
@@ -146,7 +148,7 @@ static int split(struct span text, const struct tool_fields *fields, struct part
 	if (object.at == end || *object.at != '{') {
 		if (scan_value(object.at, end, &problem) == NULL)
 			return no_json(&problem, text, error);
-		return error_set(error, -EINVAL, "the value is not an object: " WANTED);
+		return error_set(error, -EINVAL, "the JSON value is not an object: " WANTED);
 	}
 	while (status == 0 && (more = scan_member(&object, &key, &value, &problem)) == 1)
 		status = take_member(parts, fields, key, value, error);
@@ -450,7 +452,7 @@ static int take_expect(struct span value, struct tool_line *line, struct error *
 			return 0;
 	}
 	return wrong(error, "expected_version",
-		     "is not a version, any, no_stream or stream_exists");
+		     "is not a version number, 'any', 'no_stream' or 'stream_exists'");
 }
 
 static int take_id(struct span value, struct tool_line *line, struct error *error)
@@ -501,10 +503,11 @@ static bool add_rest(struct span value, int64_t *created_ns)
 
 static int would_be_lost(struct error *error, const char *key)
 {
-	return error_set(error, -EINVAL,
-			 "\"%s\" would be lost, because the store assigns its own: `annal import "
-			 "--keep %s` moves it into the metadata, and --drop %s ignores it",
-			 key, key, key);
+	return error_set(
+		error, -EINVAL,
+		"\"%s\" would be lost, because the store assigns its own value for this field; "
+		"`annal import --keep %s` moves it into the metadata, and --drop %s ignores it",
+		key, key, key);
 }
 
 /*
@@ -557,10 +560,11 @@ static int check_utf8(struct span text, struct error *error)
 			break;
 		at += size;
 	}
-	return error_set(error, -EINVAL,
-			 "invalid UTF-8: byte 0x%02x at column %zu. If the file is in Latin-1 or "
-			 "Windows-1252: iconv -f WINDOWS-1252 -t UTF-8 FILE | annal import -",
-			 text.data[at], at + 1);
+	return error_set(
+		error, -EINVAL,
+		"invalid UTF-8: byte 0x%02x at column %zu. If the file is in Latin-1 or "
+		"Windows-1252, convert it: iconv -f WINDOWS-1252 -t UTF-8 FILE | annal import -",
+		text.data[at], at + 1);
 }
 
 static int take_all(const struct parts *parts, struct tool_line *line, struct buffer *bytes,

@@ -167,10 +167,11 @@ static int find_form(struct tool_source *source, struct error *error)
 	const char *problem = tool_format_problem(buffer_span(&source->text));
 
 	if (problem != NULL)
-		return error_set(error, -EINVAL, "%s %s%s", source->name, problem,
-				 source->encoding.unit_bytes == 2
-					 ? "; before that, iconv -f UTF-16 -t UTF-8 FILE"
-					 : "");
+		return error_set(
+			error, -EINVAL, "%s %s%s", source->name, problem,
+			source->encoding.unit_bytes == 2
+				? "; first convert the file with iconv -f UTF-16 -t UTF-8 FILE"
+				: "");
 	if (tool_format_has_values(buffer_span(&source->text)))
 		source->form = TOOL_SOURCE_VALUES;
 	return 0;

@@ -29,13 +29,14 @@ export interface Address {
 export function splitNode(text: string): [host: string, port: number] {
   const [, host, port] = NODE.exec(text) ?? [];
   if (!host || !port || Number(port) < 1 || Number(port) > 65535) {
-    throw new TypeError(`'${text}' is not HOST:PORT with a port from 1 to 65535`);
+    throw new TypeError(`invalid address '${text}': expected HOST:PORT with a port from 1 to 65535`);
   }
   return [host.replace(/^\[|\]$/g, ""), Number(port)];
 }
 
 function choice(name: string, value: string, choices: string[]): string {
-  if (!choices.includes(value)) throw new TypeError(`${name}=${value}: expected ${choices.join(" or ")}`);
+  if (!choices.includes(value))
+    throw new TypeError(`invalid option ${name}=${value}: expected ${choices.join(" or ")}`);
   return value;
 }
 
@@ -150,6 +151,6 @@ function parseParts(place: string, options: string | undefined): Address {
     else setOption(address, name, value);
   }
   if (scheme[1]) address.trust = new Trust(ca);
-  else if (ca) throw new TypeError("ca= requires an encrypted connection: start the URL with annals://");
+  else if (ca) throw new TypeError("the ca option requires an encrypted connection: start the URL with annals://");
   return address;
 }

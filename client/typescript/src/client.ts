@@ -205,7 +205,7 @@ export class Client<Events = AnyEvents> {
   async positionAt(time: Date | bigint, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "positionAt()");
     if (typeof time !== "bigint" && !(time instanceof Date)) {
-      throw new TypeError(`${time} is not a time: expected a Date, or nanoseconds since 1970 as a bigint`);
+      throw new TypeError(`invalid time ${time}: expected a Date, or nanoseconds since 1970 as a bigint`);
     }
     const ns = typeof time === "bigint" ? time : BigInt(time.getTime()) * 1_000_000n;
     return (await this.requests.query("position_at", { time: ns }, options)).position;

@@ -151,7 +151,7 @@ function sharedReferences(value: unknown, seen = new Set<object>()): number {
 
 /** Returns the bytes of a snapshot that decodes to exactly this state, or null to skip it. Throws a TypeError. */
 async function encodeSnapshot(stream: string, state: unknown, codec: Codec | undefined): Promise<Uint8Array | null> {
-  let problem = "it changes when it is encoded and decoded";
+  let problem = "encoding and decoding the state changes its value";
   try {
     const bytes = encode(codec, state);
     const decoded = await decodeBytes(codec, bytes, "the encoded state");

@@ -89,7 +89,7 @@ export class Frames {
     this.begin = this.at;
     this.open = 1;
     if (!Array.isArray(message) || message.length !== (message[0] === RESPONSE ? 4 : 3)) {
-      throw new Error("invalid message: expected three or four elements");
+      throw new Error("invalid response: expected an array of three or four elements");
     }
     return message;
   }
@@ -115,7 +115,8 @@ export class Frames {
     }
     this.at = at + size;
     this.open += values - 1;
-    if (this.at - this.begin + this.open > MESSAGE_BYTES_MAX) throw new Error("the message is too long");
+    if (this.at - this.begin + this.open > MESSAGE_BYTES_MAX)
+      throw new Error("invalid response: the message is too long");
     return true;
   }
 }

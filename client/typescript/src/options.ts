@@ -65,7 +65,7 @@ export function checkEncodable(params: object, method: string): void {
   const problem = isRecord(params) ? encodingProblem(params, 0) : ` got ${shown(params)} as its parameters`;
   if (problem || typeof method !== "string")
     throw new TypeError(
-      `cannot send the request: ${shown(method).replaceAll("'", "")}${problem ?? " is not a method"}`,
+      `cannot send the request: ${shown(method).replaceAll("'", "")}${problem ?? " is not a method name"}`,
     );
 }
 

@@ -74,7 +74,9 @@ export class ReadModelConsumer extends Consumer {
         return ended;
       });
       if (!outcome || !hasEnded)
-        throw new TypeError(`transaction() of read model '${this.name}' must call and await its argument`);
+        throw new TypeError(
+          `transaction() of read model '${this.name}' must call and await the function that it receives`,
+        );
       return outcome; // rejects even if transaction() has swallowed the error
     };
     const result = this.lastTransaction.then(run);
@@ -86,7 +88,7 @@ export class ReadModelConsumer extends Consumer {
     const bookmark = await this.model.load(transaction);
     if (typeof bookmark === "string") return bookmark;
     throw new TypeError(
-      `load() of read model '${this.name}' returned ${bookmark}: create the bookmark as an empty string`,
+      `load() of read model '${this.name}' returned ${bookmark}: expected a string; initialize the bookmark to ""`,
     );
   }
 
@@ -113,7 +115,7 @@ export class ReadModelConsumer extends Consumer {
     // Some databases count only the rows whose value has changed.
     if (old === bookmark) return this.transaction(async (transaction) => work(transaction)).then(() => true);
     throw new TypeError(
-      `save() of read model '${this.name}' returned false for the current bookmark: check that its row exists`,
+      `save() of read model '${this.name}' returned false for the current bookmark: check that the bookmark row exists`,
     );
   }
 

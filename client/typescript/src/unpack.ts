@@ -86,7 +86,7 @@ class Unpacker {
   }
 
   value(depth: number): unknown {
-    if (depth > DEPTH_MAX) throw new Error("the message is nested too deeply");
+    if (depth > DEPTH_MAX) throw new Error("invalid response: the message is nested too deeply");
     const first = this.bytes[this.at++] as number;
     if (first < 0x80) return first;
     if (first < 0x90) return this.map(first & 0x0f, depth + 1);
@@ -105,7 +105,7 @@ class Unpacker {
     if (first === 0xc2 || first === 0xc3) return first === 0xc3;
     if (first === 0xca) return this.view.getFloat32(this.take(4));
     if (first === 0xcb) return this.view.getFloat64(this.take(8));
-    throw new Error(`the MessagePack type ${first} is not part of the protocol`);
+    throw new Error(`invalid response: unsupported MessagePack type ${first}`);
   }
 }
 

@@ -188,7 +188,7 @@ class _Reader:
         row = dict(zip(self.selected, raw))
         position, stream, marten_tenant = row["position"], row["stream"] or "", row.get("raw tenant_id")
         if position is None:
-            raise Failure(f"a row of stream {stream} has no {layout.columns['position']}, and was not imported")
+            raise Failure(f"a row of stream {stream} was not imported: its {layout.columns['position']} is NULL")
         stream_type = self.stream_types.get((marten_tenant, stream)) or self.stream_types.get((None, stream))
         origin = (row.get("tenant"), row.get("category") or stream_type or layout.default_category, stream)
         tags = [str(tag) for tag in json.loads(row["tags"]) or ()] if row.get("tags") else []

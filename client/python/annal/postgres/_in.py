@@ -146,7 +146,7 @@ class Importer:
                 + (f" --map {self.layout.columns['id']}=" if "id" in self.layout.columns else "")
             ) from None
         except errors.CheckpointConflict:
-            raise Failure(f"another process is importing {self.layout.name}; stopping this one") from None
+            raise Failure(f"another process is importing {self.layout.name}; stopping this import") from None
         except errors.Unsupported:
             raise Failure("this cluster cannot preserve timestamps and versions: upgrade all of its nodes") from None
         if result["versions"] != batch.versions:  # the IDs were stored before, as other versions
@@ -173,7 +173,7 @@ class Importer:
                 row = row._replace(metadata=add_members(row.metadata, {"original_id": json.dumps(row.id)}))
             except ValueError as error:
                 raise Failure(
-                    f"another row has the ID {row.id}, and the row in {row.stream} cannot save it because {error}:"
+                    f"duplicate ID {row.id}: the row in {row.stream} cannot record its original ID because {error};"
                     f" derive new IDs with --map {self.layout.columns['id']}="
                 ) from None
         return row, self.layout.spare_id(row.position, row.stream, row.version)
@@ -183,7 +183,7 @@ class Importer:
         count = self.table.count(FIRST, self.position)
         self._recount_at = started + (time.monotonic() - started) / RECOUNT_SHARE
         if count > self._rows_seen:
-            raise Conflict(f"found {counted(count - self._rows_seen, 'row')} that committed late")
+            raise Conflict(f"found {counted(count - self._rows_seen, 'row')} that committed out of order")
         self._rows_seen = count
 
     def _new_rows(self, rows: Iterator[Row], to: int, reconciled: bool) -> Iterator[tuple[Row, int]]:
@@ -197,9 +197,9 @@ class Importer:
             if tip is not None and row.order <= tip.order and reconciled:
                 continue
             if tip is not None and (row.order <= tip.order or row.origin != tip.origin):
-                raise Conflict(f"a new row does not have the next version of stream {row.stream}")
+                raise Conflict(f"a new row does not continue the version sequence of stream {row.stream}")
             if row.version == 0 and not table.from_zero:
-                raise Conflict("the table's versions start at 0")
+                raise Conflict("found version 0 in a table whose versions were assumed to start at 1")
             version = tip.version + 1 if tip else 1
             if row.version is not None:
                 if not recounted and row.version != (tip.order + 1 if tip else 1 - table.from_zero):
@@ -233,8 +233,9 @@ class Importer:
         """Stop if the checkpoint was stored for another table, or with options that give other events."""
         if self._checkpoint and (unkept := sorted(report.unkept - {*self.layout.options.keep})):
             raise Failure(
-                f"{self.layout.name} was imported before without {', '.join(unkept)} in the metadata, as release"
-                f" cc85f2b did. To continue that import, add --map {','.join(f'{column}=' for column in unkept)}"
+                f"{self.layout.name} was imported before without {', '.join(unkept)} in the metadata, because"
+                f" release cc85f2b did not keep such columns. To continue that import, add"
+                f" --map {','.join(f'{column}=' for column in unkept)}"
             )
         erased = sum(problems[ERASED] for problems in report.problems.values())
         none_match = report.events > erased and not report.equal

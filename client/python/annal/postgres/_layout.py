@@ -174,7 +174,8 @@ class Layout:
         for column in self.unused_columns():
             if self.types[column] in ("json", "jsonb", "bytea") and column not in self.options.columns:
                 raise Failure(
-                    f"found no data column in {self.table}: use --map {column}=data, or ignore it with --map {column}="
+                    f"found no data column in {self.table}: use --map {column}=data to import column {column} as the"
+                    f" event data, or ignore it with --map {column}="
                 )
 
     def _find_marten_tables(self, source: Source, schema: str) -> None:

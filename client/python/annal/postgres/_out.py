@@ -98,7 +98,7 @@ class Exporter:
                 [position, self.name, self.position],
             )
             if updated.rowcount != 1:
-                raise Failure(f"another process is exporting to {self.name}; stopping this one")
+                raise Failure(f"another process is exporting to {self.name}; stopping this export")
             try:
                 self._copy(events, set())
             except NOT_JSONB:

@@ -57,7 +57,7 @@ class Source:
             ) from None
         except psycopg.errors.CharacterNotInRepertoire as error:
             raise Failure(
-                f"the table has text that is not UTF-8 ({error.diag.message_primary}); set PGCLIENTENCODING"
+                f"the table contains text that is not UTF-8 ({error.diag.message_primary}); set PGCLIENTENCODING"
                 " to its encoding, for example LATIN1"
             ) from None
         finally:
@@ -79,7 +79,7 @@ class Source:
             "SELECT pid FROM pg_locks WHERE locktype = 'relation' AND NOT granted"
             " AND CASE WHEN NOT granted THEN pg_backend_pid() = ANY(pg_blocking_pids(pid)) END"
         ):
-            raise Blocking(f"released the table, because PostgreSQL process {pid} needs an exclusive lock")
+            raise Blocking(f"released the lock on the table, because PostgreSQL process {pid} needs an exclusive lock")
 
     @contextlib.contextmanager
     def scan(self, query: sql.Composed) -> Iterator[Iterator[tuple[Any, ...]]]:
