@@ -198,7 +198,8 @@ class RestoreTest(LoginCase):
                     "cluster-key-file": self.cluster.key}  # fmt: skip
         flags = [part for name, value in settings.items() for part in (f"--{name}", value)]
         with open(os.path.join(self.cluster.folder, "restored.log"), "w", encoding="utf-8") as log:
-            node = subprocess.Popen([program("annald"), *flags, *more], stderr=log)
+            # In the test runner's session, the low-priority thread that hashes passwords can starve.
+            node = subprocess.Popen([program("annald"), *flags, *more], stderr=log, start_new_session=True)
         self.addCleanup(node.wait)
         self.addCleanup(node.kill)
         while True:
