@@ -170,8 +170,9 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 		return true;
 	}
 	if (!has_map) {
-		request_answer_invalid(request, "params",
-				       "params must be an array of exactly one map, or empty");
+		request_answer_invalid(
+			request, "params",
+			"params must be an empty array or an array of exactly one map");
 		return true;
 	}
 	arguments_name(&request->arguments, request->method->arguments);

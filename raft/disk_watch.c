@@ -59,8 +59,8 @@ static void warn_of_scarce(struct disk_watch *watch)
 
 	if (scarce && !watch->scarce)
 		log_warn("disk",
-			 "disk space is low: free space is less than twice disk-free-bytes; free "
-			 "up disk space",
+			 "disk space is low (less than twice the disk-free-bytes setting); free up "
+			 "space before appends are rejected",
 			 "path=%s free=%" PRIu64 " floor=%" PRIu64, watch->path, watch->found_bytes,
 			 watch->floor_bytes);
 	watch->scarce = scarce;

@@ -67,7 +67,8 @@ static void on_restore(void *arg, const struct manifest *manifest)
 	struct error error;
 
 	if (memcmp(manifest->cluster_id, replica->peers.cluster_id, CLUSTER_ID_BYTES) != 0) {
-		error_set(&error, -EEXIST, "the snapshot belongs to another cluster");
+		error_set(&error, -EEXIST,
+			  "cannot install the raft snapshot: it belongs to another cluster");
 		replica_fail(replica, &error);
 		return;
 	}

@@ -111,7 +111,8 @@ static int write_header(struct backup_writer *writer, struct error *error)
 static int open_partial(struct backup_writer *writer, struct error *error)
 {
 	if (access(writer->path, F_OK) == 0)
-		return error_set(error, -EEXIST, "%s already exists: choose another name",
+		return error_set(error, -EEXIST,
+				 "backup file %s already exists: choose another name",
 				 writer->path);
 	writer->file = open(writer->partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (writer->file < 0 && errno == EEXIST)
@@ -254,11 +255,12 @@ int backup_writer_complete(struct backup_writer *writer, struct error *error)
 	int rc = 0;
 
 	if (chain->position != writer->header.position || chain->hash != writer->header.hash)
-		return error_set(
-			error, -EBADMSG,
-			"the backup's records end at position %" PRIu64 " with hash %016" PRIx64
-			", expected position %" PRIu64 " and hash %016" PRIx64,
-			chain->position, chain->hash, writer->header.position, writer->header.hash);
+		return error_set(error, -EBADMSG,
+				 "cannot finish the backup: its records end at position %" PRIu64
+				 " with hash %016" PRIx64 ", expected position %" PRIu64
+				 " and hash %016" PRIx64,
+				 chain->position, chain->hash, writer->header.position,
+				 writer->header.hash);
 	if (writer->content.size > 0)
 		rc = write_frame(writer, error);
 	struct backup_trailer trailer = {.frames = writer->frames,

@@ -150,12 +150,14 @@ static int parse_text(const char *text, char into[SETTING_TEXT_BYTES], struct er
 					 "the value contains a control character at byte %zu",
 					 i + 1);
 	if (size > 0 && (text[0] == ' ' || text[size - 1] == ' '))
-		return error_set(error, -EINVAL, "'%.200s' has leading or trailing whitespace",
-				 text);
+		return error_set(
+			error, -EINVAL,
+			"invalid value '%.200s': leading or trailing whitespace is not allowed",
+			text);
 	if (text[0] == ';' || strstr(text, " ;") != NULL)
 		return error_set(error, -EINVAL,
-				 "'%.200s' has a ';' at the start or after a space, which would "
-				 "begin a comment in a configuration file",
+				 "invalid value '%.200s': a ';' at the start or after a space "
+				 "would begin a comment in a configuration file",
 				 text);
 	memcpy(into, text, size + 1);
 	return 0;
@@ -200,7 +202,8 @@ int setting_parse(const struct setting *setting, const char *text, void *into, s
 		setting_bare(bare, again);
 		if (strcmp(bare, again) != 0)
 			return error_set(error, -EINVAL,
-					 "'%.200s' contains quotes, a comment or quoted whitespace",
+					 "invalid value '%.200s': quotes, comments, and leading or "
+					 "trailing whitespace are not allowed",
 					 text);
 		text = bare;
 	}
@@ -435,7 +438,8 @@ int settings_check(const struct settings_table *table, const void *from, struct 
 		buffer_init(&variable);
 		settings_environment_name(table, setting, &variable);
 		int status = error_set(error, -EINVAL,
-				       "%s is missing: set --%s %s, %.*s or '%s' in section [%s]",
+				       "%s is missing: set --%s %s, %.*s or '%s' in section [%s] "
+				       "of the configuration file",
 				       setting->name, setting->name, setting_placeholder(setting),
 				       (int)variable.size, (const char *)variable.data,
 				       setting->name, setting->section);

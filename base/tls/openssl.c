@@ -46,7 +46,7 @@ int openssl_load(struct error *error)
 		return 0;
 	return error_set(error, -ENOSYS,
 			 "encryption needs OpenSSL 3 or 4, which cannot be loaded: install the "
-			 "package openssl (%s)",
+			 "openssl package (%s)",
 			 problem);
 }
 

@@ -53,7 +53,8 @@ static void refuse_fingerprint(const X509 *certificate, struct error *error)
 		secret_text(hash, text);
 	error_set(error, -EACCES,
 		  "the remote side presented the certificate sha256:%s, which is not that of this "
-		  "cluster: compare it with the output of annald --print-connection on that node",
+		  "cluster; compare the fingerprint with the output of annald --print-connection "
+		  "on that node",
 		  text);
 }
 
@@ -110,8 +111,8 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 				 "to the client-listen port");
 	case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
 		return error_set(error, -EACCES,
-				 "the remote side considers this certificate expired: renew it, or "
-				 "correct the remote clock");
+				 "the remote side rejected the local certificate as expired: renew "
+				 "the certificate, or correct the remote clock");
 	case SSL_R_WRONG_VERSION_NUMBER:
 	case SSL_R_HTTP_REQUEST:
 	case SSL_R_PACKET_LENGTH_TOO_LONG:
@@ -124,7 +125,8 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 		return error_set(error, -EPROTO, "the remote side does not support TLS 1.3");
 	default:
 		return error_set(error, -EPROTO, "%s: %s",
-				 open ? "the received data is corrupt" : "the TLS handshake failed",
+				 open ? "the data received over TLS is corrupt"
+				      : "the TLS handshake failed",
 				 reason);
 	}
 }

@@ -41,10 +41,11 @@ static int take_fingerprints(struct tls_trust *trust, const char *ca, struct err
 		if (strncmp(at, FINGERPRINT, strlen(FINGERPRINT)) != 0 ||
 		    (at += strlen(FINGERPRINT),
 		     !parse_hash(&at, trust->pins.hashes[trust->pins.count++])))
-			return error_set(error, -EINVAL,
-					 "ca=%.200s: expected sha256: and 64 hexadecimal digits, "
-					 "as printed by annald --print-connection",
-					 ca);
+			return error_set(
+				error, -EINVAL,
+				"invalid fingerprint in ca=%.200s: expected 'sha256:' followed by "
+				"64 hexadecimal digits, as printed by annald --print-connection",
+				ca);
 		at += *at == ',';
 	}
 	return 0;

@@ -446,8 +446,8 @@ void access_answer_unconfirmed(struct request *request)
 		if (request->standing == REQUEST_NO_QUORUM)
 			request_answer_retry(request, STATUS_NO_LEADER, NULL,
 					     "this node cannot confirm credentials and permissions "
-					     "without a leader; until a leader is elected, it "
-					     "serves only status requests from operators");
+					     "without a leader; until a leader is elected, the "
+					     "node serves only status requests from operators");
 		else
 			request_answer_not_ready(
 				request, 0,
@@ -538,8 +538,8 @@ bool access_narrow(struct request *request, struct query *query, bool *narrowed)
 	else if (narrowing == NARROWING_TOO_WIDE)
 		request_answer_invalid(
 			request, "query",
-			"after applying this user's read permissions, the query has more than %u "
-			"items or %u names; split it into smaller queries",
+			"the query is too large: combined with this user's read permissions, it "
+			"has more than %u items or %u names; split it into smaller queries",
 			LIMIT_QUERY_ITEMS, LIMIT_QUERY_NAMES);
 	return narrowing == NARROWING_NONE;
 }

@@ -456,8 +456,9 @@ static void begin(struct request *request, void (*then)(struct request *request)
 		submit_password(login);
 		return;
 	} else {
-		request_answer_retry(request, STATUS_OVERLOADED, "logins",
-				     "too many password checks are pending: retry, or use a token");
+		request_answer_retry(
+			request, STATUS_OVERLOADED, "logins",
+			"too many password checks are pending: retry later, or use a token");
 	}
 	free_login(login);
 	request_release(request);
@@ -490,7 +491,8 @@ void access_login(struct request *request, void (*then)(struct request *request)
 	}
 	if (right && user.size > 0 && token.size > 0) {
 		request_answer_invalid(request, "token",
-				       "pass either user and password or a token, not both");
+				       "conflicting credentials: pass either a user and password "
+				       "or a token, not both");
 		right = false;
 	}
 	if (!right)

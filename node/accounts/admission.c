@@ -229,9 +229,9 @@ static void reject(struct admission *admission, struct request *request, enum ob
 		request->standing = standing_of(admission);
 		access_answer_unconfirmed(request);
 	} else if (obstacle == OBSTACLE_AUDIT) {
-		request_answer_retry(
-			request, STATUS_OVERLOADED, "audit",
-			"too many audit entries are waiting to be stored; nothing was proposed");
+		request_answer_retry(request, STATUS_OVERLOADED, "audit",
+				     "request rejected: too many audit entries are waiting to be "
+				     "stored; nothing was proposed");
 	} else if (obstacle == OBSTACLE_NEW_LEADER) {
 		route_answer_no_leader(request);
 	}

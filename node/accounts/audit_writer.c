@@ -50,7 +50,9 @@ static bool make_item(struct pending_write *write)
 		right = add_record(&write->item, mp_at(entries, i));
 	command_item_end(&write->item, offset);
 	if (!right)
-		request_answer_invalid(write->request, "events", "events must be audit entries");
+		request_answer_invalid(
+			write->request, "events",
+			"invalid parameter 'events': every element must be an audit entry");
 	return right;
 }
 
@@ -93,7 +95,8 @@ static void on_answer(void *arg, struct buffer *out)
 		buffer_clear(&writer->events);
 		writer->taken++;
 	} else if (!writer->has_warned) {
-		log_warn("audit", "audit entries are pending: the leader has not accepted them yet",
+		log_warn("audit",
+			 "audit entries are pending because the leader has not accepted them yet",
 			 "");
 	}
 	writer->has_warned = !done;

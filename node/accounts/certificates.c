@@ -80,9 +80,9 @@ static void remind(struct certificates *certificates)
 		certificates->reminded_ms = now_ms;
 		if (node->identity == NULL)
 			log_warn("encryption",
-				 "this node accepts connections from other machines, and nothing "
-				 "is encrypted; generate a key with annald --make-cluster-key FILE "
-				 "and set cluster-key-file",
+				 "this node accepts connections from other machines, but nothing "
+				 "is encrypted; to enable TLS, generate a key with annald "
+				 "--make-cluster-key FILE and set cluster-key-file",
 				 "client=%s peer=%s", node->settings.client_listen,
 				 node->settings.peer_listen);
 		else
@@ -125,7 +125,7 @@ void certificates_tell(struct certificates *certificates)
 	if (node->identity != NULL && node->settings.reset_login)
 		log_warn("encryption",
 			 "reset-login is set, so the bootstrap token has full access; restart "
-			 "without it once you can log in",
+			 "without reset-login once you can log in",
 			 "");
 	remind(certificates);
 }
@@ -163,7 +163,8 @@ static void take(struct certificates *certificates)
 	if (certificates->status != 0) {
 		certificates->refused++;
 		log_error("encryption",
-			  "cannot load a key or certificate: the previous one stays in use",
+			  "cannot load a key or certificate; continuing to use the previously "
+			  "loaded version",
 			  "reason=\"%s\"", certificates->problem.message);
 	}
 	memcpy(certificates->hash, certificates->found, sizeof certificates->hash);

@@ -122,7 +122,7 @@ static bool get_expires(struct request *request, int64_t *expires)
 		return true;
 	request_answer_invalid(
 		request, "expires",
-		"expires must be a time in the future, in nanoseconds since 1970 UTC");
+		"'expires' must be a time in the future, in nanoseconds since 1970 UTC");
 	return false;
 }
 

@@ -101,10 +101,10 @@ static int check_place(struct backup_service *service, struct error *error)
 	size_t size = strlen(real_data);
 
 	if (strncmp(real, real_data, size) == 0 && (real[size] == '\0' || real[size] == '/'))
-		return error_set(
-			error, -EINVAL,
-			"%s is inside the data directory of this node: choose another path",
-			service->path);
+		return error_set(error, -EINVAL,
+				 "backup path %s is inside the data directory of this node: choose "
+				 "another path",
+				 service->path);
 	service->shares_disk = target.st_dev == data.st_dev;
 	return 0;
 }
@@ -208,9 +208,10 @@ static bool go_on(void *arg, const struct backup_progress *progress)
 static bool succeeds(struct backup_service *service, int rc)
 {
 	if (rc == -ETIMEDOUT)
-		service->status = error_set(&service->error, rc,
-					    "the client has requested no data for %d seconds",
-					    FETCH_IDLE_MS / 1000);
+		service->status = error_set(
+			&service->error, rc,
+			"the backup timed out: the client has requested no data for %d seconds",
+			FETCH_IDLE_MS / 1000);
 	return rc == 0;
 }
 
@@ -499,8 +500,9 @@ void method_backup(struct request *request)
 		return;
 	}
 	if (service->request != NULL) {
-		request_answer_retry(request, STATUS_OVERLOADED, "backup",
-				     "another backup is running on this node");
+		request_answer_retry(
+			request, STATUS_OVERLOADED, "backup",
+			"cannot start a backup: another backup is running on this node");
 		request_release(request);
 		return;
 	}
@@ -595,8 +597,9 @@ static bool may_read(struct backup_service *service, struct request *request, ui
 					 "no backup is in progress on this connection: the data "
 					 "received so far is incomplete");
 	} else if (service->request != NULL) {
-		request_answer_retry(request, STATUS_OVERLOADED, "backup",
-				     "another backup is running on this node");
+		request_answer_retry(
+			request, STATUS_OVERLOADED, "backup",
+			"cannot start a backup: another backup is running on this node");
 	} else if (request->node->stopping) {
 		request_answer_error(request, STATUS_SHUTTING_DOWN, "this node is stopping");
 	}

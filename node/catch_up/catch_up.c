@@ -386,9 +386,10 @@ static int look_at_horizon(struct catch_up *catch_up, const struct pull_page *pa
 	}
 	if (is_ours && status.head < needed)
 		return 0;
-	return error_set(&catch_up->error, -EAGAIN,
-			 "the peer has no manifest at position %llu or later",
-			 (unsigned long long)needed);
+	return error_set(
+		&catch_up->error, -EAGAIN,
+		"cannot catch up from this peer: it has no manifest at position %llu or later",
+		(unsigned long long)needed);
 }
 
 /* Returns the last position that the store may take, once look_at_horizon has seen the page. */
@@ -423,7 +424,8 @@ static int ingest_slot(struct catch_up *catch_up, struct slot *slot)
 
 	if (pull_page_parse(buffer_span(&slot->answer), &page) != 0)
 		return error_set(&catch_up->error, -EBADMSG,
-				 "the response for positions from %llu is not a page of records",
+				 "invalid response from the peer: expected a page of records "
+				 "starting at position %llu",
 				 (unsigned long long)slot->from);
 	if (page.count > slot->to - slot->from + 1)
 		return error_set(&catch_up->error, -EBADMSG,
@@ -599,7 +601,8 @@ static void take_newer(struct catch_up *catch_up)
 	catch_up->has_newer = false;
 	catch_up->manifest = catch_up->newer;
 	log_info("catch_up",
-		 "a newer manifest is needed, because the peer has garbage-collected records",
+		 "catch-up needs a newer manifest because the peer has removed records by garbage "
+		 "collection",
 		 "needed=%llu wanted=%llu", (unsigned long long)catch_up->needed,
 		 (unsigned long long)catch_up->manifest.position);
 }

@@ -106,8 +106,8 @@ int pull_page_cut(const struct pull_page *page, uint64_t from, uint64_t to, uint
 			       (is_hole && next == from && item.first < next && item.last >= next);
 		if (!follows)
 			return error_set(error, -EBADMSG,
-					 "the record received for position %llu specifies position "
-					 "%llu instead",
+					 "invalid response: expected the record at position %llu, "
+					 "but received position %llu",
 					 (unsigned long long)next, (unsigned long long)item.first);
 		if (begin == NULL && item.last > head)
 			begin = left.data;

@@ -130,13 +130,16 @@ static bool get_data(struct request *request, struct span *data)
 	struct span raw = {0};
 
 	if (!arguments_find(&request->arguments, "data", &raw)) {
-		request_answer_invalid(request, "data", "data is required, but may be empty");
+		request_answer_invalid(
+			request, "data",
+			"missing required parameter 'data' (an empty value is allowed)");
 		return false;
 	}
 	struct mp_reader reader = mp_reader_of(raw);
 
 	if (!mp_read_bytes(&reader, data)) {
-		request_answer_invalid(request, "data", "data must be bin or str, not %s",
+		request_answer_invalid(request, "data",
+				       "data must be binary data or a string, not %s",
 				       mp_type_name(mp_read_type(&reader)));
 		return false;
 	}

@@ -75,9 +75,9 @@ static void set_differs(struct compared *member, uint64_t index, const char *evi
 {
 	if (!member->differs)
 		log_error("divergence",
-			  "a member's log differs from this node's. The diverged node will exit "
-			  "and must be replaced; if no node exits, start all voters so that a "
-			  "majority can identify it",
+			  "a member's log differs from this node's log. Whichever node disagrees "
+			  "with the majority will exit and must be replaced. If no node exits, "
+			  "start all voters so that a majority can be determined",
 			  "peer=%" PRIu64 " reason=\"%s\"", member->id, evidence);
 	member->differs = true;
 	member->differs_index = index;
@@ -127,7 +127,9 @@ static void stop_node(struct divergence *divergence, const char *evidence)
 
 	error_set(&divergence->verdict, -EBADMSG, DATA_DIR_DIVERGED_FORMAT, evidence);
 	if (data_dir_mark_diverged(node->settings.data_dir, evidence, &error) != 0)
-		log_error("divergence", "cannot record the divergence: do not restart this node",
+		log_error("divergence",
+			  "cannot record on disk that this node's log has diverged from the "
+			  "cluster; do not restart this node",
 			  "reason=\"%s\"", error.message);
 	divergence->is_notifying = true;
 	notify_members(divergence);

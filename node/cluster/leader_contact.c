@@ -97,9 +97,9 @@ static void compare_clocks(struct leader_contact *contact, const struct replica_
 			continue;
 		contact->next_clock_warning = contact->ticks + WARN_AGAIN;
 		log_warn("contact",
-			 "the clocks of two nodes differ: synchronize them. Events are timestamped "
-			 "by the leader, and no events expire while the leader's clock is a minute "
-			 "ahead",
+			 "the clocks of two nodes differ; synchronize them. The leader's clock "
+			 "sets event timestamps, and event expiration pauses while that clock is a "
+			 "minute or more ahead",
 			 "peer=%llu ahead_ms=%lld", (unsigned long long)id,
 			 (long long)(report->clock_offset_ns / 1000000));
 	}

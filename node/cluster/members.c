@@ -94,7 +94,8 @@ static bool need_id(struct request *request, uint64_t *id)
 	if (!request_arg_u64(request, "id", 1, INT64_MAX, id))
 		return false;
 	if (*id == 0)
-		request_answer_invalid(request, "id", "id is missing: expected a node ID");
+		request_answer_invalid(request, "id",
+				       "missing required parameter 'id': expected a node ID");
 	return *id != 0;
 }
 
@@ -107,8 +108,9 @@ static bool read_role(struct request *request, bool required, enum member_role *
 	if (name.data == NULL && !required)
 		return true;
 	if (name.data == NULL) {
-		request_answer_invalid(request, "role",
-				       "role is missing: expected voter, standby or spare");
+		request_answer_invalid(
+			request, "role",
+			"missing required parameter 'role': expected voter, standby or spare");
 		return false;
 	}
 	for (int each = MEMBER_VOTER; each <= MEMBER_SPARE; each++)
@@ -129,7 +131,9 @@ static bool need_address(struct request *request, const char *name, char text[AD
 	if (!request_arg_str(request, name, &given))
 		return false;
 	if (given.data == NULL) {
-		request_answer_invalid(request, name, "%s is missing: HOST:PORT", name);
+		request_answer_invalid(request, name,
+				       "%s is missing: expected an address in the form HOST:PORT",
+				       name);
 		return false;
 	}
 	if (given.size == 0 || given.size >= ADDRESS_TEXT_BYTES ||
@@ -354,7 +358,7 @@ static void on_level_polled(const struct member_results *results)
 		request_answer_invalid(request, "peer_address",
 				       "no node responds at peer_address or at client_address "
 				       "(%.*s), so its support for the cluster's feature level %u "
-				       "cannot be checked; is it running?",
+				       "cannot be checked; make sure that the new node is running",
 				       (int)address.size, (const char *)address.data, level);
 	else
 		request_answer_invalid(

@@ -139,12 +139,12 @@ static int check_mark(const char *path, const char *mark, struct error *error)
 		return status;
 	if (strcmp(found, DATA_DIR_RECOVER) == 0)
 		return error_set(error, -EUCLEAN,
-				 "%s: a recovery of this directory was not finished: run the same "
-				 "annald recover command again",
+				 "%s: a previous recovery of this directory was not finished; run "
+				 "the same annald recover command again",
 				 path);
 	return error_set(error, -EUCLEAN,
 			 "%s: a restore into this directory was not finished, so its data is "
-			 "incomplete: remove the directory and restore again",
+			 "incomplete; remove the directory and restore again",
 			 path);
 }
 

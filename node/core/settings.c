@@ -266,12 +266,12 @@ static int judge_name(const char *setting, const char *value, bool exists, struc
 		return 0;
 	if (!exists)
 		return error_set(error, -EINVAL,
-				 "%s: quotes, a # comment, a ~ or a $ would become part of the "
-				 "name %.300s; write %s = %.300s instead",
+				 "%s: quotes, '#' comments, '~' and '$' are not interpreted and "
+				 "would become part of the name %.300s; write %s = %.300s instead",
 				 setting, value, setting, meant);
 	log_warn("settings",
-		 "a setting's value contains quotes, a comment, a ~ or a $, which are used "
-		 "literally",
+		 "a setting's value contains quotes, a comment, '~' or '$'; these characters are "
+		 "treated as literal text",
 		 "%s=%s", setting, value);
 	return 0;
 }

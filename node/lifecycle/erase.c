@@ -87,11 +87,12 @@ static bool get_query(struct request *request, struct erase_write *erase)
 	if (query_is_all(&plan->query))
 		request_answer_invalid(
 			request, "query",
-			"query must select specific events: \"all\" is not allowed here");
+			"query must select specific events: \"all\" is not allowed in an erasure");
 	else if (plan->until == 0 && !erase->dry_run)
-		request_answer_invalid(request, "until",
-				       "until is missing: specify the last position that may be "
-				       "erased, as returned by a dry_run");
+		request_answer_invalid(
+			request, "until",
+			"missing required parameter 'until': specify the last position that may be "
+			"erased, as returned by a dry_run request");
 	return !query_is_all(&plan->query) && (plan->until > 0 || erase->dry_run);
 }
 
@@ -127,9 +128,10 @@ static bool get_events(struct request *request, struct erase_write *erase)
 	const char *name = names[erase->plan->by];
 
 	if (given != 1) {
-		request_answer_invalid(request, given == 0 ? "positions" : name,
-				       "select the events to erase with exactly one of positions, "
-				       "ids, query, or stream with versions");
+		request_answer_invalid(
+			request, given == 0 ? "positions" : name,
+			"invalid selection of events to erase: specify exactly one of 'positions', "
+			"'ids', 'query', or 'stream' with 'versions'");
 		return false;
 	}
 	if (arguments_find(&request->arguments, "stream", &found) &&

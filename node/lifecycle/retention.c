@@ -46,8 +46,9 @@ static bool get_whose(struct request *request, struct whose *whose)
 	    !request_arg_str(request, "category", &category))
 		return false;
 	if ((stream.data == NULL) == (category.data == NULL)) {
-		request_answer_invalid(request, "stream",
-				       "exactly one of stream and category is required");
+		request_answer_invalid(
+			request, "stream",
+			"exactly one of the parameters 'stream' and 'category' is required");
 		return false;
 	}
 	if (category.data != NULL) {

@@ -73,8 +73,8 @@ static void set_bytes(struct input_budget *budget, struct input_share *share, si
 	if (!budget->pressed && budget->bytes > INPUT_HELD_BYTES_MAX) {
 		budget->pressed = true;
 		log_warn("input",
-			 "client input uses too much memory: throttling the connections that use "
-			 "the most",
+			 "client input buffers are using too much memory; throttling the "
+			 "connections with the largest buffers",
 			 "input_bytes=%" PRIu64, budget->bytes);
 	} else if (budget->pressed && budget->bytes <= ROOM_BYTES) {
 		budget->pressed = false;

@@ -281,7 +281,7 @@ int listener_new(struct listener **listener, struct node *node, struct listener_
 	if (status < 0) {
 		/* The process ends after this failure, so `made` stays for the loop, which knows it. */
 		listener_close_sockets(sockets);
-		return error_set(error, -EIO, "cannot watch the client port: %s",
+		return error_set(error, -EIO, "cannot poll the client port for connections: %s",
 				 uv_strerror(status));
 	}
 	made->connections = connections_new(node);

@@ -323,8 +323,9 @@ static int run(struct recovery *recovery, int argc, char **argv, struct error *e
 	fflush(stdout);
 	if (!recovery->accepted)
 		return error_set(error, -EINVAL,
-				 "nothing was done; pass --accept-loss if you have chosen this "
-				 "node for recovery and all other nodes are permanently lost");
+				 "recovery requires confirmation, so nothing was done; pass "
+				 "--accept-loss if you have chosen this node for recovery and all "
+				 "other nodes are permanently lost");
 	status = do_it(recovery, error);
 	if (status == 0)
 		print_done(recovery);

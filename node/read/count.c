@@ -74,10 +74,11 @@ static bool get_time(struct read_job *job)
 		return true;
 	request_answer_invalid(
 		job->request, "time",
-		raw.size == 0 ? "time is missing: expected nanoseconds since 1970 UTC"
-		: is_integer  ? "time must be in nanoseconds since 1970 UTC: this value "
-				"is in early 1970, so it probably uses a larger unit"
-			      : "time must be an integer number of nanoseconds since 1970 UTC");
+		raw.size == 0
+			? "missing required parameter 'time': expected nanoseconds since 1970 UTC"
+		: is_integer ? "time must be in nanoseconds since 1970 UTC: this value "
+			       "is in early 1970, so it probably uses a larger unit"
+			     : "time must be an integer number of nanoseconds since 1970 UTC");
 	return false;
 }
 

@@ -349,8 +349,8 @@ static bool get_raw(struct read_job *job)
 	if (!job->range.backward && query_is_all(&job->query) && job->range.text.size == 0)
 		return true;
 	request_answer_invalid(job->request, "raw",
-			       "raw cannot be combined with query, direction or text: raw pages "
-			       "contain all records in forward order");
+			       "'raw' cannot be combined with 'query', 'direction' or 'text', "
+			       "because a raw read returns all records in forward order");
 	return false;
 }
 
@@ -423,9 +423,9 @@ static bool get_event(struct read_job *job)
 		return false;
 	bool by_version = stream.size > 0 || version.size > 0;
 	if ((position.size > 0) + (id.size > 0) + by_version != 1) {
-		request_answer_invalid(
-			request, "position",
-			"specify the event by exactly one of position, id, or stream with version");
+		request_answer_invalid(request, "position",
+				       "invalid event selection: specify exactly one of "
+				       "'position', 'id', or 'stream' with 'version'");
 		return false;
 	}
 	if (by_version)

@@ -20,15 +20,14 @@ static bool defer_while_behind(struct request *request)
 	const char *reason = status->state == REPLICA_FORMING ? NODE_FORMING_REASON : NULL;
 
 	if (status->removed || status->leader_id == 0)
-		request_answer_retry(
-			request, STATUS_NO_LEADER, status->removed ? NODE_REMOVED_REASON : reason,
-			"this node cannot tell the cluster's feature level without a leader; "
-			"nothing was proposed");
+		request_answer_retry(request, STATUS_NO_LEADER,
+				     status->removed ? NODE_REMOVED_REASON : reason,
+				     "this node cannot determine the cluster's feature level "
+				     "without a leader; nothing was proposed");
 	else if (status->state != REPLICA_RUNNING || is_replaying)
-		request_answer_retry(
-			request, STATUS_OVERLOADED, "catching_up",
-			"this node cannot tell the cluster's feature level until it has caught "
-			"up; nothing was proposed");
+		request_answer_retry(request, STATUS_OVERLOADED, "catching_up",
+				     "this node cannot determine the cluster's feature level until "
+				     "it has caught up; nothing was proposed");
 	else
 		return false;
 	return true;

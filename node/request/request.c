@@ -511,8 +511,7 @@ bool request_arg_stream(struct request *request, struct span *name)
 		return true;
 	}
 	if (given.data == NULL)
-		request_answer_invalid(request, "stream",
-				       "stream is missing: expected the name of a stream");
+		request_answer_invalid(request, "stream", "missing required parameter 'stream'");
 	else
 		request_answer_invalid(request, "stream",
 				       "stream must be 1 to %u bytes long, not %zu",

@@ -25,8 +25,8 @@ static bool rejects_item(struct request *request, uint32_t number, const msgpack
 		text_copy_printable(name, key, sizeof key);
 		snprintf(place, sizeof place, "query[%u].%s", number, key);
 		request_answer_invalid(request, place, "%s %s", place,
-				       known ? "is nil, which would widen the erasure: give it a "
-					       "value, or omit the key"
+				       known ? "is nil, which would widen the erasure to more "
+					       "events; specify a value, or omit the key"
 					     : "is unknown, and ignoring it would widen the "
 					       "erasure: use types, tags, categories, streams or "
 					       "stream_prefix");
@@ -57,8 +57,8 @@ bool unset_rejects_erasure(struct request *request)
 		    !span_equal_string(arguments_key(arguments, i), "fields"))
 			continue;
 		request_answer_invalid(request, "fields",
-				       "fields is nil: list the fields to erase, or omit the key "
-				       "to erase data, metadata and tags");
+				       "'fields' must not be nil: list the fields to erase, or "
+				       "omit the key to erase data, metadata and tags");
 		return true;
 	}
 	return rejects_query(request);

@@ -44,25 +44,27 @@ static bool get_what(struct request *request, struct subscribe_arguments *argume
 		return false;
 	if (arguments->skip_erased && !query && stream.size > 0) {
 		request_answer_invalid(request, "erased",
-				       "erased can be used only with a query, because a stream "
-				       "subscription delivers every version");
+				       "the 'erased' parameter can be used only with a query, "
+				       "because a stream subscription delivers every version");
 		return false;
 	}
 	if (arguments->life && !query && stream.size > 0) {
-		request_answer_invalid(
-			request, "life",
-			"life can be used only with a query, because lifecycle notifications "
-			"report log positions; use [{\"streams\": [NAME]}] to follow one stream");
+		request_answer_invalid(request, "life",
+				       "the 'life' parameter can be used only with a query, "
+				       "because lifecycle notifications report log positions; use "
+				       "[{\"streams\": [NAME]}] to follow one stream");
 		return false;
 	}
 	if (query && stream.size > 0) {
-		request_answer_invalid(request, "query", "stream cannot be combined with query");
+		request_answer_invalid(request, "query",
+				       "the 'stream' and 'query' parameters cannot be combined");
 		return false;
 	}
 	if (query)
 		return access_narrow(request, &arguments->query, &arguments->narrowed);
 	if (stream.size == 0) {
-		request_answer_invalid(request, "stream", "either stream or query is required");
+		request_answer_invalid(request, "stream",
+				       "missing parameter: either 'stream' or 'query' is required");
 		return false;
 	}
 	return request_arg_stream(request, &arguments->stream);
@@ -84,7 +86,8 @@ static bool get_from(struct request *request, struct subscribe_arguments *argume
 	if (!*given)
 		return true;
 	if (after.size > 0) {
-		request_answer_invalid(request, "from", "from cannot be combined with after");
+		request_answer_invalid(request, "from",
+				       "the 'from' and 'after' parameters cannot be combined");
 		return false;
 	}
 	arguments->after = from > 0 ? from - 1 : 0;
@@ -109,7 +112,7 @@ static bool get_after(struct request *request, struct subscribe_arguments *argum
 	arguments->end = mp_equals(after, "end");
 	if (!arguments->end)
 		request_answer_invalid(request, "after",
-				       "after must be the last %s already seen, 0 to start from "
+				       "'after' must be the last %s already seen, 0 to start from "
 				       "the beginning, or \"end\"",
 				       arguments->stream.size > 0 ? "version" : "position");
 	return arguments->end;
@@ -205,12 +208,12 @@ static void begin_beyond(struct request *request, bool sure, bool of_stream, uin
 		(void)request_arg_raw(request, "from", &from);
 		const char *name = from.size > 0 ? "from" : "after";
 
-		request_answer_invalid(request, name,
-				       "%s is beyond the end of the %s, which is at %s %llu: was "
-				       "the store restored or recreated since it was read?",
-				       name, of_stream ? "stream" : "log",
-				       of_stream ? "version" : "position",
-				       (unsigned long long)last);
+		request_answer_invalid(
+			request, name,
+			"%s is beyond the end of the %s, which is at %s %llu: the store may have "
+			"been restored or recreated since that value was read",
+			name, of_stream ? "stream" : "log", of_stream ? "version" : "position",
+			(unsigned long long)last);
 		return;
 	}
 	start_after(request_hold(request), linearizable);
@@ -363,7 +366,7 @@ void method_unsubscribe(struct request *request)
 	if (request_arg_u64(request, "subscription", 1, UINT64_MAX, &number)) {
 		if (number == 0)
 			request_answer_invalid(request, "subscription",
-					       "the subscription number is missing");
+					       "missing required parameter 'subscription'");
 		else
 			unsubscribe(request, number);
 	}

@@ -149,7 +149,7 @@ int roster_parse(const char *text, struct roster *roster, struct error *error)
 			status = roster_insert(roster, &member, error);
 		text += size;
 		if (*text == ',' && *++text == '\0' && status == 0)
-			status = error_set(error, -EINVAL, "the list has a trailing comma");
+			status = error_set(error, -EINVAL, "the member list has a trailing comma");
 	}
 	return status;
 }

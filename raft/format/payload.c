@@ -51,9 +51,10 @@ int payload_open(struct span bytes, uint64_t expected_index, struct payload *pay
 		 struct error *error)
 {
 	if (bytes.size < PAYLOAD_HEADER_BYTES || bytes_le32(bytes.data) != MAGIC)
-		return error_set(error, -EBADMSG,
-				 "a log entry of %zu bytes is shorter than the entry header",
-				 bytes.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid log entry: its size of %zu bytes is shorter than the entry header",
+			bytes.size);
 	size_t body_bytes = bytes_le32(bytes.data + 4);
 	uint64_t index = bytes_le64(bytes.data + 8);
 

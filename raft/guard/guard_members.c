@@ -133,7 +133,9 @@ void guard_members_take_back(struct guard *guard, raft_index truncated)
 		return;
 	forget_newest(guard);
 	if (guard->configuration_index[0] == 0 || guard->configuration_index[0] >= truncated) {
-		error_set(&error, -1, "the membership before raft index %llu is no longer known",
+		error_set(&error, -1,
+			  "cannot truncate the raft log: the membership before raft index %llu is "
+			  "no longer known",
 			  truncated);
 		guard_fail(guard, &error);
 		return;

@@ -180,7 +180,7 @@ static int check_length(const struct guard *guard, const struct loaded *loaded, 
 		return error_set(
 			error, -EBADMSG,
 			"the raft log ends at index %llu, but the store has applied %" PRIu64
-			": log entries are missing. " HOW_TO_MEND,
+			" entries: log entries are missing. " HOW_TO_MEND,
 			last, applied);
 	return 0;
 }
@@ -194,9 +194,9 @@ static int check_term(const struct guard *guard, const struct loaded *loaded, st
 	if (last <= term)
 		return 0;
 	return error_set(error, -EBADMSG,
-			 "the raft log contains an entry of term %llu, but this node's hard state "
-			 "ends at term %" PRIu64
-			 ": the hard state is corrupt or an old copy. " HOW_TO_MEND,
+			 "the raft log contains an entry of term %llu, but the term in this node's "
+			 "hard state is %" PRIu64
+			 ": the hard state is corrupt or out of date. " HOW_TO_MEND,
 			 last, term);
 }
 

@@ -201,8 +201,8 @@ static int check_rest(struct loading *loading, uint64_t number, uint64_t at, str
 	if (found <= 0)
 		return found;
 	return error_set(error, -EBADMSG,
-			 "the raft log is corrupt: %s contains an invalid write at byte %" PRIu64
-			 ", before index %" PRIu64 ". " HOW_TO_MEND,
+			 "the raft log is corrupt: invalid record in %s at byte offset %" PRIu64
+			 " (before log index %" PRIu64 "). " HOW_TO_MEND,
 			 reader->path, at, write.first_index);
 }
 
@@ -347,11 +347,12 @@ static int join(struct wal_loaded *loaded, struct error *error)
 	uint64_t covered = loaded->snapshot != NULL ? loaded->snapshot->index : 0;
 
 	if (loaded->count > 0 && loaded->start > covered + 1)
-		return error_set(error, -EBADMSG,
-				 "the raft log is corrupt: a write before index %" PRIu64
-				 " is missing, and the snapshot ends at index %" PRIu64
-				 ". " HOW_TO_MEND,
-				 loaded->start, covered);
+		return error_set(
+			error, -EBADMSG,
+			"the raft log is corrupt: data before log index %" PRIu64
+			" is missing, and the snapshot covers entries only up to index %" PRIu64
+			". " HOW_TO_MEND,
+			loaded->start, covered);
 	if (loaded->start + loaded->count > covered)
 		return 0;
 	forget_from(loaded, 0);

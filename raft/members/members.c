@@ -400,7 +400,9 @@ static void step_catch_up(struct members *members, struct instance *instance)
 	uint64_t last = raft_last_index(&instance->raft);
 
 	if (progress == NULL)
-		over(members, error_set(&members->error, -ENOENT, "the member was removed"));
+		over(members,
+		     error_set(&members->error, -ENOENT,
+			       "cannot complete the membership change: the member was removed"));
 	else if (progress->match_index + MEMBERS_CATCH_UP_ENTRIES >= last &&
 		 progress->match_index > 0)
 		settle(members);
@@ -583,7 +585,8 @@ void members_move(struct members *members, struct instance *instance, uint64_t i
 	const struct raft_server *server = server_of(instance, id);
 
 	if (server == NULL) {
-		over(members, error_set(error, -ENOENT, "node %" PRIu64 " is not a member", id));
+		over(members, error_set(error, -ENOENT,
+					"node %" PRIu64 " is not a member of the cluster", id));
 		return;
 	}
 	members->role = role_from_raft(server->role);
@@ -629,13 +632,15 @@ void members_assign(struct members *members, struct instance *instance, uint64_t
 	members->role = role;
 	if (server == NULL)
 		confirm(members, instance,
-			error_set(&members->error, -ENOENT, "node %" PRIu64 " is not a member",
-				  id));
+			error_set(&members->error, -ENOENT,
+				  "node %" PRIu64 " is not a member of the cluster", id));
 	else if (server->role == role_in_raft(role))
 		confirm(members, instance, 0);
 	else if (is_last_voter(instance, server))
-		over(members,
-		     error_set(&members->error, -EINVAL, "node %" PRIu64 " is the only voter", id));
+		over(members, error_set(&members->error, -EINVAL,
+					"cannot remove or demote the member: node %" PRIu64
+					" is the only voter",
+					id));
 	else if (id == instance->raft.id)
 		step_aside(members, instance);
 	else if (role == MEMBER_VOTER && server->role == RAFT_STANDBY)
@@ -651,11 +656,13 @@ void members_remove(struct members *members, struct instance *instance, uint64_t
 
 	if (server == NULL)
 		confirm(members, instance,
-			error_set(&members->error, -ENOENT, "node %" PRIu64 " is not a member",
-				  id));
+			error_set(&members->error, -ENOENT,
+				  "node %" PRIu64 " is not a member of the cluster", id));
 	else if (is_last_voter(instance, server))
-		over(members,
-		     error_set(&members->error, -EINVAL, "node %" PRIu64 " is the only voter", id));
+		over(members, error_set(&members->error, -EINVAL,
+					"cannot remove or demote the member: node %" PRIu64
+					" is the only voter",
+					id));
 	else if (id == instance->raft.id)
 		step_aside(members, instance);
 }
@@ -676,11 +683,12 @@ void members_transfer(struct members *members, struct instance *instance, uint64
 		over(members, error_set(&members->error, -EINVAL,
 					"cannot transfer leadership: there is no other voter"));
 	else if (server == NULL)
-		over(members,
-		     error_set(&members->error, -ENOENT, "node %" PRIu64 " is not a member", id));
+		over(members, error_set(&members->error, -ENOENT,
+					"node %" PRIu64 " is not a member of the cluster", id));
 	else if (server->role != RAFT_VOTER)
 		over(members,
-		     error_set(&members->error, -EINVAL, "node %" PRIu64 " is not a voter", id));
+		     error_set(&members->error, -EINVAL,
+			       "cannot transfer leadership: node %" PRIu64 " is not a voter", id));
 	else if (id == instance->raft.id)
 		over(members, 0);
 }

@@ -332,7 +332,7 @@ static int decode_entries(const struct wire_header *header, struct span meta, ui
 		entry->buf.base = payload + offset;
 		if (entry->type < RAFT_COMMAND || entry->type > RAFT_CHANGE ||
 		    (at[13] | at[14] | at[15]) != 0)
-			return error_set(error, -EBADMSG, "a log entry has the unknown type %u",
+			return error_set(error, -EBADMSG, "a log entry has unknown type %u",
 					 entry->type);
 		if (entry->term < term || entry->term == 0 || entry->term > append->term)
 			return error_set(error, -EBADMSG,
@@ -349,7 +349,7 @@ static int decode_entries(const struct wire_header *header, struct span meta, ui
 	}
 	if (offset != header->payload_bytes)
 		return error_set(error, -EBADMSG,
-				 "the log entries total %" PRIu64
+				 "invalid message: the log entries total %" PRIu64
 				 " bytes, but the payload is %u bytes long",
 				 offset, header->payload_bytes);
 	return 0;
@@ -484,8 +484,8 @@ static int decode_vote_result(struct span meta, struct raft_message *message, st
 	uint64_t flags = bytes_le64(meta.data + 8);
 
 	if (flags > (FLAG_GRANTED | FLAG_UNSAID))
-		return error_set(error, -EBADMSG, "a vote response has the invalid flags %" PRIx64,
-				 flags);
+		return error_set(error, -EBADMSG,
+				 "a vote response has an invalid flags value of %" PRIx64, flags);
 	result->term = bytes_le64(meta.data);
 	result->vote_granted = (flags & FLAG_GRANTED) != 0;
 	result->pre_vote = (flags & FLAG_ANSWERS_PRE_VOTE) != 0 ? raft_tribool_true
@@ -508,7 +508,7 @@ static int decode_append_result(struct span meta, struct raft_message *message, 
 	result->last_log_index = bytes_le64(meta.data + 16);
 	if (result->rejected > INDEX_MAX || result->last_log_index > INDEX_MAX)
 		return error_set(error, -EBADMSG,
-				 "an AppendEntries response has the invalid index %llu",
+				 "an AppendEntries response has an invalid index of %llu",
 				 result->last_log_index);
 	return 0;
 }

@@ -211,11 +211,11 @@ static int read_newer_backup(struct source *source, struct error *error)
 
 	memcpy(source->cluster_id, header->cluster_id, CLUSTER_ID_BYTES);
 	if (header->position < source->erased->end)
-		rc = error_set(
-			error, -EINVAL,
-			"%s is not newer than the backup to restore, so it lacks the later "
-			"erasures: pass a newer backup, or a list from `annal erasures --export`",
-			source->path);
+		rc = error_set(error, -EINVAL,
+			       "%s is not newer than the backup to restore, so it cannot contain "
+			       "the erasures made after that backup; pass a newer backup, or a "
+			       "list from `annal erasures --export`",
+			       source->path);
 	else
 		rc = backup_items_visit(reader, visit_newer, source, error);
 	anchor_encode(source->common_last, source->common_hash, &source->anchors);

@@ -237,7 +237,10 @@ static int read_lines(FILE *file, const char *path, struct erased_list *list, st
 		rc = take_line(list, path, lines++, span_of(text, (size_t)size), error);
 	free(text);
 	if (rc == 0 && (ferror(file) || lines == 0))
-		return error_set(error, -EIO, "cannot read %s to the end", path);
+		return error_set(
+			error, -EIO,
+			"cannot read the erasure list %s: a read failed or the file is empty",
+			path);
 	if (rc == 0 && list->has_count && lines - 1 != list->count)
 		return error_set(error, -EBADMSG,
 				 "%s contains %" PRIu64

@@ -182,7 +182,8 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 		if (machine->level < LEVEL_ENDS || machine->writes.size > 0 ||
 		    erasure_parse(&record, &erasure) != 0 ||
 		    (erasure.scope.size > 0 && machine->level < LEVEL_SCOPES))
-			return error_set(error, -EBADMSG, "command: a malformed erasure");
+			return error_set(error, -EBADMSG,
+					 "invalid command: an erasure record is malformed");
 		machine->erases = true;
 	}
 	struct machine_write write = {.bytes = bytes + seal,
@@ -194,8 +195,8 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 	write.target = find_target(machine, record.stream);
 	if (write.target == UINT32_MAX)
 		return error_set(error, -EBADMSG,
-				 "invalid command: a record belongs to stream %.*s, which has no "
-				 "expected version",
+				 "invalid command: a record belongs to stream %.*s, but the "
+				 "command specifies no expected version for that stream",
 				 (int)(record.stream.size < 100 ? record.stream.size : 100),
 				 (const char *)record.stream.data);
 	ARRAY(machine->targets, struct machine_target)[write.target].written = true;

@@ -225,7 +225,8 @@ static int check_sections(struct span sections, uint32_t item, struct error *err
 	while (sections.size > 0) {
 		if (sections.size < SECTION_HEADER_BYTES)
 			return error_set(error, -EBADMSG,
-					 "invalid command: item %u ends inside a section", item);
+					 "invalid command: item %u ends in the middle of a section",
+					 item);
 		uint32_t tag = sections.data[0], size = bytes_le32(sections.data) >> 8;
 
 		int rc = check_order(tag, before, item, error);
@@ -248,8 +249,8 @@ static int check_items(struct span items, uint32_t count, struct error *error)
 	for (uint32_t item = 0; item < count; item++) {
 		if (items.size < ITEM_HEADER_BYTES)
 			return error_set(error, -EBADMSG,
-					 "invalid command: it ends before item %u of %u", item,
-					 count);
+					 "invalid command: the data ends before item %u of %u",
+					 item, count);
 		size_t size = bytes_le32(items.data);
 
 		if (size > items.size - ITEM_HEADER_BYTES)

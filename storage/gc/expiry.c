@@ -320,7 +320,9 @@ static int take_page(struct expiry *expiry, struct aged *aged, const struct page
 
 	for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
 		if (record_parse(left, &record) != 0)
-			return error_set(error, -EBADMSG, "a page of events cannot be parsed");
+			return error_set(error, -EBADMSG,
+					 "cannot scan for expired events: a page of events cannot "
+					 "be parsed");
 		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
 		if (record.created > cutoff)
 			wait_for(expiry, aged, record.created);

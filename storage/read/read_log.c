@@ -358,8 +358,8 @@ int store_read_position(struct store *store, uint64_t position, struct buffer *i
 		empty_appended(contents, into, start);
 	if (rc == -ENODATA)
 		return error_set(error, -EIDRM,
-				 "the record at position %llu was removed: it was superseded, "
-				 "deleted or truncated",
+				 "the record at position %llu was removed because it was "
+				 "superseded or its stream was deleted or truncated",
 				 (unsigned long long)position);
 	if (rc == -ENOENT)
 		rc = tables_damage(contents->kv, error, "position %llu in the 'block' table",

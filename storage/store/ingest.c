@@ -37,9 +37,10 @@ int store_ingest_begin(struct store *store, struct error *error)
 static int refuse(const struct record *record, struct error *error, const char *why,
 		  uint64_t wanted)
 {
-	return error_set(error, -EBADMSG,
-			 "the received record at position %llu has %s; the next position is %llu",
-			 (unsigned long long)record->position, why, (unsigned long long)wanted);
+	return error_set(
+		error, -EBADMSG,
+		"the received record at position %llu has %s; the next expected position is %llu",
+		(unsigned long long)record->position, why, (unsigned long long)wanted);
 }
 
 /* ---- records ---- */
@@ -330,11 +331,14 @@ bool store_is_complete(struct store *store)
 static int ingest_locked(struct store *store, struct span records, struct error *error)
 {
 	if (store->failed)
-		return error_set(error, -ESHUTDOWN, "store %s stopped after an error",
-				 store->contents.kv->name);
+		return error_set(
+			error, -ESHUTDOWN,
+			"store %s is unavailable because it stopped after an earlier error",
+			store->contents.kv->name);
 	if (!store->ingesting)
 		return error_set(error, -EINVAL,
-				 "internal error: the store is not catching up or restoring");
+				 "internal error: cannot ingest records: no catch-up or restore is "
+				 "in progress");
 	if (records.size == 0)
 		return 0;
 	store_check(store);
@@ -370,18 +374,20 @@ static int check_manifest(const struct store *store, const struct manifest *mani
 
 	if (!store->ingesting)
 		return error_set(error, -EINVAL,
-				 "internal error: the store is not catching up or restoring");
+				 "internal error: cannot ingest records: no catch-up or restore is "
+				 "in progress");
 	if (head->position != manifest->position)
-		return error_set(
-			error, -EINVAL,
-			"the received records end at position %llu, but the manifest ends at %llu",
-			(unsigned long long)head->position, (unsigned long long)manifest->position);
+		return error_set(error, -EINVAL,
+				 "the received records end at position %llu, but the manifest "
+				 "specifies position %llu",
+				 (unsigned long long)head->position,
+				 (unsigned long long)manifest->position);
 	if (manifest->position < store->horizon)
-		return error_set(
-			error, -EINVAL,
-			"superseded records up to position %llu have been removed: the manifest "
-			"must be at that position or later, but is at position %llu",
-			(unsigned long long)store->horizon, (unsigned long long)manifest->position);
+		return error_set(error, -EINVAL,
+				 "the manifest is too old: superseded records have been removed up "
+				 "to position %llu, but the manifest is at position %llu",
+				 (unsigned long long)store->horizon,
+				 (unsigned long long)manifest->position);
 	if (manifest->applied_index < store->applied_index)
 		return error_set(error, -EINVAL,
 				 "the manifest's raft index %llu is older than the store's applied "

@@ -349,11 +349,11 @@ int store_set_identity(struct store *store, const struct store_identity *identit
 		       struct error *error)
 {
 	store_lock_flush(store);
-	int rc = store->has_identity
-			 ? error_set(error, -EEXIST,
-				     "store %s already has an identity (cluster and node ID)",
-				     store->contents.kv->name)
-			 : tables_write_identity(store->contents.kv, identity, error);
+	int rc = store->has_identity ? error_set(error, -EEXIST,
+						 "cannot assign a cluster and node ID: store %s "
+						 "already has an identity",
+						 store->contents.kv->name)
+				     : tables_write_identity(store->contents.kv, identity, error);
 	if (rc == 0) {
 		pthread_mutex_lock(&store->apply_lock);
 		pthread_rwlock_wrlock(&store->contents.tail.lock);
@@ -476,7 +476,8 @@ int store_flush(struct store *store, struct error *error)
 
 	store_lock_flush(store);
 	if (has_failed(store))
-		rc = error_set(error, -ESHUTDOWN, "store %s stopped after an error",
+		rc = error_set(error, -ESHUTDOWN,
+			       "store %s is unavailable because it stopped after an earlier error",
 			       store->contents.kv->name);
 	if (rc == 0 && store->contents.tail.frozen !=
 			       NULL) /* an earlier flush failed: its part is written first */

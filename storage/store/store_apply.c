@@ -256,8 +256,10 @@ static int apply_command(struct batch *batch, uint64_t index, const struct apply
 	const struct store *store = batch->store;
 
 	if (store->failed)
-		return error_set(error, -ESHUTDOWN, "store %s stopped after an error",
-				 store->contents.kv->name);
+		return error_set(
+			error, -ESHUTDOWN,
+			"store %s is unavailable because it stopped after an earlier error",
+			store->contents.kv->name);
 	if (store->ingesting)
 		return error_set(error, -EBUSY, "store %s is catching up and cannot apply commands",
 				 store->contents.kv->name);

@@ -12,7 +12,7 @@
 
 static int refuse(struct error *error)
 {
-	return error_set(error, -EBADMSG, "the record of an erasure cannot be parsed");
+	return error_set(error, -EBADMSG, "a stored erasure record cannot be parsed");
 }
 
 /* What each_stream calls: append where the records of a stream of snapshots are (struct erased_place). */

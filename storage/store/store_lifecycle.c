@@ -180,8 +180,8 @@ static int find_life(struct store *store, const struct life_record *life,
 	    life->first_version > life->version + 1 ||
 	    (life->first_version < stream_first_kept(&known) && !has_holes))
 		return error_set(error, -EBADMSG,
-				 "a lifecycle record does not match its stream, which is at "
-				 "version %llu, not at %llu",
+				 "a lifecycle record does not match its stream: the stream is at "
+				 "version %llu, but the record specifies version %llu",
 				 (unsigned long long)known.version,
 				 (unsigned long long)life->version);
 	stream->after = known;

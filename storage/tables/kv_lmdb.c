@@ -79,7 +79,10 @@ static int enter(struct lmdb_kv *kv, bool wait, struct error *error)
 		kv->open++;
 	pthread_mutex_unlock(&kv->lock);
 	if (!entered)
-		return error_set(error, -EAGAIN, "%s: the memory map is being resized", kv->path);
+		return error_set(error, -EAGAIN,
+				 "%s: the database is temporarily unavailable because its memory "
+				 "map is being resized",
+				 kv->path);
 	return 0;
 }
 

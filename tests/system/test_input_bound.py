@@ -12,7 +12,7 @@ from case import OwnCase
 MIB = 1 << 20
 BOUND, TURNS, MESSAGE = 256 * MIB, 4, 16 * MIB  # LIMIT_NODE_INPUT_BYTES, LIMIT_INPUT_TURNS, max-message
 CLIENTS, EVENT_BYTES = 64, 3500 << 10  # two of them in an append: 437 MiB in all
-WARNING, RELIEF = "client input uses too much memory", "client input is no longer throttled"
+WARNING, RELIEF = "client input buffers are using too much memory", "client input is no longer throttled"
 
 
 class InputBoundTest(OwnCase):

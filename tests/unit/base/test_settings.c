@@ -157,7 +157,7 @@ static void a_bad_value_is_refused_with_what_would_be_right(void **state)
 		{"client-listen", "a\nb", -EINVAL, "control character at byte 2"},
 		{"client-listen", "a\xff", -EINVAL, "UTF-8"},
 		{"client-listen", "' a'", -EINVAL,
-		 "client-listen: '' a'' contains quotes, a comment or quoted whitespace"},
+		 "client-listen: invalid value '' a'': quotes, comments"},
 		{"client-listen", "a ;b", -EINVAL, "';' at the start or after a space"},
 		{"client-listen", ";b", -EINVAL, "';' at the start or after a space"},
 		{"cleint-listen", "x", -ENOENT,

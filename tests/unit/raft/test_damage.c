@@ -426,7 +426,7 @@ static void a_hard_state_from_before_the_log_is_refused(void **state)
 	assert_int_equal(pwrite(file, earlier, sizeof earlier, 0), sizeof earlier);
 	close(file);
 	result = run((struct life){.rows = GUARD_ALL});
-	expect_refusal(&result, "is corrupt or an old copy");
+	expect_refusal(&result, "is corrupt or out of date");
 }
 
 static void a_missing_segment_is_refused(void **state)
