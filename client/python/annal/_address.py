@@ -62,6 +62,12 @@ def _is_here(host: str) -> bool:
     return bool(loopback) or host in ("::1", "localhost")
 
 
+def exposes_secret(address: Address) -> bool:
+    """Return True if a password or token would be sent to another machine without encryption."""
+    has_secret = any(value and name in ("password", "token") for name, value in address.greeting)
+    return has_secret and address.trust is None and not all(_is_here(split_node(node)[0]) for node in address.nodes)
+
+
 def _without_login(url: str) -> str:
     """Errors end up in logs, so they never show what stands before an @."""
     place = url.partition("?")[0]

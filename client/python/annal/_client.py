@@ -97,6 +97,10 @@ class AsyncClient:
         address = _address.parse(url or _address.of_environment(os.environ) or URL_DEFAULT)
         if metadata is not None and not callable(metadata):
             raise TypeError(f"invalid metadata hook {metadata!r}: expected a function that returns a dict")
+        if _address.exposes_secret(address):
+            _consumer.log.warning(
+                "the URL's password or token is sent without encryption: start the URL with annals://"
+            )
         if address.trust is not None:
             _ = address.trust.context  # loading a large bundle is slow, and must not count against a call's timeout
         self._registry = Registry(types, upcast)
@@ -104,6 +108,7 @@ class AsyncClient:
         self._machine = Machine(address, self._registry.decoders)
         self._io = (_io or AsyncioIo)(self._machine)
         self._consumers: dict[str, Consumer] = {}
+        self._unplaced: set[Process] = set()  # those with start="end" that may not have a checkpoint yet
 
     async def close(self) -> None:
         """Close all connections, ending any calls and subscriptions in progress. Running consumers first get the
@@ -157,7 +162,7 @@ class AsyncClient:
         if not self._io.suspends:
             if inspect.iscoroutine(value):
                 value.close()
-            raise TypeError("the blocking Client cannot run an async function: use AsyncClient instead")
+            raise _consumer.NeedsAsyncClient("an async function")
         return await value
 
     async def _call(
@@ -267,6 +272,8 @@ class AsyncClient:
         if not writes and all(part is None for part in request.values()):
             raise ValueError("there is nothing to append: pass at least one event, check, condition or checkpoint")
         request["on_conflict"] = "events"
+        for process in tuple(self._unplaced):
+            await process.place_before_append(timeout)
         answer = await self._call("append", request, timeout, writes=True, has_ids=bool(writes), store=store)
         stored = answer.get("checkpoint")
         return Appended(
@@ -597,14 +604,17 @@ class AsyncClient:
 
         `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
         event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
-        a checkpoint ignores the existing events."""
+        a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first."""
         process = Process(self, name, query, on_error, start)
 
         def register(handler: HandlerT) -> HandlerT:
             if not callable(handler):
                 raise TypeError(f"invalid handler {handler!r} for process '{name}': expected a function")
+            process.check_callable(handler, "handler")
             self._register(process)
             process.handler = handler
+            if start == "end":
+                self._unplaced.add(process)
             return handler
 
         return register
@@ -618,7 +628,8 @@ class AsyncClient:
         self._register(Projection(self, name, query, model, on_error))
 
     async def rebuild(self, name: str) -> None:
-        """Empty a registered read model, so that its running instance, or the next one, applies all events again."""
+        """Empty a registered read model, so that its running instance, or the next one, applies all events again.
+        If the model has failed and its run() is still active, it is restarted."""
         projection = self._consumers.get(name)
         if not isinstance(projection, Projection):
             raise ValueError(f"there is no read model {name!r}: register it with read_model() first")
@@ -643,7 +654,7 @@ class AsyncClient:
             consumer.check_idle()
         for consumer in chosen:
             consumer.begin()
-        await self._io.together([consumer.run for consumer in chosen], lambda: self._stop(chosen))
+        await _consumer.run_all(self, chosen)
 
     def stop(self) -> None:
         """Make run() return after the current events. Safe to call from any thread and from signal handlers."""

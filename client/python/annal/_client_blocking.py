@@ -360,7 +360,7 @@ class Client:
 
         `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
         event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
-        a checkpoint ignores the existing events."""
+        a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first."""
         return self._client.process(name, query, on_error=on_error, start=start)
 
     def read_model(self, name: str, query: Query, model: ReadModel, *, on_error: OnError = "stop") -> None:
@@ -372,7 +372,8 @@ class Client:
         self._client.read_model(name, query, model, on_error=on_error)
 
     def rebuild(self, name: str) -> None:
-        """Empty a registered read model, so that its running instance, or the next one, applies all events again."""
+        """Empty a registered read model, so that its running instance, or the next one, applies all events again.
+        If the model has failed and its run() is still active, it is restarted."""
         run(self._client.rebuild(name))
 
     def run(self, *names: str) -> None:

@@ -265,6 +265,17 @@ def _check_classes(given: Any, decoded: Any) -> None:
             _check_classes(part, decoded_part)
 
 
+class Mismatch(ValueError):
+    """A codec has rejected an event's data. The codec's own error is the cause."""
+
+
+def _decode_event(decode: Upcast, data: Any) -> Any:
+    try:
+        return decode(data)
+    except Exception as error:
+        raise Mismatch(str(error)) from error
+
+
 def _chain(upcast: Upcast, decode: Upcast, data: Any) -> Any:
     return decode(upcast(data))
 
@@ -289,7 +300,8 @@ class Registry:
                     f"the types argument contains two classes named {name}; use a mapping to name them differently"
                 )
             codec = self.codecs[name] = codec_of(kind, f"types[{name!r}]")
-            decoders[name] = partial(_chain, upcast[name], codec.decode) if name in upcast else codec.decode
+            decode = partial(_decode_event, codec.decode)
+            decoders[name] = partial(_chain, upcast[name], decode) if name in upcast else decode
             if is_model(kind):
                 self.names.setdefault(kind, name)
         self.decoders: Mapping[str, Upcast] = decoders if self.codecs else upcast

@@ -12,10 +12,12 @@ cluster that the positions belong to.
 from __future__ import annotations
 
 import asyncio
+import inspect
 import logging
 import os
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextvars import ContextVar
+from functools import partial
 from typing import TYPE_CHECKING, Any, Callable, Literal, Union
 
 from . import _errors as errors
@@ -46,6 +48,40 @@ class Restart(Exception):
     """The claim or the checkpoint has changed: claim again, and resume from what is stored."""
 
 
+class NeedsAsyncClient(TypeError):
+    """The blocking client was given async code. No failure policy applies, because every event would fail."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(f"the blocking Client cannot run {what}: use AsyncClient instead")
+
+
+async def run_all(store: AsyncClient, consumers: Sequence[Consumer]) -> None:
+    """Run the consumers until all have ended, and raise the first error. Until then, a rebuild restarts a read model
+    that has failed, and discards its error."""
+    active = set(consumers)
+    failures: dict[Consumer, Exception] = {}
+
+    async def run(consumer: Consumer) -> None:
+        while True:
+            consumer.rebuilt = False
+            try:
+                return await consumer.run()
+            except Exception as error:
+                failures[consumer] = error
+            finally:
+                active.discard(consumer)
+            while active and not consumer.rebuilt and await consumer._sleep(SLEEP_SECONDS):
+                pass
+            if not consumer.rebuilt or consumer.stopping or consumer.running:
+                return
+            active.add(consumer)
+            del failures[consumer]
+
+    await store._io.together([partial(run, consumer) for consumer in consumers], lambda: store._stop(consumers))
+    for error in failures.values():
+        raise error
+
+
 class Consumer:
     wants_life = False
 
@@ -60,7 +96,9 @@ class Consumer:
         self.name = name
         self.query = query
         self.on_error = on_error
+        self.check_callable(on_error, "on_error")
         self.stopping = False
+        self.rebuilt = False  # since this instance last loaded its bookmark
         self.stored = self.done = self.epoch = 0
         self.cluster_id = ""  # of the store that the positions belong to
         self.claim = Claim(self.io, name)
@@ -68,6 +106,14 @@ class Consumer:
         self._subscription: Subscription | None = None
         self._store_at = self._verify_at = 0.0
         self._logged: Exception | None = None
+
+    def check_callable(self, function: Any, what: str) -> None:
+        """Reject an async function, or an async context manager's function, if the client is blocking."""
+        if self.io.suspends or not callable(function):
+            return
+        is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+        if is_async or inspect.isasyncgenfunction(inspect.unwrap(function)):
+            raise NeedsAsyncClient(f"the async {what} of consumer '{self.name}'")
 
     # ---- for subclasses ----
 
@@ -247,8 +293,11 @@ class Consumer:
         if epoch > self.epoch:
             raise Restart("another instance has claimed the consumer")
         if position != self.stored and not self.stored < position <= self.done:
-            raise Restart(f"its checkpoint was moved from {self.stored} to {position}")
+            raise self._moved(position)
         self.stored = position
+
+    def _moved(self, position: int) -> Restart:
+        return Restart(f"its checkpoint was moved from {self.stored} to {position}")
 
     async def _store(self, timeout: float | None = None) -> None:
         """Store `done` as the checkpoint. If the cluster is unavailable, a later call tries again."""
@@ -302,6 +351,8 @@ class Consumer:
     async def _choose(self, error: Exception, event: Event | None, attempt: int) -> Action:
         if isinstance(error, errors.Unavailable):  # the handler used the store during an outage
             return "retry"
+        if isinstance(error, NeedsAsyncClient):
+            return "stop"
         action = self.on_error
         if callable(action):
             action = await self._result_of(action(error, event, attempt))

@@ -7,6 +7,7 @@ before the append, so that a stored decision is never reported as a failure.
 from __future__ import annotations
 
 import copy
+import json
 import logging
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Callable
@@ -77,6 +78,15 @@ async def decide(
     return await _retry(store, timeout, attempt)
 
 
+def _canonical(data: Any) -> str:
+    """Return a text for comparing parsed JSON. It ignores order, because a set can be encoded in any order."""
+    if isinstance(data, dict):
+        return "{" + ",".join(sorted(f"{key!r}:{_canonical(part)}" for key, part in data.items())) + "}"
+    if isinstance(data, list):
+        return "[" + ",".join(sorted(map(_canonical, data))) + "]"
+    return repr(int(data) if isinstance(data, float) and data.is_integer() else data)
+
+
 class Update:
     """One call of update()."""
 
@@ -139,10 +149,15 @@ class Update:
         if snapshot["type"] != self.snapshot_type:
             return False
         try:
-            self.state = self._decode(snapshot["data"])
+            stored = snapshot["data"]
+            state = self._decode(stored)
+            again = to_bytes(self.codec.encode(state))
+            if again != stored and _canonical(json.loads(again or "null")) != _canonical(json.loads(stored or "null")):
+                raise ValueError("it holds another kind of state; give each fold its own snapshot_type")
         except Exception as error:
             log.warning("ignoring the snapshot of %s, which cannot be decoded: %r", self.stream, error)
             return False
+        self.state = state
         self.folded = self.restored = snapshot["version"]
         return True
 

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, NamedTuple, Union
 from uuid import UUID
 
-from ._codecs import Registry, Upcast, from_bytes, is_model, to_json
+from ._codecs import Mismatch, Registry, Upcast, from_bytes, is_model, to_json
 from ._codecs import to_bytes as to_bytes
 from ._query import Names, Query, check_query, name_list
 
@@ -110,10 +110,13 @@ class Event:
         if decode is not None and not (value is None and self.erased):
             try:
                 value = decode(value)
-            except Exception:
+            except Exception as error:
                 # Replacement data need not fit the type, and empty data may be erased without a flag that says so.
                 if value is not None and not self.erased:
-                    raise
+                    if not isinstance(error, Mismatch):
+                        raise
+                    where = f"at position {self.position} (stream {self.stream}, version {self.version})"
+                    raise ValueError(f"cannot decode the data of {self.type} {where}: {error}") from error.__cause__
         self._data: Any = value
         return value
 

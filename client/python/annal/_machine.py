@@ -362,7 +362,7 @@ class Machine:
 
     def _expire(self, call: Call) -> None:
         node = call.node
-        within = f"within {call.timeout:g} s"
+        within = f"within {round(call.timeout, 3):g} s"
         error: errors.AnnalError
         if node is not None:
             node.in_flight.pop(call.msgid, None)

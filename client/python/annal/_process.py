@@ -56,11 +56,27 @@ class Process(Consumer):
 
     async def _prepare(self) -> None:
         """A claim creates the checkpoint at position 0, so the end of the log must be stored first."""
-        if self.start == "end" and await self.store.checkpoint_get(self.name, consistency="linearizable") is None:
+        if self.start == "end":
+            await self._place(None)
+
+    async def _place(self, timeout: float | None) -> None:
+        # The head is read first. If there is no checkpoint after that, this client cannot have appended before it.
+        head = await self.store.head(timeout=timeout)
+        if await self.store.checkpoint_get(self.name, consistency="linearizable", timeout=timeout) is None:
             try:
-                await self.store.checkpoint_put(self.name, await self.store.head(), if_position=0)
+                await self.store.checkpoint_put(self.name, head, if_position=0, timeout=timeout)
             except errors.CheckpointConflict:
                 pass  # another instance was first
+        self.store._unplaced.discard(self)
+
+    async def place_before_append(self, timeout: float | None) -> None:
+        """Store the starting position, so that the process handles the events that its client is about to append."""
+        try:
+            await self._place(timeout)
+        except errors.Unavailable:
+            raise
+        except errors.AnnalError:  # such as a missing grant, which run() reports
+            self.store._unplaced.discard(self)
 
     async def _resume(self, checkpoint: int) -> None:
         if not self.stored <= checkpoint <= self.done:  # otherwise, keep the progress that is not stored yet

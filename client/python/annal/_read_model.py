@@ -11,10 +11,11 @@ import re
 from collections import deque
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 
 from . import _errors as errors
-from ._consumer import STORE_SECONDS, Consumer, OnError, Restart, log
+from ._consumer import STORE_SECONDS, Consumer, NeedsAsyncClient, OnError, Restart, log
 from ._events import Batch, Event, Life
 from ._query import Query, matches
 
@@ -24,6 +25,13 @@ if TYPE_CHECKING:
 METHODS = ("transaction", "load", "save", "apply", "forget", "reset")
 BOOKMARK = re.compile(r"(\w*):\d+:(\d+)")
 TURN_SECONDS = 0.005  # between checks while another transaction uses the model
+
+_own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
+
+
+def _changed(bookmark: str) -> Restart:
+    """An empty bookmark is the result of a rebuild, which needs no warning."""
+    return Restart("its bookmark was changed by another instance") if bookmark else Restart()
 
 
 class ReadModel(Protocol):
@@ -59,6 +67,8 @@ class Projection(Consumer):
             raise TypeError(
                 f"read model '{name}' does not implement the methods {', '.join(missing)}: see annal.ReadModel"
             )
+        for method in METHODS:
+            self.check_callable(getattr(model, method), f"{method}()")
         self.model = model
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
         self._applying: Event | None = None
@@ -70,6 +80,8 @@ class Projection(Consumer):
     async def _transaction(self) -> AsyncIterator[Any]:
         turn = object()
         self._turns.append(turn)
+        outer = _own_turn.get()
+        _own_turn.set(turn)
         try:
             while self._turns[0] is not turn:
                 await self.io.sleep(TURN_SECONDS)
@@ -85,6 +97,7 @@ class Projection(Consumer):
                 raise failure
         finally:
             self._turns.remove(turn)
+            _own_turn.set(outer)
 
     async def _begin(self, stack: AsyncExitStack) -> Any:
         manager = self.model.transaction()
@@ -94,7 +107,7 @@ class Projection(Consumer):
             if self.io.suspends:
                 return await stack.enter_async_context(manager)
             if not hasattr(manager, "__enter__"):
-                raise TypeError("the blocking Client cannot run an async transaction: use AsyncClient instead")
+                raise NeedsAsyncClient("an async transaction")
         return stack.enter_context(manager)
 
     async def _load(self, tx: Any) -> str:
@@ -112,8 +125,9 @@ class Projection(Consumer):
             )
         if saved:
             return
-        if await self._load(tx) != old:
-            raise Restart("its bookmark was changed by another instance or a rebuild")
+        found = await self._load(tx)
+        if found != old:
+            raise _changed(found)
         if old != new:  # some databases do not count a row whose value stays the same
             raise RuntimeError(
                 f"save() of '{self.name}' did not replace the bookmark; check that the bookmark row exists"
@@ -142,6 +156,7 @@ class Projection(Consumer):
             self.io.machine.note_store(greeting["cluster_id"])
             raise Restart
         async with self._transaction() as tx:
+            self.rebuilt = False
             old = await self._load(tx)
         found = BOOKMARK.fullmatch(old)
         if old and not found:
@@ -171,9 +186,14 @@ class Projection(Consumer):
             log.warning("consumer '%s' could not load its bookmark: %r", self.name, error)
             return
         if bookmark != self._bookmark:
-            raise Restart("its bookmark was changed by another instance or a rebuild")
+            raise _changed(bookmark)
+
+    def _moved(self, position: int) -> Restart:
+        return super()._moved(position) if position else Restart()  # a rebuild sets the checkpoint to 0
 
     async def rebuild(self) -> None:
+        if _own_turn.get() in tuple(self._turns):
+            raise RuntimeError(f"rebuild({self.name!r}) cannot be called from a method of that read model")
         while True:
             try:
                 async with self._transaction() as tx:
@@ -182,12 +202,19 @@ class Projection(Consumer):
                 break
             except Restart:
                 pass  # the active instance committed in between
+        self.rebuilt = True
+        try:
+            await self._reset_checkpoint()
+        except errors.AnnalError as error:  # the rebuild has succeeded, and the next instance corrects the checkpoint
+            log.warning("consumer '%s' could not reset its checkpoint: %s", self.name, error)
+        self._verify_at = 0.0  # an instance in this program need not wait for its next check
+
+    async def _reset_checkpoint(self) -> None:
         while True:
             found = await self._read_checkpoint()
             try:
                 if found.position:
                     await self.store.checkpoint_put(self.name, 0, epoch=found.epoch)
-                self._verify_at = 0.0  # an instance in this program need not wait for its next check
                 return
             except errors.CheckpointConflict:
                 pass  # it was claimed in between

@@ -170,6 +170,9 @@ interface Internal {
 }
 
 export class Appender {
+  /** Steps that must succeed once before the next append is sent. */
+  readonly preparations: ((timeoutMs: number | undefined) => Promise<void>)[] = [];
+  private preparing: Promise<void> | undefined;
   private validated = Promise.resolve();
 
   constructor(
@@ -219,6 +222,7 @@ export class Appender {
     if (this.requests.machine.reader.codecs.size > 0) await this.inOrder(this.validate(ready));
     let answer: Answer;
     try {
+      if (this.preparations.length > 0) await this.runPreparations(options);
       answer = await this.requests.send("append", request, options, {
         toLeader: true,
         hasIds: ready.length > 0,
@@ -241,6 +245,18 @@ export class Appender {
     const { checkpoint } = options;
     if (checkpoint && answer.checkpoint) appended.checkpoint = readCheckpoint(checkpoint.consumer, answer.checkpoint);
     return serializable(appended);
+  }
+
+  /** Concurrent appends share one run, so that they are sent in the order of their calls. */
+  private runPreparations(options: AppendOptions): Promise<void> {
+    const [timeoutMs] = this.requests.deadlineOf(options);
+    const run = async () => {
+      for (; this.preparations[0]; this.preparations.shift()) await this.preparations[0](timeoutMs);
+    };
+    this.preparing ??= run().finally(() => {
+      this.preparing = undefined;
+    });
+    return this.preparing;
   }
 
   /** Waits for a validation and for all earlier ones, so that appends are sent in the order of their calls. */

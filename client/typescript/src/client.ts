@@ -383,7 +383,9 @@ export class Client<Events = AnyEvents> {
     options: ProcessOptions<StoredEvent<Events, Asked<Events, Asking>>> = {},
   ): void {
     refuseUnknown(options, ["onError", "start"], "process()");
-    this.consumers.add(new Process(this as never, name, query, handler as never, options as ProcessOptions));
+    const process = new Process(this as never, name, query, handler as never, options as ProcessOptions);
+    this.consumers.add(process);
+    if (options.start === "end") this.appender.preparations.push((ms) => process.placeBeforeAppend(ms));
   }
 
   /**
@@ -403,7 +405,10 @@ export class Client<Events = AnyEvents> {
     this.consumers.add(new ReadModelConsumer(this as never, name, query, model as never, options as never));
   }
 
-  /** Empty a registered read model. Its running instance, here or in another program, then replays all events. */
+  /**
+   * Empty a registered read model. Its running instance, here or in another program, then replays all events. If the
+   * model has failed and its run() is still active, it is restarted.
+   */
   async rebuild(name: string): Promise<void> {
     const consumer = this.consumers.get(name);
     if (!(consumer instanceof ReadModelConsumer)) throw new TypeError(`'${name}' is a process, not a read model`);

@@ -49,6 +49,10 @@ export class Fatal extends Error {}
 export abstract class Consumer {
   /** The promise of run(), until the consumer has ended. */
   running: Promise<void> | undefined;
+  /** Called after a rebuild, so that an active run() can restart this consumer if it has failed. */
+  onRebuilt: (() => void) | undefined;
+  /** Whether there was a rebuild since this instance last loaded its bookmark. */
+  protected rebuilt = false;
   protected readonly requests: Requests;
   protected readonly claim: Claim;
   protected stopping = false;
@@ -99,7 +103,7 @@ export abstract class Consumer {
   // ---- running ----
 
   run(): Promise<void> {
-    this.stopping = false;
+    this.stopping = this.rebuilt = false;
     this.running ??= this.runUntilStopped();
     return this.running;
   }
@@ -107,6 +111,10 @@ export abstract class Consumer {
   stop(): void {
     this.stopping = true;
     this.wake();
+  }
+
+  get needsRestart(): boolean {
+    return this.rebuilt && !this.stopping && !this.running;
   }
 
   private async runUntilStopped(): Promise<void> {
@@ -395,11 +403,26 @@ export class Consumers {
     };
     signal?.addEventListener("abort", stop, { once: true });
     const ended = endBySignal(stop);
-    const errors: unknown[] = [];
-    await Promise.all(chosen.map((consumer) => consumer.run().catch((error) => errors.push(error))));
+    const errors = new Map<Consumer, unknown>();
+    const runs: Promise<void>[] = [];
+    const start = (consumer: Consumer) => {
+      const restart = () => {
+        if (consumer.needsRestart && errors.delete(consumer)) start(consumer);
+      };
+      const fail = (error: unknown) => {
+        errors.set(consumer, error);
+        restart(); // the rebuild may have happened while the consumer was ending
+      };
+      consumer.onRebuilt = restart;
+      runs.push(consumer.run().catch(fail));
+    };
+    for (const consumer of chosen) start(consumer);
+    while (runs.length > 0) await runs.shift();
+    const failures = [...errors.values()];
+    errors.clear(); // nothing is restarted from now on
     signal?.removeEventListener("abort", stop);
     ended();
-    if (errors.length > 0) throw errors[0];
+    if (failures.length > 0) throw failures[0];
   }
 
   stop(): void {

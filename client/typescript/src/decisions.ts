@@ -11,6 +11,7 @@ import { type Codec, checkCodec, decodeBytes, encode } from "./codecs.js";
 import { AccessDenied, ConditionFailed, StreamDeleted, WrongExpectedVersion } from "./errors.js";
 import type { Appended, Made, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
+import { fromBytes } from "./payload.js";
 import { type Query, queryToWire } from "./query.js";
 import { type Options, type Params, type Requests, unlessMissing } from "./requests.js";
 import { reasonOf, warn } from "./warnings.js";
@@ -23,7 +24,7 @@ export interface Fold<State, Event> {
   fold: (state: State, event: Event) => State;
   /** Stores the state as a JSON snapshot after this many events. Later updates start from it. */
   snapshotEvery?: number | undefined;
-  /** Change this whenever you change `fold`. Snapshots of other types are ignored. */
+  /** Give each fold of a stream its own type, and change it when you change `fold`. Snapshots of other types are ignored. */
   snapshotType?: string | undefined;
   /** Converts a state that JSON would change, such as one with a Date, a Set or a class instance. */
   snapshotCodec?: Codec<State> | undefined;
@@ -100,6 +101,13 @@ async function initialState({ initial, snapshotCodec: codec }: AnyFold): Promise
   return structuredClone(initial);
 }
 
+/** Returns a snapshot's state. Throws if the codec drops or adds data, as it can for the state of another fold. */
+async function decodeSnapshot(stored: Uint8Array, codec: Codec | undefined): Promise<unknown> {
+  const state = await decodeBytes(codec, stored, "it");
+  if (!codec || isDeepStrictEqual(fromBytes(encode(codec, state), "it"), fromBytes(stored, "it"))) return state;
+  throw new TypeError("it holds another kind of state; give each fold its own snapshotType");
+}
+
 /** Computes a stream's state. Returns null if events were deleted between two pages. */
 async function foldStream(
   requests: Requests,
@@ -114,7 +122,7 @@ async function foldStream(
   if (page === null) return result;
   if (page.snapshot?.type === snapshotType) {
     try {
-      result.state = await decodeBytes(snapshotCodec, page.snapshot.data, "it");
+      result.state = await decodeSnapshot(page.snapshot.data, snapshotCodec);
       result.folded = result.restored = page.snapshot.version;
     } catch (error) {
       warn(`ignoring the snapshot of '${stream}': ${reasonOf(error)}`);

@@ -386,7 +386,7 @@ export class Machine {
   }
 
   private errorOfExpired(call: Call, node: Node | null): AnnalError {
-    const within = `within ${call.timeoutMs} ms`;
+    const within = `within ${Math.ceil(call.timeoutMs)} ms`;
     const last = call.lastError;
     if (node !== null) return new Timeout(`no response from ${node.address} ${within}`);
     if (call.maybeHappened)

@@ -10,7 +10,14 @@ import { inspect } from "node:util";
 import { eventList, withDefaults } from "./append.js";
 import type { Client } from "./client.js";
 import { Consumer, type ConsumerOptions } from "./consumer.js";
-import { AccessDenied, CheckpointConflict, EventIdConflict, OtherStore, Unauthenticated } from "./errors.js";
+import {
+  AccessDenied,
+  CheckpointConflict,
+  EventIdConflict,
+  OtherStore,
+  Unauthenticated,
+  Unavailable,
+} from "./errors.js";
 import type { Batch, Made, NewEvent, StoredEvent } from "./events.js";
 import { idFromName } from "./ids.js";
 import { isRecord } from "./options.js";
@@ -18,7 +25,10 @@ import { parseJson } from "./payload.js";
 import type { Query } from "./query.js";
 
 export interface ProcessOptions<Event = StoredEvent> extends ConsumerOptions<Event> {
-  /** Where a process that has no checkpoint yet starts. The default is "beginning"; "end" handles only new events. */
+  /**
+   * Where a process that has no checkpoint yet starts. The default is "beginning". "end" is the end of the log as of
+   * run() or this client's next append, whichever is first.
+   */
   start?: "beginning" | "end" | undefined;
 }
 
@@ -45,6 +55,7 @@ function derive(events: readonly NewEvent[], cause: StoredEvent, process: string
 
 export class Process extends Consumer {
   protected readonly life = false;
+  private isPlaced = false;
 
   constructor(
     client: Client,
@@ -62,12 +73,29 @@ export class Process extends Consumer {
 
   /** Acquiring a claim creates a checkpoint, so the starting position must be stored before. */
   protected override async prepare(): Promise<void> {
-    const { client, name } = this;
     await this.options.prepare?.();
-    if (this.options.start !== "end" || (await client.checkpointGet(name, { consistency: "linearizable" }))) return;
-    await client.checkpointPut(name, await client.head(), { ifPosition: 0 }).catch((error) => {
-      if (!(error instanceof CheckpointConflict)) throw error; // otherwise another instance was first
-    });
+    if (this.options.start === "end") await this.place();
+  }
+
+  private async place(timeoutMs?: number): Promise<void> {
+    const { client, name } = this;
+    // The head is read first. If there is no checkpoint after that, this client cannot have appended before it.
+    const head = await client.head({ timeoutMs });
+    if (!(await client.checkpointGet(name, { consistency: "linearizable", timeoutMs }))) {
+      await client.checkpointPut(name, head, { ifPosition: 0, timeoutMs }).catch((error) => {
+        if (!(error instanceof CheckpointConflict)) throw error; // otherwise another instance was first
+      });
+    }
+    this.isPlaced = true;
+  }
+
+  /** Stores the starting position, so that the process handles the events that its client is about to append. */
+  async placeBeforeAppend(timeoutMs: number | undefined): Promise<void> {
+    try {
+      if (!this.isPlaced) await this.place(timeoutMs);
+    } catch (error) {
+      if (error instanceof Unavailable) throw error; // run() reports other errors, such as a missing grant
+    }
   }
 
   protected async open(): Promise<number> {

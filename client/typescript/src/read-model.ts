@@ -6,6 +6,7 @@
  * stalled predecessor fail. The checkpoint in annal is only a copy of the position, for monitoring and checkpointWait().
  */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import type { Client } from "./client.js";
 import { Consumer, type ConsumerOptions, Fatal, Interrupted } from "./consumer.js";
 import { CheckpointConflict, OtherStore } from "./errors.js";
@@ -43,6 +44,9 @@ export class ReadModelConsumer extends Consumer {
   protected readonly life = true;
   private bookmark = "";
   private lastTransaction: Promise<unknown> = Promise.resolve();
+  /** Identifies the transaction that the caller is in. It is disabled between transactions, because it slows promises. */
+  private readonly caller = new AsyncLocalStorage<object>();
+  private activeTransaction: object | undefined;
 
   constructor(
     client: Client,
@@ -61,12 +65,13 @@ export class ReadModelConsumer extends Consumer {
 
   /** Runs `work` in a transaction, after all earlier ones have ended. */
   private transaction<Result>(work: (transaction: unknown) => Promise<Result>): Promise<Result> {
-    const run = async () => {
+    const run = async (): Promise<Result> => {
+      this.activeTransaction = run;
       let outcome: Promise<Result> | undefined;
       let hasEnded = false;
       await this.model.transaction((transaction) => {
         hasEnded = false;
-        outcome = work(transaction).finally(() => {
+        outcome = this.caller.run(run, work, transaction).finally(() => {
           hasEnded = true;
         });
         const ended = outcome.then(() => {});
@@ -79,7 +84,10 @@ export class ReadModelConsumer extends Consumer {
         );
       return outcome; // rejects even if transaction() has swallowed the error
     };
-    const result = this.lastTransaction.then(run);
+    const result = this.lastTransaction.then(run).finally(() => {
+      this.activeTransaction = undefined;
+      this.caller.disable();
+    });
     this.lastTransaction = result.catch(() => {});
     return result;
   }
@@ -139,7 +147,9 @@ export class ReadModelConsumer extends Consumer {
       throw error;
     });
     if (!isReplaced) {
-      this.warn("starts over, because its bookmark is not the one that it last saved");
+      const found = await this.transaction((transaction) => this.load(transaction)).catch(() => undefined);
+      // An empty bookmark is the result of a rebuild, which needs no warning.
+      if (found !== "") this.warn("starts over, because its bookmark is not the one that it last saved");
       this.startOver();
     }
     [this.bookmark, this.done] = [at(reached), reached];
@@ -172,6 +182,7 @@ export class ReadModelConsumer extends Consumer {
   // ---- following ----
 
   protected async open(): Promise<number> {
+    this.rebuilt = false;
     this.bookmark = await this.withPolicy(() => this.transaction((transaction) => this.load(transaction)));
     const parts = /^(?:([0-9a-f]*):(\d+):(\d+))?$/.exec(this.bookmark);
     const [, store = "", epoch = "0", position = "0"] = parts ?? [];
@@ -279,8 +290,17 @@ export class ReadModelConsumer extends Consumer {
     return false;
   }
 
+  protected override moved(position: number): never {
+    return position === 0 ? this.startOver() : super.moved(position); // a rebuild sets the checkpoint to 0
+  }
+
   async rebuild(): Promise<void> {
+    if (this.activeTransaction && this.caller.getStore() === this.activeTransaction) {
+      throw new TypeError(`rebuild("${this.name}") cannot be called from a method of that read model`);
+    }
     while (!(await this.replace(null, "", (transaction) => this.model.reset(transaction))));
+    this.rebuilt = true;
+    this.onRebuilt?.();
     try {
       const checkpoint = await this.client.checkpointGet(this.name, { consistency: "linearizable" });
       if (checkpoint) await this.client.checkpointPut(this.name, 0, { epoch: checkpoint.epoch });

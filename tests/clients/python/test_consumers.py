@@ -239,6 +239,24 @@ class ProgressTest(ConsumerCase):
         self.store.checkpoint_wait(self.name, last)
         self.assertEqual(calls, [2, 3])
 
+    def test_start_at_the_end_includes_what_the_client_appends_after_registering(self):
+        self.append(1)
+        calls, handler = self.recorder()
+        self.store.process(self.name, self.query, start="end")(handler)
+        self.append(2)
+        in_thread(self.store.run)
+        self.store.checkpoint_wait(self.name, self.append(3))
+        self.assertEqual(calls, [2, 3])
+
+    def test_the_blocking_client_rejects_an_async_handler_and_skips_nothing(self):
+        async def handler(event):
+            pass
+
+        self.append(1)
+        self.assertRaises(TypeError, self.store.process(self.name, self.query), handler)
+        running = self.start(lambda event: handler(event), on_error="skip")
+        self.assertIsInstance(running.exception(PATIENCE), TypeError)
+
     def test_an_idle_consumer_follows_a_rewind(self):
         self.short_claims()
         calls, handler = self.recorder()

@@ -77,6 +77,42 @@ class ReadModelTest(NodeCase):
             caller.rebuild(self.name)
             caller.checkpoint_wait(self.name, last)
             self.assertEqual(self.owed(), expected)
+        self.assertEqual(self.logged, [])
+
+    def test_a_rebuild_restarts_a_model_that_has_stopped_while_other_consumers_run(self):
+        store, last = self.register(), self.charge("a", 1)
+        self.sql(f"UPDATE bookmarks SET value = '{'0' * 32}:1:1'")
+        store.process(f"other-{self.name}", self.query)(lambda event: None)
+        running = in_thread(store.run)
+        self.until(lambda: self.logged)
+        store.rebuild(self.name)
+        store.checkpoint_wait(self.name, last)
+        self.assertEqual(self.owed(), {"a": 1})
+        store.stop()
+        running.result(PATIENCE)
+
+    def test_a_rebuild_succeeds_without_the_cluster(self):
+        store = self.register()
+        self.sql("UPDATE bookmarks SET value = 'invalid'")
+        with mock.patch.object(store._client, "_call", side_effect=annal.Unavailable("no node responded")):
+            store.rebuild(self.name)
+        self.assertEqual(self.sql("SELECT value FROM bookmarks"), [("",)])
+
+    def test_a_rebuild_from_inside_the_model_is_rejected(self):
+        class Rebuilding(Owed):
+            def apply(model, tx, event):
+                store.rebuild(self.name)
+
+        store = self.register(Rebuilding)
+        self.charge("a", 1)
+        self.assertIsInstance(in_thread(store.run).exception(PATIENCE), RuntimeError)
+
+    def test_the_blocking_client_rejects_an_async_model(self):
+        class Async(Owed):
+            async def apply(self, tx, event):
+                pass
+
+        self.assertRaises(TypeError, self.register, Async)
 
     def test_a_failing_event_is_rolled_back_alone(self):
         class Halfway(Owed):

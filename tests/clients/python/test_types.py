@@ -215,6 +215,31 @@ class TypesTest(NodeCase):
             self.assertEqual(sold, [True, True, True, False])
             self.assertEqual(self.store.snapshot_get(self.stream).version, 2)
 
+    def test_the_snapshot_of_another_state_class_is_ignored(self):
+        @dataclass
+        class Seats:
+            taken: frozenset[int] = frozenset()
+
+        def sell(seat):
+            def decision(seats):
+                return None if seat in seats.taken else new(self.stream, "T", seat)
+
+            return self.store.update(
+                self.stream, lambda seats, event: Seats(seats.taken | {event.data}), decision, Seats(), snapshot_every=9
+            )
+
+        self.append(1, 2)
+        self.store.snapshot_put(self.stream, 2, {"count": 2})
+        self.assertIsNone(sell(1))
+        self.store.snapshot_put(self.stream, 2, {"taken": [7, 2, 1]})  # the order of a set does not matter
+        self.assertIsNone(sell(7))
+
+    def test_an_event_that_cannot_be_decoded_is_named(self):
+        position = self.append({"unknown": 1})
+        event = next(self.connect(types={"T": Card}).read(self.stream))
+        with self.assertRaisesRegex(ValueError, f"{position}.*{self.stream}"):
+            _ = event.data
+
     def test_a_snapshot_has_the_state_from_before_the_decision(self):
         def decision(seats):
             seats.append("not stored yet")

@@ -51,6 +51,17 @@ describe("a process", () => {
     assert.equal(await checkpoint(), last - 1);
   });
 
+  it("that starts at the end handles what its client appends after registering it", async () => {
+    const { store, name } = test;
+    const calls = [];
+    await test.put([1]);
+    store.process(name, query(), ({ data }) => void calls.push(data), { start: "end" });
+    await Promise.all([test.put([2]), test.put([3])]);
+    store.run();
+    await store.checkpointWait(name, await test.put([4]));
+    assert.deepEqual(calls, [2, 3, 4]);
+  });
+
   it("stores an output for each input if the handler returns the same object", async () => {
     const { store, name } = test;
     const output = Object.freeze({ stream: `Out-${name}`, type: "T", metadata: Object.freeze({}) });
@@ -199,6 +210,33 @@ describe("a read model", () => {
     test.store.readModel(test.name, query(), model);
     await test.store.rebuild(test.name);
     await reaches(model, [1]);
+    assert.deepEqual(test.warnings, []);
+  });
+
+  it("that has stopped while other consumers run is restarted by a rebuild", async () => {
+    const { store, name } = test;
+    await test.put([1]);
+    const model = new Model();
+    model.state.bookmark = `${"0".repeat(32)}:1:1`;
+    store.readModel(name, query(), model);
+    store.process(`other-${name}`, query(), () => {});
+    const running = store.run();
+    await until(() => test.warnings.length > 0);
+    await store.rebuild(name);
+    await reaches(model, [1]);
+    store.stop();
+    await running;
+  });
+
+  it("cannot be rebuilt from its own methods", async () => {
+    await test.put([1]);
+    const model = new Model();
+    const { worker, running } = start(model);
+    model.apply = async () => {
+      await worker.head();
+      await worker.rebuild(test.name);
+    };
+    await assert.rejects(running, TypeError);
   });
 
   it("keeps the events before a failure, and none of the failed one's changes", async () => {

@@ -194,3 +194,15 @@ it("the next address of a name is tried if one accepts connections but is silent
   const store = test.connect({ url: `annal://store.test:${port}?follow=off&timeout_ms=30000` });
   assert.equal(await store.count({ streams: test.stream }), 0);
 });
+
+describe("a snapshot of another state", () => {
+  it("is ignored although the codec accepts it", async () => {
+    const { store, stream } = test;
+    await test.put([1, 2]);
+    await store.snapshotPut(stream, 2, { count: 2 });
+    const snapshotCodec = { encode: (state) => state, decode: ({ taken = [] }) => ({ taken }) };
+    const fold = ({ taken }, { data }) => ({ taken: [...taken, data] });
+    const how = { initial: { taken: [] }, fold, snapshotEvery: 9, snapshotCodec };
+    await store.update(stream, how, ({ taken }) => assert.deepEqual(taken, [1, 2]));
+  });
+});
