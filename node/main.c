@@ -270,8 +270,9 @@ int main(int argc, char **argv)
 	log_set_node(settings.node_id);
 	/* Service files override a flag by repeating it, so a node must still start. */
 	if (subcommand_check_repeated(argc, argv, &error) != 0)
-		log_warn("settings", "a repeated flag overrides an earlier one", "reason=\"%s\"",
-			 error.message);
+		log_warn("settings",
+			 "a command-line option was specified more than once; using the last value",
+			 "reason=\"%s\"", error.message);
 	code = (int)node_start(&node, &settings, &error);
 	if (code != NODE_EXIT_OK)
 		return complain(code, &error);

@@ -82,11 +82,11 @@ static void on_moved(void *arg, int status, const struct error *error)
 	struct replica *replica = arg;
 
 	if (status == 0)
-		log_info("replica", "this node recorded its new address in the raft log",
+		log_info("replica", "this node recorded its new address in the cluster membership",
 			 "client=%s", replica->options.client_advertise);
 	else
-		log_warn("replica", "cannot change this node's address", "reason=\"%s\"",
-			 error->message);
+		log_warn("replica", "cannot change this node's address in the cluster membership",
+			 "reason=\"%s\"", error->message);
 }
 
 void replica_step_move(struct replica *replica)

@@ -128,8 +128,9 @@ static void on_handed_over(void *arg, int status, const struct error *error)
 	struct replica *replica = arg;
 
 	if (status < 0)
-		log_info("replica", "stopping without transferring leadership", "reason=\"%s\"",
-			 error->message);
+		log_info("replica",
+			 "the leader is stopping without transferring leadership to another node",
+			 "reason=\"%s\"", error->message);
 	replica->handing_over = false;
 	replica_wake(replica);
 }

@@ -235,7 +235,8 @@ int witness_end_wait(struct replica *replica, struct error *error)
 	}
 	uv_mutex_unlock(&witness->lock);
 	if (status != 0)
-		return error_set(error, -ETIMEDOUT, "raft did not close within 5 seconds");
+		return error_set(error, -ETIMEDOUT,
+				 "cannot leave witness mode: raft did not close within 5 seconds");
 	return 0;
 }
 

@@ -165,8 +165,9 @@ static int take_text(struct reading *reading, char *text, size_t size)
 		text += strcspn(text, "\r\n");
 		if (text < end && *text == '\0') {
 			reading->line++;
-			status =
-				error_set(reading->error, -EINVAL, "the line contains a zero byte");
+			status = error_set(
+				reading->error, -EINVAL,
+				"invalid configuration line: the line contains a zero byte");
 			break;
 		}
 		if (text[0] == '\r' && text[1] == '\n')
@@ -192,7 +193,9 @@ static int decode(struct buffer *text, struct error *error)
 	int status = encoding_convert(encoding, text, &decoded, error);
 
 	if (status == 0 && text->size > 0)
-		status = error_set(error, -EINVAL, "the file ends in the middle of a character");
+		status = error_set(
+			error, -EINVAL,
+			"invalid text encoding: the file ends in the middle of a character");
 	buffer_close(text);
 	*text = decoded;
 	return status;

@@ -69,7 +69,8 @@ static int judge_variable(const struct settings_table *table, const char *name, 
 					    table->environment_prefix, name, (int)meant.size,
 					    (const char *)meant.data);
 	} else {
-		log_warn("settings", "an environment variable does not match any setting",
+		log_warn("settings",
+			 "ignoring an environment variable that does not match any setting",
 			 "name=%s%.100s", table->environment_prefix, name);
 	}
 	buffer_close(&meant);

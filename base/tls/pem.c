@@ -27,7 +27,10 @@ int pem_load(const char *path, struct buffer *content, struct error *error)
 	if (got < 0)
 		return error_set_errno(error, problem, "cannot read %s", path);
 	if (content->size > PEM_FILE_BYTES)
-		return error_set(error, -EFBIG, "%s is too long to be a PEM file", path);
+		return error_set(error, -EFBIG,
+				 "%s is too long to be a PEM file; check that the path names a "
+				 "certificate or key",
+				 path);
 	return 0;
 }
 
@@ -60,7 +63,7 @@ static int add_key(struct pem *pem, const char *name, const char *header, const 
 	if (pem->key_count == PEM_KEYS) {
 		openssl.EVP_PKEY_free(key);
 		return error_set(error, -EINVAL,
-				 "too many private keys in the file: it holds more than %u",
+				 "the file contains too many private keys: the maximum is %u",
 				 PEM_KEYS);
 	}
 	pem->keys[pem->key_count++] = key;

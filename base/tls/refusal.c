@@ -52,9 +52,9 @@ static void refuse_fingerprint(const X509 *certificate, struct error *error)
 	    openssl.X509_digest(certificate, openssl.EVP_sha256(), hash, NULL) == 1)
 		secret_text(hash, text);
 	error_set(error, -EACCES,
-		  "the remote side presented the certificate sha256:%s, which is not that of this "
-		  "cluster; compare the fingerprint with the output of annald --print-connection "
-		  "on that node",
+		  "certificate mismatch: the node presented the certificate sha256:%s, which is "
+		  "not that of this cluster; run annald --print-connection on that node and "
+		  "compare the fingerprints",
 		  text);
 }
 
@@ -100,15 +100,15 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 	case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
 	case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
 	case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-		return error_set(
-			error, -EACCES,
-			"the two sides have different certificates: all nodes must use the same "
-			"cluster-key-file, and clients must specify its certificate with ca= (%s)",
-			reason);
+		return error_set(error, -EACCES,
+				 "TLS certificate mismatch: the two sides have different "
+				 "certificates; all nodes must use the same cluster-key-file, and "
+				 "clients must specify its certificate with ca= (%s)",
+				 reason);
 	case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
 		return error_set(error, -EACCES,
-				 "this is the peer port, which is only for cluster nodes: connect "
-				 "to the client-listen port");
+				 "cannot connect as a client: this is the peer port, which accepts "
+				 "only cluster nodes; connect to the client-listen port instead");
 	case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
 		return error_set(error, -EACCES,
 				 "the remote side rejected the local certificate as expired: renew "

@@ -151,7 +151,8 @@ enum annal_code annal_subscribe_async(struct annal_client *client,
 {
 	if (subscribe->from_end)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "from_end is supported only by the blocking subscribe function");
+				   "the from_end option is not supported when subscribing "
+				   "asynchronously; use a blocking call to subscribe");
 	*into = new_subscription(client, subscribe, subscribe->after);
 	(*into)->has_news = true; /* the loop is to connect */
 	return ANNAL_OK;

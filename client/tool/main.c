@@ -447,7 +447,7 @@ int main(int argc, char **argv)
 		return TOOL_USAGE;
 	parse(&first_argp, argc, argv, ARGP_IN_ORDER, &first);
 	if (first.at == 0) {
-		tool_complain("a command is missing; run `annal help` for a list of commands");
+		tool_complain("a command is missing; run `annal help` to list the commands");
 		return TOOL_USAGE;
 	}
 	if (strcmp(argv[first.at], "version") == 0) {

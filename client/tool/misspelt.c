@@ -138,9 +138,10 @@ bool misspelt_check(const struct argp_option *const lists[MISSPELT_LISTS], const
 				*at, name);
 			return false;
 		} else if ((*at)[0] == '-' && (*at)[1] >= '0' && (*at)[1] <= '9') {
-			tool_complain("'%s' looks like an option: put `--` before a name that "
-				      "starts with a dash; numbers cannot be negative",
-				      *at);
+			tool_complain(
+				"'%s' looks like an option; to pass a name that starts with a "
+				"dash, put `--` before it. Negative numbers are not accepted",
+				*at);
 			return false;
 		} else if (strcmp(*at, "-h") == 0) {
 			*at = help;

@@ -94,7 +94,9 @@ static void remind(struct certificates *certificates)
 	if (node->identity != NULL && days_left(node) < WARN_DAYS &&
 	    (certificates->warned_ms == 0 || now_ms - certificates->warned_ms >= REMIND_DAY_MS)) {
 		certificates->warned_ms = now_ms;
-		log_warn("encryption", "a certificate expires soon or has expired: renew it",
+		log_warn("encryption",
+			 "a certificate expires soon or has expired; renew the certificate to keep "
+			 "TLS connections working",
 			 "days=%" PRId64, days_left(node));
 	}
 }

@@ -272,7 +272,7 @@ static void on_looked(struct node_post *post)
 		return;
 	}
 	if (change->status != 0) {
-		log_error("users", "cannot change a user or token", "reason=\"%s\"",
+		log_error("users", "cannot create or update a user or token", "reason=\"%s\"",
 			  change->error.message);
 		request_answer_error(request, STATUS_INTERNAL, "%s", change->error.message);
 		end_change(change);

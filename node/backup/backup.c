@@ -271,8 +271,9 @@ static void remember_success(struct backup_service *service)
 	backup_history_add(&service->history_next, &made);
 	if (backup_history_save(&service->history_next, service->node->settings.data_dir, &error) !=
 	    0)
-		log_warn("backup", "cannot record the time of the backup", "reason=\"%s\"",
-			 error.message);
+		log_warn("backup",
+			 "cannot record the completion time of the backup in the data directory",
+			 "reason=\"%s\"", error.message);
 }
 
 static void *thread_run(void *arg)

@@ -532,7 +532,8 @@ static void slot_refused(struct catch_up *catch_up, struct slot *slot)
 {
 	const struct member *peers[LIMIT_MEMBERS];
 
-	log_warn("catch_up", "a peer's records do not match the local log",
+	log_warn("catch_up",
+		 "cannot catch up from this peer: the peer's records do not match the local log",
 		 "node=%llu reason=\"%s\"", (unsigned long long)slot->peer_id,
 		 catch_up->error.message);
 	buffer_clear(&slot->answer);
@@ -601,8 +602,8 @@ static void take_newer(struct catch_up *catch_up)
 	catch_up->has_newer = false;
 	catch_up->manifest = catch_up->newer;
 	log_info("catch_up",
-		 "catch-up needs a newer manifest because the peer has removed records by garbage "
-		 "collection",
+		 "catch-up needs a newer manifest, because the peer has garbage-collected some of "
+		 "the requested records",
 		 "needed=%llu wanted=%llu", (unsigned long long)catch_up->needed,
 		 (unsigned long long)catch_up->manifest.position);
 }

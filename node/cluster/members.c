@@ -355,11 +355,12 @@ static void on_level_polled(const struct member_results *results)
 	(void)request_arg_str(request, "client_address", &address);
 	/* Whoever adds a node that does not run has both addresses to look at; the first one is named. */
 	if (reads == 0)
-		request_answer_invalid(request, "peer_address",
-				       "no node responds at peer_address or at client_address "
-				       "(%.*s), so its support for the cluster's feature level %u "
-				       "cannot be checked; make sure that the new node is running",
-				       (int)address.size, (const char *)address.data, level);
+		request_answer_invalid(
+			request, "peer_address",
+			"no node responds at peer_address or at client_address (%.*s), so this "
+			"node cannot verify that the new node supports the cluster's feature level "
+			"%u; make sure that the new node is running",
+			(int)address.size, (const char *)address.data, level);
 	else
 		request_answer_invalid(
 			request, "id",

@@ -58,6 +58,7 @@ static enum node_exit exit_after(const struct error *error)
 _Noreturn void node_fail(struct node *node, const struct error *error)
 {
 	(void)node;
-	log_error("node", "stopped after a fatal error", "reason=\"%s\"", error->message);
+	log_error("node", "the node has stopped after a fatal error", "reason=\"%s\"",
+		  error->message);
 	_exit((int)exit_after(error));
 }

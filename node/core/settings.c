@@ -339,8 +339,9 @@ static int prepare_security(struct node_settings *settings, struct error *error)
 	bool has_certificate = settings->tls_cert_file[0] != '\0';
 
 	if (settings->tls_key_file[0] != '\0' && !has_certificate)
-		return error_set(error, -EINVAL,
-				 "tls-key-file is set without tls-cert-file: set both");
+		return error_set(
+			error, -EINVAL,
+			"tls-key-file is set without tls-cert-file; set both settings, or neither");
 	if (has_certificate && settings->cluster_key_file[0] == '\0')
 		return error_set(error, -EINVAL,
 				 "tls-cert-file requires cluster-key-file, which the nodes use to "

@@ -235,8 +235,8 @@ static size_t handle_messages(struct peer_client *client, const uint8_t *bytes, 
 		begin_message(client);
 		if (found != MP_SCAN_VALUE ||
 		    !handle_message(client, span_of(bytes + taken, message))) {
-			log_warn("peer_client", "a peer sent an invalid response", "peer=%s",
-				 client->address);
+			log_warn("peer_client", "received an invalid response from another node",
+				 "peer=%s", client->address);
 			if (client->link == link)
 				fail(client, "read", UV_EPROTO);
 			break;

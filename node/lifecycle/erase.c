@@ -372,8 +372,9 @@ static void on_step(struct node_post *post)
 	const struct erasure_plan *plan = erase->plan;
 
 	if (erasure_plan_is_empty(plan) && plan->missing_count > 0) {
-		request_answer_not_found(request, "event",
-					 "none of the selected events is readable");
+		request_answer_not_found(
+			request, "event",
+			"nothing to erase: none of the selected events is readable");
 		end(erase);
 		return;
 	}

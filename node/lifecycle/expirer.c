@@ -134,8 +134,8 @@ static void on_looked(struct node_post *post)
 		propose_some(expirer);
 		return;
 	}
-	log_error("expirer", "cannot scan for expired events", "reason=\"%s\"",
-		  expirer->error.message);
+	log_error("expirer", "cannot scan for expired events to apply retention policies",
+		  "reason=\"%s\"", expirer->error.message);
 	expirer->busy = false;
 }
 

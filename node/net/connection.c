@@ -96,7 +96,7 @@ static void decrypt(struct connection *connection, struct span bytes)
 	if (tls_output(connection->tls)->size > 0 || tls_has_ended(connection->tls))
 		mark_dirty(connection);
 	if (status < 0) {
-		log_info("connection", "an encrypted connection failed", "peer=%s reason=\"%s\"",
+		log_info("connection", "a client's TLS connection failed", "peer=%s reason=\"%s\"",
 			 connection->name, error.message);
 		connection->connections->node->counters->connections_cut++;
 		transport_close(connection);
@@ -580,7 +580,8 @@ static void end_if_stuck(struct connection *connection, int64_t now_ms)
 	} else if (connection_is_refused_and_silent(connection, now_ms)) {
 		session_fail(connection->session, STATUS_OVERLOADED, TOO_MANY);
 	} else if (connection_is_out_stuck(connection, unsent(connection), now_ms)) {
-		log_info("connection", "disconnected a client that does not read its responses",
+		log_info("connection",
+			 "disconnected a client because it does not read its responses",
 			 "unsent=%zu", unsent(connection));
 		connection->connections->node->counters->connections_cut++;
 		end_connection(connection);

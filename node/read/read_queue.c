@@ -152,8 +152,8 @@ static bool reject_incomplete(struct read_job *job)
 	if (job->is_raw || complete_from <= job->head_before)
 		return false;
 	request_answer_not_ready(job->request, complete_from,
-				 "this node is catching up and has no consistent state yet; use "
-				 "another node, or try again later");
+				 "this node is catching up and cannot serve consistent reads yet; "
+				 "use another node, or try again later");
 	return true;
 }
 

@@ -24,12 +24,13 @@ static bool rejects_item(struct request *request, uint32_t number, const msgpack
 			continue;
 		text_copy_printable(name, key, sizeof key);
 		snprintf(place, sizeof place, "query[%u].%s", number, key);
-		request_answer_invalid(request, place, "%s %s", place,
-				       known ? "is nil, which would widen the erasure to more "
-					       "events; specify a value, or omit the key"
-					     : "is unknown, and ignoring it would widen the "
-					       "erasure: use types, tags, categories, streams or "
-					       "stream_prefix");
+		request_answer_invalid(
+			request, place, "%s %s", place,
+			known ? "must not be nil, because that would widen the erasure to more "
+				"events; specify a value, or omit the key"
+			      : "is unknown, and ignoring it would widen the "
+				"erasure: use types, tags, categories, streams or "
+				"stream_prefix");
 		return true;
 	}
 	return false;

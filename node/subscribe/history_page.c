@@ -30,7 +30,9 @@ static int find_pieces(struct history_page *page)
 		int rc = record_parse(span_of(records->data + at, records->size - at), &record);
 
 		if (rc != 0)
-			return error_set(&page->error, rc, "a record in the page is truncated");
+			return error_set(
+				&page->error, rc,
+				"internal error: a record in a page of events is truncated");
 		bool is_notice = page->life && life_is_notice(record.bytes.data);
 
 		at += record.bytes.size;

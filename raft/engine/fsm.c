@@ -101,7 +101,7 @@ static int open_command(const struct fsm *fsm, const struct raft_buffer *buffer,
 	if (payload->term > fsm->raft->current_term)
 		return error_set(error, -EBADMSG,
 				 "the log entry at index %" PRIu64 " has term %" PRIu64
-				 ", but this node is only in term %llu",
+				 ", which is later than this node's current term %llu",
 				 index, payload->term, fsm->raft->current_term);
 	return 0;
 }

@@ -78,8 +78,8 @@ static int read_notes(const struct hardstate_file *file, struct hardstate *state
 			continue;
 		if (save > file->sequence / 2)
 			return error_set(error, -EBADMSG,
-					 "%s is corrupt: its last synced index was saved later "
-					 "than its term and vote. " START_ANEW,
+					 "%s is corrupt: the saved log index is newer than the "
+					 "saved term and vote. " START_ANEW,
 					 file->path);
 		if (save == file->sequence / 2 && synced > state->synced_index)
 			state->synced_index = synced;

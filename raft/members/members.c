@@ -558,7 +558,8 @@ void members_add(struct members *members, struct instance *instance, uint64_t id
 	if (id == 0)
 		status = error_set(error, -EINVAL, "0 is not a valid node ID");
 	else if (server_of(instance, id) != NULL)
-		status = error_set(error, -EEXIST, "node %" PRIu64 " is a member already", id);
+		status = error_set(error, -EEXIST,
+				   "cannot add the node: node %" PRIu64 " is a member already", id);
 	else if (instance->raft.configuration.n >= LIMIT_MEMBERS)
 		status = error_set(error, -EINVAL, "a cluster can have at most %u members",
 				   LIMIT_MEMBERS);

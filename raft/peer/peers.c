@@ -64,7 +64,7 @@ static int peers_decode(struct span bytes, struct peers *peers, struct error *er
 
 	if (bytes.size < HEAD_BYTES + 8 || memcmp(bytes.data, MAGIC, 8) != 0 ||
 	    bytes_le64(bytes.data + bytes.size - 8) != checksum64(bytes.data, bytes.size - 8))
-		return error_set(error, -EBADMSG, "the file is corrupt");
+		return error_set(error, -EBADMSG, "the peers file is corrupt");
 	taken.node_id = bytes_le64(bytes.data + 8);
 	taken.instance = bytes_le64(bytes.data + 16);
 	memcpy(taken.cluster_id, bytes.data + 24, CLUSTER_ID_BYTES);
@@ -77,7 +77,7 @@ static int peers_decode(struct span bytes, struct peers *peers, struct error *er
 	    bytes.size != HEAD_BYTES + taken.initial_count * INITIAL_BYTES +
 				  taken.record_count * RECORD_BYTES + 8)
 		return error_set(error, -EBADMSG,
-				 "the file was written by an incompatible version");
+				 "the peers file was written by an incompatible version of annald");
 	take_lists(bytes.data + HEAD_BYTES, &taken);
 	*peers = taken;
 	return 0;

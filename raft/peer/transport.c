@@ -180,7 +180,7 @@ void transport_link_fail(struct link *link)
 		return;
 	}
 	if (was_up) {
-		log_info("transport", "lost the connection to peer", "peer=%" PRIu64, link->peer);
+		log_info("transport", "lost the connection to a peer", "peer=%" PRIu64, link->peer);
 		transport_link_problem(link, "the connection broke");
 		link->turned_ms = clock_monotonic_ms();
 	}

@@ -131,7 +131,8 @@ static int add_expectation(struct machine *machine, struct span content, struct 
 	    (machine->level < LEVEL_HISTORY || !expectation.written ||
 	     expectation.version >= LIMIT_FIRST_VERSION))
 		return error_set(error, -EBADMSG,
-				 "invalid command: a stream cannot begin after version %llu",
+				 "invalid command: the first version of an imported stream must "
+				 "not be greater than %llu",
 				 (unsigned long long)expectation.version);
 	ARRAY(machine->targets, struct machine_target)[target].written |= expectation.written;
 	buffer_append(&machine->expectations, &expectation, sizeof expectation);
@@ -147,7 +148,7 @@ static int add_condition(struct machine *machine, struct span content, struct er
 
 	if (number == LIMIT_CONDITIONS)
 		return error_set(error, -EBADMSG,
-				 "invalid command: an item has more than %u conditions",
+				 "invalid command: an append has more than %u conditions",
 				 LIMIT_CONDITIONS);
 	int rc = command_parse_condition(content, &condition, error);
 	if (rc != 0)

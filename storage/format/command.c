@@ -211,10 +211,10 @@ static int check_order(uint32_t tag, uint32_t before, uint32_t item, struct erro
 				 item);
 	if (before == COMMAND_RECORD &&
 	    (tag == COMMAND_EXPECTATION || tag == COMMAND_CONDITION || tag == COMMAND_CREATED))
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: item %u has an expectation or a condition after a record",
-			item);
+		return error_set(error, -EBADMSG,
+				 "invalid command: item %u contains an expected version or a "
+				 "condition after a record",
+				 item);
 	return 0;
 }
 
@@ -279,8 +279,10 @@ bool command_is_packed(struct span body)
 int command_parse(struct span body, struct command *command, struct error *error)
 {
 	if (body.size < COMMAND_HEADER_BYTES)
-		return error_set(error, -EBADMSG, "invalid command: it is only %zu bytes long",
-				 body.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command: the data is truncated and is only %zu bytes long",
+			body.size);
 	uint8_t kind = body.data[0], level = body.data[1];
 	uint32_t items = bytes_le32(body.data + 4);
 
@@ -315,15 +317,17 @@ int command_parse_expectation(struct span content, struct expectation *expectati
 {
 	if (content.size <= EXPECTATION_HEADER_BYTES ||
 	    content.size > EXPECTATION_HEADER_BYTES + RECORD_STREAM_BYTES_MAX)
-		return error_set(error, -EBADMSG,
-				 "invalid command: an expectation of %zu bytes is malformed",
-				 content.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command: an expected-version section of %zu bytes is malformed",
+			content.size);
 	const uint8_t *at = content.data;
 
 	if (at[0] > EXPECTATION_BEHIND || at[1] > 1 || bytes_le16(at + 2) != 0)
-		return error_set(error, -EBADMSG,
-				 "invalid command: an expectation has an unknown kind (%u, %u)",
-				 at[0], at[1]);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command: an expected-version section has an unknown kind (%u, %u)",
+			at[0], at[1]);
 	*expectation = (struct expectation){
 		.kind = at[0],
 		.written = at[1] == 1,

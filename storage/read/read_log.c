@@ -439,7 +439,9 @@ static int find_listed(struct kv_txn *txn, struct span stream, uint64_t version,
 		rc = error_set(error, -ENOENT,
 			       "the stream has not reached the requested version yet");
 	else if (version < list.row.facts.first_version)
-		rc = error_set(error, -EIDRM, "the requested version was removed");
+		rc = error_set(
+			error, -EIDRM,
+			"the requested version of the stream was removed by garbage collection");
 	else
 		rc = list_reader_get(&list, version, position, error);
 	list_reader_close(&list);
@@ -495,7 +497,9 @@ int store_read_kept(struct store *store, const struct record_place *place, struc
 		rc = check_id(contents, place->id, into, start, error);
 	if (rc == 0)
 		empty_appended(contents, into, start);
-	return rc == -ENODATA ? error_set(error, -EIDRM, "the record was removed") : rc;
+	return rc == -ENODATA
+		       ? error_set(error, -EIDRM, "the record was removed by garbage collection")
+		       : rc;
 }
 
 int store_read_version(struct store *store, struct span stream, uint64_t version,
@@ -535,7 +539,7 @@ static int digest_in_hole(const struct hole *hole, uint64_t position, uint64_t *
 	return error_set(
 		error, -ENOENT,
 		"the running hash at position %llu is no longer known, because the records from "
-		"%llu to %llu were removed; the hash is available at position %llu",
+		"%llu to %llu were removed; the nearest position with a known hash is %llu",
 		(unsigned long long)position, (unsigned long long)hole->first,
 		(unsigned long long)hole->last, (unsigned long long)hole->last);
 }

@@ -87,7 +87,8 @@ static bool is_superseded(const char *path, const struct backup_header *newest,
 	if (lstat(path, &file) != 0 || !S_ISREG(file.st_mode))
 		tool_complain("backup: --keep skips %s: it is not a regular file", path);
 	else if (backup_file_peek(path, header, &error) != 0)
-		tool_complain("backup: --keep skips a file: %s", error.message);
+		tool_complain("backup: --keep skips a file that cannot be read as a backup: %s",
+			      error.message);
 	else if (memcmp(header->cluster_id, newest->cluster_id, sizeof header->cluster_id) != 0)
 		tool_complain("backup: --keep skips %s: the backup is from another cluster, or was "
 			      "taken before this cluster was restored",

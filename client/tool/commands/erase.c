@@ -298,9 +298,9 @@ static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 			      "applies only up to that position",
 			      (unsigned long long)sum->until);
 	if (sum->events == 0 && sum->first_position > 0)
-		tool_complain(
-			"erase: note: no stored event matches; check the spelling. The erasure "
-			"still applies to deleted events in backups and in leftover files");
+		tool_complain("erase: note: no stored event matches the selection; check the "
+			      "spelling. The erasure still applies to matching events that were "
+			      "deleted earlier but remain in backups or on disk");
 }
 
 /* ---- the command ---- */

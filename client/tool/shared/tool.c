@@ -117,8 +117,8 @@ void tool_explain(const struct annal_error *error)
 		tool_complain("  stored checkpoint: position %" PRIu64 ", epoch %" PRIu64,
 			      error->position, error->epoch);
 	if (error->outcome_unknown)
-		tool_complain("  the request may still happen; repeating an append with the same "
-			      "IDs is safe");
+		tool_complain("  the request may still happen on the server; it is safe to retry "
+			      "an append with the same event IDs");
 }
 
 enum tool_exit tool_failed(struct annal_client *client, const char *what)

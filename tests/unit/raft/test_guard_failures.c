@@ -363,7 +363,7 @@ static void a_damaged_command_ends_the_node(void **state)
 		raft_term term;
 		const char *said;
 	} cases[] = {
-		{2, 9, "index 2 has term 9, but this node is only in term 2"},
+		{2, 9, "index 2 has term 9, which is later than this node's current term 2"},
 		{7, 2, "a committed command is corrupt"},
 	};
 
