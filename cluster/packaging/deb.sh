@@ -2,7 +2,7 @@
 # Builds the Debian packages from the working tree, without the files that git ignores.
 # usage: cluster/packaging/deb.sh VERSION OUTPUT_DIRECTORY
 set -eu
-cd "$(dirname "$0")/../.."
+cd -P "$(dirname "$0")/../.."
 version=$1
 mkdir -p "$2"
 into=$(cd "$2" && pwd)

@@ -3,7 +3,7 @@
 # JavaScript libraries, and any further libraries that the caller links statically.
 # usage: cluster/packaging/notices.sh [PACKAGE...]      Debian development packages of those further libraries
 set -eu
-cd "$(dirname "$0")/../.."
+cd -P "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

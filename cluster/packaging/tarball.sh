@@ -2,7 +2,7 @@
 # Creates an archive of the programs, manual pages and unit files. The programs need this system's glibc or a newer one.
 # usage: cluster/packaging/tarball.sh VERSION PROGRAM_DIRECTORY OUTPUT_DIRECTORY
 set -eu
-cd "$(dirname "$0")/../.."
+cd -P "$(dirname "$0")/../.."
 version=$1 programs=$2 into=$3
 name=annal-$version-$(uname -m)-linux
 tree=$into/$name
