@@ -105,8 +105,8 @@ static bool has_too_many_pairs(struct request *request)
 	if (pairs <= (request->forward ? LIMIT_MAP_PAIRS : ARGUMENTS_MAX))
 		return false;
 	request_answer_invalid(request, "params",
-			       "params must be a map of at most %u pairs, not %u", LIMIT_MAP_PAIRS,
-			       pairs);
+			       "invalid request: params must be a map of at most %u pairs, not %u",
+			       LIMIT_MAP_PAIRS, pairs);
 	return true;
 }
 
@@ -170,9 +170,9 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 		return true;
 	}
 	if (!has_map) {
-		request_answer_invalid(
-			request, "params",
-			"params must be an empty array or an array of exactly one map");
+		request_answer_invalid(request, "params",
+				       "invalid request: params must be an empty array or an array "
+				       "of exactly one map");
 		return true;
 	}
 	arguments_name(&request->arguments, request->method->arguments);
@@ -186,7 +186,7 @@ static bool refuse_while_stopping(struct request *request)
 	if (!request->node->stopping || (request->method->flags & METHOD_BEGINS) == 0)
 		return false;
 	request_answer_error(request, STATUS_SHUTTING_DOWN,
-			     "this node is stopping; nothing was proposed");
+			     "this node is stopping; the request was not executed");
 	return true;
 }
 

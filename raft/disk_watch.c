@@ -94,11 +94,13 @@ static void take_what_was_found(struct disk_watch *watch)
 		return;
 	watch->low = low;
 	if (low)
-		log_error("disk", "free space is below disk-free-bytes: this node rejects appends",
+		log_error("disk",
+			  "free space is below disk-free-bytes; this node rejects appends until "
+			  "space is freed",
 			  "path=%s free=%" PRIu64 " floor=%" PRIu64, watch->path,
 			  watch->found_bytes, watch->floor_bytes);
 	else
-		log_info("disk", "free space is above disk-free-bytes again",
+		log_info("disk", "free disk space is above the disk-free-bytes threshold again",
 			 "path=%s free=%" PRIu64, watch->path, watch->found_bytes);
 }
 

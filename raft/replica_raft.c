@@ -78,7 +78,7 @@ static void on_restore(void *arg, const struct manifest *manifest)
 	}
 	if (store_covers(replica, manifest) && !replica->pull_wanted)
 		return;
-	log_info("replica", "the store is behind the raft snapshot: catching up",
+	log_info("replica", "the store is behind the raft snapshot; catching up from a peer",
 		 "index=%" PRIu64 " position=%" PRIu64, manifest->applied_index,
 		 manifest->position);
 	replica->manifest = *manifest;
@@ -254,7 +254,7 @@ static void resume(struct replica *replica)
 	apply_resync(replica->apply);
 	if (!store_covers(replica, &replica->manifest)) {
 		log_warn("replica",
-			 "the store is still behind the raft snapshot: catching up again",
+			 "the store is still behind the raft snapshot; catching up again",
 			 "index=%" PRIu64, replica->manifest.applied_index);
 		replica->pull_wanted = true;
 		return;

@@ -26,13 +26,13 @@
 	X(STREAM_TOMBSTONED, "the stream was permanently deleted")                                 \
 	X(NOT_FOUND, "the requested object does not exist")                                        \
 	X(NOT_LEADER, "this node is not the leader and the request forbade forwarding")            \
-	X(NO_LEADER, "no leader is known; nothing was proposed, safe to retry")                    \
+	X(NO_LEADER, "no leader is known; the request was not executed, safe to retry")            \
 	X(TIMEOUT, "the request timed out; the outcome field says whether it may still happen")    \
 	X(OVERLOADED, "rejected before it was proposed; safe to retry")                            \
 	X(NOT_READY, "the node did not reach the requested position in time")                      \
 	X(UNAUTHENTICATED, "authentication is required")                                           \
 	X(ACCESS_DENIED, "permission denied")                                                      \
-	X(SHUTTING_DOWN, "the node is stopping; nothing was proposed")                             \
+	X(SHUTTING_DOWN, "the node is stopping; the request was not executed")                     \
 	X(INTERNAL, "a bug or corrupt data on the node; see its log")
 
 enum status_code {

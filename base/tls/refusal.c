@@ -82,8 +82,9 @@ void refusal_of_certificate(const X509 *certificate, int problem, const char *ho
 	case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
 	case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
 		error_set(error, -EACCES,
-			  "the node's certificate is not signed by a trusted authority: specify "
-			  "the CA with ca= (annald --print-connection prints the URL)");
+			  "the node's certificate is not signed by a trusted authority; set the ca "
+			  "option in the cluster URL, or use the URL that `annald "
+			  "--print-connection` prints");
 		return;
 	default:
 		error_set(error, -EACCES, "the node's certificate was rejected: %s",
@@ -100,11 +101,12 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 	case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
 	case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
 	case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-		return error_set(error, -EACCES,
-				 "TLS certificate mismatch: the two sides have different "
-				 "certificates; all nodes must use the same cluster-key-file, and "
-				 "clients must specify its certificate with ca= (%s)",
-				 reason);
+		return error_set(
+			error, -EACCES,
+			"TLS certificate mismatch: the two sides have different certificates; all "
+			"nodes must use the same cluster-key-file, and clients must name that "
+			"certificate in the ca option of the URL (%s)",
+			reason);
 	case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
 		return error_set(error, -EACCES,
 				 "cannot connect as a client: this is the peer port, which accepts "

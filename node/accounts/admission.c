@@ -231,7 +231,7 @@ static void reject(struct admission *admission, struct request *request, enum ob
 	} else if (obstacle == OBSTACLE_AUDIT) {
 		request_answer_retry(request, STATUS_OVERLOADED, "audit",
 				     "request rejected: too many audit entries are waiting to be "
-				     "stored; nothing was proposed");
+				     "stored; the request was not executed");
 	} else if (obstacle == OBSTACLE_NEW_LEADER) {
 		route_answer_no_leader(request);
 	}

@@ -446,11 +446,12 @@ static bool take_path(struct request *request, char path[PATH_MAX])
 	if (given.size == 0 || given.data[0] != '/' || given.data[given.size - 1] == '/' ||
 	    memchr(given.data, '\0', given.size) != NULL) {
 		request_answer_invalid(request, "path",
-				       "path must be the absolute path of a new file on this node");
+				       "the 'path' parameter must be the absolute path of a new "
+				       "file on this node");
 		return false;
 	}
 	if (given.size >= PATH_MAX - 16) {
-		request_answer_invalid(request, "path", "path is longer than %d bytes",
+		request_answer_invalid(request, "path", "the backup's path is longer than %d bytes",
 				       PATH_MAX - 17);
 		return false;
 	}

@@ -138,9 +138,10 @@ static bool get_data(struct request *request, struct span *data)
 	struct mp_reader reader = mp_reader_of(raw);
 
 	if (!mp_read_bytes(&reader, data)) {
-		request_answer_invalid(request, "data",
-				       "data must be binary data or a string, not %s",
-				       mp_type_name(mp_read_type(&reader)));
+		request_answer_invalid(
+			request, "data",
+			"the 'data' parameter must be binary data or a string, not %s",
+			mp_type_name(mp_read_type(&reader)));
 		return false;
 	}
 	if (data->size <= limit)

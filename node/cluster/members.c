@@ -118,7 +118,7 @@ static bool read_role(struct request *request, bool required, enum member_role *
 			*role = (enum member_role)each;
 			return true;
 		}
-	request_answer_invalid(request, "role", "role must be voter, standby or spare");
+	request_answer_invalid(request, "role", "invalid role: expected voter, standby or spare");
 	return false;
 }
 

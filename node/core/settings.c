@@ -345,8 +345,8 @@ static int prepare_security(struct node_settings *settings, struct error *error)
 	if (has_certificate && settings->cluster_key_file[0] == '\0')
 		return error_set(error, -EINVAL,
 				 "tls-cert-file requires cluster-key-file, which the nodes use to "
-				 "authenticate each other; generate the key with annald "
-				 "--make-cluster-key FILE");
+				 "authenticate each other; generate the key with `annald "
+				 "--make-cluster-key FILE`");
 	if (settings->tls_key_file[0] == '\0')
 		memcpy(settings->tls_key_file, settings->tls_cert_file,
 		       sizeof settings->tls_key_file);
@@ -380,10 +380,12 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 	settings->simulated_token = NULL;
 	if (!log_level_parse(settings->log_level, &settings->level))
 		return error_set(error, -EINVAL,
-				 "log-level: \"%.64s\" must be one of error, warn, info, debug",
+				 "invalid value \"%.64s\" for log-level: expected error, warn, "
+				 "info or debug",
 				 settings->log_level);
 	if (strcmp(settings->log_format, "text") != 0 && strcmp(settings->log_format, "json") != 0)
-		return error_set(error, -EINVAL, "log-format: \"%.64s\" is neither text nor json",
+		return error_set(error, -EINVAL,
+				 "invalid value \"%.64s\" for log-format: expected text or json",
 				 settings->log_format);
 	status = prepare_address("client-listen", settings->client_listen,
 				 &settings->client_address, error);

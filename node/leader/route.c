@@ -84,14 +84,14 @@ static void router_check(const struct router *router)
 static void answer_no_leader(struct request *request)
 {
 	const struct replica_status *status = node_replica_status(request->node);
-	const char *why = "the cluster has no leader at the moment; nothing was proposed";
+	const char *why = "the cluster has no leader at the moment; the request was not executed";
 	const char *reason = NULL;
 
 	if (status->removed) {
-		why = NODE_REMOVED_MESSAGE "; nothing was proposed";
+		why = NODE_REMOVED_MESSAGE "; the request was not executed";
 		reason = NODE_REMOVED_REASON;
 	} else if (status->state == REPLICA_FORMING) {
-		why = NODE_FORMING_MESSAGE "; nothing was proposed";
+		why = NODE_FORMING_MESSAGE "; the request was not executed";
 		reason = NODE_FORMING_REASON;
 	}
 	if (!request_answer_if_unsure(request))
@@ -102,7 +102,7 @@ static void answer_stopping(struct request *request)
 {
 	if (!request_answer_if_unsure(request))
 		request_answer_error(request, STATUS_SHUTTING_DOWN,
-				     "this node is stopping; nothing was proposed");
+				     "this node is stopping; the request was not executed");
 }
 
 static void answer_not_leader(struct request *request)

@@ -85,9 +85,9 @@ static bool get_query(struct request *request, struct erase_write *erase)
 	    !request_arg_u64(request, "until", 1, UINT64_MAX, &plan->until))
 		return false;
 	if (query_is_all(&plan->query))
-		request_answer_invalid(
-			request, "query",
-			"query must select specific events: \"all\" is not allowed in an erasure");
+		request_answer_invalid(request, "query",
+				       "the 'query' parameter must select specific events: \"all\" "
+				       "is not allowed in an erasure");
 	else if (plan->until == 0 && !erase->dry_run)
 		request_answer_invalid(
 			request, "until",
@@ -138,8 +138,8 @@ static bool get_events(struct request *request, struct erase_write *erase)
 	    erase->plan->by != ERASE_BY_VERSIONS) {
 		request_answer_invalid(
 			request, "stream",
-			"versions is required when stream is specified; to erase all events of a "
-			"stream, use the query [{\"streams\": [NAME]}]");
+			"the 'versions' parameter is required when 'stream' is specified; to erase "
+			"all events of a stream, use the query [{\"streams\": [NAME]}]");
 		return false;
 	}
 	if (erase->plan->by == ERASE_BY_QUERY)
@@ -176,9 +176,9 @@ static bool get_fields(struct request *request, struct erasure_plan *plan)
 		plan->fields |= field;
 	}
 	if (!right)
-		request_answer_invalid(
-			request, "fields",
-			"fields must be an array with one or more of data, metadata and tags");
+		request_answer_invalid(request, "fields",
+				       "'fields' must be an array with one or more of \"data\", "
+				       "\"metadata\" and \"tags\"");
 	return right;
 }
 
@@ -192,15 +192,16 @@ static bool get_replacement(struct request *request, struct erasure_plan *plan)
 
 	if (!mp_read_bytes(&reader, &plan->replacement) ||
 	    plan->replacement.size > ERASURE_DATA_BYTES_MAX) {
-		request_answer_invalid(
-			request, "replacement",
-			"replacement must contain the new event data and be at most %u bytes long",
-			ERASURE_DATA_BYTES_MAX);
+		request_answer_invalid(request, "replacement",
+				       "'replacement' must contain the new event data and be at "
+				       "most %u bytes long",
+				       ERASURE_DATA_BYTES_MAX);
 		return false;
 	}
 	if ((plan->fields & ERASE_DATA) == 0)
 		request_answer_invalid(request, "replacement",
-				       "replacement is allowed only if fields includes \"data\"");
+				       "'replacement' can be specified only if the 'fields' array "
+				       "contains \"data\"");
 	return (plan->fields & ERASE_DATA) != 0;
 }
 

@@ -81,7 +81,8 @@ static int write_erasure(struct read_job *job, struct store *store, struct span 
 	struct record record;
 
 	if (record_parse(*records, &record) != 0 || erasure_parse(&record, &erasure) != 0)
-		return error_set(&job->error, -EBADMSG, "a stored erasure cannot be parsed");
+		return error_set(&job->error, -EBADMSG,
+				 "a stored erasure record is corrupt and cannot be parsed");
 	*records = span_of(records->data + record.bytes.size, records->size - record.bytes.size);
 	mp_write_map(into, 9);
 	mp_put_u64(into, "erasure", record.version);

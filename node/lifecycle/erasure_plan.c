@@ -289,7 +289,7 @@ static int add_wanted(struct erasure_plan *plan, struct store *store, struct spa
 	if (rc != 0 && rc != -ENOENT && rc != -EIDRM)
 		return rc;
 	if (rc == 0 && record_parse(buffer_span(&plan->record), &record) != 0)
-		return error_set(error, -EBADMSG, "a stored event cannot be parsed");
+		return error_set(error, -EBADMSG, "a stored event is corrupt and cannot be parsed");
 	if (rc == 0 && record.stream.data[0] != '$')
 		return add_event(plan, store, &record, error);
 	if (plan->erasure.position != 0) { /* collected since the stored erasure */
@@ -335,7 +335,8 @@ static int add_page(struct erasure_plan *plan, struct store *store, struct page 
 
 	for (uint32_t i = 0; rc == 0 && i < page->count && !is_full(plan); i++) {
 		if (record_parse(left, &record) != 0)
-			return error_set(error, -EBADMSG, "a stored event cannot be parsed");
+			return error_set(error, -EBADMSG,
+					 "a stored event is corrupt and cannot be parsed");
 		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
 		if (record.position > plan->until) {
 			page->end = true;
@@ -469,7 +470,8 @@ static int find_stored(struct erasure_plan *plan, struct store *store, struct er
 	if (rc != 0)
 		return rc;
 	if (record_parse(buffer_span(&plan->stored), &plan->erasure) != 0)
-		return error_set(error, -EBADMSG, "a stored record cannot be parsed");
+		return error_set(error, -EBADMSG,
+				 "a stored record is corrupt and cannot be parsed");
 	if (erasure_parse(&plan->erasure, &erasure) != 0) {
 		/* The machine will say that the id is taken. */
 		buffer_clear(&plan->stored);

@@ -182,7 +182,8 @@ static int write_erasure(struct read_job *job, const struct record *record)
 	struct erasure_record erasure;
 
 	if (erasure_parse(record, &erasure) != 0)
-		return error_set(&job->error, -EBADMSG, "a stored erasure cannot be parsed");
+		return error_set(&job->error, -EBADMSG,
+				 "a stored erasure record is corrupt and cannot be parsed");
 	mp_write_map(into, inquiry->erasure > 0 ? 11 : 9);
 	mp_put_u64(into, "erasure", record->version);
 	mp_put_u64(into, "position", record->position);
@@ -215,7 +216,7 @@ static int write_page(struct read_job *job, const struct page *page)
 	for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
 		if (record_parse(left, &record) != 0)
 			return error_set(&job->error, -EBADMSG,
-					 "a stored erasure cannot be parsed");
+					 "a stored erasure record is corrupt and cannot be parsed");
 		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
 		rc = write_erasure(job, &record);
 	}

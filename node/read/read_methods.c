@@ -360,7 +360,8 @@ static bool get_text(struct request *request, struct span *text)
 		return false;
 	if (text->data == NULL || (text->size >= 1 && text->size <= TEXT_SEARCHED_BYTES))
 		return true;
-	request_answer_invalid(request, "text", "text must be 1 to %u bytes long, not %zu",
+	request_answer_invalid(request, "text",
+			       "the 'text' parameter must be 1 to %u bytes long, not %zu",
 			       TEXT_SEARCHED_BYTES, text->size);
 	return false;
 }
@@ -390,8 +391,9 @@ void method_stream_info(struct request *request)
 static bool get_id(struct read_job *job, struct span raw)
 {
 	if (!arguments_read_id(raw, job->id)) {
-		request_answer_invalid(job->request, "id",
-				       "id must be 16 bytes of binary data or a UUID string");
+		request_answer_invalid(
+			job->request, "id",
+			"the 'id' parameter must be 16 bytes of binary data or a UUID string");
 		return false;
 	}
 	job->kind = &id_kind;
@@ -408,7 +410,8 @@ static bool get_version(struct read_job *job)
 		return false;
 	if (job->version != 0)
 		return true;
-	request_answer_invalid(request, "version", "version is required when stream is specified");
+	request_answer_invalid(request, "version",
+			       "the 'version' parameter is required when 'stream' is specified");
 	return false;
 }
 

@@ -18,11 +18,13 @@ static int look_at(struct span bytes, uint64_t max_version, struct snapshot_foun
 	struct record record;
 
 	if (record_parse(bytes, &record) != 0)
-		return error_set(error, -EBADMSG, "a stored snapshot cannot be parsed");
+		return error_set(error, -EBADMSG,
+				 "a stored snapshot is corrupt and cannot be parsed");
 	if (record.data.size == 0) /* it was erased */
 		return 0;
 	if (system_snapshot_parse(&record, &snapshot) != 0)
-		return error_set(error, -EBADMSG, "a stored snapshot cannot be parsed");
+		return error_set(error, -EBADMSG,
+				 "a stored snapshot is corrupt and cannot be parsed");
 	if (snapshot.deleted)
 		*look = LOOK_NONE;
 	else if (snapshot.version < found->least)

@@ -23,11 +23,11 @@ static bool defer_while_behind(struct request *request)
 		request_answer_retry(request, STATUS_NO_LEADER,
 				     status->removed ? NODE_REMOVED_REASON : reason,
 				     "this node cannot determine the cluster's feature level "
-				     "without a leader; nothing was proposed");
+				     "without a leader; the request was not executed");
 	else if (status->state != REPLICA_RUNNING || is_replaying)
 		request_answer_retry(request, STATUS_OVERLOADED, "catching_up",
 				     "this node cannot determine the cluster's feature level until "
-				     "it has caught up; nothing was proposed");
+				     "it has caught up; the request was not executed");
 	else
 		return false;
 	return true;

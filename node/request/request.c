@@ -496,7 +496,8 @@ bool request_arg_id(struct request *request, uint8_t id[UUID_BYTES])
 	}
 	if (arguments_read_id(raw, id))
 		return true;
-	request_answer_invalid(request, "id", "id must be 16 bytes or a UUID string");
+	request_answer_invalid(request, "id",
+			       "the 'id' parameter must be 16 bytes or a UUID string");
 	return false;
 }
 
@@ -514,7 +515,7 @@ bool request_arg_stream(struct request *request, struct span *name)
 		request_answer_invalid(request, "stream", "missing required parameter 'stream'");
 	else
 		request_answer_invalid(request, "stream",
-				       "stream must be 1 to %u bytes long, not %zu",
+				       "the stream name must be 1 to %u bytes long, not %zu",
 				       LIMIT_STREAM_NAME_BYTES, given.size);
 	return false;
 }

@@ -153,7 +153,7 @@ static void refuse(struct request *request, enum propose_refusal refusal)
 	case PROPOSE_ACCEPTED:
 		if (!request_answer_if_unsure(request))
 			request_answer_error(request, STATUS_SHUTTING_DOWN,
-					     "this node is stopping; nothing was proposed");
+					     "this node is stopping; the request was not executed");
 		request_release(request);
 		break;
 	}

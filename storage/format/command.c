@@ -196,8 +196,8 @@ static int check_order(uint32_t tag, uint32_t before, uint32_t item, struct erro
 {
 	if (tag < COMMAND_EXPECTATION || tag > COMMAND_LIFE)
 		return error_set(error, -EBADMSG,
-				 "unsupported command: item %u contains a section with unknown tag "
-				 "%u; upgrade this node",
+				 "unsupported command in the raft log: item %u contains a section "
+				 "with unknown tag %u; upgrade this node",
 				 item, tag);
 	if (before == COMMAND_LIFE ||
 	    (tag == COMMAND_LIFE && before != 0 && before != COMMAND_EXPECTATION))
@@ -287,11 +287,15 @@ int command_parse(struct span body, struct command *command, struct error *error
 	uint32_t items = bytes_le32(body.data + 4);
 
 	if (kind != COMMAND_BATCH && kind != COMMAND_TERM)
-		return error_set(error, -EBADMSG,
-				 "unsupported command: unknown kind %u; upgrade this node", kind);
+		return error_set(
+			error, -EBADMSG,
+			"unsupported command in the raft log: unknown kind %u; upgrade this node",
+			kind);
 	if (level < LEVEL_FIRST || level > LEVEL_HIGHEST || bytes_le16(body.data + 2) != 0)
-		return error_set(error, -EBADMSG,
-				 "unsupported command: unknown level %u; upgrade this node", level);
+		return error_set(
+			error, -EBADMSG,
+			"unsupported command in the raft log: unknown level %u; upgrade this node",
+			level);
 	if (kind == COMMAND_TERM && items != 0)
 		return error_set(
 			error, -EBADMSG,

@@ -519,8 +519,8 @@ int store_read_version(struct store *store, struct span stream, uint64_t version
 	if (rc == 0 && !found) {
 		page.records.size = into->size;
 		rc = error_set(error, is_gone ? -EIDRM : -ENOENT,
-			       "the stream has no readable version %llu: the available versions "
-			       "are %llu to %llu",
+			       "the stream does not contain a readable event with version %llu: "
+			       "the available versions are %llu to %llu",
 			       (unsigned long long)version,
 			       (unsigned long long)status.first_version,
 			       (unsigned long long)status.version);

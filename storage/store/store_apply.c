@@ -60,8 +60,8 @@ static int parse(struct batch *batch, struct error *error)
 	if (rc != 0 || command->level <= store->level_highest)
 		return rc;
 	return error_set(error, -EBADMSG,
-			 "unsupported command: it requires feature level %u, but this node "
-			 "supports only up to %u; upgrade this node",
+			 "unsupported command in the raft log: it requires feature level %u, but "
+			 "this node supports only up to %u; upgrade this node",
 			 command->level, store->level_highest);
 }
 

@@ -63,7 +63,7 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 			argp_error(state, "a destination is required: an absolute path on the "
 					  "node's disk, --to DIR, or - for standard output");
 		if (arguments->keep > 0 && arguments->folder == NULL)
-			argp_error(state, "--keep requires --to DIR");
+			argp_error(state, "--keep can be used only with --to DIR");
 		if (arguments->keep > 0 && arguments->allow_stale)
 			argp_error(state, "--keep cannot be combined with --allow-stale: a stale "
 					  "backup must not replace older ones");
