@@ -96,7 +96,8 @@ enum annal_code annal_checkpoint_wait(struct annal_client *client, const char *c
 					      {"head", DECODE_U64, &head}};
 
 	if (consumer == NULL)
-		return client_fail(client, ANNAL_INVALID_ARGUMENT, "a consumer name is required");
+		return client_fail(client, ANNAL_INVALID_ARGUMENT,
+				   "cannot wait for the checkpoint: a consumer name is required");
 	struct call *call = call_new_read(client);
 
 	if (call == NULL)

@@ -204,9 +204,10 @@ enum annal_code annal_subscribe_with(struct annal_client *client,
 			code = client_fail(client, subscription->end.public.code, "%s",
 					   subscription->end.public.message);
 		else if (wake_take_interrupt(&client->wake))
-			code = client_fail(client, ANNAL_INTERRUPTED,
-					   "interrupted by annal_client_interrupt() before a node "
-					   "accepted the subscription");
+			code = client_fail(
+				client, ANNAL_INTERRUPTED,
+				"cannot subscribe: the call was interrupted by "
+				"annal_client_interrupt() before a node accepted the subscription");
 		else if (left <= 0)
 			code = client_fail(client, ANNAL_UNREACHABLE,
 					   "no node accepted the subscription within %u ms: %s",

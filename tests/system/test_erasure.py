@@ -594,7 +594,7 @@ class ToolTest(ToolCase):
         self.bad(USAGE, "--versions requires a stream", "erase", "--position", 1, "--versions", 1)
         self.bad(USAGE, "use only one of", "erase", stream, "--type", "Moved")
         self.bad(USAGE, "is not an ID", "erase", "--id", "7")
-        self.bad(USAGE, "is not data", "erase", stream, "--fields", "type")
+        self.bad(USAGE, "invalid field", "erase", stream, "--fields", "type")
         for option in ("--versions", "--fields"):  # as from a variable that is not set
             for nothing in ("", ",", "1,," if option == "--versions" else "data,"):
                 self.bad(USAGE, "'' is no", "erase", stream, option, nothing, "--yes")

@@ -199,8 +199,8 @@ static bool repeat(struct bench *bench, struct bench_row *row, const char *what,
 	row->errors = pulse.failed;
 	row->seconds = (double)(clock_monotonic_ns() - begin) / 1e9;
 	if (!good)
-		tool_complain("bench: %s: gave up after %" PRIu64 " attempts, %" PRIu64
-			      " appends failed",
+		tool_complain("bench: %s: the measurement was aborted after %" PRIu64
+			      " attempts; %" PRIu64 " appends failed",
 			      what, row->latency.count, pulse.failed);
 	annal_client_free(pulse.client);
 	return good;

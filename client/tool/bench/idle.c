@@ -169,7 +169,7 @@ static struct crowd *gather(struct bench *bench, const struct address *address)
 		poll(NULL, 0, POLL_MS);
 	if (atomic_load(&crowd->ready))
 		return crowd;
-	tool_complain("bench: %u idle subscriptions: %s", SUBSCRIPTIONS,
+	tool_complain("bench: cannot open %u idle subscriptions: %s", SUBSCRIPTIONS,
 		      atomic_load(&crowd->failed) ? crowd->error.message
 						  : "not all subscriptions were accepted in time");
 	leave(crowd);
@@ -232,7 +232,7 @@ static bool append_turn(struct bench *bench, const struct address *leader, bool 
 	bench_usage_read(bench->options->cluster_dir, &after);
 	side->ticks += after.cpu_nodes - before.cpu_nodes;
 	if (with && atomic_load(&crowd->failed)) {
-		tool_complain("bench: idle subscriptions: %s", crowd->error.message);
+		tool_complain("bench: an idle subscription failed: %s", crowd->error.message);
 		good = false;
 	}
 	if (with) {

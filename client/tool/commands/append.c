@@ -87,7 +87,7 @@ static const struct argp_option options[] = {
 static void add_tag(struct argp_state *state, struct arguments *arguments, const char *tag)
 {
 	if (arguments->tags_count == LIMIT_TAGS)
-		argp_error(state, "an event can have at most %u tags", LIMIT_TAGS);
+		argp_error(state, "too many tags: an event can have at most %u tags", LIMIT_TAGS);
 	arguments->tags[arguments->tags_count++] = tag;
 }
 
@@ -112,7 +112,8 @@ static void add_condition(struct argp_state *state, struct arguments *arguments,
 	struct error error;
 
 	if (arguments->conditions_count == LIMIT_CONDITIONS)
-		argp_error(state, "an append can have at most %u conditions", LIMIT_CONDITIONS);
+		argp_error(state, "too many conditions: an append can have at most %u conditions",
+			   LIMIT_CONDITIONS);
 	size_t at = arguments->conditions_count++;
 
 	arguments->queries[at] = query;
@@ -127,7 +128,8 @@ static void add_check(struct argp_state *state, struct arguments *arguments, cha
 		   *stream = tool_split(state, "--check", "STREAM=VERSION", text, &version);
 
 	if (arguments->checks_count == CHECKS_MAX)
-		argp_error(state, "an append can have at most %u checks", CHECKS_MAX);
+		argp_error(state, "too many checks: an append can have at most %u checks",
+			   CHECKS_MAX);
 	struct annal_check *check = &arguments->checks[arguments->checks_count++];
 
 	*check = (struct annal_check){stream, tool_expect(state, "--check", version)};
@@ -418,7 +420,7 @@ static enum tool_exit run(struct tool *tool)
 	/* Reporting a failure would make a script append the events again. */
 	if (outcome == TOOL_DONE && (fflush(stdout) != 0 || ferror(stdout))) {
 		tool_complain("append: the events are stored, but the result cannot be written to "
-			      "stdout");
+			      "standard output");
 		clearerr(stdout);
 	}
 	for (size_t i = 0; i < arguments->conditions_count; i++)

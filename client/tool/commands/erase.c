@@ -65,7 +65,8 @@ static void take_one(struct argp_state *state, struct arguments *arguments, int 
 					    : &arguments->versions;
 
 	if (*count == LIST_MAX)
-		argp_error(state, "at most %u events can be specified in one command", LIST_MAX);
+		argp_error(state, "too many events: at most %u can be specified in one command",
+			   LIST_MAX);
 	if (key != KEY_ID)
 		arguments->numbers[*count] =
 			tool_number(state, key == KEY_POSITION ? "--position" : "--versions", text,
@@ -93,7 +94,9 @@ static unsigned take_fields(struct argp_state *state, char *list)
 		while (i < 3 && strcmp(text, names[i]) != 0)
 			i++;
 		if (i == 3)
-			argp_error(state, "--fields: '%s' is not data, metadata or tags", text);
+			argp_error(state,
+				   "--fields: invalid field '%s': expected data, metadata or tags",
+				   text);
 		fields |= 1u << i;
 	}
 	return fields;

@@ -72,7 +72,9 @@ static void refuse_blanks(struct argp_state *state, const char *grant)
 	const char *scope = strchr(grant, ':');
 
 	if (scope != NULL && (scope[1] == ' ' || grant[strlen(grant) - 1] == ' '))
-		argp_error(state, "'%s' has a space before or after the scope; remove the space",
+		argp_error(state,
+			   "invalid grant '%s': the scope starts or ends with a space; remove the "
+			   "space",
 			   grant);
 }
 
