@@ -114,7 +114,7 @@ def parse(url: str) -> Address:
         if not _secret_in_doubt(url):
             raise
     # Raised outside of the handler, so that the original error is not attached as context.
-    raise ValueError(f"the URL is invalid: {SHAPE} is expected. {WITHHELD}")
+    raise ValueError(f"the URL is invalid: expected {SHAPE}. {WITHHELD}")
 
 
 def _parse(url: str) -> Address:
@@ -129,7 +129,7 @@ def _parse(url: str) -> Address:
         if (
             login and not encrypted and not _is_here(host)
         ):  # one forgotten letter must not send a secret for all to read
-            raise ValueError(f"credentials require an encrypted connection: start the URL with {ENCRYPTED}")
+            raise ValueError(f"credentials require an encrypted connection; start the URL with {ENCRYPTED}")
     address = Address(tuple(dict.fromkeys(nodes)))
     greeting = _login(login)
     ca = ""
@@ -153,5 +153,5 @@ def _parse(url: str) -> Address:
         else:
             raise ValueError(f"unknown option '{name}': the options are {', '.join(OPTIONS)}")
     if ca and not encrypted:
-        raise ValueError(f"the ca option requires an encrypted connection: start the URL with {ENCRYPTED}")
+        raise ValueError(f"the 'ca' option requires an encrypted connection; start the URL with {ENCRYPTED}")
     return address._replace(greeting=tuple(greeting), trust=Trust(ca) if encrypted else None)

@@ -99,7 +99,7 @@ class AsyncClient:
             raise TypeError(f"invalid metadata hook {metadata!r}: expected a function that returns a dict")
         if _address.exposes_secret(address):
             _consumer.log.warning(
-                "the URL's password or token is sent without encryption: start the URL with annals://"
+                "the URL's password or token is sent without encryption; start the URL with annals://"
             )
         if address.trust is not None:
             _ = address.trust.context  # loading a large bundle is slow, and must not count against a call's timeout
@@ -270,7 +270,7 @@ class AsyncClient:
             "checkpoint": checkpoint.to_wire() if checkpoint is not None else None,
         }
         if not writes and all(part is None for part in request.values()):
-            raise ValueError("there is nothing to append: pass at least one event, check, condition or checkpoint")
+            raise ValueError("invalid append: expected at least one event, check, condition or checkpoint")
         request["on_conflict"] = "events"
         for process in tuple(self._unplaced):
             await process.place_before_append(timeout)
@@ -363,7 +363,7 @@ class AsyncClient:
         for name, value in (("after", after), ("to", to or 0), ("limit", limit or 0)):
             whole_number(value, name)
         if skip_erased and place:
-            raise ValueError("skip_erased cannot be combined with a stream: use a query instead")
+            raise ValueError("'skip_erased' cannot be combined with a stream; use a query instead")
         if (to is not None and to <= after) or (limit is not None and limit <= 0):
             return
         left = limit
@@ -499,7 +499,7 @@ class AsyncClient:
             raise TypeError(f"invalid query {query!r}: expected query(streams=…), or `stream` with `versions`")
         if fields is None:
             raise ValueError(
-                "fields cannot be None: list the fields to erase, or omit it to erase data, metadata and tags"
+                "'fields' cannot be None; list the fields to erase, or omit it to erase data, metadata and tags"
             )
         lists = {"positions": positions, "versions": versions, "fields": fields}
         request: dict[str, Any] = {name: list(each) for name, each in lists.items() if each is not None}
@@ -632,7 +632,7 @@ class AsyncClient:
         If the model has failed and its run() is still active, it is restarted."""
         projection = self._consumers.get(name)
         if not isinstance(projection, Projection):
-            raise ValueError(f"there is no read model {name!r}: register it with read_model() first")
+            raise ValueError(f"read model {name!r} not found; register it with read_model() first")
         await projection.rebuild()
 
     def _register(self, consumer: Consumer) -> None:
@@ -646,10 +646,10 @@ class AsyncClient:
         after the current events; a second signal ends it immediately."""
         for name in names:
             if name not in self._consumers:
-                raise ValueError(f"there is no process or read model {name!r}")
+                raise ValueError(f"process or read model {name!r} not found")
         chosen = [self._consumers[name] for name in dict.fromkeys(names or self._consumers)]
         if not chosen:
-            raise ValueError("there is no process to run: register one with @store.process(name, query)")
+            raise ValueError("no process is registered; register one with @store.process(name, query)")
         for consumer in chosen:
             consumer.check_idle()
         for consumer in chosen:

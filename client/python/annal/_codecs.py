@@ -87,7 +87,7 @@ def from_bytes(value: bytes, owner: object, what: str) -> Any:
     try:
         return json.loads(value)
     except ValueError:
-        raise ValueError(f"the {what} of {owner} is not JSON: read its bytes instead") from None
+        raise ValueError(f"the {what} of {owner} is not JSON; read its bytes instead") from None
 
 
 # ---- decoding ----
@@ -252,7 +252,7 @@ def _check_classes(given: Any, decoded: Any) -> None:
     if dataclasses.is_dataclass(given) and dataclasses.is_dataclass(decoded):
         if type(given) is not type(decoded):
             raise TypeError(
-                f"{type(given).__name__} would be read back as {type(decoded).__name__}: annotate the field with a "
+                f"{type(given).__name__} would be read back as {type(decoded).__name__}; annotate the field with a "
                 "union of classes that differ in their fields, or in a Literal field"
             )
         parts = ((getattr(given, one.name), getattr(decoded, one.name)) for one in dataclasses.fields(given))

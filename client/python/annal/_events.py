@@ -367,7 +367,7 @@ class Appended(NamedTuple):
         """The new version of the stream, if only one was written."""
         if len(self.versions) != 1:
             raise ValueError(
-                f"{len(self.versions)} streams were written, so there is no single version; use versions instead"
+                f"'version' is ambiguous: the append wrote to {len(self.versions)} streams; use 'versions' instead"
             )
         return next(iter(self.versions.values()))
 

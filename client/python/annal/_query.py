@@ -16,7 +16,7 @@ def name_list(names: Names, what: str) -> list[str]:
         raise TypeError(f"invalid {what} {names!r}: expected a string or a list of strings")
     listed = [names] if isinstance(names, str) else list(names)
     if not listed:
-        raise ValueError(f"{what} is empty: specify at least one name, or omit the filter")
+        raise ValueError(f"{what} is empty; specify at least one name, or omit the filter")
     for name in listed:
         if not isinstance(name, str) or not name:
             raise ValueError(f"invalid name {name!r} in {what}: expected a non-empty string")
@@ -72,7 +72,7 @@ def check_erasable(given: Query) -> None:
     """Raises ValueError if a part was given as None. A read ignores such a part, but it would widen an erasure."""
     if given._unset:
         raise ValueError(
-            f"{given._unset[0]} is None, so the erasure would match more events: specify a value, or omit the filter"
+            f"{given._unset[0]} is None, so the erasure would match more events; specify a value, or omit the filter"
         )
 
 

@@ -160,7 +160,7 @@ class Projection(Consumer):
             old = await self._load(tx)
         found = BOOKMARK.fullmatch(old)
         if old and not found:
-            raise ValueError(f"read model '{self.name}' has the invalid bookmark {old!r}: call rebuild({self.name!r})")
+            raise ValueError(f"read model '{self.name}' has the invalid bookmark {old!r}; call rebuild({self.name!r})")
         position = int(found[2]) if found else 0
         if found and (found[1] != self.cluster_id or position > await self.store.head()):
             raise errors.OtherStore(

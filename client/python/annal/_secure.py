@@ -21,7 +21,8 @@ def _fingerprints(ca: str) -> frozenset[str]:
         digits = one[len(FINGERPRINT) :].replace(":", "").lower()
         if not one.startswith(FINGERPRINT) or not re.fullmatch("[0-9a-f]{64}", digits):
             raise ValueError(
-                f"ca={ca}: expected sha256: and 64 hexadecimal digits, as printed by annald --print-connection"
+                f"invalid option ca={ca}: expected sha256: and 64 hexadecimal digits, "
+                "as printed by annald --print-connection"
             )
         found.append(digits)
     return frozenset(found)
@@ -34,10 +35,10 @@ def _clusters_in(path: str) -> frozenset[str]:
             certificates = [ssl.PEM_cert_to_DER_cert(text) for text in CERTIFICATE.findall(file.read())]
     except OSError as error:
         raise ValueError(
-            f"cannot read {path}: {error.strerror}; ca must be a file or start with {FINGERPRINT}"
+            f"cannot read {path}: {error.strerror}; the 'ca' option must name a file or start with {FINGERPRINT}"
         ) from error
     if not certificates:
-        raise ValueError(f"ca={path}: the file contains no certificate")
+        raise ValueError(f"invalid option ca={path}: the file contains no certificate")
     return frozenset(hashlib.sha256(one).hexdigest() for one in certificates if CLUSTER_NAMED in one)
 
 
@@ -64,7 +65,7 @@ class Trust:
         try:
             context = ssl.create_default_context(cafile=self.ca or None)
         except OSError as error:
-            raise ValueError(f"ca={self.ca}: cannot load the certificates: {error}") from None
+            raise ValueError(f"cannot load the certificates in {self.ca}: {error}") from None
         # Python 3.13 changed both flags. Verify as the other clients do: a private CA often lacks keyUsage.
         context.verify_flags &= ~(ssl.VERIFY_X509_STRICT | getattr(ssl, "VERIFY_X509_PARTIAL_CHAIN", 0))
         return context
@@ -126,7 +127,7 @@ class Secure:
             raise Untrusted(_sentence(error)) from error
         except ssl.SSLError as error:
             if error.reason == "WRONG_VERSION_NUMBER":
-                raise OSError("the remote side does not use TLS: start the URL with annal://") from error
+                raise OSError("the remote side does not use TLS; start the URL with annal://") from error
             if "CERTIFICATE_REQUIRED" in str(error.reason):
                 raise OSError(NODES_ALONE) from error
             raise OSError(f"cannot establish an encrypted connection: {error.reason or error}") from error

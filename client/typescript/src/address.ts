@@ -63,7 +63,7 @@ function decodeCredential(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    throw new TypeError("the credentials in the URL have an invalid percent escape: write % as %25");
+    throw new TypeError("the credentials in the URL have an invalid percent escape; write % as %25");
   }
 }
 
@@ -120,7 +120,7 @@ export function parseAddress(url: string): Address {
     return parseParts(place, options);
   } catch (error) {
     if (!isSecretInDoubt(place, options)) throw error;
-    throw new TypeError(`the URL is invalid: ${SHAPE} is expected. ${WITHHELD}`);
+    throw new TypeError(`the URL is invalid: expected ${SHAPE}. ${WITHHELD}`);
   }
 }
 
@@ -134,7 +134,7 @@ function parseParts(place: string, options: string | undefined): Address {
   const elsewhere = nodes.map(splitNode).some(([host]) => !isHere(host));
   // One forgotten letter must not send a secret for all to read.
   if (login && !scheme[1] && elsewhere) {
-    throw new TypeError("credentials require an encrypted connection: start the URL with annals://");
+    throw new TypeError("credentials require an encrypted connection; start the URL with annals://");
   }
   const address: Address = {
     nodes,
@@ -151,6 +151,6 @@ function parseParts(place: string, options: string | undefined): Address {
     else setOption(address, name, value);
   }
   if (scheme[1]) address.trust = new Trust(ca);
-  else if (ca) throw new TypeError("the ca option requires an encrypted connection: start the URL with annals://");
+  else if (ca) throw new TypeError("the 'ca' option requires an encrypted connection; start the URL with annals://");
   return address;
 }

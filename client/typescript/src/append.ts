@@ -150,7 +150,7 @@ function requestOf(ready: readonly ReadyEvent[], { expect, condition = [], check
   const checks = expect === undefined ? [] : expectOf(writes, expect);
   const conditions = (Array.isArray(condition) ? condition : [condition]).map(conditionToWire);
   if (writes.length + checks.length + conditions.length === 0 && !checkpoint) {
-    throw new TypeError("there is nothing to append: pass at least one event, check, condition or checkpoint");
+    throw new TypeError("invalid append: expected at least one event, check, condition or checkpoint");
   }
   return {
     writes: writes.length > 0 ? writes : undefined,
@@ -179,7 +179,8 @@ export class Appender {
     readonly requests: Requests,
     private readonly hook: MetadataHook | undefined,
   ) {
-    if (hook !== undefined && typeof hook !== "function") throw new TypeError("metadata must be a function");
+    if (hook !== undefined && typeof hook !== "function")
+      throw new TypeError("invalid metadata hook: expected a function");
   }
 
   private sharedMetadata(): object | undefined {

@@ -390,13 +390,14 @@ export class Consumers {
 
   get(name: string): Consumer {
     const consumer = this.byName.get(name);
-    if (!consumer) throw new TypeError(`there is no process or read model '${name}'`);
+    if (!consumer) throw new TypeError(`process or read model '${name}' not found`);
     return consumer;
   }
 
   async run(names: readonly string[] = [...this.byName.keys()], signal?: AbortSignal): Promise<void> {
     const chosen = names.map((name) => this.get(name));
-    if (chosen.length === 0) throw new TypeError("there is nothing to run: call process() or readModel() first");
+    if (chosen.length === 0)
+      throw new TypeError("no process or read model is registered; call process() or readModel() first");
     if (signal?.aborted) return;
     const stop = () => {
       for (const consumer of chosen) consumer.stop();

@@ -103,9 +103,10 @@ async function initialState({ initial, snapshotCodec: codec }: AnyFold): Promise
 
 /** Returns a snapshot's state. Throws if the codec drops or adds data, as it can for the state of another fold. */
 async function decodeSnapshot(stored: Uint8Array, codec: Codec | undefined): Promise<unknown> {
-  const state = await decodeBytes(codec, stored, "it");
-  if (!codec || isDeepStrictEqual(fromBytes(encode(codec, state), "it"), fromBytes(stored, "it"))) return state;
-  throw new TypeError("it holds another kind of state; give each fold its own snapshotType");
+  const state = await decodeBytes(codec, stored, "the snapshot");
+  if (!codec || isDeepStrictEqual(fromBytes(encode(codec, state), "the snapshot"), fromBytes(stored, "the snapshot")))
+    return state;
+  throw new TypeError("the snapshot contains another kind of state; give each fold its own snapshotType");
 }
 
 /** Computes a stream's state. Returns null if events were deleted between two pages. */
@@ -178,7 +179,7 @@ async function encodeSnapshot(stream: string, state: unknown, codec: Codec | und
     problem = reasonOf(error);
   }
   throw new TypeError(
-    `the state of '${stream}' cannot be stored as a snapshot (${problem}): pass a snapshotCodec that preserves it`,
+    `the state of '${stream}' cannot be stored as a snapshot (${problem}); pass a snapshotCodec that preserves it`,
   );
 }
 

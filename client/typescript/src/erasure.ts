@@ -88,7 +88,7 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
   const { fields, reason, keepSnapshots, dryRun } = how;
   if ("fields" in how && !Array.isArray(fields)) {
     throw new TypeError(
-      `fields cannot be ${fields}: list the fields to erase, or omit it to erase data, metadata and tags`,
+      `'fields' cannot be ${fields}; list the fields to erase, or omit it to erase data, metadata and tags`,
     );
   }
   const replacement = how.replacement === undefined ? undefined : toBytes(how.replacement);

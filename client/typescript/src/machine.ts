@@ -82,7 +82,7 @@ export class Machine {
     for (const node of address.nodes) this.addNode(node);
     // Credentials before the @ are rejected instead. Those in options have always been accepted.
     if (address.nodes.some((node) => exposesSecret(address, node))) {
-      warn("the URL's password or token is sent without encryption: start the URL with annals://");
+      warn("the URL's password or token is sent without encryption; start the URL with annals://");
     }
   }
 

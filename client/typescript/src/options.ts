@@ -80,5 +80,5 @@ export function wholeNumber(value: number, what: string): number | bigint {
 /** From the wire, where whole numbers are bigint only when no number is exact. */
 export function exact(value: unknown, what: string): number {
   if (typeof value === "number") return value;
-  throw new RangeError(`${what} is ${value}, which is too large for a number: use call() to get it as a bigint`);
+  throw new RangeError(`${what} is ${value}, which is too large for a number; use call() to get it as a bigint`);
 }

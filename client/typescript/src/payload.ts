@@ -64,7 +64,7 @@ export function parseJson(bytes: Uint8Array): unknown {
 }
 
 export function notJson(what: string): SyntaxError {
-  return new SyntaxError(`${what} is not JSON: read its bytes instead`);
+  return new SyntaxError(`${what} is not JSON; read its bytes instead`);
 }
 
 /** Returns the parsed payload, or null if it is empty. Throws a SyntaxError that names `what` if it is not JSON. */

@@ -28,7 +28,7 @@ export function nameList(names: Names, what: string): string[] {
     throw new TypeError(`invalid ${what} ${JSON.stringify(names)}: expected a string or an array of strings`);
   }
   const listed = typeof names === "string" ? [names] : [...names];
-  if (listed.length === 0) throw new TypeError(`${what} is empty: specify at least one name, or omit the filter`);
+  if (listed.length === 0) throw new TypeError(`${what} is empty; specify at least one name, or omit the filter`);
   for (const name of listed) {
     if (typeof name !== "string" || !name) {
       throw new TypeError(`invalid name ${JSON.stringify(name)} in ${what}: expected a non-empty string`);
@@ -68,7 +68,7 @@ export function checkErasable(query: Query): void {
     const unset = PARTS.find((name) => name in Object(item) && item[name] === undefined);
     if (unset !== undefined) {
       throw new TypeError(
-        `${unset} is undefined, so the erasure would match more events: specify a value, or omit the filter`,
+        `${unset} is undefined, so the erasure would match more events; specify a value, or omit the filter`,
       );
     }
   }

@@ -123,7 +123,7 @@ export class ReadModelConsumer extends Consumer {
     // Some databases count only the rows whose value has changed.
     if (old === bookmark) return this.transaction(async (transaction) => work(transaction)).then(() => true);
     throw new TypeError(
-      `save() of read model '${this.name}' returned false for the current bookmark: check that the bookmark row exists`,
+      `save() of read model '${this.name}' returned false for the current bookmark; check that the bookmark row exists`,
     );
   }
 
@@ -160,7 +160,7 @@ export class ReadModelConsumer extends Consumer {
     const found = await this.transaction((transaction) => this.load(transaction)).catch(() => this.bookmark);
     if (found !== bookmark || found === this.bookmark) return;
     const fix = `make it roll back, and then call rebuild("${this.name}")`;
-    this.giveUp(new TypeError(`transaction() of read model '${this.name}' committed after an error: ${fix}`));
+    this.giveUp(new TypeError(`transaction() of read model '${this.name}' committed after an error; ${fix}`));
   }
 
   private startOver(): never {
@@ -188,7 +188,7 @@ export class ReadModelConsumer extends Consumer {
     const [, store = "", epoch = "0", position = "0"] = parts ?? [];
     const fix = `call rebuild("${this.name}")`;
     if (!parts)
-      this.giveUp(new TypeError(`read model '${this.name}' has the invalid bookmark '${this.bookmark}': ${fix}`));
+      this.giveUp(new TypeError(`read model '${this.name}' has the invalid bookmark '${this.bookmark}'; ${fix}`));
     this.store ||= store;
     if (store && store !== this.store) {
       this.giveUp(

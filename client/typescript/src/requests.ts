@@ -59,7 +59,7 @@ export class Requests {
     const [timeoutMs] = this.deadlineOf(options);
     const { signal } = options;
     if (signal !== undefined && signal !== null && typeof signal.addEventListener !== "function") {
-      throw new TypeError("signal is not an AbortSignal: pass the `signal` of an AbortController");
+      throw new TypeError("the 'signal' option is not an AbortSignal; pass the signal of an AbortController");
     }
     checkEncodable(params, method);
     try {

@@ -19,7 +19,7 @@ function fingerprints(ca: string): string[] {
     const digits = one.slice(FINGERPRINT.length).replaceAll(":", "").toLowerCase();
     if (one.startsWith(FINGERPRINT) && /^[0-9a-f]{64}$/.test(digits)) return digits;
     throw new TypeError(
-      `ca=${ca}: expected sha256: and 64 hexadecimal digits, as printed by annald --print-connection`,
+      `invalid option ca=${ca}: expected sha256: and 64 hexadecimal digits, as printed by annald --print-connection`,
     );
   });
 }
@@ -30,11 +30,11 @@ function certificatesIn(path: string): string[] {
     text = readFileSync(path, "latin1");
   } catch (error) {
     throw new TypeError(
-      `cannot read ${path}: ${(error as Error).message}; ca must be a file or start with ${FINGERPRINT}`,
+      `cannot read ${path}: ${(error as Error).message}; the 'ca' option must name a file or start with ${FINGERPRINT}`,
     );
   }
   const found = text.match(CERTIFICATE);
-  if (!found) throw new TypeError(`ca=${path}: the file contains no certificate`);
+  if (!found) throw new TypeError(`invalid option ca=${path}: the file contains no certificate`);
   return found;
 }
 
@@ -103,7 +103,7 @@ export function whyNot(error: NodeJS.ErrnoException): string {
     case "ERR_TLS_CERT_ALTNAME_INVALID":
       return `the node's certificate is for another name: ${error.message}`;
     case "ERR_SSL_WRONG_VERSION_NUMBER":
-      return "the remote side does not use TLS: start the URL with annal://";
+      return "the remote side does not use TLS; start the URL with annal://";
     case "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED":
       return "this is the peer port, which is only for cluster nodes: use the client-listen port";
     default:

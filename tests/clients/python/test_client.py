@@ -78,7 +78,7 @@ class EventTest(Case):
         self.store.append(new(f"Data-{self.name}", "T", b"\xff"))
         event = next(self.store.read(f"Data-{self.name}", backward=True))
         self.assertEqual(event.data_bytes, b"\xff")
-        self.assertRaisesRegex(ValueError, "not JSON: read its bytes", lambda: event.data)
+        self.assertRaisesRegex(ValueError, "not JSON; read its bytes", lambda: event.data)
         for bad in (float("nan"), object()):
             self.assertRaises((TypeError, ValueError), self.store.append, new("Data-1", "T", bad))
 

@@ -53,7 +53,7 @@ describe("events", () => {
     await store.append({ stream, type: "T", data: Uint8Array.of(255) });
     const [last] = await all(store.read(stream, { backward: true, limit: 1 }));
     assert.deepEqual([...last.dataBytes], [255]);
-    assert.throws(() => last.data, /not JSON: read its bytes/);
+    assert.throws(() => last.data, /not JSON; read its bytes/);
     for (const bad of [Number.NaN, { a: [Number.POSITIVE_INFINITY] }, new Map(), { a: new Set([1]) }, 1n, () => 1]) {
       await assert.rejects(store.append({ stream, type: "T", data: bad }), TypeError);
     }
