@@ -148,7 +148,7 @@ static error_t parse_query(int key, char *argument, struct argp_state *state)
 	if (key < KEY_QUERY_TYPE || key > KEY_QUERY)
 		return ARGP_ERR_UNKNOWN;
 	if (tool->query_is_whole || (key == KEY_QUERY && !tool_query_is_empty(tool->query)))
-		argp_error(state, "--query cannot be combined with other filters: add those "
+		argp_error(state, "--query cannot be combined with other filters; add those "
 				  "filters to the query");
 	tool->query_is_whole = key == KEY_QUERY;
 	if (key != KEY_QUERY)
@@ -283,7 +283,7 @@ static error_t parse_command(int key, char *argument, struct argp_state *state)
 	}
 	if (key == ARGP_KEY_ARG && tool->command->takes_query)
 		argp_error(state,
-			   "unexpected argument '%s': select events with options, such as "
+			   "unexpected argument '%s'; select events with options, such as "
 			   "--category NAME or --query 'stream=NAME'",
 			   argument);
 	if (key == ARGP_KEY_ARG)
@@ -447,7 +447,7 @@ int main(int argc, char **argv)
 		return TOOL_USAGE;
 	parse(&first_argp, argc, argv, ARGP_IN_ORDER, &first);
 	if (first.at == 0) {
-		tool_complain("a command is missing; run `annal help` to list the commands");
+		tool_complain("no command specified; run `annal help` to list the commands");
 		return TOOL_USAGE;
 	}
 	if (strcmp(argv[first.at], "version") == 0) {

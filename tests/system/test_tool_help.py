@@ -55,7 +55,7 @@ class HelpTest(ToolCase):
 
     def test_wrong_usage(self):
         for words, arguments in (
-            ("command is missing", []),
+            ("no command specified", []),
             ("unknown command 'begin'", ["begin"]),
             ("unknown command 'begin'", ["help", "begin"]),
             ("did you mean `annal append`?", ["appned", "S"]),

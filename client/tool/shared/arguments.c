@@ -29,7 +29,8 @@ void tool_operand(struct argp_state *state, const char **into, const char *argum
 {
 	if (*into != NULL)
 		argp_error(state,
-			   "unexpected argument '%s': this argument was already specified as '%s'",
+			   "unexpected argument '%s': expected a single value, and '%s' was "
+			   "already specified",
 			   argument, *into);
 	*into = argument;
 }
@@ -120,8 +121,8 @@ static bool warn_of_encoding(struct span payload)
 
 	if (encoding.mark_bytes == 0 && (encoding.unit_bytes == 1 || !begins))
 		return false;
-	tool_complain("note: the input is stored unchanged, %s. JSON must be UTF-8 without a byte "
-		      "order mark",
+	tool_complain("note: the input is stored unchanged, %s; valid JSON must be UTF-8 without a "
+		      "byte order mark",
 		      encoding.unit_bytes == 1 ? "with a leading byte order mark"
 					       : "in UTF-16 or UTF-32");
 	return true;

@@ -55,7 +55,7 @@ static int add_value(struct tool_query *query, uint32_t item, enum tool_query_pa
 		return error_set(error, -EINVAL, "the value of the %s filter is empty",
 				 part_names[part]);
 	if (query->values_count == LIMIT_QUERY_NAMES)
-		return error_set(error, -EINVAL, "a query can have at most %u values",
+		return error_set(error, -EINVAL, "invalid query: expected at most %u values",
 				 LIMIT_QUERY_NAMES);
 	query->values[query->values_count++] = (struct value){item, part, text};
 	return 0;
@@ -330,10 +330,11 @@ int tool_query_build(struct tool_query *query, struct annal_query *into, struct 
 		size_t copies = prefixes.count > 0 ? prefixes.count : 1;
 
 		if (count + copies > LIMIT_QUERY_ITEMS)
-			return error_set(error, -EINVAL,
-					 "a query can have at most %u items; each stream prefix "
-					 "counts as a separate item",
-					 LIMIT_QUERY_ITEMS);
+			return error_set(
+				error, -EINVAL,
+				"invalid query: expected at most %u items (alternatives separated "
+				"by ';'), with each stream prefix counted as a separate item",
+				LIMIT_QUERY_ITEMS);
 		for (size_t k = 0; k < copies; k++) {
 			query->items[count] = item;
 			if (prefixes.count > 0)

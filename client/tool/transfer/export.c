@@ -49,7 +49,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (arguments->stream != NULL &&
 		    !tool_query_is_empty(((struct tool *)state->input)->query))
-			argp_error(state, "--stream cannot be combined with filters: use --query "
+			argp_error(state, "--stream cannot be combined with filters; use --query "
 					  "'stream=NAME type=...' instead");
 		return 0;
 	default:
@@ -255,9 +255,9 @@ static enum tool_exit run(struct tool *tool)
 	enum annal_code code = write_events(tool->client, &read, &sink, &count, &written);
 
 	if (tool_interrupted) {
-		tool_complain("export: interrupted: %s", sink.part[0] != '\0'
-								 ? "the file is unchanged"
-								 : "the output is incomplete");
+		tool_complain("export: interrupted: %s",
+			      sink.part[0] != '\0' ? "the output file was not modified"
+						   : "the output is incomplete");
 		outcome = TOOL_INTERRUPTED;
 	} else if (code != ANNAL_OK) {
 		outcome = tool_failed(tool->client, "export");

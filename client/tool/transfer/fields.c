@@ -44,7 +44,8 @@ static int add_rule(struct tool_fields *fields, const char *name, enum tool_fiel
 				 TOOL_FIELD_RULES);
 	for (size_t i = 0; i < fields->count; i++)
 		if (strcmp(fields->rules[i].name, name) == 0)
-			return error_set(error, -EINVAL, "field '%s' is given twice", name);
+			return error_set(error, -EINVAL, "field '%s' is specified more than once",
+					 name);
 	fields->rules[fields->count++] = (struct tool_field_rule){name, field};
 	return 0;
 }
@@ -75,10 +76,11 @@ int tool_fields_map(struct tool_fields *fields, char *list, struct error *error)
 		enum tool_field field = find_own(span_of_string(equals + 1));
 
 		if (field == TOOL_FIELD_UNKNOWN)
-			return error_set(error, -EINVAL,
-					 "'%s' is not a field: expected stream, type, id, data, "
-					 "metadata, tags, version or created after the =",
-					 equals + 1);
+			return error_set(
+				error, -EINVAL,
+				"'%s' is not a field of an event: expected 'stream', 'type', 'id', "
+				"'data', 'metadata', 'tags', 'version' or 'created'",
+				equals + 1);
 		*equals = '\0';
 		status = add_rule(fields, name, field, error);
 	}

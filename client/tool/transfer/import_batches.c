@@ -61,8 +61,8 @@ void import_poll(struct import *import, uint32_t timeout_ms)
 		return;
 	import->told_interrupted = true;
 	tool_progress_clear();
-	tool_complain("import: interrupted: finishing the current append (interrupt again to exit "
-		      "now)");
+	tool_complain("import: interrupted; waiting for the current append to finish (press Ctrl-C "
+		      "again to exit immediately)");
 	import_stop(import, TOOL_INTERRUPTED);
 }
 

@@ -86,7 +86,7 @@ static int take_member(struct parts *parts, const struct tool_fields *fields, st
 		parts->settled += is_place(name);
 	if (field == TOOL_FIELD_KEPT && parts->kept == KEPT_MAX) {
 		status = error_set(error, -EINVAL,
-				   "at most %u fields of an event can be kept in its metadata",
+				   "cannot move more than %u fields into the event's metadata",
 				   KEPT_MAX);
 	} else if (field == TOOL_FIELD_KEPT) {
 		parts->kept_names[parts->kept] = key;

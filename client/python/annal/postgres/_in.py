@@ -107,7 +107,9 @@ class Importer:
             return
         ahead = (latest - int(self.store.call("ping")["time"])) / 1e9
         if ahead > AHEAD_SECONDS:
-            raise Failure(f"a timestamp is {ahead:,.0f} s ahead of annal's clock: synchronize the clocks")
+            raise Failure(
+                f"a row's timestamp is {ahead:,.0f} s ahead of the annal server's clock; synchronize the clocks"
+            )
         time.sleep(max(ahead, 0))
 
     def _send(self, request: dict[str, Any]) -> Any:
@@ -148,7 +150,7 @@ class Importer:
         except errors.CheckpointConflict:
             raise Failure(f"another process is importing {self.layout.name}; stopping this import") from None
         except errors.Unsupported:
-            raise Failure("this cluster cannot preserve timestamps and versions: upgrade all of its nodes") from None
+            raise Failure("this cluster cannot preserve timestamps and versions; upgrade all of its nodes") from None
         if result["versions"] != batch.versions:  # the IDs were stored before, as other versions
             raise Conflict(
                 f"stream {batch.writes[0]['stream']} already contains these events at different versions; {other_names}"
@@ -173,8 +175,8 @@ class Importer:
                 row = row._replace(metadata=add_members(row.metadata, {"original_id": json.dumps(row.id)}))
             except ValueError as error:
                 raise Failure(
-                    f"duplicate ID {row.id}: the row in {row.stream} cannot record its original ID because {error};"
-                    f" derive new IDs with --map {self.layout.columns['id']}="
+                    f"cannot save duplicate event ID {row.id} in the metadata of a row of stream {row.stream}:"
+                    f" {error}; derive new IDs with --map {self.layout.columns['id']}="
                 ) from None
         return row, self.layout.spare_id(row.position, row.stream, row.version)
 
@@ -233,16 +235,17 @@ class Importer:
         """Stop if the checkpoint was stored for another table, or with options that give other events."""
         if self._checkpoint and (unkept := sorted(report.unkept - {*self.layout.options.keep})):
             raise Failure(
-                f"{self.layout.name} was imported before without {', '.join(unkept)} in the metadata, because"
-                f" release cc85f2b did not keep such columns. To continue that import, add"
+                f"cannot resume the import of {self.layout.name}: it was started by release cc85f2b, which did not"
+                f" copy {', '.join(unkept)} to the event metadata; to resume without this data, add"
                 f" --map {','.join(f'{column}=' for column in unkept)}"
             )
         erased = sum(problems[ERASED] for problems in report.problems.values())
         none_match = report.events > erased and not report.equal
         if self._checkpoint and (report.streams_with("with different type") or none_match):
             raise Failure(
-                f"{self.layout.name} was imported before, up to position {self._checkpoint}, but annal's events do not"
-                " match these rows. Use the same table and options as before, or start a new import with --name NAME"
+                f"cannot resume the import of {self.layout.name} from position {self._checkpoint}: the imported events"
+                " do not match the table's rows; use the same table and options as before, or start a new import"
+                " with --name NAME"
             )
 
     def _reconcile(self) -> int:

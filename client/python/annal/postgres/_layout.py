@@ -73,7 +73,7 @@ def _find_table(source: Source, wanted: str | None) -> tuple[str, str, str]:
         return found[0]
     several = f"found several event tables ({', '.join(row[0] for row in found)})"
     none = f"found no table named {wanted or ', '.join(TABLES)}"
-    raise Failure(f"{several if found else none}: select one with --table SCHEMA.NAME")
+    raise Failure(f"{several if found else none}; select a table with --table SCHEMA.NAME")
 
 
 def _column_types(source: Source, table: str) -> dict[str, str]:
@@ -116,9 +116,11 @@ def _choose_columns(table: str, types: Mapping[str, str], wanted: Mapping[str, s
                 f" {', '.join(types)}"
             )
     if types[chosen["position"]] not in (*INTEGERS, "numeric"):
-        raise Failure(f"column {chosen['position']} is not an integer: select another with --map COLUMN=position")
+        raise Failure(
+            f"column {chosen['position']} is not an integer; select another column with --map COLUMN=position"
+        )
     if "timestamp" not in types.get(chosen.get("created", ""), "timestamp"):
-        raise Failure(f"column {chosen['created']} is not a timestamp: ignore it with --map {chosen['created']}=")
+        raise Failure(f"column {chosen['created']} is not a timestamp; ignore it with --map {chosen['created']}=")
     return chosen
 
 
@@ -174,7 +176,7 @@ class Layout:
         for column in self.unused_columns():
             if self.types[column] in ("json", "jsonb", "bytea") and column not in self.options.columns:
                 raise Failure(
-                    f"found no data column in {self.table}: use --map {column}=data to import column {column} as the"
+                    f"found no data column in {self.table}; use --map {column}=data to import column {column} as the"
                     f" event data, or ignore it with --map {column}="
                 )
 

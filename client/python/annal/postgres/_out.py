@@ -64,7 +64,7 @@ class Exporter:
                 return 0
         if found is None:
             raise Failure(
-                f"table {self.name} exists and was not created by an export: choose another with --table NAME"
+                f"table {self.name} exists and was not created by an export; choose another table with --table NAME"
             )
         if found[0] != cluster_id:
             raise Failure(

@@ -52,7 +52,7 @@ class Source:
             if error.diag.source_function != "check_enable_rls":
                 raise
             raise Failure(
-                f"row-level security can hide events from this role ({error.diag.message_primary}): connect as a role"
+                f"row-level security can hide events from this role ({error.diag.message_primary}); connect as a role"
                 " with BYPASSRLS, and select rows with --where"
             ) from None
         except psycopg.errors.CharacterNotInRepertoire as error:

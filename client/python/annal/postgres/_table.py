@@ -56,14 +56,14 @@ def _is_object(metadata: bytes) -> bool:
 def add_members(metadata: bytes, members: dict[str, str]) -> bytes:
     """Add members, given as JSON text, without reformatting the metadata. Raises ValueError with the reason."""
     if metadata and not _is_object(metadata):
-        raise ValueError("its metadata is not a JSON object")
+        raise ValueError("the row's metadata is not a JSON object")
     existing = json.loads(metadata) if metadata else {}
     parts = []
     for name, value in members.items():
         if name not in existing:
             parts.append(f"{json.dumps(name, ensure_ascii=False)}:{value}".encode())
         elif existing[name] != json.loads(value):
-            raise ValueError(f"its metadata has a different value for {name}")
+            raise ValueError(f"the row's metadata already contains a different value for {name}")
     return b"{" + b",".join([*parts, metadata.lstrip()[1:].lstrip()]) if existing else b"{" + b",".join(parts) + b"}"
 
 
@@ -257,7 +257,7 @@ class Table:
             query.format(sql.SQL(layout.table), sql.SQL(layout.options.where), sql.Identifier("t", column))
         )
         if count:
-            raise Failure(f"found {counted(count, 'row')} without {column}: exclude them with --where CONDITION")
+            raise Failure(f"found {counted(count, 'row')} without {column}; exclude them with --where CONDITION")
 
     def _merge_failure(self, name: str, one: Sequence[Any], other: Sequence[Any]) -> Failure:
         column = self.layout.tenant
@@ -293,8 +293,8 @@ class Table:
                 name, origin = self._stream_name(tenant, category, stream), (tenant, category, stream)
                 if name.startswith("$") or len(name.encode()) > 1024 or min(name) < " " or "\x7f" in name:
                     raise Failure(
-                        f"{name[:80]!r} is not a valid stream name: a name must have at most 1,024 bytes, no control"
-                        " characters and no leading $: use --category, --rename-category or --where"
+                        f"{name[:80]!r} is not a valid stream name: expected at most 1,024 bytes, with no control"
+                        " characters and no leading '$'; use --category, --rename-category or --where"
                     )
                 if origins.setdefault(name, origin) != origin:
                     raise self._merge_failure(name, origins[name], origin)
@@ -373,8 +373,8 @@ class Table:
                 metadata = add_members(metadata, members)
             except ValueError as error:
                 raise Failure(
-                    f"cannot keep {', '.join(members)} for the row with {self.layout.columns['position']} {position},"
-                    f" because {error}: remove the column from --keep, or ignore it with --map COLUMN="
+                    f"cannot keep {', '.join(members)} for the row with {self.layout.columns['position']} {position}:"
+                    f" {error}; remove the column from --keep, or ignore it with --map COLUMN="
                 ) from None
         name = self._stream_name(tenant, category, stream)
         type = self.layout.options.types.get(type, type)
