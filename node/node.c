@@ -216,7 +216,7 @@ static enum node_exit open_store(struct node *node, struct error *error)
 	if (store_get_identity(node->store, &identity, error) == 0 &&
 	    identity.node_id != node->settings.node_id) {
 		error_set(error, -EEXIST,
-			  "%s holds the data of node %llu, but node-id is set to %llu",
+			  "data directory %s belongs to node %llu, but node-id is set to %llu",
 			  node->settings.data_dir, (unsigned long long)identity.node_id,
 			  (unsigned long long)node->settings.node_id);
 		store_close(node->store);

@@ -100,7 +100,8 @@ int grants_parse(struct grants *grants, struct span raw, struct error *error)
 
 	if (count > LIMIT_GRANTS || raw.size > LIMIT_GRANTS_BYTES)
 		rc = error_set(error, -EINVAL,
-			       "at most %u grants are allowed, with a total of %u bytes",
+			       "at most %u grants are allowed, and their total size must not "
+			       "exceed %u bytes",
 			       LIMIT_GRANTS, (unsigned)LIMIT_GRANTS_BYTES);
 	else if (!mp_is(list, MSGPACK_OBJECT_ARRAY))
 		rc = error_set(error, -EINVAL, "grants must be an array of strings");

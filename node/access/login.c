@@ -458,7 +458,7 @@ static void begin(struct request *request, void (*then)(struct request *request)
 	} else {
 		request_answer_retry(
 			request, STATUS_OVERLOADED, "logins",
-			"too many password checks are pending: retry later, or use a token");
+			"too many password checks are pending; retry later, or use a token");
 	}
 	free_login(login);
 	request_release(request);

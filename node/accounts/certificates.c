@@ -87,8 +87,8 @@ static void remind(struct certificates *certificates)
 				 node->settings.peer_listen);
 		else
 			log_warn("encryption",
-				 "allow-plain is set, so unencrypted connections are accepted: "
-				 "unset it once all nodes and clients use TLS",
+				 "allow-plain is set, so unencrypted connections are accepted; "
+				 "disable this setting once all nodes and clients use TLS",
 				 "");
 	}
 	if (node->identity != NULL && days_left(node) < WARN_DAYS &&
@@ -156,8 +156,9 @@ static void take(struct certificates *certificates)
 		certificates->fresh = NULL;
 		certificates->warned_ms = 0;
 		log_info("encryption",
-			 certificates->status == 0 ? "reloaded the changed key and certificates"
-						   : "the cluster key in use matches its file",
+			 certificates->status == 0
+				 ? "reloaded the key and certificates because their files changed"
+				 : "the cluster key in use matches its file",
 			 "certificate=%s days=%" PRId64,
 			 cluster_key_fingerprint(tls_identity_key(node->identity), 0),
 			 days_left(node));

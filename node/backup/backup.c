@@ -102,7 +102,7 @@ static int check_place(struct backup_service *service, struct error *error)
 
 	if (strncmp(real, real_data, size) == 0 && (real[size] == '\0' || real[size] == '/'))
 		return error_set(error, -EINVAL,
-				 "backup path %s is inside the data directory of this node: choose "
+				 "backup path %s is inside the data directory of this node; choose "
 				 "another path",
 				 service->path);
 	service->shares_disk = target.st_dev == data.st_dev;
@@ -197,10 +197,10 @@ static bool go_on(void *arg, const struct backup_progress *progress)
 		pace(service);
 		return true;
 	}
-	service->status =
-		error_set(&service->error, -ENOSPC,
-			  "the backup would leave less than disk-free-bytes free on the data "
-			  "directory's disk; back up to another disk, or free up space");
+	service->status = error_set(
+		&service->error, -ENOSPC,
+		"cannot write the backup: free space on the data directory's disk would fall below "
+		"the disk-free-bytes setting; back up to another disk, or free up space");
 	return false;
 }
 
@@ -451,7 +451,7 @@ static bool take_path(struct request *request, char path[PATH_MAX])
 		return false;
 	}
 	if (given.size >= PATH_MAX - 16) {
-		request_answer_invalid(request, "path", "the backup's path is longer than %d bytes",
+		request_answer_invalid(request, "path", "the backup path must not exceed %d bytes",
 				       PATH_MAX - 17);
 		return false;
 	}

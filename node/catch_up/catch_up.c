@@ -386,10 +386,10 @@ static int look_at_horizon(struct catch_up *catch_up, const struct pull_page *pa
 	}
 	if (is_ours && status.head < needed)
 		return 0;
-	return error_set(
-		&catch_up->error, -EAGAIN,
-		"cannot catch up from this peer: it has no manifest at position %llu or later",
-		(unsigned long long)needed);
+	return error_set(&catch_up->error, -EAGAIN,
+			 "cannot catch up from this peer: the peer has no store snapshot at "
+			 "position %llu or later",
+			 (unsigned long long)needed);
 }
 
 /* Returns the last position that the store may take, once look_at_horizon has seen the page. */
@@ -465,11 +465,11 @@ static int end(struct catch_up *catch_up)
 				 : store_digest(node->store, &position, &hash, &catch_up->error);
 
 		if (rc == 0 && hash != asked->hash)
-			return error_set(
-				&catch_up->error, -EBADMSG,
-				"the records up to position %llu differ from the cluster's: "
-				"replace this node with a new one that has an empty data directory",
-				(unsigned long long)position);
+			return error_set(&catch_up->error, -EBADMSG,
+					 "the records up to position %llu differ from the "
+					 "cluster's records; replace this node with a new one that "
+					 "has an empty data directory",
+					 (unsigned long long)position);
 		if (rc == 0 || rc == -ENOENT)
 			rc = replica_note_pulled(node->replica, manifest->applied_index,
 						 &catch_up->error);
@@ -602,8 +602,8 @@ static void take_newer(struct catch_up *catch_up)
 	catch_up->has_newer = false;
 	catch_up->manifest = catch_up->newer;
 	log_info("catch_up",
-		 "catch-up needs a newer manifest, because the peer has garbage-collected some of "
-		 "the requested records",
+		 "catching up to a newer store snapshot because the peer has garbage-collected "
+		 "some of the requested records",
 		 "needed=%llu wanted=%llu", (unsigned long long)catch_up->needed,
 		 (unsigned long long)catch_up->manifest.position);
 }

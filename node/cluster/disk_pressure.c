@@ -62,7 +62,7 @@ static void set_shortage(struct disk_pressure *pressure, bool has_shortage)
 	replica_set_disk_shortage(pressure->node->replica, has_shortage);
 	if (has_shortage)
 		log_error("disk",
-			  "too few voters have enough disk space to form a majority: appends are "
+			  "too few voters have enough disk space to form a majority; appends are "
 			  "rejected until you free space or add nodes",
 			  "");
 	else

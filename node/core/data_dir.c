@@ -50,7 +50,7 @@ static int check_entries(const char *dir, DIR *opened, struct error *error)
 		return 0;
 	return error_set(
 		error, -EEXIST,
-		"%s is not empty and is not an annald data directory: use an empty directory", dir);
+		"%s is not empty and is not an annald data directory; use an empty directory", dir);
 }
 
 static int lock_file(const char *path, int flags, int *lock_fd, struct error *error)
@@ -113,8 +113,8 @@ static int check_name(const char *path, const char *cluster_name, struct error *
 	if (status != 0 || name[0] == '\0' || strcmp(name, cluster_name) == 0)
 		return status;
 	return error_set(error, -EXDEV,
-			 "%s holds the data of cluster \"%.100s\", but this node is configured for "
-			 "cluster \"%.100s\" (cluster-name)",
+			 "data directory %s belongs to cluster \"%.100s\", but cluster-name is set "
+			 "to \"%.100s\"",
 			 path, name, cluster_name);
 }
 
@@ -234,7 +234,7 @@ int data_dir_check_empty(const char *path, struct error *error)
 	closedir(opened);
 	return empty ? 0
 		     : error_set(error, -ENOTEMPTY,
-				 "%s is not empty: use a directory that is empty or does not exist "
+				 "%s is not empty; use a directory that is empty or does not exist "
 				 "yet",
 				 path);
 }

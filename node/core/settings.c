@@ -169,7 +169,7 @@ static int prepare_advertised(const char *name, char *text, const struct address
 	if (address.port == 0 || strcmp(address.host, "0.0.0.0") == 0 ||
 	    strcmp(address.host, "::") == 0)
 		return error_set(error, -EINVAL,
-				 "%s: clients and peers cannot connect to %s: set %s to an address "
+				 "%s: clients and peers cannot connect to %s; set %s to an address "
 				 "at which other machines can reach this node",
 				 name, text, name);
 	return 0;
@@ -179,8 +179,8 @@ static int check_relations(const struct node_settings *settings, struct error *e
 {
 	if (settings->election_timeout_ms < 3 * settings->heartbeat_ms)
 		return error_set(error, -EINVAL,
-				 "election-timeout-ms is %llu: it must be at least three times "
-				 "heartbeat-ms, which is %llu",
+				 "election-timeout-ms (%llu) must be at least three times "
+				 "heartbeat-ms (%llu)",
 				 (unsigned long long)settings->election_timeout_ms,
 				 (unsigned long long)settings->heartbeat_ms);
 	if (settings->max_event > settings->max_append)

@@ -205,7 +205,7 @@ static int add_snapshots(struct erasure_plan *plan, struct store *store,
 		return rc;
 	if (plan->by != ERASE_BY_QUERY && plan->snapshot_bytes >= ERASURE_SNAPSHOT_BYTES_MAX)
 		return error_set(error, -E2BIG,
-				 "the selected events belong to too many streams with snapshots: "
+				 "the selected events belong to too many streams with snapshots; "
 				 "erase fewer events at a time");
 	(void)map_put(&plan->snapshots, event->stream, event->version);
 	plan->snapshot_bytes += event->stream.size;

@@ -261,7 +261,7 @@ static int run_status(struct read_job *job, struct store *store)
 
 static void answer_absent(struct read_job *job)
 {
-	request_answer_not_found(job->request, "erasure", "there is no erasure with that number");
+	request_answer_not_found(job->request, "erasure", "erasure not found");
 }
 
 static const struct read_job_kind status_kind = {run_status, answer_absent, false, NULL};

@@ -188,7 +188,7 @@ static void on_pause_over(uv_timer_t *timer)
 static void pause_accepting(struct listener *listener, int problem)
 {
 	if (!listener->out_of_files)
-		log_error("listener", "cannot accept connections: raise the open file limit",
+		log_error("listener", "cannot accept connections; raise the open file limit",
 			  "reason=\"%s\" connections=%u", strerror(problem),
 			  connections_count(listener->connections));
 	listener->out_of_files = true;

@@ -154,10 +154,9 @@ int compact_command(int argc, char **argv)
 	snprintf(compacting.store, sizeof compacting.store, "%s/store", argv[0]);
 	snprintf(compacting.copy, sizeof compacting.copy, "%s/store/compact", argv[0]);
 	if (!file_bytes(compacting.store, &compacting.wanted)) {
-		error_set(
-			&error, -ENOENT,
-			"%s is not a node's data directory (data-dir): `store/data.mdb` is missing",
-			argv[0]);
+		error_set(&error, -ENOENT,
+			  "%s is not a node's data directory: `store/data.mdb` is missing",
+			  argv[0]);
 		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	}
 	/* A node does not start while the folder is locked, though it is locked for reading only. */

@@ -100,9 +100,9 @@ static int look_at_log(struct recovery *recovery, struct error *error)
 	if (!recovery->covers && recovery->status.horizon > recovery->status.head)
 		return error_set(
 			error, -ENODATA,
-			"%s: this node was catching up, and its data up to position %" PRIu64
-			" is incomplete without the records up to %" PRIu64
-			": choose another node, or restore a backup",
+			"cannot recover %s: this node was catching up, and its data up to position "
+			"%" PRIu64 " is incomplete without the records up to position %" PRIu64
+			"; choose another node, or restore a backup",
 			recovery->data_dir, recovery->status.head, recovery->status.horizon);
 	if (!recovery->covers)
 		return 0;
@@ -137,7 +137,8 @@ static int read_settings(struct recovery *recovery, int argc, char **argv, struc
 
 	if (status == 0 && settings->node_id != recovery->node_id)
 		return error_set(error, -EXDEV,
-				 "%s is the directory of node %" PRIu64 ", not of node %" PRIu64,
+				 "data directory %s belongs to node %" PRIu64
+				 ", but node-id is set to %" PRIu64,
 				 recovery->data_dir, recovery->node_id, settings->node_id);
 	return status;
 }
@@ -313,8 +314,8 @@ static int run(struct recovery *recovery, int argc, char **argv, struct error *e
 
 	if (status == 0 && strcmp(cluster_name, recovery->settings.cluster_name) != 0)
 		status = error_set(error, -EXDEV,
-				   "%s holds the data of cluster \"%.100s\", not of \"%.100s\" "
-				   "(cluster-name)",
+				   "data directory %s belongs to cluster \"%.100s\", but "
+				   "cluster-name is set to \"%.100s\"",
 				   recovery->data_dir, cluster_name,
 				   recovery->settings.cluster_name);
 	if (status != 0)
@@ -323,7 +324,7 @@ static int run(struct recovery *recovery, int argc, char **argv, struct error *e
 	fflush(stdout);
 	if (!recovery->accepted)
 		return error_set(error, -EINVAL,
-				 "recovery requires confirmation, so nothing was done; pass "
+				 "recovery requires confirmation, so no changes were made; pass "
 				 "--accept-loss if you have chosen this node for recovery and all "
 				 "other nodes are permanently lost");
 	status = do_it(recovery, error);

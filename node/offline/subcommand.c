@@ -91,7 +91,7 @@ int subcommand_check_repeated(int argc, char **argv, struct error *error)
 			if (span_equal(earlier.name, flag.name) &&
 			    strcmp(earlier.value, flag.value) != 0)
 				return error_set(error, -EINVAL,
-						 "--%.*s is given twice with different values: "
+						 "--%.*s is given twice with different values; "
 						 "specify it only once",
 						 (int)flag.name.size, (const char *)flag.name.data);
 		}

@@ -262,7 +262,7 @@ static void answer_no_event(struct read_job *job)
 	struct buffer error;
 
 	if (job->status == -ENOENT) {
-		request_answer_not_found(job->request, "event", "there is no such event");
+		request_answer_not_found(job->request, "event", "event not found");
 		return;
 	}
 	buffer_init(&error);

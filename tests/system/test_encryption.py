@@ -391,7 +391,9 @@ class OwnCertificateTest(Case):
         self.wait_for(lambda: self.cluster[1].call("stats")["certificates_refused"] > 0)
         log = self.cluster[1].log_text()
         self.assertIn("does not match the private key", log)
-        self.assertNotIn("changed key and certificates", log.splitlines()[-2], "it says that it takes what it refuses")
+        self.assertNotIn(
+            "reloaded the key and certificates", log.splitlines()[-2], "it says that it takes what it refuses"
+        )
         self.assertIn("not valid for", run_tool("ping", url=self.url("localhost"))[1])
         self.certify("localhost", 1)
         self.wait_for(lambda: run_tool("ping", url=self.url("localhost"))[0] == 0)
