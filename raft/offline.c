@@ -94,7 +94,8 @@ static int load_peers(struct offline *offline, struct error *error)
 		return status;
 	if (offline->peers.node_id != offline->options.node_id)
 		return error_set(error, -EEXIST,
-				 "%s is the directory of node %" PRIu64 ", not of node %" PRIu64,
+				 "%s is the data directory of node %" PRIu64
+				 ", but the configured node ID is %" PRIu64,
 				 offline->options.data_dir, offline->peers.node_id,
 				 offline->options.node_id);
 	memcpy(offline->facts.cluster_id, offline->peers.cluster_id, CLUSTER_ID_BYTES);
@@ -158,12 +159,12 @@ static int take_facts(struct offline *offline, struct error *error)
 		facts->snapshot_index = facts->last_index = snapshot->index;
 		facts->last_term = snapshot->term;
 		take_members(facts, &snapshot->configuration);
-		status = snapshot->n_bufs == 1
-				 ? manifest_decode(
-					   span_of(snapshot->bufs[0].base, snapshot->bufs[0].len),
-					   &facts->manifest, error)
-				 : error_set(error, -EBADMSG,
-					     "the raft snapshot contains no manifest");
+		status = snapshot->n_bufs == 1 ? manifest_decode(span_of(snapshot->bufs[0].base,
+									 snapshot->bufs[0].len),
+								 &facts->manifest, error)
+					       : error_set(error, -EBADMSG,
+							   "invalid raft snapshot: the description "
+							   "of the store (manifest) is missing");
 	}
 	if (status == 0 && offline->count > 0) {
 		facts->last_index = offline->start + offline->count - 1;

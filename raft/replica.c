@@ -469,8 +469,9 @@ void replica_member_add(struct replica *replica, uint64_t id, const char *peer_a
 		return;
 	/* The log and the vote of that member are gone, or may come back at any time. */
 	error_set(&error, -EEXIST,
-		  "node %" PRIu64 " was a member before, and IDs cannot be reused: empty the "
-		  "node's data directory and give it a new ID",
+		  "cannot add node %" PRIu64
+		  ": the ID belonged to a former member and cannot be reused; empty the node's "
+		  "data directory and give it a new ID",
 		  id);
 	members_refuse(&replica->members, -EEXIST, &error);
 }
@@ -525,8 +526,8 @@ static void refuse_loss_of_majority(struct replica *replica, uint64_t id)
 	if (silent->last_contact_ms >= 1000)
 		snprintf(since, sizeof since, " for %" PRId64 " s", silent->last_contact_ms / 1000);
 	error_set(&error, -EINVAL,
-		  "too few voters would be reachable for a majority: the change would leave %u of "
-		  "%u voters; node %" PRIu64 " has not responded%s: did you mean %" PRIu64 "?",
+		  "cannot change the membership: only %u of %u voters would be reachable, which is "
+		  "not a majority; node %" PRIu64 " has not responded%s; did you mean %" PRIu64 "?",
 		  heard, left, silent->id, since, silent->id);
 	members_refuse(&replica->members, -EINVAL, &error);
 }

@@ -341,7 +341,7 @@ static void act_on(struct replica *replica, unsigned effects, const char *reason
 		replica_wake(replica);
 	}
 	if ((effects & FOUNDING_REMOVED) && !replica->removed) {
-		log_error("replica", "this node was removed from the cluster: stop it",
+		log_error("replica", "this node was removed from the cluster and should be stopped",
 			  "reason=\"%s\"", reason);
 		note_removed(replica, true);
 	}

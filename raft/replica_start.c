@@ -95,7 +95,7 @@ static int make_peers(struct replica *replica, const char *path, struct error *e
 		return status;
 	if (has_log || store_get_identity(replica->options.store, &identity, &ignored) == 0)
 		return error_set(error, -EBADMSG,
-				 "%s is missing, but the directory contains data: empty the "
+				 "%s is missing, but the data directory is not empty; empty the "
 				 "directory and add the node again under a new ID",
 				 path);
 	replica->peers =
@@ -114,7 +114,8 @@ static int load_peers(struct replica *replica, struct error *error)
 		return make_peers(replica, path, error);
 	if (status == 0 && replica->peers.node_id != replica->options.node_id)
 		return error_set(error, -EEXIST,
-				 "%s is the directory of node %" PRIu64 ", not of node %" PRIu64,
+				 "%s is the data directory of node %" PRIu64
+				 ", but the configured node ID is %" PRIu64,
 				 replica->data_dir, replica->peers.node_id,
 				 replica->options.node_id);
 	return status;
@@ -297,8 +298,8 @@ static void tell_missing(struct replica *replica)
 						 founding->found[i].id,
 						 founding->roster.members[i].endpoint.peer);
 	log_warn("replica",
-		 "initial members are missing: a new cluster requires the complete list at its "
-		 "first start",
+		 "initial members are missing: a new cluster cannot form until all of them are "
+		 "reachable",
 		 "missing=\"%s\"", text);
 }
 
@@ -362,7 +363,7 @@ static int check_options(const struct replica_options *options, struct error *er
 
 	if (options->node_id == 0)
 		return error_set(error, -EINVAL,
-				 "0 is not a valid node ID: use a positive integer");
+				 "0 is not a valid node ID; use a positive integer");
 	if (options->heartbeat_ms == 0 || options->election_timeout_ms < 2 * options->heartbeat_ms)
 		return error_set(error, -EINVAL,
 				 "the election timeout (%" PRIu64
@@ -370,7 +371,7 @@ static int check_options(const struct replica_options *options, struct error *er
 				 " ms)",
 				 options->election_timeout_ms, options->heartbeat_ms);
 	if (strlen(options->cluster_name) >= HANDSHAKE_NAME_BYTES)
-		return error_set(error, -EINVAL, "the cluster's name is longer than %d bytes",
+		return error_set(error, -EINVAL, "the cluster name is longer than %d bytes",
 				 HANDSHAKE_NAME_BYTES - 1);
 	return endpoint_set(&endpoint, options->peer_advertise, options->client_advertise, 0,
 			    error);
@@ -392,7 +393,9 @@ static void begin_forming(struct replica *replica)
 	replica->missing_ms = clock_monotonic_ms();
 	if (address_parse(own->endpoint.peer, &there, &error) == 0 &&
 	    address_parse(options->peer_advertise, &here, &error) == 0 && there.port != here.port)
-		log_warn("replica", "this node's port in initial-members differs from peer-listen",
+		log_warn("replica",
+			 "this node's port in the initial-members setting differs from the port in "
+			 "the peer-listen setting",
 			 "there=%s here=%s", own->endpoint.peer, options->peer_advertise);
 }
 
@@ -407,7 +410,8 @@ static int start_or_form(struct replica *replica, struct error *error)
 		replica->state = REPLICA_RUNNING;
 		replica->removed = replica->peers.removed;
 		if (replica->removed)
-			log_error("replica", "this node was removed from the cluster: stop it",
+			log_error("replica",
+				  "this node was removed from the cluster and should be stopped",
 				  "reason=\"a member reported the removal before this start\"");
 		return replica_open_instance(replica,
 					     replica->peers.initial_count > 0 &&

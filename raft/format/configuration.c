@@ -47,8 +47,8 @@ static int decode_server(struct span *rest, struct raft_configuration *configura
 			id, role);
 	if (raft_configuration_add(configuration, id, address, role) != 0)
 		return error_set(error, -EBADMSG,
-				 "the membership configuration lists the ID %" PRIu64
-				 " or the address %s twice",
+				 "invalid membership configuration: duplicate node ID %" PRIu64
+				 " or address %s",
 				 id, address);
 	*rest = span_of(end + 2, rest->size - (size_t)(end + 2 - rest->data));
 	return 0;

@@ -28,7 +28,8 @@ static int address_copy(char into[ADDRESS_TEXT_BYTES], const char *from, struct 
 		return status;
 	if (address.port == 0)
 		return error_set(error, -EINVAL,
-				 "'%.300s' has port 0, which other nodes cannot connect to", from);
+				 "invalid address '%.300s': other nodes cannot connect to port 0",
+				 from);
 	address_format(&address, into);
 	return 0;
 }
@@ -77,8 +78,10 @@ int endpoint_parse(const char *text, struct endpoint *endpoint, struct error *er
 	if (rest != NULL)
 		rest = cut(rest, '#', client, sizeof client);
 	if (rest == NULL || !nonce_parse(rest, &nonce))
-		return error_set(error, -EINVAL,
-				 "'%.300s' is not in the form host:port/host:port#nonce", text);
+		return error_set(
+			error, -EINVAL,
+			"invalid member address '%.300s': expected host:port/host:port#nonce",
+			text);
 	return endpoint_set(endpoint, peer, client, nonce, error);
 }
 
@@ -91,16 +94,16 @@ static int roster_member_parse(char *text, struct roster_member *member, struct 
 	char *end = NULL;
 
 	if (slash == NULL)
-		return error_set(error, -EINVAL,
-				 "'%.300s' is not in the form id=peerhost:port/clienthost:port",
-				 text);
+		return error_set(
+			error, -EINVAL,
+			"invalid member '%.300s': expected id=peerhost:port/clienthost:port", text);
 	*equals = '\0';
 	*slash = '\0';
 	errno = 0;
 	member->id = strtoull(text, &end, 10);
 	if (errno != 0 || *end != '\0' || member->id == 0 || strspn(text, "0123456789") == 0)
 		return error_set(error, -EINVAL,
-				 "'%.100s' is not a node ID: use a positive integer", text);
+				 "invalid node ID '%.100s': expected a positive integer", text);
 	return endpoint_set(&member->endpoint, equals + 1, slash + 1, 0, error);
 }
 
@@ -141,7 +144,8 @@ int roster_parse(const char *text, struct roster *roster, struct error *error)
 		size_t size = strcspn(text, ",");
 
 		if (size >= sizeof part)
-			return error_set(error, -EINVAL, "'%.100s…' is too long", text);
+			return error_set(error, -EINVAL,
+					 "the member list entry '%.100s…' is too long", text);
 		memcpy(part, text, size);
 		part[size] = '\0';
 		status = roster_member_parse(part, &member, error);

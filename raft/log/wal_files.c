@@ -79,10 +79,10 @@ static int take_name(const char *name, struct wal_listing *listing, struct error
 	else if (strcmp(name, "snapshot") == 0)
 		listing->has_snapshot = true;
 	else if (!ends_with_new(name) && strcmp(name, "lost+found") != 0)
-		return error_set(error, -EBADMSG,
-				 "unexpected file %s is not part of a raft log: move it out of the "
-				 "raft directory",
-				 name);
+		return error_set(
+			error, -EBADMSG,
+			"the file %s is not part of a raft log; move it out of the raft directory",
+			name);
 	return 0;
 }
 

@@ -173,7 +173,7 @@ static int take_write(struct loading *loading, const struct wal_write *write, st
 	if (write->first_index != loaded->start + loaded->count)
 		return error_set(error, -EBADMSG,
 				 "the raft log is corrupt: index %" PRIu64
-				 " is followed by %" PRIu64 ". " HOW_TO_MEND,
+				 " is followed by index %" PRIu64 ". " HOW_TO_MEND,
 				 loaded->start + loaded->count - 1, write->first_index);
 	for (uint32_t i = 0; i < write->count; i++) {
 		wal_next_entry(&entries, &entry);

@@ -141,7 +141,8 @@ static void on_changed(struct raft_change *change, int status)
 			1; /* it is committed; members_step goes on, because this is a callback of libraft */
 	else
 		over(members, error_set(&members->error, -EINPROGRESS,
-					"leadership was lost: the change may still happen (%s)",
+					"leadership was lost during the operation; the change may "
+					"still happen (%s)",
 					raft_strerror(status)));
 }
 
@@ -341,13 +342,12 @@ static void step_settle(struct members *members, struct instance *instance, bool
 		else
 			change_in_log(members, instance);
 	} else if (clock_monotonic_ms() >= members->deadline_ms) {
-		over(members,
-		     error_set(&members->error, -ETIMEDOUT,
-			       whole ? "the pending log entries were not committed within %d ms: "
-				       "try again"
-				     : "the member did not receive the complete log within %d ms: "
-				       "try again",
-			       MEMBERS_SETTLE_MS));
+		over(members, error_set(&members->error, -ETIMEDOUT,
+					whole ? "the pending log entries were not committed within "
+						"%d ms; try again"
+					      : "the member did not receive the complete log "
+						"within %d ms; try again",
+					MEMBERS_SETTLE_MS));
 	}
 }
 
@@ -357,8 +357,8 @@ static void step_reach(struct members *members)
 	if (clock_monotonic_ms() >= members->deadline_ms)
 		over(members,
 		     error_set(&members->error, -EHOSTUNREACH,
-			       "no node responds at the peer address %s: start node %" PRIu64
-			       " there, then %s it; nothing was changed",
+			       "no node responds at the peer address %s; start node %" PRIu64
+			       " there, then %s it (the membership is unchanged)",
 			       members->endpoint.peer, members->id,
 			       members->kind == MEMBERS_MOVE ? "move" : "add"));
 }
@@ -411,7 +411,7 @@ static void step_catch_up(struct members *members, struct instance *instance)
 		     error_set(&members->error, -ETIMEDOUT,
 			       "node %" PRIu64
 			       " is now a standby and still catching up (log index %llu of %" PRIu64
-			       "): make it a voter when it has caught up",
+			       "); promote it to voter when it has caught up",
 			       members->id, progress->match_index, last));
 }
 
@@ -440,7 +440,7 @@ static void step_taking_over(struct members *members, struct instance *instance)
 		if (members->removing_self || (leader != members->id && !members->any_successor))
 			over(members,
 			     error_set(&members->error, -EAGAIN,
-				       "node %llu is now the leader: send the request there",
+				       "node %llu is now the leader; send the request to that node",
 				       leader));
 		else
 			over(members, 0);
@@ -494,12 +494,12 @@ static void leadership_lost(struct members *members)
 {
 	if (members->proposed)
 		over(members, error_set(&members->error, -EINPROGRESS,
-					"leadership was lost: the change may still happen, "
-					"completely or in part"));
+					"leadership was lost during the operation; the change may "
+					"still happen, completely or in part"));
 	else
 		over(members, error_set(&members->error, -EAGAIN,
-					"leadership was lost before anything was changed: retry on "
-					"the new leader"));
+					"leadership was lost before the operation changed "
+					"anything; retry on the new leader"));
 }
 
 static void members_check(const struct members *members)

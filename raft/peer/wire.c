@@ -254,7 +254,7 @@ int wire_parse_header(const uint8_t bytes[WIRE_HEADER_BYTES], struct wire_header
 
 	if (bytes_le32(bytes) != MAGIC || (bytes[5] | bytes[6] | bytes[7]) != 0)
 		return error_set(error, -EBADMSG,
-				 "the received data is not a frame of annal's peer protocol");
+				 "received data that is not a valid peer protocol frame");
 	if (bytes[4] < WIRE_APPEND || bytes[4] > WIRE_NEWS)
 		return error_set(error, -EBADMSG, "unknown frame type %u", bytes[4]);
 	if (parsed.meta_bytes >
@@ -297,8 +297,8 @@ static int check_entry_content(const struct raft_entry *entry, uint64_t index, s
 		status = payload_open(bytes, index, &payload, error);
 		if (status == 0 && payload.term != entry->term)
 			status = error_set(error, -EBADMSG,
-					   "term mismatch: a command from term %" PRIu64
-					   " is inside a log entry from term %llu",
+					   "term mismatch: a payload from term %" PRIu64
+					   " was found in a log entry from term %llu",
 					   payload.term, entry->term);
 		return status;
 	case RAFT_BARRIER:
@@ -336,7 +336,7 @@ static int decode_entries(const struct wire_header *header, struct span meta, ui
 					 entry->type);
 		if (entry->term < term || entry->term == 0 || entry->term > append->term)
 			return error_set(error, -EBADMSG,
-					 "term mismatch: a log entry from term %llu is inside a "
+					 "term mismatch: a log entry from term %llu was found in a "
 					 "message from term %llu",
 					 entry->term, append->term);
 		if (entry->buf.len == 0 || entry->buf.len % 8 != 0 ||

@@ -392,7 +392,7 @@ class RefusedStartTest(RefusalCase):
                 output += process.stdout.readline()
             guard.cancel()
             process.kill()
-        self.assertIn("port in initial-members differs from peer-listen", output)
+        self.assertIn("initial-members setting differs from the port in the peer-listen setting", output)
         self.assertIn('missing="99 at 127.0.0.1:3"', output)
 
     def test_folder_that_cannot_be_made(self):

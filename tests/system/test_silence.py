@@ -294,7 +294,8 @@ class RemovalTest(OwnCase):
             )
             self.assertRegex(
                 answer["message"],
-                rf"would leave 1 of 2 voters; node {dead.number} has not responded for \d+ s: "
+                r"only 1 of 2 voters would be reachable, which is not a majority; "
+                rf"node {dead.number} has not responded for \d+ s; "
                 rf"did you mean {dead.number}\?",
             )
         connection.call("cluster_remove", {"id": dead.number, "timeout_ms": 20000}, 25)

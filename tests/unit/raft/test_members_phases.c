@@ -290,7 +290,7 @@ static void each_phase_ends_in_time(void **state)
 	lead_with(4, roles);
 	add(5, MEMBER_VOTER);
 	expect_deadline("reach", MEMBERS_REACH_MS, -EHOSTUNREACH,
-			"no node responds at the peer address " ADDED ": start node 5 there");
+			"no node responds at the peer address " ADDED "; start node 5 there");
 
 	/* Near enough to hold intake, but never all of it. */
 	lone_propose(&lone, &requests[0], 8);
@@ -527,7 +527,8 @@ static void a_leader_that_is_to_go_says_who_is_to_be_asked(void **state)
 		assert_int_equal(lone_sent(&lone, RAFT_IO_TIMEOUT_NOW).to, 2);
 		step_down(2);
 		turn();
-		expect_told("itself", -EAGAIN, "node 2 is now the leader: send the request there");
+		expect_told("itself", -EAGAIN,
+			    "node 2 is now the leader; send the request to that node");
 		end();
 	}
 }
@@ -540,7 +541,7 @@ static void a_hand_over_before_a_removal_leaves_no_doubt(void **state)
 	remove_one(1);
 	turn();
 	members_step(&members, NULL, true);
-	expect_told("no raft", -EAGAIN, "before anything was changed");
+	expect_told("no raft", -EAGAIN, "before the operation changed anything");
 	end();
 }
 
