@@ -163,13 +163,14 @@ static int add_hole(struct backup_chain *chain, struct span hole, struct error *
 	    !mp_u64(mp_at(numbers, 3), &after))
 		return error_set(error, -EBADMSG,
 				 "invalid data after position %" PRIu64
-				 ": it is neither a record nor a hole (a range of removed records)",
+				 ": expected a record or a range of removed records",
 				 chain->position);
 	if (first != chain->position + 1 || last < first || before != chain->hash)
-		return error_set(error, -EBADMSG,
-				 "records are out of sequence: the hole from position %" PRIu64
-				 " to %" PRIu64 " does not follow position %" PRIu64,
-				 first, last, chain->position);
+		return error_set(
+			error, -EBADMSG,
+			"records are out of sequence: the removed range from position %" PRIu64
+			" to %" PRIu64 " does not follow position %" PRIu64,
+			first, last, chain->position);
 	chain->hash = after;
 	chain->position = last;
 	chain->holes++;

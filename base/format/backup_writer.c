@@ -112,13 +112,13 @@ static int open_partial(struct backup_writer *writer, struct error *error)
 {
 	if (access(writer->path, F_OK) == 0)
 		return error_set(error, -EEXIST,
-				 "backup file %s already exists: choose another name",
+				 "backup file %s already exists; choose another name",
 				 writer->path);
 	writer->file = open(writer->partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (writer->file < 0 && errno == EEXIST)
 		return error_set(
 			error, -EEXIST,
-			"%s already exists: remove it if an interrupted backup left it behind",
+			"%s already exists; remove it if an interrupted backup left it behind",
 			writer->partial);
 	if (writer->file < 0)
 		return error_set_errno(error, errno, "cannot create %s", writer->partial);
@@ -143,7 +143,8 @@ int backup_writer_open(struct backup_writer **into, const char *path,
 	size_t size = strlen(path);
 
 	if (size == 0 || size + sizeof SUFFIX > PATH_MAX)
-		return error_set(error, -EINVAL, "the path of a backup must be 1 to %zu bytes long",
+		return error_set(error, -EINVAL,
+				 "invalid backup path: the length must be 1 to %zu bytes",
 				 PATH_MAX - sizeof SUFFIX);
 	struct backup_writer *writer = new_writer(header);
 

@@ -143,7 +143,7 @@ static int parse_text(const char *text, char into[SETTING_TEXT_BYTES], struct er
 				 SETTING_TEXT_BYTES - 1);
 	if (!text_is_utf8(span_of(text, size)))
 		return error_set(error, -EINVAL,
-				 "the value is not well-formed UTF-8: save the file as UTF-8");
+				 "the value is not well-formed UTF-8; save the file as UTF-8");
 	for (size_t i = 0; i < size; i++)
 		if ((unsigned char)text[i] < 0x20 || text[i] == 0x7f)
 			return error_set(error, -EINVAL,

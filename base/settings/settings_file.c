@@ -95,7 +95,7 @@ static int take_setting(struct reading *reading, const char *name, const char *v
 		return settings_refuse_unknown(reading->table, name, reading->error);
 	if (reading->section[0] == '\0')
 		return error_set(reading->error, -EINVAL,
-				 "'%s' is outside any section: begin the file with [%s]", name,
+				 "'%s' is outside any section; begin the file with [%s]", name,
 				 setting->section);
 	if (strcmp(setting->section, reading->section) != 0)
 		return error_set(reading->error, -EINVAL,
@@ -114,7 +114,7 @@ static int take_setting(struct reading *reading, const char *name, const char *v
 static int refuse_line(struct reading *reading)
 {
 	return error_set(reading->error, -EINVAL,
-			 "is neither '[section]' nor 'name = value' nor a comment");
+			 "invalid syntax: expected '[section]', 'name = value' or a comment");
 }
 
 static int take_section(struct reading *reading, char *line)

@@ -64,8 +64,8 @@ static int judge_variable(const struct settings_table *table, const char *name, 
 					       strlen(name)) == 0
 				? 0
 				: error_set(error, -ENOENT,
-					    "environment variable %s%.100s is not a setting: did "
-					    "you mean %.*s?",
+					    "environment variable %s%.100s does not match any "
+					    "setting; did you mean %.*s?",
 					    table->environment_prefix, name, (int)meant.size,
 					    (const char *)meant.data);
 	} else {
@@ -163,7 +163,8 @@ static int read_flag(const struct settings_table *table, char **argv, struct fla
 	if (argument == NULL || argument[0] != '-' || argument[1] == '\0')
 		return 0;
 	if (argument[1] != '-')
-		return error_set(error, -EINVAL, "'%.100s' is not a flag: flags begin with '--'",
+		return error_set(error, -EINVAL,
+				 "invalid flag '%.100s': expected a name that begins with '--'",
 				 argument);
 	size_t size = strcspn(argument + 2, "=");
 

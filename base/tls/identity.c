@@ -68,7 +68,7 @@ static int take_chain(struct tls_identity *identity, struct pem *pem, bool first
 			"the first certificate in the file does not match the private key");
 	identity->own_ends_s = end_of(pem->certificates[0]);
 	if (!first && identity->own_ends_s <= time(NULL))
-		return error_set(error, -EINVAL, "the certificate has expired: renew it");
+		return error_set(error, -EINVAL, "the certificate has expired; renew it");
 	int status = add_certificate(&identity->own, pem->certificates[0], key, error);
 
 	for (uint32_t i = 1; i < pem->certificate_count && status == 0; i++)

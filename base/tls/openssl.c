@@ -45,8 +45,8 @@ int openssl_load(struct error *error)
 	if (problem[0] == '\0')
 		return 0;
 	return error_set(error, -ENOSYS,
-			 "encryption needs OpenSSL 3 or 4, which cannot be loaded: install the "
-			 "openssl package (%s)",
+			 "cannot load OpenSSL 3 or 4, which is required for encryption; install "
+			 "the openssl package (%s)",
 			 problem);
 }
 

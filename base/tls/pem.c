@@ -53,7 +53,7 @@ static int add_key(struct pem *pem, const char *name, const char *header, const 
 {
 	if (strcmp(name, "ENCRYPTED PRIVATE KEY") == 0 || strstr(header, "ENCRYPTED") != NULL)
 		return error_set(error, -EINVAL,
-				 "the private key is protected by a password: remove the password "
+				 "the private key is protected by a password; remove the password "
 				 "(openssl pkey -in OLD -out NEW)");
 	EVP_PKEY *key = openssl.d2i_AutoPrivateKey(NULL, &data, size);
 

@@ -72,7 +72,7 @@ void refusal_of_certificate(const X509 *certificate, int problem, const char *ho
 	case X509_V_ERR_HOSTNAME_MISMATCH:
 	case X509_V_ERR_IP_ADDRESS_MISMATCH:
 		error_set(error, -EACCES,
-			  "the node's certificate is not valid for \"%.200s\": connect with a host "
+			  "the node's certificate is not valid for \"%.200s\"; connect with a host "
 			  "name listed in the certificate",
 			  host);
 		return;
@@ -113,13 +113,13 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 				 "only cluster nodes; connect to the client-listen port instead");
 	case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
 		return error_set(error, -EACCES,
-				 "the remote side rejected the local certificate as expired: renew "
+				 "the remote side rejected the local certificate as expired; renew "
 				 "the certificate, or correct the remote clock");
 	case SSL_R_WRONG_VERSION_NUMBER:
 	case SSL_R_HTTP_REQUEST:
 	case SSL_R_PACKET_LENGTH_TOO_LONG:
 		return error_set(error, -EPROTO,
-				 "the remote side does not use TLS: set its cluster-key-file, or "
+				 "the remote side does not use TLS; set its cluster-key-file, or "
 				 "connect with annal:// (%s)",
 				 reason);
 	case SSL_R_UNSUPPORTED_PROTOCOL:

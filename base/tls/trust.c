@@ -36,16 +36,18 @@ static int take_fingerprints(struct tls_trust *trust, const char *ca, struct err
 
 	while (*at != '\0') {
 		if (trust->pins.count == TLS_PINS)
-			return error_set(error, -EINVAL,
-					 "ca=%.80s… lists more than %u fingerprints", ca, TLS_PINS);
+			return error_set(
+				error, -EINVAL,
+				"invalid URL option ca=%.80s…: it lists more than %u fingerprints",
+				ca, TLS_PINS);
 		if (strncmp(at, FINGERPRINT, strlen(FINGERPRINT)) != 0 ||
 		    (at += strlen(FINGERPRINT),
 		     !parse_hash(&at, trust->pins.hashes[trust->pins.count++])))
-			return error_set(
-				error, -EINVAL,
-				"invalid fingerprint in ca=%.200s: expected 'sha256:' followed by "
-				"64 hexadecimal digits, as printed by annald --print-connection",
-				ca);
+			return error_set(error, -EINVAL,
+					 "invalid fingerprint in URL option ca=%.200s: expected "
+					 "'sha256:' followed by 64 hexadecimal digits, as printed "
+					 "by annald --print-connection",
+					 ca);
 		at += *at == ',';
 	}
 	return 0;

@@ -213,14 +213,14 @@ static int take_line(struct erased_list *list, const char *path, uint64_t index,
 	    list->anchors->size % ANCHOR_BYTES != 0 ||
 	    !(index == 0 ? take_header(list, &line) : take_erasure(list, &line, &number)))
 		return error_set(error, -EBADMSG,
-				 "line %" PRIu64 " of %s is malformed or truncated: export the "
-				 "list again with `annal erasures --export`",
+				 "line %" PRIu64 " of %s is malformed or truncated"
+				 "; export the list again with `annal erasures --export`",
 				 index + 1, path);
 	if (number != index)
 		return error_set(error, -EBADMSG,
 				 "line %" PRIu64 " of %s contains erasure %" PRIu64
 				 " instead of %" PRIu64
-				 ": export the list again with `annal erasures --export`",
+				 "; export the list again with `annal erasures --export`",
 				 index + 1, path, number, index);
 	return 0;
 }
@@ -245,7 +245,7 @@ static int read_lines(FILE *file, const char *path, struct erased_list *list, st
 		return error_set(error, -EBADMSG,
 				 "%s contains %" PRIu64
 				 " erasures, but its first line declares %" PRIu64
-				 ": export the list again with `annal erasures --export`",
+				 "; export the list again with `annal erasures --export`",
 				 path, lines - 1, list->count);
 	return rc;
 }
@@ -255,7 +255,8 @@ int erased_list_read(const char *path, struct erased_list *list, struct error *e
 	FILE *file = fopen(path, "re");
 
 	if (file == NULL)
-		return error_set(error, -errno, "%s cannot be read: %s", path, strerror(errno));
+		return error_set(error, -errno, "cannot read the erasure list %s: %s", path,
+				 strerror(errno));
 	int rc = read_lines(file, path, list, error);
 
 	fclose(file);

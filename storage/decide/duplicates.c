@@ -80,11 +80,11 @@ static int read_stored(struct machine *machine, uint32_t write, struct buffer *i
 
 	if (rc != 0 || memcmp(record_id(into->data), id, UUID_BYTES) == 0)
 		return rc;
-	return error_set(
-		error, -EBADMSG,
-		"the event ID index is corrupt: it points to position %llu, which holds another "
-		"event; replace this node with a new one that has an empty data directory",
-		(unsigned long long)position);
+	return error_set(error, -EBADMSG,
+			 "the event ID index is corrupt: it points to position %llu, which "
+			 "contains a different event; replace this node with a new one that has an "
+			 "empty data directory",
+			 (unsigned long long)position);
 }
 
 static bool is_one_run(struct machine *machine)

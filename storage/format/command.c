@@ -292,10 +292,10 @@ int command_parse(struct span body, struct command *command, struct error *error
 			"unsupported command in the raft log: unknown kind %u; upgrade this node",
 			kind);
 	if (level < LEVEL_FIRST || level > LEVEL_HIGHEST || bytes_le16(body.data + 2) != 0)
-		return error_set(
-			error, -EBADMSG,
-			"unsupported command in the raft log: unknown level %u; upgrade this node",
-			level);
+		return error_set(error, -EBADMSG,
+				 "unsupported command in the raft log: unknown feature level %u; "
+				 "upgrade this node",
+				 level);
 	if (kind == COMMAND_TERM && items != 0)
 		return error_set(
 			error, -EBADMSG,

@@ -222,8 +222,7 @@ int query_parse(struct span bytes, struct query *query, struct error *error)
 	query_clear(query);
 	if (!take(&bytes, 4, &header))
 		return error_set(error, -EBADMSG,
-				 "invalid query: the encoded data is too short, as it is only %zu "
-				 "bytes long",
+				 "invalid query: the encoded data is too short (%zu bytes)",
 				 bytes.size);
 	uint32_t count = bytes_le32(header.data);
 

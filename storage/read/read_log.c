@@ -346,7 +346,7 @@ int store_read_position(struct store *store, uint64_t position, struct buffer *i
 	pthread_rwlock_rdlock(&contents->tail.lock);
 	if (position == 0 || position > contents->head.position) {
 		pthread_rwlock_unlock(&contents->tail.lock);
-		return error_set(error, -ENOENT, "there is no record at position %llu",
+		return error_set(error, -ENOENT, "record not found at position %llu",
 				 (unsigned long long)position);
 	}
 	if (is_hidden(&contents->hidden, position)) {
@@ -393,7 +393,7 @@ static int reject_hidden(struct contents *contents, const struct lookup *lookup,
 	if (rc != 0)
 		return rc;
 	if (stream_has_forgotten(&facts, record_version(record), lookup->written, now))
-		return error_set(error, -ENOENT, "there is no record with that ID");
+		return error_set(error, -ENOENT, "no record found with the specified ID");
 	return refuse_gone(error, lookup->position);
 }
 
@@ -412,7 +412,7 @@ int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buff
 			"the event ID index points to position %llu, where no such event exists",
 			(unsigned long long)lookup.position);
 	if (rc == -ENOENT)
-		return error_set(error, -ENOENT, "there is no record with that ID");
+		return error_set(error, -ENOENT, "no record found with the specified ID");
 	if (rc == 0)
 		rc = check_id(contents, id, into, start, error);
 	if (rc == 0)
@@ -432,7 +432,7 @@ static int find_listed(struct kv_txn *txn, struct span stream, uint64_t version,
 	int rc = list_reader_open(&list, txn, TABLES_STREAMS, stream, error);
 
 	if (rc == -ENOENT)
-		return error_set(error, -ENOENT, "there is no such stream");
+		return error_set(error, -ENOENT, "stream not found");
 	if (rc != 0)
 		return rc;
 	if (version > list.row.facts.version)
@@ -490,7 +490,7 @@ int store_read_kept(struct store *store, const struct record_place *place, struc
 	if (place->id == NULL &&
 	    (lookup.position == 0 || lookup.position > contents->head.position)) {
 		pthread_rwlock_unlock(&contents->tail.lock);
-		return error_set(error, -ENOENT, "there is no such record");
+		return error_set(error, -ENOENT, "record not found");
 	}
 	rc = get_one(contents, &lookup, error);
 	if (rc == 0 && place->id != NULL)

@@ -229,7 +229,8 @@ static int take_record(struct store *store, struct span left, size_t *size, stru
 
 static int refuse_hole(const struct hole *hole, struct error *error, const char *why)
 {
-	return error_set(error, -EBADMSG, "the received hole from position %llu to %llu %s",
+	return error_set(error, -EBADMSG,
+			 "the received range of removed records from position %llu to %llu %s",
 			 (unsigned long long)hole->first, (unsigned long long)hole->last, why);
 }
 
@@ -262,9 +263,10 @@ static int take_hole(struct store *store, struct span left, size_t *size, struct
 	struct hole hole;
 
 	if (hole_parse(left, &hole) != 0)
-		return error_set(error, -EBADMSG,
-				 "the received hole after position %llu is incomplete",
-				 (unsigned long long)store->contents.head.position);
+		return error_set(
+			error, -EBADMSG,
+			"the received range of removed records after position %llu is incomplete",
+			(unsigned long long)store->contents.head.position);
 	int rc = check_hole(store, &hole, error);
 	if (rc != 0)
 		return rc;
@@ -397,7 +399,7 @@ static int check_manifest(const struct store *store, const struct manifest *mani
 	if (head->hash != manifest->hash || head->created != manifest->created)
 		return error_set(error, -EBADMSG,
 				 "the records up to position %llu differ from the cluster's (hash "
-				 "%016llx, expected %016llx): replace this node with a new one "
+				 "%016llx, expected %016llx); replace this node with a new one "
 				 "that has an empty data directory",
 				 (unsigned long long)head->position, (unsigned long long)head->hash,
 				 (unsigned long long)manifest->hash);

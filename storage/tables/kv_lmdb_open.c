@@ -234,7 +234,7 @@ static int open_tables(struct lmdb_kv *kv, const struct kv_lmdb_options *options
 		mdb_txn_abort(txn);
 		if (rc == MDB_NOTFOUND)
 			return error_set(error, -EBADMSG,
-					 "%s does not contain a store: there is no table %s",
+					 "%s does not contain a store: table %s not found",
 					 kv->path, name);
 		return lmdb_failed(kv, rc, "open the database", error);
 	}

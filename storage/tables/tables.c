@@ -353,7 +353,7 @@ int tables_damage(struct kv *kv, struct error *error, const char *format, ...)
 	vsnprintf(what, sizeof what, format, arguments);
 	va_end(arguments);
 	return error_set(error, -EBADMSG,
-			 "store %s is corrupt (%s): replace this node with a new one that has an "
+			 "store %s is corrupt (%s); replace this node with a new one that has an "
 			 "empty data directory",
 			 kv->name, what);
 }
@@ -534,7 +534,7 @@ static int get_numbers(struct kv_txn *txn, struct tables_state *state, struct er
 	if (level > LEVEL_HIGHEST)
 		return error_set(error, -ENOTSUP,
 				 "store %s has feature level %llu, but this version supports only "
-				 "up to %u: upgrade this node",
+				 "up to %u; upgrade this node",
 				 txn->kv->name, (unsigned long long)level, LEVEL_HIGHEST);
 	state->level = level_of(level);
 	state->hidden = 0;

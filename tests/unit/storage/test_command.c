@@ -91,8 +91,8 @@ static void what_is_unknown_is_refused(void **state)
 		const char *says;
 	} cases[] = {
 		{0, 0, "unknown kind 0"},         {0, 3, "unknown kind 3"},
-		{0, COMMAND_TERM, "no-op entry"}, {1, 99, "unknown level 99"},
-		{2, 1, "unknown level"},          {4, 1, "after the last item"},
+		{0, COMMAND_TERM, "no-op entry"}, {1, 99, "unknown feature level 99"},
+		{2, 1, "unknown feature level"},  {4, 1, "after the last item"},
 		{4, 3, "ends before item 2"},     {7, 0xff, "ends before item 2"},
 		{19, 1, "item 0 of 2 declares"},  {20, 0, "tag 0"},
 		{20, COMMAND_LIFE + 1, "tag 7"},  {20, COMMAND_RECORD, "after a record"},

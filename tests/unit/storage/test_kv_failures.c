@@ -224,7 +224,7 @@ static void a_store_without_its_tables_is_damage(void **state)
 			kv_close(kv);
 		else
 			assert_int_equal(rc, -EBADMSG);
-		found = rc != 0 && strstr(error.message, "there is no table") != NULL;
+		found = rc != 0 && strstr(error.message, "a store: table ") != NULL;
 		feed_place_close(&place);
 		assert_true(in < 20);
 	}

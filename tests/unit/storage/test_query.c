@@ -308,7 +308,7 @@ static void what_no_query_looks_like_is_refused(void **state)
 	static const uint8_t many_items[] = {255, 255, 255, 255};
 
 	(void)state;
-	assert_malformed("", 0, "it is only");
+	assert_malformed("", 0, "data is too short");
 	assert_malformed(no_part, sizeof no_part, "item 0 of 1");
 	assert_malformed(no_name, sizeof no_name, "item 0 of 1");
 	assert_malformed(long_name, sizeof long_name, "item 0 of 1");
