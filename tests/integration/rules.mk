@@ -18,7 +18,9 @@ check-integration: deps-integration
 	    $(or $(ONLY),$(INTEGRATION_FIRST) $(filter-out $(INTEGRATION_FIRST),$(INTEGRATION_SUITES)))
 
 # asan-short: a sample of the system tests, with nodes and CLI under the address and undefined behavior sanitizers.
-ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_http test_login test_erasure.EraseTest
+# It leaves out tests that measure memory, because the sanitizer keeps freed memory in quarantine.
+ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_erasure.EraseTest test_login.EveryNodeTest \
+                    $(addprefix test_http.,MethodsTest BytesTest SiteTest SubscribeTest MetricsTest LoginTest)
 asan-short:
 	@nice -n 5 $(MAKE) --no-print-directory -j2 FLAVOUR=asan all
 	@$(MAKE) --no-print-directory FLAVOUR=asan system-sanitized SANITIZED_TESTS='$(ASAN_SHORT_TESTS)'
