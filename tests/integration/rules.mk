@@ -18,7 +18,7 @@ check-integration: deps-integration
 	    $(or $(ONLY),$(INTEGRATION_FIRST) $(filter-out $(INTEGRATION_FIRST),$(INTEGRATION_SUITES)))
 
 # asan-short: a sample of the system tests, with nodes and CLI under the address and undefined behavior sanitizers.
-# It leaves out tests that measure memory, because the sanitizer keeps freed memory in quarantine.
+# test_http.GreedyTest is left out, because its memory limit does not allow for the sanitizer's quarantine of freed memory.
 ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_erasure.EraseTest test_login.EveryNodeTest \
                     $(addprefix test_http.,MethodsTest BytesTest SiteTest SubscribeTest MetricsTest LoginTest)
 asan-short:
