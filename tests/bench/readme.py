@@ -72,7 +72,10 @@ def table(rows, texts):
 
 def written(rows):
     single, batches = (rows[name]["written_bytes_per_event_and_node"] for name in ("append-64", "batch-100"))
-    return f"Each node wrote {single:,.0f} bytes per event with 64 appends in flight, and {batches:,.0f} with batches."
+    return (
+        f"Each node wrote {single:,.0f} bytes to disk per event when 64 appends were in flight, "
+        f"and {batches:,.0f} bytes per event\nwhen events were appended in batches of 100."
+    )
 
 
 def provenance(results):
