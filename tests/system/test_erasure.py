@@ -595,9 +595,10 @@ class ToolTest(ToolCase):
         self.bad(USAGE, "use only one of", "erase", stream, "--type", "Moved")
         self.bad(USAGE, "is not an ID", "erase", "--id", "7")
         self.bad(USAGE, "invalid field", "erase", stream, "--fields", "type")
-        for option in ("--versions", "--fields"):  # as from a variable that is not set
+        # An empty value comes from a shell variable that is not set.
+        for option, message in (("--versions", "'' is not a number"), ("--fields", "invalid field ''")):
             for nothing in ("", ",", "1,," if option == "--versions" else "data,"):
-                self.bad(USAGE, "'' is no", "erase", stream, option, nothing, "--yes")
+                self.bad(USAGE, message, "erase", stream, option, nothing, "--yes")
         self.assertEqual(self.data(stream), [{"name": "Anna"}] * 3)
         self.bad(USAGE, '"all" is not allowed', "erase", "--query", "all", "--dry-run")
         self.bad(REFUSED, "no event matches", "erase", self.new_stream(), "--yes")
