@@ -176,7 +176,7 @@ static void options_make_one_item(void **state)
 		     "[{\"types\":[\"A\"],\"tags\":[\"a,b; c\",\"d\"],\"stream_prefix\":\"P\"},"
 		     "{\"types\":[\"A\"],\"tags\":[\"a,b; c\",\"d\"],\"stream_prefix\":\"Q\"}]");
 	assert_int_equal(tool_query_add(query, TOOL_QUERY_TYPE, "", &error), -EINVAL);
-	assert_non_null(strstr(error.message, "type is empty"));
+	assert_non_null(strstr(error.message, "type filter is empty"));
 	tool_query_free(query);
 }
 
