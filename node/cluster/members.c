@@ -173,7 +173,7 @@ static void answer_still_standby(struct request *request, uint64_t id)
 
 	snprintf(message, sizeof message,
 		 "node %" PRIu64 " is a standby and does not have all records yet: promote it to "
-				 "voter with cluster_assign once it has caught up",
+		 "voter with cluster_assign once it has caught up",
 		 id);
 	request_answer_error_about(request, STATUS_TIMEOUT, message, "outcome",
 				   span_of_string("unknown"));
