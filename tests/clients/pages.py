@@ -150,6 +150,8 @@ class PagesTest(unittest.TestCase):
     def run_pages(self):
         cluster = Cluster(3).start()
         self.addCleanup(cluster.close)
+        # One row expects an event at position 1. The first program's claim could otherwise get there first.
+        cluster.leader().call("append", {"stream": "Start-1", "events": [{"type": "Started", "data": b"{}"}]})
         found = list(programs(self.client))
         inside = os.path.join(TYPESCRIPT, "user") if self.client == "typescript" else None
         ending, run = (".py", [sys.executable]) if self.client == "python" else (".mjs", ["node"])
