@@ -38,7 +38,11 @@ def status_of(connection: Connection, erasure: int) -> dict[str, Any]:
         time.sleep(0.1)
 
 
-class EraseTest(SharedCase):
+class EraseTest(OwnCase):
+    """Has its own cluster: once a log has old events, an unknown ID may belong to a collected event."""
+
+    one_for_all = True
+
     def fill(self, connection: Connection, count: int = 3) -> tuple[str, list[int], list[dict[str, Any]]]:
         stream = self.new_stream("Customer")
         answer, sent = self.append(connection, stream, events=[personal(number + 1) for number in range(count)])

@@ -44,10 +44,13 @@ class LogAtRestTest(OwnCase):
 
     def test_a_burst_leaves_a_short_log(self):
         found_long = False
-        for appends in range(20, 28):  # it ends at another moment of a snapshot each time
-            self.burst(appends)
+        # Each burst ends at a different moment of a snapshot. On a fast disk, few of them leave a long log.
+        for number in range(80):
+            self.burst(20 + number % 8)
             found_long = found_long or max(self.logs().values()) > RETAINED
             self.wait_short()
+            if found_long and number >= 7:
+                break
         self.assertTrue(found_long, "no burst left a long log: this test shows nothing")
         for node in self.cluster.nodes.values():
             node.kill()
