@@ -61,7 +61,7 @@
 #define LIMIT_NODE_INPUT_BYTES   (256 * MIB)
 #define LIMIT_PRESSED_IN_BYTES   (64 * KIB)
 #define LIMIT_INPUT_ADMITTED     4u
-#define LIMIT_INPUT_NODES        32u    /* connections that may belong to other nodes */
+#define LIMIT_INPUT_NODES        40u    /* connections that may belong to other nodes */
 #define LIMIT_FORWARD_BYTES      256u   /* what a node adds to a request that it sends on */
 #define LIMIT_REQUESTS_IN_FLIGHT 4096u  /* of one connection; beyond, its socket is not read */
 #define LIMIT_SUBSCRIPTIONS      16384u /* of one connection */
@@ -141,6 +141,23 @@
 #define LIMIT_MAP_BYTES       (1024 * GIB) /* sparse: costs address space only */
 #define LIMIT_DISK_FREE_BYTES (512 * MIB)  /* below it, writes are refused */
 
+/* ---- consumer groups ---- */
+#define LIMIT_GROUPS        1024u
+#define LIMIT_GROUP_ENTRIES 8192u /* unacknowledged events in memory, besides the parked ones */
+#define LIMIT_GROUP_PARKED  50000u
+#define LIMIT_GROUP_LEASES                                                                         \
+	2048u /* and waiting fetches; also the fetches that a follower forwards */
+#define LIMIT_GROUP_FETCH_EVENTS   1000u
+#define LIMIT_GROUP_LABEL_BYTES    64u /* the name of a lease or member */
+#define LIMIT_GROUP_REASON_BYTES   200u
+#define LIMIT_GROUP_NOTE_BYTES     (256 * KIB) /* all bookmarks of a group, and all its reasons */
+#define LIMIT_GROUP_QUERY_BYTES    (64 * KIB)
+#define LIMIT_GROUP_METADATA_BYTES (4 * KIB)
+#define LIMIT_GROUP_RECORD_BYTES   (3 * MIB)
+/* While all groups together use more memory than this, each may only have LIMIT_GROUP_ENTRIES_PRESSED entries. */
+#define LIMIT_GROUPS_BYTES          (256 * MIB)
+#define LIMIT_GROUP_ENTRIES_PRESSED 64u
+
 static_assert(LIMIT_EVENT_BYTES <= LIMIT_APPEND_BYTES, "one event is an append");
 static_assert(LIMIT_APPEND_BYTES < LIMIT_MESSAGE_BYTES, "an append travels in one message");
 static_assert(LIMIT_APPEND_BYTES < LIMIT_ENTRY_BYTES_MAX, "an append is one raft entry");
@@ -156,9 +173,15 @@ static_assert(LIMIT_READ_BYTES <= LIMIT_SESSION_READ_BYTES, "the largest page ca
 static_assert(LIMIT_SESSION_READ_BYTES <= LIMIT_NODE_READ_BYTES, "no session waits for ever");
 static_assert(LIMIT_SUBSCRIPTION_UNSENT_BYTES < LIMIT_OUT_QUEUE_BYTES,
 	      "subscriptions stop before requests do");
-static_assert((LIMIT_MEMBERS - 1) * 4 <= LIMIT_INPUT_NODES,
-	      "of each: for what it forwards, asks and pulls, and one more for a while, as for its "
-	      "level");
+static_assert((LIMIT_MEMBERS - 1) * 5 <= LIMIT_INPUT_NODES,
+	      "each peer connects for writes, fetches, read barriers, its monitor and catch-up");
+static_assert((LIMIT_GROUP_ENTRIES + LIMIT_GROUP_PARKED) * 22 +
+				      LIMIT_GROUP_LEASES * (2 * LIMIT_GROUP_LABEL_BYTES + 16) +
+				      2 * LIMIT_GROUP_NOTE_BYTES + LIMIT_GROUP_QUERY_BYTES +
+				      8 * KIB <=
+			      LIMIT_GROUP_RECORD_BYTES &&
+		      LIMIT_GROUP_RECORD_BYTES <= LIMIT_EVENT_BYTES,
+	      "the largest snapshot of a consumer group fits into one record");
 static_assert(LIMIT_INPUT_ADMITTED * 2 * LIMIT_MESSAGE_BYTES < LIMIT_NODE_INPUT_BYTES,
 	      "turns alone are not what the bound is exceeded by");
 static_assert(LIMIT_PULL_RECORDS <= LIMIT_READ_EVENTS, "a pull is a read");

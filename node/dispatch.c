@@ -260,5 +260,6 @@ const struct session_handlers dispatch_handlers = {
 	.notification = dispatch_notification,
 	.cut_short = requests_cut_short,
 	.is_stranger = is_stranger,
+	.input_ended = requests_end_input,
 	.ended = end_session,
 };

@@ -33,6 +33,7 @@
 #include "node/core/data_dir.h"
 #include "node/core/page_pool.h"
 #include "node/dispatch.h"
+#include "node/group/groups.h"
 #include "node/http/exchange.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
@@ -122,6 +123,7 @@ static void on_changed(void *arg)
 	if (node->inside->state >= NODE_ANSWERING)
 		return;
 	leader_contact_changed(node->contact);
+	groups_role_changed(node->groups);
 	router_changed(node->router);
 	read_points_role_changed(node->read_points);
 	notifier_role_changed(node->notifier);
@@ -139,6 +141,8 @@ static void on_applied(void *arg, uint64_t first, uint64_t last)
 		read_points_advance(node->read_points, last);
 	if (node->awaited_by.subscriptions)
 		notifier_applied(node->notifier, first, last);
+	if (node->awaited_by.groups)
+		groups_applied(node->groups, last);
 	if (node->awaited_by.checkpoints)
 		checkpoint_waits_applied(node->checkpoint_waits);
 }
@@ -269,6 +273,8 @@ static void begin_services(struct node *node)
 	node->flusher = flusher_new(&flusher);
 	node->workers = workers_new((uint32_t)node->settings.read_threads, "annal-read");
 	node->appends = append_service_new(node);
+	node->append_acks = &groups_append_acks;
+	node->groups = groups_new(node);
 	node->claims = claims_new();
 	node->checkpoint_waits = checkpoint_waits_new(node);
 	node->router = router_new(node);
@@ -473,6 +479,7 @@ static void take_down(struct node *node)
 	certificates_free(node->certificates);
 	catch_up_free(node->catch_up);
 	idle_log_free(node->idle_log);
+	groups_free(node->groups);
 	read_points_free(node->read_points);
 	read_queue_free(node->read_queue);
 	notifier_free(node->notifier);
@@ -525,6 +532,7 @@ void node_stop(struct node *node)
 	move_to(node, NODE_DRAINING);
 	listener_stop(node->listener);
 	notifier_stop(node->notifier);
+	groups_role_changed(node->groups);
 	backup_service_stop(node->backup);
 	replica_stop(node->replica, NODE_GRACE_MS, on_replica_stopped, node);
 }

@@ -130,6 +130,8 @@ uint64_t replica_term(const struct replica *replica);
  * calls.
  */
 enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal);
+/* Returns what replica_propose would return now for an item of this size. */
+enum propose_refusal replica_refusal(struct replica *replica, size_t item_bytes, bool uses_reserve);
 
 /*
  * Says whether the cluster lacks a majority of voters with disk space. While it does, the leader accepts only proposals that

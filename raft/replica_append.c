@@ -52,9 +52,9 @@ void replica_set_disk_shortage(struct replica *replica, bool has_shortage)
 	replica->disk_shortage = has_shortage;
 }
 
-enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal)
+enum propose_refusal replica_refusal(struct replica *replica, size_t item_bytes, bool uses_reserve)
 {
-	uint64_t waiting = replica->propose.queue_bytes + proposal->item.size;
+	uint64_t waiting = replica->propose.queue_bytes + item_bytes;
 
 	replica_check(replica);
 	if (replica->stop != STOP_NOT || replica->failed)
@@ -63,11 +63,18 @@ enum propose_refusal replica_propose(struct replica *replica, struct proposal *p
 		return PROPOSE_NOT_LEADER;
 	if (waiting + apply_backlog_bytes(replica->apply) > LIMIT_PROPOSE_QUEUE_BYTES)
 		return PROPOSE_OVERLOADED_QUEUE;
-	if (proposal->uses_reserve ? replica->disk.exhausted
-				   : replica->disk.low || replica->disk_shortage)
+	if (uses_reserve ? replica->disk.exhausted : replica->disk.low || replica->disk_shortage)
 		return PROPOSE_OVERLOADED_DISK;
-	if (store_is_full(replica->options.store))
-		return PROPOSE_OVERLOADED_STORE;
+	return store_is_full(replica->options.store) ? PROPOSE_OVERLOADED_STORE : PROPOSE_ACCEPTED;
+}
+
+enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal)
+{
+	enum propose_refusal refusal =
+		replica_refusal(replica, proposal->item.size, proposal->uses_reserve);
+
+	if (refusal != PROPOSE_ACCEPTED)
+		return refusal;
 	propose_add(&replica->propose, proposal);
 	replica->work |= WORK_PROPOSE;
 	return PROPOSE_ACCEPTED;

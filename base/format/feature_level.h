@@ -32,7 +32,9 @@
 /* An erasure states its scope, and no decision depends on a node's garbage collection. */
 #define LEVEL_SCOPES UINT32_C(10)
 
-#define LEVEL_HIGHEST LEVEL_SCOPES /* the highest level that this version supports */
+#define LEVEL_GROUPS UINT32_C(11) /* checkpoint streams can hold the journals of consumer groups */
+
+#define LEVEL_HIGHEST LEVEL_GROUPS /* the highest level that this version supports */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)

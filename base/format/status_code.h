@@ -8,7 +8,8 @@
 /* X(name on the wire, what it means) */
 #define STATUS_TABLE(X)                                                                            \
 	STATUS_FIRST_TABLE(X)                                                                      \
-	X(CLAIM_HELD, "another owner holds the consumer's claim; nothing was written")
+	X(CLAIM_HELD, "another owner holds the consumer's claim; nothing was written")             \
+	X(LEASE_LOST, "the lease no longer holds the acknowledged events; nothing was written")
 
 /* Those of the first release: libannal has its own codes behind them, by number. */
 #define STATUS_FIRST_TABLE(X)                                                                      \

@@ -300,8 +300,7 @@ int64_t client_quiet_ms(const struct annal_client *client)
 
 	if (client->deadline_ms != INT64_MAX)
 		quiet = client->deadline_ms - client->now_ms;
-	TAILQ_FOREACH(call, &client->waiting, entry)
-	{
+	TAILQ_FOREACH (call, &client->waiting, entry) {
 		int64_t left = call->due_ms - client->now_ms;
 
 		left = left > 0 ? left : NODE_WAIT_MS;
@@ -310,8 +309,7 @@ int64_t client_quiet_ms(const struct annal_client *client)
 	for (uint32_t i = 0; i < client->servers_count; i++)
 		if (!TAILQ_EMPTY(&client->servers[i].in_flight) && quiet > CHECK_MS)
 			quiet = CHECK_MS;
-	LIST_FOREACH(subscription, &client->subscriptions, entry)
-	{
+	LIST_FOREACH (subscription, &client->subscriptions, entry) {
 		int64_t most = subscription->state == SUBSCRIPTION_LIVE ? CHECK_MS : NODE_WAIT_MS;
 
 		quiet = most < quiet ? most : quiet;
@@ -355,9 +353,9 @@ static size_t watch_all(struct annal_client *client)
 		flush(client, server);
 		watch(client, count++, server->link.fd, link_poll_events(&server->link, true));
 	}
-	LIST_FOREACH(subscription, &client->subscriptions, entry)
-	watch(client, count++, subscription->link.fd,
-	      link_poll_events(&subscription->link, subscription->starving_ms != 0));
+	LIST_FOREACH (subscription, &client->subscriptions, entry)
+		watch(client, count++, subscription->link.fd,
+		      link_poll_events(&subscription->link, subscription->starving_ms != 0));
 	watch(client, count++, client->wake.fd, POLLIN);
 	return count;
 }
@@ -371,8 +369,8 @@ static void run_timers(struct annal_client *client)
 		server_check_silence(client, &client->servers[i]);
 		call_take_back(client, &client->servers[i]);
 	}
-	LIST_FOREACH(subscription, &client->subscriptions, entry)
-	subscription_work(subscription, 0);
+	LIST_FOREACH (subscription, &client->subscriptions, entry)
+		subscription_work(subscription, 0);
 	call_expire(client);
 	client->started = false;
 	call_dispatch(client);
@@ -398,8 +396,7 @@ static void wait_and_work(struct annal_client *client, size_t count, int64_t wai
 	 * Subscriptions come first: answers of the servers run callbacks, and a callback may free a
 	 * subscription.
 	 */
-	LIST_FOREACH(subscription, &client->subscriptions, entry)
-	{
+	LIST_FOREACH (subscription, &client->subscriptions, entry) {
 		if (pollfd->revents != 0)
 			subscription_work(subscription, pollfd->revents);
 		pollfd++;
@@ -448,8 +445,8 @@ void client_leave_parent(struct annal_client *client)
 		server->failures = 0;
 		server->retry_ms = client->now_ms;
 	}
-	LIST_FOREACH(subscription, &client->subscriptions, entry)
-	subscription_lose(subscription, problem);
+	LIST_FOREACH (subscription, &client->subscriptions, entry)
+		subscription_lose(subscription, problem);
 }
 
 void client_turn(struct annal_client *client, int64_t wait_ms)

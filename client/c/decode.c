@@ -37,6 +37,8 @@ const char *annal_code_name(enum annal_code code)
 		return "INTERRUPTED";
 	case ANNAL_CLAIM_HELD:
 		return status_name(STATUS_CLAIM_HELD);
+	case ANNAL_LEASE_LOST:
+		return status_name(STATUS_LEASE_LOST);
 	default:
 		return status_name((enum status_code)code);
 	}
@@ -46,7 +48,9 @@ enum annal_code decode_code(struct annal_bytes name)
 {
 	for (int code = STATUS_OK + 1; code < STATUS_COUNT; code++)
 		if (span_equal_string(decode_span(name), status_name((enum status_code)code)))
-			return code == STATUS_CLAIM_HELD ? ANNAL_CLAIM_HELD : (enum annal_code)code;
+			return code == STATUS_CLAIM_HELD   ? ANNAL_CLAIM_HELD
+			       : code == STATUS_LEASE_LOST ? ANNAL_LEASE_LOST
+							   : (enum annal_code)code;
 	return ANNAL_UNKNOWN_ERROR;
 }
 

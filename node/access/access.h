@@ -71,6 +71,9 @@ bool access_refuses_again(struct request *request);
  * is left, after responding. The remaining names live as long as the request; `query` must live until the result is sent.
  */
 bool access_narrow(struct request *request, struct query *query, bool *narrowed);
+/* Returns false, and responds with ACCESS_DENIED, unless the client may read every event that the query can match. */
+bool access_may_read_all_of(struct request *request, const struct query *query);
+bool access_is_audited(const struct request *request);
 /* Returns whether the request's session may read the record's stream or, if `record` is NULL, every stream. */
 bool access_may_read_record(const struct request *request, const uint8_t *record);
 

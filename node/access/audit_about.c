@@ -14,12 +14,32 @@ static_assert(ENOUGH_BYTES + 7 * VALUE_BYTES < AUDIT_ABOUT_BYTES,
 	      "JSON needs up to six bytes for each byte of the last value");
 
 /* Passwords, replacement data and the tags of a query are never recorded. `token` is the name of a token. */
-static const char *const recorded[] = {
-	"user",           "token",   "grants",   "before",    "expires",
-	"stream",         "version", "id",       "role",      "peer_address",
-	"client_address", "path",    "category", "max_age_s", "max_count",
-	"positions",      "ids",     "versions", "until",     "fields",
-	"reason",         "dry_run", NULL};
+static const char *const recorded[] = {"user",
+				       "token",
+				       "grants",
+				       "before",
+				       "expires",
+				       "stream",
+				       "version",
+				       "id",
+				       "role",
+				       "peer_address",
+				       "client_address",
+				       "path",
+				       "category",
+				       "max_age_s",
+				       "max_count",
+				       "positions",
+				       "ids",
+				       "versions",
+				       "until",
+				       "fields",
+				       "reason",
+				       "dry_run",
+				       "group",
+				       "reset",
+				       "skip",
+				       NULL};
 
 struct about {
 	struct buffer *json;

@@ -205,14 +205,14 @@ static bool refuse_list_of(struct request *request, const char *list, enum metho
 	return false;
 }
 
-static bool refuse_checkpoint(struct request *request)
+static bool refuse_checkpoint(struct request *request, const char *argument, const char *field)
 {
 	struct arguments checkpoint;
 	struct span raw;
 
-	return arguments_find(&request->arguments, "checkpoint", &raw) &&
+	return arguments_find(&request->arguments, argument, &raw) &&
 	       arguments_index(&checkpoint, raw) &&
-	       refuse_named(request, &checkpoint, NEEDS_CHECKPOINT, "consumer");
+	       refuse_named(request, &checkpoint, NEEDS_CHECKPOINT, field);
 }
 
 static bool refuse_append(struct request *request)
@@ -221,7 +221,9 @@ static bool refuse_append(struct request *request)
 		return false;
 	return refuse_named(request, &request->arguments, NEEDS_APPEND, "stream") ||
 	       refuse_list_of(request, "writes", NEEDS_APPEND) ||
-	       refuse_list_of(request, "checks", NEEDS_READ) || refuse_checkpoint(request);
+	       refuse_list_of(request, "checks", NEEDS_READ) ||
+	       refuse_checkpoint(request, "checkpoint", "consumer") ||
+	       refuse_checkpoint(request, "ack", "group");
 }
 
 /* ---- by names ---- */
@@ -285,7 +287,9 @@ static bool refuse_by_names(struct request *request)
 		return (method->flags & METHOD_LISTS) != 0
 			       ? refuse_list(request, NEEDS_CHECKPOINT, "consumer")
 			       : refuse_named(request, &request->arguments, NEEDS_CHECKPOINT,
-					      "consumer");
+					      "consumer") ||
+					 refuse_named(request, &request->arguments,
+						      NEEDS_CHECKPOINT, "group");
 	case NEEDS_ERASE:
 		return refuse_erase(request);
 	case NEEDS_DELETE:
@@ -352,10 +356,11 @@ static struct principal *changed_principal(const struct request *request)
 }
 
 /* For request->withhold: a read may have waited, and may have seen records that follow a change of its permissions. */
-static bool withhold_response(struct request *request, bool is_result)
+static bool withhold_response(struct request *request, bool is_result, struct span response)
 {
 	struct principal *principal = changed_principal(request);
 
+	(void)response;
 	if (principal == NULL)
 		return false;
 	if (refuse_principal(request, principal))
@@ -365,6 +370,32 @@ static bool withhold_response(struct request *request, bool is_result)
 		return false;
 	deny_query(request, request->query);
 	return true;
+}
+
+/* For request->withhold: a group's query was authorized for its creator, who may read more than this worker. */
+static bool withhold_unreadable(struct request *request, bool is_result, struct span response)
+{
+	struct principal *principal =
+		request->session != NULL ? session_principal(request->session) : NULL;
+	struct arguments result;
+	struct span events = {0}, event;
+	struct record record;
+	uint32_t count = 0;
+
+	if (!is_result || principal == NULL)
+		return false;
+	if (withhold_response(request, is_result, response))
+		return true;
+	(void)(arguments_index(&result, response) && arguments_find(&result, "events", &events));
+	struct mp_reader reader = mp_reader_of(events);
+
+	request->principal = principal;
+	for ((void)mp_read_array(&reader, &count); count > 0; count--) {
+		if (!mp_read_raw(&reader, &event) || record_parse(event, &record) != 0 ||
+		    !grants_allow(&principal->grants, NEEDS_READ, record.stream))
+			return deny(request, NEEDS_READ, "stream", span_of_string("*"));
+	}
+	return false;
 }
 
 bool access_refuses_again(struct request *request)
@@ -389,6 +420,14 @@ static bool refuse_forwarded(struct request *request)
 	return refuse_principal(request, principal);
 }
 
+/* Workers call group_put whenever they start, so only a reset is audited. */
+bool access_is_audited(const struct request *request)
+{
+	return (request->method->flags & METHOD_AUDITED) != 0 ||
+	       (request->method->handle == method_group_put &&
+		is_true(&request->arguments, "reset"));
+}
+
 /* Rejected requests are recorded only by audit_refusal, which is rate-limited, so that strangers cannot fill the disk. */
 bool access_refuses(struct request *request)
 {
@@ -405,11 +444,13 @@ bool access_refuses(struct request *request)
 		return refuse_forwarded(request);
 	if ((principal != NULL || !access->options.open) && refuse_principal(request, principal))
 		return true;
-	if ((method->flags & METHOD_AUDITED) != 0)
+	if (access_is_audited(request))
 		audit_request(request);
 	if (principal == NULL)
 		return false;
-	if ((method->flags & METHOD_BEGINS) == 0 || method->handle == method_checkpoint_wait)
+	if (method->handle == method_group_fetch)
+		request->withhold = withhold_unreadable;
+	else if ((method->flags & METHOD_BEGINS) == 0 || method->handle == method_checkpoint_wait)
 		request->withhold = withhold_response;
 	else
 		request->hide = redact_error;
@@ -542,6 +583,17 @@ bool access_narrow(struct request *request, struct query *query, bool *narrowed)
 			"has more than %u items or %u names; split it into smaller queries",
 			LIMIT_QUERY_ITEMS, LIMIT_QUERY_NAMES);
 	return narrowing == NARROWING_NONE;
+}
+
+bool access_may_read_all_of(struct request *request, const struct query *query)
+{
+	const struct principal *principal = session_principal(request->session);
+
+	if (principal == NULL || grants_allow_query(&principal->grants, query))
+		return true;
+	request->principal = principal;
+	deny_query(request, query);
+	return false;
 }
 
 bool access_may_read_record(const struct request *request, const uint8_t *record)

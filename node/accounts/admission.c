@@ -162,7 +162,7 @@ static enum obstacle obstacle_of(struct admission *admission, const struct reque
 	if ((flags & METHOD_BEGINS) != 0 && replica_is_leader(node->replica) &&
 	    !replica_is_ready(node->replica))
 		return OBSTACLE_NEW_LEADER;
-	if ((flags & METHOD_AUDITED) != 0 && !audit_has_room(node->access) &&
+	if (access_is_audited(request) && !audit_has_room(node->access) &&
 	    !session_is_peer(request->session) && !session_is_stranger(request->session))
 		return OBSTACLE_AUDIT;
 	return OBSTACLE_NONE;

@@ -214,7 +214,7 @@ static int write_entry(struct read_job *job, struct store *store, struct span co
 	struct stored stored;
 	int rc = find_stored(store, consumer, &stored, &job->error);
 
-	if (rc != 0 || stored.checkpoint.deleted)
+	if (rc != 0 || stored.checkpoint.deleted || stored.checkpoint.group.size > 0)
 		return rc;
 	mp_write_map(into, 4);
 	mp_put_str(into, "consumer", consumer);

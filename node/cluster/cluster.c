@@ -74,7 +74,8 @@ static void write_features(struct buffer *into)
 					       "subscribe_life",
 					       "erase",
 					       "text",
-					       "subscribe_marks"};
+					       "subscribe_marks",
+					       "groups"};
 	uint32_t count = sizeof features / sizeof features[0];
 
 	mp_put_array(into, "features", count);

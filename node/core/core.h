@@ -19,7 +19,9 @@ struct uv_loop_s;
 struct uv_timer_s;
 struct access;
 struct admission;
+struct append_acks;
 struct append_service;
+struct groups;
 struct backup_service;
 struct leader_contact;
 struct certificates;
@@ -50,6 +52,7 @@ struct translation;
 struct awaited_by {
 	bool reads;         /* node/leader/read_point.h */
 	bool subscriptions; /* node/subscribe/notify.h: live ones */
+	bool groups;        /* node/group/groups.h */
 	bool checkpoints;   /* node/client_state/checkpoint_wait.h */
 };
 
@@ -63,6 +66,8 @@ struct node {
 	struct listener *listener;
 	struct deadlines *deadlines;
 	struct append_service *appends;
+	const struct append_acks *append_acks;
+	struct groups *groups;
 	struct claims *claims;
 	struct checkpoint_waits *checkpoint_waits;
 	struct router *router;

@@ -59,6 +59,8 @@ struct router {
 	uint64_t next_number;
 	uint64_t next_epoch;
 	uint64_t bytes;              /* params of all that are queued or sent */
+	uint32_t count, count_max;   /* of those requests */
+	struct router *for_waiting;  /* a second router for METHOD_WAITS; NULL in that one */
 	struct route_target *target; /* NULL: none yet */
 	LIST_HEAD(, route_target) retired;
 	/* runs while a request waits for a later leader, since there may never be one */
@@ -195,6 +197,7 @@ static struct request *free_route(struct route *route)
 
 	ASSERT(!TAILQ_IS_LINKED(route, entry) && route->router->bytes >= request->params.size);
 	route->router->bytes -= request->params.size;
+	route->router->count--;
 	request->ended = NULL;
 	request->handler = NULL;
 	memory_free(route);
@@ -226,6 +229,7 @@ static struct route *new_route(struct router *router, struct request *request,
 	route->here = here;
 	route->number = ++router->next_number;
 	router->bytes += request->params.size;
+	router->count++;
 	request->handler = route;
 	request->ended = on_request_ended;
 	return route;
@@ -647,17 +651,27 @@ static void pump(struct router *router)
 
 /* ---- doors ---- */
 
-struct router *router_new(struct node *node)
+static struct router *new_router(struct node *node, uint32_t count_max)
 {
 	struct router *router = memory_zeroed(1, sizeof *router);
 
 	router->node = node;
+	router->count_max = count_max;
 	TAILQ_INIT(&router->queue);
 	buffer_init(&router->scratch);
 	uv_timer_init(node->loop, &router->doubt);
 	router->doubt.data = router;
 	uv_timer_init(node->loop, &router->backoff);
 	router->backoff.data = router;
+	return router;
+}
+
+struct router *router_new(struct node *node)
+{
+	struct router *router = new_router(node, UINT32_MAX);
+
+	/* This leaves half of that connection's requests in flight for releases. */
+	router->for_waiting = new_router(node, LIMIT_GROUP_LEASES);
 	return router;
 }
 
@@ -671,6 +685,8 @@ static void on_doubt_closed(uv_handle_t *handle)
 
 void router_free(struct router *router)
 {
+	if (router->for_waiting != NULL)
+		router_free(router->for_waiting);
 	router->stopping = true;
 	if (router->target != NULL)
 		close_target(router->target);
@@ -692,17 +708,46 @@ void router_changed(struct router *router)
 		retire_target(router);
 	uv_timer_stop(&router->backoff);
 	pump(router);
+	if (router->for_waiting != NULL)
+		router_changed(router->for_waiting);
+}
+
+static struct router *router_of(const struct request *request)
+{
+	struct router *router = request->node->router;
+
+	return (request->method->flags & METHOD_WAITS) != 0 ? router->for_waiting : router;
+}
+
+static void on_sent_after(struct peer_call *call, enum peer_result result, struct span error,
+			  struct span value)
+{
+	(void)result, (void)error, (void)value;
+	memory_free(call);
+}
+
+void route_send_after(const struct request *request, const char *method, struct span params)
+{
+	const struct router *router = router_of(request);
+
+	if (router->target == NULL || router->stopping)
+		return;
+	struct peer_call *call = memory_zeroed(1, sizeof *call);
+
+	call->done = on_sent_after;
+	peer_client_call(router->target->client, call, method, params);
 }
 
 static void enqueue(struct request *request, void (*here)(struct request *request))
 {
-	struct router *router = request->node->router;
+	struct router *router = router_of(request);
 	size_t forwarded = request->params.size + LIMIT_FORWARD_BYTES;
 
 	if (router->stopping) {
 		answer_stopping(request);
 		request_release(request);
-	} else if (router->bytes + forwarded > LIMIT_PROPOSE_QUEUE_BYTES) {
+	} else if (router->bytes + forwarded > LIMIT_PROPOSE_QUEUE_BYTES ||
+		   router->count >= router->count_max) {
 		if (!request_answer_if_unsure(request))
 			request_answer_retry(
 				request, STATUS_OVERLOADED, "forward",
@@ -715,7 +760,7 @@ static void enqueue(struct request *request, void (*here)(struct request *reques
 
 void route_to_leader(struct request *request, void (*here)(struct request *request))
 {
-	struct router *router = request->node->router;
+	struct router *router = router_of(request);
 	bool leads = replica_is_leader(request->node->replica);
 
 	router_check(router);
@@ -734,7 +779,7 @@ void route_to_leader(struct request *request, void (*here)(struct request *reque
 
 void route_again(struct request *request, void (*here)(struct request *request))
 {
-	struct router *router = request->node->router;
+	struct router *router = router_of(request);
 
 	router_check(router);
 	if (request->forward) {

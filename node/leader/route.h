@@ -47,6 +47,8 @@ void route_to_leader(struct request *request, void (*here)(struct request *reque
  * reference.
  */
 void route_again(struct request *request, void (*here)(struct request *request));
+/* Sends a call to the node that the request was forwarded to, after the request. Nobody learns whether it arrives. */
+void route_send_after(const struct request *request, const char *method, struct span params);
 /* The request was accepted here but never proposed: answers NO_LEADER. The caller keeps its reference. */
 void route_answer_no_leader(struct request *request);
 

@@ -147,6 +147,8 @@ static void look_at_consumers(struct store *store, struct sample *found)
 	for (uint32_t i = 0; i < page.count && found->count < SAMPLER_CONSUMERS; i++) {
 		struct span stream = name_page_name(&page, i);
 
+		if (span_extends(stream, SYSTEM_GROUP_PREFIX))
+			continue;
 		add_consumer(store, found, system_name(stream, SYSTEM_CHECKPOINT_PREFIX));
 		found->left_out = page.count - i - 1;
 	}

@@ -557,6 +557,8 @@ static void on_turn(uv_idle_t *turn)
 		connection->dirty = false;
 		connection_check(connection);
 		take_held(connection);
+		if (connection->session != NULL && connection->ended)
+			connections->node->session_handlers->input_ended(connection->session);
 		if (connection->session != NULL)
 			session_flush(connection->session);
 		flush_translator(connection);

@@ -50,6 +50,8 @@ struct session_handlers {
 	void (*cut_short)(struct session *session);
 	/* The node wants a login, and this session has none that counts. */
 	bool (*is_stranger)(const struct node *node, const struct session *session);
+	/* The client has closed its sending half. */
+	void (*input_ended)(struct session *session);
 	/* The session ends: its subscriptions end, too, and its requests have nobody to answer. */
 	void (*ended)(struct session *session);
 };

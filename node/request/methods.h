@@ -21,6 +21,8 @@ enum method_flag {
 		256, /* changes who may do what, the cluster, or what is kept: told in the audit */
 	/* Its writes may use the space below disk-free-bytes, as those of every audited method may. */
 	METHOD_USES_RESERVE = 1024,
+	METHOD_WAITS =
+		2048, /* may wait long on the leader, so it is forwarded over its own connection */
 	METHOD_OF_ALL = 128, /* tells of all streams at once: for who may read all of them */
 };
 
@@ -59,7 +61,7 @@ enum common_argument {
 /* Those of `append`, in the order of enum append_argument (node/write/append_decoding.h). */
 #define APPEND_ARGUMENT_NAMES                                                                      \
 	"stream", "expected_version", "first_version", "events", "writes", "checks", "condition",  \
-		"checkpoint", "on_conflict", "on_duplicate", "created"
+		"checkpoint", "on_conflict", "on_duplicate", "created", "ack"
 
 /*
  * X(name on the wire, handler, what it needs, flags, arguments…), in order of how often they are called. A handler
@@ -80,6 +82,11 @@ enum common_argument {
 	X("$follows", method_follows, NEEDS_NODE, METHOD_PRIVATE, "id", "term")                    \
 	X("checkpoint_put", method_checkpoint_put, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer",    \
 	  "position", "epoch", "if_position", "advance")                                           \
+	X("group_fetch", method_group_fetch, NEEDS_CHECKPOINT,                                     \
+	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_WAITS, "group", "lease", "member", "limit",    \
+	  "max_bytes", "wait_ms")                                                                  \
+	X("group_ack", method_group_ack, NEEDS_CHECKPOINT, METHOD_BEGINS, "group", "lease",        \
+	  "positions", "failed", "renew", "release")                                               \
 	X("claim", method_claim, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder", "ttl_ms")  \
 	X("release", method_release, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder")        \
 	X("checkpoint_wait", method_checkpoint_wait, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer",  \
@@ -108,6 +115,17 @@ enum common_argument {
 	  METHOD_READS | METHOD_LISTS, "prefix", "after", "limit", "consistency")                  \
 	X("checkpoint_delete", method_checkpoint_delete, NEEDS_CHECKPOINT,                         \
 	  METHOD_BEGINS | METHOD_USES_RESERVE, "consumer")                                         \
+	X("group_put", method_group_put, NEEDS_CHECKPOINT, METHOD_BEGINS, "group", "query", "key", \
+	  "after", "lease_ms", "max_attempts", "retry_ms", "max_parked", "metadata", "reset",      \
+	  "if_revision")                                                                           \
+	X("group_get", method_group_get, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_UNORDERED,       \
+	  "group", "after", "limit")                                                               \
+	X("group_list", method_group_list, NEEDS_CHECKPOINT,                                       \
+	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_LISTS, "prefix", "after", "limit")             \
+	X("group_unpark", method_group_unpark, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_AUDITED,   \
+	  "group", "positions", "skip")                                                            \
+	X("group_delete", method_group_delete, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_AUDITED,   \
+	  "group")                                                                                 \
 	X("snapshot_put", method_snapshot_put, NEEDS_SNAPSHOT, METHOD_BEGINS, "stream", "version", \
 	  "type", "data")                                                                          \
 	X("snapshot_get", method_snapshot_get, NEEDS_READ, METHOD_READS, "stream", "max_version",  \

@@ -146,11 +146,12 @@ static void count_answer(const struct request *request, enum status_code code)
 /* Returns false if the response must not be sent: the request has been answered, or its session has gone. */
 static bool take_answer(struct request *request, enum status_code code, struct span response)
 {
-	bool (*withhold)(struct request *, bool) = request->withhold;
+	bool (*withhold)(struct request *, bool, struct span) = request->withhold;
 
 	request_check(request);
 	request->withhold = NULL;
-	if (request->answered || (withhold != NULL && withhold(request, code == STATUS_OK)))
+	if (request->answered ||
+	    (withhold != NULL && withhold(request, code == STATUS_OK, response)))
 		return false;
 	if (request->told != NULL)
 		request->told(request, status_name(code), response);
@@ -369,6 +370,32 @@ static void abandon(struct request *request)
 	request->answered = true;
 	tell_owner(request);
 	request_release(request);
+}
+
+void request_end_early(struct request *request, struct span result)
+{
+	request_hold(request);
+	request_answer_result(request, result);
+	tell_owner(request);
+	request_release(request);
+}
+
+void requests_end_input(struct session *session)
+{
+	struct request *request = LIST_FIRST(&session_requests(session)->waiting);
+
+	while (request != NULL) {
+		void (*input_ended)(struct request *) = request->input_ended;
+
+		if (input_ended == NULL) {
+			request = LIST_NEXT(request, in_session);
+			continue;
+		}
+		request->input_ended = NULL;
+		input_ended(request);
+		request =
+			LIST_FIRST(&session_requests(session)->waiting); /* the list has changed */
+	}
 }
 
 void requests_cut_short(struct session *session)

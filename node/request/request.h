@@ -48,6 +48,8 @@ struct request {
 	 */
 	void (*ended)(struct request *request);
 	void *handler; /* of the same method */
+	/* The client has closed its sending half, and the request is not answered yet. May be NULL. */
+	void (*input_ended)(struct request *request);
 	/* The session has gone after the answer, while the method still holds the request. */
 	void (*left)(struct request *request);
 	/* Writes what the client may know of an error, if that is less than all of it. NULL: it may know all. */
@@ -57,8 +59,8 @@ struct request {
 	 * The response is empty in that case, and for pages.
 	 */
 	void (*told)(struct request *request, const char *outcome, struct span response);
-	/* Called before the response is sent. Returns true if it has responded with an error instead. May be NULL. */
-	bool (*withhold)(struct request *request, bool is_result);
+	/* Called before the response is sent; a page is passed as an empty span. Returns true if it has responded with an error instead. May be NULL. */
+	bool (*withhold)(struct request *request, bool is_result, struct span response);
 	const struct write_kind *write_kind; /* private to pending_write.c */
 	enum request_standing standing;
 	/* These belong to node/access. */
@@ -85,6 +87,10 @@ void requests_free_kept(struct node *node); /* memory for further requests */
  * "unknown"}.
  */
 void requests_cut_short(struct session *session);
+/* Calls input_ended() of each request that has one. */
+void requests_end_input(struct session *session);
+/* Responds with a result, and tells the method that works for the request to stop. */
+void request_end_early(struct request *request, struct span result);
 /* The session ends: its requests have nobody to answer any more. */
 void requests_abandon(struct session *session);
 

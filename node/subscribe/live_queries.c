@@ -328,7 +328,7 @@ static bool match_label(void *arg, const struct label *label)
 		struct live_query *live_query = watch->live_query;
 		const struct query *query = &live_query->query;
 
-		if (TAILQ_EMPTY(&live_query->subscribers.live) ||
+		if ((TAILQ_EMPTY(&live_query->subscribers.live) && live_query->owner == NULL) ||
 		    live_query->matched == record->position ||
 		    !query_item_matches(query, query_item(query, watch->item), record))
 			continue;

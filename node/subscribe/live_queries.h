@@ -34,6 +34,7 @@ struct watch;
 struct live_query {
 	struct hash_table_link link; /* by its encoding */
 	struct subscribers subscribers;
+	void *owner; /* for a user other than subscriptions, which gets every match while this is set */
 	struct query query; /* constant; its names point into `encoded` */
 	struct span encoded;
 	uint32_t references;

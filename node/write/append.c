@@ -24,6 +24,7 @@
 #include "base/format/seal.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "node/net/error_answer.h"
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
@@ -44,6 +45,7 @@ struct unseen {
 struct append {
 	struct pending_write write; /* first, so that a write is its append */
 	struct append_form form;
+	struct append_ack *ack; /* NULL: none */
 	bool duplicate;
 	bool refused_by_condition;
 	uint32_t condition_index;
@@ -59,6 +61,7 @@ struct append_service {
 
 /* The steps, in their order. */
 static bool make_item(struct pending_write *write);
+static void on_refused(struct pending_write *write);
 static void on_decided(struct proposal *proposal, const struct outcome *outcome);
 static void on_done(struct proposal *proposal, enum proposal_result result);
 static void add_unseen(struct work *work);
@@ -68,7 +71,11 @@ static void add_unseen(struct work *work);
 /* An older leader would pass over it in silence. */
 static bool is_too_early(struct request *request)
 {
-	return store_level(request->node->store) < LEVEL_HISTORY &&
+	uint32_t level = store_level(request->node->store);
+
+	if (level < LEVEL_GROUPS && !request_arg_needs_level(request, "ack", LEVEL_GROUPS))
+		return true;
+	return level < LEVEL_HISTORY &&
 	       (!request_arg_needs_level(request, "on_duplicate", LEVEL_CLAIMS) ||
 		!request_arg_needs_level(request, "created", LEVEL_CLAIMS) ||
 		!append_history_is_known(request));
@@ -80,6 +87,7 @@ void method_append(struct request *request)
 		.bytes = sizeof(struct append),
 		.unset = sizeof((struct append *)NULL)->unseen,
 		.make = make_item,
+		.refused = on_refused,
 		.decided = on_decided,
 		.done = on_done,
 	};
@@ -114,10 +122,25 @@ static bool make_item(struct pending_write *write)
 	/* Records name their stream and have blanks: mostly less than a quarter more than was sent. */
 	buffer_reserve(item, request->params.size + request->params.size / 4 + 256);
 	if (append_decode(&request->node->appends->decoder, &request->arguments, item,
-			  &append->form, &problem))
-		return true;
+			  &append->form, &problem)) {
+		if (append->form.ack.data == NULL)
+			return true;
+		append->ack = request->node->append_acks->begin(request, append->form.ack, item);
+		return append->ack != NULL;
+	}
 	answer_problem(request, &problem);
 	return false;
+}
+
+static void end_ack(struct append *append, enum append_ack_result result)
+{
+	if (append->ack != NULL)
+		append->write.request->node->append_acks->end(append->ack, result, &append->write);
+}
+
+static void on_refused(struct pending_write *write)
+{
+	end_ack((struct append *)write, APPEND_ACK_REJECTED);
 }
 
 /* ---- the outcome: where it is applied ---- */
@@ -177,11 +200,34 @@ static struct outcome refuse_duplicate(const struct append *append, const struct
 	return refused;
 }
 
+static void write_lease_lost(struct append *append)
+{
+	struct buffer *answer = &append->write.answer;
+
+	append->write.code = STATUS_LEASE_LOST;
+	append->form.with_events = false;
+	error_answer_begin(answer, 2, STATUS_LEASE_LOST,
+			   "the lease no longer holds all the acknowledged events, or the group "
+			   "was reset or deleted; nothing was written");
+	mp_put_str(answer, "group", append->ack->group);
+	mp_put_str(answer, "lease", append->ack->lease);
+}
+
 static void on_decided(struct proposal *proposal, const struct outcome *outcome)
 {
 	struct append *append = (struct append *)proposal;
-	struct outcome refused;
+	struct outcome refused, plain;
 
+	if (append->ack != NULL && outcome->code == STATUS_CHECKPOINT_CONFLICT) {
+		write_lease_lost(append);
+		return;
+	}
+	if (append->ack != NULL) {
+		append->ack->position = outcome->position;
+		plain = *outcome;
+		plain.has_checkpoint = false; /* the receipt is not the client's checkpoint */
+		outcome = &plain;
+	}
 	if (outcome->duplicate && append->form.refuses_duplicate) {
 		refused = refuse_duplicate(append, outcome);
 		outcome = &refused;
@@ -212,6 +258,8 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 	struct node_counters *counters = write->request->node->counters;
 
 	if (result != PROPOSAL_DECIDED) {
+		end_ack(append,
+			result == PROPOSAL_UNKNOWN ? APPEND_ACK_UNKNOWN : APPEND_ACK_REJECTED);
 		write_lost(write, result);
 		return;
 	}
@@ -220,7 +268,12 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 	counters->append_bytes += append->form.bytes;
 	counters->append_duplicates += append->duplicate;
 	counters->append_conflicts += write->code != STATUS_OK;
-	if (write->code != STATUS_OK && append->form.with_events)
+	end_ack(append, write->code != STATUS_OK ? APPEND_ACK_REJECTED
+			: append->duplicate      ? APPEND_ACK_DUPLICATE
+						 : APPEND_ACK_STORED);
+	if (write->answer.size == 0)
+		write_end(write);
+	else if (write->code != STATUS_OK && append->form.with_events)
 		write_on_worker(write, add_unseen);
 	else
 		write_answer(write);

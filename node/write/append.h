@@ -6,6 +6,30 @@
 
 struct append_service;
 struct node;
+struct pending_write;
+struct request;
+
+/* The argument `ack`, with which an append acknowledges events of a consumer group. */
+struct append_ack {
+	struct span group, lease; /* in the request's params */
+	uint64_t position;        /* of the append, once it is stored */
+};
+
+enum append_ack_result {
+	APPEND_ACK_STORED,
+	APPEND_ACK_DUPLICATE,
+	APPEND_ACK_REJECTED,
+	APPEND_ACK_UNKNOWN
+};
+
+/* How an append reaches the consumer groups, which are in a later directory. */
+struct append_acks {
+	/* Adds the receipt to the item. Returns NULL if it has responded with an error. */
+	struct append_ack *(*begin)(struct request *request, struct span raw, struct buffer *item);
+	/* Frees the ack. May take write->answer to send it later, which leaves that buffer empty. */
+	void (*end)(struct append_ack *ack, enum append_ack_result result,
+		    struct pending_write *write);
+};
 
 struct append_service *append_service_new(struct node *node);
 /* No write is in flight any more: the replica has stopped, and the workers are joined. */

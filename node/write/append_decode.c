@@ -411,6 +411,12 @@ static bool decode_all(struct decode *decode)
 	if (given[APPEND_CHECKPOINT].data != NULL &&
 	    !decode_checkpoint(decode, given[APPEND_CHECKPOINT]))
 		return false;
+	decode->form->ack = given[APPEND_ACK];
+	if (given[APPEND_ACK].data != NULL && given[APPEND_CHECKPOINT].data != NULL)
+		return decode_refuse(decode, "ack", "cannot be combined with checkpoint");
+	if (given[APPEND_ACK].data != NULL && decode->form->event_count == 0)
+		return decode_refuse(decode, "ack",
+				     "requires at least one event: use group_ack instead");
 	return decode->streams > 0 || decode->form->has_others || refuse_nothing(decode);
 }
 

@@ -46,7 +46,8 @@ struct append_form {
 	bool refuses_duplicate; /* on_duplicate: "refuse" */
 	bool has_others;        /* conditions, a checkpoint */
 	uint32_t event_count;
-	uint64_t bytes; /* data and metadata of the events */
+	struct span ack; /* the argument, raw; no data: none */
+	uint64_t bytes;  /* data and metadata of the events */
 };
 
 /*

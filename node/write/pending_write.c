@@ -119,7 +119,6 @@ static void refuse_overload(struct request *request, const char *reason, const c
 	request->node->counters->append_overloads++;
 	if (!request_answer_if_unsure(request))
 		request_answer_retry(request, STATUS_OVERLOADED, reason, message);
-	request_release(request);
 }
 
 static void refuse_full_disk(struct request *request)
@@ -133,11 +132,11 @@ static void refuse_full_disk(struct request *request)
 	refuse_overload(request, "disk", message);
 }
 
-static void refuse(struct request *request, enum propose_refusal refusal)
+void write_answer_refusal(struct request *request, enum propose_refusal refusal)
 {
 	switch (refusal) {
 	case PROPOSE_NOT_LEADER:
-		route_again(request, begin_here);
+		route_answer_no_leader(request);
 		break;
 	case PROPOSE_OVERLOADED_QUEUE:
 		refuse_overload(request, "queue", "too many appends are waiting to be proposed");
@@ -154,7 +153,6 @@ static void refuse(struct request *request, enum propose_refusal refusal)
 		if (!request_answer_if_unsure(request))
 			request_answer_error(request, STATUS_SHUTTING_DOWN,
 					     "this node is stopping; the request was not executed");
-		request_release(request);
 		break;
 	}
 }
@@ -177,10 +175,18 @@ void write_propose(struct pending_write *write, bool made)
 	enum propose_refusal refusal =
 		replica_propose(write->request->node->replica, &write->proposal);
 
-	if (refusal == PROPOSE_ACCEPTED)
+	if (refusal == PROPOSE_ACCEPTED) {
 		write->request->maybe_proposed = true;
-	else
-		refuse(free_write(write), refusal);
+		return;
+	}
+	if (kind->refused != NULL)
+		kind->refused(write);
+	if (refusal == PROPOSE_NOT_LEADER) {
+		write_route_again(write);
+	} else {
+		write_answer_refusal(write->request, refusal);
+		write_end(write);
+	}
 }
 
 /* ---- the end ---- */

@@ -31,6 +31,8 @@ struct write_kind {
 	void (*begin)(struct pending_write *write);
 	/* Builds write->item. Returns false if it has responded with an error. */
 	bool (*make)(struct pending_write *write);
+	/* Undoes make() when the replica does not accept the item. May be NULL. */
+	void (*refused)(struct pending_write *write);
 	/* Sets write->code, and writes the answer: a result for OK, else an error. The outcome is gone after it. */
 	void (*decided)(struct proposal *proposal, const struct outcome *outcome);
 	/* Ends in write_answer() or write_lost(), now or later. NULL: at once, whatever the result is. */
@@ -55,6 +57,9 @@ struct pending_write {
 void write_route(struct request *request, const struct write_kind *kind);
 /* Memory is kept for further writes until the node ends. */
 void pending_writes_free_kept(struct node *node);
+
+/* Responds with the error for a refusal. The caller keeps its reference. */
+void write_answer_refusal(struct request *request, enum propose_refusal refusal);
 
 /* Each of these takes the write. */
 

@@ -224,6 +224,9 @@ static int add_checkpoint(struct machine *machine, struct span content, uint8_t 
 	    record.bytes.size != section.record.size ||
 	    !system_is_checkpoint_stream(record.stream) ||
 	    system_checkpoint_parse(&record, &checkpoint->value) != 0 ||
+	    (checkpoint->value.group.size > 0) !=
+		    span_extends(record.stream, SYSTEM_GROUP_PREFIX) ||
+	    (checkpoint->value.group.size > 0 && (later || machine->level < LEVEL_GROUPS)) ||
 	    (later && (machine->level < LEVEL_CLAIMS || machine->writes.size > 0)))
 		return error_set(error, -EBADMSG,
 				 "invalid command: a checkpoint record of %zu bytes is malformed",

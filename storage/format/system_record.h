@@ -6,6 +6,7 @@
  *   $checkpoint-<consumer>   $checkpoint            {position: u64, epoch: u64}, and while the epoch is that of a
  *                                                   claim {…, holder: str, ttl_ms: u64}
  *                            $checkpoint-deleted    {}
+ *   $checkpoint-$group-<name> $checkpoint           {position: u64, epoch: u64, keep: u64, group: bin}
  *   $snapshot-<stream>       $snapshot              {version: u64, type: str, data: bin}
  *                            $snapshot-deleted      {}: all snapshots before it
  *   $user-<name>             $user                  see access_record.h, also for tokens
@@ -14,6 +15,9 @@
  *
  * A checkpoint is superseded when another one follows it in its stream. The store may drop it then (store_gc), which
  * leaves a hole in the positions. Snapshots are kept, since a client can ask for an older one.
+ *
+ * The journal of a consumer group is a checkpoint stream (node/group/journal.h), from feature level 11 on. `position` is the record's
+ * sequence number. Its records are superseded only before the log position `keep` of its last record.
  */
 #ifndef STORAGE_SYSTEM_H
 #define STORAGE_SYSTEM_H
@@ -21,6 +25,7 @@
 #include "storage/format/record.h"
 
 #define SYSTEM_CHECKPOINT_PREFIX "$checkpoint-"
+#define SYSTEM_GROUP_PREFIX      SYSTEM_CHECKPOINT_PREFIX "$group-"
 #define SYSTEM_SNAPSHOT_PREFIX   "$snapshot-"
 #define SYSTEM_USER_PREFIX       "$user-"
 #define SYSTEM_TOKEN_PREFIX      "$token-"
@@ -32,6 +37,8 @@ struct system_checkpoint {
 	uint64_t epoch;     /* 0: without fencing */
 	struct span holder; /* of the claim that the epoch belongs to; empty: there is none */
 	uint64_t ttl_ms;    /* of that claim */
+	struct span group;  /* a record of a group's journal; empty: an ordinary checkpoint */
+	uint64_t keep;
 };
 
 struct system_snapshot {

@@ -23,10 +23,10 @@ int gc_damaged_at(struct gc *gc, uint64_t position)
 			     (unsigned long long)position);
 }
 
-bool gc_is_due(const struct tables_state *state)
+static bool has_enough_superseded(const struct tables_state *state, uint64_t retained)
 {
-	return state->superseded >= GC_SUPERSEDED_MIN &&
-	       state->superseded >= state->checkpoint_streams;
+	return state->superseded >= retained + GC_SUPERSEDED_MIN &&
+	       state->superseded >= retained + state->checkpoint_streams;
 }
 
 /* ---- table time ---- */
@@ -521,7 +521,7 @@ bool store_wants_gc(struct store *store)
 {
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
 	const struct erasure *erasure = erasures_next(&store->contents.erasures);
-	bool due = gc_is_due(&store->durable) ||
+	bool due = has_enough_superseded(&store->durable, atomic_load(&store->gc_retained)) ||
 		   (erasure != NULL && erasure->record <= store->durable.position) ||
 		   awaits_pass(store, &store->durable) || wants_pass(store);
 	pthread_rwlock_unlock(&store->contents.tail.lock);
@@ -612,6 +612,7 @@ static int gc_locked(struct store *store, struct buffer *empty_pages, bool *agai
 		error_prefix(error, "trim");
 		return rc;
 	}
+	atomic_store(&store->gc_retained, pass->retained);
 	if (pass->removed > atomic_exchange(&store->removed, pass->removed))
 		pass->begun_ms = clock_monotonic_ms();
 	rc = end_erasure_pass(store, &state, error);

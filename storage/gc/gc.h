@@ -56,8 +56,6 @@ struct store;
 /* Run one step of the sweep for dead tags (gc_tags.c). The caller holds the store's flush lock. */
 int store_sweep_tags(struct store *store, struct error *error);
 
-/* True: enough superseded records have gathered for the streams that a collection must look at. */
-bool gc_is_due(const struct tables_state *state);
 /*
  * Do one step. `state` comes as the durable state and goes as the one that was stored. *again:
  * there is more to drop. The map grows when it must. -EIO, -ENOSPC, -EBADMSG: the tables are as

@@ -31,7 +31,37 @@ static struct gc_candidate *add_candidate(struct gc *gc, uint32_t stream, uint64
 
 /* ---- superseded checkpoints ---- */
 
-/* Gather the oldest records of a stream, never its last. Each stream gets a share of the candidates. */
+/* Lowers *superseded to the number of records of a group's journal that come before the last record's `keep`. */
+static int limit_to_keep(struct gc *gc, struct list_reader *list, uint64_t *superseded)
+{
+	const struct stream_facts *facts = &list->row.facts;
+	struct system_checkpoint last = {0};
+	struct record record;
+	struct span bytes;
+	uint64_t position, hash, low = 0, high = *superseded;
+	int rc = list_reader_get(list, facts->version, &position, gc->error);
+
+	if (rc == 0)
+		rc = block_reader_get(&gc->blocks, position, &bytes, &hash, gc->error);
+	if (rc == -ENOENT || rc == -ENODATA ||
+	    (rc == 0 &&
+	     (record_parse(bytes, &record) != 0 || system_checkpoint_parse(&record, &last) != 0)))
+		return gc_damaged_at(gc, position);
+	while (rc == 0 && low < high) {
+		uint64_t middle = low + (high - low) / 2;
+
+		rc = list_reader_get(list, facts->first_version + middle, &position, gc->error);
+		if (position < last.keep)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	gc->retained += *superseded - low;
+	*superseded = low;
+	return rc;
+}
+
+/* Gathers the oldest records of a checkpoint stream, but never its last. Each stream gets a share of the candidates. */
 static int gather_stream(struct gc *gc, struct span name)
 {
 	uint64_t share = GC_CANDIDATES / (gc->state->checkpoint_streams + 1);
@@ -45,6 +75,9 @@ static int gather_stream(struct gc *gc, struct span name)
 				     : rc;
 	const struct stream_facts *facts = &list.row.facts;
 	uint64_t superseded = facts->version - facts->first_version;
+
+	if (span_extends(name, SYSTEM_GROUP_PREFIX))
+		rc = limit_to_keep(gc, &list, &superseded);
 	uint64_t count = superseded;
 	uint32_t number = (uint32_t)(gc->streams.size / sizeof stream);
 
@@ -95,6 +128,7 @@ static int gather_superseded(struct gc *gc)
 		if (rc == 0)
 			rc = kv_scan_next(&scan);
 	}
+	gc->pass->retained = gc->retained;
 	return kv_scan_close(&scan, rc);
 }
 

@@ -58,6 +58,7 @@ struct gc {
 	uint32_t random_ids;              /* of the candidates */
 	uint64_t block;                   /* first position of the block of the last one */
 	size_t staying;                   /* bytes in their blocks that are to be written again */
+	uint64_t retained;                /* see gc_pass */
 	bool more;                        /* the tables have more candidates than these */
 	bool hurries;                     /* something waits for this step */
 

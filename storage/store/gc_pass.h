@@ -25,6 +25,8 @@ struct gc_pass {
 	bool tags_swept;            /* since the store was opened */
 	int64_t begun_ms;           /* or when it last removed something; 0: none is under way */
 	uint64_t removed; /* hidden records, by all passes: they went, or lost what they said */
+	uint64_t
+		retained; /* records of groups' journals that count as superseded, but had to stay in the last step */
 	int64_t due; /* nothing of what is left can be removed before the store is behind this time */
 	int64_t oldest; /* when the first record was created that stays with what it says; 0: there is none */
 };

@@ -1,0 +1,196 @@
+/*
+ * Consumer groups on the leader (docs/internals/consumer-groups.md). This header is private to node/group/. Loop thread.
+ *
+ *   UNLOADED ── wanted, and no proposal in flight ──► LOADING ── the journal is read ──► LOADED
+ *       ▲                                                │                                  │
+ *       └──────────── leadership was lost, or a record of the journal failed ───────────────┘
+ *
+ * A method changes a loaded group's table at once and calls group_wake(). At the end of that iteration of the loop, the group
+ * takes one step: it expires leases, deals events, proposes one journal record with all changes, and starts a read if it has room.
+ * A response that depends on a change waits until the record with that change has been applied.
+ *
+ * Each record requires the previous one's sequence number, so after a lost record all later ones fail. The leader then discards
+ * the table and loads it again. If the replica is overloaded, the changes stay in the table until a later step.
+ */
+#ifndef NODE_GROUP_GROUP_H
+#define NODE_GROUP_GROUP_H
+
+#include "node/core/core.h"
+#include "node/group/groups.h"
+#include "node/group/lease.h"
+#include "node/request/request.h"
+#include "node/subscribe/live_queries.h"
+#include "storage/format/system_record.h"
+
+#include <uv.h>
+
+enum group_state { GROUP_UNLOADED, GROUP_LOADING, GROUP_LOADED };
+
+/* A request that waits for a load, or for the list of groups. */
+struct group_waiter {
+	STAILQ_ENTRY(group_waiter) in_queue;
+	struct request *request;
+	void (*here)(struct request *request);
+};
+STAILQ_HEAD(group_waiters, group_waiter);
+
+/* Something that waits until a journal record has been applied. */
+struct group_commit {
+	STAILQ_ENTRY(group_commit) in_queue;
+	uint64_t sequence;
+	/* Called once. If `is_applied` is false, the outcome is unknown. */
+	void (*done)(struct group *group, struct group_commit *commit, bool is_applied);
+};
+
+struct group_journal {
+	uint64_t sequence, applied_sequence; /* of the last snapshot or delta */
+	uint64_t epoch, keep;
+	uint64_t position;       /* of the last record that the loop knows to be applied */
+	uint64_t saved_cursor;   /* in the last record */
+	uint64_t records, bytes; /* since the last snapshot */
+	uint64_t snapshot_bytes;
+	bool needs_snapshot;
+};
+
+struct group {
+	struct hash_table_link link; /* by name */
+	TAILQ_ENTRY(group) in_service;
+	TAILQ_ENTRY(group) in_awake;
+	struct groups *groups;
+	enum group_state state;
+	uint64_t generation;       /* changes whenever `table` is replaced or discarded */
+	struct group_table *table; /* NULL: the group is not loaded, or does not exist */
+	struct group_journal journal;
+	uint32_t proposals; /* in flight, including appends with a receipt */
+	bool is_reading;    /* a worker loads or scans for this group */
+	bool is_awake;
+	bool is_at_head; /* new events are added as they are applied */
+	struct group_watch *watch;
+	LIST_ENTRY(group) in_watch;
+	struct deadline due;
+	uint64_t counted_bytes; /* its share of groups->bytes */
+	struct group_waiters waiters;
+	STAILQ_HEAD(, group_commit) commits;
+	struct group_demands demands;
+	struct hash_table fetches; /* the demands, by lease name */
+	uint32_t overdue_fetches;  /* those that wait only for the scan */
+	struct group_counters counters;
+	struct span name;     /* a suffix of `stream` */
+	struct span consumer; /* the same */
+	struct span stream;   /* of the journal; in this allocation */
+};
+
+/* The groups that have the same query. */
+struct group_watch {
+	struct live_query *query; /* NULL: all events */
+	LIST_HEAD(, group) groups;
+};
+
+struct groups {
+	struct node *node;
+	struct group_limits limits;
+	uint64_t
+		term; /* in which this node leads and has applied all earlier entries; 0: it does not */
+	bool is_listed, is_listing;
+	struct group_waiters waiters; /* for the list */
+	struct hash_table by_name;
+	TAILQ_HEAD(, group) all, awake;
+	uint32_t loads; /* running */
+	uint64_t bytes; /* of all tables */
+	struct live_queries queries;
+	struct group_watch all_events;
+	uint32_t watching; /* groups */
+	uint64_t head;     /* the groups at the head have seen the log up to here */
+	uv_idle_t step;
+	uv_timer_t tick;
+};
+
+/* ---- groups.c: the registry ---- */
+
+/* Reads the argument `group`. Returns false if it has responded with an error. */
+bool groups_get_name(struct request *request, struct span *name);
+/* Returns whether this node is the leader, has applied all earlier entries, and knows which groups exist. */
+bool groups_are_listed(struct groups *groups);
+/* Calls here() again once that is so, or routes the request again. Takes the reference. */
+void groups_await_list(struct request *request, void (*here)(struct request *request));
+struct group *groups_find(const struct groups *groups, struct span name);
+struct group *groups_add(struct groups *groups, struct span name);
+/*
+ * Returns the group if it is loaded and exists. Otherwise returns NULL and takes the reference: it responds with NOT_FOUND, or
+ * calls here() again after the load.
+ */
+struct group *groups_open(struct request *request, struct span name,
+			  void (*here)(struct request *request));
+void group_wake(struct group *group);
+/* Replaces the table, or frees it if `table` is NULL. Whatever is in flight for the old table is ignored. */
+void group_set_table(struct group *group, struct group_table *table);
+/* Discards the group's state, which is then loaded again. */
+void group_unload(struct group *group);
+
+/* ---- load.c ---- */
+
+/* Adds the groups that exist, and then calls groups_listed(). */
+void groups_list(struct groups *groups);
+void groups_listed(struct groups *groups);
+/* Starts the load unless it is running, or proposals are still in flight. */
+void group_load(struct group *group);
+/* Calls here() again after the load. Takes the reference. */
+void group_await_load(struct group *group, struct request *request,
+		      void (*here)(struct request *request));
+/* Calls here() for each waiting request, or routes it again if this node no longer leads. */
+void group_waiters_resume(struct group_waiters *waiters);
+void group_waiters_add(struct group_waiters *waiters, struct request *request,
+		       void (*here)(struct request *request));
+
+/* ---- save.c ---- */
+
+/* Returns true if the replica accepts no record now, in which case it has responded. Call it before changing the table. */
+bool group_refuses_change(struct request *request, bool uses_reserve);
+/* Proposes the group's unsaved changes. Returns false if the replica does not accept them now. */
+bool group_save(struct group *group);
+/* Calls commit->done() when all changes so far have been applied, which may be at once. */
+void group_await_commit(struct group *group, struct group_commit *commit);
+/* Ends all waits with an unknown outcome. */
+void group_fail_commits(struct group *group);
+/*
+ * Responds when all changes so far have been applied. Takes the reference and the contents of `result`. With `adds_position`,
+ * the result is a map whose last pair, `log_position`, is added then.
+ */
+void group_respond(struct group *group, struct request *request, struct buffer *result,
+		   bool adds_position);
+/* Adds a record of the group's journal to a command item. */
+void group_add_record(struct buffer *item, struct span consumer,
+		      const struct system_checkpoint *record, uint64_t if_sequence);
+
+/* ---- scan.c ---- */
+
+/* Starts a scan or a refill if the table has room and no read is running. */
+void group_scan(struct group *group);
+/* Returns whether the table has all events that fit. */
+bool group_is_scanned(const struct group *group);
+/* Bookmarks a stream if the table is full and more events are waiting. Returns whether it did. */
+bool group_make_room(struct group *group);
+/* Adds newly applied events to the groups that are at the head. */
+void groups_follow_log(struct groups *groups, uint64_t head);
+/* Brings the cursor of a group at the head up to date. */
+void group_update_cursor(struct group *group);
+void group_leave_head(struct group *group);
+
+/* ---- fetch.c ---- */
+
+/* Deals events to the waiting fetches, and ends those that need not wait. */
+void group_serve_fetches(struct group *group, int64_t now_ms);
+/* Ends the waiting fetch with this lease name, if there is one. */
+void group_end_fetch(struct group *group, struct span lease_name);
+/* Starts all waiting fetches again, because the group was deleted or unloaded. */
+void group_restart_fetches(struct group *group);
+
+/* ---- ack.c ---- */
+
+/* Reads `lease`, the name of a lease. Returns false if it has responded with an error. */
+bool group_get_lease_name(struct request *request, struct span *name);
+/* Reads an array of positions into `into`, ascending and without duplicates. Returns false if it has responded with an error. */
+bool group_read_positions(struct request *request, const char *argument, struct span raw,
+			  uint32_t count_max, struct buffer *into);
+
+#endif

@@ -1,0 +1,38 @@
+/* Consumer groups, as the rest of the node sees them. Their methods are declared in node/request/methods.h. Loop thread. */
+#ifndef NODE_GROUP_GROUPS_H
+#define NODE_GROUP_GROUPS_H
+
+#include "node/write/append.h"
+
+struct group;
+struct groups;
+struct node;
+
+/* Counted by the leader since it loaded the group. */
+struct group_counters {
+	uint64_t delivered, acked, failed, expired;
+};
+
+struct group_metrics {
+	struct span name;
+	int64_t lag_ms;
+	uint32_t waiting, leased, parked;
+	bool is_halted;
+	struct group_counters counters;
+};
+
+struct groups *groups_new(struct node *node);
+/* The replica must have stopped, and the workers' results must have been delivered. The libuv handles close later. */
+void groups_free(struct groups *groups);
+/* Call when this node's role, term or feature level may have changed, and when it begins to stop. */
+void groups_role_changed(struct groups *groups);
+/* Call when records up to `last` have been applied, if node->awaited_by.groups is set. */
+void groups_applied(struct groups *groups, uint64_t last);
+/* Calls visit() for each loaded group. Only the leader has any. */
+void groups_visit(struct groups *groups,
+		  void (*visit)(void *arg, const struct group_metrics *metrics), void *arg);
+
+/* For node->append_acks. */
+extern const struct append_acks groups_append_acks;
+
+#endif

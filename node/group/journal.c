@@ -1,0 +1,391 @@
+#include "node/group/journal.h"
+
+#include "base/memory.h"
+#include "node/group/lease.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+enum kind { KIND_SNAPSHOT, KIND_DELTA, KIND_RECEIPT, KIND_DELETED, KINDS };
+enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK };
+
+/* ---- writing ---- */
+
+struct writer {
+	struct buffer *into;
+	uint64_t position; /* the previous one */
+};
+
+static void write_position(struct writer *writer, uint64_t position)
+{
+	mp_write_i64(writer->into, (int64_t)(position - writer->position));
+	writer->position = position;
+}
+
+static void write_lease(struct buffer *into, struct group_lease *lease)
+{
+	mp_write_u64(into, OP_LEASE);
+	mp_write_u64(into, lease->number);
+	mp_write_bin(into, lease->name);
+	mp_write_bin(into, lease->member);
+	lease->is_new = false;
+}
+
+static void write_entry(struct writer *writer, const struct group_entry *entry)
+{
+	const struct group_key *key = entry->key;
+	struct buffer *into = writer->into;
+
+	if (entry->is_leased && key->lease->is_new)
+		write_lease(into, key->lease);
+	mp_write_u64(into, OP_ENTRY);
+	write_position(writer, entry->position);
+	mp_write_u64(into, entry->is_leased ? key->lease->number : 0);
+	if (entry != key->first || key->failures == 0)
+		return;
+	mp_write_u64(into, OP_FAILURE);
+	mp_write_u64(into, key->failures);
+	mp_write_bool(into, key->is_parked);
+	mp_write_bin(into, span_of_string(key->reason != NULL ? key->reason : ""));
+}
+
+static void write_bookmark(struct buffer *into, struct span stream, uint64_t position)
+{
+	mp_write_u64(into, OP_BOOKMARK);
+	mp_write_bin(into, stream);
+	mp_write_u64(into, position);
+}
+
+void group_journal_write_snapshot(struct group_table *table, struct buffer *into)
+{
+	struct writer writer = {.into = into};
+	struct group_lease *lease;
+	const struct group_key *key;
+
+	mp_write_u64(into, table != NULL ? KIND_SNAPSHOT : KIND_DELETED);
+	if (table == NULL)
+		return;
+	group_definition_store(table->definition, into);
+	mp_write_u64(into, table->cursor);
+	TAILQ_FOREACH (lease, &table->leases, in_table)
+		write_lease(into, lease);
+	TAILQ_FOREACH (key, &table->keys, in_table) {
+		for (const struct group_entry *entry = key->first; entry != NULL;
+		     entry = entry->next)
+			write_entry(&writer, entry);
+		if (key->bookmark != 0)
+			write_bookmark(into, group_key_name(key), key->bookmark);
+	}
+	group_table_forget_changes(table);
+}
+
+void group_journal_write_delta(struct group_table *table, struct buffer *into)
+{
+	const uint64_t *positions = (const void *)table->changed_positions.data;
+	const struct map *bookmarks = &table->changed_bookmarks;
+	struct writer writer = {.into = into};
+
+	mp_write_u64(into, KIND_DELTA);
+	mp_write_u64(into, table->cursor);
+	for (size_t i = 0; i < table->changed_positions.size / sizeof *positions; i++) {
+		const struct group_entry *entry = group_table_find(table, positions[i]);
+
+		if (entry != NULL) {
+			write_entry(&writer, entry);
+		} else {
+			mp_write_u64(into, OP_REMOVAL);
+			write_position(&writer, positions[i]);
+		}
+	}
+	for (uint32_t i = 0; i < bookmarks->count; i++)
+		write_bookmark(into, map_key(bookmarks, &bookmarks->entries[i]),
+			       bookmarks->entries[i].value);
+	group_table_forget_changes(table);
+}
+
+void group_journal_write_receipt(const uint64_t *positions, uint32_t count, struct buffer *into)
+{
+	struct writer writer = {.into = into};
+
+	mp_write_u64(into, KIND_RECEIPT);
+	for (uint32_t i = 0; i < count; i++)
+		write_position(&writer, positions[i]);
+}
+
+/* ---- replaying records ---- */
+
+/* Returns KINDS if the record is malformed. */
+static enum kind read_kind(struct mp_reader *reader)
+{
+	uint64_t kind;
+
+	return mp_read_u64(reader, &kind) && kind < KINDS ? (enum kind)kind : KINDS;
+}
+
+static enum kind kind_of(struct span record)
+{
+	struct mp_reader reader = mp_reader_of(record);
+
+	return read_kind(&reader);
+}
+
+bool group_journal_is_deleted(struct span record)
+{
+	return kind_of(record) == KIND_DELETED;
+}
+
+bool group_journal_is_snapshot(struct span record)
+{
+	return kind_of(record) == KIND_SNAPSHOT || kind_of(record) == KIND_DELETED;
+}
+
+struct saved_entry {
+	uint64_t position, lease, failures;
+	struct span reason;
+	bool is_parked, is_removed;
+};
+
+struct saved_lease {
+	struct span name, member;
+	struct group_lease *restored;
+};
+
+/* The state that the records describe. Its spans point into the records. */
+struct replay {
+	struct group_definition *definition;
+	uint64_t cursor;
+	struct buffer entries, leases;         /* struct saved_entry, struct saved_lease */
+	struct map entry_places, lease_places; /* position or number → offset in the buffer */
+	struct map bookmarks;
+	uint64_t position; /* the previous one in the record */
+};
+
+/* Returns the element with this number, and adds a zeroed one if there is none. Valid until the next call. */
+static void *element_of(struct buffer *elements, struct map *places, uint64_t number, size_t bytes)
+{
+	uint64_t offset = *map_put(places, span_of(&number, sizeof number), elements->size);
+
+	if (offset == elements->size) {
+		memset(buffer_reserve(elements, bytes), 0, bytes);
+		elements->size += bytes;
+	}
+	return elements->data + offset;
+}
+
+static struct saved_entry *saved_entry_of(struct replay *replay)
+{
+	return element_of(&replay->entries, &replay->entry_places, replay->position,
+			  sizeof(struct saved_entry));
+}
+
+static struct saved_lease *saved_lease_of(struct replay *replay, uint64_t number)
+{
+	return element_of(&replay->leases, &replay->lease_places, number,
+			  sizeof(struct saved_lease));
+}
+
+/* Reads a position, and returns its entry in a reset state. Returns NULL if the record is malformed. */
+static struct saved_entry *read_position(struct replay *replay, struct mp_reader *reader,
+					 bool is_removed)
+{
+	int64_t difference;
+
+	if (!mp_read_i64(reader, &difference))
+		return NULL;
+	replay->position += (uint64_t)difference;
+	struct saved_entry *entry = saved_entry_of(replay);
+
+	*entry = (struct saved_entry){.position = replay->position, .is_removed = is_removed};
+	return entry;
+}
+
+static bool replay_operation(struct replay *replay, struct mp_reader *reader)
+{
+	struct saved_entry *entry;
+	struct saved_lease *lease;
+	struct span stream;
+	uint64_t operation = 0, number;
+
+	if (!mp_read_u64(reader, &operation))
+		return false;
+	switch (operation) {
+	case OP_ENTRY:
+		entry = read_position(replay, reader, false);
+		return entry != NULL && mp_read_u64(reader, &entry->lease);
+	case OP_FAILURE:
+		entry = saved_entry_of(replay);
+		return mp_read_u64(reader, &entry->failures) && entry->failures <= UINT32_MAX / 2 &&
+		       mp_read_bool(reader, &entry->is_parked) &&
+		       mp_read_bin(reader, &entry->reason);
+	case OP_REMOVAL:
+		return read_position(replay, reader, true) != NULL;
+	case OP_LEASE:
+		lease = mp_read_u64(reader, &number) ? saved_lease_of(replay, number) : NULL;
+		return lease != NULL && mp_read_bin(reader, &lease->name) &&
+		       mp_read_bin(reader, &lease->member);
+	case OP_BOOKMARK:
+		return mp_read_bin(reader, &stream) && stream.size > 0 &&
+		       stream.size <= LIMIT_STREAM_NAME_BYTES &&
+		       mp_read_u64(reader, map_put(&replay->bookmarks, stream, 0));
+	default:
+		return false;
+	}
+}
+
+static bool replay_record(struct replay *replay, struct span record)
+{
+	struct mp_reader reader = mp_reader_of(record);
+	enum kind kind = read_kind(&reader);
+	bool valid = kind != KINDS;
+
+	replay->position = 0;
+	if (kind == KIND_SNAPSHOT) {
+		replay->definition = group_definition_read(&reader);
+		valid = replay->definition != NULL;
+	}
+	if (kind != KIND_RECEIPT)
+		valid = valid && mp_read_u64(&reader, &replay->cursor);
+	while (valid && reader.at != reader.end)
+		valid = kind == KIND_RECEIPT ? read_position(replay, &reader, true) != NULL
+					     : replay_operation(replay, &reader);
+	return valid;
+}
+
+static bool replay_records(struct replay *replay, const struct group_journal_load *load,
+			   size_t snapshot)
+{
+	const struct group_journal_record *records = load->records;
+	bool valid = true;
+
+	for (size_t i = snapshot; valid && i < load->count; i++)
+		if (kind_of(records[i].bytes) != KIND_RECEIPT)
+			valid = replay_record(replay, records[i].bytes);
+	for (size_t i = 0; valid && i < load->count; i++)
+		if (kind_of(records[i].bytes) == KIND_RECEIPT &&
+		    records[i].epoch == records[snapshot].epoch)
+			valid = replay_record(replay, records[i].bytes);
+	return valid;
+}
+
+/* ---- building the table ---- */
+
+static int malformed(struct error *error)
+{
+	return error_set(error, -EBADMSG, "the consumer group's journal is malformed");
+}
+
+static int compare_entries(const void *left, const void *right)
+{
+	const struct saved_entry *a = left, *b = right;
+
+	return (a->position > b->position) - (a->position < b->position);
+}
+
+/* Returns false if the saved state contradicts the earlier entries of the key. */
+static bool restore_state(struct replay *replay, struct group_table *table,
+			  struct group_entry *entry, const struct saved_entry *saved,
+			  int64_t now_ms)
+{
+	struct saved_lease *lease = saved->lease != 0 ? saved_lease_of(replay, saved->lease) : NULL;
+	struct group_key *key = entry->key;
+	bool is_first = entry == key->first;
+
+	if (lease != NULL && (lease->name.size == 0 || saved->is_parked))
+		return false;
+	if (!is_first &&
+	    (saved->failures > 0 || saved->is_parked ||
+	     (lease != NULL && (key->leased + 1 != key->count || key->lease != lease->restored))))
+		return false;
+	group_key_unqueue(table, key);
+	if (is_first)
+		group_key_set_failure(table, key, (uint32_t)saved->failures, saved->is_parked,
+				      saved->reason);
+	if (lease != NULL && lease->restored == NULL)
+		lease->restored =
+			group_lease_new(table, lease->name, lease->member, saved->lease, now_ms);
+	if (lease != NULL)
+		group_lease_add(table, lease->restored, entry);
+	group_key_requeue(table, key);
+	return true;
+}
+
+static int restore_entries(struct replay *replay, const struct group_journal_load *load,
+			   struct group_table *table, struct error *error)
+{
+	struct saved_entry *saved = (void *)replay->entries.data;
+	size_t count = replay->entries.size / sizeof *saved;
+	struct record record;
+
+	if (count > 1)
+		qsort(saved, count, sizeof *saved, compare_entries);
+	for (size_t i = 0; i < count; i++) {
+		/* A removed event keeps its entry and lease, without a key, until a fetch drops it. */
+		struct group_event event = {.position = saved[i].position};
+
+		if (saved[i].is_removed)
+			continue;
+		if (event.position == 0 || event.position > table->cursor)
+			return malformed(error);
+		int rc = load->find_event(load->arg, event.position, &record, error);
+
+		if (rc == 0)
+			event = group_event_of(table, &record);
+		else if (rc != -ENOENT)
+			return rc;
+		if (!restore_state(replay, table, group_table_add(table, &event), &saved[i],
+				   load->now_ms))
+			return malformed(error);
+	}
+	return 0;
+}
+
+static int build_table(struct replay *replay, const struct group_journal_load *load,
+		       struct group_table *table, struct error *error)
+{
+	int rc = restore_entries(replay, load, table, error);
+
+	for (uint32_t i = 0; rc == 0 && i < replay->bookmarks.count; i++) {
+		const struct map_entry *bookmark = &replay->bookmarks.entries[i];
+
+		if (bookmark->value != 0)
+			group_table_set_bookmark(table, map_key(&replay->bookmarks, bookmark),
+						 bookmark->value);
+	}
+	group_table_forget_changes(table);
+	return rc;
+}
+
+int group_journal_load(const struct group_journal_load *load, struct group_table **table,
+		       struct error *error)
+{
+	struct replay replay = {0};
+	size_t after_snapshot = load->count;
+	int rc = 0;
+
+	*table = NULL;
+	while (after_snapshot > 0 &&
+	       !group_journal_is_snapshot(load->records[after_snapshot - 1].bytes))
+		after_snapshot--;
+	if (after_snapshot == 0)
+		return load->count == 0 ? 0 : malformed(error);
+	if (group_journal_is_deleted(load->records[after_snapshot - 1].bytes))
+		return 0;
+	if (replay_records(&replay, load, after_snapshot - 1)) {
+		*table = group_table_new(group_definition_hold(replay.definition), load->limits,
+					 replay.cursor);
+		rc = build_table(&replay, load, *table, error);
+	} else {
+		rc = malformed(error);
+	}
+	if (rc != 0) {
+		group_table_free(*table);
+		*table = NULL;
+	}
+	group_definition_release(replay.definition);
+	buffer_close(&replay.entries);
+	buffer_close(&replay.leases);
+	map_close(&replay.entry_places);
+	map_close(&replay.lease_places);
+	map_close(&replay.bookmarks);
+	return rc;
+}

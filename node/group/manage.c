@@ -1,0 +1,500 @@
+/* The methods that create, change, delete and inspect consumer groups. */
+#include "node/group/group.h"
+
+#include "base/clock.h"
+#include "base/format/feature_level.h"
+#include "base/memory.h"
+#include "base/mp_tree.h"
+#include "base/text.h"
+#include "node/access/access.h"
+#include "node/leader/route.h"
+#include "node/net/error_answer.h"
+#include "node/request/methods.h"
+#include "node/request/needs_level.h"
+#include "node/request/query_decode.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define PAGE_DEFAULT 100u
+#define PAGE_MAX     1000u
+/* A page of group_list ends once it is this large. */
+#define LIST_BYTES (256 * KIB)
+
+static void route_group_method(struct request *request, void (*here)(struct request *request))
+{
+	if (request_method_needs_level(request, LEVEL_GROUPS))
+		route_to_leader(request, here);
+	else
+		request_release(request);
+}
+
+/* Returns the group of the request. Returns NULL if it has taken the reference instead; `is_valid` covers the other arguments. */
+static struct group *open_group(struct request *request, bool is_valid,
+				void (*here)(struct request *request))
+{
+	struct span name;
+
+	if (is_valid && groups_get_name(request, &name))
+		return groups_open(request, name, here);
+	request_release(request);
+	return NULL;
+}
+
+/* ---- group_put ---- */
+
+struct put {
+	struct group_settings settings;
+	struct buffer query; /* encoded, if it was given */
+	uint64_t after;
+	bool resets;
+};
+
+static bool get_query(struct request *request, struct put *put)
+{
+	struct query query;
+	bool is_given = false;
+
+	query_init(&query);
+	bool valid = query_from_request(request, &query, &is_given);
+
+	if (valid && is_given) {
+		query_encode(&query, &put->query);
+		put->settings.query = buffer_span(&put->query);
+	}
+	query_close(&query);
+	return valid &&
+	       request_arg_check(request, "query",
+				 put->settings.query.size == 0 ? "is required to create a group"
+				 : put->settings.query.size > LIMIT_GROUP_QUERY_BYTES
+					 ? "must not be larger than 64 KiB"
+					 : NULL);
+}
+
+static bool get_key(struct request *request, struct group_settings *settings)
+{
+	struct span raw;
+
+	if (!arguments_find(&request->arguments, "key", &raw))
+		return true;
+	MP_UNPACK(key, raw);
+
+	settings->key_prefix = span_of(NULL, 0);
+	settings->key_kind = mp_equals(key, "stream") ? GROUP_KEY_STREAM
+			     : mp_equals(key, "none") ? GROUP_KEY_NONE
+						      : GROUP_KEY_TAG;
+	if (settings->key_kind != GROUP_KEY_TAG ||
+	    (mp_pairs(key) == 1 && mp_bytes(mp_get(key, "tag"), &settings->key_prefix) &&
+	     settings->key_prefix.size > 0 && settings->key_prefix.size <= LIMIT_TAG_BYTES &&
+	     text_is_utf8(settings->key_prefix)))
+		return true;
+	return request_arg_check(
+		request, "key",
+		"must be \"stream\", \"none\" or {\"tag\": PREFIX}, with a prefix of "
+		"1 to 255 bytes");
+}
+
+static bool get_metadata(struct request *request, struct span *metadata)
+{
+	struct span raw;
+
+	if (!arguments_find(&request->arguments, "metadata", &raw))
+		return true;
+	MP_UNPACK(value, raw);
+
+	return (mp_bytes(value, metadata) && metadata->size <= LIMIT_GROUP_METADATA_BYTES) ||
+	       request_arg_check(request, "metadata", "must be bin or str of at most 4 KiB");
+}
+
+static bool get_after(struct request *request, uint64_t *after)
+{
+	uint64_t head = store_head(request->node->store);
+	struct span raw;
+
+	if (!arguments_find(&request->arguments, "after", &raw))
+		return true;
+	MP_UNPACK(value, raw);
+
+	*after = head;
+	if (!mp_equals(value, "end") && !mp_whole(value, after))
+		return request_arg_check(request, "after", "must be a position or \"end\"");
+	if (*after > head)
+		request_answer_invalid(request, "after",
+				       "after is %" PRIu64 ", but the log ends at position %" PRIu64
+				       ": was the store restored or recreated?",
+				       *after, head);
+	return *after <= head;
+}
+
+/* Starts from the settings in `put`, so that omitted arguments keep their values. */
+static bool get_put(struct request *request, struct put *put)
+{
+	struct group_options *options = &put->settings.options;
+
+#define X(name, minimum, maximum, fallback)                                                        \
+	if (!request_arg_u64(request, #name, minimum, maximum, &options->name))                    \
+		return false;
+	GROUP_OPTIONS(X)
+#undef X
+	return get_query(request, put) && get_key(request, &put->settings) &&
+	       get_metadata(request, &put->settings.metadata) && get_after(request, &put->after) &&
+	       request_arg_bool(request, "reset", &put->resets);
+}
+
+static bool check_revision(struct request *request, const struct group *group, uint64_t revision)
+{
+	uint64_t expected = revision;
+	struct buffer error = {0};
+	char message[128];
+
+	if (!request_arg_u64(request, "if_revision", 0, UINT64_MAX, &expected))
+		return false;
+	if (expected == revision)
+		return true;
+	snprintf(message, sizeof message,
+		 "the consumer group is at revision %" PRIu64 ", but revision %" PRIu64
+		 " was expected",
+		 revision, expected);
+	error_answer_begin(&error, 3, STATUS_WRONG_EXPECTED_VERSION, message);
+	mp_put_str(&error, "group", group->name);
+	mp_put_u64(&error, "expected", expected);
+	mp_put_u64(&error, "actual", revision);
+	request_answer_error_map(request, buffer_span(&error));
+	buffer_close(&error);
+	return false;
+}
+
+/* Starts a new epoch, in which receipts from earlier ones no longer count. */
+static void replace_table(struct group *group, struct group_table *table)
+{
+	group->journal.epoch++;
+	group->journal.needs_snapshot = true;
+	group_set_table(group, table);
+}
+
+/* Returns false if it has responded with an error. */
+static bool apply_put(struct request *request, struct group *group, struct put *put)
+{
+	const struct group_definition *old = group->table != NULL ? group->table->definition : NULL;
+	uint64_t revision = old != NULL ? old->revision : 0;
+
+	put->settings = old != NULL ? old->settings : group_settings_default();
+	if (!check_revision(request, group, revision) || !get_put(request, put))
+		return false;
+	bool keeps_progress = old != NULL && !put->resets;
+
+	if (keeps_progress && group_settings_are_equal(&old->settings, &put->settings))
+		return true;
+	if (keeps_progress && !group_settings_select_alike(&old->settings, &put->settings))
+		return request_arg_check(
+			request,
+			span_equal(old->settings.query, put->settings.query) ? "key" : "query",
+			"differs from the group's: pass reset, which discards its progress");
+	if (group_refuses_change(request, false))
+		return false;
+	struct group_definition *definition = group_definition_new(&put->settings, revision + 1);
+
+	ASSERT(definition != NULL);
+	request->maybe_proposed = true;
+	group->journal.needs_snapshot = true;
+	if (keeps_progress)
+		group_table_redefine(group->table, definition, clock_monotonic_ms());
+	else
+		replace_table(group,
+			      group_table_new(definition, &group->groups->limits, put->after));
+	group_wake(group);
+	return true;
+}
+
+static void put_here(struct request *request)
+{
+	struct groups *groups = request->node->groups;
+	struct buffer result = {0};
+	struct put put = {0};
+	struct span name;
+
+	if (!groups_get_name(request, &name)) {
+		request_release(request);
+		return;
+	}
+	if (!groups_are_listed(groups)) {
+		groups_await_list(request, put_here);
+		return;
+	}
+	struct group *group = groups_find(groups, name);
+
+	if (group == NULL && groups->by_name.count >= LIMIT_GROUPS) {
+		request_answer_retry(
+			request, STATUS_OVERLOADED, "groups",
+			"the cluster already has 1024 consumer groups: delete one first");
+		request_release(request);
+	} else if (group == NULL || group->state != GROUP_LOADED) {
+		/* A new group continues the journal of a deleted one with the same name. */
+		group_await_load(group != NULL ? group : groups_add(groups, name), request,
+				 put_here);
+	} else if (apply_put(request, group, &put)) {
+		mp_write_map(&result, 2);
+		mp_put_u64(&result, "revision", group->table->definition->revision);
+		group_respond(group, request, &result, true);
+	} else {
+		request_release(request);
+	}
+	buffer_close(&put.query);
+}
+
+void method_group_put(struct request *request)
+{
+	struct query query;
+	bool is_given = false;
+
+	query_init(&query);
+	bool valid = query_from_request(request, &query, &is_given) &&
+		     (!is_given || access_may_read_all_of(request, &query));
+
+	query_close(&query);
+	if (valid)
+		route_group_method(request, put_here);
+	else
+		request_release(request);
+}
+
+/* ---- group_delete, group_unpark ---- */
+
+static void delete_here(struct request *request)
+{
+	struct group *group = open_group(request, true, delete_here);
+	struct buffer result = {0};
+
+	if (group == NULL)
+		return;
+	if (group_refuses_change(request, true)) {
+		request_release(request);
+		return;
+	}
+	request->maybe_proposed = true;
+	replace_table(group, NULL);
+	group->counters = (struct group_counters){0};
+	group_restart_fetches(group);
+	mp_write_map(&result, 1);
+	group_respond(group, request, &result, true);
+}
+
+void method_group_delete(struct request *request)
+{
+	route_group_method(request, delete_here);
+}
+
+static uint32_t unpark(struct group_table *table, const struct buffer *given, bool is_all,
+		       bool skips)
+{
+	const uint64_t *positions = (const void *)given->data;
+	uint32_t count = 0;
+
+	while (is_all && !TAILQ_EMPTY(&table->parked))
+		count += group_table_unpark(table, TAILQ_FIRST(&table->parked)->first->position,
+					    false);
+	for (size_t i = 0; i < given->size / sizeof *positions; i++)
+		count += group_table_unpark(table, positions[i], skips);
+	return count;
+}
+
+static void unpark_here(struct request *request)
+{
+	struct buffer positions = {0}, result = {0};
+	struct span raw;
+	bool is_all = !arguments_find(&request->arguments, "positions", &raw), skips = false;
+	bool valid =
+		request_arg_bool(request, "skip", &skips) &&
+		request_arg_check(request, "skip", skips && is_all ? "requires positions" : NULL) &&
+		(is_all ||
+		 group_read_positions(request, "positions", raw, LIMIT_GROUP_PARKED, &positions));
+	struct group *group = open_group(request, valid, unpark_here);
+
+	if (group != NULL && group_refuses_change(request, true)) {
+		request_release(request);
+	} else if (group != NULL) {
+		request->maybe_proposed = true;
+		mp_write_map(&result, 1);
+		mp_put_u64(&result, "count", unpark(group->table, &positions, is_all, skips));
+		group_wake(group);
+		group_respond(group, request, &result, false);
+	}
+	buffer_close(&positions);
+}
+
+void method_group_unpark(struct request *request)
+{
+	route_group_method(request, unpark_here);
+}
+
+/* ---- group_get, group_list ---- */
+
+#define STATUS_PAIRS (8u + GROUP_DEFINITION_PAIRS)
+
+static void write_members(const struct group_table *table, struct buffer *into)
+{
+	const struct group_lease *lease;
+	struct map members = {0};
+
+	TAILQ_FOREACH (lease, &table->leases, in_table)
+		*map_put(&members, lease->member, 0) += lease->held;
+	mp_put_array(into, "members", members.count);
+	for (uint32_t i = 0; i < members.count; i++) {
+		mp_write_map(into, 2);
+		mp_put_str(into, "member", map_key(&members, &members.entries[i]));
+		mp_put_u64(into, "leased", members.entries[i].value);
+	}
+	map_close(&members);
+}
+
+static void write_status(struct group *group, struct buffer *into)
+{
+	const struct group_table *table = group->table;
+
+	group_update_cursor(group);
+	const struct group_progress progress = group_table_progress(table);
+
+	mp_put_str(into, "group", group->name);
+	group_definition_describe(table->definition, into);
+	mp_put_u64(into, "floor", progress.floor);
+	mp_put_i64(into, "lag_ms", group_progress_lag_ms(&progress, clock_realtime_ns()));
+	mp_put_u64(into, "waiting", progress.waiting);
+	mp_put_u64(into, "leased", table->leased_count);
+	mp_put_u64(into, "parked", table->parked_count);
+	mp_put_bool(into, "halted", group_table_is_halted(table));
+	write_members(table, into);
+}
+
+static int compare_parked(const void *left, const void *right)
+{
+	uint64_t a = (*(const struct group_key *const *)left)->first->position;
+	uint64_t b = (*(const struct group_key *const *)right)->first->position;
+
+	return (a > b) - (a < b);
+}
+
+static void write_parked(const struct group_table *table, uint64_t after, uint64_t limit,
+			 struct buffer *into)
+{
+	const struct group_key **keys = (const struct group_key **)memory_zeroed(
+		table->parked_count + 1, sizeof(struct group_key *));
+	const struct group_key *key;
+	uint32_t count = 0;
+
+	TAILQ_FOREACH (key, &table->parked, in_state)
+		if (key->first->position > after)
+			keys[count++] = key;
+	qsort((void *)keys, count, sizeof(struct group_key *), compare_parked);
+	if (count > limit)
+		count = (uint32_t)limit;
+	mp_put_array(into, "parked_events", count);
+	for (uint32_t i = 0; i < count; i++) {
+		mp_write_map(into, 3);
+		mp_put_u64(into, "position", keys[i]->first->position);
+		mp_put_u64(into, "attempts", keys[i]->failures);
+		mp_put_string(into, "reason", keys[i]->reason != NULL ? keys[i]->reason : "");
+	}
+	memory_free((void *)keys);
+}
+
+static void get_here(struct request *request)
+{
+	uint64_t after = 0, limit = PAGE_DEFAULT;
+	bool valid = request_arg_u64(request, "after", 0, UINT64_MAX, &after) &&
+		     request_arg_u64(request, "limit", 1, PAGE_MAX, &limit);
+	struct group *group = open_group(request, valid, get_here);
+	struct buffer result = {0};
+
+	if (group == NULL)
+		return;
+	groups_follow_log(group->groups, store_head(request->node->store));
+	mp_write_map(&result, STATUS_PAIRS + 1);
+	write_status(group, &result);
+	write_parked(group->table, after, limit, &result);
+	group_respond(group, request, &result, false);
+}
+
+void method_group_get(struct request *request)
+{
+	route_group_method(request, get_here);
+}
+
+static int compare_names(const void *left, const void *right)
+{
+	return span_compare((*(const struct group *const *)left)->name,
+			    (*(const struct group *const *)right)->name);
+}
+
+/* Fills `found` with the groups in the range that exist or may exist, by name. Returns their number. */
+static uint32_t find_range(struct groups *groups, struct span prefix, struct span after,
+			   struct group **found)
+{
+	struct group *group;
+	uint32_t count = 0;
+
+	TAILQ_FOREACH (group, &groups->all, in_service)
+		if ((group->table != NULL || group->state != GROUP_LOADED) &&
+		    span_begins_with(group->name, prefix) && span_compare(group->name, after) > 0)
+			found[count++] = group;
+	qsort((void *)found, count, sizeof(struct group *), compare_names);
+	return count;
+}
+
+static void respond_with_list(struct request *request, struct group **found, uint32_t count,
+			      uint64_t limit)
+{
+	struct buffer entries = {0}, result = {0};
+	uint32_t listed = 0;
+
+	for (; listed < count && listed < limit && entries.size < LIST_BYTES; listed++) {
+		mp_write_map(&entries, STATUS_PAIRS);
+		write_status(found[listed], &entries);
+	}
+	mp_write_map(&result, 3);
+	mp_put_array(&result, "groups", listed);
+	buffer_append_span(&result, buffer_span(&entries));
+	mp_write_string(&result, "next");
+	if (listed == count)
+		mp_write_nil(&result);
+	else
+		mp_write_str(&result, found[listed - 1]->name);
+	mp_put_bool(&result, "end", listed == count);
+	request_answer_result(request, buffer_span(&result));
+	request_release(request);
+	buffer_close(&entries);
+	buffer_close(&result);
+}
+
+static void list_here(struct request *request)
+{
+	struct groups *groups = request->node->groups;
+	struct span prefix = {0}, after = {0};
+	uint64_t limit = PAGE_DEFAULT;
+
+	if (!request_arg_name(request, "prefix", LIMIT_CONSUMER_BYTES, &prefix) ||
+	    !request_arg_name(request, "after", LIMIT_CONSUMER_BYTES, &after) ||
+	    !request_arg_u64(request, "limit", 1, PAGE_MAX, &limit)) {
+		request_release(request);
+		return;
+	}
+	if (!groups_are_listed(groups)) {
+		groups_await_list(request, list_here);
+		return;
+	}
+	struct group **found =
+		(struct group **)memory_zeroed(groups->by_name.count + 1, sizeof(struct group *));
+	uint32_t count = find_range(groups, prefix, after, found), loaded = 0;
+
+	while (loaded < count && loaded < limit && found[loaded]->state == GROUP_LOADED)
+		loaded++;
+	if (loaded < count && loaded < limit)
+		group_await_load(found[loaded], request, list_here);
+	else
+		respond_with_list(request, found, count, limit);
+	memory_free((void *)found);
+}
+
+void method_group_list(struct request *request)
+{
+	route_group_method(request, list_here);
+}

@@ -1,0 +1,332 @@
+/*
+ * Finds the events of a group. A group that is behind reads pages on a worker, one read at a time. Once it has reached the head,
+ * it is registered by its query, and the loop adds each matching event as it is applied. An idle group therefore costs nothing
+ * per event. A group leaves the head when its table is full.
+ */
+#include "node/group/group.h"
+
+#include "base/container_of.h"
+#include "base/log.h"
+#include "base/memory.h"
+
+#include <errno.h>
+
+#define PAGE_EVENTS 2048u
+#define PAGE_BYTES  (1 * MIB)
+/* A scan waits for this much room unless a fetch is waiting, so that it does not read one event at a time. */
+#define ROOM_SHARE 8u
+
+static uint32_t room_of(const struct group *group)
+{
+	size_t entries = group->table->entries.count - group->table->parked_count;
+	uint32_t room = group_table_room(group->table);
+
+	if (group->groups->bytes <= LIMIT_GROUPS_BYTES || room == 0)
+		return room;
+	return entries < LIMIT_GROUP_ENTRIES_PRESSED
+		       ? LIMIT_GROUP_ENTRIES_PRESSED - (uint32_t)entries
+		       : 0;
+}
+
+/* ---- at the head ---- */
+
+void group_update_cursor(struct group *group)
+{
+	if (group->is_at_head && group->table->cursor < group->groups->head)
+		group->table->cursor = group->groups->head;
+}
+
+/* The group's watch stays until its table is replaced, because a match may be iterating over it. */
+static void fall_behind(struct group *group)
+{
+	group_update_cursor(group);
+	group->is_at_head = false;
+	group_wake(group);
+}
+
+void group_leave_head(struct group *group)
+{
+	struct group_watch *watch = group->watch;
+	struct groups *groups = group->groups;
+
+	group->is_at_head = false;
+	if (watch == NULL)
+		return;
+	LIST_REMOVE(group, in_watch);
+	group->watch = NULL;
+	if (watch->query != NULL) {
+		if (LIST_EMPTY(&watch->groups))
+			watch->query->owner = NULL;
+		live_query_release(&groups->queries, watch->query);
+		if (LIST_EMPTY(&watch->groups))
+			memory_free(watch);
+	}
+	groups->node->awaited_by.groups = --groups->watching > 0;
+}
+
+/* Returns false if the queries of all groups together need too much memory. */
+static bool start_watching(struct group *group)
+{
+	const struct query *query = &group->table->definition->query;
+	struct groups *groups = group->groups;
+	struct group_watch *watch = &groups->all_events;
+
+	if (group->watch != NULL)
+		return true;
+	if (!query_is_all(query)) {
+		struct live_query *live_query = live_query_hold(&groups->queries, query);
+
+		if (live_query == NULL)
+			return false;
+		if (live_query->owner == NULL)
+			live_query->owner = memory_zeroed(1, sizeof *watch);
+		watch = live_query->owner;
+		watch->query = live_query;
+	}
+	group->watch = watch;
+	LIST_INSERT_HEAD(&watch->groups, group, in_watch);
+	if (groups->watching++ == 0)
+		groups->head = group->table->cursor;
+	groups->node->awaited_by.groups = true;
+	return true;
+}
+
+static void add_live(struct group *group, const struct record *record)
+{
+	if (!group->is_at_head || record->position <= group->table->cursor)
+		return;
+	if (room_of(group) == 0) {
+		group->table->cursor = record->position - 1;
+		group->is_at_head = false;
+	} else {
+		const struct group_event event = group_event_of(group->table, record);
+
+		group_table_add_scanned(group->table, &event);
+	}
+	group_wake(group);
+}
+
+static void add_to_watch(const struct group_watch *watch, const struct record *record)
+{
+	struct group *group;
+
+	LIST_FOREACH (group, &watch->groups, in_watch)
+		add_live(group, record);
+}
+
+static void on_match(void *arg, struct live_query *live_query)
+{
+	add_to_watch(live_query->owner, arg);
+}
+
+static void visit_for_all(void *arg, struct span bytes)
+{
+	struct groups *groups = arg;
+	struct record record;
+
+	if (record_is_system(bytes.data) || record_parse(bytes, &record) != 0)
+		return;
+	add_to_watch(&groups->all_events, &record);
+	live_queries_match(&groups->queries, &record, on_match, &record);
+}
+
+void groups_follow_log(struct groups *groups, uint64_t head)
+{
+	struct group *group;
+
+	if (groups->watching == 0 || head <= groups->head)
+		return;
+	if (store_visit_tail(groups->node->store, groups->head + 1, head, visit_for_all, groups) !=
+	    0)
+		TAILQ_FOREACH (group, &groups->all, in_service)
+			if (group->is_at_head)
+				fall_behind(group);
+	groups->head = head;
+}
+
+static void visit_for_one(void *arg, struct span bytes)
+{
+	struct group *group = arg;
+	struct record record;
+
+	if (!record_is_system(bytes.data) && record_parse(bytes, &record) == 0 &&
+	    query_matches(&group->table->definition->query, &record))
+		add_live(group, &record);
+}
+
+/* Closes the gap between the end of a scan and the records that the other groups have seen meanwhile. */
+static void join_head(struct group *group)
+{
+	struct groups *groups = group->groups;
+
+	if (!start_watching(group))
+		return;
+	group->is_at_head = true;
+	if (group->table->cursor < groups->head &&
+	    store_visit_tail(groups->node->store, group->table->cursor + 1, groups->head,
+			     visit_for_one, group) != 0)
+		group->is_at_head = false;
+	groups_follow_log(groups, store_head(groups->node->store));
+}
+
+/* ---- reading pages ---- */
+
+struct scan {
+	struct work work;
+	struct node_post post;
+	struct group *group;
+	struct node *node;
+	uint64_t generation;
+	struct group_definition *definition; /* one reference */
+	struct buffer stream;                /* the bookmarked stream to refill; empty: a scan */
+	struct read_range range;
+	struct page page;
+	int rc;
+	struct error error;
+};
+
+static bool next_event(struct span *records, struct record *record)
+{
+	if (records->size == 0)
+		return false;
+	int rc = record_parse(*records, record);
+
+	ASSERT(rc == 0); /* the store has verified its checksum */
+	*records = span_of(records->data + record->bytes.size, records->size - record->bytes.size);
+	return true;
+}
+
+static void add_scanned(struct group *group, const struct scan *scan)
+{
+	struct group_table *table = group->table;
+	struct span records = buffer_span(&scan->page.records);
+	uint64_t scanned = scan->page.end ? scan->page.head : scan->page.next - 1;
+	struct record record;
+
+	while (next_event(&records, &record)) {
+		const struct group_event event = group_event_of(table, &record);
+
+		if (group_table_room(table) == 0)
+			return;
+		group_table_add_scanned(table, &event);
+	}
+	if (scanned > table->cursor)
+		table->cursor = scanned;
+	if (scan->page.end)
+		join_head(group);
+}
+
+static void add_refilled(struct group *group, const struct scan *scan)
+{
+	struct group_table *table = group->table;
+	struct span records = buffer_span(&scan->page.records);
+	uint64_t next = scan->page.end ? scan->page.head + 1 : scan->page.next;
+	struct record record;
+
+	group_update_cursor(group);
+	while (next_event(&records, &record) && record.position <= table->cursor) {
+		const struct group_event event = group_event_of(table, &record);
+
+		if (query_matches(&table->definition->query, &record))
+			(void)group_table_add(table, &event);
+	}
+	group_table_end_refill(table, buffer_span(&scan->stream), next, scan->page.end);
+}
+
+static void on_read(struct node_post *post)
+{
+	struct scan *scan = CONTAINER_OF(post, struct scan, post);
+	struct group *group = scan->group;
+
+	group->is_reading = false;
+	if (scan->rc != 0)
+		log_error("groups", "cannot read the events of a consumer group",
+			  "group=\"%.*s\" reason=\"%s\"", (int)group->name.size,
+			  (const char *)group->name.data, scan->error.message);
+	else if (scan->generation == group->generation && scan->stream.size > 0)
+		add_refilled(group, scan);
+	else if (scan->generation == group->generation)
+		add_scanned(group, scan);
+	if (scan->rc == 0 || group->table == NULL)
+		group_wake(group);
+	group_definition_release(scan->definition);
+	buffer_close(&scan->stream);
+	buffer_close(&scan->page.records);
+	memory_free(scan);
+}
+
+static void run_read(struct work *work)
+{
+	struct scan *scan = CONTAINER_OF(work, struct scan, work);
+	const struct query *query = &scan->definition->query;
+	struct store *store = scan->node->store;
+	struct query of_stream;
+
+	query_init(&of_stream);
+	if (scan->stream.size > 0) {
+		query_add_item(&of_stream);
+		query_add_name(&of_stream, QUERY_STREAMS, buffer_span(&scan->stream));
+		query = &of_stream;
+	}
+	scan->rc =
+		query_is_all(query)
+			? store_read_all(store, &scan->range, false, &scan->page, &scan->error)
+			: store_read_query(store, query, &scan->range, &scan->page, &scan->error);
+	query_close(&of_stream);
+	scan->post.run = on_read;
+	node_post(scan->node, &scan->post);
+}
+
+static void start_read(struct group *group, struct span stream, uint64_t from, uint32_t room)
+{
+	struct scan *scan = memory_zeroed(1, sizeof *scan);
+
+	group->is_reading = true;
+	scan->group = group;
+	scan->node = group->groups->node;
+	scan->generation = group->generation;
+	scan->definition = group_definition_hold(group->table->definition);
+	buffer_append_span(&scan->stream, stream);
+	scan->range = (struct read_range){.from = from,
+					  .limit = room < PAGE_EVENTS ? room : PAGE_EVENTS,
+					  .bytes_max = PAGE_BYTES};
+	scan->work.run = run_read;
+	workers_submit(scan->node->workers, &scan->work);
+}
+
+static bool has_unscanned(const struct group *group)
+{
+	return !group->is_at_head && group->table->cursor < store_head(group->groups->node->store);
+}
+
+bool group_is_scanned(const struct group *group)
+{
+	const struct group_table *table = group->table;
+
+	return group_table_is_halted(table) ||
+	       (!group->is_reading && TAILQ_EMPTY(&table->to_refill) &&
+		(!has_unscanned(group) || room_of(group) == 0));
+}
+
+void group_scan(struct group *group)
+{
+	struct group_table *table = group->table;
+	const struct group_key *refill = TAILQ_FIRST(&table->to_refill);
+	uint32_t room = room_of(group);
+
+	if (group->is_reading || group_table_is_halted(table))
+		return;
+	if (refill != NULL)
+		start_read(group, group_key_name(refill), refill->bookmark, room > 0 ? room : 1);
+	else if (!group->is_at_head && !has_unscanned(group))
+		join_head(group);
+	else if (!group->is_at_head && room > 0 &&
+		 (room >= table->limits.entries / ROOM_SHARE || !TAILQ_EMPTY(&group->demands)))
+		start_read(group, span_of(NULL, 0), table->cursor + 1, room);
+}
+
+bool group_make_room(struct group *group)
+{
+	return has_unscanned(group) && room_of(group) == 0 &&
+	       !group_table_is_halted(group->table) && group_table_bookmark_largest(group->table);
+}

@@ -1,0 +1,559 @@
+#include "node/group/table.h"
+
+#include "base/container_of.h"
+#include "base/memory.h"
+#include "node/group/lease.h"
+
+#define BOOKMARK_OVERHEAD_BYTES 16u /* in a snapshot, besides the stream's name */
+
+const struct group_limits group_default_limits = {.entries = LIMIT_GROUP_ENTRIES,
+						  .bookmark_bytes = LIMIT_GROUP_NOTE_BYTES,
+						  .reason_bytes = LIMIT_GROUP_NOTE_BYTES};
+
+/* ---- heaps of keys ---- */
+
+static struct group_key **heap_keys(const struct buffer *heap)
+{
+	return (struct group_key **)(void *)heap->data;
+}
+
+static uint32_t heap_count(const struct buffer *heap)
+{
+	return (uint32_t)(heap->size / sizeof(struct group_key *));
+}
+
+struct group_key *group_heap_top(const struct buffer *heap)
+{
+	return heap->size > 0 ? heap_keys(heap)[0] : NULL;
+}
+
+static bool comes_first(const struct group_key *a, const struct group_key *b)
+{
+	return a->retry_at_ms != b->retry_at_ms ? a->retry_at_ms < b->retry_at_ms
+						: a->first->position < b->first->position;
+}
+
+/* Moves `key` from the vacant slot `at` to where it belongs. */
+static void heap_settle(struct buffer *heap, uint32_t at, struct group_key *key)
+{
+	struct group_key **keys = heap_keys(heap);
+	uint32_t count = heap_count(heap);
+
+	for (;;) {
+		uint32_t child = 2 * at + 1, next;
+
+		if (child + 1 < count && comes_first(keys[child + 1], keys[child]))
+			child++;
+		if (at > 0 && comes_first(key, keys[(at - 1) / 2]))
+			next = (at - 1) / 2;
+		else if (child < count && comes_first(keys[child], key))
+			next = child;
+		else
+			break;
+		keys[at] = keys[next];
+		keys[at]->heap_index = at;
+		at = next;
+	}
+	keys[at] = key;
+	key->heap_index = at;
+}
+
+static void heap_add(struct buffer *heap, struct group_key *key)
+{
+	buffer_append(heap, (const void *)&key, sizeof(struct group_key *));
+	heap_settle(heap, heap_count(heap) - 1, key);
+}
+
+static void heap_remove(struct buffer *heap, const struct group_key *key)
+{
+	struct group_key *last = heap_keys(heap)[heap_count(heap) - 1];
+
+	heap->size -= sizeof(struct group_key *);
+	if (last != key)
+		heap_settle(heap, key->heap_index, last);
+}
+
+/* ---- keys ---- */
+
+static struct group_key *find_key(const struct group_table *table, struct span name)
+{
+	struct hash_table_link *link =
+		name.size > 0 ? hash_table_first(&table->keys_by_name, hash_table_hash(name))
+			      : NULL;
+
+	for (; link != NULL; link = hash_table_next(link)) {
+		struct group_key *key = CONTAINER_OF(link, struct group_key, link);
+
+		if (span_equal(group_key_name(key), name))
+			return key;
+	}
+	return NULL;
+}
+
+/* Returns an unqueued key. */
+static struct group_key *new_key(struct group_table *table, struct span name)
+{
+	struct group_key *key = memory_zeroed(1, sizeof *key + name.size);
+
+	key->name_bytes = (uint16_t)name.size;
+	if (name.size > 0) {
+		memcpy(key->name, name.data, name.size);
+		hash_table_put(&table->keys_by_name, &key->link, hash_table_hash(name));
+	}
+	TAILQ_INSERT_TAIL(&table->keys, key, in_table);
+	table->key_bytes += sizeof *key + name.size;
+	return key;
+}
+
+static void free_key(struct group_table *table, struct group_key *key)
+{
+	if (key->name_bytes > 0)
+		hash_table_remove(&table->keys_by_name, &key->link);
+	TAILQ_REMOVE(&table->keys, key, in_table);
+	table->key_bytes -= sizeof *key + key->name_bytes;
+	memory_free(key);
+}
+
+static enum group_key_state state_of(const struct group_key *key)
+{
+	if (key->first == NULL)
+		return GROUP_KEY_REFILL;
+	if (key->leased > 0)
+		return GROUP_KEY_LEASED;
+	if (key->is_parked)
+		return GROUP_KEY_PARKED;
+	return key->retry_at_ms != 0 ? GROUP_KEY_RETRYING : GROUP_KEY_READY;
+}
+
+static struct group_keys *list_of(struct group_table *table, const struct group_key *key)
+{
+	if (key->state == GROUP_KEY_LEASED)
+		return &key->lease->keys;
+	return key->state == GROUP_KEY_PARKED ? &table->parked : &table->to_refill;
+}
+
+void group_key_unqueue(struct group_table *table, struct group_key *key)
+{
+	ASSERT(key->state != GROUP_KEY_UNQUEUED);
+	if (key->state == GROUP_KEY_READY)
+		heap_remove(&table->ready, key);
+	else if (key->state == GROUP_KEY_RETRYING)
+		heap_remove(&table->retrying, key);
+	else
+		TAILQ_REMOVE(list_of(table, key), key, in_state);
+	table->parked_count -= key->state == GROUP_KEY_PARKED;
+	key->state = GROUP_KEY_UNQUEUED;
+}
+
+void group_key_requeue(struct group_table *table, struct group_key *key)
+{
+	ASSERT(key->state == GROUP_KEY_UNQUEUED);
+	if (key->first == NULL && key->bookmark == 0) {
+		free_key(table, key);
+		return;
+	}
+	key->state = state_of(key);
+	table->parked_count += key->state == GROUP_KEY_PARKED;
+	if (key->state != GROUP_KEY_LEASED)
+		key->lease = NULL;
+	if (key->state == GROUP_KEY_READY)
+		heap_add(&table->ready, key);
+	else if (key->state == GROUP_KEY_RETRYING)
+		heap_add(&table->retrying, key);
+	else
+		TAILQ_INSERT_TAIL(list_of(table, key), key, in_state);
+}
+
+void group_key_set_failure(struct group_table *table, struct group_key *key, uint32_t failures,
+			   bool is_parked, struct span reason)
+{
+	if (key->reason != NULL) {
+		table->reason_bytes -= (uint32_t)strlen(key->reason);
+		memory_free(key->reason);
+	}
+	key->reason = NULL;
+	key->failures = failures;
+	key->is_parked = is_parked;
+	key->retry_at_ms = 0;
+	if (reason.size == 0 || table->reason_bytes + reason.size > table->limits.reason_bytes)
+		return;
+	key->reason = memory_zeroed(1, reason.size + 1);
+	memcpy(key->reason, reason.data, reason.size);
+	table->reason_bytes += (uint32_t)strlen(key->reason);
+}
+
+/* ---- entries ---- */
+
+struct group_entry *group_table_find(const struct group_table *table, uint64_t position)
+{
+	struct hash_table_link *link =
+		hash_table_first(&table->entries, hash_table_hash_number(position));
+
+	for (; link != NULL; link = hash_table_next(link))
+		if (CONTAINER_OF(link, struct group_entry, link)->position == position)
+			return CONTAINER_OF(link, struct group_entry, link);
+	return NULL;
+}
+
+static void note_position(struct group_table *table, struct group_entry *entry)
+{
+	if (!entry->is_changed)
+		buffer_append(&table->changed_positions, &entry->position, sizeof entry->position);
+	entry->is_changed = true;
+}
+
+void group_table_note_change(struct group_table *table, struct group_entry *entry)
+{
+	note_position(table, entry);
+	table->must_save = true;
+}
+
+void group_table_forget_changes(struct group_table *table)
+{
+	const uint64_t *positions = (const void *)table->changed_positions.data;
+
+	for (size_t i = 0; i < table->changed_positions.size / sizeof *positions; i++) {
+		struct group_entry *entry = group_table_find(table, positions[i]);
+
+		if (entry != NULL)
+			entry->is_changed = false;
+	}
+	buffer_clear(&table->changed_positions);
+	map_clear(&table->changed_bookmarks);
+	table->must_save = false;
+}
+
+static void free_entry(struct group_table *table, struct group_entry *entry)
+{
+	if (entry->is_leased) {
+		entry->key->leased--;
+		entry->key->lease->held--;
+		entry->key->lease->locked -= entry->is_locked;
+		table->leased_count--;
+	}
+	entry->key->count--;
+	hash_table_remove(&table->entries, &entry->link);
+	memory_free(entry);
+}
+
+void group_key_remove(struct group_table *table, struct group_entry *entry)
+{
+	struct group_key *key = entry->key;
+	struct group_entry *before = NULL;
+
+	ASSERT(key->state == GROUP_KEY_UNQUEUED);
+	for (struct group_entry *at = key->first; at != entry; at = at->next)
+		before = at;
+	if (before == NULL) {
+		key->first = entry->next;
+		group_key_set_failure(table, key, 0, false, span_of(NULL, 0));
+	} else {
+		before->next = entry->next;
+	}
+	if (key->last == entry)
+		key->last = before;
+	free_entry(table, entry);
+}
+
+struct group_event group_event_of(const struct group_table *table, const struct record *record)
+{
+	return (struct group_event){.position = record->position,
+				    .created = record->created,
+				    .bytes = (uint32_t)record->bytes.size,
+				    .key = group_definition_key(table->definition, record)};
+}
+
+static struct group_entry *add_entry(struct group_table *table, struct group_key *key,
+				     const struct group_event *event)
+{
+	struct group_entry *entry = memory_alloc(sizeof *entry);
+	bool is_first = key == NULL || key->first == NULL;
+
+	if (key == NULL)
+		key = new_key(table, event->key);
+	else if (is_first)
+		group_key_unqueue(table, key);
+	ASSERT(is_first || key->last->position < event->position);
+	*entry = (struct group_entry){.key = key,
+				      .position = event->position,
+				      .created = event->created,
+				      .bytes = event->bytes};
+	hash_table_put(&table->entries, &entry->link, hash_table_hash_number(event->position));
+	*(is_first ? &key->first : &key->last->next) = entry;
+	key->last = entry;
+	key->count++;
+	if (is_first)
+		group_key_requeue(table, key);
+	note_position(table, entry);
+	return entry;
+}
+
+struct group_entry *group_table_add(struct group_table *table, const struct group_event *event)
+{
+	return add_entry(table, find_key(table, event->key), event);
+}
+
+void group_table_add_scanned(struct group_table *table, const struct group_event *event)
+{
+	struct group_key *key = find_key(table, event->key);
+
+	ASSERT(event->position > table->cursor);
+	table->cursor = event->position;
+	if (key == NULL || key->bookmark == 0)
+		(void)add_entry(table, key, event);
+	else
+		key->skipped = event->position;
+}
+
+bool group_table_is_halted(const struct group_table *table)
+{
+	return table->parked_count >= table->definition->settings.options.max_parked;
+}
+
+uint32_t group_table_room(const struct group_table *table)
+{
+	size_t unparked = table->entries.count - table->parked_count;
+
+	return group_table_is_halted(table) || unparked >= table->limits.entries
+		       ? 0
+		       : table->limits.entries - (uint32_t)unparked;
+}
+
+void group_table_drop(struct group_table *table, uint64_t position)
+{
+	struct group_entry *entry = group_table_find(table, position);
+
+	if (entry == NULL || entry->is_locked)
+		return;
+	struct group_key *key = entry->key;
+	struct group_lease *lease = key->lease;
+
+	group_table_note_change(table, entry);
+	group_key_unqueue(table, key);
+	group_key_remove(table, entry);
+	group_key_requeue(table, key);
+	group_lease_end_if_empty(table, lease);
+}
+
+bool group_table_unpark(struct group_table *table, uint64_t position, bool skip)
+{
+	struct group_entry *entry = group_table_find(table, position);
+
+	if (entry == NULL || entry != entry->key->first || !entry->key->is_parked)
+		return false;
+	if (skip) {
+		group_table_drop(table, position);
+		return true;
+	}
+	group_table_note_change(table, entry);
+	group_key_unqueue(table, entry->key);
+	group_key_set_failure(table, entry->key, 0, false, span_of(NULL, 0));
+	group_key_requeue(table, entry->key);
+	return true;
+}
+
+/* ---- bookmarks ---- */
+
+static uint32_t bookmark_bytes_of(const struct group_key *key)
+{
+	return key->name_bytes + BOOKMARK_OVERHEAD_BYTES;
+}
+
+static void move_bookmark(struct group_table *table, struct group_key *key, uint64_t position)
+{
+	if (key->bookmark != 0)
+		table->bookmark_bytes -= bookmark_bytes_of(key);
+	if (position != 0)
+		table->bookmark_bytes += bookmark_bytes_of(key);
+	key->bookmark = position;
+	*map_put(&table->changed_bookmarks, group_key_name(key), 0) = position;
+}
+
+void group_table_set_bookmark(struct group_table *table, struct span stream, uint64_t position)
+{
+	struct group_key *key = find_key(table, stream);
+
+	if (key == NULL)
+		key = new_key(table, stream);
+	else
+		group_key_unqueue(table, key);
+	move_bookmark(table, key, position);
+	group_key_requeue(table, key);
+}
+
+void group_table_end_refill(struct group_table *table, struct span stream, uint64_t next,
+			    bool is_complete)
+{
+	bool has_more =
+		next <= table->cursor && (!is_complete || find_key(table, stream)->skipped >= next);
+
+	group_table_set_bookmark(table, stream, has_more ? next : 0);
+}
+
+/* The first entry stays even if it is not leased, because it carries the key's failures. */
+static uint32_t entries_kept(const struct group_key *key)
+{
+	return key->leased > 0 ? key->leased : 1;
+}
+
+bool group_table_bookmark_largest(struct group_table *table)
+{
+	struct group_key *key, *largest = NULL;
+	uint32_t most = 0;
+
+	if (table->definition->settings.key_kind != GROUP_KEY_STREAM)
+		return false;
+	TAILQ_FOREACH (key, &table->keys, in_table) {
+		bool fits = key->bookmark != 0 || table->bookmark_bytes + bookmark_bytes_of(key) <=
+							  table->limits.bookmark_bytes;
+
+		if (fits && key->count > entries_kept(key) + most) {
+			largest = key;
+			most = key->count - entries_kept(key);
+		}
+	}
+	if (largest == NULL)
+		return false;
+	largest->last = largest->first;
+	for (uint32_t kept = 1; kept < entries_kept(largest); kept++)
+		largest->last = largest->last->next;
+	struct group_entry *entry = largest->last->next;
+
+	largest->last->next = NULL;
+	move_bookmark(table, largest, entry->position);
+	while (entry != NULL) {
+		struct group_entry *next = entry->next;
+
+		/* Saving this at once also bounds the list of changes while a scan passes a blocked stream. */
+		group_table_note_change(table, entry);
+		free_entry(table, entry);
+		entry = next;
+	}
+	return true;
+}
+
+/* ---- the whole table ---- */
+
+struct group_table *group_table_new(struct group_definition *definition,
+				    const struct group_limits *limits, uint64_t cursor)
+{
+	struct group_table *table = memory_zeroed(1, sizeof *table);
+
+	table->definition = definition;
+	table->limits = *limits;
+	table->cursor = cursor;
+	hash_table_init(&table->entries);
+	hash_table_init(&table->keys_by_name);
+	hash_table_init(&table->leases_by_name);
+	map_init(&table->changed_bookmarks);
+	TAILQ_INIT(&table->keys);
+	TAILQ_INIT(&table->parked);
+	TAILQ_INIT(&table->to_refill);
+	TAILQ_INIT(&table->leases);
+	return table;
+}
+
+void group_table_free(struct group_table *table)
+{
+	struct group_key *key;
+
+	if (table == NULL)
+		return;
+	while ((key = TAILQ_FIRST(&table->keys)) != NULL) {
+		struct group_lease *lease = key->lease;
+
+		group_key_unqueue(table, key);
+		while (key->first != NULL)
+			group_key_remove(table, key->first);
+		free_key(table, key);
+		group_lease_end_if_empty(table, lease);
+	}
+	hash_table_close(&table->entries);
+	hash_table_close(&table->keys_by_name);
+	hash_table_close(&table->leases_by_name);
+	map_close(&table->changed_bookmarks);
+	buffer_close(&table->ready);
+	buffer_close(&table->retrying);
+	buffer_close(&table->changed_positions);
+	group_definition_release(table->definition);
+	memory_free(table);
+}
+
+void group_table_redefine(struct group_table *table, struct group_definition *definition,
+			  int64_t now_ms)
+{
+	bool is_same_duration = definition->settings.options.lease_ms ==
+				table->definition->settings.options.lease_ms;
+
+	group_definition_release(table->definition);
+	table->definition = definition;
+	if (!is_same_duration)
+		group_leases_restart(table, now_ms);
+}
+
+uint64_t group_table_bytes(const struct group_table *table)
+{
+	return table->entries.count * (sizeof(struct group_entry) + 2 * sizeof(void *)) +
+	       table->leases_by_name.count *
+		       (sizeof(struct group_lease) + 2 * (size_t)LIMIT_GROUP_LABEL_BYTES) +
+	       table->key_bytes + table->reason_bytes + table->changed_positions.capacity;
+}
+
+struct group_progress group_table_progress(const struct group_table *table)
+{
+	struct group_progress progress = {.floor = table->cursor,
+					  .waiting = (uint32_t)table->entries.count -
+						     table->leased_count - table->parked_count};
+	const struct group_key *key;
+
+	TAILQ_FOREACH (key, &table->keys, in_table) {
+		uint64_t oldest = key->first != NULL ? key->first->position : key->bookmark;
+
+		if (oldest - 1 < progress.floor)
+			progress.floor = oldest - 1;
+		if (key->first != NULL && !key->is_parked &&
+		    (progress.oldest_ns == 0 || key->first->created < progress.oldest_ns))
+			progress.oldest_ns = key->first->created;
+	}
+	return progress;
+}
+
+static void check_key(const struct group_table *table, const struct group_key *key)
+{
+	uint32_t count = 0;
+	bool all_locked = true;
+
+	for (const struct group_entry *entry = key->first; entry != NULL; entry = entry->next) {
+		ASSERT(entry->key == key && entry->position <= table->cursor);
+		ASSERT(entry->is_leased == (count < key->leased));
+		ASSERT(!entry->is_locked || (all_locked && entry->is_leased));
+		ASSERT(entry->next != NULL ? entry->position < entry->next->position
+					   : entry == key->last);
+		ASSERT(key->bookmark == 0 || entry->position < key->bookmark);
+		all_locked = entry->is_locked;
+		count++;
+	}
+	ASSERT(count == key->count && key->state == state_of(key));
+	ASSERT((key->lease != NULL) == (key->leased > 0));
+	ASSERT(key->name_bytes > 0 || count == 1);
+}
+
+void group_table_check(const struct group_table *table)
+{
+	const struct group_key *key;
+	const struct group_lease *lease;
+	size_t entries = 0;
+	uint32_t parked = 0, held = 0;
+
+	TAILQ_FOREACH (key, &table->keys, in_table) {
+		check_key(table, key);
+		entries += key->count;
+		parked += key->is_parked;
+	}
+	TAILQ_FOREACH (lease, &table->leases, in_table) {
+		ASSERT(lease->held > 0 && lease->locked <= lease->held);
+		held += lease->held;
+	}
+	ASSERT(entries == table->entries.count && parked == table->parked_count);
+	ASSERT(held == table->leased_count);
+}

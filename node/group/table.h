@@ -1,0 +1,196 @@
+/*
+ * The state of one consumer group: its unacknowledged events, their keys, and the leases on them. It does no I/O and reads no
+ * clock. One thread at a time.
+ *
+ * A matching event at or before the cursor is done, unless it has an entry or lies at or after its stream's bookmark.
+ *
+ * The entries of a key form a queue, and only its first entry can fail. The state of a key is therefore that of its first entry:
+ *
+ *   READY ── dealt ──► LEASED ── all acknowledged or released ──► READY, or gone, or REFILL if only a bookmark is left
+ *     ▲                  │ failed, or the lease expired
+ *     ├── due ──── RETRYING ◄──┤
+ *     └─ unparked ── PARKED ◄──┘
+ *
+ * A key's leased entries are a prefix of its queue and belong to one lease. Its locked entries are a prefix of those.
+ *
+ * table.c has the entries, keys and bookmarks; lease.c has the leases. Both note what they change for the journal.
+ */
+#ifndef NODE_GROUP_TABLE_H
+#define NODE_GROUP_TABLE_H
+
+#include "base/hash_table.h"
+#include "base/map.h"
+#include "node/group/definition.h"
+
+#include <sys/queue.h>
+
+enum group_key_state {
+	GROUP_KEY_UNQUEUED, /* only while the table changes the key */
+	GROUP_KEY_READY,
+	GROUP_KEY_LEASED,
+	GROUP_KEY_RETRYING,
+	GROUP_KEY_PARKED,
+	GROUP_KEY_REFILL,
+};
+
+struct group_entry {
+	struct hash_table_link link; /* by position */
+	struct group_entry *next;    /* of the same key */
+	struct group_key *key;
+	uint64_t position;
+	int64_t created;
+	uint32_t bytes; /* of the event; 0: it has been garbage-collected */
+	bool is_leased;
+	bool is_locked; /* an undecided append acknowledges it */
+	bool is_changed;
+};
+
+struct group_key {
+	struct hash_table_link link; /* by name, unless the name is empty */
+	TAILQ_ENTRY(group_key) in_table;
+	TAILQ_ENTRY(group_key) in_state; /* in its lease, the parked keys, or the keys to refill */
+	struct group_entry *first, *last;
+	const struct group_entry *next_to_ack; /* scratch space for checking the order of an ack */
+	struct group_lease *lease;
+	uint32_t count, leased;
+	uint32_t heap_index; /* while READY or RETRYING */
+	enum group_key_state state;
+	uint64_t bookmark; /* 0: none */
+	uint64_t skipped;  /* the last position that a scan has left to the bookmark */
+	/* These describe the first entry. */
+	int64_t retry_at_ms; /* 0: it does not wait */
+	char *reason;        /* NULL: none */
+	uint32_t failures;
+	bool is_parked;
+	uint16_t name_bytes;
+	uint8_t name[];
+};
+
+TAILQ_HEAD(group_keys, group_key);
+
+struct group_lease {
+	struct hash_table_link link; /* by name */
+	TAILQ_ENTRY(group_lease) in_table;
+	struct group_keys keys;
+	uint64_t number; /* identifies the lease in the journal */
+	int64_t expires_ms;
+	uint32_t held, locked;    /* entries */
+	bool is_new;              /* the journal does not name it yet */
+	bool is_released;         /* only its locked entries are left */
+	struct span name, member; /* in this allocation */
+};
+
+/* Parameters, so that tests can reach them. */
+struct group_limits {
+	uint32_t entries; /* that are not parked */
+	uint32_t bookmark_bytes, reason_bytes;
+};
+
+struct group_table {
+	struct group_definition *definition; /* one reference */
+	struct group_limits limits;
+	uint64_t cursor;
+	struct hash_table entries, keys_by_name, leases_by_name;
+	struct group_keys keys, parked, to_refill;
+	struct buffer ready;              /* a heap of keys, by the position of their first entry */
+	struct buffer retrying;           /* a heap of keys, by retry_at_ms */
+	TAILQ_HEAD(, group_lease) leases; /* in order of expiry */
+	uint64_t last_lease_number;
+	uint32_t leased_count, parked_count;
+	uint32_t bookmark_bytes, reason_bytes;
+	uint64_t key_bytes; /* memory used by keys */
+	/* What the journal does not have yet. */
+	struct buffer changed_positions; /* uint64_t */
+	struct map changed_bookmarks;    /* stream → position */
+	bool must_save;                  /* more has changed than the results of scans */
+};
+
+/* What the table needs to know about an event. */
+struct group_event {
+	uint64_t position;
+	int64_t created;
+	uint32_t bytes;
+	struct span key;
+};
+
+extern const struct group_limits group_default_limits;
+
+/* Takes the reference to the definition. */
+struct group_table *group_table_new(struct group_definition *definition,
+				    const struct group_limits *limits, uint64_t cursor);
+void group_table_free(struct group_table *table); /* accepts NULL */
+/* Changes the options. Takes the reference to the definition, which must select the same events. */
+void group_table_redefine(struct group_table *table, struct group_definition *definition,
+			  int64_t now_ms);
+/* Asserts the invariants. Takes time proportional to the table's size. */
+void group_table_check(const struct group_table *table);
+
+/* ---- adding events ---- */
+
+struct group_event group_event_of(const struct group_table *table, const struct record *record);
+/* Returns how many more events a scan may add. */
+uint32_t group_table_room(const struct group_table *table);
+/* Adds the next matching event, unless its stream is bookmarked, and moves the cursor to it. */
+void group_table_add_scanned(struct group_table *table, const struct group_event *event);
+/* Adds an event after the last entry of its key, for a refill or a load. */
+struct group_entry *group_table_add(struct group_table *table, const struct group_event *event);
+/* Replaces the unleased entries of the stream that has the most with a bookmark. Returns false if no stream qualifies. */
+bool group_table_bookmark_largest(struct group_table *table);
+/*
+ * Ends a refill that has added the stream's events before `next`. `is_complete` means that the stream had no later events when it
+ * was read; a scan may have skipped some since.
+ */
+void group_table_end_refill(struct group_table *table, struct span stream, uint64_t next,
+			    bool is_complete);
+/* Moves a stream's bookmark. Position 0 removes it. */
+void group_table_set_bookmark(struct group_table *table, struct span stream, uint64_t position);
+
+/* ---- operators ---- */
+
+/* Retries the parked event at this position with a fresh attempt count, or marks it done. Returns false if it is not parked. */
+bool group_table_unpark(struct group_table *table, uint64_t position, bool skip);
+/* Marks an event as done because it no longer exists. Does nothing if it has no entry or is locked. */
+void group_table_drop(struct group_table *table, uint64_t position);
+
+/* ---- inspection ---- */
+
+struct group_entry *group_table_find(const struct group_table *table, uint64_t position);
+/* A halted group has too many parked events, and neither scans nor leases. */
+bool group_table_is_halted(const struct group_table *table);
+uint64_t group_table_bytes(const struct group_table *table);
+
+struct group_progress {
+	uint64_t floor;    /* the position before the oldest unacknowledged event, or the cursor */
+	int64_t oldest_ns; /* when the oldest entry of a key that is not parked was created; 0: none */
+	uint32_t waiting;
+};
+/* Takes time proportional to the number of keys. */
+struct group_progress group_table_progress(const struct group_table *table);
+
+static inline int64_t group_progress_lag_ms(const struct group_progress *progress, int64_t now_ns)
+{
+	return progress->oldest_ns != 0 && now_ns > progress->oldest_ns
+		       ? (now_ns - progress->oldest_ns) / 1000000
+		       : 0;
+}
+
+static inline struct span group_key_name(const struct group_key *key)
+{
+	return span_of(key->name, key->name_bytes);
+}
+
+/* ---- for lease.c and journal.c ---- */
+
+/* Bracket every change to a key. Requeuing frees a key that has neither entries nor a bookmark. */
+void group_key_unqueue(struct group_table *table, struct group_key *key);
+void group_key_requeue(struct group_table *table, struct group_key *key);
+/* These require an unqueued key. Removal does not note a change. */
+void group_key_remove(struct group_table *table, struct group_entry *entry);
+void group_key_set_failure(struct group_table *table, struct group_key *key, uint32_t failures,
+			   bool is_parked, struct span reason);
+/* Returns the top of `ready` or `retrying`, or NULL. */
+struct group_key *group_heap_top(const struct buffer *heap);
+void group_table_note_change(struct group_table *table, struct group_entry *entry);
+void group_table_forget_changes(struct group_table *table);
+
+#endif
