@@ -86,8 +86,8 @@ def range_text(low: int, high: int) -> str:
 
 
 def integer_text(schema: Schema) -> str:
-    low, high = schema.get("minimum", 0), schema["maximum"]
-    if high <= LARGEST_SHOWN:
+    low, high = schema.get("minimum", 0), schema.get("maximum")
+    if high is not None and high <= LARGEST_SHOWN:
         return f"integer, {low:,} to {high:,}"
     return f"integer, at least {low}" if low > 0 else "integer"
 

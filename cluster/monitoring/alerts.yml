@@ -48,6 +48,24 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.consumer }} has not processed events that are {{ $value | humanizeDuration }} old"
+      - alert: AnnalGroupBehind
+        expr: max by (job, group) (annal_group_lag_seconds) > 300
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the group {{ $labels.group }} has not processed events that are {{ $value | humanizeDuration }} old"
+      - alert: AnnalGroupParked
+        expr: max by (job, group) (annal_group_events{state="parked"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the group {{ $labels.group }} has {{ $value }} parked events"
+      - alert: AnnalGroupHalted
+        expr: max by (job, group) (annal_group_halted) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: the group {{ $labels.group }} has halted, because it has too many parked events"
       - alert: AnnalBackupOld
         expr: time() - max by (job) (annal_backup_last_success_timestamp_seconds) > 26 * 3600
         labels: {severity: ticket}

@@ -133,7 +133,8 @@ static void write_map(struct buffer *into, const msgpack_object *map)
 	for (uint32_t i = 0; i < mp_pairs(map) && mp_bytes(&map->via.map.ptr[i].key, &name); i++) {
 		const msgpack_object *value = &map->via.map.ptr[i].val;
 
-		if ((span_equal_string(name, "data") || span_equal_string(name, "replacement")) &&
+		if ((span_equal_string(name, "data") || span_equal_string(name, "metadata") ||
+		     span_equal_string(name, "replacement")) &&
 		    mp_bin(value, &bytes)) {
 			comma |= write_payload(into, name, bytes, comma);
 			continue;

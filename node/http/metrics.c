@@ -5,6 +5,7 @@
 #include "base/version.h"
 #include "node/backup/backup.h"
 #include "node/core/core.h"
+#include "node/group/groups.h"
 #include "node/metrics/sampler.h"
 #include "node/metrics/stats.h"
 #include <inttypes.h>
@@ -190,6 +191,62 @@ static void write_consumers(struct buffer *into, const struct sample *found)
 	      "Consumers whose lag is not reported because there are too many", found->left_out);
 }
 
+static void collect_group(void *groups, const struct group_metrics *metrics)
+{
+	buffer_append(groups, metrics, sizeof *metrics);
+}
+
+static void write_groups(struct buffer *into, struct node *node)
+{
+	static const struct {
+		const char *name, *kind, *state, *help;
+	} series[] = {
+		{"annal_group_lag_seconds", "gauge", NULL,
+		 "Age of a consumer group's oldest unacknowledged event, not counting parked keys; "
+		 "only on the leader"},
+		{"annal_group_events", "gauge", "waiting",
+		 "Unacknowledged events of a consumer group that the leader has in memory"},
+		{"annal_group_events", "gauge", "leased", NULL},
+		{"annal_group_events", "gauge", "parked", NULL},
+		{"annal_group_halted", "gauge", NULL,
+		 "1 if a consumer group has reached max_parked, otherwise 0"},
+		{"annal_group_delivered_total", "counter", NULL, "Events leased to workers"},
+		{"annal_group_acked_total", "counter", NULL, "Events acknowledged by workers"},
+		{"annal_group_failed_total", "counter", NULL, "Failures reported by workers"},
+		{"annal_group_expired_total", "counter", NULL, "Failures caused by expired leases"},
+	};
+	struct buffer collected = {0};
+
+	groups_visit(node->groups, collect_group, &collected);
+	const struct group_metrics *groups = (const void *)collected.data;
+
+	for (size_t at = 0; at < sizeof series / sizeof series[0]; at++) {
+		if (series[at].help != NULL)
+			begin(into, series[at].name, series[at].kind, series[at].help);
+		for (size_t i = 0; i < collected.size / sizeof *groups; i++) {
+			const struct group_metrics *group = &groups[i];
+			const double values[] = {(double)group->lag_ms / 1000,
+						 group->waiting,
+						 group->leased,
+						 group->parked,
+						 group->is_halted,
+						 (double)group->counters.delivered,
+						 (double)group->counters.acked,
+						 (double)group->counters.failed,
+						 (double)group->counters.expired};
+
+			buffer_append_format(into, "%s", series[at].name);
+			write_label(into, "group", group->name);
+			if (series[at].state != NULL) {
+				into->size--; /* reopens the list of labels */
+				buffer_append_format(into, ",state=\"%s\"}", series[at].state);
+			}
+			buffer_append_format(into, " %.15g\n", values[at]);
+		}
+	}
+	buffer_close(&collected);
+}
+
 static void write_sample(struct buffer *into, struct node *node)
 {
 	const struct sample *found = sampler_get(node->sampler);
@@ -246,6 +303,7 @@ void metrics_write(struct buffer *into, struct node *node)
 	write_methods(into, node->counters);
 	write_stats(into, node);
 	write_sample(into, node);
+	write_groups(into, node);
 	backup_service_get_status(node->backup, &backup);
 	if (backup.last_ns > 0)
 		gauge(into, "annal_backup_last_success_timestamp_seconds",
