@@ -140,7 +140,8 @@ int address_resolve_to_listen(const struct address *address, const char *setting
 
 	address_format(address, text);
 	if (status != 0)
-		return error_set(error, -EADDRNOTAVAIL, "cannot listen on %s: %s; correct %s", text,
+		return error_set(error, -EADDRNOTAVAIL,
+				 "cannot listen on %s: %s; check the setting %s", text,
 				 address_resolve_error(status), setting);
 	return 0;
 }

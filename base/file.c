@@ -35,7 +35,8 @@ int file_sync_parent(const char *path, struct error *error)
 	if (slash == NULL)
 		return file_sync_directory(".", error);
 	if ((size_t)(slash - path) + 1 >= sizeof directory)
-		return error_set(error, -ENAMETOOLONG, "the path %.100s… is too long", path);
+		return error_set(error, -ENAMETOOLONG,
+				 "the path '%.100s…' is too long; use a shorter path", path);
 	memcpy(directory, path, (size_t)(slash - path) + 1);
 	directory[slash - path + 1] = '\0';
 	return file_sync_directory(directory, error);
@@ -61,7 +62,8 @@ int file_replace(const char *path, struct span bytes, struct error *error)
 	int size = snprintf(aside, sizeof aside, "%s.new", path);
 
 	if ((size_t)size >= sizeof aside)
-		return error_set(error, -ENAMETOOLONG, "the path %.100s… is too long", path);
+		return error_set(error, -ENAMETOOLONG,
+				 "the path '%.100s…' is too long; use a shorter path", path);
 	int file = open(aside, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 
 	if (file < 0)

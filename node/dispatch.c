@@ -46,10 +46,10 @@ static void answer_unknown_method(struct request *request, struct span method)
 
 	text_copy_printable(method, name, sizeof name);
 	if (meant != NULL && meant[0] != '$') /* those are for nodes alone */
-		snprintf(message, sizeof message, "there is no method '%s': did you mean `%s`?",
-			 name, meant);
+		snprintf(message, sizeof message, "unknown method '%s': did you mean `%s`?", name,
+			 meant);
 	else
-		snprintf(message, sizeof message, "there is no method '%s'", name);
+		snprintf(message, sizeof message, "unknown method '%s'", name);
 	request_answer_error_about(request, STATUS_UNKNOWN_METHOD, message, "method",
 				   span_of_string(name));
 }
@@ -104,9 +104,10 @@ static bool has_too_many_pairs(struct request *request)
 
 	if (pairs <= (request->forward ? LIMIT_MAP_PAIRS : ARGUMENTS_MAX))
 		return false;
-	request_answer_invalid(request, "params",
-			       "invalid request: params must be a map of at most %u pairs, not %u",
-			       LIMIT_MAP_PAIRS, pairs);
+	request_answer_invalid(
+		request, "params",
+		"invalid request: 'params' must be a map with at most %u entries, but it has %u",
+		LIMIT_MAP_PAIRS, pairs);
 	return true;
 }
 
@@ -126,7 +127,8 @@ static bool has_too_many_values(struct request *request)
 		    mp_measure(raw, &values) == 0 || values <= LIMIT_TREE_VALUES)
 			continue;
 		request_answer_invalid(request, *name,
-				       "%s must contain at most %u values in total, not %" PRIu64,
+				       "parameter %s is too large: it must contain at most %u "
+				       "values, but contains %" PRIu64,
 				       *name, LIMIT_TREE_VALUES, values);
 		return true;
 	}
@@ -160,8 +162,8 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 	if (session_is_refused(request->session)) {
 		request_answer_error(
 			request, STATUS_UNAUTHENTICATED,
-			"this port accepts only encrypted connections: connect with annals:// "
-			"(annald --print-connection prints the URL) or https://");
+			"this port accepts only encrypted connections; use an annals:// or "
+			"https:// URL (run `annald --print-connection` to get the URL)");
 		return true;
 	}
 	request->method = method_find(method);
@@ -171,8 +173,8 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 	}
 	if (!has_map) {
 		request_answer_invalid(request, "params",
-				       "invalid request: params must be an empty array or an array "
-				       "of exactly one map");
+				       "invalid request: 'params' must be an empty array or an "
+				       "array that contains exactly one map");
 		return true;
 	}
 	arguments_name(&request->arguments, request->method->arguments);

@@ -161,7 +161,7 @@ static int read_settings(int argc, char **argv, struct node_settings *settings, 
 		return status;
 	if (first_operand < argc)
 		return error_set(error, -1,
-				 "\"%.100s\" is neither a setting nor a command; see annald --help",
+				 "unknown command or setting \"%.100s\"; see `annald --help`",
 				 argv[first_operand]);
 	return node_settings_prepare(settings, error);
 }

@@ -60,7 +60,7 @@ static void warn_of_scarce(struct disk_watch *watch)
 	if (scarce && !watch->scarce)
 		log_warn("disk",
 			 "disk space is low (less than twice the disk-free-bytes setting); free up "
-			 "space before appends are rejected",
+			 "space, or appends will soon be rejected",
 			 "path=%s free=%" PRIu64 " floor=%" PRIu64, watch->path, watch->found_bytes,
 			 watch->floor_bytes);
 	watch->scarce = scarce;
@@ -74,8 +74,8 @@ static void judge_reserve(struct disk_watch *watch)
 
 	if (exhausted && !watch->exhausted)
 		log_error("disk",
-			  "the disk reserve is exhausted: all writes are rejected until disk space "
-			  "is freed",
+			  "the reserved disk space is exhausted: all writes are rejected until "
+			  "disk space is freed",
 			  "path=%s free=%" PRIu64, watch->path, watch->found_bytes);
 	watch->exhausted = exhausted;
 }

@@ -45,11 +45,12 @@ void replica_meet_itself(struct replica *replica, const struct handshake *welcom
 	    welcome->from != replica->options.node_id ||
 	    memcmp(welcome->cluster_id, replica->peers.cluster_id, CLUSTER_ID_BYTES) != 0)
 		return;
-	error_set(&error, -EEXIST,
-		  "node %" PRIu64
-		  " of this cluster is already running at %s, so this data directory is a copy. "
-		  "Start each new node with its own ID and an empty directory",
-		  welcome->from, endpoint);
+	error_set(
+		&error, -EEXIST,
+		"node %" PRIu64
+		" of this cluster is already running at %s, and this data directory appears to be "
+		"a copy of that node's; start each new node with its own ID and an empty directory",
+		welcome->from, endpoint);
 	replica_fail(replica, &error);
 }
 
@@ -67,14 +68,15 @@ void replica_compare_address(struct replica *replica)
 	endpoint_format(&known, text);
 	transport_ask(replica->transport, options->node_id, text);
 	replica->moves_itself = configuration->n == 1 && options->initial_members[0] == '\0';
-	log_warn("replica",
-		 "this node's address differs from the one that the cluster has recorded",
-		 "known=%s/%s here=%s/%s do=\"%s%" PRIu64 " %s %s\"", known.peer, known.client,
-		 options->peer_advertise, options->client_advertise,
-		 replica->moves_itself ? "no action is required; a single node automatically runs: "
-					 "annal cluster move "
-				       : "annal cluster move ",
-		 options->node_id, options->peer_advertise, options->client_advertise);
+	log_warn(
+		"replica",
+		"this node's configured address differs from its address in the cluster membership",
+		"known=%s/%s here=%s/%s do=\"%s%" PRIu64 " %s %s\"", known.peer, known.client,
+		options->peer_advertise, options->client_advertise,
+		replica->moves_itself ? "no action is required; a single node automatically runs: "
+					"annal cluster move "
+				      : "annal cluster move ",
+		options->node_id, options->peer_advertise, options->client_advertise);
 }
 
 static void on_moved(void *arg, int status, const struct error *error)
@@ -82,7 +84,7 @@ static void on_moved(void *arg, int status, const struct error *error)
 	struct replica *replica = arg;
 
 	if (status == 0)
-		log_info("replica", "this node recorded its new address in the cluster membership",
+		log_info("replica", "updated this node's address in the cluster membership",
 			 "client=%s", replica->options.client_advertise);
 	else
 		log_warn("replica", "cannot change this node's address in the cluster membership",

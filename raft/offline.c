@@ -159,12 +159,13 @@ static int take_facts(struct offline *offline, struct error *error)
 		facts->snapshot_index = facts->last_index = snapshot->index;
 		facts->last_term = snapshot->term;
 		take_members(facts, &snapshot->configuration);
-		status = snapshot->n_bufs == 1 ? manifest_decode(span_of(snapshot->bufs[0].base,
-									 snapshot->bufs[0].len),
-								 &facts->manifest, error)
-					       : error_set(error, -EBADMSG,
-							   "invalid raft snapshot: the description "
-							   "of the store (manifest) is missing");
+		status =
+			snapshot->n_bufs == 1
+				? manifest_decode(
+					  span_of(snapshot->bufs[0].base, snapshot->bufs[0].len),
+					  &facts->manifest, error)
+				: error_set(error, -EBADMSG,
+					    "invalid raft snapshot: the store manifest is missing");
 	}
 	if (status == 0 && offline->count > 0) {
 		facts->last_index = offline->start + offline->count - 1;

@@ -175,8 +175,8 @@ static void on_folder_gone(void *arg)
 	struct error error;
 
 	error_set(&error, -ENOENT,
-		  "the data directory %s was removed or moved while the node was running: further "
-		  "writes would be lost",
+		  "cannot continue: the data directory %s was removed or moved while the node was "
+		  "running",
 		  replica->data_dir);
 	replica_fail(replica, &error);
 }
@@ -441,8 +441,9 @@ static bool change_is_refused(struct replica *replica, member_done done, void *a
 	refused = memory_zeroed(1, sizeof *refused);
 	refused->done = done;
 	refused->arg = arg;
-	refused->status =
-		error_set(&refused->error, -EBUSY, "another membership change is in progress");
+	refused->status = error_set(
+		&refused->error, -EBUSY,
+		"another membership change is in progress; try again when it has finished");
 	uv_timer_init(replica->options.loop, &refused->timer);
 	refused->timer.data = refused;
 	uv_timer_start(&refused->timer, on_refused, 0, 0);
@@ -527,7 +528,8 @@ static void refuse_loss_of_majority(struct replica *replica, uint64_t id)
 		snprintf(since, sizeof since, " for %" PRId64 " s", silent->last_contact_ms / 1000);
 	error_set(&error, -EINVAL,
 		  "cannot change the membership: only %u of %u voters would be reachable, which is "
-		  "not a majority; node %" PRIu64 " has not responded%s; did you mean %" PRIu64 "?",
+		  "not a majority. Node %" PRIu64
+		  " has not responded%s; did you mean to specify node %" PRIu64 "?",
 		  heard, left, silent->id, since, silent->id);
 	members_refuse(&replica->members, -EINVAL, &error);
 }

@@ -78,7 +78,8 @@ static void on_restore(void *arg, const struct manifest *manifest)
 	}
 	if (store_covers(replica, manifest) && !replica->pull_wanted)
 		return;
-	log_info("replica", "the store is behind the raft snapshot; catching up from a peer",
+	log_info("replica",
+		 "this node's data is older than the raft snapshot; catching up from a peer",
 		 "index=%" PRIu64 " position=%" PRIu64, manifest->applied_index,
 		 manifest->position);
 	replica->manifest = *manifest;
@@ -253,9 +254,10 @@ static void resume(struct replica *replica)
 	replica->resume_wanted = false;
 	apply_resync(replica->apply);
 	if (!store_covers(replica, &replica->manifest)) {
-		log_warn("replica",
-			 "the store is still behind the raft snapshot; catching up again",
-			 "index=%" PRIu64, replica->manifest.applied_index);
+		log_warn(
+			"replica",
+			"this node's data is still older than the raft snapshot; catching up again",
+			"index=%" PRIu64, replica->manifest.applied_index);
 		replica->pull_wanted = true;
 		return;
 	}

@@ -298,8 +298,8 @@ static void tell_missing(struct replica *replica)
 						 founding->found[i].id,
 						 founding->roster.members[i].endpoint.peer);
 	log_warn("replica",
-		 "initial members are missing: a new cluster cannot form until all of them are "
-		 "reachable",
+		 "waiting for the other initial members: a new cluster cannot form until all of "
+		 "them are reachable",
 		 "missing=\"%s\"", text);
 }
 

@@ -115,7 +115,9 @@ static void end(struct replica *replica)
 	struct instance *instance = replica->instance;
 	struct replica_status status;
 
-	log_info("replica", "the missing records are available: leaving witness mode",
+	log_info("replica",
+		 "leaving witness mode and resuming catch-up: the missing records are now "
+		 "available from a peer",
 		 "head=%" PRIu64, store_head(replica->options.store));
 	replica_get_status(replica, &status);
 	replica->last = status;
@@ -133,8 +135,9 @@ static void begin(struct replica *replica)
 		return;
 	replica->witness.log_bytes = 0;
 	log_warn("replica",
-		 "entering witness mode: no reachable member has the missing records; this node "
-		 "votes but applies no entries until the records are available",
+		 "entering witness mode: no reachable member has the records that this node is "
+		 "missing; the node will vote but will not apply log entries until the records are "
+		 "available",
 		 "index=%" PRIu64 " position=%" PRIu64, replica->manifest.applied_index,
 		 replica->manifest.position);
 	if (replica_open_instance(replica, false, &error) == 0)
@@ -154,8 +157,8 @@ static void on_handed_over(void *arg, int status, const struct error *error)
 	(void)arg;
 	if (status < 0) /* the witness tries again later */
 		log_info("replica",
-			 "this node is still the leader, but accepts no writes until it has caught "
-			 "up",
+			 "cannot transfer leadership; this node remains the leader but rejects "
+			 "writes until it has caught up",
 			 "reason=\"%s\"", error->message);
 }
 
@@ -236,7 +239,8 @@ int witness_end_wait(struct replica *replica, struct error *error)
 	uv_mutex_unlock(&witness->lock);
 	if (status != 0)
 		return error_set(error, -ETIMEDOUT,
-				 "cannot leave witness mode: raft did not close within 5 seconds");
+				 "cannot leave witness mode: the raft instance did not shut down "
+				 "within 5 seconds");
 	return 0;
 }
 

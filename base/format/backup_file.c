@@ -142,12 +142,14 @@ static int add_record(struct backup_chain *chain, struct span sealed, struct err
 		position = bytes_be64(record.data + RECORD_POSITION_OFFSET);
 	if (position != chain->position + 1)
 		return error_set(error, -EBADMSG,
-				 "records are out of sequence: position %" PRIu64
-				 " is followed by a record with position %" PRIu64,
+				 "invalid backup: records are out of sequence (position %" PRIu64
+				 " is followed by position %" PRIu64 ")",
 				 chain->position, position);
 	if (!seal_hash(record, seal_size(sealed), chain->hash, &chain->hash))
 		return error_set(error, -EBADMSG,
-				 "the erased record at position %" PRIu64 " is corrupt", position);
+				 "invalid backup: the erased record at position %" PRIu64
+				 " is corrupt",
+				 position);
 	chain->position = position;
 	chain->records++;
 	return 0;
@@ -162,15 +164,15 @@ static int add_hole(struct backup_chain *chain, struct span hole, struct error *
 	    !mp_u64(mp_at(numbers, 1), &last) || !mp_u64(mp_at(numbers, 2), &before) ||
 	    !mp_u64(mp_at(numbers, 3), &after))
 		return error_set(error, -EBADMSG,
-				 "invalid data after position %" PRIu64
+				 "invalid backup data after position %" PRIu64
 				 ": expected a record or a range of removed records",
 				 chain->position);
 	if (first != chain->position + 1 || last < first || before != chain->hash)
-		return error_set(
-			error, -EBADMSG,
-			"records are out of sequence: the removed range from position %" PRIu64
-			" to %" PRIu64 " does not follow position %" PRIu64,
-			first, last, chain->position);
+		return error_set(error, -EBADMSG,
+				 "invalid backup: records are out of sequence (the range of "
+				 "removed records from position %" PRIu64 " to %" PRIu64
+				 " does not directly follow position %" PRIu64 ")",
+				 first, last, chain->position);
 	chain->hash = after;
 	chain->position = last;
 	chain->holes++;
@@ -186,7 +188,8 @@ int backup_chain_add(struct backup_chain *chain, struct span bytes, size_t *size
 	mp_scanner_init(&scanner, bytes.size, ITEM_DEPTH_MAX);
 	if (mp_scan(&scanner, bytes.data, bytes.size) != MP_SCAN_VALUE)
 		return error_set(error, -EBADMSG,
-				 "the record after position %" PRIu64 " is incomplete",
+				 "invalid backup: the record after position %" PRIu64
+				 " is incomplete",
 				 chain->position);
 	struct span item = span_of(bytes.data, scanner.offset);
 	int rc = seal_open(item).data[0] == RECORD_FIRST_BYTE ? add_record(chain, item, error)

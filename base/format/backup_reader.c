@@ -83,7 +83,8 @@ static int open_file(struct backup_reader *reader, struct error *error)
 	if (fstat(reader->file, &stat) < 0)
 		return error_set_errno(error, errno, "cannot read %s", reader->path);
 	if (!S_ISREG(stat.st_mode))
-		return error_set(error, -EINVAL, "%s is not a regular file", reader->path);
+		return error_set(error, -EINVAL, "cannot read the backup: %s is not a regular file",
+				 reader->path);
 	reader->report.file_bytes = (uint64_t)stat.st_size;
 	(void)posix_fadvise(reader->file, 0, 0, POSIX_FADV_SEQUENTIAL);
 	return read_header(reader, error);
@@ -253,8 +254,8 @@ static int check_end(struct backup_reader *reader, struct error *error)
 
 	if (rc == 0 && size > 0)
 		rc = error_set(error, -EBADMSG,
-			       "%s is corrupt: there is data after its trailer, which ends at byte "
-			       "%" PRIu64,
+			       "%s is corrupt: unexpected data after the backup trailer, which "
+			       "ends at byte %" PRIu64,
 			       reader->path, end);
 	reader->report.file_bytes = end;
 	return rc;

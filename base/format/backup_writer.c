@@ -116,10 +116,10 @@ static int open_partial(struct backup_writer *writer, struct error *error)
 				 writer->path);
 	writer->file = open(writer->partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (writer->file < 0 && errno == EEXIST)
-		return error_set(
-			error, -EEXIST,
-			"%s already exists; remove it if an interrupted backup left it behind",
-			writer->partial);
+		return error_set(error, -EEXIST,
+				 "temporary file %s already exists; if it was left by an "
+				 "interrupted backup, remove it and try again",
+				 writer->partial);
 	if (writer->file < 0)
 		return error_set_errno(error, errno, "cannot create %s", writer->partial);
 	return write_header(writer, error);
@@ -256,12 +256,12 @@ int backup_writer_complete(struct backup_writer *writer, struct error *error)
 	int rc = 0;
 
 	if (chain->position != writer->header.position || chain->hash != writer->header.hash)
-		return error_set(error, -EBADMSG,
-				 "cannot finish the backup: its records end at position %" PRIu64
-				 " with hash %016" PRIx64 ", expected position %" PRIu64
-				 " and hash %016" PRIx64,
-				 chain->position, chain->hash, writer->header.position,
-				 writer->header.hash);
+		return error_set(
+			error, -EBADMSG,
+			"cannot finish the backup: the last record written has position %" PRIu64
+			" and hash %016" PRIx64 ", but position %" PRIu64 " and hash %016" PRIx64
+			" were expected",
+			chain->position, chain->hash, writer->header.position, writer->header.hash);
 	if (writer->content.size > 0)
 		rc = write_frame(writer, error);
 	struct backup_trailer trailer = {.frames = writer->frames,

@@ -13,10 +13,11 @@
 
 /* Those of the first release: libannal has its own codes behind them, by number. */
 #define STATUS_FIRST_TABLE(X)                                                                      \
-	X(INVALID_ARGUMENT, "the request is malformed; nothing happened")                          \
-	X(UNKNOWN_METHOD, "there is no method of that name")                                       \
-	X(TOO_LARGE, "an event, append or message exceeds its size limit; nothing happened")       \
-	X(WRONG_EXPECTED_VERSION, "an expectation about a stream failed; nothing was written")     \
+	X(INVALID_ARGUMENT, "the request is malformed and was not executed")                       \
+	X(UNKNOWN_METHOD, "the requested method does not exist")                                   \
+	X(TOO_LARGE,                                                                               \
+	  "an event, append or message exceeds its size limit; the request was not executed")      \
+	X(WRONG_EXPECTED_VERSION, "a stream is not at the expected version; nothing was written")  \
 	X(CONDITION_FAILED, "an event matches the append condition; nothing was written")          \
 	X(EVENT_ID_CONFLICT,                                                                       \
 	  "some event IDs are already stored, in other streams or in another order")               \
@@ -26,15 +27,15 @@
 	X(STREAM_DELETED, "the stream was deleted")                                                \
 	X(STREAM_TOMBSTONED, "the stream was permanently deleted")                                 \
 	X(NOT_FOUND, "the requested object does not exist")                                        \
-	X(NOT_LEADER, "this node is not the leader and the request forbade forwarding")            \
-	X(NO_LEADER, "no leader is known; the request was not executed, safe to retry")            \
+	X(NOT_LEADER, "this node is not the leader, and the request does not allow forwarding")    \
+	X(NO_LEADER, "no leader is known; the request was not executed and is safe to retry")      \
 	X(TIMEOUT, "the request timed out; the outcome field says whether it may still happen")    \
-	X(OVERLOADED, "rejected before it was proposed; safe to retry")                            \
+	X(OVERLOADED, "the request was rejected before it was proposed and is safe to retry")      \
 	X(NOT_READY, "the node did not reach the requested position in time")                      \
 	X(UNAUTHENTICATED, "authentication is required")                                           \
 	X(ACCESS_DENIED, "permission denied")                                                      \
 	X(SHUTTING_DOWN, "the node is stopping; the request was not executed")                     \
-	X(INTERNAL, "a bug or corrupt data on the node; see its log")
+	X(INTERNAL, "internal error or corrupt data on the node; see the node's log")
 
 enum status_code {
 	STATUS_OK = 0,

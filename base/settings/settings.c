@@ -123,11 +123,11 @@ static int parse_number(const struct setting *setting, const char *text, uint64_
 	format_number(setting, setting->min, min);
 	format_number(setting, setting->max, max);
 	if (value < setting->min)
-		return error_set(error, -EINVAL, "'%.200s' is too low: the minimum is %s", text,
-				 min);
+		return error_set(error, -EINVAL, "value '%.200s' is too low: the minimum is %s",
+				 text, min);
 	if (setting->max > 0 && value > setting->max)
-		return error_set(error, -EINVAL, "'%.200s' is too high: the maximum is %s", text,
-				 max);
+		return error_set(error, -EINVAL, "value '%.200s' is too high: the maximum is %s",
+				 text, max);
 	*into = value;
 	return 0;
 }
@@ -138,9 +138,10 @@ static int parse_text(const char *text, char into[SETTING_TEXT_BYTES], struct er
 	size_t size = strlen(text);
 
 	if (size >= SETTING_TEXT_BYTES)
-		return error_set(error, -EINVAL,
-				 "'%.40s…' is too long: %zu bytes, the maximum is %d", text, size,
-				 SETTING_TEXT_BYTES - 1);
+		return error_set(
+			error, -EINVAL,
+			"value '%.40s…' is too long: it is %zu bytes, but the maximum is %d", text,
+			size, SETTING_TEXT_BYTES - 1);
 	if (!text_is_utf8(span_of(text, size)))
 		return error_set(error, -EINVAL,
 				 "the value is not well-formed UTF-8; save the file as UTF-8");
@@ -156,8 +157,9 @@ static int parse_text(const char *text, char into[SETTING_TEXT_BYTES], struct er
 			text);
 	if (text[0] == ';' || strstr(text, " ;") != NULL)
 		return error_set(error, -EINVAL,
-				 "invalid value '%.200s': a ';' at the start or after a space "
-				 "would begin a comment in a configuration file",
+				 "invalid value '%.200s': a semicolon is not allowed at the start "
+				 "of a value or after a space, because configuration files treat "
+				 "it as the start of a comment",
 				 text);
 	memcpy(into, text, size + 1);
 	return 0;
@@ -217,10 +219,10 @@ int setting_parse(const struct setting *setting, const char *text, void *into, s
 	case SETTING_BOOL:
 		if (setting_parse_bool(text, field))
 			return 0;
-		return error_set(
-			error, -EINVAL,
-			"'%.200s' is neither true nor false; use true/false, yes/no, on/off or 1/0",
-			text);
+		return error_set(error, -EINVAL,
+				 "invalid boolean value '%.200s': expected true/false, yes/no, "
+				 "on/off or 1/0",
+				 text);
 	}
 	ASSERT(false && "a kind of setting");
 	return 0;
@@ -438,8 +440,9 @@ int settings_check(const struct settings_table *table, const void *from, struct 
 		buffer_init(&variable);
 		settings_environment_name(table, setting, &variable);
 		int status = error_set(error, -EINVAL,
-				       "%s is missing: set --%s %s, %.*s or '%s' in section [%s] "
-				       "of the configuration file",
+				       "required setting %s is missing; specify it with the option "
+				       "--%s %s, the environment variable %.*s, or the key '%s' in "
+				       "section [%s] of the configuration file",
 				       setting->name, setting->name, setting_placeholder(setting),
 				       (int)variable.size, (const char *)variable.data,
 				       setting->name, setting->section);

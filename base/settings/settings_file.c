@@ -81,8 +81,8 @@ static int take_continuation(struct reading *reading, char *more)
 	/* An indented `name = …` would silently become part of the value before it. */
 	if (settings_is_assignment(reading->table, more))
 		return error_set(reading->error, -EINVAL,
-				 "'%.80s' is indented, so it would continue the value of '%s': "
-				 "remove the indentation",
+				 "'%.80s' is indented, so it would be read as a continuation "
+				 "of setting '%s'; remove the indentation",
 				 more, reading->previous->name);
 	return take_value(reading, more);
 }
@@ -95,16 +95,17 @@ static int take_setting(struct reading *reading, const char *name, const char *v
 		return settings_refuse_unknown(reading->table, name, reading->error);
 	if (reading->section[0] == '\0')
 		return error_set(reading->error, -EINVAL,
-				 "'%s' is outside any section; begin the file with [%s]", name,
-				 setting->section);
+				 "setting '%s' is outside any section; begin the file with [%s]",
+				 name, setting->section);
 	if (strcmp(setting->section, reading->section) != 0)
 		return error_set(reading->error, -EINVAL,
-				 "'%s' belongs in section [%s], not in [%s]", name,
+				 "setting '%s' belongs in section [%s], not in [%s]", name,
 				 setting->section, reading->section);
 	bool *seen = &reading->seen[setting - reading->table->settings];
 
 	if (*seen)
-		return error_set(reading->error, -EINVAL, "'%s' is given twice", name);
+		return error_set(reading->error, -EINVAL,
+				 "setting '%s' is given twice; remove one of the entries", name);
 	*seen = true;
 	reading->previous = setting;
 	reading->value[0] = '\0';

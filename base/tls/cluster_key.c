@@ -112,8 +112,8 @@ static int write_new_file(const char *path, struct span text, struct error *erro
 
 	if (file < 0 && errno == EEXIST)
 		return error_set(error, -EEXIST,
-				 "%s already exists and was not overwritten, because it may be a "
-				 "cluster key; choose another file name",
+				 "cannot create the cluster key: %s already exists and was not "
+				 "overwritten; choose another file name",
 				 path);
 	if (file < 0)
 		return error_set_errno(error, errno, "cannot create %s", path);
@@ -187,8 +187,10 @@ static int add_pair(struct cluster_key *key, struct pem *pem, uint32_t at, struc
 	char text[SECRET_TEXT_BYTES];
 
 	if (own == NULL)
-		return error_set(error, -EINVAL,
-				 "certificate %u in the file has no matching private key", at + 1);
+		return error_set(
+			error, -EINVAL,
+			"invalid cluster key file: certificate %u has no matching private key",
+			at + 1);
 	if (openssl.X509_digest(pem->certificates[at], openssl.EVP_sha256(), pair->hash, NULL) != 1)
 		return error_set(error, -EINVAL,
 				 "OpenSSL cannot hash certificate %u in the file: %s", at + 1,
@@ -218,7 +220,8 @@ static int take_pairs(struct cluster_key *key, struct pem *pem, struct error *er
 				 "the file is not a cluster key: it must contain a private key and "
 				 "its certificate; generate a key with annald --make-cluster-key");
 	if (pem->certificate_count > CLUSTER_KEY_PAIRS)
-		return error_set(error, -EINVAL, "the file contains more than %u key pairs",
+		return error_set(error, -EINVAL,
+				 "invalid cluster key file: it contains more than %u key pairs",
 				 CLUSTER_KEY_PAIRS);
 	for (uint32_t i = 0; i < pem->certificate_count && status == 0; i++)
 		status = add_pair(key, pem, i, error);

@@ -61,7 +61,9 @@ static int take_chain(struct tls_identity *identity, struct pem *pem, bool first
 	EVP_PKEY *key = pem->certificate_count > 0 ? pem_key_of(pem, pem->certificates[0]) : NULL;
 
 	if (pem->certificate_count == 0)
-		return error_set(error, -EINVAL, "the file contains no certificate");
+		return error_set(
+			error, -EINVAL,
+			"invalid certificate file: it contains no certificate in PEM format");
 	if (key == NULL)
 		return error_set(
 			error, -EINVAL,

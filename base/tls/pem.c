@@ -28,8 +28,8 @@ int pem_load(const char *path, struct buffer *content, struct error *error)
 		return error_set_errno(error, problem, "cannot read %s", path);
 	if (content->size > PEM_FILE_BYTES)
 		return error_set(error, -EFBIG,
-				 "%s is too long to be a PEM file; check that the path names a "
-				 "certificate or key",
+				 "%s is too large to be a PEM file; check that the path refers to "
+				 "a certificate or key file",
 				 path);
 	return 0;
 }
@@ -103,7 +103,7 @@ int pem_parse(struct pem *pem, struct span text, struct error *error)
 	unsigned long last = openssl.ERR_peek_last_error();
 
 	if (status == 0 && last != 0 && ERR_GET_REASON(last) != PEM_R_NO_START_LINE)
-		status = error_set(error, -EINVAL, "the file is not a complete PEM file: %s",
+		status = error_set(error, -EINVAL, "the PEM file is incomplete or malformed: %s",
 				   openssl_reason());
 	openssl.ERR_clear_error();
 	openssl.BIO_free(bio);

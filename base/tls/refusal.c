@@ -38,8 +38,8 @@ static void refuse_for_time(const X509 *certificate, bool expired, struct error 
 			  moment, now);
 	else
 		error_set(error, -EACCES,
-			  "the node's certificate is valid only from %s, but the local time is %s; "
-			  "correct the clock",
+			  "the node's certificate is not valid until %s, but the local time is %s; "
+			  "check the system clock",
 			  moment, now);
 }
 
@@ -52,9 +52,9 @@ static void refuse_fingerprint(const X509 *certificate, struct error *error)
 	    openssl.X509_digest(certificate, openssl.EVP_sha256(), hash, NULL) == 1)
 		secret_text(hash, text);
 	error_set(error, -EACCES,
-		  "certificate mismatch: the node presented the certificate sha256:%s, which is "
-		  "not that of this cluster; run annald --print-connection on that node and "
-		  "compare the fingerprints",
+		  "certificate mismatch: the node's certificate (sha256:%s) is not that of this "
+		  "cluster; run `annald --print-connection` on that node and compare the "
+		  "fingerprints",
 		  text);
 }
 
@@ -101,12 +101,11 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 	case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
 	case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
 	case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-		return error_set(
-			error, -EACCES,
-			"TLS certificate mismatch: the two sides have different certificates; all "
-			"nodes must use the same cluster-key-file, and clients must name that "
-			"certificate in the ca option of the URL (%s)",
-			reason);
+		return error_set(error, -EACCES,
+				 "TLS certificate mismatch: the two sides have different "
+				 "certificates; all nodes must use the same cluster-key-file, and "
+				 "clients must specify its certificate in the URL's ca option (%s)",
+				 reason);
 	case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
 		return error_set(error, -EACCES,
 				 "cannot connect as a client: this is the peer port, which accepts "
@@ -118,10 +117,11 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 	case SSL_R_WRONG_VERSION_NUMBER:
 	case SSL_R_HTTP_REQUEST:
 	case SSL_R_PACKET_LENGTH_TOO_LONG:
-		return error_set(error, -EPROTO,
-				 "the remote side does not use TLS; set its cluster-key-file, or "
-				 "connect with annal:// (%s)",
-				 reason);
+		return error_set(
+			error, -EPROTO,
+			"the remote side does not use TLS; set cluster-key-file on the remote "
+			"node, or connect without TLS by using an annal:// URL (%s)",
+			reason);
 	case SSL_R_UNSUPPORTED_PROTOCOL:
 	case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
 		return error_set(error, -EPROTO, "the remote side does not support TLS 1.3");

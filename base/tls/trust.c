@@ -65,7 +65,9 @@ static int take_certificates(struct tls_trust *trust, const struct pem *pem, str
 	X509_STORE *store = openssl.SSL_CTX_get_cert_store(trust->context);
 
 	if (pem->certificate_count == 0)
-		return error_set(error, -EINVAL, "the file contains no certificate");
+		return error_set(
+			error, -EINVAL,
+			"invalid certificate file: it contains no certificate in PEM format");
 	for (uint32_t i = 0; i < pem->certificate_count; i++) {
 		X509 *certificate = pem->certificates[i];
 

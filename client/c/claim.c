@@ -8,7 +8,8 @@ static struct call *begin(struct annal_client *client, const char *method, const
 {
 	if (consumer == NULL || holder == NULL) {
 		client_fail(client, ANNAL_INVALID_ARGUMENT,
-			    "%s: a consumer name and a holder name are required", method);
+			    "%s: both a consumer name and a claim holder name are required",
+			    method);
 		return NULL;
 	}
 	/* Done twice, it is renewed. */

@@ -73,9 +73,10 @@ static enum annal_code read_events(struct decision *decision)
 		if (code != ANNAL_OK)
 			return code == ANNAL_STREAM_NOT_FOUND ? ANNAL_OK : code;
 		if (page->narrowed)
-			return client_fail(decision->client, ANNAL_ACCESS_DENIED,
-					   "annal_decide requires access to all matching events, "
-					   "but this account is not allowed to read some of them");
+			return client_fail(
+				decision->client, ANNAL_ACCESS_DENIED,
+				"annal_decide() requires read access to all events that match the "
+				"query, but this account is not allowed to read some of them");
 		drop_before(decision, page->public.first_version);
 		buffer_append_span(&decision->events,
 				   span_of(page->public.events,

@@ -308,8 +308,8 @@ int link_next(struct link *link, struct span *message, struct error *error)
 		return 1;
 	case MP_SCAN_INVALID:
 		return error_set(error, -EPROTO,
-				 "the response is not MessagePack; check that the address belongs "
-				 "to an annal node");
+				 "invalid response: the data is not MessagePack; check that the "
+				 "address belongs to an annal node");
 	case MP_SCAN_TOO_DEEP:
 		return error_set(error, -EPROTO,
 				 "invalid response: values are nested deeper than %u levels",

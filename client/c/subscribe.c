@@ -151,8 +151,8 @@ enum annal_code annal_subscribe_async(struct annal_client *client,
 {
 	if (subscribe->from_end)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the from_end option is not supported when subscribing "
-				   "asynchronously; use a blocking call to subscribe");
+				   "the from_end option is not supported for asynchronous "
+				   "subscriptions; use the blocking subscribe function instead");
 	*into = new_subscription(client, subscribe, subscribe->after);
 	(*into)->has_news = true; /* the loop is to connect */
 	return ANNAL_OK;
@@ -186,7 +186,8 @@ enum annal_code annal_subscribe_with(struct annal_client *client,
 				   "of the options struct");
 	if ((life || skip_erased) && subscribe->stream != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "the %s option requires a query instead of a stream",
+				   "the %s option requires a query subscription and cannot be used "
+				   "with a stream subscription",
 				   life ? "life" : "skip_erased");
 	if (subscribe->from_end)
 		code = find_end(client, subscribe, &after);

@@ -159,14 +159,15 @@ static int parse_options(struct uri *uri, const char *text, struct error *error)
 		int status =
 			cut(text, size, part)
 				? parse_option(uri, part, error)
-				: error_set(error, -EINVAL, "option '%.*s' is longer than %d bytes",
+				: error_set(error, -EINVAL,
+					    "URL option '%.*s' is longer than %d bytes",
 					    name < 40 ? (int)name : 40, text, URI_TEXT_BYTES - 1);
 
 		/* The option may be the rest of a secret that contains an unescaped '&'. */
 		if (status != 0 && after_secret)
 			return error_set(error, -EINVAL,
-					 "the URL contains an invalid option after password= or "
-					 "token=. " WITHHELD);
+					 "the URL contains an invalid option after the password or "
+					 "token option. " WITHHELD);
 		if (status != 0)
 			return status;
 		after_secret |= strncmp(text, "password=", strlen("password=")) == 0 ||
@@ -206,10 +207,14 @@ static int parse_hosts(struct uri *uri, const char *text, size_t size, struct er
 
 		skip_blanks(&text, &length);
 		if (uri->count == ANNAL_NODES_MAX)
-			return error_set(error, -EINVAL, "the URL contains more than %d addresses",
-					 ANNAL_NODES_MAX);
+			return error_set(
+				error, -EINVAL,
+				"the cluster URL contains too many addresses: the maximum is %d",
+				ANNAL_NODES_MAX);
 		if (!cut(text, length, part))
-			return error_set(error, -EINVAL, "address '%.40s...' is too long", text);
+			return error_set(error, -EINVAL,
+					 "invalid cluster URL: address '%.40s...' is too long",
+					 text);
 		int status = address_parse(part, &uri->addresses[uri->count], error);
 
 		if (status != 0)
@@ -326,17 +331,18 @@ static int parse_bare(const char *text, struct uri *uri, struct error *error)
 		status = parse_hosts(&parsed, hosts, hosts_size, error);
 	/* Without an '@', the text may be credentials whose host is missing. */
 	if (status != 0 && encrypted && strchr(text, '@') == NULL)
-		error_set(error, status,
-			  "the URL is invalid: annals://[CREDENTIALS@]HOST:PORT is "
-			  "expected. " WITHHELD);
+		error_set(
+			error, status,
+			"the URL is invalid: expected annals://[CREDENTIALS@]HOST:PORT. " WITHHELD);
 	if (status == 0)
 		status = check_plain_login(&parsed, error);
 	if (status == 0 && *rest == '/')
 		rest++;
 	if (status == 0 && *rest != '\0' && *rest != '?')
-		status = error_set(error, -EINVAL,
-				   "unexpected '/%.*s' after the addresses: expected %s",
-				   (int)strcspn(rest, "?"), rest, SHAPE);
+		status = error_set(
+			error, -EINVAL,
+			"invalid cluster URL: unexpected '/%.*s' after the addresses; expected %s",
+			(int)strcspn(rest, "?"), rest, SHAPE);
 	if (status == 0 && *rest == '?')
 		status = parse_options(&parsed, rest + 1, error);
 	if (status == 0)

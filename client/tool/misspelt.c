@@ -138,10 +138,10 @@ bool misspelt_check(const struct argp_option *const lists[MISSPELT_LISTS], const
 				*at, name);
 			return false;
 		} else if ((*at)[0] == '-' && (*at)[1] >= '0' && (*at)[1] <= '9') {
-			tool_complain(
-				"'%s' looks like an option; to pass a name that starts with a "
-				"dash, put `--` before it. Negative numbers are not accepted",
-				*at);
+			tool_complain("'%s' looks like an option; to pass a name that starts with "
+				      "a dash, put `--` before it (negative numbers are not valid "
+				      "arguments)",
+				      *at);
 			return false;
 		} else if (strcmp(*at, "-h") == 0) {
 			*at = help;
@@ -227,7 +227,8 @@ bool misspelt_check_environment(void)
 		    near_find(span_of(name, size - strlen(prefix)), known) == NULL ||
 		    strncmp(*at, "ANNAL_URL=", strlen("ANNAL_URL=")) == 0)
 			continue;
-		tool_complain("unknown variable %.*s: did you mean ANNAL_URL?", (int)size, *at);
+		tool_complain("unknown environment variable %.*s: did you mean ANNAL_URL?",
+			      (int)size, *at);
 		return false;
 	}
 	return true;

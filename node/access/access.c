@@ -42,7 +42,9 @@ static void set_grants(struct principal *principal, struct span grants)
 	grants_close(&principal->grants);
 	if (grants_parse(&principal->grants, grants, &error) == 0)
 		return;
-	log_error("access", "an account has grants that this version does not support",
+	log_error("access",
+		  "an account was disabled on this node because it has grants that this version of "
+		  "annald does not support",
 		  "who=\"%s\" reason=\"%s\"", principal->who, error.message);
 	end_principal(principal, "has grants that this version does not support");
 }

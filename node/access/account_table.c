@@ -89,8 +89,8 @@ static struct account_entry *put_record(struct account_table *table, struct span
 	if (record_parse(buffer_span(&entry->record), &record) != 0 ||
 	    account_parse(&record, &entry->account) != 0 ||
 	    (!entry->account.deleted && entry->account.secret.size != SECRET_BYTES)) {
-		log_error("access", "the stored record of an account is corrupt", "who=\"%s\"",
-			  entry->who);
+		log_error("access", "cannot load an account: its stored record is corrupt",
+			  "who=\"%s\"", entry->who);
 		entry->account = (struct account){.deleted = true};
 	}
 	if (record_position(bytes.data) > table->position)

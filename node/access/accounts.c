@@ -39,8 +39,7 @@ static int read_last(struct store *store, struct span stream, struct account_fou
 		return rc;
 	if (record_parse(buffer_span(&found->record), &record) != 0 ||
 	    account_parse(&record, &found->account) != 0)
-		return error_set(error, -EBADMSG,
-				 "the record of a user or token is invalid: '%.*s'",
+		return error_set(error, -EBADMSG, "invalid stored record for user or token '%.*s'",
 				 (int)stream.size, (const char *)stream.data);
 	return 0;
 }

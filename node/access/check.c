@@ -320,9 +320,9 @@ static bool refuse_stranger(struct request *request, const struct principal *pri
 	audit_refusal(request, principal != NULL ? principal->who : "", STATUS_UNAUTHENTICATED);
 	if (principal == NULL)
 		request_answer_error(request, STATUS_UNAUTHENTICATED,
-				     "authentication is required: pass a token, or a user and "
-				     "password, in the connection URL or in hello; over HTTP, send "
-				     "the header Authorization: Bearer TOKEN");
+				     "authentication is required: pass a token, or a user name and "
+				     "password, in the connection URL or the 'hello' request; over "
+				     "HTTP, send the header 'Authorization: Bearer TOKEN'");
 	else
 		request_answer_error(request, STATUS_UNAUTHENTICATED, "%s", principal->ended);
 	return true;
@@ -485,10 +485,11 @@ void access_answer_unconfirmed(struct request *request)
 
 	if (!status->removed && status->state != REPLICA_FORMING) {
 		if (request->standing == REQUEST_NO_QUORUM)
-			request_answer_retry(request, STATUS_NO_LEADER, NULL,
-					     "this node cannot confirm credentials and permissions "
-					     "without a leader; until a leader is elected, the "
-					     "node serves only status requests from operators");
+			request_answer_retry(
+				request, STATUS_NO_LEADER, NULL,
+				"this node cannot confirm credentials and permissions because the "
+				"cluster has no leader; until a leader is elected, it serves only "
+				"status requests from operators");
 		else
 			request_answer_not_ready(
 				request, 0,
@@ -577,11 +578,11 @@ bool access_narrow(struct request *request, struct query *query, bool *narrowed)
 	if (narrowing == NARROWING_NOTHING)
 		deny_query(request, query);
 	else if (narrowing == NARROWING_TOO_WIDE)
-		request_answer_invalid(
-			request, "query",
-			"the query is too large: combined with this user's read permissions, it "
-			"has more than %u items or %u names; split it into smaller queries",
-			LIMIT_QUERY_ITEMS, LIMIT_QUERY_NAMES);
+		request_answer_invalid(request, "query",
+				       "the query is too large: after this user's read permissions "
+				       "are applied, it exceeds the limit of %u items or %u names; "
+				       "split it into smaller queries",
+				       LIMIT_QUERY_ITEMS, LIMIT_QUERY_NAMES);
 	return narrowing == NARROWING_NONE;
 }
 

@@ -104,12 +104,14 @@ int grants_parse(struct grants *grants, struct span raw, struct error *error)
 			       "exceed %u bytes",
 			       LIMIT_GRANTS, (unsigned)LIMIT_GRANTS_BYTES);
 	else if (!mp_is(list, MSGPACK_OBJECT_ARRAY))
-		rc = error_set(error, -EINVAL, "grants must be an array of strings");
+		rc = error_set(error, -EINVAL,
+			       "invalid parameter: 'grants' must be an array of strings");
 	for (uint32_t i = 0; rc == 0 && i < count; i++) {
 		struct span text;
 
 		if (!mp_bytes(mp_at(list, i), &text) || !text_is_utf8(text))
-			rc = error_set(error, -EINVAL, "grants must be an array of strings");
+			rc = error_set(error, -EINVAL,
+				       "invalid parameter: 'grants' must be an array of strings");
 		else
 			rc = parse_grant(text, &grants->list[i], error);
 	}

@@ -259,9 +259,10 @@ static struct principal *judge(const struct login *login)
 		refuse(login, problem);
 	} else if (!has_room(login, principal)) {
 		access->node->counters->connections_refused++;
-		request_answer_retry(request, STATUS_OVERLOADED, "connections",
-				     "this node has reached max-connections; the remaining "
-				     "connections are reserved for administrators and nodes");
+		request_answer_retry(
+			request, STATUS_OVERLOADED, "connections",
+			"this node has reached its connection limit (max-connections); the "
+			"remaining connections are reserved for administrators and other nodes");
 	} else {
 		return principal;
 	}
@@ -387,7 +388,7 @@ static bool get_secret(struct request *request, const char *name, size_t bytes_m
 		return false;
 	if (secret->size <= bytes_max)
 		return true;
-	request_answer_invalid(request, name, "%s is too long", name);
+	request_answer_invalid(request, name, "parameter '%s' is too long", name);
 	return false;
 }
 
@@ -456,9 +457,9 @@ static void begin(struct request *request, void (*then)(struct request *request)
 		submit_password(login);
 		return;
 	} else {
-		request_answer_retry(
-			request, STATUS_OVERLOADED, "logins",
-			"too many password checks are pending; retry later, or use a token");
+		request_answer_retry(request, STATUS_OVERLOADED, "logins",
+				     "too many password checks are pending; retry later, or "
+				     "authenticate with a token");
 	}
 	free_login(login);
 	request_release(request);

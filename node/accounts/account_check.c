@@ -174,7 +174,8 @@ void method_follows(struct request *request)
 		request_answer_result(request, MP_EMPTY_MAP);
 	else
 		request_answer_error(request, STATUS_NOT_LEADER,
-				     "this node is not a follower of the specified leader");
+				     "cannot confirm leadership: this node's ID or current term "
+				     "does not match the request");
 	request_release(request);
 }
 

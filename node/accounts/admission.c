@@ -230,8 +230,8 @@ static void reject(struct admission *admission, struct request *request, enum ob
 		access_answer_unconfirmed(request);
 	} else if (obstacle == OBSTACLE_AUDIT) {
 		request_answer_retry(request, STATUS_OVERLOADED, "audit",
-				     "request rejected: too many audit entries are waiting to be "
-				     "stored; the request was not executed");
+				     "the request was not executed because too many audit entries "
+				     "are waiting to be stored; try again later");
 	} else if (obstacle == OBSTACLE_NEW_LEADER) {
 		route_answer_no_leader(request);
 	}

@@ -81,7 +81,9 @@ void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer
 	    bytes_le64(read.data) == checksum64(read.data + SUM_BYTES, read.size - SUM_BYTES))
 		buffer_append(into, read.data + SUM_BYTES, read.size - SUM_BYTES);
 	else if (read.size > 0)
-		log_warn("audit", "pending audit entries saved on disk are corrupt and were lost",
+		log_warn("audit",
+			 "audit entries were lost: the file that holds pending audit entries is "
+			 "corrupt",
 			 "file=%s", path);
 	buffer_close(&read);
 }

@@ -96,7 +96,8 @@ static void on_answer(void *arg, struct buffer *out)
 		writer->taken++;
 	} else if (!writer->has_warned) {
 		log_warn("audit",
-			 "audit entries are pending because the leader has not accepted them yet",
+			 "audit entries have not been stored yet: waiting for the leader to accept "
+			 "them",
 			 "");
 	}
 	writer->has_warned = !done;

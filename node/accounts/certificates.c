@@ -81,8 +81,8 @@ static void remind(struct certificates *certificates)
 		if (node->identity == NULL)
 			log_warn("encryption",
 				 "this node accepts connections from other machines, but nothing "
-				 "is encrypted; to enable TLS, generate a key with annald "
-				 "--make-cluster-key FILE and set cluster-key-file",
+				 "is encrypted; to enable TLS, generate a key with `annald "
+				 "--make-cluster-key FILE` and set cluster-key-file",
 				 "client=%s peer=%s", node->settings.client_listen,
 				 node->settings.peer_listen);
 		else
@@ -108,7 +108,8 @@ static void warn_of_open_key(const char *path)
 	if (stat(path, &status) == 0 && (status.st_mode & S_IROTH) != 0)
 		log_warn("encryption",
 			 "every user of this machine can read the cluster key, which gives full "
-			 "access; restrict the file to the user that runs annald (chmod o=)",
+			 "access to the cluster; make the file readable only by the user that runs "
+			 "annald",
 			 "file=%s", path);
 }
 
@@ -118,16 +119,16 @@ void certificates_tell(struct certificates *certificates)
 
 	if (node->identity != NULL)
 		log_info("encryption",
-			 "connections are encrypted; annald --print-connection prints the URL for "
-			 "clients",
+			 "connections are encrypted; run `annald --print-connection` to get the "
+			 "URL for clients",
 			 "certificate=%s",
 			 cluster_key_fingerprint(tls_identity_key(node->identity), 0));
 	if (node->identity != NULL)
 		warn_of_open_key(node->settings.cluster_key_file);
 	if (node->identity != NULL && node->settings.reset_login)
 		log_warn("encryption",
-			 "reset-login is set, so the bootstrap token has full access; restart "
-			 "without reset-login once you can log in",
+			 "reset-login is set, so the bootstrap token has full access; after you "
+			 "regain administrator access, restart the node without reset-login",
 			 "");
 	remind(certificates);
 }

@@ -124,7 +124,8 @@ static int flush_first(struct backup_service *service, struct error *error)
 	int rc = flusher_wait(node->flusher, status.applied_index, FLUSH_WAIT_MS);
 
 	return rc == 0 ? 0
-		       : error_set(error, rc, "the database flush took too long: %s",
+		       : error_set(error, rc,
+				   "cannot start the backup: the database flush took too long: %s",
 				   strerror(-rc));
 }
 
@@ -199,8 +200,8 @@ static bool go_on(void *arg, const struct backup_progress *progress)
 	}
 	service->status = error_set(
 		&service->error, -ENOSPC,
-		"cannot write the backup: free space on the data directory's disk would fall below "
-		"the disk-free-bytes setting; back up to another disk, or free up space");
+		"cannot write the backup: free space on the data disk would fall below the "
+		"configured minimum (disk-free-bytes); back up to another disk, or free up space");
 	return false;
 }
 
@@ -319,7 +320,8 @@ static void answer_failure(struct backup_service *service, struct request *reque
 	switch (service->status) {
 	case -ECANCELED:
 		request_answer_error(request, STATUS_SHUTTING_DOWN,
-				     "this node is stopping; the partial backup was discarded");
+				     "the backup was aborted because this node is stopping; the "
+				     "partial backup was discarded");
 		break;
 	case -EBUSY:
 	case -ENODATA:
@@ -584,26 +586,28 @@ static bool may_read(struct backup_service *service, struct request *request, ui
 
 	if (own && service->reading != NULL) {
 		request_answer_retry(request, STATUS_OVERLOADED, "backup",
-				     "another request on this connection is already waiting for "
-				     "the next piece of the backup");
+				     "cannot read the backup: another request on this connection "
+				     "is already waiting for the next chunk");
 	} else if (own) {
 		uint64_t next = backup_pipe_offset(&service->pipe);
 
 		if (offset != next)
-			request_answer_invalid(
-				request, "offset",
-				"invalid offset: the next piece of the backup begins at %" PRIu64,
-				next);
+			request_answer_invalid(request, "offset",
+					       "invalid offset: the next chunk of the backup "
+					       "begins at byte %" PRIu64,
+					       next);
 	} else if (offset > 0) {
-		request_answer_not_found(request, "backup",
-					 "no backup is in progress on this connection: the data "
-					 "received so far is incomplete");
+		request_answer_not_found(
+			request, "backup",
+			"cannot continue the backup: no backup is in progress on this connection; "
+			"discard the incomplete data and start a new backup");
 	} else if (service->request != NULL) {
 		request_answer_retry(
 			request, STATUS_OVERLOADED, "backup",
 			"cannot start a backup: another backup is running on this node");
 	} else if (request->node->stopping) {
-		request_answer_error(request, STATUS_SHUTTING_DOWN, "this node is stopping");
+		request_answer_error(request, STATUS_SHUTTING_DOWN,
+				     "this node is stopping; retry on another node");
 	}
 	return !request->answered;
 }

@@ -189,8 +189,8 @@ static void leave_peer(struct catch_up *catch_up)
 	if (peer == NULL)
 		return;
 	if (catch_up->peer_lost != NULL)
-		log_warn("catch_up", "stopped catching up from a peer", "peer=%s reason=\"%s\"",
-			 catch_up->peer_address, catch_up->peer_lost);
+		log_warn("catch_up", "catch-up from a peer was interrupted",
+			 "peer=%s reason=\"%s\"", catch_up->peer_address, catch_up->peer_lost);
 	catch_up->peer = NULL;
 	catch_up->peer_lost = NULL;
 	if (!is_refused(catch_up, catch_up->peer_id)) /* a refused peer is in no list any more */
@@ -223,7 +223,10 @@ static bool have_peer(struct catch_up *catch_up)
 		count = list_peers(catch_up, peers);
 	}
 	if (count == 0)
-		log_warn("catch_up", "cannot catch up: no other member has a client address", "");
+		log_warn("catch_up",
+			 "cannot catch up: the client addresses of the other cluster members are "
+			 "unknown",
+			 "");
 	if (catch_up->peers_tried >= count) {
 		pause_peers(catch_up);
 		return false;
@@ -235,8 +238,8 @@ static bool have_peer(struct catch_up *catch_up)
 	catch_up->peer_number++;
 	catch_up->peer = peer_client_new(catch_up->node->loop, catch_up->node->identity,
 					 catch_up->peer_address);
-	log_info("catch_up", "catching up from a peer", "peer=%s node=%llu", catch_up->peer_address,
-		 (unsigned long long)member->id);
+	log_info("catch_up", "catching up by copying missing records from a peer",
+		 "peer=%s node=%llu", catch_up->peer_address, (unsigned long long)member->id);
 	return true;
 }
 
@@ -386,10 +389,10 @@ static int look_at_horizon(struct catch_up *catch_up, const struct pull_page *pa
 	}
 	if (is_ours && status.head < needed)
 		return 0;
-	return error_set(&catch_up->error, -EAGAIN,
-			 "cannot catch up from this peer: the peer has no store snapshot at "
-			 "position %llu or later",
-			 (unsigned long long)needed);
+	return error_set(
+		&catch_up->error, -EAGAIN,
+		"cannot catch up from this peer: its latest snapshot does not cover position %llu",
+		(unsigned long long)needed);
 }
 
 /* Returns the last position that the store may take, once look_at_horizon has seen the page. */
@@ -429,7 +432,8 @@ static int ingest_slot(struct catch_up *catch_up, struct slot *slot)
 				 (unsigned long long)slot->from);
 	if (page.count > slot->to - slot->from + 1)
 		return error_set(&catch_up->error, -EBADMSG,
-				 "invalid response: received %u records for positions %llu to %llu",
+				 "invalid response from the peer: the number of records (%u) does "
+				 "not match the range of positions %llu to %llu",
 				 page.count, (unsigned long long)slot->from,
 				 (unsigned long long)slot->to);
 	int rc = pull_page_cut(&page, slot->from, slot->to, store_head(store), &items, &has_hole,
@@ -602,8 +606,8 @@ static void take_newer(struct catch_up *catch_up)
 	catch_up->has_newer = false;
 	catch_up->manifest = catch_up->newer;
 	log_info("catch_up",
-		 "catching up to a newer store snapshot because the peer has garbage-collected "
-		 "some of the requested records",
+		 "catch-up is switching to a newer snapshot, because the peer has "
+		 "garbage-collected some of the requested records",
 		 "needed=%llu wanted=%llu", (unsigned long long)catch_up->needed,
 		 (unsigned long long)catch_up->manifest.position);
 }

@@ -77,7 +77,8 @@ static int parse_item(struct span left, uint64_t next, struct hole *item, size_t
 	}
 	if (record_parse(seal_open(left), &record) != 0)
 		return error_set(error, -EBADMSG,
-				 "the data received for position %llu is not a valid record",
+				 "invalid response from the peer: the data received for position "
+				 "%llu is not a valid record",
 				 (unsigned long long)next);
 	*item = (struct hole){.first = record.position, .last = record.position};
 	*size = seal_size(left) + record.bytes.size;

@@ -141,7 +141,9 @@ static int find_stored(struct store *store, struct span consumer, struct stored 
 	if (rc == 0 && page.count > 0) {
 		if (record_parse(buffer_span(&page.records), &record) != 0 ||
 		    system_checkpoint_parse(&record, &stored->checkpoint) != 0)
-			rc = error_set(error, -EBADMSG, "the stored checkpoint cannot be parsed");
+			rc = error_set(error, -EBADMSG,
+				       "cannot read the consumer's checkpoint: the stored record "
+				       "is corrupt");
 		else
 			stored->updated = record.created;
 	}

@@ -80,8 +80,8 @@ static void on_looked(struct node_post *post)
 	if (wait->request == NULL) {
 		memory_free(wait);
 	} else if (wait->status != 0) {
-		log_error("checkpoint", "cannot read a checkpoint", "reason=\"%s\"",
-			  wait->error.message);
+		log_error("checkpoint", "cannot read a consumer's checkpoint from the store",
+			  "reason=\"%s\"", wait->error.message);
 		request_answer_error(wait->request, STATUS_INTERNAL, "%s", wait->error.message);
 		request_release(take(wait));
 	} else if (wait->found.stored && wait->found.position >= wait->position) {
@@ -140,7 +140,8 @@ void checkpoint_waits_free(struct checkpoint_waits *waits)
 	while (!LIST_EMPTY(&waits->list)) {
 		struct request *request = take(LIST_FIRST(&waits->list));
 
-		request_answer_error(request, STATUS_SHUTTING_DOWN, "this node is stopping");
+		request_answer_error(request, STATUS_SHUTTING_DOWN,
+				     "this node is stopping; retry on another node");
 		request_release(request);
 	}
 	node_free_with_timer(waits, &waits->timer);

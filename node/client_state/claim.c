@@ -114,7 +114,9 @@ static int parse_stored(struct claim *claim, struct span bytes)
 
 	if (record_parse(bytes, &record) != 0 || system_checkpoint_parse(&record, &stored) != 0 ||
 	    stored.holder.size > sizeof claim->stored_holder)
-		return error_set(&claim->error, -EBADMSG, "the stored checkpoint cannot be parsed");
+		return error_set(
+			&claim->error, -EBADMSG,
+			"cannot read the consumer's checkpoint: the stored record is corrupt");
 	claim->position = stored.position;
 	claim->epoch = stored.epoch;
 	claim->stored_ttl_ms = stored.ttl_ms;
@@ -206,8 +208,10 @@ static void on_looked(struct node_post *post)
 	if (request->answered) {
 		write_end(write);
 	} else if (claim->status != 0) {
-		log_error("claim", "cannot read the checkpoint of a claimed consumer",
-			  "reason=\"%s\"", claim->error.message);
+		log_error(
+			"claim",
+			"cannot process a consumer claim: reading the consumer's checkpoint failed",
+			"reason=\"%s\"", claim->error.message);
 		request_answer_error(request, STATUS_INTERNAL, "%s", claim->error.message);
 		write_end(write);
 	} else if (claim->term == 0 || claim->term != term_of_leader(request->node)) {

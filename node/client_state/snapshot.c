@@ -274,8 +274,8 @@ static void on_looked(struct node_post *post)
 		return;
 	}
 	if (deletion->status != 0) {
-		log_error("snapshot", "cannot read the snapshots of a stream", "reason=\"%s\"",
-			  deletion->error.message);
+		log_error("snapshot", "cannot read a stream's snapshots from the store",
+			  "reason=\"%s\"", deletion->error.message);
 		request_answer_error(write->request, STATUS_INTERNAL, "%s",
 				     deletion->error.message);
 		write_end(write);

@@ -62,11 +62,11 @@ static void set_shortage(struct disk_pressure *pressure, bool has_shortage)
 	replica_set_disk_shortage(pressure->node->replica, has_shortage);
 	if (has_shortage)
 		log_error("disk",
-			  "too few voters have enough disk space to form a majority; appends are "
-			  "rejected until you free space or add nodes",
+			  "appends are rejected because a majority of the voting nodes no longer "
+			  "have enough disk space; free up space or add nodes",
 			  "");
 	else
-		log_info("disk", "a majority of the voters has enough disk space again", "");
+		log_info("disk", "a majority of the voting nodes have enough disk space again", "");
 }
 
 static void on_transferred(void *arg, int status, const struct error *error)
@@ -79,7 +79,9 @@ static void on_transferred(void *arg, int status, const struct error *error)
 
 static void hand_over(struct disk_pressure *pressure, uint64_t successor)
 {
-	log_warn("disk", "transferring leadership to a node that has enough disk space",
+	log_warn("disk",
+		 "this node is low on disk space; transferring leadership to a node that has "
+		 "enough disk space",
 		 "to=%" PRIu64, successor);
 	pressure->is_transferring = true;
 	pressure->last_successor = successor;

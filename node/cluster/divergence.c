@@ -75,9 +75,9 @@ static void set_differs(struct compared *member, uint64_t index, const char *evi
 {
 	if (!member->differs)
 		log_error("divergence",
-			  "a member's log differs from this node's log. Whichever node disagrees "
-			  "with the majority will exit and must be replaced. If no node exits, "
-			  "start all voters so that a majority can be determined",
+			  "a member's log differs from this node's log. The node whose log differs "
+			  "from the majority will exit and must be replaced. If neither node "
+			  "exits, start all voting nodes so that their logs can be compared",
 			  "peer=%" PRIu64 " reason=\"%s\"", member->id, evidence);
 	member->differs = true;
 	member->differs_index = index;
@@ -128,8 +128,8 @@ static void stop_node(struct divergence *divergence, const char *evidence)
 	error_set(&divergence->verdict, -EBADMSG, DATA_DIR_DIVERGED_FORMAT, evidence);
 	if (data_dir_mark_diverged(node->settings.data_dir, evidence, &error) != 0)
 		log_error("divergence",
-			  "cannot record on disk that this node's log has diverged from the "
-			  "cluster; do not restart this node",
+			  "this node's log has diverged from the cluster, but the divergence could "
+			  "not be recorded on disk; do not restart this node",
 			  "reason=\"%s\"", error.message);
 	divergence->is_notifying = true;
 	notify_members(divergence);

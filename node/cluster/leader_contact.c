@@ -76,8 +76,8 @@ static void warn_of_silence(const struct leader_contact *contact,
 	list_voters(contact->node, status, true, reached);
 	list_voters(contact->node, status, false, missing);
 	log_warn("contact",
-		 "no contact with a leader: appends fail and reads may be stale. A majority of the "
-		 "voters must be running and able to reach each other",
+		 "no contact with a leader: appends will fail and reads may be stale; check that a "
+		 "majority of the voting nodes are running and can reach each other",
 		 "seconds=%u voters_reached=%s voters_not_reached=%s",
 		 contact->silent_ticks * TICK_MS / 1000, reached, missing);
 }
@@ -97,9 +97,9 @@ static void compare_clocks(struct leader_contact *contact, const struct replica_
 			continue;
 		contact->next_clock_warning = contact->ticks + WARN_AGAIN;
 		log_warn("contact",
-			 "the clocks of two nodes differ; synchronize them. The leader's clock "
-			 "sets event timestamps, and event expiration pauses while that clock is a "
-			 "minute or more ahead",
+			 "the clocks of two nodes differ; synchronize them, for example with NTP. "
+			 "Event timestamps come from the leader's clock, and events do not expire "
+			 "while that clock is a minute or more ahead",
 			 "peer=%llu ahead_ms=%lld", (unsigned long long)id,
 			 (long long)(report->clock_offset_ns / 1000000));
 	}

@@ -132,7 +132,8 @@ static bool need_address(struct request *request, const char *name, char text[AD
 		return false;
 	if (given.data == NULL) {
 		request_answer_invalid(request, name,
-				       "%s is missing: expected an address in the form HOST:PORT",
+				       "required parameter %s is missing: expected an address in "
+				       "the form HOST:PORT",
 				       name);
 		return false;
 	}
@@ -357,16 +358,16 @@ static void on_level_polled(const struct member_results *results)
 	if (reads == 0)
 		request_answer_invalid(
 			request, "peer_address",
-			"no node responds at peer_address or at client_address (%.*s), so this "
-			"node cannot verify that the new node supports the cluster's feature level "
-			"%u; make sure that the new node is running",
+			"cannot add the node: it does not respond at its peer address or its "
+			"client address (%.*s), so its support for feature level %u cannot be "
+			"verified; make sure that the new node is running",
 			(int)address.size, (const char *)address.data, level);
 	else
-		request_answer_invalid(
-			request, "id",
-			"the node's version supports feature level %u, but the cluster is at level "
-			"%u; start the node with the same version as the other nodes",
-			reads, level);
+		request_answer_invalid(request, "id",
+				       "cannot add the node: it supports feature levels only up to "
+				       "%u, but the cluster is at level %u; upgrade it to the same "
+				       "annald version as the other nodes",
+				       reads, level);
 	request_release(request);
 }
 

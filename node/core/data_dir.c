@@ -72,8 +72,8 @@ static int lock_file(const char *path, int flags, int *lock_fd, struct error *er
 		return error_set_errno(error, problem, "cannot lock %s", path);
 	pid[size > 0 ? strcspn(pid, "\n") : 0] = '\0';
 	return error_set(error, -EBUSY,
-			 "%s: the directory is in use by another annald (process %s)", path,
-			 pid[0] != '\0' ? pid : "unknown");
+			 "%s: the data directory is in use by another annald process (PID %s)",
+			 path, pid[0] != '\0' ? pid : "unknown");
 }
 
 /* The first line of a file; empty when there is no file. */

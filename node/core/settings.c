@@ -265,10 +265,11 @@ static int judge_name(const char *setting, const char *value, bool exists, struc
 	if (strcmp(value, meant) == 0)
 		return 0;
 	if (!exists)
-		return error_set(error, -EINVAL,
-				 "%s: quotes, '#' comments, '~' and '$' are not interpreted and "
-				 "would become part of the name %.300s; write %s = %.300s instead",
-				 setting, value, setting, meant);
+		return error_set(
+			error, -EINVAL,
+			"%s: quotes, '#' comments, '~' and '$' have no special meaning and would "
+			"be taken literally in the value %.300s; write %s = %.300s instead",
+			setting, value, setting, meant);
 	log_warn("settings",
 		 "a setting's value contains quotes, a comment, '~' or '$'; these characters are "
 		 "treated as literal text",
@@ -314,7 +315,8 @@ static int prepare_list(const char *setting, char *list, bool (*is_right)(const 
 		if (size <= begin || strcspn(at + begin, " \t*") < size - begin ||
 		    !is_right(at + begin, size - begin))
 			return error_set(error, -EINVAL,
-					 "%s: '%.*s': expected %s; separate entries with commas",
+					 "%s: invalid entry '%.*s': expected %s; separate entries "
+					 "with commas",
 					 setting, (int)(size > begin ? size - begin : 0),
 					 at + begin, wanted);
 		at += strcspn(at, ",");
@@ -344,9 +346,9 @@ static int prepare_security(struct node_settings *settings, struct error *error)
 			"tls-key-file is set without tls-cert-file; set both settings, or neither");
 	if (has_certificate && settings->cluster_key_file[0] == '\0')
 		return error_set(error, -EINVAL,
-				 "tls-cert-file requires cluster-key-file, which the nodes use to "
-				 "authenticate each other; generate the key with `annald "
-				 "--make-cluster-key FILE`");
+				 "tls-cert-file requires cluster-key-file, because the nodes "
+				 "authenticate each other with the cluster key; generate one with "
+				 "`annald --make-cluster-key FILE`");
 	if (settings->tls_key_file[0] == '\0')
 		memcpy(settings->tls_key_file, settings->tls_cert_file,
 		       sizeof settings->tls_key_file);

@@ -31,7 +31,8 @@ static void add(struct checks *checks, const char *name, bool ok, const char *re
 static void check_running(struct checks *checks, const struct node *node)
 {
 	add(checks, "running", !node->stopping,
-	    node->stopping ? "this node is stopping" : "this node is not stopping");
+	    node->stopping ? "this node is stopping; retry on another node"
+			   : "this node is not stopping");
 }
 
 static void check_member(struct checks *checks, const struct replica_status *status)

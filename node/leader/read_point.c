@@ -75,9 +75,9 @@ bool consistency_from_request(struct request *request, struct consistency *consi
 		return false;
 	if (read_consistency(value, consistency))
 		return true;
-	request_answer_invalid(
-		request, "consistency",
-		"consistency must be \"local\", \"linearizable\" or {at_least: position}");
+	request_answer_invalid(request, "consistency",
+			       "invalid parameter 'consistency': expected \"local\", "
+			       "\"linearizable\" or {at_least: position}");
 	return false;
 }
 

@@ -749,9 +749,9 @@ static void enqueue(struct request *request, void (*here)(struct request *reques
 	} else if (router->bytes + forwarded > LIMIT_PROPOSE_QUEUE_BYTES ||
 		   router->count >= router->count_max) {
 		if (!request_answer_if_unsure(request))
-			request_answer_retry(
-				request, STATUS_OVERLOADED, "forward",
-				"too many requests are waiting to be forwarded to the leader");
+			request_answer_retry(request, STATUS_OVERLOADED, "forward",
+					     "too many requests are waiting to be forwarded to the "
+					     "leader; try again later");
 		request_release(request);
 	} else {
 		link_last(new_route(router, request, here));

@@ -91,8 +91,8 @@ static bool get_query(struct request *request, struct erase_write *erase)
 	else if (plan->until == 0 && !erase->dry_run)
 		request_answer_invalid(
 			request, "until",
-			"missing required parameter 'until': specify the last position that may be "
-			"erased, as returned by a dry_run request");
+			"missing required parameter 'until': specify the highest position to "
+			"erase; a request with 'dry_run' returns this value");
 	return !query_is_all(&plan->query) && (plan->until > 0 || erase->dry_run);
 }
 
@@ -200,8 +200,8 @@ static bool get_replacement(struct request *request, struct erasure_plan *plan)
 	}
 	if ((plan->fields & ERASE_DATA) == 0)
 		request_answer_invalid(request, "replacement",
-				       "'replacement' can be specified only if the 'fields' array "
-				       "contains \"data\"");
+				       "the 'replacement' parameter is allowed only if the "
+				       "'fields' parameter includes \"data\"");
 	return (plan->fields & ERASE_DATA) != 0;
 }
 
@@ -358,8 +358,8 @@ static void on_step(struct node_post *post)
 	if (erase->status == -E2BIG)
 		request_answer_invalid(request, "positions", "%s", erase->error.message);
 	if (erase->status != 0 && !request->answered) {
-		log_error("erase", "cannot read the events to erase", "reason=\"%s\"",
-			  erase->error.message);
+		log_error("erase", "erasure failed: cannot read the selected events",
+			  "reason=\"%s\"", erase->error.message);
 		request_answer_error(request, STATUS_INTERNAL, "%s", erase->error.message);
 	}
 	if (request->answered) {
@@ -373,9 +373,9 @@ static void on_step(struct node_post *post)
 	const struct erasure_plan *plan = erase->plan;
 
 	if (erasure_plan_is_empty(plan) && plan->missing_count > 0) {
-		request_answer_not_found(
-			request, "event",
-			"nothing to erase: none of the selected events is readable");
+		request_answer_not_found(request, "event",
+					 "nothing to erase: the selected events do not exist or "
+					 "are no longer readable");
 		end(erase);
 		return;
 	}

@@ -205,8 +205,8 @@ static int add_snapshots(struct erasure_plan *plan, struct store *store,
 		return rc;
 	if (plan->by != ERASE_BY_QUERY && plan->snapshot_bytes >= ERASURE_SNAPSHOT_BYTES_MAX)
 		return error_set(error, -E2BIG,
-				 "the selected events belong to too many streams with snapshots; "
-				 "erase fewer events at a time");
+				 "the erasure is too large: it would delete the snapshots of too "
+				 "many streams; erase fewer events at a time");
 	(void)map_put(&plan->snapshots, event->stream, event->version);
 	plan->snapshot_bytes += event->stream.size;
 	plan->snapshot_count++;

@@ -152,7 +152,8 @@ static int find_stored(struct store *store, const struct whose *whose, struct st
 	if (rc == 0 && page.count > 0 &&
 	    (record_parse(buffer_span(&page.records), &record) != 0 ||
 	     retention_parse(&record, &stored->retention) != 0))
-		rc = error_set(error, -EBADMSG, "the stored retention policy cannot be parsed");
+		rc = error_set(error, -EBADMSG,
+			       "cannot read the retention policy: the stored record is corrupt");
 	buffer_close(&page.records);
 	return rc == -ENOENT ? -EBADMSG : rc;
 }

@@ -582,8 +582,7 @@ static void end_if_stuck(struct connection *connection, int64_t now_ms)
 	} else if (connection_is_refused_and_silent(connection, now_ms)) {
 		session_fail(connection->session, STATUS_OVERLOADED, TOO_MANY);
 	} else if (connection_is_out_stuck(connection, unsent(connection), now_ms)) {
-		log_info("connection",
-			 "disconnected a client because it does not read its responses",
+		log_info("connection", "disconnected a client because it stopped reading responses",
 			 "unsent=%zu", unsent(connection));
 		connection->connections->node->counters->connections_cut++;
 		end_connection(connection);

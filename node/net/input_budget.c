@@ -78,8 +78,10 @@ static void set_bytes(struct input_budget *budget, struct input_share *share, si
 			 "input_bytes=%" PRIu64, budget->bytes);
 	} else if (budget->pressed && budget->bytes <= ROOM_BYTES) {
 		budget->pressed = false;
-		log_info("input", "client input is no longer throttled", "input_bytes=%" PRIu64,
-			 budget->bytes);
+		log_info("input",
+			 "input buffer usage is back to normal; client connections are no longer "
+			 "throttled",
+			 "input_bytes=%" PRIu64, budget->bytes);
 		let_go_on(budget);
 	}
 }

@@ -78,13 +78,13 @@ static int refuse_address(const struct address *address, const char *setting, in
 	if (status == -EADDRINUSE)
 		return error_set(error, status,
 				 "cannot listen on %s: address already in use; stop the process "
-				 "that uses it, or change %s",
+				 "that uses it, or change the setting %s",
 				 text, setting);
 	if (status == -EADDRNOTAVAIL)
-		return error_set(
-			error, status,
-			"cannot listen on %s: this machine has no such address; correct %s", text,
-			setting);
+		return error_set(error, status,
+				 "cannot listen on %s: this machine has no such address; check the "
+				 "setting %s",
+				 text, setting);
 	return error_set_errno(error, -status, "cannot listen on %s (%s)", text, setting);
 }
 
@@ -100,7 +100,8 @@ int listener_bind(const struct address *address, const char *setting,
 	if (address_is_only_here(address, found))
 		log_warn("listener",
 			 "the listen address resolves to a loopback address, so other machines "
-			 "cannot connect; use an IP address, or 0.0.0.0 for all interfaces",
+			 "cannot connect; specify this machine's network IP address, or 0.0.0.0 "
+			 "for all interfaces",
 			 "%s=%s", setting, address->host);
 	status = bind_all(found, sockets);
 	freeaddrinfo(found);
@@ -149,7 +150,8 @@ void listener_warn_of_few_files(const struct node_settings *settings)
 
 	if (connections < settings->max_connections)
 		log_warn("listener",
-			 "the open file limit allows fewer connections than max-connections",
+			 "the open file limit is too low for the configured max-connections; raise "
+			 "the limit (ulimit -n)",
 			 "connections=%u max-connections=%llu open-files=%u", connections,
 			 (unsigned long long)settings->max_connections, limit);
 }

@@ -88,8 +88,8 @@ int connection_text(const struct node_settings *settings, struct buffer *into, s
 
 	if (settings->cluster_key_file[0] == '\0')
 		return error_set(error, -EINVAL,
-				 "cluster-key-file is not set, so this cluster has no key; clients "
-				 "connect without encryption to annal://%.300s",
+				 "cannot print the connection details: cluster-key-file is not "
+				 "set; clients can connect without encryption at annal://%.300s",
 				 settings->client_advertise);
 	int status = cluster_key_read(&key, settings->cluster_key_file, error);
 

@@ -100,9 +100,9 @@ static int look_at_log(struct recovery *recovery, struct error *error)
 	if (!recovery->covers && recovery->status.horizon > recovery->status.head)
 		return error_set(
 			error, -ENODATA,
-			"cannot recover %s: this node was catching up, and its data up to position "
-			"%" PRIu64 " is incomplete without the records up to position %" PRIu64
-			"; choose another node, or restore a backup",
+			"cannot recover %s: the node had not finished catching up (it has records "
+			"up to position %" PRIu64 ", but needs them up to position %" PRIu64
+			"); choose another node, or restore a backup",
 			recovery->data_dir, recovery->status.head, recovery->status.horizon);
 	if (!recovery->covers)
 		return 0;

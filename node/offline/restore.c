@@ -217,8 +217,8 @@ static int check_header(const struct restore *restore, struct error *error)
 	if (restore->join && restore->header.node_id == restore->settings.node_id)
 		return error_set(error, -EINVAL,
 				 "node-id %" PRIu64
-				 " belongs to the node that made the backup; a joining node "
-				 "requires an ID that its cluster has never used",
+				 " belongs to the node that made the backup; to join the cluster, "
+				 "choose a node ID that has never been used in it",
 				 restore->settings.node_id);
 	return 0;
 }

@@ -53,7 +53,8 @@ static void on_digest(struct node_post *post)
 		request_answer_not_found(request, "digest", digest->error.message);
 	else if (digest->status == -ENOENT)
 		request_answer_not_ready(request, digest->position,
-					 "this node has not applied the requested position yet");
+					 "cannot compute the digest: this node has not reached the "
+					 "requested position yet; try again later");
 	else
 		request_answer_error(request, STATUS_INTERNAL, "%s", digest->error.message);
 	memory_free(digest);

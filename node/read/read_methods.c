@@ -293,8 +293,9 @@ static bool get_direction(struct request *request, bool *backward)
 	*backward = span_equal_string(direction, "backward");
 	if (*backward || span_equal_string(direction, "forward"))
 		return true;
-	request_answer_invalid(request, "direction",
-			       "direction must be \"forward\" or \"backward\"");
+	request_answer_invalid(
+		request, "direction",
+		"invalid parameter 'direction': expected \"forward\" or \"backward\"");
 	return false;
 }
 

@@ -30,8 +30,8 @@ static bool reject_near_miss(struct request *request, find_meant *find)
 		if (meant == NULL)
 			continue;
 		text_copy_printable(key, name, sizeof name);
-		request_answer_invalid(request, name, "%s is unknown: did you mean `%s`?", name,
-				       meant);
+		request_answer_invalid(request, name, "unknown parameter %s: did you mean `%s`?",
+				       name, meant);
 		return true;
 	}
 	return false;

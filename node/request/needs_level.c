@@ -22,12 +22,12 @@ static bool defer_while_behind(struct request *request)
 	if (status->removed || status->leader_id == 0)
 		request_answer_retry(request, STATUS_NO_LEADER,
 				     status->removed ? NODE_REMOVED_REASON : reason,
-				     "this node cannot determine the cluster's feature level "
-				     "without a leader; the request was not executed");
+				     "the request was not executed: this node cannot determine the "
+				     "cluster's feature level until a leader is elected");
 	else if (status->state != REPLICA_RUNNING || is_replaying)
 		request_answer_retry(request, STATUS_OVERLOADED, "catching_up",
-				     "this node cannot determine the cluster's feature level until "
-				     "it has caught up; the request was not executed");
+				     "the request was not executed: this node cannot determine the "
+				     "cluster's feature level until it has caught up");
 	else
 		return false;
 	return true;

@@ -298,6 +298,7 @@ bool query_skips_erased(struct request *request, bool *skip_erased)
 	*skip_erased = span_equal_string(erased, "skip");
 	if (*skip_erased || span_equal_string(erased, "keep"))
 		return true;
-	request_answer_invalid(request, "erased", "'erased' must be \"keep\" or \"skip\"");
+	request_answer_invalid(request, "erased",
+			       "invalid parameter 'erased': expected \"keep\" or \"skip\"");
 	return false;
 }

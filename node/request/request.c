@@ -352,7 +352,8 @@ static void cut_short(struct request *request)
 	if (request->maybe_proposed || request->unsure_term != 0)
 		request_answer_unknown(request);
 	else
-		request_answer_error(request, STATUS_SHUTTING_DOWN, "this node is stopping");
+		request_answer_error(request, STATUS_SHUTTING_DOWN,
+				     "this node is stopping; retry on another node");
 	tell_owner(request);
 	request_release(request);
 }
@@ -523,8 +524,9 @@ bool request_arg_id(struct request *request, uint8_t id[UUID_BYTES])
 	}
 	if (arguments_read_id(raw, id))
 		return true;
-	request_answer_invalid(request, "id",
-			       "the 'id' parameter must be 16 bytes or a UUID string");
+	request_answer_invalid(
+		request, "id",
+		"the 'id' parameter must be 16 bytes of binary data or a UUID string");
 	return false;
 }
 
@@ -557,7 +559,8 @@ bool request_arg_required(struct request *request, const char *name, const char 
 {
 	if (arguments_given(&request->arguments, name))
 		return true;
-	request_answer_invalid(request, name, "%s is missing: expected %s", name, expected);
+	request_answer_invalid(request, name, "required parameter %s is missing: expected %s", name,
+			       expected);
 	return false;
 }
 

@@ -100,7 +100,9 @@ static void page_start(struct notifier *notifier)
 	page->range = (struct read_range){
 		.from = notifier->seen + 1, .limit = LIMIT_READ_EVENTS, .bytes_max = FEED_BYTES};
 	buffer_init(&page->page.records);
-	error_set(&page->error, -EBADMSG, "the records after position %llu cannot be parsed",
+	error_set(&page->error, -EBADMSG,
+		  "cannot deliver events to a subscriber: the records after position %llu cannot "
+		  "be parsed",
 		  (unsigned long long)notifier->seen);
 	notifier->page = page;
 	workers_submit(notifier->node->workers, &page->work);

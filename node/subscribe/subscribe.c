@@ -43,16 +43,17 @@ static bool get_what(struct request *request, struct subscribe_arguments *argume
 	    !query_skips_erased(request, &arguments->skip_erased))
 		return false;
 	if (arguments->skip_erased && !query && stream.size > 0) {
-		request_answer_invalid(request, "erased",
-				       "the 'erased' parameter can be used only with a query, "
-				       "because a stream subscription delivers every version");
+		request_answer_invalid(
+			request, "erased",
+			"the 'erased' parameter can be used only with a query subscription; a "
+			"stream subscription always delivers all events, including erased ones");
 		return false;
 	}
 	if (arguments->life && !query && stream.size > 0) {
 		request_answer_invalid(request, "life",
-				       "the 'life' parameter can be used only with a query, "
-				       "because lifecycle notifications report log positions; use "
-				       "[{\"streams\": [NAME]}] to follow one stream");
+				       "the 'life' parameter (stream lifecycle notifications) can "
+				       "be used only with a query subscription; to follow one "
+				       "stream, use the query [{\"streams\": [NAME]}]");
 		return false;
 	}
 	if (query && stream.size > 0) {
@@ -111,10 +112,11 @@ static bool get_after(struct request *request, struct subscribe_arguments *argum
 		return true;
 	arguments->end = mp_equals(after, "end");
 	if (!arguments->end)
-		request_answer_invalid(request, "after",
-				       "'after' must be the last %s already seen, 0 to start from "
-				       "the beginning, or \"end\"",
-				       arguments->stream.size > 0 ? "version" : "position");
+		request_answer_invalid(
+			request, "after",
+			"invalid parameter 'after': expected the last %s that the subscriber "
+			"received, 0 to start from the beginning, or \"end\"",
+			arguments->stream.size > 0 ? "version" : "position");
 	return arguments->end;
 }
 
@@ -139,8 +141,9 @@ static bool has_room(struct request *request)
 
 	if (other == NULL || other->subscriber->count < LIMIT_SUBSCRIPTIONS)
 		return true;
-	request_answer_retry(request, STATUS_OVERLOADED, "subscriptions",
-			     "this connection has reached its subscription limit");
+	request_answer_retry(
+		request, STATUS_OVERLOADED, "subscriptions",
+		"cannot subscribe: this connection has reached its subscription limit");
 	return false;
 }
 
@@ -242,9 +245,9 @@ static void begin(struct request *request, const struct subscribe_arguments *arg
 	bool at_end = arguments->end;
 
 	if (subscription == NULL) {
-		request_answer_retry(
-			request, STATUS_OVERLOADED, "queries",
-			"this node has reached its memory limit for subscription queries");
+		request_answer_retry(request, STATUS_OVERLOADED, "queries",
+				     "cannot subscribe: this node has reached its memory limit for "
+				     "subscription queries");
 		return;
 	}
 	subscription->batch = (uint32_t)arguments->batch;

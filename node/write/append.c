@@ -302,7 +302,8 @@ static int compare_positions(const void *left, const void *right)
 
 static void warn(const struct error *error)
 {
-	log_warn("append", "cannot read the conflicting events", "reason=\"%s\"", error->message);
+	log_warn("append", "cannot read the events that conflict with an append", "reason=\"%s\"",
+		 error->message);
 }
 
 static void read_unseen(struct append *append, const struct unseen *unseen, struct buffer *records)

@@ -95,13 +95,13 @@ static int open_command(const struct fsm *fsm, const struct raft_buffer *buffer,
 		return status;
 	if (index <= fsm->seen_index)
 		return error_set(error, -EBADMSG,
-				 "log entries are out of order: index %" PRIu64
+				 "raft log entries are out of order: index %" PRIu64
 				 " comes after index %" PRIu64,
 				 index, fsm->seen_index);
 	if (payload->term > fsm->raft->current_term)
 		return error_set(error, -EBADMSG,
-				 "the log entry at index %" PRIu64 " has term %" PRIu64
-				 ", which is later than this node's current term %llu",
+				 "invalid raft log entry at index %" PRIu64 ": its term %" PRIu64
+				 " is later than this node's current term %llu",
 				 index, payload->term, fsm->raft->current_term);
 	return 0;
 }

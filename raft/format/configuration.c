@@ -34,7 +34,7 @@ static int decode_server(struct span *rest, struct raft_configuration *configura
 	const uint8_t *end = rest->size > 8 ? memchr(rest->data + 8, '\0', rest->size - 8) : NULL;
 
 	if (end == NULL || end + 1 == rest->data + rest->size)
-		return error_set(error, -EBADMSG, "the membership configuration is truncated");
+		return error_set(error, -EBADMSG, "the cluster membership record is truncated");
 	uint64_t id = bytes_le64(rest->data);
 	const char *address = (const char *)rest->data + 8;
 	int role = end[1];
@@ -42,12 +42,12 @@ static int decode_server(struct span *rest, struct raft_configuration *configura
 	if (id == 0 || role > RAFT_SPARE)
 		return error_set(
 			error, -EBADMSG,
-			"the membership configuration contains an invalid member: ID %" PRIu64
-			", role %d",
+			"the cluster membership record contains an invalid member (ID %" PRIu64
+			", role %d)",
 			id, role);
 	if (raft_configuration_add(configuration, id, address, role) != 0)
 		return error_set(error, -EBADMSG,
-				 "invalid membership configuration: duplicate node ID %" PRIu64
+				 "invalid cluster membership record: duplicate node ID %" PRIu64
 				 " or address %s",
 				 id, address);
 	*rest = span_of(end + 2, rest->size - (size_t)(end + 2 - rest->data));
@@ -62,21 +62,21 @@ int configuration_load(struct span bytes, struct raft_configuration *configurati
 	raft_configuration_init(configuration);
 	if (bytes.size < 9 || bytes.data[0] != CONFIGURATION_FORMAT)
 		return error_set(error, -EBADMSG,
-				 "the data is not a valid membership configuration");
+				 "invalid cluster membership record: unrecognized format");
 	uint64_t count = bytes_le64(bytes.data + 1);
 	struct span rest = span_of(bytes.data + 9, bytes.size - 9);
 
 	if (count == 0 || count > LIMIT_MEMBERS)
 		return error_set(
 			error, -EBADMSG,
-			"the membership configuration has an invalid member count of %" PRIu64,
+			"the cluster membership record has an invalid member count of %" PRIu64,
 			count);
 	for (uint64_t i = 0; i < count && status == 0; i++)
 		status = decode_server(&rest, configuration, error);
 	/* libraft fills up with zeros to a multiple of 8. */
 	if (status == 0 && (rest.size >= 8 || bytes.size % 8 != 0))
 		status = error_set(error, -EBADMSG,
-				   "the membership configuration has an invalid size");
+				   "the cluster membership record has an invalid size");
 	if (status < 0)
 		raft_configuration_close(configuration);
 	return status;

@@ -94,9 +94,10 @@ static int roster_member_parse(char *text, struct roster_member *member, struct 
 	char *end = NULL;
 
 	if (slash == NULL)
-		return error_set(
-			error, -EINVAL,
-			"invalid member '%.300s': expected id=peerhost:port/clienthost:port", text);
+		return error_set(error, -EINVAL,
+				 "invalid member '%.300s': expected the format "
+				 "ID=PEER_HOST:PORT/CLIENT_HOST:PORT",
+				 text);
 	*equals = '\0';
 	*slash = '\0';
 	errno = 0;
@@ -113,17 +114,20 @@ static int roster_insert(struct roster *roster, const struct roster_member *memb
 	uint32_t at = roster->count;
 
 	if (roster->count == LIMIT_MEMBERS)
-		return error_set(error, -EINVAL, "the list contains more than %u initial members",
+		return error_set(error, -EINVAL, "too many initial members: the maximum is %u",
 				 LIMIT_MEMBERS);
 	for (uint32_t i = 0; i < roster->count; i++) {
 		if (roster->members[i].id == member->id)
-			return error_set(error, -EINVAL, "node ID %" PRIu64 " is listed twice",
+			return error_set(error, -EINVAL,
+					 "node ID %" PRIu64 " is listed twice in the member list",
 					 member->id);
 		if (strcmp(roster->members[i].endpoint.peer, member->endpoint.peer) == 0)
-			return error_set(error, -EINVAL, "peer address %s is listed twice",
+			return error_set(error, -EINVAL,
+					 "peer address %s is listed twice in the member list",
 					 member->endpoint.peer);
 		if (strcmp(roster->members[i].endpoint.client, member->endpoint.client) == 0)
-			return error_set(error, -EINVAL, "client address %s is listed twice",
+			return error_set(error, -EINVAL,
+					 "client address %s is listed twice in the member list",
 					 member->endpoint.client);
 	}
 	for (; at > 0 && roster->members[at - 1].id > member->id; at--)

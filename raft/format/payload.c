@@ -51,26 +51,28 @@ int payload_open(struct span bytes, uint64_t expected_index, struct payload *pay
 		 struct error *error)
 {
 	if (bytes.size < PAYLOAD_HEADER_BYTES || bytes_le32(bytes.data) != MAGIC)
-		return error_set(
-			error, -EBADMSG,
-			"invalid log entry: its size of %zu bytes is shorter than the entry header",
-			bytes.size);
+		return error_set(error, -EBADMSG,
+				 "invalid raft log entry: the entry is only %zu bytes long, which "
+				 "is too short for its header",
+				 bytes.size);
 	size_t body_bytes = bytes_le32(bytes.data + 4);
 	uint64_t index = bytes_le64(bytes.data + 8);
 
 	if (payload_bytes(body_bytes) != bytes.size)
-		return error_set(error, -EBADMSG,
-				 "the log entry at index %" PRIu64
-				 " is %zu bytes long, but its header specifies %zu",
-				 index, bytes.size, payload_bytes(body_bytes));
+		return error_set(
+			error, -EBADMSG,
+			"invalid raft log entry at index %" PRIu64
+			": the entry is %zu bytes long, but its header specifies %zu bytes",
+			index, bytes.size, payload_bytes(body_bytes));
 	if (payload_checksum(bytes.data, body_bytes) != bytes_le64(bytes.data + CHECKSUM_OFFSET) ||
 	    !padding_is_zero(bytes, body_bytes))
 		return error_set(error, -EBADMSG,
-				 "the log entry at index %" PRIu64 " has a checksum mismatch",
+				 "checksum mismatch in the raft log entry at index %" PRIu64,
 				 index);
 	if (expected_index != 0 && index != expected_index)
 		return error_set(error, -EBADMSG,
-				 "the log entry for index %" PRIu64 " was found at index %" PRIu64,
+				 "misplaced raft log entry: its header specifies index %" PRIu64
+				 ", but it is stored at index %" PRIu64,
 				 index, expected_index);
 	payload->index = index;
 	payload->term = bytes_le64(bytes.data + 16);

@@ -134,8 +134,8 @@ void guard_members_take_back(struct guard *guard, raft_index truncated)
 	forget_newest(guard);
 	if (guard->configuration_index[0] == 0 || guard->configuration_index[0] >= truncated) {
 		error_set(&error, -1,
-			  "cannot truncate the raft log: the membership before raft index %llu is "
-			  "no longer known",
+			  "cannot truncate the raft log at index %llu: the cluster membership "
+			  "before that index is no longer known",
 			  truncated);
 		guard_fail(guard, &error);
 		return;

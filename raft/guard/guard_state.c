@@ -158,8 +158,8 @@ static int check_payloads(const struct loaded *loaded, struct error *error)
 		}
 		if (payload.term != entry->term)
 			return error_set(error, -EBADMSG,
-					 "the raft log is corrupt at index %llu: an entry of term "
-					 "%llu contains a payload of term %" PRIu64,
+					 "the raft log is corrupt at index %llu: the entry has "
+					 "term %llu, but its payload has term %" PRIu64,
 					 index, entry->term, payload.term);
 	}
 	return 0;
@@ -174,14 +174,15 @@ static int check_length(const struct guard *guard, const struct loaded *loaded, 
 	if (last < synced)
 		return error_set(error, -EBADMSG,
 				 "the raft log ends at index %llu, but was previously synced up to "
-				 "index %" PRIu64 ": its tail is corrupt or missing. " HOW_TO_MEND,
+				 "index %" PRIu64
+				 ": the last entries are corrupt or missing. " HOW_TO_MEND,
 				 last, synced);
 	if (last < applied && guard->hard.pulled_index < applied)
-		return error_set(
-			error, -EBADMSG,
-			"the raft log ends at index %llu, but the store has applied %" PRIu64
-			" entries: log entries are missing. " HOW_TO_MEND,
-			last, applied);
+		return error_set(error, -EBADMSG,
+				 "raft log entries are missing: the raft log ends at index %llu, "
+				 "but the store has already applied %" PRIu64
+				 " entries. " HOW_TO_MEND,
+				 last, applied);
 	return 0;
 }
 
@@ -194,9 +195,9 @@ static int check_term(const struct guard *guard, const struct loaded *loaded, st
 	if (last <= term)
 		return 0;
 	return error_set(error, -EBADMSG,
-			 "the raft log contains an entry of term %llu, but the term in this node's "
-			 "hard state is %" PRIu64
-			 ": the hard state is corrupt or out of date. " HOW_TO_MEND,
+			 "the raft hard state (saved term and vote) is corrupt or out of date: the "
+			 "raft log contains an entry of term %llu, but the saved term is %" PRIu64
+			 ". " HOW_TO_MEND,
 			 last, term);
 }
 

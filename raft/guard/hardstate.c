@@ -78,8 +78,8 @@ static int read_notes(const struct hardstate_file *file, struct hardstate *state
 			continue;
 		if (save > file->sequence / 2)
 			return error_set(error, -EBADMSG,
-					 "%s is corrupt: the saved log index is newer than the "
-					 "saved term and vote. " START_ANEW,
+					 "raft state file %s is corrupt: its saved log index is "
+					 "inconsistent with its saved term and vote. " START_ANEW,
 					 file->path);
 		if (save == file->sequence / 2 && synced > state->synced_index)
 			state->synced_index = synced;
@@ -96,7 +96,8 @@ static int read_slots(struct hardstate_file *file, struct hardstate *state, stru
 	if (size < 0)
 		return error_set_errno(error, errno, "cannot read %s", file->path);
 	if ((size_t)size < sizeof bytes)
-		return error_set(error, -EBADMSG, "%s is too short to be a hard state file",
+		return error_set(error, -EBADMSG,
+				 "raft state file %s is too short and may be truncated",
 				 file->path);
 	for (int i = 0; i < 2; i++) {
 		const uint8_t *slot = bytes + i * SLOT_BYTES;
@@ -107,7 +108,8 @@ static int read_slots(struct hardstate_file *file, struct hardstate *state, stru
 	}
 	if (newest == NULL)
 		return error_set(error, -EBADMSG,
-				 "%s is corrupt: neither of its two records is valid. " START_ANEW,
+				 "raft state file %s is corrupt: neither of its two records is "
+				 "valid. " START_ANEW,
 				 file->path);
 	file->sequence = bytes_le64(newest + 8);
 	state->term = bytes_le64(newest + 16);
@@ -152,8 +154,8 @@ static int map_notes(struct hardstate_file *file, struct error *error)
 		return error_set_errno(error, errno, "cannot stat %s", file->path);
 	if (found.st_size != FILE_BYTES)
 		return error_set(error, -EBADMSG,
-				 "%s has an invalid size: %lld bytes instead of %d", file->path,
-				 (long long)found.st_size, FILE_BYTES);
+				 "raft state file %s has an invalid size: %lld bytes instead of %d",
+				 file->path, (long long)found.st_size, FILE_BYTES);
 	void *mapped =
 		mmap(NULL, FILE_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, file->descriptor, 0);
 

@@ -32,7 +32,7 @@ static void renew(struct wal *wal)
 	struct error error;
 
 	if (wal_files_renew(&wal->files, &error) != 0) {
-		log_warn("raft", "cannot remove a spare raft log file", "reason=\"%s\"",
+		log_warn("raft", "cannot remove an unused raft log segment file", "reason=\"%s\"",
 			 error.message);
 		atomic_store(&wal->renewal_failed, true);
 	}

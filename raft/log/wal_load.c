@@ -171,10 +171,11 @@ static int take_write(struct loading *loading, const struct wal_write *write, st
 		begin_with(loaded, write->first_index);
 	forget_from(loaded, write->first_index);
 	if (write->first_index != loaded->start + loaded->count)
-		return error_set(error, -EBADMSG,
-				 "the raft log is corrupt: index %" PRIu64
-				 " is followed by index %" PRIu64 ". " HOW_TO_MEND,
-				 loaded->start + loaded->count - 1, write->first_index);
+		return error_set(
+			error, -EBADMSG,
+			"the raft log is corrupt: entries are out of sequence (index %" PRIu64
+			" is followed by index %" PRIu64 "). " HOW_TO_MEND,
+			loaded->start + loaded->count - 1, write->first_index);
 	for (uint32_t i = 0; i < write->count; i++) {
 		wal_next_entry(&entries, &entry);
 		take_entry(loading, &entry);

@@ -62,7 +62,7 @@ int wal_snapshot_decode(struct span bytes, struct raft_snapshot **into, uint64_t
 			struct error *error)
 {
 	if (!is_whole(bytes))
-		return error_set(error, -EBADMSG, "the snapshot of the raft log is corrupt");
+		return error_set(error, -EBADMSG, "the raft snapshot is corrupt");
 	const uint8_t *head = bytes.data;
 	size_t configuration_bytes = bytes_le32(head + 40);
 	struct raft_snapshot *snapshot = raft_calloc(1, sizeof *snapshot);

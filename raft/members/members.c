@@ -141,8 +141,8 @@ static void on_changed(struct raft_change *change, int status)
 			1; /* it is committed; members_step goes on, because this is a callback of libraft */
 	else
 		over(members, error_set(&members->error, -EINPROGRESS,
-					"leadership was lost during the operation; the change may "
-					"still happen (%s)",
+					"leadership was lost during the membership change; the "
+					"outcome is unknown, and the change may still happen (%s)",
 					raft_strerror(status)));
 }
 
@@ -307,8 +307,8 @@ static bool has_successor(struct members *members, const struct instance *instan
 	if (contact_ms >= 0)
 		snprintf(since, sizeof since, " for %.1f s", (double)contact_ms / 1000);
 	over(members, error_set(&members->error, -EINVAL,
-				"node %" PRIu64 " has not responded%s, so it cannot take over "
-				"leadership; the leader is unchanged",
+				"cannot transfer leadership: node %" PRIu64
+				" has not responded%s; the leader is unchanged",
 				members->id, since));
 	return false;
 }
@@ -343,8 +343,8 @@ static void step_settle(struct members *members, struct instance *instance, bool
 			change_in_log(members, instance);
 	} else if (clock_monotonic_ms() >= members->deadline_ms) {
 		over(members, error_set(&members->error, -ETIMEDOUT,
-					whole ? "the pending log entries were not committed within "
-						"%d ms; try again"
+					whole ? "the operation timed out: the pending log entries "
+						"were not committed within %d ms; try again"
 					      : "the member did not receive the complete log "
 						"within %d ms; try again",
 					MEMBERS_SETTLE_MS));
@@ -355,12 +355,12 @@ static void step_settle(struct members *members, struct instance *instance, bool
 static void step_reach(struct members *members)
 {
 	if (clock_monotonic_ms() >= members->deadline_ms)
-		over(members,
-		     error_set(&members->error, -EHOSTUNREACH,
-			       "no node responds at the peer address %s; start node %" PRIu64
-			       " there, then %s it (the membership is unchanged)",
-			       members->endpoint.peer, members->id,
-			       members->kind == MEMBERS_MOVE ? "move" : "add"));
+		over(members, error_set(&members->error, -EHOSTUNREACH,
+					"no node responds at the peer address %s, so the "
+					"membership is unchanged; start node %" PRIu64
+					" at that address, then try to %s it again",
+					members->endpoint.peer, members->id,
+					members->kind == MEMBERS_MOVE ? "move" : "add"));
 }
 
 bool members_goes_on(const struct members *members)
@@ -389,7 +389,8 @@ void members_reached(struct members *members, uint64_t id, const char *problem)
 	else
 		over(members,
 		     error_set(&members->error, -EHOSTUNREACH,
-			       "%s cannot be %s: %s; nothing was changed", members->endpoint.peer,
+			       "peer %s cannot be %s: %s; nothing was changed",
+			       members->endpoint.peer,
 			       members->kind == MEMBERS_MOVE ? "used as the new address" : "added",
 			       problem));
 }
@@ -425,9 +426,10 @@ static void not_taken_over(struct members *members)
 	if (members->hand_overs < MEMBERS_HAND_OVERS_MAX)
 		settle(members);
 	else
-		over(members,
-		     error_set(&members->error, -ETIMEDOUT,
-			       "node %" PRIu64 " did not take over leadership", members->id));
+		over(members, error_set(&members->error, -ETIMEDOUT,
+					"leadership transfer failed: node %" PRIu64
+					" did not take over leadership",
+					members->id));
 }
 
 static void step_taking_over(struct members *members, struct instance *instance)
@@ -448,7 +450,8 @@ static void step_taking_over(struct members *members, struct instance *instance)
 		not_taken_over(members);
 	} else if (clock_monotonic_ms() >= members->deadline_ms) {
 		over(members, error_set(&members->error, -ETIMEDOUT,
-					"node %" PRIu64 " did not take over leadership in time",
+					"leadership transfer timed out: node %" PRIu64
+					" did not take over leadership",
 					members->id));
 	}
 }
@@ -494,12 +497,12 @@ static void leadership_lost(struct members *members)
 {
 	if (members->proposed)
 		over(members, error_set(&members->error, -EINPROGRESS,
-					"leadership was lost during the operation; the change may "
-					"still happen, completely or in part"));
+					"leadership was lost during the operation; the outcome is "
+					"unknown, and all or part of the change may still happen"));
 	else
 		over(members, error_set(&members->error, -EAGAIN,
-					"leadership was lost before the operation changed "
-					"anything; retry on the new leader"));
+					"leadership was lost before the operation made any change; "
+					"retry on the new leader"));
 }
 
 static void members_check(const struct members *members)
@@ -541,8 +544,8 @@ static int find_address(struct members *members, const struct instance *instance
 		    endpoint_parse(configuration->servers[i].address, &endpoint, &ignored) == 0 &&
 		    strcmp(endpoint.peer, members->endpoint.peer) == 0)
 			return error_set(&members->error, -EEXIST,
-					 "%s is already the address of node %llu", endpoint.peer,
-					 configuration->servers[i].id);
+					 "address conflict: %s is already the address of node %llu",
+					 endpoint.peer, configuration->servers[i].id);
 	return 0;
 }
 
@@ -561,7 +564,8 @@ void members_add(struct members *members, struct instance *instance, uint64_t id
 		status = error_set(error, -EEXIST,
 				   "cannot add the node: node %" PRIu64 " is a member already", id);
 	else if (instance->raft.configuration.n >= LIMIT_MEMBERS)
-		status = error_set(error, -EINVAL, "a cluster can have at most %u members",
+		status = error_set(error, -EINVAL,
+				   "cannot add the node: a cluster can have at most %u members",
 				   LIMIT_MEMBERS);
 	else
 		status = endpoint_set(&members->endpoint, peer, client, random_u64() | 1, error);

@@ -110,7 +110,8 @@ int handshake_decode(struct span meta, struct handshake *handshake, struct error
 	struct endpoint endpoint;
 
 	if (meta.size < NUMBERS_BYTES)
-		return error_set(error, -EBADMSG, "the handshake has an invalid size of %zu bytes",
+		return error_set(error, -EBADMSG,
+				 "invalid handshake from a peer: unexpected size of %zu bytes",
 				 meta.size);
 	taken.version = bytes_le16(meta.data);
 	if (taken.version != HANDSHAKE_VERSION)

@@ -64,7 +64,8 @@ static int peers_decode(struct span bytes, struct peers *peers, struct error *er
 
 	if (bytes.size < HEAD_BYTES + 8 || memcmp(bytes.data, MAGIC, 8) != 0 ||
 	    bytes_le64(bytes.data + bytes.size - 8) != checksum64(bytes.data, bytes.size - 8))
-		return error_set(error, -EBADMSG, "the peers file is corrupt");
+		return error_set(error, -EBADMSG,
+				 "the 'peers' file in the data directory is corrupt");
 	taken.node_id = bytes_le64(bytes.data + 8);
 	taken.instance = bytes_le64(bytes.data + 16);
 	memcpy(taken.cluster_id, bytes.data + 24, CLUSTER_ID_BYTES);

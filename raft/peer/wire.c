@@ -231,7 +231,8 @@ int wire_decode_news(struct span meta, uint64_t *head, struct error *error)
 {
 	if (meta.size != 8)
 		return error_set(error, -EBADMSG,
-				 "a status message has an invalid size of %zu bytes", meta.size);
+				 "invalid status message from a peer: unexpected size of %zu bytes",
+				 meta.size);
 	*head = bytes_le64(meta.data);
 	return 0;
 }
@@ -254,18 +255,21 @@ int wire_parse_header(const uint8_t bytes[WIRE_HEADER_BYTES], struct wire_header
 
 	if (bytes_le32(bytes) != MAGIC || (bytes[5] | bytes[6] | bytes[7]) != 0)
 		return error_set(error, -EBADMSG,
-				 "received data that is not a valid peer protocol frame");
+				 "invalid data from a peer: not a frame of the peer protocol");
 	if (bytes[4] < WIRE_APPEND || bytes[4] > WIRE_NEWS)
-		return error_set(error, -EBADMSG, "unknown frame type %u", bytes[4]);
+		return error_set(error, -EBADMSG, "received an unknown frame type %u from a peer",
+				 bytes[4]);
 	if (parsed.meta_bytes >
 	    (parsed.type == WIRE_APPEND ? WIRE_META_BYTES : WIRE_SMALL_META_BYTES))
 		return error_set(error, -EBADMSG,
-				 "a frame of type %u has an invalid metadata size of %u bytes",
+				 "invalid frame of type %u from a peer: unexpected metadata size "
+				 "of %u bytes",
 				 bytes[4], parsed.meta_bytes);
 	if (parsed.payload_bytes > (has_payload(parsed.type) ? WIRE_PAYLOAD_BYTES : 0))
-		return error_set(error, -EBADMSG,
-				 "a frame of type %u has an invalid payload size of %u bytes",
-				 bytes[4], parsed.payload_bytes);
+		return error_set(
+			error, -EBADMSG,
+			"invalid frame of type %u from a peer: unexpected payload size of %u bytes",
+			bytes[4], parsed.payload_bytes);
 	*header = parsed;
 	return 0;
 }
@@ -280,7 +284,9 @@ int wire_check_meta(const struct wire_header *header, struct span meta, struct e
 	bytes_set_le32(bytes + 8, header->meta_bytes);
 	bytes_set_le32(bytes + 12, header->payload_bytes);
 	if (meta_checksum(bytes, meta) != header->meta_checksum)
-		return error_set(error, -EBADMSG, "a frame of type %u was corrupted in transit",
+		return error_set(error, -EBADMSG,
+				 "checksum mismatch: a frame of type %u from a peer was corrupted "
+				 "in transit",
 				 (unsigned)header->type);
 	return 0;
 }
@@ -296,17 +302,18 @@ static int check_entry_content(const struct raft_entry *entry, uint64_t index, s
 	case RAFT_COMMAND:
 		status = payload_open(bytes, index, &payload, error);
 		if (status == 0 && payload.term != entry->term)
-			status = error_set(error, -EBADMSG,
-					   "term mismatch: a payload from term %" PRIu64
-					   " was found in a log entry from term %llu",
-					   payload.term, entry->term);
+			status = error_set(
+				error, -EBADMSG,
+				"invalid raft log entry from a peer: the payload has term %" PRIu64
+				", but the entry has term %llu",
+				payload.term, entry->term);
 		return status;
 	case RAFT_BARRIER:
-		return bytes.size == BARRIER_BYTES
-			       ? 0
-			       : error_set(error, -EBADMSG,
-					   "a barrier entry has an invalid size of %zu bytes",
-					   bytes.size);
+		return bytes.size == BARRIER_BYTES ? 0
+						   : error_set(error, -EBADMSG,
+							       "invalid raft barrier entry from a "
+							       "peer: unexpected size of %zu bytes",
+							       bytes.size);
 	default:
 		status = configuration_decode(bytes, &configuration, error);
 		if (status == 0)
@@ -332,24 +339,26 @@ static int decode_entries(const struct wire_header *header, struct span meta, ui
 		entry->buf.base = payload + offset;
 		if (entry->type < RAFT_COMMAND || entry->type > RAFT_CHANGE ||
 		    (at[13] | at[14] | at[15]) != 0)
-			return error_set(error, -EBADMSG, "a log entry has unknown type %u",
+			return error_set(error, -EBADMSG,
+					 "invalid raft log entry from a peer: unknown type %u",
 					 entry->type);
 		if (entry->term < term || entry->term == 0 || entry->term > append->term)
 			return error_set(error, -EBADMSG,
-					 "term mismatch: a log entry from term %llu was found in a "
-					 "message from term %llu",
+					 "invalid raft log entry from a peer: its term %llu is not "
+					 "valid in a message with term %llu",
 					 entry->term, append->term);
 		if (entry->buf.len == 0 || entry->buf.len % 8 != 0 ||
 		    entry->buf.len > header->payload_bytes - offset)
-			return error_set(error, -EBADMSG,
-					 "a log entry has an invalid size of %zu bytes",
-					 entry->buf.len);
+			return error_set(
+				error, -EBADMSG,
+				"invalid raft log entry from a peer: unexpected size of %zu bytes",
+				entry->buf.len);
 		term = entry->term;
 		offset += entry->buf.len;
 	}
 	if (offset != header->payload_bytes)
 		return error_set(error, -EBADMSG,
-				 "invalid message: the log entries total %" PRIu64
+				 "invalid message from a peer: the log entries total %" PRIu64
 				 " bytes, but the payload is %u bytes long",
 				 offset, header->payload_bytes);
 	return 0;
@@ -362,7 +371,9 @@ static int check_contents(const struct wire_header *header, const struct raft_me
 	int status = 0;
 
 	if (payload_checksum(message) != header->payload_checksum)
-		return error_set(error, -EBADMSG, "the log entries were corrupted in transit");
+		return error_set(error, -EBADMSG,
+				 "checksum mismatch: the raft log entries from a peer were "
+				 "corrupted in transit");
 	for (unsigned i = 0; i < append->n_entries && status == 0; i++) {
 		uint64_t index = append->prev_log_index + 1 + i;
 
@@ -382,10 +393,10 @@ static int decode_append(const struct wire_header *header, struct span meta, voi
 	message->type = RAFT_IO_APPEND_ENTRIES;
 	if (meta.size < WIRE_APPEND_META_BYTES ||
 	    (meta.size - WIRE_APPEND_META_BYTES) % WIRE_ENTRY_META_BYTES != 0)
-		return error_set(
-			error, -EBADMSG,
-			"an AppendEntries message has an invalid metadata size of %zu bytes",
-			meta.size);
+		return error_set(error, -EBADMSG,
+				 "invalid AppendEntries message from a peer: unexpected metadata "
+				 "size of %zu bytes",
+				 meta.size);
 	append->term = bytes_le64(meta.data);
 	append->prev_log_index = bytes_le64(meta.data + 8);
 	append->prev_log_term = bytes_le64(meta.data + 16);
@@ -395,12 +406,13 @@ static int decode_append(const struct wire_header *header, struct span meta, voi
 	if (append->prev_log_index > INDEX_MAX || append->prev_log_term > append->term ||
 	    (append->prev_log_index == 0) != (append->prev_log_term == 0))
 		return error_set(error, -EBADMSG,
-				 "an AppendEntries message has an invalid previous entry: index "
-				 "%llu, term %llu",
+				 "invalid AppendEntries message from a peer: the previous log "
+				 "index %llu and term %llu are not valid",
 				 append->prev_log_index, append->prev_log_term);
 	if (append->n_entries > 0 && payload == NULL)
 		return error_set(error, -EBADMSG,
-				 "an AppendEntries message has entries but no payload");
+				 "invalid AppendEntries message from a peer: it lists entries but "
+				 "has no payload");
 	if (append->n_entries > 0) {
 		append->entries = raft_malloc(append->n_entries * sizeof *append->entries);
 		ASSERT(append->entries != NULL);
@@ -422,7 +434,8 @@ static int decode_snapshot(const struct wire_header *header, struct span meta, v
 	message->type = RAFT_IO_INSTALL_SNAPSHOT;
 	if (meta.size < SNAPSHOT_META_BYTES)
 		return error_set(error, -EBADMSG,
-				 "a snapshot message has an invalid metadata size of %zu bytes",
+				 "invalid snapshot message from a peer: unexpected metadata size "
+				 "of %zu bytes",
 				 meta.size);
 	snapshot->term = bytes_le64(meta.data);
 	snapshot->last_index = bytes_le64(meta.data + 8);
@@ -433,12 +446,14 @@ static int decode_snapshot(const struct wire_header *header, struct span meta, v
 	if (snapshot->last_index == 0 || snapshot->last_index > INDEX_MAX ||
 	    snapshot->last_term == 0 || snapshot->last_term > snapshot->term ||
 	    snapshot->conf_index > snapshot->last_index)
+		return error_set(error, -EBADMSG,
+				 "invalid snapshot message from a peer: the last log index %llu "
+				 "and term %llu are not valid",
+				 snapshot->last_index, snapshot->last_term);
+	if (payload_checksum(message) != header->payload_checksum)
 		return error_set(
 			error, -EBADMSG,
-			"a snapshot message has an invalid last entry: index %llu, term %llu",
-			snapshot->last_index, snapshot->last_term);
-	if (payload_checksum(message) != header->payload_checksum)
-		return error_set(error, -EBADMSG, "a snapshot was corrupted in transit");
+			"checksum mismatch: a raft snapshot from a peer was corrupted in transit");
 	if (manifest_decode(span_of(payload, header->payload_bytes), &manifest, error) < 0)
 		return -EBADMSG;
 	return configuration_decode(
@@ -453,7 +468,8 @@ static int decode_vote(struct span meta, uint64_t sender, struct raft_message *m
 
 	message->type = RAFT_IO_REQUEST_VOTE;
 	if (meta.size != VOTE_META_BYTES)
-		return error_set(error, -EBADMSG, "a vote request has an invalid size of %zu bytes",
+		return error_set(error, -EBADMSG,
+				 "invalid vote request from a peer: unexpected size of %zu bytes",
 				 meta.size);
 	uint64_t flags = bytes_le64(meta.data + 32);
 
@@ -465,8 +481,8 @@ static int decode_vote(struct span meta, uint64_t sender, struct raft_message *m
 	vote->pre_vote = (flags & FLAG_PRE_VOTE) != 0;
 	if (vote->candidate_id != sender)
 		return error_set(error, -EBADMSG,
-				 "invalid vote request: node %" PRIu64
-				 " requests votes for node %llu instead of itself",
+				 "invalid vote request: the sender is node %" PRIu64
+				 ", but the candidate is node %llu",
 				 sender, vote->candidate_id);
 	if (flags > (FLAG_DISRUPT | FLAG_PRE_VOTE) || vote->last_log_index > INDEX_MAX)
 		return error_set(error, -EBADMSG, "malformed vote request");
@@ -480,12 +496,14 @@ static int decode_vote_result(struct span meta, struct raft_message *message, st
 	message->type = RAFT_IO_REQUEST_VOTE_RESULT;
 	if (meta.size != VOTE_RESULT_BYTES)
 		return error_set(error, -EBADMSG,
-				 "a vote response has an invalid size of %zu bytes", meta.size);
+				 "invalid vote response from a peer: unexpected size of %zu bytes",
+				 meta.size);
 	uint64_t flags = bytes_le64(meta.data + 8);
 
 	if (flags > (FLAG_GRANTED | FLAG_UNSAID))
 		return error_set(error, -EBADMSG,
-				 "a vote response has an invalid flags value of %" PRIx64, flags);
+				 "invalid vote response from a peer: unexpected flags 0x%" PRIx64,
+				 flags);
 	result->term = bytes_le64(meta.data);
 	result->vote_granted = (flags & FLAG_GRANTED) != 0;
 	result->pre_vote = (flags & FLAG_ANSWERS_PRE_VOTE) != 0 ? raft_tribool_true
@@ -500,15 +518,17 @@ static int decode_append_result(struct span meta, struct raft_message *message, 
 
 	message->type = RAFT_IO_APPEND_ENTRIES_RESULT;
 	if (meta.size != RESULT_META_BYTES)
-		return error_set(error, -EBADMSG,
-				 "an AppendEntries response has an invalid size of %zu bytes",
-				 meta.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid AppendEntries response from a peer: unexpected size of %zu bytes",
+			meta.size);
 	result->term = bytes_le64(meta.data);
 	result->rejected = bytes_le64(meta.data + 8);
 	result->last_log_index = bytes_le64(meta.data + 16);
 	if (result->rejected > INDEX_MAX || result->last_log_index > INDEX_MAX)
 		return error_set(error, -EBADMSG,
-				 "an AppendEntries response has an invalid index of %llu",
+				 "invalid AppendEntries response from a peer: log index %llu is "
+				 "out of range",
 				 result->last_log_index);
 	return 0;
 }
@@ -518,7 +538,8 @@ static int decode_timeout_now(struct span meta, struct raft_message *message, st
 	message->type = RAFT_IO_TIMEOUT_NOW;
 	if (meta.size != TIMEOUT_META_BYTES)
 		return error_set(error, -EBADMSG,
-				 "a leadership transfer message has an invalid size of %zu bytes",
+				 "invalid leadership transfer message from a peer: unexpected size "
+				 "of %zu bytes",
 				 meta.size);
 	message->timeout_now.term = bytes_le64(meta.data);
 	message->timeout_now.last_log_index = bytes_le64(meta.data + 8);
@@ -543,7 +564,8 @@ static int decode_any(const struct wire_header *header, struct span meta, void *
 	case WIRE_TIMEOUT_NOW:
 		return decode_timeout_now(meta, message, error);
 	default:
-		return error_set(error, -EBADMSG, "expected a raft message, received a handshake");
+		return error_set(error, -EBADMSG,
+				 "unexpected handshake from a peer: expected a raft message");
 	}
 }
 

@@ -56,7 +56,8 @@ static int copy_piece(struct store *store, struct backup_writer *writer, uint64_
 
 	if (rc == 0 && page->count == 0)
 		rc = error_set(error, -EBADMSG,
-			       "the record at position %" PRIu64 " is missing from the store",
+			       "backup failed: the record at position %" PRIu64
+			       " is missing from the store",
 			       from);
 	return rc != 0 ? rc : backup_writer_add(writer, buffer_span(&page->records), error);
 }

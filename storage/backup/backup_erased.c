@@ -233,15 +233,17 @@ static int check_history(const struct source *source, const char *backup, struct
 			 : 0;
 
 	if (rc == 0 && comparison.agreed == 0)
-		return error_set(error, -EINVAL,
-				 "%s lists the erasures of another cluster, which shares no known "
-				 "history with the backup; use a list from the backup's cluster",
-				 source->path);
+		return error_set(
+			error, -EINVAL,
+			"%s lists the erasures of another cluster, which is unrelated to the "
+			"backup; use an erasure list from the cluster that made the backup",
+			source->path);
 	if (rc == 0 && comparison.differed != 0)
 		return error_set(error, -EINVAL,
-				 "%s lists the erasures of another cluster, whose history differs "
-				 "from the backup's at position %" PRIu64
-				 "; use a list from the backup's cluster, or an earlier backup",
+				 "%s lists the erasures of another cluster: its log differs from "
+				 "the backup at position %" PRIu64
+				 "; use an erasure list from the cluster that made the backup, or "
+				 "restore an earlier backup",
 				 source->path, comparison.differed);
 	return rc;
 }

@@ -218,8 +218,8 @@ static int take_line(struct erased_list *list, const char *path, uint64_t index,
 				 index + 1, path);
 	if (number != index)
 		return error_set(error, -EBADMSG,
-				 "line %" PRIu64 " of %s contains erasure %" PRIu64
-				 " instead of %" PRIu64
+				 "line %" PRIu64 " of %s is out of sequence: found erasure %" PRIu64
+				 ", expected erasure %" PRIu64
 				 "; export the list again with `annal erasures --export`",
 				 index + 1, path, number, index);
 	return 0;
@@ -237,10 +237,9 @@ static int read_lines(FILE *file, const char *path, struct erased_list *list, st
 		rc = take_line(list, path, lines++, span_of(text, (size_t)size), error);
 	free(text);
 	if (rc == 0 && (ferror(file) || lines == 0))
-		return error_set(
-			error, -EIO,
-			"cannot read the erasure list %s: a read failed or the file is empty",
-			path);
+		return error_set(error, -EIO,
+				 "cannot read the erasure list %s: the file is empty or unreadable",
+				 path);
 	if (rc == 0 && list->has_count && lines - 1 != list->count)
 		return error_set(error, -EBADMSG,
 				 "%s contains %" PRIu64

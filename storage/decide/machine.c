@@ -131,8 +131,8 @@ static int add_expectation(struct machine *machine, struct span content, struct 
 	    (machine->level < LEVEL_HISTORY || !expectation.written ||
 	     expectation.version >= LIMIT_FIRST_VERSION))
 		return error_set(error, -EBADMSG,
-				 "invalid command: the first version of an imported stream must "
-				 "not be greater than %llu",
+				 "invalid command in the raft log: the first version of an "
+				 "imported stream must not be greater than %llu",
 				 (unsigned long long)expectation.version);
 	ARRAY(machine->targets, struct machine_target)[target].written |= expectation.written;
 	buffer_append(&machine->expectations, &expectation, sizeof expectation);
@@ -147,9 +147,10 @@ static int add_condition(struct machine *machine, struct span content, struct er
 	struct query query;
 
 	if (number == LIMIT_CONDITIONS)
-		return error_set(error, -EBADMSG,
-				 "invalid command: an append has more than %u conditions",
-				 LIMIT_CONDITIONS);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command in the raft log: an append has more than %u conditions",
+			LIMIT_CONDITIONS);
 	int rc = command_parse_condition(content, &condition, error);
 	if (rc != 0)
 		return rc;
@@ -171,20 +172,21 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 	if (record_parse(bare, &record) != 0 || record.bytes.size != bare.size ||
 	    seal_is_emptied(seal) || (seal_is_dated(seal) && machine->level < LEVEL_SCOPES))
 		return error_set(error, -EBADMSG,
-				 "invalid command: a record of %zu bytes is malformed",
+				 "invalid command in the raft log: malformed record (%zu bytes)",
 				 content.size);
 	if (record.stream.data[0] == '$' && system_is_checkpoint_stream(record.stream))
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: a checkpoint record is outside a checkpoint section");
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: found a checkpoint record "
+				 "outside the checkpoint section");
 	if (record.stream.data[0] == '$' && erasure_is_stream(record.stream)) {
 		struct erasure_record erasure;
 
 		if (machine->level < LEVEL_ENDS || machine->writes.size > 0 ||
 		    erasure_parse(&record, &erasure) != 0 ||
 		    (erasure.scope.size > 0 && machine->level < LEVEL_SCOPES))
-			return error_set(error, -EBADMSG,
-					 "invalid command: an erasure record is malformed");
+			return error_set(
+				error, -EBADMSG,
+				"invalid command in the raft log: malformed erasure record");
 		machine->erases = true;
 	}
 	struct machine_write write = {.bytes = bytes + seal,
@@ -196,8 +198,8 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 	write.target = find_target(machine, record.stream);
 	if (write.target == UINT32_MAX)
 		return error_set(error, -EBADMSG,
-				 "invalid command: a record belongs to stream %.*s, but the "
-				 "command specifies no expected version for that stream",
+				 "invalid command in the raft log: it writes to stream %.*s but "
+				 "specifies no expected version for that stream",
 				 (int)(record.stream.size < 100 ? record.stream.size : 100),
 				 (const char *)record.stream.data);
 	ARRAY(machine->targets, struct machine_target)[write.target].written = true;
@@ -228,9 +230,10 @@ static int add_checkpoint(struct machine *machine, struct span content, uint8_t 
 		    span_extends(record.stream, SYSTEM_GROUP_PREFIX) ||
 	    (checkpoint->value.group.size > 0 && (later || machine->level < LEVEL_GROUPS)) ||
 	    (later && (machine->level < LEVEL_CLAIMS || machine->writes.size > 0)))
-		return error_set(error, -EBADMSG,
-				 "invalid command: a checkpoint record of %zu bytes is malformed",
-				 section.record.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command in the raft log: malformed checkpoint record (%zu bytes)",
+			section.record.size);
 	checkpoint->present = true;
 	checkpoint->asked = section;
 	checkpoint->write =
@@ -244,14 +247,14 @@ static int add_life(struct machine *machine, struct span content, struct error *
 	struct pending_life *life = &machine->life;
 
 	if (machine->level < LEVEL_LIFE)
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: stream lifecycle changes require feature level 6");
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: deleting or truncating a stream "
+				 "requires feature level 6");
 	int rc = command_parse_life(content, &life->asked, error);
 	if (rc == 0 && life->asked.stream.data[0] == '$' && machine->level < LEVEL_ENDS)
 		rc = error_set(error, -EBADMSG,
-			       "invalid command: lifecycle changes of the audit log require "
-			       "feature level 7");
+			       "invalid command in the raft log: truncating or deleting the audit "
+			       "log requires feature level 7");
 	if (rc == 0)
 		rc = find_or_add_target(machine, life->asked.stream, &life->target, error);
 	if (rc != 0)
@@ -299,7 +302,8 @@ static int check_times(const struct machine *machine, struct error *error)
 	     machine->level >= LEVEL_HISTORY))
 		return 0;
 	return error_set(error, -EBADMSG,
-			 "invalid command: it has %zu timestamps for %u events at feature level %u",
+			 "invalid command in the raft log: unexpected number of timestamps (%zu) "
+			 "for %u events at feature level %u",
 			 count, COUNT(machine->writes, struct machine_write), machine->level);
 }
 

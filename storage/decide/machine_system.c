@@ -24,10 +24,10 @@ static int find_checkpoint(struct machine *machine, const struct machine_target 
 		return rc;
 	if (record_parse(buffer_span(&machine->stored), &record) != 0 ||
 	    system_checkpoint_parse(&record, stored) != 0)
-		return error_set(
-			error, -EBADMSG,
-			"the checkpoint stored at version %llu of the consumer's stream is corrupt",
-			(unsigned long long)target->facts.version);
+		return error_set(error, -EBADMSG,
+				 "the checkpoint record at version %llu of a consumer's checkpoint "
+				 "stream is corrupt",
+				 (unsigned long long)target->facts.version);
 	return 0;
 }
 
@@ -109,8 +109,9 @@ static int find_last_life(struct machine *machine, struct life_record *last, str
 					    &machine->stored, error);
 	if (rc == 0 && (record_parse(buffer_span(&machine->stored), &record) != 0 ||
 			life_parse(&record, last) != 0))
-		rc = error_set(error, -EBADMSG,
-			       "the latest lifecycle record of a stream is corrupt");
+		rc = error_set(
+			error, -EBADMSG,
+			"a stream's latest lifecycle record (deletion or truncation) is corrupt");
 	return rc;
 }
 
@@ -146,7 +147,8 @@ int machine_decide_stored_life(struct machine *machine, struct outcome *outcome,
 	if (record_parse(buffer_span(&machine->conflict), &record) != 0 ||
 	    memcmp(record.id, asked->id, UUID_BYTES) != 0)
 		return error_set(error, -EBADMSG,
-				 "the event ID index is corrupt: it points to position %llu",
+				 "the event ID index is corrupt: it points to position %llu, which "
+				 "does not contain the expected record",
 				 (unsigned long long)position);
 	*decided = true;
 	/* The level may have risen since, and with it the stream of such records may be another one. */

@@ -201,19 +201,20 @@ static int check_order(uint32_t tag, uint32_t before, uint32_t item, struct erro
 				 item, tag);
 	if (before == COMMAND_LIFE ||
 	    (tag == COMMAND_LIFE && before != 0 && before != COMMAND_EXPECTATION))
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: item %u has more than one stream lifecycle section",
-			item);
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: item %u has more than one "
+				 "stream lifecycle section",
+				 item);
 	if (before == COMMAND_CHECKPOINT)
 		return error_set(error, -EBADMSG,
-				 "invalid command: item %u has a section after its checkpoint",
+				 "invalid command in the raft log: item %u has an unexpected "
+				 "section after its checkpoint section",
 				 item);
 	if (before == COMMAND_RECORD &&
 	    (tag == COMMAND_EXPECTATION || tag == COMMAND_CONDITION || tag == COMMAND_CREATED))
 		return error_set(error, -EBADMSG,
-				 "invalid command: item %u contains an expected version or a "
-				 "condition after a record",
+				 "invalid command in the raft log: the sections of item %u are out "
+				 "of order (expected versions and conditions must precede records)",
 				 item);
 	return 0;
 }
@@ -225,7 +226,8 @@ static int check_sections(struct span sections, uint32_t item, struct error *err
 	while (sections.size > 0) {
 		if (sections.size < SECTION_HEADER_BYTES)
 			return error_set(error, -EBADMSG,
-					 "invalid command: item %u ends in the middle of a section",
+					 "invalid command in the raft log: item %u is truncated in "
+					 "the middle of a section",
 					 item);
 		uint32_t tag = sections.data[0], size = bytes_le32(sections.data) >> 8;
 
@@ -234,8 +236,8 @@ static int check_sections(struct span sections, uint32_t item, struct error *err
 			return rc;
 		if (size > sections.size - SECTION_HEADER_BYTES)
 			return error_set(error, -EBADMSG,
-					 "invalid command: a section of item %u declares %u bytes, "
-					 "but only %zu remain",
+					 "invalid command in the raft log: a section of item %u is "
+					 "truncated (expected %u bytes, found %zu)",
 					 item, size, sections.size - SECTION_HEADER_BYTES);
 		before = tag;
 		sections.data += SECTION_HEADER_BYTES + size;
@@ -249,14 +251,15 @@ static int check_items(struct span items, uint32_t count, struct error *error)
 	for (uint32_t item = 0; item < count; item++) {
 		if (items.size < ITEM_HEADER_BYTES)
 			return error_set(error, -EBADMSG,
-					 "invalid command: the data ends before item %u of %u",
+					 "invalid command in the raft log: the data ends before "
+					 "item %u of %u",
 					 item, count);
 		size_t size = bytes_le32(items.data);
 
 		if (size > items.size - ITEM_HEADER_BYTES)
 			return error_set(error, -EBADMSG,
-					 "invalid command: item %u of %u declares %zu bytes, but "
-					 "only %zu remain",
+					 "invalid command in the raft log: item %u of %u is "
+					 "truncated (expected %zu bytes, found %zu)",
 					 item, count, size, items.size - ITEM_HEADER_BYTES);
 		int rc = check_sections(span_of(items.data + ITEM_HEADER_BYTES, size), item, error);
 		if (rc != 0)
@@ -266,7 +269,8 @@ static int check_items(struct span items, uint32_t count, struct error *error)
 	}
 	if (items.size != 0)
 		return error_set(error, -EBADMSG,
-				 "invalid command: there are %zu extra bytes after the last item",
+				 "invalid command in the raft log: there are %zu extra bytes after "
+				 "the last item",
 				 items.size);
 	return 0;
 }
@@ -281,7 +285,7 @@ int command_parse(struct span body, struct command *command, struct error *error
 	if (body.size < COMMAND_HEADER_BYTES)
 		return error_set(
 			error, -EBADMSG,
-			"invalid command: the data is truncated and is only %zu bytes long",
+			"invalid command in the raft log: the data is truncated to %zu bytes",
 			body.size);
 	uint8_t kind = body.data[0], level = body.data[1];
 	uint32_t items = bytes_le32(body.data + 4);
@@ -297,10 +301,10 @@ int command_parse(struct span body, struct command *command, struct error *error
 				 "upgrade this node",
 				 level);
 	if (kind == COMMAND_TERM && items != 0)
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: a no-op entry must be empty, but contains %u items",
-			items);
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: a no-op entry must be empty, "
+				 "but contains %u items",
+				 items);
 	struct span rest =
 		span_of(body.data + COMMAND_HEADER_BYTES, body.size - COMMAND_HEADER_BYTES);
 	int rc = check_items(rest, items, error);
@@ -321,17 +325,17 @@ int command_parse_expectation(struct span content, struct expectation *expectati
 {
 	if (content.size <= EXPECTATION_HEADER_BYTES ||
 	    content.size > EXPECTATION_HEADER_BYTES + RECORD_STREAM_BYTES_MAX)
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: an expected-version section of %zu bytes is malformed",
-			content.size);
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: malformed expected-version "
+				 "section (%zu bytes)",
+				 content.size);
 	const uint8_t *at = content.data;
 
 	if (at[0] > EXPECTATION_BEHIND || at[1] > 1 || bytes_le16(at + 2) != 0)
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: an expected-version section has an unknown kind (%u, %u)",
-			at[0], at[1]);
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: unknown type of expected "
+				 "version (%u, %u)",
+				 at[0], at[1]);
 	*expectation = (struct expectation){
 		.kind = at[0],
 		.written = at[1] == 1,
@@ -346,9 +350,10 @@ int command_parse_expectation(struct span content, struct expectation *expectati
 int command_parse_condition(struct span content, struct condition *condition, struct error *error)
 {
 	if (content.size <= CONDITION_HEADER_BYTES || bytes_le32(content.data + 4) != 0)
-		return error_set(error, -EBADMSG,
-				 "invalid command: a condition of %zu bytes is malformed",
-				 content.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command in the raft log: malformed append condition (%zu bytes)",
+			content.size);
 	*condition = (struct condition){
 		.index = bytes_le32(content.data),
 		.after = bytes_le64(content.data + 8),
@@ -362,9 +367,10 @@ int command_parse_checkpoint(struct span content, struct checkpoint_section *che
 			     struct error *error)
 {
 	if (content.size <= CHECKPOINT_HEADER_BYTES || bytes_le64(content.data) > CHECKPOINT_CLAIMS)
-		return error_set(error, -EBADMSG,
-				 "invalid command: a checkpoint of %zu bytes is malformed",
-				 content.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command in the raft log: malformed checkpoint section (%zu bytes)",
+			content.size);
 	*checkpoint = (struct checkpoint_section){
 		.has_if_position = (content.data[0] & CHECKPOINT_IF_POSITION) != 0,
 		.advances = (content.data[0] & CHECKPOINT_ADVANCES) != 0,
@@ -379,9 +385,10 @@ int command_parse_checkpoint(struct span content, struct checkpoint_section *che
 int command_parse_created(struct span content, struct span *times, struct error *error)
 {
 	if (content.size == 0 || content.size % sizeof(int64_t) != 0)
-		return error_set(error, -EBADMSG,
-				 "invalid command: a timestamp section of %zu bytes is malformed",
-				 content.size);
+		return error_set(
+			error, -EBADMSG,
+			"invalid command in the raft log: malformed timestamp section (%zu bytes)",
+			content.size);
 	*times = content;
 	return 0;
 }
@@ -398,10 +405,10 @@ int command_parse_life(struct span content, struct life_section *life, struct er
 	if (content.size <= LIFE_HEADER_BYTES ||
 	    !may_end(span_of(content.data + LIFE_HEADER_BYTES, content.size - LIFE_HEADER_BYTES)) ||
 	    bytes_le64(content.data) < LIFE_TRUNCATE || bytes_le64(content.data) > LIFE_TOMBSTONE)
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: a stream lifecycle section of %zu bytes is malformed",
-			content.size);
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: malformed stream lifecycle "
+				 "section (%zu bytes)",
+				 content.size);
 	*life = (struct life_section){
 		.action = (enum life_action)content.data[0],
 		.number = bytes_le64(content.data + 8),

@@ -33,13 +33,14 @@ int manifest_decode(struct span bytes, struct manifest *manifest, struct error *
 {
 	if (bytes.size != MANIFEST_BYTES)
 		return error_set(error, -EBADMSG,
-				 "invalid manifest: it has %zu bytes instead of %d", bytes.size,
-				 MANIFEST_BYTES);
+				 "invalid snapshot manifest: it has %zu bytes instead of %d",
+				 bytes.size, MANIFEST_BYTES);
 	if (memcmp(bytes.data, MAGIC, MAGIC_BYTES) != 0)
-		return error_set(error, -EBADMSG,
-				 "invalid manifest: it does not begin with " MAGIC);
+		return error_set(
+			error, -EBADMSG,
+			"invalid snapshot manifest: it does not begin with the signature " MAGIC);
 	if (bytes_le64(bytes.data + CHECKSUM_OFFSET) != checksum64(bytes.data, CHECKSUM_OFFSET))
-		return error_set(error, -EBADMSG, "invalid manifest: checksum mismatch");
+		return error_set(error, -EBADMSG, "invalid snapshot manifest: checksum mismatch");
 	uint32_t level = (uint32_t)bytes.data[MAGIC_BYTES] - '0';
 
 	if (level < LEVEL_FIRST || level > LEVEL_HIGHEST)

@@ -77,16 +77,16 @@ int pack_open(struct span body, uint8_t **batch, size_t *size, struct error *err
 {
 	ASSERT(command_is_packed(body));
 	if (body.size < PACK_HEADER_BYTES || body.size > LIMIT_ENTRY_BYTES_MAX)
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: %zu bytes is not a valid size for a compressed command",
-			body.size);
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: %zu bytes is not a valid size "
+				 "for a compressed command",
+				 body.size);
 	uint32_t items = bytes_le32(body.data + COMMAND_HEADER_BYTES);
 
 	if (items > LIMIT_ENTRY_BYTES_MAX - COMMAND_HEADER_BYTES)
 		return error_set(error, -EBADMSG,
-				 "invalid command: its items decompress to %u bytes, but the limit "
-				 "for an entry is %llu",
+				 "invalid command in the raft log: the decompressed size of %u "
+				 "bytes exceeds the limit of %llu bytes",
 				 items, (unsigned long long)LIMIT_ENTRY_BYTES_MAX);
 	uint8_t *opened = memory_alloc(COMMAND_HEADER_BYTES + items);
 	int found = LZ4_decompress_safe((const char *)body.data + PACK_HEADER_BYTES,
@@ -95,10 +95,10 @@ int pack_open(struct span body, uint8_t **batch, size_t *size, struct error *err
 
 	if (found < 0 || (uint32_t)found != items) {
 		memory_free(opened);
-		return error_set(
-			error, -EBADMSG,
-			"invalid command: its items do not decompress to the expected %u bytes",
-			items);
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: the data does not decompress to "
+				 "the expected size of %u bytes",
+				 items);
 	}
 	memcpy(opened, body.data, COMMAND_HEADER_BYTES);
 	opened[0] = COMMAND_BATCH;

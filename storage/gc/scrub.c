@@ -84,7 +84,8 @@ static int renew(struct store *store, uint64_t room, struct error *error)
 	if (kv_can_renew(kv))
 		rc = kv_renew(kv, STEP_BYTES, room, &state, error);
 	if (rc == -ESTALE) {
-		log_warn("store", "temporarily unable to scrub erased data from the disk",
+		log_warn("store",
+			 "temporarily unable to scrub erased data from the disk; will retry later",
 			 "reason=\"%s\"", error->message);
 		try_later(store);
 		return 0;

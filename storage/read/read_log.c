@@ -357,10 +357,11 @@ int store_read_position(struct store *store, uint64_t position, struct buffer *i
 	if (rc == 0)
 		empty_appended(contents, into, start);
 	if (rc == -ENODATA)
-		return error_set(error, -EIDRM,
-				 "the record at position %llu was removed because it was "
-				 "superseded or its stream was deleted or truncated",
-				 (unsigned long long)position);
+		return error_set(
+			error, -EIDRM,
+			"the record at position %llu was removed, either because a newer record "
+			"replaced it or because its stream was deleted or truncated",
+			(unsigned long long)position);
 	if (rc == -ENOENT)
 		rc = tables_damage(contents->kv, error, "position %llu in the 'block' table",
 				   (unsigned long long)position);
@@ -519,8 +520,8 @@ int store_read_version(struct store *store, struct span stream, uint64_t version
 	if (rc == 0 && !found) {
 		page.records.size = into->size;
 		rc = error_set(error, is_gone ? -EIDRM : -ENOENT,
-			       "the stream does not contain a readable event with version %llu: "
-			       "the available versions are %llu to %llu",
+			       "version %llu of the stream is not available; the available "
+			       "versions are %llu to %llu",
 			       (unsigned long long)version,
 			       (unsigned long long)status.first_version,
 			       (unsigned long long)status.version);
@@ -538,8 +539,8 @@ static int digest_in_hole(const struct hole *hole, uint64_t position, uint64_t *
 	}
 	return error_set(
 		error, -ENOENT,
-		"the running hash at position %llu is no longer known, because the records from "
-		"%llu to %llu were removed; the nearest position with a known hash is %llu",
+		"the hash of the log at position %llu is no longer available, because the records "
+		"from %llu to %llu were removed; the nearest position with a known hash is %llu",
 		(unsigned long long)position, (unsigned long long)hole->first,
 		(unsigned long long)hole->last, (unsigned long long)hole->last);
 }
@@ -562,7 +563,7 @@ int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct
 		pthread_rwlock_unlock(&contents->tail.lock);
 		return error_set(
 			error, -ENOENT,
-			"position %llu is beyond the head of the log, which is at position %llu",
+			"position %llu is beyond the end of the log, which is at position %llu",
 			(unsigned long long)*position, (unsigned long long)head);
 	}
 	int rc = get_one(contents, &lookup, error);

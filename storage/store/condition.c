@@ -27,7 +27,9 @@ struct deciding {
 
 static int refuse(struct error *error)
 {
-	return error_set(error, -E2BIG, "the append condition would scan too many events");
+	return error_set(
+		error, -E2BIG,
+		"the append condition would scan too many events; use a more selective query");
 }
 
 static bool has_tables(const struct deciding *deciding)

@@ -37,10 +37,10 @@ int store_ingest_begin(struct store *store, struct error *error)
 static int refuse(const struct record *record, struct error *error, const char *why,
 		  uint64_t wanted)
 {
-	return error_set(
-		error, -EBADMSG,
-		"the received record at position %llu has %s; the next expected position is %llu",
-		(unsigned long long)record->position, why, (unsigned long long)wanted);
+	return error_set(error, -EBADMSG,
+			 "cannot store the record received for position %llu: it has %s (the next "
+			 "position in the log is %llu)",
+			 (unsigned long long)record->position, why, (unsigned long long)wanted);
 }
 
 /* ---- records ---- */
@@ -207,7 +207,8 @@ static int take_record(struct store *store, struct span left, size_t *size, stru
 	if (record_parse(seal_open(left), record) != 0 ||
 	    !seal_hash(record->bytes, added->seal, store->contents.head.hash, &added->hash))
 		return error_set(error, -EBADMSG,
-				 "the received record after position %llu is incomplete",
+				 "cannot store the received records: the record after position "
+				 "%llu is incomplete",
 				 (unsigned long long)store->contents.head.position);
 	added->bytes = record->bytes.data;
 	added->size = (uint32_t)record->bytes.size;
@@ -230,7 +231,8 @@ static int take_record(struct store *store, struct span left, size_t *size, stru
 static int refuse_hole(const struct hole *hole, struct error *error, const char *why)
 {
 	return error_set(error, -EBADMSG,
-			 "the received range of removed records from position %llu to %llu %s",
+			 "cannot store the received records: the range of removed records from "
+			 "position %llu to %llu %s",
 			 (unsigned long long)hole->first, (unsigned long long)hole->last, why);
 }
 
@@ -244,7 +246,7 @@ static int check_hole(struct store *store, const struct hole *hole, struct error
 	int rc = 0;
 
 	if (before > store->contents.head.position || hole->last <= store->contents.head.position)
-		return refuse_hole(hole, error, "does not follow the head");
+		return refuse_hole(hole, error, "does not start at the end of the log");
 	if (before == store->contents.head.position)
 		hash = store->contents.head.hash;
 	else if (before > 0)
@@ -263,10 +265,10 @@ static int take_hole(struct store *store, struct span left, size_t *size, struct
 	struct hole hole;
 
 	if (hole_parse(left, &hole) != 0)
-		return error_set(
-			error, -EBADMSG,
-			"the received range of removed records after position %llu is incomplete",
-			(unsigned long long)store->contents.head.position);
+		return error_set(error, -EBADMSG,
+				 "cannot store the received records: the range of removed records "
+				 "after position %llu is incomplete",
+				 (unsigned long long)store->contents.head.position);
 	int rc = check_hole(store, &hole, error);
 	if (rc != 0)
 		return rc;
@@ -380,32 +382,33 @@ static int check_manifest(const struct store *store, const struct manifest *mani
 				 "in progress");
 	if (head->position != manifest->position)
 		return error_set(error, -EINVAL,
-				 "the received records end at position %llu, but the manifest "
-				 "specifies position %llu",
+				 "the received records end at position %llu, but the snapshot "
+				 "manifest specifies position %llu",
 				 (unsigned long long)head->position,
 				 (unsigned long long)manifest->position);
 	if (manifest->position < store->horizon)
-		return error_set(error, -EINVAL,
-				 "the manifest is too old: superseded records have been removed up "
-				 "to position %llu, but the manifest is at position %llu",
-				 (unsigned long long)store->horizon,
-				 (unsigned long long)manifest->position);
+		return error_set(
+			error, -EINVAL,
+			"cannot install the snapshot because it is too old: garbage collection has "
+			"reached position %llu, but the snapshot is at position %llu",
+			(unsigned long long)store->horizon, (unsigned long long)manifest->position);
 	if (manifest->applied_index < store->applied_index)
 		return error_set(error, -EINVAL,
-				 "the manifest's raft index %llu is older than the store's applied "
-				 "index %llu",
+				 "cannot install the snapshot: its raft index %llu is older than "
+				 "the store's applied index %llu",
 				 (unsigned long long)manifest->applied_index,
 				 (unsigned long long)store->applied_index);
 	if (head->hash != manifest->hash || head->created != manifest->created)
 		return error_set(error, -EBADMSG,
-				 "the records up to position %llu differ from the cluster's (hash "
-				 "%016llx, expected %016llx); replace this node with a new one "
-				 "that has an empty data directory",
+				 "this node's records up to position %llu differ from the "
+				 "cluster's records (hash %016llx, expected %016llx); replace this "
+				 "node with a new one that has an empty data directory",
 				 (unsigned long long)head->position, (unsigned long long)head->hash,
 				 (unsigned long long)manifest->hash);
 	if (store->has_identity &&
 	    memcmp(store->identity.cluster_id, manifest->cluster_id, CLUSTER_ID_BYTES) != 0)
-		return error_set(error, -EINVAL, "the manifest belongs to another cluster");
+		return error_set(error, -EINVAL,
+				 "cannot install the snapshot: it belongs to another cluster");
 	return 0;
 }
 

@@ -332,10 +332,11 @@ int store_get_identity(struct store *store, struct store_identity *identity, str
 	if (has_identity)
 		*identity = store->identity;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
-	return has_identity ? 0
-			    : error_set(error, -ENODATA,
-					"store %s has no identity (cluster and node ID) yet",
-					store->contents.kv->name);
+	return has_identity
+		       ? 0
+		       : error_set(error, -ENODATA,
+				   "store %s has not been assigned a cluster ID and a node ID yet",
+				   store->contents.kv->name);
 }
 
 void store_lock_flush(struct store *store)
@@ -350,8 +351,8 @@ int store_set_identity(struct store *store, const struct store_identity *identit
 {
 	store_lock_flush(store);
 	int rc = store->has_identity ? error_set(error, -EEXIST,
-						 "cannot assign a cluster and node ID: store %s "
-						 "already has an identity",
+						 "cannot assign a cluster ID and a node ID to "
+						 "store %s: they are already set",
 						 store->contents.kv->name)
 				     : tables_write_identity(store->contents.kv, identity, error);
 	if (rc == 0) {

@@ -261,7 +261,8 @@ static int apply_command(struct batch *batch, uint64_t index, const struct apply
 			"store %s is unavailable because it stopped after an earlier error",
 			store->contents.kv->name);
 	if (store->ingesting)
-		return error_set(error, -EBUSY, "store %s is catching up and cannot apply commands",
+		return error_set(error, -EBUSY,
+				 "cannot apply raft log entries while store %s is catching up",
 				 store->contents.kv->name);
 	if (index <= store->applied_index)
 		return 0;

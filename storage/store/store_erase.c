@@ -12,7 +12,8 @@
 
 static int refuse(struct error *error)
 {
-	return error_set(error, -EBADMSG, "a stored erasure record cannot be parsed");
+	return error_set(error, -EBADMSG,
+			 "a stored erasure record is corrupt and cannot be parsed");
 }
 
 /* What each_stream calls: append where the records of a stream of snapshots are (struct erased_place). */

@@ -180,7 +180,7 @@ static int find_life(struct store *store, const struct life_record *life,
 	    life->first_version > life->version + 1 ||
 	    (life->first_version < stream_first_kept(&known) && !has_holes))
 		return error_set(error, -EBADMSG,
-				 "a lifecycle record does not match its stream: the stream is at "
+				 "cannot apply a stream deletion or truncation: the stream is at "
 				 "version %llu, but the record specifies version %llu",
 				 (unsigned long long)known.version,
 				 (unsigned long long)life->version);
@@ -202,7 +202,8 @@ static int find_effect(struct store *store, const struct record *record, struct 
 	if (retention_is_stream(record->stream, &kind, &name))
 		return find_retention(store, record, name, effect, error);
 	if (life_parse(record, &life) != 0)
-		return error_set(error, -EBADMSG, "a stream lifecycle record cannot be parsed");
+		return error_set(error, -EBADMSG,
+				 "a stored record of a stream deletion or truncation is corrupt");
 	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, life_stream(record->stream),
 			   &effect->snapshots_name);
 	effect->targets[0].name = life_stream(record->stream);

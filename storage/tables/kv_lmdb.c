@@ -304,9 +304,10 @@ static int lmdb_put(struct kv_txn *base, enum kv_table table, struct span key, s
 	if (rc == 0)
 		rc = mdb_cursor_put(cursor, &mdb_key, &mdb_value, append ? MDB_APPEND : 0);
 	if (rc == MDB_KEYEXIST)
-		return error_set(error, -EINVAL,
-				 "cannot append to table %s: the key is out of order",
-				 kv_table_name(table));
+		return error_set(
+			error, -EINVAL,
+			"internal error: cannot append to table %s: the key is out of order",
+			kv_table_name(table));
 	return rc == 0 ? 0 : lmdb_failed(lmdb_of(base->kv), rc, "put", error);
 }
 
@@ -567,7 +568,8 @@ static int lmdb_open_copy(struct kv *base, uint64_t room, struct kv **copy, stru
 		return error_set_errno(error, errno, "cannot check the free space of %s", kv->path);
 	if ((uint64_t)status.f_bavail * status.f_frsize < room + used_bytes(kv))
 		return error_set(error, -ENOSPC,
-				 "%s: not enough disk space for a copy of the database", kv->path);
+				 "%s: not enough disk space to make a copy of the database",
+				 kv->path);
 	return kv_lmdb_open(copy, &options, error);
 }
 

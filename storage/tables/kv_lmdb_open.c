@@ -56,7 +56,7 @@ static int check_file(const struct kv_lmdb_options *options, struct error *error
 		return error_set_errno(error, errno, "%s", path);
 	}
 	if (status.st_size == 0 && !options->create)
-		return error_set(error, -EBADMSG, "%s is empty and does not contain a store", path);
+		return error_set(error, -EBADMSG, "cannot open the store: %s is empty", path);
 	return 0;
 }
 
@@ -194,11 +194,12 @@ static int explain_invalid(const struct lmdb_kv *kv, struct error *error)
 
 	if (!has_format(kv, other))
 		return lmdb_failed(kv, MDB_INVALID, "open", error);
-	return error_set(error, -ELIBBAD,
-			 "%s/data.mdb is in the file format of LMDB %s, but this annald uses LMDB "
-			 "%d.%d.%d and cannot read it. Do not delete the file: run an annald that "
-			 "uses LMDB %s. To change the format, restore a backup or add a new node",
-			 kv->path, other->series, major, minor, patch, other->series);
+	return error_set(
+		error, -ELIBBAD,
+		"%s/data.mdb is in the file format of LMDB %s, but this annald uses LMDB %d.%d.%d "
+		"and cannot read it. Do not delete the file; run an annald built with LMDB %s. To "
+		"migrate to the other format, restore from a backup or replace the node",
+		kv->path, other->series, major, minor, patch, other->series);
 }
 
 /* Open the largest map that can be reserved: first the size that was asked for, then smaller ones. */

@@ -102,7 +102,7 @@ static int check_room(const struct kv *kv, uint64_t room, struct error *error)
 		return error_set_errno(error, errno, "cannot check the free space of %s", kv->name);
 	if ((uint64_t)status.f_bavail * status.f_frsize >= room)
 		return 0;
-	return error_set(error, -ENOSPC, "%s: not enough disk space for a copy of the database",
+	return error_set(error, -ENOSPC, "%s: not enough disk space to make a copy of the database",
 			 kv->name);
 }
 

@@ -112,7 +112,7 @@ class Witness(NetworkFault):
         ports = [self.cluster.base_port + number for number in range(1, NODES_MAX + 1)]
         self.cluster.links.set(pairs, by=self.name, ports=ports)
         self.cluster[witness].restart()
-        pulls = self.wait_said(witness, seen, "the store is behind the raft snapshot")
+        pulls = self.wait_said(witness, seen, "data is older than the raft snapshot")
         for number in gone:
             self.cluster[number].kill()
         goes_on = pulls and self.goes_on(rest)
@@ -159,10 +159,15 @@ class Witness(NetworkFault):
     def fill(self):
         self.filled = 0  # bytes that are certainly in the log
         for _ in range(self.FILL_BYTES // self.APPEND_BYTES):
-            events = [event("fill", self.random.randbytes(self.EVENT_BYTES))
-                      for _ in range(self.APPEND_BYTES // self.EVENT_BYTES)]
-            one = Append([("Fill-1", e["id"], fingerprint_of("fill", e["data"])) for e in events],
-                         sent=time.monotonic(), client=self.name)
+            events = [
+                event("fill", self.random.randbytes(self.EVENT_BYTES))
+                for _ in range(self.APPEND_BYTES // self.EVENT_BYTES)
+            ]
+            one = Append(
+                [("Fill-1", e["id"], fingerprint_of("fill", e["data"])) for e in events],
+                sent=time.monotonic(),
+                client=self.name,
+            )
             try:
                 answer = self.cluster.leader().call(
                     "append", {"stream": "Fill-1", "events": events, "timeout_ms": 10000}, 15

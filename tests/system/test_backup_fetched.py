@@ -61,7 +61,7 @@ class FetchedBackupTest(BackupCase):
                 subprocess.run(["cat"], stdin=tool.stdout, stdout=file, check=True)
                 said = tool.stderr.read().decode()
         self.assertEqual(tool.returncode, 0, said)
-        self.assertIn(f"complete, {os.path.getsize(self.path())} bytes", said)
+        self.assertIn(f"complete; wrote {os.path.getsize(self.path())} bytes", said)
         report = self.verify(self.path())
         self.assertEqual(report.returncode, 0, report.stderr)
         self.assertGreaterEqual(json.loads(report.stdout)["position"], head)

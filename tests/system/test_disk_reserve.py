@@ -109,7 +109,7 @@ class ExhaustedReserveTest(Case):
         # The leader fills last, so that it has nobody to hand leadership to.
         for node in self.cluster.followers():
             pathlib.Path(node.data + ".full").touch()
-        self.until(lambda: "too few voters have enough" in leader.log_text(), "no shortage")
+        self.until(lambda: "no longer have enough disk" in leader.log_text(), "no shortage")
         pathlib.Path(leader.data + ".full").touch()
         self.until(lambda: leader.call("ping").get("disk_full"), "the leader's disk is not full")
         for node in self.cluster.nodes.values():

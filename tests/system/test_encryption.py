@@ -399,7 +399,7 @@ class OwnCertificateTest(Case):
         self.wait_for(lambda: run_tool("ping", url=self.url("localhost"))[0] == 0)
         self.assertIn("a certificate expires soon", self.cluster[1].log_text())
         self.certify("localhost", 20000, begins="20700101000000Z")  # a clock that is off looks the same
-        self.wait_for(lambda: "valid only from 2070-01-01" in run_tool("ping", url=self.url("localhost"))[1])
+        self.wait_for(lambda: "not valid until 2070-01-01" in run_tool("ping", url=self.url("localhost"))[1])
         load.end()
         self.assertEqual(load.failures, [])
         self.assertGreater(load.count, 100)

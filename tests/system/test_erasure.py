@@ -526,7 +526,7 @@ class NoRoomTest(OwnCase):
         erasure = leader.call("erase", {"stream": "Customer-1", "versions": [1]})["erasure"]
         deadline = time.monotonic() + 120
         for node in self.cluster.nodes.values():
-            while "not enough disk space for a copy of the database" not in node.log_text():
+            while "not enough disk space to make a copy of the database" not in node.log_text():
                 self.assertLess(time.monotonic(), deadline)
                 time.sleep(0.1)
         status = leader.call("erasure_status", {"erasure": erasure})["erasures"][0]
@@ -596,8 +596,8 @@ class ToolTest(ToolCase):
         stream = self.fill()
         self.bad(USAGE, "select the events", "erase", "--yes")
         self.bad(USAGE, "--versions requires a stream", "erase", "--position", 1, "--versions", 1)
-        self.bad(USAGE, "use only one of", "erase", stream, "--type", "Moved")
-        self.bad(USAGE, "is not an ID", "erase", "--id", "7")
+        self.bad(USAGE, "in only one way", "erase", stream, "--type", "Moved")
+        self.bad(USAGE, "is not a valid event ID", "erase", "--id", "7")
         self.bad(USAGE, "invalid field", "erase", stream, "--fields", "type")
         # An empty value comes from a shell variable that is not set.
         for option, message in (("--versions", "'' is not a number"), ("--fields", "invalid field ''")):

@@ -205,7 +205,7 @@ class MethodsTest(ClusterCase):
         _, answer = post(self.address, "read_stream", {"stream": "ö-9"})
         self.assertEqual(answer["message"], "the stream 'ö-9' never existed")
         _, answer = post(self.address, "read_steam", {"stream": "a"})
-        self.assertEqual(answer["message"], "there is no method 'read_steam': did you mean `read_stream`?")
+        self.assertEqual(answer["message"], "unknown method 'read_steam': did you mean `read_stream`?")
 
     def test_a_follower_shows_what_its_connection_wrote(self) -> None:
         follower = next(n for n in self.cluster.nodes.values() if n.address != self.address)

@@ -52,7 +52,7 @@ class WithoutIdTest(ImportCase):
         self.assertEqual(self.good("import", path).json()["new"], 3)
         again = self.good("import", path)
         self.assertEqual((again.json()["new"], again.json()["already_there"]), (0, 3))
-        self.assertIn("already stored", again.err)
+        self.assertIn("identical to stored events", again.err)
         self.assertIn("--source", again.err)
         self.assertEqual(self.types(stream), "T T U")
 
@@ -92,7 +92,7 @@ class WithoutIdTest(ImportCase):
         stream, events = self.events("A")
         self.good("import", "-", stdin=lines_of(*events))
         again = self.good("import", "-", stdin=lines_of(*events))
-        self.assertIn("skipped 1 event(s) without an ID", again.err)
+        self.assertIn("skipped 1 event(s) that have no ID", again.err)
         self.good("import", "-", "--source", "again", stdin=lines_of(*events))
         self.assertEqual(self.types(stream), "A A")
 
@@ -139,12 +139,12 @@ class FieldsTest(ImportCase):
     def test_times_are_kept_where_an_event_has_no_later_one_before_it(self) -> None:
         stream, events = self.events("A", created="2019-05-01T10:00:00Z", metadata={"user": 7})
         self.event(self.new_stream())
-        self.assertIn('a different "created" or version', self.good("import", self.file(lines_of(*events))).err)
+        self.assertIn('timestamp ("created") or version', self.good("import", self.file(lines_of(*events))).err)
         (event,) = self.good("read", stream).lines()
         self.assertEqual(event["metadata"], {"original_created": 1556704800000000000, "user": 7})
         again = self.good("import", self.file(lines_of(*events)))
         self.assertEqual(again.json()["already_there"], 1)
-        self.assertIn('a different "created" or version', again.err)
+        self.assertIn('timestamp ("created") or version', again.err)
         self.assertNotIn("--keep", again.err)  # which would make another event of it
         stream, events = self.events("A", created="2019-05-01T10:00:00Z", metadata={"user": 7})
         self.take(lines_of(*events), "--keep", "created")
@@ -176,7 +176,7 @@ class FieldsTest(ImportCase):
         del made[7]
         other = test_tool.Other(self)
         said = self.good("import", "-", stdin=lines_of(*made), url=other.url).err
-        self.assertIn('a different "created" or version', said)
+        self.assertIn('timestamp ("created") or version', said)
         whole = [one["version"] for one in self.good("read", "Old-0", url=other.url).lines()]
         self.assertEqual(whole, list(range(45, 55)))
         events = self.good("read", "Old-1", url=other.url).lines()

@@ -12,7 +12,7 @@ from case import OwnCase
 MIB = 1 << 20
 BOUND, TURNS, MESSAGE = 256 * MIB, 4, 16 * MIB  # LIMIT_NODE_INPUT_BYTES, LIMIT_INPUT_TURNS, max-message
 CLIENTS, EVENT_BYTES = 64, 3500 << 10  # two of them in an append: 437 MiB in all
-WARNING, RELIEF = "client input buffers are using too much memory", "client input is no longer throttled"
+WARNING, RELIEF = "client input buffers are using too much memory", "connections are no longer throttled"
 
 
 class InputBoundTest(OwnCase):
@@ -22,9 +22,23 @@ class InputBoundTest(OwnCase):
         super().setUp()
         self.leader = self.cluster.leader()
         data = os.urandom(EVENT_BYTES)
-        self.large = [packed([REQUEST, 1, "append", [{
-            "stream": f"Large-{number}", "events": [event(data=data), event(data=data)], "timeout_ms": 120000}]])
-            for number in range(CLIENTS)]
+        self.large = [
+            packed(
+                [
+                    REQUEST,
+                    1,
+                    "append",
+                    [
+                        {
+                            "stream": f"Large-{number}",
+                            "events": [event(data=data), event(data=data)],
+                            "timeout_ms": 120000,
+                        }
+                    ],
+                ]
+            )
+            for number in range(CLIENTS)
+        ]
 
     def open(self):
         host, port = self.leader.address.rsplit(":", 1)
@@ -81,8 +95,10 @@ class InputBoundTest(OwnCase):
         self.assertGreater(stats["input_waiting"], 0)
         self.assert_served()
         answers = []
-        threads = [threading.Thread(target=self.finish, args=(one, bytes(rest) + message[-1000:], answers))
-                   for one, rest, message in zip(begun, left, self.large)]
+        threads = [
+            threading.Thread(target=self.finish, args=(one, bytes(rest) + message[-1000:], answers))
+            for one, rest, message in zip(begun, left, self.large)
+        ]
         for thread in threads:
             thread.start()
         for thread in threads:

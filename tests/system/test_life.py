@@ -616,7 +616,7 @@ class ExportTest(ToolCase):
             line.update(stream=other, id=str(uuid.uuid4()))
         text = "".join(json.dumps(line) + "\n" for line in lines)
         imported = self.good("import", self.file(text))
-        self.assertIn("4 events had been erased before the export", imported.err)
+        self.assertIn("4 events were imported without some of their fields", imported.err)
         self.assertEqual([line.get("data") for line in self.good("read", other).lines()], [None] * 4 + [5, 6, 7])
         wrong = json.dumps({"stream": other, "type": "T", "erased": 7})
         self.bad(REFUSED, '"erased"', "import", self.file(wrong))

@@ -62,7 +62,7 @@ class MovedNodeTest(MovedCase):
         moved, other = self.cluster.followers()
         self.append(self.connect(), "S-1")
         self.start_elsewhere(moved)
-        line = self.wait_for_line("address differs from the one that the cluster has recorded")
+        line = self.wait_for_line("address differs from its address in the cluster membership")
         command = f"annal cluster move {moved.number} {moved.peer_address} {moved.address}"
         self.assertIn(command, line)
         self.append(self.connect(), "S-1")
@@ -125,7 +125,7 @@ class WaitTest(MovedCase):
         self.addCleanup(new.resume)
         self.append(self.connect(), "S-1")
         text = self.annal("cluster", "wait", 4, "--timeout", 1500, code=3)
-        self.assertIn("`annal cluster wait 4` to wait for it", text)
+        self.assertIn("`annal cluster wait 4` to wait until it is available", text)
         new.resume()
         self.annal("cluster", "wait", 4)
         self.assertIn("not a member", self.annal("cluster", "wait", 9, code=1))

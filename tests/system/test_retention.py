@@ -151,7 +151,7 @@ class ToolTest(ToolCase):
         self.assertEqual(self.good("retention", "get", category, "--category").json()["max_age_s"], 90 * 86400)
         self.good("retention", "remove", category, "--category")
         alone = self.good("retention", "put", category, "--max-count", 9)
-        self.assertIn(f"--category for all streams named {category}-", alone.err)
+        self.assertIn(f"all streams whose names start with '{category}-'", alone.err)
         self.bad(USAGE, "--max-age or --max-count is required", *put)
         self.bad(USAGE, "such as 30d", *put, "--max-age", "30")
         self.bad(USAGE, "apply only to `retention put`", "retention", "get", stream, "--max-count", 2)

@@ -286,7 +286,7 @@ class RemovalTest(OwnCase):
         answer = self.assert_error(
             "INVALID_ARGUMENT", connection, "cluster_remove", {"id": alive.number}, argument="id"
         )
-        self.assertIn(f"did you mean {dead.number}?", answer["message"])
+        self.assertIn(f"did you mean to specify node {dead.number}?", answer["message"])
         time.sleep(3)
         for method, params in (("cluster_remove", {}), ("cluster_assign", {"role": "standby"})):
             answer = self.assert_error(
@@ -294,9 +294,9 @@ class RemovalTest(OwnCase):
             )
             self.assertRegex(
                 answer["message"],
-                r"only 1 of 2 voters would be reachable, which is not a majority; "
-                rf"node {dead.number} has not responded for \d+ s; "
-                rf"did you mean {dead.number}\?",
+                r"only 1 of 2 voters would be reachable, which is not a majority\. "
+                rf"Node {dead.number} has not responded for \d+ s; "
+                rf"did you mean to specify node {dead.number}\?",
             )
         connection.call("cluster_remove", {"id": dead.number, "timeout_ms": 20000}, 25)
         self.append(self.connect(), self.new_stream())
@@ -370,8 +370,8 @@ class QuietTailTest(OwnCase):
         assert tail.stderr
         told = tail.stderr.readline()
         node.resume()
-        self.assertRegex(told, rf"waiting for a node: {node.address}: .*does not respond")
-        self.assertIn(f"resuming on {node.address}", tail.stderr.readline())
+        self.assertRegex(told, rf"waiting for a node to become available: {node.address}: .*does not respond")
+        self.assertIn(f"resuming on node {node.address}", tail.stderr.readline())
 
 
 if __name__ == "__main__":

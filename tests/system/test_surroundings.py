@@ -153,7 +153,7 @@ class FolderTest(LoneCase):
         self.node.start()
         verified = self.verify()
         self.assertEqual(verified.returncode, 3)
-        self.assertIn(f"in use by another annald (process {self.node.process.pid})", verified.stderr)
+        self.assertIn(f"in use by another annald process (PID {self.node.process.pid})", verified.stderr)
         self.assertEqual(self.node.stop(), 0)
         verified = self.verify()
         self.assertEqual((verified.returncode, verified.stderr), (0, ""))
@@ -243,7 +243,7 @@ class FewFilesTest(OwnCase):
 
 
 class FewFilesAtStartTest(LoneCase):
-    WARNING = "the open file limit allows fewer connections than max-connections"
+    WARNING = "the open file limit is too low for the configured max-connections"
 
     def test_the_start_says_that_fewer_connections_are_taken(self) -> None:
         self.node.start(before=("prlimit", "--nofile=256:256"))

@@ -172,7 +172,7 @@ class AppendTest(ToolCase):
         stored = self.good("checkpoint", "get", consumer).json()
         self.assertEqual((stored["position"], stored["epoch"]), (41, 2))
         arguments = ["append", stream, "--type", "T", "--checkpoint", f"{consumer}=42", "--epoch", 1]
-        self.bad(REFUSED, ["CHECKPOINT_CONFLICT", "position 41, epoch 2"], *arguments)
+        self.bad(REFUSED, ["CHECKPOINT_CONFLICT", "position 41 with epoch 2"], *arguments)
         self.assertEqual(self.good("stream", stream).json()["version"], 1)
         arguments = ["append", stream, "--type", "T", "--checkpoint", f"{consumer}=43", "--epoch", 2, "--if-position"]
         self.bad(REFUSED, ["CHECKPOINT_CONFLICT", "position 41"], *arguments, 42)
@@ -210,7 +210,7 @@ class AppendTest(ToolCase):
 
     def test_a_bad_batch_is_told_with_its_line(self):
         text = b'{"stream":"S","type":"T"}\n\n{"stream":"S"}\n'
-        self.bad(REFUSED, ":3: \"type\" is missing", "append", "--batch", self.file(text))
+        self.bad(REFUSED, ':3: "type" is missing', "append", "--batch", self.file(text))
         self.bad(REFUSED, "has no events", "append", "--batch", self.file(b"\n"))
 
 
@@ -405,8 +405,15 @@ class ReadTest(ToolCase):
         stream = self.new_stream()
         shown = self.event(stream, type="T\x1b[2J", data='{"n": 1}', metadata="by hand", tags='a,"b "')
         text = self.good("event", f"{stream}@1", "-o", "table").out
-        for part in (r"type +T\\u001b\[2J$", rf"id +{shown['id']}$", r"tags +a$", r'^ +"b "$', r'data +\{"n": 1\}$',
-                     r'metadata_text +"by hand"$', r"created +20.*Z$"):
+        for part in (
+            r"type +T\\u001b\[2J$",
+            rf"id +{shown['id']}$",
+            r"tags +a$",
+            r'^ +"b "$',
+            r'data +\{"n": 1\}$',
+            r'metadata_text +"by hand"$',
+            r"created +20.*Z$",
+        ):
             self.assertRegex(text, re.compile(part, re.M))
 
     def test_control_characters_do_not_reach_a_terminal(self):
@@ -417,8 +424,9 @@ class ReadTest(ToolCase):
                 with self.subTest([*command, output]):
                     result = self.good(*command, "-o", output)
                     allowed = "\n" if command[0] != "export" else "\n\x7f\x9b"  # each byte of data
-                    self.assertEqual([one for one in result.out if ord(one) < 32 or 127 <= ord(one) < 160
-                                      if one not in allowed], [])
+                    self.assertEqual(
+                        [one for one in result.out if ord(one) < 32 or 127 <= ord(one) < 160 if one not in allowed], []
+                    )
 
     def test_a_name_with_a_character_of_no_width_looks_like_no_other(self):
         kind = self.unique("K")
@@ -517,7 +525,7 @@ class ConsumerTest(ToolCase):
 class NodeTest(ToolCase):
     def test_digest_beyond_the_head_is_refused_at_once(self):
         begin = time.monotonic()
-        self.bad(REFUSED, "beyond the head", "digest", "--position", 10**12, "--timeout", 30000)
+        self.bad(REFUSED, "beyond the end of the log", "digest", "--position", 10**12, "--timeout", 30000)
         self.assertLess(time.monotonic() - begin, 10)
 
     def test_digest_is_the_same_everywhere(self):
@@ -697,8 +705,17 @@ class LostNodesTest(Tool, OwnCase):
 
     def test_an_append_to_a_node_of_no_cluster_says_so(self):
         node = self.cluster.add(4)
-        self.bad(UNREACHABLE, "is not in a cluster yet", "append", self.new_stream(), "--type", "T",
-                 "--timeout", 1000, url="annal://" + node.address)
+        self.bad(
+            UNREACHABLE,
+            "is not in a cluster yet",
+            "append",
+            self.new_stream(),
+            "--type",
+            "T",
+            "--timeout",
+            1000,
+            url="annal://" + node.address,
+        )
 
     def test_status_asks_all_nodes_at_once(self):
         for number in (1, 2):

@@ -122,7 +122,7 @@ static bool drive(struct load *load)
 	while (annal_in_flight(load->client) > 0)
 		annal_poll(load->client, 100);
 	if (load->problem[0] != '\0')
-		tool_complain("bench: first failure: %s", load->problem);
+		tool_complain("bench: some reads failed; the first failure was: %s", load->problem);
 	return good && load->row->events > 0;
 }
 

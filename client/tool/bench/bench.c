@@ -278,7 +278,8 @@ static bool check_rows(const struct bench_options *wanted)
 		return false;
 	}
 	if (!any)
-		tool_complain("bench: --rows matches no known workload; see `annal bench --help`");
+		tool_complain("bench: the --rows option matches no known workload; run `annal "
+			      "bench --help` to list the workloads");
 	return any;
 }
 

@@ -139,7 +139,7 @@ static bool wait_caught_up(struct pulse *pulse, const char *address)
 	}
 	annal_client_free(node);
 	if (!there)
-		tool_complain("bench: %s has not caught up after 60 s", address);
+		tool_complain("bench: node %s did not catch up within 60 seconds", address);
 	return there;
 }
 

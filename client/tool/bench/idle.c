@@ -93,10 +93,11 @@ static int serve(struct crowd *crowd, struct link *link, short revents)
 	if (rc == 0 && link->state == LINK_OPEN && (revents & (POLLIN | POLLHUP | POLLERR)) != 0) {
 		rc = link_receive(link, now_ms, &crowd->error);
 		while (rc == 0 && (rc = link_next(link, &message, &crowd->error)) == 1)
-			rc = take(crowd, message) ? 0
-						  : error_set(&crowd->error, -EPROTO,
-							      "an idle subscription was rejected "
-							      "or unexpectedly received an event");
+			rc = take(crowd, message)
+				     ? 0
+				     : error_set(&crowd->error, -EPROTO,
+						 "a subscription in the idle workload was rejected "
+						 "or received an unexpected event");
 	}
 	crowd->pieces += crowd->told > told;
 	return rc;
@@ -258,7 +259,7 @@ static bool find_leader(struct bench *bench, struct address *address)
 		good = address_parse(text, address, &error) == 0;
 	}
 	if (!good)
-		tool_complain("bench: cannot run the idle workload: no node reports a leader");
+		tool_complain("bench: cannot run the idle workload: no leader was found");
 	annal_client_free(client);
 	return good;
 }

@@ -351,7 +351,8 @@ bool bench_linearizable(struct bench *bench, struct bench_row *row)
 	else if (readers->client != NULL)
 		tool_failed(readers->client, "bench");
 	if (readers->problem[0] != '\0')
-		tool_complain("bench: first failure: %s", readers->problem);
+		tool_complain("bench: some reads failed; the first failure was: %s",
+			      readers->problem);
 	annal_client_free(readers->client);
 	memory_free(reads);
 	memory_free(readers);

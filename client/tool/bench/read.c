@@ -143,7 +143,8 @@ static bool read_streams(struct bench *bench, struct bench_row *row, struct anna
 	while (annal_in_flight(client) > 0)
 		annal_poll(client, 100);
 	if (reads->failed)
-		tool_complain("bench: first failure: %s", reads->problem);
+		tool_complain("bench: some reads failed; the first failure was: %s",
+			      reads->problem);
 	good = good && !reads->failed;
 	memory_free(reads);
 	return good;

@@ -134,8 +134,9 @@ static void add_check(struct argp_state *state, struct arguments *arguments, cha
 
 	*check = (struct annal_check){stream, tool_expect(state, "--check", version)};
 	if (check->expect.kind == ANNAL_EXPECT_ANY)
-		argp_error(state, "--check does not accept 'any', because 'any' matches every "
-				  "version and so checks nothing");
+		argp_error(state,
+			   "--check does not accept 'any', because it would match every version; "
+			   "specify a version number, 'no_stream' or 'stream_exists'");
 }
 
 static void check_all(struct argp_state *state, struct arguments *arguments)
@@ -144,8 +145,8 @@ static void check_all(struct argp_state *state, struct arguments *arguments)
 	    (arguments->stream != NULL || arguments->type != NULL || arguments->has_id ||
 	     arguments->has_expect || arguments->tags_count > 0 || arguments->data.size > 0 ||
 	     arguments->metadata.size > 0 || arguments->first_version != 0))
-		argp_error(state, "--batch cannot be combined with a stream or event options: put "
-				  "the events in the file");
+		argp_error(state, "--batch cannot be combined with a stream argument or event "
+				  "options; specify the streams and events in the batch file");
 	if (arguments->path == NULL && (arguments->stream == NULL || arguments->type == NULL))
 		argp_error(state, "missing arguments: specify a stream and --type, or use --batch");
 	if (arguments->has_after && arguments->conditions_count == 0)
@@ -254,7 +255,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		if (arguments->stream != NULL)
 			argp_error(state,
 				   "unexpected argument '%s': the stream is already specified as "
-				   "'%s', and event data goes in --data",
+				   "'%s'; use --data to pass the event data",
 				   argument, arguments->stream);
 		arguments->stream = argument;
 		return 0;

@@ -19,12 +19,12 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case ARGP_KEY_ARG:
 		tool_operand(state, &arguments->text, argument);
 		if (!tool_time_parse(argument, clock_realtime_ns(), &arguments->time_ns))
-			argp_error(state, "'%s' is not a time: " TOOL_TIME_WANTED, argument);
+			argp_error(state, "'%s' is not a valid time: " TOOL_TIME_WANTED, argument);
 		return 0;
 	case ARGP_KEY_END:
 		if (arguments->text == NULL)
-			argp_error(state,
-				   "a time is required, such as 2026-01-31T12:00:00Z or -1h");
+			argp_error(state, "missing argument: a time is required, such as "
+					  "2026-01-31T12:00:00Z or -1h");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;

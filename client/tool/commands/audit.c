@@ -74,8 +74,8 @@ static enum tool_exit run(struct tool *tool)
 	enum annal_code code = annal_read(tool->client, &read, &page);
 
 	if (code == ANNAL_STREAM_NOT_FOUND) {
-		tool_complain("audit: the audit log is empty; logging starts when a client first "
-			      "authenticates to a cluster that has a cluster key");
+		tool_complain("audit: the audit log is empty; audit logging starts after a cluster "
+			      "key is configured and the first client authenticates");
 		return TOOL_REFUSED;
 	}
 	if (code != ANNAL_OK)

@@ -53,20 +53,22 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 		tool_operand(state, &arguments->path, argument);
 		if (argument[0] != '/' && strcmp(argument, "-") != 0)
 			argp_error(state,
-				   "'%s' is not an absolute path: the node writes the backup to "
-				   "its own disk. To save the backup on this machine, use `annal "
-				   "backup - >FILE`",
+				   "'%s' is not an absolute path; specify an absolute path on the "
+				   "node's disk, or use `annal backup - >FILE` to save the backup "
+				   "on this machine",
 				   argument);
 		return 0;
 	case ARGP_KEY_END:
 		if ((arguments->path == NULL) == (arguments->folder == NULL))
-			argp_error(state, "a destination is required: an absolute path on the "
-					  "node's disk, --to DIR, or - for standard output");
+			argp_error(state,
+				   "a backup destination is required; specify an absolute path on "
+				   "the node's disk, --to DIR, or '-' for standard output");
 		if (arguments->keep > 0 && arguments->folder == NULL)
 			argp_error(state, "--keep can be used only with --to DIR");
 		if (arguments->keep > 0 && arguments->allow_stale)
-			argp_error(state, "--keep cannot be combined with --allow-stale: a stale "
-					  "backup must not replace older ones");
+			argp_error(state,
+				   "--keep cannot be combined with --allow-stale, because existing "
+				   "backups could be deleted in favor of an out-of-date backup");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -134,11 +136,11 @@ static enum tool_exit wait_for_head(struct tool *tool, struct arguments *argumen
 			      annal_code_name(code));
 		return TOOL_DONE;
 	}
-	tool_complain(
-		"backup: the node cannot confirm that it is up to date (%s): it was removed from "
-		"the cluster, is catching up, or cannot reach a leader. No backup was written. Use "
-		"another node, or pass --allow-stale to back up this node's data anyway",
-		annal_code_name(code));
+	tool_complain("backup: no backup was written, because the node cannot confirm that it is "
+		      "up to date (%s). It may have been removed from the cluster, be catching up, "
+		      "or be unable to reach the leader. Use another node, or pass --allow-stale "
+		      "to back up this node anyway",
+		      annal_code_name(code));
 	return TOOL_UNREACHABLE;
 }
 

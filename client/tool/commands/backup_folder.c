@@ -87,16 +87,16 @@ static bool is_superseded(const char *path, const struct backup_header *newest,
 	if (lstat(path, &file) != 0 || !S_ISREG(file.st_mode))
 		tool_complain("backup: not pruning %s: it is not a regular file", path);
 	else if (backup_file_peek(path, header, &error) != 0)
-		tool_complain("backup: not pruning a file that cannot be read as a backup: %s",
+		tool_complain("backup: not pruning a file because it is not a readable backup: %s",
 			      error.message);
 	else if (memcmp(header->cluster_id, newest->cluster_id, sizeof header->cluster_id) != 0)
 		tool_complain("backup: not pruning %s: the backup is from another cluster, or was "
 			      "taken before this cluster was restored",
 			      path);
 	else if (header->position > newest->position)
-		tool_complain(
-			"backup: not pruning %s: it contains later events than the new backup",
-			path);
+		tool_complain("backup: not pruning %s: it contains more recent events than the "
+			      "backup that was just created",
+			      path);
 	else
 		return true;
 	return false;

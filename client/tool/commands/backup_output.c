@@ -89,8 +89,9 @@ enum tool_exit backup_output_write(struct tool *tool, uint64_t *position)
 	if (!sync_output())
 		return output_failed();
 	tool_progress_clear();
-	tool_complain("backup: complete, %" PRIu64 " bytes, up to position %" PRIu64, offset,
-		      piece.position);
+	tool_complain("backup: complete; wrote %" PRIu64
+		      " bytes, covering the log up to position %" PRIu64,
+		      offset, piece.position);
 	*position = piece.position;
 	return TOOL_DONE;
 }

@@ -479,7 +479,7 @@ static struct annal_client *connect_to_member(const struct tool *tool, uint64_t 
 	if (code != ANNAL_OK)
 		(void)tool_failed(tool->client, "wait");
 	else if (address[0] == '\0')
-		tool_complain("wait: node %" PRIu64 " is not a member", id);
+		tool_complain("wait: node %" PRIu64 " is not a member of the cluster", id);
 	if (address[0] == '\0')
 		return NULL;
 	return tool_connect_to(tool, address, TOOL_ONE_NODE TOOL_SOON);
@@ -488,14 +488,14 @@ static struct annal_client *connect_to_member(const struct tool *tool, uint64_t 
 static void tell_lack(uint64_t id, bool answers, uint64_t head, uint64_t wanted)
 {
 	if (answers)
-		tool_complain("node %" PRIu64 " is a member but has replicated only %" PRIu64
-			      " of %" PRIu64 " positions; run `annal cluster wait %" PRIu64
+		tool_complain("node %" PRIu64
+			      " is a member of the cluster but has replicated only %" PRIu64
+			      " of %" PRIu64 " records; run `annal cluster wait %" PRIu64
 			      "` to wait until it catches up",
 			      id, head, wanted, id);
 	else
-		tool_complain("node %" PRIu64
-			      " is a member but does not respond; run `annal cluster wait %" PRIu64
-			      "` to wait for it",
+		tool_complain("node %" PRIu64 " is a member of the cluster but does not respond; "
+			      "run `annal cluster wait %" PRIu64 "` to wait until it is available",
 			      id, id);
 }
 

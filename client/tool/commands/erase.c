@@ -72,7 +72,9 @@ static void take_one(struct argp_state *state, struct arguments *arguments, int 
 			tool_number(state, key == KEY_POSITION ? "--position" : "--versions", text,
 				    1, UINT64_MAX);
 	else if (!annal_id_parse(text, arguments->ids[*count]))
-		argp_error(state, "--id: '%s' is not an ID: expected 32 hexadecimal digits", text);
+		argp_error(state,
+			   "--id: '%s' is not a valid event ID: expected 32 hexadecimal digits",
+			   text);
 	(*count)++;
 }
 
@@ -113,14 +115,14 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 		argp_error(state, "missing arguments: select the events to erase with a stream, a "
 				  "query, --position or --id");
 	if (ways > 1)
-		argp_error(state,
-			   "use only one of the following: a stream, a query, --position or --id. "
-			   "To restrict a query to one stream, add stream=NAME to the query");
+		argp_error(state, "select the events in only one way: by stream, by query, with "
+				  "--position or with --id. To restrict a query to one stream, add "
+				  "stream=NAME to the query");
 	if (arguments->versions > 0 && arguments->stream == NULL)
-		argp_error(state, "--versions requires a stream");
+		argp_error(state, "--versions requires a stream name");
 	if (arguments->erase.until > 0 &&
 	    arguments->positions + arguments->ids_count + arguments->versions > 0)
-		argp_error(state, "--until requires a stream or a query");
+		argp_error(state, "--until requires a stream name or a query");
 }
 
 static error_t parse(int key, char *argument, struct argp_state *state)
@@ -301,9 +303,9 @@ static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 			      "applies only up to that position",
 			      (unsigned long long)sum->until);
 	if (sum->events == 0 && sum->first_position > 0)
-		tool_complain("erase: note: no stored event matches the selection; check the "
-			      "spelling. The erasure still applies to matching events that were "
-			      "deleted earlier but remain in backups or on disk");
+		tool_complain("erase: note: no stored event matches the selection; check it for "
+			      "typos. The erasure still applies to matching events that were "
+			      "deleted but remain in backups or on disk");
 }
 
 /* ---- the command ---- */

@@ -43,8 +43,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (arguments->exports &&
 		    (arguments->erasure > 0 || arguments->before > 0 || arguments->limit > 0))
-			argp_error(state, "--export lists all erasures, and cannot be combined "
-					  "with other arguments");
+			argp_error(state, "--export cannot be combined with other arguments, "
+					  "because it always exports all erasures");
 		return 0;
 	case ARGP_KEY_ARG:
 		if (arguments->erasure > 0)

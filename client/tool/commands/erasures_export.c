@@ -114,8 +114,8 @@ static enum annal_code print_first_page(struct exporter *exporter)
 	enum annal_code code = fetch(exporter, "erasure_list", "from", true, &result);
 
 	if (code == ANNAL_NO_LEADER || code == ANNAL_TIMEOUT || code == ANNAL_NOT_READY) {
-		tool_complain("erasures: warning: no leader confirmed that this node is up to "
-			      "date, so the list may be missing the latest erasures");
+		tool_complain("erasures: warning: cannot confirm with the leader that this node is "
+			      "up to date, so the list may be missing the latest erasures");
 		code = fetch(exporter, "erasure_list", "from", false, &result);
 	}
 	if (code != ANNAL_OK)

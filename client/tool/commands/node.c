@@ -53,7 +53,7 @@ static enum tool_exit run_stats(struct tool *tool)
 	json_t *object = tool_json_from_msgpack(span_of(result.data, result.size));
 
 	if (object == NULL) {
-		tool_complain("stats: the response is malformed");
+		tool_complain("stats: the node's response is malformed");
 		return TOOL_REFUSED;
 	}
 	tool_print_object(tool, object);
@@ -149,7 +149,7 @@ static enum tool_exit run_digest(struct tool *tool)
 
 	if (position > 0 && is_beyond(tool, position, &head)) {
 		tool_complain("digest: position %" PRIu64
-			      " is beyond the head of the store (position %" PRIu64 ")",
+			      " is beyond the end of the log, which is at position %" PRIu64,
 			      position, head);
 		return TOOL_REFUSED;
 	}

@@ -64,7 +64,7 @@ static void check_read(struct argp_state *state, struct read_arguments *argument
 	bool chosen = !tool_query_is_empty(tool->query);
 
 	if (chosen && arguments->stream != NULL)
-		argp_error(state, "a stream cannot be combined with filters: use --query "
+		argp_error(state, "a stream argument cannot be combined with filters; use --query "
 				  "'stream=NAME type=...' instead");
 	if ((arguments->all || chosen) == (arguments->stream != NULL))
 		argp_error(
@@ -73,11 +73,11 @@ static void check_read(struct argp_state *state, struct read_arguments *argument
 	if (arguments->stream != NULL && arguments->read.system)
 		argp_error(state, "--system requires --all");
 	if (chosen && arguments->read.system)
-		argp_error(state, "--system cannot be combined with filters, which never match "
-				  "system records");
+		argp_error(state, "--system cannot be combined with filters, because filters never "
+				  "match system records");
 	if (arguments->stream != NULL && arguments->skip_erased)
-		argp_error(state, "--skip-erased cannot be combined with a stream: use --query "
-				  "'stream=NAME' instead");
+		argp_error(state, "--skip-erased cannot be combined with a stream argument; use "
+				  "--query 'stream=NAME' instead");
 	if (arguments->from.given &&
 	    (arguments->read.backward ? arguments->until.given : arguments->since.given))
 		argp_error(state, "--from cannot be combined with --%s",
@@ -206,9 +206,11 @@ static enum tool_exit read_failed(struct tool *tool, const char *stream)
 	if (stream == NULL || annal_client_error(tool->client)->code != ANNAL_STREAM_NOT_FOUND)
 		return status;
 	if (strncmp(stream, "$et-", 4) == 0)
-		tool_complain("  to read events of a type: `annal read --type %s`", stream + 4);
+		tool_complain("  hint: to read all events of that type, run `annal read --type %s`",
+			      stream + 4);
 	else if (strncmp(stream, "$ce-", 4) == 0 || strpbrk(stream, "$-") == NULL)
-		tool_complain("  to read all streams of a category: `annal read --category %s`",
+		tool_complain("  hint: to read all streams in that category, run `annal read "
+			      "--category %s`",
 			      stream[0] == '$' ? stream + 4 : stream);
 	return status;
 }

@@ -49,7 +49,9 @@ static void check_words(struct argp_state *state, const struct arguments *argume
 	if (bounded && !tool_verb_is(tool, "put"))
 		argp_error(state, "--max-age and --max-count apply only to `retention put`");
 	if (!bounded && tool_verb_is(tool, "put"))
-		argp_error(state, "--max-age or --max-count is required");
+		argp_error(
+			state,
+			"a retention policy needs a limit: --max-age or --max-count is required");
 	if (arguments->has_revision && tool_verb_is(tool, "get"))
 		argp_error(state,
 			   "--if-revision applies only to `retention put` and `retention remove`");
@@ -115,12 +117,13 @@ static enum tool_exit run_get(struct tool *tool, const char *stream, const char 
 static void show_loss(const char *stream, const char *category, const struct retention_loss *loss)
 {
 	if (stream != NULL)
-		tool_complain("this will permanently delete %" PRIu64 " of the %" PRIu64
-			      " events in stream %s",
+		tool_complain("this retention policy will permanently delete %" PRIu64
+			      " of the %" PRIu64 " events in stream %s",
 			      loss->lost, loss->events, stream);
 	else
-		tool_complain("this will permanently delete up to %" PRIu64 " of the %" PRIu64
-			      " events in %s%" PRIu64 " streams of the category %s%s",
+		tool_complain("this retention policy will permanently delete up to %" PRIu64
+			      " of the %" PRIu64 " events in %s%" PRIu64
+			      " streams of the category %s%s",
 			      loss->lost, loss->events, loss->incomplete ? "the first " : "",
 			      loss->streams, category,
 			      loss->incomplete ? "; its other streams were not counted" : "");
@@ -142,8 +145,8 @@ static enum tool_exit confirm_change(struct tool *tool, const char *stream, cons
 		retention_loss_find(tool->client, stream, category, &arguments->retention, &loss);
 
 	if (code == ANNAL_ACCESS_DENIED)
-		tool_complain("this policy may permanently delete events; the events cannot be "
-			      "counted without read permission");
+		tool_complain("this retention policy may permanently delete events; the affected "
+			      "events cannot be counted because you do not have read permission");
 	else if (code != ANNAL_OK)
 		return tool_failed(tool->client, "retention");
 	else if (removes && loss.lost == 0)
@@ -176,7 +179,7 @@ static enum tool_exit run(struct tool *tool)
 		return tool_failed(tool->client, "retention");
 	if (stream != NULL && strchr(stream, '-') == NULL)
 		tool_complain("retention: this policy applies only to the stream %s; use "
-			      "--category for all streams named %s-…",
+			      "--category to apply it to all streams whose names start with '%s-'",
 			      stream, stream);
 	tool_print_object(tool,
 			  json_pack("{s:s, s:s, s:o}", stream != NULL ? "stream" : "category", name,

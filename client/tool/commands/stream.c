@@ -35,8 +35,8 @@ static void check_words(struct argp_state *state, const struct arguments *argume
 	const struct tool *tool = state->input;
 
 	if (tool_verb_is(tool, "truncate") != (arguments->before > 0))
-		argp_error(state, "--before VERSION is required for `stream truncate`, and is not "
-				  "valid for other commands");
+		argp_error(state, "`stream truncate` requires --before VERSION; other subcommands "
+				  "do not accept this option");
 	if (arguments->has_expected_version &&
 	    (tool->verb == NULL || tool_verb_is(tool, "undelete")))
 		argp_error(
@@ -76,9 +76,9 @@ static enum tool_exit info_failed(struct tool *tool, const char *stream)
 	if (annal_client_error(tool->client)->code == ANNAL_STREAM_NOT_FOUND)
 		for (size_t i = 0; verbs[i].name != NULL; i++)
 			if (strcmp(stream, verbs[i].name) == 0)
-				tool_complain(
-					"  to %s a stream, specify the stream name: `annal %s`",
-					stream, verbs[i].usage);
+				tool_complain("  hint: to %s a stream, specify the stream name, as "
+					      "in `annal %s`",
+					      stream, verbs[i].usage);
 	return status;
 }
 
@@ -144,8 +144,8 @@ static void show_tombstone_loss(struct tool *tool, const char *stream,
 			      info->version);
 	else if (annal_stream_undelete_until(tool->client, stream, &until_ns) == ANNAL_OK &&
 		 until_ns != 0)
-		tool_complain("stream %s is soft-deleted, and its events up to version %" PRIu64
-			      " can still be undeleted; tombstoning the stream will delete them "
+		tool_complain("stream %s is soft-deleted, but its events up to version %" PRIu64
+			      " can still be recovered; tombstoning the stream will delete them "
 			      "permanently",
 			      stream, info->version);
 	else
@@ -160,8 +160,8 @@ static enum tool_exit confirm_tombstone(struct tool *tool, struct arguments *arg
 	enum annal_code code = annal_stream_info(tool->client, stream, &info);
 
 	if (code == ANNAL_ACCESS_DENIED) {
-		tool_complain("tombstoning %s will permanently delete all its events; the events "
-			      "cannot be counted without read permission",
+		tool_complain("tombstoning stream %s will permanently delete all its events; the "
+			      "events cannot be counted because you do not have read permission",
 			      stream);
 	} else if (code != ANNAL_OK) {
 		return tool_failed(tool->client, "stream");

@@ -46,12 +46,14 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 	bool chosen = !tool_query_is_empty(tool->query);
 
 	if (chosen && arguments->stream != NULL)
-		argp_error(state, "a stream cannot be combined with filters: use --query "
+		argp_error(state, "a stream argument cannot be combined with filters; use --query "
 				  "'stream=NAME type=...' instead");
 	if (arguments->life && arguments->stream != NULL)
-		argp_error(state, "--life requires --all or a query, such as 'stream=NAME'");
+		argp_error(state, "--life requires --all or a query; to follow a single stream, "
+				  "use --query 'stream=NAME'");
 	if (arguments->skip_erased && arguments->stream != NULL)
-		argp_error(state, "--skip-erased requires --all or a query, such as 'stream=NAME'");
+		argp_error(state, "--skip-erased requires --all or a query; to follow a single "
+				  "stream, use --query 'stream=NAME'");
 	if ((arguments->all || chosen) == (arguments->stream != NULL))
 		argp_error(
 			state,
@@ -128,13 +130,13 @@ static void tell_of_silence(struct annal_subscription *subscription, int64_t *si
 
 	if (problem[0] == '\0') {
 		if (*since_ms < 0)
-			tool_complain("tail: resuming on %s",
+			tool_complain("tail: resuming on node %s",
 				      annal_subscription_node(subscription));
 		*since_ms = 0;
 	} else if (*since_ms == 0) {
 		*since_ms = now_ms;
 	} else if (*since_ms > 0 && now_ms - *since_ms >= SILENCE_MS) {
-		tool_complain("tail: waiting for a node: %s", problem);
+		tool_complain("tail: waiting for a node to become available: %s", problem);
 		*since_ms = -1;
 	}
 }

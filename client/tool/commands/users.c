@@ -42,8 +42,10 @@ static const struct argp_option token_options[] = {
 static void take_password(struct argp_state *state, const char *argument, struct buffer *into)
 {
 	if (argument[0] != '@' && strcmp(argument, "-") != 0)
-		argp_error(state, "--password: expected @FILE, or - for stdin; a literal password "
-				  "is not accepted, because other users can see the command line");
+		argp_error(
+			state,
+			"--password: expected @FILE, or '-' for standard input; a literal password "
+			"is not accepted, because other users can see the command line");
 	tool_take_secret(state, argument, into);
 	if (into->size == 0)
 		argp_error(state, "--password: %s is empty", argument);
@@ -61,7 +63,8 @@ static int64_t take_expires(struct argp_state *state, const char *argument)
 		return now + (now - time);
 	if (!tool_time_parse(argument, now, &time) || time <= now)
 		argp_error(state,
-			   "--expires: '%s' is not in the future: expected 90d, 12h or a date",
+			   "--expires: '%s' is not in the future; specify a duration such as 90d "
+			   "or 12h, or a future date",
 			   argument);
 	return time;
 }
@@ -82,8 +85,8 @@ static void take_grant(struct argp_state *state, struct arguments *arguments, co
 {
 	if (arguments->grants_count == GRANTS_MAX)
 		argp_error(state,
-			   "at most %d grants are allowed: use a prefix such as read:Order-* to "
-			   "cover many names",
+			   "at most %d grants are allowed; use a wildcard such as read:Order-* to "
+			   "cover many streams with one grant",
 			   GRANTS_MAX);
 	else
 		arguments->grants[arguments->grants_count++] = grant;

@@ -71,7 +71,7 @@ static void want_verb(struct argp_state *state, const char *given, const struct 
 		buffer_append_string(&names, verb->name);
 	}
 	if (given == NULL)
-		argp_error(state, "expected one of these subcommands: %.*s", (int)names.size,
+		argp_error(state, "missing subcommand: expected one of %.*s", (int)names.size,
 			   (const char *)names.data);
 	else
 		argp_error(state, "'%s': expected %.*s", given, (int)names.size,
@@ -121,8 +121,8 @@ static bool warn_of_encoding(struct span payload)
 
 	if (encoding.mark_bytes == 0 && (encoding.unit_bytes == 1 || !begins))
 		return false;
-	tool_complain("note: the input is stored unchanged, %s; valid JSON must be UTF-8 without a "
-		      "byte order mark",
+	tool_complain("note: the input is not valid JSON, which must be UTF-8 without a byte order "
+		      "mark; it is stored unchanged, %s",
 		      encoding.unit_bytes == 1 ? "with a leading byte order mark"
 					       : "in UTF-16 or UTF-32");
 	return true;
@@ -165,7 +165,8 @@ static void read_payload(struct argp_state *state, const char *argument, struct 
 			     "%s is too large for an event: the limit is %llu bytes", argument,
 			     (unsigned long long)LIMIT_EVENT_BYTES);
 	if (into->size == 0)
-		tool_complain("note: %s is empty", file == stdin ? "stdin" : argument + 1);
+		tool_complain("note: the input %s is empty",
+			      file == stdin ? "stdin" : argument + 1);
 	if (file != stdin)
 		fclose(file);
 }

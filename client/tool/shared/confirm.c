@@ -18,6 +18,6 @@ bool tool_confirm(const char *question)
 	if (fgets(reply, sizeof reply, stdin) != NULL &&
 	    (strcasecmp(reply, "yes\n") == 0 || strcasecmp(reply, "y\n") == 0))
 		return true;
-	tool_complain("canceled: nothing was changed");
+	tool_complain("operation canceled: nothing was changed");
 	return false;
 }

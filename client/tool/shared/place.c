@@ -33,15 +33,15 @@ void tool_take_place(struct argp_state *state, const char *option, const char *t
 		*into = (struct tool_place){
 			.given = true, .number = tool_number(state, option, text, min, INT64_MAX)};
 	else if (!read_time(text, into))
-		argp_error(state, "%s: '%s' is not a number or a time: " TOOL_TIME_WANTED, option,
-			   text);
+		argp_error(state, "%s: '%s' is not a number or a valid time: " TOOL_TIME_WANTED,
+			   option, text);
 }
 
 void tool_take_time(struct argp_state *state, const char *option, const char *text,
 		    struct tool_place *into)
 {
 	if (!read_time(text, into))
-		argp_error(state, "%s: '%s' is not a time: " TOOL_TIME_WANTED, option, text);
+		argp_error(state, "%s: '%s' is not a valid time: " TOOL_TIME_WANTED, option, text);
 }
 
 enum annal_code tool_place_find(struct annal_client *client, const struct tool_place *place,
@@ -90,7 +90,7 @@ void tool_tell_why_empty(const struct tool *tool, const char *command, const cha
 		tool_complain("%s: the stream is deleted; `annal stream undelete` may restore it",
 			      command);
 	else if (info.state.size == strlen("tombstoned"))
-		tool_complain("%s: the stream is tombstoned", command);
+		tool_complain("%s: the stream is tombstoned (permanently deleted)", command);
 	else
 		tool_complain("%s: all events of the stream were truncated or have expired. The "
 			      "next event will have version %" PRIu64,

@@ -52,10 +52,12 @@ static int add_value(struct tool_query *query, uint32_t item, enum tool_query_pa
 {
 	ASSERT(part < TOOL_QUERY_PARTS);
 	if (text[0] == '\0')
-		return error_set(error, -EINVAL, "the value of the %s filter is empty",
+		return error_set(error, -EINVAL,
+				 "invalid query: the value of the %s filter is empty",
 				 part_names[part]);
 	if (query->values_count == LIMIT_QUERY_NAMES)
-		return error_set(error, -EINVAL, "invalid query: expected at most %u values",
+		return error_set(error, -EINVAL,
+				 "invalid query: too many filter values (the maximum is %u)",
 				 LIMIT_QUERY_NAMES);
 	query->values[query->values_count++] = (struct value){item, part, text};
 	return 0;
@@ -81,7 +83,7 @@ struct cursor {
 
 static int wrong(const struct cursor *cursor, const char *at, const char *problem)
 {
-	return error_set(cursor->error, -EINVAL, "at character %zu ('%.20s'): %s",
+	return error_set(cursor->error, -EINVAL, "syntax error at character %zu (near '%.20s'): %s",
 			 (size_t)(at - cursor->begin) + 1, at, problem);
 }
 
@@ -332,8 +334,8 @@ int tool_query_build(struct tool_query *query, struct annal_query *into, struct 
 		if (count + copies > LIMIT_QUERY_ITEMS)
 			return error_set(
 				error, -EINVAL,
-				"invalid query: expected at most %u items (alternatives separated "
-				"by ';'), with each stream prefix counted as a separate item",
+				"invalid query: expected at most %u items; each alternative "
+				"separated by ';' and each stream prefix counts as one item",
 				LIMIT_QUERY_ITEMS);
 		for (size_t k = 0; k < copies; k++) {
 			query->items[count] = item;

@@ -102,7 +102,8 @@ void tool_list_violations(const struct annal_error *error)
 		const struct annal_violation *violation = &error->violations[i];
 
 		describe_expectation(violation->expect, expected);
-		tool_complain("  stream %.*s: expected %s, but it is at version %" PRIu64 " (%.*s)",
+		tool_complain("  stream %.*s: expected %s, but the stream is at version %" PRIu64
+			      " (%.*s)",
 			      (int)violation->stream.size, (const char *)violation->stream.data,
 			      expected, violation->actual, (int)violation->state.size,
 			      (const char *)violation->state.data);
@@ -114,11 +115,12 @@ void tool_explain(const struct annal_error *error)
 	if (error->violations_count > 1) /* the message describes only the first */
 		tool_list_violations(error);
 	if (error->code == ANNAL_CHECKPOINT_CONFLICT)
-		tool_complain("  stored checkpoint: position %" PRIu64 ", epoch %" PRIu64,
+		tool_complain("  the stored checkpoint is at position %" PRIu64
+			      " with epoch %" PRIu64,
 			      error->position, error->epoch);
 	if (error->outcome_unknown)
-		tool_complain("  the request may still happen on the server; it is safe to retry "
-			      "an append with the same event IDs");
+		tool_complain("  the outcome is unknown and the write may still happen; it is safe "
+			      "to retry an append with the same event IDs");
 }
 
 enum tool_exit tool_failed(struct annal_client *client, const char *what)

@@ -51,7 +51,9 @@ static int read_lines(struct tool_batch *batch, struct tool_source *source,
 					 (unsigned long long)source->line, problem.message);
 		batch->count++;
 		if (batch->bytes.size > LIMIT_MESSAGE_BYTES)
-			return error_set(error, -EINVAL, "%s is too large for one append",
+			return error_set(error, -EINVAL,
+					 "batch file %s is too large for one append; use `annal "
+					 "import` instead",
 					 source->name);
 	}
 	if (status == 0 && batch->count == 0)

@@ -71,8 +71,9 @@ int tool_fields_map(struct tool_fields *fields, char *list, struct error *error)
 		char *equals = strrchr(name, '=');
 
 		if (equals == NULL)
-			return error_set(error, -EINVAL, "'%s' is not of the form NAME=FIELD",
-					 name);
+			return error_set(
+				error, -EINVAL,
+				"invalid field mapping: '%s' is not of the form NAME=FIELD", name);
 		enum tool_field field = find_own(span_of_string(equals + 1));
 
 		if (field == TOOL_FIELD_UNKNOWN)

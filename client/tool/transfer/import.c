@@ -73,7 +73,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_END:
 		if (arguments->path == NULL)
-			argp_error(state, "an input file is required; use - to read from stdin");
+			argp_error(
+				state,
+				"an input file is required; use '-' to read from standard input");
 		if (arguments->give_up_seconds == 0)
 			arguments->give_up_seconds = GIVE_UP_SECONDS;
 		return 0;
@@ -202,9 +204,9 @@ static void tell_notes(const struct import *import)
 {
 	if (import->known_without_id > 0)
 		tool_complain("import: skipped %" PRIu64
-			      " event(s) without an ID, because the same content is already stored "
-			      "(first at line %" PRIu64
-			      "). If they are new events, use --source NAME",
+			      " event(s) that have no ID and are identical to stored events (first "
+			      "at line %" PRIu64
+			      "); to import them as new events, use --source NAME",
 			      import->known_without_id, import->first_of_those);
 	if (import->with_blanks > 0)
 		tool_complain("import: %" PRIu64
@@ -214,13 +216,13 @@ static void tell_notes(const struct import *import)
 	if (import->lines == 0 && import->outcome == TOOL_DONE)
 		tool_complain("import: %s has no events", import->source.name);
 	if (import->erased > 0)
-		tool_complain("import: %" PRIu64 " events had been erased before the export, and "
-			      "were imported without their erased fields",
+		tool_complain("import: %" PRIu64
+			      " events were imported without some of their fields, because those "
+			      "fields had been erased before the export",
 			      import->erased);
 	if (import->adjusted > 0)
-		tool_complain("import: %" PRIu64
-			      " events were stored with a different \"created\" or version value "
-			      "than the file specifies, because %s",
+		tool_complain("import: the original timestamp (\"created\") or version of %" PRIu64
+			      " events was not preserved, because %s",
 			      import->adjusted,
 			      import->fields.keeps_times
 				      ? "the store had later events, or the file skips versions or "

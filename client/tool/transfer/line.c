@@ -86,7 +86,8 @@ static int take_member(struct parts *parts, const struct tool_fields *fields, st
 		parts->settled += is_place(name);
 	if (field == TOOL_FIELD_KEPT && parts->kept == KEPT_MAX) {
 		status = error_set(error, -EINVAL,
-				   "cannot move more than %u fields into the event's metadata",
+				   "too many fields to keep: at most %u fields can be moved into "
+				   "an event's metadata",
 				   KEPT_MAX);
 	} else if (field == TOOL_FIELD_KEPT) {
 		parts->kept_names[parts->kept] = key;
@@ -110,10 +111,11 @@ static int refuse_unknown(const struct parts *parts, struct error *error)
 	if (parts->unknown == 0)
 		return 0;
 	if (parts->unknown_list && parts->values[TOOL_FIELD_STREAM].data == NULL)
-		return error_set(error, -EINVAL,
-				 "this object is not an event, but its \"%s\" field may contain "
-				 "events; try jq -c '.%s[]' FILE | annal import -",
-				 name, name);
+		return error_set(
+			error, -EINVAL,
+			"the JSON object is not an event, but its \"%s\" field may contain events; "
+			"to import them, run: jq -c '.%s[]' FILE | annal import -",
+			name, name);
 	if (parts->map[0] != '\0')
 		return error_set(error, -EINVAL,
 				 "\"%s\" is not a field of an event: " WANTED
@@ -148,7 +150,8 @@ static int split(struct span text, const struct tool_fields *fields, struct part
 	if (object.at == end || *object.at != '{') {
 		if (scan_value(object.at, end, &problem) == NULL)
 			return no_json(&problem, text, error);
-		return error_set(error, -EINVAL, "the JSON value is not an object: " WANTED);
+		return error_set(error, -EINVAL,
+				 "invalid event: the JSON value is not an object; " WANTED);
 	}
 	while (status == 0 && (more = scan_member(&object, &key, &value, &problem)) == 1)
 		status = take_member(parts, fields, key, value, error);
@@ -505,8 +508,8 @@ static int would_be_lost(struct error *error, const char *key)
 {
 	return error_set(
 		error, -EINVAL,
-		"\"%s\" would be lost, because the store assigns its own value for this field; "
-		"`annal import --keep %s` moves it into the metadata, and --drop %s ignores it",
+		"field \"%s\" would be lost, because the store assigns its own value; use `annal "
+		"import --keep %s` to move it into the metadata, or --drop %s to ignore it",
 		key, key, key);
 }
 
@@ -593,7 +596,8 @@ static int take_all(const struct parts *parts, struct tool_line *line, struct bu
 	if (status == 0)
 		status = take_place(parts, line, error);
 	if (status == 0 && line->data_size + line->metadata_size > LIMIT_EVENT_BYTES)
-		status = error_set(error, -EINVAL, "the event is larger than %llu bytes",
+		status = error_set(error, -EINVAL,
+				   "the event is larger than the limit of %llu bytes",
 				   (unsigned long long)LIMIT_EVENT_BYTES);
 	return status;
 }

@@ -44,16 +44,20 @@ int tool_order_check(struct tool_order *order, const struct tool_line *line, con
 	uint64_t *last = find(&order->versions, span_of_string(stream));
 
 	if (line->version + 1 == *last)
-		return error_set(error, -EINVAL,
-				 "version %" PRIu64 " of stream %.60s occurs twice. If this field "
-				 "is not the stream's version, import with --keep version",
-				 line->version, stream);
+		return error_set(
+			error, -EINVAL,
+			"version %" PRIu64
+			" of stream %.60s occurs twice in the input. If the \"version\" field is "
+			"not the stream version, use --keep version to move it into the metadata",
+			line->version, stream);
 	if (line->version < *last)
-		return error_set(error, -EINVAL,
-				 "version %" PRIu64 " of stream %.60s comes after version %" PRIu64
-				 ". Reverse a newest-first file with tac, or sort it: jq -s "
-				 "-c 'sort_by(.version)[]' FILE | annal import -",
-				 line->version, stream, *last - 1);
+		return error_set(
+			error, -EINVAL,
+			"events are out of order: version %" PRIu64
+			" of stream %.60s comes after version %" PRIu64
+			". If the file lists the newest events first, reverse it with tac; "
+			"otherwise sort it: jq -s -c 'sort_by(.version)[]' FILE | annal import -",
+			line->version, stream, *last - 1);
 	*last = line->version + 1;
 	return 0;
 }

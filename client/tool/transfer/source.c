@@ -239,7 +239,7 @@ static bool has_looked(const struct tool_source *source)
 
 static int too_long(const struct tool_source *source, uint64_t line, struct error *error)
 {
-	return error_set(error, -E2BIG, "%s:%llu: the event is longer than %llu bytes",
+	return error_set(error, -E2BIG, "%s:%llu: the event is longer than the limit of %llu bytes",
 			 source->name, (unsigned long long)line,
 			 (unsigned long long)LINE_BYTES_MAX);
 }

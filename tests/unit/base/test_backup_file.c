@@ -284,8 +284,7 @@ static void items_that_do_not_follow_are_refused(void **state)
 	assert_int_equal(backup_writer_add(writer, span_of(bytes.data, bytes.size - 1), &error),
 			 -EBADMSG);
 	assert_int_equal(backup_writer_add(writer, buffer_span(&second.bytes), &error), -EBADMSG);
-	assert_non_null(
-		strstr(error.message, "position 1 is followed by a record with position 1"));
+	assert_non_null(strstr(error.message, "position 1 is followed by position 1"));
 	for (size_t i = 0; i < COUNT_OF(wrong); i++)
 		assert_int_equal(backup_writer_add(writer, span_of(wrong[i], 3), &error), -EBADMSG);
 	buffer_clear(&second.bytes);
@@ -374,7 +373,7 @@ static void a_file_that_is_cut_off_says_so(void **state)
 	buffer_append(&bytes, "x", 1);
 	save(place, &bytes, bytes.size);
 	assert_int_equal(verify(place, &error), -EBADMSG);
-	assert_non_null(strstr(error.message, "after its trailer"));
+	assert_non_null(strstr(error.message, "after the backup trailer"));
 	buffer_close(&bytes);
 	buffer_close(&items.bytes);
 }

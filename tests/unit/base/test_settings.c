@@ -149,17 +149,17 @@ static void a_bad_value_is_refused_with_what_would_be_right(void **state)
 		{"timeout-ms", "60001", -EINVAL, "'60001' is too high: the maximum is 60000"},
 		{"timeout-ms", "18446744073709551616", -EINVAL, "within 64 bits"},
 		{"timeout-ms", "1 2", -EINVAL, "not a decimal number"},
-		{"node-id", "0", -EINVAL, "node-id: '0' is too low: the minimum is 1"},
+		{"node-id", "0", -EINVAL, "node-id: value '0' is too low: the minimum is 1"},
 		{"tail-bytes", "64MB", -EINVAL, "like 4096, 512K, 64M or 64 MiB"},
 		{"tail-bytes", "2 GiB", -EINVAL, "the maximum is 1 GiB"},
 		{"tail-bytes", "1", -EINVAL, "the minimum is 4 KiB"},
-		{"verify", "maybe", -EINVAL, "neither true nor false"},
+		{"verify", "maybe", -EINVAL, "invalid boolean value"},
 		{"client-listen", "a\nb", -EINVAL, "control character at byte 2"},
 		{"client-listen", "a\xff", -EINVAL, "UTF-8"},
 		{"client-listen", "' a'", -EINVAL,
 		 "client-listen: invalid value '' a'': quotes, comments"},
-		{"client-listen", "a ;b", -EINVAL, "';' at the start or after a space"},
-		{"client-listen", ";b", -EINVAL, "';' at the start or after a space"},
+		{"client-listen", "a ;b", -EINVAL, "a semicolon is not allowed"},
+		{"client-listen", ";b", -EINVAL, "a semicolon is not allowed"},
 		{"cleint-listen", "x", -ENOENT,
 		 "unknown setting 'cleint-listen'; did you mean 'client-listen'"},
 		{"verfy", "x", -ENOENT, "did you mean 'verify'"},
@@ -204,7 +204,7 @@ static void a_text_takes_1023_bytes(void **state)
 	memset(text, 'x', sizeof text);
 	text[SETTING_TEXT_BYTES] = '\0';
 	assert_int_equal(settings_set(&table, config, "data-dir", text, &error), -EINVAL);
-	assert_says(&error, "1024 bytes, the maximum is 1023");
+	assert_says(&error, "1024 bytes, but the maximum is 1023");
 	text[SETTING_TEXT_BYTES - 1] = '\0';
 	assert_int_equal(settings_set(&table, config, "data-dir", text, &error), 0);
 	assert_string_equal(config->data_dir, text);
@@ -306,16 +306,17 @@ static void a_bad_line_is_named(void **state)
 		{"[node]\n\nnode_id = 1\n", -ENOENT,
 		 ": line 3: unknown setting 'node_id'; did you mean"},
 		{"[store]\nnode-id = 1\n", -EINVAL,
-		 ": line 2: 'node-id' belongs in section [node], not in [store]"},
+		 ": line 2: setting 'node-id' belongs in section [node], not in [store]"},
 		{"node-id = 1\n", -EINVAL,
-		 ": line 1: 'node-id' is outside any section; begin the file with [node]"},
+		 ": line 1: setting 'node-id' is outside any section; begin the file with [node]"},
 		{"[node]\nnode-id = 1\nnode-id = 2\n", -EINVAL,
-		 ": line 3: 'node-id' is given twice"},
+		 ": line 3: setting 'node-id' is given twice"},
 		{"[node]\nnode-id = 1\n[node]\n node-id = 2\n", -EINVAL,
-		 ": line 4: 'node-id' is given"},
+		 ": line 4: setting 'node-id' is given"},
 		{"[node]\nnode-id = 1\n  2x\n", -EINVAL, ": line 3: node-id: '12x'"},
 		{"[node]\nnode-id = 1\n  timeout-ms = 2\n", -EINVAL,
-		 ": line 3: 'timeout-ms = 2' is indented, so it would continue the value of "
+		 ": line 3: 'timeout-ms = 2' is indented, so it would be read as a continuation of "
+		 "setting "
 		 "'node-id'"},
 		{"[node\nnode-id = 1\n", -EINVAL, ": line 1: invalid syntax: expected '[section]'"},
 		{"[node]\nnode-id\ntimeout-ms = x\n", -EINVAL,

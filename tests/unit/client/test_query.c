@@ -200,7 +200,7 @@ static void too_much_is_refused(void **state)
 	for (unsigned i = 0; i < LIMIT_QUERY_NAMES; i++)
 		assert_int_equal(tool_query_add(query, TOOL_QUERY_PREFIX, "P", &error), 0);
 	assert_int_equal(tool_query_add(query, TOOL_QUERY_PREFIX, "P", &error), -EINVAL);
-	assert_non_null(strstr(error.message, "1024 values"));
+	assert_non_null(strstr(error.message, "the maximum is 1024"));
 	assert_int_equal(tool_query_build(query, &built, &error), -EINVAL);
 	assert_non_null(strstr(error.message, "at most 64 items"));
 	tool_query_free(query);

@@ -153,7 +153,7 @@ static void too_much_is_refused(void **state)
 	for (int i = 0; i < ANNAL_NODES_MAX; i++)
 		snprintf(text + strlen(text), sizeof text - strlen(text), ",h:%d", i + 2);
 	assert_int_not_equal(uri_parse(text, &uri, &error), 0);
-	assert_non_null(strstr(error.message, "more than 32"));
+	assert_non_null(strstr(error.message, "the maximum is 32"));
 	memset(text, 'x', 2000);
 	memcpy(text, "annal://", 8);
 	strcpy(text + 2000, ":1");

@@ -326,7 +326,8 @@ static void a_damaged_last_write_is_refused(void **state)
 	flip(last.path, last.at + 100);
 	struct result result = run((struct life){.rows = GUARD_ALL});
 
-	expect_refusal(&result, "its tail is corrupt or missing. Empty this node's directory");
+	expect_refusal(&result,
+		       "the last entries are corrupt or missing. Empty this node's directory");
 }
 
 /* A damaged last write cannot be told from one that a crash has cut short. */
@@ -350,7 +351,7 @@ static void a_segment_that_was_cut_is_refused(void **state)
 	assert_int_equal(truncate(last.path, 1000), 0);
 	struct result result = run((struct life){.rows = GUARD_ALL});
 
-	expect_refusal(&result, "its tail is corrupt or missing");
+	expect_refusal(&result, "the last entries are corrupt or missing");
 }
 
 static void a_damaged_write_in_the_middle_is_refused_by_the_log(void **state)
@@ -394,7 +395,7 @@ static void log_behind_the_store_is_refused(void **state)
 		run((struct life){.rows = GUARD_ALL, .store_applied_index = ENTRIES + 100});
 
 	(void)state;
-	expect_refusal(&result, "the store has applied 300");
+	expect_refusal(&result, "the store has already applied 300");
 	result = run((struct life){.rows = GUARD_ALL & ~(unsigned)GUARD_MEMORY,
 				   .store_applied_index = ENTRIES + 100});
 	assert_int_equal(result.status, 0);

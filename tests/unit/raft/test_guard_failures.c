@@ -185,8 +185,8 @@ static void two_changes_cannot_be_taken_back(void **state)
 	lone_start(&lone);
 	lone_append(&lone, 3, 3, 1, 1, 1, 1, &entry);
 	assert_int_equal(lone.failures, 1);
-	assert_non_null(strstr(lone.error.message,
-			       "the membership before raft index 2 is no longer known"));
+	assert_non_null(
+		strstr(lone.error.message, "at index 2: the cluster membership before that index"));
 	lone_close(&lone);
 }
 
@@ -262,9 +262,9 @@ static void what_is_found_is_compared_with_what_was_recorded(void **state)
 		{"all that there is", {2, 2, 3, 0}, 3, 0, NULL},
 		{"less than the log has", {2, 2, 2, 0}, 3, 0, NULL},
 		{"a log that was longer", {2, 2, 4, 0}, 0, 0, "synced up to index 4"},
-		{"a store that is ahead", {2, 2, 3, 0}, 4, 0, "the store has applied 4"},
+		{"a store that is ahead", {2, 2, 3, 0}, 4, 0, "the store has already applied 4"},
 		{"a store that was filled", {2, 2, 3, 4}, 4, 0, NULL},
-		{"filled with less", {2, 2, 3, 3}, 4, 0, "the store has applied 4"},
+		{"filled with less", {2, 2, 3, 3}, 4, 0, "the store has already applied 4"},
 		{"a later term", {3, 1, 3, 0}, 0, 0, NULL},
 		{"a term before", {1, 0, 3, 0}, 0, 0, "an entry of term 2, but"},
 		{"nothing", {0}, 0, 0, "an entry of term 2, but"},
@@ -341,7 +341,7 @@ static void an_entry_that_is_not_what_it_says_is_damage(void **state)
 		assert_non_null(
 			strstr(guard_damage(lone.instance.guard)->message,
 			       which == 0 ? "corrupt at index 4"
-					  : "an entry of term 3 contains a payload of term 2"));
+					  : "the entry has term 3, but its payload has term 2"));
 		lone_close(&lone);
 	}
 }
@@ -363,7 +363,7 @@ static void a_damaged_command_ends_the_node(void **state)
 		raft_term term;
 		const char *said;
 	} cases[] = {
-		{2, 9, "index 2 has term 9, which is later than this node's current term 2"},
+		{2, 9, "index 2: its term 9 is later than this node's current term 2"},
 		{7, 2, "a committed command is corrupt"},
 	};
 

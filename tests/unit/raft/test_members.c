@@ -210,7 +210,7 @@ static void too_many_members_are_refused(void **state)
 			"%s%u=127.0.0.1:%u/127.0.0.1:%u", id > 1 ? "," : "", id, 10000 + id,
 			20000 + id);
 	assert_int_equal(cluster_try_start(&cluster.nodes[0], &error), -EINVAL);
-	assert_non_null(strstr(error.message, "more than"));
+	assert_non_null(strstr(error.message, "too many initial members"));
 	cluster_close_store(&cluster.nodes[0], false);
 	cluster_close(&cluster);
 }

@@ -510,7 +510,7 @@ static void a_hand_over_that_nothing_is_heard_of_ends_in_time(void **state)
 	transfer(2);
 	turn();
 	expect_deadline("transfer", MEMBERS_SETTLE_MS, -ETIMEDOUT,
-			"node 2 did not take over leadership in time");
+			"timed out: node 2 did not take over leadership");
 	end();
 }
 
@@ -541,7 +541,7 @@ static void a_hand_over_before_a_removal_leaves_no_doubt(void **state)
 	remove_one(1);
 	turn();
 	members_step(&members, NULL, true);
-	expect_told("no raft", -EAGAIN, "before the operation changed anything");
+	expect_told("no raft", -EAGAIN, "before the operation made any change");
 	end();
 }
 

@@ -476,13 +476,13 @@ static void a_damaged_snapshot_is_refused(void **state)
 		assert_int_equal(pread(file, &byte, 1, at), 1);
 		flipped = byte ^ 0x10;
 		assert_int_equal(pwrite(file, &flipped, 1, at), 1);
-		expect_refusal("the snapshot of the raft log is corrupt");
+		expect_refusal("the raft snapshot is corrupt");
 		assert_int_equal(pwrite(file, &byte, 1, at), 1);
 		close(file);
 	}
 	for (off_t size = found.st_size - 1; size >= 0; size--) {
 		assert_int_equal(truncate(path, size), 0);
-		expect_refusal("the snapshot of the raft log is corrupt");
+		expect_refusal("the raft snapshot is corrupt");
 	}
 }
 

@@ -144,16 +144,16 @@ static void forged_entries_are_refused(void **state)
 {
 	static const struct forgery forgeries[] = {
 		{"index that is not the payload's", 8, 11, 8, "entry 12"},
-		{"index near overflow", 8, UINT64_MAX - 1, 8, "invalid previous entry"},
-		{"previous index without a term", 16, 0, 8, "invalid previous entry"},
-		{"previous term above the message's", 16, 7, 8, "invalid previous entry"},
+		{"index near overflow", 8, UINT64_MAX - 1, 8, "previous log index"},
+		{"previous index without a term", 16, 0, 8, "previous log index"},
+		{"previous term above the message's", 16, 7, 8, "previous log index"},
 		{"unknown type", ENTRY(1) + 12, 4, 1, "unknown type"},
 		{"type 0", ENTRY(1) + 12, 0, 1, "unknown type"},
 		{"a command that is a barrier", ENTRY(0) + 12, RAFT_BARRIER, 1, ""},
 		{"a change that is a command", ENTRY(2) + 12, RAFT_COMMAND, 1, ""},
 		{"a command that is a change", ENTRY(0) + 12, RAFT_CHANGE, 1, ""},
-		{"term of an entry above the message's", ENTRY(3), 7, 8, "entry from term 7"},
-		{"terms that fall", ENTRY(2), 4, 8, "entry from term 4"},
+		{"term of an entry above the message's", ENTRY(3), 7, 8, "its term 7 is not valid"},
+		{"terms that fall", ENTRY(2), 4, 8, "its term 4 is not valid"},
 		{"term that is not the payload's", ENTRY(3), 5, 8, "term"},
 		{"an entry larger than the payload", ENTRY(3) + 8, 1 << 20, 4, "bytes"},
 		{"an empty entry", ENTRY(1) + 8, 0, 4, "bytes"},
@@ -191,7 +191,7 @@ static void a_vote_is_asked_for_oneself_only(void **state)
 	struct frame frame = encode(&message);
 
 	assert_int_equal(decode(&frame, &decoded, &error), -EBADMSG);
-	assert_non_null(strstr(error.message, "requests votes for"));
+	assert_non_null(strstr(error.message, "but the candidate is"));
 	frame_close(&frame);
 }
 

@@ -268,7 +268,7 @@ static void the_end_of_a_pull_waits_until_raft_is_closed(void **state)
 	replica.witness.runs = true;
 	waits_in_vain = true;
 	assert_int_equal(witness_end_wait(&replica, &error), -ETIMEDOUT);
-	assert_non_null(strstr(error.message, "raft did not close within 5 s"));
+	assert_non_null(strstr(error.message, "did not shut down within 5 s"));
 	waits_in_vain = false;
 	replica.witness.forbidden = false;
 	assert_int_equal(uv_thread_create(&thread, end_wait, &status), 0);

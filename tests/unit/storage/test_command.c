@@ -90,13 +90,19 @@ static void what_is_unknown_is_refused(void **state)
 		uint8_t value;
 		const char *says;
 	} cases[] = {
-		{0, 0, "unknown kind 0"},         {0, 3, "unknown kind 3"},
-		{0, COMMAND_TERM, "no-op entry"}, {1, 99, "unknown feature level 99"},
-		{2, 1, "unknown feature level"},  {4, 1, "after the last item"},
-		{4, 3, "ends before item 2"},     {7, 0xff, "ends before item 2"},
-		{19, 1, "item 0 of 2 declares"},  {20, 0, "tag 0"},
-		{20, COMMAND_LIFE + 1, "tag 7"},  {20, COMMAND_RECORD, "after a record"},
-		{23, 0xff, "bytes, but only"},
+		{0, 0, "unknown kind 0"},
+		{0, 3, "unknown kind 3"},
+		{0, COMMAND_TERM, "no-op entry"},
+		{1, 99, "unknown feature level 99"},
+		{2, 1, "unknown feature level"},
+		{4, 1, "after the last item"},
+		{4, 3, "ends before item 2"},
+		{7, 0xff, "ends before item 2"},
+		{19, 1, "item 0 of 2 is truncated"},
+		{20, 0, "tag 0"},
+		{20, COMMAND_LIFE + 1, "tag 7"},
+		{20, COMMAND_RECORD, "out of order"},
+		{23, 0xff, "a section of item"},
 	};
 	struct span body = make_command();
 	struct command command;
@@ -179,8 +185,8 @@ static void sections_come_in_their_order(void **state)
 		{{E, C, R, P}, NULL},
 		{{C, E, C, R}, NULL},
 		{{C, P}, NULL},
-		{{R, C}, "after a record"},
-		{{R, E}, "after a record"},
+		{{R, C}, "out of order"},
+		{{R, E}, "out of order"},
 		{{P, P}, "after its checkpoint"},
 		{{P, R}, "after its checkpoint"},
 		{{P, C}, "after its checkpoint"},

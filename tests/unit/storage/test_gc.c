@@ -271,7 +271,8 @@ static void check_single_reads(struct history *history)
 		rc = store_digest(history->store, &position, &hash, &error);
 		if (kept || last_of_hole)
 			assert_int_equal(rc, 0);
-		assert_true(rc == 0 || (rc == -ENOENT && strstr(error.message, "no longer known")));
+		assert_true(rc == 0 ||
+			    (rc == -ENOENT && strstr(error.message, "no longer available")));
 		assert_true(rc != 0 || hash == history->hashes[i]);
 		buffer_clear(&into);
 		rc = store_read_version(history->store, stream_of(history, i),

@@ -305,7 +305,7 @@ static void holes_that_do_not_follow_are_refused(void **state)
 
 	store_ingest_horizon(store, 13);
 	assert_int_equal(store_ingest_end(store, &early, &error), -EINVAL);
-	assert_non_null(strstr(error.message, "superseded"));
+	assert_non_null(strstr(error.message, "too old"));
 	buffer_close(&first.records);
 	buffer_close(&rest.records);
 	close_pair(&pair);
