@@ -220,7 +220,7 @@ class SecureTest(Case):
         url = self.cluster.url().replace(self.print, "0" * 64) + "&timeout_ms=500"
         code, said = run_tool("ping", url=url)
         self.assertNotEqual(code, 0)
-        self.assertIn(f"presented the certificate sha256:{self.print}", said)
+        self.assertIn(f"certificate (sha256:{self.print})", said)
 
     def test_the_port_of_nodes_is_told_from_that_of_clients(self):
         url = self.cluster.url()

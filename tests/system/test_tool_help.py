@@ -99,7 +99,7 @@ class HelpTest(ToolCase):
             ("events in the batch file", ["append", "S", "--batch", "-"]),
             ("--after requires", ["append", "S", "--type", "T", "--after", "1"]),
             ("--epoch requires", ["append", "S", "--type", "T", "--epoch", "1"]),
-            ("--if-none: at character", ["append", "S", "--type", "T", "--if-none", "x"]),
+            ("--if-none: syntax error at character", ["append", "S", "--type", "T", "--if-none", "x"]),
             ("STREAM=VERSION", ["append", "S", "--type", "T", "--check", "S"]),
             ("would match every version", ["append", "S", "--type", "T", "--check", "S=any"]),
             ("not a version", ["append", "S", "--type", "T", "--check", "S=new"]),

@@ -216,7 +216,8 @@ static void what_is_required_and_missing_is_named_with_the_ways_to_give_it(void 
 	struct error error;
 
 	assert_int_equal(settings_check(&table, config, &error), -EINVAL);
-	assert_says(&error, "--node-id ID, ANNALTEST_NODE_ID or 'node-id' in section [node]");
+	assert_says(&error, "--node-id ID, the environment variable ANNALTEST_NODE_ID, or the key "
+			    "'node-id' in section [node]");
 	config->node_id = 1;
 	assert_int_equal(settings_check(&table, config, &error), 0);
 	config->listen[0] = '\0';
@@ -582,7 +583,7 @@ static void bad_flags_are_named(void **state)
 		{"--node-id=", NULL, -EINVAL, "--node-id: '' is not a decimal number"},
 		{"--nodeid=3", NULL, -ENOENT, "unknown setting 'nodeid'; did you mean 'node-id'"},
 		{"--nodeid", "3", -ENOENT, "unknown setting 'nodeid'; did you mean 'node-id'"},
-		{"--verify=maybe", NULL, -EINVAL, "--verify: 'maybe' is neither"},
+		{"--verify=maybe", NULL, -EINVAL, "--verify: invalid boolean value 'maybe'"},
 		{"--=3", NULL, -ENOENT, "unknown setting ''"},
 		{"-n", "3", -EINVAL, "invalid flag '-n': expected a name that begins with '--'"},
 		{"--a-name-that-is-longer-than-any-name-of-a-setting-can-be", NULL, -ENOENT,

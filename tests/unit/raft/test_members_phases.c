@@ -290,7 +290,8 @@ static void each_phase_ends_in_time(void **state)
 	lead_with(4, roles);
 	add(5, MEMBER_VOTER);
 	expect_deadline("reach", MEMBERS_REACH_MS, -EHOSTUNREACH,
-			"no node responds at the peer address " ADDED "; start node 5 there");
+			"no node responds at the peer address " ADDED
+			", so the membership is unchanged; start node 5");
 
 	/* Near enough to hold intake, but never all of it. */
 	lone_propose(&lone, &requests[0], 8);
