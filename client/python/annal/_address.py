@@ -86,7 +86,7 @@ def of_environment(environment: Mapping[str, str]) -> str | None:
     url = environment.get(VARIABLE) or None
     for name in environment if not url else ():
         if name != VARIABLE and name.upper() in (VARIABLE, *MISSPELT):
-            raise ValueError(f"unknown variable {name}: did you mean {VARIABLE}?")
+            raise ValueError(f"unknown environment variable {name}: did you mean {VARIABLE}?")
     return url
 
 
@@ -107,7 +107,7 @@ def parse(url: str) -> Address:
         raise TypeError(f"the cluster URL must be a string of the form {SHAPE}")
     url = _bare(url)
     if re.search("[\ud800-\udc7f\udd00-\udfff]", url):
-        raise ValueError("the URL is not valid Unicode")
+        raise ValueError("the cluster URL is not valid Unicode")
     try:
         return _parse(url)
     except ValueError:

@@ -252,8 +252,9 @@ def _check_classes(given: Any, decoded: Any) -> None:
     if dataclasses.is_dataclass(given) and dataclasses.is_dataclass(decoded):
         if type(given) is not type(decoded):
             raise TypeError(
-                f"{type(given).__name__} would be read back as {type(decoded).__name__}; annotate the field with a "
-                "union of classes that differ in their fields, or in a Literal field"
+                f"ambiguous union: a value of class {type(given).__name__} would be read back as "
+                f"{type(decoded).__name__}; give the classes in the union different fields, or different values "
+                "for a Literal field"
             )
         parts = ((getattr(given, one.name), getattr(decoded, one.name)) for one in dataclasses.fields(given))
     elif isinstance(given, dict) and isinstance(decoded, dict):
@@ -293,7 +294,7 @@ class Registry:
         for name, kind in pairs:
             if not isinstance(name, str) or not name:
                 raise TypeError(
-                    f"cannot derive an event type from {kind!r} in types; use a mapping from event types to classes"
+                    f"cannot derive an event type name from {kind!r}; pass 'types' as a mapping from names to classes"
                 )
             if name in self.codecs:
                 raise ValueError(

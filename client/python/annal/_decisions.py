@@ -153,7 +153,9 @@ class Update:
             state = self._decode(stored)
             again = to_bytes(self.codec.encode(state))
             if again != stored and _canonical(json.loads(again or "null")) != _canonical(json.loads(stored or "null")):
-                raise ValueError("the snapshot contains another kind of state; give each fold its own snapshot_type")
+                raise ValueError(
+                    "the snapshot does not match the expected state; use a separate snapshot_type for each fold"
+                )
         except Exception as error:
             log.warning("ignoring the snapshot of %s, which cannot be decoded: %r", self.stream, error)
             return False

@@ -103,7 +103,7 @@ class Secure:
             shown = hashlib.sha256(self._tls.getpeercert(binary_form=True) or b"").hexdigest()
             if shown not in self._trust.known:
                 raise Untrusted(
-                    f"the node presented the certificate {FINGERPRINT}{shown}, which is not that of this cluster; "
+                    f"the node's certificate ({FINGERPRINT}{shown}) is not that of this cluster; "
                     "compare it with the output of annald --print-connection on that node"
                 )
         self._open = True

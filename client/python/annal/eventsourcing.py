@@ -132,7 +132,7 @@ class AnnalRecorder(es.Recorder):
             known = self._look_up(consumer)  # it may have been set back
         if known.position >= wanted:
             raise es.IntegrityError(
-                f"cannot track notification {wanted}: {consumer} is already at position {known.position}"
+                f"cannot track notification {wanted}: consumer {consumer} is already at position {known.position}"
             )
         return Checkpoint(consumer, wanted, known.epoch, known.position)
 
@@ -447,7 +447,7 @@ class AnnalDCBRecorder(AnnalRecorder, DCBRecorder):
     @_translated()
     def append(self, events: Sequence[DCBEvent], condition: DCBAppendCondition | None = None) -> int:
         if not events:
-            raise es.ProgrammingError("at least one event is required")
+            raise es.ProgrammingError("cannot append: at least one event is required")
         made = [
             new(f"{self.category}-{one.tags[0]}" if one.tags else self.category, one.type, one.data, one.tags)
             for one in events

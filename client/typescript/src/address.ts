@@ -95,7 +95,7 @@ const MISSPELT = [VARIABLE, "ANNAL_URLS", "ANNAL_URI", "ANNAL_ULR", "ANNAL_UR", 
 export function urlOfEnvironment(environment: Readonly<Record<string, string | undefined>>): string | undefined {
   const url = environment[VARIABLE];
   const near = Object.keys(environment).find((name) => name !== VARIABLE && MISSPELT.includes(name.toUpperCase()));
-  if (!url && near) throw new TypeError(`unknown variable ${near}: did you mean ${VARIABLE}?`);
+  if (!url && near) throw new TypeError(`unknown environment variable ${near}: did you mean ${VARIABLE}?`);
   return url;
 }
 

@@ -106,7 +106,7 @@ async function decodeSnapshot(stored: Uint8Array, codec: Codec | undefined): Pro
   const state = await decodeBytes(codec, stored, "the snapshot");
   if (!codec || isDeepStrictEqual(fromBytes(encode(codec, state), "the snapshot"), fromBytes(stored, "the snapshot")))
     return state;
-  throw new TypeError("the snapshot contains another kind of state; give each fold its own snapshotType");
+  throw new TypeError("the snapshot does not match the expected state; use a separate snapshotType for each fold");
 }
 
 /** Computes a stream's state. Returns null if events were deleted between two pages. */

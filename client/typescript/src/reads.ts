@@ -50,7 +50,7 @@ export async function* read(
     typeof what === "string" ? (["version", "read_stream"] as const) : (["position", "read_all"] as const);
   const request: Params = { ...targetToWire(what), direction: backward ? "backward" : undefined };
   if (options.skipErased && typeof what === "string")
-    throw new TypeError("'skipErased' cannot be combined with a stream; use a query instead");
+    throw new TypeError("'skipErased' cannot be combined with a stream name; use a query instead");
   if (options.marks) request.marks = true;
   if (options.skipErased) request.erased = "skip";
   const begin = backward ? options.to : after + 1;

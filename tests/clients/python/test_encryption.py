@@ -49,7 +49,7 @@ class EncryptionTest(unittest.TestCase):
             store.head()
 
     def test_others_are_refused_by_a_sentence(self):
-        for ca, words in (("sha256:" + "0" * 64, "presented the certificate sha256:"), ("", "trusted authority")):
+        for ca, words in (("sha256:" + "0" * 64, "is not that of this cluster"), ("", "trusted authority")):
             with self.subTest(ca=ca), annal.connect(self.with_ca(ca)) as store:
                 self.assertRaisesRegex(annal.Unavailable, f"no node could be verified.*{words}", store.head)
         with annal.connect(self.with_ca("").replace("annals:", "annal:").replace("&ca=", "")) as store:

@@ -26,7 +26,7 @@ necessary."""
 def pairs(text: str) -> dict[str, str]:
     found = [part.partition("=") for part in text.split(",")]
     if not all(old and equals for old, equals, _ in found):
-        raise argparse.ArgumentTypeError(f"expected OLD=NEW,... but got {text!r}")
+        raise argparse.ArgumentTypeError(f"invalid value {text!r}: expected comma-separated OLD=NEW pairs")
     return {old: new for old, _, new in found}
 
 

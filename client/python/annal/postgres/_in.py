@@ -138,8 +138,8 @@ class Importer:
         except errors.WrongExpectedVersion as error:
             found = error.violations[0]
             raise Conflict(
-                f"stream {found.stream} is at version {found.actual} in annal, which does not match the table. If"
-                f" another program or import writes to it, {other_names}"
+                f"stream {found.stream} is at version {found.actual} in annal, which does not match the source table."
+                f" If another program or import writes to the stream, {other_names}"
             ) from None
         except errors.EventIdConflict as error:
             raise Conflict(
@@ -175,8 +175,8 @@ class Importer:
                 row = row._replace(metadata=add_members(row.metadata, {"original_id": json.dumps(row.id)}))
             except ValueError as error:
                 raise Failure(
-                    f"cannot save duplicate event ID {row.id} in the metadata of a row of stream {row.stream}:"
-                    f" {error}; derive new IDs with --map {self.layout.columns['id']}="
+                    f"a row of stream {row.stream} has the duplicate event ID {row.id}, which cannot be moved to"
+                    f" its metadata: {error}; generate new IDs with --map {self.layout.columns['id']}="
                 ) from None
         return row, self.layout.spare_id(row.position, row.stream, row.version)
 
@@ -185,7 +185,9 @@ class Importer:
         count = self.table.count(FIRST, self.position)
         self._recount_at = started + (time.monotonic() - started) / RECOUNT_SHARE
         if count > self._rows_seen:
-            raise Conflict(f"found {counted(count - self._rows_seen, 'row')} that committed out of order")
+            raise Conflict(
+                f"the source table has {counted(count - self._rows_seen, 'row')} that committed out of order"
+            )
         self._rows_seen = count
 
     def _new_rows(self, rows: Iterator[Row], to: int, reconciled: bool) -> Iterator[tuple[Row, int]]:
@@ -199,9 +201,9 @@ class Importer:
             if tip is not None and row.order <= tip.order and reconciled:
                 continue
             if tip is not None and (row.order <= tip.order or row.origin != tip.origin):
-                raise Conflict(f"a new row does not continue the version sequence of stream {row.stream}")
+                raise Conflict(f"a new row in stream {row.stream} does not have the next version of that stream")
             if row.version == 0 and not table.from_zero:
-                raise Conflict("found version 0 in a table whose versions were assumed to start at 1")
+                raise Conflict("a new row has version 0, but the import assumed that the table's versions start at 1")
             version = tip.version + 1 if tip else 1
             if row.version is not None:
                 if not recounted and row.version != (tip.order + 1 if tip else 1 - table.from_zero):

@@ -257,7 +257,9 @@ class Table:
             query.format(sql.SQL(layout.table), sql.SQL(layout.options.where), sql.Identifier("t", column))
         )
         if count:
-            raise Failure(f"found {counted(count, 'row')} without {column}; exclude them with --where CONDITION")
+            raise Failure(
+                f"column {column} is NULL in {counted(count, 'row')}; exclude those rows with --where CONDITION"
+            )
 
     def _merge_failure(self, name: str, one: Sequence[Any], other: Sequence[Any]) -> Failure:
         column = self.layout.tenant
@@ -373,8 +375,9 @@ class Table:
                 metadata = add_members(metadata, members)
             except ValueError as error:
                 raise Failure(
-                    f"cannot keep {', '.join(members)} for the row with {self.layout.columns['position']} {position}:"
-                    f" {error}; remove the column from --keep, or ignore it with --map COLUMN="
+                    f"cannot keep {', '.join(members)} in the metadata of the row with"
+                    f" {self.layout.columns['position']} {position}: {error}; remove the column from --keep, or ignore"
+                    " it with --map COLUMN="
                 ) from None
         name = self._stream_name(tenant, category, stream)
         type = self.layout.options.types.get(type, type)
