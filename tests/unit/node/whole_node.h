@@ -136,6 +136,14 @@ uint64_t replica_term(const struct replica *replica)
 	return whole_node_of_replica->status.term;
 }
 
+enum propose_refusal replica_refusal(struct replica *replica, size_t item_bytes, bool uses_reserve)
+{
+	(void)replica;
+	(void)item_bytes;
+	(void)uses_reserve;
+	return whole_node_of_replica->refusal;
+}
+
 enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal)
 {
 	struct whole_node *whole = whole_node_of_replica;
