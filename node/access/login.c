@@ -285,11 +285,20 @@ static bool log_in(const struct login *login)
 
 	if (principal == NULL)
 		return false;
-	if (login->kind == LOGIN_USER && hash_known(login->access, login->secret, principal->known))
-		principal->known_until_ms = clock_monotonic_ms() + LIMIT_LOGIN_KNOWN_MS;
 	principal_attach(principal, request->session);
 	audit_login(login->access, request->session, principal->who, NULL);
 	return true;
+}
+
+/* A correct password is remembered even if its request has timed out. Otherwise every retry on a busy node would time out too. */
+static void remember_password(const struct login *login)
+{
+	if (login->kind != LOGIN_USER || login->access->stopped || !is_correct(login))
+		return;
+	struct principal *principal = principal_of_account(login->access, account_of(login));
+
+	if (hash_known(login->access, login->secret, principal->known))
+		principal->known_until_ms = clock_monotonic_ms() + LIMIT_LOGIN_KNOWN_MS;
 }
 
 /* Frees the login. */
@@ -297,6 +306,7 @@ static void answer(struct login *login)
 {
 	struct request *request = login->request;
 
+	remember_password(login);
 	if (request->session != NULL)
 		session_hold(request->session, false);
 	if (!request->answered && log_in(login))

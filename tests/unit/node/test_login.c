@@ -197,6 +197,29 @@ static void a_password_is_known_for_a_while(void **state)
 	close_world(world);
 }
 
+static void a_password_is_known_even_if_its_client_gave_up(void **state)
+{
+	static const char hello[] = "[0, 1, 'hello', [{user: 'anna', password: 'long enough'}]]";
+	struct world *world = open_world();
+	struct fake_client *admin = first_admin(world), *impatient = connect_client(world);
+	struct buffer bytes = {0};
+
+	(void)state;
+	raise_level(world);
+	call(world, admin, "user_put", "{user: 'anna', password: 'long enough', grants: []}");
+	notation_append(&bytes, hello);
+	session_receive(impatient->session, bytes.data, bytes.size);
+	while (world->whole.node.access->passwords == 0)
+		whole_node_turn(&world->whole);
+	disconnect(impatient);
+	while (world->whole.node.access->passwords > 0)
+		call(world, admin, "ping", "{}");
+	assert_true(is_known_at_once(world, hello));
+	buffer_close(&bytes);
+	disconnect(admin);
+	close_world(world);
+}
+
 /* What a node has done is read back from the stream, whoever asked for it. */
 static void the_audit_tells_logins_changes_and_refusals(void **state)
 {
@@ -322,6 +345,7 @@ int main(void)
 		cmocka_unit_test(many_failed_logins_make_the_next_ones_late),
 		cmocka_unit_test(many_connections_do_not_guess_faster),
 		cmocka_unit_test(a_password_is_known_for_a_while),
+		cmocka_unit_test(a_password_is_known_even_if_its_client_gave_up),
 		cmocka_unit_test(a_login_is_small),
 		cmocka_unit_test(who_has_not_logged_in_fills_no_audit),
 		cmocka_unit_test(the_first_token_ends_with_its_key),
