@@ -19,7 +19,7 @@ LISTINGS = ("user_list", "token_list")
 def connect_as(node: Any, **credentials: str) -> Any:
     connection = annal_rpc.Connection(node.address, certificate=node.cluster.key)
     try:
-        connection.call("hello", credentials, 60)
+        connection.call("hello", {**credentials, "timeout_ms": 50000}, 60)
     except BaseException:
         connection.close()
         raise

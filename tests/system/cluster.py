@@ -129,7 +129,7 @@ class Node:
         connection.call("hello", {"token": token})
         return connection
 
-    def call(self, method, params=None, timeout=10):
+    def call(self, method, params=None, timeout=40):
         with self.connect() as connection:
             return connection.call(method, params, timeout)
 
@@ -163,6 +163,9 @@ class Cluster:
         self.size = nodes
         self.hosts = hosts  # A.B.C: node N is at A.B.C.N
         self.settings = list(settings)
+        # Hashing a password takes a quarter of a second of CPU time, which can be many seconds on a busy machine.
+        if secure and not any(setting.startswith("timeout-ms=") for setting in settings):
+            self.settings.append("timeout-ms=30000")
         self.parent = folder or tempfile.mkdtemp(prefix="annal-test-")
         self.folder = os.path.join(self.parent, "cluster")
         self.secure = secure

@@ -178,15 +178,14 @@ class SecureTest(Script):
         code, address = self.script("start", "--dir", folder, *made)
         self.assertEqual(code, 0, address)
         put = [program("annal"), "user", "put", "anna", "admin", "--password", "-", "--url", address.strip()]
-        subprocess.run(put, input="correct horse", text=True, check=True, stdout=subprocess.PIPE)
+        subprocess.run([*put, "--timeout", "30000"], input="correct horse", text=True, check=True, stdout=subprocess.PIPE)
         self.script("stop", "--dir", folder)
         code, said = self.script("start", "--dir", folder)
         self.assertEqual(code, 0, said)
         self.assertIn("connect with annals://USER:PASSWORD@", said)
         address = said.splitlines()[-1].replace("//", "//anna:correct%20horse@")
-        done = subprocess.run(
-            [program("annal"), "status", "--url", address], capture_output=True, text=True, check=False
-        )
+        status = [program("annal"), "status", "--timeout", "30000", "--url", address]
+        done = subprocess.run(status, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertIn("there is an administrator", self.script("status", "--dir", folder)[1])
         code, said = self.script("status", "--dir", folder, ANNAL_URL=address)

@@ -382,7 +382,9 @@ class NumbersTest(SharedCase):
         first, _ = self.append(self.client, stream)
         second, _ = self.append(self.client, stream)
         for connection in self.everywhere(second["position"]):
-            for time_ns, expected in ((first["created"], first["position"]), (0, 1), (-5, 1)):
+            # Other tests share the cluster, and may have deleted its first events.
+            oldest = connection.call("read_all", {"limit": 1, "system": True})["events"][0][POSITION]
+            for time_ns, expected in ((first["created"], first["position"]), (0, oldest), (-5, oldest)):
                 answer = connection.call("position_at", {"time": time_ns})
                 self.assertLessEqual(answer["position"], expected)
                 found = connection.call("read_all", {"from": answer["position"], "limit": 1, "system": True})
