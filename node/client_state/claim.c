@@ -16,16 +16,31 @@
 
 #define NS_OF_MS 1000000
 
-/* Until when claims hold, by their epochs, which are positions and so never the same. */
+struct failure {
+	uint64_t checkpoint; /* the stored position when the failure was reported */
+	uint64_t position;   /* of the event; 0: none */
+	size_t reason_bytes; /* 0: there is no failure */
+	uint8_t reason[LIMIT_GROUP_REASON_BYTES];
+};
+
+/* What only the leader knows about a claim. */
+struct claim_state {
+	uint64_t until_ms;
+	bool is_renewed; /* this leader has granted or renewed it */
+	struct failure failure;
+};
+
 struct claims {
-	uint64_t term; /* of this leader; what it knew in an earlier one is void */
-	struct map until_ms;
+	uint64_t term;       /* the states are valid only in this term */
+	struct map by_epoch; /* offsets in `states`; an epoch is a position, so it is unique */
+	struct buffer states;
 };
 
 struct claim {
 	struct pending_write write;   /* first */
 	struct span consumer, holder; /* point into the request */
 	uint64_t ttl_ms;
+	struct failure failure; /* for claim_fail */
 	bool releases;
 	bool overtaken; /* another claim came in between */
 	uint64_t term;  /* in which this node leads; 0: not for certain */
@@ -41,26 +56,37 @@ struct claims *claims_new(void)
 {
 	struct claims *claims = memory_zeroed(1, sizeof *claims);
 
-	map_init(&claims->until_ms);
+	map_init(&claims->by_epoch);
 	return claims;
 }
 
 void claims_free(struct claims *claims)
 {
-	map_close(&claims->until_ms);
+	map_close(&claims->by_epoch);
+	buffer_close(&claims->states);
 	memory_free(claims);
 }
 
-/* The place of a claim's end; one that this leader has not heard of before begins now. */
-static uint64_t *until_of(const struct claim *claim, uint64_t ttl_ms)
+/* Returns the claim's state, which is valid until the next call. A claim that is new to this leader starts now. */
+static struct claim_state *state_of(const struct claim *claim)
 {
 	struct claims *claims = claim->write.request->node->claims;
 
-	if (claims->term != claim->term || claims->until_ms.count >= LIMIT_CLAIMS)
-		map_clear(&claims->until_ms);
+	if (claims->term != claim->term || claims->by_epoch.count >= LIMIT_CLAIMS) {
+		map_clear(&claims->by_epoch);
+		buffer_clear(&claims->states);
+	}
 	claims->term = claim->term;
-	return map_put(&claims->until_ms, span_of(&claim->epoch, sizeof claim->epoch),
-		       (uint64_t)clock_monotonic_ms() + ttl_ms);
+	uint64_t offset = *map_put(&claims->by_epoch, span_of(&claim->epoch, sizeof claim->epoch),
+				   claims->states.size);
+
+	if (offset == claims->states.size) {
+		const struct claim_state state = {.until_ms = (uint64_t)clock_monotonic_ms() +
+							      claim->stored_ttl_ms};
+
+		buffer_append(&claims->states, &state, sizeof state);
+	}
+	return (struct claim_state *)(void *)(claims->states.data + offset);
 }
 
 /* ---- answers ---- */
@@ -76,13 +102,14 @@ static void write_expires(struct buffer *into, uint64_t until_ms)
 static void answer_holder(struct claim *claim)
 {
 	struct buffer *answer = &claim->write.answer;
-	uint64_t *until_ms = until_of(claim, claim->ttl_ms);
+	struct claim_state *state = state_of(claim);
 
-	*until_ms = (uint64_t)clock_monotonic_ms() + claim->ttl_ms;
+	state->until_ms = (uint64_t)clock_monotonic_ms() + claim->ttl_ms;
+	state->is_renewed = true;
 	mp_write_map(answer, 4);
 	mp_put_u64(answer, "epoch", claim->epoch);
 	mp_put_u64(answer, "position", claim->position);
-	write_expires(answer, *until_ms);
+	write_expires(answer, state->until_ms);
 	mp_put_u64(answer, "log_position", claim->epoch);
 	claim->write.code = STATUS_OK;
 	write_answer(&claim->write);
@@ -102,6 +129,59 @@ static void answer_held(struct claim *claim, uint64_t until_ms)
 	write_expires(answer, until_ms);
 	mp_put_u64(answer, "retry_after_ms", left_ms > 0 ? (uint64_t)left_ms : 0);
 	claim->write.code = STATUS_CLAIM_HELD;
+	write_answer(&claim->write);
+}
+
+/* A failure no longer applies once the checkpoint has passed its event, or has been moved back. */
+static bool failure_applies(const struct failure *failure, uint64_t checkpoint)
+{
+	return failure->reason_bytes > 0 &&
+	       (checkpoint == failure->checkpoint ||
+		(checkpoint > failure->checkpoint && checkpoint < failure->position));
+}
+
+static void write_failure(struct buffer *into, const struct failure *failure)
+{
+	mp_write_string(into, "failure");
+	mp_write_map(into, failure->position > 0 ? 2 : 1);
+	if (failure->position > 0)
+		mp_put_u64(into, "position", failure->position);
+	mp_put_str(into, "reason", span_of(failure->reason, failure->reason_bytes));
+}
+
+static void answer_state(struct claim *claim)
+{
+	static const struct claim_state unclaimed;
+	const struct claim_state *state = claim->epoch > 0 ? state_of(claim) : &unclaimed;
+	bool is_held =
+		claim->stored_holder_bytes > 0 && state->until_ms > (uint64_t)clock_monotonic_ms();
+	bool has_failed = failure_applies(&state->failure, claim->position);
+	struct buffer *answer = &claim->write.answer;
+
+	mp_write_map(answer, (is_held ? 3u : 0u) + has_failed);
+	if (is_held) {
+		mp_put_str(answer, "holder",
+			   span_of(claim->stored_holder, claim->stored_holder_bytes));
+		write_expires(answer, state->until_ms);
+		mp_put_bool(answer, "renewed", state->is_renewed);
+	}
+	if (has_failed)
+		write_failure(answer, &state->failure);
+	claim->write.code = STATUS_OK;
+	write_answer(&claim->write);
+}
+
+static void record_failure(struct claim *claim)
+{
+	bool is_holder = span_equal(span_of(claim->stored_holder, claim->stored_holder_bytes),
+				    claim->holder);
+
+	claim->failure.checkpoint = claim->position;
+	if (is_holder)
+		state_of(claim)->failure = claim->failure;
+	mp_write_map(&claim->write.answer, 1);
+	mp_put_bool(&claim->write.answer, "recorded", is_holder);
+	claim->write.code = STATUS_OK;
 	write_answer(&claim->write);
 }
 
@@ -184,7 +264,7 @@ static void decide(struct claim *claim)
 {
 	struct span stored = span_of(claim->stored_holder, claim->stored_holder_bytes);
 	bool held = stored.size > 0, own = held && span_equal(stored, claim->holder);
-	uint64_t until_ms = held ? *until_of(claim, claim->stored_ttl_ms) : 0;
+	uint64_t until_ms = held ? state_of(claim)->until_ms : 0;
 
 	if (held && !own && until_ms > (uint64_t)clock_monotonic_ms()) {
 		answer_held(claim, until_ms);
@@ -217,6 +297,10 @@ static void on_looked(struct node_post *post)
 	} else if (claim->term == 0 || claim->term != term_of_leader(request->node)) {
 		/* What was seen may lack what an earlier leader has decided. */
 		write_route_again(write);
+	} else if (request->method->handle == method_claim_get) {
+		answer_state(claim);
+	} else if (request->method->handle == method_claim_fail) {
+		record_failure(claim);
 	} else {
 		decide(claim);
 	}
@@ -276,13 +360,34 @@ static bool get_name(struct request *request, const char *name, size_t bytes_max
 		request, name, value->size == 0 ? "is missing" : text_stream_name_problem(*value));
 }
 
+static bool get_failure(struct request *request, struct failure *failure)
+{
+	struct span reason = {0};
+
+	if (!request_arg_u64(request, "position", 1, UINT64_MAX, &failure->position) ||
+	    !request_arg_name(request, "reason", sizeof failure->reason, &reason) ||
+	    !request_arg_check(request, "reason",
+			       reason.size == 0 || !text_is_utf8(reason)
+				       ? "must be a string of 1 to 200 bytes"
+				       : NULL))
+		return false;
+	memcpy(failure->reason, reason.data, reason.size);
+	failure->reason_bytes = reason.size;
+	return true;
+}
+
 static bool get_arguments(struct claim *claim)
 {
 	struct request *request = claim->write.request;
 
-	if (!get_name(request, "consumer", LIMIT_CONSUMER_BYTES, &claim->consumer) ||
-	    !get_name(request, "holder", LIMIT_HOLDER_BYTES, &claim->holder))
+	if (!get_name(request, "consumer", LIMIT_CONSUMER_BYTES, &claim->consumer))
 		return false;
+	if (request->method->handle == method_claim_get)
+		return true;
+	if (!get_name(request, "holder", LIMIT_HOLDER_BYTES, &claim->holder))
+		return false;
+	if (request->method->handle == method_claim_fail)
+		return get_failure(request, &claim->failure);
 	return claim->releases ||
 	       (request_arg_u64(request, "ttl_ms", 1, LIMIT_TIMEOUT_MS_MAX, &claim->ttl_ms) &&
 		request_arg_required(request, "ttl_ms",
@@ -315,6 +420,16 @@ void method_claim(struct request *request)
 }
 
 void method_release(struct request *request)
+{
+	method_claim(request);
+}
+
+void method_claim_fail(struct request *request)
+{
+	method_claim(request);
+}
+
+void method_claim_get(struct request *request)
 {
 	method_claim(request);
 }

@@ -10,6 +10,9 @@
  *
  * A new leader counts the ttl anew, from when it first hears of the claim. One that does not know yet that it was
  * replaced may still renew: whoever took the consumer over meanwhile has a higher epoch, which fences.
+ *
+ * claim_fail and claim_get let operators see why a consumer is stuck. They look up the checkpoint in the same way, and then
+ * use only the leader's memory.
  */
 #ifndef NODE_CLAIM_H
 #define NODE_CLAIM_H
@@ -23,5 +26,7 @@ void claims_free(struct claims *claims);
 
 void method_claim(struct request *request);
 void method_release(struct request *request);
+void method_claim_fail(struct request *request);
+void method_claim_get(struct request *request);
 
 #endif

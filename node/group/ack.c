@@ -229,6 +229,7 @@ static void apply_ack(struct request *request, struct group *group, const struct
 	mp_put_u64(&result, "held", counts.held);
 	group->counters.acked += counts.acked;
 	group->counters.failed += counts.failed;
+	group->worker_seen_ms = clock_monotonic_ms();
 	if (ack->releases)
 		group_end_fetch(group, ack->lease_name);
 	request->maybe_proposed = true;
@@ -387,6 +388,7 @@ static void finish_locked(struct receipt *receipt, enum append_ack_result result
 	group_entries_unlock(group->table, positions, count, result != APPEND_ACK_REJECTED);
 	if (result != APPEND_ACK_REJECTED)
 		group->counters.acked += count;
+	group->worker_seen_ms = clock_monotonic_ms();
 	if (result == APPEND_ACK_DUPLICATE)
 		group_respond(group, request_hold(write->request), &write->answer, false);
 }

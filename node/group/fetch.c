@@ -154,6 +154,7 @@ static void stop_waiting(struct fetch *fetch)
 	hash_table_remove(&group->fetches, &fetch->link);
 	deadlines_remove(fetch->request->node->deadlines, &fetch->deadline);
 	group->overdue_fetches -= fetch->is_overdue;
+	group->worker_seen_ms = clock_monotonic_ms();
 	fetch->request->ended = NULL;
 	fetch->request->handler = NULL;
 }

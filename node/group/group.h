@@ -74,6 +74,7 @@ struct group {
 	struct group_demands demands;
 	struct hash_table fetches; /* the demands, by lease name */
 	uint32_t overdue_fetches;  /* those that wait only for the scan */
+	int64_t worker_seen_ms;    /* the last fetch or ack, or when the table was set */
 	struct group_counters counters;
 	struct span name;     /* a suffix of `stream` */
 	struct span consumer; /* the same */
@@ -168,6 +169,8 @@ void group_add_record(struct buffer *item, struct span consumer,
 void group_scan(struct group *group);
 /* Returns whether the table has all events that fit. */
 bool group_is_scanned(const struct group *group);
+/* Returns whether the table has no room although the log has not been scanned to its end. */
+bool group_is_full(const struct group *group);
 /* Bookmarks a stream if the table is full and more events are waiting. Returns whether it did. */
 bool group_make_room(struct group *group);
 /* Adds newly applied events to the groups that are at the head. */
@@ -184,6 +187,11 @@ void group_serve_fetches(struct group *group, int64_t now_ms);
 void group_end_fetch(struct group *group, struct span lease_name);
 /* Starts all waiting fetches again, because the group was deleted or unloaded. */
 void group_restart_fetches(struct group *group);
+
+/* ---- details.c ---- */
+
+/* Writes the map `details` of a group that exists. Takes time proportional to its keys and waiting fetches. */
+void group_write_details(const struct group *group, struct buffer *into);
 
 /* ---- ack.c ---- */
 

@@ -131,6 +131,7 @@ void group_set_table(struct group *group, struct group_table *table)
 	group_table_free(group->table);
 	group->table = table;
 	group->generation++;
+	group->worker_seen_ms = clock_monotonic_ms();
 	count_bytes(group);
 	group_wake(group);
 }

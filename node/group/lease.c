@@ -40,6 +40,7 @@ struct group_lease *group_lease_new(struct group_table *table, struct span name,
 	lease->name = span_of(text, name.size);
 	lease->member = span_of(text + name.size, member.size);
 	lease->number = number;
+	lease->begun_ms = now_ms;
 	lease->expires_ms = now_ms + (int64_t)options_of(table)->lease_ms;
 	TAILQ_INIT(&lease->keys);
 	TAILQ_INSERT_TAIL(&table->leases, lease, in_table);

@@ -347,7 +347,8 @@ static void write_members(const struct group_table *table, struct buffer *into)
 	map_close(&members);
 }
 
-static void write_status(struct group *group, struct buffer *into)
+/* Writes STATUS_PAIRS pairs, and one more with details. */
+static void write_status(struct group *group, bool has_details, struct buffer *into)
 {
 	const struct group_table *table = group->table;
 
@@ -363,6 +364,10 @@ static void write_status(struct group *group, struct buffer *into)
 	mp_put_u64(into, "parked", table->parked_count);
 	mp_put_bool(into, "halted", group_table_is_halted(table));
 	write_members(table, into);
+	if (has_details) {
+		mp_write_string(into, "details");
+		group_write_details(group, into);
+	}
 }
 
 static int compare_parked(const void *left, const void *right)
@@ -400,7 +405,9 @@ static void write_parked(const struct group_table *table, uint64_t after, uint64
 static void get_here(struct request *request)
 {
 	uint64_t after = 0, limit = PAGE_DEFAULT;
+	bool has_details = false;
 	bool valid = request_arg_u64(request, "after", 0, UINT64_MAX, &after) &&
+		     request_arg_bool(request, "details", &has_details) &&
 		     request_arg_u64(request, "limit", 1, PAGE_MAX, &limit);
 	struct group *group = open_group(request, valid, get_here);
 	struct buffer result = {0};
@@ -408,8 +415,8 @@ static void get_here(struct request *request)
 	if (group == NULL)
 		return;
 	groups_follow_log(group->groups, store_head(request->node->store));
-	mp_write_map(&result, STATUS_PAIRS + 1);
-	write_status(group, &result);
+	mp_write_map(&result, STATUS_PAIRS + has_details + 1);
+	write_status(group, has_details, &result);
 	write_parked(group->table, after, limit, &result);
 	group_respond(group, request, &result, false);
 }
@@ -441,14 +448,14 @@ static uint32_t find_range(struct groups *groups, struct span prefix, struct spa
 }
 
 static void respond_with_list(struct request *request, struct group **found, uint32_t count,
-			      uint64_t limit)
+			      uint64_t limit, bool has_details)
 {
 	struct buffer entries = {0}, result = {0};
 	uint32_t listed = 0;
 
 	for (; listed < count && listed < limit && entries.size < LIST_BYTES; listed++) {
-		mp_write_map(&entries, STATUS_PAIRS);
-		write_status(found[listed], &entries);
+		mp_write_map(&entries, STATUS_PAIRS + has_details);
+		write_status(found[listed], has_details, &entries);
 	}
 	mp_write_map(&result, 3);
 	mp_put_array(&result, "groups", listed);
@@ -470,9 +477,11 @@ static void list_here(struct request *request)
 	struct groups *groups = request->node->groups;
 	struct span prefix = {0}, after = {0};
 	uint64_t limit = PAGE_DEFAULT;
+	bool has_details = false;
 
 	if (!request_arg_name(request, "prefix", LIMIT_CONSUMER_BYTES, &prefix) ||
 	    !request_arg_name(request, "after", LIMIT_CONSUMER_BYTES, &after) ||
+	    !request_arg_bool(request, "details", &has_details) ||
 	    !request_arg_u64(request, "limit", 1, PAGE_MAX, &limit)) {
 		request_release(request);
 		return;
@@ -490,7 +499,7 @@ static void list_here(struct request *request)
 	if (loaded < count && loaded < limit)
 		group_await_load(found[loaded], request, list_here);
 	else
-		respond_with_list(request, found, count, limit);
+		respond_with_list(request, found, count, limit, has_details);
 	memory_free((void *)found);
 }
 

@@ -325,8 +325,12 @@ void group_scan(struct group *group)
 		start_read(group, span_of(NULL, 0), table->cursor + 1, room);
 }
 
+bool group_is_full(const struct group *group)
+{
+	return has_unscanned(group) && room_of(group) == 0 && !group_table_is_halted(group->table);
+}
+
 bool group_make_room(struct group *group)
 {
-	return has_unscanned(group) && room_of(group) == 0 &&
-	       !group_table_is_halted(group->table) && group_table_bookmark_largest(group->table);
+	return group_is_full(group) && group_table_bookmark_largest(group->table);
 }

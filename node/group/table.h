@@ -73,7 +73,7 @@ struct group_lease {
 	TAILQ_ENTRY(group_lease) in_table;
 	struct group_keys keys;
 	uint64_t number; /* identifies the lease in the journal */
-	int64_t expires_ms;
+	int64_t begun_ms, expires_ms;
 	uint32_t held, locked;    /* entries */
 	bool is_new;              /* the journal does not name it yet */
 	bool is_released;         /* only its locked entries are left */

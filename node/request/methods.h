@@ -89,6 +89,10 @@ enum common_argument {
 	  "positions", "failed", "renew", "release")                                               \
 	X("claim", method_claim, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder", "ttl_ms")  \
 	X("release", method_release, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder")        \
+	X("claim_fail", method_claim_fail, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder",  \
+	  "position", "reason")                                                                    \
+	X("claim_get", method_claim_get, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_UNORDERED,       \
+	  "consumer")                                                                              \
 	X("checkpoint_wait", method_checkpoint_wait, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer",  \
 	  "position")                                                                              \
 	X("checkpoint_get", method_checkpoint_get, NEEDS_CHECKPOINT, METHOD_READS, "consumer",     \
@@ -119,9 +123,9 @@ enum common_argument {
 	  "after", "lease_ms", "max_attempts", "retry_ms", "max_parked", "metadata", "reset",      \
 	  "if_revision")                                                                           \
 	X("group_get", method_group_get, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_UNORDERED,       \
-	  "group", "after", "limit")                                                               \
+	  "group", "after", "limit", "details")                                                    \
 	X("group_list", method_group_list, NEEDS_CHECKPOINT,                                       \
-	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_LISTS, "prefix", "after", "limit")             \
+	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_LISTS, "prefix", "after", "limit", "details")  \
 	X("group_unpark", method_group_unpark, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_AUDITED,   \
 	  "group", "positions", "skip")                                                            \
 	X("group_delete", method_group_delete, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_AUDITED,   \

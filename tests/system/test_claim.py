@@ -82,6 +82,38 @@ class ClaimTest(SharedCase):
             thread.join()
         self.assertEqual(len(got), 1, got)
 
+    def test_a_failure_is_shown_until_the_checkpoint_passes_it_or_another_holder_claims(self) -> None:
+        follower, named = self.connect(self.cluster.followers()[0]), {"consumer": self.consumer}
+        failure = {"position": 9, "reason": "KeyError"}
+
+        def shown(*steps: tuple[str, dict[str, Any]]) -> tuple[str | None, Any]:
+            """Claims for "a" and reports the failure first. Repeats if a new leader has forgotten the report."""
+            while True:
+                term = self.cluster.leader().call("cluster_status")["term"]
+                follower.call("checkpoint_put", {**named, "position": 0, "epoch": (epoch := self.claim("a")["epoch"])})
+                self.assertEqual(follower.call("claim_fail", {**named, "holder": "a", **failure}), {"recorded": True})
+                for method, params in steps:
+                    follower.call(method, {**named, **params, **({"epoch": epoch} if "position" in params else {})})
+                found = follower.call("claim_get", named)
+                follower.call("checkpoint_delete", named)
+                if term == self.cluster.leader().call("cluster_status")["term"]:
+                    return found.get("holder"), found.get("failure")
+
+        self.assertEqual(follower.call("claim_get", named), {})
+        self.assertEqual(follower.call("claim_fail", {**named, "holder": "a", **failure}), {"recorded": False})
+        release = ("release", {"holder": "a"})
+        self.assertEqual(shown(("claim_fail", {"holder": "b", "reason": "Other"})), ("a", failure))
+        self.assertEqual(shown(("checkpoint_put", {"position": 8}), release), (None, failure))
+        self.assertEqual(shown(("checkpoint_put", {"position": 9})), ("a", None))
+        self.assertEqual(shown(release, ("claim", {"holder": "b", "ttl_ms": 600_000})), ("b", None))
+        for reason in (None, "", "r" * 201):
+            params = {**named, "holder": "a", "reason": reason}
+            self.assert_error("INVALID_ARGUMENT", follower, "claim_fail", params, argument="reason")
+
+    def test_an_expired_claim_has_no_holder(self) -> None:
+        self.claim("a", ttl_ms=1)
+        self.until(lambda: self.client.call("claim_get", {"consumer": self.consumer}) == {})
+
     def test_arguments(self) -> None:
         good: dict[str, Any] = {"consumer": self.consumer, "holder": "a", "ttl_ms": 10}
         for name, value in (("consumer", ""), ("holder", None), ("holder", "h" * 256), ("ttl_ms", None), ("ttl_ms", 0)):

@@ -1,0 +1,83 @@
+/* Explains why a group is not making progress, for `details` in group_get and group_list. Nothing here is replicated. */
+#include "node/group/group.h"
+
+#include "base/clock.h"
+
+struct survey {
+	uint32_t retrying, blocked;
+	const struct group_key *oldest;  /* the key with the oldest event that is not parked */
+	const struct group_key *failing; /* the same, among the events that have failed */
+};
+
+static const struct group_key *older_of(const struct group_key *known, const struct group_key *key)
+{
+	return known == NULL || key->first->position < known->first->position ? key : known;
+}
+
+static struct survey survey_keys(const struct group_table *table)
+{
+	struct survey survey = {0};
+	const struct group_key *key;
+
+	TAILQ_FOREACH (key, &table->keys, in_table) {
+		if (key->first == NULL)
+			continue;
+		if (key->is_parked) {
+			survey.blocked += key->count - 1;
+			continue;
+		}
+		survey.oldest = older_of(survey.oldest, key);
+		if (key->failures > 0) {
+			survey.retrying++;
+			survey.failing = older_of(survey.failing, key);
+		}
+	}
+	return survey;
+}
+
+/* Describes the first event of a key. */
+static void write_event(struct buffer *into, const char *name, const struct group_key *key,
+			int64_t now_ms)
+{
+	mp_write_string(into, name);
+	mp_write_map(into, key->lease != NULL ? 5 : 3);
+	mp_put_u64(into, "position", key->first->position);
+	mp_put_u64(into, "attempts", key->failures);
+	mp_put_string(into, "reason", key->reason != NULL ? key->reason : "");
+	if (key->lease != NULL) {
+		mp_put_str(into, "member", key->lease->member);
+		mp_put_i64(into, "leased_ms", now_ms - key->lease->begun_ms);
+	}
+}
+
+static void write_fetching(const struct group *group, struct buffer *into)
+{
+	const struct group_demand *demand;
+	struct map members = {0};
+
+	TAILQ_FOREACH (demand, &group->demands, in_queue)
+		(void)map_put(&members, demand->member, 0);
+	mp_put_array(into, "fetching", members.count);
+	for (uint32_t i = 0; i < members.count; i++)
+		mp_write_str(into, map_key(&members, &members.entries[i]));
+	map_close(&members);
+}
+
+void group_write_details(const struct group *group, struct buffer *into)
+{
+	const struct survey survey = survey_keys(group->table);
+	int64_t now_ms = clock_monotonic_ms();
+
+	mp_write_map(into, 6u + (survey.oldest != NULL) + (survey.failing != NULL));
+	write_fetching(group, into);
+	mp_put_i64(into, "silent_ms",
+		   TAILQ_EMPTY(&group->demands) ? now_ms - group->worker_seen_ms : 0);
+	mp_put_u64(into, "retrying", survey.retrying);
+	mp_put_u64(into, "blocked", survey.blocked);
+	mp_put_bool(into, "scanning", !group_is_scanned(group));
+	mp_put_bool(into, "full", group_is_full(group));
+	if (survey.oldest != NULL)
+		write_event(into, "oldest", survey.oldest, now_ms);
+	if (survey.failing != NULL)
+		write_event(into, "failing", survey.failing, now_ms);
+}
