@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from typing import Union
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-SOURCE = os.path.join(HERE, "annal", "_client.py")
+# AsyncClient, and the base classes that have public methods.
+SOURCES = ("_client.py", "_group_calls.py", "_lifecycle_calls.py")
 TARGET = os.path.join(HERE, "annal", "_client_blocking.py")
 
 HEAD = '''"""Client, the blocking counterpart of AsyncClient. Generated from _client.py by generate.py."""
@@ -83,18 +84,19 @@ def public_methods(client: ast.ClassDef) -> Iterator[Function]:
 
 
 def generate() -> str:
-    with open(SOURCE, encoding="utf-8") as file:
-        tree = ast.parse(file.read())
-    client = next(part for part in tree.body if isinstance(part, ast.ClassDef) and part.name == "AsyncClient")
+    parts: list[ast.stmt] = []
+    for source in SOURCES:
+        with open(os.path.join(HERE, "annal", source), encoding="utf-8") as file:
+            parts += ast.parse(file.read()).body
+    classes = [part for part in parts if isinstance(part, ast.ClassDef)]
+    client = classes[0]
     init = next(part for part in client.body if isinstance(part, ast.FunctionDef) and part.name == "__init__")
     more = doc_of(client).strip().split("\n\n", 1)[1].strip()
-    imports = [
-        ast.unparse(part) for part in tree.body if isinstance(part, ast.ImportFrom) and part.module != "__future__"
-    ]
+    imports = [ast.unparse(part) for part in parts if isinstance(part, ast.ImportFrom) and part.module != "__future__"]
     imports += ["from collections.abc import Iterator", "from ._blocking import BlockingIo, iterate, run"]
     imports += ["from ._client import AsyncClient, Consistency, HandlerT, Made, MetadataHook, State"]
     text = HEAD + "\n".join(imports) + CLASS.format(more=more, init=doc_of(init))
-    return text + "\n" + "\n\n".join(map(method, public_methods(client))) + "\n"
+    return text + "\n" + "\n\n".join(method(function) for one in classes for function in public_methods(one)) + "\n"
 
 
 def ruff(*command: str, text: str) -> str:

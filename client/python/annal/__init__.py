@@ -19,6 +19,7 @@ from ._errors import (
     ConditionFailed,
     EventIdConflict,
     InvalidArgument,
+    LeaseLost,
     NoLeader,
     NotFound,
     NotReady,
@@ -50,6 +51,7 @@ from ._events import (
     new,
     new_id,
 )
+from ._group_types import Ack, Acked, Failure, GroupMember, GroupStatus, Lease, Output, Park, ParkedEvent
 from ._query import Query, query
 from ._read_model import ReadModel
 
@@ -72,6 +74,16 @@ def connect(
 
 
 __all__ = [
+    "Ack",
+    "Acked",
+    "Failure",
+    "GroupMember",
+    "GroupStatus",
+    "Lease",
+    "Output",
+    "Park",
+    "ParkedEvent",
+    "LeaseLost",
     "AccessDenied",
     "AnnalError",
     "Appended",

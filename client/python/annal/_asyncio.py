@@ -177,6 +177,10 @@ class AsyncioIo(Io):
             raise call.error
         return call.result
 
+    def abort(self, call: Call) -> None:
+        if self.loop is not None and not self.loop.is_closed():
+            self.loop.call_soon_threadsafe(self.machine.abort, call)
+
     def follow(self, what: Any, after: int, reader: str = "") -> Subscription:
         self._enter()
         self.machine.now = self.now()

@@ -90,7 +90,7 @@ def repeat_in_thread(
         run(io.close())  # ends a call in progress
         thread.join()
 
-    thread = threading.Thread(target=work, args=(delay,), name="annal claim", daemon=True)
+    thread = threading.Thread(target=work, args=(delay,), name="annal renewals", daemon=True)
     thread.start()
     return stop
 
@@ -362,6 +362,9 @@ class BlockingIo(Io):
         finally:
             self.machine.observe(io.machine.position)
             await io.close()
+
+    def abort(self, call: Call) -> None:
+        self._end(lambda: self.machine.abort(call))
 
     def follow(self, what: Any, after: int, reader: str = "") -> Subscription:
         subscription = self._locked(lambda: Subscription(self.machine, what, after, reader))

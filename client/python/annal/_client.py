@@ -19,8 +19,7 @@ from . import _address, _consumer, _decisions
 from . import _errors as errors
 from ._asyncio import AsyncioIo
 from ._codecs import EventTypes, Registry, Upcast, to_bytes
-from ._consumer import Consumer, OnError
-from ._erasure import Erasure, ErasureStatus, read_erasure, read_erasure_status
+from ._consumer import Consumer, OnError, Start
 from ._events import (
     Appended,
     Batch,
@@ -32,21 +31,21 @@ from ._events import (
     Loaded,
     NewEvent,
     NewEvents,
-    Retention,
     Snapshot,
     StreamInfo,
     condition_list,
     event_list,
-    mark_erased,
-    new_id,
     to_nanoseconds,
     whole_number,
 )
+from ._group import Group
+from ._group_calls import GroupCalls
+from ._group_types import Ack, GroupKey
 from ._io import Io
+from ._lifecycle_calls import LifecycleCalls
 from ._machine import Machine
-from ._node import Call
-from ._process import Process, Start
-from ._query import Names, Query, check_erasable, check_query, name_list
+from ._process import Process
+from ._query import Names, Query, check_query, name_list
 from ._read_model import Projection, ReadModel
 from ._writes import expect_of, to_writes
 
@@ -62,7 +61,6 @@ MetadataHook = Callable[[], Union[Mapping[str, Any], None]]
 HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
 
 MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events
-TIMEOUT_MAX = 3600  # seconds; what is longer is mostly meant as milliseconds
 
 
 def _target(what: None | str | Query) -> dict[str, Any]:
@@ -73,7 +71,7 @@ def _target(what: None | str | Query) -> dict[str, Any]:
     return {"query": "all" if what is None else what.to_wire()}
 
 
-class AsyncClient:
+class AsyncClient(GroupCalls, LifecycleCalls):
     """
     A client for one event loop. It opens connections on demand.
 
@@ -108,7 +106,7 @@ class AsyncClient:
         self._machine = Machine(address, self._registry.decoders)
         self._io = (_io or AsyncioIo)(self._machine)
         self._consumers: dict[str, Consumer] = {}
-        self._unplaced: set[Process] = set()  # those with start="end" that may not have a checkpoint yet
+        self._unplaced: set[Consumer] = set()  # those with start="end" whose start may not be stored yet
 
     async def close(self) -> None:
         """Close all connections, ending any calls and subscriptions in progress. Running consumers first get the
@@ -146,15 +144,6 @@ class AsyncClient:
 
     # ---- calls ----
 
-    def _left(self, timeout: float | None) -> tuple[float, float]:
-        """Seconds, and when they are over."""
-        seconds = self._machine.address.timeout if timeout is None else timeout
-        if not isinstance(seconds, (int, float)):
-            raise TypeError(f"invalid timeout {timeout!r}: expected a number of seconds")
-        if not 0 < seconds <= TIMEOUT_MAX:
-            raise ValueError(f"invalid timeout {timeout!r}: must be greater than 0 and at most {TIMEOUT_MAX} seconds")
-        return seconds, self._io.now() + seconds
-
     async def _result_of(self, value: MaybeAwaitable[Answer]) -> Answer:
         """Of a function that was given to this client."""
         if not inspect.isawaitable(value):
@@ -164,34 +153,6 @@ class AsyncClient:
                 value.close()
             raise _consumer.NeedsAsyncClient("an async function")
         return await value
-
-    async def _call(
-        self,
-        method: str,
-        params: dict[str, Any],
-        timeout: float | None,
-        *,
-        writes: bool = False,
-        repeatable: bool = True,
-        has_ids: bool = False,
-        in_session: bool = False,
-        needs: str = "",
-        store: str = "",
-    ) -> Any:
-        sent = {name: value for name, value in params.items() if value is not None}
-        seconds, _ = self._left(timeout)
-        call = Call(
-            method,
-            sent,
-            seconds,
-            to_leader=writes,
-            repeatable=repeatable,
-            has_ids=has_ids,
-            in_session=in_session,
-            needs=needs,
-            store=store,
-        )
-        return await self._io.call(call)
 
     async def _read(
         self, method: str, params: dict[str, Any], consistency: Consistency | None, timeout: float | None
@@ -203,12 +164,6 @@ class AsyncClient:
             return await self._call(method, params, timeout, in_session=True, needs=needs)
         asked = consistency if isinstance(consistency, str) else {"at_least": consistency}
         return await self._call(method, {**params, "consistency": asked}, timeout, needs=needs)
-
-    def _events(self, page: dict[str, Any]) -> list[Event]:
-        upcast = self._machine.upcast
-        events = [Event(raw, upcast) for raw in page["events"]]
-        mark_erased(events, page.get("erased", ()))
-        return events
 
     async def call(
         self,
@@ -235,6 +190,7 @@ class AsyncClient:
         expect: None | Expected | Mapping[str, Expected] = None,
         condition: Conditions | None = None,
         checkpoint: Checkpoint | None = None,
+        ack: Ack | None = None,
         timeout: float | None = None,
     ) -> Appended:
         """Append the events atomically.
@@ -243,9 +199,10 @@ class AsyncClient:
         {stream: version}, which may include streams that are not written. A mismatch raises WrongExpectedVersion.
 
         `condition` is a query or Condition(query, after). If any event matches, ConditionFailed is raised. `checkpoint`
-        is stored atomically with the events."""
+        is stored atomically with the events. `ack`, from Lease.ack(), acknowledges events of a consumer group
+        atomically instead; LeaseLost is raised if the lease no longer holds them."""
         return await self._append(
-            [one for some in events for one in event_list(some)], expect, condition, checkpoint, timeout
+            [one for some in events for one in event_list(some)], expect, condition, checkpoint, timeout, ack=ack
         )
 
     async def _append(
@@ -256,7 +213,10 @@ class AsyncClient:
         checkpoint: Checkpoint | None,
         timeout: float | None,
         store: str = "",
+        ack: Ack | None = None,
     ) -> Appended:
+        if ack is not None and not isinstance(ack, Ack):
+            raise TypeError(f"invalid ack {ack!r}: expected lease.ack(positions)")
         if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
             raise TypeError(f"invalid checkpoint {checkpoint!r}: expected a Checkpoint(consumer, position)")
         metadata = self._metadata() if self._metadata is not None and events else None
@@ -272,9 +232,14 @@ class AsyncClient:
         if not writes and all(part is None for part in request.values()):
             raise ValueError("invalid append: expected at least one event, check, condition or checkpoint")
         request["on_conflict"] = "events"
-        for process in tuple(self._unplaced):
-            await process.place_before_append(timeout)
-        answer = await self._call("append", request, timeout, writes=True, has_ids=bool(writes), store=store)
+        needs = ""
+        if ack is not None:
+            request["ack"], needs = ack._asdict(), "groups"  # older nodes would ignore it
+        for consumer in tuple(self._unplaced):
+            await consumer.place_before_append(timeout)
+        answer = await self._call(
+            "append", request, timeout, writes=True, has_ids=bool(writes), needs=needs, store=store
+        )
         stored = answer.get("checkpoint")
         return Appended(
             answer.get("first_position", answer["position"]),
@@ -422,115 +387,6 @@ class AsyncClient:
         names = ("state", "version", "first_version", "count", "created", "updated")
         return StreamInfo(*(answer.get(name) for name in (*names, "undelete_until")))
 
-    async def stream_truncate(
-        self, stream: str, before: int, *, expect: int | None = None, timeout: float | None = None
-    ) -> int:
-        """Permanently delete the events before a version. Returns the first remaining version."""
-        request = {"stream": stream, "before": before, "expected_version": expect}
-        return int((await self._end("stream_truncate", request, timeout))["first_version"])
-
-    async def stream_delete(self, stream: str, *, expect: int | None = None, timeout: float | None = None) -> int:
-        """Soft-delete a stream. It can be undeleted until an append recreates it or the undelete period ends. Returns
-        its version."""
-        request = {"stream": stream, "expected_version": expect}
-        return int((await self._end("stream_delete", request, timeout))["version"])
-
-    async def stream_undelete(self, stream: str, *, timeout: float | None = None) -> int:
-        """Restore a deleted stream and return its version. Raises NotFound if it is not deleted or can no longer be
-        restored."""
-        return int((await self._end("stream_undelete", {"stream": stream}, timeout))["version"])
-
-    async def stream_tombstone(self, stream: str, *, expect: int | None = None, timeout: float | None = None) -> int:
-        """Permanently delete a stream and reject all future appends to it. Returns its version."""
-        request = {"stream": stream, "expected_version": expect}
-        return int((await self._end("stream_tombstone", request, timeout))["version"])
-
-    async def _end(self, method: str, params: dict[str, Any], timeout: float | None, needs: str = "life") -> Any:
-        """By the id a node recognizes an earlier attempt, whatever others have done in between."""
-        return await self._call(method, {**params, "id": new_id().bytes}, timeout, writes=True, needs=needs)
-
-    async def retention_put(
-        self,
-        stream: str | None = None,
-        *,
-        category: str | None = None,
-        max_age_s: int | None = None,
-        max_count: int | None = None,
-        if_revision: int | None = None,
-        timeout: float | None = None,
-    ) -> int:
-        """Set the retention policy of a stream, or of each stream in a category. A stream's policy overrides its
-        category's, and a limit that is not set is inherited. Returns the new revision. Raises WrongExpectedVersion if
-        the policy is not at `if_revision`."""
-        request = {"stream": stream, "category": category, "max_age_s": max_age_s, "max_count": max_count}
-        request["if_revision"] = if_revision
-        return int((await self._end("retention_put", request, timeout, "retention"))["revision"])
-
-    async def retention_get(
-        self, stream: str | None = None, *, category: str | None = None, timeout: float | None = None
-    ) -> Retention:
-        """Return the effective retention policy of a stream, or the policy of a category."""
-        request = {"stream": stream, "category": category}
-        answer = await self._call("retention_get", request, timeout, in_session=True, needs="retention")
-        return Retention(answer["max_age_s"], answer["max_count"], answer["revision"], answer["from"])
-
-    async def erase(
-        self,
-        query: Query | None = None,
-        *,
-        until: int | None = None,
-        positions: Sequence[int] | None = None,
-        ids: Sequence[UUID] | None = None,
-        stream: str | None = None,
-        versions: Sequence[int] | None = None,
-        fields: Sequence[str] = ("data", "metadata", "tags"),
-        replacement: Any = None,
-        reason: str | None = None,
-        keep_snapshots: bool = False,
-        dry_run: bool = False,
-        timeout: float | None = None,
-    ) -> Erasure:
-        """Permanently remove the data, metadata and tags of events, or only `fields`, on all nodes.
-
-        Select the events by a query and `until`, by `positions`, by `ids`, or by `stream` and `versions`. A dry run
-        only reports them, and returns a value for `until`. `replacement` is new data for the events. A query can take
-        several requests, and `timeout` applies to each."""
-        if query is not None and not isinstance(query, Query):
-            raise TypeError(f"invalid query {query!r}: expected query(streams=…), or `stream` with `versions`")
-        if fields is None:
-            raise ValueError(
-                "'fields' cannot be None; list the fields to erase, or omit it to erase data, metadata and tags"
-            )
-        lists = {"positions": positions, "versions": versions, "fields": fields}
-        request: dict[str, Any] = {name: list(each) for name, each in lists.items() if each is not None}
-        if query is not None:
-            check_erasable(query)
-            request |= _target(query)
-        if ids is not None:
-            request["ids"] = [event_id.bytes if isinstance(event_id, UUID) else event_id for event_id in ids]
-        if replacement is not None:
-            request["replacement"] = to_bytes(replacement)
-        request |= {"until": until, "stream": stream, "reason": reason}
-        request |= {"keep_snapshots": keep_snapshots, "dry_run": dry_run}
-        answers = [await self._end("erase", request, timeout, "erase")]
-        while answers[-1].get("next") is not None:
-            request |= {"from": answers[-1]["next"], "until": answers[-1]["until"]}
-            answers.append(await self._end("erase", request, timeout, "erase"))
-        return read_erasure(answers)
-
-    async def erasures(
-        self,
-        erasure: int | None = None,
-        *,
-        before: int | None = None,
-        limit: int | None = None,
-        timeout: float | None = None,
-    ) -> list[ErasureStatus]:
-        """Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed."""
-        request = {"erasure": erasure, "before": before, "limit": limit}
-        answer = await self._call("erasure_status", request, timeout, in_session=True, needs="erase")
-        return [read_erasure_status(each) for each in answer["erasures"]]
-
     async def streams(
         self, prefix: str | None = None, *, category: str | None = None, deleted: bool = False
     ) -> AsyncIterator[tuple[str, int]]:
@@ -605,16 +461,47 @@ class AsyncClient:
         `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
         event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
         a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first."""
-        process = Process(self, name, query, on_error, start)
+        return self._decorator(Process(self, name, query, on_error, start))
 
+    def group(
+        self,
+        name: str,
+        query: Query,
+        *,
+        key: GroupKey = "stream",
+        start: Start = "beginning",
+        concurrency: int = 1,
+        member: str | None = None,
+        lease_ms: int | None = None,
+        max_attempts: int | None = None,
+        retry_ms: int | None = None,
+        max_parked: int | None = None,
+    ) -> Callable[[HandlerT], HandlerT]:
+        """Register the decorated function as a worker of a consumer group, which run() creates if necessary. All
+        workers share the matching events. Events with the same `key` are handled one at a time, in order.
+
+        Returning acknowledges the event. The events that the handler returns, directly or in an Output, are appended
+        atomically with the acknowledgment, so they are stored exactly once. Their IDs and metadata are derived as in
+        process(). External side effects can happen twice.
+
+        If the handler raises an exception, the event is retried later, and parked after `max_attempts`. Raising Park
+        parks it at once. Either way, only later events with the same key wait.
+
+        Up to `concurrency` handlers run at once: as threads in the blocking client, and as tasks in AsyncClient.
+        `member` labels this worker in the group's status, and defaults to HOST:PID. `start` is as in process(), and the
+        other options are as in group_put()."""
+        options = {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
+        return self._decorator(Group(self, name, query, start, concurrency, member, {"key": key, **options}))
+
+    def _decorator(self, consumer: Process | Group) -> Callable[[HandlerT], HandlerT]:
         def register(handler: HandlerT) -> HandlerT:
             if not callable(handler):
-                raise TypeError(f"invalid handler {handler!r} for process '{name}': expected a function")
-            process.check_callable(handler, "handler")
-            self._register(process)
-            process.handler = handler
-            if start == "end":
-                self._unplaced.add(process)
+                raise TypeError(f"invalid handler {handler!r} for {consumer}: expected a function")
+            consumer.check_callable(handler, "handler")
+            self._register(consumer)
+            consumer.handler = handler
+            if consumer.start == "end":
+                self._unplaced.add(consumer)
             return handler
 
         return register
@@ -641,15 +528,15 @@ class AsyncClient:
         self._consumers[consumer.name] = consumer
 
     async def run(self, *names: str) -> None:
-        """Run the named processes and read models, or all of them, until stop() is called. A consumer that fails logs
-        the error and stops alone; once all have stopped, the first error is raised. Ctrl-C or SIGTERM ends the program
-        after the current events; a second signal ends it immediately."""
+        """Run the named processes, groups and read models, or all of them, until stop() is called. A consumer that
+        fails logs the error and stops alone; once all have stopped, the first error is raised. Ctrl-C or SIGTERM ends
+        the program after the current events; a second signal ends it immediately."""
         for name in names:
             if name not in self._consumers:
-                raise ValueError(f"process or read model {name!r} not found")
+                raise ValueError(f"process, group or read model {name!r} not found")
         chosen = [self._consumers[name] for name in dict.fromkeys(names or self._consumers)]
         if not chosen:
-            raise ValueError("no process is registered; register one with @store.process(name, query)")
+            raise ValueError("no process is registered; register one with @store.process(…) or @store.group(…)")
         for consumer in chosen:
             consumer.check_idle()
         for consumer in chosen:
@@ -777,10 +664,3 @@ class AsyncClient:
     async def snapshot_delete(self, stream: str, *, timeout: float | None = None) -> None:
         """Delete all snapshots of a stream. Raises NotFound if it has none."""
         await self._delete("snapshot_delete", {"stream": stream}, timeout)
-
-    async def _delete(self, method: str, params: dict[str, Any], timeout: float | None) -> None:
-        try:
-            await self._call(method, params, timeout, writes=True)
-        except errors.NotFound as error:
-            if not error.outcome_unknown:  # else an earlier attempt has done it
-                raise

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from types import TracebackType
-from typing import Any, Callable
+from typing import Any, Callable, Literal
 from uuid import UUID
 
 from ._blocking import BlockingIo, iterate, run
 from ._client import AsyncClient, Consistency, HandlerT, Made, MetadataHook, State
 from ._codecs import EventTypes, Upcast
-from ._consumer import OnError
+from ._consumer import OnError, Start
 from ._erasure import Erasure, ErasureStatus
 from ._events import (
     Appended,
@@ -26,7 +26,7 @@ from ._events import (
     Snapshot,
     StreamInfo,
 )
-from ._process import Start
+from ._group_types import Ack, Acked, Failure, GroupKey, GroupStatus, Lease
 from ._query import Names, Query
 from ._read_model import ReadModel
 
@@ -96,6 +96,7 @@ class Client:
         expect: None | Expected | Mapping[str, Expected] = None,
         condition: Conditions | None = None,
         checkpoint: Checkpoint | None = None,
+        ack: Ack | None = None,
         timeout: float | None = None,
     ) -> Appended:
         """Append the events atomically.
@@ -104,9 +105,12 @@ class Client:
         {stream: version}, which may include streams that are not written. A mismatch raises WrongExpectedVersion.
 
         `condition` is a query or Condition(query, after). If any event matches, ConditionFailed is raised. `checkpoint`
-        is stored atomically with the events."""
+        is stored atomically with the events. `ack`, from Lease.ack(), acknowledges events of a consumer group
+        atomically instead; LeaseLost is raised if the lease no longer holds them."""
         return run(
-            self._client.append(*events, expect=expect, condition=condition, checkpoint=checkpoint, timeout=timeout)
+            self._client.append(
+                *events, expect=expect, condition=condition, checkpoint=checkpoint, ack=ack, timeout=timeout
+            )
         )
 
     def unique(self, tags: Names, *events: NewEvents, timeout: float | None = None) -> Appended:
@@ -221,6 +225,273 @@ class Client:
         """Return a stream's versions, event count and timestamps. Raises StreamNotFound if it has never existed."""
         return run(self._client.stream_info(stream, timeout=timeout))
 
+    def streams(
+        self, prefix: str | None = None, *, category: str | None = None, deleted: bool = False
+    ) -> Iterator[tuple[str, int]]:
+        """Iterate over stream names and versions, by name. With `deleted`, include streams that can be undeleted."""
+        return iterate(self._client.streams(prefix, category=category, deleted=deleted))
+
+    def categories(self, prefix: str | None = None) -> Iterator[tuple[str, int]]:
+        """Iterate over category names and their event counts."""
+        return iterate(self._client.categories(prefix))
+
+    def types(self, prefix: str | None = None) -> Iterator[tuple[str, int]]:
+        """Iterate over event types and their event counts."""
+        return iterate(self._client.types(prefix))
+
+    def follow(
+        self, what: None | str | Query = None, *, after: int = 0, life: bool = False, skip_erased: bool = False
+    ) -> Iterator[Batch]:
+        """Subscribe to the events after `after`, and yield them in batches: first history, then new events.
+
+        If a node fails, the subscription resumes on another one without gaps or repeats. Store `batch.position`
+        together with the results of the batch, and pass it as `after` to resume. Empty batches advance the position
+        while nothing matches. OtherStore is raised if the store is restored or recreated.
+
+        With `life`, batches also report lifecycle changes in `batch.life`, in order among the events. `skip_erased`
+        omits erased events. With either option, `after` is a position even for a stream."""
+        return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased))
+
+    def process(
+        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning"
+    ) -> Callable[[HandlerT], HandlerT]:
+        """Register the decorated function as a handler that run() calls for each matching event. It returns the events
+        to append, or None.
+
+        Its results are stored exactly once, despite crashes and concurrent instances, because they are appended
+        atomically with the checkpoint `name`. One instance works while the others wait, if the nodes support claims.
+        The handler is called again for an event whose results were not stored, so external side effects can happen
+        twice. New events derive their IDs, correlation_id and causation_id from the handled event.
+
+        `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
+        event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
+        a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first."""
+        return self._client.process(name, query, on_error=on_error, start=start)
+
+    def group(
+        self,
+        name: str,
+        query: Query,
+        *,
+        key: GroupKey = "stream",
+        start: Start = "beginning",
+        concurrency: int = 1,
+        member: str | None = None,
+        lease_ms: int | None = None,
+        max_attempts: int | None = None,
+        retry_ms: int | None = None,
+        max_parked: int | None = None,
+    ) -> Callable[[HandlerT], HandlerT]:
+        """Register the decorated function as a worker of a consumer group, which run() creates if necessary. All
+        workers share the matching events. Events with the same `key` are handled one at a time, in order.
+
+        Returning acknowledges the event. The events that the handler returns, directly or in an Output, are appended
+        atomically with the acknowledgment, so they are stored exactly once. Their IDs and metadata are derived as in
+        process(). External side effects can happen twice.
+
+        If the handler raises an exception, the event is retried later, and parked after `max_attempts`. Raising Park
+        parks it at once. Either way, only later events with the same key wait.
+
+        Up to `concurrency` handlers run at once: as threads in the blocking client, and as tasks in AsyncClient.
+        `member` labels this worker in the group's status, and defaults to HOST:PID. `start` is as in process(), and the
+        other options are as in group_put()."""
+        return self._client.group(
+            name,
+            query,
+            key=key,
+            start=start,
+            concurrency=concurrency,
+            member=member,
+            lease_ms=lease_ms,
+            max_attempts=max_attempts,
+            retry_ms=retry_ms,
+            max_parked=max_parked,
+        )
+
+    def read_model(self, name: str, query: Query, model: ReadModel, *, on_error: OnError = "stop") -> None:
+        """Register a read model that run() keeps up to date with the matching events, deletions and erasures.
+
+        Its position is stored in the model's own transactions, so each event takes effect exactly once, and is mirrored
+        to the checkpoint `name`. One instance works while the others wait. If the store was restored, the consumer
+        stops with OtherStore until rebuild() is called. `on_error` is as in process()."""
+        self._client.read_model(name, query, model, on_error=on_error)
+
+    def rebuild(self, name: str) -> None:
+        """Empty a registered read model, so that its running instance, or the next one, applies all events again.
+        If the model has failed and its run() is still active, it is restarted."""
+        run(self._client.rebuild(name))
+
+    def run(self, *names: str) -> None:
+        """Run the named processes, groups and read models, or all of them, until stop() is called. A consumer that
+        fails logs the error and stops alone; once all have stopped, the first error is raised. Ctrl-C or SIGTERM ends
+        the program after the current events; a second signal ends it immediately."""
+        run(self._client.run(*names))
+
+    def stop(self) -> None:
+        """Make run() return after the current events. Safe to call from any thread and from signal handlers."""
+        self._client.stop()
+
+    def checkpoint_get(
+        self, consumer: str, *, consistency: Consistency | None = None, timeout: float | None = None
+    ) -> Checkpoint | None:
+        """Return a consumer's checkpoint, or None if it has none."""
+        return run(self._client.checkpoint_get(consumer, consistency=consistency, timeout=timeout))
+
+    def checkpoint_put(
+        self,
+        consumer: str,
+        position: int,
+        *,
+        epoch: int = 0,
+        if_position: int | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Store a consumer's position. Raises CheckpointConflict if the stored position is not `if_position`, or the
+        stored epoch is higher."""
+        run(self._client.checkpoint_put(consumer, position, epoch=epoch, if_position=if_position, timeout=timeout))
+
+    def checkpoint_advance(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
+        """Store a consumer's position unless a higher one is stored. Returns the stored position. It uses a read and a
+        compare-and-set, so it works with every server version."""
+        return run(self._client.checkpoint_advance(consumer, position, timeout=timeout))
+
+    def checkpoint_wait(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
+        """Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns
+        the checkpoint's position, or raises Timeout. Nodes without the `checkpoint_wait` feature are polled every 20
+        ms."""
+        return run(self._client.checkpoint_wait(consumer, position, timeout=timeout))
+
+    def checkpoint_delete(self, consumer: str, *, timeout: float | None = None) -> None:
+        """Delete a consumer's checkpoint. Raises NotFound if it has none."""
+        run(self._client.checkpoint_delete(consumer, timeout=timeout))
+
+    def checkpoints(self, prefix: str | None = None) -> Iterator[Checkpoint]:
+        """Iterate over the stored checkpoints, by consumer name."""
+        return iterate(self._client.checkpoints(prefix))
+
+    def load(self, stream: str, *, marks: bool = False, timeout: float | None = None) -> Loaded:
+        """Return a stream's latest snapshot and the events after it. `marks` is as in read()."""
+        return run(self._client.load(stream, marks=marks, timeout=timeout))
+
+    def snapshot_put(
+        self, stream: str, version: int, data: Any, type: str = "", *, timeout: float | None = None
+    ) -> None:
+        """Store a stream's state as of `version`, as bytes or any JSON-serializable value."""
+        run(self._client.snapshot_put(stream, version, data, type, timeout=timeout))
+
+    def snapshot_get(
+        self, stream: str, max_version: int | None = None, *, timeout: float | None = None
+    ) -> Snapshot | None:
+        """Return the latest snapshot with a version up to `max_version`, or None if there is none."""
+        return run(self._client.snapshot_get(stream, max_version, timeout=timeout))
+
+    def snapshot_delete(self, stream: str, *, timeout: float | None = None) -> None:
+        """Delete all snapshots of a stream. Raises NotFound if it has none."""
+        run(self._client.snapshot_delete(stream, timeout=timeout))
+
+    def group_put(
+        self,
+        name: str,
+        query: Query | None = None,
+        *,
+        key: GroupKey | None = None,
+        after: int | Literal["end"] | None = None,
+        lease_ms: int | None = None,
+        max_attempts: int | None = None,
+        retry_ms: int | None = None,
+        max_parked: int | None = None,
+        metadata: bytes | None = None,
+        reset: bool = False,
+        if_revision: int | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Create a consumer group, or change the given options. Returns its revision.
+
+        A new group needs `query`, and starts after the position `after`, by default at the beginning of the log.
+        `reset` starts an existing group there again, and discards its leases and parked events. Only a reset can change
+        `query` or `key`. WrongExpectedVersion is raised if the group is not at `if_revision`; 0 means no group.
+
+        A lease expires after `lease_ms` (30,000) unless it is renewed. A failed event is retried after `retry_ms`
+        (1,000), which doubles up to six times, and is parked after `max_attempts` (10; 0 means never). The group halts
+        at `max_parked` (1,000) parked events."""
+        return run(
+            self._client.group_put(
+                name,
+                query,
+                key=key,
+                after=after,
+                lease_ms=lease_ms,
+                max_attempts=max_attempts,
+                retry_ms=retry_ms,
+                max_parked=max_parked,
+                metadata=metadata,
+                reset=reset,
+                if_revision=if_revision,
+                timeout=timeout,
+            )
+        )
+
+    def group_get(
+        self, name: str, *, after: int = 0, limit: int | None = None, timeout: float | None = None
+    ) -> GroupStatus:
+        """Return a group's status, with up to `limit` (100) parked events after the position `after`. Raises NotFound
+        if there is no such group."""
+        return run(self._client.group_get(name, after=after, limit=limit, timeout=timeout))
+
+    def groups(self, prefix: str | None = None) -> Iterator[GroupStatus]:
+        """Iterate over the consumer groups, by name."""
+        return iterate(self._client.groups(prefix))
+
+    def group_delete(self, name: str, *, timeout: float | None = None) -> None:
+        """Delete a group and its progress. Its running workers stop with NotFound."""
+        run(self._client.group_delete(name, timeout=timeout))
+
+    def group_unpark(
+        self, name: str, positions: Iterable[int] | None = None, *, skip: bool = False, timeout: float | None = None
+    ) -> int:
+        """Retry the parked events at `positions`, by default all of them. With `skip`, mark them as done instead, which
+        requires `positions`. Returns the number of events affected."""
+        return run(self._client.group_unpark(name, positions, skip=skip, timeout=timeout))
+
+    def group_fetch(
+        self,
+        name: str,
+        *,
+        limit: int | None = None,
+        max_bytes: int | None = None,
+        wait_ms: int = 0,
+        member: str | None = None,
+        timeout: float | None = None,
+    ) -> Lease:
+        """Lease up to `limit` (100) events of a group, waiting up to `wait_ms` for the first one. The wait is added to
+        the timeout. Finish the events with group_ack() or append(ack=…) before the lease expires, or renew it. The
+        group() decorator does all of this for you."""
+        return run(
+            self._client.group_fetch(
+                name, limit=limit, max_bytes=max_bytes, wait_ms=wait_ms, member=member, timeout=timeout
+            )
+        )
+
+    def group_ack(
+        self,
+        lease: Lease,
+        positions: Iterable[int] = (),
+        *,
+        failed: Iterable[Failure] = (),
+        renew: bool = False,
+        release: bool = False,
+        timeout: float | None = None,
+    ) -> Acked:
+        """Report that the leased events at `positions` are done, and that those in `failed` have failed. A failure also
+        takes the later events of its key out of the lease. `renew` restarts the lease's timer, and `release` returns
+        the remaining events to the group.
+
+        InvalidArgument is raised if an earlier event of the same key is not acknowledged. An expired lease is not an
+        error: its positions are returned as `stale`."""
+        return run(
+            self._client.group_ack(lease, positions, failed=failed, renew=renew, release=release, timeout=timeout)
+        )
+
     def stream_truncate(
         self, stream: str, before: int, *, expect: int | None = None, timeout: float | None = None
     ) -> int:
@@ -319,127 +590,3 @@ class Client:
     ) -> list[ErasureStatus]:
         """Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed."""
         return run(self._client.erasures(erasure, before=before, limit=limit, timeout=timeout))
-
-    def streams(
-        self, prefix: str | None = None, *, category: str | None = None, deleted: bool = False
-    ) -> Iterator[tuple[str, int]]:
-        """Iterate over stream names and versions, by name. With `deleted`, include streams that can be undeleted."""
-        return iterate(self._client.streams(prefix, category=category, deleted=deleted))
-
-    def categories(self, prefix: str | None = None) -> Iterator[tuple[str, int]]:
-        """Iterate over category names and their event counts."""
-        return iterate(self._client.categories(prefix))
-
-    def types(self, prefix: str | None = None) -> Iterator[tuple[str, int]]:
-        """Iterate over event types and their event counts."""
-        return iterate(self._client.types(prefix))
-
-    def follow(
-        self, what: None | str | Query = None, *, after: int = 0, life: bool = False, skip_erased: bool = False
-    ) -> Iterator[Batch]:
-        """Subscribe to the events after `after`, and yield them in batches: first history, then new events.
-
-        If a node fails, the subscription resumes on another one without gaps or repeats. Store `batch.position`
-        together with the results of the batch, and pass it as `after` to resume. Empty batches advance the position
-        while nothing matches. OtherStore is raised if the store is restored or recreated.
-
-        With `life`, batches also report lifecycle changes in `batch.life`, in order among the events. `skip_erased`
-        omits erased events. With either option, `after` is a position even for a stream."""
-        return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased))
-
-    def process(
-        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning"
-    ) -> Callable[[HandlerT], HandlerT]:
-        """Register the decorated function as a handler that run() calls for each matching event. It returns the events
-        to append, or None.
-
-        Its results are stored exactly once, despite crashes and concurrent instances, because they are appended
-        atomically with the checkpoint `name`. One instance works while the others wait, if the nodes support claims.
-        The handler is called again for an event whose results were not stored, so external side effects can happen
-        twice. New events derive their IDs, correlation_id and causation_id from the handled event.
-
-        `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
-        event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
-        a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first."""
-        return self._client.process(name, query, on_error=on_error, start=start)
-
-    def read_model(self, name: str, query: Query, model: ReadModel, *, on_error: OnError = "stop") -> None:
-        """Register a read model that run() keeps up to date with the matching events, deletions and erasures.
-
-        Its position is stored in the model's own transactions, so each event takes effect exactly once, and is mirrored
-        to the checkpoint `name`. One instance works while the others wait. If the store was restored, the consumer
-        stops with OtherStore until rebuild() is called. `on_error` is as in process()."""
-        self._client.read_model(name, query, model, on_error=on_error)
-
-    def rebuild(self, name: str) -> None:
-        """Empty a registered read model, so that its running instance, or the next one, applies all events again.
-        If the model has failed and its run() is still active, it is restarted."""
-        run(self._client.rebuild(name))
-
-    def run(self, *names: str) -> None:
-        """Run the named processes and read models, or all of them, until stop() is called. A consumer that fails logs
-        the error and stops alone; once all have stopped, the first error is raised. Ctrl-C or SIGTERM ends the program
-        after the current events; a second signal ends it immediately."""
-        run(self._client.run(*names))
-
-    def stop(self) -> None:
-        """Make run() return after the current events. Safe to call from any thread and from signal handlers."""
-        self._client.stop()
-
-    def checkpoint_get(
-        self, consumer: str, *, consistency: Consistency | None = None, timeout: float | None = None
-    ) -> Checkpoint | None:
-        """Return a consumer's checkpoint, or None if it has none."""
-        return run(self._client.checkpoint_get(consumer, consistency=consistency, timeout=timeout))
-
-    def checkpoint_put(
-        self,
-        consumer: str,
-        position: int,
-        *,
-        epoch: int = 0,
-        if_position: int | None = None,
-        timeout: float | None = None,
-    ) -> None:
-        """Store a consumer's position. Raises CheckpointConflict if the stored position is not `if_position`, or the
-        stored epoch is higher."""
-        run(self._client.checkpoint_put(consumer, position, epoch=epoch, if_position=if_position, timeout=timeout))
-
-    def checkpoint_advance(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
-        """Store a consumer's position unless a higher one is stored. Returns the stored position. It uses a read and a
-        compare-and-set, so it works with every server version."""
-        return run(self._client.checkpoint_advance(consumer, position, timeout=timeout))
-
-    def checkpoint_wait(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
-        """Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns
-        the checkpoint's position, or raises Timeout. Nodes without the `checkpoint_wait` feature are polled every 20
-        ms."""
-        return run(self._client.checkpoint_wait(consumer, position, timeout=timeout))
-
-    def checkpoint_delete(self, consumer: str, *, timeout: float | None = None) -> None:
-        """Delete a consumer's checkpoint. Raises NotFound if it has none."""
-        run(self._client.checkpoint_delete(consumer, timeout=timeout))
-
-    def checkpoints(self, prefix: str | None = None) -> Iterator[Checkpoint]:
-        """Iterate over the stored checkpoints, by consumer name."""
-        return iterate(self._client.checkpoints(prefix))
-
-    def load(self, stream: str, *, marks: bool = False, timeout: float | None = None) -> Loaded:
-        """Return a stream's latest snapshot and the events after it. `marks` is as in read()."""
-        return run(self._client.load(stream, marks=marks, timeout=timeout))
-
-    def snapshot_put(
-        self, stream: str, version: int, data: Any, type: str = "", *, timeout: float | None = None
-    ) -> None:
-        """Store a stream's state as of `version`, as bytes or any JSON-serializable value."""
-        run(self._client.snapshot_put(stream, version, data, type, timeout=timeout))
-
-    def snapshot_get(
-        self, stream: str, max_version: int | None = None, *, timeout: float | None = None
-    ) -> Snapshot | None:
-        """Return the latest snapshot with a version up to `max_version`, or None if there is none."""
-        return run(self._client.snapshot_get(stream, max_version, timeout=timeout))
-
-    def snapshot_delete(self, stream: str, *, timeout: float | None = None) -> None:
-        """Delete all snapshots of a stream. Raises NotFound if it has none."""
-        run(self._client.snapshot_delete(stream, timeout=timeout))

@@ -1,4 +1,6 @@
-"""What processes and read models share: the claim, the subscription, the checkpoint and the failure policy.
+"""The base classes of consumers.
+
+Processes and read models share SingleConsumer, with the claim, the subscription, the checkpoint and the failure policy:
 
     claim --> resume --> subscribe --> handle batches --stop(), or a failure that stops--> store progress, release
       ^                                    |
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
 Action = Literal["stop", "retry", "skip"]
 OnError = Union[Action, Callable[[Exception, Union[Event, None], int], Union[Action, Awaitable[Action]]]]
 """What a consumer does after a failure: an action, or a function of (error, event, attempt) that returns one."""
+Start = Literal["beginning", "end"]
 
 ACTIONS = ("stop", "retry", "skip")
 STORE_SECONDS = 1.0  # between checkpoints while replaying history
@@ -82,30 +85,34 @@ async def run_all(store: AsyncClient, consumers: Sequence[Consumer]) -> None:
         raise error
 
 
-class Consumer:
-    wants_life = False
+def describe(event: Event) -> str:
+    return f"{event.type} at position {event.position} (stream {event.stream}, version {event.version})"
 
-    def __init__(self, store: AsyncClient, name: str, query: Query, on_error: OnError) -> None:
+
+class Consumer:
+    """Anything that run() runs and stop() stops."""
+
+    kind = "consumer"
+
+    def __init__(self, store: AsyncClient, name: str, query: Query, start: Start = "beginning") -> None:
         check_query(query)
         if not isinstance(name, str) or not name:
-            raise ValueError(f"invalid consumer name {name!r}: expected a non-empty string")
-        if not callable(on_error) and on_error not in ACTIONS:
-            raise ValueError(f"invalid on_error {on_error!r}: expected 'stop', 'retry', 'skip' or a function")
+            raise ValueError(f"invalid {self.kind} name {name!r}: expected a non-empty string")
+        if start not in ("beginning", "end"):
+            raise ValueError(f"invalid start {start!r}: expected 'beginning' or 'end'")
         self.store = store
         self.io = store._io
         self.name = name
         self.query = query
-        self.on_error = on_error
-        self.check_callable(on_error, "on_error")
+        self.start = start
         self.stopping = False
         self.rebuilt = False  # since this instance last loaded its bookmark
-        self.stored = self.done = self.epoch = 0
         self.cluster_id = ""  # of the store that the positions belong to
-        self.claim = Claim(self.io, name)
         self._running_in = 0  # a process ID, because a forked child does not inherit the run
-        self._subscription: Subscription | None = None
-        self._store_at = self._verify_at = 0.0
         self._logged: Exception | None = None
+
+    def __str__(self) -> str:
+        return f"{self.kind} '{self.name}'"
 
     def check_callable(self, function: Any, what: str) -> None:
         """Reject an async function, or an async context manager's function, if the client is blocking."""
@@ -113,7 +120,107 @@ class Consumer:
             return
         is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
         if is_async or inspect.isasyncgenfunction(inspect.unwrap(function)):
-            raise NeedsAsyncClient(f"the async {what} of consumer '{self.name}'")
+            raise NeedsAsyncClient(f"the async {what} of {self}")
+
+    # ---- for subclasses ----
+
+    async def _work(self) -> None:
+        """Handle events until the consumer is stopped."""
+        raise NotImplementedError
+
+    async def finish(self) -> None:
+        """Store the progress and let other instances take over, as far as the cluster is reachable."""
+        raise NotImplementedError
+
+    async def _place(self, timeout: float | None) -> None:
+        """Store the starting position, and leave the client's `_unplaced`."""
+        raise NotImplementedError
+
+    # ---- running ----
+
+    async def place_before_append(self, timeout: float | None) -> None:
+        """Store the starting position, so that the consumer handles the events that its client is about to append."""
+        try:
+            await self._place(timeout)
+        except errors.Unavailable:
+            raise
+        except errors.AnnalError:  # such as a missing grant, which run() reports
+            self.store._unplaced.discard(self)
+
+    @property
+    def running(self) -> bool:
+        return self._running_in == os.getpid()
+
+    def check_idle(self) -> None:
+        if self.running:
+            raise RuntimeError(f"{self} is already running")
+
+    def begin(self) -> None:
+        self.stopping = False
+
+    def stop(self) -> None:
+        self.stopping = True
+
+    async def run(self) -> None:
+        self.check_idle()  # two calls of run() can both be accepted before either starts
+        self._running_in = os.getpid()
+        current.set(self)
+        try:
+            await self._work()
+        except (Exception, SystemExit) as error:
+            if self.stopping and isinstance(error, errors.Closed):
+                return
+            if error is not self._logged:
+                log.error("%s stopped: %r", self, error)
+            raise
+        finally:
+            await self.io.finish(self._end())
+
+    async def _end(self) -> None:
+        try:
+            await self.finish()
+        finally:
+            self._running_in = 0
+
+    async def _result_of(self, value: Any) -> Any:
+        """Await the result of an application's function. If that raises CancelledError although this task was not
+        cancelled, it has failed. Before Python 3.11, the two cannot be told apart."""
+        try:
+            return await self.store._result_of(value)
+        except asyncio.CancelledError as error:
+            if self.io.suspends and getattr(asyncio.current_task(), "cancelling", lambda: True)():
+                raise
+            raise RuntimeError("an application callback awaited a task that was canceled") from error
+
+    async def _sleep(self, seconds: float) -> bool:
+        """Wait, and return False as soon as the consumer is stopped."""
+        until = self.io.now() + seconds
+        while not self.stopping and self.io.now() < until:
+            await self.io.sleep(min(SLEEP_SECONDS, seconds))
+        return not self.stopping
+
+    async def _rest(self, error: Exception) -> None:
+        log.warning("%s: %s", self, error)
+        await self._sleep(REST_SECONDS)
+
+
+class SingleConsumer(Consumer):
+    """A consumer of which one instance works while the others wait."""
+
+    wants_life = False
+
+    def __init__(
+        self, store: AsyncClient, name: str, query: Query, on_error: OnError, start: Start = "beginning"
+    ) -> None:
+        super().__init__(store, name, query, start)
+        if not callable(on_error) and on_error not in ACTIONS:
+            raise ValueError(f"invalid on_error {on_error!r}: expected 'stop', 'retry', 'skip' or a function")
+        self.on_error = on_error
+        self.check_callable(on_error, "on_error")
+        self.stored = self.done = self.epoch = 0
+        self.claim = Claim(self.io, name)
+        self._subscription: Subscription | None = None
+        self._store_at = self._verify_at = 0.0
 
     # ---- for subclasses ----
 
@@ -130,49 +237,19 @@ class Consumer:
 
     # ---- running ----
 
-    @property
-    def running(self) -> bool:
-        return self._running_in == os.getpid()
-
-    def check_idle(self) -> None:
-        if self.running:
-            raise RuntimeError(f"consumer '{self.name}' is already running")
-
-    def begin(self) -> None:
-        self.stopping = False
-
     def stop(self) -> None:
-        self.stopping = True
+        super().stop()
         subscription = self._subscription
         if subscription is not None:
             self.io.cancel(subscription)
 
-    async def run(self) -> None:
-        self.check_idle()  # two calls of run() can both be accepted before either starts
-        self._running_in = os.getpid()
-        current.set(self)
+    async def _work(self) -> None:
         self.claim = Claim(self.io, self.name)
         self.stored = self.done = self.epoch = 0
-        try:
-            while not self.stopping:
-                await self._run_until_restart()
-        except (Exception, SystemExit) as error:
-            if self.stopping and isinstance(error, errors.Closed):
-                return
-            if error is not self._logged:
-                log.error("consumer '%s' stopped: %r", self.name, error)
-            raise
-        finally:
-            await self.io.finish(self._end())
-
-    async def _end(self) -> None:
-        try:
-            await self.finish()
-        finally:
-            self._running_in = 0
+        while not self.stopping:
+            await self._run_until_restart()
 
     async def finish(self) -> None:
-        """Store the progress and release the claim, as far as the cluster is reachable."""
         try:
             await self._store(RELEASE_SECONDS)
         except (Restart, errors.AnnalError):
@@ -242,27 +319,6 @@ class Consumer:
                 return
             request["from"] = page["next"]
 
-    async def _result_of(self, value: Any) -> Any:
-        """Await the result of an application's function. If that raises CancelledError although this task was not
-        cancelled, it has failed. Before Python 3.11, the two cannot be told apart."""
-        try:
-            return await self.store._result_of(value)
-        except asyncio.CancelledError as error:
-            if self.io.suspends and getattr(asyncio.current_task(), "cancelling", lambda: True)():
-                raise
-            raise RuntimeError("an application callback awaited a task that was canceled") from error
-
-    async def _sleep(self, seconds: float) -> bool:
-        """Wait, and return False as soon as the consumer is stopped."""
-        until = self.io.now() + seconds
-        while not self.stopping and self.io.now() < until:
-            await self.io.sleep(min(SLEEP_SECONDS, seconds))
-        return not self.stopping
-
-    async def _rest(self, error: Exception) -> None:
-        log.warning("consumer '%s': %s", self.name, error)
-        await self._sleep(REST_SECONDS)
-
     # ---- the checkpoint ----
 
     async def _tend(self) -> None:
@@ -326,9 +382,7 @@ class Consumer:
         await self._store()
         first, longest = RETRY_SECONDS
         delay = min(first * 2 ** min(attempt - 1, 20), longest)
-        where = f"after position {self.done}"
-        if event is not None:
-            where = f"on {event.type} at position {event.position} (stream {event.stream}, version {event.version})"
+        where = f"after position {self.done}" if event is None else f"on {describe(event)}"
         outcomes = {"stop": "stopping", "skip": "skipping it", "retry": f"retrying in {delay:g} s"}
         action = ""
         try:

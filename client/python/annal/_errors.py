@@ -132,6 +132,20 @@ class ClaimHeld(Refused):
     code = "CLAIM_HELD"
 
 
+class LeaseLost(Refused):
+    """The lease no longer holds the events that the append acknowledges. Another worker may have them."""
+
+    code = "LEASE_LOST"
+
+    @property
+    def group(self) -> str:
+        return self._text("group")
+
+    @property
+    def lease(self) -> str:
+        return self._text("lease")
+
+
 class Unauthenticated(AnnalError, PermissionError):
     """The URL has no credentials, or they are no longer valid."""
 
@@ -157,7 +171,7 @@ class AccessDenied(AnnalError, PermissionError):
 
 
 class NotFound(AnnalError, LookupError):
-    """The event, checkpoint, snapshot, stream or node does not exist."""
+    """The event, checkpoint, snapshot, stream, group or node does not exist."""
 
     code = "NOT_FOUND"
 
@@ -234,6 +248,7 @@ _CLASSES: dict[str, type[AnnalError]] = {
         EventIdConflict,
         CheckpointConflict,
         ClaimHeld,
+        LeaseLost,
         Unauthenticated,
         AccessDenied,
         NotFound,

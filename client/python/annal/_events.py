@@ -24,7 +24,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 class Event:
     """A stored event. In a unit test, create one with Event.of()."""
 
-    __slots__ = ("_data", "_erased", "_raw", "_upcast")
+    __slots__ = ("_attempt", "_data", "_erased", "_raw", "_upcast")
 
     def __init__(self, raw: Sequence[Any], upcast: Mapping[str, Upcast] = {}) -> None:
         self._raw = raw
@@ -44,6 +44,7 @@ class Event:
         metadata: Any = None,
         tags: Names = (),
         erased: bool = False,
+        attempt: int = 1,
     ) -> Event:
         """Create an event from its fields, without a store. As with new(), a dataclass or pydantic model can take the
         place of `type` and `data`."""
@@ -52,12 +53,12 @@ class Event:
         event = cls([*header, to_bytes(given.data), to_bytes(metadata), given.tags])
         if not isinstance(given.data, (bytes, bytearray, memoryview)):
             event._data = given.data
-        event._erased = erased
+        event._erased, event._attempt = erased, attempt
         return event
 
     def __getstate__(self) -> tuple[None, dict[str, Any]]:
         """Pickle the decoded data instead of the client's upcasters and codecs, which often cannot be pickled."""
-        state = {"_raw": self._raw, "_upcast": {}, "_erased": self.erased}
+        state = {"_raw": self._raw, "_upcast": {}, "_erased": self.erased, "_attempt": self.attempt}
         if self.type in self._upcast or hasattr(self, "_data"):
             state["_data"] = self.data
         return None, state
@@ -148,6 +149,14 @@ class Event:
 
     def mark_erased(self) -> None:
         self._erased: bool = True
+
+    @property
+    def attempt(self) -> int:
+        """In a consumer group, one more than the number of times that the event has failed. Otherwise 1."""
+        return getattr(self, "_attempt", 1)
+
+    def note_attempt(self, attempt: int) -> None:
+        self._attempt: int = attempt
 
     def __repr__(self) -> str:
         return f"<Event {self.position}: {self.type}, {self.stream} {self.version}>"

@@ -24,6 +24,10 @@ class Io:
         """Start it and wait for its end: its result, or its error raised."""
         raise NotImplementedError
 
+    def abort(self, call: Call) -> None:
+        """Make call() raise Closed. Safe to call from any thread and from signal handlers."""
+        raise NotImplementedError
+
     def follow(self, what: Any, after: int, reader: str = "") -> Subscription:
         raise NotImplementedError
 

@@ -42,10 +42,11 @@ NODES_MAX = 32
 WRITES = (
     *("append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"),
     *("stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"),
+    *("group_put", "group_get", "group_list", "group_delete", "group_fetch", "group_ack", "group_unpark"),
 )
 REFUSED_EVERYWHERE = ("UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT")
 # A node reports these only after it has looked for the append's IDs, so they prove that no earlier attempt was stored.
-NOT_STORED = ("WRONG_EXPECTED_VERSION", "CONDITION_FAILED", "CHECKPOINT_CONFLICT", "EVENT_ID_CONFLICT")
+NOT_STORED = ("WRONG_EXPECTED_VERSION", "CONDITION_FAILED", "CHECKPOINT_CONFLICT", "EVENT_ID_CONFLICT", "LEASE_LOST")
 RETRIED = ("NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED")
 
 
@@ -247,6 +248,8 @@ class Machine:
         """Queue a call. Its arguments are encoded here, so that an invalid one fails this call alone, and at once."""
         if self.closed:
             raise errors.Closed("the client is closed")
+        if call.done:  # another thread has aborted it
+            return
         call.arguments = self.writer.arguments(call.method, call.params)
         call.due = self.now
         call.deadline = self.now + call.timeout
@@ -262,6 +265,13 @@ class Machine:
         if call.node is not None:
             call.node.in_flight.pop(call.msgid, None)
         call.wake = None
+
+    def abort(self, call: Call) -> None:
+        """End a call with Closed, unless it has ended."""
+        if not call.done:
+            call.maybe_happened |= call.node is not None and call.to_leader
+            call.finish(error=errors.Closed("the call was aborted before the response arrived"))
+            self.cancel(call)
 
     def _attempt_ms(self, call: Call) -> int:
         """Leaves time for another attempt, and for the answer to come back before the deadline."""

@@ -11,18 +11,16 @@ it has the claim again. Otherwise, two such instances would take the claim from 
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Any, Callable, Literal
+from typing import TYPE_CHECKING, Any, Callable
 from uuid import uuid5
 
 from . import _errors as errors
-from ._consumer import Consumer, OnError, Restart
+from ._consumer import OnError, Restart, SingleConsumer, Start
 from ._events import Batch, Checkpoint, Event, NewEvent, event_list, with_defaults
 from ._query import Query
 
 if TYPE_CHECKING:
     from ._client import AsyncClient
-
-Start = Literal["beginning", "end"]
 
 
 def metadata_of(cause: Event) -> dict[str, Any]:
@@ -35,23 +33,20 @@ def metadata_of(cause: Event) -> dict[str, Any]:
     return {"correlation_id": correlation or str(cause.id), "causation_id": str(cause.id)}
 
 
-def derive(events: list[NewEvent], cause: Event, process: str) -> list[NewEvent]:
+def derive(events: list[NewEvent], cause: Event, consumer: str) -> list[NewEvent]:
     """Return copies with derived IDs and metadata. The handler may return the same objects again."""
     copies = [copy.copy(event) for event in events]
     for index, event in enumerate(copies):
-        event.id = event.id or uuid5(cause.id, f"{process}/{index}")
+        event.id = event.id or uuid5(cause.id, f"{consumer}/{index}")
         event.metadata = with_defaults(event.metadata, metadata_of(cause))
     return copies
 
 
-class Process(Consumer):
+class Process(SingleConsumer):
     handler: Callable[[Event], Any]
 
     def __init__(self, store: AsyncClient, name: str, query: Query, on_error: OnError, start: Start) -> None:
-        super().__init__(store, name, query, on_error)
-        if start not in ("beginning", "end"):
-            raise ValueError(f"invalid start {start!r}: expected 'beginning' or 'end'")
-        self.start = start
+        super().__init__(store, name, query, on_error, start)
         self._late: tuple[Event, list[NewEvent]] | None = None  # results from after the claim had expired
 
     async def _prepare(self) -> None:
@@ -68,15 +63,6 @@ class Process(Consumer):
             except errors.CheckpointConflict:
                 pass  # another instance was first
         self.store._unplaced.discard(self)
-
-    async def place_before_append(self, timeout: float | None) -> None:
-        """Store the starting position, so that the process handles the events that its client is about to append."""
-        try:
-            await self._place(timeout)
-        except errors.Unavailable:
-            raise
-        except errors.AnnalError:  # such as a missing grant, which run() reports
-            self.store._unplaced.discard(self)
 
     async def _resume(self, checkpoint: int) -> None:
         if not self.stored <= checkpoint <= self.done:  # otherwise, keep the progress that is not stored yet

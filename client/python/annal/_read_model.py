@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 
 from . import _errors as errors
-from ._consumer import STORE_SECONDS, Consumer, NeedsAsyncClient, OnError, Restart, log
+from ._consumer import STORE_SECONDS, NeedsAsyncClient, OnError, Restart, SingleConsumer, log
 from ._events import Batch, Event, Life
 from ._query import Query, matches
 
@@ -57,7 +57,7 @@ class ReadModel(Protocol):
         """Remove all data, for a rebuild."""
 
 
-class Projection(Consumer):
+class Projection(SingleConsumer):
     wants_life = True
 
     def __init__(self, store: AsyncClient, name: str, query: Query, model: ReadModel, on_error: OnError) -> None:

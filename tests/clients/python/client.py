@@ -29,6 +29,10 @@ def seconds(request):
     return request["timeout_ms"] / 1000 if "timeout_ms" in request else None
 
 
+def some(request, *names):
+    return {name: request[name] for name in names if name in request}
+
+
 def new(event):
     event = dict(event)
     if "id" in event:
@@ -63,15 +67,15 @@ def from_wire(value):
 
 
 class Consumer:
-    """A process that behaves as a `process` request says, and records its calls."""
+    """A handler that behaves as a `process` or `group` request says, and records its calls."""
 
     def __init__(self, store, request):
         self.store, self.request = store, request
-        self.calls, self.erased, self.error = [], [], None
-        options = {"on_error": request["on_error"]} if "on_error" in request else {}
+        self.calls, self.erased, self.attempts, self.error = [], [], [], None
+        options = some(request, "on_error", "lease_ms", "max_attempts", "retry_ms", "concurrency")
         start = "end" if request.get("from_end") else "beginning"
         annal._claim.CLAIM_SECONDS = request.get("claim_ms", 10_000) / 1000
-        store.process(request["name"], query(request["query"]), start=start, **options)(self.handle)
+        getattr(store, request["do"])(request["name"], query(request["query"]), start=start, **options)(self.handle)
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.thread.start()
 
@@ -86,15 +90,19 @@ class Consumer:
     def handle(self, event):
         request = self.request
         self.erased.append(event.erased)
+        self.attempts.append(event.attempt)
         self.calls.append(event.data)
         time.sleep(request.get("sleep_ms", 0) / 1000)
         if event.data == request.get("fail_at", ...):
             if self.calls.count(event.data) <= request.get("fail_times", float("inf")):
                 raise KeyError(event.position)
+        if event.data == request.get("park_at", ...):
+            raise annal.Park("parked by the test")
         if event.data == request.get("stop_at", ...):
             self.store.stop()
         if "category" in request:
-            return annal.new(request["category"] + event.stream[len(event.category) :], request["type"], event.data)
+            output = annal.new(request["category"] + event.stream[len(event.category) :], request["type"], event.data)
+            return annal.Output(output, expect=request["expect"]) if "expect" in request else output
 
 
 class Requests:
@@ -116,6 +124,7 @@ class Requests:
             expect=request.get("expect"),
             condition=condition,
             checkpoint=annal.Checkpoint(**checkpoint) if checkpoint else None,
+            ack=annal.Ack(**request["ack"]) if "ack" in request else None,
             timeout=seconds(request),
         )._asdict()
 
@@ -216,10 +225,45 @@ class Requests:
     def process(self, request):
         self.consumers[request["name"]] = Consumer(self.store, request)
 
+    group = process
+
+    def group_put(self, request):
+        options = some(request, "key", "after", "lease_ms", "max_attempts", "retry_ms", "max_parked")
+        options |= some(request, "reset", "if_revision")
+        wanted = query(request["query"]) if "query" in request else None
+        return {"revision": self.store.group_put(request["group"], wanted, **options)}
+
+    def group_get(self, request):
+        status = self.store.group_get(request["group"])._asdict()
+        lists = {name: [one._asdict() for one in status[name]] for name in ("members", "parked_events")}
+        return some(status, "revision", "lease_ms", "max_attempts", "waiting", "leased", "parked", "halted") | lists
+
+    def group_list(self, request):
+        return [status.name for status in self.store.groups(request["prefix"])]
+
+    def group_delete(self, request):
+        self.store.group_delete(request["group"])
+
+    def group_fetch(self, request):
+        lease = self.store.group_fetch(request["group"], **some(request, "limit", "wait_ms", "member"))
+        events = [
+            {**shown(event, marks=True), "attempt": event.attempt, "key": key}
+            for event, key in zip(lease.events, lease.keys)
+        ]
+        return {"lease": lease.name, "events": events}
+
+    def group_ack(self, request):
+        lease = annal.Lease(request["group"], request["lease"])
+        failed = [annal.Failure(**failure) for failure in request.get("failed", ())]
+        return self.store.group_ack(lease, failed=failed, **some(request, "positions", "renew", "release"))._asdict()
+
+    def group_unpark(self, request):
+        return {"count": self.store.group_unpark(request["group"], **some(request, "positions", "skip"))}
+
     def handled(self, request):
         consumer = self.consumers[request["name"]]
         running = consumer.thread.is_alive()
-        return {"calls": consumer.calls, "erased": consumer.erased, "running": running, "error": consumer.error}
+        return {"running": running, **some(vars(consumer), "calls", "erased", "attempts", "error")}
 
     def stop(self, _request):
         self.store.stop()

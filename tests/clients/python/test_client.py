@@ -526,8 +526,8 @@ class SameNamesTest(unittest.TestCase):
             return [(one.name, one.kind, one.default) for one in parameters], method.__doc__
 
         def methods(client):
-            named = vars(client).items()
-            return {name: shape(one) for name, one in named if inspect.isfunction(one) and not name.startswith("_")}
+            named = inspect.getmembers(client, inspect.isfunction)
+            return {name: shape(one) for name, one in named if not name.startswith("_")}
 
         self.assertEqual(methods(annal.Client), methods(AsyncClient))
 

@@ -1,0 +1,292 @@
+"""The workers of a consumer group in one client. Each of `concurrency` loops repeats:
+
+    fetch --> for each event: call the handler --returns nothing--> acknowledge it with the next report or append
+      ^            |                           --returns events---> append them, with the acknowledgment
+      |            |                           --raises-----------> report the failure, skip the rest of its key
+      +--release --+ the batch is done, has taken too long, has lost its lease, or stop() was called
+
+The leader decides about order, retries and parking, so a worker keeps no state between batches. One thread with its own
+connection renews all leases, so a slow handler keeps its lease even if it blocks an event loop.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Iterator
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Callable
+
+from . import _errors as errors
+from ._consumer import Consumer, NeedsAsyncClient, Start, current, describe, log
+from ._events import Event, NewEvent, event_list, whole_number
+from ._group_types import Failure, Lease, Output, Park
+from ._held_lease import ACK_SECONDS, HeldLease
+from ._io import Io
+from ._node import Call
+from ._process import derive
+from ._query import Query, matches
+
+if TYPE_CHECKING:
+    from ._client import AsyncClient
+
+WAIT_MS = 4000  # how long a fetch waits for events
+BATCH_SECONDS = 1.0  # how much work a fetch asks for
+BATCH_SECONDS_MAX = 3.0  # after this, the rest of a batch is released for idle workers
+BATCH_GROWTH = 10
+BATCH_EVENTS_MAX = 1000
+INSPECT_SECONDS = 30.0  # how often an idle worker checks whether the group has halted
+CONCURRENCY_MAX = 2048  # the leader's limit on a group's leases and waiting fetches
+
+
+class Abandon(Exception):
+    """The worker gives up the rest of its batch."""
+
+
+class Group(Consumer):
+    kind = "group"
+    handler: Callable[[Event], Any]
+
+    def __init__(
+        self,
+        store: AsyncClient,
+        name: str,
+        query: Query,
+        start: Start,
+        concurrency: int,
+        member: str | None,
+        options: dict[str, Any],
+    ) -> None:
+        super().__init__(store, name, query, start)
+        whole_number(concurrency, "concurrency")
+        if not 1 <= concurrency <= CONCURRENCY_MAX:
+            raise ValueError(f"invalid concurrency {concurrency}: expected 1 to {CONCURRENCY_MAX}")
+        self.concurrency = concurrency
+        self.member = member
+        self.options = options
+        self._fetches: set[Call] = set()
+        self._leases: set[HeldLease] = set()
+        self._lease_ms = self._max_attempts = 0  # as last seen
+        self._inspect_at = 0.0
+
+    # ---- running ----
+
+    def stop(self) -> None:
+        super().stop()
+        for call in self._fetches.copy():
+            self.io.abort(call)
+
+    async def finish(self) -> None:
+        """Release the leases of handlers that are still running when the client is closed."""
+        for held in self._leases.copy():
+            with suppress(errors.AnnalError):
+                await held.report(self.io, self.io.machine.address.timeout, release=True)
+
+    async def _work(self) -> None:
+        self._fetches, self._leases = set(), set()  # a forked child must not touch its parent's
+        with suppress(Abandon):
+            await self._persist(self._join)
+        if self.stopping:
+            return
+        stop_renewing = self.io.repeat(self._tend_leases, ACK_SECONDS)
+        try:
+            await self.io.together([self._loop] * self.concurrency, self.stop)
+        finally:
+            stop_renewing()
+
+    async def _tend_leases(self, io: Io) -> float:
+        for held in self._leases.copy():
+            with suppress(errors.AnnalError):  # if the error persists, the worker gets it too
+                await held.tend(io)
+        return ACK_SECONDS
+
+    async def _persist(self, step: Callable[[], Awaitable[object]]) -> None:
+        """Repeat an idempotent step while the cluster is unavailable. Raises Abandon if the consumer is stopped."""
+        while True:
+            try:
+                await step()
+                return
+            except errors.Unavailable as error:
+                await self._rest(error)
+                if self.stopping:
+                    raise Abandon from None
+
+    async def _report(self, held: HeldLease, **parts: Any) -> None:
+        await self._persist(partial(held.report, self.io, self.io.machine.address.timeout, **parts))
+
+    # ---- the definition ----
+
+    async def _place(self, timeout: float | None) -> None:
+        await self.store.group_put(
+            self.name, self.query, after="end" if self.start == "end" else None, timeout=timeout, **self.options
+        )
+        self.store._unplaced.discard(self)
+
+    async def _join(self) -> None:
+        await self._place(None)
+        self.cluster_id = self.io.machine.store
+        await self._inspect()
+
+    async def _inspect(self) -> None:
+        self._inspect_at = self.io.now() + INSPECT_SECONDS
+        status = await self.store.group_get(self.name, limit=1)
+        self._lease_ms, self._max_attempts = status.lease_ms, status.max_attempts
+        if status.halted:
+            log.warning("%s has halted with %d parked events; retry or skip them", self, status.parked)
+
+    def _check_matches(self, event: Event) -> None:
+        """After a reset with another query, this handler would acknowledge events that it was not written for."""
+        if not matches(self.query, event.stream, event.type, event.tags) and not event.erased:
+            raise errors.InvalidArgument(
+                f"{self} delivered {describe(event)}, which does not match this worker's {self.query}; "
+                "the group was reset with another query",
+                {"argument": "query"},
+            )
+
+    # ---- batches ----
+
+    async def _loop(self) -> None:
+        current.set(self)
+        limit = 1
+        while not self.stopping:
+            request = {"group": self.name, "limit": limit, "wait_ms": WAIT_MS, "member": self.member}
+            fetch = self.store._fetch_call(request, None, self.cluster_id)
+            held = HeldLease(Lease(self.name, fetch.params["lease"], lease_ms=self._lease_ms), self.io.now())
+            self._leases.add(held)
+            try:
+                limit = await self._run_batch(fetch, held)
+            except Abandon:
+                await self._release(held)
+            except BaseException:
+                self.stop()
+                await self.io.finish(self._release(held))
+                raise
+            finally:
+                self._leases.discard(held)
+
+    async def _run_batch(self, fetch: Call, held: HeldLease) -> int:
+        """Fetch and handle one batch. Returns the limit for the next one."""
+        limit: int = fetch.params["limit"]
+        await self._fetch(fetch, held)
+        if not held.lease.events:
+            return limit
+        begun = self.io.now()
+        handled = await self._handle_all(held)
+        if handled < len(held.lease.events) or held.has_pending:
+            await self._release(held)
+        fitting = handled * BATCH_SECONDS / max(self.io.now() - begun, 1e-6)
+        return max(1, min(int(fitting), limit * BATCH_GROWTH, BATCH_EVENTS_MAX))
+
+    async def _fetch(self, fetch: Call, held: HeldLease) -> None:
+        """Store the result in `held`. Raises Abandon if the fetch may have leased events that did not arrive."""
+        self._fetches.add(fetch)
+        try:
+            if not self.stopping:
+                held.lease = await self.store._fetch(fetch)
+                if not held.lease.events and self.io.now() >= self._inspect_at:
+                    await self._inspect()
+        except errors.OtherStore as error:  # the group may not be in the backup
+            log.warning("%s: %s", self, error)
+            await self._persist(self._join)
+        except errors.Unavailable as error:
+            if not error.outcome_unknown:
+                return await self._rest(error)
+            log.warning("%s: %s", self, error)
+            raise Abandon from None
+        except errors.Closed as error:
+            if not self.stopping:
+                raise
+            if error.outcome_unknown:
+                raise Abandon from None
+        finally:
+            self._fetches.discard(fetch)
+
+    async def _release(self, held: HeldLease) -> None:
+        """Acknowledge what is done, and return the other events. A permanent error is left to the next fetch."""
+        with suppress(Abandon, errors.AnnalError):
+            if not held.ended:
+                await self._report(held, release=True)
+        if held.has_pending:
+            log.warning("%s could not acknowledge handled events, so they will be delivered again", self)
+
+    async def _handle_all(self, held: HeldLease) -> int:
+        """Returns the number of events that the handler was called for."""
+        until = self.io.now() + BATCH_SECONDS_MAX
+        failed_keys = set()
+        handled = 0
+        for event, key in zip(held.lease.events, held.lease.keys):
+            if key in failed_keys:
+                continue
+            if self.io.now() >= held.renewed_at + held.seconds:  # this process was frozen or cut off
+                await self._report(held, renew=True)
+            if self.stopping or (handled and self.io.now() >= until):
+                break
+            if held.ended:
+                raise self._lost(event)
+            self._check_matches(event)
+            handled += 1
+            if not await self._handle(held, event):
+                failed_keys.add(key)
+        return handled
+
+    def _lost(self, event: Event) -> Abandon:
+        log.warning("%s lost its lease on %s; another worker may handle it", self, describe(event))
+        return Abandon()
+
+    # ---- events ----
+
+    async def _handle(self, held: HeldLease, event: Event) -> bool:
+        """Returns False if the event has failed."""
+        appending = False
+        try:
+            result = await self._result_of(self.handler(event))
+            output = result if isinstance(result, Output) else Output(result)
+            results = event_list(output.events)
+            appending = True
+            if not results or not await self._append(held, event, results, output):
+                if held.ended:
+                    raise self._lost(event)
+                held.add([event.position], self.io.now())
+            return True
+        except (Abandon, NeedsAsyncClient):
+            raise
+        except Exception as error:
+            if appending and isinstance(error, errors.LeaseLost):
+                raise self._lost(event) from None
+            if appending and isinstance(error, (errors.AccessDenied, errors.Unauthenticated, errors.Unsupported)):
+                raise  # not the event's fault, so it must not be parked
+            if isinstance(error, errors.Closed) and self.stopping:
+                raise
+            await self._fail(held, event, error)
+            return False
+
+    async def _append(self, held: HeldLease, cause: Event, results: list[NewEvent], output: Output) -> bool:
+        """Returns False if `cause` still has to be acknowledged."""
+        events = derive(results, cause, self.name)
+        # An iterator would be empty when the append is sent again.
+        condition = list(output.condition) if isinstance(output.condition, Iterator) else output.condition
+        while (earlier := held.take()) is None:
+            await self._report(held)
+        ack = held.lease.ack([*earlier, cause.position])
+        try:
+            await self._persist(partial(self.store._append, events, output.expect, condition, None, None, ack=ack))
+        except BaseException as error:
+            held.add(earlier, self.io.now())
+            if isinstance(error, errors.EventIdConflict) and all(event.id is None for event in results):
+                return False  # the event was handled before, when the handler returned other events
+            raise
+        return True
+
+    async def _fail(self, held: HeldLease, event: Event, error: Exception) -> None:
+        parks = isinstance(error, Park)
+        is_last = parks or 0 < self._max_attempts <= event.attempt
+        log.log(
+            logging.ERROR if is_last else logging.WARNING,
+            "%s failed on %s, attempt %d: %r; %s",
+            *(self, describe(event), event.attempt, error, "parking it" if is_last else "it will be retried"),
+            exc_info=error if event.attempt == 1 and not parks else None,
+        )
+        self._inspect_at = 0.0 if is_last else self._inspect_at
+        # Reasons cannot be erased, and an exception's message may contain personal data.
+        reason = (parks and str(error)) or type(error).__name__
+        await self._report(held, failure=Failure(event.position, reason, park=parks))

@@ -1,0 +1,124 @@
+"""AsyncClient's methods for deletion, retention and erasure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+from uuid import UUID
+
+from ._calls import Calls
+from ._codecs import to_bytes
+from ._erasure import Erasure, ErasureStatus, read_erasure, read_erasure_status
+from ._events import Retention, new_id
+from ._query import Query, check_erasable
+
+
+class LifecycleCalls(Calls):
+    async def stream_truncate(
+        self, stream: str, before: int, *, expect: int | None = None, timeout: float | None = None
+    ) -> int:
+        """Permanently delete the events before a version. Returns the first remaining version."""
+        request = {"stream": stream, "before": before, "expected_version": expect}
+        return int((await self._end("stream_truncate", request, timeout))["first_version"])
+
+    async def stream_delete(self, stream: str, *, expect: int | None = None, timeout: float | None = None) -> int:
+        """Soft-delete a stream. It can be undeleted until an append recreates it or the undelete period ends. Returns
+        its version."""
+        request = {"stream": stream, "expected_version": expect}
+        return int((await self._end("stream_delete", request, timeout))["version"])
+
+    async def stream_undelete(self, stream: str, *, timeout: float | None = None) -> int:
+        """Restore a deleted stream and return its version. Raises NotFound if it is not deleted or can no longer be
+        restored."""
+        return int((await self._end("stream_undelete", {"stream": stream}, timeout))["version"])
+
+    async def stream_tombstone(self, stream: str, *, expect: int | None = None, timeout: float | None = None) -> int:
+        """Permanently delete a stream and reject all future appends to it. Returns its version."""
+        request = {"stream": stream, "expected_version": expect}
+        return int((await self._end("stream_tombstone", request, timeout))["version"])
+
+    async def _end(self, method: str, params: dict[str, Any], timeout: float | None, needs: str = "life") -> Any:
+        """By the id a node recognizes an earlier attempt, whatever others have done in between."""
+        return await self._call(method, {**params, "id": new_id().bytes}, timeout, writes=True, needs=needs)
+
+    async def retention_put(
+        self,
+        stream: str | None = None,
+        *,
+        category: str | None = None,
+        max_age_s: int | None = None,
+        max_count: int | None = None,
+        if_revision: int | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Set the retention policy of a stream, or of each stream in a category. A stream's policy overrides its
+        category's, and a limit that is not set is inherited. Returns the new revision. Raises WrongExpectedVersion if
+        the policy is not at `if_revision`."""
+        request = {"stream": stream, "category": category, "max_age_s": max_age_s, "max_count": max_count}
+        request["if_revision"] = if_revision
+        return int((await self._end("retention_put", request, timeout, "retention"))["revision"])
+
+    async def retention_get(
+        self, stream: str | None = None, *, category: str | None = None, timeout: float | None = None
+    ) -> Retention:
+        """Return the effective retention policy of a stream, or the policy of a category."""
+        request = {"stream": stream, "category": category}
+        answer = await self._call("retention_get", request, timeout, in_session=True, needs="retention")
+        return Retention(answer["max_age_s"], answer["max_count"], answer["revision"], answer["from"])
+
+    async def erase(
+        self,
+        query: Query | None = None,
+        *,
+        until: int | None = None,
+        positions: Sequence[int] | None = None,
+        ids: Sequence[UUID] | None = None,
+        stream: str | None = None,
+        versions: Sequence[int] | None = None,
+        fields: Sequence[str] = ("data", "metadata", "tags"),
+        replacement: Any = None,
+        reason: str | None = None,
+        keep_snapshots: bool = False,
+        dry_run: bool = False,
+        timeout: float | None = None,
+    ) -> Erasure:
+        """Permanently remove the data, metadata and tags of events, or only `fields`, on all nodes.
+
+        Select the events by a query and `until`, by `positions`, by `ids`, or by `stream` and `versions`. A dry run
+        only reports them, and returns a value for `until`. `replacement` is new data for the events. A query can take
+        several requests, and `timeout` applies to each."""
+        if query is not None and not isinstance(query, Query):
+            raise TypeError(f"invalid query {query!r}: expected query(streams=…), or `stream` with `versions`")
+        if fields is None:
+            raise ValueError(
+                "'fields' cannot be None; list the fields to erase, or omit it to erase data, metadata and tags"
+            )
+        lists = {"positions": positions, "versions": versions, "fields": fields}
+        request: dict[str, Any] = {name: list(each) for name, each in lists.items() if each is not None}
+        if query is not None:
+            check_erasable(query)
+            request["query"] = query.to_wire()
+        if ids is not None:
+            request["ids"] = [event_id.bytes if isinstance(event_id, UUID) else event_id for event_id in ids]
+        if replacement is not None:
+            request["replacement"] = to_bytes(replacement)
+        request |= {"until": until, "stream": stream, "reason": reason}
+        request |= {"keep_snapshots": keep_snapshots, "dry_run": dry_run}
+        answers = [await self._end("erase", request, timeout, "erase")]
+        while answers[-1].get("next") is not None:
+            request |= {"from": answers[-1]["next"], "until": answers[-1]["until"]}
+            answers.append(await self._end("erase", request, timeout, "erase"))
+        return read_erasure(answers)
+
+    async def erasures(
+        self,
+        erasure: int | None = None,
+        *,
+        before: int | None = None,
+        limit: int | None = None,
+        timeout: float | None = None,
+    ) -> list[ErasureStatus]:
+        """Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed."""
+        request = {"erasure": erasure, "before": before, "limit": limit}
+        answer = await self._call("erasure_status", request, timeout, in_session=True, needs="erase")
+        return [read_erasure_status(each) for each in answer["erasures"]]
