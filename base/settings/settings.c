@@ -147,9 +147,10 @@ static int parse_text(const char *text, char into[SETTING_TEXT_BYTES], struct er
 				 "the value is not well-formed UTF-8; save the file as UTF-8");
 	for (size_t i = 0; i < size; i++)
 		if ((unsigned char)text[i] < 0x20 || text[i] == 0x7f)
-			return error_set(error, -EINVAL,
-					 "the value contains a control character at byte %zu",
-					 i + 1);
+			return error_set(
+				error, -EINVAL,
+				"invalid value: it contains a control character at byte %zu",
+				i + 1);
 	if (size > 0 && (text[0] == ' ' || text[size - 1] == ' '))
 		return error_set(
 			error, -EINVAL,

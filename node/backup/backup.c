@@ -587,13 +587,13 @@ static bool may_read(struct backup_service *service, struct request *request, ui
 	if (own && service->reading != NULL) {
 		request_answer_retry(request, STATUS_OVERLOADED, "backup",
 				     "cannot read the backup: another request on this connection "
-				     "is already waiting for the next chunk");
+				     "is already waiting for the next piece");
 	} else if (own) {
 		uint64_t next = backup_pipe_offset(&service->pipe);
 
 		if (offset != next)
 			request_answer_invalid(request, "offset",
-					       "invalid offset: the next chunk of the backup "
+					       "invalid offset: the next piece of the backup "
 					       "begins at byte %" PRIu64,
 					       next);
 	} else if (offset > 0) {

@@ -98,8 +98,8 @@ static void compare_clocks(struct leader_contact *contact, const struct replica_
 		contact->next_clock_warning = contact->ticks + WARN_AGAIN;
 		log_warn("contact",
 			 "the clocks of two nodes differ; synchronize them, for example with NTP. "
-			 "Event timestamps come from the leader's clock, and events do not expire "
-			 "while that clock is a minute or more ahead",
+			 "Event timestamps come from the leader's clock, and age-based retention "
+			 "pauses while that clock is a minute or more ahead",
 			 "peer=%llu ahead_ms=%lld", (unsigned long long)id,
 			 (long long)(report->clock_offset_ns / 1000000));
 	}

@@ -66,8 +66,8 @@ bool group_read_positions(struct request *request, const char *argument, struct 
 	}
 	if (!valid) {
 		request_answer_invalid(request, argument,
-				       "%s must be an array of at most %u positions", argument,
-				       count_max);
+				       "parameter '%s' must be an array of at most %u positions",
+				       argument, count_max);
 		return false;
 	}
 	uint64_t *positions = positions_in(into);
@@ -89,7 +89,8 @@ static bool check_keys(struct request *request, const char *argument, struct spa
 	struct arguments map;
 
 	if (!arguments_index(&map, raw)) {
-		request_answer_invalid(request, argument, "%s: expected a map", argument);
+		request_answer_invalid(request, argument, "invalid parameter '%s': expected a map",
+				       argument);
 		return false;
 	}
 	map.strict = request->arguments.strict;
@@ -151,11 +152,11 @@ static bool check_order(struct request *request, struct group *group, const stru
 	const char *argument = problem == GROUP_ACK_OUT_OF_ORDER ? positions_argument : "failed";
 
 	if (problem != GROUP_ACK_VALID)
-		request_answer_invalid(
-			request, argument,
-			"%s: the event at position %" PRIu64
-			" follows an event of the same key that is not acknowledged yet",
-			argument, position);
+		request_answer_invalid(request, argument,
+				       "%s: cannot report the event at position %" PRIu64
+				       ", because an earlier event with the same key has not been "
+				       "acknowledged yet",
+				       argument, position);
 	return problem == GROUP_ACK_VALID;
 }
 
@@ -312,7 +313,8 @@ static bool find_holder(struct request *request, struct receipt *receipt)
 			group_load(group);
 		if (!request_answer_if_unsure(request))
 			request_answer_retry(request, STATUS_OVERLOADED, "loading",
-					     "the new leader is still loading the consumer group");
+					     "the new leader is still loading the consumer group; "
+					     "try again shortly");
 		return false;
 	}
 	if (group == NULL || group->table == NULL)

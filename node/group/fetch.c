@@ -274,10 +274,12 @@ static bool refuse_fetch(struct request *request, const struct group *group, str
 	if (find_fetch(group, lease_name) != NULL ||
 	    group_lease_find(group->table, lease_name) != NULL)
 		request_answer_invalid(request, "lease",
-				       "lease is already in use: choose a new name for each fetch");
+				       "the lease name is already in use; choose a new lease name "
+				       "for each fetch request");
 	else if (group->fetches.count + group->table->leases_by_name.count >= LIMIT_GROUP_LEASES)
 		request_answer_retry(request, STATUS_OVERLOADED, "leases",
-				     "the group has too many leases and waiting fetches");
+				     "the consumer group has reached its limit of active leases "
+				     "and waiting fetch requests; try again later");
 	else
 		return group_refuses_change(request, false);
 	return true;

@@ -80,7 +80,7 @@ static void answer_not_found(struct request *request, struct span name)
 {
 	struct buffer error = {0};
 
-	error_answer_absent(&error, "there is no such consumer group: create it with group_put",
+	error_answer_absent(&error, "the consumer group does not exist; create it with group_put",
 			    "group", "group", name);
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);

@@ -271,7 +271,7 @@ static bool replay_records(struct replay *replay, const struct group_journal_loa
 
 static int malformed(struct error *error)
 {
-	return error_set(error, -EBADMSG, "the consumer group's journal is malformed");
+	return error_set(error, -EBADMSG, "the stored state of the consumer group is corrupt");
 }
 
 static int compare_entries(const void *left, const void *right)

@@ -68,8 +68,9 @@ static int take_record(struct span *records, struct record *record,
 {
 	if (record_parse(*records, record) != 0 ||
 	    system_checkpoint_parse(record, checkpoint) != 0 || checkpoint->group.size == 0)
-		return error_set(error, -EBADMSG,
-				 "a record of the consumer group cannot be parsed");
+		return error_set(
+			error, -EBADMSG,
+			"a stored record of the consumer group is corrupt and cannot be parsed");
 	*records = span_of(records->data + record->bytes.size, records->size - record->bytes.size);
 	return 0;
 }
@@ -255,7 +256,7 @@ static int find_event(void *arg, uint64_t position, struct record *record, struc
 	int rc = store_read_kept(load->group->groups->node->store, &place, &load->event, error);
 
 	if (rc == 0 && record_parse(buffer_span(&load->event), record) != 0)
-		return error_set(error, -EBADMSG, "a stored event cannot be parsed");
+		return error_set(error, -EBADMSG, "a stored event is corrupt and cannot be parsed");
 	return rc == -EIDRM ? -ENOENT : rc;
 }
 

@@ -120,8 +120,9 @@ static bool get_after(struct request *request, uint64_t *after)
 		return request_arg_check(request, "after", "must be a position or \"end\"");
 	if (*after > head)
 		request_answer_invalid(request, "after",
-				       "after is %" PRIu64 ", but the log ends at position %" PRIu64
-				       ": was the store restored or recreated?",
+				       "the 'after' parameter is %" PRIu64
+				       ", but the log ends at position %" PRIu64
+				       "; the store may have been restored or recreated",
 				       *after, head);
 	return *after <= head;
 }
@@ -189,7 +190,8 @@ static bool apply_put(struct request *request, struct group *group, struct put *
 		return request_arg_check(
 			request,
 			span_equal(old->settings.query, put->settings.query) ? "key" : "query",
-			"differs from the group's: pass reset, which discards its progress");
+			"cannot be changed unless 'reset' is set, which discards the group's "
+			"progress");
 	if (group_refuses_change(request, false))
 		return false;
 	struct group_definition *definition = group_definition_new(&put->settings, revision + 1);
@@ -224,9 +226,9 @@ static void put_here(struct request *request)
 	struct group *group = groups_find(groups, name);
 
 	if (group == NULL && groups->by_name.count >= LIMIT_GROUPS) {
-		request_answer_retry(
-			request, STATUS_OVERLOADED, "groups",
-			"the cluster already has 1024 consumer groups: delete one first");
+		request_answer_retry(request, STATUS_OVERLOADED, "groups",
+				     "cannot create the consumer group: the cluster has reached "
+				     "the limit of 1024 groups; delete a group first");
 		request_release(request);
 	} else if (group == NULL || group->state != GROUP_LOADED) {
 		/* A new group continues the journal of a deleted one with the same name. */

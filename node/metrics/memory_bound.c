@@ -45,8 +45,8 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 	buffer_append_format(
 		into,
 		"## Memory\n\n"
-		"Under any load, a node's memory is bounded by the sum of these parts (metric "
-		"`memory_bound_bytes`):\n\n"
+		"Under any load, a node's memory use is bounded by the sum of the following parts. "
+		"The `memory_bound_bytes` metric\nreports this sum.\n\n"
 		"| Part | Formula | Default (MiB) |\n|---|---|--:|\n");
 #define X(bytes, formula, what)                                                                    \
 	buffer_append_format(into, "| %s | %s | %llu |\n", what, formula,                          \
@@ -62,8 +62,8 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 		      "- About 300 bytes, plus the stream name, per subscription.\n");
 	buffer_append_format(
 		into,
-		"- One bit per position in ranges that contain deleted events: at most 120 MiB "
-		"per billion.\n"
+		"- One bit per position in log ranges that contain deleted events, up to 120 MiB "
+		"per billion positions.\n"
 		"- Allocator fragmentation.\n"
 		"- Mapped database pages. They belong to the page cache, which the kernel "
 		"reclaims as needed.\n");

@@ -149,7 +149,8 @@ int roster_parse(const char *text, struct roster *roster, struct error *error)
 
 		if (size >= sizeof part)
 			return error_set(error, -EINVAL,
-					 "the member list entry '%.100s…' is too long", text);
+					 "invalid member list: the entry '%.100s…' is too long",
+					 text);
 		memcpy(part, text, size);
 		part[size] = '\0';
 		status = roster_member_parse(part, &member, error);

@@ -44,9 +44,9 @@ int manifest_decode(struct span bytes, struct manifest *manifest, struct error *
 	uint32_t level = (uint32_t)bytes.data[MAGIC_BYTES] - '0';
 
 	if (level < LEVEL_FIRST || level > LEVEL_HIGHEST)
-		return error_set(
-			error, -EBADMSG,
-			"the snapshot manifest has an unknown feature level; upgrade this node");
+		return error_set(error, -EBADMSG,
+				 "the snapshot requires a feature level that this version of "
+				 "annald does not support; upgrade this node");
 	manifest->level = level;
 	memcpy(manifest->cluster_id, bytes.data + 8, CLUSTER_ID_BYTES);
 	manifest->applied_index = bytes_le64(bytes.data + 24);

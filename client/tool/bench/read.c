@@ -313,7 +313,7 @@ static bool run_relay(struct relay *relay, struct bench_row *row, struct annal_c
 	atomic_store(&relay->over, true);
 	pthread_join(thread, NULL);
 	if (relay->failed)
-		tool_complain("bench: the subscription failed");
+		tool_complain("bench: cannot measure delivery latency: the subscription failed");
 	return !relay->failed;
 }
 
