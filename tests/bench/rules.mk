@@ -9,6 +9,8 @@
 #   make bench-calls     functions and files on the way of one append   CALLS="--files"
 #   make bench-peers     the same work on annal and on other stores, side by side: tests/bench/peers/README.md
 #                        PEERS="annal nats etcd"   ROWS="append-64 read-all"   SECONDS_PER_ROW=5
+#   make bench-groups    consumer groups beside JetStream and Kafka share groups: docs/reference/benchmarks.md
+#                        PEERS="annal nats"   ROWS="drain failover"   SIZE=0.1
 #   make bench-conditions   what encryption costs, and a Prometheus and ten open pages: in turns with and without   PAIRS=40
 #   make bench-removal   what appends lose while a retention removes as many events as they bring   PAIRS=120
 #   make bench-retention  whether the disk stays as full as it is while streams keep a number of events, or an age   SECONDS=3600
@@ -120,6 +122,21 @@ bench-peers: deps-build peer-stores
 	@ANNAL_BIN_DIR=$(abspath $(B)) PEERS="$(PEERS)" ROWS="$(ROWS)" \
 	    SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FAILOVERS="$(FAILOVERS)" FILL_STREAMS="$(FILL_STREAMS)" \
 	    MINUTES="$(MINUTES)" $(PYTHON) tests/bench/peers/run.py --json $(PEER_RESULTS)
+
+# ---- consumer groups, with the peers driven through their official clients ----
+GROUP_PEERS := $(filter $(if $(PEERS),$(PEERS:%-sync=%),%),nats kafka)
+
+$(B)/bench/groups-annal: $(B)/tests/bench/groups/driver_annal.o $(B)/tests/bench/peers/payload.o $(WITH_client)
+	@mkdir -p $(@D)
+	@echo "  LINK  $@"
+	@$(LINK) -o $@ $^ $(LIBS_client)
+
+bench-groups: deps-build
+	@$(if $(GROUP_PEERS),tests/bench/peers/fetch.sh $(PEER_FOLDER) $(GROUP_PEERS) $(GROUP_PEERS:%=%_driver))
+	@$(MAKE) --no-print-directory -j2 all $(B)/bench/groups-annal
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/groups/main.py --json $(B)/bench-groups.json \
+	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROWS),--rows $(ROWS)) $(SIZE:%=--size %)
+.PHONY: bench-groups
 
 # What README.md and docs/reference/benchmarks.md quote, in at most 13 minutes on a machine that does nothing else.
 bench-figures: deps-build peer-stores build/frameworks/.complete

@@ -2,7 +2,8 @@
 # Fetch and build the stores that are measured, in the versions of versions.sh, each by its language's own
 # means. Nothing of it runs yet.
 #
-# Usage: tests/bench/peers/fetch.sh FOLDER [STORE...]     stores: nats etcd kafka umadb (default: all)
+# Usage: tests/bench/peers/fetch.sh FOLDER [STORE...]     stores: nats etcd kafka umadb (default: these four)
+#                                                         drivers for tests/bench/groups: nats_driver kafka_driver
 #
 # Below the folder: STORE/ with its programs, STORE/version when it is complete, STORE/problem with the
 # reason when it is not; such a store is left out of the run, and tried again the next time.
@@ -11,6 +12,14 @@ set -u -o pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/bench/peers/versions.sh
 . "$here/versions.sh"
+
+# A driver is built again when its source or its client library changes.
+drivers=$here/../groups
+# shellcheck disable=SC2034 # provide() reads these by name
+{
+	nats_driver="$nats_client $(cksum <"$drivers/driver_nats.go")"
+	kafka_driver="$kafka $(cksum <"$drivers/KafkaDriver.java")"
+}
 
 need() { # PROGRAM PACKAGE...
 	command -v "$1" >/dev/null || "$here/../../../cluster/install-packages.sh" "${@:2}"
@@ -60,6 +69,17 @@ build_kafka() {
 		</project>
 	END
 	mvn --batch-mode --quiet dependency:copy-dependencies -DoutputDirectory=jars
+}
+
+build_nats_driver() {
+	use_go && cp "$drivers/driver_nats.go" . && go mod init driver &&
+		go get "github.com/nats-io/nats.go@$nats_client" && go build -trimpath -o driver
+}
+
+# The server's libraries include the Java client.
+build_kafka_driver() {
+	need javac default-jdk-headless &&
+		javac -cp "$folder/kafka/jars/*" -proc:none -d classes "$drivers/KafkaDriver.java"
 }
 
 # The package for Python has the server in it.
