@@ -15,6 +15,7 @@ import {
   readCheckpoint,
   type TypeOf,
 } from "./events.js";
+import { type Ack, ackToWire } from "./groups.js";
 import { idToBytes, newId } from "./ids.js";
 import { entriesOf, isRecord, refuseUnknown, wholeNumber } from "./options.js";
 import { isBytes, serializable, toBytes } from "./payload.js";
@@ -36,6 +37,8 @@ export interface AppendOptions<Events = AnyEvents> extends Options {
   condition?: Condition<TypeOf<Events>> | readonly Condition<TypeOf<Events>>[] | undefined;
   /** A checkpoint to store atomically with the events. */
   checkpoint?: NewCheckpoint | undefined;
+  /** Events of a consumer group to acknowledge atomically. Throws LeaseLost unless the lease holds all of them. */
+  ack?: Ack | undefined;
 }
 
 /** Returns metadata to add to the events of an append, or nothing. */
@@ -145,7 +148,7 @@ function conditionToWire(condition: Condition): Params {
   return { fail_if: queryToWire(condition.failIf), after: wholeNumber(condition.after ?? 0, "after") };
 }
 
-function requestOf(ready: readonly ReadyEvent[], { expect, condition = [], checkpoint }: AppendOptions): Params {
+function requestOf(ready: readonly ReadyEvent[], { expect, condition = [], checkpoint, ack }: AppendOptions): Params {
   const writes = writesOf(ready);
   const checks = expect === undefined ? [] : expectOf(writes, expect);
   const conditions = (Array.isArray(condition) ? condition : [condition]).map(conditionToWire);
@@ -157,6 +160,7 @@ function requestOf(ready: readonly ReadyEvent[], { expect, condition = [], check
     checks: checks.length > 0 ? checks : undefined,
     condition: conditions.length > 0 ? conditions : undefined,
     checkpoint: checkpoint && checkpointToWire(checkpoint),
+    ack: ack === undefined ? undefined : ackToWire(ack),
     on_conflict: "events",
   };
 }
@@ -227,6 +231,7 @@ export class Appender {
       answer = await this.requests.send("append", request, options, {
         toLeader: true,
         hasIds: ready.length > 0,
+        needs: request.ack ? "groups" : undefined, // an older node would store the events without the check
         store,
       });
       forgetIds(events, ready);

@@ -3,7 +3,7 @@
 import { parseAddress, urlOfEnvironment } from "./address.js";
 import { Appender, type AppendOptions, eventList, type MetadataHook } from "./append.js";
 import type { Codec, EventsOf } from "./codecs.js";
-import { type ConsumerOptions, Consumers } from "./consumer.js";
+import type { ConsumerOptions } from "./consumer.js";
 import { decide, type Fold, update } from "./decisions.js";
 import {
   type Erasure,
@@ -35,6 +35,24 @@ import {
   type TypeOf,
   type Upcasters,
 } from "./events.js";
+import { type GroupOptions, GroupWorker, type Handled } from "./group-worker.js";
+import {
+  type Acked,
+  ackEvents,
+  type Delivered,
+  type FetchOptions,
+  fetchEvents,
+  type GroupAckOptions,
+  type GroupInfo,
+  type GroupPutOptions,
+  type GroupStatus,
+  getGroup,
+  type Lease,
+  listGroups,
+  putGroup,
+  type UnparkOptions,
+  unparkEvents,
+} from "./groups.js";
 import { idToBytes, newId } from "./ids.js";
 import { Machine } from "./machine.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
@@ -44,7 +62,9 @@ import { type Names, nameList, type Query, queryParam } from "./query.js";
 import { type ReadModel, ReadModelConsumer } from "./read-model.js";
 import { EventReader } from "./reader.js";
 import { type FollowOptions, follow, type ReadOptions, read, readOne } from "./reads.js";
+import { RenewalThread } from "./renewal-thread.js";
 import { type Answer, type Consistency, EACH, type Options, type Params, Requests, unlessMissing } from "./requests.js";
+import { Consumers } from "./runner.js";
 import { warn } from "./warnings.js";
 
 const URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
@@ -66,6 +86,7 @@ export class Client<Events = AnyEvents> {
   readonly appender: Appender;
   private readonly requests: Requests;
   private readonly consumers = new Consumers();
+  private renewals: RenewalThread | undefined;
 
   /** @internal */
   constructor(url: string, { upcast, types, metadata }: ConnectOptions) {
@@ -118,7 +139,7 @@ export class Client<Events = AnyEvents> {
   /** Append the events atomically. */
   async append(events: NewEvents<Events>, options: AppendOptions<Events> = {}): Promise<Appended> {
     const listed = eventList(events);
-    refuseUnknown(options, [...EACH, "expect", "condition", "checkpoint"], "append()");
+    refuseUnknown(options, [...EACH, "expect", "condition", "checkpoint", "ack"], "append()");
     return this.appender.append(listed, options as AppendOptions);
   }
 
@@ -389,6 +410,28 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
+   * Register a handler for the consumer group `name`. run() creates the group or updates its settings, and then shares
+   * the matching events with all other running instances. The events of one key, by default a stream, stay in order.
+   *
+   * Returning acknowledges the event. Returned events are appended atomically with the acknowledgment, so they are
+   * stored exactly once, with IDs and metadata derived as in process(). If the handler throws, the event is retried
+   * and eventually parked, and only its own key waits. External side effects can happen twice.
+   */
+  group<const Asking extends Query<TypeOf<Events>>>(
+    name: string,
+    query: Asking,
+    handler: (
+      event: Delivered<StoredEvent<Events, Asked<Events, Asking>>>,
+    ) => Handled<Events> | Promise<Handled<Events>>,
+    options: GroupOptions = {},
+  ): void {
+    this.renewals ??= new RenewalThread(this.requests.machine);
+    const worker = new GroupWorker(this as never, name, query, handler as never, options, this.renewals);
+    this.consumers.add(worker);
+    if (options.start === "end") this.appender.preparations.push((ms) => worker.createBeforeAppend(ms));
+  }
+
+  /**
    * Register a read model that run() keeps up to date in your own database.
    *
    * Each event takes effect exactly once, because the position is stored in the same transaction. One instance works
@@ -411,12 +454,12 @@ export class Client<Events = AnyEvents> {
    */
   async rebuild(name: string): Promise<void> {
     const consumer = this.consumers.get(name);
-    if (!(consumer instanceof ReadModelConsumer)) throw new TypeError(`'${name}' is a process, not a read model`);
+    if (!(consumer instanceof ReadModelConsumer)) throw new TypeError(`'${name}' is not a read model`);
     await consumer.rebuild();
   }
 
   /**
-   * Run the named processes and read models, or all of them, until stop() is called or the signal aborts. The current
+   * Run the named consumers, or all of them, until stop() is called or the signal aborts. The current
    * events are finished first. A consumer that fails does not stop the others; once all have ended, the first error is
    * thrown. Ctrl-C or SIGTERM ends the program after the current events; a second signal ends it immediately.
    */
@@ -428,6 +471,46 @@ export class Client<Events = AnyEvents> {
   /** Make run() return after the current events, with the consumers' progress stored. */
   stop(): void {
     this.consumers.stop();
+  }
+
+  // ---- consumer groups ----
+
+  /** Create a consumer group, or change its settings. Omitted settings keep their values. Returns its revision. */
+  groupPut(group: string, options: GroupPutOptions<TypeOf<Events>>): Promise<number> {
+    return putGroup(this.requests, group, options);
+  }
+
+  /** Return a group's status, with up to `limit` parked events after `after`. Throws NotFound if it does not exist. */
+  groupGet(group: string, options: Options & { after?: number; limit?: number } = {}): Promise<GroupInfo> {
+    return getGroup(this.requests, group, options);
+  }
+
+  /** Iterate over the consumer groups, by name. */
+  groups(which: { prefix?: string } & Options = {}): AsyncGenerator<GroupStatus, void, undefined> {
+    return listGroups(this.requests, which);
+  }
+
+  /** Delete a group and its progress. Its workers stop with NotFound. Throws NotFound if it does not exist. */
+  async groupDelete(group: string, options: Options = {}): Promise<void> {
+    await this.delete("group_delete", { group }, options, "groups");
+  }
+
+  /**
+   * Lease the next events of a group. Acknowledge them with groupAck(), or with the `ack` option of append(), before
+   * the lease expires. Most programs use group() instead, which also renews the lease.
+   */
+  groupFetch(group: string, options: FetchOptions = {}): Promise<Lease<StoredEvent<Events>>> {
+    return fetchEvents(this.requests, group, options) as never;
+  }
+
+  /** Acknowledge leased events or report their failure, in the order of each key. Then renew or release the lease. */
+  groupAck(lease: Pick<Lease, "group" | "name">, options: GroupAckOptions): Promise<Acked> {
+    return ackEvents(this.requests, lease, options);
+  }
+
+  /** Retry the parked events at `positions`, or all of them. With `skip`, mark them as done. Returns their number. */
+  groupUnpark(group: string, options: UnparkOptions = {}): Promise<number> {
+    return unparkEvents(this.requests, group, options);
   }
 
   // ---- checkpoints ----
@@ -550,10 +633,10 @@ export class Client<Events = AnyEvents> {
     await this.delete("snapshot_delete", { stream }, options);
   }
 
-  private async delete(method: string, params: Params, options: Options): Promise<void> {
+  private async delete(method: string, params: Params, options: Options, needs?: string): Promise<void> {
     refuseUnknown(options, EACH, "a delete operation");
     try {
-      await this.requests.send(method, params, options, { toLeader: true });
+      await this.requests.send(method, params, options, { toLeader: true, needs });
     } catch (error) {
       if (!(error instanceof NotFound && error.outcomeUnknown)) throw error; // else an earlier attempt has done it
     }

@@ -16,14 +16,11 @@ import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js
 import { type Batch, checkpointToWire, type NewCheckpoint, type StoredEvent } from "./events.js";
 import { checkEncodable } from "./options.js";
 import { type Query, queryToWire } from "./query.js";
-import type { Requests } from "./requests.js";
-import { endBySignal } from "./signals.js";
+import { describeEvent, FINISH_MS, Interrupted, Runner, UNAVAILABLE_MS } from "./runner.js";
 import type { Subscription } from "./subscription.js";
-import { REPEAT_MS, reasonOf, warn } from "./warnings.js";
+import { reasonOf } from "./warnings.js";
 
 const STORE_MS = 1000; // the interval between checkpoints while the consumer is catching up
-const FINISH_MS = 1000; // the timeout of the last checkpoint, and how long close() waits for a handler
-const UNAVAILABLE_MS = 200; // the pause after a call that no node answered
 const BACKOFF_MS = [100, 30_000] as const; // the first and the longest pause before a retry
 const LOST = "lost its claim, and waits to acquire it again";
 const ACTIONS: readonly unknown[] = ["stop", "retry", "skip"];
@@ -40,48 +37,32 @@ export interface ConsumerOptions<Event = StoredEvent> {
   onError?: FailurePolicy<Event> | undefined;
 }
 
-/** Abandons the current work. The consumer then stops if it was asked to, and otherwise acquires its claim again. */
-export class Interrupted extends Error {}
-
 /** Carries the error that ends a consumer, so that it is not mistaken for one from the consumer's own calls. */
 export class Fatal extends Error {}
 
-export abstract class Consumer {
-  /** The promise of run(), until the consumer has ended. */
-  running: Promise<void> | undefined;
-  /** Called after a rebuild, so that an active run() can restart this consumer if it has failed. */
-  onRebuilt: (() => void) | undefined;
-  /** Whether there was a rebuild since this instance last loaded its bookmark. */
-  protected rebuilt = false;
-  protected readonly requests: Requests;
+export abstract class Consumer extends Runner {
   protected readonly claim: Claim;
-  protected stopping = false;
   protected done = 0;
   protected stored = 0;
   protected epoch = 0;
   /** The cluster ID that the positions belong to. */
   protected store = "";
   private storeAt = 0;
-  private warnAt = 0;
   private readonly onError: FailurePolicy<never>;
   private subscription: Subscription | undefined;
-  private endPause: (() => void) | undefined;
 
   constructor(
-    protected readonly client: Client,
-    readonly name: string,
+    client: Client,
+    name: string,
     protected readonly query: Query,
     { onError = "stop" }: ConsumerOptions<never>,
   ) {
-    if (typeof name !== "string" || !name) {
-      throw new TypeError(`invalid consumer name ${inspect(name)}: expected a non-empty string`);
-    }
+    super(client, "consumer", name);
     checkEncodable({ consumer: name, query: queryToWire(query) }, "subscribe");
     if (typeof onError !== "function" && !ACTIONS.includes(onError)) {
       throw new TypeError(`invalid onError ${inspect(onError)}: expected ${ACTIONS.join(", ")} or a function`);
     }
     this.onError = onError;
-    this.requests = client.appender.requests;
     this.claim = new Claim(this.requests, name, () => this.wake());
   }
 
@@ -102,36 +83,7 @@ export abstract class Consumer {
 
   // ---- running ----
 
-  run(): Promise<void> {
-    this.stopping = this.rebuilt = false;
-    this.running ??= this.runUntilStopped();
-    return this.running;
-  }
-
-  stop(): void {
-    this.stopping = true;
-    this.wake();
-  }
-
-  get needsRestart(): boolean {
-    return this.rebuilt && !this.stopping && !this.running;
-  }
-
-  private async runUntilStopped(): Promise<void> {
-    try {
-      do {
-        try {
-          while (!this.stopping) await this.runUntilInterrupted();
-        } finally {
-          await this.finish();
-        }
-      } while (!this.stopping); // run() was called again meanwhile
-    } finally {
-      this.running = undefined;
-    }
-  }
-
-  private async runUntilInterrupted(): Promise<void> {
+  protected async runUntilInterrupted(): Promise<void> {
     try {
       await this.persist(() => this.prepare());
       while (!(await this.persist(() => this.claim.acquire()))) await this.pause(Claim.ttlMs / 10);
@@ -207,46 +159,10 @@ export abstract class Consumer {
 
   // ---- waiting ----
 
-  protected warn(what: string, detail?: string): void {
-    warn(`consumer '${this.name}' ${what}`, detail);
-  }
-
   /** Ends a pause or a wait for events, so that the consumer notices a stop or a renewal. */
-  protected wake(): void {
-    this.endPause?.();
+  protected override wake(): void {
+    super.wake();
     if (this.subscription) this.requests.io.cancel(this.subscription);
-  }
-
-  /** Waits for at most `ms`. Throws Interrupted if the consumer is stopping. */
-  private async pause(ms: number): Promise<void> {
-    if (!this.stopping) {
-      await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, ms);
-        this.endPause = () => {
-          clearTimeout(timer);
-          resolve();
-        };
-      });
-    }
-    if (this.stopping) throw new Interrupted();
-  }
-
-  /** Repeats a call for as long as the cluster is unavailable. */
-  protected async persist<Result>(call: () => Promise<Result>): Promise<Result> {
-    for (;;) {
-      try {
-        const result = await call();
-        this.warnAt = 0;
-        return result;
-      } catch (error) {
-        if (!(error instanceof Unavailable)) throw error;
-        if (this.requests.io.now() >= this.warnAt) {
-          this.warnAt = this.requests.io.now() + REPEAT_MS;
-          this.warn(`is waiting for the cluster: ${error.message}`);
-        }
-        await this.pause(UNAVAILABLE_MS);
-      }
-    }
   }
 
   /** Runs between events. Throws Interrupted if the consumer must stop or start over. */
@@ -350,9 +266,7 @@ export abstract class Consumer {
   protected async failed(error: unknown, event: StoredEvent | undefined, attempt: number): Promise<FailureAction> {
     if (error instanceof Interrupted || error instanceof Fatal) throw error;
     if (error instanceof Closed && this.stopping) throw new Interrupted();
-    const where = event
-      ? ` on ${event.type} at position ${event.position} (stream ${event.stream}, version ${event.version})`
-      : ` after position ${this.done}`;
+    const where = event ? ` on ${describeEvent(event)}` : ` after position ${this.done}`;
     const report = (outcome: string) => {
       const stack = attempt === 1 && error instanceof Error ? error.stack : undefined;
       this.warn(`failed${where}, attempt ${attempt}: ${reasonOf(error)}; ${outcome}`, stack);
@@ -372,74 +286,5 @@ export abstract class Consumer {
       await this.checkIn();
     }
     return action;
-  }
-}
-
-/** The consumers that are registered with one client. */
-export class Consumers {
-  private readonly byName = new Map<string, Consumer>();
-
-  get running(): boolean {
-    return [...this.byName.values()].some((consumer) => consumer.running);
-  }
-
-  add(consumer: Consumer): void {
-    if (this.byName.has(consumer.name)) throw new TypeError(`consumer '${consumer.name}' is already registered`);
-    this.byName.set(consumer.name, consumer);
-  }
-
-  get(name: string): Consumer {
-    const consumer = this.byName.get(name);
-    if (!consumer) throw new TypeError(`process or read model '${name}' not found`);
-    return consumer;
-  }
-
-  async run(names: readonly string[] = [...this.byName.keys()], signal?: AbortSignal): Promise<void> {
-    const chosen = names.map((name) => this.get(name));
-    if (chosen.length === 0)
-      throw new TypeError("no process or read model is registered; call process() or readModel() first");
-    if (signal?.aborted) return;
-    const stop = () => {
-      for (const consumer of chosen) consumer.stop();
-    };
-    signal?.addEventListener("abort", stop, { once: true });
-    const ended = endBySignal(stop);
-    const errors = new Map<Consumer, unknown>();
-    const runs: Promise<void>[] = [];
-    const start = (consumer: Consumer) => {
-      const restart = () => {
-        if (consumer.needsRestart && errors.delete(consumer)) start(consumer);
-      };
-      const fail = (error: unknown) => {
-        errors.set(consumer, error);
-        restart(); // the rebuild may have happened while the consumer was ending
-      };
-      consumer.onRebuilt = restart;
-      runs.push(consumer.run().catch(fail));
-    };
-    for (const consumer of chosen) start(consumer);
-    while (runs.length > 0) await runs.shift();
-    const failures = [...errors.values()];
-    errors.clear(); // nothing is restarted from now on
-    signal?.removeEventListener("abort", stop);
-    ended();
-    if (failures.length > 0) throw failures[0];
-  }
-
-  stop(): void {
-    for (const consumer of this.byName.values()) consumer.stop();
-  }
-
-  /** Stops all consumers and stores their progress. It cannot wait for a handler indefinitely, which may be its caller. */
-  async close(): Promise<void> {
-    this.stop();
-    const consumers = [...this.byName.values()];
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise((resolve) => {
-      timer = setTimeout(resolve, FINISH_MS);
-    });
-    await Promise.race([Promise.allSettled(consumers.map((consumer) => consumer.running)), late]);
-    clearTimeout(timer);
-    await Promise.all(consumers.map((consumer) => consumer.running && consumer.finish()));
   }
 }

@@ -18,7 +18,6 @@ import type {
   ReadEventMetadataWithGlobalPosition,
 } from "@event-driven-io/emmett";
 import type { Client } from "./client.js";
-import { Interrupted } from "./consumer.js";
 import { AccessDenied, CheckpointConflict } from "./errors.js";
 import type { StoredEvent } from "./events.js";
 import { newId } from "./ids.js";
@@ -26,6 +25,7 @@ import { refuseUnknown } from "./options.js";
 import { Process } from "./process.js";
 import type { Query, QueryItem } from "./query.js";
 import { follow } from "./reads.js";
+import { Interrupted } from "./runner.js";
 import { endBySignal } from "./signals.js";
 import { reasonOf, warn } from "./warnings.js";
 

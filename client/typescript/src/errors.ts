@@ -123,6 +123,18 @@ export class ClaimHeld extends Refused {
   static override readonly code: string = "CLAIM_HELD";
 }
 
+/** The lease no longer holds all events that the append acknowledges, or its group was reset or deleted. */
+export class LeaseLost extends Refused {
+  /** @internal */
+  static override readonly code: string = "LEASE_LOST";
+  get group(): string {
+    return this.text("group");
+  }
+  get lease(): string {
+    return this.text("lease");
+  }
+}
+
 /** The URL has no credentials, or they are no longer valid. */
 export class Unauthenticated extends AnnalError {
   /** @internal */
@@ -144,7 +156,7 @@ export class AccessDenied extends AnnalError {
   }
 }
 
-/** The event, checkpoint, snapshot, stream or node does not exist. */
+/** The event, checkpoint, snapshot, stream, consumer group or node does not exist. */
 export class NotFound extends AnnalError {
   /** @internal */
   static override readonly code: string = "NOT_FOUND";
@@ -218,6 +230,7 @@ const CLASSES = {
   EventIdConflict,
   CheckpointConflict,
   ClaimHeld,
+  LeaseLost,
   Unauthenticated,
   AccessDenied,
   NotFound,

@@ -22,6 +22,7 @@ export {
   ConditionFailed,
   EventIdConflict,
   InvalidArgument,
+  LeaseLost,
   NoLeader,
   NotFound,
   NotReady,
@@ -63,6 +64,22 @@ export type {
   TypeOf,
   Upcasters,
 } from "./events.js";
+export { type GroupOptions, type Handled, type Output, Park } from "./group-worker.js";
+export type {
+  Ack,
+  Acked,
+  Delivered,
+  Failure,
+  FetchOptions,
+  GroupAckOptions,
+  GroupInfo,
+  GroupKey,
+  GroupPutOptions,
+  GroupSettings,
+  GroupStatus,
+  Lease,
+  UnparkOptions,
+} from "./groups.js";
 export { idFromName, newId } from "./ids.js";
 export type { ProcessOptions } from "./process.js";
 export type { Names, Query, QueryItem } from "./query.js";

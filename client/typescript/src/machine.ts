@@ -42,10 +42,17 @@ const NODES_MAX = 32;
 const WRITES = [
   ...["append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"],
   ...["stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"],
+  ...["group_put", "group_delete", "group_fetch", "group_ack", "group_unpark"],
 ];
 const REFUSED_EVERYWHERE = ["UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT"];
 // A node looks for an append's IDs before these checks, so they prove that no earlier attempt was stored.
-const CHECKED_AFTER_IDS = ["EVENT_ID_CONFLICT", "WRONG_EXPECTED_VERSION", "CONDITION_FAILED", "CHECKPOINT_CONFLICT"];
+const CHECKED_AFTER_IDS = [
+  "EVENT_ID_CONFLICT",
+  "WRONG_EXPECTED_VERSION",
+  "CONDITION_FAILED",
+  "CHECKPOINT_CONFLICT",
+  "LEASE_LOST",
+];
 const RETRIED = ["NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED"];
 const LEADER_IN_DOUBT = ["NO_LEADER", "NOT_LEADER", "TIMEOUT", "SHUTTING_DOWN", "NOT_READY"];
 

@@ -42,19 +42,33 @@ interface AdapterOptions extends ProcessOptions {
   begin?: (stored: number) => Promise<number>;
 }
 
+/** Returns whether the `start` option is "end". Throws a TypeError if it is invalid. */
+export function startsAtEnd(start: ProcessOptions["start"]): boolean {
+  if (![undefined, "beginning", "end"].includes(start)) {
+    throw new TypeError(`invalid start ${inspect(start)}: expected 'beginning' or 'end'`);
+  }
+  return start === "end";
+}
+
 /** Returns copies of the events, with IDs and metadata derived from their cause. */
-function derive(events: readonly NewEvent[], cause: StoredEvent, process: string): NewEvent[] {
+export function derive(events: readonly NewEvent[], cause: StoredEvent, consumer: string): NewEvent[] {
   const known = parseJson(cause.metadataBytes);
   const origin = { correlation_id: (isRecord(known) && known.correlation_id) || cause.id, causation_id: cause.id };
   return events.map((event, index) => ({
     ...event,
-    id: event.id ?? idFromName(cause.id, `${process}/${index}`),
+    id: event.id ?? idFromName(cause.id, `${consumer}/${index}`),
     metadata: withDefaults(event.metadata, origin),
   }));
 }
 
+/** Returns true if an append failed because its event was handled before, when the handler returned other events. */
+export function wasHandledBefore(error: unknown, made: readonly NewEvent[]): boolean {
+  return error instanceof EventIdConflict && made.every((event) => event.id === undefined);
+}
+
 export class Process extends Consumer {
   protected readonly life = false;
+  private readonly startsAtEnd: boolean;
   private isPlaced = false;
 
   constructor(
@@ -66,15 +80,13 @@ export class Process extends Consumer {
   ) {
     super(client, name, query, options);
     if (typeof handler !== "function") throw new TypeError(`process '${name}' has no handler function`);
-    if (![undefined, "beginning", "end"].includes(options.start)) {
-      throw new TypeError(`invalid start ${inspect(options.start)}: expected 'beginning' or 'end'`);
-    }
+    this.startsAtEnd = startsAtEnd(options.start);
   }
 
   /** Acquiring a claim creates a checkpoint, so the starting position must be stored before. */
   protected override async prepare(): Promise<void> {
     await this.options.prepare?.();
-    if (this.options.start === "end") await this.place();
+    if (this.startsAtEnd) await this.place();
   }
 
   private async place(timeoutMs?: number): Promise<void> {
@@ -148,8 +160,7 @@ export class Process extends Consumer {
         return stored < this.stored ? this.moved(stored) : stored;
       });
     } catch (error) {
-      // A conflict of derived IDs means that the event was handled before, when the handler returned other events.
-      if (!(error instanceof EventIdConflict && made.every((event) => event.id === undefined))) throw error;
+      if (!wasHandledBefore(error, made)) throw error;
     }
   }
 

@@ -59,6 +59,12 @@ export function queryToWire(query: Query): "all" | Record<string, unknown>[] {
   return items.some((item) => Object.keys(item).length === 0) ? "all" : items;
 }
 
+/** @internal */
+export function queryFromWire(wire: "all" | (QueryItem & { stream_prefix?: string })[]): QueryItem[] {
+  if (wire === "all") return [{}];
+  return wire.map(({ stream_prefix: streamPrefix, ...item }) => (streamPrefix ? { ...item, streamPrefix } : item));
+}
+
 /**
  * Throws if a part is present but undefined. A read ignores such a part, but it would widen an erasure.
  * @internal
@@ -84,12 +90,23 @@ export function targetToWire(what: string | Query | undefined): { stream: string
   return typeof what === "string" ? { stream: what } : queryParam(what);
 }
 
+function allows(names: Names | undefined, name: string): boolean {
+  return names === undefined || nameList(names, "").includes(name);
+}
+
+/** @internal */
+export function matches(query: Query, event: { type: string; stream: string; tags: readonly string[] }): boolean {
+  return withinStream(query, event.stream).some(
+    ({ types, tags }) =>
+      allows(types, event.type) && (!tags || nameList(tags, "").every((tag) => event.tags.includes(tag))),
+  );
+}
+
 /**
  * Returns the items of a query, restricted to one stream. The result is empty if the query cannot match that stream.
  * @internal
  */
 export function withinStream(query: Query, stream: string): QueryItem[] {
-  const allows = (names: Names | undefined, name: string) => names === undefined || nameList(names, "").includes(name);
   const category = stream.split("-", 1)[0] as string;
   return [query]
     .flat()

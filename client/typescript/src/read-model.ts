@@ -8,10 +8,11 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Client } from "./client.js";
-import { Consumer, type ConsumerOptions, Fatal, Interrupted } from "./consumer.js";
+import { Consumer, type ConsumerOptions, Fatal } from "./consumer.js";
 import { CheckpointConflict, OtherStore } from "./errors.js";
 import type { Batch, Life, StoredEvent } from "./events.js";
 import { type Query, withinStream } from "./query.js";
+import { Interrupted } from "./runner.js";
 import { reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress

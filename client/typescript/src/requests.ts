@@ -8,7 +8,7 @@ import { Call, type CallOptions } from "./node.js";
 import { checkEncodable, wholeNumber } from "./options.js";
 import { Sockets } from "./sockets.js";
 
-const TIMEOUT_MS_MAX = 3_600_000; // the nodes' limit
+export const TIMEOUT_MS_MAX = 3_600_000; // the nodes' limit
 const FLAGGING = ["read_stream", "read_all", "load"]; // the methods that can flag erased events
 
 /** The names of the options that every call accepts. */

@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { delimiter, join } from "node:path";
-import tls, { type ConnectionOptions, type SecureContext, type TLSSocket } from "node:tls";
+import tls, { type ConnectionOptions, type SecureContext, type SecureContextOptions, type TLSSocket } from "node:tls";
 
 const FINGERPRINT = "sha256:";
 const CLUSTER = "annal.cluster"; // the name in the certificate of each cluster
@@ -111,6 +111,12 @@ export function whyNot(error: NodeJS.ErrnoException): string {
   }
 }
 
+interface TrustRules {
+  /** The SHA-256 fingerprints of which the node's certificate must have one, unless the list is empty. */
+  pins: readonly string[];
+  options: ConnectionOptions;
+}
+
 /**
  * `ca` is sha256:HEX[,sha256:HEX], the certificates of a cluster; or a file of certificates (PEM): the cluster's, or of who
  * signs those of its nodes, in which the name of the host must be then. Without it: who this machine trusts.
@@ -133,21 +139,26 @@ export class Trust {
     this.signers = certificates;
   }
 
+  /** Returns the rules for a connection to `host`, as plain data that another thread can apply. */
+  rulesFor(host: string): TrustRules {
+    const { known: pins } = this;
+    // A pinned certificate is compared after the handshake instead.
+    if (pins.length > 0) return { pins, options: { servername: CLUSTER, rejectUnauthorized: false } };
+    return { pins, options: isIP(host) ? {} : { servername: host } };
+  }
+
+  contextOptions(): SecureContextOptions {
+    return { minVersion: "TLSv1.3", ca: this.known.length > 0 ? [] : (this.signers ?? machineCertificates()) };
+  }
+
   /** Calls known() once the node is verified; nothing may be sent before. Otherwise the socket ends with an error. */
   connect(to: ConnectionOptions & { host: string }, known: () => void): TLSSocket {
-    const pinned = this.known.length > 0;
-    this.context ??= tls.createSecureContext({
-      minVersion: "TLSv1.3",
-      ca: pinned ? [] : (this.signers ?? machineCertificates()),
-    });
-    const options: ConnectionOptions = { ...to, secureContext: this.context };
-    // A pinned certificate is compared below instead.
-    if (pinned) Object.assign(options, { servername: CLUSTER, rejectUnauthorized: false });
-    else if (!isIP(to.host)) options.servername = to.host;
-    const socket = tls.connect(options, () => {
+    const { pins, options } = this.rulesFor(to.host);
+    this.context ??= tls.createSecureContext(this.contextOptions());
+    const socket = tls.connect({ ...to, ...options, secureContext: this.context }, () => {
       const certificate = socket.getPeerX509Certificate();
       const shown = certificate ? hashOf(certificate) : "none";
-      if (!pinned || this.known.includes(shown)) {
+      if (pins.length === 0 || pins.includes(shown)) {
         known();
         return;
       }

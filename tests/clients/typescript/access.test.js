@@ -2,12 +2,15 @@
 
 const assert = require("node:assert/strict");
 const { execFileSync } = require("node:child_process");
-const { mkdtempSync, rmSync } = require("node:fs");
+const { once } = require("node:events");
+const { mkdtempSync, readFileSync, rmSync } = require("node:fs");
 const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 const { after, before, describe, it } = require("node:test");
+const tls = require("node:tls");
 const annal = require("@annal/client");
 const { startNode } = require("@annal/client/testing");
+const { block, until } = require("./fixture.js");
 
 const folder = mkdtempSync(join(tmpdir(), "annal-test-"));
 let node;
@@ -86,5 +89,52 @@ describe("access", () => {
         annal.Unauthenticated,
       );
     }
+  });
+});
+
+describe("a group's worker", () => {
+  /** Returns an administrator, and a worker with its own token. The group's query matches one event. */
+  async function prepare(context, name, moreNodes = "") {
+    const admin = annal.connect(`${node.url}&timeout_ms=30000`);
+    const grants = [`writer:${name}-*`, `checkpoint:${name}`];
+    const { token } = await admin.call("token_make", { token: name, grants });
+    const worker = annal.connect(
+      `${node.url.replace(/\/\/[^@]*@([^?]*)/, `//$1${moreNodes}`)}&timeout_ms=30000&token=${token}`,
+    );
+    context.after(() => Promise.all([worker.close(), admin.close()]));
+    await admin.append({ stream: `${name}-1`, type: "In" });
+    return { admin, worker, query: { categories: name, types: "In" } };
+  }
+
+  it("that blocks the event loop renews its lease over TLS, and sends nothing to another cluster", async (context) => {
+    execFileSync(join(process.env.ANNAL_BIN_DIR, "annald"), ["--make-cluster-key", join(folder, "other")]);
+    const pem = readFileSync(join(folder, "other"));
+    const received = [];
+    const other = tls.createServer({ key: pem, cert: pem }, (socket) => {
+      socket.on("data", (data) => received.push(data)).on("error", () => {});
+    });
+    const closed = new Promise((resolve) => other.on("connection", (socket) => socket.on("close", resolve)));
+    await once(other.listen(0, "127.0.0.1"), "listening");
+    context.after(() => other.close());
+    const { admin, worker, query } = await prepare(context, "Blocked", `,127.0.0.1:${other.address().port}`);
+    const handler = () => block(1000) ?? { stream: "Blocked-2", type: "Out" };
+    worker.group("Blocked", query, handler, { leaseMs: 600, maxAttempts: 0, retryMs: 0 });
+    worker.run();
+    await until(async () => (await admin.count({ streams: "Blocked-2" })) === 1); // a stall can cost an attempt
+    await closed;
+    assert.deepEqual(received, []);
+  });
+
+  it("stops without counting an attempt if it may not append its output", async (context) => {
+    const { admin, worker, query } = await prepare(context, "Denied");
+    worker.group("Denied", query, () => ({ stream: "Account-1", type: "Out" }), { leaseMs: 600_000 });
+    await assert.rejects(worker.run(), annal.AccessDenied);
+    assert.equal((await admin.groupFetch("Denied")).events[0].attempt, 1);
+  });
+
+  it("stops when its token is revoked", async (context) => {
+    const { admin, worker, query } = await prepare(context, "Revoked");
+    worker.group("Revoked", query, async () => void (await admin.call("token_revoke", { token: "Revoked" })));
+    await assert.rejects(worker.run(), annal.Unauthenticated);
   });
 });

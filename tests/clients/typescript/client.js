@@ -5,7 +5,7 @@ const { once } = require("node:events");
 const { createInterface } = require("node:readline");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { isDeepStrictEqual } = require("node:util");
-const { AnnalError, connect } = require("@annal/client");
+const { AnnalError, connect, Park } = require("@annal/client");
 const { inside } = require("./simulated.js");
 
 const query = (items) =>
@@ -66,18 +66,36 @@ function handlerOf(request, report) {
   return async (event) => {
     report.calls.push(event.data);
     report.erased.push(event.erased);
+    report.attempts?.push(event.attempt);
     if (sleepMs) await sleep(sleepMs);
     if (isAt("fail_at", event) && failures-- > 0) throw new HandlerFailure(event.position);
+    if (isAt("park_at", event)) throw new Park("parked by the test");
     if (isAt("stop_at", event)) store.stop();
-    return type && { stream: category + event.stream.slice(event.category.length), type, data: event.data };
+    const events = type && { stream: category + event.stream.slice(event.category.length), type, data: event.data };
+    return "expect" in request ? { events, expect: request.expect } : events;
   };
+}
+
+function start(name, report) {
+  const ended = store
+    .run({ names: [name] })
+    .catch(({ code, position }) => Object.assign(report, { error: { code, position } }))
+    .then(() => Object.assign(report, { running: false }));
+  consumers.set(name, { report, ended });
+  return null;
+}
+
+/** Returns the fields with their names in camel case. */
+function camel(fields) {
+  const convert = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+  return Object.fromEntries(Object.entries(fields).map(([name, value]) => [convert(name), value]));
 }
 
 /** One function for each `do`. */
 const requests = {
-  async append({ events = [], expect, condition, checkpoint, timeout_ms: timeoutMs }) {
+  async append({ events = [], expect, condition, checkpoint, ack, timeout_ms: timeoutMs }) {
     const { if_position: ifPosition, ...stored } = checkpoint ?? {};
-    const options = { expect, timeoutMs };
+    const options = { expect, ack, timeoutMs };
     if (condition) options.condition = { failIf: query(condition.query), after: condition.after };
     if (checkpoint) options.checkpoint = { ...stored, ifPosition };
     return shownAppended(await store.append(events, options));
@@ -160,12 +178,49 @@ const requests = {
     const report = { calls: [], erased: [], running: true, error: null };
     const options = { onError, start: request.from_end ? "end" : undefined };
     store.process(name, query(request.query), handlerOf(request, report), options);
-    const ended = store
-      .run({ names: [name] })
-      .catch(({ code, position }) => Object.assign(report, { error: { code, position } }))
-      .then(() => Object.assign(report, { running: false }));
-    consumers.set(name, { report, ended });
+    return start(name, report);
+  },
+
+  async group(request) {
+    const { name, leaseMs, maxAttempts, retryMs, concurrency, fromEnd } = camel(request);
+    const report = { calls: [], erased: [], attempts: [], running: true, error: null };
+    const options = { leaseMs, maxAttempts, retryMs, concurrency, start: fromEnd ? "end" : undefined };
+    store.group(name, query(request.query), handlerOf(request, report), options);
+    return start(name, report);
+  },
+
+  async group_put({ do: _, group, query: items, ...settings }) {
+    return { revision: await store.groupPut(group, { ...camel(settings), query: query(items) }) };
+  },
+
+  async group_get({ group }) {
+    const { leaseMs, maxAttempts, parkedEvents, ...status } = await store.groupGet(group);
+    return { ...status, lease_ms: leaseMs, max_attempts: maxAttempts, parked_events: parkedEvents };
+  },
+
+  async group_list({ prefix }) {
+    const names = [];
+    for await (const { name } of store.groups({ prefix })) names.push(name);
+    return names;
+  },
+
+  async group_delete({ group }) {
+    await store.groupDelete(group);
     return null;
+  },
+
+  async group_fetch({ do: _, group, ...options }) {
+    const { name, events, keys } = await store.groupFetch(group, camel(options));
+    const show = (event, index) => ({ ...shownWith(true)(event), attempt: event.attempt, key: keys[index] });
+    return { lease: name, events: events.map(show) };
+  },
+
+  async group_ack({ do: _, group, lease: name, failed, ...options }) {
+    return store.groupAck({ group, name }, { ...options, failed: failed?.map(camel) });
+  },
+
+  async group_unpark({ do: _, group, ...options }) {
+    return { count: await store.groupUnpark(group, options) };
   },
 
   async handled({ name }) {

@@ -131,6 +131,15 @@ describe("a node that knows", () => {
     });
   });
 
+  it("no groups is sent neither a group's calls nor an append with an acknowledgment", async () => {
+    await begin();
+    const ack = { group: "g", lease: "l", positions: [1] };
+    await assert.rejects(store.append({ stream: "Out-1", type: "Answered" }, { ack }), annal.Unsupported);
+    store.group("g", {}, () => {});
+    await assert.rejects(store.run(), annal.Unsupported);
+    assert.deepEqual([...server.params("append"), ...server.params("group_put")], []);
+  });
+
   it("how to wait for a checkpoint does so", async () => {
     await begin();
     assert.equal(await store.checkpointWait("report", 4), 5);

@@ -49,4 +49,9 @@ async function until(condition) {
   }
 }
 
-module.exports = { all, until, useNode };
+/** Blocks the event loop. */
+function block(ms) {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+module.exports = { all, block, until, useNode };

@@ -1,7 +1,7 @@
 /** Compiled, and run with nothing to do: what the types allow, and what they do not. */
 
 import { randomUUID } from "node:crypto";
-import { connect, type Schema, type StoredEvent, WrongExpectedVersion } from "@annal/client";
+import { connect, Park, type Schema, type StoredEvent, WrongExpectedVersion } from "@annal/client";
 
 type Events = { CourseOpened: { capacity: number }; Enrolled: { student: string }; Closed: null };
 
@@ -70,6 +70,24 @@ export async function inferred(length: Schema<string, number>) {
   connect<Cart>({ types: {} });
   // @ts-expect-error the codec returns another type
   connect<Cart>({ types: { Added: day } });
+}
+
+export async function grouped() {
+  const store = connect<Events>();
+  store.group("plain", { types: "Enrolled" }, (event) => void event.data.student.repeat(event.attempt));
+  store.group("output", {}, async (event) => {
+    if (event.type === "CourseOpened" && event.data.capacity < 0) throw new Park("negative capacity");
+    return [{ stream: event.stream, type: "Closed" }];
+  });
+  store.group("checked", {}, () => ({ events: { type: "Closed" }, expect: "no_stream" }), { key: { tag: "course:" } });
+  // @ts-expect-error data of another type
+  store.group("wrong", {}, () => ({ events: { type: "Enrolled", data: { capacity: 1 } } }));
+  // @ts-expect-error no such type
+  await store.groupPut("wrong", { query: { types: "Opened" } });
+  const lease = await store.groupFetch("plain");
+  const positions = lease.events.map((event) => (event.type === "Enrolled" ? event.data.student.length : 0));
+  await store.groupAck(lease, { positions });
+  await store.append({ type: "Closed" }, { ack: { group: lease.group, lease: lease.name, positions } });
 }
 
 export async function untyped() {

@@ -1,0 +1,301 @@
+/**
+ * A worker of a consumer group. It creates or updates the group, and then runs independent fetch loops:
+ *
+ *     fetch --> handle each event --> acknowledge, append with an acknowledgment, or report a failure --> release
+ *
+ * A failure of the handler or of its append concerns one event, which the node retries. An unavailable cluster is
+ * waited for. Any other error stops all loops of this group, after they have reported what they have done.
+ */
+
+import { inspect, types } from "node:util";
+import { type AppendOptions, eventList } from "./append.js";
+import type { Client } from "./client.js";
+import {
+  AccessDenied,
+  Closed,
+  InvalidArgument,
+  LeaseLost,
+  NotFound,
+  Unauthenticated,
+  Unavailable,
+  Unsupported,
+} from "./errors.js";
+import type { AnyEvents, Made, NewEvent } from "./events.js";
+import {
+  type Delivered,
+  fetchAs,
+  type GroupPutOptions,
+  type GroupSettings,
+  type Lease,
+  putToWire,
+  SETTINGS,
+} from "./groups.js";
+import { HeldLease, type LeaseOwner } from "./held-lease.js";
+import { checkEncodable, isRecord, refuseUnknown } from "./options.js";
+import { derive, startsAtEnd, wasHandledBefore } from "./process.js";
+import { matches, type Query, queryToWire } from "./query.js";
+import type { RenewalThread, Slot } from "./renewal-thread.js";
+import type { Options } from "./requests.js";
+import { describeEvent, Interrupted, Runner } from "./runner.js";
+import { REPEAT_MS, reasonOf } from "./warnings.js";
+
+const WAIT_MS = 5000; // of each fetch
+const BATCH_MS = 1000; // the work that a fetch asks for
+const BATCH_MS_MAX = 3000; // after this, the rest of a batch is released for other workers
+const BATCH_GROWTH_MAX = 10;
+const BATCH_EVENTS_MAX = 1000; // the nodes' limit
+const CONCURRENCY_MAX = 2048; // the nodes' limit of leases per group
+
+/** Throw this from a group's handler to park the event without retries. The message is stored as the reason. */
+export class Park extends Error {}
+Object.defineProperty(Park.prototype, "name", { value: "Park" });
+
+export interface GroupOptions extends GroupSettings {
+  /** How many events this worker handles at the same time, each with another key. The default is 1. */
+  concurrency?: number | undefined;
+  /**
+   * Where a new group starts. The default is "beginning". "end" is the end of the log as of run() or this client's next
+   * append, whichever is first.
+   */
+  start?: "beginning" | "end" | undefined;
+  /** The worker's label in the group's status. The default is HOST:PID. */
+  member?: string | undefined;
+}
+
+/** Events to append with checks. If a check fails, the attempt fails and the handler is called again later. */
+export interface Output<Events = AnyEvents> extends Pick<AppendOptions<Events>, "expect" | "condition"> {
+  events: Made<Events>;
+}
+
+/** What a group's handler returns: nothing, events, or events with checks. */
+export type Handled<Events = AnyEvents> = Made<Events> | Output<Events>;
+
+function outputOf(handled: Handled): [events: readonly NewEvent[], checks: AppendOptions] {
+  if (!isRecord(handled) || !("events" in handled)) return [eventList(handled as Made), {}];
+  refuseUnknown(handled, ["events", "expect", "condition"], "a handler's output");
+  const { events, ...checks } = handled as unknown as Output;
+  return [eventList(events), checks];
+}
+
+function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
+}
+
+/** Returns the reason to store. It cannot be erased, so it omits the message, which may contain personal data. */
+function storedReason(error: unknown): string {
+  if (error instanceof Park) return error.message;
+  if (!isError(error)) return "Error";
+  return String((error.name !== "Error" && error.name) || error.constructor?.name || "Error");
+}
+
+export class GroupWorker extends Runner {
+  private readonly definition: GroupPutOptions;
+  private readonly concurrency: number;
+  private readonly member: string | undefined;
+  private readonly owner: LeaseOwner;
+  /** The current lease of each loop. */
+  private readonly leases = new Map<Slot, HeldLease>();
+  /** One for each loop. Aborting it ends the loop after its current event. */
+  private loops: AbortController[] = [];
+  /** The cluster ID of the store in which the group was created or updated. */
+  private store: string | undefined;
+  private leaseMs = 0;
+  private inspectAt = 0;
+
+  constructor(
+    client: Client,
+    name: string,
+    private readonly query: Query,
+    private readonly handler: (event: Delivered) => Handled | Promise<Handled>,
+    options: GroupOptions,
+    private readonly renewals: RenewalThread,
+  ) {
+    super(client, "group", name);
+    refuseUnknown(options, [...SETTINGS, "concurrency", "start", "member"], "group()");
+    if (typeof handler !== "function") throw new TypeError(`group '${name}' has no handler function`);
+    const { concurrency = 1, start, member, key = "stream", ...settings } = options;
+    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
+      throw new RangeError(
+        `invalid concurrency ${inspect(concurrency)}: expected an integer from 1 to ${CONCURRENCY_MAX}`,
+      );
+    }
+    [this.concurrency, this.member] = [concurrency, member];
+    this.definition = { ...settings, query, key, after: startsAtEnd(start) ? "end" : undefined };
+    checkEncodable({ ...putToWire(name, this.definition), query: queryToWire(query), member }, "group_put");
+    this.owner = {
+      requests: this.requests,
+      group: name,
+      persist: (call) => this.persist(call),
+      isStopping: () => this.stopping,
+      onLost: (event) => this.warn(`lost its lease on ${describeEvent(event)}; the event may be handled again`),
+    };
+  }
+
+  // ---- running ----
+
+  private async put(options: Options): Promise<void> {
+    await this.client.groupPut(this.name, { ...this.definition, ...options });
+    this.store = this.requests.machine.store;
+  }
+
+  /** Creates the group, so that it gets the events that its client is about to append. */
+  async createBeforeAppend(timeoutMs: number | undefined): Promise<void> {
+    try {
+      if (this.store === undefined) await this.put({ timeoutMs });
+    } catch (error) {
+      if (error instanceof Unavailable) throw error; // run() reports other errors, such as a missing grant
+    }
+  }
+
+  protected override wake(): void {
+    super.wake();
+    for (const loop of this.loops) loop.abort(new Interrupted());
+  }
+
+  protected async runUntilInterrupted(): Promise<void> {
+    const errors: unknown[] = [];
+    const onError = (error: unknown) => {
+      if (this.isInterruption(error)) return;
+      if (error instanceof NotFound && this.store !== this.requests.machine.store) {
+        this.warn("found that the store was restored or recreated, and creates the group again");
+        this.wake();
+        return;
+      }
+      if (errors.push(error) === 1) this.warn(`is stopping: ${reasonOf(error)}`);
+      this.stop();
+    };
+    this.loops = Array.from({ length: this.concurrency }, () => new AbortController());
+    try {
+      const { signal } = this.loops[0] as AbortController;
+      await this.persist(() => this.put({ signal }));
+      this.leaseMs = (await this.persist(() => this.client.groupGet(this.name, { limit: 1, signal }))).leaseMs;
+      await Promise.all(this.loops.map((loop) => this.loop(loop.signal).catch(onError)));
+    } catch (error) {
+      onError(error);
+    }
+    if (errors.length > 0) throw errors[0];
+  }
+
+  private isInterruption(error: unknown): boolean {
+    return error instanceof Interrupted || (error instanceof Closed && this.stopping);
+  }
+
+  async finish(): Promise<void> {
+    const ending = [...this.leases].map(([slot, lease]) => lease.end().finally(() => slot.close()));
+    await Promise.allSettled(ending);
+  }
+
+  // ---- one loop ----
+
+  private async loop(signal: AbortSignal): Promise<void> {
+    const slot = await this.renewals.slot(this.name, this.leaseMs);
+    try {
+      for (let limit = 1; !signal.aborted; ) {
+        limit = await this.persist(() => this.runBatch(slot, limit, signal));
+      }
+    } finally {
+      this.leases.delete(slot);
+      slot.close();
+    }
+  }
+
+  /** Fetches and handles one batch. Returns the limit for the next one. */
+  private async runBatch(slot: Slot, limit: number, signal: AbortSignal): Promise<number> {
+    const { io } = this.requests;
+    const lease = new HeldLease(this.owner, slot, this.leaseMs);
+    this.leases.set(slot, lease);
+    try {
+      const fetched = await this.fetch(lease, limit, signal);
+      if (fetched) await this.inspect(fetched, signal);
+      const begunAt = io.now();
+      let handled = 0;
+      while (handled === 0 || io.now() - begunAt < BATCH_MS_MAX) {
+        const event = await lease.next();
+        if (!event || signal.aborted) break;
+        await this.handle(event, lease);
+        handled++;
+      }
+      if (handled === 0) return limit;
+      const fitting = Math.floor((handled * BATCH_MS) / (io.now() - begunAt));
+      return Math.max(1, Math.min(fitting, limit * BATCH_GROWTH_MAX, BATCH_EVENTS_MAX));
+    } finally {
+      await this.end(lease);
+    }
+  }
+
+  /** Returns nothing if the outcome is unknown, as it is after a failover. */
+  private async fetch(lease: HeldLease, limit: number, signal: AbortSignal): Promise<Lease | undefined> {
+    try {
+      const options = { limit, member: this.member, waitMs: WAIT_MS, signal };
+      const fetched = await fetchAs(this.requests, this.name, lease.name, options);
+      lease.fill(fetched);
+      this.leaseMs = fetched.leaseMs || this.leaseMs;
+      return fetched;
+    } catch (error) {
+      if (error instanceof Unavailable && error.outcomeUnknown) return undefined;
+      lease.mayExist = signal.aborted;
+      throw error;
+    }
+  }
+
+  /** Checks whether the group has halted, or was reset with a query that this handler does not expect. */
+  private async inspect({ events }: Lease, signal: AbortSignal): Promise<void> {
+    const now = this.requests.io.now();
+    const foreign = events.find((event) => !event.erased && !matches(this.query, event));
+    if (!foreign && (events.length > 0 || now < this.inspectAt)) return;
+    this.inspectAt = now + REPEAT_MS;
+    const { query, halted, parked } = await this.client.groupGet(this.name, { limit: 1, signal });
+    if (halted) this.warn(`has halted with ${parked} parked events; retry or skip them to continue`);
+    // An event that matches neither query lost its tags to an erasure while it was being delivered.
+    if (foreign && matches(query, foreign)) {
+      const message = `the group was reset with another query: ${describeEvent(foreign)} does not match the handler's`;
+      throw new InvalidArgument(message, { argument: "query" });
+    }
+  }
+
+  private async end(lease: HeldLease): Promise<void> {
+    try {
+      await lease.end();
+    } catch (error) {
+      const { unreported } = lease;
+      if (unreported > 0)
+        this.warn(`could not report the outcome of ${unreported} event(s), which may be handled again`);
+      throw error;
+    }
+  }
+
+  // ---- one event ----
+
+  private async handle(event: Delivered, lease: HeldLease): Promise<void> {
+    const { handler } = this;
+    let made: readonly NewEvent[] = [];
+    try {
+      const output = outputOf(await handler(event));
+      made = output[0];
+      if (made.length === 0) lease.ack();
+      else await this.append(made, output[1], event, lease);
+    } catch (error) {
+      const isOwn = made.length > 0;
+      if (this.isInterruption(error)) throw error;
+      if (isOwn && [AccessDenied, Unauthenticated, Unsupported].some((kind) => error instanceof kind)) throw error;
+      if (isOwn && error instanceof LeaseLost) lease.lose(event);
+      else if (isOwn && wasHandledBefore(error, made)) lease.ack();
+      else await this.fail(error, event, lease);
+    }
+  }
+
+  private append(made: readonly NewEvent[], checks: AppendOptions, cause: Delivered, lease: HeldLease): Promise<void> {
+    const events = derive(made, cause, this.name);
+    return lease.ackWith(cause, (positions) => {
+      const ack = { group: this.name, lease: lease.name, positions };
+      return this.persist(() => this.client.appender.append(events, { ...checks, ack }));
+    });
+  }
+
+  private fail(error: unknown, event: Delivered, lease: HeldLease): Promise<void> {
+    const park = error instanceof Park;
+    const stack = event.attempt === 1 && !park && isError(error) ? error.stack : undefined;
+    this.warn(`failed on ${describeEvent(event)}, attempt ${event.attempt}: ${reasonOf(error)}`, stack);
+    return lease.fail({ position: event.position, reason: storedReason(error), park });
+  }
+}
