@@ -30,6 +30,7 @@ workload: Any = importlib.import_module("workload")
 CHUNK = 10  # events of one import
 IMPORT_PAUSE_SECONDS = 0.1
 LEAD_SECONDS = 0.3  # of load with one leader
+GROUP = {"group": "upgraded", "query": "all"}
 
 
 # The categories that the failover checker knows. It cannot judge streams that lose events.
@@ -179,6 +180,9 @@ class Upgrade:
         levels = {node.number: level_of(node) for node in self.cluster.running()}
         if max(levels.values()) > self.level:
             self.world.problem("level-raised-early", f"levels {levels} with versions {self.versions}")
+        for node in self.cluster.running():
+            if churn.error_of(node.call, "group_put", GROUP) is None:
+                self.world.problem("group-created-early", f"node {node.number} with versions {self.versions}")
 
     def wait_for_new_level(self) -> None:
         """Waits until every node has reached the new version's level. The load continues meanwhile."""
@@ -188,6 +192,10 @@ class Upgrade:
                 if time.monotonic() > deadline:
                     raise AssertionError(f"node {node.number} stays at level {level_of(node)}")
                 time.sleep(0.05)
+        while (error := churn.error_of(self.cluster.leader().call, "group_put", GROUP)) is not None:
+            if time.monotonic() > deadline:
+                raise AssertionError(f"cannot create a consumer group after the upgrade: {error}")
+            time.sleep(0.05)
 
     def wait_for_churn(self) -> None:
         """Waits until each kind of erasure and deletion has been done once more."""

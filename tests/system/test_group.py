@@ -112,8 +112,12 @@ class GroupTest(GroupCalls, SharedCase):
         a = self.write("a", 2)
         self.put()
         lease, _ = self.fetch()
-        self.assert_error("INVALID_ARGUMENT", self.client, "append", self.output(lease, a[1:]), argument="ack.positions")
-        self.assert_error("WRONG_EXPECTED_VERSION", self.client, "append", {**self.output(lease, a), "expected_version": 5})
+        self.assert_error(
+            "INVALID_ARGUMENT", self.client, "append", self.output(lease, a[1:]), argument="ack.positions"
+        )
+        self.assert_error(
+            "WRONG_EXPECTED_VERSION", self.client, "append", {**self.output(lease, a), "expected_version": 5}
+        )
         sent = event()
         result = self.client.call("append", self.output(lease, a[:1], sent))
         self.assertEqual((result["duplicate"], "checkpoint" in result), (False, False))
