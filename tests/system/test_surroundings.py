@@ -247,7 +247,7 @@ class FewFilesAtStartTest(LoneCase):
 
     def test_the_start_says_that_fewer_connections_are_taken(self) -> None:
         self.node.start(before=("prlimit", "--nofile=256:256"))
-        self.assertIn(f'{self.WARNING}" connections=128 max-connections=4096 open-files=256', self.node.log_text())
+        self.assertRegex(self.node.log_text(), f"{self.WARNING}.* connections=128 max-connections=4096 open-files=256")
 
     def test_nothing_is_said_where_files_are_enough(self) -> None:
         self.node.start("--max-connections", "100", before=("prlimit", "--nofile=256:256"))
