@@ -67,7 +67,7 @@ def _target(what: None | str | Query) -> dict[str, Any]:
     if isinstance(what, str):
         return {"stream": what}
     if what is not None and not isinstance(what, Query):
-        raise TypeError(f"{what!r} is neither a stream name nor a query()")
+        raise TypeError(f"invalid argument {what!r}: expected a stream name or a query created with query()")
     return {"query": "all" if what is None else what.to_wire()}
 
 
@@ -328,7 +328,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         for name, value in (("after", after), ("to", to or 0), ("limit", limit or 0)):
             whole_number(value, name)
         if skip_erased and place:
-            raise ValueError("'skip_erased' cannot be combined with a stream; use a query instead")
+            raise ValueError("'skip_erased' cannot be combined with a stream name; use a query instead")
         if (to is not None and to <= after) or (limit is not None and limit <= 0):
             return
         left = limit
@@ -536,7 +536,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
                 raise ValueError(f"process, group or read model {name!r} not found")
         chosen = [self._consumers[name] for name in dict.fromkeys(names or self._consumers)]
         if not chosen:
-            raise ValueError("no process is registered; register one with @store.process(…) or @store.group(…)")
+            raise ValueError("no consumer is registered; register one with @store.process(…) or @store.group(…)")
         for consumer in chosen:
             consumer.check_idle()
         for consumer in chosen:

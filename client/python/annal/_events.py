@@ -330,7 +330,7 @@ def event_list(events: None | NewEvents) -> list[NewEvent]:
     listed = list(events)
     for event in listed:
         if not isinstance(event, NewEvent):
-            raise TypeError(f"{event!r} is not a new event; create one with new(stream, type, data)")
+            raise TypeError(f"cannot append {event!r}: expected an event created with new(stream, type, data)")
     return listed
 
 

@@ -153,5 +153,5 @@ class GroupCalls(Calls):
 def _failures_to_wire(failed: Iterable[Failure]) -> list[dict[str, Any]]:
     failures = list(failed)
     if not all(isinstance(failure, Failure) for failure in failures):
-        raise TypeError(f"invalid failed {failed!r}: expected a list of Failure(position, reason)")
+        raise TypeError(f"invalid 'failed' argument {failed!r}: expected a list of Failure(position, reason)")
     return [failure.to_wire() for failure in failures]

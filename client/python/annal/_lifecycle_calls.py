@@ -88,7 +88,7 @@ class LifecycleCalls(Calls):
         only reports them, and returns a value for `until`. `replacement` is new data for the events. A query can take
         several requests, and `timeout` applies to each."""
         if query is not None and not isinstance(query, Query):
-            raise TypeError(f"invalid query {query!r}: expected query(streams=…), or `stream` with `versions`")
+            raise TypeError(f"invalid query {query!r}: expected a query(); to erase a stream, pass query(streams=…)")
         if fields is None:
             raise ValueError(
                 "'fields' cannot be None; list the fields to erase, or omit it to erase data, metadata and tags"

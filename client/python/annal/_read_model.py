@@ -113,7 +113,9 @@ class Projection(SingleConsumer):
     async def _load(self, tx: Any) -> str:
         bookmark = await self._result_of(self.model.load(tx))
         if not isinstance(bookmark, str):
-            raise TypeError(f"load() of '{self.name}' returned {bookmark!r}: expected the saved bookmark, or ''")
+            raise TypeError(
+                f"load() of read model '{self.name}' returned {bookmark!r}: expected the saved bookmark, or ''"
+            )
         return bookmark
 
     async def _save(self, tx: Any, old: str, new: str) -> None:
@@ -121,7 +123,8 @@ class Projection(SingleConsumer):
         saved = await self._result_of(self.model.save(tx, old, new))
         if not isinstance(saved, int):
             raise TypeError(
-                f"save() of '{self.name}' returned {saved!r}: expected True if it replaced the bookmark, or False"
+                f"save() of read model '{self.name}' returned {saved!r}: expected True if it replaced the bookmark,"
+                " or False"
             )
         if saved:
             return
@@ -130,7 +133,7 @@ class Projection(SingleConsumer):
             raise _changed(found)
         if old != new:  # some databases do not count a row whose value stays the same
             raise RuntimeError(
-                f"save() of '{self.name}' did not replace the bookmark; check that the bookmark row exists"
+                f"save() of read model '{self.name}' did not replace the bookmark; check that the bookmark row exists"
             )
 
     def _bookmark_at(self, position: int) -> str:
