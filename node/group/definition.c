@@ -9,9 +9,69 @@ struct group_settings group_settings_default(void)
 #undef X
 }
 
+static bool has_names_of(const struct span *names, uint32_t count, const struct span *others,
+			 uint32_t other_count)
+{
+	for (uint32_t other = 0; other < other_count; other++) {
+		uint32_t i = 0;
+
+		while (i < count && !span_equal(names[i], others[other]))
+			i++;
+		if (i == count)
+			return false;
+	}
+	return true;
+}
+
+static bool items_are_alike(const struct query *a, const struct query_item *a_item,
+			    const struct query *b, const struct query_item *b_item)
+{
+	for (enum query_part part = 0; part < QUERY_PARTS; part++) {
+		const struct span *a_names = query_item_names(a, a_item, part);
+		const struct span *b_names = query_item_names(b, b_item, part);
+
+		if (!has_names_of(a_names, a_item->count[part], b_names, b_item->count[part]) ||
+		    !has_names_of(b_names, b_item->count[part], a_names, a_item->count[part]))
+			return false;
+	}
+	return span_equal(a_item->prefix, b_item->prefix);
+}
+
+static bool has_items_of(const struct query *query, const struct query *other)
+{
+	for (uint32_t at = 0; at < query_item_count(other); at++) {
+		uint32_t i = 0;
+
+		while (i < query_item_count(query) &&
+		       !items_are_alike(query, query_item(query, i), other, query_item(other, at)))
+			i++;
+		if (i == query_item_count(query))
+			return false;
+	}
+	return true;
+}
+
+bool group_queries_are_alike(struct span a, struct span b)
+{
+	struct query first, second;
+	struct error error;
+
+	if (span_equal(a, b))
+		return true;
+	query_init(&first);
+	query_init(&second);
+	bool is_alike = query_parse(a, &first, &error) == 0 &&
+			query_parse(b, &second, &error) == 0 && has_items_of(&first, &second) &&
+			has_items_of(&second, &first);
+
+	query_close(&first);
+	query_close(&second);
+	return is_alike;
+}
+
 bool group_settings_select_alike(const struct group_settings *a, const struct group_settings *b)
 {
-	return span_equal(a->query, b->query) && a->key_kind == b->key_kind &&
+	return group_queries_are_alike(a->query, b->query) && a->key_kind == b->key_kind &&
 	       span_equal(a->key_prefix, b->key_prefix);
 }
 

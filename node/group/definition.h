@@ -39,6 +39,8 @@ struct group_definition {
 };
 
 struct group_settings group_settings_default(void);
+/* Compares encoded queries as sets of items and names, because each worker may list them in another order. */
+bool group_queries_are_alike(struct span a, struct span b);
 /* Returns whether both select the same events with the same keys. */
 bool group_settings_select_alike(const struct group_settings *a, const struct group_settings *b);
 bool group_settings_are_equal(const struct group_settings *a, const struct group_settings *b);

@@ -189,7 +189,8 @@ static bool apply_put(struct request *request, struct group *group, struct put *
 	if (keeps_progress && !group_settings_select_alike(&old->settings, &put->settings))
 		return request_arg_check(
 			request,
-			span_equal(old->settings.query, put->settings.query) ? "key" : "query",
+			group_queries_are_alike(old->settings.query, put->settings.query) ? "key"
+											  : "query",
 			"cannot be changed unless 'reset' is set, which discards the group's "
 			"progress");
 	if (group_refuses_change(request, false))

@@ -175,6 +175,20 @@ class GroupTest(GroupCalls, SharedCase):
         self.rejected("NOT_FOUND", "group_get")
         self.assertEqual((self.put()["revision"], self.fetch()[1]), (1, a))
 
+    def test_the_order_of_a_querys_items_and_names_does_not_matter(self):
+        created = self.call("group_put", query=[{"types": ["A", "B"]}, {"stream_prefix": "x"}])
+        reordered = [{"stream_prefix": "x"}, {"types": ["B", "A", "B"]}]
+        self.assertEqual(self.call("group_put", query=reordered)["revision"], created["revision"])
+        self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "key"}, query=reordered, key="none")
+        for other in (
+            "all",
+            reordered[:1],
+            [*reordered, {"tags": ["A"]}],
+            [{"types": ["A"]}, {"stream_prefix": "x"}],
+            [{"types": ["A", "B"]}, {"stream_prefix": "y"}],
+        ):
+            self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "query"}, query=other)
+
 
 class GroupFailoverTest(GroupCalls, OwnCase):
     def setUp(self):
