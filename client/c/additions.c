@@ -20,6 +20,7 @@ static const struct {
 	{FEATURE_SUBSCRIBE_LIFE, "subscribe_life"},
 	{FEATURE_ERASE, "erase"},
 	{FEATURE_SUBSCRIBE_MARKS, "subscribe_marks"},
+	{FEATURE_GROUPS, "groups"},
 };
 
 #define COUNT (sizeof known / sizeof known[0])

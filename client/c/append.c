@@ -26,6 +26,16 @@ static bool decode_result(struct annal_client *client, struct span answer, uint3
 	return true;
 }
 
+static const char *ack_problem(const struct annal_append *append, const struct annal_group_ack *ack)
+{
+	if (append->writes_count == 0 || append->checkpoint != NULL)
+		return "an append with an ack requires events, and cannot have a checkpoint";
+	if (ack->failed_count > 0 || ack->renew || ack->release)
+		return "an append can only acknowledge positions; use annal_group_ack() to report "
+		       "failures, renew or release";
+	return wire_ack_problem(ack);
+}
+
 /* An encoded call, or NULL with the error set. */
 static struct call *new_append(struct annal_client *client, const struct annal_append *append,
 			       const struct annal_append_options *options)
@@ -34,6 +44,8 @@ static struct call *new_append(struct annal_client *client, const struct annal_a
 
 	if (problem == NULL && options->if_position != NULL && append->checkpoint == NULL)
 		problem = "if_position requires a checkpoint in the append";
+	if (problem == NULL && options->ack != NULL)
+		problem = ack_problem(append, options->ack);
 	if (problem != NULL) {
 		client_fail(client, ANNAL_INVALID_ARGUMENT, "%s", problem);
 		return NULL;
@@ -50,6 +62,7 @@ static struct call *new_append(struct annal_client *client, const struct annal_a
 	call->idempotent = !options->refuse_duplicate &&
 			   (append->writes_count > 0 || options->if_position == NULL);
 	call->needs = (options->refuse_duplicate ? FEATURE_ON_DUPLICATE : 0u) |
+		      (options->ack != NULL ? FEATURE_GROUPS : 0u) |
 		      (options->created_ns != 0 ? FEATURE_CREATED : 0u) |
 		      (options->each_created_ns != NULL || options->first_versions != NULL
 			       ? FEATURE_FIRST_VERSION

@@ -339,7 +339,8 @@ static void note_reason(struct annal_client *client, struct call *call, struct s
 static bool follows_id_check(enum annal_code code)
 {
 	return code == ANNAL_EVENT_ID_CONFLICT || code == ANNAL_WRONG_EXPECTED_VERSION ||
-	       code == ANNAL_CONDITION_FAILED || code == ANNAL_CHECKPOINT_CONFLICT;
+	       code == ANNAL_CONDITION_FAILED || code == ANNAL_CHECKPOINT_CONFLICT ||
+	       code == ANNAL_LEASE_LOST;
 }
 
 static void refused(struct annal_client *client, struct call *call)

@@ -91,21 +91,15 @@ static void write_ping(struct annal_client *client)
 	client->ping = request.bytes;
 }
 
-struct annal_client *annal_client_new(const char *url, char *message, size_t size)
+static struct annal_client *create(const struct uri *uri, struct error *error)
 {
-	struct uri uri;
 	struct tls_trust *trust = NULL;
-	struct error error;
 
-	if (uri_parse(url, &uri, &error) != 0 ||
-	    (uri.encrypted && tls_trust_new(&trust, uri.ca, &error) != 0)) {
-		if (message != NULL && size > 0)
-			snprintf(message, size, "%s", error.message);
+	if (uri->encrypted && tls_trust_new(&trust, uri->ca, error) != 0)
 		return NULL;
-	}
 	struct annal_client *client = memory_zeroed(1, sizeof *client);
 
-	client->options = uri;
+	client->options = *uri;
 	client->trust = trust;
 	TAILQ_INIT(&client->waiting);
 	LIST_INIT(&client->subscriptions);
@@ -123,11 +117,38 @@ struct annal_client *annal_client_new(const char *url, char *message, size_t siz
 	wake_open(&client->wake);
 	client->loop_fd = -1;
 	client->jitter_ms = (uint32_t)(random_u64() % JITTER_MS);
-	for (uint32_t i = 0; i < uri.count; i++)
-		server_add(client, &uri.addresses[i]);
+	for (uint32_t i = 0; i < uri->count; i++)
+		server_add(client, &uri->addresses[i]);
 	write_hello(client);
 	write_ping(client);
 	return client;
+}
+
+struct annal_client *annal_client_new(const char *url, char *message, size_t size)
+{
+	struct uri uri;
+	struct error error;
+	struct annal_client *client =
+		uri_parse(url, &uri, &error) == 0 ? create(&uri, &error) : NULL;
+
+	if (client == NULL && message != NULL && size > 0)
+		snprintf(message, size, "%s", error.message);
+	return client;
+}
+
+struct annal_client *client_clone(struct annal_client *client)
+{
+	struct error error;
+	struct annal_client *clone = create(&client->options, &error);
+
+	if (clone == NULL) {
+		client_fail(client, ANNAL_INVALID_ARGUMENT, "%s", error.message);
+		return NULL;
+	}
+	for (uint32_t i = 0; i < client->servers_count; i++)
+		server_add(clone, &client->servers[i].address);
+	memcpy(clone->cluster, client->cluster, sizeof clone->cluster);
+	return clone;
 }
 
 static void end_calls(struct annal_client *client)
@@ -166,6 +187,7 @@ void annal_client_free(struct annal_client *client)
 	buffer_close(&client->ping);
 	decode_events_close(&client->page_events);
 	memory_free(client->versions.items);
+	marks_close(&client->stale);
 	memory_free(client->pollfds);
 	wake_close(&client->wake);
 	if (client->loop_fd >= 0)
@@ -191,6 +213,29 @@ enum annal_code client_fail(struct annal_client *client, enum annal_code code, c
 const struct annal_error *annal_client_error(const struct annal_client *client)
 {
 	return &client->error.public;
+}
+
+bool client_error_is_temporary(const struct annal_client *client)
+{
+	enum annal_code code = client->error.public.code;
+
+	return code == ANNAL_UNREACHABLE || code == ANNAL_TIMEOUT || code == ANNAL_NO_LEADER ||
+	       code == ANNAL_NOT_LEADER || code == ANNAL_OVERLOADED || code == ANNAL_NOT_READY ||
+	       code == ANNAL_SHUTTING_DOWN;
+}
+
+struct decode_error client_take_error(struct annal_client *client)
+{
+	struct decode_error error = client->error;
+
+	decode_error_init(&client->error);
+	return error;
+}
+
+void client_restore_error(struct annal_client *client, const struct decode_error *error)
+{
+	decode_error_close(&client->error);
+	client->error = *error;
 }
 
 /* ---- session ---- */

@@ -134,6 +134,7 @@ struct annal_client {
 	const struct marks *decision_erased; /* of the decision that is being made, or NULL */
 	struct server *answering; /* whose answer a call_done is handling; NULL: no one's */
 	struct decode_versions versions;
+	struct marks stale;               /* of the last annal_group_ack() */
 	struct decode_events page_events; /* events of the page that a callback gets */
 	LIST_HEAD(, annal_subscription) subscriptions;
 	struct pollfd *
@@ -298,6 +299,13 @@ int64_t client_quiet_ms(const struct annal_client *client);
 void client_leave_parent(struct annal_client *client);
 enum annal_code client_fail(struct annal_client *client, enum annal_code code, const char *format,
 			    ...) __attribute__((format(printf, 3, 4)));
+/* Returns whether the client's error can go away without any change to the request. */
+bool client_error_is_temporary(const struct annal_client *client);
+/* Moves the client's error out, so that it survives other calls. Restore or close it afterward. */
+struct decode_error client_take_error(struct annal_client *client);
+void client_restore_error(struct annal_client *client, const struct decode_error *error);
+/* Creates a client with the same options and known nodes, for another thread. Returns NULL with the error set. */
+struct annal_client *client_clone(struct annal_client *client);
 void client_observe(struct annal_client *client, uint64_t position);
 /* The position for a session read, 0 when there is no session. */
 uint64_t client_session_position(const struct annal_client *client);
@@ -327,6 +335,9 @@ void read_begin(struct annal_client *client, struct call *call, const char *meth
 
 /* ---- names.c ---- */
 
+/* The parameters that select a page of names: their number, and their bytes. */
+uint32_t list_pairs(const struct annal_list *list);
+void list_write(struct buffer *bytes, const struct annal_list *list);
 /* A whole request for a page of names. */
 void list_begin(struct annal_client *client, struct call *call, const char *method,
 		const struct annal_list *list);

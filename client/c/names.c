@@ -24,22 +24,14 @@ void annal_names_free(struct annal_names *names)
 
 /* ---- requests ---- */
 
-static uint32_t list_pairs(const struct annal_list *list)
+uint32_t list_pairs(const struct annal_list *list)
 {
 	return (uint32_t)((list->prefix != NULL) + (list->category != NULL) +
 			  (list->after.size > 0) + (list->limit > 0));
 }
 
-static void list_begin_with(struct annal_client *client, struct call *call, const char *method,
-			    const struct annal_list *list, bool deleted)
+void list_write(struct buffer *bytes, const struct annal_list *list)
 {
-	struct buffer *bytes = &call->request.bytes;
-
-	read_begin(client, call, method, list_pairs(list) + deleted);
-	if (deleted) {
-		call->needs = FEATURE_LIFE;
-		mp_put_bool(bytes, "deleted", true);
-	}
 	if (list->prefix != NULL)
 		wire_write_text(bytes, "prefix", list->prefix);
 	if (list->category != NULL)
@@ -48,6 +40,17 @@ static void list_begin_with(struct annal_client *client, struct call *call, cons
 		wire_write_string(bytes, "after", list->after);
 	if (list->limit > 0)
 		wire_write_number(bytes, "limit", list->limit);
+}
+
+static void list_begin_with(struct annal_client *client, struct call *call, const char *method,
+			    const struct annal_list *list, bool deleted)
+{
+	read_begin(client, call, method, list_pairs(list) + deleted);
+	if (deleted) {
+		call->needs = FEATURE_LIFE;
+		mp_put_bool(&call->request.bytes, "deleted", true);
+	}
+	list_write(&call->request.bytes, list);
 }
 
 void list_begin(struct annal_client *client, struct call *call, const char *method,

@@ -29,22 +29,27 @@ void wake_heard(struct wake *wake)
 
 bool wake_is_due(const struct wake *wake)
 {
-	return atomic_load(&wake->woken) || atomic_load(&wake->interrupted);
+	return atomic_load(&wake->woken) || wake_is_interrupted(wake);
 }
 
 bool wake_take(struct wake *wake)
 {
 	bool woken = atomic_exchange(&wake->woken, false);
 
-	return atomic_exchange(&wake->interrupted, false) || woken;
+	return wake_take_interrupt(wake) || woken;
 }
 
 bool wake_is_interrupted(const struct wake *wake)
 {
-	return atomic_load(&wake->interrupted);
+	return !wake->defers_interrupt && atomic_load(&wake->interrupted);
 }
 
 bool wake_take_interrupt(struct wake *wake)
+{
+	return !wake->defers_interrupt && wake_take_deferred(wake);
+}
+
+bool wake_take_deferred(struct wake *wake)
 {
 	return atomic_exchange(&wake->interrupted, false);
 }

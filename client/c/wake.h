@@ -12,6 +12,8 @@ struct wake {
 	int fd; /* an eventfd for poll(2); -1: the process had no descriptor left */
 	atomic_bool woken;
 	atomic_bool interrupted;
+	/* While the client's thread sets this, an interrupt ends no call and stays pending for wake_take_deferred(). */
+	bool defers_interrupt;
 };
 
 void wake_open(struct wake *wake);
@@ -27,5 +29,7 @@ bool wake_take(struct wake *wake);
 bool wake_is_interrupted(const struct wake *wake);
 /* The same, and forget it. */
 bool wake_take_interrupt(struct wake *wake);
+/* Returns whether an interrupt is pending, even a deferred one, and clears it. */
+bool wake_take_deferred(struct wake *wake);
 
 #endif

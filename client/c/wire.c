@@ -87,6 +87,13 @@ void wire_write_bin(struct buffer *buffer, const char *key, struct annal_bytes v
 	mp_put_bin(buffer, key, span_of(value.data, value.size));
 }
 
+void wire_write_positions(struct buffer *buffer, const uint64_t *positions, size_t count)
+{
+	mp_put_array(buffer, "positions", (uint32_t)count);
+	for (size_t i = 0; i < count; i++)
+		mp_write_u64(buffer, positions[i]);
+}
+
 static void write_strings(struct buffer *buffer, const char *key, const char *const *items,
 			  size_t count)
 {
@@ -237,6 +244,29 @@ const char *wire_append_problem(const struct annal_append *append)
 	return NULL;
 }
 
+const char *wire_ack_problem(const struct annal_group_ack *ack)
+{
+	static_assert(LIMIT_GROUP_FETCH_EVENTS == 1000, "the message says so");
+
+	if (ack->group == NULL || ack->lease == NULL)
+		return "an ack requires a group name and a lease name";
+	if (ack->positions_count > LIMIT_GROUP_FETCH_EVENTS ||
+	    ack->failed_count > LIMIT_GROUP_FETCH_EVENTS)
+		return "an ack can contain at most 1,000 positions and 1,000 failures";
+	if ((ack->positions_count > 0 && ack->positions == NULL) ||
+	    (ack->failed_count > 0 && ack->failed == NULL))
+		return "positions or failed is NULL, but its count is not 0";
+	return NULL;
+}
+
+static void write_ack(struct buffer *buffer, const struct annal_group_ack *ack)
+{
+	mp_put_map(buffer, "ack", 3);
+	wire_write_text(buffer, "group", ack->group);
+	wire_write_text(buffer, "lease", ack->lease);
+	wire_write_positions(buffer, ack->positions, ack->positions_count);
+}
+
 static void write_event(struct buffer *buffer, const struct annal_new_event *event)
 {
 	uint8_t drawn[UUID_BYTES];
@@ -372,7 +402,7 @@ void wire_append_with(struct wire_request *request, const struct annal_append *a
 
 	pairs += (uint32_t)((append->checks_count > 0) + (append->conditions_count > 0) +
 			    (append->checkpoint != NULL) + append->want_conflict_events +
-			    options->refuse_duplicate + has_created);
+			    options->refuse_duplicate + has_created + (options->ack != NULL));
 	wire_request_begin(request, "append", pairs, true);
 	if (single)
 		write_write(bytes, &append->writes[0], first_version_of(options, 0));
@@ -384,6 +414,8 @@ void wire_append_with(struct wire_request *request, const struct annal_append *a
 		write_conditions(bytes, append);
 	if (append->checkpoint != NULL)
 		write_checkpoint_of(bytes, append, options->if_position);
+	if (options->ack != NULL)
+		write_ack(bytes, options->ack);
 	if (has_created)
 		write_created(bytes, append, options);
 	if (options->refuse_duplicate)

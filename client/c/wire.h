@@ -38,6 +38,9 @@ void wire_write_bin(struct buffer *buffer, const char *key, struct annal_bytes v
 void wire_write_number(struct buffer *buffer, const char *key, uint64_t value);
 void wire_write_query(struct buffer *buffer, const struct annal_query *query); /* without a key */
 
+/* Writes the key "positions" and its array. */
+void wire_write_positions(struct buffer *buffer, const uint64_t *positions, size_t count);
+
 /* A checkpoint's own parameters: how many pairs, and their bytes. */
 uint32_t wire_checkpoint_pairs(const struct annal_checkpoint *checkpoint);
 void wire_write_checkpoint(struct buffer *buffer, const struct annal_checkpoint *checkpoint);
@@ -61,6 +64,8 @@ bool wire_generic(struct wire_request *request, const char *method, struct span 
 
 /* NULL when the append can be encoded, else what is wrong, as a sentence. */
 const char *wire_append_problem(const struct annal_append *append);
+/* Returns why an acknowledgment cannot be encoded, or NULL. */
+const char *wire_ack_problem(const struct annal_group_ack *ack);
 /* Returns why a byte range from the caller cannot be encoded, or NULL. */
 const char *wire_bytes_problem(struct annal_bytes bytes);
 

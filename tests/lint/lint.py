@@ -19,7 +19,7 @@ import house
 FUNCTION_LINES_MAX = 70
 FILE_LINES_MAX = 800
 # Programs include one header, and read it as the manual that it is.
-LONG_FILES = {"client/c/annal.h": 1200, "client/annal.h": 1200}  # the second leads to the first
+LONG_FILES = {"client/c/annal.h": 1400, "client/annal.h": 1400}  # the second leads to the first
 # Of the version that the sources are formatted with: others write some lines otherwise.
 TOOLS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../build/lint-tools")
 # Run the binary itself: the launcher in bin/ starts a Python interpreter for every file.

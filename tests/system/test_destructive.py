@@ -28,9 +28,10 @@ VALUES = {
     "FORMAT": ("json", "table"),
     "ROLE": ("voter", "spare"),
     "DIR": ("/a", "/b"),
+    "KEY": ("stream", "none"),
     "@FILE": ("@" + __file__, "-"),
 }
-NUMBERS = {"--streams": ("600", "700"), "--tagged": ("20000", "30000")}
+NUMBERS = {"--lease-ms": ("600", "700"), "--streams": ("600", "700"), "--tagged": ("20000", "30000")}
 
 
 class UnsetTest(Tool, SharedCase):
@@ -177,6 +178,18 @@ class ConfirmationTest(Tool, SharedCase):
             self.assertEqual(self.info(stream), ("live", 2))
             run("stream", "tombstone", stream)
             self.assertEqual(self.info(stream), ("tombstoned", 0))
+
+    def test_resetting_or_deleting_a_group_requires_yes(self):
+        name = self.unique("g")
+        self.good("group", "put", name, "--type", name)
+        for verb in ("reset", "delete"):
+            code, shown = self.on_terminal("group", verb, name, reply=b"no\n")
+            self.assertEqual((code, self.good("group", "get", name).json()["revision"]), (REFUSED, 1))
+            self.assertIn("0 parked", shown)
+        self.assertEqual(self.on_terminal("group", "reset", name, reply=b"yes\n")[0], DONE)
+        self.assertEqual(self.good("group", "get", name).json()["revision"], 2)
+        self.assertEqual(self.on_terminal("group", "delete", name, "--yes")[0], DONE)
+        self.bad(REFUSED, "NOT_FOUND", "group", "get", name)
 
     def test_a_count_limit_shows_its_loss(self):
         stream = self.filled(7)

@@ -91,6 +91,14 @@ class PageForCTest(unittest.TestCase):
             self.assertEqual(running.wait(10), 0)
         bought = ["Ann-1: has a seat", "Bob-1: has a seat", "Cy-1: sold out"]
         self.assertEqual(lines, [*bought, "Show-7 ShowAnnounced", "Ann-1 SeatSold", "Bob-1 SeatSold"])
+        tickets = [program("annal"), "tail", "--url", cluster.url(), "--category", "Ticket", "--limit", "2"]
+        with subprocess.Popen([shop, cluster.url(), "worker"]) as worker:
+            try:
+                issued = subprocess.run(tickets, capture_output=True, text=True, timeout=60, check=True).stdout
+            finally:
+                worker.terminate()
+        self.assertEqual(worker.returncode, 0)
+        self.assertEqual(sorted(re.findall(r'"stream":"(.+?)"', issued)), ["Ticket-Ann-1", "Ticket-Bob-1"])
 
 
 class LostConnectionTest(unittest.TestCase):

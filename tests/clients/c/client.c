@@ -1,5 +1,7 @@
 /* libannal for the cases: a request a line on standard input, an answer a line. See ../README.md. */
 #include "tests/clients/c/consumers.h"
+#include "tests/clients/c/groups.h"
+#include "tests/clients/c/request.h"
 #include "tests/clients/c/values.h"
 
 #include "base/assert.h"
@@ -8,69 +10,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define BLOCKS_MAX  4096
 #define PAGE_EVENTS 10000
 
 static const char *url;
 static struct annal_client *client;
 static struct annal_subscription *followed;
-
-/* ---- what a request is made of lives until it has been answered ---- */
-
-static void *blocks[BLOCKS_MAX];
-static size_t blocks_count;
-
-static void *keep(void *block)
-{
-	ASSERT(block != NULL && blocks_count < BLOCKS_MAX);
-	blocks[blocks_count++] = block;
-	return block;
-}
-
-static void forget_all(void)
-{
-	while (blocks_count > 0)
-		free(blocks[--blocks_count]);
-}
-
-static const char *text(const json_t *from, const char *name)
-{
-	return json_string_value(json_object_get(from, name));
-}
-
-static uint64_t number(const json_t *from, const char *name)
-{
-	return (uint64_t)json_integer_value(json_object_get(from, name));
-}
-
-static struct annal_strings strings(const json_t *list)
-{
-	struct annal_strings strings = {.count = json_array_size(list)};
-	const char **items = keep(calloc(strings.count + 1, sizeof *items));
-
-	for (size_t i = 0; i < strings.count; i++)
-		items[i] = json_string_value(json_array_get(list, i));
-	strings.items = items;
-	return strings;
-}
-
-static struct annal_query query(const json_t *list)
-{
-	struct annal_query query = {.count = json_array_size(list)};
-	struct annal_query_item *items = keep(calloc(query.count + 1, sizeof *items));
-
-	for (size_t i = 0; i < query.count; i++) {
-		const json_t *item = json_array_get(list, i);
-
-		items[i].types = strings(json_object_get(item, "types"));
-		items[i].tags = strings(json_object_get(item, "tags"));
-		items[i].categories = strings(json_object_get(item, "categories"));
-		items[i].streams = strings(json_object_get(item, "streams"));
-		items[i].stream_prefix = text(item, "stream_prefix");
-	}
-	query.items = items;
-	return query;
-}
 
 /* ---- append ---- */
 
@@ -196,7 +140,11 @@ static json_t *do_append(json_t *request)
 	}
 	if (stored != NULL)
 		append.checkpoint = &checkpoint;
-	return appended(annal_append(client, &append, &result), &result);
+	const struct annal_group_ack ack = groups_ack_of(json_object_get(request, "ack"));
+	const struct annal_append_options options = {.size = sizeof options,
+						     .ack = ack.group != NULL ? &ack : NULL};
+
+	return appended(annal_append_with(client, &append, &options, &result), &result);
 }
 
 static json_t *do_unique(json_t *request)
@@ -234,11 +182,6 @@ static json_t *do_add_up(json_t *request)
 }
 
 /* ---- read and follow ---- */
-
-static bool is_set(const json_t *request, const char *name)
-{
-	return json_is_true(json_object_get(request, name));
-}
 
 static json_t *shown_marked(const struct annal_event *event, bool marks, bool erased)
 {
@@ -453,7 +396,17 @@ static json_t *do_process(json_t *request)
 	json_t *copy = json_deep_copy(request);
 
 	consumers_start(url, copy, query(json_object_get(copy, "query")));
-	blocks_count = 0; /* the consumer keeps the query */
+	keep_forever(); /* the consumer uses the query */
+	return json_null();
+}
+
+static json_t *do_group(json_t *request)
+{
+	json_t *copy = json_deep_copy(request);
+	const struct annal_group group = groups_definition_of(copy, text(copy, "name"));
+
+	consumers_start_group(url, copy, group);
+	keep_forever(); /* the consumer uses the query */
 	return json_null();
 }
 
@@ -589,16 +542,6 @@ static json_t *do_retain(json_t *request)
 			 retention.from.size);
 }
 
-static const uint64_t *numbers(json_t *list)
-{
-	size_t count = json_array_size(list);
-	uint64_t *made = keep(calloc(count + 1, sizeof *made));
-
-	for (size_t i = 0; i < count; i++)
-		made[i] = (uint64_t)json_integer_value(json_array_get(list, i));
-	return list != NULL ? made : NULL;
-}
-
 /* Whether all nodes hide the last erasure. */
 static json_t *all_hide_it(void)
 {
@@ -703,6 +646,7 @@ static const struct {
 	{"next", do_next},
 	{"follow_problem", do_follow_problem},
 	{"process", do_process},
+	{"group", do_group},
 	{"handled", do_handled},
 	{"stop", do_stop},
 	{"decide", do_decide},
@@ -720,9 +664,10 @@ static json_t *answer(json_t *request)
 	const char *wanted = text(request, "do");
 	size_t at = 0;
 
-	while (strcmp(methods[at].name, wanted) != 0)
-		ASSERT(++at < sizeof methods / sizeof methods[0]);
-	json_t *result = methods[at].run(request);
+	while (at < sizeof methods / sizeof methods[0] && strcmp(methods[at].name, wanted) != 0)
+		at++;
+	json_t *result = at < sizeof methods / sizeof methods[0] ? methods[at].run(request)
+								 : groups_answer(client, request);
 
 	return result != NULL ? json_pack("{s:o}", "result", result) : failed(request);
 }

@@ -1,0 +1,535 @@
+/* `annal group`: its command line, and the subcommands that manage consumer groups. */
+#include "client/tool/commands/commands.h"
+
+#include "base/limits.h"
+#include "client/tool/commands/group_run.h"
+#include "client/tool/shared/arguments.h"
+#include "client/tool/shared/confirm.h"
+#include "client/tool/shared/output.h"
+
+#include <inttypes.h>
+
+#define HOUR_MS      3600000
+#define PARKED_PAGE  1000u
+#define PARKED_SHOWN 100u
+
+enum {
+	KEY_ALL = 256,
+	KEY_KEY,
+	KEY_AFTER,
+	KEY_LEASE,
+	KEY_MAX_ATTEMPTS,
+	KEY_RETRY,
+	KEY_MAX_PARKED,
+	KEY_IF_REVISION,
+	KEY_YES,
+	KEY_LIMIT,
+	KEY_MEMBER,
+	KEY_END,
+};
+
+struct arguments {
+	struct annal_group group;
+	uint64_t if_revision, limit;
+	const char *member;
+	bool given[KEY_END - KEY_ALL];
+	struct buffer positions; /* uint64_t */
+	struct buffer command;   /* char * */
+};
+
+static const struct argp_option options[] = {
+	{"all", KEY_ALL, NULL, 0,
+	 "With `put` and `reset`: select every event. With `unpark`: retry every parked event", 0},
+	{"key", KEY_KEY, "KEY", 0,
+	 "Which events are handled in order: those of one `stream` (default), those with the same "
+	 "tag that starts with PREFIX (`tag:PREFIX`), or `none`",
+	 0},
+	{"after", KEY_AFTER, "POSITION", 0,
+	 "Start a new or reset group after this position (default 0), or `end` for only new "
+	 "events. With `get`: show the parked events after it",
+	 0},
+	{"lease-ms", KEY_LEASE, "MS", 0, "How long a dead worker keeps its events (default 30000)",
+	 0},
+	{"max-attempts", KEY_MAX_ATTEMPTS, "N", 0,
+	 "Park an event after N failures; 0 means never (default 10)", 0},
+	{"retry-ms", KEY_RETRY, "MS", 0,
+	 "The delay before the first retry, which then doubles (default 1000)", 0},
+	{"max-parked", KEY_MAX_PARKED, "N", 0, "Halt the group at N parked events (default 1000)",
+	 0},
+	{"if-revision", KEY_IF_REVISION, "N", 0,
+	 "With `put` and `reset`: fail unless the group is at revision N (0 if it must not exist)",
+	 0},
+	{"yes", KEY_YES, NULL, 0,
+	 "With `reset` and `delete`: do not ask for confirmation on a terminal", 0},
+	{"limit", KEY_LIMIT, "N", 0,
+	 "With `get`: show up to N parked events (default 100). With `run`: exit after N events "
+	 "have succeeded",
+	 0},
+	{"member", KEY_MEMBER, "NAME", 0,
+	 "With `run`: the worker's name in `group get` (default HOST:PID)", 0},
+	{0},
+};
+
+static const struct tool_verb verbs[] = {
+	{"put", 1, 1, "group put NAME [FILTER...] [OPTION...]"},
+	{"get", 1, 1, "group get NAME"},
+	{"list", 0, 0, "group list [--prefix TEXT]"},
+	{"run", 1, 1, "group run NAME -- COMMAND [ARGUMENT...]"},
+	{"unpark", 1, 1, "group unpark NAME {POSITION... | --all}"},
+	{"skip", 1, 1, "group skip NAME POSITION..."},
+	{"reset", 1, 1, "group reset NAME [--after POSITION] [FILTER...]"},
+	{"delete", 1, 1, "group delete NAME"},
+	{0},
+};
+
+/* ---- the command line ---- */
+
+static bool is_given(const struct arguments *arguments, int key)
+{
+	return arguments->given[key - KEY_ALL];
+}
+
+static bool has_filters(const struct tool *tool)
+{
+	return tool->query_is_whole || !tool_query_is_empty(tool->query);
+}
+
+static bool defines_group(const struct tool *tool)
+{
+	return tool_verb_is(tool, "put") || tool_verb_is(tool, "reset");
+}
+
+static bool option_applies(const struct tool *tool, int key)
+{
+	switch (key) {
+	case KEY_ALL:
+		return defines_group(tool) || tool_verb_is(tool, "unpark");
+	case KEY_AFTER:
+		return defines_group(tool) || tool_verb_is(tool, "get");
+	case KEY_YES:
+		return tool_verb_is(tool, "reset") || tool_verb_is(tool, "delete");
+	case KEY_LIMIT:
+		return tool_verb_is(tool, "get") || tool_verb_is(tool, "run");
+	case KEY_MEMBER:
+		return tool_verb_is(tool, "run");
+	default:
+		return defines_group(tool);
+	}
+}
+
+/* `--prefix` is one of the filters, but `list` applies it to the names of groups. Returns NULL unless it is the only filter. */
+static const char *name_prefix(const struct tool *tool)
+{
+	const struct annal_query_item *item = tool->built_query.items;
+
+	if (tool->query_is_whole || tool->built_query.count != 1 ||
+	    item->types.count + item->tags.count + item->categories.count > 0)
+		return NULL;
+	return item->stream_prefix;
+}
+
+static void check_arguments(struct argp_state *state, const struct arguments *arguments)
+{
+	const struct tool *tool = state->input;
+	bool has_positions = arguments->positions.size > 0, all = is_given(arguments, KEY_ALL);
+
+	for (const struct argp_option *option = options; option->name != NULL; option++)
+		if (is_given(arguments, option->key) && !option_applies(tool, option->key))
+			argp_error(state, "--%s does not apply to `group %s`", option->name,
+				   tool->verb->name);
+	if (has_filters(tool) && !defines_group(tool) &&
+	    !(tool_verb_is(tool, "list") && name_prefix(tool) != NULL))
+		argp_error(state, "filters apply only to `group put` and `group reset`, and one "
+				  "--prefix to `group list`");
+	if (has_filters(tool) && all)
+		argp_error(state, "--all cannot be combined with filters");
+	if (tool_verb_is(tool, "get") && arguments->group.from_end)
+		argp_error(state, "--after: `group get` requires a position");
+	if (tool_verb_is(tool, "get") && arguments->limit > PARKED_PAGE)
+		argp_error(state,
+			   "--limit: `group get` shows at most %u parked events; continue "
+			   "with --after",
+			   PARKED_PAGE);
+	if ((tool_verb_is(tool, "unpark") && has_positions == all) ||
+	    (tool_verb_is(tool, "skip") && !has_positions) ||
+	    (tool_verb_is(tool, "run") && arguments->command.size == 0))
+		tool_want_usage(state, tool->verb);
+}
+
+/* Takes an operand after the group's name. Returns false if the subcommand has none. */
+static bool take_operand(struct argp_state *state, struct arguments *arguments, char *operand)
+{
+	const struct tool *tool = state->input;
+
+	if (tool->word_count < 2)
+		return false;
+	if (strcmp(tool->words[0], "run") == 0) {
+		/* Without `--`, the command's options would be taken for ours. */
+		if (state->quoted == 0)
+			argp_error(state, "put `--` before the command: annal group run NAME -- "
+					  "COMMAND [ARGUMENT...]");
+		buffer_append(&arguments->command, (const void *)&operand, sizeof operand);
+		return true;
+	}
+	if (strcmp(tool->words[0], "unpark") != 0 && strcmp(tool->words[0], "skip") != 0)
+		return false;
+	uint64_t position = tool_number(state, "POSITION", operand, 1, UINT64_MAX);
+
+	buffer_append(&arguments->positions, &position, sizeof position);
+	return true;
+}
+
+static void take_key(struct argp_state *state, struct annal_group *group, const char *text)
+{
+	if (strcmp(text, "stream") == 0) {
+		group->key = ANNAL_KEY_STREAM;
+	} else if (strcmp(text, "none") == 0) {
+		group->key = ANNAL_KEY_NONE;
+	} else if (strncmp(text, "tag:", strlen("tag:")) == 0 && strlen(text) > strlen("tag:")) {
+		group->key = ANNAL_KEY_TAG;
+		group->key_tag = text + strlen("tag:");
+	} else {
+		argp_error(state, "--key: '%s' is not `stream`, `none` or `tag:PREFIX`", text);
+	}
+}
+
+/* Returns the value of a numeric option of struct annal_group. */
+static uint32_t take_number(struct argp_state *state, const char *option, const char *text,
+			    uint32_t least, uint32_t most)
+{
+	uint64_t value = tool_number(state, option, text, least, most);
+
+	return value == 0 ? ANNAL_GROUP_ZERO : (uint32_t)value;
+}
+
+static error_t parse(int key, char *argument, struct argp_state *state)
+{
+	struct arguments *arguments = ((struct tool *)state->input)->arguments;
+	struct annal_group *group = &arguments->group;
+
+	if (key >= KEY_ALL && key < KEY_END)
+		arguments->given[key - KEY_ALL] = true;
+	switch (key) {
+	case KEY_ALL:
+	case KEY_YES:
+		return 0;
+	case KEY_KEY:
+		take_key(state, group, argument);
+		return 0;
+	case KEY_AFTER:
+		group->from_end = strcmp(argument, "end") == 0;
+		if (!group->from_end)
+			group->after = tool_number(state, "--after", argument, 0, UINT64_MAX);
+		return 0;
+	case KEY_LEASE:
+		group->lease_ms = take_number(state, "--lease-ms", argument, 100, HOUR_MS);
+		return 0;
+	case KEY_MAX_ATTEMPTS:
+		group->max_attempts = take_number(state, "--max-attempts", argument, 0, UINT16_MAX);
+		return 0;
+	case KEY_RETRY:
+		group->retry_ms = take_number(state, "--retry-ms", argument, 0, HOUR_MS);
+		return 0;
+	case KEY_MAX_PARKED:
+		group->max_parked =
+			take_number(state, "--max-parked", argument, 1, LIMIT_GROUP_PARKED);
+		return 0;
+	case KEY_IF_REVISION:
+		arguments->if_revision =
+			tool_number(state, "--if-revision", argument, 0, UINT64_MAX);
+		group->if_revision = &arguments->if_revision;
+		return 0;
+	case KEY_LIMIT:
+		arguments->limit = tool_number(state, "--limit", argument, 1, INT64_MAX);
+		return 0;
+	case KEY_MEMBER:
+		arguments->member = argument;
+		return 0;
+	case ARGP_KEY_ARG:
+		return take_operand(state, arguments, argument) ? 0 : ARGP_ERR_UNKNOWN;
+	case ARGP_KEY_END:
+		check_arguments(state, arguments);
+		return 0;
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+/* ---- get, list ---- */
+
+static json_t *as_json(const struct annal_group_info *info)
+{
+	json_t *object = tool_json_from_msgpack(span_of(info->fields.data, info->fields.size));
+
+	if (info->metadata.size == 0)
+		json_object_del(object, "metadata");
+	return object;
+}
+
+static void print_parked(const struct tool *tool, const json_t *events)
+{
+	static const struct tool_column columns[] = {
+		{"position", "PARKED", 12}, {"attempts", "ATTEMPTS", 8}, {"reason", "REASON", 0}};
+	struct tool_rows rows;
+
+	putchar('\n');
+	tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
+	for (size_t i = 0; i < json_array_size(events); i++)
+		tool_rows_print(&rows, json_incref(json_array_get(events, i)));
+	tool_rows_end(&rows);
+}
+
+static enum tool_exit run_get(struct tool *tool, const struct arguments *arguments)
+{
+	uint32_t limit = arguments->limit > 0 ? (uint32_t)arguments->limit : PARKED_SHOWN;
+	struct annal_groups *found;
+
+	if (annal_group_get(tool->client, tool->words[1], arguments->group.after, limit, &found) !=
+	    ANNAL_OK)
+		return tool_failed(tool->client, "group");
+	const struct annal_group_info *info = &found->items[0];
+	json_t *object = as_json(info);
+	json_t *parked = json_incref(json_object_get(object, "parked_events"));
+	bool is_table = tool_format(tool) == TOOL_FORMAT_TABLE;
+
+	if (is_table)
+		json_object_del(object, "parked_events");
+	tool_print_object(tool, object);
+	if (is_table && info->parked_events_count > 0)
+		print_parked(tool, parked);
+	if (info->parked_events_count == limit && info->parked > limit)
+		tool_complain("note: to see the next parked events, add --after %" PRIu64,
+			      info->parked_events[limit - 1].position);
+	if (info->halted)
+		tool_complain("note: the group is halted because it has too many parked events; "
+			      "use `annal group unpark` or `annal group skip`");
+	json_decref(parked);
+	annal_groups_free(found);
+	return TOOL_DONE;
+}
+
+static void print_row(struct tool_rows *rows, const struct annal_group_info *info)
+{
+	json_t *object = as_json(info);
+
+	if (rows->format == TOOL_FORMAT_TABLE) {
+		json_object_set_new(object, "members", tool_json_number(info->members_count));
+		json_object_set_new(object, "halted", json_string(info->halted ? "yes" : "no"));
+	}
+	tool_rows_print(rows, object);
+}
+
+static enum tool_exit run_list(struct tool *tool)
+{
+	static const struct tool_column columns[] = {
+		{"group", "GROUP", -30}, {"lag_ms", "LAG_MS", 10}, {"waiting", "WAITING", 7},
+		{"leased", "LEASED", 6}, {"parked", "PARKED", 6},  {"members", "MEMBERS", 7},
+		{"halted", "HALTED", 6}};
+	struct annal_list list = {.prefix = name_prefix(tool)};
+	struct annal_groups *page, *last = NULL;
+	struct tool_rows rows;
+	enum annal_code code;
+
+	while ((code = annal_group_list(tool->client, &list, &page)) == ANNAL_OK) {
+		if (last == NULL)
+			tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
+		annal_groups_free(last);
+		last = page;
+		for (size_t i = 0; i < page->count; i++)
+			print_row(&rows, &page->items[i]);
+		if (page->end)
+			break;
+		list.after = page->next; /* points into `last` */
+	}
+	if (last != NULL)
+		tool_rows_end(&rows);
+	annal_groups_free(last);
+	return code == ANNAL_OK ? TOOL_DONE : tool_failed(tool->client, "group");
+}
+
+/* ---- put, reset, delete ---- */
+
+static void show_loss(const struct tool *tool, const struct annal_group_info *info)
+{
+	const struct annal_group *group = &((const struct arguments *)tool->arguments)->group;
+
+	tool_complain("this will discard the progress of the group %s, which has reached position "
+		      "%" PRIu64 " and has %" PRIu64 " waiting, %" PRIu64 " leased and %" PRIu64
+		      " parked events",
+		      tool->words[1], info->floor, info->waiting, info->leased, info->parked);
+	if (tool_verb_is(tool, "delete"))
+		tool_complain("its workers will stop; the events themselves are not deleted");
+	else if (group->from_end)
+		tool_complain("its workers will skip all existing events");
+	else
+		tool_complain("its workers will get every matching event after position %" PRIu64
+			      ", including those that they have already handled",
+			      group->after);
+}
+
+/* Checks that the group exists, and asks for confirmation on a terminal. Returns TOOL_DONE to proceed. */
+static enum tool_exit confirm_loss(struct tool *tool, const char *question, uint64_t *revision)
+{
+	bool asks = !is_given(tool->arguments, KEY_YES) && tool_is_interactive();
+	struct annal_groups *found;
+
+	if (annal_group_get(tool->client, tool->words[1], 0, 1, &found) != ANNAL_OK)
+		return tool_failed(tool->client, "group");
+	*revision = found->items[0].revision;
+	if (asks)
+		show_loss(tool, &found->items[0]);
+	annal_groups_free(found);
+	return !asks || tool_confirm(question) ? TOOL_DONE : TOOL_REFUSED;
+}
+
+static bool group_exists(struct annal_client *client, const char *name)
+{
+	struct annal_groups *found = NULL;
+	bool exists = annal_group_get(client, name, 0, 1, &found) == ANNAL_OK;
+
+	annal_groups_free(found);
+	return exists;
+}
+
+static enum tool_exit report_put_error(struct tool *tool, const struct annal_group *group)
+{
+	const struct annal_error *error = annal_client_error(tool->client);
+	struct span argument = span_of(error->argument.data, error->argument.size);
+	bool is_about_query = span_equal_string(argument, "query");
+	bool is_about_key = span_equal_string(argument, "key");
+	enum tool_exit outcome = tool_failed(tool->client, "group");
+
+	if (is_about_query && group->query == NULL)
+		tool_complain("  select the events with --all, or with a filter such as --type");
+	else if ((is_about_query || is_about_key) && !group->reset &&
+		 group_exists(tool->client, group->name))
+		tool_complain("  use `annal group reset` to change the query or key of a group");
+	return outcome;
+}
+
+static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments *arguments)
+{
+	struct annal_group group = arguments->group;
+	uint64_t revision = 0, confirmed_revision = 0;
+
+	group.name = tool->words[1];
+	group.reset = tool_verb_is(tool, "reset");
+	group.revision = &revision;
+	if (has_filters(tool) || is_given(arguments, KEY_ALL))
+		group.query = &tool->built_query;
+	if (group.reset) {
+		enum tool_exit confirmed =
+			confirm_loss(tool, "Reset the group?", &confirmed_revision);
+
+		if (confirmed != TOOL_DONE)
+			return confirmed;
+		if (group.if_revision == NULL)
+			group.if_revision = &confirmed_revision;
+	} else if (is_given(arguments, KEY_AFTER) && group_exists(tool->client, group.name)) {
+		tool_complain("note: the group exists, so --after has no effect; use `annal group "
+			      "reset` to move it");
+	}
+	if (annal_group_put(tool->client, &group) != ANNAL_OK)
+		return report_put_error(tool, &group);
+	tool_print_object(tool, json_pack("{s:s, s:s, s:o}", "group", group.name, tool->verb->name,
+					  "done", "revision", tool_json_number(revision)));
+	return TOOL_DONE;
+}
+
+static enum tool_exit run_delete(struct tool *tool)
+{
+	uint64_t revision;
+	enum tool_exit confirmed = confirm_loss(tool, "Delete the group?", &revision);
+
+	if (confirmed != TOOL_DONE)
+		return confirmed;
+	return annal_group_delete(tool->client, tool->words[1]) == ANNAL_OK
+		       ? tool_print_done(tool, "delete")
+		       : tool_failed(tool->client, "group");
+}
+
+/* ---- unpark, skip, run ---- */
+
+static enum tool_exit run_unpark_or_skip(struct tool *tool, const struct arguments *arguments)
+{
+	const uint64_t *positions = (const void *)arguments->positions.data;
+	size_t given = arguments->positions.size / sizeof *positions;
+	const char *name = tool->words[1];
+	uint64_t count;
+	enum annal_code code =
+		tool_verb_is(tool, "skip")
+			? annal_group_skip(tool->client, name, positions, given, &count)
+			: annal_group_unpark(tool->client, name, positions, given, &count);
+
+	if (code != ANNAL_OK)
+		return tool_failed(tool->client, "group");
+	tool_print_object(tool, json_pack("{s:o}", "count", tool_json_number(count)));
+	if (count >= given)
+		return TOOL_DONE;
+	tool_complain("%" PRIu64 " of the %zu positions were not parked; `annal group get` lists "
+		      "the parked events",
+		      given - count, given);
+	return TOOL_REFUSED;
+}
+
+static enum tool_exit run_worker(struct tool *tool, struct arguments *arguments)
+{
+	const char *const end = NULL;
+
+	buffer_append(&arguments->command, (const void *)&end, sizeof end);
+	const struct group_run worker = {.group = tool->words[1],
+					 .member = arguments->member,
+					 .command = (char *const *)(void *)arguments->command.data,
+					 .limit = arguments->limit};
+
+	return group_run(tool->client, &worker);
+}
+
+static enum tool_exit run(struct tool *tool)
+{
+	struct arguments *arguments = tool->arguments;
+	enum tool_exit outcome;
+
+	if (defines_group(tool))
+		outcome = run_put_or_reset(tool, arguments);
+	else if (tool_verb_is(tool, "get"))
+		outcome = run_get(tool, arguments);
+	else if (tool_verb_is(tool, "list"))
+		outcome = run_list(tool);
+	else if (tool_verb_is(tool, "delete"))
+		outcome = run_delete(tool);
+	else if (tool_verb_is(tool, "run"))
+		outcome = run_worker(tool, arguments);
+	else
+		outcome = run_unpark_or_skip(tool, arguments);
+	buffer_close(&arguments->positions);
+	buffer_close(&arguments->command);
+	return outcome;
+}
+
+const struct tool_command tool_group = {
+	.name = "group",
+	.operands = "put NAME\nget NAME\nlist [--prefix TEXT]\nrun NAME -- COMMAND [ARGUMENT...]\n"
+		    "unpark NAME {POSITION... | --all}\nskip NAME POSITION...\nreset NAME\n"
+		    "delete NAME",
+	.summary = "Manage consumer groups, and run a command for each event.",
+	.details =
+		"`put` creates a group for the events that match the filters, or changes its "
+		"options. `reset` discards its progress, and can also change its filters and key. "
+		"`unpark` retries parked events, and `skip` marks them as done.\n\n"
+		"`run` starts COMMAND once per event, with the event as a line of JSON on standard "
+		"input, and with ANNAL_GROUP and ANNAL_ATTEMPT in its environment. Exit code 0 "
+		"acknowledges the event, 65 parks it, and any other result retries it. Start "
+		"several workers to share the events. SIGINT or SIGTERM stops a worker once the "
+		"current command has ended; a second signal terminates the command.\n\n"
+		"Examples:\n"
+		"  annal group put billing --type OrderPlaced --max-attempts 5\n"
+		"  annal group get billing\n"
+		"  annal group unpark billing --all",
+	.options = options,
+	.verbs = verbs,
+	.parse = parse,
+	.arguments_size = sizeof(struct arguments),
+	.takes_query = true,
+	.run = run,
+};
