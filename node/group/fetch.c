@@ -76,15 +76,11 @@ static int read_events(struct read_job *job, struct store *store)
 {
 	const struct dealt *dealt = job->request->kept;
 	struct buffer *into = &job->result, erased = {0};
+	size_t header_at = into->size;
 	uint32_t erased_count = 0;
 	int rc = 0;
 
-	for (uint32_t i = 0; i < dealt->count; i++)
-		if (store_is_erased(store, dealt->deliveries[i].position)) {
-			mp_write_u64(&erased, dealt->deliveries[i].position);
-			erased_count++;
-		}
-	mp_write_map(into, erased_count > 0 ? 5 : 4);
+	mp_write_map(into, 4);
 	mp_put_array(into, "events", dealt->count);
 	for (uint32_t i = 0; rc == 0 && i < dealt->count; i++) {
 		const struct record_place place = {.position = dealt->deliveries[i].position};
@@ -98,8 +94,16 @@ static int read_events(struct read_job *job, struct store *store)
 	for (uint32_t i = 0; i < dealt->count; i++)
 		mp_write_u64(into, dealt->deliveries[i].key);
 	mp_put_u64(into, "lease_ms", dealt->lease_ms);
-	if (erased_count > 0)
+	/* This follows the reads, so that it includes an event that was erased just before it was read. */
+	for (uint32_t i = 0; i < dealt->count; i++)
+		if (store_is_erased(store, dealt->deliveries[i].position)) {
+			mp_write_u64(&erased, dealt->deliveries[i].position);
+			erased_count++;
+		}
+	if (erased_count > 0) {
+		into->data[header_at]++; /* the map has one more pair */
 		mp_put_array(into, "erased", erased_count);
+	}
 	buffer_append_span(into, buffer_span(&erased));
 	buffer_close(&erased);
 	job->events = dealt->count;

@@ -226,7 +226,9 @@ static void drop_deleted_parked(struct group *group)
 
 	for (struct group_key *key = TAILQ_FIRST(&group->table->parked); key != NULL; key = next) {
 		next = TAILQ_NEXT(key, in_state);
-		if (store_is_hidden(group->groups->node->store, key->first->position))
+		/* An event that this node received as a hole is not marked as deleted. */
+		if (key->first->bytes == 0 ||
+		    store_is_hidden(group->groups->node->store, key->first->position))
 			group_table_drop(group->table, key->first->position);
 	}
 }

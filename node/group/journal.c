@@ -7,11 +7,12 @@
 #include <stdlib.h>
 
 enum kind { KIND_SNAPSHOT, KIND_DELTA, KIND_RECEIPT, KIND_DELETED, KINDS };
-enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK };
+enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK, OP_UNORDERED };
 
 /* ---- writing ---- */
 
 struct writer {
+	const struct group_table *table; /* NULL for a receipt */
 	struct buffer *into;
 	uint64_t position; /* the previous one */
 };
@@ -31,6 +32,15 @@ static void write_lease(struct buffer *into, struct group_lease *lease)
 	lease->is_new = false;
 }
 
+/*
+ * A leader cannot know the key of an event that it has garbage-collected, so it may lease the key's later events. The next leader
+ * may still have that event, and must not give it its key back.
+ */
+static bool has_lost_order(const struct group_table *table, const struct group_key *key)
+{
+	return key->name_bytes == 0 && table->definition->settings.key_kind != GROUP_KEY_NONE;
+}
+
 static void write_entry(struct writer *writer, const struct group_entry *entry)
 {
 	const struct group_key *key = entry->key;
@@ -41,6 +51,8 @@ static void write_entry(struct writer *writer, const struct group_entry *entry)
 	mp_write_u64(into, OP_ENTRY);
 	write_position(writer, entry->position);
 	mp_write_u64(into, entry->is_leased ? key->lease->number : 0);
+	if (has_lost_order(writer->table, key))
+		mp_write_u64(into, OP_UNORDERED);
 	if (entry != key->first || key->failures == 0)
 		return;
 	mp_write_u64(into, OP_FAILURE);
@@ -58,7 +70,7 @@ static void write_bookmark(struct buffer *into, struct span stream, uint64_t pos
 
 void group_journal_write_snapshot(struct group_table *table, struct buffer *into)
 {
-	struct writer writer = {.into = into};
+	struct writer writer = {.table = table, .into = into};
 	struct group_lease *lease;
 	const struct group_key *key;
 
@@ -83,7 +95,7 @@ void group_journal_write_delta(struct group_table *table, struct buffer *into)
 {
 	const uint64_t *positions = (const void *)table->changed_positions.data;
 	const struct map *bookmarks = &table->changed_bookmarks;
-	struct writer writer = {.into = into};
+	struct writer writer = {.table = table, .into = into};
 
 	mp_write_u64(into, KIND_DELTA);
 	mp_write_u64(into, table->cursor);
@@ -142,7 +154,7 @@ bool group_journal_is_snapshot(struct span record)
 struct saved_entry {
 	uint64_t position, lease, failures;
 	struct span reason;
-	bool is_parked, is_removed;
+	bool is_parked, is_removed, is_unordered;
 };
 
 struct saved_lease {
@@ -227,6 +239,9 @@ static bool replay_operation(struct replay *replay, struct mp_reader *reader)
 		return mp_read_bin(reader, &stream) && stream.size > 0 &&
 		       stream.size <= LIMIT_STREAM_NAME_BYTES &&
 		       mp_read_u64(reader, map_put(&replay->bookmarks, stream, 0));
+	case OP_UNORDERED:
+		saved_entry_of(replay)->is_unordered = true;
+		return true;
 	default:
 		return false;
 	}
@@ -332,6 +347,8 @@ static int restore_entries(struct replay *replay, const struct group_journal_loa
 			event = group_event_of(table, &record);
 		else if (rc != -ENOENT)
 			return rc;
+		if (saved[i].is_unordered)
+			event.key = span_of(NULL, 0);
 		if (!restore_state(replay, table, group_table_add(table, &event), &saved[i],
 				   load->now_ms))
 			return malformed(error);
@@ -339,19 +356,42 @@ static int restore_entries(struct replay *replay, const struct group_journal_loa
 	return 0;
 }
 
+/* Returns false if a bookmark lies beyond the cursor, or covers an entry. */
+static bool restore_bookmarks(const struct map *bookmarks, struct group_table *table)
+{
+	const struct group_key *key;
+
+	for (uint32_t i = 0; i < bookmarks->count; i++)
+		if (bookmarks->entries[i].value != 0)
+			group_table_set_bookmark(table, map_key(bookmarks, &bookmarks->entries[i]),
+						 bookmarks->entries[i].value);
+	TAILQ_FOREACH (key, &table->keys, in_table)
+		if (key->bookmark > table->cursor || (key->bookmark != 0 && key->last != NULL &&
+						      key->last->position >= key->bookmark))
+			return false;
+	return true;
+}
+
+/* Makes the next record, whenever it is written, name the entries that have no key. */
+static void note_unordered(struct group_table *table)
+{
+	const struct group_key *key;
+
+	TAILQ_FOREACH (key, &table->keys, in_table)
+		if (has_lost_order(table, key))
+			group_table_note_change(table, key->first);
+	table->must_save = false;
+}
+
 static int build_table(struct replay *replay, const struct group_journal_load *load,
 		       struct group_table *table, struct error *error)
 {
 	int rc = restore_entries(replay, load, table, error);
 
-	for (uint32_t i = 0; rc == 0 && i < replay->bookmarks.count; i++) {
-		const struct map_entry *bookmark = &replay->bookmarks.entries[i];
-
-		if (bookmark->value != 0)
-			group_table_set_bookmark(table, map_key(&replay->bookmarks, bookmark),
-						 bookmark->value);
-	}
+	if (rc == 0 && !restore_bookmarks(&replay->bookmarks, table))
+		rc = malformed(error);
 	group_table_forget_changes(table);
+	note_unordered(table);
 	return rc;
 }
 

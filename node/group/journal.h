@@ -10,11 +10,12 @@
  *
  * Each operation begins with its code. A position is stored as the difference from the previous position in the record.
  *
- *   0 entry      position, the number of its lease or 0. Resets the failures of an existing entry
- *   1 failure    count, parked, reason: of the entry in the previous operation
+ *   0 entry      position, the number of its lease or 0. Resets the other fields of an existing entry
+ *   1 failure    count, parked, reason: of the preceding entry
  *   2 removal    position
  *   3 lease      number, name, member: before the first entry that uses it. A lease ends when no entry uses it
  *   4 bookmark   stream, absolute position or 0 to remove it
+ *   5 unordered  nothing: the preceding entry has no key, even on a node that still has its event
  *
  * A table is the last snapshot, changed by the deltas after it, without the positions in any receipt of its epoch. Receipts before
  * the snapshot count too, because a snapshot includes the entries of undecided appends.

@@ -24,6 +24,7 @@ struct world {
 	struct group_table *table;
 	uint8_t stream_of[EVENTS + 1];
 	bool is_done[EVENTS + 1], is_deleted[EVENTS + 1];
+	uint64_t collected; /* find_event fails for this position */
 	uint64_t locked[EVENTS];
 	uint32_t locked_count;
 	uint32_t lease_count;
@@ -41,6 +42,8 @@ static int find_event(void *arg, uint64_t position, struct record *record, struc
 	const struct world *world = arg;
 
 	(void)error;
+	if (position == world->collected)
+		return -ENOENT;
 	*record =
 		(struct record){.position = position,
 				.created = (int64_t)position,
@@ -402,11 +405,59 @@ static void a_truncated_journal_is_rejected_or_loads(void **state)
 	memory_free(world);
 }
 
+static void lease_one(struct world *world, const char *name)
+{
+	struct group_demand demand = {
+		.lease_name = span_of_string(name), .limit = 1, .bytes_max = UINT64_MAX};
+	const struct group_deal deal = {.is_deleted = is_deleted, .arg = world};
+	struct group_demands demands = TAILQ_HEAD_INITIALIZER(demands);
+
+	TAILQ_INSERT_TAIL(&demands, &demand, in_queue);
+	group_leases_deal(world->table, &demands, &deal);
+	group_journal_write_delta(world->table, next_record(world));
+}
+
+static void fail_over(struct world *world, uint64_t collected)
+{
+	world->collected = collected;
+	group_table_free(world->table);
+	world->table = load(world);
+}
+
+static void a_leader_may_have_an_event_that_its_predecessor_had_collected(void **state)
+{
+	struct world *world = memory_zeroed(1, sizeof *world);
+	static const uint8_t all_events[4];
+	struct group_settings settings = group_settings_default();
+
+	(void)state;
+	settings.query = span_of(all_events, sizeof all_events);
+	world->table = group_table_new(group_definition_new(&settings, 1), &limits, 0);
+	for (uint64_t position = 1; position <= 2; position++) {
+		const struct group_event event = event_at(world, position);
+
+		group_table_add_scanned(world->table, &event);
+	}
+	group_journal_write_snapshot(world->table, next_record(world));
+	lease_one(world, "first");
+	world->is_deleted[1] = true;
+	fail_over(world, 1);
+	lease_one(world, "second");
+	fail_over(world, 0);
+	assert_true(group_lease_holds(world->table, span_of_string("first"), 1));
+	assert_true(group_lease_holds(world->table, span_of_string("second"), 2));
+	group_table_free(world->table);
+	for (size_t i = 0; i < world->record_count; i++)
+		buffer_close(&world->records[i]);
+	memory_free(world);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(every_event_is_done_once_and_in_order),
 		cmocka_unit_test(a_truncated_journal_is_rejected_or_loads),
+		cmocka_unit_test(a_leader_may_have_an_event_that_its_predecessor_had_collected),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
