@@ -13,7 +13,8 @@
 #define WHOLE_CLIENTS     4
 #define WHOLE_READERS     2 /* clients that only read */
 #define WHOLE_PLAIN       1 /* programs that append without libannal */
-#define WHOLE_WRITERS     (WHOLE_CLIENTS + WHOLE_READERS + WHOLE_PLAIN)
+#define WHOLE_WORKERS     3 /* of consumer groups */
+#define WHOLE_WRITERS     (WHOLE_CLIENTS + WHOLE_READERS + WHOLE_PLAIN + WHOLE_WORKERS)
 #define WHOLE_CHANGERS    3 /* clients that delete, erase and change everything else */
 #define WHOLE_GUESTS      2 /* clients that use accounts while those are changed */
 #define WHOLE_SUBSCRIBERS 3
@@ -119,6 +120,15 @@ const char *whole_fault_name(unsigned fault);
 	X(TAG_SCRUBBED, "nodes searched for erased tags")                                          \
 	X(GUEST_DENIED, "requests denied to guests")                                               \
 	X(GUEST_DROPPED, "subscriptions of guests ended")                                          \
+	X(GROUP_FETCHED, "batches fetched from groups")                                            \
+	X(GROUP_RECEIPT, "appends stored with an ack")                                             \
+	X(GROUP_EARLY_RECEIPT, "receipts that a later snapshot lacks")                             \
+	X(GROUP_LEASE_LOST, "appends whose lease was lost")                                        \
+	X(GROUP_EXPIRED, "events whose lease expired")                                             \
+	X(GROUP_PARKED, "events parked")                                                           \
+	X(GROUP_DROPPED, "deleted events dropped by groups")                                       \
+	X(GROUP_BOOKMARKED, "streams bookmarked")                                                  \
+	X(GROUP_COLLECTED, "loads from a shortened journal")                                       \
 	X(SMALL_TAIL, "runs with the smallest tail")                                               \
 	X(SMALL_LOG, "runs with the smallest log")                                                 \
 	X(SMALL_QUEUE, "runs with the smallest output queue")                                      \
@@ -212,6 +222,9 @@ struct whole_limits {
 	uint64_t undelete_s;
 	uint64_t imports; /* thousandths of appends that give their own time */
 	uint64_t condition_scans, condition_seeks; /* in the place of the real limits */
+	uint64_t group_entries, group_bookmarks, snapshot_records; /* the same */
+	uint64_t group_resets; /* percent of the changes to groups */
+	uint64_t work_ns;      /* the longest pause of a worker between two batches */
 };
 
 struct whole {
@@ -228,6 +241,7 @@ struct whole {
 	struct os_process *guests[WHOLE_GUESTS];
 	struct os_process *subscribers[WHOLE_SUBSCRIBERS];
 	struct os_process *plain[WHOLE_PLAIN];
+	struct os_process *workers[WHOLE_WORKERS];
 	struct os_process *window, *operator;
 	struct os_process *reader; /* of everything, at the end */
 	uint64_t calm_at;          /* the last fault is over; OS_NEVER: not yet */
@@ -238,7 +252,7 @@ struct whole {
 	uint64_t end_head;         /* subscribers end there; 0: not yet known */
 	unsigned leader;           /* number of the node that was seen leading last; 0: none */
 	uint64_t leader_term;
-	unsigned subscribing;
+	unsigned subscribing, working; /* subscribers and workers that have not stopped */
 };
 
 extern struct whole whole;
@@ -331,6 +345,8 @@ struct whole_client {
 
 /* A new append of the model. */
 uint32_t client_draw_append(struct whole_client *client);
+/* The same with one event, and at most an expected version. */
+uint32_t client_draw_output(struct whole_client *client);
 /* What to ask for; it lasts until the next one of that writer, of WHOLE_WRITERS. */
 struct annal_append *client_make_request(const struct whole_append *append, unsigned writer);
 /* Versions that were acknowledged before it is sent, and are told to client_take_outcome. */
@@ -354,6 +370,7 @@ void client_change_retention(struct whole_client *client);
 void client_change_snapshot(struct whole_client *client);
 void client_change_checkpoint(struct whole_client *client);
 void client_change_account(struct whole_client *client);
+void client_change_group(struct whole_client *client);
 void client_erase(struct whole_client *client);
 void client_operate(struct whole_client *client); /* whole_members.c */
 
@@ -363,6 +380,8 @@ void client_release(struct whole_client *client, const char *holder, uint64_t ep
 
 /* Returns whether faults explain this code. */
 bool whole_is_transient(enum annal_code code);
+void client_connect(struct whole_client *client);
+void client_reconnect_sometimes(struct whole_client *client);
 struct annal_client *client_handle(struct whole_client *client); /* any of its two */
 uint32_t client_draw_timeout(const struct whole_client *client); /* NULL: as for most */
 /* A client of all nodes (node 0), or of one alone. */
@@ -383,6 +402,13 @@ void whole_window_start(void); /* whole_window.c */
 void whole_reader_start(void); /* compares every node with the model; then `reader` ends */
 /* A call began then and may take so long: a violation when it took longer. */
 void whole_check_time(const char *call, uint64_t began, uint32_t timeout_ms);
+
+/* ---- consumer groups (whole_group.h) ---- */
+
+void groups_begin(void);
+void whole_workers_start(void);
+/* Checks that a load from the node's store gives the model's tables. Call it on the node's loop. */
+void groups_check_node(const struct whole_node *node);
 
 /* ---- whole_members.c: an operator who changes members ---- */
 

@@ -91,6 +91,25 @@ uint32_t client_draw_append(struct whole_client *client)
 	return number;
 }
 
+uint32_t client_draw_output(struct whole_client *client)
+{
+	uint32_t number = model.appends_count++;
+	struct whole_append *append = &model.appends[number];
+	struct whole_write *write = &append->writes[0];
+
+	ASSERT(model.appends_count < WHOLE_APPENDS_MAX);
+	*append = (struct whole_append){.client = client->number,
+					.sent_at = os.now,
+					.floor = model.acknowledged,
+					.writes_count = 1};
+	*write = (struct whole_write){.stream = model_draw_stream(20), .events = 1};
+	if (client->guess[write->stream] > 0 && os_chance(150))
+		write->expect =
+			(struct annal_expect){ANNAL_EXPECT_VERSION, client->guess[write->stream]};
+	draw_events(number, write);
+	return number;
+}
+
 /* ---- asking for it ---- */
 
 struct request {
@@ -294,7 +313,7 @@ static bool is_below_level(const struct annal_error *error)
 	struct span argument = span_of(error->argument.data, error->argument.size);
 
 	return error->code == ANNAL_INVALID_ARGUMENT &&
-	       (span_equal_string(argument, "created") ||
+	       (span_equal_string(argument, "created") || span_equal_string(argument, "ack") ||
 		span_equal_string(argument, "on_duplicate"));
 }
 
@@ -405,7 +424,7 @@ static void repeat_old_append(struct whole_client *client)
 					 : (uint32_t)os_between(0, model.appends_count - 1);
 	struct whole_append *append = &model.appends[number];
 
-	if (append->result != WHOLE_OK || append->connection != 0 ||
+	if (append->result != WHOLE_OK || append->connection != 0 || append->ack_lease != 0 ||
 	    append->copies_count >= COPIES_MAX)
 		return;
 	append->once_unknown = true;

@@ -2,7 +2,7 @@
  * Programs that claim one consumer, each for itself, and store how far it has come while they believe to hold it. An epoch
  * belongs to one of them for ever, and whoever was overtaken stores nothing any more.
  */
-#include "tests/sim/whole/whole.h"
+#include "tests/sim/whole/whole_call.h"
 
 #include <stdio.h>
 
@@ -55,6 +55,28 @@ static void store(struct annal_client *handle, const struct annal_claim *claim)
 			     stored, checkpoint.position);
 }
 
+/* The leader keeps the report in memory only, so claim_get may have lost it. */
+static void report_failure(struct whole_client *client, const char *holder)
+{
+	struct call call;
+
+	call_init(&call, client, "claim_fail");
+	call_add_text(&call, "consumer", WHOLE_CLAIMED_CONSUMER);
+	call_add_text(&call, "holder", holder);
+	call_add_text(&call, "reason", "it failed");
+	if (!call_write(&call) || call.code != ANNAL_OK)
+		return;
+	call_init(&call, client, "claim_get");
+	call_add_text(&call, "consumer", WHOLE_CLAIMED_CONSUMER);
+	if (!call_write(&call))
+		return;
+	struct span failure = field_raw(call.result, "failure");
+
+	if (call.code != ANNAL_OK ||
+	    (failure.size > 0 && !span_equal_string(field_bytes(failure, "reason"), "it failed")))
+		os_violation("claim_get fails, or reports a failure that nobody has reported");
+}
+
 void client_claim(struct whole_client *client)
 {
 	struct annal_client *handle = client_handle(client);
@@ -72,6 +94,8 @@ void client_claim(struct whole_client *client)
 	note(client->number, claim.epoch);
 	os_sleep(os_between(0, 1500) * OS_MS);
 	store(handle, &claim);
+	if (os_chance(300))
+		report_failure(client, holder);
 	if (os_chance(600))
 		client_release(client, holder, claim.epoch);
 }

@@ -86,11 +86,20 @@ static void connect_to_one(struct whole_client *client)
 	client->handles[1] = whole_connect(client->home, "any");
 }
 
-static void connect_handles(struct whole_client *client)
+void client_connect(struct whole_client *client)
 {
 	static const char *const where[] = {"leader", "follower", "any"};
 
 	client->handles[0] = whole_connect(0, where[os_between(0, 2)]);
+	connect_to_one(client);
+}
+
+void client_reconnect_sometimes(struct whole_client *client)
+{
+	if (!os_chance(10) && whole_node_in_use(&whole.nodes[client->home - 1]))
+		return;
+	/* Like a program that restarts, the new client knows nothing of the session. */
+	annal_client_free(client->handles[1]);
 	connect_to_one(client);
 }
 
@@ -132,6 +141,8 @@ static void change(struct whole_client *client)
 		client_operate(client);
 	else
 		client_change_account(client);
+	if (os_chance(300))
+		client_change_group(client);
 	os_sleep(os_between(0, whole.limits.change_ns));
 }
 
@@ -139,17 +150,13 @@ static void *run_client(void *arg)
 {
 	struct whole_client *client = arg;
 
-	connect_handles(client);
+	client_connect(client);
 	while (!whole.ending) {
 		if (client->number < WHOLE_CLIENTS + WHOLE_READERS)
 			append_or_read(client);
 		else
 			change(client);
-		if (os_chance(10) || !whole_node_in_use(&whole.nodes[client->home - 1])) {
-			/* Like a program that restarts, the new client knows nothing of the session. */
-			annal_client_free(client->handles[1]);
-			connect_to_one(client);
-		}
+		client_reconnect_sometimes(client);
 	}
 	while (client->unsure_count > 0 && !os.violated)
 		client_append(client);

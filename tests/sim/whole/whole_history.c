@@ -121,6 +121,10 @@ static void check_decision(struct whole_append *append, uint64_t head, uint32_t 
 	struct verdict wanted = decide(append, head, level);
 	struct verdict made = {.code = outcome->code, .duplicate = outcome->duplicate};
 
+	/* The leader's table is ahead of the log, so it may have lost any lease. A receipt is checked when it is stored. */
+	if (append->ack_lease != 0 && made.code == STATUS_CHECKPOINT_CONFLICT &&
+	    wanted.code == STATUS_OK && !wanted.duplicate)
+		wanted = made;
 	if (made.code == STATUS_OK)
 		made.position = outcome->first_position;
 	if (made.code == STATUS_CONDITION_FAILED)
@@ -157,10 +161,11 @@ static void check_order(const struct whole_append *append)
 static void take_append(struct whole_append *append, uint32_t written)
 {
 	uint64_t first = model.head + 1;
+	uint32_t records = events_of(append) + (append->ack_lease != 0);
 
-	if (written != events_of(append))
-		os_violation("append %u has %u events, but %u are stored", number_of(append),
-			     events_of(append), written);
+	if (written != records)
+		os_violation("append %u has %u records, but %u are stored", number_of(append),
+			     records, written);
 	if (first <= append->floor)
 		os_violation("append %u is at position %" PRIu64 ", but %" PRIu64
 			     " was acknowledged before it was sent",
@@ -210,10 +215,15 @@ static void take_record(const struct record *record, uint64_t hash, int64_t writ
 		const char *prefix;
 		void (*take)(const struct record *record);
 	} system_streams[] = {
-		{"$stream-", lifecycle_take_record},    {"$truncated-", lifecycle_take_record},
-		{"$retention-", retention_take_record}, {"$erasures", erasure_take_record},
-		{"$snapshot-", snapshot_take_record},   {"$checkpoint-", checkpoint_take_record},
-		{"$user-", account_take_record},        {"$token-", account_take_record},
+		{"$stream-", lifecycle_take_record},
+		{"$truncated-", lifecycle_take_record},
+		{"$retention-", retention_take_record},
+		{"$erasures", erasure_take_record},
+		{"$snapshot-", snapshot_take_record},
+		{"$checkpoint-", checkpoint_take_record},
+		{"$user-", account_take_record},
+		{"$token-", account_take_record},
+		{"$checkpoint-$group-", group_take_record},
 	};
 
 	ASSERT(model.head + 1 < WHOLE_RECORDS_MAX);

@@ -57,9 +57,10 @@ struct whole_append {
 	unsigned query;           /* of its condition; 0: none */
 	uint32_t query_name;
 	uint64_t query_after;
-	int64_t created;  /* the time that an import gives its events; 0: none */
-	uint64_t sent_at; /* for the first time */
-	uint64_t floor;   /* the highest position that anybody had acknowledged by then */
+	uint32_t ack_lease, ack_events; /* a lease (0: none), and a bit for each of its events */
+	int64_t created;                /* the time that an import gives its events; 0: none */
+	uint64_t sent_at;               /* for the first time */
+	uint64_t floor; /* the highest position that anybody had acknowledged by then */
 
 	/* What the program was told. */
 	enum whole_result result;
@@ -219,6 +220,7 @@ void retention_take_record(const struct record *record);  /* whole_retention.c *
 void erasure_take_record(const struct record *record);    /* whole_erasure.c */
 void snapshot_take_record(const struct record *record);   /* whole_snapshot.c */
 void checkpoint_take_record(const struct record *record); /* whole_checkpoint.c */
+void group_take_record(const struct record *record);      /* whole_group_model.c */
 void account_take_record(const struct record *record);    /* whole_access.c */
 
 /* Returns the position of the erasure with this number. */

@@ -249,6 +249,8 @@ static void look(struct node_post *post)
 	check_removal(node, &status);
 	note_pulling(node, node_replica_status(node->node));
 	check_leader(node, node_replica_status(node->node));
+	if (!node->pulling && whole.end_head == 0)
+		groups_check_node(node);
 }
 
 static void *post_look(void *arg)

@@ -3,7 +3,7 @@
  *
  *   FAULTS    nodes, clients and subscribers run, and the nemesis strikes
  *   CALM      all is healed, every node runs: soon each client has an append acknowledged
- *   SILENCE   clients stop: soon all nodes have the same log
+ *   SILENCE   clients stop, and the workers drain the groups: soon all nodes have the same log
  *   READING   every node is compared with the model, and subscribers get the rest of the log
  *   RESTART   every node restarts, finishes scrubbing, and is compared with the model again
  *   STOPPING  every node is stopped in order, and leaves nothing open
@@ -21,6 +21,7 @@
 #define RECOVER_NS    (10 * OS_SECOND) /* after the last fault, every client is served */
 #define SETTLE_NS     (40 * OS_SECOND) /* an operator replaces what is being replaced */
 #define AGREE_NS      (10 * OS_SECOND)
+#define DRAIN_NS      (120 * OS_SECOND)
 #define SCRUB_NS      (150 * OS_SECOND)
 #define MORE_FAULTS_S 45 /* for those that were planned and did not strike */
 
@@ -78,6 +79,11 @@ static void draw_limits(struct whole_limits *limits)
 	limits->imports = WHOLE_PICK(0, 100, 900);
 	limits->condition_scans = WHOLE_PICK(1, 3, 8, 40);
 	limits->condition_seeks = WHOLE_PICK(2, 4, 10);
+	limits->group_entries = WHOLE_PICK(4, 12, 32);
+	limits->group_bookmarks = WHOLE_PICK(2, WHOLE_STREAMS_MAX, WHOLE_STREAMS_MAX);
+	limits->snapshot_records = WHOLE_PICK(1, 5, 40);
+	limits->group_resets = WHOLE_PICK(3, 10, 30);
+	limits->work_ns = WHOLE_PICK(10, 40, 100) * OS_MS;
 }
 
 static void note_limits(const struct whole_limits *limits)
@@ -116,6 +122,8 @@ static void make_processes(void)
 		whole.guests[i] = make_process(number++, "guest", i);
 	for (unsigned i = 0; i < WHOLE_PLAIN; i++)
 		whole.plain[i] = make_process(number++, "plain", i);
+	for (unsigned i = 0; i < WHOLE_WORKERS; i++)
+		whole.workers[i] = make_process(number++, "worker", i);
 	whole.operator= make_process(number++, "operator", 0);
 	whole.window = make_process(number++, "window", 0);
 	for (unsigned i = 0; i < WHOLE_SUBSCRIBERS; i++)
@@ -209,6 +217,11 @@ static bool clients_ended(void)
 	return whole.appending == 0;
 }
 
+static bool workers_ended(void)
+{
+	return whole.working == 0;
+}
+
 static bool nodes_agree(void)
 {
 	return whole_nodes_agree(whole.silent_at);
@@ -241,6 +254,7 @@ static void calm(void)
 	whole.outcome->converged_ns = os.now - whole.calm_at;
 	whole.ending = true;
 	await(clients_ended, 10 * OS_SECOND, "not every client has ended");
+	await(workers_ended, DRAIN_NS, "the workers have not drained every group");
 	os_trace("silence");
 	whole.silent_at = os.now;
 	await(nodes_agree, AGREE_NS, "not every node has the same log");
@@ -347,6 +361,7 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	note_limits(&whole.limits);
 	make_processes();
 	model_begin();
+	groups_begin();
 	for (unsigned i = 0; i < whole.nodes_count; i++)
 		whole_node_start(&whole.nodes[i]);
 	whole_clients_start();
@@ -355,6 +370,7 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	whole_window_start();
 	whole_members_start();
 	whole_guests_start();
+	whole_workers_start();
 	faults();
 	calm();
 	judge();

@@ -81,7 +81,11 @@ static void on_item(struct delivery *delivery, const struct annal_item *item)
 		whole_feed_caught_up(feed, item->position);
 		break;
 	case ANNAL_ITEM_FELL_BEHIND:
-		whole_feed_fell_behind(feed, item->position);
+		/* libannal also reports an outage of a subscription that has not caught up. */
+		if (!feed->caught_up)
+			whole_feed_checkpoint(feed, item->position);
+		else
+			whole_feed_fell_behind(feed, item->position);
 		break;
 	case ANNAL_ITEM_CHECKPOINT:
 		whole_feed_checkpoint(feed, item->position);
