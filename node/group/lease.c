@@ -244,16 +244,25 @@ bool group_lease_holds(const struct group_table *table, struct span lease_name, 
 	return find_held(table, group_lease_find(table, lease_name), position) != NULL;
 }
 
+/* Counts through the acknowledged positions, and then the failed ones. */
+static uint64_t named_position(const struct group_ack *ack, uint32_t index)
+{
+	return index < ack->position_count ? ack->positions[index]
+					   : ack->failures[index - ack->position_count].position;
+}
+
 enum group_ack_problem group_ack_check(struct group_table *table, const struct group_ack *ack,
 				       uint64_t *position)
 {
 	struct group_lease *lease = group_lease_find(table, ack->lease_name);
-	struct group_key *key;
 
-	if (lease == NULL)
-		return GROUP_ACK_VALID;
-	TAILQ_FOREACH (key, &lease->keys, in_state)
-		key->next_to_ack = key->first;
+	/* Only the named keys are prepared, because a worker may acknowledge a large lease one event at a time. */
+	for (uint32_t i = 0; i < ack->position_count + ack->failure_count; i++) {
+		const struct group_entry *entry = find_held(table, lease, named_position(ack, i));
+
+		if (entry != NULL)
+			entry->key->next_to_ack = entry->key->first;
+	}
 	for (uint32_t i = 0; i < ack->position_count; i++) {
 		struct group_entry *entry = find_held(table, lease, ack->positions[i]);
 

@@ -12,64 +12,65 @@ const struct group_limits group_default_limits = {.entries = LIMIT_GROUP_ENTRIES
 
 /* ---- heaps of keys ---- */
 
-static struct group_key **heap_keys(const struct buffer *heap)
+/* A slot has a copy of its key's rank, so that comparisons need not load keys and entries from memory. */
+struct heap_slot {
+	uint64_t rank;
+	struct group_key *key;
+};
+
+static struct heap_slot *heap_slots(const struct buffer *heap)
 {
-	return (struct group_key **)(void *)heap->data;
+	return (struct heap_slot *)(void *)heap->data;
 }
 
 static uint32_t heap_count(const struct buffer *heap)
 {
-	return (uint32_t)(heap->size / sizeof(struct group_key *));
+	return (uint32_t)(heap->size / sizeof(struct heap_slot));
 }
 
 struct group_key *group_heap_top(const struct buffer *heap)
 {
-	return heap->size > 0 ? heap_keys(heap)[0] : NULL;
+	return heap->size > 0 ? heap_slots(heap)[0].key : NULL;
 }
 
-static bool comes_first(const struct group_key *a, const struct group_key *b)
+/* Moves `slot` from the vacant index `at` to where it belongs. */
+static void heap_settle(struct buffer *heap, uint32_t at, struct heap_slot slot)
 {
-	return a->retry_at_ms != b->retry_at_ms ? a->retry_at_ms < b->retry_at_ms
-						: a->first->position < b->first->position;
-}
-
-/* Moves `key` from the vacant slot `at` to where it belongs. */
-static void heap_settle(struct buffer *heap, uint32_t at, struct group_key *key)
-{
-	struct group_key **keys = heap_keys(heap);
+	struct heap_slot *slots = heap_slots(heap);
 	uint32_t count = heap_count(heap);
 
 	for (;;) {
 		uint32_t child = 2 * at + 1, next;
 
-		if (child + 1 < count && comes_first(keys[child + 1], keys[child]))
-			child++;
-		if (at > 0 && comes_first(key, keys[(at - 1) / 2]))
+		child += child + 1 < count && slots[child + 1].rank < slots[child].rank;
+		if (at > 0 && slot.rank < slots[(at - 1) / 2].rank)
 			next = (at - 1) / 2;
-		else if (child < count && comes_first(keys[child], key))
+		else if (child < count && slots[child].rank < slot.rank)
 			next = child;
 		else
 			break;
-		keys[at] = keys[next];
-		keys[at]->heap_index = at;
+		slots[at] = slots[next];
+		slots[at].key->heap_index = at;
 		at = next;
 	}
-	keys[at] = key;
-	key->heap_index = at;
+	slots[at] = slot;
+	slot.key->heap_index = at;
 }
 
-static void heap_add(struct buffer *heap, struct group_key *key)
+static void heap_add(struct buffer *heap, struct group_key *key, uint64_t rank)
 {
-	buffer_append(heap, (const void *)&key, sizeof(struct group_key *));
-	heap_settle(heap, heap_count(heap) - 1, key);
+	const struct heap_slot slot = {rank, key};
+
+	buffer_append(heap, &slot, sizeof slot);
+	heap_settle(heap, heap_count(heap) - 1, slot);
 }
 
 static void heap_remove(struct buffer *heap, const struct group_key *key)
 {
-	struct group_key *last = heap_keys(heap)[heap_count(heap) - 1];
+	const struct heap_slot last = heap_slots(heap)[heap_count(heap) - 1];
 
-	heap->size -= sizeof(struct group_key *);
-	if (last != key)
+	heap->size -= sizeof last;
+	if (last.key != key)
 		heap_settle(heap, key->heap_index, last);
 }
 
@@ -157,9 +158,9 @@ void group_key_requeue(struct group_table *table, struct group_key *key)
 	if (key->state != GROUP_KEY_LEASED)
 		key->lease = NULL;
 	if (key->state == GROUP_KEY_READY)
-		heap_add(&table->ready, key);
+		heap_add(&table->ready, key, key->first->position);
 	else if (key->state == GROUP_KEY_RETRYING)
-		heap_add(&table->retrying, key);
+		heap_add(&table->retrying, key, (uint64_t)key->retry_at_ms);
 	else
 		TAILQ_INSERT_TAIL(list_of(table, key), key, in_state);
 }
@@ -184,10 +185,18 @@ void group_key_set_failure(struct group_table *table, struct group_key *key, uin
 
 /* ---- entries ---- */
 
+/*
+ * Gives consecutive positions consecutive slots, so that a backlog has few collisions and cache misses. Each run of 16,384
+ * positions starts at a different slot, which keeps the chains short for events at regular intervals.
+ */
+static uint64_t hash_position(uint64_t position)
+{
+	return position + (position >> 14) * UINT64_C(0x9e3779b97f4a7c15);
+}
+
 struct group_entry *group_table_find(const struct group_table *table, uint64_t position)
 {
-	struct hash_table_link *link =
-		hash_table_first(&table->entries, hash_table_hash_number(position));
+	struct hash_table_link *link = hash_table_first(&table->entries, hash_position(position));
 
 	for (; link != NULL; link = hash_table_next(link))
 		if (CONTAINER_OF(link, struct group_entry, link)->position == position)
@@ -278,7 +287,7 @@ static struct group_entry *add_entry(struct group_table *table, struct group_key
 				      .position = event->position,
 				      .created = event->created,
 				      .bytes = event->bytes};
-	hash_table_put(&table->entries, &entry->link, hash_table_hash_number(event->position));
+	hash_table_put(&table->entries, &entry->link, hash_position(event->position));
 	*(is_first ? &key->first : &key->last->next) = entry;
 	key->last = entry;
 	key->count++;
@@ -402,6 +411,9 @@ bool group_table_bookmark_largest(struct group_table *table)
 	uint32_t most = 0;
 
 	if (table->definition->settings.key_kind != GROUP_KEY_STREAM)
+		return false;
+	/* With more workers than events, this spares every step a pass over all keys. */
+	if (table->entries.count == table->leased_count + table->parked_count)
 		return false;
 	TAILQ_FOREACH (key, &table->keys, in_table) {
 		bool fits = key->bookmark != 0 || table->bookmark_bytes + bookmark_bytes_of(key) <=
