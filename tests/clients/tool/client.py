@@ -7,6 +7,8 @@ import os
 import re
 import subprocess
 import sys
+import threading
+import uuid
 from collections.abc import Callable
 from typing import Any
 
@@ -33,12 +35,63 @@ def shown(line: dict[str, Any], marks: bool = False) -> dict[str, Any]:
     return {**event, "erased": line.get("erased", False)} if marks else event
 
 
+def error_of(message: str) -> dict[str, Any]:
+    found = re.search(r"[A-Z]+(_[A-Z]+)+|UNREACHABLE", message)
+    return {"code": found and found[0], "message": message}
+
+
+class Worker(threading.Thread):
+    """`annal group run`. Its command passes each event to this thread, and exits with the code that it gets back."""
+
+    def __init__(self, requests: "Requests", request: Request) -> None:
+        super().__init__(daemon=True)
+        self.requests, self.request = requests, request
+        self.calls: list[Any] = []
+        self.attempts: list[int] = []
+        self.error: dict[str, Any] | None = None
+
+    def run(self) -> None:
+        request = self.request
+        start = {"after": "end"} if request.get("from_end") else {}
+        try:
+            self.requests.group_put({**request, **start, "group": request["name"]})
+        except Refused as refused:
+            self.error = error_of(str(refused))
+            return
+        theirs, ours = os.pipe()
+        script = f"cat; echo $ANNAL_ATTEMPT; read code < /dev/fd/{theirs}; exit $code"
+        command = ["setpriv", "--pdeathsig", "KILL", *self.requests.command]  # this driver is ended by SIGKILL
+        command += ["group", "run", request["name"], "--", "sh", "-c", script]
+        pipe = subprocess.PIPE
+        process = subprocess.Popen(command, stdout=pipe, stderr=pipe, text=True, pass_fds=[theirs])
+        assert process.stdout is not None
+        for line in process.stdout:
+            self.attempts.append(int(process.stdout.readline()))
+            os.write(ours, b"%d\n" % self.handle(json.loads(line)))
+        messages = process.communicate()[1]
+        self.error = error_of(messages.splitlines()[-1]) if process.returncode else None
+
+    def handle(self, event: dict[str, Any]) -> int:
+        request, data = self.request, event.get("data")
+        self.calls.append(data)
+        if data == request.get("park_at", ...):
+            return os.EX_DATAERR
+        if data == request.get("fail_at", ...) and self.calls.count(data) <= request.get("fail_times", sys.maxsize):
+            return 1
+        if "type" in request:  # a command cannot append atomically with its ack, so it relies on a derived ID
+            stream = request["category"] + "-" + event["stream"].partition("-")[2]
+            derived = uuid.uuid5(uuid.UUID(event["id"]), request["name"] + "/0")
+            self.requests.run("append", stream, "--type", request["type"], "--data", json.dumps(data), "--id", derived)
+        return 0
+
+
 class Requests:
     """One method for each `do`."""
 
     def __init__(self, url: str) -> None:
         self.command = [os.path.join(os.environ["ANNAL_BIN_DIR"], "annal"), "--output", "ndjson", "--url", url]
         self.tail: subprocess.Popen[str] | None = None
+        self.workers: dict[str, Worker] = {}
 
     def run(self, *words: Any, text: str = "") -> list[Any]:
         command = [self.command[0], words[0], *self.command[1:], *map(str, words[1:])]
@@ -114,6 +167,31 @@ class Requests:
             raise Refused(self.tail.communicate()[1])
         return [line if "life" in line else shown(line, request.get("marks", False)) for line in map(json.loads, texts)]
 
+    def group_put(self, request: Request) -> Any:
+        names = ("after", "lease_ms", "max_attempts", "retry_ms", "max_parked", "if_revision")
+        options = [f"--{name.replace('_', '-')}={request[name]}" for name in names if name in request]
+        options += target(request) if "query" in request else []
+        return self.run("group", "reset" if request.get("reset") else "put", request["group"], *options)[0]
+
+    def group_get(self, request: Request) -> Any:
+        return self.run("group", "get", request["group"])[0]
+
+    def group_delete(self, request: Request) -> None:
+        self.run("group", "delete", request["group"])
+
+    def group_unpark(self, request: Request) -> Any:
+        verb = "skip" if request.get("skip") else "unpark"
+        return self.run("group", verb, request["group"], *request.get("positions", ["--all"]))[0]
+
+    def group(self, request: Request) -> None:
+        self.workers[request["name"]] = Worker(self, request)
+        self.workers[request["name"]].start()
+
+    def handled(self, request: Request) -> Any:
+        worker = self.workers[request["name"]]
+        running = worker.is_alive()
+        return {"calls": worker.calls, "attempts": worker.attempts, "running": running, "error": worker.error}
+
 
 def main() -> None:
     requests = Requests(sys.argv[1])
@@ -123,8 +201,7 @@ def main() -> None:
         try:
             answer = {"result": method(request)}
         except Refused as refused:
-            found = re.search(r"[A-Z]+(_[A-Z]+)+|UNREACHABLE", str(refused))
-            answer = {"error": {"code": found and found[0], "message": str(refused)}}
+            answer = {"error": error_of(str(refused))}
         print(json.dumps(answer), flush=True)
     if requests.tail is not None:
         requests.tail.kill()
