@@ -264,6 +264,9 @@ static bool may_try_again(const struct call *call, const struct annal_error *err
 		return !call->once;
 	case ANNAL_TIMEOUT:
 		return call->idempotent || !error->outcome_unknown;
+	case ANNAL_UNKNOWN_METHOD:
+		/* The node supports groups, but a new cluster raises its feature level only after its first election. */
+		return (call->needs & FEATURE_GROUPS) != 0;
 	default:
 		return false;
 	}

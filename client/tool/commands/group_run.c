@@ -6,7 +6,8 @@
  * output, or fails after the worker was told to stop, the event is released and the worker exits. Otherwise a typo or a restart
  * would park healthy events.
  *
- * The first SIGINT, SIGTERM or SIGHUP lets the running command finish, the second sends it SIGTERM, and later ones SIGKILL.
+ * The first SIGINT, SIGTERM or SIGHUP lets the running command finish, and the second sends it SIGTERM. Later ones send it
+ * SIGKILL, or end the worker at once if no command is running.
  */
 #include "client/tool/commands/group_run.h"
 
@@ -52,6 +53,8 @@ static void on_signal(int number)
 		annal_client_interrupt(signaled_client);
 	if (signals_received > 1 && running_command > 0)
 		kill(running_command, signals_received == 2 ? SIGTERM : SIGKILL);
+	else if (signals_received > 2)
+		_exit(TOOL_INTERRUPTED);
 	errno = saved_errno;
 }
 
@@ -136,26 +139,31 @@ static int write_event(struct runner *runner, int input, const struct annal_deli
 	return 0;
 }
 
-/* Returns 0 or an errno value. */
+/* Sets running_command before a signal can be handled. Returns 0 or an errno value. */
 static int spawn(const struct runner *runner, int input, pid_t *process)
 {
 	char *const *command = runner->run->command;
 	posix_spawn_file_actions_t actions;
 	posix_spawnattr_t attributes;
-	sigset_t ignored_here;
+	sigset_t ignored_here, all, mask;
 
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &mask);
 	sigemptyset(&ignored_here);
 	sigaddset(&ignored_here, SIGPIPE);
 	sigaddset(&ignored_here, SIGXFSZ);
 	posix_spawnattr_init(&attributes);
 	posix_spawnattr_setsigdefault(&attributes, &ignored_here);
-	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGDEF);
+	posix_spawnattr_setsigmask(&attributes, &mask);
+	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK);
 	posix_spawn_file_actions_init(&actions);
 	int error = posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
 
 	if (error == 0)
 		error = posix_spawnp(process, command[0], &actions, &attributes, command,
 				     runner->environment);
+	running_command = error == 0 ? *process : 0;
+	pthread_sigmask(SIG_SETMASK, &mask, NULL);
 	posix_spawn_file_actions_destroy(&actions);
 	posix_spawnattr_destroy(&attributes);
 	return error;
@@ -178,7 +186,6 @@ static int run_command(struct runner *runner, const struct annal_delivery *deliv
 	close(input);
 	if (error != 0)
 		return error;
-	running_command = process;
 	/* The process is reaped only afterward, so that on_signal() cannot hit a reused process ID. */
 	if (waitid(P_PID, (id_t)process, end, WEXITED | WNOWAIT) != 0)
 		error = errno;

@@ -206,6 +206,49 @@ static void an_older_node_gets_no_group_request_and_no_ack(void **state)
 	assert_false(script.acked_by_append[1]);
 }
 
+static void a_cluster_that_is_raising_its_level_is_asked_again(void **state)
+{
+	const struct annal_group_ack ack = {.group = "g", .lease = "lease", .renew = true};
+	struct script script = {.ack_error = "UNKNOWN_METHOD"};
+
+	(void)state;
+	begin(&script, "groups");
+	assert_int_equal(annal_group_ack(script.client, &ack, NULL), ANNAL_OK);
+	end(&script);
+	assert_int_equal(script.rejected_acks, 1);
+}
+
+static void answer_with_an_append_result(struct peer_request *request)
+{
+	peer_appended(request, 1);
+}
+
+static void responses_of_the_wrong_shape_are_errors(void **state)
+{
+	const struct annal_group_ack ack = {.group = "g", .lease = "lease"};
+	struct annal_group_batch *batch;
+	struct annal_groups *groups;
+	struct peers peers;
+
+	(void)state;
+	peers_begin(&peers, answer_with_an_append_result, NULL, "timeout_ms=60000");
+	peers.feature = "groups";
+	struct annal_client *client = peers_client(&peers);
+
+	assert_int_equal(annal_group_put(client, &(struct annal_group){.name = "g"}),
+			 ANNAL_BAD_ANSWER);
+	assert_int_equal(annal_group_get(client, "g", 0, 0, &groups), ANNAL_BAD_ANSWER);
+	assert_int_equal(annal_group_list(client, &(struct annal_list){0}, &groups),
+			 ANNAL_BAD_ANSWER);
+	assert_int_equal(annal_group_ack(client, &ack, NULL), ANNAL_BAD_ANSWER);
+	assert_int_not_equal(
+		annal_group_fetch(client, &(struct annal_group_fetch){.group = "g"}, &batch),
+		ANNAL_OK);
+	assert_true(annal_client_error(client)->outcome_unknown);
+	annal_client_free(client);
+	peers_end(&peers);
+}
+
 static enum annal_verdict await_earlier_ack(struct script *script, const struct annal_event *event,
 					    struct annal_append *out)
 {
@@ -377,6 +420,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_blocked_handler_keeps_its_lease),
 		cmocka_unit_test(an_older_node_gets_no_group_request_and_no_ack),
+		cmocka_unit_test(a_cluster_that_is_raising_its_level_is_asked_again),
+		cmocka_unit_test(responses_of_the_wrong_shape_are_errors),
 		cmocka_unit_test(an_ack_does_not_wait_for_the_next_handler),
 		cmocka_unit_test(an_unconfirmed_ack_is_not_repeated_in_an_append),
 		cmocka_unit_test(a_lost_lease_abandons_the_batch),
