@@ -49,20 +49,22 @@ class GroupCalls(Calls):
         request |= {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
         request |= {"metadata": metadata, "reset": reset, "if_revision": if_revision}
         repeatable = not reset and if_revision is None
-        return int((await self._call("group_put", request, timeout, writes=True, repeatable=repeatable))["revision"])
+        response = await self._call("group_put", request, timeout, writes=True, repeatable=repeatable, needs="groups")
+        return int(response["revision"])
 
     async def group_get(
         self, name: str, *, after: int = 0, limit: int | None = None, timeout: float | None = None
     ) -> GroupStatus:
         """Return a group's status, with up to `limit` (100) parked events after the position `after`. Raises NotFound
         if there is no such group."""
-        return read_status(await self._call("group_get", {"group": name, "after": after, "limit": limit}, timeout))
+        request = {"group": name, "after": after, "limit": limit}
+        return read_status(await self._call("group_get", request, timeout, needs="groups"))
 
     async def groups(self, prefix: str | None = None) -> AsyncIterator[GroupStatus]:
         """Iterate over the consumer groups, by name."""
         request = {"prefix": prefix or None}
         while True:
-            page = await self._call("group_list", request, None)
+            page = await self._call("group_list", request, None, needs="groups")
             for status in page["groups"]:
                 yield read_status(status)
             if page["end"]:
@@ -115,7 +117,7 @@ class GroupCalls(Calls):
         params |= {name: value for name, value in request.items() if value is not None}
         wait = request["wait_ms"] / 1000
         seconds = wait + max(self._left(timeout)[0], wait)  # a node waits for at most half of the timeout
-        return Call("group_fetch", params, seconds, to_leader=True, repeatable=False, store=store)
+        return Call("group_fetch", params, seconds, to_leader=True, repeatable=False, needs="groups", store=store)
 
     async def _fetch(self, call: Call) -> Lease:
         response = await self._io.call(call)
