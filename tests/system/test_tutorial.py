@@ -54,6 +54,15 @@ class Shell:
         os.close(self.terminal)
 
 
+def check_steps(test, shell, block):
+    """Runs the commands of a console block, and compares their output."""
+    for step in re.split(r"(?m)^\$ ", block)[1:]:
+        command, _, shown = step.partition("\n")
+        printed = shell.run(command)
+        matches = re.fullmatch(pattern(shown), "".join(printed.split()))
+        test.assertTrue(matches, f"`{command}` printed\n{printed}\nbut the page shows\n{shown}")
+
+
 class TutorialTest(unittest.TestCase):
     def test_every_step_prints_what_the_page_shows(self):
         parent = tempfile.mkdtemp(prefix="annal-test-")
@@ -73,11 +82,7 @@ class TutorialTest(unittest.TestCase):
                 with open(os.path.join(directory, "bank.py"), "w", encoding="utf-8") as file:
                     file.write(block)
                 continue
-            for step in re.split(r"(?m)^\$ ", block)[1:]:
-                command, _, shown = step.partition("\n")
-                printed = shell.run(command)
-                matches = re.fullmatch(pattern(shown), "".join(printed.split()))
-                self.assertTrue(matches, f"`{command}` printed\n{printed}\nbut the page shows\n{shown}")
+            check_steps(self, shell, block)
         self.assertFalse(os.path.exists(directory), "the last step cleans up")
 
 
