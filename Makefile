@@ -68,6 +68,8 @@ $(B)/node/http/page_files.o: $(PAGE_SOURCES) node/http/openapi.json
 	@cp node/http/page/index.html node/http/page/page.svg node/http/openapi.json $(B)/page
 	@cd $(B)/page && ld -r -b binary -z noexecstack -o ../node/http/page_files.o index.html page.js page.css page.svg openapi.json
 
+include node/kurrent/rules.mk
+
 $(foreach module,$(MODULES),$(eval $(call module_rules,$(module))))
 
 # What a program of each layer links with. Those that count branches write their counters however they end.
@@ -89,7 +91,7 @@ LIBS_raft     = -lraft -luv $(LIBS_storage)
 LIBS_client   = -ljansson -lz $(LIBS_base)
 LIBS_http     = $(call ONCE,LIBS_http,$(shell $(CC) $(CFLAGS) -E -include llhttp.h -x c /dev/null >/dev/null 2>&1 && \
                 echo -lllhttp || echo -lhttp_parser))
-LIBS_node     = -lraft -luv -llmdb -llz4 $(LIBS_http) $(LIBS_client)
+LIBS_node     = -lraft -luv -llmdb -llz4 $(LIBS_http) -lnghttp2 -lpcre2-8 -lprotobuf-nanopb $(LIBS_client)
 
 $(B)/%.o: %.c | $(LIBRAFT_READY)
 	@mkdir -p $(@D)
@@ -185,10 +187,11 @@ all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 DEBIAN_13      := $(shell . /etc/os-release 2>/dev/null && [ "$$ID" = debian ] && [ "$${VERSION_ID:-13}" -ge 13 ] && echo yes)
 PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape node-preact libc6-dev libuv1-dev liblmdb-dev libxxhash-dev \
                   libjansson-dev liblz4-dev libmd-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring \
+                  libnghttp2-dev libpcre2-dev libnanopb-dev nanopb \
                   $(if $(DEBIAN_13),libllhttp-dev libmsgpack-c-dev,libhttp-parser-dev libmsgpack-dev) \
                   $(shell grep -qs '^VERSION_CODENAME=bookworm' /etc/os-release && echo libraft-dev)
 PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev libinih-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
-                  systemd libseccomp2
+                  systemd libseccomp2 python3-h2
 deps: deps-build deps-test
 deps-build:
 	@cluster/install-packages.sh $(PACKAGES_BUILD)

@@ -23,7 +23,8 @@ LINES = {
     "raft": ["format", "log", "peer", "guard", "engine", "members", "commit", TOP],
     "node": [
         "core", "net", "request", "access", "leader", "catch_up", "read", "write", "client_state",
-        "subscribe", "group", "backup", "cluster", "accounts", "lifecycle", "metrics", "http", "offline", TOP,
+        "subscribe", "group", "backup", "cluster", "accounts", "lifecycle", "metrics", "grpc", "kurrent", "http",
+        "offline", TOP,
     ],
     "client": ["c", "tool/shared", "tool/transfer", "tool/commands", "tool/bench", "tool", TOP],
 }  # fmt: skip

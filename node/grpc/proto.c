@@ -1,0 +1,214 @@
+#include "node/grpc/proto.h"
+
+#include <pb_decode.h>
+#include <pb_encode.h>
+
+#define VARINT_BYTES 10u
+
+/* ---- writing ---- */
+
+static size_t store_varint(uint8_t *at, uint64_t value)
+{
+	size_t size = 0;
+
+	for (; value >= 0x80; value >>= 7)
+		at[size++] = (uint8_t)(value | 0x80);
+	at[size] = (uint8_t)value;
+	return size + 1;
+}
+
+static void append_varint(struct buffer *into, uint64_t value)
+{
+	uint8_t *at = buffer_reserve(into, VARINT_BYTES);
+
+	into->size += store_varint(at, value);
+}
+
+void proto_put_varint(struct buffer *into, uint32_t number, uint64_t value)
+{
+	append_varint(into, number << 3 | PB_WT_VARINT);
+	append_varint(into, value);
+}
+
+void proto_list_add_bytes(struct buffer *elements, struct span bytes)
+{
+	append_varint(elements, bytes.size);
+	buffer_append_span(elements, bytes);
+}
+
+void proto_put_bytes(struct buffer *into, uint32_t number, struct span bytes)
+{
+	append_varint(into, number << 3 | PB_WT_STRING);
+	proto_list_add_bytes(into, bytes);
+}
+
+/* Reserves one byte for the length. proto_end moves the contents if the length needs more. */
+static size_t begin_delimited(struct buffer *into)
+{
+	append_varint(into, 0);
+	return into->size;
+}
+
+size_t proto_begin(struct buffer *into, uint32_t number)
+{
+	append_varint(into, number << 3 | PB_WT_STRING);
+	return begin_delimited(into);
+}
+
+void proto_end(struct buffer *into, size_t begun)
+{
+	uint8_t length[VARINT_BYTES];
+	size_t size = into->size - begun, more = store_varint(length, size) - 1;
+
+	if (more > 0) {
+		(void)buffer_reserve(into, more);
+		memmove(into->data + begun + more, into->data + begun, size);
+		into->size += more;
+	}
+	memcpy(into->data + begun - 1, length, more + 1);
+}
+
+static bool write_to_buffer(pb_ostream_t *out, const pb_byte_t *bytes, size_t size)
+{
+	buffer_append(out->state, bytes, size);
+	return true;
+}
+
+void proto_encode(struct buffer *into, const pb_msgdesc_t *fields, const void *message)
+{
+	pb_ostream_t out = {.callback = write_to_buffer, .state = into, .max_size = SIZE_MAX};
+	bool encoded = pb_encode(&out, fields, message);
+
+	ASSERT(encoded); /* a buffer cannot fail */
+}
+
+void proto_list_add(struct buffer *elements, const pb_msgdesc_t *fields, const void *message)
+{
+	size_t begun = begin_delimited(elements);
+
+	proto_encode(elements, fields, message);
+	proto_end(elements, begun);
+}
+
+struct proto_list proto_list_of(const struct buffer *elements)
+{
+	return (struct proto_list){.bytes = buffer_span(elements)};
+}
+
+static bool write_field(pb_ostream_t *out, const pb_field_t *field, struct span bytes)
+{
+	return pb_encode_tag(out, PB_WT_STRING, field->tag) &&
+	       pb_encode_string(out, bytes.data, bytes.size);
+}
+
+static bool write_list(pb_ostream_t *out, const pb_field_t *field, struct proto_list list)
+{
+	struct span element;
+
+	while (proto_next(&list, &element))
+		if (!write_field(out, field, element))
+			return false;
+	return true;
+}
+
+/* ---- reading ---- */
+
+/* The state of a stream that pb_istream_from_buffer has made is the address of its next byte. */
+static struct span rest_of(const pb_istream_t *in)
+{
+	return span_of(in->state, in->bytes_left);
+}
+
+/* Advances to the length of the next element. Other fields may lie between two elements. */
+static bool find_element(pb_istream_t *in, uint32_t number)
+{
+	pb_wire_type_t type;
+	uint32_t tag;
+	bool ended;
+
+	while (pb_decode_tag(in, &type, &tag, &ended)) {
+		if (tag == number && type == PB_WT_STRING)
+			return true;
+		if (!pb_skip_field(in, type))
+			break;
+	}
+	return false;
+}
+
+bool proto_next(struct proto_list *list, struct span *element)
+{
+	pb_istream_t in = pb_istream_from_buffer(list->bytes.data, list->bytes.size);
+	uint32_t size;
+
+	if (list->bytes.size == 0 || !pb_decode_varint32(&in, &size) || size > in.bytes_left)
+		return false;
+	*element = span_of(in.state, size);
+	(void)pb_read(&in, NULL, size);
+	if (list->number != 0 && !find_element(&in, list->number))
+		in.bytes_left = 0;
+	list->bytes = rest_of(&in);
+	list->count -= list->count > 0;
+	return true;
+}
+
+/* The message that proto_decode is decoding on this thread. nanopb passes no argument to proto_transfer_field. */
+static _Thread_local struct span decoding;
+
+/* nanopb copies a field that is not length-delimited to its stack, so such a field lies outside the message. */
+static bool is_in_message(struct span bytes)
+{
+	return (uintptr_t)bytes.data - (uintptr_t)decoding.data <= decoding.size;
+}
+
+/*
+ * Extends the list by an element. The first element's length must have the shortest encoding, so that its start is known. A list
+ * must not continue in a second copy of its message, because proto_next would not find those elements.
+ */
+static bool extend_list(struct proto_list *list, uint32_t number, struct span element)
+{
+	const uint8_t *end = element.data + element.size;
+	uint8_t length[VARINT_BYTES];
+
+	if (list->count++ == 0) {
+		size_t size = store_varint(length, element.size);
+
+		list->number = number;
+		list->bytes = span_of(element.data - size, size + element.size);
+		return memcmp(list->bytes.data, length, size) == 0;
+	}
+	const uint8_t *from = list->bytes.data + list->bytes.size;
+	pb_istream_t between = pb_istream_from_buffer(from, (size_t)(end - from));
+	uint32_t size;
+
+	list->bytes.size = (size_t)(end - list->bytes.data);
+	return find_element(&between, number) && pb_decode_varint32(&between, &size) &&
+	       between.state == element.data;
+}
+
+bool proto_transfer_field(pb_istream_t *in, pb_ostream_t *out, const pb_field_t *field)
+{
+	bool is_list = PB_HTYPE(field->type) == PB_HTYPE_REPEATED;
+	struct span *span = field->pData;
+
+	if (out != NULL && is_list)
+		return write_list(out, field, *(const struct proto_list *)field->pData);
+	if (out != NULL)
+		return span->data == NULL || write_field(out, field, *span);
+	struct span bytes = rest_of(in);
+
+	if (!is_in_message(bytes) || !pb_read(in, NULL, bytes.size))
+		return false;
+	if (is_list)
+		return extend_list(field->pData, field->tag, bytes);
+	*span = bytes;
+	return true;
+}
+
+bool proto_decode(struct span bytes, const pb_msgdesc_t *fields, void *message, size_t size)
+{
+	pb_istream_t in = pb_istream_from_buffer(bytes.data, bytes.size);
+
+	memset(message, 0, size);
+	decoding = bytes;
+	return pb_decode_ex(&in, fields, message, PB_DECODE_NOINIT);
+}

@@ -1,0 +1,47 @@
+/*
+ * The calls of KurrentDB's API that annal serves. This table feeds the routing and the feature list. Every other call returns
+ * UNIMPLEMENTED. Handlers include this header for the schema and the call interface.
+ */
+#ifndef NODE_KURRENT_CALLS_H
+#define NODE_KURRENT_CALLS_H
+
+#include "node/grpc/call.h"
+
+#include <kurrent.pb.h>
+
+/* The beginnings of paths. */
+#define KURRENT_STREAMS     "/event_store.client.streams.Streams/"
+#define KURRENT_STREAMS_V2  "/kurrentdb.protocol.v2.streams.StreamsService/"
+#define KURRENT_PERSISTENT  "/event_store.client.persistent_subscriptions.PersistentSubscriptions/"
+#define KURRENT_FEATURES    "/event_store.client.server_features.ServerFeatures/"
+#define KURRENT_GOSSIP      "/event_store.client.gossip.Gossip/"
+#define KURRENT_OPERATIONS  "/event_store.client.operations.Operations/"
+#define KURRENT_PROJECTIONS "/event_store.client.projections.Projections/"
+
+/* X(the name of a struct grpc_method) */
+#define KURRENT_STREAM_CALLS(X)
+
+/* Deletion and the v2 appends. */
+#define KURRENT_LIFECYCLE_CALLS(X)
+
+/* Persistent subscriptions. */
+#define KURRENT_PERSISTENT_CALLS(X)
+
+/* Discovery and administration. */
+#define KURRENT_SERVER_CALLS(X)
+
+#define KURRENT_CALLS(X)                                                                           \
+	KURRENT_STREAM_CALLS(X)                                                                    \
+	KURRENT_LIFECYCLE_CALLS(X) KURRENT_PERSISTENT_CALLS(X) KURRENT_SERVER_CALLS(X)
+
+#define X(name) extern const struct grpc_method name;
+KURRENT_CALLS(X)
+#undef X
+
+/*
+ * Returns the `consistency` for the first page of a read or the start of a subscription: "local" on a leader that has applied an
+ * entry of its term, or if the client has sent `requires-leader: false`, and otherwise "linearizable".
+ */
+const char *kurrent_consistency(const struct grpc_call *call);
+
+#endif
