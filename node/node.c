@@ -35,6 +35,7 @@
 #include "node/dispatch.h"
 #include "node/group/groups.h"
 #include "node/http/exchange.h"
+#include "node/kurrent/service.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
 #include "node/lifecycle/expirer.h"
@@ -268,6 +269,8 @@ static void begin_services(struct node *node)
 	node->input = memory_zeroed(1, sizeof *node->input);
 	node->session_handlers = &dispatch_handlers;
 	node->http = &http_translation;
+	node->http2 = &grpc_translation;
+	node->grpc_service = &kurrent_service;
 	node->page_pool = page_pool_new();
 	node->deadlines = deadlines_new(clock_monotonic_ms());
 	node->flusher = flusher_new(&flusher);

@@ -70,6 +70,7 @@
 	X(SSL_CTX_free)                                                                            \
 	X(SSL_CTX_get_cert_store)                                                                  \
 	X(SSL_CTX_new)                                                                             \
+	X(SSL_CTX_set_alpn_select_cb)                                                              \
 	X(SSL_CTX_set_cert_verify_callback)                                                        \
 	X(SSL_CTX_set_default_verify_paths)                                                        \
 	X(SSL_CTX_set_num_tickets)                                                                 \
@@ -87,11 +88,14 @@
 	X(SSL_has_pending)                                                                         \
 	X(SSL_new)                                                                                 \
 	X(SSL_read_ex)                                                                             \
+	X(SSL_select_next_proto)                                                                   \
 	X(SSL_set_SSL_CTX)                                                                         \
 	X(SSL_set_accept_state)                                                                    \
 	X(SSL_set_bio)                                                                             \
+	X(SSL_set_cipher_list)                                                                     \
 	X(SSL_set_connect_state)                                                                   \
 	X(SSL_set_ex_data)                                                                         \
+	X(SSL_set_options)                                                                         \
 	X(SSL_set_verify)                                                                          \
 	X(SSL_shutdown)                                                                            \
 	X(SSL_write_ex)                                                                            \

@@ -134,6 +134,23 @@ static int choose_certificate(SSL *ssl, int *alert, void *arg)
 	return SSL_TLSEXT_ERR_OK;
 }
 
+/* gRPC clients offer only h2. Browsers and curl offer both, and need HTTP/1.1 for the HTTP API and the web UI. */
+static int choose_protocol(SSL *ssl, const unsigned char **chosen, unsigned char *size,
+			   const unsigned char *offered, unsigned offered_size, void *arg)
+{
+	static const unsigned char ours[] = "\x08http/1.1\x02h2";
+	unsigned char *found;
+
+	(void)ssl;
+	(void)arg;
+	if (offered_size == 0 ||
+	    openssl.SSL_select_next_proto(&found, size, ours, sizeof ours - 1, offered,
+					  offered_size) != OPENSSL_NPN_NEGOTIATED)
+		return SSL_TLSEXT_ERR_NOACK;
+	*chosen = found;
+	return SSL_TLSEXT_ERR_OK;
+}
+
 /* ---- making ---- */
 
 SSL_CTX *tls_context_new(void)
@@ -159,6 +176,7 @@ SSL_CTX *tls_context_new(void)
 	}
 	openssl.SSL_CTX_ctrl(context, SSL_CTRL_SET_SESS_CACHE_MODE, SSL_SESS_CACHE_OFF, NULL);
 	openssl.SSL_CTX_set_cert_verify_callback(context, judge, NULL);
+	openssl.SSL_CTX_set_alpn_select_cb(context, choose_protocol, NULL);
 	openssl.SSL_CTX_callback_ctrl(context, SSL_CTRL_SET_TLSEXT_SERVERNAME_CB,
 				      (void (*)(void))choose_certificate);
 	return context;

@@ -62,6 +62,8 @@ void access_answer_unconfirmed(struct request *request);
  * reference. Otherwise responds with an error and releases the request.
  */
 void access_login(struct request *request, void (*then)(struct request *request));
+/* Returns whether the text looks like a token, valid or not. */
+bool access_has_token_form(struct span token);
 /* Authorizes a request before its handler runs. Returns true if it has responded with an error. */
 bool access_refuses(struct request *request);
 /* Authorizes a request again after it has waited for a leader. Returns true if it has responded with an error. */

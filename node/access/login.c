@@ -140,7 +140,7 @@ static void free_login(struct login *login)
 }
 
 /* As the cluster key and token_make make them: only then does it help to ask whether the token was revoked. */
-static bool is_of_the_form(struct span token)
+bool access_has_token_form(struct span token)
 {
 	size_t digits = 0;
 
@@ -153,7 +153,7 @@ static const char *why_not(const struct login *login)
 {
 	if (login->kind == LOGIN_USER)
 		return "the user name or password is wrong";
-	if (is_of_the_form(login->secret))
+	if (access_has_token_form(login->secret))
 		return "there is no such token, or it was revoked";
 	return "this is not a token: a token contains no spaces and ends with 64 hexadecimal "
 	       "digits; to authenticate as a user, pass a name and password";
@@ -418,7 +418,7 @@ static bool take_name(struct login *login, struct span user, struct span token)
 	memcpy(login->shown, login->who, sizeof login->shown);
 	if (account_table_find(&login->access->accounts, span_of_string(login->who)) == NULL) {
 		/* A password that is given as a token would otherwise be logged up to its last dot. */
-		if (login->kind == LOGIN_TOKEN && !is_of_the_form(token))
+		if (login->kind == LOGIN_TOKEN && !access_has_token_form(token))
 			snprintf(login->shown, sizeof login->shown, "token ");
 		text_mask_hex((uint8_t *)login->shown, strlen(login->shown));
 	}

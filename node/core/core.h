@@ -22,6 +22,7 @@ struct admission;
 struct append_acks;
 struct append_service;
 struct groups;
+struct grpc_service;
 struct backup_service;
 struct leader_contact;
 struct certificates;
@@ -105,6 +106,8 @@ struct node {
 		*identity; /* NULL: there is no cluster-key-file, and nothing is encrypted */
 	const struct translation
 		*http; /* for connections that begin with a letter; NULL: there is none */
+	const struct translation *http2; /* the same for HTTP/2 */
+	const struct grpc_service *grpc_service;
 	struct page_pool *page_pool;    /* memory of answers that were sent */
 	struct node_counters *counters; /* node/core/counters.h */
 	struct mailbox posts;           /* private to core.c, like the status */

@@ -12,6 +12,7 @@
 #include "node/http/page.h"
 #include "node/http/site.h"
 #include "node/http/subscribe_params.h"
+#include "node/kurrent/gossip.h"
 #include <stdio.h>
 
 /* A message is [0, msgid, method, [params]], so params begin two levels down. */
@@ -62,6 +63,15 @@ static void serve_readyz(struct http_exchange *exchange, struct http_target targ
 	bool ready = health_write(&body, exchange->node, write);
 
 	http_exchange_reply(exchange, ready ? 200 : 503, HTTP_JSON, &body, NULL);
+}
+
+static void serve_gossip(struct http_exchange *exchange, struct http_target target)
+{
+	struct buffer body = {0};
+
+	(void)target;
+	kurrent_gossip_write_json(&body, exchange->node);
+	http_exchange_reply(exchange, 200, HTTP_JSON, &body, NULL);
 }
 
 /* ---- methods ---- */
@@ -194,6 +204,11 @@ static const struct route {
 	{"/page.css", HTTP_GET, 0, http_page_serve},
 	{"/page.svg", HTTP_GET, 0, http_page_serve},
 	{"/openapi.json", HTTP_GET, 0, http_page_serve},
+	/* KurrentDB's paths. */
+	{"/health/live", HTTP_GET, ROUTE_FREE | ROUTE_FIGURES, serve_livez},
+	{"/health/liveness", HTTP_GET, ROUTE_FREE | ROUTE_FIGURES, serve_livez},
+	{"/health/readiness", HTTP_GET, ROUTE_FREE | ROUTE_FIGURES, serve_readyz},
+	{"/gossip", HTTP_GET, 0, serve_gossip},
 };
 
 static bool leads_to(const struct route *route, struct span path)

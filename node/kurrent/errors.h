@@ -13,6 +13,10 @@
 #define KURRENT_ANY           (-2)
 #define KURRENT_STREAM_EXISTS (-4)
 
+#define KURRENT_NO_PROJECTIONS                                                                     \
+	"annal runs no projections; the $ce-, $et- and $streams views are always available, and "  \
+	"read models belong in a subscriber or a consumer group"
+
 /* Returns the code of an error map that a method has returned, and its message if `message` is not NULL. */
 enum status_code kurrent_error_code(struct span error, struct span *message);
 enum grpc_status kurrent_status_of(enum status_code code);

@@ -49,12 +49,40 @@ static bool speaks_http(const struct connection *connection, uint8_t first)
 	return connection->connections->node->http != NULL && (is_letter || connection->http_only);
 }
 
+/*
+ * HTTP/2 begins with "PRI", and several HTTP/1 methods begin with a part of that. Returns false if more bytes are needed to tell
+ * them apart.
+ */
+static bool begin_http(struct connection *connection, const uint8_t *bytes, size_t size)
+{
+	static const uint8_t preface[] = {'P', 'R', 'I'};
+	const struct node *node = connection->connections->node;
+	size_t before = connection->preface_seen, seen = before;
+
+	while (seen < sizeof preface && seen - before < size &&
+	       bytes[seen - before] == preface[seen])
+		seen++;
+	if (seen < sizeof preface && seen - before == size) {
+		connection->preface_seen = (uint8_t)seen;
+		session_set_kept(connection->session, seen, true);
+		return false;
+	}
+	bool is_http2 = seen == sizeof preface && node->http2 != NULL && !connection->http_only;
+
+	begin_translator(connection, is_http2 ? node->http2 : node->http);
+	if (before > 0)
+		connection->speaks->receive(connection->translator, preface, before);
+	return true;
+}
+
 /* What the other side has said. */
 static void take_bytes(struct connection *connection, const uint8_t *bytes, size_t size)
 {
 	ASSERT(size > 0);
-	if (!connection->begun && speaks_http(connection, bytes[0]))
-		begin_translator(connection, connection->connections->node->http);
+	if (!connection->begun &&
+	    (connection->preface_seen > 0 || speaks_http(connection, bytes[0])) &&
+	    !begin_http(connection, bytes, size))
+		return;
 	connection->begun = true;
 	if (connection->speaks == NULL && connection->refused) {
 		session_fail(connection->session, STATUS_OVERLOADED, TOO_MANY);
@@ -592,7 +620,7 @@ static void end_if_stuck(struct connection *connection, int64_t now_ms)
 	} else if (connection_is_login_overdue(connection, now_ms)) {
 		session_fail(connection->session, STATUS_UNAUTHENTICATED,
 			     "the connection did not authenticate in time");
-	} else if (connection->writing) {
+	} else if (connection->writing && connection_multiplexing(connection) == NULL) {
 		tell_unsent(connection);
 	} else if (connection->speaks != NULL && connection->state == CONNECTION_OPEN) {
 		connection->speaks->check(connection->translator);
@@ -754,8 +782,7 @@ uint32_t connections_requests_in_flight(const struct connections *connections)
 
 	for (const struct connection *connection = LIST_FIRST(&connections->all);
 	     connection != NULL; connection = LIST_NEXT(connection, entry))
-		if (connection->session != NULL)
-			requests += session_requests_in_flight(connection->session);
+		requests += connection_requests_in_flight(connection);
 	return requests;
 }
 
@@ -772,6 +799,8 @@ void connections_close_all(struct connections *connections)
 {
 	for (struct connection *connection = LIST_FIRST(&connections->all); connection != NULL;
 	     connection = LIST_NEXT(connection, entry)) {
+		if (connection_multiplexing(connection) != NULL)
+			connection_multiplexing(connection)->stop(connection->translator);
 		if (connection->session != NULL)
 			session_cut_requests_short(connection->session);
 		transport_close(connection);

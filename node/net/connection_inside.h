@@ -7,6 +7,7 @@
 #include "node/net/output.h"
 #include "node/net/pace.h"
 #include "node/net/socket.h"
+#include "node/net/translator.h"
 
 enum connection_state {
 	CONNECTION_REFUSED,
@@ -29,7 +30,8 @@ struct connection {
 	bool http_only, refused;
 	bool met; /* the first byte has come */
 	bool begun; /* the first byte of what is said has come: behind a handshake, where there is one */
-	bool paused; /* the session wants nothing more for now */
+	uint8_t preface_seen; /* bytes of "PRI" that have arrived before the protocol is known */
+	bool paused;          /* the session wants nothing more for now */
 	bool reading, writing, dirty;
 	bool ended;            /* the other side sends no more */
 	bool broken;           /* nothing can be sent any more */
@@ -61,9 +63,16 @@ struct connections {
 	uint32_t handshakes;     /* steps of them in this turn */
 };
 
+static inline const struct multiplexing *
+connection_multiplexing(const struct connection *connection)
+{
+	return connection->speaks != NULL ? connection->speaks->multiplexing : NULL;
+}
+
 /* ---- connection_watch.c ---- */
 
 void connection_check(const struct connection *connection);
+uint32_t connection_requests_in_flight(const struct connection *connection);
 /*
  * To shake hands takes a processor for milliseconds. When many connect at once, requests and heartbeats must not wait for all
  * of them: those that are left over have their turn later.

@@ -18,6 +18,15 @@ void connection_check(const struct connection *connection)
 	ASSERT(connection->sending.count == 0 || connection->writing || connection->broken);
 }
 
+uint32_t connection_requests_in_flight(const struct connection *connection)
+{
+	const struct multiplexing *multiplexing = connection_multiplexing(connection);
+
+	if (multiplexing != NULL)
+		return multiplexing->in_flight(connection->translator);
+	return connection->session != NULL ? session_requests_in_flight(connection->session) : 0;
+}
+
 #define HANDSHAKES_MS 20 /* of one turn of the loop */
 
 bool connection_must_wait(const struct connection *connection)
@@ -66,6 +75,10 @@ bool connection_is_refused_and_silent(const struct connection *connection, int64
 
 bool connection_is_stranger(const struct connection *connection)
 {
+	const struct multiplexing *multiplexing = connection_multiplexing(connection);
+
+	if (multiplexing != NULL)
+		return multiplexing->is_stranger(connection->translator);
 	return connection->session != NULL && session_is_stranger(connection->session);
 }
 
@@ -109,7 +122,7 @@ struct connection *connections_find_dispensable(const struct connections *connec
 
 		if (connection->refused || (!lingers && !connection_is_stranger(connection)))
 			continue;
-		if (lingers || session_requests_in_flight(connection->session) == 0)
+		if (lingers || connection_requests_in_flight(connection) == 0)
 			oldest = connection;
 		else
 			oldest_waiting = connection;

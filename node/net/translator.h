@@ -32,6 +32,16 @@ struct translator_way {
 	bool refused; /* there are too many connections: one request is answered, if it needs no session */
 };
 
+/* What a translator adds if it serves its requests through sessions of its own, one for each user. */
+struct multiplexing {
+	/* Returns the number of requests in flight in those sessions. */
+	uint32_t (*in_flight)(const struct translator *translator);
+	/* Returns whether the node requires authentication and none of those sessions is authenticated. */
+	bool (*is_stranger)(const struct translator *translator);
+	/* The node stops: responds to every request now. */
+	void (*stop)(struct translator *translator);
+};
+
 /* One kind of translator. */
 struct translation {
 	struct translator *(*begin)(struct node *node, struct session *session,
@@ -49,6 +59,7 @@ struct translation {
 	void (*check)(struct translator *translator);
 	/* The connection is gone, and the session with it. */
 	void (*end)(struct translator *translator);
+	const struct multiplexing *multiplexing; /* may be NULL */
 };
 
 #endif

@@ -1,0 +1,281 @@
+/* Moves bytes between a connection and nghttp2, and ends the calls and connections that are stuck. */
+#include "node/grpc/inside.h"
+
+#include "base/container_of.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "node/core/core.h"
+#include "node/net/connection.h"
+#include "node/net/input_budget.h"
+#include "node/net/session.h"
+#include <nghttp2/nghttp2.h>
+
+#define SOCKET_BYTES                                                                               \
+	(1 * MIB) /* further output stays with its calls while the socket has this much */
+#define GRACE_CHECKS   (LIMIT_HANDSHAKE_MS / CONNECTION_CHECK_MS)
+#define SILENCE_CHECKS (GRPC_SILENCE_MS / CONNECTION_CHECK_MS)
+
+struct translator {
+	struct stream_sink sink;
+	struct session
+		*session; /* has no requests; it stands for the connection in the node's budgets */
+	struct translator_way way;
+	uint64_t messages_told;
+	uint32_t stranger_checks; /* without a login that the node requires */
+	uint32_t leaving_checks;  /* since the client was asked to reconnect */
+	bool closed;
+};
+
+static void wake(struct host *host)
+{
+	struct translator *channel = CONTAINER_OF(host, struct translator, sink.host);
+
+	channel->way.dirty(channel->way.arg);
+}
+
+/* ---- output ---- */
+
+static void write_frames(struct translator *channel, size_t room)
+{
+	struct stream_sink *sink = &channel->sink;
+
+	sink->room = room;
+	if (nghttp2_session_send(sink->host.http2) != 0)
+		channel->closed = true;
+	if (sink->out.size > 0)
+		channel->way.write(channel->way.arg, &sink->out);
+}
+
+/* Sends the status of every call and a GOAWAY, and closes the connection. */
+static void shut_down(struct translator *channel, uint32_t error, const char *reason)
+{
+	struct host *host = &channel->sink.host;
+	struct grpc_call *call;
+
+	if (channel->closed)
+		return;
+	channel->closed = true;
+	LIST_FOREACH (call, &host->calls, in_host)
+		call_cut_short(call, GRPC_UNAVAILABLE, reason);
+	host_work(host);
+	write_frames(channel, SOCKET_BYTES);
+	(void)nghttp2_submit_goaway(host->http2, NGHTTP2_FLAG_NONE,
+				    nghttp2_session_get_last_proc_stream_id(host->http2), error,
+				    (const uint8_t *)reason, strlen(reason));
+	write_frames(channel, SOCKET_BYTES);
+	channel->way.close(channel->way.arg);
+}
+
+/* ---- input ---- */
+
+/*
+ * A call may pause in its input for a while. Only when the node is short of memory does the input count as a message, which the
+ * connection must then complete quickly (node/net/connection.h).
+ */
+static void report_input(struct translator *channel)
+{
+	const struct host *host = &channel->sink.host;
+
+	if (host->messages != channel->messages_told)
+		session_set_kept(channel->session, host->input_bytes, false);
+	channel->messages_told = host->messages;
+	session_set_kept(channel->session, host->input_bytes,
+			 host->node->input->pressed && host->input_bytes > LIMIT_PRESSED_IN_BYTES);
+}
+
+/* Credit is withheld only while that helps. Incomplete messages need more input before their memory can be freed. */
+static void credit_connection(struct stream_sink *sink)
+{
+	if (sink->uncredited == 0 ||
+	    (sink->host.blocked > 0 && sink->host.input_bytes > GRPC_CONNECTION_WINDOW_BYTES))
+		return;
+	(void)nghttp2_session_consume_connection(sink->host.http2, sink->uncredited);
+	sink->uncredited = 0;
+}
+
+static void receive(struct translator *channel, const uint8_t *bytes, size_t size)
+{
+	struct host *host = &channel->sink.host;
+
+	if (channel->closed)
+		return;
+	if (channel->way.refused) {
+		shut_down(channel, NGHTTP2_ENHANCE_YOUR_CALM,
+			  "this node has reached its connection limit");
+		return;
+	}
+	ssize_t taken = nghttp2_session_mem_recv(host->http2, bytes, size);
+
+	wake(host);
+	if (taken >= 0)
+		return;
+	log_info("grpc", "closing a connection", "peer=%s reason=\"%s\"", host->peer_name,
+		 nghttp2_strerror((int)taken));
+	host->node->counters->connections_cut++;
+	channel->closed = true; /* nghttp2 must not be used after this error */
+	channel->way.close(channel->way.arg);
+}
+
+static void flush(struct translator *channel)
+{
+	struct host *host = &channel->sink.host;
+	size_t unsent = session_unsent(channel->session);
+
+	if (channel->closed)
+		return;
+	host_work(host);
+	credit_connection(&channel->sink);
+	bool was_backlogged = host_is_backlogged(host);
+
+	write_frames(channel, unsent < SOCKET_BYTES ? SOCKET_BYTES - unsent : 0);
+	bool has_more = nghttp2_session_want_write(host->http2);
+
+	/* If the socket is still sending, its completion brings the next turn. */
+	if ((has_more && unsent == 0) || was_backlogged != host_is_backlogged(host))
+		wake(host);
+	channel->closed |= !has_more && !nghttp2_session_want_read(host->http2);
+	if (channel->closed)
+		channel->way.close(channel->way.arg);
+	report_input(channel);
+}
+
+/* The connection's own session sends only its last error. */
+static void answer(struct translator *channel, struct buffer *messages)
+{
+	buffer_clear(messages);
+	shut_down(channel, NGHTTP2_NO_ERROR, "the node has closed the connection; see its log");
+}
+
+static size_t holds(const struct translator *channel)
+{
+	(void)channel;
+	return 0;
+}
+
+/* Flow control holds back messages. The socket must still be read, for pings and window updates. */
+static bool may_read(const struct translator *channel)
+{
+	(void)channel;
+	return true;
+}
+
+/* ---- calls and connections that are stuck ---- */
+
+static bool is_mid_input(const struct grpc_call *call)
+{
+	bool may_idle = call->method != NULL && (call->method->flags & GRPC_CLIENT_STREAM) != 0 &&
+			(call->method->flags & GRPC_STATUS_AFTER_INPUT) == 0;
+
+	if (call->input_ended || call->blocked || call->paused)
+		return false;
+	return !may_idle || call->in.size > 0;
+}
+
+static void check_call(struct grpc_call *call)
+{
+	call->silent_checks = is_mid_input(call) ? call->silent_checks + 1 : 0;
+	call->stalled_checks = call_unsent(call) > 0 ? call->stalled_checks + 1 : 0;
+	if (call->silent_checks == SILENCE_CHECKS)
+		call_cut_short(call, GRPC_DEADLINE_EXCEEDED,
+			       "the client did not finish sending its request in time");
+	if (call->stalled_checks >= GRACE_CHECKS && host_is_backlogged(call->host)) {
+		log_info("grpc", "reset a call because its client stopped reading it",
+			 "peer=%s unsent=%zu", call->host->peer_name, call_unsent(call));
+		stream_reset(call);
+	}
+}
+
+static bool is_stranger(const struct translator *channel)
+{
+	return session_is_stranger(channel->session) &&
+	       !links_are_authenticated(&channel->sink.host);
+}
+
+/* The first GOAWAY makes the client use another connection, and rejects none of the calls that are on their way. */
+static void leave(struct translator *channel)
+{
+	struct host *host = &channel->sink.host;
+
+	if (channel->leaving_checks++ == 0)
+		(void)nghttp2_submit_shutdown_notice(host->http2);
+	bool is_over = channel->leaving_checks > GRACE_CHECKS && LIST_EMPTY(&host->calls);
+
+	if (is_over || (channel->leaving_checks > SILENCE_CHECKS && is_stranger(channel)))
+		shut_down(channel, NGHTTP2_NO_ERROR, "the connection did not authenticate in time");
+}
+
+static void check(struct translator *channel)
+{
+	struct host *host = &channel->sink.host;
+	struct grpc_call *call;
+
+	if (channel->closed)
+		return;
+	LIST_FOREACH (call, &host->calls, in_host)
+		if (call->stream_id != 0)
+			check_call(call);
+	channel->stranger_checks = is_stranger(channel) ? channel->stranger_checks + 1 : 0;
+	if (channel->leaving_checks > 0 || host->node->stopping ||
+	    channel->stranger_checks > GRACE_CHECKS)
+		leave(channel);
+	/* The node's budgets may have changed. */
+	if (host->input_bytes > 0 || host->output_bytes > 0 || channel->leaving_checks == 1)
+		wake(host);
+}
+
+/* ---- beginning and end ---- */
+
+static uint32_t in_flight(const struct translator *channel)
+{
+	return channel->closed ? 0 : links_in_flight(&channel->sink.host);
+}
+
+static void stop(struct translator *channel)
+{
+	if (channel->closed)
+		return;
+	links_cut_short(&channel->sink.host);
+	host_work(&channel->sink.host);
+	shut_down(channel, NGHTTP2_NO_ERROR, "this node is stopping");
+}
+
+static struct translator *begin(struct node *node, struct session *session,
+				const struct translator_way *way)
+{
+	struct translator *channel = memory_zeroed(1, sizeof *channel);
+
+	channel->session = session;
+	channel->way = *way;
+	host_init(&channel->sink.host, node, session_peer_name(session), wake);
+	channel->sink.host.service = node->grpc_service;
+	channel->sink.is_plain_refused = session_is_refused(session);
+	streams_open(&channel->sink);
+	session_set_client(session, span_of_string("gRPC"));
+	return channel;
+}
+
+static void end(struct translator *channel)
+{
+	host_close(&channel->sink.host);
+	nghttp2_session_del(channel->sink.host.http2);
+	buffer_close(&channel->sink.out);
+	memory_free(channel);
+}
+
+static const struct multiplexing multiplexing = {
+	.in_flight = in_flight,
+	.is_stranger = is_stranger,
+	.stop = stop,
+};
+
+const struct translation grpc_translation = {
+	.begin = begin,
+	.receive = receive,
+	.answer = answer,
+	.holds = holds,
+	.flush = flush,
+	.may_read = may_read,
+	.check = check,
+	.end = end,
+	.multiplexing = &multiplexing,
+};

@@ -1,0 +1,153 @@
+/*
+ * What the files of node/grpc share.
+ *
+ *   socket ◄─► channel.c, stream.c ◄─► call.c ◄─► handler
+ *                                        ▲           │ grpc_invoke
+ *                                        └─ link.c ◄─┘ ◄─► session
+ *
+ * Neither nghttp2 nor a session may be entered from its own callbacks. Those callbacks therefore only queue work, and host_work
+ * runs the handlers once per turn of the loop.
+ */
+#ifndef NODE_GRPC_INSIDE_H
+#define NODE_GRPC_INSIDE_H
+
+#include "base/hash_table.h"
+#include "base/list.h"
+#include "node/grpc/channel.h"
+#include "node/request/deadline.h"
+
+#define GRPC_PREFIX_BYTES 5u /* before each message: a compression flag and the length */
+
+TAILQ_HEAD(call_queue, grpc_call);
+
+/* The calls and sessions of a connection, or of a background call. */
+struct host {
+	struct node *node;
+	const struct grpc_service *service; /* NULL in the background */
+	struct nghttp2_session *http2;      /* NULL in the background */
+	void (*wake)(struct host *host);    /* asks for host_work in the next turn */
+	char peer_name[80];
+	TAILQ_HEAD(, link) links; /* the least recently used first */
+	uint32_t link_count;
+	LIST_HEAD(, grpc_call) calls;
+	struct call_queue ready;          /* calls that have work */
+	struct call_queue drained;        /* calls whose grpc_when_drained callback is due */
+	uint32_t blocked;                 /* calls that have input which they cannot take yet */
+	uint64_t messages;                /* received so far */
+	size_t input_bytes, output_bytes; /* that all calls hold */
+	bool working;
+};
+
+struct invocation;
+
+struct grpc_call {
+	struct host *host;
+	const struct grpc_method *method; /* NULL until the call is routed */
+	void *state;
+	struct link *link; /* NULL before the call is routed and after it has ended */
+	int32_t stream_id; /* 0: the HTTP/2 stream is closed, or there never was one */
+	struct buffer path, authorization, requires_leader, connection_name;
+	bool is_post, is_grpc;
+	bool begun, finished, ended;
+	bool is_background;              /* it lasts until grpc_background_free */
+	struct deadline deadline, timer; /* at_ms is 0 if there is no deadline */
+	grpc_callback *on_timer, *on_drained;
+	bool timer_is_due;
+
+	/* Input. */
+	struct buffer in;
+	size_t kept;       /* by the handler */
+	size_t counted;    /* in host->input_bytes */
+	size_t uncredited; /* received, and not yet returned to the stream's window */
+	bool has_message, input_ended, end_delivered, paused, blocked;
+	uint32_t silent_checks;
+
+	/* Output. */
+	struct buffer out;
+	size_t out_sent, message_at;
+	struct buffer trailers; /* each name and value ends with a zero */
+	bool responding;        /* the response headers were submitted */
+	bool deferred;          /* nghttp2 is waiting for more output */
+	bool status_is_urgent;  /* it does not wait for the end of the input */
+	uint32_t stalled_checks;
+
+	/* These belong to link.c. */
+	LIST_HEAD(, invocation) invocations;
+	struct invocation *subscribing;
+	uint64_t subscription; /* 0: none */
+	struct hash_table_link in_subscriptions;
+	grpc_notified *notified;
+
+	LIST_ENTRY(grpc_call) in_host;
+	TAILQ_ENTRY(grpc_call) in_ready, in_drained, in_waiting;
+};
+
+/* ---- host.c ---- */
+
+void host_init(struct host *host, struct node *node, const char *peer_name,
+	       void (*wake)(struct host *host));
+/* Ends all calls and sessions. */
+void host_close(struct host *host);
+void host_wake(struct host *host);
+void host_work(struct host *host);
+/* Returns whether the calls hold so much output that the sessions must not produce more. */
+bool host_is_backlogged(const struct host *host);
+
+/* ---- call.c ---- */
+
+struct grpc_call *call_new(struct host *host);
+void call_schedule(struct grpc_call *call);
+/* Runs the callbacks that are due. May free the call. */
+void call_serve(struct grpc_call *call);
+void call_set_deadline(struct grpc_call *call, int64_t timeout_ms);
+void call_receive(struct grpc_call *call, struct span bytes);
+/* The transport has sent this many bytes from the front of the output. */
+void call_sent(struct grpc_call *call, size_t bytes);
+/* Finishes the call, discards its output and forgets its stream. */
+void call_abandon(struct grpc_call *call);
+/* Finishes the call with a status that does not wait for the rest of the input. */
+void call_cut_short(struct grpc_call *call, enum grpc_status status, const char *message);
+/* Finishes the call with the service's translation of one of annal's errors. */
+void call_fail(struct grpc_call *call, enum status_code code, const char *message);
+
+static inline size_t call_unsent(const struct grpc_call *call)
+{
+	return call->out.size - call->out_sent;
+}
+
+/* ---- stream.c ---- */
+
+/* Creates host->http2. Its output is appended to `out` while that holds fewer than *room bytes. */
+struct stream_sink {
+	struct host host;
+	struct buffer out;
+	size_t room;
+	size_t uncredited; /* received, and not yet returned to the connection's window */
+	bool is_plain_refused;
+};
+void streams_open(struct stream_sink *sink);
+/* Submits the call's new output, or its status. */
+void stream_respond(struct grpc_call *call);
+void stream_reset(struct grpc_call *call);
+/* Returns the input that the call has received to the stream's window. */
+void stream_credit(struct grpc_call *call);
+
+/* ---- link.c ---- */
+
+/* Gives the call a session for these credentials. Returns false if the connection has too many sessions in use. */
+bool link_attach(struct grpc_call *call, struct span authorization);
+void link_detach(struct grpc_call *call);
+/* Returns whether the call may begin. Otherwise the call has been finished, or is served again when the login is decided. */
+bool link_admits(struct grpc_call *call);
+/* Returns whether the session can take more requests. Otherwise the call is served again when it can. */
+bool link_has_room(struct grpc_call *call);
+struct span link_authorization(const struct link *link);
+/* Exchanges messages with each session. Returns whether there were any. */
+bool links_work(struct host *host);
+uint32_t links_in_flight(const struct host *host);
+bool links_are_authenticated(const struct host *host);
+/* The node stops: each request in flight gets its response now. */
+void links_cut_short(struct host *host);
+void links_close(struct host *host);
+
+#endif

@@ -1,0 +1,198 @@
+"""gRPC on the client port: the transport, authentication, discovery and the administrative calls."""
+
+import json
+import socket
+import ssl
+import struct
+import urllib.request
+
+from case import SharedCase
+from grpc_client import FEATURES, GOSSIP, OPERATIONS, PROJECTIONS, Channel, GrpcError, basic, framed
+
+ENABLE = PROJECTIONS + "Enable"
+MERGE = OPERATIONS + "MergeIndexes"
+LEADER, FOLLOWER = 8, 6
+
+
+class GrpcCase(SharedCase):
+    def channel(self, node=None, **options):
+        channel = Channel.to(node or self.leader, **options)
+        self.addCleanup(channel.close)
+        return channel
+
+    def assert_status(self, status, action, *arguments, **options):
+        with self.assertRaises(GrpcError) as caught:
+            action(*arguments, **options)
+        self.assertEqual(caught.exception.status, status, caught.exception.trailers)
+        return caught.exception
+
+
+class DiscoveryTest(GrpcCase):
+    def test_features_name_the_calls_that_are_served(self):
+        channel = self.channel()
+        features = channel.unary(FEATURES + "GetSupportedMethods", response_type="SupportedMethods")
+        self.assertRegex(features.event_store_server_version, r"^\d+\.\d+\.\d+$")
+        names = {(method.service_name, method.method_name) for method in features.methods}
+        self.assertIn(("event_store.client.gossip.gossip", "read"), names)
+        self.assertNotIn(("event_store.client.operations.operations", "shutdown"), names)
+
+    def test_every_node_gossips_the_same_members(self):
+        def view(node):
+            members = self.channel(node).unary(GOSSIP + "Read", response_type="ClusterInfo").members
+            states = sorted(member.state for member in members if member.is_alive)
+            return states == [FOLLOWER, FOLLOWER, LEADER] and {
+                f"{member.http_end_point.address}:{member.http_end_point.port}": str(member.instance_id)
+                for member in members
+            }
+
+        views = [self.until(lambda node=node: view(node)) for node in self.cluster.nodes.values()]
+        self.assertEqual(set(views[0]), {node.address for node in self.cluster.nodes.values()})
+        self.assertEqual(len(set(views[0].values())), 3)
+        self.assertEqual(views, [views[0]] * 3)
+
+    def test_http_serves_the_health_and_gossip_paths(self):
+        def get(path):
+            opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            with opener.open(f"http://{self.leader.address}{path}", timeout=60) as response:
+                return response.read()
+
+        self.assertEqual(get("/health/live"), get("/livez"))
+        self.assertEqual(get("/health/liveness"), get("/livez"))
+        self.assertIn("checks", json.loads(get("/health/readiness")))
+        members = json.loads(get("/gossip"))["members"]
+        self.assertEqual(
+            {f"{member['httpEndPointIp']}:{member['httpEndPointPort']}" for member in members},
+            {node.address for node in self.cluster.nodes.values()},
+        )
+
+    def test_only_the_built_in_views_can_be_enabled(self):
+        channel = self.channel()
+        channel.unary(ENABLE, "NamedReq", {"options": {"name": "$by_category"}})
+        self.assert_status("UNIMPLEMENTED", channel.unary, ENABLE, "NamedReq", {"options": {"name": "mine"}})
+
+    def test_a_scavenge_can_be_started_and_stopped(self):
+        channel = self.channel()
+        started = channel.unary(OPERATIONS + "StartScavenge", response_type="ScavengeResp")
+        name = {"options": {"name": started.scavenge_id}}
+        stopped = channel.unary(OPERATIONS + "StopScavenge", "NamedReq", name, "ScavengeResp")
+        self.assertEqual((stopped.scavenge_id, stopped.scavenge_result), (started.scavenge_id, 2))
+
+    def test_other_calls_are_unimplemented_and_name_an_alternative(self):
+        channel = self.channel()
+        error = self.assert_status("UNIMPLEMENTED", channel.call("/event_store.client.users.Users/Create").receive)
+        self.assertIn("annal user", error.message)
+        self.assert_status("UNIMPLEMENTED", channel.call("/").receive)
+
+
+class TransportTest(GrpcCase):
+    def test_the_protocol_is_recognized_when_its_first_bytes_arrive_separately(self):
+        channel = self.channel()
+        preface = channel.http2.data_to_send()
+        host, port = self.leader.address.split(":")
+        with socket.create_connection((host, int(port)), 60) as http:
+            for connection, data in ((channel.socket, preface), (http, b"POST /v1/ping HTTP/1.0\r\n\r\n")):
+                for piece in (data[:1], data[1:2], data[2:]):
+                    connection.sendall(piece)
+                    self.client.call("ping")
+            self.assertTrue(http.recv(100).startswith(b"HTTP/1."))
+        channel.unary(MERGE)
+
+    def test_bad_messages_end_only_their_own_call(self):
+        channel = self.channel()
+        for status, data in (
+            ("INVALID_ARGUMENT", b""),
+            ("INVALID_ARGUMENT", b"\0\0\0"),
+            ("INVALID_ARGUMENT", framed(b"\x0a\x00")[:-1]),
+            ("INVALID_ARGUMENT", framed(b"\x0a\x7f")),
+            ("INVALID_ARGUMENT", framed(b"\x0a\x02\x08\x01")),  # a number in place of a string
+            ("UNIMPLEMENTED", b"\x01\0\0\0\0"),
+        ):
+            with self.subTest(data=data):
+                call = channel.call(ENABLE)
+                call.send_raw(data, last=True)
+                self.assert_status(status, call.receive)
+        self.assert_status("INVALID_ARGUMENT", channel.call(MERGE, headers={"content-type": "text/html"}).receive)
+        channel.unary(MERGE)
+
+    def test_an_oversized_message_is_rejected_by_its_prefix(self):
+        call = self.channel().call(MERGE)
+        call.send_raw(struct.pack(">BI", 0, 2**32 - 1) + bytes(3 << 20), last=True)
+        error = self.assert_status("INVALID_ARGUMENT", call.receive)
+        self.assertEqual(error.trailers["exception"], "maximum-append-size-exceeded")
+
+    def test_a_message_may_be_larger_than_the_window(self):
+        name = "x" * (3 << 20)
+        stopped = self.channel().unary(
+            OPERATIONS + "StopScavenge", "NamedReq", {"options": {"name": name}}, "ScavengeResp"
+        )
+        self.assertEqual(stopped.scavenge_id, name)
+
+    def test_a_call_that_is_not_read_does_not_delay_others(self):
+        channel = self.channel()
+        slow = channel.call(OPERATIONS + "StopScavenge", "NamedReq", "ScavengeResp")
+        slow.send({"options": {"name": "x" * 500_000}}, last=True)
+        for _ in range(3):
+            channel.unary(MERGE)
+        self.assertFalse(slow.ended)
+        self.assertEqual(len(slow.result().scavenge_id), 500_000)
+
+    def test_an_unfinished_request_ends_at_its_deadline(self):
+        call = self.channel().call(MERGE, headers={"grpc-timeout": "50m"})
+        call.send_raw(b"\0\0")
+        self.assert_status("DEADLINE_EXCEEDED", call.receive)
+
+    def test_incomplete_messages_are_bounded_per_connection(self):
+        channel = self.channel()
+        calls = [channel.call(MERGE) for _ in range(6)]
+        for call in calls:
+            call.send_raw(struct.pack(">BI", 0, 15 << 20) + bytes(14 << 20))
+        calls[-1].finish()
+        self.assert_status("UNAVAILABLE", calls[-1].receive)
+        calls[0].send_raw(bytes(1 << 20), last=True)
+        calls[0].result()
+
+    def test_many_cancellations_keep_the_connection(self):
+        channel = self.channel()
+        for _ in range(1200):
+            channel.call(MERGE).cancel()
+        channel.unary(MERGE)
+        self.assertIsNone(channel.goaway)
+
+
+class LoginTest(GrpcCase):
+    nodes = 1
+    secure = True
+
+    def test_discovery_needs_no_credentials_and_other_calls_do(self):
+        channel = self.channel(authorization=None)
+        self.assertEqual(channel.socket.selected_alpn_protocol(), "h2")
+        calls = [channel.call(path) for path in (FEATURES + "GetSupportedMethods", GOSSIP + "Read", MERGE)]
+        channel.call(MERGE, headers={"authorization": "Bearer " + self.cluster.token()})  # keeps the connection
+        for call in calls:
+            call.send({}, last=True)
+        calls[0].result()
+        calls[1].result()
+        error = self.assert_status("PERMISSION_DENIED", calls[2].result)
+        self.assertEqual(error.trailers["exception"], "access-denied")
+
+    def test_each_call_has_its_own_credentials(self):
+        name = self.new_stream("reader").replace(".", "-")
+        token = self.client.call("token_make", {"token": name, "grants": ["reader:*"]}, 60)["token"]
+        channel = self.channel()
+        channel.unary(MERGE)
+        channel.unary(MERGE, headers={"authorization": basic("anyone", token)})
+        for wrong in ("Basic !", "Digest x"):
+            self.assert_status("UNAUTHENTICATED", channel.unary, MERGE, headers={"authorization": wrong})
+        self.client.call("token_revoke", {"token": name}, 60)
+        self.assert_status("UNAUTHENTICATED", channel.unary, MERGE, headers={"authorization": basic("", token)})
+        channel.unary(MERGE)
+
+    def test_plain_connections_are_rejected(self):
+        self.assert_status("UNAUTHENTICATED", self.channel(tls=None).unary, MERGE)
+
+    def test_a_client_that_offers_both_protocols_gets_http_1(self):
+        context = ssl.create_default_context(cafile=self.cluster.key)
+        context.set_alpn_protocols(["h2", "http/1.1"])
+        host, port = self.leader.address.split(":")
+        with context.wrap_socket(socket.create_connection((host, int(port)), 60), server_hostname="annal.cluster") as tls:
+            self.assertEqual(tls.selected_alpn_protocol(), "http/1.1")
