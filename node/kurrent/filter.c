@@ -1,0 +1,177 @@
+#include "node/kurrent/filter.h"
+
+#include "base/map.h"
+#include "base/memory.h"
+
+#include <errno.h>
+
+#define PCRE2_CODE_UNIT_WIDTH 8
+#include <pcre2.h>
+
+#define REGEX_BYTES    (4 * KIB)
+#define PREFIXES_BYTES (64 * KIB)
+#define VERDICTS_BYTES (32 * KIB)
+#define MATCH_HEAP_KIB 1024u
+/* A step is one item of the pattern, one prefix, or STEP_BYTES of the name. It takes some tens of nanoseconds. */
+#define STEP_BYTES  8u
+#define MATCH_STEPS 200000u
+#define TURN_STEPS  50000u
+
+struct kurrent_filter {
+	bool by_stream;
+	struct buffer prefixes; /* the elements of a proto_list */
+	uint32_t prefix_count;
+	pcre2_code *regex; /* NULL if there are prefixes */
+	pcre2_match_context *context;
+	struct map verdicts; /* of the regular expression, by name */
+	size_t offset;       /* of the previous step in the name */
+	uint64_t match_steps, turn_steps;
+};
+
+/* PCRE2's own match limit starts again at each offset in the name, and does not tell how much work a match took. */
+static int count_step(pcre2_callout_block *step, void *arg)
+{
+	struct kurrent_filter *filter = arg;
+	size_t offset = step->current_position;
+	size_t moved = offset > filter->offset ? offset - filter->offset : filter->offset - offset;
+
+	filter->offset = offset;
+	filter->match_steps += 1 + (moved + step->capture_top) / STEP_BYTES;
+	return filter->match_steps > MATCH_STEPS ? PCRE2_ERROR_CALLOUT : 0;
+}
+
+static int compile(struct kurrent_filter *filter, struct span pattern, struct error *error)
+{
+	PCRE2_UCHAR problem[128];
+	PCRE2_SIZE offset;
+	int code;
+
+	if (pattern.size > REGEX_BYTES)
+		return error_set(error, -EINVAL,
+				 "the filter's regular expression is longer than %u bytes",
+				 (unsigned)REGEX_BYTES);
+	filter->regex = pcre2_compile(
+		pattern.size > 0 ? pattern.data : (PCRE2_SPTR) "", pattern.size,
+		PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C | PCRE2_AUTO_CALLOUT, &code, &offset, NULL);
+	if (filter->regex == NULL) {
+		(void)pcre2_get_error_message(code, problem, sizeof problem);
+		return error_set(error, -EINVAL,
+				 "the filter's regular expression is invalid at offset %zu: %s",
+				 offset, (const char *)problem);
+	}
+	filter->context = memory_or_stop(pcre2_match_context_create(NULL));
+	(void)pcre2_set_heap_limit(filter->context, MATCH_HEAP_KIB);
+	(void)pcre2_set_callout(filter->context, count_step, filter);
+	return 0;
+}
+
+static int copy_prefixes(struct kurrent_filter *filter, struct proto_list prefixes,
+			 struct error *error)
+{
+	struct span prefix;
+
+	if (prefixes.count > LIMIT_QUERY_NAMES || prefixes.bytes.size > PREFIXES_BYTES)
+		return error_set(error, -EINVAL,
+				 "a filter can have at most %u prefixes with %u bytes in total",
+				 LIMIT_QUERY_NAMES, (unsigned)PREFIXES_BYTES);
+	for (; proto_next(&prefixes, &prefix); filter->prefix_count++)
+		proto_list_add_bytes(&filter->prefixes, prefix);
+	return 0;
+}
+
+struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, struct error *error)
+{
+	if (options->has_stream_identifier == options->has_event_type) {
+		(void)error_set(error, -EINVAL,
+				"a filter must select either stream names or event types");
+		return NULL;
+	}
+	struct kurrent_filter *filter = memory_zeroed(1, sizeof *filter);
+	const kurrent_Expression *expression =
+		options->has_event_type ? &options->event_type : &options->stream_identifier;
+
+	filter->by_stream = options->has_stream_identifier;
+	map_init(&filter->verdicts);
+	int rc = expression->regex.size == 0 && expression->prefix.bytes.size > 0
+			 ? copy_prefixes(filter, expression->prefix, error)
+			 : compile(filter, expression->regex, error);
+
+	if (rc == 0)
+		return filter;
+	kurrent_filter_free(filter);
+	return NULL;
+}
+
+void kurrent_filter_free(struct kurrent_filter *filter)
+{
+	if (filter == NULL)
+		return;
+	buffer_close(&filter->prefixes);
+	pcre2_code_free(filter->regex);
+	pcre2_match_context_free(filter->context);
+	map_close(&filter->verdicts);
+	memory_free(filter);
+}
+
+struct proto_list kurrent_filter_stream_prefixes(const struct kurrent_filter *filter)
+{
+	if (!filter->by_stream)
+		return (struct proto_list){0};
+	return (struct proto_list){.bytes = buffer_span(&filter->prefixes),
+				   .count = filter->prefix_count};
+}
+
+static enum kurrent_verdict match_prefixes(struct kurrent_filter *filter, struct span name)
+{
+	struct proto_list prefixes = proto_list_of(&filter->prefixes);
+	struct span prefix;
+
+	for (; proto_next(&prefixes, &prefix); filter->turn_steps++)
+		if (span_begins_with(name, prefix))
+			return KURRENT_ACCEPTED;
+	return KURRENT_REJECTED;
+}
+
+static enum kurrent_verdict match_regex(struct kurrent_filter *filter, struct span name)
+{
+	/* The match data keeps PCRE2's backtracking memory, so an idle filter must not own it. */
+	pcre2_match_data *data = memory_or_stop(pcre2_match_data_create(1, NULL));
+
+	filter->match_steps = 1;
+	filter->offset = 0;
+	int rc = pcre2_match(filter->regex, name.data, name.size, 0, 0, data, filter->context);
+
+	pcre2_match_data_free(data);
+	filter->turn_steps += filter->match_steps;
+	if (rc >= 0)
+		return KURRENT_ACCEPTED;
+	return rc == PCRE2_ERROR_NOMATCH ? KURRENT_REJECTED : KURRENT_TOO_COSTLY;
+}
+
+enum kurrent_verdict kurrent_filter_test(struct kurrent_filter *filter, const struct record *record)
+{
+	struct span name = filter->by_stream ? record->stream : record->type;
+
+	if (filter->regex == NULL)
+		return match_prefixes(filter, name);
+	const uint64_t *known = map_get(&filter->verdicts, name);
+
+	if (known != NULL)
+		return (enum kurrent_verdict)(*known);
+	enum kurrent_verdict verdict = match_regex(filter, name);
+
+	if (map_bytes(&filter->verdicts) > VERDICTS_BYTES) {
+		map_close(&filter->verdicts);
+		map_init(&filter->verdicts);
+	}
+	(void)map_put(&filter->verdicts, name, verdict);
+	return verdict;
+}
+
+bool kurrent_filter_should_yield(struct kurrent_filter *filter)
+{
+	if (filter == NULL || filter->turn_steps < TURN_STEPS)
+		return false;
+	filter->turn_steps = 0;
+	return true;
+}

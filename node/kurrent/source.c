@@ -1,0 +1,275 @@
+#include "node/kurrent/source.h"
+
+#include "base/memory.h"
+#include "base/mp.h"
+#include "base/text.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#define LINK_DATA_BYTES (RECORD_STREAM_BYTES_MAX + 24u)
+
+/* ---- names ---- */
+
+static bool has_key(struct span name, const char *prefix, struct span *key)
+{
+	if (!span_extends(name, prefix))
+		return false;
+	*key = span_of(name.data + strlen(prefix), name.size - strlen(prefix));
+	return true;
+}
+
+static bool has_category(struct span name, const char *prefix, struct span *key)
+{
+	return has_key(name, prefix, key) && text_stream_name_problem(*key) == NULL;
+}
+
+static bool has_type(struct span name, const char *prefix, struct span *key)
+{
+	return has_key(name, prefix, key) && text_label_problem(*key) == NULL;
+}
+
+static enum kurrent_source_kind kind_of(struct span name, struct span *key)
+{
+	if (name.size == 0 || name.data[0] != '$')
+		return KURRENT_SOURCE_STREAM;
+	if (has_category(name, "$$", key))
+		return KURRENT_SOURCE_METADATA;
+	if (has_category(name, "$ce-", key))
+		return KURRENT_SOURCE_CATEGORY;
+	if (has_type(name, "$et-", key))
+		return KURRENT_SOURCE_TYPE;
+	if (has_category(name, "$category-", key))
+		return KURRENT_SOURCE_CATEGORY_STREAMS;
+	return span_equal_string(name, "$streams") ? KURRENT_SOURCE_STREAMS
+						   : KURRENT_SOURCE_RESERVED;
+}
+
+/* A link's ID is its event's ID, XORed with a hash of the view's name. The bits that give a UUID's version and variant stay. */
+static void make_link_mask(struct kurrent_source *source)
+{
+	static const uint8_t name_space[UUID_BYTES];
+
+	uuid5_of_name(name_space, source->name, source->link_mask);
+	source->link_mask[6] &= 0x0f;
+	source->link_mask[8] &= 0x3f;
+}
+
+int kurrent_source_init_stream(struct kurrent_source *source, struct span name, struct error *error)
+{
+	const char *problem = NULL;
+
+	*source = (struct kurrent_source){0};
+	if (name.size == 0 || name.data[0] != '$')
+		problem = text_stream_name_problem(name);
+	else if (name.size > 4 * (size_t)LIMIT_STREAM_NAME_BYTES)
+		problem = "is too long";
+	if (problem != NULL)
+		return error_set(error, -EINVAL, "the stream name %s", problem);
+	source->name = span_of(memory_copy(name.data, name.size), name.size);
+	source->kind = source->selects = kind_of(source->name, &source->key);
+	if (name.data[0] == '$')
+		make_link_mask(source);
+	return 0;
+}
+
+int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter *filter,
+			    struct error *error)
+{
+	struct span prefix;
+
+	*source = (struct kurrent_source){0};
+	if (filter == NULL)
+		return 0;
+	source->filter = kurrent_filter_new(filter, error);
+	if (source->filter == NULL)
+		return -EINVAL;
+	struct proto_list prefixes = kurrent_filter_stream_prefixes(source->filter);
+
+	if (prefixes.count != 1 || !proto_next(&prefixes, &prefix))
+		return 0;
+	if (has_category(prefix, "$idx-ce-", &source->key))
+		source->selects = KURRENT_SOURCE_CATEGORY;
+	else if (has_type(prefix, "$idx-et-", &source->key))
+		source->selects = KURRENT_SOURCE_TYPE;
+	return 0;
+}
+
+void kurrent_source_close(struct kurrent_source *source)
+{
+	memory_free((void *)(uintptr_t)source->name.data);
+	kurrent_filter_free(source->filter);
+	*source = (struct kurrent_source){0};
+}
+
+bool kurrent_source_has_query(const struct kurrent_source *source)
+{
+	return source->kind < KURRENT_SOURCE_METADATA;
+}
+
+bool kurrent_source_is_view(const struct kurrent_source *source)
+{
+	return source->kind > KURRENT_SOURCE_STREAM && kurrent_source_has_query(source);
+}
+
+/* ---- selection ---- */
+
+static void write_item(struct buffer *into, const char *field, struct span name)
+{
+	mp_write_array(into, 1);
+	mp_write_map(into, 1);
+	mp_put_array(into, field, 1);
+	mp_write_str(into, name);
+}
+
+static bool fits_query(struct proto_list prefixes)
+{
+	struct span prefix;
+
+	if (prefixes.count == 0 || prefixes.count > LIMIT_QUERY_ITEMS)
+		return false;
+	while (proto_next(&prefixes, &prefix))
+		if (text_stream_name_problem(prefix) != NULL)
+			return false;
+	return true;
+}
+
+static void write_all(const struct kurrent_filter *filter, struct buffer *into)
+{
+	struct proto_list prefixes = {0};
+	struct span prefix;
+
+	if (filter != NULL)
+		prefixes = kurrent_filter_stream_prefixes(filter);
+	if (!fits_query(prefixes)) {
+		mp_write_string(into, "all");
+		return;
+	}
+	mp_write_array(into, prefixes.count);
+	while (proto_next(&prefixes, &prefix)) {
+		mp_write_map(into, 1);
+		mp_put_str(into, "stream_prefix", prefix);
+	}
+}
+
+void kurrent_source_write_query(const struct kurrent_source *source, struct buffer *into)
+{
+	ASSERT(kurrent_source_has_query(source));
+	switch (source->selects) {
+	case KURRENT_SOURCE_STREAM:
+		write_item(into, "streams", source->name);
+		break;
+	case KURRENT_SOURCE_CATEGORY:
+	case KURRENT_SOURCE_CATEGORY_STREAMS:
+		write_item(into, "categories", source->key);
+		break;
+	case KURRENT_SOURCE_TYPE:
+		write_item(into, "types", source->key);
+		break;
+	default:
+		write_all(source->filter, into);
+	}
+}
+
+static enum kurrent_verdict verdict_of(bool accepted)
+{
+	return accepted ? KURRENT_ACCEPTED : KURRENT_REJECTED;
+}
+
+enum kurrent_verdict kurrent_source_test(const struct kurrent_source *source,
+					 const struct record *record)
+{
+	/* In KurrentDB, a stream without a hyphen has no category. */
+	bool has_hyphen = record->stream.size > source->key.size;
+
+	switch (source->selects) {
+	case KURRENT_SOURCE_ALL:
+		return source->filter != NULL ? kurrent_filter_test(source->filter, record)
+					      : KURRENT_ACCEPTED;
+	case KURRENT_SOURCE_CATEGORY:
+		return verdict_of(has_hyphen);
+	case KURRENT_SOURCE_CATEGORY_STREAMS:
+		return verdict_of(has_hyphen && record->version == 1);
+	case KURRENT_SOURCE_STREAMS:
+		return verdict_of(record->version == 1);
+	default:
+		return KURRENT_ACCEPTED;
+	}
+}
+
+/* ---- presentation ---- */
+
+/* A reserved source presents records only if it is a list of links, such as a group's parked events. */
+static bool makes_links(const struct kurrent_source *source)
+{
+	return kurrent_source_is_view(source) || source->kind == KURRENT_SOURCE_RESERVED;
+}
+
+uint64_t kurrent_source_revision(const struct kurrent_source *source, const struct record *record)
+{
+	if (source->kind == KURRENT_SOURCE_ALL || makes_links(source))
+		return record->position;
+	return record->version - 1;
+}
+
+void kurrent_source_id(const struct kurrent_source *source, const struct record *record,
+		       uint8_t id[UUID_BYTES])
+{
+	struct kurrent_event event;
+
+	if (makes_links(source)) {
+		for (size_t i = 0; i < UUID_BYTES; i++)
+			id[i] = record->id[i] ^ source->link_mask[i];
+		return;
+	}
+	kurrent_event_of(record, &event);
+	memcpy(id, event.id, UUID_BYTES);
+}
+
+/* A link to a link points to the same target. */
+static void make_link(const struct kurrent_source *source, const struct record *record,
+		      char data[LINK_DATA_BYTES], struct kurrent_event *link)
+{
+	*link = (struct kurrent_event){.stream = source->name,
+				       .type = span_of_string(KURRENT_LINK_TYPE),
+				       .data = record->data,
+				       .revision = record->position,
+				       .position = record->position,
+				       .created_ns = record->created};
+	kurrent_source_id(source, record, link->id);
+	if (source->kind == KURRENT_SOURCE_CATEGORY_STREAMS) {
+		link->type = span_of_string("$@");
+		link->data = record->stream;
+	} else if (!span_equal(record->type, link->type)) {
+		size_t size = (size_t)snprintf(data, LINK_DATA_BYTES, "%" PRIu64 "@",
+					       record->version - 1);
+
+		memcpy(data + size, record->stream.data, record->stream.size);
+		link->data = span_of(data, size + record->stream.size);
+	}
+}
+
+void kurrent_source_put(const struct kurrent_source *source, struct kurrent_style style,
+			const struct record *record, const struct record *target,
+			struct buffer *into)
+{
+	struct kurrent_event original, resolved;
+	char data[LINK_DATA_BYTES];
+
+	if (makes_links(source))
+		make_link(source, record, data, &original);
+	else
+		kurrent_event_of(record, &original);
+	bool resolves = style.resolve_links && span_equal_string(original.type, KURRENT_LINK_TYPE);
+
+	if (resolves && !span_equal_string(record->type, KURRENT_LINK_TYPE))
+		target = record;
+	if (resolves && target != NULL) {
+		kurrent_event_of(target, &resolved);
+		kurrent_put_event(into, kurrent_ReadEvent_event_tag, &resolved, style.string_ids);
+	}
+	kurrent_put_event(into, resolves ? kurrent_ReadEvent_link_tag : kurrent_ReadEvent_event_tag,
+			  &original, style.string_ids);
+	proto_put_varint(into, kurrent_ReadEvent_commit_position_tag, record->position);
+}
