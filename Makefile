@@ -282,9 +282,9 @@ docs: $(ANNALD) $(ANNAL)
 	@/usr/bin/python3 docs/generate_pages.py $(B)
 
 # For clangd and similar tools: every C file, with the flags of the chosen build.
-compile_commands.json: always | $(LIBRAFT_READY)
+compile_commands.json: always | $(LIBRAFT_READY) $(KURRENT_SCHEMA)
 	@find $(MODULES) examples tests -name '*.c' | sort | awk -v dir='$(CURDIR)' \
-	    -v cc='$(filter-out $(NO_REP),$(COMPILE)) -Iclient/c' \
+	    -v cc='$(filter-out $(NO_REP),$(COMPILE)) -Iclient/c -isystem $(GENERATED)' \
 	    '{ printf "%s\n{\"directory\": \"%s\", \"file\": \"%s\", \"command\": \"%s -c %s\"}", \
 	       NR == 1 ? "[" : ",", dir, $$0, cc, $$0 } END { print "\n]" }' >$@
 .PHONY: docs

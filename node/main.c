@@ -36,8 +36,12 @@ static const char usage[] =
 	"                                    recover from the permanent loss of a majority\n"
 	"       annald verify|compact|restore|recover --help\n"
 	"       annald --make-cluster-key FILE   generate a cluster key for all nodes\n"
+	"       annald --make-certificate DIR HOST...\n"
+	"                                    generate a certificate for tls-cert-file\n"
 	"       annald --print-connection [--config FILE] [--SETTING VALUE]...\n"
 	"                                    print the client URL with the bootstrap token\n"
+	"       annald --print-connection=kurrentdb [--config FILE] [--SETTING VALUE]...\n"
+	"                                    print the same for KurrentDB's clients\n"
 	"       annald --version | --help | --print-settings-markdown | --print-stats-markdown\n\n"
 	"Runs a node of an annal cluster until it receives SIGTERM or SIGINT.\n\n";
 
@@ -88,6 +92,7 @@ static bool handle_command(int argc, char **argv, int *code)
 		{"restore", restore_command},
 		{"recover", recover_command},
 		{"--make-cluster-key", make_cluster_key_command},
+		{"--make-certificate", make_certificate_command},
 	};
 
 	for (size_t i = 0; argc >= 2 && i < sizeof commands / sizeof commands[0]; i++) {
@@ -200,13 +205,14 @@ static bool take_flag(int *argc, char **argv, const char *flag)
 	return false;
 }
 
-static int print_connection(const struct node_settings *settings)
+static int print_connection(const struct node_settings *settings, bool for_kurrent)
 {
 	struct buffer text;
 	struct error error;
 
 	buffer_init(&text);
-	if (connection_text(settings, &text, &error) == 0)
+	if ((for_kurrent ? connection_text_for_kurrent : connection_text)(settings, &text,
+									  &error) == 0)
 		return print(&text);
 	buffer_close(&text);
 	return complain(NODE_EXIT_USAGE, &error);
@@ -259,12 +265,13 @@ int main(int argc, char **argv)
 	if (handle_words(argc, argv, &code))
 		return code;
 	bool wants_connection = take_flag(&argc, argv, "--print-connection");
+	bool wants_kurrent = take_flag(&argc, argv, "--print-connection=kurrentdb");
 
 	log_never_wait();
 	if (read_settings(argc, argv, &settings, &error) != 0)
 		return complain(NODE_EXIT_USAGE, &error);
-	if (wants_connection)
-		return print_connection(&settings);
+	if (wants_connection || wants_kurrent)
+		return print_connection(&settings, wants_kurrent);
 	log_set_level(settings.level);
 	log_set_json(strcmp(settings.log_format, "json") == 0);
 	log_set_node(settings.node_id);

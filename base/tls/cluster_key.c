@@ -8,6 +8,7 @@
 #include "base/buffer.h"
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/tls/certificate.h"
 #include "base/tls/cluster_pairs.h"
 #include "base/tls/pem.h"
 #include <errno.h>
@@ -18,126 +19,32 @@
 /* The last byte is HKDF's block counter. */
 #define TOKEN_INFO  "annal first token\x01"
 #define COOKIE_INFO "annal cookie key\x01"
-#define EARLIER_S   (24 * 3600) /* valid since then, for machines whose clock is behind */
 
 /* ---- making ---- */
 
 /*
- * It signs no other certificate, and is the only one that its users trust. Some libraries refuse a server's certificate
- * that says it is an authority.
+ * The certificate signs no other, and is the only one that its users trust. Some libraries reject a server certificate that is
+ * an authority.
  */
-static bool add_extensions(X509 *certificate)
-{
-	static const struct {
-		int nid;
-		const char *value;
-	} extensions[] = {
-		{NID_basic_constraints, "critical,CA:FALSE"},
-		{NID_key_usage, "critical,digitalSignature"},
-		{NID_ext_key_usage, "serverAuth,clientAuth"},
-		{NID_subject_alt_name, "DNS:" CLUSTER_KEY_NAME},
-		{NID_subject_key_identifier, "hash"},
-		{NID_authority_key_identifier, "keyid:always"},
-	};
-	X509V3_CTX context;
-	bool done = true;
-
-	openssl.X509V3_set_ctx(&context, certificate, certificate, NULL, NULL, 0);
-	for (size_t i = 0; i < sizeof extensions / sizeof extensions[0] && done; i++) {
-		X509_EXTENSION *extension = openssl.X509V3_EXT_nconf_nid(
-			NULL, &context, extensions[i].nid, extensions[i].value);
-
-		done = extension != NULL && openssl.X509_add_ext(certificate, extension, -1) == 1;
-		openssl.X509_EXTENSION_free(extension);
-	}
-	return done;
-}
-
-static bool fill_certificate(X509 *certificate, EVP_PKEY *key)
-{
-	uint64_t serial;
-	X509_NAME *name = openssl.X509_get_subject_name(certificate);
-
-	return secret_random((uint8_t *)&serial, sizeof serial) &&
-	       openssl.X509_set_version(certificate, X509_VERSION_3) == 1 &&
-	       openssl.ASN1_INTEGER_set_uint64(openssl.X509_get_serialNumber(certificate),
-					       serial >> 1 | 1) == 1 &&
-	       openssl.X509_gmtime_adj(openssl.X509_getm_notBefore(certificate), -EARLIER_S) !=
-		       NULL &&
-	       openssl.X509_time_adj_ex(openssl.X509_getm_notAfter(certificate), CLUSTER_KEY_DAYS,
-					0, NULL) != NULL &&
-	       openssl.X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC,
-						  (const unsigned char *)CLUSTER_KEY_NAME, -1, -1,
-						  0) == 1 &&
-	       openssl.X509_set_issuer_name(certificate, name) == 1 &&
-	       openssl.X509_set_pubkey(certificate, key) == 1 && add_extensions(certificate) &&
-	       openssl.X509_sign(certificate, key, openssl.EVP_sha256()) > 0;
-}
-
-static bool write_pair(const X509 *certificate, const EVP_PKEY *key, struct buffer *into)
-{
-	BIO *bio = openssl.BIO_new(openssl.BIO_s_mem());
-	char *text = NULL;
-	bool done =
-		openssl.PEM_write_bio_PKCS8PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL) == 1 &&
-		openssl.PEM_write_bio_X509(bio, certificate) == 1;
-	long size = openssl.BIO_ctrl(bio, BIO_CTRL_INFO, 0, &text);
-
-	if (done && size > 0) {
-		buffer_append(into, text, (size_t)size);
-		openssl.OPENSSL_cleanse(text, (size_t)size);
-	}
-	openssl.BIO_free(bio);
-	return done && size > 0;
-}
-
-static int make_text(struct buffer *into, struct error *error)
-{
-	EVP_PKEY *key = openssl.EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");
-	X509 *certificate = openssl.X509_new();
-	int status = 0;
-
-	if (key == NULL || certificate == NULL || !fill_certificate(certificate, key) ||
-	    !write_pair(certificate, key, into))
-		status = error_set(error, -EIO, "OpenSSL cannot generate a cluster key: %s",
-				   openssl_reason());
-	openssl.X509_free(certificate);
-	openssl.EVP_PKEY_free(key);
-	return status;
-}
-
-static int write_new_file(const char *path, struct span text, struct error *error)
-{
-	int file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-
-	if (file < 0 && errno == EEXIST)
-		return error_set(error, -EEXIST,
-				 "cannot create the cluster key: %s already exists and was not "
-				 "overwritten; choose another file name",
-				 path);
-	if (file < 0)
-		return error_set_errno(error, errno, "cannot create %s", path);
-	int status = file_write_and_close(file, path, text, error);
-
-	if (status != 0)
-		(void)unlink(path);
-	return status == 0 ? file_sync_parent(path, error) : status;
-}
-
 int cluster_key_make(const char *path, struct error *error)
 {
-	struct buffer text;
+	static const struct certificate_profile profile = {
+		.name = CLUSTER_KEY_NAME,
+		.days = CLUSTER_KEY_DAYS,
+		.constraints = "critical,CA:FALSE",
+		.key_usage = "critical,digitalSignature",
+		.extended_usage = "serverAuth,clientAuth",
+		.alternative_names = "DNS:" CLUSTER_KEY_NAME,
+	};
+	struct certificate made;
 	int status = openssl_load(error);
 
 	if (status != 0)
 		return status;
-	buffer_init(&text);
-	status = make_text(&text, error);
+	status = certificate_make(&made, &profile, NULL, error);
 	if (status == 0)
-		status = write_new_file(path, buffer_span(&text), error);
-	if (text.size > 0)
-		openssl.OPENSSL_cleanse(text.data, text.size);
-	buffer_close(&text);
+		status = certificate_save(&made, true, path, "the cluster key", error);
+	certificate_close(&made);
 	return status;
 }
 

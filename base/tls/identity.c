@@ -15,7 +15,7 @@ struct tls_identity {
 	SSL_CTX *own;     /* shows the node's; NULL: it has none */
 	struct tls_pins pins;
 	int64_t cluster_ends_s, own_ends_s;
-	bool allow_plain;
+	bool allow_plain, allow_tls12;
 	bool keeps_own; /* its own certificate cannot be used: the one before stays */
 };
 
@@ -132,6 +132,7 @@ int tls_identity_new(struct tls_identity **identity, const struct tls_files *fil
 	bool usable = status == 0;
 
 	made->allow_plain = files->allow_plain;
+	made->allow_tls12 = files->allow_tls12;
 	if (usable && files->certificate[0] != '\0') {
 		status = take_own_certificate(made, files, error);
 		made->keeps_own = status != 0;
@@ -232,6 +233,8 @@ struct tls *tls_accept_client(struct tls_identity *identity)
 				  TLS_JUDGE_NONE, &identity->pins);
 
 	tls_offer_cluster(tls, &identity->cluster);
+	if (identity->allow_tls12)
+		tls_allow_1_2(tls);
 	return tls;
 }
 

@@ -21,6 +21,7 @@ struct tls_files {
 	const char *cluster_key;
 	const char *certificate, *key; /* of the node for clients; empty: the cluster's */
 	bool allow_plain;
+	bool allow_tls12; /* from clients */
 	bool first; /* no identity is in use yet: its own certificate is taken even if it has ended */
 };
 

@@ -235,6 +235,14 @@ void tls_offer_cluster(struct tls *tls, SSL_CTX *const *context)
 	tls->cluster = context;
 }
 
+void tls_allow_1_2(struct tls *tls)
+{
+	if (openssl.SSL_set_cipher_list(tls->ssl, "ECDHE+AESGCM:ECDHE+CHACHA20") != 1)
+		return;
+	openssl.SSL_set_options(tls->ssl, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET);
+	openssl.SSL_ctrl(tls->ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_2_VERSION, NULL);
+}
+
 void tls_free(struct tls *tls)
 {
 	if (tls == NULL)

@@ -1,5 +1,5 @@
 /*
- * One encrypted connection: bytes in, bytes out; it knows no socket. TLS 1.3 alone, by OpenSSL. What a node or a client
+ * One encrypted connection: bytes in, bytes out; it knows no socket. TLS 1.3 by OpenSSL; a node may allow clients 1.2. What a node or a client
  * shows and trusts is in identity.h and trust.h, which make connections.
  *
  *   HANDSHAKE ──other side is accepted──► OPEN ──tls_end──► ENDED

@@ -36,6 +36,8 @@ void tls_set_host(struct tls *tls, const char *host);
 void tls_ask_for(struct tls *tls, const char *name);
 /* Whoever asks for CLUSTER_KEY_NAME is shown the certificate of *context, which is looked at then. */
 void tls_offer_cluster(struct tls *tls, SSL_CTX *const *context);
+/* Also accepts TLS 1.2, with forward secrecy and authenticated encryption only. */
+void tls_allow_1_2(struct tls *tls);
 /* Puts the first message of the side that connects into the output. */
 void tls_begin(struct tls *tls);
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Prints the license notices of the third-party code inside the programs: libraft, msgpack-c, libmd, the web UI's
+# Prints the license notices of the third-party code inside the programs: libraft, msgpack-c, libmd, nanopb, the web UI's
 # JavaScript libraries, and any further libraries that the caller links statically.
 # usage: cluster/packaging/notices.sh [PACKAGE...]      Debian development packages of those further libraries
 set -eu
@@ -13,7 +13,7 @@ NODE_PATH=/usr/share/nodejs esbuild node/http/page/src/main.tsx --bundle --main-
 grep -o '/usr/share/nodejs/[^"]*' "$work/inputs.json" | sort -u | xargs dpkg-query --search >"$work/owners"
 web_packages=$(cut -d: -f1 "$work/owners" | sort -u)
 
-for package in libraft-dev libmsgpack-c-dev libmd-dev "$@" $web_packages; do
+for package in libraft-dev libmsgpack-c-dev libmd-dev libnanopb-dev "$@" $web_packages; do
 	case $package in # the alternatives on Debian 12
 	libmsgpack-c-dev) [ -e "/usr/share/doc/$package/copyright" ] || package=libmsgpack-dev ;;
 	libllhttp-dev) [ -e "/usr/share/doc/$package/copyright" ] || package=libhttp-parser-dev ;;

@@ -38,7 +38,8 @@ static struct tls_files files_of(const struct node_settings *settings)
 	return (struct tls_files){.cluster_key = settings->cluster_key_file,
 				  .certificate = settings->tls_cert_file,
 				  .key = settings->tls_key_file,
-				  .allow_plain = settings->allow_plain};
+				  .allow_plain = settings->allow_plain,
+				  .allow_tls12 = settings->allow_tls12};
 }
 
 int certificates_read(const struct node_settings *settings, struct tls_identity **identity,

@@ -98,6 +98,9 @@ static const struct setting rows[] = {
 	     "other."),
 	TEXT("security", "tls-key-file", tls_key_file, NULL, "FILE", false,
 	     "The PEM private key for tls-cert-file. Defaults to the same file."),
+	SWITCH("security", "allow-tls12", allow_tls12, "no",
+	       "Whether clients may use TLS 1.2, which .NET requires on macOS and older Windows. "
+	       "Nodes always use TLS 1.3 with each other."),
 	SWITCH("security", "allow-plain", allow_plain, "no",
 	       "Whether to accept plaintext connections and unauthenticated clients despite "
 	       "cluster-key-file. Use it only while enabling or disabling TLS."),

@@ -32,7 +32,7 @@ struct node_settings {
 	uint64_t read_threads;
 	uint64_t undelete_seconds, audit_days;
 	char cluster_key_file[SETTING_TEXT_BYTES]; /* empty: nothing is encrypted */
-	bool allow_plain;
+	bool allow_plain, allow_tls12;
 	bool reset_login;
 	char tls_cert_file[SETTING_TEXT_BYTES], tls_key_file[SETTING_TEXT_BYTES]; /* or empty */
 	/* Made from the texts above by node_settings_prepare. */

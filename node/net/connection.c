@@ -41,37 +41,17 @@ static void go_on_reading(struct connection *connection)
 static void begin_session(struct connection *connection);
 static void begin_translator(struct connection *connection, const struct translation *kind);
 
-/* The first byte tells what the other side speaks: MessagePack begins with an array, HTTP with a letter. */
-static bool speaks_http(const struct connection *connection, uint8_t first)
+/* Returns false if more bytes are needed to tell the version. */
+static bool begin_http(struct connection *connection, struct span bytes)
 {
-	bool is_letter = (first >= 'A' && first <= 'Z') || (first >= 'a' && first <= 'z');
+	const struct translation *kind = connection_choose_http(connection, bytes);
 
-	return connection->connections->node->http != NULL && (is_letter || connection->http_only);
-}
-
-/*
- * HTTP/2 begins with "PRI", and several HTTP/1 methods begin with a part of that. Returns false if more bytes are needed to tell
- * them apart.
- */
-static bool begin_http(struct connection *connection, const uint8_t *bytes, size_t size)
-{
-	static const uint8_t preface[] = {'P', 'R', 'I'};
-	const struct node *node = connection->connections->node;
-	size_t before = connection->preface_seen, seen = before;
-
-	while (seen < sizeof preface && seen - before < size &&
-	       bytes[seen - before] == preface[seen])
-		seen++;
-	if (seen < sizeof preface && seen - before == size) {
-		connection->preface_seen = (uint8_t)seen;
-		session_set_kept(connection->session, seen, true);
+	if (kind == NULL)
 		return false;
-	}
-	bool is_http2 = seen == sizeof preface && node->http2 != NULL && !connection->http_only;
-
-	begin_translator(connection, is_http2 ? node->http2 : node->http);
-	if (before > 0)
-		connection->speaks->receive(connection->translator, preface, before);
+	begin_translator(connection, kind);
+	if (connection->preface_seen > 0)
+		kind->receive(connection->translator, (const uint8_t *)CONNECTION_HTTP2_PREFACE,
+			      connection->preface_seen);
 	return true;
 }
 
@@ -80,8 +60,8 @@ static void take_bytes(struct connection *connection, const uint8_t *bytes, size
 {
 	ASSERT(size > 0);
 	if (!connection->begun &&
-	    (connection->preface_seen > 0 || speaks_http(connection, bytes[0])) &&
-	    !begin_http(connection, bytes, size))
+	    (connection->preface_seen > 0 || connection_speaks_http(connection, bytes[0])) &&
+	    !begin_http(connection, span_of(bytes, size)))
 		return;
 	connection->begun = true;
 	if (connection->speaks == NULL && connection->refused) {
@@ -173,7 +153,7 @@ static void hear_refused(struct connection *connection, const uint8_t *bytes, si
 	bool encrypts =
 		connection->connections->node->identity != NULL && bytes[0] == TLS_FIRST_BYTE;
 
-	if (!encrypts && !speaks_http(connection, bytes[0]) &&
+	if (!encrypts && !connection_speaks_http(connection, bytes[0]) &&
 	    !connection_admit_as_node(connection, bytes, size)) {
 		tell_refusal(connection);
 		return;
@@ -774,16 +754,6 @@ void connections_refuse(struct connections *connections, int fd, uint32_t at_onc
 uint32_t connections_count(const struct connections *connections)
 {
 	return connections->count;
-}
-
-uint32_t connections_requests_in_flight(const struct connections *connections)
-{
-	uint32_t requests = 0;
-
-	for (const struct connection *connection = LIST_FIRST(&connections->all);
-	     connection != NULL; connection = LIST_NEXT(connection, entry))
-		requests += connection_requests_in_flight(connection);
-	return requests;
 }
 
 void connections_stop_reading(struct connections *connections)

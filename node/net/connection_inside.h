@@ -69,6 +69,15 @@ connection_multiplexing(const struct connection *connection)
 	return connection->speaks != NULL ? connection->speaks->multiplexing : NULL;
 }
 
+/* ---- connection_protocol.c ---- */
+
+/* Enough of HTTP/2's preface to tell it from POST, PUT and PATCH. */
+#define CONNECTION_HTTP2_PREFACE "PRI"
+
+bool connection_speaks_http(const struct connection *connection, uint8_t first);
+/* Returns the translation for HTTP/1 or HTTP/2, or NULL after counting `bytes` in preface_seen if they could begin either. */
+const struct translation *connection_choose_http(struct connection *connection, struct span bytes);
+
 /* ---- connection_watch.c ---- */
 
 void connection_check(const struct connection *connection);

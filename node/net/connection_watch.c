@@ -27,6 +27,16 @@ uint32_t connection_requests_in_flight(const struct connection *connection)
 	return connection->session != NULL ? session_requests_in_flight(connection->session) : 0;
 }
 
+uint32_t connections_requests_in_flight(const struct connections *connections)
+{
+	uint32_t requests = 0;
+
+	for (const struct connection *connection = LIST_FIRST(&connections->all);
+	     connection != NULL; connection = LIST_NEXT(connection, entry))
+		requests += connection_requests_in_flight(connection);
+	return requests;
+}
+
 #define HANDSHAKES_MS 20 /* of one turn of the loop */
 
 bool connection_must_wait(const struct connection *connection)

@@ -1,9 +1,17 @@
 #include "node/offline/connection_text.h"
 
+#include "base/tls/authority.h"
 #include "base/tls/cluster_key.h"
 #include "node/core/core.h"
+#include <ctype.h>
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#define AUTHORITY_FILE "ca.pem"
+#define NODE_FILE      "node.pem"
 
 static int complain(const char *message)
 {
@@ -27,6 +35,26 @@ int make_cluster_key_command(int argc, char **argv)
 	       "cluster.\n",
 	       argv[0], cluster_key_fingerprint(key, 0));
 	cluster_key_free(key);
+	return fflush(stdout) == 0 ? NODE_EXIT_OK : NODE_EXIT_USAGE;
+}
+
+int make_certificate_command(int argc, char **argv)
+{
+	char authority[PATH_MAX], node[PATH_MAX];
+	struct error error;
+
+	if (argc < 2 || argv[0][0] == '-' || strlen(argv[0]) > PATH_MAX / 2)
+		return complain("--make-certificate requires a directory, followed by each host "
+				"name or IP address that clients connect to");
+	snprintf(authority, sizeof authority, "%s/" AUTHORITY_FILE, argv[0]);
+	snprintf(node, sizeof node, "%s/" NODE_FILE, argv[0]);
+	(void)mkdir(argv[0], 0755); /* creating the files reports a failure */
+	if (authority_make(authority, node, argv + 1, (size_t)argc - 1, &error) != 0)
+		return complain(error.message);
+	printf("Created %s, valid for %d days. Copy it to every node, make it readable only by\n"
+	       "the user that runs annald, and set tls-cert-file to its path.\n"
+	       "Created %s. Give it to clients as the certificate authority to trust.\n",
+	       node, AUTHORITY_DAYS, authority);
 	return fflush(stdout) == 0 ? NODE_EXIT_OK : NODE_EXIT_USAGE;
 }
 
@@ -58,8 +86,7 @@ static void add_members(struct buffer *known, const char *members)
 	}
 }
 
-static void write_text(const struct node_settings *settings, const struct cluster_key *key,
-		       struct buffer *into)
+static void write_addresses(const struct node_settings *settings, struct buffer *into)
 {
 	struct buffer known;
 
@@ -68,10 +95,17 @@ static void write_text(const struct node_settings *settings, const struct cluste
 	add_members(&known, settings->initial_members);
 	if (known.size == 1 || !address_is_loopback(&settings->client_address))
 		add_address(&known, span_of_string(settings->client_advertise));
+	buffer_append(into, known.data + 1, known.size - 2);
+	buffer_close(&known);
+}
+
+static void write_text(const struct node_settings *settings, const struct cluster_key *key,
+		       struct buffer *into)
+{
 	buffer_append_string(into, "annals://");
 	buffer_append_string(into, cluster_key_token(key));
 	buffer_append(into, "@", 1);
-	buffer_append(into, known.data + 1, known.size - 2);
+	write_addresses(settings, into);
 	buffer_append_string(into, "?ca=");
 	for (uint32_t i = 0; i < cluster_key_count(key); i++) {
 		if (i > 0)
@@ -79,7 +113,6 @@ static void write_text(const struct node_settings *settings, const struct cluste
 		buffer_append_string(into, cluster_key_fingerprint(key, i));
 	}
 	buffer_append(into, "\n", 1);
-	buffer_close(&known);
 }
 
 int connection_text(const struct node_settings *settings, struct buffer *into, struct error *error)
@@ -97,5 +130,50 @@ int connection_text(const struct node_settings *settings, struct buffer *into, s
 		return error_prefix(error, "cluster-key-file"), status;
 	write_text(settings, key, into);
 	cluster_key_free(key);
+	return 0;
+}
+
+/* Names the authority that --make-certificate has put beside the certificate, if it is there. */
+static void write_authority(const char *certificate, struct buffer *into)
+{
+	const char *slash = strrchr(certificate, '/');
+	char path[PATH_MAX], absolute[PATH_MAX];
+
+	snprintf(path, sizeof path, "%.*s" AUTHORITY_FILE,
+		 slash != NULL ? (int)(slash + 1 - certificate) : 0, certificate);
+	if (realpath(path, absolute) == NULL)
+		return;
+	buffer_append_string(into, "&tlsCaFile=");
+	for (const unsigned char *at = (const unsigned char *)absolute; *at != '\0'; at++)
+		buffer_append_format(
+			into, isalnum(*at) || strchr("/._-", *at) != NULL ? "%c" : "%%%02X", *at);
+}
+
+int connection_text_for_kurrent(const struct node_settings *settings, struct buffer *into,
+				struct error *error)
+{
+	struct cluster_key *key;
+
+	buffer_append_string(into, "kurrentdb://");
+	if (settings->cluster_key_file[0] == '\0') {
+		write_addresses(settings, into);
+		buffer_append_string(into, "?tls=false\n");
+		return 0;
+	}
+	if (settings->tls_cert_file[0] == '\0')
+		return error_set(error, -EINVAL,
+				 "KurrentDB's clients require a certificate with the nodes' host "
+				 "names: create one with `annald --make-certificate DIR HOST...` "
+				 "and set tls-cert-file");
+	int status = cluster_key_read(&key, settings->cluster_key_file, error);
+
+	if (status != 0)
+		return error_prefix(error, "cluster-key-file"), status;
+	buffer_append_format(into, "bootstrap:%s@", cluster_key_token(key));
+	cluster_key_free(key);
+	write_addresses(settings, into);
+	buffer_append_string(into, "?tls=true");
+	write_authority(settings->tls_cert_file, into);
+	buffer_append(into, "\n", 1);
 	return 0;
 }

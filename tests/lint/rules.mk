@@ -28,10 +28,10 @@ TIDY_STATES ?= 20000
 # The binary itself: the launcher in bin/ starts a Python interpreter for every file.
 CLANG_TIDY = $$(echo $(LINT_TOOLS)/lib/python*/site-packages/clang_tidy/data/bin/clang-tidy)
 
-lint-c: lint-tools $(LIBRAFT_READY)
+lint-c: lint-tools $(LIBRAFT_READY) $(KURRENT_SCHEMA)
 	@printf '%s\n' $(TIDY_SOURCES) | xargs -r -P 2 -I FILE $(CLANG_TIDY) --quiet FILE -- \
 	    -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
-	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
+	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
 
 lint-c-long:
 	@$(MAKE) --no-print-directory lint-c TIDY_STATES=225000

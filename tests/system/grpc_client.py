@@ -155,6 +155,14 @@ class Call:
         return response
 
 
+class _Http2(h2.connection.H2Connection):
+    def _receive_goaway_frame(self, frame):
+        """h2 would reject all further frames, but the calls in progress may still finish."""
+        event = h2.events.ConnectionTerminated()
+        event.error_code, event.last_stream_id = frame.error_code, frame.last_stream_id
+        return [], [event]
+
+
 class Channel:
     """One connection, for one thread."""
 
@@ -168,7 +176,7 @@ class Channel:
         self.authorization = authorization
         self.calls = {}
         self.goaway = None
-        self.http2 = h2.connection.H2Connection(h2.config.H2Configuration(header_encoding="ascii"))
+        self.http2 = _Http2(h2.config.H2Configuration(header_encoding="ascii"))
         self.http2.initiate_connection()
         self.http2.increment_flow_control_window(2**30)
 

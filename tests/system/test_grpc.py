@@ -1,12 +1,17 @@
 """gRPC on the client port: the transport, authentication, discovery and the administrative calls."""
 
 import json
+import os
 import socket
 import ssl
 import struct
+import subprocess
+import tempfile
+import urllib.parse
 import urllib.request
 
 from case import SharedCase
+from cluster import Cluster, program
 from grpc_client import FEATURES, GOSSIP, OPERATIONS, PROJECTIONS, Channel, GrpcError, basic, framed
 
 ENABLE = PROJECTIONS + "Enable"
@@ -194,5 +199,53 @@ class LoginTest(GrpcCase):
         context = ssl.create_default_context(cafile=self.cluster.key)
         context.set_alpn_protocols(["h2", "http/1.1"])
         host, port = self.leader.address.split(":")
-        with context.wrap_socket(socket.create_connection((host, int(port)), 60), server_hostname="annal.cluster") as tls:
+        plain = socket.create_connection((host, int(port)), 60)
+        with context.wrap_socket(plain, server_hostname="annal.cluster") as tls:
             self.assertEqual(tls.selected_alpn_protocol(), "http/1.1")
+
+    def test_tls_1_2_is_off_by_default(self):
+        context = ssl.create_default_context(cafile=self.cluster.key)
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        with self.assertRaises(ssl.SSLError):
+            self.channel(tls=context)
+
+
+class CertificateTest(GrpcCase):
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.directory = os.path.join(directory.name, "a+b")
+
+    def annald(self, *arguments):
+        return subprocess.run([program("annald"), *arguments], capture_output=True, text=True, check=False)
+
+    def test_the_printed_connection_string_works_until_the_node_stops(self):
+        self.assertEqual(self.annald("--make-certificate", self.directory, "localhost", "127.0.0.1").returncode, 0)
+        certificate = os.path.join(self.directory, "node.pem")
+        self.assertEqual(os.stat(certificate).st_mode & 0o077, 0)
+        self.cluster = Cluster(1, (f"tls-cert-file={certificate}", "allow-tls12=yes"), secure=True)
+        self.addCleanup(self.cluster.close)
+        self.cluster.start()
+        node = self.cluster[1]
+        printed = self.annald("--print-connection=kurrentdb", "--config", node.conf, "--tls-cert-file", certificate)
+        url = urllib.parse.urlsplit(printed.stdout.strip())
+        self.assertEqual((url.scheme, f"{url.hostname}:{url.port}"), ("kurrentdb", node.address))
+        for version, name in ((ssl.TLSVersion.TLSv1_2, "TLSv1.2"), (ssl.TLSVersion.TLSv1_3, "TLSv1.3")):
+            context = ssl.create_default_context(cafile=urllib.parse.parse_qs(url.query)["tlsCaFile"][0])
+            context.verify_flags |= ssl.VERIFY_X509_STRICT
+            context.maximum_version = version
+            login = basic(url.username, url.password)
+            channel = self.channel(node, tls=context, host=url.hostname, authorization=login)
+            unfinished = channel.call(MERGE)
+            channel.unary(MERGE)
+            self.assertEqual(channel.socket.version(), name)
+        node.stop()
+        self.assert_status("UNAVAILABLE", unfinished.receive)
+
+    def test_a_bad_host_or_an_existing_file_changes_nothing(self):
+        self.assertEqual(self.annald("--make-certificate", self.directory, "a,IP:1.2.3.4").returncode, 1)
+        self.assertEqual(os.listdir(self.directory), [])
+        with open(os.path.join(self.directory, "node.pem"), "w", encoding="ascii"):
+            pass
+        self.assertEqual(self.annald("--make-certificate", self.directory, "localhost").returncode, 1)
+        self.assertEqual(os.listdir(self.directory), ["node.pem"])

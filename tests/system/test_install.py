@@ -154,6 +154,7 @@ class InstallTest(unittest.TestCase):
         sections = set(re.findall(r"^==== (.*) ====$", notices, re.M))
         # d3-color is imported only by other d3 modules.
         expected = {"libraft", "libmd", "liblmdb", "node-preact", "node-d3-scale", "node-d3-color"}
+        expected |= {"libnanopb", "libnghttp2", "libpcre2"}
         self.assertTrue(sections & {"libllhttp", "libhttp-parser"})
         self.assertTrue(sections & {"libmsgpack-c", "libmsgpack"})
         self.assertLessEqual(expected | set(re.findall(r"common-licenses/([\w.-]*\w)", notices)), sections)
