@@ -13,37 +13,38 @@
 #define GIB (UINT64_C(1) << 30)
 
 /* What a client may send. */
-#define LIMIT_MESSAGE_BYTES       (16 * MIB)
-#define LIMIT_MESSAGE_VALUES      5000000u /* MessagePack values, including keys, arrays and maps */
-#define LIMIT_TREE_VALUES         600000u /* of a response or parameter that is unpacked (mp_tree.h) */
-#define LIMIT_TREE_BYTES          (16 * MIB)
-#define LIMIT_APPEND_BYTES        (8 * MIB)
-#define LIMIT_EVENT_BYTES         (4 * MIB)
-#define LIMIT_APPEND_EVENTS       10000u
-#define LIMIT_DEPTH               16u
-#define LIMIT_MAP_PAIRS           64u /* of params, and of what is listed in them */
-#define LIMIT_STREAM_NAME_BYTES   1024u
-#define LIMIT_TYPE_BYTES          255u
-#define LIMIT_TAG_BYTES           255u
-#define LIMIT_TAGS                32u   /* different ones ... */
-#define LIMIT_TAGS_GIVEN          64u   /* ... of so many, duplicates included */
-#define LIMIT_QUERY_ITEMS         64u   /* of one query ... */
-#define LIMIT_QUERY_NAMES         1024u /* ... and in all of them together; of an append's too */
-#define LIMIT_CONDITIONS          64u   /* of one append */
-#define LIMIT_CONSUMER_BYTES      1024u /* name of a consumer, see storage/format/system_record.h */
-#define LIMIT_HOLDER_BYTES        255u  /* who holds a consumer */
-#define LIMIT_CLAIMS              65536u /* whose end the leader remembers at once */
-#define LIMIT_ACCOUNT_NAME_BYTES  64u    /* of a user or token */
-#define LIMIT_PASSWORD_BYTES      1024u
-#define LIMIT_GRANTS              64u        /* of one user or token: they fit on a screen ... */
-#define LIMIT_GRANTS_BYTES        (16 * KIB) /* ... and into a page of the list */
-#define LIMIT_METHOD_NAME_BYTES   64u
-#define LIMIT_TIMEOUT_MS_DEFAULT  5000u
-#define LIMIT_TIMEOUT_MS_MAX      (3600u * 1000u)
-#define LIMIT_READ_EVENTS_DEFAULT 1000u
-#define LIMIT_READ_EVENTS         10000u
-#define LIMIT_READ_BYTES_DEFAULT  (4 * MIB)
-#define LIMIT_CONFLICT_BYTES      (64 * KIB)
+#define LIMIT_MESSAGE_BYTES         (16 * MIB)
+#define LIMIT_MESSAGE_VALUES        5000000u /* MessagePack values, including keys, arrays and maps */
+#define LIMIT_TREE_VALUES           600000u /* of a response or parameter that is unpacked (mp_tree.h) */
+#define LIMIT_TREE_BYTES            (16 * MIB)
+#define LIMIT_APPEND_BYTES          (8 * MIB)
+#define LIMIT_EVENT_BYTES           (4 * MIB)
+#define LIMIT_APPEND_EVENTS         10000u
+#define LIMIT_DEPTH                 16u
+#define LIMIT_MAP_PAIRS             64u /* of params, and of what is listed in them */
+#define LIMIT_STREAM_NAME_BYTES     1024u
+#define LIMIT_TYPE_BYTES            255u
+#define LIMIT_TAG_BYTES             255u
+#define LIMIT_TAGS                  32u   /* different ones ... */
+#define LIMIT_TAGS_GIVEN            64u   /* ... of so many, duplicates included */
+#define LIMIT_QUERY_ITEMS           64u   /* of one query ... */
+#define LIMIT_QUERY_NAMES           1024u /* ... and in all of them together; of an append's too */
+#define LIMIT_CONDITIONS            64u   /* of one append */
+#define LIMIT_CONSUMER_BYTES        1024u /* name of a consumer, see storage/format/system_record.h */
+#define LIMIT_HOLDER_BYTES          255u   /* who holds a consumer */
+#define LIMIT_CLAIMS                65536u /* whose end the leader remembers at once */
+#define LIMIT_STREAM_METADATA_BYTES (64 * KIB)
+#define LIMIT_ACCOUNT_NAME_BYTES    64u /* of a user or token */
+#define LIMIT_PASSWORD_BYTES        1024u
+#define LIMIT_GRANTS                64u        /* of one user or token: they fit on a screen ... */
+#define LIMIT_GRANTS_BYTES          (16 * KIB) /* ... and into a page of the list */
+#define LIMIT_METHOD_NAME_BYTES     64u
+#define LIMIT_TIMEOUT_MS_DEFAULT    5000u
+#define LIMIT_TIMEOUT_MS_MAX        (3600u * 1000u)
+#define LIMIT_READ_EVENTS_DEFAULT   1000u
+#define LIMIT_READ_EVENTS           10000u
+#define LIMIT_READ_BYTES_DEFAULT    (4 * MIB)
+#define LIMIT_CONFLICT_BYTES        (64 * KIB)
 
 /* Connections. */
 #define LIMIT_CONNECTIONS     4096u

@@ -38,6 +38,8 @@ static const char *verb_name(enum method_needs verb)
 static bool deny(struct request *request, enum method_needs verb, const char *field,
 		 struct span name)
 {
+	if (span_extends(name, "$$"))
+		name = span_of(name.data + 2, name.size - 2); /* the metadata of this stream */
 	if (verb == NEEDS_READ && name.size > 0 && name.data[0] == '$') {
 		verb = NEEDS_USERS; /* no scope has such a stream */
 		field = NULL;

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
+#include "storage/format/system_record.h"
 #include <errno.h>
 
 #define VERB(name) (1u << NEEDS_##name)
@@ -161,6 +162,10 @@ bool grants_have(const struct grants *grants, enum method_needs verb)
 
 bool grants_allow(const struct grants *grants, enum method_needs verb, struct span name)
 {
+	/* A stream's metadata can be read and erased with the same grants as its events. */
+	if ((verb == NEEDS_READ || verb == NEEDS_ERASE) && name.size > 2 && name.data[2] != '$' &&
+	    span_extends(name, SYSTEM_METADATA_PREFIX))
+		name = system_name(name, SYSTEM_METADATA_PREFIX);
 	if (name.size > 0 && name.data[0] == '$')
 		return grants_have(grants, NEEDS_USERS);
 	for (uint32_t i = 0; i < grants->count; i++)

@@ -75,7 +75,8 @@ static void write_features(struct buffer *into)
 					       "erase",
 					       "text",
 					       "subscribe_marks",
-					       "groups"};
+					       "groups",
+					       "metadata"};
 	uint32_t count = sizeof features / sizeof features[0];
 
 	mp_put_array(into, "features", count);

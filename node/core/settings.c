@@ -104,6 +104,9 @@ static const struct setting rows[] = {
 	SWITCH("security", "allow-plain", allow_plain, "no",
 	       "Whether to accept plaintext connections and unauthenticated clients despite "
 	       "cluster-key-file. Use it only while enabling or disabling TLS."),
+	TEXT("security", "kurrent-acl", kurrent_acl, "refuse", "MODE", true,
+	     "What to do when a KurrentDB client writes stream metadata that contains $acl, which "
+	     "annal does not enforce: refuse the write, or ignore the ACL."),
 	SWITCH("security", "reset-login", reset_login, "no",
 	       "Whether to accept the bootstrap token even though an administrator exists. Use it "
 	       "to recover from lost credentials."),
@@ -388,6 +391,12 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 				 "invalid value \"%.64s\" for log-level: expected error, warn, "
 				 "info or debug",
 				 settings->log_level);
+	if (strcmp(settings->kurrent_acl, "refuse") != 0 &&
+	    strcmp(settings->kurrent_acl, "ignore") != 0)
+		return error_set(
+			error, -EINVAL,
+			"invalid value \"%.64s\" for kurrent-acl: expected refuse or ignore",
+			settings->kurrent_acl);
 	if (strcmp(settings->log_format, "text") != 0 && strcmp(settings->log_format, "json") != 0)
 		return error_set(error, -EINVAL,
 				 "invalid value \"%.64s\" for log-format: expected text or json",

@@ -14,6 +14,7 @@ struct node_settings {
 	char cluster_name[SETTING_TEXT_BYTES];
 	char data_dir[SETTING_TEXT_BYTES];
 	char log_level[SETTING_TEXT_BYTES], log_format[SETTING_TEXT_BYTES];
+	char kurrent_acl[SETTING_TEXT_BYTES];
 	char client_listen[SETTING_TEXT_BYTES];
 	char client_advertise[SETTING_TEXT_BYTES]; /* never empty once prepared */
 	uint64_t max_connections;

@@ -22,7 +22,7 @@
 #define KURRENT_STREAM_CALLS(X)
 
 /* Deletion and the v2 appends. */
-#define KURRENT_LIFECYCLE_CALLS(X)
+#define KURRENT_LIFECYCLE_CALLS(X) X(kurrent_delete) X(kurrent_tombstone)
 
 /* Persistent subscriptions. */
 #define KURRENT_PERSISTENT_CALLS(X)

@@ -24,6 +24,7 @@
 #include "node/write/append.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
+#include "storage/format/system_record.h"
 
 #include <errno.h>
 
@@ -72,7 +73,11 @@ static bool get_stream(struct request *request, struct erasure_plan *plan)
 {
 	if (!request_arg_stream(request, &plan->stream))
 		return false;
-	return request_arg_check(request, "stream", text_stream_name_problem(plan->stream));
+	const struct span name = span_extends(plan->stream, SYSTEM_METADATA_PREFIX)
+					 ? system_name(plan->stream, SYSTEM_METADATA_PREFIX)
+					 : plan->stream;
+
+	return request_arg_check(request, "stream", text_stream_name_problem(name));
 }
 
 static bool get_query(struct request *request, struct erase_write *erase)

@@ -290,7 +290,7 @@ static int add_wanted(struct erasure_plan *plan, struct store *store, struct spa
 		return rc;
 	if (rc == 0 && record_parse(buffer_span(&plan->record), &record) != 0)
 		return error_set(error, -EBADMSG, "a stored event is corrupt and cannot be parsed");
-	if (rc == 0 && record.stream.data[0] != '$')
+	if (rc == 0 && system_is_erasable_stream(record.stream))
 		return add_event(plan, store, &record, error);
 	if (plan->erasure.position != 0) { /* collected since the stored erasure */
 		buffer_append(&plan->positions, &place.position, sizeof place.position);

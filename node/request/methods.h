@@ -148,6 +148,9 @@ enum common_argument {
 	X("retention_put", method_retention_put, NEEDS_DELETE,                                     \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "category", "max_age_s",        \
 	  "max_count", "if_revision", "id")                                                        \
+	X("metadata_put", method_metadata_put, NEEDS_DELETE,                                       \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "data", "expected_version",     \
+	  "max_age_s", "max_count", "id")                                                          \
 	X("erase", method_erase, NEEDS_ERASE, METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID,       \
 	  "positions", "ids", "stream", "versions", "query", "from", "until", "fields",            \
 	  "replacement", "reason", "keep_snapshots", "dry_run", "id")                              \

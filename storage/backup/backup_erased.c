@@ -325,7 +325,11 @@ static void empty_event(struct backup_erased *erased, const struct missed *misse
 	if (missed->scope.with_snapshots)
 		note_snapshots(erased, event->stream, event->version);
 	buffer_clear(&erased->scratch);
-	erasure_empty(event, missed->erasure.fields, missed->erasure.replacement, &erased->scratch);
+	if (event->stream.data[0] == '$')
+		erasure_empty(event, ERASE_ALL, span_of(NULL, 0), &erased->scratch);
+	else
+		erasure_empty(event, missed->erasure.fields, missed->erasure.replacement,
+			      &erased->scratch);
 	buffer_clear(&erased->emptied);
 	buffer_append_span(&erased->emptied, buffer_span(&erased->scratch));
 	int rc = record_parse(buffer_span(&erased->emptied), event);
@@ -373,7 +377,7 @@ void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t 
 
 	while (backup_item_next(&items, &item)) {
 		buffer_clear(&erased->emptied);
-		if (!item.is_hole && item.record.stream.data[0] != '$')
+		if (!item.is_hole && system_is_erasable_stream(item.record.stream))
 			filter_event(erased, item.record);
 		else if (!item.is_hole && span_extends(item.record.stream, SYSTEM_SNAPSHOT_PREFIX))
 			filter_snapshot(erased, &item.record);

@@ -22,6 +22,11 @@ bool system_is_checkpoint_stream(struct span stream)
 	return span_extends(stream, SYSTEM_CHECKPOINT_PREFIX);
 }
 
+bool system_is_erasable_stream(struct span stream)
+{
+	return stream.data[0] != '$' || span_extends(stream, SYSTEM_METADATA_PREFIX);
+}
+
 bool system_is_checkpoint_record(const uint8_t *record)
 {
 	return record_is_system(record) && system_is_checkpoint_stream(record_stream(record));

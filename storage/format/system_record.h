@@ -9,6 +9,7 @@
  *   $checkpoint-$group-<name> $checkpoint           {position: u64, epoch: u64, keep: u64, group: bin}
  *   $snapshot-<stream>       $snapshot              {version: u64, type: str, data: bin}
  *                            $snapshot-deleted      {}: all snapshots before it
+ *   $$<stream>               $metadata              not a map: the bytes that the client gave; from feature level 12 on
  *   $user-<name>             $user                  see access_record.h, also for tokens
  *   $token-<name>            $token
  *   $audit                   login, refused, or the method that was called; JSON (node/access/audit.h)
@@ -27,6 +28,7 @@
 #define SYSTEM_CHECKPOINT_PREFIX "$checkpoint-"
 #define SYSTEM_GROUP_PREFIX      SYSTEM_CHECKPOINT_PREFIX "$group-"
 #define SYSTEM_SNAPSHOT_PREFIX   "$snapshot-"
+#define SYSTEM_METADATA_PREFIX   "$$"
 #define SYSTEM_USER_PREFIX       "$user-"
 #define SYSTEM_TOKEN_PREFIX      "$token-"
 #define SYSTEM_AUDIT_STREAM      "$audit"
@@ -51,6 +53,8 @@ struct system_snapshot {
 bool system_is_access_stream(struct span stream);
 /* True: a stream of that name keeps checkpoints. */
 bool system_is_checkpoint_stream(struct span stream);
+/* Returns whether an erasure can name records of this stream: it holds events or metadata documents. */
+bool system_is_erasable_stream(struct span stream);
 bool system_is_checkpoint_record(const uint8_t *record);
 /* The name of a system stream without its prefix: a consumer, or for snapshots a stream. */
 struct span system_name(struct span stream, const char *prefix);

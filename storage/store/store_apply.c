@@ -131,16 +131,16 @@ static void publish(struct batch *batch, const struct machine_decision *decision
 	atomic_store_explicit(&store->head_position, decision->head.position, memory_order_release);
 }
 
-/* The record that changes the life of a stream hides others, or brings them back. */
+/* The item's last record hides other records, or restores them. Only a metadata document may precede it. */
 static int publish_life(struct batch *batch, const struct machine_decision *decision,
 			struct error *error)
 {
-	const struct machine_write *write = &decision->writes[0];
+	const struct machine_write *write = &decision->writes[decision->write_count - 1];
 	struct life_effect effect;
 	struct record record;
 	int rc = record_parse(span_of(write->bytes, write->size), &record);
 
-	ASSERT(rc == 0 && decision->write_count == 1);
+	ASSERT(rc == 0 && decision->write_count <= 2);
 	rc = store_life_begin(batch->store, &record, &effect, error);
 	if (rc == 0)
 		publish(batch, decision, &effect, 0);
@@ -185,9 +185,10 @@ static bool has_max_count(const struct machine_decision *decision)
 static int publish_item(struct batch *batch, const struct machine_decision *decision,
 			struct error *error)
 {
-	struct span first = decision->targets[decision->writes[0].target].name;
+	struct span last =
+		decision->targets[decision->writes[decision->write_count - 1].target].name;
 
-	if (decision->write_count == 1 && first.data[0] == '$' && store_changes_life(first))
+	if (decision->write_count <= 2 && last.data[0] == '$' && store_changes_life(last))
 		return publish_life(batch, decision, error);
 	if (batch->store->retentions.counts > 0 && has_max_count(decision))
 		return publish_retained(batch, decision, error);

@@ -158,7 +158,7 @@ bool erasures_apply(struct erasures *erasures, struct span bytes, uint64_t head,
 		if ((at->fields & ERASE_DATA) != 0)
 			replacement = span_of(at->replacement, at->replacement_bytes);
 	}
-	if (fields != 0 && record.stream.data[0] == '$') /* a snapshot */
+	if (fields != 0 && record.stream.data[0] == '$') /* a snapshot or metadata */
 		erasure_empty(&record, ERASE_ALL, span_of(NULL, 0), into);
 	else if (fields != 0)
 		erasure_empty(&record, fields, replacement, into);

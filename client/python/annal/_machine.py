@@ -42,6 +42,7 @@ NODES_MAX = 32
 WRITES = (
     *("append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"),
     *("stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"),
+    "metadata_put",
     *("group_put", "group_get", "group_list", "group_delete", "group_fetch", "group_ack", "group_unpark"),
 )
 REFUSED_EVERYWHERE = ("UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT")
