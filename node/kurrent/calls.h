@@ -31,8 +31,9 @@
 #define KURRENT_SERVER_CALLS(X)                                                                    \
 	X(kurrent_features)                                                                        \
 	X(kurrent_gossip)                                                                          \
-	X(kurrent_start_scavenge) X(kurrent_stop_scavenge) X(kurrent_merge_indexes)                \
-		X(kurrent_restart_subscriptions) X(kurrent_resign) X(kurrent_enable_projection)
+	X(kurrent_start_scavenge)                                                                  \
+	X(kurrent_stop_scavenge) X(kurrent_merge_indexes) X(kurrent_restart_subscriptions)         \
+		X(kurrent_resign) X(kurrent_enable_projection)
 
 #define KURRENT_CALLS(X)                                                                           \
 	KURRENT_STREAM_CALLS(X)                                                                    \

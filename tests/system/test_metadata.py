@@ -64,7 +64,9 @@ class MetadataTest(OwnCase):
         self.assertEqual((erased["events"], self.documents()), (1, [b"", b"kept"]))
 
         with open(erasures, "wb") as file:
-            subprocess.run([program("annal"), "erasures", "--export", "--url", self.cluster.url()], stdout=file, check=True)
+            subprocess.run(
+                [program("annal"), "erasures", "--export", "--url", self.cluster.url()], stdout=file, check=True
+            )
         restore = [program("annald"), "restore", backup, "--data", restored, "--erasures", erasures]
         subprocess.run(restore, check=True, capture_output=True)
         subprocess.run([program("annald"), "verify", restored], check=True, capture_output=True)
