@@ -16,7 +16,7 @@ import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js
 import { type Batch, checkpointToWire, type NewCheckpoint, type StoredEvent } from "./events.js";
 import { checkEncodable } from "./options.js";
 import { type Query, queryToWire } from "./query.js";
-import { describeEvent, FINISH_MS, Interrupted, Runner, UNAVAILABLE_MS } from "./runner.js";
+import { describeEvent, Interrupted, Runner, UNAVAILABLE_MS } from "./runner.js";
 import type { Subscription } from "./subscription.js";
 import { reasonOf } from "./warnings.js";
 
@@ -208,12 +208,12 @@ export abstract class Consumer extends Runner {
     if (this.done > this.stored) await this.persist(() => this.putCheckpoint());
   }
 
-  /** The last checkpoint before the consumer ends has a short timeout, and does not wait for the claim. */
+  /** The last checkpoint before the consumer ends does not wait for the claim. */
   protected async putCheckpoint({ isLast = false } = {}): Promise<void> {
     const position = this.done;
     const put = async (checkpoint: NewCheckpoint) => {
-      const [timeoutMs, how] = [isLast ? FINISH_MS : undefined, { toLeader: true, store: this.store }];
-      await this.requests.send("checkpoint_put", checkpointToWire(checkpoint), { timeoutMs }, how);
+      const how = { toLeader: true, store: this.store };
+      await this.requests.send("checkpoint_put", checkpointToWire(checkpoint), {}, how);
       return position;
     };
     await this.writeCheckpoint(position, put, isLast);

@@ -2,7 +2,7 @@
 
 import { hostname } from "node:os";
 import { inspect } from "node:util";
-import { Unavailable } from "./errors.js";
+import { Unavailable, Unsupported } from "./errors.js";
 import type { StoredEvent } from "./events.js";
 import { newId } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
@@ -14,6 +14,8 @@ const MEMBER_BYTES_MAX = 64;
 const REASON_BYTES_MAX = 200;
 const WAIT_MS_MAX = 10_000;
 const RELEASE_MS = 1000;
+const LEVEL_POLL_MS = 100;
+const LEVEL_MARGIN_MS = 1000; // with less time left, a timeout could hide the real error
 const READ = { needs: "groups" };
 const WRITE = { needs: "groups", toLeader: true };
 
@@ -227,7 +229,17 @@ export async function putGroup(requests: Requests, group: string, options: Group
   const request = putToWire(group, options);
   // A second reset would discard new progress, and a second check would fail because of the first attempt.
   const repeatable = !options.reset && options.ifRevision === undefined;
-  return (await requests.send("group_put", request, options, { ...WRITE, repeatable })).revision;
+  const [, deadline] = requests.deadlineOf(options);
+  for (let attempt = options; ; attempt = requests.left(options, deadline)) {
+    try {
+      return (await requests.send("group_put", request, attempt, { ...WRITE, repeatable })).revision;
+    } catch (error) {
+      // The node has the feature, but a new cluster raises its feature level only after the first election.
+      const isEarly = error instanceof Unsupported && error.code === "UNKNOWN_METHOD";
+      if (!isEarly || deadline - requests.io.now() < LEVEL_MARGIN_MS) throw error;
+      await requests.io.sleep(LEVEL_POLL_MS);
+    }
+  }
 }
 
 /** @internal */

@@ -8,7 +8,7 @@ import type { Requests } from "./requests.js";
 import { endBySignal } from "./signals.js";
 import { REPEAT_MS, warn } from "./warnings.js";
 
-/** The timeout of a consumer's last call, and how long close() waits for a handler. */
+/** How long close() waits for a handler, and a stopping consumer for a call that stores no progress. */
 export const FINISH_MS = 1000;
 /** The pause after a call that no node answered. */
 export const UNAVAILABLE_MS = 200;

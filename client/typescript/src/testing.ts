@@ -8,6 +8,8 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { type AddressInfo, createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { parseAddress } from "./address.js";
 import { connect } from "./client.js";
 import { AnnalError, Unavailable } from "./errors.js";
 
@@ -83,9 +85,16 @@ async function waitForWrites(node: TestNode, process: ChildProcess, log: string)
   const deadline = Date.now() + START_MS;
   const client = connect(node.url);
   try {
-    for (;;) {
+    for (let attempt = 1; ; attempt++) {
       try {
-        await client.head({ timeoutMs: 500 });
+        const options = { timeoutMs: 500 * attempt };
+        await client.head(options);
+        // Some methods need the feature level that a new node raises after its first election.
+        const { limits } = await client.call("hello", parseAddress(node.url).greeting, options);
+        while ((await client.call("cluster_status", {}, options)).level < limits.max_level) {
+          if (Date.now() > deadline) throw new AnnalError("annald did not raise its feature level");
+          await sleep(10);
+        }
         return;
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
