@@ -164,7 +164,7 @@ class PagesTest(unittest.TestCase):
                 self.compile(folder, [name for name, _, _ in found])
             for name, _, wanted in found:
                 with self.subTest(program=name):
-                    self.compare([*run, os.path.join(folder, name + ending)], cluster.url(), wanted)
+                    self.compare([*run, os.path.join(folder, name + ending)], cluster.url() + "?timeout_ms=50000", wanted)
 
     def compare(self, command, url, wanted):
         environment = {**os.environ, "ANNAL_URL": url}

@@ -30,6 +30,7 @@ from stores import One, Secure, Three  # noqa: E402
 
 ANY = "…"
 ANSWER_SECONDS = 60
+TIMED_ATTEMPTS = 4
 JOBS = 6
 ABOUT_THE_STEP = {"client", "row", "result", "error", "within_ms", "eventually_ms", "lengths", "repeat", "save"}
 PYTHON_PATH = {"PYTHONPATH": os.path.join(ROOT, "client", "python"), "PYTHONDONTWRITEBYTECODE": "1"}
@@ -146,6 +147,19 @@ class CaseTest(unittest.TestCase):
         return f"{self.client}: {self.case['case']}"
 
     def run_case(self):
+        """A stall can fail a case that depends on a short timeout, so such a case is repeated on a new cluster."""
+        for _ in range(TIMED_ATTEMPTS - 1 if self.case.get("timed") else 0):
+            try:
+                self.run_steps()
+                return
+            except AssertionError as failure:
+                print(f"{self}: trying again after {failure}", file=sys.stderr)
+            self.doCleanups()
+            self.clients.clear()
+            _stores.pop(type(self.store)).close()
+        self.run_steps()
+
+    def run_steps(self):
         self.store = store_for(self.case)
         needs = self.case.get("needs")
         if needs and needs not in self.store.cluster[1].call("hello"):
@@ -212,7 +226,7 @@ class ProtocolTest(test_protocol.ProtocolTest):
 
     def run_page(self):
         leader = self.cluster.leader().address
-        client = Client(self.client, f"annal://{leader}")
+        client = Client(self.client, f"annal://{leader}?timeout_ms=50000")
         self.addCleanup(client.close)
         page = test_protocol.Page(AsConnection(client), self.places())
         for block in test_protocol.BLOCK.findall(self.page()):

@@ -119,7 +119,7 @@ class Three:
         """The leader first, so that followers of events begin there."""
         leader = self.cluster.leader()
         others = [node for node in self.cluster.nodes.values() if node is not leader]
-        return "annal://" + ",".join(node.address for node in [leader, *others])
+        return "annal://" + ",".join(node.address for node in [leader, *others]) + "?timeout_ms=50000"
 
     def fault(self, name, _step):
         if name == "heal":

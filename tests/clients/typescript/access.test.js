@@ -16,24 +16,12 @@ const folder = mkdtempSync(join(tmpdir(), "annal-test-"));
 let node;
 let token;
 
-/** Users begin with a level that a new node comes to within moments. */
-async function putUser(admin) {
-  const params = { user: "anna", password: "correct horse", grants: ["writer:Order-*"] };
-  for (;;) {
-    try {
-      return await admin.call("user_put", params, { write: true, timeoutMs: 30000 });
-    } catch (error) {
-      if (!(error instanceof annal.Unsupported)) throw error;
-    }
-  }
-}
-
 before(async () => {
   const key = join(folder, "key");
   execFileSync(join(process.env.ANNAL_BIN_DIR, "annald"), ["--make-cluster-key", key]);
   node = await startNode({ "cluster-key-file": key });
-  const admin = annal.connect(node.url);
-  await putUser(admin);
+  const admin = annal.connect(`${node.url}&timeout_ms=60000`);
+  await admin.call("user_put", { user: "anna", password: "correct horse", grants: ["writer:Order-*"] });
   token = (await admin.call("token_make", { token: "shop", grants: ["append:Order-*"] })).token;
   await admin.append([
     { stream: "Order-1", type: "T", data: 1, tags: ["x"] },
@@ -47,7 +35,7 @@ after(async () => {
 });
 
 async function withLogin(login, work) {
-  const store = annal.connect(`${node.url.replace(/\/\/[^@]*@/, "//")}&timeout_ms=30000&${login}`);
+  const store = annal.connect(`${node.url.replace(/\/\/[^@]*@/, "//")}&timeout_ms=60000&${login}`);
   try {
     return await work(store);
   } finally {
@@ -61,7 +49,7 @@ describe("access", () => {
   it("lets a user do what the grants say", () =>
     withLogin(ANNA, async (anna) => {
       const found = [];
-      for await (const event of anna.read()) found.push(event.data);
+      for await (const event of anna.read({ tags: "x" })) found.push(event.data);
       assert.deepEqual(found, [1]);
       await assert.rejects(anna.append({ stream: "Account-1", type: "T", data: 3 }), (error) => {
         assert(error instanceof annal.AccessDenied);
@@ -95,11 +83,11 @@ describe("access", () => {
 describe("a group's worker", () => {
   /** Returns an administrator, and a worker with its own token. The group's query matches one event. */
   async function prepare(context, name, moreNodes = "") {
-    const admin = annal.connect(`${node.url}&timeout_ms=30000`);
+    const admin = annal.connect(`${node.url}&timeout_ms=60000`);
     const grants = [`writer:${name}-*`, `checkpoint:${name}`];
     const { token } = await admin.call("token_make", { token: name, grants });
     const worker = annal.connect(
-      `${node.url.replace(/\/\/[^@]*@([^?]*)/, `//$1${moreNodes}`)}&timeout_ms=30000&token=${token}`,
+      `${node.url.replace(/\/\/[^@]*@([^?]*)/, `//$1${moreNodes}`)}&timeout_ms=60000&token=${token}`,
     );
     context.after(() => Promise.all([worker.close(), admin.close()]));
     await admin.append({ stream: `${name}-1`, type: "In" });

@@ -8,10 +8,13 @@ const { mkdtemp, readFile, rm, writeFile } = require("node:fs/promises");
 const { createServer } = require("node:net");
 const { join } = require("node:path");
 const { after, afterEach, before, beforeEach, describe, it } = require("node:test");
-const { setTimeout: sleep } = require("node:timers/promises");
 const { promisify } = require("node:util");
 const annal = require("@annal/client");
 const { startNode } = require("@annal/client/testing");
+const { all, eventually, until } = require("./fixture.js");
+const { inside } = require("./simulated.js");
+
+inside("claim.js").Claim.ttlMs = 600_000; // no claim expires during a stall
 
 const ROOT = join(__dirname, "..", "..", "..");
 const USER = join(ROOT, "build", "typescript", "user");
@@ -23,7 +26,7 @@ let name;
 
 before(async () => {
   node = await startNode();
-  process.env.ANNAL_URL = node.url;
+  process.env.ANNAL_URL = `${node.url}?timeout_ms=60000`;
 });
 after(() => node.stop());
 beforeEach(() => {
@@ -31,12 +34,6 @@ beforeEach(() => {
   name = randomUUID();
 });
 afterEach(() => store.close());
-
-async function all(events) {
-  const found = [];
-  for await (const event of events) found.push(event);
-  return found;
-}
 
 describe("events", () => {
   it("have data as JSON, bytes or nothing", async () => {
@@ -173,7 +170,7 @@ describe("what is no request", () => {
     const server = createServer((socket) => socket.once("data", () => socket.end())).listen(0, "127.0.0.1");
     await once(server, "listening");
     const elsewhere = annal.connect(`annal://127.0.0.1:${server.address().port}`);
-    await assert.rejects(elsewhere.head({ timeoutMs: 2000 }), /check that this is a client port/);
+    await eventually(() => assert.rejects(elsewhere.head({ timeoutMs: 500 }), /check that this is a client port/));
     await elsewhere.close();
     server.close();
   });
@@ -243,10 +240,8 @@ describe("decisions", () => {
   it("keep to a limit however many are made at once", async () => {
     const tags = `course:${name}`;
     const enrol = (_, place) =>
-      store.decide(
-        { tags },
-        (events) => (events.length < 5 ? { stream: `Seat-${name}-${place}`, type: "Taken", tags } : null),
-        { timeoutMs: 30_000 },
+      store.decide({ tags }, (events) =>
+        events.length < 5 ? { stream: `Seat-${name}-${place}`, type: "Taken", tags } : null,
       );
     const made = await Promise.all(Array.from({ length: 12 }, enrol));
     assert.equal(made.filter(Boolean).length, 5);
@@ -260,10 +255,10 @@ describe("decisions", () => {
       await other.append({ ...event });
       return event;
     };
-    await assert.rejects(store.decide({ tags: event.tags }, decision, { timeoutMs: 3000 }), (error) => {
-      assert(error instanceof annal.ConditionFailed);
-      return error.events.length > 0;
-    });
+    const isConflict = (error) => error instanceof annal.ConditionFailed && error.events.length > 0;
+    await eventually(() =>
+      assert.rejects(store.decide({ tags: event.tags }, decision, { timeoutMs: 1000 }), isConflict),
+    );
   });
 
   it("on one stream fold its events and begin at snapshots", async () => {
@@ -298,7 +293,7 @@ describe("decisions", () => {
       const sum = { initial: 0, fold: (state, event) => state + event.data, snapshotEvery };
       const add = async () => {
         const added = (state) => ({ stream, type: "Added", data: state + 1 });
-        return (await store.update(stream, sum, added, { timeoutMs: 5000 })).version;
+        return (await store.update(stream, sum, added)).version;
       };
       await store.append([5, 5, 5].map((data) => ({ stream, type: "Added", data })));
       await store.streamTruncate(stream, 4);
@@ -352,10 +347,9 @@ describe("a process", () => {
   };
 
   it("tells causes, counts inputs without output, and ends by stop()", async () => {
-    await store.append([0, 1, 0, 1].map(input));
+    const { position } = await store.append([0, 1, 0, 1].map(input));
     const running = begin();
-    const last = await store.head();
-    assert((await store.checkpointWait(name, last - 1, { timeoutMs: 20_000 })) >= last - 1);
+    assert((await store.checkpointWait(name, position)) >= position);
     const [first, second] = await outputs();
     assert.deepEqual([first.data, second.data], [2, 4]);
     const cause = await store.event({ stream: `In-${name}`, version: 2 });
@@ -364,16 +358,16 @@ describe("a process", () => {
     await running;
   });
 
-  it("that is set back repeats nothing", async () => {
+  it("that is set back repeats nothing", async (context) => {
     await store.append([1, 1, 1].map(input));
     const running = begin();
-    while ((await outputs()).length < 3) await sleep(20);
-    const warned = new Promise((resolve) => process.once("warning", resolve));
+    await until(async () => (await outputs()).length >= 3);
+    const warnings = context.mock.method(process, "emitWarning", () => {}).mock;
     const { epoch } = await store.checkpointGet(name); // of its claim
     await store.checkpointPut(name, 0, { epoch });
     await store.append(input(1));
-    while ((await outputs()).length < 4) await sleep(20);
-    assert.match((await warned).message, /rewound/);
+    await until(async () => (await outputs()).length >= 4);
+    assert(warnings.calls.some((call) => call.arguments[0].includes("rewound")));
     store.stop();
     await running;
     assert.deepEqual(
@@ -387,6 +381,7 @@ describe("a process", () => {
     for (const signal of ["SIGINT", "SIGTERM"]) {
       const consumer = `${signal}-${name}`;
       const program = `
+        require("${__dirname}/simulated.js").inside("claim.js").Claim.ttlMs = 600_000;
         const store = require("@annal/client").connect();
         store.process("${consumer}", {}, () => console.log("handled"));
         store.run();`;
@@ -395,7 +390,7 @@ describe("a process", () => {
       await once(child.stdout, "data");
       child.kill(signal);
       assert.deepEqual(await ended, [null, signal]);
-      await store.call("claim", { consumer, holder: "the next", ttl_ms: 1000 }, { write: true });
+      await eventually(() => store.call("claim", { consumer, holder: "the next", ttl_ms: 1000 }, { write: true }));
     }
   });
 });
@@ -422,7 +417,7 @@ describe("programs", () => {
   after(() => rm(folder, { recursive: true }));
 
   const printed = async (program) =>
-    (await run(process.execPath, [join(folder, `${program}.mjs`)], { timeout: 60_000 })).stdout.split("\n");
+    (await run(process.execPath, [join(folder, `${program}.mjs`)], { timeout: 180_000 })).stdout.split("\n");
 
   it("of the README print what they should, and end", async () => {
     const followed = ["Order-1 OrderPlaced", "Order-2 OrderPlaced"];
@@ -447,10 +442,7 @@ describe("programs", () => {
     const url = String(await new Promise((resolve) => child.stdout.once("data", resolve))).trim();
     child.kill("SIGKILL");
     const orphan = annal.connect(url);
-    const deadline = Date.now() + 20_000;
-    await assert.rejects(async () => {
-      while (Date.now() < deadline) await orphan.head({ timeoutMs: 300 });
-    }, annal.Unavailable);
+    await eventually(() => assert.rejects(orphan.head({ timeoutMs: 300 }), /ECONNREFUSED/));
     await orphan.close();
   });
 

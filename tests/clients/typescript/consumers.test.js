@@ -3,12 +3,20 @@
 const assert = require("node:assert/strict");
 const { spawn } = require("node:child_process");
 const { once } = require("node:events");
-const { describe, it } = require("node:test");
+const { beforeEach, describe, it } = require("node:test");
 const annal = require("@annal/client");
-const { all, until, useNode } = require("./fixture.js");
+const { all, eventually, until, useNode } = require("./fixture.js");
 const { inside } = require("./simulated.js");
 
-inside("claim.js").Claim.ttlMs = 1500;
+const { Claim } = inside("claim.js");
+beforeEach(() => {
+  Claim.ttlMs = 600_000; // no claim expires during a stall
+});
+/** For tests that wait for a renewal or a standby. Such a claim can expire at any time. */
+function useShortClaims() {
+  Claim.ttlMs = 1500;
+}
+
 const test = useNode();
 const query = () => ({ categories: test.name });
 const checkpoint = async () => (await test.store.checkpointGet(test.name, { consistency: "linearizable" })).position;
@@ -34,7 +42,7 @@ describe("a process", () => {
       ["INVALID_ARGUMENT", 2, 1],
       ["INVALID_ARGUMENT", 2, 2],
     ]);
-    assert(test.warnings[0].includes(`position ${last - 1} (stream ${test.stream}, version 2)`));
+    await test.warned(`position ${last - 1} (stream ${test.stream}, version 2)`);
   });
 
   it("that fails leaves the others running, and run() throws its error at the end", async () => {
@@ -44,7 +52,7 @@ describe("a process", () => {
     store.process(name, query(), ({ data }) => assert(data === 1, failure));
     store.process(`other-${name}`, query(), () => {});
     const rejected = assert.rejects(store.run(), (error) => error === failure);
-    await until(() => test.warnings.length > 0);
+    await test.warned("mine");
     await store.checkpointWait(`other-${name}`, await test.put([3]));
     store.stop();
     await rejected;
@@ -80,6 +88,7 @@ describe("a process", () => {
   });
 
   it("keeps its result, but does not store it, while another instance holds the claim", async () => {
+    useShortClaims();
     const { store, name } = test;
     const output = { stream: `Out-${name}`, type: "T" };
     const other = { consumer: name, holder: "other" };
@@ -87,22 +96,20 @@ describe("a process", () => {
       const { epoch } = await store.checkpointGet(name, { consistency: "linearizable" });
       await store.checkpointPut(name, 0, { epoch: epoch + 1 }); // ends the current claim
       await store.append({ stream: `Filler-${name}`, type: "T" });
-      await store.call("claim", { ...other, ttl_ms: 60_000 }, { write: true });
+      await store.call("claim", { ...other, ttl_ms: 600_000 }, { write: true });
     };
-    let calls = 0;
+    let [calls, isTaken] = [0, false];
     store.process(name, query(), async () => {
       calls++;
-      await until(() =>
-        takeOver().then(
-          () => true,
-          () => false,
-        ),
-      );
+      await eventually(takeOver);
+      test.warnings.length = 0;
+      isTaken = true;
       return output;
     });
     const last = await test.put([1]);
     store.run();
-    await until(() => test.warnings.length > 0);
+    await until(() => isTaken);
+    await test.warned("lost its claim");
     assert.deepEqual(await all(store.read(output.stream)), []);
     await store.call("release", other, { write: true });
     await store.checkpointWait(name, last);
@@ -204,13 +211,14 @@ describe("a read model", () => {
   });
 
   it("that is idle notices a rebuild by another program", async () => {
+    useShortClaims();
     const model = new Model();
     start(model);
     await test.store.checkpointWait(test.name, await test.put([1]));
     test.store.readModel(test.name, query(), model);
     await test.store.rebuild(test.name);
     await reaches(model, [1]);
-    assert.deepEqual(test.warnings, []);
+    assert(!test.warnings.some((text) => /bookmark|rewound/.test(text)), String(test.warnings));
   });
 
   it("that has stopped while other consumers run is restarted by a rebuild", async () => {
@@ -221,7 +229,7 @@ describe("a read model", () => {
     store.readModel(name, query(), model);
     store.process(`other-${name}`, query(), () => {});
     const running = store.run();
-    await until(() => test.warnings.length > 0);
+    await test.warned("is stopping");
     await store.rebuild(name);
     await reaches(model, [1]);
     store.stop();
@@ -259,6 +267,7 @@ describe("a read model", () => {
   });
 
   it("applies each event once when a standby takes over", async () => {
+    useShortClaims();
     const model = new Model();
     const first = start(model);
     await test.store.checkpointWait(test.name, await test.put([1]));

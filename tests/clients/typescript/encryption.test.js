@@ -8,6 +8,7 @@ const { join } = require("node:path");
 const { after, before, describe, it } = require("node:test");
 const annal = require("@annal/client");
 const { startNode } = require("@annal/client/testing");
+const { eventually } = require("./fixture.js");
 
 const folder = mkdtempSync(join(tmpdir(), "annal-test-"));
 const key = join(folder, "key");
@@ -35,7 +36,7 @@ const withCa = (ca, timeoutMs = 60_000) => `${node.url.split("?")[0]}?timeout_ms
 
 describe("encryption", () => {
   it("carries large and small events", async () => {
-    const store = annal.connect(node.url);
+    const store = annal.connect(`${node.url}&timeout_ms=60000`);
     const sizes = [0, 1, 16384, 1_000_000];
     await store.append(sizes.map((size) => ({ stream: `Size-${size}`, type: "T", data: Buffer.alloc(size, size) })));
     const found = [];
@@ -52,16 +53,17 @@ describe("encryption", () => {
       /no node could be verified.*presented the certificate sha256:/,
     );
     await assert.rejects(headOf(withCa("")), /no node could be verified.*not signed by a trusted authority/);
-    await assert.rejects(headOf(withCa("", 3000).replace("annals:", "annal:").replace("&ca=", "")), /annals:\/\//);
+    const plain = withCa("", 500).replace("annals:", "annal:").replace("&ca=", "");
+    await eventually(() => assert.rejects(headOf(plain), /annals:\/\//));
   });
 
   it("tells the port of nodes from that of clients", async () => {
-    const store = annal.connect(node.url);
+    const store = annal.connect(`${node.url}&timeout_ms=60000`);
     const { nodes } = await store.call("cluster_status");
     await store.close();
     const url = `${node.url.replace(nodes[0].client_address, nodes[0].address)}&timeout_ms=1000`;
     assert.notEqual(url, `${node.url}&timeout_ms=1000`);
-    await assert.rejects(headOf(url), /client-listen/);
+    await eventually(() => assert.rejects(headOf(url), /client-listen/));
   });
 
   it("refuses what is no ca at once", () => {

@@ -76,7 +76,7 @@ describe("a node that knows", () => {
 
   const begin = async (parts) => {
     server = Object.assign(new Server(), parts);
-    store = annal.connect(await server.listen());
+    store = annal.connect(`${await server.listen()}?timeout_ms=60000`);
   };
   afterEach(async () => {
     await store.close();
@@ -105,13 +105,14 @@ describe("a node that knows", () => {
   });
 
   it("claims makes a process regain a lost claim before it stores the finished work", async () => {
-    await begin({ claims: [7, null, 9], epoch: 8 });
+    await begin({ claims: [7], epoch: 8 });
     let handled = 0;
     store.process("p", {}, () => {
       handled++;
       return { stream: "Out-1", type: "Answered" };
     });
     server.append = function (params) {
+      if (this.params("append").length === 1) this.claims = [null, 9];
       if (params.checkpoint.epoch === 9) store.stop();
       return Server.prototype.append.call(this, params);
     };
@@ -138,6 +139,12 @@ describe("a node that knows", () => {
     store.group("g", {}, () => {});
     await assert.rejects(store.run(), annal.Unsupported);
     assert.deepEqual([...server.params("append"), ...server.params("group_put")], []);
+  });
+
+  it("groups is asked again while its new cluster has not raised the feature level", async () => {
+    const responses = [{ code: "UNKNOWN_METHOD" }, { revision: 1 }];
+    await begin({ features: ["groups"], group_put: () => (responses.length > 1 ? responses.shift() : responses[0]) });
+    assert.equal(await store.groupPut("g", { query: {} }), 1);
   });
 
   it("how to wait for a checkpoint does so", async () => {

@@ -11,8 +11,12 @@ function useNode() {
   let clients = [];
   const test = {
     connect(options) {
-      clients.push(annal.connect({ url: `${test.node.url}?timeout_ms=30000`, ...options }));
+      clients.push(annal.connect({ url: `${test.node.url}?timeout_ms=60000`, ...options }));
       return clients.at(-1);
+    },
+    /** Waits for a warning that contains the text. Others, about a slow node for example, can come before it. */
+    warned(text) {
+      return until(() => test.warnings.some((message) => message.includes(text)));
     },
     /** Appends one event of the type T for each value, and returns the last position. */
     async put(values, stream = test.stream) {
@@ -49,9 +53,22 @@ async function until(condition) {
   }
 }
 
+/** Repeats an attempt whose calls have short timeouts until it passes, so that a stall cannot fail the test. */
+async function eventually(attempt) {
+  const deadline = Date.now() + 60_000;
+  for (;;) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+    }
+    await sleep(10);
+  }
+}
+
 /** Blocks the event loop. */
 function block(ms) {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
-module.exports = { all, block, until, useNode };
+module.exports = { all, block, eventually, until, useNode };

@@ -52,7 +52,7 @@ async function behindProxy(context, drops) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   context.after(() => server.close());
-  return test.connect({ url: `annal://127.0.0.1:${server.address().port}?follow=off&timeout_ms=30000` });
+  return test.connect({ url: `annal://127.0.0.1:${server.address().port}?follow=off&timeout_ms=60000` });
 }
 
 /** Returns a filter for behindProxy() that drops the first response for which each condition holds. */
@@ -193,7 +193,7 @@ describe("a worker", () => {
       (await status()).parkedEvents.map(({ reason }) => reason),
       ["Declined", "Error", `a${"é".repeat(99)}`, "WrongExpectedVersion", "ConditionFailed", "TypeError"],
     );
-    assert(test.warnings.some((text) => text.includes(`position ${last} (stream ${test.name}-5, version 1)`)));
+    await test.warned(`position ${last} (stream ${test.name}-5, version 1)`);
     assert.deepEqual(await outputs(), []);
   });
 
@@ -226,7 +226,7 @@ describe("a worker", () => {
     store.process(`other-${name}`, query(), () => {});
     const last = await test.put([1]);
     const { running } = await start(() => store.groupDelete(name), { concurrency: 2 }, store);
-    await until(() => test.warnings.some((text) => text.includes("NotFound")));
+    await test.warned("NotFound");
     assert((await store.checkpointWait(`other-${name}`, await test.put([2]))) > last);
     store.stop();
     await assert.rejects(running, annal.NotFound);
