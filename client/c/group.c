@@ -152,9 +152,11 @@ static enum annal_code unpark(struct annal_client *client, const char *group,
 
 	if (count > LIMIT_GROUP_PARKED)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "too many positions: the limit is %u", LIMIT_GROUP_PARKED);
+				   "too many event positions in one request: the limit is %u",
+				   LIMIT_GROUP_PARKED);
 	if (positions == NULL && (count > 0 || skip))
-		return client_fail(client, ANNAL_INVALID_ARGUMENT, "positions must not be NULL");
+		return client_fail(client, ANNAL_INVALID_ARGUMENT,
+				   "invalid argument: 'positions' must not be NULL");
 	struct call *call =
 		group_call_new(client, "group_unpark", group, 1u + (positions != NULL), false);
 

@@ -337,11 +337,12 @@ static enum annal_code take_options(struct worker *worker, const struct annal_gr
 	if (!call_may_block(worker->client))
 		return ANNAL_MISUSE;
 	if (worker->client->wake.defers_interrupt)
-		return client_fail(worker->client, ANNAL_MISUSE,
-				   "cannot run a consumer group from the handler of another");
+		return client_fail(
+			worker->client, ANNAL_MISUSE,
+			"cannot run a consumer group from inside another consumer group's handler");
 	if (worker->fetch.group == NULL || worker->handler == NULL)
 		return client_fail(worker->client, ANNAL_INVALID_ARGUMENT,
-				   "annal_group_run requires a group name and a handler");
+				   "annal_group_run() requires a group name and a handler");
 	if (given == NULL)
 		return ANNAL_OK;
 	if (given->size < sizeof given->size || given->size > sizeof *given)

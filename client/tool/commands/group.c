@@ -139,16 +139,16 @@ static void check_arguments(struct argp_state *state, const struct arguments *ar
 				   tool->verb->name);
 	if (has_filters(tool) && !defines_group(tool) &&
 	    !(tool_verb_is(tool, "list") && name_prefix(tool) != NULL))
-		argp_error(state, "filters apply only to `group put` and `group reset`, and one "
-				  "--prefix to `group list`");
+		argp_error(state, "filters apply only to `group put` and `group reset`; `group "
+				  "list` accepts only a single --prefix");
 	if (has_filters(tool) && all)
 		argp_error(state, "--all cannot be combined with filters");
 	if (tool_verb_is(tool, "get") && arguments->group.from_end)
-		argp_error(state, "--after: `group get` requires a position");
+		argp_error(state, "--after must be a numeric position when used with `group get`");
 	if (tool_verb_is(tool, "get") && arguments->limit > PARKED_PAGE)
 		argp_error(state,
-			   "--limit: `group get` shows at most %u parked events; continue "
-			   "with --after",
+			   "--limit is too high: `group get` shows at most %u parked events at a "
+			   "time; use --after to see more",
 			   PARKED_PAGE);
 	if ((tool_verb_is(tool, "unpark") && has_positions == all) ||
 	    (tool_verb_is(tool, "skip") && !has_positions) ||
@@ -166,8 +166,8 @@ static bool take_operand(struct argp_state *state, struct arguments *arguments, 
 	if (strcmp(tool->words[0], "run") == 0) {
 		/* Without `--`, the command's options would be taken for ours. */
 		if (state->quoted == 0)
-			argp_error(state, "put `--` before the command: annal group run NAME -- "
-					  "COMMAND [ARGUMENT...]");
+			argp_error(state, "missing `--` before the command to run; usage: annal "
+					  "group run NAME -- COMMAND [ARGUMENT...]");
 		buffer_append(&arguments->command, (const void *)&operand, sizeof operand);
 		return true;
 	}
@@ -189,7 +189,9 @@ static void take_key(struct argp_state *state, struct annal_group *group, const 
 		group->key = ANNAL_KEY_TAG;
 		group->key_tag = text + strlen("tag:");
 	} else {
-		argp_error(state, "--key: '%s' is not `stream`, `none` or `tag:PREFIX`", text);
+		argp_error(state,
+			   "--key: invalid value '%s': expected `stream`, `none` or `tag:PREFIX`",
+			   text);
 	}
 }
 
@@ -298,7 +300,7 @@ static enum tool_exit run_get(struct tool *tool, const struct arguments *argumen
 	if (is_table && info->parked_events_count > 0)
 		print_parked(tool, parked);
 	if (info->parked_events_count == limit && info->parked > limit)
-		tool_complain("note: to see the next parked events, add --after %" PRIu64,
+		tool_complain("note: to see more parked events, add --after %" PRIu64,
 			      info->parked_events[limit - 1].position);
 	if (info->halted)
 		tool_complain("note: the group is halted because it has too many parked events; "
@@ -353,17 +355,19 @@ static void show_loss(const struct tool *tool, const struct annal_group_info *in
 {
 	const struct annal_group *group = &((const struct arguments *)tool->arguments)->group;
 
-	tool_complain("this will discard the progress of the group %s, which has reached position "
-		      "%" PRIu64 " and has %" PRIu64 " waiting, %" PRIu64 " leased and %" PRIu64
-		      " parked events",
+	tool_complain("this will discard the progress of consumer group %s, which has reached "
+		      "position %" PRIu64 " and has %" PRIu64 " waiting, %" PRIu64
+		      " leased and %" PRIu64 " parked events",
 		      tool->words[1], info->floor, info->waiting, info->leased, info->parked);
 	if (tool_verb_is(tool, "delete"))
-		tool_complain("its workers will stop; the events themselves are not deleted");
+		tool_complain(
+			"the group's workers will stop; the events themselves will not be deleted");
 	else if (group->from_end)
-		tool_complain("its workers will skip all existing events");
+		tool_complain("the group's workers will skip all existing events");
 	else
-		tool_complain("its workers will get every matching event after position %" PRIu64
-			      ", including those that they have already handled",
+		tool_complain("the group's workers will receive every matching event after "
+			      "position %" PRIu64
+			      ", including events that they have already handled",
 			      group->after);
 }
 
@@ -400,10 +404,12 @@ static enum tool_exit report_put_error(struct tool *tool, const struct annal_gro
 	enum tool_exit outcome = tool_failed(tool->client, "group");
 
 	if (is_about_query && group->query == NULL)
-		tool_complain("  select the events with --all, or with a filter such as --type");
+		tool_complain("  hint: select the group's events with --all, or with a filter such "
+			      "as --type");
 	else if ((is_about_query || is_about_key) && !group->reset &&
 		 group_exists(tool->client, group->name))
-		tool_complain("  use `annal group reset` to change the query or key of a group");
+		tool_complain(
+			"  hint: use `annal group reset` to change the query or key of a group");
 	return outcome;
 }
 
@@ -426,8 +432,8 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 		if (group.if_revision == NULL)
 			group.if_revision = &confirmed_revision;
 	} else if (is_given(arguments, KEY_AFTER) && group_exists(tool->client, group.name)) {
-		tool_complain("note: the group exists, so --after has no effect; use `annal group "
-			      "reset` to move it");
+		tool_complain("note: --after has no effect because the group already exists; use "
+			      "`annal group reset` to change its position");
 	}
 	if (annal_group_put(tool->client, &group) != ANNAL_OK)
 		return report_put_error(tool, &group);
@@ -466,8 +472,9 @@ static enum tool_exit run_unpark_or_skip(struct tool *tool, const struct argumen
 	tool_print_object(tool, json_pack("{s:o}", "count", tool_json_number(count)));
 	if (count >= given)
 		return TOOL_DONE;
-	tool_complain("%" PRIu64 " of the %zu positions were not parked; `annal group get` lists "
-		      "the parked events",
+	tool_complain("ignored %" PRIu64
+		      " of the %zu specified positions because those events are not parked; run "
+		      "`annal group get` to list the parked events",
 		      given - count, given);
 	return TOOL_REFUSED;
 }

@@ -206,8 +206,8 @@ static bool output_is_closed(void)
 static enum annal_verdict give_up(struct runner *runner, const struct annal_event *event,
 				  const char *why, enum tool_exit outcome)
 {
-	tool_complain("group '%s' released the event at position %" PRIu64
-		      " (stream %.*s) without counting an attempt: %s: %s",
+	tool_complain("group '%s': the event at position %" PRIu64
+		      " (stream %.*s) was released without counting a failed attempt: %s: %s",
 		      runner->run->group, event->position, (int)event->stream.size,
 		      (const char *)event->stream.data, runner->run->command[0], why);
 	runner->outcome = outcome;
