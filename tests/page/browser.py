@@ -3,6 +3,7 @@
 import time
 
 from selenium import webdriver
+from selenium.common.exceptions import NoAlertPresentException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 
@@ -36,6 +37,19 @@ class Browser:
 
     def text(self, selector="main"):
         return " ".join(element.text for element in self.all(selector))
+
+    def question(self):
+        """Returns the open confirmation dialog, or None."""
+        try:
+            return self.driver.switch_to.alert
+        except NoAlertPresentException:
+            return None
+
+    def overflow(self):
+        """Returns by how many pixels the page is wider than the window."""
+        return self.driver.execute_script(
+            "return document.documentElement.scrollWidth - document.documentElement.clientWidth"
+        )
 
     def wait_for(self, what, condition):
         """The first true value of condition()."""

@@ -5,5 +5,6 @@ INTEGRATION_PACKAGES += $(PACKAGES_PAGE)
 
 check-page: all
 	@cluster/install-packages.sh $(PACKAGES_PAGE)
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/page/test_page.py $(TESTS)
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/page $(PYTHON) -m unittest -v $(addprefix -k ,$(TESTS)) \
+	    test_page test_consumers
 .PHONY: check-page

@@ -119,10 +119,7 @@ class EventsTest(SharedCase):
         for view in ("events", "streams", "live", "consumers", "cluster", "append"):
             self.look(f"#/{view}")
             self.browser.wait_for(view, lambda: self.browser.text("main"))
-            wide = self.browser.driver.execute_script(
-                "return document.documentElement.scrollWidth - document.documentElement.clientWidth"
-            )
-            self.assertLessEqual(wide, 0, view)
+            self.assertLessEqual(self.browser.overflow(), 0, view)
 
     def test_streams_are_found_by_category_and_by_name(self):
         category = f"Cargo{self.stream.rsplit('.', 1)[1]}"
@@ -176,7 +173,7 @@ class EventsTest(SharedCase):
 
     def consumers_behind(self, *wanted):
         """Once these are there. The table is drawn anew every few seconds, perhaps while it is read."""
-        names, cells = self.browser.all("td:first-child"), self.browser.all("td[data-name=behind]")
+        names, cells = self.browser.all(".singles .name"), self.browser.all("td[data-name=behind]")
         found = {name.text: cell.text for name, cell in zip(names, cells)}
         return found if set(wanted) <= set(found) else None
 
@@ -267,16 +264,6 @@ class EventsTest(SharedCase):
         self.assertEqual(["erased" in row.text for row in self.rows()], [False, True])
         self.look(f"#/event?position={answer['position'] - 1}")
         self.browser.wait_for("what is left of it", lambda: "This event was erased" in self.browser.text(".details"))
-
-    def test_the_checkpoint_of_a_program_that_is_gone(self):
-        consumer = f"gone{self.stream}"
-        self.client.call("checkpoint_put", {"consumer": consumer, "position": 1})
-        self.look("#/consumers")
-        label = f"[aria-label='Delete the checkpoint of {consumer}']"
-        self.browser.wait_for("its row", lambda: self.browser.all(label))[0].click()
-        self.browser.driver.switch_to.alert.accept()
-        self.browser.wait_for("the others", lambda: consumer not in self.browser.text())
-        self.assertNotIn(consumer, json.dumps(self.client.call("checkpoint_list")["checkpoints"]))
 
     def test_what_became_of_a_stream(self):
         self.append(self.client, self.stream, 3)

@@ -31,6 +31,7 @@ export interface Page {
   end: boolean;
   head: number;
   last_event: number;
+  narrowed?: boolean;
 }
 
 export interface Checkpoint {
@@ -79,6 +80,10 @@ export class Refused extends Error {
   ) {
     super(message);
   }
+}
+
+export function hasCode(error: unknown, ...codes: string[]): boolean {
+  return error instanceof Refused && codes.includes(error.code);
 }
 
 /** Told to the window when the cluster wants a login first. */

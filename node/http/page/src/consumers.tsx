@@ -1,176 +1,202 @@
-/** How far consumers have come, and how far behind they are. */
-import { Component, h } from "preact";
-import { type Checkpoint, call, type Page } from "./api";
-import { address } from "./route";
-import { count, duration, milliseconds, Plain, Time } from "./text";
+/** Lists the consumer groups and the single consumers, with their lag, their workers and why they are stuck. */
+import { h } from "preact";
+import { hasCode } from "./api";
+import { Instance, NextEvents } from "./consumer";
+import { diagnoseConsumer, diagnoseGroup, Lag, Status } from "./diagnosis";
+import { waitingOf } from "./group";
+import { Polling } from "./polling";
+import { type Consumer, type ConsumerPage, type Group, listConsumers, listGroups, workersOf } from "./progress";
+import { address, go } from "./route";
+import { count, counted, Plain, Problem } from "./text";
 
-const LOOK_MS = 3000;
-const LIMIT = 100;
+const GROUPS_SHOWN = 50;
 
-interface Row extends Checkpoint {
-  behind: number; // positions, up to the last event
-  seconds: number; // since the first event that it has not handled
+/** Each list can fail without the other: only groups need a leader and an upgraded cluster. */
+interface Lists {
+  groups: Group[] | Error;
+  singles: ConsumerPage | Error;
 }
 
-interface State {
-  rows: Row[] | null;
-  after: string;
-  next: string | null;
-  problem: string;
+function Unlisted({ error }: { error: Error }): JSX.Element {
+  if (hasCode(error, "UNKNOWN_METHOD"))
+    return <p class="dim">Consumer groups are available once all nodes of the cluster have been upgraded.</p>;
+  const hint = " Enter a name or a prefix that your token covers in the field above.";
+  return <Problem text={hasCode(error, "ACCESS_DENIED") ? `${error.message}.${hint}` : error.message} />;
 }
 
-/** When the first event behind a position was stored, in ms: that never changes, so it is asked once. */
-const stored = new Map<number, number>();
-
-async function storedBehind(position: number): Promise<number | null> {
-  const known = stored.get(position);
-  if (known !== undefined) return known;
-  const page = await call<Page>("read_all", { from: position + 1, limit: 1, max_bytes: 1 });
-  const first = page.events[0];
-  if (first === undefined) return null;
-  if (stored.size > 10 * LIMIT) stored.clear();
-  stored.set(position, milliseconds(first.created));
-  return milliseconds(first.created);
+function Table({ numbers, last, rows }: { numbers: string[]; last: string[]; rows: JSX.Element[] }): JSX.Element {
+  return (
+    <table class="cards">
+      <thead>
+        <tr>
+          <th>name</th>
+          {numbers.map((title) => (
+            <th class="number">{title}</th>
+          ))}
+          {last.map((title) => (
+            <th>{title}</th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>{rows}</tbody>
+    </table>
+  );
 }
 
-async function rowOf(checkpoint: Checkpoint, lastEvent: number, now: number): Promise<Row> {
-  const behind = Math.max(0, lastEvent - checkpoint.position);
-  const since = behind === 0 ? null : await storedBehind(checkpoint.position);
-  // Later events that were deleted or have expired are no lag, as in the metrics.
-  if (since === null) return { ...checkpoint, behind: 0, seconds: 0 };
-  return { ...checkpoint, behind, seconds: (now - since) / 1000 };
+function numberCell(name: string, content: string | JSX.Element): JSX.Element {
+  return (
+    <td data-name={name} class="number">
+      {content}
+    </td>
+  );
 }
 
-export class Consumers extends Component<Record<string, never>, State> {
-  override state: State = { rows: null, after: "", next: null, problem: "" };
-  private timer = 0;
+function nameCell(view: string, name: string): JSX.Element {
+  return (
+    <td class="name">
+      <a href={address(view, { name })}>
+        <Plain text={name} />
+      </a>
+    </td>
+  );
+}
 
-  override componentDidMount(): void {
-    this.load("");
-    this.timer = window.setInterval(() => document.hidden || this.load(this.state.after), LOOK_MS);
+function groupRow(group: Group): JSX.Element {
+  return (
+    <tr key={group.group}>
+      {nameCell("group", group.group)}
+      {numberCell("lag", <Lag seconds={group.lag_ms / 1000} />)}
+      {numberCell("waiting", waitingOf(group))}
+      {numberCell("leased", count(group.leased))}
+      {numberCell("parked", count(group.parked))}
+      {numberCell("workers", count(workersOf(group).size))}
+      <td class="why">
+        <Status findings={diagnoseGroup(group)} />
+      </td>
+    </tr>
+  );
+}
+
+function consumerRow(consumer: Consumer): JSX.Element {
+  return (
+    <tr key={consumer.consumer}>
+      {nameCell("consumer", consumer.consumer)}
+      {numberCell("lag", <Lag seconds={consumer.lagSeconds} />)}
+      {numberCell("behind", count(consumer.behind))}
+      {numberCell("position", <NextEvents position={consumer.position} />)}
+      <td data-name="instance" class="instance">
+        <Instance consumer={consumer} />
+      </td>
+      <td class="why">
+        <Status findings={[diagnoseConsumer(consumer)]} />
+      </td>
+    </tr>
+  );
+}
+
+export class Consumers extends Polling<Lists> {
+  private readonly prefix = this.props.search.get("prefix") ?? "";
+  private readonly after = this.props.search.get("after") ?? "";
+  private typed = this.prefix;
+
+  protected override async load(): Promise<Lists> {
+    const [groups, singles] = await Promise.all([
+      listGroups(this.prefix).catch((error: Error) => error),
+      listConsumers(this.prefix, this.after).catch((error: Error) => error),
+    ]);
+    return { groups, singles };
   }
 
-  override componentWillUnmount(): void {
-    window.clearInterval(this.timer);
-  }
-
-  private async load(after: string): Promise<void> {
-    try {
-      const { last_event, time } = await call<{
-        last_event: number;
-        time: unknown;
-      }>("ping");
-      const answer = await call<{
-        checkpoints: Checkpoint[];
-        next: string | null;
-        end: boolean;
-      }>("checkpoint_list", {
-        limit: LIMIT,
-        ...(after ? { after } : {}),
-      });
-      const rows = await Promise.all(answer.checkpoints.map((one) => rowOf(one, last_event, milliseconds(time))));
-      this.setState({
-        rows,
-        after,
-        next: answer.end ? null : answer.next,
-        problem: "",
-      });
-    } catch (error) {
-      this.setState({ problem: (error as Error).message });
-    }
-  }
-
-  private async forget(consumer: string): Promise<void> {
-    const warning = `Delete the checkpoint of ${consumer}? If the consumer runs again, it starts at the first event.`;
-    if (!window.confirm(warning)) return;
-    await call("checkpoint_delete", { consumer }).catch((error) => this.setState({ problem: error.message }));
-    await this.load(this.state.after);
-  }
-
-  private table(rows: Row[]): JSX.Element {
+  /** Links to this view with some parameters changed. An empty value removes a parameter. */
+  private link(title: string, changes: Record<string, string>): JSX.Element {
+    const search = Object.entries({ ...Object.fromEntries(this.props.search), ...changes });
     return (
-      <div class="scrolls">
-        <table class="cards">
-          <thead>
-            <tr>
-              <th>consumer</th>
-              <th class="number">position</th>
-              <th class="number">behind</th>
-              <th class="number">behind for</th>
-              <th>stored</th>
-              <th>
-                <span class="hidden">actions</span>
-              </th>
-            </tr>
-          </thead>
-          <tbody>
-            {rows.map((row) => (
-              <tr key={row.consumer}>
-                <td>
-                  <Plain text={row.consumer} />
-                </td>
-                <td data-name="position" class="number">
-                  <a
-                    href={address("events", {
-                      from: row.position + 1,
-                      order: "oldest",
-                    })}
-                    title="Show its next events"
-                  >
-                    {count(row.position)}
-                  </a>
-                </td>
-                <td data-name="behind" class="number">
-                  {count(row.behind)}
-                </td>
-                <td data-name="behind for" class={row.seconds > 60 ? "number late" : "number"}>
-                  {row.behind > 0 ? duration(row.seconds) : "–"}
-                </td>
-                <td data-name="stored">
-                  <Time created={row.updated} />
-                </td>
-                <td>
-                  <button
-                    type="button"
-                    class="quiet"
-                    aria-label={`Delete the checkpoint of ${row.consumer}`}
-                    onClick={() => this.forget(row.consumer)}
-                  >
-                    Delete
-                  </button>
-                </td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
+      <a class="button" href={address("consumers", Object.fromEntries(search.filter(([, value]) => value !== "")))}>
+        {title}
+      </a>
+    );
+  }
+
+  private type = (event: Event): void => {
+    this.typed = (event.target as HTMLInputElement).value;
+  };
+
+  private find = (event: Event): void => {
+    event.preventDefault();
+    go("consumers", new URLSearchParams(this.typed ? { prefix: this.typed } : {}));
+  };
+
+  private groups(all: Group[]): JSX.Element {
+    if (all.length === 0) return <p class="dim">No consumer group was found.</p>;
+    const stuck = all.filter((group) => diagnoseGroup(group).some((finding) => finding.needsAction));
+    const onlyStuck = this.props.search.has("stuck");
+    const chosen = onlyStuck ? stuck : all;
+    const skipped = Number(this.props.search.get("skip")) || 0;
+    const rows = chosen.slice(skipped, skipped + GROUPS_SHOWN).map(groupRow);
+    return (
+      <div>
+        <p class="places">
+          <span class="dim">
+            {counted(all.length, "group")}, sorted by lag. {count(stuck.length)} {stuck.length === 1 ? "needs" : "need"}{" "}
+            attention.
+          </span>
+          {onlyStuck && this.link("Show all", { stuck: "", skip: "" })}
+          {!onlyStuck && stuck.length > 0 && this.link("Show only those", { stuck: "1", skip: "" })}
+        </p>
+        <Table numbers={["lag", "waiting", "leased", "parked", "workers"]} last={["status"]} rows={rows} />
+        <nav class="places" aria-label="Pages of groups">
+          {skipped > 0 && this.link("First", { skip: "" })}
+          {skipped + GROUPS_SHOWN < chosen.length && this.link("Next", { skip: String(skipped + GROUPS_SHOWN) })}
+        </nav>
+      </div>
+    );
+  }
+
+  private singles({ consumers, next }: ConsumerPage): JSX.Element {
+    return (
+      <div>
+        {consumers.length === 0 ? (
+          <p class="dim">No consumer's checkpoint was found.</p>
+        ) : (
+          <Table
+            numbers={["lag", "behind", "position"]}
+            last={["active instance", "status"]}
+            rows={consumers.map(consumerRow)}
+          />
+        )}
+        <nav class="places" aria-label="Pages of consumers">
+          {this.after !== "" && this.link("First", { after: "" })}
+          {next !== undefined && this.link("Next", { after: next })}
+        </nav>
       </div>
     );
   }
 
   override render(): JSX.Element {
-    const { rows, after, next, problem } = this.state;
+    const { groups, singles } = this.state.data ?? {};
     return (
-      <div>
-        <h1>Consumers</h1>
-        {problem && (
-          <p class="problem" role="alert">
-            {problem}
-          </p>
-        )}
-        {rows !== null && rows.length === 0 && <p class="empty">No consumer has stored a checkpoint yet.</p>}
-        {rows !== null && rows.length > 0 && this.table(rows)}
-        <nav class="places">
-          {after !== "" && (
-            <button type="button" onClick={() => this.load("")}>
-              First
-            </button>
-          )}
-          {next !== null && (
-            <button type="button" onClick={() => this.load(next)}>
-              Next
-            </button>
-          )}
-        </nav>
+      <div class="consumers">
+        <div class="bar">
+          <h1>Consumers</h1>
+          <form class="jump" onSubmit={this.find}>
+            <input
+              name="prefix"
+              aria-label="Name or prefix"
+              placeholder="Name or prefix"
+              value={this.typed}
+              onInput={this.type}
+            />
+            <button type="submit">Find</button>
+          </form>
+        </div>
+        <section class="groups">
+          <h2>Groups</h2>
+          {groups instanceof Error ? <Unlisted error={groups} /> : groups ? this.groups(groups) : "…"}
+        </section>
+        <section class="singles">
+          <h2>Single consumers</h2>
+          {singles instanceof Error ? <Unlisted error={singles} /> : singles ? this.singles(singles) : "…"}
+        </section>
       </div>
     );
   }

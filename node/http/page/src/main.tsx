@@ -3,8 +3,10 @@ import { Component, h, render } from "preact";
 import { call, type Hello, logIn, NO_LOGIN } from "./api";
 import { Append } from "./append";
 import { Cluster } from "./cluster";
+import { ConsumerView } from "./consumer";
 import { Consumers } from "./consumers";
 import { Events, OneEvent } from "./events";
+import { GroupView } from "./group";
 import { Live } from "./live";
 import { Login } from "./login";
 import { address, currentRoute, type Route } from "./route";
@@ -20,6 +22,9 @@ const VIEWS: Record<string, string> = {
   append: "Append",
 };
 
+/** The views of one item, which the navigation bar does not list. */
+const ITEM_TITLES: Record<string, string> = { consumer: "Consumer", group: "Consumer group" };
+
 function view({ view: name, search }: Route): JSX.Element {
   switch (name) {
     case "events":
@@ -31,7 +36,11 @@ function view({ view: name, search }: Route): JSX.Element {
     case "live":
       return <Live search={search} />;
     case "consumers":
-      return <Consumers />;
+      return <Consumers key={`${name}?${search}`} search={search} />;
+    case "consumer":
+      return <ConsumerView key={`${name}?${search}`} search={search} />;
+    case "group":
+      return <GroupView key={`${name}?${search}`} search={search} />;
     case "cluster":
       return <Cluster />;
     case "append":
@@ -59,7 +68,7 @@ class App extends Component<Record<string, never>, { route: Route; node: Hello |
 
   override render(): JSX.Element {
     const { route, node, mayLook } = this.state;
-    document.title = `${VIEWS[route.view] ?? "Event"} – annal`;
+    document.title = `${VIEWS[route.view] ?? ITEM_TITLES[route.view] ?? "Event"} – annal`;
     return (
       <div>
         <header>

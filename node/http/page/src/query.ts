@@ -36,3 +36,19 @@ export function parseQuery(text: string): QueryItem[] {
   }
   return items.flatMap(itemsOf);
 }
+
+function quoted(value: string): string {
+  return /^[\w.:/@+-]+$/.test(value) ? value : `"${value.replace(/["\\]/g, "\\$&")}"`;
+}
+
+/** Returns a query in the notation that parseQuery reads. */
+export function writeQuery(query: QueryItem[] | "all"): string {
+  if (query === "all") return query;
+  const items = query.map(({ types, tags, categories, streams, stream_prefix }) => {
+    const prefix = stream_prefix === undefined ? undefined : [stream_prefix];
+    return Object.entries({ type: types, tag: tags, category: categories, stream: streams, prefix })
+      .flatMap(([part, values]) => (values ? [`${part}=${values.map(quoted).join(",")}`] : []))
+      .join(" ");
+  });
+  return items.join("; ");
+}

@@ -61,3 +61,29 @@ export function count(value: number): string {
 export function bytes(value: number): string {
   return value >= 2 ** 30 ? `${(value / 2 ** 30).toFixed(1)} GiB` : `${Math.round(value / 2 ** 20)} MiB`;
 }
+
+/** Returns "1 event" or "2 events". */
+export function counted(value: number, noun: string): string {
+  return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+}
+
+export function Problem({ text }: { text: string }): JSX.Element | null {
+  if (text === "") return null;
+  return (
+    <p class="problem" role="alert">
+      <Plain text={text} />
+    </p>
+  );
+}
+
+/** Shows how the last action ended. It stays in view, because the button may be far down the page. */
+export function Outcome({ failure, result }: { failure: string; result: string }): JSX.Element {
+  return (
+    <div class="outcome">
+      <Problem text={failure} />
+      <p class="good" role="status">
+        {result}
+      </p>
+    </div>
+  );
+}

@@ -1,0 +1,127 @@
+/** One single consumer: its progress, and the actions that move or delete its checkpoint. */
+import { h } from "preact";
+import { call } from "./api";
+import { diagnoseConsumer, Lag, Status } from "./diagnosis";
+import { Polling } from "./polling";
+import { type Consumer, getCheckpoint, getConsumer, isImport, TO_LEADER } from "./progress";
+import { Rewind } from "./rewind";
+import { address } from "./route";
+import { count, Outcome, Plain, Problem, Time } from "./text";
+
+export function Instance({ consumer: { claim } }: { consumer: Consumer }): JSX.Element {
+  if (typeof claim === "string") return <span class="dim">unknown</span>;
+  return claim.holder === undefined ? <span class="dim">none</span> : <Plain text={claim.holder} />;
+}
+
+export function NextEvents({ position }: { position: number }): JSX.Element {
+  return (
+    <a href={address("events", { from: position + 1, order: "oldest" })} title="Show the next events">
+      {count(position)}
+    </a>
+  );
+}
+
+export class ConsumerView extends Polling<Consumer> {
+  private readonly name = this.props.search.get("name") ?? "";
+  private written = 0; // the log position of this view's last change
+
+  protected override load(): Promise<Consumer> {
+    return getConsumer(this.name, this.written);
+  }
+
+  /** The epoch is read after the confirmation, because another instance may have claimed the consumer meanwhile. */
+  private async move(position: number, { onlyFrom }: { onlyFrom?: number } = {}): Promise<string> {
+    const { epoch } = await getCheckpoint(this.name, { consistency: "linearizable", ...TO_LEADER });
+    const params = { consumer: this.name, position, epoch, if_position: onlyFrom ?? null };
+    this.written = (await call<{ log_position: number }>("checkpoint_put", params)).log_position;
+    return `The checkpoint was moved to position ${count(position)}.`;
+  }
+
+  private rewind(from: number, choose: () => Promise<number>): void {
+    this.act(async () => {
+      const to = await choose();
+      const effect = to > from ? "The events in between are skipped." : "Later events are handled again.";
+      const question = `Move the checkpoint of ${this.name} from position ${from} to ${to}? ${effect}`;
+      return window.confirm(question) ? this.move(to) : "";
+    });
+  }
+
+  private skip(from: number, position: number): void {
+    const question = `Skip event ${position}? ${this.name} continues after it, and never handles it.`;
+    if (window.confirm(question)) this.act(() => this.move(position, { onlyFrom: from }));
+  }
+
+  private remove(): void {
+    const question = `Delete the checkpoint of ${this.name}? If the consumer runs again, it starts at the first event.`;
+    if (!window.confirm(question)) return;
+    this.act(async () => {
+      await call("checkpoint_delete", { consumer: this.name });
+      location.hash = address("consumers");
+      return "";
+    });
+  }
+
+  private details(consumer: Consumer): JSX.Element {
+    const { position, claim } = consumer;
+    const { isBusy } = this.state;
+    const failed = typeof claim === "string" ? undefined : claim.failure?.position;
+    return (
+      <div>
+        <Status findings={[diagnoseConsumer(consumer)]} />
+        {failed !== undefined && failed > position && (
+          <button type="button" disabled={isBusy} onClick={() => this.skip(position, failed)}>
+            Skip event {failed}…
+          </button>
+        )}
+        <dl class="summary">
+          <dt>lag</dt>
+          <dd>
+            <Lag seconds={consumer.lagSeconds} />
+          </dd>
+          <dt>behind</dt>
+          <dd>{count(consumer.behind)}</dd>
+          <dt>position</dt>
+          <dd>
+            <NextEvents position={position} />
+          </dd>
+          <dt>stored</dt>
+          <dd>
+            <Time created={consumer.updated} />
+          </dd>
+          <dt>active instance</dt>
+          <dd>
+            <Instance consumer={consumer} />
+          </dd>
+        </dl>
+        {!isImport(consumer) && (
+          <section>
+            <h2>Rewind</h2>
+            <p class="dim">
+              A running process continues from the new position within seconds. A read model keeps its position in its
+              own database and ignores changes made here, including a skip: rebuild it instead.
+            </p>
+            <Rewind isBusy={isBusy} rewind={(choose) => this.rewind(position, choose)} />
+          </section>
+        )}
+        <h2>Delete</h2>
+        <button type="button" disabled={isBusy} onClick={() => this.remove()}>
+          Delete the checkpoint…
+        </button>
+      </div>
+    );
+  }
+
+  override render(): JSX.Element {
+    const { data, problem, failure, result } = this.state;
+    return (
+      <div class="consumers">
+        <h1>
+          <span class="dim">Consumer</span> <Plain text={this.name} />
+        </h1>
+        <Outcome failure={failure} result={result} />
+        <Problem text={problem} />
+        {data && this.details(data)}
+      </div>
+    );
+  }
+}

@@ -1,0 +1,215 @@
+/** One consumer group: its progress, its workers, its parked events, and the actions on them. */
+import { h } from "preact";
+import { call, hasCode } from "./api";
+import { NextEvents } from "./consumer";
+import { diagnoseGroup, Lag, Status } from "./diagnosis";
+import { ParkedEvent } from "./parked";
+import { Polling } from "./polling";
+import { type Group, TO_LEADER, workersOf } from "./progress";
+import { writeQuery } from "./query";
+import { Rewind } from "./rewind";
+import { address } from "./route";
+import { count, counted, Outcome, Plain, Problem } from "./text";
+
+const PARKED_SHOWN = 20;
+const WORKERS_SHOWN = 100;
+
+/** The count is a lower bound while the leader has not read all of the group's events. */
+export function waitingOf({ waiting, halted, details }: Group): string {
+  return `${count(waiting)}${halted || details.full || details.scanning ? "+" : ""}`;
+}
+
+function Summary({ group }: { group: Group }): JSX.Element {
+  const query = writeQuery(group.query);
+  return (
+    <dl class="summary">
+      <dt>lag</dt>
+      <dd>
+        <Lag seconds={group.lag_ms / 1000} />
+      </dd>
+      <dt>events</dt>
+      <dd>
+        {waitingOf(group)} waiting, {count(group.leased)} leased, {count(group.parked)} parked
+      </dd>
+      <dt>done up to</dt>
+      <dd>
+        <NextEvents position={group.floor} />
+      </dd>
+      <dt>query</dt>
+      <dd class="query">
+        <a href={address("events", { query })}>
+          <Plain text={query} />
+        </a>
+      </dd>
+      <dt>key</dt>
+      <dd>
+        <Plain text={typeof group.key === "string" ? group.key : `the tag that starts with ${group.key.tag}`} />
+      </dd>
+      <dt>options</dt>
+      <dd>
+        lease_ms {count(group.lease_ms)}, max_attempts {count(group.max_attempts)}, max_parked {count(group.max_parked)}
+      </dd>
+    </dl>
+  );
+}
+
+function Workers({ group }: { group: Group }): JSX.Element {
+  const workers = [...workersOf(group)].sort(([a], [b]) => a.localeCompare(b));
+  if (workers.length === 0) return <p class="dim">No worker holds a lease or is waiting for events.</p>;
+  return (
+    <div>
+      <table class="names workers">
+        <thead>
+          <tr>
+            <th>member</th>
+            <th class="number">leased events</th>
+          </tr>
+        </thead>
+        <tbody>
+          {workers.slice(0, WORKERS_SHOWN).map(([member, leased]) => (
+            <tr>
+              <td>{member === "" ? <span class="dim">unnamed</span> : <Plain text={member} />}</td>
+              <td class="number">{leased > 0 ? count(leased) : "idle"}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {workers.length > WORKERS_SHOWN && <p class="dim">And {count(workers.length - WORKERS_SHOWN)} more.</p>}
+    </div>
+  );
+}
+
+export class GroupView extends Polling<Group> {
+  private readonly name = this.props.search.get("name") ?? "";
+  private readonly after = Number(this.props.search.get("after"));
+
+  protected override load(): Promise<Group> {
+    const params = { group: this.name, after: this.after, limit: PARKED_SHOWN + 1, details: true, ...TO_LEADER };
+    return call<Group>("group_get", params);
+  }
+
+  /** Without positions, it retries all parked events. */
+  private unpark(positions: number[] | null, { skip }: { skip: boolean }): void {
+    this.act(async () => {
+      const result = await call<{ count: number }>("group_unpark", { group: this.name, positions, skip });
+      if (result.count === 0) return "Nothing was changed, because the events were no longer parked.";
+      return skip
+        ? `Skipped ${counted(result.count, "event")}.`
+        : `Queued ${counted(result.count, "event")} for retry.`;
+    });
+  }
+
+  private skip(positions: number[]): void {
+    const [what, them] =
+      positions.length === 1 ? [`event ${positions[0]}`, "it"] : [`${positions.length} events`, "them"];
+    if (window.confirm(`Skip ${what}? ${this.name} will never handle ${them}.`)) this.unpark(positions, { skip: true });
+  }
+
+  private retryAll(parked: number): void {
+    const question = `Retry all parked events of ${this.name}, currently ${count(parked)}?`;
+    if (window.confirm(question)) this.unpark(null, { skip: false });
+  }
+
+  private rewind({ revision }: Group, choose: () => Promise<number>): void {
+    this.act(async () => {
+      const after = await choose();
+      const question =
+        `Reset ${this.name} to continue after position ${after}? Its leases and parked events are discarded. ` +
+        "Earlier events are never delivered, and later events are delivered even if they were handled before.";
+      if (!window.confirm(question)) return "";
+      await call("group_put", { group: this.name, reset: true, after, if_revision: revision }).catch((error) => {
+        if (!hasCode(error, "WRONG_EXPECTED_VERSION")) throw error;
+        throw new Error("The group was not reset, because it has been changed meanwhile. Review it and try again.");
+      });
+      return `The group was reset, and continues after position ${count(after)}.`;
+    });
+  }
+
+  private remove(): void {
+    if (!window.confirm(`Delete the group ${this.name}, with its progress and its parked events?`)) return;
+    this.act(async () => {
+      await call("group_delete", { group: this.name });
+      location.hash = address("consumers");
+      return "";
+    });
+  }
+
+  private parked({ parked, parked_events = [] }: Group): JSX.Element {
+    const { isBusy } = this.state;
+    const shown = parked_events.slice(0, PARKED_SHOWN);
+    const positions = shown.map(({ position }) => position);
+    if (parked === 0) return <p class="dim">No event is parked.</p>;
+    return (
+      <div>
+        <div class="places">
+          <button type="button" disabled={isBusy} onClick={() => this.retryAll(parked)}>
+            Retry all {count(parked)}…
+          </button>
+          {shown.length > 1 && (
+            <button type="button" disabled={isBusy} onClick={() => this.skip(positions)}>
+              Skip these {shown.length}…
+            </button>
+          )}
+        </div>
+        <ol class="parking">
+          {shown.map((one) => (
+            <ParkedEvent
+              key={String(one.position)}
+              parked={one}
+              isBusy={isBusy}
+              retry={() => this.unpark([one.position], { skip: false })}
+              skip={() => this.skip([one.position])}
+            />
+          ))}
+        </ol>
+        <nav class="places" aria-label="Pages of parked events">
+          {this.after > 0 && (
+            <a class="button" href={address("group", { name: this.name })}>
+              First
+            </a>
+          )}
+          {parked_events.length > shown.length && (
+            <a class="button" href={address("group", { name: this.name, after: Math.max(...positions) })}>
+              Next
+            </a>
+          )}
+        </nav>
+      </div>
+    );
+  }
+
+  private details(group: Group): JSX.Element {
+    const { isBusy } = this.state;
+    return (
+      <div>
+        <Status findings={diagnoseGroup(group)} />
+        <Summary group={group} />
+        <h2>Workers</h2>
+        <Workers group={group} />
+        <h2>Parked events</h2>
+        {this.parked(group)}
+        <h2>Rewind</h2>
+        <p class="dim">This resets the group, which discards its progress, its leases and its parked events.</p>
+        <Rewind isBusy={isBusy} rewind={(choose) => this.rewind(group, choose)} />
+        <h2>Delete</h2>
+        <button type="button" disabled={isBusy} onClick={() => this.remove()}>
+          Delete the group…
+        </button>
+      </div>
+    );
+  }
+
+  override render(): JSX.Element {
+    const { data, problem, failure, result } = this.state;
+    return (
+      <div class="consumers">
+        <h1>
+          <span class="dim">Consumer group</span> <Plain text={this.name} />
+        </h1>
+        <Outcome failure={failure} result={result} />
+        <Problem text={problem} />
+        {data && this.details(data)}
+      </div>
+    );
+  }
+}
