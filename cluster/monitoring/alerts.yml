@@ -59,13 +59,13 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: the group {{ $labels.group }} has {{ $value }} parked events"
+          summary: "{{ $labels.job }}: the group {{ $labels.group }} has parked events ({{ $value }}); retry or skip them"
       - alert: AnnalGroupHalted
         expr: max by (job, group) (annal_group_halted) == 1
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: the group {{ $labels.group }} has halted, because it has too many parked events"
+          summary: "{{ $labels.job }}: the group {{ $labels.group }} has reached max_parked and delivers nothing; retry or skip its parked events"
       - alert: AnnalBackupOld
         expr: time() - max by (job) (annal_backup_last_success_timestamp_seconds) > 26 * 3600
         labels: {severity: ticket}

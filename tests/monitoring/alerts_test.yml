@@ -33,6 +33,14 @@ tests:
       - {series: 'annal_consumer_lag_seconds{job="good", consumer="mailer"}', values: "299x400"}
       - {series: 'annal_consumer_lag_seconds{job="bad", consumer="mailer"}', values: "600x400"}
       - {series: 'annal_consumer_lag_seconds{job="good", consumer="moved-in:shop.public.events"}', values: "600x400"}
+      - {series: 'annal_group_lag_seconds{job="good", instance="a", group="billing"}', values: "299x400"}
+      - {series: 'annal_group_lag_seconds{job="bad", instance="a", group="billing"}', values: "600x350 stale"}
+      - {series: 'annal_group_lag_seconds{job="bad", instance="b", group="billing"}', values: "_x351 600x49"}
+      - {series: 'annal_group_events{job="good", instance="a", group="billing", state="waiting"}', values: "50x400"}
+      - {series: 'annal_group_events{job="good", instance="a", group="billing", state="parked"}', values: "0x340 1x10 0x50"}
+      - {series: 'annal_group_events{job="bad", instance="a", group="billing", state="parked"}', values: "3x400"}
+      - {series: 'annal_group_halted{job="good", instance="a", group="billing"}', values: "0x400"}
+      - {series: 'annal_group_halted{job="bad", instance="a", group="billing"}', values: "0x300 1x100"}
       - {series: 'annal_errors_total{job="good", instance="a", method="append", code="INTERNAL"}', values: "3x400"}
       - {series: 'annal_errors_total{job="bad", instance="b", method="append", code="INTERNAL"}', values: "0x350 1x50"}
       - {series: 'annal_clock_seconds{instance="a"}', values: "0+10x400"}
@@ -76,6 +84,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: bad, consumer: mailer}
             exp_annotations: {summary: "bad: mailer has not processed events that are 10m 0s old"}
+      - alertname: AnnalGroupBehind
+        eval_time: 3600s
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: bad, group: billing}
+            exp_annotations: {summary: "bad: the group billing has not processed events that are 10m 0s old"}
+      - alertname: AnnalGroupParked
+        eval_time: 3600s
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: bad, group: billing}
+            exp_annotations: {summary: "bad: the group billing has parked events (3); retry or skip them"}
+      - alertname: AnnalGroupHalted
+        eval_time: 3600s
+        exp_alerts:
+          - exp_labels: {severity: page, job: bad, group: billing}
+            exp_annotations: {summary: "bad: the group billing has reached max_parked and delivers nothing; retry or skip its parked events"}
       - alertname: AnnalInternalError
         eval_time: 3600s
         exp_alerts:

@@ -15,6 +15,7 @@ import urllib.request
 from collections.abc import Callable
 from typing import Any
 
+from annal_rpc import Connection
 from cluster import ROOT, Cluster
 from cluster import program as program_of_annal
 
@@ -104,6 +105,15 @@ def alerts() -> tuple[str, set[str]]:
     return text, set(re.findall("- alert: (.*)", text))
 
 
+def park_one(connection: Connection, **options: int) -> None:
+    """Creates a group over all events, parks the first one, and acknowledges the second one."""
+    group = {"group": "billing", "timeout_ms": 30_000}
+    connection.call("group_put", {**group, "query": "all", "key": "none", **options})
+    first, second = connection.call("group_fetch", {**group, "lease": "a", "limit": 2})["events"]
+    failed = [{"position": first[0], "park": True}]
+    connection.call("group_ack", {**group, "lease": "a", "positions": [second[0]], "failed": failed})
+
+
 class RulesTest(unittest.TestCase):
     def test_each_alert_fires_when_its_cause_is_there(self) -> None:
         tests = ""
@@ -131,18 +141,21 @@ class ScrapeTest(unittest.TestCase):
                 connection.call("append", {"stream": "Order-1", "events": [{"type": "T", "data": b""}]})
                 if number == 100:
                     connection.call("checkpoint_put", {"consumer": "mailer", "position": 50})
+            park_one(connection)
 
     def test_figures_alerts_and_dashboard(self) -> None:
         prometheus = self.prometheus
         wait_until(lambda: len(prometheus.query("up == 1")) == 3, 30, "all nodes are scraped")
+        self.work()
         answer = urllib.request.urlopen(f"http://{self.cluster.leader().address}/metrics", timeout=10).read()
         command = [program("promtool"), "check", "metrics"]
         checked = subprocess.run(command, input=answer, capture_output=True, timeout=20)
         self.assertEqual((checked.returncode, checked.stderr), (0, b""))
-        self.work()
         behind = 'annal_consumer_lag_positions{consumer="mailer"} > 100'
         wait_until(lambda: prometheus.query(behind), 30, "the lag of a consumer")
         self.assertEqual(len(prometheus.query("annal_is_leader == 1")), 1)
+        rate = "rate(annal_group_acked_total[30s])"
+        wait_until(lambda: len(prometheus.query(rate)) == 1, 60, "two samples of the group, from the leader alone")
         self.ask_dashboard()
         self.assertEqual(prometheus.firing(), set())
         leader = self.cluster.leader()
@@ -168,7 +181,8 @@ class ScrapeTest(unittest.TestCase):
                     found = self.prometheus.query(expression)
                     self.assertTrue(found or "errors_total" in expression)  # each error that there was
                     for value in (float(one["value"][1]) for one in found):
-                        self.assertTrue(math.isnan(value) or least <= value <= most, value)
+                        is_idle_group = value == 0 and "annal_group_" in expression
+                        self.assertTrue(math.isnan(value) or is_idle_group or least <= value <= most, value)
 
 
 class EncryptedTest(unittest.TestCase):
@@ -214,11 +228,15 @@ class EncryptedTest(unittest.TestCase):
         self.tool("append", "Order-1", "--type", "OrderPlaced")
         self.tool("append", "Order-1", "--type", "OrderPaid")
         self.tool("checkpoint", "put", "mailer", "1")
+        with self.cluster.leader().connect() as connection:
+            park_one(connection, max_parked=1)
         known = names - {"AnnalNoLeader", "AnnalBackupOld"}
         self.wait_for_alerts(prometheus, known)
         self.tool("backup", os.path.join(self.cluster.parent, "backup.annal"))
         self.tool("checkpoint", "delete", "mailer")
-        known = known - {"AnnalBackupMissing", "AnnalConsumerBehind"} | {"AnnalBackupOld"}
+        self.cluster.leader().call("group_delete", {"group": "billing"})
+        known -= {"AnnalBackupMissing", "AnnalConsumerBehind", *(name for name in names if "Group" in name)}
+        known |= {"AnnalBackupOld"}
         self.wait_for_alerts(prometheus, known)
 
 
