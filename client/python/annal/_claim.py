@@ -10,17 +10,27 @@ or dead process renews nothing. The claim only prevents wasted work: safety come
 
 from __future__ import annotations
 
+import os
+import re
+import socket
 from collections.abc import Awaitable
-from typing import Callable
+from typing import Any, Callable
 
 from . import _errors as errors
 from ._events import new_id
+from ._group_types import REASON_BYTES_MAX, shorten
 from ._io import Io
 from ._node import Call
 
 CLAIM_SECONDS = 10.0
 UNSUPPORTED_SECONDS = 60.0  # how often to check whether nodes without claims have been upgraded
 RELEASE_SECONDS = 1.0
+
+
+def new_holder() -> str:
+    """Return a unique name that also tells an operator where the instance runs."""
+    host = re.sub(r"[^\w.-]", "_", socket.gethostname(), flags=re.ASCII)[:64]
+    return f"{host}:{os.getpid()}:{new_id()}"
 
 
 class Claim:
@@ -33,7 +43,7 @@ class Claim:
         self.held_until = 0.0
         """Another instance may be working after this time. Renewals move it forward, and a lost claim sets it to 0."""
         self._io = io
-        self._names = {"consumer": consumer, "holder": str(new_id())}
+        self._names = {"consumer": consumer, "holder": new_holder()}
         self._requested = False
         self._stop_renewing: Callable[[], None] | None = None
 
@@ -63,6 +73,16 @@ class Claim:
             return not self.epoch or await self._request(self._io, self._io.machine.address.timeout) == self.epoch
         except (errors.ClaimHeld, errors.Unsupported):
             return False
+
+    async def report_failure(self, reason: str, position: int | None) -> None:
+        """Tell the leader why the consumer is stuck, if it is reachable."""
+        request: dict[str, Any] = {**self._names, "reason": shorten(reason, REASON_BYTES_MAX)}
+        if position is not None:
+            request["position"] = position
+        try:
+            await self._io.call(Call("claim_fail", request, RELEASE_SECONDS, to_leader=True, needs="groups"))
+        except errors.AnnalError:
+            pass
 
     async def release(self) -> None:
         """Let another instance take over at once. If this fails, the claim expires."""

@@ -208,6 +208,7 @@ class SingleConsumer(Consumer):
     """A consumer of which one instance works while the others wait."""
 
     wants_life = False
+    follows_checkpoint = True  # moving the checkpoint moves the consumer
 
     def __init__(
         self, store: AsyncClient, name: str, query: Query, on_error: OnError, start: Start = "beginning"
@@ -394,6 +395,8 @@ class SingleConsumer(Consumer):
                 *(self.name, where, attempt, error, outcomes.get(action, "on_error failed too")),
                 exc_info=error if attempt == 1 else None,
             )
+        if action != "skip" and not isinstance(error, errors.Unavailable):
+            await self._report(error, event)
         if action == "stop":
             self._logged = error
             raise error
@@ -401,6 +404,15 @@ class SingleConsumer(Consumer):
         while action == "retry" and self.io.now() < until and await self._sleep(SLEEP_SECONDS):
             await self._tend()
         return action == "skip"
+
+    async def _report(self, error: Exception, event: Event | None) -> None:
+        """Report only the error's class, because its message may contain personal data. A reported position invites
+        operators to skip that event by moving the checkpoint."""
+        reason = type(error).__name__
+        if event is None or self.follows_checkpoint:
+            await self.claim.report_failure(reason, None if event is None else event.position)
+        else:
+            await self.claim.report_failure(f"{reason} at position {event.position}", None)
 
     async def _choose(self, error: Exception, event: Event | None, attempt: int) -> Action:
         if isinstance(error, errors.Unavailable):  # the handler used the store during an outage

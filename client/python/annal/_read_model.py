@@ -59,6 +59,7 @@ class ReadModel(Protocol):
 
 class Projection(SingleConsumer):
     wants_life = True
+    follows_checkpoint = False
 
     def __init__(self, store: AsyncClient, name: str, query: Query, model: ReadModel, on_error: OnError) -> None:
         super().__init__(store, name, query, on_error)

@@ -2,6 +2,7 @@
 
 import asyncio
 import multiprocessing
+import os
 import signal
 import subprocess
 import sys
@@ -101,6 +102,16 @@ class FailureTest(ConsumerCase):
         self.store.stop()
         running.result(PATIENCE)
         self.assertEqual(self.checkpoint().position, failing + 1)
+
+    def test_the_leader_learns_where_a_consumer_runs_and_why_it_is_stuck(self):
+        position = self.append(1)
+        self.start(lambda event: {}["personal data"], on_error="retry")
+
+        def claim():
+            return self.store.call("claim_get", {"consumer": self.name})
+
+        self.until(lambda: claim().get("failure") == {"position": position, "reason": "KeyError"})
+        self.until(lambda: f":{os.getpid()}:" in claim().get("holder", ""))
 
     def test_with_asyncio_a_failure_stops_one_consumer(self):
         async def work():
