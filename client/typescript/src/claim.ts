@@ -5,11 +5,24 @@
  * calls `changed`; the consumer acts on it between events. On nodes without claims, every instance holds one.
  */
 
+import { hostname } from "node:os";
 import { ClaimHeld, Unsupported } from "./errors.js";
+import { REASON_BYTES_MAX, shorten } from "./groups.js";
 import { newId } from "./ids.js";
 import type { Answer, Requests } from "./requests.js";
 
 const RELEASE_MS = 1000;
+
+export interface ReportedFailure {
+  reason: string;
+  position?: number;
+}
+
+/** Returns a unique name that also tells an operator where the instance runs. */
+function newHolder(): string {
+  const host = hostname().replace(/[^\w.-]/g, "_");
+  return `${host.slice(0, 64)}:${process.pid}:${newId()}`;
+}
 
 export class Claim {
   /** How long a claim lasts without a renewal. */
@@ -21,7 +34,7 @@ export class Claim {
   lost = false;
   /** Set by each renewal, to the checkpoint's position if the node reports it. The consumer clears it. */
   renewed: { position?: number } | undefined;
-  private readonly holder = newId();
+  private readonly holder = newHolder();
   private held = false;
   private timer: NodeJS.Timeout | undefined;
   private renewal: Promise<void> | undefined;
@@ -79,6 +92,14 @@ export class Claim {
     this.held = false;
     clearTimeout(this.timer);
     await this.renewal; // otherwise it could arrive after a release, and acquire the claim again
+  }
+
+  /** Tells the leader why the consumer is stuck, if it is reachable. Never throws. */
+  async report(failure: ReportedFailure): Promise<void> {
+    const reason = shorten(failure.reason, REASON_BYTES_MAX);
+    const params = { consumer: this.consumer, holder: this.holder, ...failure, reason };
+    const how = { toLeader: true, needs: "groups" };
+    await this.requests.send("claim_fail", params, { timeoutMs: RELEASE_MS }, how).catch(() => {});
   }
 
   /** Gives up the claim, so that a standby does not have to wait until it expires. Never throws. */

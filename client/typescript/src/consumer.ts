@@ -10,7 +10,7 @@
  */
 
 import { inspect } from "node:util";
-import { Claim } from "./claim.js";
+import { Claim, type ReportedFailure } from "./claim.js";
 import type { Client } from "./client.js";
 import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js";
 import { type Batch, checkpointToWire, type NewCheckpoint, type StoredEvent } from "./events.js";
@@ -18,7 +18,7 @@ import { checkEncodable } from "./options.js";
 import { type Query, queryToWire } from "./query.js";
 import { describeEvent, Interrupted, Runner, UNAVAILABLE_MS } from "./runner.js";
 import type { Subscription } from "./subscription.js";
-import { reasonOf } from "./warnings.js";
+import { classOf, reasonOf } from "./warnings.js";
 
 const STORE_MS = 1000; // the interval between checkpoints while the consumer is catching up
 const BACKOFF_MS = [100, 30_000] as const; // the first and the longest pause before a retry
@@ -48,6 +48,8 @@ export abstract class Consumer extends Runner {
   /** The cluster ID that the positions belong to. */
   protected store = "";
   private storeAt = 0;
+  /** The failure that is stopping the consumer. It is reported after the last checkpoint, which would end the report. */
+  private stoppedBy: ReportedFailure | undefined;
   private readonly onError: FailurePolicy<never>;
   private subscription: Subscription | undefined;
 
@@ -80,6 +82,9 @@ export abstract class Consumer extends Runner {
 
   /** Whether take() also receives lifecycle notifications. */
   protected abstract readonly life: boolean;
+
+  /** Whether moving the checkpoint moves the consumer. */
+  protected readonly followsCheckpoint: boolean = true;
 
   // ---- running ----
 
@@ -154,6 +159,9 @@ export abstract class Consumer extends Runner {
       if (!expected) this.warn(`could not store its checkpoint at ${this.done}: ${reasonOf(error)}`);
     }
     this.done = this.stored;
+    const { stoppedBy } = this;
+    this.stoppedBy = undefined;
+    if (stoppedBy) await this.claim.report(stoppedBy);
     await this.claim.release();
   }
 
@@ -262,6 +270,14 @@ export abstract class Consumer extends Runner {
     return action === "skip" && event === undefined ? "retry" : action;
   }
 
+  /** A reported position invites operators to skip that event by moving the checkpoint. */
+  private toReport(error: unknown, event: StoredEvent | undefined): ReportedFailure {
+    const reason = classOf(error);
+    if (event === undefined) return { reason };
+    const { position } = event;
+    return this.followsCheckpoint ? { reason, position } : { reason: `${reason} at position ${position}` };
+  }
+
   /** Applies the failure policy. Returns "skip", or "retry" after the backoff. Throws Fatal to stop. */
   protected async failed(error: unknown, event: StoredEvent | undefined, attempt: number): Promise<FailureAction> {
     if (error instanceof Interrupted || error instanceof Fatal) throw error;
@@ -277,9 +293,13 @@ export abstract class Consumer extends Runner {
     });
     const ms = Math.min(BACKOFF_MS[0] * 2 ** (attempt - 1), BACKOFF_MS[1]);
     report({ stop: "stopping", skip: "skipping it", retry: `retrying in ${ms / 1000} s` }[action]);
-    if (action === "stop") throw new Fatal("", { cause: error }); // finish() stores the progress
+    if (action === "stop") {
+      this.stoppedBy = this.toReport(error, event);
+      throw new Fatal("", { cause: error }); // finish() stores the progress
+    }
     await this.storeProgress();
     if (action === "skip") return action;
+    if (!(error instanceof Unavailable)) await this.claim.report(this.toReport(error, event));
     const { io } = this.requests;
     for (const until = io.now() + ms; io.now() < until; ) {
       await this.pause(until - io.now());

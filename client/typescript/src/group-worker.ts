@@ -7,7 +7,7 @@
  * waited for. Any other error stops all loops of this group, after they have reported what they have done.
  */
 
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 import { type AppendOptions, eventList } from "./append.js";
 import type { Client } from "./client.js";
 import {
@@ -37,7 +37,7 @@ import { matches, type Query, queryToWire } from "./query.js";
 import type { RenewalThread, Slot } from "./renewal-thread.js";
 import type { Options } from "./requests.js";
 import { describeEvent, Interrupted, Runner } from "./runner.js";
-import { REPEAT_MS, reasonOf } from "./warnings.js";
+import { classOf, isError, REPEAT_MS, reasonOf } from "./warnings.js";
 
 const WAIT_MS = 5000; // of each fetch
 const BATCH_MS = 1000; // the work that a fetch asks for
@@ -75,17 +75,6 @@ function outputOf(handled: Handled): [events: readonly NewEvent[], checks: Appen
   refuseUnknown(handled, ["events", "expect", "condition"], "a handler's output");
   const { events, ...checks } = handled as unknown as Output;
   return [eventList(events), checks];
-}
-
-function isError(value: unknown): value is Error {
-  return value instanceof Error || types.isNativeError(value);
-}
-
-/** Returns the reason to store. It cannot be erased, so it omits the message, which may contain personal data. */
-function storedReason(error: unknown): string {
-  if (error instanceof Park) return error.message;
-  if (!isError(error)) return "Error";
-  return String((error.name !== "Error" && error.name) || error.constructor?.name || "Error");
 }
 
 export class GroupWorker extends Runner {
@@ -296,6 +285,10 @@ export class GroupWorker extends Runner {
     const park = error instanceof Park;
     const stack = event.attempt === 1 && !park && isError(error) ? error.stack : undefined;
     this.warn(`failed on ${describeEvent(event)}, attempt ${event.attempt}: ${reasonOf(error)}`, stack);
-    return lease.fail({ position: event.position, reason: storedReason(error), park });
+    return lease.fail({
+      position: event.position,
+      reason: error instanceof Park ? error.message : classOf(error),
+      park,
+    });
   }
 }

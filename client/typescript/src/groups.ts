@@ -11,7 +11,7 @@ import { type Query, type QueryItem, queryFromWire, queryToWire } from "./query.
 import { type Answer, EACH, type Options, type Params, type Requests, TIMEOUT_MS_MAX } from "./requests.js";
 
 const MEMBER_BYTES_MAX = 64;
-const REASON_BYTES_MAX = 200;
+export const REASON_BYTES_MAX = 200;
 const WAIT_MS_MAX = 10_000;
 const RELEASE_MS = 1000;
 const LEVEL_POLL_MS = 100;
@@ -159,7 +159,7 @@ function positionsToWire(positions: readonly number[] | undefined): unknown[] {
 }
 
 /** Returns the longest prefix that fits into `bytes` of UTF-8, with lone surrogates replaced. */
-function shorten(text: string, bytes: number): string {
+export function shorten(text: string, bytes: number): string {
   const buffer = Buffer.alloc(bytes);
   return buffer.toString("utf8", 0, buffer.write(text));
 }

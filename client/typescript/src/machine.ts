@@ -43,6 +43,7 @@ const WRITES = [
   ...["append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"],
   ...["stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"],
   ...["group_put", "group_get", "group_list", "group_delete", "group_fetch", "group_ack", "group_unpark"],
+  "claim_fail",
 ];
 const REFUSED_EVERYWHERE = ["UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT"];
 // A node looks for an append's IDs before these checks, so they prove that no earlier attempt was stored.

@@ -43,6 +43,7 @@ class BookmarkChanged extends Error {}
 
 export class ReadModelConsumer extends Consumer {
   protected readonly life = true;
+  protected override readonly followsCheckpoint = false;
   private bookmark = "";
   private lastTransaction: Promise<unknown> = Promise.resolve();
   /** Identifies the transaction that the caller is in. It is disabled between transactions, because it slows promises. */

@@ -45,6 +45,18 @@ describe("a process", () => {
     await test.warned(`position ${last - 1} (stream ${test.stream}, version 2)`);
   });
 
+  it("tells the leader where it runs and why it is stuck", async () => {
+    const { store, name } = test;
+    const position = await test.put([1]);
+    store.process(name, query(), () => assert(false, new RangeError("personal data")), { onError: "retry" });
+    store.run();
+    await eventually(async () => {
+      const { holder, failure } = await store.call("claim_get", { consumer: name });
+      assert.deepEqual(failure, { position, reason: "RangeError" });
+      assert(holder.includes(`:${process.pid}:`));
+    });
+  });
+
   it("that fails leaves the others running, and run() throws its error at the end", async () => {
     const { store, name } = test;
     const failure = new RangeError("mine");
