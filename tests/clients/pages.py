@@ -16,7 +16,7 @@ import unittest
 
 from cluster import ROOT, Cluster
 
-PAGES = ("exactly-once", "read-models", "conditional-appends", "migrating")
+PAGES = ("exactly-once", "read-models", "conditional-appends", "migrating", "consumer-groups")
 # By client: the column of its code in a table, and how a block of it begins.
 LANGUAGES = {"python": (1, "python"), "typescript": (2, "ts")}
 PRINTED = re.compile(r"(?:print|console\.log)\(.*?\).*?(?:#|//) (.+)$", re.M)
@@ -39,6 +39,7 @@ RESULTS = {
     "tags (DCB)": {"Cart-2": 1},
     "masked data": 1,
     "send with a key": {"Sensor-7": 1},
+    "consumer group, share group": None,
     "commit an offset": None,
     "committed offset": 3,
     "`offsetsForTimes`": 1,
@@ -164,7 +165,8 @@ class PagesTest(unittest.TestCase):
                 self.compile(folder, [name for name, _, _ in found])
             for name, _, wanted in found:
                 with self.subTest(program=name):
-                    self.compare([*run, os.path.join(folder, name + ending)], cluster.url() + "?timeout_ms=50000", wanted)
+                    url = cluster.url() + "?timeout_ms=50000"
+                    self.compare([*run, os.path.join(folder, name + ending)], url, wanted)
 
     def compare(self, command, url, wanted):
         environment = {**os.environ, "ANNAL_URL": url}
