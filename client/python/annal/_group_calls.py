@@ -15,6 +15,8 @@ from ._node import Call
 from ._query import Query, check_query
 
 HOST_BYTES_MAX = 53  # leaves room for the process ID in a member's 64 bytes
+LEVEL_POLL_SECONDS = 0.1
+LEVEL_MARGIN_SECONDS = 1.0  # with less time left, a timeout could hide the real error
 
 
 class GroupCalls(Calls):
@@ -49,8 +51,17 @@ class GroupCalls(Calls):
         request |= {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
         request |= {"metadata": metadata, "reset": reset, "if_revision": if_revision}
         repeatable = not reset and if_revision is None
-        response = await self._call("group_put", request, timeout, writes=True, repeatable=repeatable, needs="groups")
-        return int(response["revision"])
+        left, deadline = self._left(timeout)
+        while True:
+            try:
+                put = await self._call("group_put", request, left, writes=True, repeatable=repeatable, needs="groups")
+                return int(put["revision"])
+            except errors.Unsupported as error:
+                # The node has the feature, but a new cluster raises its feature level only after its first election.
+                left = deadline - self._io.now() - LEVEL_POLL_SECONDS
+                if error.code != "UNKNOWN_METHOD" or left < LEVEL_MARGIN_SECONDS:
+                    raise
+            await self._io.sleep(LEVEL_POLL_SECONDS)
 
     async def group_get(
         self, name: str, *, after: int = 0, limit: int | None = None, timeout: float | None = None

@@ -182,6 +182,13 @@ class RunTest(GroupCase):
         ack = annal.Ack(self.name, "lease", [1])
         self.assertRaises(annal.Unsupported, self.store.append, new(self.output, "T"), ack=ack)
 
+    def test_group_put_waits_for_the_feature_level_until_its_timeout(self):
+        too_early = annal.Unsupported("the level is too low", {"code": "UNKNOWN_METHOD"})
+        with mock.patch.object(self.store._client._io, "call", side_effect=[too_early, {"revision": 7}]):
+            self.assertEqual(self.store.group_put(self.name, self.query, timeout=600), 7)
+        with mock.patch.object(self.store._client._io, "call", side_effect=too_early):
+            self.assertRaises(annal.Unsupported, self.store.group_put, self.name, self.query, timeout=1.3)
+
     def test_invalid_arguments_are_rejected_early(self):
         async def handler(event):
             pass
