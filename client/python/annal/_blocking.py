@@ -32,6 +32,8 @@ from ._signals import ended_by_signal
 from ._subscription import Subscription
 
 RECEIVE_BYTES = 256 << 10
+# A signal does not end a wait if it arrives just before it or in another thread. Its handler runs when the wait ends.
+SIGNAL_SECONDS = 0.1
 T = TypeVar("T")
 
 _fork_locks: dict[int, threading.RLock] = {}  # by process ID: an inherited lock may be held by a thread that is gone
@@ -422,13 +424,12 @@ class BlockingIo(Io):
                 for task in tasks:
                     threading.Thread(target=work, args=(task,), daemon=True).start()
                     begun += 1
-                for _ in tasks:
-                    left.acquire()
-                    ended += 1
+                while ended < begun:
+                    ended += left.acquire(timeout=SIGNAL_SECONDS)
         except BaseException:  # Ctrl-C: each finishes the event it has
             stop()
-            for _ in range(begun - ended):
-                left.acquire()
+            while ended < begun:
+                ended += left.acquire(timeout=SIGNAL_SECONDS)
             raise
         if failed:
             raise failed[0]

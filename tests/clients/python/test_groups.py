@@ -20,13 +20,13 @@ from annal import new
 LONG_MS = 600_000
 
 WORKER = """
-import annal, os, signal, sys, time
+import annal, signal, sys, time
 store = annal.connect(sys.argv[1])
 @store.group(sys.argv[2], annal.query(streams="In-" + sys.argv[2]), concurrency=2)
 def handle(event):
     print(event.data, flush=True)
     if event.data == 2:
-        os.kill(os.getpid(), signal.SIGTERM)
+        signal.raise_signal(signal.SIGTERM)  # goes to this thread, so it does not wake the main thread
         while not store._client._consumers[sys.argv[2]].stopping:
             time.sleep(0.01)
 store.run()
