@@ -156,10 +156,15 @@ static bool check_revision(struct request *request, const struct group *group, u
 		 "the consumer group is at revision %" PRIu64 ", but revision %" PRIu64
 		 " was expected",
 		 revision, expected);
-	error_answer_begin(&error, 3, STATUS_WRONG_EXPECTED_VERSION, message);
+	error_answer_begin(&error, 2, STATUS_WRONG_EXPECTED_VERSION, message);
 	mp_put_str(&error, "group", group->name);
+	mp_put_array(&error, "violations", 1);
+	mp_write_map(&error, 5);
+	mp_put_u64(&error, "index", 0);
+	mp_put_str(&error, "stream", group->stream);
 	mp_put_u64(&error, "expected", expected);
 	mp_put_u64(&error, "actual", revision);
+	mp_put_string(&error, "state", revision > 0 ? "live" : "none");
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 	return false;

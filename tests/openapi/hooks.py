@@ -16,7 +16,7 @@ file_numbers = itertools.count()
 # are the arguments that such rules apply to. A payload that is given both as JSON and as base64 names no argument.
 QUERY = r"query.*"
 RULES_BEYOND_SCHEMA = {
-    "append": r"|stream|events.*|writes.*|checks.*|condition.*|expected_version|first_version|created.*",
+    "append": r"|stream|events.*|writes.*|checks.*|condition.*|expected_version|first_version|created.*|ack.*",
     "backup_read": "offset",
     "cluster_add": "id|peer_address|client_address",
     "cluster_assign": "id",
@@ -25,6 +25,10 @@ RULES_BEYOND_SCHEMA = {
     "cluster_transfer": "id",
     "count": QUERY,
     "erase": f"|positions|ids|stream|versions|from|until|replacement|{QUERY}",
+    "group_ack": "positions|failed",
+    "group_fetch": "lease",
+    "group_put": f"|key|after|metadata|{QUERY}",
+    "group_unpark": "skip",
     "position_at": "time",
     "read_all": QUERY,
     "read_event": "position|id|stream|version",

@@ -162,7 +162,8 @@ class GroupTest(GroupCalls, SharedCase):
         self.rejected("NOT_FOUND", "group_fetch", {"what": "group"}, lease="x")
         created = self.put(after="end", if_revision=0)
         self.assertEqual((created["revision"], self.put()), (1, created))
-        self.rejected("WRONG_EXPECTED_VERSION", "group_put", if_revision=0)
+        (violation,) = self.rejected("WRONG_EXPECTED_VERSION", "group_put", if_revision=0)["violations"]
+        self.assertEqual((violation["expected"], violation["actual"]), (0, 1))
         self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "key"}, key="none")
         self.assertEqual((self.call("group_put", max_attempts=3)["revision"], self.fetch()[1]), (2, []))
         self.call("group_put", reset=True)
