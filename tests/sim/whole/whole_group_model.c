@@ -17,6 +17,7 @@ struct change {
 	struct whole_table *after;
 	enum whole_journal_kind kind;
 	const struct whole_append *append; /* that the record is a part of; NULL: none */
+	bool removes;                      /* an entry */
 };
 
 void groups_begin(void)
@@ -176,11 +177,12 @@ static void check_ack_order(const struct change *change, uint64_t position)
 				"is acknowledged before an earlier event of its key");
 }
 
-static void take_removal(const struct change *change, const struct whole_entry *entry)
+static void take_removal(struct change *change, const struct whole_entry *entry)
 {
 	struct whole_group *group = change->group;
 	struct whole_group_event *event = &group->events[entry->position];
 
+	change->removes = true;
 	if (is_bookmarked(change->after, entry->position)) {
 		if (entry->lease != 0)
 			check_release(change, entry);
@@ -189,7 +191,6 @@ static void take_removal(const struct change *change, const struct whole_entry *
 	}
 	event->fate = (uint8_t)fate_of(change, entry);
 	event->receipt_lease = change->kind == WHOLE_RECEIPT ? entry->lease : 0;
-	/* One record may bookmark an event and refill its stream after the event has lost its tag. */
 	if (group_owes(group, entry->position))
 		violate(group, entry->position, "is lost: no holder has acknowledged it");
 	/* An ack that was rejected may be followed by a deletion. */
@@ -316,7 +317,7 @@ static void check_limits(const struct change *change)
 	    bookmarks > whole.limits.group_bookmarks)
 		os_violation("group %s has %u entries and %u bookmarks, which exceeds its limits",
 			     change->group->name, table->count, bookmarks);
-	if (whole.end_head != 0 && table->count >= change->before.count &&
+	if (whole.end_head != 0 && !change->removes &&
 	    leased_of(table) >= leased_of(&change->before))
 		os_violation("group %s writes to its journal while it is idle",
 			     change->group->name);
