@@ -277,7 +277,28 @@ HTTP_REQUESTS = {
 }
 
 
+def journal(*records):
+    """Each record is a sequence of MessagePack values, after a byte with its length."""
+    encoded = [b"".join(map(packed, values)) for values in records]
+    return b"".join(bytes([len(record)]) + record for record in encoded)
+
+
+def snapshot(key_kind, *operations):
+    return [0, 1, bytes(4), key_kind, b"k" * (key_kind == 2), 100, 3, 10, 5, b"metadata", 50, *operations]
+
+
+LEASED = [3, 1, b"lease", b"member", 0, 1, 1, 0, 3, 1, 0, 3, 0]
+JOURNALS = {
+    "leased": journal(snapshot(0, *LEASED)),
+    "parked": journal(snapshot(0, 0, 2, 0, 1, 3, True, b"reason", 4, b"s-2", 20)),
+    "changed": journal([2, 1], snapshot(0, *LEASED), [1, 60, 2, 4, 0, 1, 0, 5, 4, b"s-1", 30], [2, 7]),
+    "tagged": journal(snapshot(2, *LEASED)),
+    "deleted": journal(snapshot(1, *LEASED), [3]),
+}
+
+
 def main():
+    write("fuzz_group_journal", JOURNALS)
     write("fuzz_peer_answers", EXCHANGES)
     write("fuzz_pull_page", {name: b"\0\0\x09" + data for name, data in PAGES.items()})
     write("fuzz_pull_page", {"to_end_" + name: b"\0\0\x01" + PAGES[name] for name in
