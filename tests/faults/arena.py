@@ -14,6 +14,7 @@ from annal_rpc import ConnectionLost, NoAnswer, RpcError
 from cluster import ClusterError
 from contenders import all_clients, read_last_checkpoints
 from disk_faults import verify
+from groups import GroupSupervisor
 from nodes import FaultCluster
 from tool import ToolClient, ToolSubscriber
 from workload import QUERY, Subscriber, World, collect, histories, save_history
@@ -154,7 +155,7 @@ class Cell:
         self.folder = folder
         self.interpose = interpose
         self.packets = packets
-        self.world = self.arena = None
+        self.world = self.arena = self.group = None
         self.faults = []
         self.violations = [("aborted", "the scenario did not finish")]
 
@@ -178,9 +179,10 @@ class Cell:
 
     def storm_and_judge(self):
         subscribers = self.storm()
+        group_run = self.group.drain()
         logs, digests = collect(self.world, subscribers)
         read_last_checkpoints(self.world)
-        violations = self.judge(subscribers, logs, digests)
+        violations = self.judge(subscribers, logs, digests, group_run)
         self.world.cluster.stop()
         for node in self.world.cluster.nodes.values():
             code, text = verify(node)
@@ -196,7 +198,8 @@ class Cell:
         subscribers += [Subscriber(world, n, stream=f"Shared-{n}") for n in numbers]
         subscribers += [Subscriber(world, n, query=QUERY) for n in numbers]
         subscribers += [Subscriber(world, numbers[0], window=50), ToolSubscriber(world)]
-        clients = all_clients(world, 4) + [ToolClient(world, 0)]
+        self.group = GroupSupervisor(world)
+        clients = all_clients(world, 4) + [ToolClient(world, 0), self.group]
         nemeses = [Nemesis(self.arena, fault) for fault in self.faults]
         for thread in subscribers + clients + nemeses + [Watcher(self.arena)]:
             thread.start()
@@ -214,10 +217,11 @@ class Cell:
                 world.problem("client-hangs", client.name)
         return subscribers
 
-    def judge(self, subscribers, logs, digests):
+    def judge(self, subscribers, logs, digests, group_run):
         violations = []
         if logs:
-            found = checker.check(self.world.appends, logs, digests, **histories(self.world, subscribers))
+            recorded = histories(self.world, subscribers)
+            found = checker.check(self.world.appends, logs, digests, group=group_run, **recorded)
             violations += [(one.kind, one.detail) for one in found]
         least = max(1, int(self.seconds // SECONDS_PER_STRIKE))
         for fault in self.faults:
@@ -238,6 +242,8 @@ class Cell:
             with open(os.path.join(self.folder, "plan.ndjson"), "w", encoding="utf-8") as file:
                 for entry in self.arena.plans:
                     print(json.dumps(entry), file=file)
+        if self.group is not None:
+            self.group.close()
         cluster.close(failed=bool(self.violations))
         left = [family.name_of(pid) for pid in family.running()]
         if left:
@@ -252,6 +258,8 @@ class Cell:
 
     def line(self):
         struck = " ".join(f"{fault.name} {fault.struck}" for fault in self.faults)
+        if self.group is not None:
+            struck += ", workers killed {killed} frozen {frozen}".format(**self.group.counts)
         counts = self.counts()
         changes, gap = (self.world.leader_changes, self.world.longest_gap) if self.world else (0, 0)
         return (

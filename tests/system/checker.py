@@ -44,7 +44,11 @@ KINDS = {
     "subscription-unknown": "a subscriber saw an event that is not in the log",
     "subscription-repeat": "a subscriber saw an event again, or an older one",
     "subscription-gap": "a subscriber missed an event",
+    "group-repeat": "an input of a consumer group has more than one output",
+    "group-order": "the output of an input comes before that of an earlier input of its stream",
+    "group-lost": "an input that a consumer group reports as done has no output",
 }
+GROUP_OUTPUTS = "Handled"  # a category, whose events have the position of their input as data
 
 
 @dataclasses.dataclass
@@ -148,6 +152,14 @@ class CheckpointRead:
     is_last: bool = False
 
 
+@dataclasses.dataclass
+class GroupRun:
+    """A consumer group that consumed a category, keyed by stream, and reported this floor at the end."""
+
+    category: str
+    floor: int
+
+
 class Log:
     """The log that all nodes should have, with indexes."""
 
@@ -188,7 +200,7 @@ class Log:
 
 
 def check(appends, logs, digests=None, received=(), fingerprint=None,
-          reads=(), checkpoints=(), checkpoint_reads=()):
+          reads=(), checkpoints=(), checkpoint_reads=(), group=None):
     """`logs`: node -> records (with system records). `digests`: node -> (position, hash).
     `fingerprint`: of a record, to compare with those in the appends."""
     violations = []
@@ -196,7 +208,7 @@ def check(appends, logs, digests=None, received=(), fingerprint=None,
     log = Log(longest)
     violations += check_nodes(logs, longest)
     violations += check_digests(digests or {})
-    violations += check_log(longest, may_lack=len(checkpoints))
+    violations += check_log(longest, may_lack=len(checkpoints) + removed_journal_records(log))
     violations += check_appends(appends, log, fingerprint)
     violations += check_expectations(appends, log)
     violations += check_real_time(appends, log)
@@ -208,7 +220,15 @@ def check(appends, logs, digests=None, received=(), fingerprint=None,
     violations += check_fencing(checkpoints)
     violations += check_checkpoint_reads(checkpoints, checkpoint_reads)
     violations += check_work(checkpoints, checkpoint_reads, log)
+    if group is not None:
+        violations += check_group(group, log)
     return violations
+
+
+def removed_journal_records(log):
+    """Returns how many records of consumer groups have been garbage-collected on every node."""
+    journals = (indexes for stream, indexes in log.of_stream.items() if stream.startswith("$checkpoint-$group-"))
+    return sum(log.records[indexes[-1]][VERSION] - len(indexes) for indexes in journals)
 
 
 def may_be_dropped(record):
@@ -553,6 +573,26 @@ def check_received(received, log):
         return  # what follows is shifted
     if at < len(due):
         yield Violation("subscription-gap", f"{received.name} never saw {due[at]} and what follows")
+
+
+def check_group(group, log):
+    inputs = {record[POSITION]: record for record in log.records if record[STREAM].startswith(group.category + "-")}
+    handled, versions = set(), collections.Counter()
+    for record in log.records:
+        if not record[STREAM].startswith(GROUP_OUTPUTS + "-"):
+            continue
+        source = inputs[int(record[DATA])]
+        what = f"output {record[POSITION]} is for version {source[VERSION]} of {source[STREAM]}"
+        if source[POSITION] in handled:
+            yield Violation("group-repeat", f"{what}, which had one already")
+            continue
+        if source[VERSION] != versions[source[STREAM]] + 1:
+            yield Violation("group-order", f"{what}, but the previous one was for version {versions[source[STREAM]]}")
+        handled.add(source[POSITION])
+        versions[source[STREAM]] = source[VERSION]
+    lost = sorted(position for position in inputs.keys() - handled if position <= group.floor)
+    if lost:
+        yield Violation("group-lost", f"{len(lost)} inputs up to the floor {group.floor}, first {lost[0]}")
 
 
 def is_event(record):

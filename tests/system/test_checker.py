@@ -7,7 +7,7 @@ import unittest
 
 import checker
 from annal_rpc import CREATED, DATA, ID, POSITION, STREAM, TAGS, VERSION
-from checker import Append, Checkpoint, CheckpointRead, Read, Received
+from checker import Append, Checkpoint, CheckpointRead, GroupRun, Read, Received
 
 
 def name_of(number):
@@ -24,6 +24,7 @@ class History:
     def __init__(self):
         self.records, self.appends, self.versions = [], [], {}
         self.ids = 0
+        self.group = None
         for turn in range(40):
             self.append(f"Order-{turn % 2}", 1 + turn % 3, turn)
         self.add_work()
@@ -75,6 +76,15 @@ class History:
         self.records[-1][DATA] = data
         append.events = [(*append.events[0][:2], data)]
 
+    def handle(self, *positions):
+        """Adds the outputs of a consumer group that reports the first three events as done."""
+        self.group = GroupRun("Order", 3)
+        for position in positions:
+            self.append("Handled-0", 1, 50)
+            self.appends.pop()
+            self.records[-1][DATA] = b"%d" % position
+        self.logs, self.received = {1: self.records}, []
+
     def last_work(self):
         return [record for record in self.records if record[STREAM] == "Work-c"][-1]
 
@@ -109,7 +119,7 @@ class History:
             violation.kind
             for violation in checker.check(
                 self.appends, self.logs, self.digests, self.received, fingerprint,
-                self.reads, self.checkpoints, self.checkpoint_reads,
+                self.reads, self.checkpoints, self.checkpoint_reads, self.group,
             )
         }
 
@@ -392,6 +402,24 @@ class CheckerTest(unittest.TestCase):
         self.history.checkpoints = self.history.checkpoints[:2]
         self.history.checkpoint_reads = []
         self.assert_named("position-gap")
+
+    # ---- consumer groups: event 1 is in one stream, and events 2 and 3 are in another ----
+
+    def test_a_group_may_handle_streams_in_any_order(self):
+        self.history.handle(2, 3, 1)
+        self.assertEqual(self.history.kinds(), set())
+
+    def test_input_with_two_outputs(self):
+        self.history.handle(1, 2, 2, 3)
+        self.assert_named("group-repeat")
+
+    def test_outputs_of_a_stream_out_of_order(self):
+        self.history.handle(1, 3, 2)
+        self.assert_named("group-order")
+
+    def test_input_without_an_output(self):
+        self.history.handle(1, 2)
+        self.assert_named("group-lost")
 
     # ---- subscribers of queries ----
 
