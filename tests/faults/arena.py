@@ -1,9 +1,9 @@
 """One cell: a cluster, clients, faults; then calm, and the verdict."""
 
 import contextlib
-import random
 import json
 import os
+import random
 import subprocess
 import threading
 import time

@@ -16,7 +16,7 @@ $(B)/tests/sim/whole/plain.o: $(SIM_WHOLE_PLAIN)
 
 # Calls that the simulator observes or adjusts; see WHOLE_WRAP in whole.h, and whole_raft.c.
 SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge machine_decide store_find_match \
-                     store_wants_gc tail_add_hole request_answer_result groups_new group_save)
+                     store_wants_gc tail_add_hole request_answer_result groups_new group_save store_apply)
 
 # -rdynamic: libuv and libraft get the simulated functions, too.
 # The programs use libannal as its users get it; the nodes use parts of the same sources.

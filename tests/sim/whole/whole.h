@@ -224,6 +224,7 @@ struct whole_limits {
 	uint64_t condition_scans, condition_seeks; /* in the place of the real limits */
 	uint64_t group_entries, group_bookmarks, snapshot_records; /* the same */
 	uint64_t group_resets; /* percent of the changes to groups */
+	uint64_t poison_every; /* positions: these events always fail */
 	uint64_t work_ns;      /* the longest pause of a worker between two batches */
 };
 

@@ -7,6 +7,7 @@
 
 #include "tests/sim/whole/whole_call.h"
 
+/* Group 0 has the stream key, a wide query and rarely halts, so that it needs bookmarks. */
 #define WHOLE_GROUPS            2
 #define WHOLE_FETCH_EVENTS      12 /* at most */
 #define WHOLE_PARKED_MAX        20 /* the highest max_parked */
@@ -124,6 +125,8 @@ uint32_t group_count_parked(const struct whole_group *group);
 /* Returns whether the call failed. Any error but NOT_FOUND is a violation. */
 bool group_is_absent(const struct call *call);
 void group_create(struct whole_client *client, uint32_t group, bool resets);
+/* Resets the group to its oldest entry, so that the same positions are in two epochs. */
+void group_rewind(struct whole_client *client, uint32_t group);
 void group_unpark_all(struct whole_client *client, uint32_t group);
 
 #endif

@@ -35,6 +35,21 @@ bool wrap_group_save(struct group *group)
 	return real_group_save(group);
 }
 
+WHOLE_WRAP(store_apply);
+
+/* Lets the loop work for a while without knowing that a receipt is stored. */
+int wrap_store_apply(struct store *store, uint64_t index, uint8_t *take_body, size_t size,
+		     const struct apply_sink *sink, struct apply_result *result,
+		     struct error *error)
+{
+	uint64_t receipts = whole.outcome->seen[WHOLE_SEEN_GROUP_RECEIPT];
+	int status = real_store_apply(store, index, take_body, size, sink, result, error);
+
+	if (whole.outcome->seen[WHOLE_SEEN_GROUP_RECEIPT] > receipts && os_chance(300))
+		os_sleep(os_between(0, 20 * OS_MS));
+	return status;
+}
+
 /* ---- loading ---- */
 
 struct loading {

@@ -23,18 +23,19 @@ bool group_is_absent(const struct call *call)
 
 /* ---- definitions ---- */
 
-static void add_options(struct call *call)
+static void add_options(struct call *call, uint32_t group)
 {
 	call_add_number(call, "lease_ms", WHOLE_PICK(100, 100, 400, 3000));
 	call_add_number(call, "max_attempts", WHOLE_PICK(0, 2, 2, 4));
 	call_add_number(call, "retry_ms", WHOLE_PICK(0, 5, 20));
-	call_add_number(call, "max_parked", WHOLE_PICK(2, WHOLE_PARKED_MAX, WHOLE_PARKED_MAX));
+	call_add_number(call, "max_parked", group > 0 && os_chance(400) ? 2 : WHOLE_PARKED_MAX);
 }
 
-static void add_key(struct call *call)
+static void add_key(struct call *call, uint32_t group)
 {
-	uint64_t kind = WHOLE_PICK(WHOLE_KEY_STREAM, WHOLE_KEY_STREAM, WHOLE_KEY_STREAM,
-				   WHOLE_KEY_TAG, WHOLE_KEY_NONE);
+	uint64_t kind = group == 0 ? WHOLE_KEY_STREAM
+				   : WHOLE_PICK(WHOLE_KEY_STREAM, WHOLE_KEY_TAG, WHOLE_KEY_TAG,
+						WHOLE_KEY_NONE);
 
 	if (kind != WHOLE_KEY_TAG) {
 		call_add_text(call, "key", kind == WHOLE_KEY_STREAM ? "stream" : "none");
@@ -44,23 +45,19 @@ static void add_key(struct call *call)
 	mp_put_string(&call->arguments, "tag", WHOLE_KEY_PREFIX);
 }
 
-void group_create(struct whole_client *client, uint32_t group, bool resets)
+static void put_plan(struct whole_client *client, uint32_t group, struct whole_plan plan,
+		     bool resets)
 {
 	static uint64_t plans;
-	struct whole_plan plan = {.id = ++plans};
 	struct call call;
 
-	plan.query = (uint32_t)WHOLE_PICK(WHOLE_QUERY_ALL, WHOLE_QUERY_CATEGORY, WHOLE_QUERY_TYPE,
-					  os_between(0, WHOLE_QUERIES - 1));
-	plan.query_name = model_draw_query_name(plan.query);
-	plan.after = os_between(
-		model.floor > BACKLOG_POSITIONS ? model.floor - BACKLOG_POSITIONS : 0, model.floor);
+	plan.id = ++plans;
 	begin_call(&call, client, "group_put", group);
 	if (plan.query == WHOLE_QUERY_ALL)
 		call_add_text(&call, "query", "all");
 	call_add_query(&call, plan.query, plan.query_name);
-	add_key(&call);
-	add_options(&call);
+	add_key(&call, group);
+	add_options(&call, group);
 	call_add_number(&call, "after", plan.after);
 	mp_write_bin(call_add(&call, "metadata"), span_of(&plan, sizeof plan));
 	if (resets)
@@ -76,12 +73,36 @@ void group_create(struct whole_client *client, uint32_t group, bool resets)
 			     whole_groups[group].name);
 }
 
+void group_create(struct whole_client *client, uint32_t group, bool resets)
+{
+	struct whole_plan plan = {0};
+
+	plan.query = (uint32_t)(group == 0 ? WHOLE_PICK(WHOLE_QUERY_ALL, WHOLE_QUERY_CATEGORY,
+							WHOLE_QUERY_TYPE)
+					   : os_between(0, WHOLE_QUERIES - 1));
+	plan.query_name = model_draw_query_name(plan.query);
+	plan.after = os_between(
+		model.floor > BACKLOG_POSITIONS ? model.floor - BACKLOG_POSITIONS : 0, model.floor);
+	put_plan(client, group, plan, resets);
+}
+
+void group_rewind(struct whole_client *client, uint32_t group)
+{
+	const struct whole_table *table = &whole_groups[group].table;
+	struct whole_plan plan = table->plan;
+
+	if (table->count == 0)
+		return;
+	plan.after = table->entries[0].position - 1;
+	put_plan(client, group, plan, true);
+}
+
 static void change_options(struct whole_client *client, uint32_t group)
 {
 	struct call call;
 
 	begin_call(&call, client, "group_put", group);
-	add_options(&call);
+	add_options(&call, group);
 	/* Without a query, the call cannot create the group. */
 	if (call_write(&call) && call.code != ANNAL_INVALID_ARGUMENT)
 		(void)group_is_absent(&call);

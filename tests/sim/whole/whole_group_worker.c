@@ -8,8 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define POISON_EVERY 41u /* positions: these events always fail */
-#define RETRIES      3u  /* of an append with an unknown outcome */
+#define RETRIES 3u /* of an append with an unknown outcome */
 
 struct worker {
 	struct whole_client client;
@@ -17,7 +16,8 @@ struct worker {
 	uint32_t open; /* a bit for each event of the lease that the worker has not handled */
 };
 
-static uint32_t last_delivered; /* the lease that other workers interfere with */
+/* The lease that other workers interfere with: the one that was delivered or began an append last. */
+static uint32_t last_used;
 
 static bool is_draining(void)
 {
@@ -141,7 +141,7 @@ static bool fetch(struct worker *worker, uint32_t group)
 	if (lease->count == 0)
 		return false;
 	lease->is_delivered = true;
-	last_delivered = worker->lease;
+	last_used = worker->lease;
 	worker->open = (1U << lease->count) - 1;
 	whole_saw(WHOLE_SEEN_GROUP_FETCHED);
 	return true;
@@ -161,7 +161,7 @@ static void write_failure(struct buffer *into, uint64_t position)
 	mp_put_u64(into, "position", position);
 	mp_put_string(into, "reason", "it failed");
 	if (os_chance(900))
-		mp_put_bool(into, "park", os_chance(100));
+		mp_put_bool(into, "park", is_draining() || os_chance(100));
 	else
 		mp_put_u64(into, "retry_ms", os_between(0, 100));
 }
@@ -205,15 +205,19 @@ static bool send_ack(struct worker *worker, const struct ack *ack)
 	return true;
 }
 
-/* Sends any acknowledgment for a lease that its worker may be using right now. */
+/* Sends any acknowledgment for a lease that its worker may be using right now, or resets its group. */
 static void interfere(struct worker *worker)
 {
-	struct whole_lease *lease = lease_of(last_delivered);
+	struct whole_lease *lease = lease_of(last_used);
 	uint32_t event = 1U << os_between(0, lease->count - 1);
 	unsigned what = (unsigned)os_between(0, 2);
 
+	if (os_chance((unsigned)whole.limits.group_resets * 10)) {
+		group_rewind(&worker->client, lease->group);
+		return;
+	}
 	lease->is_contested = true;
-	(void)send_ack(worker, &(struct ack){.lease = last_delivered,
+	(void)send_ack(worker, &(struct ack){.lease = last_used,
 					     .done = what == 0 ? event : 0,
 					     .failed = what == 1 ? event : 0,
 					     .releases = what == 2});
@@ -284,7 +288,7 @@ static bool append_output(struct worker *worker, uint32_t events)
 	uint32_t number = client_draw_output(&worker->client);
 	struct whole_append *append = &model.appends[number];
 
-	append->ack_lease = worker->lease;
+	append->ack_lease = last_used = worker->lease;
 	append->ack_events = events;
 	send_append(worker, number);
 	for (unsigned i = 0; i < RETRIES && append->result == WHOLE_UNKNOWN && !is_draining(); i++)
@@ -296,6 +300,24 @@ static bool append_output(struct worker *worker, uint32_t events)
 
 /* ---- handling a batch ---- */
 
+static bool is_poison(const struct whole_lease *lease, uint32_t index)
+{
+	return lease->events[index].position % whole.limits.poison_every == 0;
+}
+
+/* Group 0 still parks its poison events, so that the other streams must get past their backlogs. */
+static bool drain_batch(struct worker *worker)
+{
+	const struct whole_lease *lease = lease_of(worker->lease);
+	struct ack ack = {.lease = worker->lease, .releases = true};
+
+	for (uint32_t i = 0; i < lease->count && ack.failed == 0; i++)
+		*(lease->group == 0 && is_poison(lease, i) ? &ack.failed : &ack.done) |=
+			worker->open & 1U << i;
+	worker->open = 0;
+	return send_ack(worker, &ack);
+}
+
 /* Returns the first few open events, up to one that fails. Sets *failed to that event. */
 static uint32_t draw_done(const struct worker *worker, uint32_t *failed)
 {
@@ -305,7 +327,7 @@ static uint32_t draw_done(const struct worker *worker, uint32_t *failed)
 	for (uint32_t i = 0; i < lease->count && (done == 0 || os_chance(750)); i++) {
 		if ((worker->open >> i & 1) == 0)
 			continue;
-		if (lease->events[i].position % POISON_EVERY == 0 || os_chance(30)) {
+		if (is_poison(lease, i) || os_chance(30)) {
 			*failed = 1U << i;
 			break;
 		}
@@ -320,11 +342,8 @@ static bool handle_some(struct worker *worker)
 	struct ack ack = {.lease = worker->lease};
 	bool is_done;
 
-	if (is_draining()) {
-		ack.done = worker->open;
-		worker->open = 0;
-		return send_ack(worker, &ack);
-	}
+	if (is_draining())
+		return drain_batch(worker);
 	ack.done = draw_done(worker, &ack.failed);
 	if (os_chance(20)) {
 		lease_of(worker->lease)->is_contested = true;
@@ -380,7 +399,7 @@ static bool work(struct worker *worker)
 			continue;
 		if (!is_draining() && !whole_groups[group].table.exists)
 			group_create(&worker->client, group, false);
-		else if (!is_draining() && last_delivered != 0 && os_chance(100))
+		else if (!is_draining() && last_used != 0 && os_chance(100))
 			interfere(worker);
 		else if (fetch(worker, group))
 			handle_batch(worker);

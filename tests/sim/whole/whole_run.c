@@ -79,10 +79,11 @@ static void draw_limits(struct whole_limits *limits)
 	limits->imports = WHOLE_PICK(0, 100, 900);
 	limits->condition_scans = WHOLE_PICK(1, 3, 8, 40);
 	limits->condition_seeks = WHOLE_PICK(2, 4, 10);
-	limits->group_entries = WHOLE_PICK(4, 12, 32);
+	limits->group_entries = WHOLE_PICK(4, 4, 12, 32);
 	limits->group_bookmarks = WHOLE_PICK(2, WHOLE_STREAMS_MAX, WHOLE_STREAMS_MAX);
 	limits->snapshot_records = WHOLE_PICK(1, 5, 40);
 	limits->group_resets = WHOLE_PICK(3, 10, 30);
+	limits->poison_every = WHOLE_PICK(7, 19, 61);
 	limits->work_ns = WHOLE_PICK(10, 40, 100) * OS_MS;
 }
 
