@@ -36,6 +36,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public final class KafkaDriver {
     private static final int STREAMS = 10000;
     private static final int EVENT_BYTES = 256;
+    private static final int PRODUCER_BATCH_BYTES = 16384; // the default
     private static final Duration WAIT = Duration.ofMillis(500);
     private static final long STALL_MS = 60000;
 
@@ -73,7 +74,9 @@ public final class KafkaDriver {
                 "group.id", name,
                 "share.acknowledgement.mode", "explicit",
                 "share.acquire.mode", batch == 1 ? "record_limit" : "batch_optimized",
-                "max.poll.records", batch));
+                "max.poll.records", batch,
+                // The default of 50 MiB makes each fetch from a backlog much more expensive for the broker.
+                "fetch.max.bytes", PRODUCER_BATCH_BYTES + 2 * batch * EVENT_BYTES));
         for (int i = 0; i < workers; i++) {
             var consumer = new KafkaShareConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
             consumer.subscribe(List.of(name));

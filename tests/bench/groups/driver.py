@@ -111,7 +111,8 @@ class Driver:
         self.call(*words)
         return time.monotonic() - begun
 
-    def open(self, mode: str, *, workers: int, batch: int, groups: int = 1, lease_ms: int = 30000) -> None:
+    def open(self, mode: str, *, workers: int, batch: int, groups: int = 1, lease_ms: int = 60000) -> None:
+        """The lease must outlast the append of a backlog, because a stopped Kafka consumer prefetches a batch."""
         self.sessions += 1
         self.groups, self.appended = groups, 0
         self.call("open", f"input{self.process.pid}x{self.sessions}", groups, workers, batch, lease_ms, mode)

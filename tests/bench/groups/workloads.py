@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import statistics
 import threading
 import time
 from collections.abc import Sequence
+from pathlib import Path
 
 from driver import Driver, Trace
 from store import StoreError, wait_until
@@ -26,6 +28,16 @@ def percentile(values: Sequence[float], share: float) -> float:
 def cpu_seconds(pids: Sequence[int]) -> float:
     # Linux encodes a process's CPU clock in a negative clock ID, as clock_getcpuclockid does.
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def compiler_seconds(pids: Sequence[int]) -> float:
+    """Returns the CPU time of the JVM's compiler threads, which shows whether a warm-up was long enough."""
+    total_ns = 0
+    for task in (task for pid in pids for task in Path(f"/proc/{pid}/task").iterdir()):
+        with contextlib.suppress(OSError):  # the thread has ended
+            if "CompilerThre" in (task / "comm").read_text():
+                total_ns += int((task / "schedstat").read_text().split()[0])
+    return total_ns / 1e9
 
 
 def private_mib(pid: int) -> float:
@@ -76,11 +88,15 @@ class Workloads:
             count = (count // batch_step + (count < batch_step)) * batch_step  # a partial batch makes NATS wait
             if left <= 1:
                 break
-        return self.work_off(self.driver.append(count))
+        expected = self.driver.append(count)
+        pids = [*self.store.process_ids(), self.driver.process.pid]
+        compiler_before, before = compiler_seconds(pids), cpu_seconds(pids)
+        results = self.work_off(expected)
+        return results | {"jit_share": (compiler_seconds(pids) - compiler_before) / (cpu_seconds(pids) - before)}
 
     def drain(self) -> Results:
         self.driver.open("backlog", workers=8, batch=100)
-        results = self.backlog(1_000_000, 4000, 18, self.warm_up_seconds(3, 18))
+        results = self.backlog(1_000_000, 4000, 15, self.warm_up_seconds(3, 32))
         self.driver.close()
         return results
 
