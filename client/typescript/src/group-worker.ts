@@ -115,7 +115,6 @@ export class GroupWorker extends Runner {
       requests: this.requests,
       group: name,
       persist: (call) => this.persist(call),
-      isStopping: () => this.stopping,
       onLost: (event) => this.warn(`lost its lease on ${describeEvent(event)}; the event may be handled again`),
     };
   }
@@ -191,7 +190,7 @@ export class GroupWorker extends Runner {
   /** Fetches and handles one batch. Returns the limit for the next one. */
   private async runBatch(slot: Slot, limit: number, signal: AbortSignal): Promise<number> {
     const { io } = this.requests;
-    const lease = new HeldLease(this.owner, slot, this.leaseMs);
+    const lease = new HeldLease(this.owner, slot, this.leaseMs, signal);
     this.leases.set(slot, lease);
     try {
       const fetched = await this.fetch(lease, limit, signal);

@@ -10,7 +10,7 @@ import { NotFound } from "./errors.js";
 import { ackEvents, type Delivered, type Failure, type Lease } from "./groups.js";
 import { newId } from "./ids.js";
 import type { Slot } from "./renewal-thread.js";
-import type { Requests } from "./requests.js";
+import type { Options, Requests } from "./requests.js";
 import { FINISH_MS, Interrupted } from "./runner.js";
 
 const ACK_DELAY_MS = 100;
@@ -20,7 +20,6 @@ export interface LeaseOwner {
   readonly group: string;
   /** Repeats a call for as long as the cluster is unavailable. Throws Interrupted if the worker is stopping. */
   persist<Result>(call: () => Promise<Result>): Promise<Result>;
-  isStopping(): boolean;
   onLost(event: Delivered): void;
 }
 
@@ -48,6 +47,8 @@ export class HeldLease {
     private readonly owner: LeaseOwner,
     private readonly slot: Slot,
     private leaseMs: number,
+    /** Aborted when the loop must end. */
+    private readonly signal: AbortSignal,
   ) {
     this.renewedAt = this.now();
     this.beat();
@@ -99,15 +100,19 @@ export class HeldLease {
     return result;
   }
 
+  /** Returns the options that keep an unreachable cluster from delaying the shutdown of a loop without events. */
+  private patience(): Options {
+    if (this.remaining) return {};
+    return this.signal.aborted ? { timeoutMs: FINISH_MS } : { signal: this.signal };
+  }
+
   /** Reports the outcomes so far, and renews or releases the lease. */
   private async send({ release = false } = {}): Promise<void> {
     const { requests, group } = this.owner;
     if (!this.mayExist) return;
     await this.owner.persist(async () => {
       const [positions, failed, next, sentAt] = [[...this.done], [...this.failed], this.remaining?.at(-1), this.now()];
-      // An unreachable cluster must not delay the shutdown of a worker that has no events.
-      const timeoutMs = !this.remaining && this.owner.isStopping() ? FINISH_MS : undefined;
-      const options = { positions, failed, renew: !release, release, timeoutMs };
+      const options = { positions, failed, renew: !release, release, ...this.patience() };
       this.isUnconfirmed = true;
       const { held } = await ackEvents(requests, { group, name: this.name }, options).catch((error) => {
         if (error instanceof NotFound) return { held: 0 }; // the next fetch reports that the group is gone
@@ -171,7 +176,11 @@ export class HeldLease {
   /** Reports all outcomes, and releases the remaining events. */
   end(): Promise<void> {
     clearTimeout(this.timer);
-    this.ending ??= this.inTurn(() => this.send({ release: true }));
+    const release = () => this.send({ release: true });
+    this.ending ??= this.inTurn(release).catch((error) => {
+      if (error !== this.signal.reason) throw error;
+      return release(); // once more, with a short timeout
+    });
     return this.ending;
   }
 

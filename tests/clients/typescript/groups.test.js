@@ -52,7 +52,7 @@ async function behindProxy(context, drops) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   context.after(() => server.close());
-  return test.connect({ url: `annal://127.0.0.1:${server.address().port}?follow=off&timeout_ms=60000` });
+  return test.connect({ url: `annal://127.0.0.1:${server.address().port}?follow=off&timeout_ms=3600000` });
 }
 
 /** Returns a filter for behindProxy() that drops the first response for which each condition holds. */
@@ -258,6 +258,31 @@ describe("a worker", () => {
     store.run();
     await reaches(last);
     assert.deepEqual(calls, ["1/1", "2/1", "3/1", "4/1", "5/1", "6/1"]);
+  });
+
+  it("reports a cluster that it cannot reach, and keeps trying", async (context) => {
+    const server = net.createServer((socket) => socket.destroy());
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    context.after(() => server.close());
+    const address = `127.0.0.1:${server.address().port}`;
+    const worker = test.connect({ url: `annal://${address}?timeout_ms=100` });
+    worker.group(test.name, query(), () => {});
+    const running = worker.run();
+    await test.warned(address);
+    await once(server, "connection");
+    worker.stop();
+    await running;
+  });
+
+  it("that is idle can be stopped while the cluster is unreachable", async (context) => {
+    let isDown = false;
+    const worker = await behindProxy(context, (method) => {
+      if (method === "group_fetch") isDown = true;
+      else if (isDown) worker.stop(); // it is reconnecting, to release the lease that it may have
+      return isDown;
+    });
+    await test.put([1]);
+    await (await start(() => assert.fail(), {}, worker)).running;
   });
 
   it("acknowledges and releases when its client is closed, even by its own handler", async () => {
