@@ -348,6 +348,9 @@ static void begin_epoch(struct change *change, uint64_t epoch)
 	if (epoch < group->epoch || change->kind == WHOLE_DELTA || change->kind == WHOLE_RECEIPT)
 		os_violation("position %" PRIu64 " must not change the epoch of group %s",
 			     model.head, group->name);
+	os_trace("group %s begins with query %u/%u after %" PRIu64, group->name,
+		 change->after->plan.query, change->after->plan.query_name,
+		 change->after->plan.after);
 	group->epoch = epoch;
 	group->changed_at = model.head;
 	buffer_clear(&group->bookmarked);

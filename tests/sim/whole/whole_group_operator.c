@@ -77,9 +77,10 @@ void group_create(struct whole_client *client, uint32_t group, bool resets)
 {
 	struct whole_plan plan = {0};
 
+	/* An erasure leaves a group's query alone, so the query must not name a tag that whole_scrub.c searches for. */
 	plan.query = (uint32_t)(group == 0 ? WHOLE_PICK(WHOLE_QUERY_ALL, WHOLE_QUERY_CATEGORY,
 							WHOLE_QUERY_TYPE)
-					   : os_between(0, WHOLE_QUERIES - 1));
+					   : os_between(0, WHOLE_QUERY_OWNER - 1));
 	plan.query_name = model_draw_query_name(plan.query);
 	plan.after = os_between(
 		model.floor > BACKLOG_POSITIONS ? model.floor - BACKLOG_POSITIONS : 0, model.floor);

@@ -30,6 +30,18 @@ static uint64_t count_matches(unsigned kind, uint32_t name, uint64_t head)
 	return count;
 }
 
+/* Returns how many of those events have lost the tag that they match by to an erasure after `head`. */
+static uint64_t count_erased_later(unsigned kind, uint32_t name, uint64_t head)
+{
+	uint64_t count = 0;
+
+	for (uint64_t position = 1; position <= head; position++)
+		count += model_matches(kind, name, position, head) &&
+			 !model_matches(kind, name, position, model.head) &&
+			 model_is_visible(position, head);
+	return count;
+}
+
 static void get_count(struct whole_client *client, uint32_t stream)
 {
 	unsigned kind = (unsigned)os_between(0, WHOLE_QUERIES - 1);
@@ -37,8 +49,14 @@ static void get_count(struct whole_client *client, uint32_t stream)
 
 	call_init(&call, client, "count");
 	call_add_query(&call, kind, stream);
-	if (read_result(&call))
-		call_expect(&call, "count", count_matches(kind, stream, head_of(&call)));
+	if (!read_result(&call))
+		return;
+	uint64_t wanted = count_matches(kind, stream, head_of(&call));
+	uint64_t got = field_number(call.result, "count");
+
+	if (got > wanted ||
+	    (got < wanted && wanted - got > count_erased_later(kind, stream, head_of(&call))))
+		call_expect(&call, "count", wanted);
 }
 
 /* Returns the number beside a name in a list of pairs, or UINT64_MAX if the name is not listed. */
