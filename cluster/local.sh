@@ -76,10 +76,9 @@ find_program() {
 
 known_nodes() {
 	local folder
-	for folder in "$dir"/node-*/; do
-		folder=${folder%/}
-		[[ -f $folder/annald.conf ]] && printf '%s\n' "${folder##*/node-}"
-	done | sort -n
+	for folder in "$dir"/node-[1-9] "$dir"/node-[1-9][0-9]; do
+		[[ ! -f $folder/annald.conf ]] || printf '%s\n' "${folder##*/node-}"
+	done
 }
 
 require_cluster() {
@@ -136,11 +135,13 @@ initial_members() {
 }
 
 cluster_url() {
-	local node url=
+	local node host client_port peer_port url addresses=
 	for node in $(known_nodes); do
-		url+="${url:+,}$(client_address "$node")"
+		locate "$node"
+		addresses+="${addresses:+,}$host:$client_port"
 	done
-	encrypted "$url"
+	set_url "$addresses"
+	printf '%s\n' "$url"
 }
 
 # With an administrator the first token has ended: ANNAL_URL has a login, if it is of this cluster.
@@ -152,15 +153,13 @@ own_url() {
 	fi
 }
 
-# The address of a cluster, or of the nodes given, as clients of this cluster need it.
-encrypted() {
-	local whole
-	if [[ -f $dir/cluster.key ]]; then
-		whole=$("$(find_program annald)" --print-connection --config "$dir/node-1/annald.conf") || exit 1
-		printf '%s@%s?%s\n' "${whole%%@*}" "$1" "${whole#*\?}"
-	else
-		printf 'annal://%s\n' "$1"
-	fi
+# Sets the caller's `url` for these addresses, with the token and the fingerprint if the cluster has a key.
+set_url() {
+	url=annal://$1
+	[[ -f $dir/cluster.key ]] || return 0
+	[[ -n $connection ]] ||
+		connection=$("$(find_program annald)" --print-connection --config "$dir/node-1/annald.conf") || exit 1
+	url="${connection%%@*}@$1?${connection#*\?}"
 }
 
 write_node() {
@@ -232,7 +231,7 @@ listening_ports() {
 	local port
 	while read -r port; do
 		printf ' %d ' "0x$port"
-	done < <(awk 'FNR > 1 { if ($4 != "0A") nextfile; print substr($2, length($2) - 3) }' "$@" 2>/dev/null)
+	done < <(exec awk 'FNR > 1 { if ($4 != "0A") nextfile; print substr($2, length($2) - 3) }' "$@" 2>/dev/null)
 }
 
 require_free_ports() {
@@ -247,8 +246,8 @@ require_free_ports() {
 }
 
 launch() {
-	local node=$1 annald folder=$dir/node-$1 setting flags=()
-	annald=$(find_program annald) || exit
+	local node=$1 folder=$dir/node-$1 setting flags=()
+	[[ -n $annald ]] || annald=$(find_program annald) || exit
 	require_free_ports "$node"
 	for setting in "${made_settings[@]}"; do
 		flags+=("--${setting%%=*}" "${setting#*=}")
@@ -293,9 +292,11 @@ is_listening() {
 
 # An append that must be refused by its expectation: decided by the whole cluster, writes nothing.
 takes_writes() {
-	local answer
-	answer=$("$annal" append "$PROBE_STREAM" --type probe --data '{}' --expect stream_exists \
-		--url "$(encrypted "$(client_address "$1")")" 2>&1) && return 0
+	local answer host client_port peer_port url
+	locate "$1"
+	set_url "$host:$client_port"
+	answer=$(exec "$annal" append "$PROBE_STREAM" --type probe --data '{}' --expect stream_exists \
+		--url "$url" 2>&1) && return 0
 	if [[ $answer == *"was removed from the cluster"* ]]; then
 		printf 'local.sh: node %s was removed from the cluster: it is running but rejects requests\n' "$1" >&2
 		return 0
@@ -329,7 +330,7 @@ is_gone() {
 }
 
 stop_nodes() {
-	local node pid deadline=$((SECONDS + STOP_SECONDS)) pids=()
+	local node pid deadline=$((SECONDS + STOP_SECONDS)) pids=() pid_files=()
 	for node in "$@"; do
 		find_pid "$node" || continue
 		kill -TERM "$pid" && kill -CONT "$pid" 2>/dev/null
@@ -345,8 +346,9 @@ stop_nodes() {
 			fi
 			nap 0.02
 		done
-		rm -f "$dir/node-$node/annald.pid"
+		pid_files+=("$dir/node-$node/annald.pid")
 	done
+	rm -f -- "${pid_files[@]}"
 }
 
 kill_node() {
@@ -565,6 +567,7 @@ parse_option() {
 main() {
 	local command='' nodes='' base_port='' hosts='' secure='' has_administrator='' dir=${TMPDIR:-/tmp}/annal-local-$UID
 	local operands=() settings=() made_nodes=3 made_port=7000 made_hosts='' made_settings=() taken_ports='' empty_pipe=''
+	local annald='' connection=''
 	parse "$@"
 	dir=$(realpath -m -- "$dir") # the configuration's path tells our processes from others
 	case $command in
