@@ -7,7 +7,7 @@ import time
 import unittest
 
 from annal_rpc import RpcError, event
-from cluster import Cluster
+from cluster import SMALL_SEGMENTS, Cluster
 
 # No test stops a node of a shared cluster, so a leader that is silent is only waiting for the CPU of a busy machine.
 SHARED_SETTINGS = ("election-timeout-ms=3000",)
@@ -111,13 +111,14 @@ class OwnCase(Case):
     """Tests that strike nodes: each has a cluster of its own, or each class, whose tests begin with all nodes up."""
 
     nodes = 3
+    segments = SMALL_SEGMENTS  # () for the default sizes of segments, appends and events
     settings = ()
     one_for_all = False
 
     @classmethod
     def setUpClass(cls):
         if cls.one_for_all:
-            cls.cluster = Cluster(cls.nodes, cls.settings)
+            cls.cluster = Cluster(cls.nodes, (*cls.segments, *cls.settings))
             cls.addClassCleanup(lambda: cls.cluster.close(failed=cls.cluster in _failed))
             try:
                 cls.cluster.start()
@@ -136,7 +137,7 @@ class OwnCase(Case):
                 if node.pid() is None:
                     node.restart()
             return
-        self.cluster = Cluster(self.nodes, self.settings)
+        self.cluster = Cluster(self.nodes, (*self.segments, *self.settings))
         self.addCleanup(lambda: self.cluster.close(failed=self.has_failed()))
         self.cluster.start()
 

@@ -18,6 +18,9 @@ SCRIPT = os.path.join(ROOT, "cluster", "local.sh")
 # Below the ports that the kernel gives to outgoing connections.
 PORT_FIRST, PORT_LAST = 20000, 32000
 NODES_MAX = 9
+# A new node fills two log segments with zeros, and reads them at each restart. At the default size, that is most of
+# the CPU time of a short test. A segment must hold the largest append, so those limits shrink too.
+SMALL_SEGMENTS = ("segment-bytes=4M", "max-append=2M", "max-event=2M")
 
 
 def program(name):
@@ -162,7 +165,7 @@ class Cluster:
     def __init__(self, nodes=3, settings=(), folder=None, hosts=None, secure=False):
         self.size = nodes
         self.hosts = hosts  # A.B.C: node N is at A.B.C.N
-        self.settings = list(settings)
+        self.settings = list({setting.split("=")[0]: setting for setting in settings}.values())  # the last one wins
         # Hashing a password takes a quarter of a second of CPU time, which can be many seconds on a busy machine.
         if secure and not any(setting.startswith("timeout-ms=") for setting in settings):
             self.settings.append("timeout-ms=30000")

@@ -18,7 +18,7 @@ import unittest
 
 from annal_rpc import Connection, packed
 from case import Case, OwnCase
-from cluster import ROOT, Cluster, program
+from cluster import ROOT, SMALL_SEGMENTS, Cluster, program
 from keys import certificate_of, fingerprint_of, first_token_of, make_key
 
 sys.path.insert(0, os.path.join(ROOT, "client", "python"))
@@ -56,7 +56,7 @@ class SecureTest(Case):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = Cluster(3, secure=True)
+        cls.cluster = Cluster(3, SMALL_SEGMENTS, secure=True)
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
         cls.print = fingerprint_of(cls.cluster.key)
@@ -269,7 +269,7 @@ class SecureTest(Case):
 
 class OtherKeyTest(Case):
     def test_a_node_with_another_key_or_none_is_refused_and_both_say_why(self):
-        cluster = self.cluster = Cluster(3, secure=True)
+        cluster = self.cluster = Cluster(3, SMALL_SEGMENTS, secure=True)
         self.addCleanup(cluster.close)
         cluster.start()
         cluster[3].stop()
@@ -303,7 +303,7 @@ class OtherKeyTest(Case):
 class EndedKeyTest(Case):
     def test_a_cluster_goes_on_when_its_certificate_has_ended(self):
         """As when the clocks of all machines are years ahead."""
-        cluster = self.cluster = Cluster(3, secure=True)
+        cluster = self.cluster = Cluster(3, SMALL_SEGMENTS, secure=True)
         self.addCleanup(cluster.close)
         cluster.start()
         cluster.stop()
@@ -346,7 +346,7 @@ class OwnCertificateTest(Case):
                      self.at("ca.key"), "-out", self.at("ca.pem"), "-subj", "/CN=A company", "-days", "3")  # fmt: skip
         self.certify("localhost", 2)
         settings = [f"tls-cert-file={self.at('node.pem')}", f"tls-key-file={self.at('node.key')}"]
-        self.cluster = Cluster(3, secure=True, settings=settings)
+        self.cluster = Cluster(3, (*SMALL_SEGMENTS, *settings), secure=True)
         self.addCleanup(self.cluster.close)
         self.cluster.start()  # its nodes and the tool know the cluster's certificate
 

@@ -77,6 +77,7 @@ class GroupGrantsTest(GroupCalls, Case):
 
 
 class GroupMembersTest(GroupCalls, OwnCase):
+    segments = ()  # one append has 2.4 MB
     settings = ("log-retained-bytes=1M", "log-trailing-bytes=256K")
 
     def setUp(self):

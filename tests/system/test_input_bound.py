@@ -17,6 +17,7 @@ WARNING, RELIEF = "client input buffers are using too much memory", "connections
 
 class InputBoundTest(OwnCase):
     ANSWER_SECONDS = 180
+    segments = ()
 
     def setUp(self):
         super().setUp()

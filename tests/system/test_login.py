@@ -9,7 +9,7 @@ import time
 from annal_rpc import Connection, RpcError, event
 from case import OwnCase
 from cluster import ROOT as SOURCES
-from cluster import Cluster, free_base_port, program
+from cluster import SMALL_SEGMENTS, Cluster, free_base_port, program
 
 ROOT = {"user": "root", "password": "correct horse"}
 
@@ -18,7 +18,7 @@ class LoginCase(OwnCase):
     nodes = 3
 
     def setUp(self):
-        self.cluster = Cluster(self.nodes, secure=True)
+        self.cluster = Cluster(self.nodes, SMALL_SEGMENTS, secure=True)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
         self.wait_level()

@@ -13,7 +13,7 @@ import unittest
 
 from annal_rpc import event
 from case import Case
-from cluster import Cluster
+from cluster import SMALL_SEGMENTS, Cluster
 from systemd_unit import Unit, restricted_command
 from test_cluster_life import SMALL_LOG
 from test_install import BUILT, install
@@ -41,7 +41,7 @@ class ServiceTest(Case):
         manager = self.enterContext(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
         manager.bind(os.path.join(self.prefix, "notify"))
         manager.settimeout(60)
-        self.cluster = Cluster(3, (*SMALL_LOG, "disk-free-bytes=1M"), secure=True)
+        self.cluster = Cluster(3, (*SMALL_SEGMENTS, *SMALL_LOG, "disk-free-bytes=1M"), secure=True)
         self.cluster.environment = os.environ | {"ANNAL_BIN_DIR": programs, "NOTIFY_SOCKET": manager.getsockname()}
         self.addCleanup(self.cluster.close)
         self.cluster.start()

@@ -11,7 +11,7 @@ import tempfile
 import time
 import uuid
 
-from case import OwnCase, SharedCase
+from case import SHARED_SETTINGS, OwnCase, SharedCase
 from cluster import program
 
 DONE, REFUSED, USAGE, UNREACHABLE, INTERRUPTED = 0, 1, 2, 3, 130
@@ -552,6 +552,12 @@ class NodeTest(ToolCase):
             self.assertEqual(self.good("event", which).json()["stream"], stream)
         self.bad(USAGE, "not a position", "event", "nonsense")
         self.bad(REFUSED, "NOT_FOUND", "event", 10**12)
+
+
+class WholeStoreTest(Tool, OwnCase):
+    """Commands that read or fill the whole store. In a shared cluster, they would process all other tests' events."""
+
+    settings = SHARED_SETTINGS
 
     def test_backup_and_verify(self):
         position = self.event(self.new_stream(), data="x" * 100000)["position"]
