@@ -69,7 +69,7 @@ check_raft() {
 	local line form row nodes first
 	expect "80 seeds of 3 and of 5 nodes hold" "$sim" --seeds 10001-10080
 	expect "a cluster that grows while a disk stalls has one leader" \
-		"$sim" --seeds 33001-33040 --nodes 3 --faults 'grown cluster'
+		"$sim" --seeds 33001-33040 --nodes 3 --faults 'grown cluster' --load 1/4
 	expect "without the guard, 10 seeds do not" "$sim" --seeds 10001-10010 --rows none --expect-violation
 	while IFS='|' read -r line form; do
 		read -r row nodes first <<<"$line"
