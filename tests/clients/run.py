@@ -315,6 +315,7 @@ def main():
     parser.add_argument("--jobs", type=int, default=JOBS)
     parser.add_argument("words", nargs="*")
     options = parser.parse_args()
+    os.environ.pop("NODE_EXTRA_CA_CERTS", None)  # no test needs them, and parsing them triples Node.js's startup time
     for client in options.client or installed():
         for job in jobs_of(client):
             chosen = [test for test in job if not options.words or any(word in str(test) for word in options.words)]

@@ -32,6 +32,7 @@ def has_empty_name(step: dict[str, Any]) -> bool:
 
 
 def main(source: str, extent: str, *clients: str) -> int:
+    os.environ.pop("NODE_EXTRA_CA_CERTS", None)  # no case needs them, and parsing them triples Node.js's startup time
     sys.path.insert(0, os.path.join(source, "tests", "clients"))
     runner: Any = importlib.import_module("run")
     runner.PYTHON_PATH["PYTHONPATH"] = os.environ["CLIENT_PYTHON"]

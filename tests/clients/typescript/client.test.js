@@ -411,7 +411,7 @@ describe("programs", () => {
     await Promise.all(Object.values(programs).map((text, place) => writeFile(files[place], text)));
     const tools = join(ROOT, "build", "typescript", "package", "node_modules");
     const options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node"];
-    const command = [...options, "--typeRoots", join(tools, "@types"), ...files];
+    const command = [...options, "--skipDefaultLibCheck", "--typeRoots", join(tools, "@types"), ...files];
     await run(join(tools, ".bin", "tsc"), command).catch((error) => assert.fail(error.stdout));
   });
   after(() => rm(folder, { recursive: true }));
