@@ -110,11 +110,13 @@ UNIT_SOURCES := $(wildcard tests/unit/*/test_*.c)
 UNIT_SECONDS ?= 600
 UNIT_TESTS   := $(patsubst tests/unit/%.c,$(B)/unit/%,$(UNIT_SOURCES))
 UNIT_RUNS    := $(UNIT_TESTS:$(B)/unit/%=run-unit/%)
+# gold, if installed, links in half the time.
+FAST_LINKER  := $(if $(filter release,$(FLAVOUR)),$(if $(shell command -v ld.gold),-fuse-ld=gold))
 define unit_rules
 $$(B)/unit/$(1)/%: $$(B)/tests/unit/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1))
 	@mkdir -p $$(@D)
 	@echo "  LINK  $$@"
-	@$$(LINK) -o $$@ $$^ -lcmocka $$(LIBS_$(1))
+	@$$(LINK) $$(FAST_LINKER) -o $$@ $$^ -lcmocka $$(LIBS_$(1))
 unit-$(1): $$(filter run-unit/$(1)/%,$$(UNIT_RUNS))
 .PHONY: unit-$(1)
 endef
@@ -128,6 +130,8 @@ $(UNIT_RUNS): run-unit/%: $(B)/unit/%
 .PHONY: $(UNIT_RUNS)
 
 unit: $(MODULES:%=unit-%)
+unit-programs: $(UNIT_TESTS)
+.PHONY: unit-programs
 
 # ---- what a user gets ----
 ANNALD := $(B)/annald

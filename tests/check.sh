@@ -25,26 +25,27 @@ suite tools "${run[@]}" -j2 test-tools &
 ! command -v npm >/dev/null || suite typescript tests/clients/typescript/build.sh &
 # The tests start hundreds of interpreters, which do not write bytecode themselves.
 /usr/bin/python3 -m compileall -qq client/python/annal tests/system
-suite build "${run[@]}" -j2 system-programs build/release/tests/kv.a
+# Compiling here also keeps the compilers from competing with tests that have timeouts.
+suite build "${run[@]}" -j2 system-programs unit-programs compat-programs
 wait
 
-# These suites mostly wait for nodes.
+# These suites mostly wait for nodes. The sequences take about equally long.
 suite system "${in_memory[@]}" "${run[@]}" system TESTS='--jobs 8' &
-suite clients "${in_memory[@]}" "${run[@]}" check-clients &
-suite compat "${in_memory[@]}" "${run[@]}" compat &
 {
-	suite failover "${run[@]}" failover
+	suite clients "${in_memory[@]}" "${run[@]}" check-clients
 	suite model "${run[@]}" model-check
 	suite fail-loops "${run[@]}" fail-check
 } &
-
-# These mostly compute, and use the CPU time that is left. Both sequences end with work that fills two cores.
 {
-	suite lint nice -n 5 "${run[@]}" lint
-	suite simulator nice -n 5 "${run[@]}" -j2 sim-check
+	suite failover "${run[@]}" failover
+	suite compat "${in_memory[@]}" "${run[@]}" compat
 } &
-suite unit "${run[@]}" -k -j3 --output-sync unit
-suite fuzz-replay nice -n 5 "${run[@]}" -j2 fuzz-replay
+suite unit "${run[@]}" -k -j3 --output-sync unit &
+
+# These only compute, and use the CPU time that is left. The better a suite fills two cores, the later it should end.
+suite lint nice -n 9 "${run[@]}" lint &
+suite simulator nice -n 12 "${run[@]}" -j2 sim-check &
+suite fuzz-replay nice -n 5 "${run[@]}" -j2 fuzz-replay &
 wait
 
 suites_end

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import subprocess
@@ -9,7 +10,7 @@ import unittest
 from collections.abc import Callable
 
 from nodes import ROOT
-from release import Release
+from release import Release, all_releases
 
 # Newer compilers may have new warnings, and an unoptimized build takes a fraction of the time.
 FLAGS = ("WARNINGS=-w", "FLAGS_release=-O0")
@@ -86,3 +87,9 @@ def make(folder: str) -> None:
     )
     if done.returncode != 0:
         raise AssertionError(f"the release does not build:\n{done.stdout[-2000:]}{done.stderr[-4000:]}")
+
+
+if __name__ == "__main__":
+    for one in all_releases():
+        with contextlib.suppress(NoSource):  # the tests report it
+            build_of(one)

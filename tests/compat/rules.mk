@@ -8,9 +8,14 @@
 # Handed on: what a program of a user, and the release itself, are built with.
 COMPAT_CFLAGS  = $(CFLAGS) $(if $(LIBRAFT),-isystem $(abspath $(LIBRAFT))/include)
 COMPAT_LDFLAGS = $(LDFLAGS) $(if $(LIBRAFT),-L$(abspath $(LIBRAFT))/lib)
-COMPAT = ANNAL_BIN_DIR=$(abspath $(B)) CC="$(CC)" CFLAGS="$(strip $(COMPAT_CFLAGS))" \
-         LDFLAGS="$(strip $(COMPAT_LDFLAGS))" LIBS_base="$(LIBS_base) -linih" LIBS_library="$(LIBS_library)" \
-         $(PYTHON) tests/compat/run.py
+COMPAT_PYTHON = ANNAL_BIN_DIR=$(abspath $(B)) CC="$(CC)" CFLAGS="$(strip $(COMPAT_CFLAGS))" \
+                LDFLAGS="$(strip $(COMPAT_LDFLAGS))" LIBS_base="$(LIBS_base) -linih" LIBS_library="$(LIBS_library)" \
+                $(PYTHON)
+COMPAT = $(COMPAT_PYTHON) tests/compat/run.py
+
+# Builds the releases in advance. The tests otherwise build each one when they first need it.
+compat-programs: all
+	@$(COMPAT_PYTHON) tests/compat/release_build.py
 
 compat: all
 	@$(COMPAT) $(TESTS)
@@ -23,4 +28,4 @@ check-long: compat-long
 compat-release:
 	@ANNAL_BIN_DIR=$(abspath $(BUILD)) $(PYTHON) tests/compat/make_release.py $(BUILD) $(NAME)
 
-.PHONY: compat compat-long compat-release
+.PHONY: compat compat-programs compat-long compat-release

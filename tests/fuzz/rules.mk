@@ -24,8 +24,14 @@ FUZZ_SOURCES := $(wildcard tests/fuzz/*/fuzz_*.c)
 FUZZ_CHOSEN  := $(foreach source,$(FUZZ_SOURCES),$(if $(filter $(FUZZ),$(notdir $(source:.c=))),$(source)))
 FUZZ_TARGETS := $(patsubst tests/fuzz/%.c,$(B)/fuzz/%,$(FUZZ_CHOSEN))
 
+# No target calls the CLI's commands or benchmarks, so they are not compiled.
+$(B)/fuzz/client.a: $(filter-out $(B)/client/tool/commands/% $(B)/client/tool/bench/%,$(OBJECTS_client))
+	@mkdir -p $(@D)
+	@rm -f $@
+	@ar qcs $@ $^
+
 define fuzz_link_rules
-$$(B)/fuzz/$(1)/%: $$(B)/tests/fuzz/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1))
+$$(B)/fuzz/$(1)/%: $$(B)/tests/fuzz/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1):$$(B)/client.a=$$(B)/fuzz/client.a)
 	@mkdir -p $$(@D)
 	@echo "  LINK  $$@"
 	@$$(LINK) -fsanitize=fuzzer -o $$@ $$^ $$(LIBS_$(1))
@@ -52,9 +58,12 @@ fuzz:
 
 # Replaying a few thousand inputs takes less time than compiling. Leave out optimization, most debug information and the
 # coverage instrumentation, which only the search for new inputs uses.
+# Only the build gets a low priority, because each input has a timeout.
+REPLAY_MAKE = $(FUZZ_MAKE) CFLAGS='$(CFLAGS) -O0 -gline-tables-only -fno-sanitize=fuzzer-no-link'
 fuzz-replay: FUZZ_BUILD = $(B)/replay
 fuzz-replay:
-	@+$(FUZZ_MAKE) CFLAGS='$(CFLAGS) -O0 -gline-tables-only -fno-sanitize=fuzzer-no-link' fuzz-run-seeds
+	@+nice -n 14 $(REPLAY_MAKE) fuzz-build
+	@+$(REPLAY_MAKE) fuzz-run-seeds
 
 fuzz-minimise:
 	@+$(FUZZ_MAKE) fuzz-run-minimise
