@@ -141,7 +141,8 @@ class PagesTest(unittest.TestCase):
     def compile(self, folder, names):
         """Strictly, as its users do."""
         tools = os.path.join(TYPESCRIPT, "package", "node_modules")
-        options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node"]
+        # typescript/client.test.js checks the declarations of the package.
+        options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node", "--skipLibCheck"]
         command = [os.path.join(tools, ".bin", "tsc"), *options, "--typeRoots", os.path.join(tools, "@types")]
         done = subprocess.run(
             [*command, *(os.path.join(folder, name + ".mts") for name in names)], capture_output=True, text=True
