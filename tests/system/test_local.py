@@ -178,7 +178,8 @@ class SecureTest(Script):
         code, address = self.script("start", "--dir", folder, *made)
         self.assertEqual(code, 0, address)
         put = [program("annal"), "user", "put", "anna", "admin", "--password", "-", "--url", address.strip()]
-        subprocess.run([*put, "--timeout", "30000"], input="correct horse", text=True, check=True, stdout=subprocess.PIPE)
+        put += ["--timeout", "30000"]
+        subprocess.run(put, input="correct horse", text=True, check=True, stdout=subprocess.PIPE)
         self.script("stop", "--dir", folder)
         code, said = self.script("start", "--dir", folder)
         self.assertEqual(code, 0, said)
