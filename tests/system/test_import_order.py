@@ -74,7 +74,7 @@ class OrderTest(ImportCase):
                 _, events = self.events("A", "B", created="2020-01-01T00:00:00Z")
                 for event, version, position in zip(events, versions, positions):
                     event.update(version=version, position=position)
-                self.refuse(lines_of(*events), f":2: version {versions[1]}")
+                self.refuse(lines_of(*events), [":2: ", f"version {versions[1]} of"])
 
     def test_reversed_versions_are_rejected_after_the_validated_part(self):
         stream, (first, second, third) = self.events("A", "B", "C")
