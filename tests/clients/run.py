@@ -147,7 +147,7 @@ class CaseTest(unittest.TestCase):
         return f"{self.client}: {self.case['case']}"
 
     def run_case(self):
-        """A stall can fail a case that depends on a short timeout, so such a case is repeated on a new cluster."""
+        # A stall can fail a case that depends on a short timeout, so such a case is repeated on a new cluster.
         for _ in range(TIMED_ATTEMPTS - 1 if self.case.get("timed") else 0):
             try:
                 self.run_steps()
