@@ -204,6 +204,7 @@ deps-test-packages:
 	@$(MAKE) --no-print-directory libraft
 # Downloads into build/, which tests/check.sh does during the build.
 test-tools: lint-tools nginx
+	@tests/page/lint.sh tools
 nginx:
 	@tests/system/fetch-nginx.sh build/nginx
 .PHONY: deps-test-packages test-tools nginx

@@ -42,9 +42,10 @@ suite system "${in_memory[@]}" "${run[@]}" system TESTS='--jobs 8' &
 } &
 suite unit "${run[@]}" -k -j3 --output-sync unit &
 
-# These only compute, and use the CPU time that is left. The better a suite fills two cores, the later it should end.
-suite lint nice -n 9 "${run[@]}" lint &
-suite simulator nice -n 12 "${run[@]}" -j2 sim-check &
+# These only compute, and use the CPU time that is left. Each ends with work that fills two cores.
+# fuzz-replay builds at the lowest priority too.
+suite lint nice -n 19 "${run[@]}" lint &
+suite simulator nice -n 19 "${run[@]}" -j2 sim-check &
 suite fuzz-replay nice -n 5 "${run[@]}" -j2 fuzz-replay &
 wait
 

@@ -62,7 +62,7 @@ fuzz:
 REPLAY_MAKE = $(FUZZ_MAKE) CFLAGS='$(CFLAGS) -O0 -gline-tables-only -fno-sanitize=fuzzer-no-link'
 fuzz-replay: FUZZ_BUILD = $(B)/replay
 fuzz-replay:
-	@+nice -n 14 $(REPLAY_MAKE) fuzz-build
+	@+nice -n 19 $(REPLAY_MAKE) fuzz-build
 	@+$(REPLAY_MAKE) fuzz-run-seeds
 
 fuzz-minimise:

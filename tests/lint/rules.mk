@@ -37,7 +37,7 @@ lint-c-long:
 	@$(MAKE) --no-print-directory lint-c TIDY_STATES=225000
 check-long: lint-c-long
 
-lint: lint-tools lint-c
+lint: lint-tools
 	@$(PYTHON) tests/lint/test_lint.py --quiet
 	@$(PYTHON) tests/lint/lint.py
 	@$(PYTHON) tests/lint/test_api_lint.py --quiet
@@ -48,6 +48,7 @@ lint: lint-tools lint-c
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/mypy --strict $(filter-out $(PYTHON_ADAPTERS),$(PYTHON_SOURCES)))
 	@$(BIOME) check
 	@tests/page/lint.sh check
+	@$(MAKE) --no-print-directory lint-c
 
 format: lint-tools
 	@git ls-files -z -- '*.c' '*.h' | xargs -0 -r $(LINT_TOOLS)/bin/clang-format -i

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Lints the sources of the page and checks their types: `lint.sh check [--write]`. Without npm, or a network to fetch the
-# tools from, it says so, and all is well.
+# tools from, it says so, and all is well. `lint.sh tools` only installs the tools.
 set -eu
 cd "$(dirname "$0")/../.."
 page=$PWD/node/http/page
@@ -18,6 +18,7 @@ if ! cmp -s "$page/package.json" "$tools/node_modules/.of"; then
 	}
 	cp "$page/package.json" "$tools/node_modules/.of"
 fi
+[ "${1-}" = tools ] && exit
 (cd "$page" && "$tools/node_modules/.bin/biome" "$@" --error-on-warnings --log-level=error .)
 # Types are looked for beside the sources, or above them.
 cp "$page/tsconfig.json" "$tools/"

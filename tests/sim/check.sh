@@ -67,9 +67,6 @@ shrinks() {
 
 check_raft() {
 	local line form row nodes first
-	expect "80 seeds of 3 and of 5 nodes hold" "$sim" --seeds 10001-10080
-	expect "a cluster that grows while a disk stalls has one leader" \
-		"$sim" --seeds 33001-33040 --nodes 3 --faults 'grown cluster' --load 1/4
 	expect "without the guard, 10 seeds do not" "$sim" --seeds 10001-10010 --rows none --expect-violation
 	while IFS='|' read -r line form; do
 		read -r row nodes first <<<"$line"
@@ -80,6 +77,10 @@ check_raft() {
 	expect "a seed of 3 nodes runs the same way twice" same_twice 10007 --nodes 3
 	expect "a seed of 5 nodes runs the same way twice" same_twice 10008 --nodes 5
 	expect "another seed is another run" other_seed_differs 10001 10002 --nodes 3
+	# These use all cores, so they come last.
+	expect "80 seeds of 3 and of 5 nodes hold" "$sim" --seeds 10001-10080
+	expect "a cluster that grows while a disk stalls has one leader" \
+		"$sim" --seeds 33001-33040 --nodes 3 --faults 'grown cluster' --load 1/4
 }
 
 # ---- whole nodes ----
