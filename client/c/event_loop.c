@@ -42,8 +42,7 @@ static bool watch_all(const struct annal_client *client)
 
 		all &= watch(client->loop_fd, link->fd, link_poll_events(link, true));
 	}
-	LIST_FOREACH(subscription, &client->subscriptions, entry)
-	{
+	LIST_FOREACH (subscription, &client->subscriptions, entry) {
 		const struct link *link = &subscription->link;
 
 		all &= watch(client->loop_fd, link->fd,
@@ -72,9 +71,9 @@ static bool has_work(const struct annal_client *client)
 	if (client->started || client->calling_back || client->process != process_id() ||
 	    wake_is_due(&client->wake))
 		return true;
-	LIST_FOREACH(subscription, &client->subscriptions, entry)
-	if (subscription->has_news)
-		return true;
+	LIST_FOREACH (subscription, &client->subscriptions, entry)
+		if (subscription->has_news)
+			return true;
 	return false;
 }
 
