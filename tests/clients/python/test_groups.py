@@ -20,13 +20,13 @@ from annal import new
 LONG_MS = 600_000
 
 WORKER = """
-import annal, os, signal, sys, time
+import annal, signal, sys, time
 store = annal.connect(sys.argv[1])
 @store.group(sys.argv[2], annal.query(streams="In-" + sys.argv[2]), concurrency=2)
 def handle(event):
     print(event.data, flush=True)
     if event.data == 2:
-        os.kill(os.getpid(), signal.SIGTERM)
+        signal.raise_signal(signal.SIGTERM)  # goes to this thread, so it does not wake the main thread
         while not store._client._consumers[sys.argv[2]].stopping:
             time.sleep(0.01)
 store.run()
@@ -181,6 +181,13 @@ class RunTest(GroupCase):
             node.features -= {"groups"}
         ack = annal.Ack(self.name, "lease", [1])
         self.assertRaises(annal.Unsupported, self.store.append, new(self.output, "T"), ack=ack)
+
+    def test_group_put_waits_for_the_feature_level_until_its_timeout(self):
+        too_early = annal.Unsupported("the level is too low", {"code": "UNKNOWN_METHOD"})
+        with mock.patch.object(self.store._client._io, "call", side_effect=[too_early, {"revision": 7}]):
+            self.assertEqual(self.store.group_put(self.name, self.query, timeout=600), 7)
+        with mock.patch.object(self.store._client._io, "call", side_effect=too_early):
+            self.assertRaises(annal.Unsupported, self.store.group_put, self.name, self.query, timeout=1.3)
 
     def test_invalid_arguments_are_rejected_early(self):
         async def handler(event):

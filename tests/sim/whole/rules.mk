@@ -16,7 +16,7 @@ $(B)/tests/sim/whole/plain.o: $(SIM_WHOLE_PLAIN)
 
 # Calls that the simulator observes or adjusts; see WHOLE_WRAP in whole.h, and whole_raft.c.
 SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge machine_decide store_find_match \
-                     store_wants_gc tail_add_hole request_answer_result groups_new group_save)
+                     store_wants_gc tail_add_hole request_answer_result groups_new group_save store_apply)
 
 # -rdynamic: libuv and libraft get the simulated functions, too.
 # The programs use libannal as its users get it; the nodes use parts of the same sources.
@@ -29,6 +29,12 @@ $(SIM_WHOLE): $(SIM_WHOLE_OBJECTS) $(B)/tests/sim/seed.o $(B)/tests/defects/defe
 # Without SEEDS it begins at a random one, and prints which.
 sim-whole: $(SIM_WHOLE)
 	@$(SIM_WHOLE) $(if $(filter file,$(origin SEEDS)),--count 200,--seeds $(SEEDS)) $(if $(SIM_SECONDS),--for $(SIM_SECONDS)) $(ARGS)
+
+# Enough seeds to require every kind of fault, call and response.
+.PHONY: sim-whole-long
+check-long: sim-whole-long
+sim-whole-long: $(SIM_WHOLE)
+	@$(SIM_WHOLE) --seeds 101-200
 
 sim-check: sim-whole-check
 sim-whole-check: $(SIM_WHOLE)
