@@ -43,7 +43,6 @@ const WRITES = [
   ...["append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"],
   ...["stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"],
   "metadata_put",
-  ...["group_put", "group_delete", "group_fetch", "group_ack", "group_unpark"],
   ...["group_put", "group_get", "group_list", "group_delete", "group_fetch", "group_ack", "group_unpark"],
   "claim_fail",
 ];
