@@ -19,7 +19,7 @@
 #define KURRENT_PROJECTIONS "/event_store.client.projections.Projections/"
 
 /* X(the name of a struct grpc_method) */
-#define KURRENT_STREAM_CALLS(X)
+#define KURRENT_STREAM_CALLS(X) X(kurrent_append) X(kurrent_batch_append) X(kurrent_read)
 
 /* Deletion and the v2 appends. */
 #define KURRENT_LIFECYCLE_CALLS(X) X(kurrent_delete) X(kurrent_tombstone)
@@ -32,8 +32,9 @@
 	X(kurrent_features)                                                                        \
 	X(kurrent_gossip)                                                                          \
 	X(kurrent_start_scavenge)                                                                  \
-	X(kurrent_stop_scavenge) X(kurrent_merge_indexes) X(kurrent_restart_subscriptions)         \
-		X(kurrent_resign) X(kurrent_enable_projection)
+	X(kurrent_stop_scavenge)                                                                   \
+	X(kurrent_merge_indexes) X(kurrent_restart_subscriptions) X(kurrent_resign)                \
+		X(kurrent_enable_projection)
 
 #define KURRENT_CALLS(X)                                                                           \
 	KURRENT_STREAM_CALLS(X)                                                                    \

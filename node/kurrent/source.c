@@ -42,6 +42,8 @@ static enum kurrent_source_kind kind_of(struct span name, struct span *key)
 		return KURRENT_SOURCE_TYPE;
 	if (has_category(name, "$category-", key))
 		return KURRENT_SOURCE_CATEGORY_STREAMS;
+	if (span_equal_string(name, "$users"))
+		return KURRENT_SOURCE_USERS;
 	return span_equal_string(name, "$streams") ? KURRENT_SOURCE_STREAMS
 						   : KURRENT_SOURCE_RESERVED;
 }

@@ -20,6 +20,7 @@ enum kurrent_source_kind {
 	KURRENT_SOURCE_CATEGORY_STREAMS, /* $category-KEY */
 	/* These have no query. */
 	KURRENT_SOURCE_METADATA, /* $$KEY */
+	KURRENT_SOURCE_USERS,    /* $users */
 	KURRENT_SOURCE_RESERVED, /* any other name that starts with `$` */
 };
 

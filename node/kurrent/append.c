@@ -1,0 +1,488 @@
+#include "node/kurrent/append.h"
+
+#include "base/clock.h"
+#include "base/mp_tree.h"
+#include "base/text.h"
+#include "node/kurrent/metadata.h"
+#include "node/net/error_answer.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define ATTEMPTS        8u
+#define STREAMS_MAX     (LIMIT_APPEND_EVENTS + LIMIT_QUERY_NAMES)
+#define EVENT_KEY_BYTES 48u /* what surrounds an event's fields in the parameters */
+
+/* ---- input ---- */
+
+void append_close(struct kurrent_append *append)
+{
+	buffer_close(&append->bytes);
+	buffer_close(&append->streams);
+	buffer_close(&append->events);
+	buffer_close(&append->error);
+	map_close(&append->names);
+	append_lookup_free(append->lookup);
+	kurrent_metadata_free(append->metadata);
+	*append = (struct kurrent_append){0};
+}
+
+size_t append_bytes(const struct kurrent_append *append)
+{
+	return sizeof *append + append->bytes.size + append->streams.size + append->events.size;
+}
+
+void append_fail_with(struct kurrent_append *append, struct span error)
+{
+	if (append->code != STATUS_OK)
+		return;
+	append->code = error_answer_code(error);
+	buffer_append_span(&append->error, error);
+}
+
+void append_fail(struct kurrent_append *append, enum status_code code, const char *format, ...)
+{
+	char message[256];
+	va_list arguments;
+
+	if (append->code != STATUS_OK)
+		return;
+	va_start(arguments, format);
+	(void)vsnprintf(message, sizeof message, format, arguments);
+	va_end(arguments);
+	append->code = code;
+	error_answer_begin(&append->error, 0, code, message);
+}
+
+void append_fail_too_large(struct kurrent_append *append, size_t size)
+{
+	if (append->code != STATUS_OK)
+		return;
+	append->code = STATUS_TOO_LARGE;
+	error_answer_too_large(&append->error, LIMIT_APPEND_BYTES, size,
+			       "the append has too many events or bytes; split it");
+}
+
+struct append_stream *append_find_stream(const struct kurrent_append *append, struct span name)
+{
+	struct append_stream *streams = append_streams(append);
+
+	if (append->stream_count == 0)
+		return NULL;
+	if (span_equal(append_name(append, streams), name))
+		return streams;
+	const uint64_t *index = map_get(&append->names, name);
+
+	return index != NULL ? &streams[*index] : NULL;
+}
+
+/* Returns whether the name is `$$` and more, and then the name of the stream that it describes. */
+static bool is_metadata(struct span name, struct span *stream)
+{
+	bool matches = span_extends(name, "$$");
+
+	*stream = matches ? span_of(name.data + 2, name.size - 2) : name;
+	return matches;
+}
+
+struct append_stream *append_add_stream(struct kurrent_append *append, struct span name,
+					int64_t expected)
+{
+	struct span plain;
+
+	(void)is_metadata(name, &plain);
+	const char *problem = text_stream_name_problem(plain);
+
+	if (plain.size > 0 && plain.data[0] == '$')
+		append_fail(append, STATUS_ACCESS_DENIED,
+			    "stream names that start with '$' are reserved");
+	else if (problem != NULL)
+		append_fail(append, STATUS_INVALID_ARGUMENT, "the stream name %s", problem);
+	else if (append->stream_count == STREAMS_MAX || append->bytes.size > LIMIT_APPEND_BYTES)
+		append_fail_too_large(append, append->bytes.size);
+	if (append->code != STATUS_OK)
+		return NULL;
+	const struct append_stream stream = {
+		.name_at = (uint32_t)append->bytes.size,
+		.name_size = (uint32_t)name.size,
+		.expected = expected,
+		.checked = expected < APPEND_IMPOSSIBLE ? expected : APPEND_IMPOSSIBLE,
+		.begins_by = 1};
+
+	buffer_append_span(&append->bytes, name);
+	buffer_append(&append->streams, &stream, sizeof stream);
+	if (append->stream_count > 0)
+		(void)map_put(&append->names, name, append->stream_count);
+	return &append_streams(append)[append->stream_count++];
+}
+
+void append_add_event(struct kurrent_append *append, struct append_stream *stream,
+		      const struct kurrent_event *event)
+{
+	size_t size = event->type.size + event->data.size + event->metadata.size;
+
+	if (append->event_count == LIMIT_APPEND_EVENTS ||
+	    append->bytes.size + size > LIMIT_APPEND_BYTES)
+		append_fail_too_large(append, append->bytes.size + size);
+	if (append->code != STATUS_OK)
+		return;
+	struct append_event added = {.at = (uint32_t)append->bytes.size,
+				     .stream = (uint32_t)(stream - append_streams(append)),
+				     .index = stream->events++};
+
+	memcpy(added.id, event->id, UUID_BYTES);
+	if (event->is_json != kurrent_looks_like_json(event->data))
+		added.tag = event->is_json ? KURRENT_TAG_JSON : KURRENT_TAG_BINARY;
+	(void)buffer_reserve(&append->bytes, size + EVENT_KEY_BYTES);
+	mp_put_str(&append->bytes, "type", event->type);
+	mp_put_bin(&append->bytes, "data", event->data);
+	mp_put_bin(&append->bytes, "metadata", event->metadata);
+	added.size = (uint32_t)append->bytes.size - added.at;
+	buffer_append(&append->events, &added, sizeof added);
+	append->event_count++;
+}
+
+/* ---- parameters ---- */
+
+void append_begin_params(const struct kurrent_append *append, struct buffer *params, uint32_t pairs)
+{
+	mp_write_map(params, pairs + (append->deadline_ms != 0));
+	if (append->deadline_ms == 0)
+		return;
+	int64_t left_ms = append->deadline_ms - clock_monotonic_ms();
+
+	mp_put_i64(params, "timeout_ms", left_ms > 0 ? left_ms : 1);
+}
+
+static void write_event(const struct kurrent_append *append, uint32_t index, struct buffer *params)
+{
+	const struct append_event *event = &append_events(append)[index];
+	uint32_t tags = (uint32_t)(event->tag != NULL) + (event->derivation > 0);
+	char given[sizeof KURRENT_TAG_ID - 1 + UUID_TEXT_BYTES] = KURRENT_TAG_ID;
+	uint8_t id[UUID_BYTES];
+
+	append_derive_id(append, index, event->derivation, id);
+	mp_write_map(params, 4u + (tags > 0));
+	mp_put_bin(params, "id", span_of(id, UUID_BYTES));
+	buffer_append(params, append->bytes.data + event->at, event->size);
+	if (tags > 0)
+		mp_put_array(params, "tags", tags);
+	if (event->tag != NULL)
+		mp_write_string(params, event->tag);
+	if (event->derivation > 0) {
+		uuid_format(event->id, given + sizeof KURRENT_TAG_ID - 1);
+		mp_write_string(params, given);
+	}
+}
+
+static uint32_t end_of_run(const struct kurrent_append *append, uint32_t first)
+{
+	const struct append_event *events = append_events(append);
+	uint32_t end = first + 1;
+
+	while (end < append->event_count && events[end].stream == events[first].stream)
+		end++;
+	return end;
+}
+
+/* Writes three pairs for consecutive events of one stream. Only the stream's first run carries its expectation. */
+static void write_run(const struct kurrent_append *append, uint32_t first, struct buffer *params)
+{
+	const struct append_event *event = &append_events(append)[first];
+	const struct append_stream *stream = &append_streams(append)[event->stream];
+	uint32_t end = end_of_run(append, first);
+
+	mp_put_str(params, "stream", append_name(append, stream));
+	kurrent_put_expected(params, event->index == 0 ? stream->checked : KURRENT_ANY);
+	mp_put_array(params, "events", end - first);
+	for (uint32_t i = first; i < end; i++)
+		write_event(append, i, params);
+}
+
+static void write_writes_and_checks(const struct kurrent_append *append, struct buffer *params)
+{
+	const struct append_stream *streams = append_streams(append);
+	uint32_t runs = 0, checks = 0;
+
+	for (uint32_t i = 0; i < append->event_count; i = end_of_run(append, i))
+		runs++;
+	for (uint32_t i = 0; i < append->stream_count; i++)
+		checks += streams[i].events == 0 && streams[i].checked != KURRENT_ANY;
+	append_begin_params(append, params, 1u + (checks > 0));
+	mp_put_array(params, "writes", runs);
+	for (uint32_t i = 0; i < append->event_count; i = end_of_run(append, i)) {
+		mp_write_map(params, 3);
+		write_run(append, i, params);
+	}
+	if (checks > 0)
+		mp_put_array(params, "checks", checks);
+	for (uint32_t i = 0; i < append->stream_count; i++) {
+		if (streams[i].events > 0 || streams[i].checked == KURRENT_ANY)
+			continue;
+		mp_write_map(params, 2);
+		mp_put_str(params, "stream", append_name(append, &streams[i]));
+		kurrent_put_expected(params, streams[i].checked);
+	}
+}
+
+/* ---- the state of streams ---- */
+
+void append_inspect(struct grpc_call *call, const struct kurrent_append *append, struct span stream,
+		    grpc_answered *answered, void *arg)
+{
+	struct buffer params = {0};
+
+	append_begin_params(append, &params, 2);
+	mp_put_str(&params, "stream", stream);
+	mp_put_string(&params, "consistency", "linearizable");
+	grpc_invoke(call, "stream_info", buffer_span(&params), answered, arg);
+	buffer_close(&params);
+}
+
+void append_take_state(struct append_stream *stream, const msgpack_object *map)
+{
+	const msgpack_object *state = mp_get(map, "state");
+
+	stream->version = 0;
+	if (!mp_u64(mp_get(map, "actual"), &stream->version))
+		(void)mp_u64(mp_get(map, "version"), &stream->version);
+	stream->state = mp_equals(state, "deleted")      ? KURRENT_DELETED
+			: mp_equals(state, "tombstoned") ? KURRENT_TOMBSTONED
+							 : (int64_t)stream->version - 1;
+}
+
+/* Completes an append without events by reporting the stream's revision. */
+static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct kurrent_append *append = arg;
+	struct append_stream *stream = append_streams(append);
+	MP_UNPACK(info, answer);
+
+	if (failed && error_answer_code(answer) != STATUS_STREAM_NOT_FOUND)
+		append_fail_with(append, answer);
+	append_take_state(stream, info);
+	if (stream->state == KURRENT_TOMBSTONED)
+		append_fail(append, STATUS_STREAM_TOMBSTONED, "the stream is tombstoned");
+	/* The stream may have been written since the check. */
+	if (stream->expected == KURRENT_NO_STREAM && stream->state != KURRENT_DELETED)
+		stream->version = 0;
+	append->finished(call, append);
+}
+
+/* ---- "exists" also holds for a stream that has only metadata ---- */
+
+static bool may_exist_by_metadata(const struct append_stream *stream)
+{
+	return stream->is_violated && stream->checked == KURRENT_STREAM_EXISTS &&
+	       stream->state == KURRENT_NO_STREAM;
+}
+
+static void settle_violations(struct grpc_call *call, struct kurrent_append *append);
+
+static void on_metadata_inspected(struct grpc_call *call, void *arg, bool failed,
+				  struct span answer)
+{
+	struct kurrent_append *append = arg;
+	struct append_stream *stream = &append_streams(append)[append->waiting++];
+	enum status_code code = failed ? error_answer_code(answer) : STATUS_OK;
+
+	if (code == STATUS_OK) {
+		stream->checked = KURRENT_NO_STREAM;
+		stream->is_violated = false;
+	} else if (code != STATUS_STREAM_NOT_FOUND && code != STATUS_ACCESS_DENIED) {
+		append_fail_with(append, answer);
+		append->finished(call, append);
+		return;
+	}
+	settle_violations(call, append);
+}
+
+/* Continues at the stream `waiting`. Submits the append again if no violation remains. */
+static void settle_violations(struct grpc_call *call, struct kurrent_append *append)
+{
+	struct append_stream *streams = append_streams(append);
+	struct buffer name = {0};
+
+	for (; append->waiting < append->stream_count; append->waiting++) {
+		if (!may_exist_by_metadata(&streams[append->waiting]))
+			continue;
+		buffer_append_string(&name, "$$");
+		buffer_append_span(&name, append_name(append, &streams[append->waiting]));
+		append_inspect(call, append, buffer_span(&name), on_metadata_inspected, append);
+		buffer_close(&name);
+		return;
+	}
+	for (uint32_t i = 0; i < append->stream_count; i++)
+		if (streams[i].is_violated)
+			append->code = STATUS_WRONG_EXPECTED_VERSION;
+	if (append->code == STATUS_OK)
+		append_submit(call, append);
+	else
+		append->finished(call, append);
+}
+
+static void take_violations(struct grpc_call *call, struct kurrent_append *append,
+			    const msgpack_object *violations)
+{
+	for (uint32_t i = 0; i < mp_count(violations); i++) {
+		struct span name = {0};
+
+		(void)mp_bytes(mp_get(mp_at(violations, i), "stream"), &name);
+		struct append_stream *stream = append_find_stream(append, name);
+
+		if (stream == NULL)
+			continue;
+		append_take_state(stream, mp_at(violations, i));
+		/* The stream's first event has arrived since its metadata was found. */
+		stream->is_violated =
+			stream->expected != KURRENT_STREAM_EXISTS || stream->state < 0;
+		if (!stream->is_violated)
+			stream->checked = KURRENT_STREAM_EXISTS;
+	}
+	append->waiting = 0;
+	settle_violations(call, append);
+}
+
+/* ---- the append ---- */
+
+static bool is_as_expected(const struct append_stream *stream)
+{
+	if (stream->events == 0 || (stream->expected < 0 && stream->expected != KURRENT_NO_STREAM))
+		return true;
+	return stream->version - stream->events == (uint64_t)stream->expected + 1;
+}
+
+/* Returns false for a duplicate at other revisions than the client expects. */
+static bool take_result(struct kurrent_append *append, const msgpack_object *result)
+{
+	const msgpack_object *versions = mp_get(result, "versions");
+	bool is_duplicate = false, as_expected = true;
+
+	(void)mp_bool(mp_get(result, "duplicate"), &is_duplicate);
+	(void)mp_u64(mp_get(result, "position"), &append->position);
+	for (uint32_t i = 0; i < mp_pairs(versions); i++) {
+		struct span name = {0};
+
+		(void)mp_bytes(&versions->via.map.ptr[i].key, &name);
+		struct append_stream *stream = append_find_stream(append, name);
+
+		if (stream != NULL && mp_u64(&versions->via.map.ptr[i].val, &stream->version))
+			as_expected &= is_as_expected(stream);
+	}
+	return !is_duplicate || as_expected || append->ids_are_resolved;
+}
+
+static void finish_check(struct grpc_call *call, struct kurrent_append *append)
+{
+	struct append_stream *stream = append_streams(append);
+
+	if (stream->expected < 0) {
+		append_inspect(call, append, append_name(append, stream), on_inspected, append);
+		return;
+	}
+	stream->version = (uint64_t)stream->expected + 1;
+	append->finished(call, append);
+}
+
+static void on_appended(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct kurrent_append *append = arg;
+	enum status_code code = failed ? error_answer_code(answer) : STATUS_OK;
+	MP_UNPACK(map, answer);
+
+	if (code == STATUS_OK && append->event_count == 0) {
+		finish_check(call, append);
+	} else if (code == STATUS_WRONG_EXPECTED_VERSION) {
+		take_violations(call, append, mp_get(map, "violations"));
+	} else if ((code == STATUS_OK && !take_result(append, map)) ||
+		   code == STATUS_EVENT_ID_CONFLICT ||
+		   (code == STATUS_INVALID_ARGUMENT && !append->ids_are_resolved &&
+		    append_repeats_id(append))) {
+		append_resolve_ids(call, append);
+	} else {
+		if (failed)
+			append_fail_with(append, answer);
+		append->finished(call, append);
+	}
+}
+
+void append_submit(struct grpc_call *call, struct kurrent_append *append)
+{
+	struct buffer params = {0};
+
+	if (++append->attempts > ATTEMPTS) {
+		append_fail(append, STATUS_OVERLOADED,
+			    "the append keeps racing with others that use its event IDs; retry");
+		append->finished(call, append);
+		return;
+	}
+	(void)buffer_reserve(&params, append->bytes.size +
+					      (append->event_count + 2) * (size_t)EVENT_KEY_BYTES);
+	if (append->stream_count == 1 && append->event_count > 0) {
+		append_begin_params(append, &params, 3);
+		write_run(append, 0, &params);
+	} else {
+		write_writes_and_checks(append, &params);
+	}
+	grpc_invoke(call, "append", buffer_span(&params), on_appended, append);
+	buffer_close(&params);
+}
+
+/* ---- stream metadata ---- */
+
+static void on_metadata_written(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct kurrent_append *append = arg;
+	struct append_stream *stream = append_streams(append);
+	MP_UNPACK(map, answer);
+
+	if (!failed) {
+		append_take_state(stream, map);
+		(void)mp_u64(mp_get(map, "position"), &append->position);
+	} else if (error_answer_code(answer) == STATUS_WRONG_EXPECTED_VERSION) {
+		append_take_state(stream, mp_at(mp_get(map, "violations"), 0));
+		stream->is_violated = true;
+		append->code = STATUS_WRONG_EXPECTED_VERSION;
+	} else {
+		append_fail_with(append, answer);
+	}
+	append->finished(call, append);
+}
+
+static void write_metadata(struct grpc_call *call, struct kurrent_append *append,
+			   struct span stream)
+{
+	const struct append_event *event = append_events(append);
+	struct mp_reader pairs = mp_reader_of(span_of(append->bytes.data + event->at, event->size));
+	struct kurrent_document document = {
+		.stream = stream, .expected = append_streams(append)->checked, .id = event->id};
+
+	/* The fourth value is the data. */
+	for (int i = 0; i < 4; i++)
+		(void)mp_read_bytes(&pairs, &document.json);
+	append->metadata = kurrent_metadata_write(call, &document, on_metadata_written, append);
+}
+
+void append_start(struct grpc_call *call, struct kurrent_append *append, append_finished *finished)
+{
+	const struct append_stream *streams = append_streams(append);
+	bool has_metadata = false;
+	struct span stream = {0};
+
+	append->finished = finished;
+	if (append->stream_count == 0)
+		append_fail(append, STATUS_INVALID_ARGUMENT, "the append names no stream");
+	for (uint32_t i = 0; i < append->stream_count; i++)
+		has_metadata |= is_metadata(append_name(append, &streams[i]), &stream);
+	if (has_metadata && (append->stream_count > 1 || append->event_count != 1))
+		append_fail(append, STATUS_INVALID_ARGUMENT,
+			    "stream metadata must be written as the only event of its append");
+	if (append->code != STATUS_OK)
+		finished(call, append);
+	else if (has_metadata)
+		write_metadata(call, append, stream);
+	else if (append->event_count == 0 && streams->expected == KURRENT_ANY)
+		finish_check(call, append);
+	else
+		append_submit(call, append);
+}

@@ -1,0 +1,189 @@
+/* Filters records, resolves links and sends events. Long work is suspended and continues in a later turn of the loop. */
+#include "node/kurrent/reader.h"
+
+#include "base/memory.h"
+#include "node/kurrent/errors.h"
+#include "node/kurrent/metadata.h"
+
+#define TARGET_BYTES (256 * KIB) /* of the targets that are kept, besides the first */
+
+static void resume(struct grpc_call *call);
+
+/* ---- links that clients have written ---- */
+
+static void clear_targets(struct reader *reader)
+{
+	for (uint32_t i = 0; reader->targets != NULL && i < READER_LINKS; i++)
+		buffer_close(&reader->targets[i].result);
+	memory_free(reader->targets);
+	reader->targets = NULL;
+	reader->target_bytes = 0;
+}
+
+static const struct link_target *find_target(const struct reader *reader, uint64_t position)
+{
+	for (uint32_t i = 0; reader->targets != NULL && i < READER_LINKS; i++)
+		if (reader->targets[i].position == position)
+			return &reader->targets[i];
+	return NULL;
+}
+
+static void on_target(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct reader *reader = grpc_state(call);
+	struct link_target *target = arg;
+	enum status_code code = failed ? kurrent_error_code(answer, NULL) : STATUS_OK;
+
+	if (code != STATUS_OK && code != STATUS_NOT_FOUND && code != STATUS_ACCESS_DENIED) {
+		kurrent_fail(call, answer);
+		return;
+	}
+	if (!failed && target != reader->targets &&
+	    reader->target_bytes + answer.size > TARGET_BYTES) {
+		target->position = 0; /* it is read again when its turn comes */
+	} else if (!failed) {
+		buffer_append_span(&target->result, answer);
+		reader->target_bytes += answer.size;
+	}
+	if (--reader->targets_awaited == 0)
+		grpc_when_drained(call, resume);
+}
+
+/* Reads the targets of the first links among the records. After large targets, it reads only one. */
+static void read_targets(struct grpc_call *call, struct span records)
+{
+	struct reader *reader = grpc_state(call);
+	uint64_t most = reader->target_bytes > TARGET_BYTES / 2 ? 1 : READER_LINKS;
+	struct buffer params = {0};
+	struct record record;
+
+	clear_targets(reader);
+	reader->targets = memory_zeroed(READER_LINKS, sizeof *reader->targets);
+	while (reader->targets_awaited < most && reader->targets_awaited < reader->remaining &&
+	       kurrent_next_record(&records, &record)) {
+		buffer_clear(&params);
+		if (!kurrent_link_params(&record, &params))
+			continue;
+		struct link_target *target = &reader->targets[reader->targets_awaited++];
+
+		target->position = record.position;
+		grpc_invoke(call, "read_event", buffer_span(&params), on_target, target);
+	}
+	buffer_close(&params);
+}
+
+static bool needs_target(const struct reader *reader, const struct record *record)
+{
+	struct buffer params = {0};
+
+	if (!reader->style.resolve_links || !kurrent_link_params(record, &params))
+		return false;
+	buffer_close(&params);
+	return find_target(reader, record->position) == NULL;
+}
+
+/* ---- events ---- */
+
+static void send_event(struct grpc_call *call, struct reader *reader, struct record *record)
+{
+	const struct link_target *link = find_target(reader, record->position);
+	struct buffer document = {0};
+	struct record target;
+	bool has_target = link != NULL && link->result.size > 0 &&
+			  kurrent_link_target(buffer_span(&link->result), &target);
+
+	if (reader->shown_truncation >= 0) {
+		kurrent_metadata_show(record->data, (uint64_t)reader->shown_truncation, &document);
+		record->data = buffer_span(&document);
+	}
+	struct buffer *out = grpc_send_begin(call);
+	size_t event = proto_begin(out, kurrent_ReadResp_event_tag);
+
+	kurrent_source_put(&reader->source, reader->style, record, has_target ? &target : NULL,
+			   out);
+	proto_end(out, event);
+	grpc_send_end(call);
+	buffer_close(&document);
+}
+
+static enum kurrent_verdict test(const struct reader *reader, const struct record *record,
+				 uint64_t place)
+{
+	if ((!reader->backward && place < reader->from) || record->created < reader->oldest_ns)
+		return KURRENT_REJECTED;
+	return kurrent_source_test(&reader->source, record);
+}
+
+/* Removes the records that it has handled. Returns false if it has finished the call or arranged for resume(). */
+static bool deliver(struct grpc_call *call, struct reader *reader, struct span *records)
+{
+	struct span rest = *records;
+	struct record record;
+
+	for (; reader->remaining > 0 && kurrent_next_record(&rest, &record); *records = rest) {
+		uint64_t place = reader_counts_versions(reader) ? record.version : record.position;
+
+		if (kurrent_filter_should_yield(reader->source.filter)) {
+			grpc_when_drained(call, resume);
+			return false;
+		}
+		enum kurrent_verdict verdict = test(reader, &record, place);
+
+		if (verdict == KURRENT_TOO_COSTLY) {
+			grpc_finish(call, GRPC_INVALID_ARGUMENT, KURRENT_TOO_COSTLY_TEXT);
+			return false;
+		}
+		if (verdict == KURRENT_ACCEPTED && !reader->finds_last) {
+			if (needs_target(reader, &record)) {
+				read_targets(call, *records);
+				return false;
+			}
+			send_event(call, reader, &record);
+		}
+		if (verdict == KURRENT_ACCEPTED) {
+			int64_t revision =
+				(int64_t)kurrent_source_revision(&reader->source, &record);
+
+			reader->remaining--;
+			if (revision > reader->last_revision)
+				reader->last_revision = revision;
+		}
+		if (!reader->backward && place >= reader->from)
+			reader->from = place + 1;
+		if (reader->checkpoint_interval > 0)
+			reader_pass(call, record.position);
+	}
+	return true;
+}
+
+void reader_release(struct reader *reader)
+{
+	clear_targets(reader);
+	buffer_close(&reader->suspended);
+	reader->suspended_at = 0;
+}
+
+static void resume(struct grpc_call *call)
+{
+	struct reader *reader = grpc_state(call);
+	struct span records = span_of(reader->suspended.data + reader->suspended_at,
+				      reader->suspended.size - reader->suspended_at);
+
+	if (!deliver(call, reader, &records)) {
+		reader->suspended_at = reader->suspended.size - records.size;
+		return;
+	}
+	reader_release(reader);
+	reader->delivered(call);
+}
+
+bool reader_deliver(struct grpc_call *call, struct span records, grpc_callback *delivered)
+{
+	struct reader *reader = grpc_state(call);
+
+	if (deliver(call, reader, &records))
+		return true;
+	reader->delivered = delivered;
+	buffer_append_span(&reader->suspended, records);
+	return false;
+}

@@ -1,0 +1,211 @@
+/* The part of a catch-up subscription that follows the core's notifications. */
+#include "node/kurrent/reader.h"
+
+#include "base/clock.h"
+#include "base/mp_tree.h"
+#include "node/kurrent/errors.h"
+
+#define NS_PER_S 1000000000
+
+/* ---- messages ---- */
+
+static kurrent_Time now(void)
+{
+	int64_t ns = clock_realtime_ns();
+
+	return (kurrent_Time){.seconds = ns / NS_PER_S, .nanos = (int32_t)(ns % NS_PER_S)};
+}
+
+void reader_confirm(struct grpc_call *call)
+{
+	struct reader *reader = grpc_state(call);
+	char text[UUID_TEXT_BYTES];
+	uint8_t id[UUID_BYTES];
+
+	if (reader->is_confirmed)
+		return;
+	reader->is_confirmed = true;
+	uuid7_generate(id);
+	uuid_format(id, text);
+	grpc_send(call, kurrent_ReadResp_fields,
+		  &(kurrent_ReadResp){.has_confirmation = true,
+				      .confirmation.subscription_id = span_of_string(text)});
+}
+
+static void send_checkpoint(struct grpc_call *call, uint64_t position)
+{
+	struct reader *reader = grpc_state(call);
+
+	reader->checkpoint = position;
+	grpc_send(call, kurrent_ReadResp_fields,
+		  &(kurrent_ReadResp){.has_checkpoint = true,
+				      .checkpoint = {.commit_position = position,
+						     .prepare_position = position,
+						     .has_timestamp = true,
+						     .timestamp = now()}});
+}
+
+void reader_pass(struct grpc_call *call, uint64_t position)
+{
+	struct reader *reader = grpc_state(call);
+
+	if (position > reader->head)
+		reader->head = position;
+	if (!reader_counts_versions(reader) && position >= reader->from)
+		reader->from = position + 1;
+	if (reader->checkpoint_interval > 0 && position > reader->checkpoint &&
+	    position - reader->checkpoint >= reader->checkpoint_interval)
+		send_checkpoint(call, position);
+}
+
+static void send_caught_up(struct grpc_call *call)
+{
+	struct reader *reader = grpc_state(call);
+	bool is_all = reader->source.kind == KURRENT_SOURCE_ALL;
+	uint64_t position = reader->from - 1;
+
+	if (reader->is_caught_up)
+		return;
+	reader->is_caught_up = true;
+	if (reader->checkpoint_interval > 0 && position > 0)
+		send_checkpoint(call, position);
+	grpc_send(call, kurrent_ReadResp_fields,
+		  &(kurrent_ReadResp){.has_caught_up = true,
+				      .caught_up = {.has_timestamp = true,
+						    .timestamp = now(),
+						    .has_stream_revision =
+							    !is_all && reader->last_revision >= 0,
+						    .stream_revision = reader->last_revision,
+						    .has_position = is_all,
+						    .position = {position, position}}});
+}
+
+void reader_send_tombstone(struct grpc_call *call, uint64_t position)
+{
+	static const uint8_t name_space[UUID_BYTES] = {1};
+	const struct reader *reader = grpc_state(call);
+	struct kurrent_event event = {.stream = reader->source.name,
+				      .type = span_of_string("$streamDeleted"),
+				      .revision = INT64_MAX,
+				      .position = position,
+				      .created_ns = clock_realtime_ns()};
+	struct buffer *out = grpc_send_begin(call);
+	size_t begun = proto_begin(out, kurrent_ReadResp_event_tag);
+
+	uuid5_of_name(name_space, event.stream, event.id);
+	kurrent_put_event(out, kurrent_ReadEvent_event_tag, &event, reader->style.string_ids);
+	proto_put_varint(out, kurrent_ReadEvent_commit_position_tag, position);
+	proto_end(out, begun);
+	grpc_send_end(call);
+}
+
+/* ---- notifications ---- */
+
+static void fetch_when_drained(struct grpc_call *call)
+{
+	struct reader *reader = grpc_state(call);
+
+	if (grpc_is_congested(call))
+		reader->is_caught_up = false;
+	grpc_when_drained(call, reader_fetch);
+}
+
+static void take_events(struct grpc_call *call, struct span events, uint64_t position)
+{
+	if (!reader_deliver(call, mp_elements(events), fetch_when_drained)) {
+		grpc_unsubscribe(call);
+		return;
+	}
+	reader_pass(call, position);
+	if (grpc_is_congested(call)) {
+		grpc_unsubscribe(call);
+		fetch_when_drained(call);
+	}
+}
+
+static void take_life(struct grpc_call *call, struct span notice, uint64_t position)
+{
+	const struct reader *reader = grpc_state(call);
+	MP_UNPACK(map, notice);
+
+	if (!mp_equals(mp_get(map, "what"), "tombstoned"))
+		return;
+	reader_send_tombstone(call, position);
+	kurrent_fail_stream_deleted(call, reader->source.name);
+}
+
+static void on_notified(struct grpc_call *call, struct span name, struct mp_reader *params,
+			uint32_t count)
+{
+	struct reader *reader = grpc_state(call);
+	struct span value = {0};
+	uint64_t position = 0;
+
+	if (count > 1)
+		(void)mp_read_raw(params, &value);
+	(void)mp_read_u64(params, &position);
+	if (span_equal_string(name, "events")) {
+		take_events(call, value, position);
+	} else if (span_equal_string(name, "life")) {
+		take_life(call, value, position);
+	} else if (span_equal_string(name, "dropped")) {
+		kurrent_fail(call, value);
+	} else if (span_equal_string(name, "fell_behind")) {
+		reader->is_caught_up = false;
+	} else if (grpc_is_congested(call)) {
+		/* Checkpoints must not pile up either. */
+		grpc_unsubscribe(call);
+		fetch_when_drained(call);
+	} else {
+		reader_pass(call, position);
+		if (span_equal_string(name, "caught_up"))
+			send_caught_up(call);
+	}
+}
+
+static void on_subscribed(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct reader *reader = grpc_state(call);
+	MP_UNPACK(result, answer);
+
+	(void)arg;
+	if (failed) {
+		kurrent_fail(call, answer);
+		return;
+	}
+	if (reader->from_end && mp_u64(mp_get(result, "after"), &reader->checkpoint))
+		reader->from = reader->checkpoint + 1;
+	reader->from_end = false;
+	reader_confirm(call);
+}
+
+/* A stream is followed by a query, because only queries report tombstones. Queries cannot select metadata streams. */
+void reader_go_live(struct grpc_call *call)
+{
+	struct reader *reader = grpc_state(call);
+	enum kurrent_source_kind kind = reader->source.kind;
+	struct buffer params = {0};
+
+	if (kind != KURRENT_SOURCE_METADATA && !kurrent_source_has_query(&reader->source)) {
+		reader_confirm(call);
+		send_caught_up(call);
+		return;
+	}
+	reader_begin_params(reader, &params, 4);
+	mp_put_bool(&params, "need_leader", true);
+	mp_put_bool(&params, "life", kind == KURRENT_SOURCE_STREAM);
+	if (kind == KURRENT_SOURCE_METADATA) {
+		mp_put_str(&params, "stream", reader->source.name);
+		mp_put_i64(&params, "after", reader->last_revision + 1);
+	} else {
+		mp_write_string(&params, "query");
+		kurrent_source_write_query(&reader->source, &params);
+		if (reader->from_end)
+			mp_put_string(&params, "after", "end");
+		else
+			mp_put_u64(&params, "after",
+				   kind == KURRENT_SOURCE_STREAM ? reader->head : reader->from - 1);
+	}
+	grpc_subscribe(call, buffer_span(&params), on_subscribed, on_notified);
+	buffer_close(&params);
+}

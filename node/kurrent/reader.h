@@ -1,0 +1,90 @@
+/*
+ * Streams.Read, which also serves catch-up subscriptions.
+ *
+ *   open ─► page ─► deliver ─► (a read) finish
+ *            ▲  └─────┤ the last page
+ *            │        ▼
+ *            └────── live     when the client is slow, or a notification cannot be delivered at once
+ *
+ * A subscription of the core counts its window in events, not in bytes. A reader therefore leaves it as soon as the call is
+ * congested and reads pages until it has caught up again, so a slow client costs only about one page. Loop thread.
+ */
+#ifndef NODE_KURRENT_READER_H
+#define NODE_KURRENT_READER_H
+
+#include "node/kurrent/calls.h"
+#include "node/kurrent/source.h"
+
+#define READER_LINKS 32u /* that are resolved at once */
+
+/* A link that a client has written, while it is resolved. */
+struct link_target {
+	uint64_t position;    /* of the link; 0 if the slot is unused */
+	struct buffer result; /* of `read_event`; empty if the target is missing or forbidden */
+};
+
+/* The state of the call. */
+struct reader {
+	struct kurrent_source source;
+	struct kurrent_style style;
+	bool backward, subscribes, from_end;
+	bool sends_positions;    /* the client understands first_ and last_stream_position */
+	const char *consistency; /* of the next request; NULL once the node is known to be fresh */
+	bool is_verified;        /* a linearizable request has confirmed the end of the log */
+
+	/* The next version of a stream, or the next position. Backward, 0 is the end. */
+	uint64_t from;
+	uint64_t remaining; /* events that the client still wants */
+	uint64_t page_events, page_next;
+	bool page_is_last, has_page;
+	int64_t last_revision;    /* of the source, as far as it is known, or -1 */
+	bool finds_last;          /* a view's last link is being searched, and nothing is sent */
+	int64_t oldest_ns;        /* older events have expired */
+	int64_t shown_truncation; /* for a metadata stream: its stream's first revision, or -1 */
+
+	/* Records whose delivery is suspended. */
+	struct buffer suspended;
+	size_t suspended_at;
+	grpc_callback *delivered;
+	struct link_target *targets; /* READER_LINKS of them, or NULL */
+	uint32_t targets_awaited;
+	size_t target_bytes;
+
+	/* For subscriptions. */
+	uint64_t head; /* for a stream: all its events up to this position come before `from` */
+	uint64_t checkpoint, checkpoint_interval; /* the interval is 0 without a filter */
+	bool is_confirmed, is_caught_up;
+};
+
+static inline bool reader_counts_versions(const struct reader *reader)
+{
+	return reader->source.kind == KURRENT_SOURCE_STREAM ||
+	       !kurrent_source_has_query(&reader->source);
+}
+
+/* read.c */
+void reader_fetch(struct grpc_call *call);
+void reader_invoke(struct grpc_call *call, const char *method, struct buffer *params,
+		   grpc_answered *answered);
+/* Begins parameters with the reader's consistency, and leaves room for `pairs` more. */
+void reader_begin_params(struct reader *reader, struct buffer *params, uint32_t pairs);
+void reader_send_not_found(struct grpc_call *call);
+
+/*
+ * deliver.c: sends the records that the source accepts. Returns true if that is done. Otherwise the call has finished, or the rest
+ * has been copied and delivered() is called after it has been sent.
+ */
+bool reader_deliver(struct grpc_call *call, struct span records, grpc_callback *delivered);
+void reader_release(struct reader *reader);
+
+/* live.c */
+void reader_confirm(struct grpc_call *call);
+void reader_go_live(struct grpc_call *call);
+/* Notes that everything up to the position has been sent, and sends a checkpoint if one is due. */
+void reader_pass(struct grpc_call *call, uint64_t position);
+void reader_send_tombstone(struct grpc_call *call, uint64_t position);
+
+/* users.c: reads the stream `$users`. */
+void reader_list_users(struct grpc_call *call);
+
+#endif
