@@ -10,8 +10,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define KEPT_BYTES    (4 * KIB) /* an empty buffer that is larger is freed */
-#define PENDING_BYTES (2 * KIB) /* what a call costs; counted as input until it has begun */
+#define KEPT_BYTES (4 * KIB) /* an empty buffer that is larger is freed */
+#define PENDING_BYTES                                                                              \
+	(2 * KIB) /* what a call costs; counted as input while no handler works for it */
 /* Clients accept 8 KiB of trailers, and a value can triple when it is encoded. */
 #define STATUS_TEXT_BYTES 1536u
 
@@ -164,17 +165,29 @@ void call_sent(struct grpc_call *call, size_t bytes)
 
 /* ---- the status ---- */
 
-/* HTTP/2 forbids white space at either end of a value. */
+/* A header's value is printable ASCII, without a space at either end. */
+static bool is_allowed_at(struct span text, size_t index)
+{
+	uint8_t byte = text.data[index];
+
+	return byte == ' ' ? index > 0 && index + 1 < text.size : byte > ' ' && byte <= '~';
+}
+
+static bool is_allowed(struct span text)
+{
+	for (size_t i = 0; i < text.size; i++)
+		if (!is_allowed_at(text, i))
+			return false;
+	return true;
+}
+
 static void append_percent_encoded(struct buffer *into, struct span text)
 {
 	for (size_t i = 0; i < text.size; i++) {
-		uint8_t byte = text.data[i];
-		bool is_edge = i == 0 || i + 1 == text.size;
-
-		if (byte < ' ' || byte > '~' || byte == '%' || (byte == ' ' && is_edge))
-			buffer_append_format(into, "%%%02X", byte);
+		if (is_allowed_at(text, i) && text.data[i] != '%')
+			buffer_append(into, &text.data[i], 1);
 		else
-			buffer_append(into, &byte, 1);
+			buffer_append_format(into, "%%%02X", text.data[i]);
 	}
 }
 
@@ -187,8 +200,10 @@ void grpc_trailer(struct grpc_call *call, const char *name, struct span value)
 	buffer_append(&call->trailers, name, size + 1);
 	if (size > 4 && strcmp(name + size - 4, "-bin") == 0)
 		base64_encode(&call->trailers, value);
-	else
+	else if (strcmp(name, "grpc-message") == 0 || !is_allowed(value))
 		append_percent_encoded(&call->trailers, value);
+	else
+		buffer_append_span(&call->trailers, value);
 	buffer_append(&call->trailers, "", 1);
 }
 
@@ -266,7 +281,7 @@ static void count_input(struct grpc_call *call)
 {
 	size_t bytes = call->in.size + call->kept;
 
-	if (!call->begun && call->stream_id != 0)
+	if ((!call->has_message || call->finished) && call->stream_id != 0)
 		bytes += PENDING_BYTES;
 	bool grows = bytes > call->counted;
 

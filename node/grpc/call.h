@@ -102,7 +102,7 @@ void grpc_when_drained(struct grpc_call *call, grpc_callback *then);
 /* Calls then() once, after the delay. Replaces an earlier timer. */
 void grpc_after(struct grpc_call *call, uint32_t delay_ms, grpc_callback *then);
 
-/* Adds a trailer for grpc_finish. The value is percent-encoded, or base64-encoded if the name ends in "-bin". */
+/* Adds a trailer for grpc_finish. The value is base64-encoded if the name ends in "-bin", or else percent-encoded if necessary. */
 void grpc_trailer(struct grpc_call *call, const char *name, struct span value);
 /* Finishes the call with an error. Messages that were sent before are still delivered. */
 void grpc_finish(struct grpc_call *call, enum grpc_status status, const char *format, ...)

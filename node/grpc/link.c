@@ -411,7 +411,8 @@ static void take_responses(struct link *link)
 
 static bool has_room(const struct link *link)
 {
-	return !link->logging_in && !link->paused && link->requests.size < QUEUED_BYTES &&
+	return !link->logging_in && !link->paused && !host_is_backlogged(link->host) &&
+	       link->requests.size < QUEUED_BYTES &&
 	       link->invocations.count < LIMIT_REQUESTS_IN_FLIGHT;
 }
 

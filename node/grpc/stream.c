@@ -244,6 +244,8 @@ static int on_header(nghttp2_session *http2, const nghttp2_frame *frame, const u
 
 static void route(struct stream_sink *sink, struct grpc_call *call)
 {
+	if (call->finished) /* its headers took too long */
+		return;
 	call->is_grpc = call->is_grpc && call->is_post;
 	if (!call->is_grpc) {
 		grpc_finish(
