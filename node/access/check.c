@@ -612,6 +612,15 @@ bool access_may_read_record(const struct request *request, const uint8_t *record
 	return grants_allow(&principal->grants, NEEDS_READ, record_stream(record));
 }
 
+bool access_allows(const struct session *session, enum method_needs verb, struct span name)
+{
+	const struct principal *principal = session_principal(session);
+
+	if (principal == NULL)
+		return !session_is_stranger(session);
+	return !principal_has_ended(principal) && grants_allow(&principal->grants, verb, name);
+}
+
 const char *access_follow_problem(const struct session *session, struct span stream,
 				  const struct query *query, bool with_system)
 {

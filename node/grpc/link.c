@@ -592,6 +592,11 @@ const char *grpc_user(const struct grpc_call *call)
 	return access_who(call->link->session);
 }
 
+bool grpc_allows(const struct grpc_call *call, enum method_needs verb, struct span name)
+{
+	return access_allows(call->link->session, verb, name);
+}
+
 uint32_t links_in_flight(const struct host *host)
 {
 	const struct link *link;

@@ -25,7 +25,11 @@
 #define KURRENT_LIFECYCLE_CALLS(X) X(kurrent_delete) X(kurrent_tombstone)
 
 /* Persistent subscriptions. */
-#define KURRENT_PERSISTENT_CALLS(X)
+#define KURRENT_PERSISTENT_CALLS(X)                                                                \
+	X(kurrent_group_create)                                                                    \
+	X(kurrent_group_update) X(kurrent_group_delete) X(kurrent_group_read)                      \
+		X(kurrent_group_info) X(kurrent_group_list) X(kurrent_group_replay)                \
+			X(kurrent_group_restart)
 
 /* Discovery and administration. */
 #define KURRENT_SERVER_CALLS(X)                                                                    \
