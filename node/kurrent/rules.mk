@@ -1,6 +1,9 @@
 # nanopb generates the structs of KurrentDB's messages. They are included as a system header, which the warnings do not apply to.
 GENERATED      := $(B)/generated
 KURRENT_SCHEMA := $(GENERATED)/kurrent.pb.h
+# Debian 13 has nanopb's headers in a directory of their own.
+NANOPB_INCLUDE := $(addprefix -isystem ,$(wildcard /usr/include/nanopb))
+COMPILE        += $(NANOPB_INCLUDE)
 OBJECTS_node   += $(GENERATED)/kurrent.pb.o
 
 $(KURRENT_SCHEMA) $(GENERATED)/kurrent.pb.c &: node/kurrent/kurrent.proto node/kurrent/kurrent.options

@@ -46,7 +46,7 @@ CONFINED: dict[str, tuple[str, Callable[[str], bool]]] = {
     "raft.h": ("raft/ and tests/sim/", lambda path: path.startswith(("raft/", "tests/sim/"))),
     "http_parser.h": ("node/http/", lambda path: path.startswith("node/http/")),
     "llhttp.h": ("node/http/", lambda path: path.startswith("node/http/")),
-    "nghttp2/nghttp2.h": ("node/grpc/", lambda path: path.startswith("node/grpc/")),
+    "nghttp2/nghttp2.h": ("node/grpc/ and tests/", lambda path: path.startswith(("node/grpc/", "tests/"))),
     "msgpack.h": ("base/mp_* and tests/", lambda path: path.startswith(("base/mp_", "tests/"))),
     "uv.h": (
         "anything but storage/ and the session of node/",

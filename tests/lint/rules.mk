@@ -31,7 +31,7 @@ CLANG_TIDY = $$(echo $(LINT_TOOLS)/lib/python*/site-packages/clang_tidy/data/bin
 lint-c: lint-tools $(LIBRAFT_READY) $(KURRENT_SCHEMA)
 	@printf '%s\n' $(TIDY_SOURCES) | xargs -r -P 2 -I FILE $(CLANG_TIDY) --quiet FILE -- \
 	    -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
-	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
+	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) $(NANOPB_INCLUDE) -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
 
 lint-c-long:
 	@$(MAKE) --no-print-directory lint-c TIDY_STATES=225000

@@ -10,9 +10,10 @@ import tempfile
 import urllib.parse
 import urllib.request
 
+from annal_rpc import event
 from case import SharedCase
 from cluster import Cluster, program
-from grpc_client import FEATURES, GOSSIP, OPERATIONS, PROJECTIONS, Channel, GrpcError, basic, framed
+from grpc_client import FEATURES, GOSSIP, OPERATIONS, PROJECTIONS, STREAMS, Channel, GrpcError, basic, framed
 
 ENABLE = PROJECTIONS + "Enable"
 MERGE = OPERATIONS + "MergeIndexes"
@@ -141,6 +142,18 @@ class TransportTest(GrpcCase):
         self.assertFalse(slow.ended)
         self.assertEqual(len(slow.result().scavenge_id), 500_000)
 
+    def test_a_subscription_that_is_not_read_delays_no_other_and_loses_nothing(self):
+        stream = self.new_stream()
+        source = {"stream_identifier": {"stream_name": stream}, "start": {}}
+        channel = self.channel()
+        slow, fast = (channel.call(STREAMS + "Read", "ReadReq", "ReadResp") for _ in range(2))
+        for call in (slow, fast):
+            call.send({"options": {"stream": source, "subscription": {}}}, last=True)
+        self.append(self.client, stream, events=[event(data=bytes(50_000)) for _ in range(40)])
+        for call in (fast, slow):
+            revisions = (message.event.event.stream_revision for message in call if message.HasField("event"))
+            self.assertEqual([next(revisions) for _ in range(40)], list(range(40)))
+
     def test_an_unfinished_request_ends_at_its_deadline(self):
         call = self.channel().call(MERGE, headers={"grpc-timeout": "50m"})
         call.send_raw(b"\0\0")
@@ -185,12 +198,22 @@ class LoginTest(GrpcCase):
         token = self.client.call("token_make", {"token": name, "grants": ["reader:*"]}, 60)["token"]
         channel = self.channel()
         channel.unary(MERGE)
-        channel.unary(MERGE, headers={"authorization": basic("anyone", token)})
+        reader = {"authorization": basic("anyone", token)}
+        channel.unary(MERGE, headers=reader)
+        delete = {"options": {"stream_identifier": {"stream_name": name}, "any": {}}}
+        tombstone = (STREAMS + "Tombstone", "DeleteReq", delete, "DeleteResp")
+        self.assert_status("PERMISSION_DENIED", channel.unary, *tombstone, headers=reader)
+        channel.unary(*tombstone)
         for wrong in ("Basic !", "Digest x"):
             self.assert_status("UNAUTHENTICATED", channel.unary, MERGE, headers={"authorization": wrong})
         self.client.call("token_revoke", {"token": name}, 60)
         self.assert_status("UNAUTHENTICATED", channel.unary, MERGE, headers={"authorization": basic("", token)})
         channel.unary(MERGE)
+
+    def test_a_password_may_look_like_a_token(self):
+        name, password = self.new_stream("user").replace(".", "-"), "ab" * 32
+        self.client.call("user_put", {"user": name, "password": password, "grants": ["reader:*"]}, 60)
+        self.channel(authorization=basic(name, password)).unary(MERGE)
 
     def test_plain_connections_are_rejected(self):
         self.assert_status("UNAUTHENTICATED", self.channel(tls=None).unary, MERGE)
