@@ -27,9 +27,10 @@
 /* Persistent subscriptions. */
 #define KURRENT_PERSISTENT_CALLS(X)                                                                \
 	X(kurrent_group_create)                                                                    \
-	X(kurrent_group_update) X(kurrent_group_delete) X(kurrent_group_read)                      \
-		X(kurrent_group_info) X(kurrent_group_list) X(kurrent_group_replay)                \
-			X(kurrent_group_restart)
+	X(kurrent_group_update)                                                                    \
+	X(kurrent_group_delete)                                                                    \
+	X(kurrent_group_read)                                                                      \
+	X(kurrent_group_info) X(kurrent_group_list) X(kurrent_group_replay) X(kurrent_group_restart)
 
 /* Discovery and administration. */
 #define KURRENT_SERVER_CALLS(X)                                                                    \
@@ -37,8 +38,8 @@
 	X(kurrent_gossip)                                                                          \
 	X(kurrent_start_scavenge)                                                                  \
 	X(kurrent_stop_scavenge)                                                                   \
-	X(kurrent_merge_indexes) X(kurrent_restart_subscriptions) X(kurrent_resign)                \
-		X(kurrent_enable_projection)
+	X(kurrent_merge_indexes)                                                                   \
+	X(kurrent_restart_subscriptions) X(kurrent_resign) X(kurrent_enable_projection)
 
 #define KURRENT_CALLS(X)                                                                           \
 	KURRENT_STREAM_CALLS(X)                                                                    \

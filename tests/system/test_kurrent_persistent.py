@@ -261,7 +261,7 @@ class DeliveryTest(PersistentCase):
         group = {"group": f"kurrent/$ce-{self.category}::g"}
         self.until(lambda: self.client.call("group_get", group, 60)["leased"] >= 2)
         self.client.call("stream_delete", {"stream": deleted}, 60)
-        self.client.call("erase", {"query": [{"streams": [erased]}]}, 60)
+        self.client.call("erase", {"positions": [self.read(self.client, erased)["events"][0][0]]}, 60)
         info = self.until(lambda: (info := subscription.info()).total_in_flight_messages and info)
         busy = [c.in_flight_messages for c in info.connections].index(1)
         members[1 - busy].call.cancel()
