@@ -18,32 +18,46 @@
 #define KURRENT_OPERATIONS  "/event_store.client.operations.Operations/"
 #define KURRENT_PROJECTIONS "/event_store.client.projections.Projections/"
 
+/* clang-format off */
 /* X(the name of a struct grpc_method) */
-#define KURRENT_STREAM_CALLS(X) X(kurrent_append) X(kurrent_batch_append) X(kurrent_read)
+#define KURRENT_STREAM_CALLS(X) \
+	X(kurrent_append) \
+	X(kurrent_batch_append) \
+	X(kurrent_read)
 
 /* Deletion and the v2 appends. */
-#define KURRENT_LIFECYCLE_CALLS(X) X(kurrent_delete) X(kurrent_tombstone)
+#define KURRENT_LIFECYCLE_CALLS(X) \
+	X(kurrent_delete) \
+	X(kurrent_tombstone)
 
 /* Persistent subscriptions. */
-#define KURRENT_PERSISTENT_CALLS(X)                                                                \
-	X(kurrent_group_create)                                                                    \
-	X(kurrent_group_update)                                                                    \
-	X(kurrent_group_delete)                                                                    \
-	X(kurrent_group_read)                                                                      \
-	X(kurrent_group_info) X(kurrent_group_list) X(kurrent_group_replay) X(kurrent_group_restart)
+#define KURRENT_PERSISTENT_CALLS(X) \
+	X(kurrent_group_create) \
+	X(kurrent_group_update) \
+	X(kurrent_group_delete) \
+	X(kurrent_group_read) \
+	X(kurrent_group_info) \
+	X(kurrent_group_list) \
+	X(kurrent_group_replay) \
+	X(kurrent_group_restart)
 
 /* Discovery and administration. */
-#define KURRENT_SERVER_CALLS(X)                                                                    \
-	X(kurrent_features)                                                                        \
-	X(kurrent_gossip)                                                                          \
-	X(kurrent_start_scavenge)                                                                  \
-	X(kurrent_stop_scavenge)                                                                   \
-	X(kurrent_merge_indexes)                                                                   \
-	X(kurrent_restart_subscriptions) X(kurrent_resign) X(kurrent_enable_projection)
+#define KURRENT_SERVER_CALLS(X) \
+	X(kurrent_features) \
+	X(kurrent_gossip) \
+	X(kurrent_start_scavenge) \
+	X(kurrent_stop_scavenge) \
+	X(kurrent_merge_indexes) \
+	X(kurrent_restart_subscriptions) \
+	X(kurrent_resign) \
+	X(kurrent_enable_projection)
 
-#define KURRENT_CALLS(X)                                                                           \
-	KURRENT_STREAM_CALLS(X)                                                                    \
-	KURRENT_LIFECYCLE_CALLS(X) KURRENT_PERSISTENT_CALLS(X) KURRENT_SERVER_CALLS(X)
+#define KURRENT_CALLS(X) \
+	KURRENT_STREAM_CALLS(X) \
+	KURRENT_LIFECYCLE_CALLS(X) \
+	KURRENT_PERSISTENT_CALLS(X) \
+	KURRENT_SERVER_CALLS(X)
+/* clang-format on */
 
 #define X(name) extern const struct grpc_method name;
 KURRENT_CALLS(X)
