@@ -336,6 +336,7 @@ Benchmark (see tests/bench/README.md)
   make bench              measure a local cluster against the previous run  BENCH='--seconds 5'
   make bench-pairs        compare this build with another one               BEFORE=DIR ROWS= PAIRS=4
   make bench-peers        compare with NATS, Kafka, etcd, UmaDB, PostgreSQL and Redis    PEERS= ROWS=
+  make bench-groups       compare consumer groups with NATS and Kafka       PEERS= ROWS= SIZE=
   make bench-scale        measure a store that grows to 50 million events   SCALE='--only store --resume'
   make bench-profile      profile appends by stage, with flame graphs       ROWS= PROFILE=
   make bench-figures      update the benchmark results in the manual (13 minutes on an idle machine)
