@@ -214,7 +214,8 @@ static void write_stale(struct buffer *into, const struct group_table *table,
 /* Takes the reference to the request. */
 static void apply_ack(struct request *request, struct group *group, const struct group_ack *ack)
 {
-	bool only_renews = ack->position_count + ack->failure_count == 0 && !ack->releases;
+	bool names_events = ack->position_count + ack->failure_count > 0;
+	bool only_renews = !names_events && !ack->releases;
 	struct buffer result = {0};
 
 	if (!check_order(request, group, ack, "positions") ||
@@ -235,7 +236,7 @@ static void apply_ack(struct request *request, struct group *group, const struct
 		group_end_fetch(group, ack->lease_name);
 	request->maybe_proposed = true;
 	group_wake(group);
-	group_respond(group, request, &result, false);
+	group_respond(group, request, &result, names_events ? GROUP_CONFIRMS_LEADER : 0);
 }
 
 static void ack_here(struct request *request)
@@ -392,7 +393,7 @@ static void finish_locked(struct receipt *receipt, enum append_ack_result result
 		group->counters.acked += count;
 	group->worker_seen_ms = clock_monotonic_ms();
 	if (result == APPEND_ACK_DUPLICATE)
-		group_respond(group, request_hold(write->request), &write->answer, false);
+		group_respond(group, request_hold(write->request), &write->answer, 0);
 }
 
 static void end_receipt(struct append_ack *ack, enum append_ack_result result,

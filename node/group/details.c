@@ -1,7 +1,17 @@
-/* Explains why a group is not making progress, for `details` in group_get and group_list. Nothing here is replicated. */
+/* Reports a group's lag, and explains it for `details` in group_get and group_list. Nothing here is replicated. */
 #include "node/group/group.h"
 
 #include "base/clock.h"
+
+/* If parked keys fill the table, later events wait unseen in the log. The newest entry then estimates their age. */
+int64_t group_lag_ms(const struct group *group, const struct group_progress *progress)
+{
+	bool is_blocked = progress->oldest_ns == 0 && group_is_full(group);
+	int64_t since_ns = is_blocked ? progress->newest_ns : progress->oldest_ns;
+	int64_t now_ns = clock_realtime_ns();
+
+	return since_ns != 0 && now_ns > since_ns ? (now_ns - since_ns) / 1000000 : 0;
+}
 
 struct survey {
 	uint32_t retrying, blocked;

@@ -153,15 +153,22 @@ bool group_save(struct group *group);
 void group_await_commit(struct group *group, struct group_commit *commit);
 /* Ends all waits with an unknown outcome. */
 void group_fail_commits(struct group *group);
-/*
- * Responds when all changes so far have been applied. Takes the reference and the contents of `result`. With `adds_position`,
- * the result is a map whose last pair, `log_position`, is added then.
- */
+enum group_response_flag {
+	GROUP_ADDS_POSITION =
+		1, /* the result is a map whose last pair, `log_position`, is missing */
+	GROUP_CONFIRMS_LEADER = 2, /* even if there is nothing to save */
+};
+/* Responds when all changes so far have been applied. Takes the reference and the contents of `result`. */
 void group_respond(struct group *group, struct request *request, struct buffer *result,
-		   bool adds_position);
+		   unsigned flags);
 /* Adds a record of the group's journal to a command item. */
 void group_add_record(struct buffer *item, struct span consumer,
 		      const struct system_checkpoint *record, uint64_t if_sequence);
+
+/* ---- confirm.c ---- */
+
+/* Sends the response if this node is confirmed as the leader, and NO_LEADER otherwise. Takes the reference and the response. */
+void groups_respond_if_leading(struct request *request, struct buffer *response, bool is_error);
 
 /* ---- scan.c ---- */
 
@@ -190,6 +197,8 @@ void group_restart_fetches(struct group *group);
 
 /* ---- details.c ---- */
 
+/* Returns the group's lag, given the progress of its table. */
+int64_t group_lag_ms(const struct group *group, const struct group_progress *progress);
 /* Writes the map `details` of a group that exists. Takes time proportional to its keys and waiting fetches. */
 void group_write_details(const struct group *group, struct buffer *into);
 

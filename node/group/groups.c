@@ -76,14 +76,14 @@ static void free_group(struct group *group)
 	memory_free(group);
 }
 
+/* Takes the reference. */
 static void answer_not_found(struct request *request, struct span name)
 {
 	struct buffer error = {0};
 
 	error_answer_absent(&error, "the consumer group does not exist; create it with group_put",
 			    "group", "group", name);
-	request_answer_error_map(request, buffer_span(&error));
-	buffer_close(&error);
+	groups_respond_if_leading(request, &error, true);
 }
 
 /* Requests wait for a load, and for a deletion that may still fail. */
@@ -111,7 +111,6 @@ struct group *groups_open(struct request *request, struct span name,
 	if (group != NULL && group->table != NULL)
 		return group;
 	answer_not_found(request, name);
-	request_release(request);
 	return NULL;
 }
 
@@ -323,14 +322,14 @@ void groups_visit(struct groups *groups,
 		if (group->table == NULL)
 			continue;
 		const struct group_progress progress = group_table_progress(group->table);
-		const struct group_metrics metrics = {
-			.name = group->name,
-			.lag_ms = group_progress_lag_ms(&progress, clock_realtime_ns()),
-			.waiting = progress.waiting,
-			.leased = group->table->leased_count,
-			.parked = group->table->parked_count,
-			.is_halted = group_table_is_halted(group->table),
-			.counters = group->counters};
+		const struct group_metrics metrics = {.name = group->name,
+						      .lag_ms = group_lag_ms(group, &progress),
+						      .waiting = progress.waiting,
+						      .leased = group->table->leased_count,
+						      .parked = group->table->parked_count,
+						      .is_halted =
+							      group_table_is_halted(group->table),
+						      .counters = group->counters};
 
 		visit(arg, &metrics);
 	}

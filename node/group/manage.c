@@ -243,7 +243,7 @@ static void put_here(struct request *request)
 	} else if (apply_put(request, group, &put)) {
 		mp_write_map(&result, 2);
 		mp_put_u64(&result, "revision", group->table->definition->revision);
-		group_respond(group, request, &result, true);
+		group_respond(group, request, &result, GROUP_ADDS_POSITION | GROUP_CONFIRMS_LEADER);
 	} else {
 		request_release(request);
 	}
@@ -284,7 +284,7 @@ static void delete_here(struct request *request)
 	group->counters = (struct group_counters){0};
 	group_restart_fetches(group);
 	mp_write_map(&result, 1);
-	group_respond(group, request, &result, true);
+	group_respond(group, request, &result, GROUP_ADDS_POSITION);
 }
 
 void method_group_delete(struct request *request)
@@ -325,7 +325,7 @@ static void unpark_here(struct request *request)
 		mp_write_map(&result, 1);
 		mp_put_u64(&result, "count", unpark(group->table, &positions, is_all, skips));
 		group_wake(group);
-		group_respond(group, request, &result, false);
+		group_respond(group, request, &result, GROUP_CONFIRMS_LEADER);
 	}
 	buffer_close(&positions);
 }
@@ -366,7 +366,7 @@ static void write_status(struct group *group, bool has_details, struct buffer *i
 	mp_put_str(into, "group", group->name);
 	group_definition_describe(table->definition, into);
 	mp_put_u64(into, "floor", progress.floor);
-	mp_put_i64(into, "lag_ms", group_progress_lag_ms(&progress, clock_realtime_ns()));
+	mp_put_i64(into, "lag_ms", group_lag_ms(group, &progress));
 	mp_put_u64(into, "waiting", progress.waiting);
 	mp_put_u64(into, "leased", table->leased_count);
 	mp_put_u64(into, "parked", table->parked_count);
@@ -426,7 +426,7 @@ static void get_here(struct request *request)
 	mp_write_map(&result, STATUS_PAIRS + has_details + 1);
 	write_status(group, has_details, &result);
 	write_parked(group->table, after, limit, &result);
-	group_respond(group, request, &result, false);
+	group_respond(group, request, &result, 0);
 }
 
 void method_group_get(struct request *request)

@@ -43,7 +43,7 @@ struct response {
 	struct group_commit commit;
 	struct request *request;
 	struct buffer result;
-	bool adds_position;
+	bool adds_position, needs_barrier;
 };
 
 static void on_response_due(struct group *group, struct group_commit *commit, bool is_applied)
@@ -52,24 +52,29 @@ static void on_response_due(struct group *group, struct group_commit *commit, bo
 
 	if (response->adds_position)
 		mp_put_u64(&response->result, "log_position", group->journal.position);
-	if (is_applied)
-		request_answer_result(response->request, buffer_span(&response->result));
-	else
+	if (!is_applied)
 		request_answer_unknown(response->request);
+	else if (response->needs_barrier)
+		groups_respond_if_leading(request_hold(response->request), &response->result,
+					  false);
+	else
+		request_answer_result(response->request, buffer_span(&response->result));
 	request_release(response->request);
 	buffer_close(&response->result);
 	memory_free(response);
 }
 
 void group_respond(struct group *group, struct request *request, struct buffer *result,
-		   bool adds_position)
+		   unsigned flags)
 {
 	struct response *response = memory_alloc(sizeof *response);
 
 	*response = (struct response){.commit.done = on_response_due,
 				      .request = request,
 				      .result = *result,
-				      .adds_position = adds_position};
+				      .adds_position = (flags & GROUP_ADDS_POSITION) != 0,
+				      .needs_barrier = (flags & GROUP_CONFIRMS_LEADER) != 0 &&
+						       !has_unsaved_changes(group)};
 	buffer_init(result);
 	group_await_commit(group, &response->commit);
 }

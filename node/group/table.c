@@ -526,6 +526,8 @@ struct group_progress group_table_progress(const struct group_table *table)
 		if (key->first != NULL && !key->is_parked &&
 		    (progress.oldest_ns == 0 || key->first->created < progress.oldest_ns))
 			progress.oldest_ns = key->first->created;
+		if (key->last != NULL && key->last->created > progress.newest_ns)
+			progress.newest_ns = key->last->created;
 	}
 	return progress;
 }

@@ -162,17 +162,11 @@ uint64_t group_table_bytes(const struct group_table *table);
 struct group_progress {
 	uint64_t floor;    /* the position before the oldest unacknowledged event, or the cursor */
 	int64_t oldest_ns; /* when the oldest entry of a key that is not parked was created; 0: none */
+	int64_t newest_ns; /* when the newest entry was created; 0: none */
 	uint32_t waiting;
 };
 /* Takes time proportional to the number of keys. */
 struct group_progress group_table_progress(const struct group_table *table);
-
-static inline int64_t group_progress_lag_ms(const struct group_progress *progress, int64_t now_ns)
-{
-	return progress->oldest_ns != 0 && now_ns > progress->oldest_ns
-		       ? (now_ns - progress->oldest_ns) / 1000000
-		       : 0;
-}
 
 static inline struct span group_key_name(const struct group_key *key)
 {

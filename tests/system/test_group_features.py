@@ -97,6 +97,30 @@ class GroupMembersTest(GroupCalls, OwnCase):
         self.cluster.wait_writable(node)
         self.client = self.connect(node)
 
+    def test_a_replaced_leader_does_not_respond_from_its_outdated_groups(self):
+        written = self.write("a")
+        self.put(lease_ms=LONG_MS, max_attempts=1)
+        old, others = self.cluster.leader(), self.cluster.followers()
+        stale = self.connect(old)
+        self.call("group_get", stale)
+        old.pause()
+        self.addCleanup(old.resume)
+        stale.begin("ping", {})  # so that the node reads this connection before it learns of the election
+        self.cluster.wait_writable(others[0])
+        self.client = self.connect(others[0])
+        self.put(max_attempts=2)
+        self.client.call("group_put", {"group": "newer", "query": "all"})
+        lease, _ = self.fetch()
+        put = stale.begin("group_put", {"group": self.group, "max_attempts": 1})
+        ack = stale.begin("group_ack", {"group": self.group, "lease": lease, "positions": written})
+        get = stale.begin("group_get", {"group": "newer"})
+        old.resume()
+        for pending, field, expected in ((put, "revision", 3), (ack, "stale", []), (get, "revision", 1)):
+            try:
+                self.assertEqual(pending.wait(70)[field], expected)
+            except RpcError as error:
+                self.assertIn(error.code, ("NO_LEADER", "TIMEOUT"))
+
     def test_a_new_node_loads_the_group_from_a_journal_that_was_trimmed(self):
         inputs = self.write("a", 6000, data=bytes(400))
         self.put(key="none", lease_ms=LONG_MS)
@@ -193,6 +217,15 @@ class GroupOneNodeTest(GroupCalls, OwnCase):
         self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "after"}, after=1 << 40, reset=True)
         long_query = [{"streams": [f"{number:01000}" for number in range(70)]}]
         self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "query"}, query=long_query, reset=True)
+
+    def test_a_group_that_is_full_of_blocked_events_reports_lag(self):
+        blocked = self.write("a", 8200, tags=["customer:1"])
+        self.write("b", tags=["customer:2"])
+        self.put(key={"tag": "customer:"}, lease_ms=LONG_MS)
+        lease, _ = self.fetch(limit=1)
+        self.ack(lease, failed=[{"position": blocked[0], "park": True}])
+        self.assertEqual(self.fetch()[1], [])
+        self.until(lambda: self.call("group_get")["lag_ms"] > 0)
 
     def test_a_group_halts_at_max_parked_until_events_are_unparked(self):
         first, second = self.write("a"), self.write("b")

@@ -1,0 +1,70 @@
+/*
+ * A response that waits for no new journal record is based only on this node's memory. A leader that was frozen or cut off may not
+ * know yet that it has been replaced, so a read barrier first confirms that it still leads.
+ */
+#include "node/group/group.h"
+
+#include "base/container_of.h"
+#include "base/memory.h"
+#include "node/leader/read_point.h"
+#include "node/leader/route.h"
+
+struct confirmation {
+	struct waiter waiter;
+	uint64_t term;
+	struct buffer response;
+	bool is_error;
+};
+
+static void free_confirmation(struct confirmation *confirmation)
+{
+	struct request *request = confirmation->waiter.request;
+
+	request->ended = NULL;
+	request->handler = NULL;
+	request_release(request);
+	buffer_close(&confirmation->response);
+	memory_free(confirmation);
+}
+
+static void on_barrier(struct waiter *waiter, bool is_reached)
+{
+	struct confirmation *confirmation = CONTAINER_OF(waiter, struct confirmation, waiter);
+	struct request *request = waiter->request;
+	struct groups *groups = request->node->groups;
+
+	request->ended = NULL;
+	if (!is_reached || !groups_are_listed(groups) || groups->term != confirmation->term)
+		route_answer_no_leader(request);
+	else if (confirmation->is_error)
+		request_answer_error_map(request, buffer_span(&confirmation->response));
+	else
+		request_answer_result(request, buffer_span(&confirmation->response));
+	free_confirmation(confirmation);
+}
+
+static void on_request_ended(struct request *request)
+{
+	struct confirmation *confirmation = request->handler;
+
+	read_points_give_up(request->node->read_points, &confirmation->waiter);
+	free_confirmation(confirmation);
+}
+
+void groups_respond_if_leading(struct request *request, struct buffer *response, bool is_error)
+{
+	const struct consistency linearizable = {.kind = CONSISTENCY_LINEARIZABLE};
+	struct confirmation *confirmation = memory_alloc(sizeof *confirmation);
+
+	*confirmation = (struct confirmation){.waiter = {.request = request, .done = on_barrier},
+					      .term = request->node->groups->term,
+					      .response = *response,
+					      .is_error = is_error};
+	buffer_init(response);
+	request->handler = confirmation;
+	request->ended = on_request_ended;
+	if (request->answered)
+		free_confirmation(confirmation);
+	else if (read_points_add(request->node->read_points, &confirmation->waiter, linearizable))
+		on_barrier(&confirmation->waiter, true);
+}
