@@ -292,8 +292,9 @@ static bool refuse_fetch(struct request *request, const struct group *group, str
 static void start_waiting(struct request *request, struct group *group,
 			  const struct fetch_arguments *arguments)
 {
-	uint64_t page_max = read_page_bytes_max(request->node) -
-			    (uint64_t)LIMIT_GROUP_FETCH_EVENTS * EVENT_OVERHEAD_BYTES;
+	const uint64_t overhead = (uint64_t)LIMIT_GROUP_FETCH_EVENTS * EVENT_OVERHEAD_BYTES;
+	uint64_t read_max = read_page_bytes_max(request->node);
+	uint64_t page_max = read_max > overhead ? read_max - overhead : 0;
 	int64_t begun_ms = request->begun_ns / 1000000;
 	int64_t wait_ms = (request->deadline.at_ms - begun_ms) / 2;
 	struct fetch *fetch = memory_zeroed(1, sizeof *fetch);

@@ -235,3 +235,16 @@ class GroupOneNodeTest(GroupCalls, OwnCase):
         self.assertEqual((self.fetch()[1], self.call("group_get")["halted"]), ([], True))
         self.call("group_unpark")
         self.assertEqual(self.fetch()[1], first + second)
+
+
+class GroupSmallMessagesTest(GroupCalls, OwnCase):
+    nodes = 1
+    segments = ()
+    settings = ("segment-bytes=4M", "max-message=64K", "max-append=32K", "max-event=32K")
+
+    def test_a_fetch_stays_within_the_smallest_max_message(self):
+        self.client = self.connect()
+        self.name_group()
+        written = [self.write("a", data=bytes(30_000))[0] for _ in range(3)]
+        self.put()
+        self.assertEqual(self.fetch()[1], written[:1])
