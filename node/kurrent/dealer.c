@@ -105,9 +105,11 @@ static void end_members(struct dealer *dealer, enum grpc_status status, const ch
 /* Returns false after freeing the dealer. */
 static bool still_leads(struct dealer *dealer)
 {
-	if (node_replica_status(dealer->node)->role == REPLICA_LEADER)
+	const struct replica_status *status = node_replica_status(dealer->node);
+
+	if (status->role == REPLICA_LEADER && status->term == dealer->term)
 		return true;
-	end_members(dealer, GRPC_UNAVAILABLE, "this node is no longer the leader; subscribe again");
+	end_members(dealer, GRPC_UNAVAILABLE, "the cluster's leader has changed; subscribe again");
 	return false;
 }
 
@@ -125,6 +127,7 @@ static struct dealer *new_dealer(struct dealer_member *member)
 	struct dealer *dealer = memory_zeroed(1, sizeof *dealer);
 
 	dealer->node = grpc_node(member->call);
+	dealer->term = node_replica_status(dealer->node)->term;
 	dealer->group = member->group;
 	member->group = (struct kurrent_group){0};
 	dealer->source = source;
@@ -149,6 +152,8 @@ bool dealer_join(struct dealer_member *member)
 {
 	struct dealer *dealer = dealer_find(grpc_node(member->call), &member->group);
 
+	if (dealer != NULL && !still_leads(dealer))
+		dealer = NULL;
 	if (dealer != NULL && !span_equal(buffer_span(&dealer->group.metadata),
 					  buffer_span(&member->group.metadata))) {
 		dealer_drop(dealer);

@@ -51,6 +51,7 @@ enum dealer_state {
 struct dealer {
 	LIST_ENTRY(dealer) in_all;
 	struct node *node;
+	uint64_t term; /* the dealer ends with it */
 	struct kurrent_group group;
 	struct kurrent_source source;
 	struct grpc_call *worker;

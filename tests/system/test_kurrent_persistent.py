@@ -2,6 +2,7 @@
 
 import json
 
+from annal_rpc import RpcError
 from case import OwnCase
 from grpc_client import PERSISTENT, Channel, GrpcError
 from test_grpc import GrpcCase
@@ -305,6 +306,19 @@ class PermissionTest(PersistentCase):
         self.assertEqual(sorted(revisions(other.take(2))), [0, 1])
 
 
+class RedirectTest(GrpcCase):
+    def test_a_follower_names_the_leader(self):
+        def redirect():
+            with self.assertRaises(GrpcError) as caught:
+                Subscription(self.channel(self.cluster.followers()[0]), self.new_stream()).info()
+            return caught.exception.trailers.get("exception") == "not-leader" and caught.exception
+
+        error = self.until(redirect)
+        self.assertEqual((error.status, error.message), ("NOT_FOUND", "Leader info available"))
+        address = "{leader-endpoint-host}:{leader-endpoint-port}".format(**error.trailers)
+        self.assertIn(address, [node.address for node in self.cluster.nodes.values()])
+
+
 class LeaderChangeTest(OwnCase):
     def on_leader(self, action):
         """Tries each node, and repeats the action if leadership moves meanwhile."""
@@ -314,13 +328,11 @@ class LeaderChangeTest(OwnCase):
                 channel = Channel.to(node)
                 self.addCleanup(channel.close)
                 try:
-                    return node, action(Subscription(channel, "Order-1"))
+                    return action(Subscription(channel, "Order-1"))
                 except GrpcError as error:
-                    if error.trailers.get("exception") == "not-leader":
-                        self.redirects.add("{leader-endpoint-host}:{leader-endpoint-port}".format(**error.trailers))
-                    elif error.status == "ALREADY_EXISTS":
-                        return node, None
-                    else:
+                    if error.status == "ALREADY_EXISTS":
+                        return True
+                    if error.trailers.get("exception") != "not-leader":
                         self.assertIn(error.status, ("UNAVAILABLE", "DEADLINE_EXCEEDED"))
             return None
 
@@ -328,17 +340,22 @@ class LeaderChangeTest(OwnCase):
 
     def test_unacknowledged_events_survive_a_change_of_leader(self):
         def consume(subscription):
-            member = subscription.join()
-            return member, member.take(2)
+            member, seen = subscription.join(), set()
+            while seen != {0, 1}:
+                seen.update(revisions(member.take()))
+            return member
 
-        self.redirects = set()
+        def transfer():
+            try:
+                return self.connect().call("cluster_transfer", {"timeout_ms": 30000}, 40) == {}
+            except RpcError:
+                return False
+
         self.append(self.connect(), "Order-1", 2)
         self.on_leader(Subscription.put)
-        leader, (member, _) = self.on_leader(consume)
-        self.connect(leader).call("cluster_transfer", {"timeout_ms": 60000}, 70)
+        member = self.on_leader(consume)
+        self.until(transfer)
         with self.assertRaises(GrpcError) as caught:
             list(member.call)
         self.assertEqual(caught.exception.status, "UNAVAILABLE")
-        _, (_, events) = self.on_leader(consume)
-        self.assertEqual(sorted(revisions(events)), [0, 1])
-        self.assertLessEqual(self.redirects, {node.address for node in self.cluster.nodes.values()})
+        self.on_leader(consume)
