@@ -7,7 +7,7 @@
 
 /* ---- writing ---- */
 
-static size_t store_varint(uint8_t *at, uint64_t value)
+static inline size_t store_varint(uint8_t *at, uint64_t value)
 {
 	size_t size = 0;
 
@@ -24,10 +24,18 @@ static void append_varint(struct buffer *into, uint64_t value)
 	into->size += store_varint(at, value);
 }
 
+/* Appends a field's key, and its value or length. */
+static inline void append_field(struct buffer *into, uint32_t key, uint64_t value)
+{
+	uint8_t *at = buffer_reserve(into, 2 * (size_t)VARINT_BYTES);
+	size_t size = store_varint(at, key);
+
+	into->size += size + store_varint(at + size, value);
+}
+
 void proto_put_varint(struct buffer *into, uint32_t number, uint64_t value)
 {
-	append_varint(into, number << 3 | PB_WT_VARINT);
-	append_varint(into, value);
+	append_field(into, number << 3 | PB_WT_VARINT, value);
 }
 
 void proto_list_add_bytes(struct buffer *elements, struct span bytes)
@@ -38,21 +46,15 @@ void proto_list_add_bytes(struct buffer *elements, struct span bytes)
 
 void proto_put_bytes(struct buffer *into, uint32_t number, struct span bytes)
 {
-	append_varint(into, number << 3 | PB_WT_STRING);
-	proto_list_add_bytes(into, bytes);
+	append_field(into, number << 3 | PB_WT_STRING, bytes.size);
+	buffer_append_span(into, bytes);
 }
 
 /* Reserves one byte for the length. proto_end moves the contents if the length needs more. */
-static size_t begin_delimited(struct buffer *into)
-{
-	append_varint(into, 0);
-	return into->size;
-}
-
 size_t proto_begin(struct buffer *into, uint32_t number)
 {
-	append_varint(into, number << 3 | PB_WT_STRING);
-	return begin_delimited(into);
+	append_field(into, number << 3 | PB_WT_STRING, 0);
+	return into->size;
 }
 
 void proto_end(struct buffer *into, size_t begun)
@@ -65,7 +67,7 @@ void proto_end(struct buffer *into, size_t begun)
 		memmove(into->data + begun + more, into->data + begun, size);
 		into->size += more;
 	}
-	memcpy(into->data + begun - 1, length, more + 1);
+	(void)store_varint(into->data + begun - 1, size);
 }
 
 static bool write_to_buffer(pb_ostream_t *out, const pb_byte_t *bytes, size_t size)
@@ -84,7 +86,8 @@ void proto_encode(struct buffer *into, const pb_msgdesc_t *fields, const void *m
 
 void proto_list_add(struct buffer *elements, const pb_msgdesc_t *fields, const void *message)
 {
-	size_t begun = begin_delimited(elements);
+	append_varint(elements, 0);
+	size_t begun = elements->size;
 
 	proto_encode(elements, fields, message);
 	proto_end(elements, begun);
