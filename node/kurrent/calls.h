@@ -23,7 +23,7 @@
 #define KURRENT_STREAM_CALLS(X) \
 	X(kurrent_append) \
 	X(kurrent_batch_append) \
-	X(kurrent_read)
+	X(kurrent_read) X(kurrent_append_session) X(kurrent_append_records)
 
 /* Deletion and the v2 appends. */
 #define KURRENT_LIFECYCLE_CALLS(X) \

@@ -186,7 +186,7 @@ void reader_go_live(struct grpc_call *call)
 	enum kurrent_source_kind kind = reader->source.kind;
 	struct buffer params = {0};
 
-	if (kind != KURRENT_SOURCE_METADATA && !kurrent_source_has_query(&reader->source)) {
+	if (kind == KURRENT_SOURCE_RESERVED) {
 		reader_confirm(call);
 		send_caught_up(call);
 		return;

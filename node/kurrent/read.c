@@ -292,8 +292,15 @@ static void open_source(struct grpc_call *call, struct reader *reader)
 		reader_begin_params(reader, &params, 1);
 		mp_put_str(&params, "stream", source->key);
 		reader_invoke(call, "stream_info", &params, on_described_stream);
+	} else if (reader->subscribes && (source->kind == KURRENT_SOURCE_USERS ||
+					  source->kind == KURRENT_SOURCE_PARKED)) {
+		grpc_finish(
+			call, GRPC_UNIMPLEMENTED,
+			"annal cannot subscribe to $users or to parked events; read them instead");
 	} else if (reader->subscribes) {
 		reader_go_live(call);
+	} else if (source->kind == KURRENT_SOURCE_PARKED) {
+		reader_list_parked(call);
 	} else if (source->kind == KURRENT_SOURCE_USERS) {
 		reader_list_users(call);
 	} else if (source->kind == KURRENT_SOURCE_RESERVED) {
@@ -412,6 +419,7 @@ static void on_end(struct grpc_call *call)
 	struct reader *reader = grpc_state(call);
 
 	reader_release(reader);
+	buffer_close(&reader->parked);
 	kurrent_source_close(&reader->source);
 }
 

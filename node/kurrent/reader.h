@@ -50,6 +50,9 @@ struct reader {
 	uint32_t targets_awaited;
 	size_t target_bytes;
 
+	struct buffer parked; /* the positions of parked events, as uint64_t */
+	size_t parked_read;
+
 	/* For subscriptions. */
 	uint64_t head; /* for a stream: all its events up to this position come before `from` */
 	uint64_t checkpoint, checkpoint_interval; /* the interval is 0 without a filter */
@@ -59,7 +62,8 @@ struct reader {
 static inline bool reader_counts_versions(const struct reader *reader)
 {
 	return reader->source.kind == KURRENT_SOURCE_STREAM ||
-	       !kurrent_source_has_query(&reader->source);
+	       reader->source.kind == KURRENT_SOURCE_METADATA ||
+	       reader->source.kind == KURRENT_SOURCE_USERS;
 }
 
 /* read.c */
@@ -84,7 +88,8 @@ void reader_go_live(struct grpc_call *call);
 void reader_pass(struct grpc_call *call, uint64_t position);
 void reader_send_tombstone(struct grpc_call *call, uint64_t position);
 
-/* users.c: reads the stream `$users`. */
+/* lists.c */
+void reader_list_parked(struct grpc_call *call);
 void reader_list_users(struct grpc_call *call);
 
 #endif

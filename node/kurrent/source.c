@@ -30,6 +30,16 @@ static bool has_type(struct span name, const char *prefix, struct span *key)
 	return has_key(name, prefix, key) && text_label_problem(*key) == NULL;
 }
 
+static bool is_parked(struct span name, struct span *key)
+{
+	const struct span suffix = span_of_string("-parked");
+
+	if (!has_key(name, "$persistentsubscription-", key) || key->size <= suffix.size)
+		return false;
+	key->size -= suffix.size;
+	return span_equal(span_of(key->data + key->size, suffix.size), suffix);
+}
+
 static enum kurrent_source_kind kind_of(struct span name, struct span *key)
 {
 	if (name.size == 0 || name.data[0] != '$')
@@ -42,6 +52,8 @@ static enum kurrent_source_kind kind_of(struct span name, struct span *key)
 		return KURRENT_SOURCE_TYPE;
 	if (has_category(name, "$category-", key))
 		return KURRENT_SOURCE_CATEGORY_STREAMS;
+	if (is_parked(name, key))
+		return KURRENT_SOURCE_PARKED;
 	if (span_equal_string(name, "$users"))
 		return KURRENT_SOURCE_USERS;
 	return span_equal_string(name, "$streams") ? KURRENT_SOURCE_STREAMS
@@ -202,10 +214,9 @@ enum kurrent_verdict kurrent_source_test(const struct kurrent_source *source,
 
 /* ---- presentation ---- */
 
-/* A reserved source presents records only if it is a list of links, such as a group's parked events. */
 static bool makes_links(const struct kurrent_source *source)
 {
-	return kurrent_source_is_view(source) || source->kind == KURRENT_SOURCE_RESERVED;
+	return kurrent_source_is_view(source) || source->kind == KURRENT_SOURCE_PARKED;
 }
 
 uint64_t kurrent_source_revision(const struct kurrent_source *source, const struct record *record)

@@ -21,6 +21,7 @@ enum kurrent_source_kind {
 	/* These have no query. */
 	KURRENT_SOURCE_METADATA, /* $$KEY */
 	KURRENT_SOURCE_USERS,    /* $users */
+	KURRENT_SOURCE_PARKED, /* $persistentsubscription-KEY-parked, where KEY is STREAM::GROUP */
 	KURRENT_SOURCE_RESERVED, /* any other name that starts with `$` */
 };
 
