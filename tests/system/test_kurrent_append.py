@@ -1,0 +1,222 @@
+"""KurrentDB's appends: expectations, content types, event IDs, BatchAppend and the v2 calls."""
+
+import base64
+import json
+import uuid
+
+from annal_rpc import event
+from grpc_client import STREAMS, STREAMS_V2, decode, encode
+from kurrent_case import BINARY, JSON, PATIENT, StreamsCase, events_of, kind, pair, proposed, write_options
+
+
+class AppendTest(StreamsCase):
+    def test_events_read_the_same_through_both_apis(self):
+        cases = [(b' {"a":1}\n', JSON), (b"12", JSON), (b"\xff", BINARY), (b"{}", BINARY), (b"text", JSON), (b"", JSON)]
+        sent = [proposed(data, content_type=content_type, metadata=b"\0m") for data, content_type in cases]
+        _, position = self.written(self.stream, sent, "no_stream")
+        self.append(self.client, self.stream, events=[event(data=b"[1]"), event(data=b"plain")])
+        stored, shown = self.read(self.client, self.stream)["events"], events_of(self.fetch(self.stream))
+        self.assertEqual([record[8] for record in stored], [[], [], [], ["$binary"], ["$json"], ["$json"], [], []])
+        self.assertEqual(
+            [(each.data, pair(each, "content-type")) for each in shown], [*cases, (b"[1]", JSON), (b"plain", BINARY)]
+        )
+        self.assertEqual((shown[5].id.string, shown[5].commit_position), (sent[5]["id"]["string"], position))
+        for record, each in zip(stored, shown, strict=True):
+            self.assertEqual(
+                [record[0], record[1] - 1, record[2] // 100, str(uuid.UUID(bytes=record[3])), record[7]],
+                [each.commit_position, each.stream_revision, int(pair(each, "created")), each.id.string]
+                + [each.custom_metadata],
+            )
+
+    def test_a_wrong_expectation_reports_the_current_revision(self):
+        for expected in ("stream_exists", 0, 2**64 - 1):
+            conflict = self.write(self.stream, [proposed()], expected).wrong_expected_version
+            self.assertTrue(conflict.HasField("current_no_stream"))
+        self.written(self.stream, [proposed(), proposed()])
+        for expected in ("no_stream", 0, 2):
+            self.assertEqual(self.write(self.stream, [proposed()], expected).wrong_expected_version.current_revision, 1)
+
+    def test_an_empty_append_only_checks(self):
+        self.assertTrue(self.write(self.stream, [], "no_stream").success.HasField("no_stream"))
+        self.written(self.stream, [proposed(), proposed()])
+        for expected in ("any", "stream_exists", 1):
+            self.assertEqual(self.written(self.stream, [], expected)[0], 1)
+        self.assertEqual(kind(self.write(self.stream, [], 0)), "wrong_expected_version")
+
+    def test_deleted_and_tombstoned_streams(self):
+        self.written(self.stream, [proposed()])
+        self.native("stream_delete", stream=self.stream)
+        error = self.assert_status("FAILED_PRECONDITION", self.write, self.stream, [proposed()], "stream_exists")
+        self.assertEqual((error.trailers["exception"], error.trailers["stream-name"]), ("stream-deleted", self.stream))
+        again = [proposed()]
+        first = self.written(self.stream, again, "no_stream")
+        self.assertEqual((first[0], self.written(self.stream, again, "no_stream")), (1, first))
+        self.native("stream_tombstone", stream=self.stream)
+        for events in ([proposed()], []):
+            self.assert_status("FAILED_PRECONDITION", self.write, self.stream, events)
+
+    def test_metadata_is_written_and_read_as_a_stream(self):
+        name, document = "$$" + self.stream, b'{"$maxCount": 1, "mine": true}'
+        self.assertEqual(kind(self.fetch(name)[0]), "stream_not_found")
+        following = self.follow(name)
+        self.assertEqual(self.written(name, [proposed(document, "$metadata")], "no_stream")[0], 0)
+        self.assertEqual(kind(self.write(name, [proposed(document)], "no_stream")), "wrong_expected_version")
+        self.assert_status("INVALID_ARGUMENT", self.write, name, [proposed(), proposed()])
+        self.written(self.stream, [proposed(b"1"), proposed(b"2")], "stream_exists")
+        self.assertEqual([each.data for each in events_of(self.fetch(self.stream))], [b"2"])
+        self.assertEqual([each.data for each in events_of(self.fetch(name, "end", backward=True))], [document])
+        self.assertEqual(next(each for each in following if each.HasField("event")).event.event.data, document)
+
+    def test_bad_input_writes_nothing(self):
+        self.assert_status("PERMISSION_DENIED", self.write, "$audit", [proposed()])
+        for name in ("", "a\0b", "x" * 1025):
+            self.assert_status("INVALID_ARGUMENT", self.write, name, [proposed()])
+        for bad in (proposed(id="no"), proposed(type=""), proposed(bytes(2**22 + 1))):
+            error = self.assert_status("INVALID_ARGUMENT", self.write, self.stream, [proposed(), bad])
+        self.assertEqual(error.trailers["exception"], "maximum-append-size-exceeded")
+        self.assertEqual(kind(self.fetch(self.stream)[0]), "stream_not_found")
+
+
+class IdTest(StreamsCase):
+    def ids(self, stream):
+        return [{"string": each.id.string} for each in events_of(self.fetch(stream))]
+
+    def test_a_retry_succeeds_across_several_earlier_appends(self):
+        a, b, c = proposed(), proposed(), proposed()
+        first = self.written(self.stream, [a], "no_stream")
+        self.written(self.new_stream(), [proposed()])
+        second = self.written(self.stream, [b], 0)
+        for expected in ("no_stream", "any", "stream_exists"):
+            self.assertEqual(self.written(self.stream, [a], expected), first)
+            self.assertEqual(self.written(self.stream, [a, b], expected), second)
+        for events, expected in (([a, c], "any"), ([b, c], 0), ([b], "no_stream"), ([a], 0)):
+            self.assertEqual(self.write(self.stream, events, expected).wrong_expected_version.current_revision, 1)
+        self.assertEqual(self.ids(self.stream), [a["id"], b["id"]])
+
+    def test_an_id_can_be_reused_and_each_use_can_be_retried(self):
+        a, b, other = proposed(), proposed(), self.new_stream()
+        appends = [
+            (self.stream, [a], "any"),
+            (other, [a, b], "any"),
+            (other, [a], 1),
+            (other, [a, a, a], 2),
+            (other, [proposed(), b], "any"),
+        ]
+        results = [self.written(*append) for append in appends]
+        self.assertEqual([revision for revision, _ in results], [0, 1, 2, 5, 7])
+        self.assertEqual([self.written(*append) for append in appends], results)
+        self.assertEqual(self.ids(other), [each["id"] for _, events, _ in appends[1:] for each in events])
+
+    def test_a_retry_finds_truncated_events(self):
+        events = [proposed(), proposed()]
+        self.written(self.new_stream(), events[:1])
+        result = self.written(self.stream, events)
+        self.native("stream_truncate", stream=self.stream, before=3)
+        self.assertEqual((self.written(self.stream, events), self.ids(self.stream)), (result, []))
+
+
+class BatchTest(StreamsCase):
+    def test_each_append_gets_one_response_and_errors_do_not_end_the_call(self):
+        call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+        ended = self.new_stream()
+        self.written(ended, [proposed()])
+        self.native("stream_tombstone", stream=ended)
+        options = [write_options(self.stream, revision) for revision in ["no_stream", *range(49)]]
+        failing = {
+            "WrongExpectedVersion": write_options(self.stream, 500),
+            "AccessDenied": write_options("$audit"),
+            "BadRequest": write_options(""),
+            "StreamDeleted": write_options(ended),
+            "Timeout": {**write_options(self.stream), "deadline_time": {"seconds": 1}},
+        }
+        options += [*failing.values(), write_options(self.stream, 49)]
+        ids = [str(uuid.uuid4()) for _ in options]
+        split = {"correlation_id": {"string": ids[-1]}, "proposed_messages": [proposed()]}
+        call.send({**split, "options": options[-1]})
+        for correlation, each in zip(ids[:-1], options, strict=False):
+            request = {"correlation_id": {"string": correlation}, "options": each, "proposed_messages": [proposed()]}
+            call.send({**request, "is_final": True})
+        call.send({**split, "proposed_messages": [proposed()], "is_final": True}, last=True)
+        responses = sorted(call, key=lambda response: ids.index(response.correlation_id.string))
+        self.assertEqual(
+            [each.success.current_revision if each.HasField("success") else None for each in responses],
+            [*range(50), *[None] * 5, 51],
+        )
+        self.assertEqual([each.error.details[0].type_url.split(".")[-1] for each in responses[50:55]], list(failing))
+
+    def test_an_append_without_a_final_request_is_not_written(self):
+        call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp")
+        request = {"correlation_id": proposed()["id"], "options": write_options(self.stream)}
+        call.send({**request, "proposed_messages": [proposed()]}, last=True)
+        self.assert_status("INVALID_ARGUMENT", call.receive)
+        self.assertEqual(kind(self.fetch(self.stream)[0]), "stream_not_found")
+
+
+def record(stream="", **more):
+    return {"stream": stream, "schema": {"format": 1, "name": "happened"}, "data": b"{}", **more}
+
+
+class V2Test(StreamsCase):
+    def records(self, records, checks=None):
+        states = [{"stream_state": {"stream": name, "expected_state": state}} for name, state in (checks or {}).items()]
+        request = {"records": records, "checks": states}
+        return self.grpc.unary(STREAMS_V2 + "AppendRecords", "AppendRecordsReq", request, "AppendRecordsResp", PATIENT)
+
+    def session(self, *writes):
+        call = self.grpc.call(STREAMS_V2 + "AppendSession", "AppendSessionReq", "AppendRecordsResp", PATIENT)
+        for stream, expected in writes:
+            call.send({"stream": stream, "expected_revision": expected, "records": [record()]})
+        call.finish()
+        return call.result()
+
+    def detail(self, status, name, action, *arguments):
+        encoded = self.assert_status(status, action, *arguments).trailers["grpc-status-details-bin"]
+        return decode(name, decode("Status", base64.b64decode(encoded + "==")).details[-1].value)
+
+    def test_records_keep_their_order_and_properties_and_can_be_retried(self):
+        other, reused = self.new_stream(), str(uuid.uuid4())
+        values = {"text": {"string_value": '"é'}, "number": {"number_value": 0.1}, "none": {"null_value": 0}}
+        properties = [{"key": key, "value": value} for key, value in values.items()]
+        records = [record(name, record_id=reused, properties=properties) for name in (self.stream, other, self.stream)]
+        result = self.records(records, {other: -1})
+        self.assertEqual([(each.stream, each.revision) for each in result.revisions], [(self.stream, 1), (other, 0)])
+        self.assertEqual(self.records(records, {other: -1}), result)
+        (middle,) = events_of(self.fetch(other))
+        self.assertEqual((middle.commit_position, middle.id.string), (result.position - 1, reused))
+        self.assertEqual(
+            json.loads(middle.custom_metadata),
+            {"text": '"é', "number": 0.1, "none": None, "$schema.format": "Json", "$schema.name": "happened"},
+        )
+
+    def test_all_failed_checks_are_listed(self):
+        live, deleted, ended, missing = (self.new_stream() for _ in range(4))
+        self.records([record(live), record(deleted), record(ended)])
+        self.native("stream_delete", stream=deleted)
+        self.native("stream_tombstone", stream=ended)
+        checks = {live: -5, missing: -1, deleted: -6, ended: -4}
+        failed = self.detail(
+            "FAILED_PRECONDITION", "ConsistencyViolations", self.records, [record(self.stream)], checks
+        )
+        self.assertEqual(
+            [(each.check_index, each.stream_state.actual_state) for each in failed.violations],
+            [(0, 0), (2, -5), (3, -6)],
+        )
+        result = self.records([record(self.stream)], {live: 0, deleted: -5, ended: -6})
+        self.assertEqual(result.revisions[0].revision, 0)
+
+    def test_a_session_is_atomic_and_names_the_first_conflict(self):
+        other = self.new_stream()
+        conflict = self.detail("FAILED_PRECONDITION", "StreamState", self.session, (self.stream, -1), (other, 3))
+        self.assertEqual((conflict.stream, conflict.expected_state, conflict.actual_state), (other, 3, -1))
+        self.assertEqual(self.detail("ABORTED", "StreamState", self.session, (other, -1), (other, 0)).stream, other)
+        self.assertEqual([each.revision for each in self.session((self.stream, -1), (other, -2)).revisions], [0, 0])
+
+    def test_nested_properties_are_limited(self):
+        value = {"bool_value": True}
+        for depth in range(20):
+            if depth == 2:
+                self.records([record(self.stream, properties=[{"key": "k", "value": value}])])
+            value = {"list_value": encode("ListValue", {"values": [value, {"struct_value": b""}]})}
+        self.assertEqual(json.loads(events_of(self.fetch(self.stream))[0].custom_metadata)["k"], [[True, {}], {}])
+        too_deep = record(self.stream, properties=[{"key": "k", "value": value}])
+        self.assert_status("INVALID_ARGUMENT", self.records, [too_deep])
