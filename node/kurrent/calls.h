@@ -23,9 +23,11 @@
 #define KURRENT_STREAM_CALLS(X) \
 	X(kurrent_append) \
 	X(kurrent_batch_append) \
-	X(kurrent_read) X(kurrent_append_session) X(kurrent_append_records)
+	X(kurrent_read) \
+	X(kurrent_append_session) \
+	X(kurrent_append_records)
 
-/* Deletion and the v2 appends. */
+/* Deletion. */
 #define KURRENT_LIFECYCLE_CALLS(X) \
 	X(kurrent_delete) \
 	X(kurrent_tombstone)

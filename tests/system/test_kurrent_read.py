@@ -2,6 +2,7 @@
 
 import time
 
+import test_kurrent_persistent as persistent
 from annal_rpc import event
 from case import OwnCase
 from grpc_client import Channel, GrpcError
@@ -137,6 +138,19 @@ class ViewTest(StreamsCase):
         self.assertEqual([next_event(call) for _ in links], read)
         self.written(self.stream, [proposed(b"7")])
         self.assertEqual(next_event(call).event.data, b"7")
+
+    def test_parked_events_are_a_view_of_links(self):
+        view = f"$persistentsubscription-{self.stream}::g-parked"
+        self.assertEqual(kind(self.fetch(view)[0]), "stream_not_found")
+        last = self.append(self.client, self.stream, 3)[0]["position"]
+        subscription = persistent.Subscription(self.grpc, self.stream).put()
+        self.addCleanup(subscription.delete)
+        member = subscription.join()
+        member.nack(member.take(3)[::2], persistent.PARK)
+        self.until(lambda: revisions(self.fetch(view)) == [last - 2, last])
+        self.assertEqual(revisions(self.fetch(view, "end", True, resolve_links=True)), [2, 0])
+        self.assertEqual(revisions(self.fetch(view, last - 1)), [last])
+        self.assert_status("UNIMPLEMENTED", self.follow, view)
 
 
 class SubscriptionTest(StreamsCase):
