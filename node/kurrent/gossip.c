@@ -93,6 +93,12 @@ static void read_gossip(struct grpc_call *call, struct span request)
 	struct buffer list = {0};
 
 	(void)request;
+	/* Python's client asks the next host only if this one fails, so it would never find the leader. */
+	if (grpc_node(call)->leaderless) {
+		grpc_finish(call, GRPC_UNAVAILABLE,
+			    "this node has no contact with a leader; ask another node");
+		return;
+	}
 	for (const struct gossip_member *member = members; member < members + count; member++) {
 		kurrent_MemberInfo info = {
 			.has_instance_id = true,
