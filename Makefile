@@ -228,6 +228,7 @@ bench: deps-build
 	@$(MAKE) --no-print-directory -j2 all
 	@! command -v npm >/dev/null || tests/clients/typescript/build.sh
 	@ANNAL_BIN_DIR=$(abspath $(B)) tests/bench/run.sh --json $(B)/bench.json --last build/bench-last.json $(BENCH)
+	@$(MAKE) --no-print-directory bench-grpc
 
 # ---- sanitizers: the unit tests, a share of the simulator, and of the system tests with instrumented nodes ----
 tsan: export TSAN_OPTIONS := halt_on_error=1 $(TSAN_OPTIONS)
@@ -337,6 +338,7 @@ Single suites (see docs/internals/testing.md)
 
 Benchmark (see tests/bench/README.md)
   make bench              measure a local cluster against the previous run  BENCH='--seconds 5'
+  make bench-grpc         compare KurrentDB's gRPC API with the native protocol
   make bench-pairs        compare this build with another one               BEFORE=DIR ROWS= PAIRS=4
   make bench-peers        compare with NATS, Kafka, etcd, UmaDB, PostgreSQL and Redis    PEERS= ROWS=
   make bench-groups       compare consumer groups with NATS and Kafka       PEERS= ROWS= SIZE=

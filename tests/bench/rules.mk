@@ -11,6 +11,7 @@
 #                        PEERS="annal nats etcd"   ROWS="append-64 read-all"   SECONDS_PER_ROW=5
 #   make bench-groups    consumer groups beside JetStream and Kafka share groups: docs/reference/benchmarks.md
 #                        PEERS="annal nats"   ROWS="drain failover"   SIZE=0.1
+#   make bench-grpc      KurrentDB's gRPC API beside the native protocol   SECONDS_PER_ROW=2   PAIRS=3
 #   make bench-conditions   what encryption costs, and a Prometheus and ten open pages: in turns with and without   PAIRS=40
 #   make bench-removal   what appends lose while a retention removes as many events as they bring   PAIRS=120
 #   make bench-retention  whether the disk stays as full as it is while streams keep a number of events, or an age   SECONDS=3600
@@ -79,7 +80,7 @@ bench-profile: deps-test
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/profile/profile.py $(PROFILE) $(or $(ROWS),append-256 batch-100)
 
 # ---- side by side: one program for each store, the workload the same in all ----
-PEER_NAMES    := annal nats kafka etcd umadb postgres redis
+PEER_NAMES    := annal annal_grpc nats kafka etcd umadb postgres redis
 PEER_PROGRAMS := $(PEER_NAMES:%=$(B)/bench/peers/bench-%)
 PEER_SHARED   := $(patsubst %.c,$(B)/%.o,$(filter-out tests/bench/peers/store_% %/grpc.c,$(wildcard tests/bench/peers/*.c)))
 PEER_FOLDER   := $(abspath build)/peers
@@ -91,13 +92,12 @@ $(PEER_STAMP): tests/bench/peers/packages.sh
 	@$< $(PEER_PACKAGES)
 
 PEER_GRPC     := $(B)/tests/bench/peers/grpc.o
-$(PEER_GRPC) $(B)/tests/bench/peers/store_postgres.o: $(PEER_STAMP)
-$(PEER_GRPC): COMPILE += -isystem $(PEER_PACKAGES)/usr/include
+$(B)/tests/bench/peers/store_postgres.o: $(PEER_STAMP)
 $(B)/tests/bench/peers/store_postgres.o: COMPILE += -isystem $(PEER_PACKAGES)/usr/include/postgresql \
                                                     -isystem /usr/include/postgresql
 PEER_LIBS     := -L$(PEER_PACKAGES)/lib -Wl,-rpath,$(PEER_PACKAGES)/lib -lxxhash
-$(B)/bench/peers/bench-etcd $(B)/bench/peers/bench-umadb: PEER_LIBS += -l:libnghttp2.so.14
-$(B)/bench/peers/bench-etcd $(B)/bench/peers/bench-umadb: $(PEER_GRPC)
+$(addprefix $(B)/bench/peers/bench-,annal_grpc etcd umadb): PEER_LIBS += -lnghttp2
+$(addprefix $(B)/bench/peers/bench-,annal_grpc etcd umadb): $(PEER_GRPC)
 $(B)/bench/peers/bench-postgres: PEER_LIBS += -l:libpq.so.5
 
 $(PEER_PROGRAMS): $(B)/bench/peers/bench-%: $(B)/tests/bench/peers/store_%.o $(PEER_SHARED) $(WITH_client)
@@ -144,6 +144,12 @@ bench-figures: deps-build peer-stores build/frameworks/.complete
 	@$(MAKE) --no-print-directory -k -j2 peer-programs || true
 	@tests/bench/figures.sh measure || true
 	@tests/bench/figures.sh paste
+
+# ---- KurrentDB's gRPC API beside the native protocol; the last part of `make bench` ----
+bench-grpc: deps-build
+	@$(MAKE) --no-print-directory -j2 all $(B)/bench/peers/bench-annal $(B)/bench/peers/bench-annal_grpc
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/grpc_rows.py $(SECONDS_PER_ROW:%=--seconds %) $(PAIRS:%=--rounds %)
+.PHONY: bench-grpc
 
 # ---- a change: two builds of annal in turns, BEFORE=FOLDER (a build/release that was kept) and this one ----
 bench-pairs: deps-build

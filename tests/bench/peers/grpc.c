@@ -201,9 +201,16 @@ static nghttp2_nv header(const char *name, const char *value)
 			    .flags = NGHTTP2_NV_FLAG_NO_COPY_NAME};
 }
 
+static void write_head(uint8_t *into, size_t length)
+{
+	const uint8_t head[HEAD_BYTES] = {0, (uint8_t)(length >> 24), (uint8_t)(length >> 16),
+					  (uint8_t)(length >> 8), (uint8_t)length};
+
+	memcpy(into, head, sizeof head);
+}
+
 void grpc_submit(struct grpc_channel *channel, const char *path, struct grpc_call *call)
 {
-	uint32_t length = (uint32_t)(call->out.size - HEAD_BYTES);
 	const nghttp2_data_provider provider = {.source.ptr = call, .read_callback = on_send};
 	const nghttp2_nv headers[] = {header(":method", "POST"),
 				      header(":scheme", "http"),
@@ -211,11 +218,22 @@ void grpc_submit(struct grpc_channel *channel, const char *path, struct grpc_cal
 				      header(":authority", channel->authority),
 				      header("content-type", "application/grpc"),
 				      header("te", "trailers")};
-	const uint8_t head[HEAD_BYTES] = {0, (uint8_t)(length >> 24), (uint8_t)(length >> 16),
-					  (uint8_t)(length >> 8), (uint8_t)length};
 
-	memcpy(call->out.data, head, sizeof head);
-	if (nghttp2_submit_request(channel->session, NULL, headers,
-				   sizeof headers / sizeof headers[0], &provider, call) < 0)
+	write_head(call->out.data, call->out.size - HEAD_BYTES);
+	call->stream = nghttp2_submit_request(channel->session, NULL, headers,
+					      sizeof headers / sizeof headers[0], &provider, call);
+	if (call->stream < 0)
 		work_fail("HTTP/2: no request can be sent");
+}
+
+void grpc_write(struct grpc_channel *channel, struct grpc_call *call, struct span message)
+{
+	if (call->sent == call->out.size) {
+		buffer_clear(&call->out);
+		call->sent = 0;
+		nghttp2_session_resume_data(channel->session, call->stream);
+	}
+	write_head(buffer_reserve(&call->out, HEAD_BYTES), message.size);
+	call->out.size += HEAD_BYTES;
+	buffer_append(&call->out, message.data, message.size);
 }

@@ -30,6 +30,7 @@ struct grpc_call {
 	/* inside */
 	struct buffer in;
 	size_t sent;
+	int32_t stream;
 	bool answered;
 	struct grpc_call *next_free;
 };
@@ -39,6 +40,8 @@ void grpc_close(struct grpc_channel *channel);
 struct grpc_call *grpc_call_new(void (*answer)(struct grpc_call *call, struct span message));
 /* Sent by the next grpc_flush(). */
 void grpc_submit(struct grpc_channel *channel, const char *path, struct grpc_call *call);
+/* Adds a request message to a submitted call: before the next flush, or later if it stays open. */
+void grpc_write(struct grpc_channel *channel, struct grpc_call *call, struct span message);
 void grpc_flush(struct grpc_channel *channel);
 
 #endif
