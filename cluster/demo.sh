@@ -240,6 +240,7 @@ report() {
 	printf '  %s status\n' "$annal"
 	printf '  %s read %s\n' "$annal" "$(example_stream)"
 	printf '  %s tail --all --after end\n' "$annal"
+	printf 'KurrentDB clients: kurrentdb://%s?tls=false\n' "${url#annal://}"
 	printf 'Kill a node:       %s kill 1 --dir %s\n' "$local_sh" "$dir"
 	printf 'Restart it:        %s start --dir %s\n' "$local_sh" "$dir"
 	printf 'Stop the cluster:  %s stop --dir %s\n' "$local_sh" "$dir"

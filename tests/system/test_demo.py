@@ -38,7 +38,9 @@ class DemoTest(unittest.TestCase):
         return text, folder
 
     def test_what_a_user_has_stored_is_kept(self):
-        _, first = self.demo()
+        text, first = self.demo()
+        addresses = ",".join(f"127.0.0.1:{self.port + node}" for node in (1, 2, 3))
+        self.assertIn(f" kurrentdb://{addresses}?tls=false\n", text)
         self.run_well(program("annal"), "append", "Mine-1", "--type", "Mine", "--data", "{}")
         text, second = self.demo()
         self.assertRegex(text, rf"cluster is in {first}\n  Stopped and kept: ")
