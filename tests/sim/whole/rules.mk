@@ -23,7 +23,7 @@ SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge mac
 $(SIM_WHOLE): $(SIM_WHOLE_OBJECTS) $(B)/tests/sim/seed.o $(B)/tests/defects/defects.o $(SIM_WHOLE_PARTS) \
               $(B)/tests/sim/whole/plain.o $(LIB_A) $(B)/client.a
 	@echo "  LINK  $@"
-	@$(LINK) -rdynamic $(SIM_WHOLE_WATCHED) -o $@ $^ $(LIBS_http) $(LIBS_raft) -ldl
+	@$(LINK) -rdynamic $(SIM_WHOLE_WATCHED) -o $@ $^ $(LIBS_node) -ldl
 
 .PHONY: sim-whole sim-whole-check
 # Without SEEDS it begins at a random one, and prints which.

@@ -34,7 +34,7 @@ struct world {
 
 static uint32_t draw(struct world *world, uint32_t count)
 {
-	return (uint32_t)(unit_random(&world->random) % count);
+	return count > 0 ? (uint32_t)(unit_random(&world->random) % count) : 0;
 }
 
 static int find_event(void *arg, uint64_t position, struct record *record, struct error *error)

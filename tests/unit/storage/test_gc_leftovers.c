@@ -235,7 +235,12 @@ static void lists_keep_up_behind_a_quarter_of_a_million_events(void **state)
 	keep_one(&kept);
 	for (uint64_t i = 0; i < lasting; i += 16)
 		append_sixteen(&kept, "Other-1");
-	for (uint32_t rounds = 0; rounds < 25; rounds++) {
+	/* Lists are thinned at random, so one may be too long for a few rounds. Without thinning it never recovers. */
+	for (uint32_t rounds = 0;
+	     rounds < 25 ||
+	     (rounds < 100 && (listed(&kept, TABLES_TYPES, "happened") > lasting + 12 * round ||
+			       listed(&kept, TABLES_TAGS, "site:north") > lasting + 12 * round));
+	     rounds++) {
 		for (uint64_t i = 0; i < round; i += 16)
 			append_sixteen(&kept, "Sensor-1");
 		kept.now += 2 * HOUR;
