@@ -107,12 +107,15 @@ static void receive(struct translator *channel, const uint8_t *bytes, size_t siz
 	ssize_t taken = nghttp2_session_mem_recv(host->http2, bytes, size);
 
 	wake(host);
-	if (taken >= 0)
+	/* The response to a canceled call stays queued, so the limit on calls does not bound the queue. */
+	if (taken >= 0 &&
+	    nghttp2_session_get_outbound_queue_size(host->http2) <= GRPC_QUEUED_FRAMES)
 		return;
 	log_info("grpc", "closing a connection", "peer=%s reason=\"%s\"", host->peer_name,
-		 nghttp2_strerror((int)taken));
+		 taken < 0 ? nghttp2_strerror((int)taken)
+			   : "the client does not read its responses");
 	host->node->counters->connections_cut++;
-	channel->closed = true; /* nghttp2 must not be used after this error */
+	channel->closed = true; /* nghttp2 must not be used after an error */
 	channel->way.close(channel->way.arg);
 }
 

@@ -22,9 +22,10 @@
 #define GRPC_CONNECTION_WINDOW_BYTES (16 * MIB)
 #define GRPC_INPUT_BYTES             (80 * MIB) /* of one connection */
 #define GRPC_PUBLIC_MESSAGE_BYTES    (4 * KIB)
-#define GRPC_CONGESTED_BYTES         (256 * KIB) /* of one call's output */
-#define GRPC_BACKLOG_BYTES           (64 * MIB)  /* of one connection's output */
-#define GRPC_SILENCE_MS              60000u      /* in the middle of a call's input */
+#define GRPC_CONGESTED_BYTES         (256 * KIB)              /* of one call's output */
+#define GRPC_BACKLOG_BYTES           (64 * MIB)               /* of one connection's output */
+#define GRPC_QUEUED_FRAMES           (2 * (size_t)GRPC_CALLS) /* of one connection, besides data */
+#define GRPC_SILENCE_MS              60000u                   /* in the middle of a call's input */
 
 /* An API that is served over gRPC. */
 struct grpc_service {

@@ -75,7 +75,10 @@ static const struct grpc_method *route(struct grpc_call *call, struct span path)
 		 .end = on_end},
 	};
 
-	(void)call;
+	if (span_equal_string(path, "/unknown")) {
+		grpc_finish(call, GRPC_UNIMPLEMENTED, "unknown");
+		return NULL;
+	}
 	return &methods[span_equal_string(path, methods[1].path)];
 }
 
@@ -271,6 +274,17 @@ static void a_backlog_holds_back_other_calls_until_the_unread_call_is_reset(void
 	assert_int_equal(f.whole.node.unsent_bytes, 0);
 }
 
+static void unread_responses_to_canceled_calls_close_the_connection(void **state)
+{
+	(void)state;
+	for (size_t i = 0; i <= GRPC_QUEUED_FRAMES; i++) {
+		assert_false(f.client.closed);
+		grpc_client_number(&f.client, FRAME_RESET,
+				   grpc_client_call(&f.client, span_of_string("/unknown")), 8);
+	}
+	assert_true(f.client.closed);
+}
+
 static void a_subscription_follows_its_credit_and_ends_with_its_call(void **state)
 {
 	uint32_t stream_id = begin("/duplex");
@@ -329,6 +343,7 @@ int main(void)
 		TEST(a_paused_call_gets_no_messages_and_returns_no_credit),
 		TEST(a_congested_call_is_drained_when_its_client_gives_credit),
 		TEST(a_backlog_holds_back_other_calls_until_the_unread_call_is_reset),
+		TEST(unread_responses_to_canceled_calls_close_the_connection),
 		TEST(a_subscription_follows_its_credit_and_ends_with_its_call),
 		TEST(an_oversized_request_fails_alone),
 		TEST(a_background_call_outlives_the_call_that_made_it),
