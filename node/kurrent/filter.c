@@ -12,6 +12,7 @@
 #define PREFIXES_BYTES (64 * KIB)
 #define VERDICTS_BYTES (32 * KIB)
 #define MATCH_HEAP_KIB 1024u
+#define FILTERS_MAX    2048u /* of about 100 KiB each, at worst */
 /* A step is one item of the pattern, one prefix, or STEP_BYTES of the name. It takes some tens of nanoseconds. */
 #define STEP_BYTES  8u
 #define MATCH_STEPS 200000u
@@ -27,6 +28,8 @@ struct kurrent_filter {
 	size_t offset;       /* of the previous step in the name */
 	uint64_t match_steps, turn_steps;
 };
+
+static uint32_t filter_count; /* in this process */
 
 /* PCRE2's own match limit starts again at each offset in the name, and does not tell how much work a match took. */
 static int count_step(pcre2_callout_block *step, void *arg)
@@ -86,10 +89,18 @@ struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, struct 
 				"a filter must select either stream names or event types");
 		return NULL;
 	}
+	if (filter_count >= FILTERS_MAX) {
+		(void)error_set(error, -EINVAL,
+				"this node has reached its limit of %u filtered reads and "
+				"subscriptions; close some of them, or use another node",
+				FILTERS_MAX);
+		return NULL;
+	}
 	struct kurrent_filter *filter = memory_zeroed(1, sizeof *filter);
 	const kurrent_Expression *expression =
 		options->has_event_type ? &options->event_type : &options->stream_identifier;
 
+	filter_count++;
 	filter->by_stream = options->has_stream_identifier;
 	map_init(&filter->verdicts);
 	int rc = expression->regex.size == 0 && expression->prefix.bytes.size > 0
@@ -106,6 +117,7 @@ void kurrent_filter_free(struct kurrent_filter *filter)
 {
 	if (filter == NULL)
 		return;
+	filter_count--;
 	buffer_close(&filter->prefixes);
 	pcre2_code_free(filter->regex);
 	pcre2_match_context_free(filter->context);

@@ -2,7 +2,7 @@
  * read the last document ─► metadata_put ─► stream_truncate or stream_delete ─► answered
  *           └──── another writer ──┘
  *
- * The last document tells whether a retention policy must be removed. A retry of a stored document applies `$tb` again, because
+ * The last document tells whether the retention policy must change. A retry of a stored document applies `$tb` again, because
  * the first attempt may have ended before that step.
  */
 #include "node/kurrent/metadata.h"
@@ -92,9 +92,10 @@ static struct directives directives_of(struct span json)
 	return found;
 }
 
-static bool has_policy(const struct directives *directives)
+/* A document that repeats the previous limits must not undo a policy that was set with retention_put since then. */
+static bool changes_policy(const struct directives *previous, const struct directives *next)
 {
-	return directives->max_age_s > 0 || directives->max_count > 0;
+	return previous->max_age_s != next->max_age_s || previous->max_count != next->max_count;
 }
 
 void kurrent_metadata_show(struct span json, uint64_t first_revision, struct buffer *into)
@@ -303,7 +304,7 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 		     (write->expected == KURRENT_STREAM_EXISTS && revision >= 0);
 
 	store_document(call, write, holds ? revision : write->expected,
-		       !holds || has_policy(&write->directives) || has_policy(&previous) ||
+		       !holds || changes_policy(&previous, &write->directives) ||
 			       (last.version > 0 && last.data.size == 0));
 }
 

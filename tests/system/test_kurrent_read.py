@@ -82,6 +82,19 @@ class FilterTest(StreamsCase):
         for regex in ("(", "a" * 5000, r"^(a|aa)+$"):
             self.assert_status("INVALID_ARGUMENT", self.fetch, None, start, filter={"event_type": {"regex": regex}})
 
+    def test_a_node_limits_the_number_of_filters(self):
+        selection = {"event_type": {"prefix": ["never"]}}
+        calls = []
+        with self.assertRaises(GrpcError) as caught:
+            while len(calls) <= 2048:
+                calls.append(self.follow(None, "end", filter=selection))
+                until_caught_up(calls[-1])
+        for call in calls[:2048]:
+            call.cancel()
+        self.assertEqual(caught.exception.status, "INVALID_ARGUMENT")
+        self.assertGreater(len(calls), 2000)
+        until_caught_up(self.follow(None, "end", filter=selection))
+
     def test_a_slow_expression_loses_no_event_between_turns(self):
         events = [event("a" * 16 + f"!{number}") for number in range(40)]
         start = self.append(self.client, self.stream, events=events)[0]["first_position"]
@@ -99,6 +112,17 @@ class FilterTest(StreamsCase):
         self.assertEqual((positions[:2], positions), ([start + 10, start + 20], sorted(positions)))
         self.assertEqual(positions[-1], caught_up.caught_up.position.commit_position)
         self.assertGreaterEqual(positions[-1], result["position"])
+
+
+class MetadataTest(StreamsCase):
+    def test_a_document_changes_the_policy_only_if_it_changes_a_limit(self):
+        self.written("$$" + self.stream, [proposed(b'{"$maxCount": 1}', "$metadata")])
+        self.native("retention_put", stream=self.stream, max_count=100)
+        self.append(self.client, self.stream, 3)
+        self.written("$$" + self.stream, [proposed(b'{"$maxCount": 1, "owner": "sales"}', "$metadata")])
+        self.assertEqual(revisions(self.fetch(self.stream)), [0, 1, 2])
+        self.written("$$" + self.stream, [proposed(b'{"$maxCount": 2}', "$metadata")])
+        self.assertEqual(revisions(self.fetch(self.stream)), [1, 2])
 
 
 class ViewTest(StreamsCase):
