@@ -30,7 +30,7 @@ suite build "${run[@]}" -j2 system-programs unit-programs compat-programs
 wait
 
 # These suites mostly wait for nodes. The sequences take about equally long.
-suite system "${in_memory[@]}" "${run[@]}" system TESTS='--jobs 8' &
+suite system "${in_memory[@]}" "${run[@]}" system TESTS='--jobs 6' &
 {
 	suite clients "${in_memory[@]}" "${run[@]}" check-clients
 	suite model "${run[@]}" model-check

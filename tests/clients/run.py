@@ -31,7 +31,7 @@ from stores import One, Secure, Three  # noqa: E402
 ANY = "…"
 ANSWER_SECONDS = 60
 TIMED_ATTEMPTS = 4
-JOBS = 6
+JOBS = 5
 ABOUT_THE_STEP = {"client", "row", "result", "error", "within_ms", "eventually_ms", "lengths", "repeat", "save"}
 PYTHON_PATH = {"PYTHONPATH": os.path.join(ROOT, "client", "python"), "PYTHONDONTWRITEBYTECODE": "1"}
 NODE_PATH = {"NODE_PATH": os.path.join(ROOT, "build", "typescript", "user", "node_modules")}

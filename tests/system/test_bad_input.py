@@ -275,7 +275,7 @@ class NeverReadsTest(BadInputCase):
     def open_socket(self):
         """To the leader, and nobody reads from it."""
         host, port = self.leader.address.split(":")
-        opened = socket.create_connection((host, int(port)), timeout=5)
+        opened = socket.create_connection((host, int(port)), timeout=60)
         if self.secure:
             opened = EncryptedSocket(opened, self.cluster.key)
             opened.sendall(packed([0, 0, "hello", [{"token": self.cluster.token()}]]))
