@@ -29,6 +29,7 @@ RULES_BEYOND_SCHEMA = {
     "group_fetch": "lease",
     "group_put": f"|key|after|metadata|{QUERY}",
     "group_unpark": "skip",
+    "metadata_put": "|data",
     "position_at": "time",
     "read_all": QUERY,
     "read_event": "position|id|stream|version",

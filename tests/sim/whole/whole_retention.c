@@ -109,6 +109,17 @@ static bool is_rejected(const struct call *call, const void *arg, uint64_t head)
 	       change->if_revision != policy_of(change->target, head)->revision;
 }
 
+/* Stores a metadata document without a policy. The model does not check its contents. */
+static void put_metadata(struct whole_client *client)
+{
+	struct call call;
+
+	call_init(&call, client, "metadata_put");
+	mp_write_string(call_add(&call, "stream"), "Described-1");
+	mp_write_bin(call_add(&call, "data"), span_of_string("{}"));
+	(void)call_write(&call);
+}
+
 /* Returns false if the outcome is unknown. */
 static bool send_change(struct whole_client *client, struct change *change, bool is_retry)
 {
@@ -144,6 +155,8 @@ void client_change_retention(struct whole_client *client)
 	struct change *change = &changes[changes_count++];
 
 	ASSERT(changes_count < CHANGES_MAX);
+	if (os_chance(100))
+		put_metadata(client);
 	annal_new_id(change->id);
 	if (os_chance(200)) {
 		change->target = WHOLE_STREAMS_MAX + (uint32_t)os_between(0, WHOLE_CATEGORIES - 1);
