@@ -39,12 +39,13 @@ static struct repeated repeated;
 
 static const struct argp_option common_options[] = {
 	{"url", 'u', "URL", 0,
-	 "The cluster's URL: annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE...], or the output of "
+	 "The cluster's URL: annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE...], a bare "
+	 "HOST:PORT[,HOST:PORT...], or the output of "
 	 "`annald --print-connection` (default: ANNAL_URL, or " URL_DEFAULT ")",
 	 10},
-	{"timeout", 't', "MS", 0,
-	 "The request timeout in milliseconds (default 5000; 2000 for `status`, `ping` and "
-	 "`ready`, 60000 for `cluster`, 3600000 for `backup`)",
+	{"timeout", 't', "DURATION", 0,
+	 "The request timeout, such as 500ms, 5s or 2m; a bare number is milliseconds (default 5s; "
+	 "2s for `status`, `ping` and `ready`, 1m for `cluster`, 1h for `backup`)",
 	 10},
 	{"output", 'o', "FORMAT", 0,
 	 "table, json or ndjson (default: table on a terminal, ndjson otherwise)", 10},
@@ -68,14 +69,24 @@ static error_t parse_format(struct tool *tool, const char *argument, struct argp
 	return EINVAL;
 }
 
-/* Without the blanks and quotes that files of variables hand on; options are put behind it. In place. */
-static const char *bare_url(char *url)
+/*
+ * Removes the whitespace and quotes that environment files leave around a URL, in place, and adds the scheme to a bare list of
+ * addresses. Anything else is left for the client library to judge. The result is valid until the next call.
+ */
+static const char *normalize_url(char *url)
 {
+	static char with_scheme[4096]; /* tool_connect() rejects a URL that fills it */
 	struct span bare = text_bare(span_of_string(url));
 
 	url += (const char *)bare.data - url;
 	url[bare.size] = '\0';
-	return url;
+	size_t addresses_size = strcspn(url, "?");
+
+	if (strcspn(url, ":") >= addresses_size || strcspn(url, "/") < addresses_size ||
+	    strchr(url, '@') != NULL)
+		return url;
+	snprintf(with_scheme, sizeof with_scheme, "annal://%s", url);
+	return with_scheme;
 }
 
 static error_t parse_common(int key, char *argument, struct argp_state *state)
@@ -86,11 +97,11 @@ static error_t parse_common(int key, char *argument, struct argp_state *state)
 		return 0;
 	switch (key) {
 	case 'u':
-		tool->url = bare_url(argument);
+		tool->url = normalize_url(argument);
 		return 0;
 	case 't':
-		tool->timeout_ms = (uint32_t)tool_number(state, "--timeout, in milliseconds",
-							 argument, 1, LIMIT_TIMEOUT_MS_MAX);
+		tool->timeout_ms = (uint32_t)tool_duration_ms(state, "--timeout", argument, 1, 1,
+							      LIMIT_TIMEOUT_MS_MAX);
 		return 0;
 	case 'o':
 		return parse_format(tool, argument, state);
@@ -430,7 +441,7 @@ int main(int argc, char **argv)
 {
 	char *environment = getenv("ANNAL_URL");
 	struct tool tool = {.url = environment != NULL && environment[0] != '\0'
-					   ? bare_url(environment)
+					   ? normalize_url(environment)
 					   : url_default};
 	struct first_word first = {.tool = &tool};
 	const struct argp_option *const lists[MISSPELT_LISTS] = {common_options};

@@ -61,7 +61,8 @@ enum {
 
 static const struct argp_option options[] = {
 	{"rows", KEY_ROWS, "NAME,...", 0, "Run only these workloads", 0},
-	{"seconds", 's', "N", 0, "Duration of each timed workload (default 5)", 0},
+	{"seconds", 's', "DURATION", 0,
+	 "The duration of each timed workload; a bare number is seconds (default 5s)", 0},
 	{"streams", KEY_STREAMS, "N", 0, "Number of streams for single appends (default 10000)", 0},
 	{"file", KEY_FILE, "FILE", 0, "With `import`: the file to import", 0},
 	{"cluster-dir", KEY_DIR, "DIR", 0,
@@ -90,7 +91,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		into->rows = argument;
 		return 0;
 	case 's':
-		into->seconds = tool_number(state, "--seconds", argument, 1, 3600);
+		into->seconds = tool_duration_s(state, "--seconds", argument, 1, 3600);
 		return 0;
 	case KEY_STREAMS:
 		into->streams = tool_number(state, "--streams", argument, 512, 10000000);

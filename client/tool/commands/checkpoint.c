@@ -21,8 +21,10 @@ static const struct argp_option options[] = {
 	{"epoch", 'e', "N", 0, "With `put`: fail if the stored epoch is higher than N", 0},
 	{"advance", 'a', NULL, 0, "With `put`: only move forward, and print the stored position",
 	 0},
-	{"ttl", KEY_TTL, "SECONDS", 0,
-	 "With `claim`: how long the claim lasts unless renewed (default 30)", 0},
+	{"ttl", KEY_TTL, "DURATION", 0,
+	 "With `claim`: how long the claim lasts unless renewed; a bare number is seconds (default "
+	 "30s)",
+	 0},
 	{"prefix", 'p', "TEXT", 0, "With `list`: only consumers whose names start with TEXT", 0},
 	{0},
 };
@@ -33,7 +35,7 @@ static const struct tool_verb verbs[] = {
 	{"list", 0, 0, "checkpoint list [--prefix TEXT]"},
 	{"delete", 1, 1, "checkpoint delete CONSUMER"},
 	{"wait", 2, 2, "checkpoint wait CONSUMER POSITION"},
-	{"claim", 2, 2, "checkpoint claim CONSUMER HOLDER [--ttl SECONDS]"},
+	{"claim", 2, 2, "checkpoint claim CONSUMER HOLDER [--ttl DURATION]"},
 	{"release", 2, 2, "checkpoint release CONSUMER HOLDER"},
 	{0},
 };
@@ -76,7 +78,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		arguments->advance = true;
 		return 0;
 	case KEY_TTL:
-		arguments->ttl_ms = 1000 * tool_number(state, "--ttl", argument, 1, 3600);
+		arguments->ttl_ms = tool_duration_ms(state, "--ttl", argument, 1000, 1000, 3600000);
 		return 0;
 	case 'p':
 		arguments->list.prefix = argument;

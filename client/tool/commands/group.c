@@ -48,12 +48,14 @@ static const struct argp_option options[] = {
 	 "Start a new or reset group after this position (default 0), or `end` for only new "
 	 "events. With `get`: show the parked events after it",
 	 0},
-	{"lease-ms", KEY_LEASE, "MS", 0, "How long a dead worker keeps its events (default 30000)",
-	 0},
+	{"lease-ms", KEY_LEASE, "DURATION", 0,
+	 "How long a dead worker keeps its events; a bare number is milliseconds (default 30s)", 0},
 	{"max-attempts", KEY_MAX_ATTEMPTS, "N", 0,
 	 "Park an event after N failures; 0 means never (default 10)", 0},
-	{"retry-ms", KEY_RETRY, "MS", 0,
-	 "The delay before the first retry, which then doubles (default 1000)", 0},
+	{"retry-ms", KEY_RETRY, "DURATION", 0,
+	 "The delay before the first retry, which then doubles; a bare number is milliseconds "
+	 "(default 1s)",
+	 0},
 	{"max-parked", KEY_MAX_PARKED, "N", 0, "Halt the group at N parked events (default 1000)",
 	 0},
 	{"if-revision", KEY_IF_REVISION, "N", 0,
@@ -195,12 +197,9 @@ static void take_key(struct argp_state *state, struct annal_group *group, const 
 	}
 }
 
-/* Returns the value of a numeric option of struct annal_group. */
-static uint32_t take_number(struct argp_state *state, const char *option, const char *text,
-			    uint32_t least, uint32_t most)
+/* Returns the value for a numeric field of struct annal_group, in which 0 means "unchanged". */
+static uint32_t as_field(uint64_t value)
 {
-	uint64_t value = tool_number(state, option, text, least, most);
-
 	return value == 0 ? ANNAL_GROUP_ZERO : (uint32_t)value;
 }
 
@@ -224,17 +223,20 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 			group->after = tool_number(state, "--after", argument, 0, UINT64_MAX);
 		return 0;
 	case KEY_LEASE:
-		group->lease_ms = take_number(state, "--lease-ms", argument, 100, HOUR_MS);
+		group->lease_ms =
+			as_field(tool_duration_ms(state, "--lease-ms", argument, 1, 100, HOUR_MS));
 		return 0;
 	case KEY_MAX_ATTEMPTS:
-		group->max_attempts = take_number(state, "--max-attempts", argument, 0, UINT16_MAX);
+		group->max_attempts =
+			as_field(tool_number(state, "--max-attempts", argument, 0, UINT16_MAX));
 		return 0;
 	case KEY_RETRY:
-		group->retry_ms = take_number(state, "--retry-ms", argument, 0, HOUR_MS);
+		group->retry_ms =
+			as_field(tool_duration_ms(state, "--retry-ms", argument, 1, 0, HOUR_MS));
 		return 0;
 	case KEY_MAX_PARKED:
-		group->max_parked =
-			take_number(state, "--max-parked", argument, 1, LIMIT_GROUP_PARKED);
+		group->max_parked = as_field(
+			tool_number(state, "--max-parked", argument, 1, LIMIT_GROUP_PARKED));
 		return 0;
 	case KEY_IF_REVISION:
 		arguments->if_revision =

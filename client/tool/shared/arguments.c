@@ -5,6 +5,7 @@
 #include "base/json/scan.h"
 #include "base/limits.h"
 #include "base/text.h"
+#include "client/tool/shared/time.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -23,6 +24,36 @@ uint64_t tool_number(struct argp_state *state, const char *name, const char *tex
 		argp_error(state, "%s: '%s' is not a number from %" PRIu64 " to %" PRIu64, name,
 			   text, min, max);
 	return value;
+}
+
+uint64_t tool_duration_ms(struct argp_state *state, const char *name, const char *text,
+			  uint64_t bare_ms, uint64_t min_ms, uint64_t max_ms)
+{
+	bool is_bare = text[strspn(text, "0123456789")] == '\0';
+	char with_unit[32], min[32], max[32];
+	int64_t ms = 0;
+
+	snprintf(with_unit, sizeof with_unit, "%s%s", text, bare_ms == 1 ? "ms" : "s");
+	if (tool_duration_parse(is_bare ? with_unit : text, &ms) && (uint64_t)ms >= min_ms &&
+	    (uint64_t)ms <= max_ms)
+		return (uint64_t)ms;
+	tool_duration_format(min_ms, min);
+	tool_duration_format(max_ms, max);
+	argp_error(state,
+		   "%s: '%s' is not a duration from %s to %s (units: ms, s, m, h, d, w; a number "
+		   "without a unit means %s)",
+		   name, text, min, max, bare_ms == 1 ? "milliseconds" : "seconds");
+	return 0;
+}
+
+uint64_t tool_duration_s(struct argp_state *state, const char *name, const char *text,
+			 uint64_t min_s, uint64_t max_s)
+{
+	uint64_t ms = tool_duration_ms(state, name, text, 1000, min_s * 1000, max_s * 1000);
+
+	if (ms % 1000 != 0)
+		argp_error(state, "%s: '%s' is not a whole number of seconds", name, text);
+	return ms / 1000;
 }
 
 void tool_operand(struct argp_state *state, const char **into, const char *argument)

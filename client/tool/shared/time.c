@@ -1,6 +1,7 @@
 /* Times as people write them. */
 #include "client/tool/shared/time.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,47 +17,91 @@
 
 /* ---- relative ---- */
 
-static int64_t unit_seconds(char unit)
+#define DURATION_MS_MAX ((int64_t)(YEAR_MAX - YEAR_MIN) / 2 * 365 * SECONDS_PER_DAY * 1000)
+
+/* "ms" must be tried before "m". */
+static const struct unit {
+	const char *name;
+	int64_t ms;
+} units[] = {
+	{"w", INT64_C(7000) * SECONDS_PER_DAY},
+	{"d", INT64_C(1000) * SECONDS_PER_DAY},
+	{"h", 3600000},
+	{"ms", 1},
+	{"m", 60000},
+	{"s", 1000},
+};
+
+/* Reads a unit and advances *text. Returns its length in milliseconds, or 0 if there is none. */
+static int64_t take_unit(const char **text)
 {
-	switch (unit) {
-	case 's':
-		return 1;
-	case 'm':
-		return 60;
-	case 'h':
-		return 3600;
-	case 'd':
-		return SECONDS_PER_DAY;
-	case 'w':
-		return 7 * SECONDS_PER_DAY;
-	default:
-		return 0;
+	for (size_t i = 0; i < sizeof units / sizeof units[0]; i++) {
+		if (strncmp(*text, units[i].name, strlen(units[i].name)) == 0) {
+			*text += strlen(units[i].name);
+			return units[i].ms;
+		}
 	}
+	return 0;
 }
 
-/* Reads "1h30m": at least one number with a unit. */
-bool tool_span_parse(const char *text, int64_t *seconds)
+/* Reads one number with its unit, such as "1.5s", and advances *text. Returns milliseconds, or -1. */
+static int64_t take_term(const char **text)
 {
-	const int64_t most = (int64_t)(YEAR_MAX - YEAR_MIN) / 2 * 365 * SECONDS_PER_DAY;
+	int64_t number = 0, divisor = 1;
+	bool in_fraction = false;
+
+	if (!isdigit((unsigned char)**text))
+		return -1;
+	for (; isdigit((unsigned char)**text) || (**text == '.' && !in_fraction); (*text)++) {
+		if (number > DURATION_MS_MAX || divisor > DURATION_MS_MAX)
+			return -1;
+		if (**text == '.') {
+			in_fraction = true;
+			continue;
+		}
+		number = number * 10 + (**text - '0');
+		divisor *= in_fraction ? 10 : 1;
+	}
+	int64_t unit_ms = take_unit(text);
+
+	if (unit_ms == 0 || __builtin_mul_overflow(number, unit_ms, &number) ||
+	    number % divisor != 0)
+		return -1;
+	return number / divisor;
+}
+
+bool tool_duration_parse(const char *text, int64_t *ms)
+{
 	int64_t sum = 0;
 
 	do {
-		char *end;
+		int64_t term = take_term(&text);
 
-		if (text[0] < '0' || text[0] > '9')
+		if (term < 0 || term > DURATION_MS_MAX - sum)
 			return false;
-		errno = 0;
-		unsigned long long number = strtoull(text, &end, 10);
-		int64_t unit = unit_seconds(*end);
-
-		if (errno != 0 || unit == 0 || number > (uint64_t)(most / unit))
-			return false;
-		sum += (int64_t)number * unit;
-		if (sum > most)
-			return false;
-		text = end + 1;
+		sum += term;
 	} while (*text != '\0');
-	*seconds = sum;
+	*ms = sum;
+	return true;
+}
+
+void tool_duration_format(uint64_t ms, char text[32])
+{
+	const struct unit *best = NULL;
+
+	for (size_t i = 0; i < sizeof units / sizeof units[0]; i++)
+		if (ms % (uint64_t)units[i].ms == 0 && (best == NULL || units[i].ms > best->ms))
+			best = &units[i];
+	snprintf(text, 32, "%" PRIu64 "%s", ms / (uint64_t)best->ms, ms > 0 ? best->name : "");
+}
+
+bool tool_span_parse(const char *text, int64_t *seconds)
+{
+	int64_t ms;
+
+	if (!tool_duration_parse(text, &ms) || ms % 1000 != 0)
+		return false;
+	*seconds = ms / 1000;
 	return true;
 }
 
@@ -214,8 +259,7 @@ static bool parse_seconds(const char *text, int64_t *time_ns)
 
 bool tool_time_parse(const char *text, int64_t now_ns, int64_t *time_ns)
 {
-	int64_t seconds = 0;
-
+	int64_t ms = 0;
 	bool from_now = strncmp(text, "now", 3) == 0;
 
 	if (*text == '@')
@@ -227,9 +271,9 @@ bool tool_time_parse(const char *text, int64_t now_ns, int64_t *time_ns)
 	}
 	if (*text != '-')
 		return !from_now && parse_absolute(text, time_ns);
-	if (!tool_span_parse(text + 1, &seconds))
+	if (!tool_duration_parse(text + 1, &ms))
 		return false;
-	*time_ns = now_ns - seconds * NS_PER_S;
+	*time_ns = now_ns - ms * 1000000;
 	return true;
 }
 

@@ -23,8 +23,8 @@ static const struct argp_option options[] = {
 	{"drop", KEY_DROP, "NAME,...", TOOL_OPTION_ADDS_UP, "Ignore these fields", 0},
 	{"source", KEY_SOURCE, "NAME", 0,
 	 "Treat events without IDs as new, and store them once per NAME", 0},
-	{"give-up", 'g', "SECONDS", 0, "Stop if nothing is acknowledged for this long (default 60)",
-	 0},
+	{"give-up", 'g', "DURATION", 0,
+	 "Stop if nothing is acknowledged for this long; a bare number is seconds (default 1m)", 0},
 	{0},
 };
 
@@ -66,7 +66,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		arguments->skip_bad = true;
 		return 0;
 	case 'g':
-		arguments->give_up_seconds = tool_number(state, "--give-up", argument, 1, 86400);
+		arguments->give_up_seconds =
+			tool_duration_s(state, "--give-up", argument, 1, 86400);
 		return 0;
 	case ARGP_KEY_ARG:
 		tool_operand(state, &arguments->path, argument);
