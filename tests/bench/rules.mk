@@ -107,6 +107,11 @@ $(PEER_PROGRAMS): $(B)/bench/peers/bench-%: $(B)/tests/bench/peers/store_%.o $(P
 
 peer-programs: $(PEER_PROGRAMS)
 
+bench-tail: all $(B)/bench/peers/bench-annal
+	@cluster/install-packages.sh linux-perf
+	@ANNAL_BIN_DIR=$(abspath $(B)) ROWS= $(PYTHON) tests/bench/peers/tail.py $(ROWS)
+.PHONY: bench-tail
+
 # What is kept are runs of everything.
 PEER_RESULTS := $(if $(PEERS)$(ROWS),$(B)/bench-peers.json,tests/bench/results/peers.json)
 

@@ -30,7 +30,8 @@ static const char usage[] =
 	"  --timeout-ms N     of each append: failover (1000)\n"
 	"  --expect N         events that read-all must find\n"
 	"  --leader PID       process that failover kills\n"
-	"  --after-kill TEXT  command for the shell, run at once after that\n";
+	"  --after-kill TEXT  command for the shell, run at once after that\n"
+	"  --samples FILE     write the start and end of each measured operation to this file\n";
 
 enum {
 	ROW = 1,
@@ -51,6 +52,7 @@ enum {
 	EXPECT,
 	LEADER,
 	AFTER_KILL,
+	SAMPLES,
 	HELP
 };
 
@@ -73,6 +75,7 @@ static const struct option options[] = {
 	{"expect", required_argument, NULL, EXPECT},
 	{"leader", required_argument, NULL, LEADER},
 	{"after-kill", required_argument, NULL, AFTER_KILL},
+	{"samples", required_argument, NULL, SAMPLES},
 	{"help", no_argument, NULL, HELP},
 	{0},
 };
@@ -177,6 +180,9 @@ static void parse(int count, char **arguments, struct work_options *into)
 			break;
 		case AFTER_KILL:
 			into->after_kill = optarg;
+			break;
+		case SAMPLES:
+			work_open_samples(optarg);
 			break;
 		case SECONDS:
 			into->seconds = seconds(optarg, "seconds");

@@ -9,6 +9,7 @@
 #include <signal.h>
 #include <spawn.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -92,6 +93,7 @@ void work_delivered(int64_t sent_ns)
 	    sent_ns >= atomic_load(&delivery->measure_to_ns))
 		return;
 	histogram_add(&delivery->latency, (uint64_t)(now - sent_ns));
+	work_sample(sent_ns, now);
 	atomic_fetch_add(&delivery->delivered, 1);
 }
 
@@ -111,6 +113,7 @@ static pid_t start_follower(void)
 		return follower;
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	store_follow();
+	(void)fflush(NULL); /* _exit would discard buffered samples */
 	_exit(0);
 }
 

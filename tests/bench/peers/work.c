@@ -10,6 +10,7 @@
 #include "base/random.h"
 #include "tests/bench/peers/store.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,6 +22,7 @@ enum stream_state { STREAM_IDLE, STREAM_BUSY, STREAM_LOST };
 
 struct work work;
 static uint64_t chance;
+static FILE *samples;
 
 void work_fail(const char *format, ...)
 {
@@ -60,6 +62,21 @@ void work_init(const struct work_options *options)
 		work.free[work.free_count++] = i;
 	}
 	chance = random_u64() | 1;
+}
+
+void work_open_samples(const char *path)
+{
+	samples = fopen(path, "w");
+	if (samples == NULL)
+		work_fail("cannot create %s: %s", path, strerror(errno));
+}
+
+void work_sample(int64_t begin_ns, int64_t end_ns)
+{
+	const int64_t sample[] = {begin_ns, end_ns};
+
+	if (samples != NULL && fwrite(sample, sizeof sample, 1, samples) != 1)
+		work_fail("cannot write a sample: %s", strerror(errno));
 }
 
 static uint32_t random_stream(void)
@@ -150,6 +167,9 @@ static void count_done(const struct operation *operation, int64_t now)
 	double share = (double)(now - work.measure_begin_ns) / (work.options.seconds * 1e9);
 
 	histogram_add(&work.latency, (uint64_t)(now - operation->begin_ns));
+	/* The delivery workload samples deliveries instead of acknowledgments. */
+	if (samples != NULL && strcmp(work.options.row, "deliver") != 0)
+		work_sample(operation->begin_ns, now);
 	work.operations_done++;
 	work.events_done += operation->events;
 	if (share < 1)

@@ -116,7 +116,11 @@ void work_init(const struct work_options *options);
 /* Begin operations until `in_flight` are on their way. */
 void work_begin_all(void);
 bool work_begin_one(void); /* false when none is free */
-void work_expire(void);    /* give up what has taken longer than timeout_ms */
+/* Opens the file for work_sample. Each sample is two native int64_t values of the monotonic clock. */
+void work_open_samples(const char *path);
+/* Records one measured operation, if a file is open. */
+void work_sample(int64_t begin_ns, int64_t end_ns);
+void work_expire(void); /* give up what has taken longer than timeout_ms */
 uint32_t work_busy(void);
 /* No new operations; wait for those on their way. */
 void work_drain(int64_t milliseconds);
