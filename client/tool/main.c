@@ -7,6 +7,7 @@
 #include "base/memory.h"
 #include "base/text.h"
 #include "base/version.h"
+#include "client/tool/alias.h"
 #include "client/tool/misspelt.h"
 #include "client/tool/repeated.h"
 #include "client/tool/shared/arguments.h"
@@ -22,13 +23,13 @@
 static const char url_default[] = URL_DEFAULT;
 
 static const struct tool_command *const commands[] = {
-	&tool_append, &tool_read,       &tool_tail,       &tool_load,     &tool_event,
-	&tool_stream, &tool_streams,    &tool_categories, &tool_types,    &tool_count,
-	&tool_at,     &tool_checkpoint, &tool_group,      &tool_snapshot, &tool_import,
-	&tool_export, &tool_backup,     &tool_verify,     &tool_status,   &tool_cluster,
-	&tool_digest, &tool_stats,      &tool_ping,       &tool_ready,    &tool_user,
-	&tool_token,  &tool_audit,      &tool_retention,  &tool_erase,    &tool_erasures,
-	&tool_bench,
+	&tool_append,   &tool_read,      &tool_tail,       &tool_load,      &tool_event,
+	&tool_stream,   &tool_streams,   &tool_categories, &tool_types,     &tool_count,
+	&tool_at,       &tool_consumers, &tool_checkpoint, &tool_group,     &tool_snapshot,
+	&tool_import,   &tool_export,    &tool_backup,     &tool_verify,    &tool_status,
+	&tool_cluster,  &tool_digest,    &tool_stats,      &tool_ping,      &tool_ready,
+	&tool_user,     &tool_token,     &tool_audit,      &tool_retention, &tool_erase,
+	&tool_erasures, &tool_bench,
 };
 #define COMMANDS_COUNT (sizeof commands / sizeof commands[0])
 
@@ -240,7 +241,8 @@ static char *list_commands(int key, const char *before, void *input)
 		buffer_append(&text, line, (size_t)written);
 	}
 	buffer_append_string(&text, "\n"
-				    "Run `annal help COMMAND` for details.\n\n" TOOL_QUERY_SYNTAX);
+				    "Run `annal help COMMAND` for details.\n\n" ALIAS_HELP
+				    "\n\n" TOOL_QUERY_SYNTAX);
 	buffer_append(&text, "", 1);
 	return (char *)buffer_take(&text, &size); /* argp frees it */
 }
@@ -333,6 +335,15 @@ static void parse(const struct argp *argp, int argc, char **argv, unsigned flags
 	exit(EX_SOFTWARE);
 }
 
+static void translate_aliases(struct tool *tool, struct command_line *line)
+{
+	const struct tool_command *command = tool->command;
+	const struct argp_option *const lists[MISSPELT_LISTS] = {
+		command->options, common_options, command->takes_query ? query_options : NULL};
+
+	alias_translate(line, tool, lists);
+}
+
 static void parse_command_line(struct tool *tool, int argc, char **argv)
 {
 	const struct tool_command *command = tool->command;
@@ -388,7 +399,7 @@ static enum tool_exit find_somebody(const struct tool *tool)
 	return outcome;
 }
 
-static enum tool_exit run_command(struct tool *tool)
+static enum tool_exit run_command(struct tool *tool, const struct command_line *line)
 {
 	const char *options = tool->command->client_options;
 
@@ -403,8 +414,10 @@ static enum tool_exit run_command(struct tool *tool)
 		if (tool->client == NULL)
 			return TOOL_USAGE;
 	}
-	enum tool_exit status = tool->command->run(tool);
+	enum tool_exit status = alias_prefer_stream(line, tool);
 
+	if (status == TOOL_DONE)
+		status = tool->command->run(tool);
 	if (status == TOOL_UNREACHABLE && tool->client != NULL)
 		explain_default(tool, tool->client);
 	annal_client_free(tool->client);
@@ -445,6 +458,7 @@ int main(int argc, char **argv)
 					   : url_default};
 	struct first_word first = {.tool = &tool};
 	const struct argp_option *const lists[MISSPELT_LISTS] = {common_options};
+	static struct command_line line; /* stays reachable on every way out */
 	char version[64];
 
 	file_fill_standard_streams();
@@ -468,16 +482,19 @@ int main(int argc, char **argv)
 	}
 	if (strcmp(argv[first.at], "help") == 0)
 		help(&argc, argv, &first);
-	tool.command = find_command(argv[first.at]);
+	alias_init(&line, argc - first.at, argv + first.at);
+	tool.command = find_command(line.argv[0]);
 	if (tool.command == NULL)
 		return TOOL_USAGE;
+	translate_aliases(&tool, &line);
 	tool.arguments = memory_zeroed(1, tool.command->arguments_size);
-	parse_command_line(&tool, argc - first.at, argv + first.at);
+	parse_command_line(&tool, line.argc, line.argv);
 	repeated_close(&repeated);
 	if (tool.url == url_default && !tool.command->offline && !misspelt_check_environment())
 		return TOOL_USAGE;
-	enum tool_exit status = run_command(&tool);
+	enum tool_exit status = run_command(&tool, &line);
 
+	alias_close(&line);
 	tool_query_free(tool.query);
 	memory_free(tool.arguments);
 	return (int)status;

@@ -72,6 +72,30 @@ static bool takes_next(const struct known *known, const char *letters)
 	return false;
 }
 
+bool misspelt_is_option(const struct argp_option *const lists[MISSPELT_LISTS], const char *argument)
+{
+	struct known known;
+
+	gather(&known, lists);
+	if (argument[0] != '-' || argument[1] == '\0')
+		return false;
+	return (argument[1] == '-' ? find_long(&known, argument + 2, false)
+				   : find_short(&known, argument[1])) != NULL;
+}
+
+bool misspelt_takes_next(const struct argp_option *const lists[MISSPELT_LISTS],
+			 const char *argument)
+{
+	struct known known;
+
+	gather(&known, lists);
+	if (strncmp(argument, "--", 2) != 0)
+		return argument[0] == '-' && takes_next(&known, argument + 1);
+	const struct argp_option *option = find_long(&known, argument + 2, false);
+
+	return option != NULL && option->arg != NULL && strchr(argument, '=') == NULL;
+}
+
 /* What options are called in other tools. NULL: nothing, or this command has no such option. */
 static const char *find_elsewhere(const struct known *known, const char *name, size_t size)
 {

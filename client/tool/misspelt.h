@@ -18,6 +18,13 @@
 bool misspelt_check(const struct argp_option *const lists[MISSPELT_LISTS], const char *command,
 		    char **argv, bool in_order);
 
+/* Returns true if `argument` is one of the options in `lists`, such as "-n5", "--limit" or "--lim=5". */
+bool misspelt_is_option(const struct argp_option *const lists[MISSPELT_LISTS],
+			const char *argument);
+/* Returns true if `argument` is an option whose value is the next argument. */
+bool misspelt_takes_next(const struct argp_option *const lists[MISSPELT_LISTS],
+			 const char *argument);
+
 /* Complains of a command that does not exist, and names the one that was probably meant. The last of `known` is NULL. */
 void misspelt_command(const char *name, const char *const *known);
 

@@ -10,6 +10,10 @@ _annal() {
 		mapfile -t COMPREPLY < <(compgen -W "$(annal help "$command" | grep -o -- '--[a-z][a-z-]*' | sort -u)" -- "$word")
 	elif [[ $command == help ]]; then
 		mapfile -t COMPREPLY < <(compgen -W "$(annal help | sed -n 's/^  \([a-z]*\)  *[A-Z].*/\1/p')" -- "$word")
+	elif ((COMP_CWORD == at + 1)); then
+		# The subcommands are the lowercase words after [OPTION...] in the usage lines.
+		mapfile -t COMPREPLY < <(compgen -W "$(annal help "$command" 2>/dev/null |
+			sed -n 's/.*annal [a-z]* \[OPTION\.\.\.\] \[\?\([a-z][a-z-]*\).*/\1/p')" -- "$word")
 	fi
 }
 complete -o default -F _annal annal

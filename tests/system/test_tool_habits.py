@@ -1,6 +1,13 @@
 """The CLI accepts what users of other tools type, and released spellings keep their meaning."""
 
-from test_tool import USAGE, ToolCase
+import json
+import os
+import subprocess
+
+from annal_rpc import event
+from case import SharedCase
+from cluster import ROOT, program
+from test_tool import REFUSED, USAGE, Tool, ToolCase
 
 
 class DurationTest(ToolCase):
@@ -39,3 +46,108 @@ class AddressTest(ToolCase):
         address = self.cluster.leader().address
         for url in (f"anna:SECRET@{address}", f"annal:/SECRET@{address}"):
             self.assertNotIn("SECRET", self.bad(USAGE, "annals://", "ping", url=url).err)
+
+
+class AliasTest(ToolCase):
+    def test_an_alias_prints_what_its_command_prints(self):
+        name = self.unique("Alias")
+        stream = f"{name}-1"
+        self.append(self.client, stream, events=[event(name, b"1")])
+        self.assertEqual(self.good("group", "create", name, "--all", "--after", "end").json()["put"], "done")
+        self.good("retention", "set", stream, "--max-count", 5)
+        for alias, command in (
+            (f"stream info {stream}", f"stream {stream}"),
+            (f"stream -o json show {stream}", f"stream {stream} -o json"),
+            (f"stream list --prefix {name}", f"streams --prefix {name}"),
+            (f"stream -p {name} ls -n 1", f"streams --prefix {name}"),
+            (f"category list -p {name}", f"categories -p {name}"),
+            (f"types list -p {name}", f"types -p {name}"),
+            (f"retention info {stream}", f"retention get {stream}"),
+        ):
+            with self.subTest(alias):
+                self.assertEqual(self.good(*alias.split()).out, self.good(*command.split()).out)
+        self.assertEqual(self.good("groups", "--prefix", name).json()["group"], name)
+        self.good("group", "rm", name)
+        self.assertEqual(self.good("groups", "--prefix", name).out, "")
+
+    def test_a_stream_that_is_named_like_a_subcommand_is_still_shown(self):
+        other = self.new_stream()
+        self.append(self.client, other)
+        self.assertIn(other, [line["stream"] for line in self.good("stream", "list").lines()])
+        self.bad(REFUSED, "STREAM_NOT_FOUND", "stream", "--", "list")
+        for name in ("list", "info", "rm"):
+            self.append(self.client, name)
+            for arguments in ([name], [name, "-t", "1m"], ["info", name]):
+                shown = self.good("stream", *arguments).json()
+                self.assertEqual((shown["stream"], shown["state"]), (name, "live"))
+        self.assertEqual(self.good("stream", "list", "--prefix", other).json(), {"stream": other, "version": 1})
+
+    def test_bash_completes_subcommands(self):
+        script = (
+            ". cluster/packaging/annal.bash; COMP_WORDS=(annal stream ''); COMP_CWORD=2; _annal; echo ${COMPREPLY[*]}"
+        )
+        path = f"{os.path.dirname(os.path.abspath(program('annal')))}:{os.environ['PATH']}"
+        words = subprocess.check_output(["bash", "-c", script], cwd=ROOT, env={"PATH": path}, text=True).split()
+        self.assertEqual(words, ["info", "list", "truncate", "delete", "undelete", "tombstone"])
+
+
+class AccountAliasTest(Tool, SharedCase):
+    secure = True
+
+    def test_tokens_and_users_are_created_listed_and_deleted(self):
+        name = self.unique()
+        self.assertIn("token", self.good("token", "create", name, "reader:*").json())
+        self.good("user", "create", name, "reader:*", "--password", "-", "-t", "1m", stdin=b"a long password")
+        for noun in ("token", "user"):
+            self.assertIn(name, self.good(f"{noun}s").out)
+            self.good(noun, "rm", name)
+            self.assertNotIn(name, self.good(noun, "ls").out)
+
+
+class LastEventsTest(ToolCase):
+    def versions(self, *arguments):
+        return [line["version"] for line in self.good("tail", *arguments).lines()]
+
+    def test_f_without_a_value_follows_as_tail_does(self):
+        stream = self.new_stream()
+        self.append(self.client, stream, 15)
+        self.assertEqual(self.versions("-n", 3, "-f", stream, "--limit", 3), [13, 14, 15])
+        self.assertEqual(self.versions("--limit", 2, "--prefix", stream, "-n2", "-f"), [14, 15])
+        self.assertEqual(self.versions("-f", stream, "--limit", 1), [6])
+        self.assertEqual(self.versions(stream, "-n", 2, "-f", 3), [4, 5])  # --limit and --after
+
+    def test_erased_events_that_are_skipped_are_not_counted(self):
+        stream = self.new_stream()
+        self.append(self.client, stream, 4)
+        self.client.call("erase", {"stream": stream, "versions": [4]})
+        self.assertEqual(self.versions("--query", f"stream={stream}", "--last", 2, "--skip-erased", "-n", 2), [2, 3])
+
+    def test_no_event_is_lost_or_repeated_while_a_new_stream_grows(self):
+        stream = self.new_stream()
+        command = [program("annal"), "tail", "-n", "5", "-f", stream, "--limit", "20"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, env=self.environment()) as tail:
+            self.addCleanup(tail.kill)
+            self.until(lambda: self.append(self.client, stream, 3) and tail.poll() is not None)
+            versions = [json.loads(line)["version"] for line in tail.stdout]
+        self.assertEqual((tail.returncode, versions), (0, list(range(versions[0], versions[0] + 20))))
+
+
+class ConsumersTest(ToolCase):
+    def test_single_consumers_and_groups_are_listed_with_lag_and_holder(self):
+        name = self.unique()
+        last = self.append(self.client, self.new_stream(), events=[event(name, b"1") for _ in range(3)])[0]["position"]
+        self.good("checkpoint", "put", f"{name}-a", last)
+        epoch = self.good("checkpoint", "claim", f"{name}-b", "one", "--ttl", "1h").json()["epoch"]
+        self.good("checkpoint", "put", f"{name}-b", last - 2, "--epoch", epoch)
+        self.good("group", "put", f"{name}-g", "--type", name, "--key", "none", "--lease-ms", "1h")
+        fetch = {"group": f"{name}-g", "lease": name, "member": "two", "limit": 1}
+        self.until(lambda: self.client.call("group_fetch", fetch)["events"])
+        self.until(lambda: self.good("consumers", "--prefix", f"{name}-g").json()["lag"] == 3)
+        listed = self.good("consumer", "list", "--prefix", name).lines()
+        self.assertEqual(
+            [(one["consumer"], one["kind"], one["lag"], one.get("holders", one.get("holder"))) for one in listed],
+            [(f"{name}-a", "single", 0, None), (f"{name}-b", "single", 2, "one"), (f"{name}-g", "group", 3, ["two"])],
+        )
+        table = self.good("consumers", "--prefix", name, "-o", "table").out
+        self.assertEqual([line.split()[5] for line in table.splitlines()], ["HOLDER", "-", "one", "two"])
+        self.assertEqual(self.good("checkpoint", "get", f"{name}-b").json()["holder"], "one")

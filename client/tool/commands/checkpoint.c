@@ -1,6 +1,7 @@
 /* `annal checkpoint`. */
 #include "client/tool/commands/commands.h"
 
+#include "client/tool/commands/consumers.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/time.h"
@@ -91,55 +92,14 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	}
 }
 
-/*
- * Adds the consumer's lag as the metrics define it: the distance to the last event, and the age of
- * the first event after the checkpoint. A value that this node or account cannot provide is left out.
- */
-static void add_lag(struct annal_client *client, uint64_t position, json_t *object)
-{
-	const struct annal_read read = {.from = position + 1, .limit = 1, .max_bytes = 1};
-	const struct annal_event *next = NULL;
-	struct annal_pong pong = {0};
-	uint64_t last;
-
-	if (annal_last_event(client, &last) != ANNAL_OK)
-		return;
-	struct annal_iterator *iterator = annal_iterate(client, &read);
-	bool known = position >= last || (annal_iterator_next(iterator, &next) == ANNAL_OK &&
-					  !annal_iterator_is_narrowed(iterator) &&
-					  annal_ping(client, &pong) == ANNAL_OK);
-	int64_t age_ns = next != NULL ? pong.time_ns - next->created_ns : 0;
-
-	/* Later events that were deleted or have expired are no lag. */
-	json_object_set_new(object, "lag",
-			    tool_json_number(known && next == NULL ? 0 : last - position));
-	if (known)
-		json_object_set_new(object, "lag_seconds",
-				    json_integer(age_ns > 0 ? age_ns / 1000000000 : 0));
-	annal_iterator_free(iterator);
-}
-
-static json_t *as_json(struct annal_client *client, const struct annal_checkpoint_info *info)
-{
-	char updated[40];
-
-	tool_time(info->updated_ns, updated);
-	json_t *object =
-		json_pack("{s:s%, s:o, s:o, s:s}", "consumer", info->consumer.data,
-			  info->consumer.size, "position", tool_json_number(info->position),
-			  "epoch", tool_json_number(info->epoch), "updated", updated);
-
-	add_lag(client, info->position, object);
-	return object;
-}
-
 static enum tool_exit run_get(struct tool *tool, const char *consumer)
 {
 	struct annal_checkpoint_info info;
+	bool claims_unavailable = false;
 
 	if (annal_checkpoint_get(tool->client, consumer, &info) != ANNAL_OK)
 		return tool_failed(tool->client, "checkpoint");
-	tool_print_object(tool, as_json(tool->client, &info));
+	tool_print_object(tool, consumer_as_json(tool->client, &info, &claims_unavailable));
 	return TOOL_DONE;
 }
 
@@ -150,7 +110,9 @@ static enum tool_exit run_list(struct tool *tool, struct annal_list *list)
 						     {"epoch", "EPOCH", 6},
 						     {"updated", "UPDATED", -27},
 						     {"lag", "LAG", 10},
-						     {"lag_seconds", "LAG_SECONDS", 11}};
+						     {"lag_seconds", "LAG_SECONDS", 11},
+						     {"holder", "HOLDER", 0}};
+	bool claims_unavailable = false;
 	struct annal_checkpoints *page, *last = NULL;
 	struct tool_rows rows;
 	enum annal_code code;
@@ -161,7 +123,8 @@ static enum tool_exit run_list(struct tool *tool, struct annal_list *list)
 		annal_checkpoints_free(last);
 		last = page;
 		for (size_t i = 0; i < page->count; i++)
-			tool_rows_print(&rows, as_json(tool->client, &page->items[i]));
+			tool_rows_print(&rows, consumer_as_json(tool->client, &page->items[i],
+								&claims_unavailable));
 		if (page->end)
 			break;
 		list->after = page->next; /* points into the page, which is kept */
@@ -236,7 +199,8 @@ const struct tool_command tool_checkpoint = {
 		    "POSITION\n"
 		    "claim CONSUMER HOLDER\nrelease CONSUMER HOLDER",
 	.summary = "Manage consumer checkpoints and claims.",
-	.details = "`get` and `list` show each consumer's lag: the distance to the last event in "
+	.details = "`get` and `list` show each consumer's holder and lag: the distance to the last "
+		   "event in "
 		   "positions, and the age of the first event after its checkpoint in seconds.\n\n"
 		   "Example:\n"
 		   "  annal checkpoint put mailer 1 --if-position 0 --epoch 3",

@@ -23,6 +23,7 @@ static const struct argp_option options[] = {
 };
 
 static const struct tool_verb verbs[] = {
+	{"info", 1, 1, "stream info NAME"},
 	{"truncate", 1, 1, "stream truncate NAME --before VERSION [--expect VERSION]"},
 	{"delete", 1, 1, "stream delete NAME [--expect VERSION]"},
 	{"undelete", 1, 1, "stream undelete NAME"},
@@ -38,7 +39,7 @@ static void check_words(struct argp_state *state, const struct arguments *argume
 		argp_error(state, "`stream truncate` requires --before VERSION; other subcommands "
 				  "do not accept this option");
 	if (arguments->has_expected_version &&
-	    (tool->verb == NULL || tool_verb_is(tool, "undelete")))
+	    (tool->verb == NULL || tool_verb_is(tool, "info") || tool_verb_is(tool, "undelete")))
 		argp_error(
 			state,
 			"--expect applies only to the truncate, delete and tombstone subcommands");
@@ -76,9 +77,9 @@ static enum tool_exit info_failed(struct tool *tool, const char *stream)
 	if (annal_client_error(tool->client)->code == ANNAL_STREAM_NOT_FOUND)
 		for (size_t i = 0; verbs[i].name != NULL; i++)
 			if (strcmp(stream, verbs[i].name) == 0)
-				tool_complain("  hint: to %s a stream, specify the stream name, as "
-					      "in `annal %s`",
-					      stream, verbs[i].usage);
+				tool_complain(
+					"  hint: the subcommand requires a stream name: `annal %s`",
+					verbs[i].usage);
 	return status;
 }
 
@@ -185,6 +186,8 @@ static enum tool_exit run(struct tool *tool)
 
 	if (tool->verb == NULL)
 		return run_info(tool, tool->words[0]);
+	if (tool_verb_is(tool, "info"))
+		return run_info(tool, tool->words[1]);
 	if (tool_verb_is(tool, "tombstone") && !arguments->yes && tool_is_interactive()) {
 		enum tool_exit confirmed = confirm_tombstone(tool, arguments);
 
@@ -206,12 +209,15 @@ static enum tool_exit run(struct tool *tool)
 
 const struct tool_command tool_stream = {
 	.name = "stream",
-	.operands = "NAME\ntruncate NAME --before VERSION\ndelete NAME\nundelete NAME\n"
+	.operands = "[info] NAME\nlist [OPTION...]\ntruncate NAME --before VERSION\ndelete "
+		    "NAME\nundelete NAME\n"
 		    "tombstone NAME",
 	.summary = "Show, truncate, delete, undelete or tombstone a stream.",
 	.details = "A deleted stream can be undeleted for a limited time. A tombstone is "
 		   "permanent, and "
 		   "rejects all future appends to the stream.\n\n"
+		   "`list` is `annal streams`, and takes its options. If a stream is named "
+		   "\"list\", `annal stream list` without those options shows that stream.\n\n"
 		   "Examples:\n"
 		   "  annal stream Order-42\n"
 		   "  annal stream truncate Order-42 --before 2",

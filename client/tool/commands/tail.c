@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "client/tool/shared/arguments.h"
+#include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
@@ -10,18 +11,19 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define SILENCE_MS 3000 /* a change of the node takes less */
+#define FOLLOW_LAST 10
+#define SILENCE_MS  3000 /* a change of the node takes less */
 
 struct arguments {
 	const char *stream;
 	bool all, life, skip_erased;
 	struct tool_place after, from;
-	bool from_end;
+	bool from_end, follow, has_last;
 	uint64_t limit, last;
 	struct tool_stream_query of_stream; /* used if a stream is followed from a time on */
 };
 
-enum { KEY_FROM = 256, KEY_SINCE, KEY_LAST, KEY_LIFE, KEY_SKIP_ERASED };
+enum { KEY_FROM = 256, KEY_SINCE, KEY_FOLLOW, KEY_LIFE, KEY_SKIP_ERASED };
 
 static const struct argp_option options[] = {
 	{"all", 'a', NULL, 0, "Use the whole log instead of one stream", 0},
@@ -30,7 +32,11 @@ static const struct argp_option options[] = {
 	{"from", KEY_FROM, "N", 0,
 	 "Start at this version or position, or at a TIME as for `annal at`", 0},
 	{"since", KEY_SINCE, "TIME", 0, "Start at this time, such as 1h", 0},
-	{"last", KEY_LAST, "N", 0, "Start with the last N existing events", 0},
+	{"last", 'l', "N", 0, "Start with the last N existing events", 0},
+	{"follow", KEY_FOLLOW, NULL, 0,
+	 "Behave like tail(1): start with the last 10 events, and let -n mean --last. -f without a "
+	 "value means --follow",
+	 0},
 	{"limit", 'n', "N", 0, "Exit after N events", 0},
 	{"life", KEY_LIFE, NULL, 0,
 	 "Also report erasures, and streams that are truncated (with the first remaining version), "
@@ -40,7 +46,7 @@ static const struct argp_option options[] = {
 	{0},
 };
 
-static void check(struct argp_state *state, const struct arguments *arguments)
+static void check(struct argp_state *state, struct arguments *arguments)
 {
 	const struct tool *tool = state->input;
 	bool chosen = !tool_query_is_empty(tool->query);
@@ -58,10 +64,15 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 		argp_error(
 			state,
 			"missing arguments: specify a stream, --all, or a filter such as --type");
-	if (arguments->after.given + arguments->from_end + arguments->from.given +
-		    (arguments->last > 0) >
-	    1)
+	int starts = arguments->after.given + arguments->from_end + arguments->from.given +
+		     arguments->has_last;
+
+	if (starts > 1)
 		argp_error(state, "use only one of --after, --from, --since and --last");
+	if (starts == 0 && arguments->follow)
+		arguments->last = FOLLOW_LAST;
+	if (arguments->has_last && arguments->last == 0)
+		arguments->from_end = true;
 }
 
 static void reject_second_start(struct argp_state *state, const struct arguments *arguments)
@@ -91,8 +102,12 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		reject_second_start(state, arguments);
 		tool_take_time(state, "--since", argument, &arguments->from);
 		return 0;
-	case KEY_LAST:
-		arguments->last = tool_number(state, "--last", argument, 1, INT64_MAX);
+	case 'l':
+		arguments->has_last = true;
+		arguments->last = tool_number(state, "--last", argument, 0, INT64_MAX);
+		return 0;
+	case KEY_FOLLOW:
+		arguments->follow = true;
 		return 0;
 	case KEY_LIFE:
 		arguments->life = true;
@@ -177,26 +192,29 @@ static enum annal_code follow(struct tool *tool, struct annal_subscription *subs
 
 /* ---- where it begins ---- */
 
-/* Begins in front of the last N events. */
-static enum annal_code find_last(struct annal_client *client, uint64_t count,
+/*
+ * Makes the subscription start before the last N events. The subscription delivers those events too, so there is no gap or
+ * duplicate between them and the new ones.
+ */
+static enum annal_code find_last(struct annal_client *client, uint64_t count, bool skip_erased,
 				 struct annal_subscribe *subscribe)
 {
 	const struct annal_read read = {.stream = subscribe->stream,
 					.query = subscribe->query,
 					.limit = count < 1000 ? (uint32_t)count : 1000,
 					.backward = true};
-	struct annal_iterator *iterator = annal_iterate(client, &read);
+	struct annal_iterator *iterator;
 	const struct annal_event *event;
-	enum annal_code code;
+	enum annal_code code = tool_iterate_marked(client, &read, skip_erased, &iterator, &event);
 
-	while ((code = annal_iterator_next(iterator, &event)) == ANNAL_OK && event != NULL) {
+	for (; code == ANNAL_OK && event != NULL; code = annal_iterator_next(iterator, &event)) {
 		subscribe->after =
 			(subscribe->stream != NULL ? event->version : event->position) - 1;
 		if (--count == 0)
 			break;
 	}
 	annal_iterator_free(iterator);
-	return code;
+	return code == ANNAL_STREAM_NOT_FOUND ? ANNAL_OK : code; /* waits for its first event */
 }
 
 /*
@@ -225,7 +243,7 @@ static enum annal_code find_begin(struct annal_client *client, struct arguments 
 	enum annal_code code = ANNAL_OK;
 
 	if (arguments->last > 0)
-		return find_last(client, arguments->last, subscribe);
+		return find_last(client, arguments->last, arguments->skip_erased, subscribe);
 	if (!place->given)
 		return code;
 	if (subscribe->stream != NULL && place->is_time) {
@@ -272,6 +290,7 @@ const struct tool_command tool_tail = {
 	.details = "Examples:\n"
 		   "  annal tail --all --after end\n"
 		   "  annal tail Order-42 --last 10\n"
+		   "  annal tail -n 20 -f --type OrderPlaced\n"
 		   "  annal tail --category Order --after end",
 	.options = options,
 	.parse = parse,

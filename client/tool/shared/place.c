@@ -26,6 +26,13 @@ static bool read_time(const char *text, struct tool_place *into)
 	       (strlen(text) < sizeof ago - 1 && tool_time_parse(ago, now_ns, &into->time_ns));
 }
 
+bool tool_is_place(const char *text)
+{
+	struct tool_place place;
+
+	return is_number(text) || read_time(text, &place);
+}
+
 void tool_take_place(struct argp_state *state, const char *option, const char *text, uint64_t min,
 		     struct tool_place *into)
 {

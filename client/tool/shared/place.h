@@ -17,7 +17,9 @@ struct tool_place {
  */
 void tool_take_place(struct argp_state *state, const char *option, const char *text, uint64_t min,
 		     struct tool_place *into);
-/* The same, but a number is refused. */
+/* Returns true if tool_take_place() would accept the form of `text`. */
+bool tool_is_place(const char *text);
+/* Like tool_take_place(), but rejects a number. */
 void tool_take_time(struct argp_state *state, const char *option, const char *text,
 		    struct tool_place *into);
 /* Turns a time into the first position at that time or later. A number stays as it is. */

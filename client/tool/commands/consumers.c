@@ -1,0 +1,250 @@
+/* `annal consumers`: lists single consumers and consumer groups in one table, with their lag and holders. */
+#include "client/tool/commands/consumers.h"
+
+#include "base/mp.h"
+#include "client/tool/commands/commands.h"
+#include "client/tool/shared/output.h"
+#include "client/tool/shared/time.h"
+
+#include <inttypes.h>
+
+struct arguments {
+	const char *prefix;
+};
+
+static const struct argp_option options[] = {
+	{"prefix", 'p', "TEXT", 0, "Only consumers and groups whose names start with TEXT", 0},
+	{0},
+};
+
+static error_t parse(int key, char *argument, struct argp_state *state)
+{
+	struct arguments *arguments = ((struct tool *)state->input)->arguments;
+
+	if (key == ARGP_KEY_ARG)
+		argp_error(state, "unexpected argument '%s'; select consumers with --prefix TEXT",
+			   argument);
+	if (key != 'p')
+		return ARGP_ERR_UNKNOWN;
+	arguments->prefix = argument;
+	return 0;
+}
+
+/* ---- single consumers ---- */
+
+/*
+ * Adds the consumer's lag as the metrics define it: the distance to the last event, and the age of
+ * the first event after the checkpoint. A value that this node or account cannot provide is left out.
+ */
+static void add_lag(struct annal_client *client, uint64_t position, json_t *object)
+{
+	const struct annal_read read = {.from = position + 1, .limit = 1, .max_bytes = 1};
+	const struct annal_event *next = NULL;
+	struct annal_pong pong = {0};
+	uint64_t last;
+
+	if (annal_last_event(client, &last) != ANNAL_OK)
+		return;
+	struct annal_iterator *iterator = annal_iterate(client, &read);
+	bool known = position >= last || (annal_iterator_next(iterator, &next) == ANNAL_OK &&
+					  !annal_iterator_is_narrowed(iterator) &&
+					  annal_ping(client, &pong) == ANNAL_OK);
+	int64_t age_ns = next != NULL ? pong.time_ns - next->created_ns : 0;
+
+	/* Later events that were deleted or have expired are no lag. */
+	json_object_set_new(object, "lag",
+			    tool_json_number(known && next == NULL ? 0 : last - position));
+	if (known)
+		json_object_set_new(object, "lag_seconds",
+				    json_integer(age_ns > 0 ? age_ns / 1000000000 : 0));
+	annal_iterator_free(iterator);
+}
+
+/* Returns false if the request fails. */
+static bool add_claim(struct annal_client *client, json_t *object)
+{
+	struct buffer params;
+	struct annal_bytes result;
+
+	buffer_init(&params);
+	mp_write_map(&params, 1);
+	mp_put_string(&params, "consumer", json_string_value(json_object_get(object, "consumer")));
+	enum annal_code code = annal_call(client, ANNAL_TARGET_LEADER, "claim_get",
+					  (struct annal_bytes){params.data, params.size}, &result);
+
+	buffer_close(&params);
+	if (code != ANNAL_OK)
+		return false;
+	json_t *claim = tool_json_from_msgpack(span_of(result.data, result.size));
+	json_t *holder = json_object_get(claim, "holder"),
+	       *failure = json_object_get(claim, "failure");
+
+	json_object_set(object, "holder", holder != NULL ? holder : json_null());
+	if (failure != NULL)
+		json_object_set(object, "failure", failure);
+	json_decref(claim);
+	return true;
+}
+
+json_t *consumer_as_json(struct annal_client *client, const struct annal_checkpoint_info *info,
+			 bool *claims_unavailable)
+{
+	char updated[40];
+
+	tool_time(info->updated_ns, updated);
+	json_t *object =
+		json_pack("{s:s%, s:o, s:o, s:s}", "consumer", info->consumer.data,
+			  info->consumer.size, "position", tool_json_number(info->position),
+			  "epoch", tool_json_number(info->epoch), "updated", updated);
+
+	add_lag(client, info->position, object);
+	if (info->epoch == 0) { /* a claim would have raised the epoch */
+		json_object_set_new(object, "holder", json_null());
+	} else if (!*claims_unavailable && !add_claim(client, object)) {
+		const struct annal_error *error = annal_client_error(client);
+
+		*claims_unavailable = true;
+		tool_complain("note: the holders of claims are unknown: %s",
+			      error->code == ANNAL_UNKNOWN_METHOD
+				      ? "the cluster is not fully upgraded"
+				      : error->message);
+	}
+	return object;
+}
+
+static void print_single(struct tool_rows *rows, json_t *object)
+{
+	const char *reason =
+		json_string_value(json_object_get(json_object_get(object, "failure"), "reason"));
+
+	json_object_set_new(object, "kind", json_string("single"));
+	if (rows->format == TOOL_FORMAT_TABLE && json_object_get(object, "holder") == NULL)
+		json_object_set_new(object, "holder", json_string("unknown"));
+	if (rows->format == TOOL_FORMAT_TABLE && reason != NULL)
+		json_object_set_new(object, "problem", json_sprintf("failed: %s", reason));
+	tool_rows_print(rows, object);
+}
+
+/* Prints `page` and the pages after it, and frees them. */
+static enum annal_code print_singles(struct annal_client *client, struct annal_list list,
+				     struct annal_checkpoints *page, struct tool_rows *rows)
+{
+	bool claims_unavailable = false;
+	enum annal_code code = ANNAL_OK;
+
+	while (page != NULL) {
+		struct annal_checkpoints *next = NULL;
+
+		for (size_t i = 0; i < page->count; i++)
+			print_single(rows, consumer_as_json(client, &page->items[i],
+							    &claims_unavailable));
+		list.after = page->next;
+		if (!page->end)
+			code = annal_checkpoint_list(client, &list, &next);
+		annal_checkpoints_free(page);
+		page = code == ANNAL_OK ? next : NULL;
+	}
+	return code;
+}
+
+/* ---- groups ---- */
+
+/* Adds the cells that only the table has. */
+static void add_group_cells(const struct annal_group_info *info, json_t *object)
+{
+	const char *first =
+		json_string_value(json_array_get(json_object_get(object, "holders"), 0));
+
+	if (info->members_count > 1)
+		json_object_set_new(object, "holder",
+				    json_sprintf("%s +%zu", first, info->members_count - 1));
+	else if (info->members_count == 1)
+		json_object_set_new(object, "holder", json_string(first));
+	if (info->parked > 0)
+		json_object_set_new(object, "problem",
+				    json_sprintf("%s%" PRIu64 " parked",
+						 info->halted ? "halted: " : "", info->parked));
+}
+
+static void print_group(struct tool_rows *rows, const struct annal_group_info *info)
+{
+	json_t *holders = json_array();
+
+	for (size_t i = 0; i < info->members_count; i++) {
+		struct annal_bytes name = info->members[i].name;
+
+		json_array_append_new(holders,
+				      json_stringn(name.size > 0 ? name.data : "", name.size));
+	}
+	json_t *object =
+		json_pack("{s:s%, s:o, s:o, s:o, s:o, s:o, s:b, s:s}", "consumer", info->name.data,
+			  info->name.size, "position", tool_json_number(info->floor), "lag",
+			  tool_json_number(info->waiting + info->leased), "lag_seconds",
+			  tool_json_number(info->lag_ms / 1000), "holders", holders, "parked",
+			  tool_json_number(info->parked), "halted", info->halted, "kind", "group");
+
+	if (rows->format == TOOL_FORMAT_TABLE)
+		add_group_cells(info, object);
+	tool_rows_print(rows, object);
+}
+
+static enum annal_code print_groups(struct annal_client *client, struct annal_list list,
+				    struct tool_rows *rows)
+{
+	struct annal_groups *page, *last = NULL;
+	enum annal_code code;
+
+	while ((code = annal_group_list(client, &list, &page)) == ANNAL_OK) {
+		annal_groups_free(last);
+		last = page;
+		for (size_t i = 0; i < page->count; i++)
+			print_group(rows, &page->items[i]);
+		if (page->end)
+			break;
+		list.after = page->next; /* points into `last` */
+	}
+	annal_groups_free(last);
+	/* A cluster that is not fully upgraded has no groups. */
+	return code == ANNAL_UNKNOWN_METHOD ? ANNAL_OK : code;
+}
+
+static enum tool_exit run(struct tool *tool)
+{
+	static const struct tool_column columns[] = {
+		{"consumer", "CONSUMER", -24},      {"kind", "KIND", -6},
+		{"position", "POSITION", 10},       {"lag", "LAG", 9},
+		{"lag_seconds", "LAG_SECONDS", 11}, {"holder", "HOLDER", -20},
+		{"problem", "PROBLEM", 0}};
+	const struct arguments *arguments = tool->arguments;
+	const struct annal_list list = {.prefix = arguments->prefix};
+	struct annal_checkpoints *first;
+	struct tool_rows rows;
+
+	if (annal_checkpoint_list(tool->client, &list, &first) != ANNAL_OK)
+		return tool_failed(tool->client, "consumers");
+	tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
+	enum annal_code code = print_singles(tool->client, list, first, &rows);
+
+	if (code == ANNAL_OK)
+		code = print_groups(tool->client, list, &rows);
+	tool_rows_end(&rows);
+	return code == ANNAL_OK ? TOOL_DONE : tool_failed(tool->client, "consumers");
+}
+
+const struct tool_command tool_consumers = {
+	.name = "consumers",
+	.summary = "List consumers and consumer groups with their lag and holder.",
+	.details = "For a single consumer, LAG is the number of positions from its checkpoint to "
+		   "the last event, "
+		   "and HOLDER is the process that has claimed it. For a group, LAG is a lower "
+		   "bound on its "
+		   "waiting and leased events, and HOLDER shows the workers that hold a lease. "
+		   "LAG_SECONDS is "
+		   "the age of the oldest event that is still to be handled.\n\n"
+		   "Example:\n"
+		   "  annal consumers --prefix billing",
+	.options = options,
+	.parse = parse,
+	.arguments_size = sizeof(struct arguments),
+	.run = run,
+};
