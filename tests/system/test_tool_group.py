@@ -189,6 +189,11 @@ class RunTest(GroupCase):
         self.assertEqual((worker.communicate(timeout=60)[0], worker.returncode), ("", DONE))
         self.assert_next(2, 3)
 
+    def test_the_command_ends_with_a_killed_worker(self):
+        worker, _ = self.start_gated()
+        worker.kill()
+        self.assertEqual(worker.communicate(timeout=60)[0], "")  # returns once the command has closed its output
+
     def test_a_signal_that_also_ends_the_command_counts_no_attempt(self):
         worker, _ = self.start_gated()
         os.killpg(worker.pid, signal.SIGTERM)

@@ -7,7 +7,8 @@
  * would park healthy events.
  *
  * The first SIGINT, SIGTERM or SIGHUP lets the running command finish, and the second sends it SIGTERM. Later ones send it
- * SIGKILL, or end the worker at once if no command is running.
+ * SIGKILL, or end the worker at once if no command is running. If the worker is killed, the kernel kills the command,
+ * because another worker will receive the same event.
  */
 #include "client/tool/commands/group_run.h"
 
@@ -15,11 +16,12 @@
 #include "client/tool/shared/output.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
-#include <spawn.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <sysexits.h>
@@ -33,6 +35,7 @@ struct runner {
 	struct annal_client *client;
 	char **environment;
 	struct buffer group_variable, line;
+	char path[PATH_MAX]; /* of the command */
 	char attempt_variable[64], reason[128];
 	uint64_t succeeded;
 	enum tool_exit outcome;
@@ -82,18 +85,17 @@ static bool is_executable(const char *path)
 	return stat(path, &status) == 0 && S_ISREG(status.st_mode) && access(path, X_OK) == 0;
 }
 
-/* Searches as posix_spawnp() does, so that a missing command is reported even if no event is waiting. */
-static bool command_exists(const char *name)
+/* Searches as execvp() does, so that a missing command is reported even if no event is waiting. */
+static bool find_command(const char *name, char path[PATH_MAX])
 {
 	const char *at = getenv("PATH");
-	char path[PATH_MAX];
 
 	if (strchr(name, '/') != NULL)
-		return is_executable(name);
+		return snprintf(path, PATH_MAX, "%s", name) < PATH_MAX && is_executable(path);
 	for (at = at != NULL ? at : "/bin:/usr/bin";; at++) {
 		int size = (int)strcspn(at, ":");
 
-		snprintf(path, sizeof path, "%.*s%s%s", size, at, size > 0 ? "/" : "", name);
+		snprintf(path, PATH_MAX, "%.*s%s%s", size, at, size > 0 ? "/" : "", name);
 		if (is_executable(path))
 			return true;
 		at += size;
@@ -139,33 +141,50 @@ static int write_event(struct runner *runner, int input, const struct annal_deli
 	return 0;
 }
 
+/* Runs in the child, with all signals blocked. Returns an errno value if the command cannot be started. */
+static int exec_command(const struct runner *runner, int input, pid_t worker, const sigset_t *mask)
+{
+	struct sigaction hangup;
+
+	if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || dup2(input, STDIN_FILENO) < 0)
+		return errno;
+	if (getppid() != worker) /* it died before prctl() */
+		return ESRCH;
+	signal(SIGINT, SIG_DFL);
+	signal(SIGTERM, SIG_DFL);
+	signal(SIGPIPE, SIG_DFL);
+	signal(SIGXFSZ, SIG_DFL);
+	if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN)
+		signal(SIGHUP, SIG_DFL);
+	pthread_sigmask(SIG_SETMASK, mask, NULL);
+	execve(runner->path, runner->run->command, runner->environment);
+	return errno;
+}
+
 /* Sets running_command before a signal can be handled. Returns 0 or an errno value. */
 static int spawn(const struct runner *runner, int input, pid_t *process)
 {
-	char *const *command = runner->run->command;
-	posix_spawn_file_actions_t actions;
-	posix_spawnattr_t attributes;
-	sigset_t ignored_here, all, mask;
+	pid_t worker = getpid();
+	int report[2], error = 0; /* the child reports a failure through this pipe */
+	sigset_t all, mask;
 
+	if (pipe2(report, O_CLOEXEC) != 0)
+		return errno;
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, &mask);
-	sigemptyset(&ignored_here);
-	sigaddset(&ignored_here, SIGPIPE);
-	sigaddset(&ignored_here, SIGXFSZ);
-	posix_spawnattr_init(&attributes);
-	posix_spawnattr_setsigdefault(&attributes, &ignored_here);
-	posix_spawnattr_setsigmask(&attributes, &mask);
-	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK);
-	posix_spawn_file_actions_init(&actions);
-	int error = posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
-
-	if (error == 0)
-		error = posix_spawnp(process, command[0], &actions, &attributes, command,
-				     runner->environment);
+	*process = fork();
+	if (*process == 0) {
+		error = exec_command(runner, input, worker, &mask);
+		_exit(write(report[1], &error, sizeof error) < 0 ? EX_OSERR : EX_UNAVAILABLE);
+	}
+	if (*process < 0)
+		error = errno;
+	close(report[1]);
+	if (*process > 0 && read(report[0], &error, sizeof error) > 0)
+		(void)waitpid(*process, NULL, 0);
+	close(report[0]);
 	running_command = error == 0 ? *process : 0;
 	pthread_sigmask(SIG_SETMASK, &mask, NULL);
-	posix_spawn_file_actions_destroy(&actions);
-	posix_spawnattr_destroy(&attributes);
 	return error;
 }
 
@@ -257,7 +276,7 @@ enum tool_exit group_run(struct annal_client *client, const struct group_run *ru
 		.size = sizeof options, .member = run->member, .warn = warn};
 	struct runner runner = {.run = run, .client = client};
 
-	if (!command_exists(run->command[0])) {
+	if (!find_command(run->command[0], runner.path)) {
 		tool_complain("cannot run '%s': no such executable file; to use shell syntax, run "
 			      "`annal group run NAME -- sh -c '...'`",
 			      run->command[0]);
