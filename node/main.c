@@ -43,7 +43,8 @@ static const char usage[] =
 	"       annald --print-connection=kurrentdb [--config FILE] [--SETTING VALUE]...\n"
 	"                                    print the same for KurrentDB's clients\n"
 	"       annald --version | --help | --print-settings-markdown | --print-stats-markdown\n\n"
-	"Runs a node of an annal cluster until it receives SIGTERM or SIGINT.\n\n";
+	"Runs a node of an annal cluster until it receives SIGTERM or SIGINT.\n"
+	"SIGHUP reloads the configuration file and the certificates.\n\n";
 
 static const char exit_codes[] =
 	"\n"
@@ -283,7 +284,7 @@ int main(int argc, char **argv)
 	code = (int)node_start(&node, &settings, &error);
 	if (code != NODE_EXIT_OK)
 		return complain(code, &error);
-	node_stop_on_signals(node);
+	node_handle_signals(node, argc, argv);
 	service_tell("READY=1");
 	node_run(node);
 	return NODE_EXIT_OK;

@@ -45,6 +45,7 @@
 #include "node/net/input_budget.h"
 #include "node/net/listener.h"
 #include "node/read/read_queue.h"
+#include "node/reload.h"
 #include "node/request/deadline.h"
 #include "node/subscribe/notify.h"
 #include "node/write/append.h"
@@ -74,7 +75,8 @@ struct node_inside {
 	uv_timer_t wheel;  /* active while a request waits */
 	uv_timer_t step;   /* while stopping */
 	uv_signal_t signals[SIGNALS];
-	bool in_terminal; /* the end of a terminal is told by SIGHUP */
+	bool in_terminal;      /* the node stops when its terminal closes */
+	struct reload *reload; /* NULL until signals are handled */
 	int64_t step_until_ms;
 };
 
@@ -261,7 +263,7 @@ static void begin_services(struct node *node)
 	const struct flusher_options flusher = {.store = node->store,
 						.tail_bytes = node->settings.tail_bytes / 2,
 						.age_ms = LIMIT_FLUSH_AGE_MS,
-						.room = 2 * node->settings.disk_free_bytes,
+						.room = node_settings_scrub_room(&node->settings),
 						.failed = on_fail,
 						.arg = node};
 
@@ -435,6 +437,7 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
 		 settings->data_dir, (unsigned long long)store_head(made->store));
 	listener_warn_of_few_files(settings);
 	certificates_tell(made->certificates);
+	level_watch_report_hold(made);
 	*node = made;
 	return NODE_EXIT_OK;
 }
@@ -480,6 +483,7 @@ static void take_down(struct node *node)
 	divergence_free(node->divergence);
 	sampler_free(node->sampler);
 	certificates_free(node->certificates);
+	reload_free(node->inside->reload);
 	catch_up_free(node->catch_up);
 	idle_log_free(node->idle_log);
 	groups_free(node->groups);
@@ -550,26 +554,30 @@ static void on_signal(uv_signal_t *handle, int number)
 	node_stop(node);
 }
 
-/* SIGHUP may come twice when a terminal is closed: from the kernel and from the shell. */
+/* A closed terminal is no longer a terminal to isatty. Its SIGHUP may come twice: from the kernel and from the shell. */
 static void on_hangup(uv_signal_t *handle, int number)
 {
 	struct node *node = handle->data;
+	struct node_inside *inside = node->inside;
 
 	(void)number;
-	if (node->inside->in_terminal)
+	if (inside->in_terminal &&
+	    (isatty(STDERR_FILENO) != 1 || !reload_has_file(inside->reload))) {
 		node_stop(node);
-	else
+	} else if (!node->stopping) {
+		reload_start(inside->reload);
 		certificates_look(node->certificates);
+	}
 }
 
-void node_stop_on_signals(struct node *node)
+void node_handle_signals(struct node *node, int argc, char **argv)
 {
 	struct sigaction hangup;
+	bool under_nohup = sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler == SIG_IGN;
 
-	node->inside->in_terminal = isatty(STDERR_FILENO) == 1;
-	/* nohup makes the process ignore SIGHUP. */
-	if (sigaction(SIGHUP, NULL, &hangup) != 0 || hangup.sa_handler != SIG_IGN)
-		uv_signal_start(&node->inside->signals[2], on_hangup, SIGHUP);
+	node->inside->in_terminal = isatty(STDERR_FILENO) == 1 && !under_nohup;
+	node->inside->reload = reload_new(node, argc, argv);
+	uv_signal_start(&node->inside->signals[2], on_hangup, SIGHUP);
 	uv_signal_start(&node->inside->signals[0], on_signal, SIGTERM);
 	uv_signal_start(&node->inside->signals[1], on_signal, SIGINT);
 }

@@ -16,10 +16,11 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
 /* Serves until node_stop is done: the loop runs in the calling thread. Frees the node. */
 void node_run(struct node *node);
 /*
- * SIGTERM and SIGINT stop the node; a second one ends the process at once. SIGHUP stops a node whose log goes to a
- * terminal, and changes nothing for others.
+ * SIGTERM and SIGINT stop the node; a second one ends the process at once. SIGHUP reloads the certificates, and
+ * the settings from the process's arguments (node/reload.h), which must stay valid. A node that logs to a terminal stops on
+ * SIGHUP instead if the terminal was closed or there is no configuration file.
  */
-void node_stop_on_signals(struct node *node);
+void node_handle_signals(struct node *node, int argc, char **argv);
 /* Finishes what is in flight, hands leadership over and flushes, in NODE_GRACE_MS at most. Loop thread. */
 #define NODE_GRACE_MS 5000
 void node_stop(struct node *node);

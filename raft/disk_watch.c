@@ -82,8 +82,10 @@ static void judge_reserve(struct disk_watch *watch)
 
 static void take_what_was_found(struct disk_watch *watch)
 {
-	bool low = disk_watch_judge(watch->low, watch->found_bytes, watch->floor_bytes);
+	bool low = disk_watch_judge(watch->low && !watch->floor_changed, watch->found_bytes,
+				    watch->floor_bytes);
 
+	watch->floor_changed = false;
 	if (watch->found_size_bytes > 0) {
 		watch->free_bytes = watch->found_bytes;
 		watch->size_bytes = watch->found_size_bytes;
@@ -140,6 +142,13 @@ void disk_watch_start(struct disk_watch *watch, uv_loop_t *loop, const char *pat
 	uv_timer_init(loop, &watch->timer);
 	watch->timer.data = watch;
 	uv_timer_start(&watch->timer, on_timer, 0, DISK_WATCH_MS);
+}
+
+void disk_watch_set_floor(struct disk_watch *watch, uint64_t floor_bytes)
+{
+	if (floor_bytes != watch->floor_bytes)
+		watch->floor_changed = true;
+	watch->floor_bytes = floor_bytes;
 }
 
 void disk_watch_keep(struct disk_watch *watch, const char *name, void (*gone)(void *arg), void *arg)

@@ -31,6 +31,7 @@ struct disk_watch {
 	uint64_t found_bytes, found_size_bytes; /* set by the worker */
 	uint64_t free_bytes,
 		size_bytes; /* what it found last, of the file system; 0: nothing yet */
+	bool floor_changed; /* since the last check */
 	bool low, exhausted;
 	bool scarce; /* less than twice the floor */
 	bool working, timer_closed;
@@ -43,6 +44,8 @@ struct disk_watch {
 bool disk_watch_judge(bool low, uint64_t free_bytes, uint64_t floor_bytes);
 void disk_watch_start(struct disk_watch *watch, uv_loop_t *loop, const char *path,
 		      uint64_t floor_bytes);
+/* The next check compares the free space with the new floor itself, without the margin of an eighth. */
+void disk_watch_set_floor(struct disk_watch *watch, uint64_t floor_bytes);
 /*
  * Call `gone` once a file of this name has been in the directory and is not there any more. Call this after
  * disk_watch_start.

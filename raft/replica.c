@@ -363,6 +363,12 @@ void replica_read_barrier(struct replica *replica, void (*ready)(void *arg, uint
 	replica_wake(replica);
 }
 
+void replica_set_disk_floor(struct replica *replica, uint64_t bytes)
+{
+	replica->options.disk_free_bytes = bytes;
+	disk_watch_set_floor(&replica->disk, bytes);
+}
+
 static void on_level_raised(void *arg, uint64_t position)
 {
 	const struct replica *replica = arg;

@@ -161,6 +161,9 @@ void replica_read_barrier(struct replica *replica, void (*ready)(void *arg, uint
  */
 bool replica_raise_level(struct replica *replica, uint32_t level);
 
+/* Replaces options.disk_free_bytes. It applies from the next check of the disk, within a second. */
+void replica_set_disk_floor(struct replica *replica, uint64_t bytes);
+
 /*
  * Take all that the raft log has now off the disk of this node, without waiting for the log to become long. Call it again
  * until it returns true: then it is gone. A pull begins it anew.

@@ -232,11 +232,12 @@ static void take_steps(struct flusher *flusher)
 
 	while ((trims || scrubs) && !flusher->failed && rest(flusher) && !flusher->stopping) {
 		flusher->scrubs = scrubs && !(trims && flusher->scrubs);
+		uint64_t room = flusher->options.room;
+
 		pace_begin_step(&flusher->pace, clock_monotonic_ns());
 		pthread_mutex_unlock(&flusher->lock);
-		int rc = flusher->scrubs
-				 ? store_scrub(store, flusher->options.room, &scrubs, &error)
-				 : store_gc(store, &trims, &error);
+		int rc = flusher->scrubs ? store_scrub(store, room, &scrubs, &error)
+					 : store_gc(store, &trims, &error);
 		if (rc != 0)
 			flusher->options.failed(flusher->options.arg, &error);
 		scrubs = store_wants_scrub(store);
@@ -344,6 +345,13 @@ void flusher_scrub(struct flusher *flusher, uint64_t erasure)
 	store_ask_scrub(flusher->options.store, erasure);
 	pthread_mutex_lock(&flusher->lock);
 	pthread_cond_signal(&flusher->wake);
+	pthread_mutex_unlock(&flusher->lock);
+}
+
+void flusher_set_room(struct flusher *flusher, uint64_t room)
+{
+	pthread_mutex_lock(&flusher->lock);
+	flusher->options.room = room;
 	pthread_mutex_unlock(&flusher->lock);
 }
 

@@ -46,6 +46,8 @@ void flusher_notice(struct flusher *flusher);
 void flusher_request(struct flusher *flusher, uint64_t index);
 /* store_ask_scrub, and begin soon. */
 void flusher_scrub(struct flusher *flusher, uint64_t erasure);
+/* Replaces options.room. */
+void flusher_set_room(struct flusher *flusher, uint64_t room);
 /* flusher_request, then wait: 0, -ETIMEDOUT, or -EIO when a flush failed. */
 int flusher_wait(struct flusher *flusher, uint64_t index, uint32_t timeout_ms);
 

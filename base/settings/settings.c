@@ -249,6 +249,18 @@ void setting_format(const struct setting *setting, const void *from, char text[S
 	ASSERT(false && "a kind of setting");
 }
 
+void setting_copy(const struct setting *setting, const void *from, void *into)
+{
+	const void *source = field_in(setting, from);
+	void *target = field_of(setting, into);
+
+	if (setting->kind == SETTING_U64 || setting->kind == SETTING_BYTES)
+		__atomic_store_n((uint64_t *)target, *(const uint64_t *)source, __ATOMIC_RELAXED);
+	else
+		memcpy(target, source,
+		       setting->kind == SETTING_BOOL ? sizeof(bool) : SETTING_TEXT_BYTES);
+}
+
 /* ---- names ---- */
 
 const struct setting *settings_find(const struct settings_table *table, const char *name)

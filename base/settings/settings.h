@@ -36,6 +36,7 @@ struct setting {
 	const char *placeholder;   /* in --help: "HOST:PORT" */
 	bool required;
 	const char *help; /* a sentence or two, with the unit */
+	bool reloads;     /* a running program applies a new value from its file */
 };
 
 struct settings_table {
@@ -74,6 +75,15 @@ int settings_read_environment(const struct settings_table *table, void *into, st
  */
 int settings_read_arguments(const struct settings_table *table, void *into, int argc, char **argv,
 			    int *first_operand, struct error *error);
+/*
+ * Reads only the files that `argv` names with --config, and returns their number. `argv` must have passed
+ * settings_read_arguments. Fails like settings_read_file, and with -EINVAL for a pipe, which can be read only once.
+ */
+int settings_reread_files(const struct settings_table *table, void *into, char **argv,
+			  struct error *error);
+/* Returns true if a flag in `argv` or an environment variable sets the setting, and appends the name of the one that wins. */
+bool settings_find_override(const struct settings_table *table, const struct setting *setting,
+			    char **argv, struct buffer *name);
 /* -EINVAL when a required one is missing. */
 int settings_check(const struct settings_table *table, const void *from, struct error *error);
 void settings_print_help(const struct settings_table *table, struct buffer *into); /* a terminal */

@@ -97,6 +97,8 @@ static void print_help(const struct settings_table *table, const struct setting 
 		buffer_append_format(&prose, "default %s; ", setting->default_value);
 	else if (setting->required)
 		buffer_append_string(&prose, "required; ");
+	if (setting->reloads)
+		buffer_append_string(&prose, "reloads on SIGHUP; ");
 	size_t before = prose.size;
 
 	add_bounds(&prose, setting);
@@ -123,9 +125,8 @@ void settings_print_help(const struct settings_table *table, struct buffer *into
 static void begin_markdown(const char *section, struct buffer *into)
 {
 	buffer_append_format(into, "\n## `[%s]`\n\n", section);
-	buffer_append_string(
-		into,
-		"| name | default | bounds | environment | meaning |\n|---|---|---|---|---|\n");
+	buffer_append_string(into, "| name | default | bounds | environment | reloads | meaning |\n"
+				   "|---|---|---|---|---|---|\n");
 }
 
 static void add_cell_text(struct buffer *into, const char *text)
@@ -150,7 +151,7 @@ static void print_markdown(const struct settings_table *table, const struct sett
 	add_bounds(into, setting);
 	buffer_append_string(into, " | `");
 	settings_environment_name(table, setting, into);
-	buffer_append_string(into, "` | ");
+	buffer_append_string(into, setting->reloads ? "` | yes | " : "` |  | ");
 	add_cell_text(into, setting->help);
 	buffer_append_string(into, " |\n");
 }

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* ---- the environment ---- */
@@ -237,4 +238,61 @@ int settings_read_arguments(const struct settings_table *table, void *into, int 
 	if (status == 0)
 		*first_operand = operand;
 	return status;
+}
+
+/* ---- reloading ---- */
+
+/* Returns the value of the next flag of this name and moves *argv past it, or returns NULL. */
+static const char *next_value(const struct settings_table *table, char ***argv, const char *name)
+{
+	struct error ignored;
+	struct flag flag;
+
+	while (read_flag(table, *argv, &flag, &ignored) == 0 && flag.value != NULL) {
+		*argv += flag.used;
+		if (strcmp(flag.name, name) == 0)
+			return flag.value;
+	}
+	return NULL;
+}
+
+int settings_reread_files(const struct settings_table *table, void *into, char **argv,
+			  struct error *error)
+{
+	const char *path;
+	int count = 0;
+
+	for (argv++; (path = next_value(table, &argv, "config")) != NULL; count++) {
+		struct stat found;
+
+		if (stat(path, &found) == 0 && !S_ISREG(found.st_mode))
+			return error_set(error, -EINVAL, "%.300s is not a regular file", path);
+		int status = settings_read_file(table, into, path, error);
+
+		if (status != 0)
+			return status;
+	}
+	return count;
+}
+
+bool settings_find_override(const struct settings_table *table, const struct setting *setting,
+			    char **argv, struct buffer *name)
+{
+	struct buffer variable;
+
+	argv++;
+	if (next_value(table, &argv, setting->name) != NULL) {
+		buffer_append_format(name, "--%s", setting->name);
+		return true;
+	}
+	buffer_init(&variable);
+	settings_environment_name(table, setting, &variable);
+	buffer_append(&variable, "", 1);
+	const char *value = getenv((const char *)variable.data);
+	bool is_set = value != NULL && value[0] != '\0';
+
+	if (is_set)
+		buffer_append_string(name, (const char *)variable.data);
+	buffer_close(&variable);
+	return is_set;
 }

@@ -1,4 +1,4 @@
-/* What the files of this folder share. node/core/settings.c also uses setting_bare(). */
+/* Operations on a single setting, for this directory and for the owner of a table. */
 #ifndef BASE_SETTINGS_VALUE_H
 #define BASE_SETTINGS_VALUE_H
 
@@ -15,6 +15,8 @@ int setting_parse(const struct setting *setting, const char *text, void *into, s
 void setting_bare(const char *text, char bare[SETTING_TEXT_BYTES]);
 /* The field's value as setting_parse takes it. */
 void setting_format(const struct setting *setting, const void *from, char text[SETTING_TEXT_BYTES]);
+/* Copies the setting's field. A number is stored atomically, so other threads may load it meanwhile. */
+void setting_copy(const struct setting *setting, const void *from, void *into);
 /* A number of bytes with the largest unit that leaves no rest: "64 MiB". */
 void setting_format_bytes(uint64_t bytes, char text[SETTING_TEXT_BYTES]);
 bool setting_parse_bool(const char *text, bool *value);

@@ -200,10 +200,8 @@ static void looked(uv_work_t *work, int status)
 
 void certificates_look(struct certificates *certificates)
 {
-	if (certificates->node->identity == NULL) {
-		log_info("node", "SIGHUP has no effect: settings are read only at startup", "");
+	if (certificates->node->identity == NULL)
 		return;
-	}
 	certificates->asked = certificates->looking;
 	if (!certificates->looking)
 		certificates->looking = uv_queue_work(certificates->node->loop, &certificates->work,
@@ -215,8 +213,7 @@ static void on_timer(uv_timer_t *timer)
 	struct certificates *certificates = timer->data;
 
 	remind(certificates);
-	if (certificates->node->identity != NULL)
-		certificates_look(certificates);
+	certificates_look(certificates);
 }
 
 /* ---- doors ---- */

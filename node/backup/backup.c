@@ -166,7 +166,7 @@ static bool leaves_room(struct backup_service *service)
 	if (!service->shares_disk || statvfs(service->node->settings.data_dir, &disk) < 0)
 		return true;
 	return (uint64_t)disk.f_bavail * disk.f_frsize >=
-	       service->node->settings.disk_free_bytes + FREE_MORE_BYTES;
+	       node_settings_disk_floor(&service->node->settings) + FREE_MORE_BYTES;
 }
 
 /*

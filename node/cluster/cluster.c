@@ -100,7 +100,7 @@ static void answer_hello(struct request *request)
 	struct buffer result;
 
 	buffer_init(&result);
-	mp_write_map(&result, 14);
+	mp_write_map(&result, node->settings.max_feature_level != 0 ? 15 : 14);
 	mp_put_string(&result, "server", "annal");
 	mp_put_string(&result, "version", version_text());
 	mp_put_u64(&result, "protocol", 1);
@@ -120,6 +120,8 @@ static void answer_hello(struct request *request)
 	mp_put_u64(&result, "max_message", node->settings.max_message);
 	mp_put_u64(&result, "max_depth", LIMIT_DEPTH);
 	mp_put_u64(&result, "max_level", node->settings.level_highest);
+	if (node->settings.max_feature_level != 0)
+		mp_put_u64(&result, "level_hold", node->settings.max_feature_level);
 	write_features(&result);
 	answer(request, &result);
 }

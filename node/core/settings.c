@@ -11,32 +11,34 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define TEXT(section, name, field, default_value, placeholder, required, help)                     \
+/* A row may end with RELOADS. Components that copy such a setting are updated in node/reload.c. */
+#define RELOADS .reloads = true
+#define TEXT(section, name, field, default_value, placeholder, required, ...)                      \
 	{                                                                                          \
 		section, name, SETTING_TEXT, offsetof(struct node_settings, field), default_value, \
-			0, 0, placeholder, required, help                                          \
+			0, 0, placeholder, required, .help = __VA_ARGS__                           \
 	}
 /* For names under which earlier versions have made something, quotes and comments included: see judge_name. */
-#define LITERAL(section, name, field, default_value, placeholder, help)                            \
+#define LITERAL(section, name, field, default_value, placeholder, ...)                             \
 	{                                                                                          \
 		section, name, SETTING_LITERAL, offsetof(struct node_settings, field),             \
-			default_value, 0, 0, placeholder, true, help                               \
+			default_value, 0, 0, placeholder, true, .help = __VA_ARGS__                \
 	}
-#define NUMBER(section, name, field, default_value, min, max, placeholder, help)                   \
+#define NUMBER(section, name, field, default_value, min, max, placeholder, ...)                    \
 	{                                                                                          \
 		section, name, SETTING_U64, offsetof(struct node_settings, field), default_value,  \
-			min, max, placeholder, false, help                                         \
+			min, max, placeholder, false, .help = __VA_ARGS__                          \
 	}
-#define BYTES(section, name, field, default_value, min, max, help)                                 \
+#define BYTES(section, name, field, default_value, min, max, ...)                                  \
 	{                                                                                          \
 		section, name, SETTING_BYTES, offsetof(struct node_settings, field),               \
-			default_value, min, max, "BYTES", false, help                              \
+			default_value, min, max, "BYTES", false, .help = __VA_ARGS__               \
 	}
 
-#define SWITCH(section, name, field, default_value, help)                                          \
+#define SWITCH(section, name, field, default_value, ...)                                           \
 	{                                                                                          \
 		section, name, SETTING_BOOL, offsetof(struct node_settings, field), default_value, \
-			0, 0, NULL, false, help                                                    \
+			0, 0, NULL, false, .help = __VA_ARGS__                                     \
 	}
 
 static const struct setting rows[] = {
@@ -50,9 +52,15 @@ static const struct setting rows[] = {
 		"The node's data directory. It is created if it does not exist, and must not be "
 		"shared."),
 	TEXT("node", "log-level", log_level, "info", "LEVEL", true,
-	     "The minimum level of messages logged to standard error: error, warn, info or debug."),
+	     "The minimum level of messages logged to standard error: error, warn, info or debug.",
+	     RELOADS),
 	TEXT("node", "log-format", log_format, "text", "FORMAT", true,
 	     "The log format: text (key=value) or json."),
+	NUMBER("node", "max-feature-level", max_feature_level, "0", 0, 255, "LEVEL",
+	       "Holds the cluster's feature level at or below this value while this node is a "
+	       "member, so that an upgrade can be rolled back. 0 sets no hold. The level is never "
+	       "lowered.",
+	       RELOADS),
 	TEXT("client", "client-listen", client_listen, "127.0.0.1:7001", "HOST:PORT", true,
 	     "The address to listen on for clients. Other nodes also use it to forward requests "
 	     "and catch up."),
@@ -134,7 +142,8 @@ static const struct setting rows[] = {
 	      "The size of each Raft log file. Must be larger than max-append."),
 	BYTES("limits", "disk-free-bytes", disk_free_bytes, "512M", 0, 0,
 	      "Appends are rejected while the file system of data-dir has less free space. The "
-	      "rest is reserved for elections and operator actions."),
+	      "rest is reserved for elections and operator actions.",
+	      RELOADS),
 	NUMBER("limits", "read-threads", read_threads, "4", 1, 256, "COUNT",
 	       "The number of threads that read from the database."),
 	NUMBER("limits", "undelete-seconds", undelete_seconds, "604800", 0, 315360000, "SECONDS",

@@ -1,6 +1,7 @@
 /*
  * The settings of annald: one table (settings.c) feeds the configuration file, the environment, the
- * flags, --help and the page in docs/. Constant after the start: any thread may read them.
+ * flags, --help and the page in docs/. Any thread may read them, except
+ * those that reload (node/reload.h): these belong to the loop thread.
  */
 #ifndef NODE_SETTINGS_H
 #define NODE_SETTINGS_H
@@ -14,6 +15,7 @@ struct node_settings {
 	char cluster_name[SETTING_TEXT_BYTES];
 	char data_dir[SETTING_TEXT_BYTES];
 	char log_level[SETTING_TEXT_BYTES], log_format[SETTING_TEXT_BYTES];
+	uint64_t max_feature_level; /* 0: no hold */
 	char kurrent_acl[SETTING_TEXT_BYTES];
 	char client_listen[SETTING_TEXT_BYTES];
 	char client_advertise[SETTING_TEXT_BYTES]; /* never empty once prepared */
@@ -50,6 +52,18 @@ struct node_settings {
 };
 
 extern const struct settings_table node_settings_table;
+
+/* Returns disk-free-bytes. Any thread. */
+static inline uint64_t node_settings_disk_floor(const struct node_settings *settings)
+{
+	return __atomic_load_n(&settings->disk_free_bytes, __ATOMIC_RELAXED);
+}
+
+/* Returns the disk space that a scrub leaves free beside its copy of the database. */
+static inline uint64_t node_settings_scrub_room(const struct node_settings *settings)
+{
+	return 2 * settings->disk_free_bytes;
+}
 
 /*
  * Checks what the table cannot (addresses, relations between settings), and fills in what follows from other

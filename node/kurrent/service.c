@@ -64,7 +64,8 @@ static const struct grpc_method *route(struct grpc_call *call, struct span path)
 		grpc_finish(
 			call, GRPC_UNAVAILABLE,
 			"%s requires feature level %u, which the cluster reaches once all of its "
-			"nodes are upgraded and running",
+			"nodes are upgraded and running, and none holds it back with "
+			"max-feature-level",
 			methods[i]->path, methods[i]->level);
 		return NULL;
 	}

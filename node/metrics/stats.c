@@ -22,7 +22,8 @@
 /* What the gauges are taken from. */
 struct stats_now {
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
-	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members;
+	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members, level;
+	const struct node_settings *settings;
 	struct store_status store;
 	const struct replica_status *replica;
 	const struct input_budget *input;
@@ -61,6 +62,8 @@ static void take_now(struct node *node, struct stats_now *now)
 	}
 	now->unsent_bytes = node->unsent_bytes;
 	now->input = node->input;
+	now->settings = &node->settings;
+	now->level = store_level(node->store);
 	now->diverged_members = divergence_member_count(node->divergence);
 	take_usage(now);
 	now->memory_bound = memory_bound(&node->settings);

@@ -49,6 +49,11 @@ struct request;
 	X(term, now->replica->term, "Current Raft term")                                           \
 	X(is_leader, now->replica->role == REPLICA_LEADER ? 1u : 0u,                               \
 	  "1 on the leader, otherwise 0")                                                          \
+	X(feature_level, now->level, "The cluster's feature level, as applied on this node")       \
+	X(feature_level_supported, now->settings->level_highest,                                   \
+	  "Highest feature level that this node supports")                                         \
+	X(feature_level_hold, now->settings->max_feature_level,                                    \
+	  "This node's max-feature-level; 0 if it sets no hold")                                   \
 	X(commit_index, now->replica->commit_index, "Last committed Raft index")                   \
 	X(applied_index, now->replica->applied_index, "Last applied Raft index")                   \
 	X(last_index, now->replica->last_index, "Index of the last Raft log entry")                \

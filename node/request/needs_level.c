@@ -7,7 +7,7 @@
 /* The level counts once it is applied here: one that is only proposed may be taken back. */
 #define WHEN                                                                                       \
 	"level %u, but the cluster is at level %u: the level is raised once all nodes run a "      \
-	"version that supports it"
+	"version that supports it and no node holds it back with max-feature-level"
 
 /*
  * Asks the client to retry if this node's level may be out of date: after a restart or during catch-up, the command that raised

@@ -4,6 +4,7 @@ import os
 import random
 import re
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -143,6 +144,26 @@ class Node:
         except FileNotFoundError:
             return ""
 
+    def configure(self, section, name, value):
+        """Sets a value in the node's configuration file, or removes it if the value is None."""
+        with open(self.conf, encoding="utf-8") as file:
+            lines = [line for line in file if not line.startswith(f"{name} =")]
+        if value is not None:
+            lines.append(f"[{section}]\n{name} = {value}\n")
+        with open(self.conf, "w", encoding="utf-8") as file:
+            file.writelines(lines)
+
+    def reload(self, timeout=60):
+        """Sends SIGHUP, waits for the outcome, and returns what the node logged meanwhile."""
+        start = len(self.log_text())
+        os.kill(self.pid(), signal.SIGHUP)
+        deadline = time.monotonic() + timeout
+        while not re.search("reload(ed)? the configuration file.*\n", logged := self.log_text()[start:]):
+            if time.monotonic() > deadline:
+                raise ClusterError(f"node {self.number} did not reload within {timeout} s")
+            time.sleep(0.02)
+        return logged
+
     def launch(self, *flags, conf=None, data=None):
         """Run annald in the foreground of this process, outside local.sh: for its exit code and its
         messages. The caller waits for it."""
@@ -211,7 +232,9 @@ class Cluster:
         """Until each node takes all methods: some begin with a level, which a new cluster comes to within moments."""
         deadline = time.monotonic() + timeout
         for node in self.nodes.values():
-            while node.call("cluster_status").get("level", 1) < node.call("hello").get("max_level", 1):
+            hello = node.call("hello")
+            wanted = min(hello.get("max_level", 1), hello.get("level_hold", float("inf")))
+            while node.call("cluster_status").get("level", 1) < wanted:
                 if time.monotonic() > deadline:
                     raise ClusterError(f"node {node.number} comes to no higher level within {timeout} s")
                 time.sleep(0.05)
@@ -333,9 +356,7 @@ class Cluster:
         events = []
         with node.connect() as connection:
             while True:
-                page = connection.call(
-                    "read_all", {"from": start, "limit": 5000, "system": system}, timeout=30
-                )
+                page = connection.call("read_all", {"from": start, "limit": 5000, "system": system}, timeout=30)
                 events += page["events"]
                 if page["end"]:
                     return events

@@ -1,13 +1,15 @@
 """The feature level of a cluster rises when all nodes support it. tests/compat checks it with released nodes."""
 
+import json
 import os
 import re
+import subprocess
 import time
 from typing import Any
 
 from annal_rpc import event
 from case import OwnCase
-from cluster import ROOT, Node
+from cluster import ROOT, Node, program
 
 with open(os.path.join(ROOT, "base", "format", "feature_level.h"), encoding="utf-8") as header:
     LEVEL = max(map(int, re.findall(r"LEVEL_\w+\s+UINT32_C\((\d+)\)", header.read())))  # that this version reads
@@ -52,3 +54,41 @@ class LevelTest(OwnCase):
         self.assert_error("NO_LEADER", connection, "stream_delete", {"stream": "Order-1"})
         history = {"stream": "Order-1", "events": [event()], "first_version": 5}
         self.assert_error("NO_LEADER", connection, "append", history)
+
+
+class HoldTest(OwnCase):
+    settings = ("max-feature-level=9",)
+
+    def hold(self, number: int, level: int | None) -> str:
+        self.cluster[number].configure("node", "max-feature-level", level)
+        return str(self.cluster[number].reload())
+
+    def test_the_lowest_hold_of_any_member_applies(self) -> None:
+        nodes = self.cluster.nodes.values()
+        self.assertEqual([level_of(node) for node in nodes], [9, 9, 9])
+        error = self.assert_error("UNKNOWN_METHOD", self.connect(), "group_put", {"group": "held", "query": "all"})
+        self.assertIn("max-feature-level", error["message"])
+
+        # From here on the holds are in the files, and only a standby has one.
+        standby = self.cluster.add(4)
+        addresses = {"peer_address": standby.peer_address, "client_address": standby.address}
+        self.cluster.leader().call("cluster_add", {"id": 4, "role": "standby", "timeout_ms": 30000, **addresses})
+        standby.configure("node", "max-feature-level", 10)
+        self.cluster.stop()
+        self.cluster.run("start", "--set", "log-level=info")
+        for node in nodes:
+            wait_level(node, 10, timeout=60)
+        self.cluster.wait_writable()
+        stats = standby.call("stats")
+        names = ("feature_level", "feature_level_hold", "feature_level_supported")
+        self.assertEqual([stats[name] for name in names], [10, 10, LEVEL])
+        command = [program("annal"), "status", "--url", self.cluster.url(), "--timeout", "30000"]
+        status = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+        self.assertEqual({one["id"]: one["level_hold"] for one in status["nodes"]}, {1: None, 2: None, 3: None, 4: 10})
+
+        self.assertIn("cannot be lowered", self.hold(4, 3))
+        self.cluster.wait_writable()
+        self.assertEqual({level_of(node) for node in nodes}, {10})
+        self.hold(4, None)
+        for node in nodes:
+            wait_level(node, LEVEL, timeout=60)

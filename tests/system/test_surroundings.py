@@ -123,7 +123,7 @@ class SignalTest(LoneCase):
         for number in self.HARMLESS:
             self.node.process.send_signal(number)
         self.node.wait_writable()
-        self.assertIn("SIGHUP has no effect", self.node.log_text())
+        self.assertIn("no settings to reload", self.node.log_text())
         self.assertEqual(self.node.stop(), 0)
 
     def test_a_terminal_that_is_closed_stops_its_node(self) -> None:

@@ -29,6 +29,7 @@ struct row {
 	int pulled_percent;     /* -1: it pulls nothing */
 	int64_t last_backup_ms; /* since 1970; 0: it has made none, or does not say */
 	int64_t disk_free_bytes, disk_size_bytes; /* 0: it does not say */
+	int64_t level_hold, level_supported;      /* 0: no hold, or not reported */
 	/* The members as this node knows them; "": it did not say, or is still learning them. */
 	char members[MEMBERS_BYTES];
 	char version[48];
@@ -70,6 +71,9 @@ static void ask_figures(struct annal_client *client, struct row *row)
 	row->last_backup_ms = json_integer_value(json_object_get(stats, "last_backup_ms"));
 	row->disk_free_bytes = json_integer_value(json_object_get(stats, "disk_free_bytes"));
 	row->disk_size_bytes = json_integer_value(json_object_get(stats, "disk_size_bytes"));
+	row->level_hold = json_integer_value(json_object_get(stats, "feature_level_hold"));
+	row->level_supported =
+		json_integer_value(json_object_get(stats, "feature_level_supported"));
 	json_decref(stats);
 	if (active && wanted > 0 && head <= wanted)
 		row->pulled_percent = (int)(head * 100 / wanted);
@@ -211,6 +215,19 @@ static void print_last_backup(const struct row *rows, size_t count)
 	printf("last backup: %s ago, by node %" PRIu64 "\n", age, last->id);
 }
 
+static void print_level_holds(const struct row *rows, size_t count, uint64_t level)
+{
+	for (const struct row *row = rows; row < rows + count; row++)
+		if (row->level_hold > 0)
+			printf("level hold: node %" PRIu64 " has max-feature-level %" PRId64
+			       " and supports level %" PRId64 "%s\n",
+			       row->id, row->level_hold, row->level_supported,
+			       (uint64_t)row->level_hold < level
+				       ? "; the cluster's level is already higher and cannot be "
+					 "lowered"
+				       : "");
+}
+
 static json_t *number_or_null(uint64_t value)
 {
 	return value == ANNAL_ABSENT ? json_null() : json_integer((json_int_t)value);
@@ -231,7 +248,7 @@ static json_t *rows_as_json(const struct row *rows, size_t count)
 		json_array_append_new(
 			array,
 			json_pack("{s:I, s:s, s:s, s:s, s:s, s:I, s:o, s:o, s:o, s:s*, s:o, s:o, "
-				  "s:o}",
+				  "s:o, s:o}",
 				  "id", (json_int_t)row->id, "address", row->address, "role",
 				  row->role, "member", row->member, "state", row->state, "term",
 				  (json_int_t)row->term, "head", number_or_null(row->head), "lag",
@@ -241,7 +258,8 @@ static json_t *rows_as_json(const struct row *rows, size_t count)
 				  above_zero(row->last_backup_ms), "disk_free_bytes",
 				  row->disk_size_bytes > 0 ? json_integer(row->disk_free_bytes)
 							   : json_null(),
-				  "disk_size_bytes", above_zero(row->disk_size_bytes)));
+				  "disk_size_bytes", above_zero(row->disk_size_bytes), "level_hold",
+				  above_zero(row->level_hold)));
 	}
 	return array;
 }
@@ -331,6 +349,7 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 		printf("no leader\n");
 	print_rows(rows, status->nodes_count);
 	print_last_backup(rows, status->nodes_count);
+	print_level_holds(rows, status->nodes_count, identity.level);
 	print_differing(rows, status->nodes_count);
 }
 

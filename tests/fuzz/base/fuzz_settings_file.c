@@ -21,15 +21,16 @@ struct config {
 };
 
 static const struct setting rows[] = {
-	{"node", "id", SETTING_U64, offsetof(struct config, id), "1", 1, 99, NULL, true, "Number."},
+	{"node", "id", SETTING_U64, offsetof(struct config, id), "1", 1, 99, NULL, true, "Number.",
+	 false},
 	{"node", "listen", SETTING_TEXT, offsetof(struct config, listen), "h:1", 0, 0, NULL, false,
-	 "Address."},
+	 "Address.", false},
 	{"node", "members", SETTING_TEXT, offsetof(struct config, members), NULL, 0, 0, NULL, false,
-	 "List."},
+	 "List.", false},
 	{"store", "bytes", SETTING_BYTES, offsetof(struct config, bytes), "64M", 4096, 0, NULL,
-	 false, "Size."},
+	 false, "Size.", false},
 	{"store", "verify", SETTING_BOOL, offsetof(struct config, verify), "no", 0, 0, NULL, false,
-	 "Check."},
+	 "Check.", false},
 };
 
 static const struct settings_table table = {rows, sizeof rows / sizeof rows[0], "FUZZ_"};

@@ -19,18 +19,19 @@ struct config {
 
 static const struct setting rows[] = {
 	{"node", "node-id", SETTING_U64, FIELD(node_id), NULL, 1, 0, "ID", true,
-	 "The number of this node, never given to another one."},
+	 "The number of this node, never given to another one.", false},
 	{"node", "client-listen", SETTING_TEXT, FIELD(listen), "127.0.0.1:7000", 0, 0, "HOST:PORT",
-	 true, "Where clients connect."},
+	 true, "Where clients connect.", false},
 	{"store", "data-dir", SETTING_TEXT, FIELD(data_dir), NULL, 0, 0, "PATH", false,
 	 "The folder of the store, made when it is not there; it takes everything that the node "
-	 "has to remember, and belongs to this node alone."},
+	 "has to remember, and belongs to this node alone.",
+	 false},
 	{"store", "tail-bytes", SETTING_BYTES, FIELD(tail_bytes), "64M", 4096, GIB, NULL, false,
-	 "Memory for what is not yet in the store."},
+	 "Memory for what is not yet in the store.", false},
 	{"node", "timeout-ms", SETTING_U64, FIELD(timeout_ms), "5000", 0, 60000, NULL, false,
-	 "Milliseconds | until a request ends."},
+	 "Milliseconds | until a request ends.", true},
 	{"store", "verify", SETTING_BOOL, FIELD(verify), "no", 0, 0, NULL, false,
-	 "Check every record at the start."},
+	 "Check every record at the start.", false},
 };
 
 static const struct settings_table table = {rows, COUNT_OF(rows), "ANNALTEST_"};
@@ -183,10 +184,10 @@ static void a_bad_value_is_refused_with_what_would_be_right(void **state)
 static void several_near_names_come_nearest_first(void **state)
 {
 	static const struct setting near_rows[] = {
-		{"s", "abcdefXXX", SETTING_BOOL, FIELD(verify), NULL, 0, 0, NULL, false, ""},
-		{"s", "abcdefXX", SETTING_BOOL, FIELD(verify), NULL, 0, 0, NULL, false, ""},
-		{"s", "abcdefX", SETTING_BOOL, FIELD(verify), NULL, 0, 0, NULL, false, ""},
-		{"s", "abcdeX", SETTING_BOOL, FIELD(verify), NULL, 0, 0, NULL, false, ""},
+		{"s", "abcdefXXX", SETTING_BOOL, FIELD(verify), NULL, 0, 0, NULL, false, "", false},
+		{"s", "abcdefXX", SETTING_BOOL, FIELD(verify), NULL, 0, 0, NULL, false, "", false},
+		{"s", "abcdefX", SETTING_BOOL, FIELD(verify), NULL, 0, 0, NULL, false, "", false},
+		{"s", "abcdeX", SETTING_BOOL, FIELD(verify), NULL, 0, 0, NULL, false, "", false},
 	};
 	struct settings_table near_table = {near_rows, COUNT_OF(near_rows), "X_"};
 	struct error error;
@@ -683,7 +684,7 @@ static void the_page_has_a_row_for_each_setting(void **state)
 	assert_non_null(
 		strstr((char *)page.data,
 		       "| `timeout-ms` | `5000` | from 0 to 60000 | "
-		       "`ANNALTEST_TIMEOUT_MS` | Milliseconds \\| until a request ends. |"));
+		       "`ANNALTEST_TIMEOUT_MS` | yes | Milliseconds \\| until a request ends. |"));
 	buffer_close(&page);
 }
 
