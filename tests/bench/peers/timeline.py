@@ -1,7 +1,7 @@
 """Assigns every instant of a scheduler trace to one cause of latency.
 
-The request path consists of the clients, the event loops, and the apply, log and read threads. An instant belongs to the
-first cause in CAUSES that applies. An operation is charged for all instants between its start and its end, so the
+The request path consists of the clients, the event loops, and the apply, log and read threads. An instant belongs to
+the first cause in CAUSES that applies. An operation is charged for all instants between its start and its end, so the
 causes add up to its latency.
 """
 
