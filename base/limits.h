@@ -38,6 +38,7 @@
 #define LIMIT_PASSWORD_BYTES        1024u
 #define LIMIT_GRANTS                64u        /* of one user or token: they fit on a screen ... */
 #define LIMIT_GRANTS_BYTES          (16 * KIB) /* ... and into a page of the list */
+#define LIMIT_QUOTA_MAX             UINT64_C(1000000000000) /* the largest limit of a user or token */
 #define LIMIT_METHOD_NAME_BYTES     64u
 #define LIMIT_TIMEOUT_MS_DEFAULT    5000u
 #define LIMIT_TIMEOUT_MS_MAX        (3600u * 1000u)

@@ -5,6 +5,7 @@
 #include "base/near.h"
 #include "base/text.h"
 #include "node/access/access.h"
+#include "node/access/quota.h"
 #include "node/accounts/admission.h"
 #include "node/core/core.h"
 #include "node/leader/read_point.h"
@@ -204,6 +205,12 @@ void dispatch_admitted(struct request *request)
 		request->method->handle(request);
 }
 
+static void admit(struct request *request)
+{
+	if (!admission_parks(request->node->admission, request))
+		dispatch_admitted(request);
+}
+
 static void dispatch_request(struct node *node, struct session *session, uint32_t msgid,
 			     struct span method, struct span params)
 {
@@ -218,8 +225,10 @@ static void dispatch_request(struct node *node, struct session *session, uint32_
 		return;
 	}
 	deadlines_add(node->deadlines, &request->deadline);
-	if (node->admission == NULL || !admission_parks(node->admission, request))
+	if (node->admission == NULL)
 		dispatch_admitted(request);
+	else if (!quota_delays(request, admit))
+		admit(request);
 }
 
 /*

@@ -36,7 +36,9 @@
 
 #define LEVEL_METADATA UINT32_C(12) /* streams can have a metadata document */
 
-#define LEVEL_HIGHEST LEVEL_METADATA /* the highest level that this version supports */
+#define LEVEL_LIMITS UINT32_C(13) /* the records of users and tokens can have limits */
+
+#define LEVEL_HIGHEST LEVEL_LIMITS /* the highest level that this version supports */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)

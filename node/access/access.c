@@ -74,6 +74,7 @@ struct principal *principal_of_account(struct access *access, struct account_ent
 	if (!principal_has_ended(principal)) {
 		principal->entry = entry;
 		entry->principal = principal;
+		throttle_update(access, entry);
 	}
 	return principal;
 }
@@ -104,6 +105,7 @@ void principal_attach(struct principal *principal, struct session *session)
 	principal->references++;
 	principal->access->sessions++;
 	session_set_principal(session, principal);
+	quota_attach(principal, session);
 	/* The session may have requests or subscriptions that another identity started. */
 	if (!LIST_EMPTY(session_subscriptions(session)) || session_requests_in_flight(session) > 1)
 		mark_changed(principal);
@@ -116,6 +118,7 @@ void access_end_session(struct session *session)
 	if (principal == NULL)
 		return;
 	ASSERT(principal->references > 0);
+	quota_detach(principal, session);
 	session_set_principal(session, NULL);
 	principal->references--;
 	principal->access->sessions--;
@@ -165,6 +168,7 @@ static void on_account_changed(void *arg, struct account_entry *entry)
 	const struct account *account = &entry->account;
 	struct principal *principal = entry->principal;
 
+	throttle_update(arg, entry);
 	if (entry->admin_until != 0)
 		end_bootstrap_principals(arg);
 	if (principal == NULL)
@@ -240,6 +244,7 @@ static void on_tick(uv_timer_t *timer)
 	     principal = LIST_NEXT(principal, in_access)) {
 		principal_end_if_expired(principal);
 		end_if_key_was_replaced(principal);
+		quota_close_excess_connections(principal);
 	}
 	access_applied(access);
 	logins_answer_late(access, clock_monotonic_ms());

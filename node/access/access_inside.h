@@ -9,7 +9,9 @@
 #include "node/access/account_table.h"
 #include "node/access/audit.h"
 #include "node/access/grants.h"
+#include "node/access/quota.h"
 #include "node/core/core.h"
+#include "node/net/session.h"
 
 #include <uv.h>
 
@@ -19,8 +21,11 @@
 struct principal {
 	LIST_ENTRY(principal) in_access;
 	struct access *access;
-	struct account_entry *entry; /* NULL for the bootstrap token, and once it has ended */
-	uint32_t references;         /* one for each session */
+	struct account_entry *entry;       /* NULL for the bootstrap token, and once it has ended */
+	uint32_t references;               /* one for each session */
+	LIST_HEAD(, session_usage) usages; /* the newest first; without internal sessions */
+	uint32_t connections, being_closed; /* each of `usages` counts in one of these */
+	uint64_t subscriptions;
 	bool is_bootstrap;
 	char who[ACCOUNT_WHO_BYTES];
 	uint8_t secret[SECRET_BYTES]; /* the stored hash; the principal ends when it changes */
@@ -92,6 +97,29 @@ void principal_attach(struct principal *principal, struct session *session);
 bool forwarded_find_principal(struct request *request, struct principal **principal);
 /* Returns the account that a request from another node names, or NULL. */
 struct account_entry *forwarded_account(const struct request *request);
+
+/* ---- quota.c ---- */
+
+/* Returns true if the principal has no room for the session of this `hello`, after responding. */
+bool quota_rejects_connection(struct request *request, struct principal *principal);
+void quota_attach(struct principal *principal, struct session *session);
+void quota_detach(struct principal *principal, struct session *session);
+/* Closes the newest connections after the limit was lowered. Call it periodically, outside the callbacks of sessions. */
+void quota_close_excess_connections(struct principal *principal);
+/* Writes to the log and the audit log, at most once per minute for each account and limit. */
+void quota_report(struct access *access, struct account_entry *entry, const struct session *session,
+		  enum account_limit limit);
+/* Counts and reports a rejection, and fills its message. */
+void quota_note_rejection(struct access *access, struct account_entry *entry,
+			  const struct session *session, enum account_limit limit,
+			  char message[QUOTA_MESSAGE_BYTES]);
+void quota_answer(struct request *request, enum account_limit limit, const char *message,
+		  uint64_t retry_after_ms);
+
+/* ---- throttle.c ---- */
+
+/* Applies the account's current rate limits, also to the writes that are waiting. It is safe inside any callback. */
+void throttle_update(struct access *access, struct account_entry *entry);
 
 /* ---- redact.c ---- */
 

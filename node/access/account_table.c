@@ -158,6 +158,7 @@ void account_table_close(struct account_table *table)
 
 			hash_table_remove(&table->entries, &entry->link);
 			buffer_close(&entry->record);
+			memory_free(entry->throttle);
 			memory_free(entry);
 		}
 	hash_table_close(&table->entries);

@@ -17,6 +17,7 @@
 #define ACCOUNT_BOOTSTRAP_WHO "the first token"
 
 struct principal;
+struct throttle;
 
 /* Lives as long as the table, also after the account is deleted. */
 struct account_entry {
@@ -26,6 +27,8 @@ struct account_entry {
 	struct account account;      /* points into `record` */
 	int64_t admin_until;         /* ns since 1970; 0 if the account lacks the grant `users` */
 	struct principal *principal; /* maintained by access.c; NULL if there is none */
+	struct throttle *throttle; /* one allocation; NULL if the write rate has not been limited */
+	int64_t report_again_ms[ACCOUNT_LIMITS]; /* when reaching a limit is logged again */
 };
 
 struct account_table {

@@ -154,6 +154,18 @@ void audit_refusal(struct request *request, const char *who, enum status_code co
 	buffer_close(&json);
 }
 
+void audit_limit(struct access *access, const struct session *session, const char *who,
+		 const char *limit, uint64_t value)
+{
+	struct buffer json = {0};
+	char about[96];
+
+	snprintf(about, sizeof about, "\"about\": {\"%s\": %" PRIu64 "}, ", limit, value);
+	buffer_append_string(&json, about);
+	add_refusal(access, session, "limited", &json, who, status_name(STATUS_OVERLOADED));
+	buffer_close(&json);
+}
+
 /* `annal user put` first tries without a password, and prompts for one if the user is new. That attempt is not an event. */
 static bool only_lacks_password(const struct request *request, struct span error)
 {

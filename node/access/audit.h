@@ -34,6 +34,9 @@ void audit_login(struct access *access, const struct session *session, const cha
 		 const char *error);
 /* Records that a request was rejected for lack of permissions. */
 void audit_refusal(struct request *request, const char *who, enum status_code code);
+/* Records that an account has reached a limit. The caller limits how often. */
+void audit_limit(struct access *access, const struct session *session, const char *who,
+		 const char *limit, uint64_t value);
 /* Returns whether another audited request may start. */
 bool audit_has_room(const struct access *access);
 /* Arranges for the request to be recorded once its outcome is known. */

@@ -39,6 +39,10 @@ static const char *const recorded[] = {"user",
 				       "group",
 				       "reset",
 				       "skip",
+				       "connections",
+				       "subscriptions",
+				       "events_per_second",
+				       "bytes_per_second",
 				       NULL};
 
 struct about {

@@ -263,7 +263,7 @@ static struct principal *judge(const struct login *login)
 			request, STATUS_OVERLOADED, "connections",
 			"this node has reached its connection limit (max-connections); the "
 			"remaining connections are reserved for administrators and other nodes");
-	} else {
+	} else if (!quota_rejects_connection(request, principal)) {
 		return principal;
 	}
 	return NULL;

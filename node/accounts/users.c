@@ -1,6 +1,6 @@
 /*
- * user_put, user_delete, token_make, token_revoke: changes of users and tokens (docs/operations/authentication.md), on
- * the node that leads.
+ * user_put, user_delete, token_make, token_revoke, limit_put: changes of users and tokens
+ * (docs/operations/authentication.md), on the leader.
  *
  *   look (worker): what is stored; a password is hashed ─► propose: is it still that? ─ yes ─► answered
  *        └─────────────────────────────── no ◄──────────────────────────┘
@@ -18,6 +18,7 @@
 #include "node/access/grants.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
+#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 
@@ -28,7 +29,9 @@
 /* The name, a dot, the secret in hexadecimal, and a zero. */
 #define TOKEN_TEXT_BYTES (LIMIT_ACCOUNT_NAME_BYTES + 1 + SECRET_TEXT_BYTES)
 
-enum change_kind { CHANGE_PUT, CHANGE_MAKE, CHANGE_DELETE };
+enum change_kind { CHANGE_PUT, CHANGE_MAKE, CHANGE_DELETE, CHANGE_LIMITS };
+
+#define LIMIT_UNCHANGED UINT64_MAX
 
 struct change {
 	struct pending_write write; /* first */
@@ -37,6 +40,7 @@ struct change {
 	/* As asked for: these point into the request. */
 	struct span name, password, grants;
 	int64_t expires;
+	uint64_t limits[ACCOUNT_LIMITS];
 	/* By the worker. */
 	int status;
 	struct account_found found;
@@ -126,10 +130,36 @@ static bool get_expires(struct request *request, int64_t *expires)
 	return false;
 }
 
+static bool get_limits(struct change *change)
+{
+	struct request *request = change->write.request;
+	bool has_token = arguments_given(&request->arguments, "token"), has_limit = false;
+
+	if (has_token == arguments_given(&request->arguments, "user")) {
+		request_answer_invalid(request, "user", "pass exactly one of user and token");
+		return false;
+	}
+	change->account = has_token ? ACCOUNT_TOKEN : ACCOUNT_USER;
+	for (int i = 0; i < ACCOUNT_LIMITS; i++) {
+		change->limits[i] = LIMIT_UNCHANGED;
+		if (!request_arg_u64(request, account_limit_names[i], 0, LIMIT_QUOTA_MAX,
+				     &change->limits[i]))
+			return false;
+		has_limit |= change->limits[i] != LIMIT_UNCHANGED;
+	}
+	if (!has_limit)
+		request_answer_invalid(request, "connections",
+				       "pass at least one of connections, subscriptions, "
+				       "events_per_second and bytes_per_second; 0 removes a limit");
+	return has_limit;
+}
+
 static bool get_arguments(struct change *change)
 {
 	struct request *request = change->write.request;
 
+	if (change->kind == CHANGE_LIMITS)
+		return get_limits(change) && get_name(request, change->account, &change->name);
 	return get_name(request, change->account, &change->name) &&
 	       (change->kind != CHANGE_PUT || get_password(request, &change->password)) &&
 	       (change->kind == CHANGE_DELETE || get_grants(request, &change->grants)) &&
@@ -195,7 +225,7 @@ static bool judge(struct change *change)
 	bool there = !change->found.account.deleted;
 
 	change->refusal = change->refused_argument = NULL;
-	if (change->kind == CHANGE_DELETE) {
+	if (change->kind == CHANGE_DELETE || change->kind == CHANGE_LIMITS) {
 		change->refusal = there ? NULL : "there is no user or token with that name";
 	} else if (change->kind == CHANGE_MAKE && there) {
 		change->refusal = "token already exists: revoke it first, or choose another name";
@@ -209,6 +239,17 @@ static bool judge(struct change *change)
 		change->refused_argument = "password";
 	}
 	return change->refusal == NULL;
+}
+
+static struct account with_limits(const struct change *change)
+{
+	struct account account = change->found.account;
+
+	account.made_by = access_client_of(change->write.request);
+	for (int i = 0; i < ACCOUNT_LIMITS; i++)
+		if (change->limits[i] != LIMIT_UNCHANGED)
+			account.limits[i] = change->limits[i];
+	return account;
 }
 
 static struct account wanted_account(const struct change *change)
@@ -226,6 +267,7 @@ static struct account wanted_account(const struct change *change)
 		account.salt = span_of(change->salt, SECRET_SALT_BYTES);
 	if (account.deleted || stored->deleted)
 		return account;
+	memcpy(account.limits, stored->limits, sizeof account.limits);
 	if (change->grants.data == NULL)
 		account.grants = stored->grants;
 	if (change->password.data == NULL) {
@@ -244,7 +286,8 @@ static void make_item(struct change *change)
 	struct record_fields fields;
 	uint8_t id[UUID_BYTES];
 	size_t offset = command_item_begin(item);
-	struct account account = wanted_account(change);
+	struct account account =
+		change->kind == CHANGE_LIMITS ? with_limits(change) : wanted_account(change);
 
 	buffer_init(&text);
 	if (judge(change)) {
@@ -342,6 +385,7 @@ static const struct {
 	{method_user_delete, CHANGE_DELETE, ACCOUNT_USER},
 	{method_token_make, CHANGE_MAKE, ACCOUNT_TOKEN},
 	{method_token_revoke, CHANGE_DELETE, ACCOUNT_TOKEN},
+	{method_limit_put, CHANGE_LIMITS, ACCOUNT_USER},
 };
 
 static void change_begin(struct pending_write *write)
@@ -391,4 +435,12 @@ void method_token_make(struct request *request)
 void method_token_revoke(struct request *request)
 {
 	begin(request);
+}
+
+void method_limit_put(struct request *request)
+{
+	if (request_method_needs_level(request, LEVEL_LIMITS))
+		begin(request);
+	else
+		request_release(request);
 }

@@ -21,11 +21,12 @@ static enum account_kind account_of(const struct read_job *job)
 static void write_account(struct buffer *into, enum account_kind kind, struct span name,
 			  const struct account_found *found)
 {
-	mp_write_map(into, kind == ACCOUNT_USER ? 4 : 5);
+	mp_write_map(into, (kind == ACCOUNT_USER ? 4u : 5u) + account_has_limits(&found->account));
 	mp_write_string(into, kind == ACCOUNT_USER ? "user" : "token");
 	mp_write_str(into, name);
 	mp_write_string(into, "grants");
 	buffer_append_span(into, found->account.grants);
+	account_put_limits(into, &found->account);
 	mp_put_str(into, "made_by", found->account.made_by);
 	mp_put_i64(into, "updated", found->updated);
 	if (kind == ACCOUNT_USER)

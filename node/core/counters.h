@@ -23,6 +23,8 @@
 	X(connections_accepted, "Client connections accepted")                                     \
 	X(connections_refused, "Connections rejected by max-connections or the open file limit")   \
 	X(connections_cut, "Connections closed for invalid input or lack of progress")             \
+	X(limit_delays, "Writes delayed by the rate limit of a user or token")                     \
+	X(limit_rejections, "Requests rejected or ended by a limit of a user or token")            \
 	X(leader_changes, "Leader changes seen by this node")
 
 /* Of one method, from the request to its answer. */

@@ -12,6 +12,7 @@
 #include "base/container_of.h"
 #include "base/format/feature_level.h"
 #include "base/memory.h"
+#include "node/access/quota.h"
 #include "node/leader/route.h"
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
@@ -374,6 +375,7 @@ static void on_told(struct request *request, const char *outcome, struct span re
 
 	(void)response;
 	request->told = NULL;
+	quota_remove_subscription(request->session);
 	for (size_t i = 0; i < sizeof delivered_or_never_leased / sizeof(enum status_code); i++)
 		if (strcmp(outcome, status_name(delivered_or_never_leased[i])) == 0)
 			return;
@@ -398,10 +400,11 @@ void method_group_fetch(struct request *request)
 	struct fetch_arguments arguments;
 
 	if (!request_method_needs_level(request, LEVEL_GROUPS) ||
-	    !get_arguments(request, &arguments)) {
+	    !get_arguments(request, &arguments) || quota_rejects_subscription(request)) {
 		request_release(request);
 		return;
 	}
+	quota_add_subscription(request->session);
 	request->told = on_told;
 	if (arguments.wait_ms > 0)
 		request->input_ended = on_input_ended;

@@ -73,6 +73,8 @@ struct span grpc_header(const struct grpc_call *call, const char *name);
 const char *grpc_peer_name(const struct grpc_call *call);
 /* Returns the name of the authenticated user or token, or "". */
 const char *grpc_user(const struct grpc_call *call);
+/* Returns the session of the caller's credentials, for node/access/quota.h. It is valid until end() has returned. */
+struct session *grpc_session(const struct grpc_call *call);
 /* Returns whether the caller has a grant right now. It is for data that another session has read. */
 bool grpc_allows(const struct grpc_call *call, enum method_needs verb, struct span name);
 

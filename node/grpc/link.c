@@ -463,6 +463,7 @@ static struct link *new_link(struct host *host, struct span authorization)
 	link->host = host;
 	link->session = session_new(host->node, &transport, host->peer_name);
 	session_set_client(link->session, span_of_string("gRPC"));
+	session_usage(link->session)->is_internal = host->service == NULL;
 	buffer_append_span(&link->authorization, authorization);
 	link->needs_hello = link->logging_in = authorization.size > 0;
 	TAILQ_INIT(&link->waiting);
@@ -590,6 +591,11 @@ struct span link_authorization(const struct link *link)
 const char *grpc_user(const struct grpc_call *call)
 {
 	return access_who(call->link->session);
+}
+
+struct session *grpc_session(const struct grpc_call *call)
+{
+	return call->link->session;
 }
 
 bool grpc_allows(const struct grpc_call *call, enum method_needs verb, struct span name)

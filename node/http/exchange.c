@@ -13,6 +13,7 @@
 #include "node/http/json_answer.h"
 #include "node/http/login.h"
 #include "node/http/routes.h"
+#include "node/net/error_answer.h"
 #include "node/net/session.h"
 #include <uv.h>
 
@@ -139,6 +140,8 @@ static unsigned status_of(const msgpack_object *error)
 {
 	struct span code = {0};
 
+	if (mp_equals(mp_get(error, "reason"), ERROR_REASON_ACCOUNT_LIMIT))
+		return 429;
 	(void)mp_bytes(mp_get(error, "code"), &code);
 	return http_status_of_name(code);
 }

@@ -23,6 +23,7 @@ static const struct {
 	{413, "Content Too Large"},
 	{414, "URI Too Long"},
 	{421, "Misdirected Request"},
+	{429, "Too Many Requests"},
 	{431, "Request Header Fields Too Large"},
 	{500, "Internal Server Error"},
 	{501, "Not Implemented"},
@@ -113,7 +114,7 @@ void http_head_write(struct buffer *into, const struct http_head *head)
 		buffer_append_string(into, "Connection: keep-alive\r\n");
 	if (head->status == 401)
 		buffer_append_string(into, "WWW-Authenticate: Bearer\r\n");
-	if (head->status == 503)
+	if (head->status == 429 || head->status == 503)
 		buffer_append_string(into, "Retry-After: 1\r\n");
 	if (head->allowed.size > 0) {
 		buffer_append_string(into, "Access-Control-Allow-Origin: ");

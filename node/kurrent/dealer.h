@@ -31,6 +31,7 @@ struct dealer_member {
 	TAILQ_ENTRY(dealer_member) in_dealer;
 	uint32_t buffer_size;
 	bool string_ids;
+	bool is_counted;            /* toward its account's subscription limit */
 	uint64_t seed;              /* for pinning */
 	struct event_queue waiting; /* by position */
 	struct held_event *reading; /* it is being read again, or its link is being resolved */

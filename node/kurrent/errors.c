@@ -164,6 +164,8 @@ void kurrent_fail(struct grpc_call *call, struct span error)
 	} else if (code == STATUS_ACCESS_DENIED) {
 		set_exception(call, "access-denied");
 		grpc_finish(call, GRPC_PERMISSION_DENIED, "Access Denied: %.*s", TEXT(message));
+	} else if (error_answer_is_account_limit(error)) {
+		grpc_finish(call, GRPC_RESOURCE_EXHAUSTED, "%.*s", TEXT(message));
 	} else {
 		grpc_finish(call, kurrent_status_of(code), "%.*s", TEXT(message));
 	}

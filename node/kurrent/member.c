@@ -5,6 +5,7 @@
 #include "base/container_of.h"
 #include "base/format/feature_level.h"
 #include "base/text.h"
+#include "node/access/quota.h"
 
 enum nack_action { NACK_PARK = 1, NACK_SKIP = 3 };
 
@@ -249,12 +250,33 @@ static void settle(struct dealer_member *member, const kurrent_GroupAck *ack, bo
 	dealer_wake(member->dealer);
 }
 
+static void stop_counting(struct dealer_member *member)
+{
+	if (member->is_counted)
+		quota_remove_subscription(grpc_session(member->call));
+	member->is_counted = false;
+}
+
+/* Returns false after finishing the call. */
+static bool is_within_limit(struct dealer_member *member)
+{
+	struct session *session = grpc_session(member->call);
+	char message[QUOTA_MESSAGE_BYTES];
+
+	if (member->is_counted ? !quota_has_excess_subscription(session, message)
+			       : quota_allows_subscription(session, message))
+		return true;
+	stop_counting(member);
+	grpc_finish(member->call, GRPC_RESOURCE_EXHAUSTED, "%s", message);
+	return false;
+}
+
 void member_check(struct dealer_member *member, int64_t now_ms)
 {
 	int32_t timeout_ms = member->dealer->group.settings.message_timeout_ms;
 	struct held_event *event;
 
-	if (!may_consume(member))
+	if (!may_consume(member) || !is_within_limit(member))
 		return;
 	while (timeout_ms > 0 && (event = TAILQ_FIRST(&member->sent.events)) != NULL &&
 	       now_ms - event->sent_ms >= timeout_ms)
@@ -294,8 +316,10 @@ static void on_found(struct grpc_call *call, void *arg, bool failed, struct span
 
 	(void)arg;
 	if (!kurrent_group_load(call, &member->group, failed, answer) ||
-	    !kurrent_group_require_leader(call) || !dealer_join(member))
+	    !kurrent_group_require_leader(call) || !is_within_limit(member) || !dealer_join(member))
 		return;
+	member->is_counted = true;
+	quota_add_subscription(grpc_session(call));
 	const struct buffer *name = &member->dealer->group.name;
 
 	grpc_send(call, kurrent_GroupReadResp_fields,
@@ -352,6 +376,7 @@ static void end(struct grpc_call *call)
 {
 	struct dealer_member *member = grpc_state(call);
 
+	stop_counting(member);
 	if (member->dealer != NULL)
 		dealer_leave(member);
 	hash_table_close(&member->sent_by_id);

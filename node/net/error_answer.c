@@ -43,3 +43,19 @@ enum status_code error_answer_code(struct span error)
 			return (enum status_code)code;
 	return STATUS_INTERNAL;
 }
+
+void error_answer_account_limit(struct buffer *into, const char *name, uint64_t retry_after_ms,
+				const char *message)
+{
+	error_answer_begin(into, 3, STATUS_OVERLOADED, message);
+	mp_put_u64(into, "retry_after_ms", retry_after_ms);
+	mp_put_string(into, "reason", ERROR_REASON_ACCOUNT_LIMIT);
+	mp_put_string(into, "name", name);
+}
+
+bool error_answer_is_account_limit(struct span error)
+{
+	MP_UNPACK(map, error);
+
+	return mp_equals(mp_get(map, "reason"), ERROR_REASON_ACCOUNT_LIMIT);
+}

@@ -17,4 +17,10 @@ enum status_code error_answer_code(struct span error);
 void error_answer_too_large(struct buffer *into, uint64_t limit, uint64_t size,
 			    const char *message);
 
+#define ERROR_REASON_ACCOUNT_LIMIT "account_limit"
+/* Writes OVERLOADED {retry_after_ms, reason, name}: a user or token has reached the limit of that name. */
+void error_answer_account_limit(struct buffer *into, const char *name, uint64_t retry_after_ms,
+				const char *message);
+bool error_answer_is_account_limit(struct span error);
+
 #endif

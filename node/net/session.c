@@ -45,6 +45,7 @@ struct session {
 	LIST_HEAD(, session_drain) drains;
 	struct session_subscriptions subscriptions;
 	struct principal *principal;
+	struct session_usage usage;
 	bool kept_in_message; /* `kept` is the beginning of one */
 	bool whole_waits;     /* `in` holds messages that a stall has held back */
 	bool paused;          /* the transport was told to stop reading */
@@ -108,6 +109,7 @@ struct session *session_new(struct node *node, const struct session_transport *t
 	ASSERT(transport->write != NULL && transport->pause != NULL && transport->close != NULL);
 	session->node = node;
 	session->transport = *transport;
+	session->usage.session = session;
 	snprintf(session->peer_name, sizeof session->peer_name, "%s", peer_name);
 	buffer_init(&session->in);
 	buffer_init(&session->out);
@@ -660,6 +662,21 @@ struct principal *session_principal(const struct session *session)
 void session_set_principal(struct session *session, struct principal *principal)
 {
 	session->principal = principal;
+}
+
+struct session_usage *session_usage(struct session *session)
+{
+	return &session->usage;
+}
+
+bool session_is_internal(const struct session *session)
+{
+	return session->usage.is_internal;
+}
+
+bool session_has_failed(const struct session *session)
+{
+	return session->failed;
 }
 
 void session_hold(struct session *session, bool held)

@@ -124,7 +124,19 @@ bool session_is_stranger(const struct session *session);
 /* Who has logged in (node/access/access.h, which keeps one reference here); NULL: nobody. */
 struct principal *session_principal(const struct session *session);
 void session_set_principal(struct session *session, struct principal *principal);
-/* Messages that follow wait until a login is decided: true, then false. */
+/* What a session counts toward the limits of its user or token. It belongs to node/access/quota.c. */
+struct session_usage {
+	struct session *session;
+	LIST_ENTRY(session_usage) in_principal;
+	uint32_t subscriptions;
+	bool is_internal;     /* the node uses the session itself, and it does not count */
+	bool is_being_closed; /* it exceeds a limit that was lowered */
+};
+struct session_usage *session_usage(struct session *session);
+bool session_is_internal(const struct session *session);
+/* Returns whether the session has sent its last error. */
+bool session_has_failed(const struct session *session);
+/* While a session is held, its further messages wait, for example until a login is decided. */
 void session_hold(struct session *session, bool held);
 /* The address that the client comes from, and its port, for logs. */
 const char *session_peer_name(const struct session *session);

@@ -171,6 +171,8 @@ enum common_argument {
 	  "consistency")                                                                           \
 	X("token_revoke", method_token_revoke, NEEDS_USERS, METHOD_BEGINS | METHOD_AUDITED,        \
 	  "token")                                                                                 \
+	X("limit_put", method_limit_put, NEEDS_USERS, METHOD_BEGINS | METHOD_AUDITED, "user",      \
+	  "token", "connections", "subscriptions", "events_per_second", "bytes_per_second")        \
 	X("$audit", method_audit, NEEDS_NODE,                                                      \
 	  METHOD_PRIVATE | METHOD_BEGINS | METHOD_BY_ID | METHOD_USES_RESERVE, "events")           \
 	X("stats", method_stats, NEEDS_OPERATE, 0, "fresh")                                        \

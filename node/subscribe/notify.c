@@ -7,6 +7,7 @@
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "node/access/access.h"
+#include "node/access/quota.h"
 #include "node/subscribe/subscription.h"
 
 #include <errno.h>
@@ -237,10 +238,14 @@ void notifier_rights_changed(struct notifier *notifier)
 			struct subscription *subscription =
 				CONTAINER_OF(at, struct subscription, link);
 			const char *problem = access_problem_of(subscription);
+			char message[QUOTA_MESSAGE_BYTES];
 
 			next = at->next;
 			if (problem != NULL)
 				subscription_drop(subscription, STATUS_ACCESS_DENIED, problem);
+			else if (quota_has_excess_subscription(subscription->subscriber->session,
+							       message))
+				subscription_drop(subscription, STATUS_OVERLOADED, message);
 		}
 }
 

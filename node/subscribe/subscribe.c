@@ -4,6 +4,7 @@
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "node/access/access.h"
+#include "node/access/quota.h"
 #include "node/leader/read_point.h"
 #include "node/request/query_decode.h"
 #include "node/request/request.h"
@@ -294,7 +295,7 @@ static void start(struct request *request, bool sure)
 	query_init(&arguments.query);
 	if (!read_points_refuse_outside(request) && get_what(request, &arguments) &&
 	    get_after(request, &arguments) && get_flow(request, &arguments) && has_room(request) &&
-	    may_follow(request, &arguments))
+	    may_follow(request, &arguments) && !quota_rejects_subscription(request))
 		begin_or_wait(request, &arguments);
 	query_close(&arguments.query);
 	request_release(request);

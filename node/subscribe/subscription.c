@@ -7,6 +7,7 @@
 #include "base/memory.h"
 #include "base/mp_packer.h"
 #include "node/access/access.h"
+#include "node/access/quota.h"
 #include "node/request/request.h"
 #include "node/subscribe/history_page.h"
 #include "node/subscribe/life.h"
@@ -681,6 +682,7 @@ struct subscription *subscription_new(struct notifier *notifier, struct session 
 	hash_table_put(&notifier->numbers, &subscription->link,
 		       hash_table_hash_number(subscription->number));
 	LIST_INSERT_HEAD(session_subscriptions(session), subscription, in_session);
+	quota_add_subscription(session);
 	return subscription;
 }
 
@@ -716,6 +718,7 @@ void subscription_end(struct subscription *subscription)
 	if (subscription->page != NULL)
 		subscription->page->subscription = NULL;
 	LIST_REMOVE(subscription, in_session);
+	quota_remove_subscription(subscription->subscriber->session);
 	hash_table_remove(&notifier->numbers, &subscription->link);
 	if (subscription->live_stream != NULL)
 		live_stream_release(notifier, subscription->live_stream);

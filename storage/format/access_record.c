@@ -18,9 +18,41 @@ const char *account_stream_prefix(enum account_kind kind)
 	return kinds[kind].prefix;
 }
 
+const char *const account_limit_names[ACCOUNT_LIMITS] = {
+	[ACCOUNT_CONNECTIONS] = "connections",
+	[ACCOUNT_SUBSCRIPTIONS] = "subscriptions",
+	[ACCOUNT_EVENTS_PER_SECOND] = "events_per_second",
+	[ACCOUNT_BYTES_PER_SECOND] = "bytes_per_second",
+};
+
+static uint32_t count_limits(const struct account *account)
+{
+	uint32_t count = 0;
+
+	for (int i = 0; i < ACCOUNT_LIMITS; i++)
+		count += account->limits[i] != 0;
+	return count;
+}
+
+bool account_has_limits(const struct account *account)
+{
+	return count_limits(account) > 0;
+}
+
+void account_put_limits(struct buffer *into, const struct account *account)
+{
+	if (!account_has_limits(account))
+		return;
+	mp_write_string(into, "limits");
+	mp_write_map(into, count_limits(account));
+	for (int i = 0; i < ACCOUNT_LIMITS; i++)
+		if (account->limits[i] != 0)
+			mp_put_u64(into, account_limit_names[i], account->limits[i]);
+}
+
 static void write_account(const struct account *account, struct buffer *text)
 {
-	mp_write_map(text, account->deleted ? 1 : 6);
+	mp_write_map(text, account->deleted ? 1 : 6u + account_has_limits(account));
 	mp_put_str(text, "made_by", account->made_by);
 	if (account->deleted)
 		return;
@@ -30,6 +62,7 @@ static void write_account(const struct account *account, struct buffer *text)
 	mp_put_u64(text, "kind", (uint64_t)account->secret_kind);
 	mp_put_bin(text, "salt", account->salt);
 	mp_put_bin(text, "secret", account->secret);
+	account_put_limits(text, account);
 }
 
 void account_fields(enum account_kind kind, struct span name, const struct account *account,
@@ -48,13 +81,16 @@ void account_fields(enum account_kind kind, struct span name, const struct accou
 int account_parse(const struct record *record, struct account *account)
 {
 	MP_UNPACK(map, record->data);
+	const msgpack_object *limits = mp_get(map, "limits");
 	uint64_t kind;
 
 	*account = (struct account){0};
 	for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++)
 		account->deleted |= span_equal_string(record->type, kinds[i].deleted);
-	if (!system_is_access_stream(record->stream) ||
-	    mp_pairs(map) != (account->deleted ? 1 : 6) ||
+	for (int i = 0; i < ACCOUNT_LIMITS; i++)
+		(void)mp_u64(mp_get(limits, account_limit_names[i]), &account->limits[i]);
+	if (!system_is_access_stream(record->stream) || mp_pairs(limits) != count_limits(account) ||
+	    mp_pairs(map) != (account->deleted ? 1 : 6u + account_has_limits(account)) ||
 	    !mp_str(mp_get(map, "made_by"), &account->made_by))
 		return -EBADMSG;
 	if (account->deleted)

@@ -7,6 +7,8 @@
  *   $token-<name>    $token            the same
  *                    $token-revoked    {made_by: str}
  *
+ * From feature level 13 on, an account that has limits has a seventh key, `limits`: a map from names in account_limit_names to u64.
+ *
  * `kind` says how the secret was made: 1 scrypt of the password with N = 16384, r = 8, p = 5 and the salt (RFC 7914);
  * 2 SHA-256 of the whole token, without a salt, since a token is 32 random bytes. What a grant may be is the business of
  * node/access/grants.h.
@@ -19,6 +21,17 @@
 enum account_kind { ACCOUNT_USER, ACCOUNT_TOKEN };
 enum account_secret { ACCOUNT_SCRYPT = 1, ACCOUNT_SHA256 = 2 };
 
+enum account_limit {
+	ACCOUNT_CONNECTIONS,
+	ACCOUNT_SUBSCRIPTIONS,
+	ACCOUNT_EVENTS_PER_SECOND,
+	ACCOUNT_BYTES_PER_SECOND,
+	ACCOUNT_LIMITS
+};
+
+/* As used in records and in the protocol. */
+extern const char *const account_limit_names[ACCOUNT_LIMITS];
+
 struct account {
 	bool deleted;
 	struct span grants; /* one msgpack array of str */
@@ -26,7 +39,12 @@ struct account {
 	int64_t expires; /* ns since 1970; 0: never */
 	enum account_secret secret_kind;
 	struct span salt, secret;
+	uint64_t limits[ACCOUNT_LIMITS]; /* 0: unlimited */
 };
+
+bool account_has_limits(const struct account *account);
+/* Writes the key `limits` and its map, or nothing if the account has no limits. */
+void account_put_limits(struct buffer *into, const struct account *account);
 
 const char *account_stream_prefix(enum account_kind kind);
 /* As system_snapshot_fields. */

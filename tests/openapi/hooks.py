@@ -29,6 +29,7 @@ RULES_BEYOND_SCHEMA = {
     "group_fetch": "lease",
     "group_put": f"|key|after|metadata|{QUERY}",
     "group_unpark": "skip",
+    "limit_put": "user|token|connections",
     "metadata_put": "|data",
     "position_at": "time",
     "read_all": QUERY,

@@ -252,6 +252,31 @@ static void keep_credential(const struct call *call, uint32_t account, uint64_t 
 	buffer_append(&credentials, &credential, sizeof credential);
 }
 
+/* The limits are too high to be reached. The record must leave the account's grants and secret as they are. */
+static void change_limits(struct whole_client *client, uint32_t account)
+{
+	struct call call;
+
+	call_init(&call, client, "limit_put");
+	call_add_text(&call, is_token(account) ? "token" : "user", name_of(account));
+	mp_write_u64(call_add(&call, account_limit_names[os_between(0, ACCOUNT_LIMITS - 1)]),
+		     os_chance(300) ? 0 : LIMIT_QUOTA_MAX);
+	if (!call_write(&call))
+		return;
+	if (call.code != ANNAL_OK) {
+		call_check_rejection(&call, is_rejected, &account);
+		return;
+	}
+	uint64_t position = field_number(call.result, "log_position");
+	struct account_state state = account_at(account, position);
+
+	if (state.since != position ||
+	    state.permission != account_at(account, position - 1).permission)
+		os_violation("limit_put at position %" PRIu64
+			     " has no record, or changed the grants",
+			     position);
+}
+
 static void change_account(struct whole_client *client, uint32_t account)
 {
 	bool exists = account_at(account, model.floor).permission != PERMITS_NOTHING;
@@ -292,6 +317,10 @@ void client_change_account(struct whole_client *client)
 {
 	size_t count = WHOLE_COUNT(credentials, struct credential);
 
+	if (count > 0 && os_chance(100)) {
+		change_limits(client, (uint32_t)os_between(0, ACCOUNTS - 1));
+		return;
+	}
 	if (count == 0 || os_chance(500)) {
 		change_account(client, (uint32_t)os_between(0, ACCOUNTS - 1));
 		return;

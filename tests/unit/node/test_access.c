@@ -122,6 +122,7 @@ static const struct {
 	{"token_make", "{}", "----++"},
 	{"token_list", "{}", "----++"},
 	{"token_revoke", "{}", "----++"},
+	{"limit_put", "{}", "----++"},
 	{"stats", "{}", "---+++"},
 	{"digest", "{}", "---+++"},
 	{"cluster_status", "{}", "---+++"},
