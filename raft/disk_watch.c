@@ -68,8 +68,7 @@ static void warn_of_scarce(struct disk_watch *watch)
 
 static void judge_reserve(struct disk_watch *watch)
 {
-	uint64_t quarter = watch->floor_bytes / 4;
-	uint64_t last_bytes = quarter < DISK_WATCH_LAST_BYTES ? quarter : DISK_WATCH_LAST_BYTES;
+	uint64_t last_bytes = disk_watch_last_bytes(watch->floor_bytes);
 	bool exhausted = disk_watch_judge(watch->exhausted, watch->found_bytes, last_bytes);
 
 	if (exhausted && !watch->exhausted)

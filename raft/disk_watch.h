@@ -41,6 +41,12 @@ struct disk_watch {
 	void *arg;
 };
 
+/* Returns the free space below which the reserve is exhausted. */
+static inline uint64_t disk_watch_last_bytes(uint64_t floor_bytes)
+{
+	return floor_bytes / 4 < DISK_WATCH_LAST_BYTES ? floor_bytes / 4 : DISK_WATCH_LAST_BYTES;
+}
+
 bool disk_watch_judge(bool low, uint64_t free_bytes, uint64_t floor_bytes);
 void disk_watch_start(struct disk_watch *watch, uv_loop_t *loop, const char *path,
 		      uint64_t floor_bytes);

@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "base/thread.h"
+#include "storage/compaction.h"
 #include "storage/gc/pace.h"
 
 #include <errno.h>
@@ -23,10 +24,11 @@
 struct flusher {
 	struct flusher_options options;
 	pthread_t thread;
+	struct compaction *compaction;
 	/* Only the thread looks at these three. */
 	struct pace pace;
 	int64_t haste_ns;     /* when a step last looked whether it holds up a flush */
-	bool scrubs;          /* the last step was one of a scrub */
+	bool scrubs;          /* the last step was one of a scrub or a compaction */
 	pthread_mutex_t lock; /* guards the fields below, except the atomic ones */
 	pthread_cond_t wake;  /* the flush thread waits for a reason to flush */
 	pthread_cond_t done;  /* callers of flusher_wait wait for their index */
@@ -91,16 +93,40 @@ static bool waits_in_vain(struct flusher *flusher)
 	return pthread_cond_timedwait(&flusher->wake, &flusher->lock, &deadline) == ETIMEDOUT;
 }
 
+/* A scrub goes before a compaction, unless the compaction is already copying the database. */
+static bool is_turn_of_scrub(struct flusher *flusher)
+{
+	return store_wants_scrub(flusher->options.store) &&
+	       !compaction_is_copying(flusher->compaction);
+}
+
+static bool wants_rebuild(struct flusher *flusher)
+{
+	return is_turn_of_scrub(flusher) || compaction_wants_step(flusher->compaction);
+}
+
+static int take_rebuild_step(struct flusher *flusher, uint64_t room, struct error *error)
+{
+	bool again;
+
+	if (is_turn_of_scrub(flusher))
+		return store_scrub(flusher->options.store, room, &again, error);
+	return compaction_wants_step(flusher->compaction)
+		       ? compaction_step(flusher->compaction, error)
+		       : 0;
+}
+
 static void wait_for_reason(struct flusher *flusher)
 {
 	for (;;) {
 		struct store_status status;
 		int64_t due_ms = due_in_ms(flusher, &status);
 
-		if (flusher->stopping || due_ms == 0 || store_wants_scrub(flusher->options.store))
+		if (flusher->stopping || due_ms == 0 || wants_rebuild(flusher))
 			return;
 		if (due_ms < 0 && (store_is_erasing(flusher->options.store) ||
-				   store_is_to_scrub(flusher->options.store))) {
+				   store_is_to_scrub(flusher->options.store) ||
+				   compaction_is_active(flusher->compaction))) {
 			if (waits_in_vain(flusher) && store_wants_gc(flusher->options.store))
 				return;
 		} else if (due_ms < 0) {
@@ -226,7 +252,7 @@ static void end_step(struct flusher *flusher, bool trims, bool scrubs)
 static void take_steps(struct flusher *flusher)
 {
 	struct store *store = flusher->options.store;
-	bool trims = store_wants_gc(store), scrubs = store_wants_scrub(store);
+	bool trims = store_wants_gc(store), scrubs = wants_rebuild(flusher);
 	struct store_status status;
 	struct error error;
 
@@ -236,11 +262,11 @@ static void take_steps(struct flusher *flusher)
 
 		pace_begin_step(&flusher->pace, clock_monotonic_ns());
 		pthread_mutex_unlock(&flusher->lock);
-		int rc = flusher->scrubs ? store_scrub(store, room, &scrubs, &error)
+		int rc = flusher->scrubs ? take_rebuild_step(flusher, room, &error)
 					 : store_gc(store, &trims, &error);
 		if (rc != 0)
 			flusher->options.failed(flusher->options.arg, &error);
-		scrubs = store_wants_scrub(store);
+		scrubs = wants_rebuild(flusher);
 		pthread_mutex_lock(&flusher->lock);
 		flusher->failed = rc != 0;
 		if (rc != 0)
@@ -276,6 +302,7 @@ struct flusher *flusher_new(const struct flusher_options *options)
 
 	ASSERT(options->failed != NULL && options->tail_bytes > 0);
 	flusher->options = *options;
+	flusher->compaction = compaction_new(options->store);
 	store_rest_in_gc(options->store, breathe, flusher);
 	store_get_manifest(options->store, &manifest);
 	flusher->durable = manifest.applied_index;
@@ -298,6 +325,7 @@ void flusher_free(struct flusher *flusher)
 	pthread_mutex_destroy(&flusher->lock);
 	pthread_cond_destroy(&flusher->wake);
 	pthread_cond_destroy(&flusher->done);
+	compaction_free(flusher->compaction);
 	memory_free(flusher);
 }
 
@@ -346,6 +374,23 @@ void flusher_scrub(struct flusher *flusher, uint64_t erasure)
 	pthread_mutex_lock(&flusher->lock);
 	pthread_cond_signal(&flusher->wake);
 	pthread_mutex_unlock(&flusher->lock);
+}
+
+void flusher_compact(struct flusher *flusher, uint64_t room)
+{
+	struct store_status status;
+
+	store_get_status(flusher->options.store, &status);
+	compaction_request(flusher->compaction, status.applied_index, room);
+	pthread_mutex_lock(&flusher->lock);
+	request_locked(flusher, status.applied_index);
+	pthread_cond_signal(&flusher->wake);
+	pthread_mutex_unlock(&flusher->lock);
+}
+
+struct compaction *flusher_compaction(struct flusher *flusher)
+{
+	return flusher->compaction;
 }
 
 void flusher_set_room(struct flusher *flusher, uint64_t room)

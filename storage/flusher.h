@@ -7,7 +7,7 @@
  *   - an index was asked for that is not durable (a snapshot of raft needs that).
  *
  * Between flushes it drops what nobody can read any more (store_gc), and makes the tables anew when that is asked for
- * (store_scrub), in steps (pace.h). A flush that becomes due waits for the step that is under way.
+ * (store_scrub, compaction.h), in steps (pace.h). A flush that becomes due waits for the step that is under way.
  *
  * Threads: any, but for new and free. Callbacks come from the flush thread, without any lock held.
  */
@@ -16,6 +16,7 @@
 
 #include "storage/store/store.h"
 
+struct compaction;
 struct flusher;
 
 struct flusher_options {
@@ -46,6 +47,9 @@ void flusher_notice(struct flusher *flusher);
 void flusher_request(struct flusher *flusher, uint64_t index);
 /* store_ask_scrub, and begin soon. */
 void flusher_scrub(struct flusher *flusher, uint64_t erasure);
+/* Starts a compaction that covers everything applied so far, unless one is running. See compaction_request for `room`. */
+void flusher_compact(struct flusher *flusher, uint64_t room);
+struct compaction *flusher_compaction(struct flusher *flusher);
 /* Replaces options.room. */
 void flusher_set_room(struct flusher *flusher, uint64_t room);
 /* flusher_request, then wait: 0, -ETIMEDOUT, or -EIO when a flush failed. */

@@ -125,3 +125,25 @@ int old_files_clean(const char *directory, uint64_t bytes, bool *more, struct er
 	}
 	return rc;
 }
+
+static uint64_t file_bytes(const char *directory, const char *name)
+{
+	char path[PATH_BYTES];
+	struct error ignored;
+	struct stat found;
+
+	if (path_of(directory, name, path, &ignored) != 0 || stat(path, &found) != 0)
+		return 0;
+	return (uint64_t)found.st_size;
+}
+
+uint64_t old_files_database_bytes(const char *directory)
+{
+	return file_bytes(directory, "data.mdb");
+}
+
+uint64_t old_files_unused_bytes(const char *directory)
+{
+	return file_bytes(directory, OLD_FILES_DIRECTORY "/data.mdb") +
+	       file_bytes(directory, OLD_FILES_DIRECTORY "/old.mdb");
+}

@@ -24,5 +24,8 @@ int old_files_replace(const char *directory, bool *replaced, struct error *error
  * there is none any more.
  */
 int old_files_clean(const char *directory, uint64_t bytes, bool *more, struct error *error);
+/* Both return a total of file sizes, in which a missing file counts as 0. */
+uint64_t old_files_database_bytes(const char *directory);
+uint64_t old_files_unused_bytes(const char *directory); /* the copy and the old file */
 
 #endif

@@ -3,6 +3,7 @@
 #include "tests/unit/storage/feed.h"
 
 #include "base/clock.h"
+#include "storage/compaction.h"
 #include "storage/flusher.h"
 #include "storage/store/store_inside.h"
 
@@ -252,6 +253,92 @@ static void a_scrub_gets_its_turn_beside_removal(void **state)
 	stop(&watched);
 }
 
+/* ---- compaction ---- */
+
+static void step_until(struct compaction *compaction, enum compaction_state state)
+{
+	struct compaction_status status;
+	struct error error;
+
+	for (compaction_get_status(compaction, &status); status.state != state;
+	     compaction_get_status(compaction, &status)) {
+		assert_true(compaction_is_active(compaction));
+		assert_ok(compaction_step(compaction, &error));
+	}
+}
+
+static bool has_copy(const struct watched *watched)
+{
+	char path[96];
+
+	snprintf(path, sizeof path, "%s/compact", watched->place.path);
+	return access(path, F_OK) == 0;
+}
+
+static void a_compaction_that_is_canceled_or_lacks_room_leaves_no_copy(void **state)
+{
+	static struct watched watched;
+	struct error error;
+
+	(void)state;
+	start_on(&watched, 64 * MIB, 1 * GIB, LONG_MS);
+	apply_one(&watched);
+	flusher_free(watched.flusher);
+	struct compaction *compaction = compaction_new(watched.store);
+
+	compaction_request(compaction, watched.applied, 0);
+	while (!has_copy(&watched))
+		assert_ok(compaction_step(compaction, &error));
+	assert_true(compaction_is_copying(compaction));
+	compaction_cancel(compaction);
+	step_until(compaction, COMPACTION_CANCELED);
+	assert_false(has_copy(&watched));
+	compaction_request(compaction, watched.applied, UINT64_C(1) << 60);
+	step_until(compaction, COMPACTION_FAILED);
+	assert_false(has_copy(&watched));
+
+	/* A cancellation after the replacement comes too late. */
+	compaction_request(compaction, watched.applied, 0);
+	step_until(compaction, COMPACTION_CLEANING);
+	compaction_cancel(compaction);
+	step_until(compaction, COMPACTION_DONE);
+	assert_false(has_copy(&watched));
+	compaction_free(compaction);
+	stop(&watched);
+}
+
+static void compactions_and_scrubs_take_turns_under_load(void **state)
+{
+	static struct watched watched;
+	struct compaction_status compacted;
+	struct store_status status;
+
+	(void)state;
+	start_on(&watched, 64 * MIB, 1 * GIB, LONG_MS);
+	for (uint64_t round = 1; round <= 6; round++) {
+		flusher_compact(watched.flusher, 0);
+		for (uint64_t turn = 1;; turn++) {
+			if (turn == round)
+				flusher_scrub(watched.flusher, round);
+			apply_one(&watched);
+			assert_int_equal(flusher_wait(watched.flusher, watched.applied, LONG_MS),
+					 0);
+			store_get_status(watched.store, &status);
+			compaction_get_status(flusher_compaction(watched.flusher), &compacted);
+			assert_int_not_equal(compacted.state, COMPACTION_FAILED);
+			if (status.scrubbed == round && compacted.state == COMPACTION_DONE)
+				break;
+		}
+	}
+	flusher_free(watched.flusher);
+	assert_int_equal(atomic_load(&watched.failed), 0);
+	store_close(watched.store);
+	watched.store = feed_store(&watched.place);
+	store_get_status(watched.store, &status);
+	assert_int_equal(status.event_count, watched.applied);
+	stop(&watched);
+}
+
 /* ---- everything at once, for the thread sanitizer ---- */
 
 static void check_order(struct page *page, bool backward)
@@ -397,6 +484,8 @@ int main(void)
 		cmocka_unit_test(a_failed_trim_is_told_once),
 		cmocka_unit_test(a_scrub_gets_its_turn_beside_removal),
 		cmocka_unit_test(a_scrub_without_room_is_tried_again),
+		cmocka_unit_test(a_compaction_that_is_canceled_or_lacks_room_leaves_no_copy),
+		cmocka_unit_test(compactions_and_scrubs_take_turns_under_load),
 		cmocka_unit_test(readers_see_one_consistent_state_while_flushes_run),
 		cmocka_unit_test(readers_go_on_while_the_map_grows),
 	};
