@@ -1,8 +1,10 @@
 #include "node/kurrent/append.h"
 
 #include "base/clock.h"
+#include "base/format/feature_level.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
+#include "node/core/core.h"
 #include "node/kurrent/metadata.h"
 #include "node/net/error_answer.h"
 
@@ -107,7 +109,7 @@ struct append_stream *append_add_stream(struct kurrent_append *append, struct sp
 		.name_size = (uint32_t)name.size,
 		.expected = expected,
 		.checked = expected < APPEND_IMPOSSIBLE ? expected : APPEND_IMPOSSIBLE,
-		.begins_by = 1};
+		.begins_at = 1};
 
 	buffer_append_span(&append->bytes, name);
 	buffer_append(&append->streams, &stream, sizeof stream);
@@ -369,7 +371,7 @@ static bool take_result(struct kurrent_append *append, const msgpack_object *res
 		if (stream != NULL && mp_u64(&versions->via.map.ptr[i].val, &stream->version))
 			as_expected &= is_as_expected(stream);
 	}
-	return !is_duplicate || as_expected || append->ids_are_resolved;
+	return !is_duplicate || as_expected;
 }
 
 static void finish_check(struct grpc_call *call, struct kurrent_append *append)
@@ -477,6 +479,11 @@ void append_start(struct grpc_call *call, struct kurrent_append *append, append_
 	if (has_metadata && (append->stream_count > 1 || append->event_count != 1))
 		append_fail(append, STATUS_INVALID_ARGUMENT,
 			    "stream metadata must be written as the only event of its append");
+	if (has_metadata && node_replica_status(grpc_node(call))->level < LEVEL_METADATA)
+		append_fail(append, STATUS_NOT_READY,
+			    "stream metadata requires feature level %u, which the cluster reaches "
+			    "once all of its nodes are upgraded and running",
+			    LEVEL_METADATA);
 	if (append->code != STATUS_OK)
 		finished(call, append);
 	else if (has_metadata)

@@ -27,8 +27,8 @@ struct append_stream {
 	int64_t expected;            /* a revision or a state, as the client gave it */
 	int64_t checked;             /* what the core is asked to check */
 	uint32_t events;             /* 0: the stream is only checked */
-	/* An append that expects no stream was stored before if its first version is at most this. */
-	uint64_t begins_by;
+	/* An append that expects no stream was stored before if its first event has this version. */
+	uint64_t begins_at;
 	/* The outcome. */
 	uint64_t version;
 	int64_t state; /* the revision, KURRENT_NO_STREAM, KURRENT_DELETED or KURRENT_TOMBSTONED */

@@ -105,7 +105,7 @@ static bool is_expected_at(const struct append_stream *stream, uint32_t index, u
 	if (stream->expected >= 0)
 		return version == (uint64_t)stream->expected + 2 + index;
 	if (stream->expected == KURRENT_NO_STREAM)
-		return version > index && version - index <= stream->begins_by;
+		return version == stream->begins_at + index;
 	return version > 0;
 }
 
@@ -183,8 +183,8 @@ static bool needs_beginning(const struct kurrent_append *append, uint32_t event)
 	const struct place *places = append->lookup->searches[event].places;
 
 	return stream_of(append, event)->expected == KURRENT_NO_STREAM &&
-	       append_events(append)[event].index == 0 &&
-	       (places[0].version > 1 || places[1].version > 1);
+	       append_events(append)[event].index == 0 && places[0].version != 1 &&
+	       places[1].version != 1 && (places[0].version > 1 || places[1].version > 1);
 }
 
 static void find_beginnings(struct grpc_call *call, struct kurrent_append *append);
@@ -195,11 +195,10 @@ static void on_beginning(struct grpc_call *call, void *arg, bool failed, struct 
 	struct append_stream *stream = stream_of(append, append->lookup->next++);
 	MP_UNPACK(info, answer);
 
-	if (!failed && mp_equals(mp_get(info, "state"), "live"))
-		(void)mp_u64(mp_get(info, "first_version"), &stream->begins_by);
-	else if (failed && error_answer_code(answer) == STATUS_ACCESS_DENIED)
-		stream->begins_by = UINT64_MAX;
-	else if (failed)
+	/* Without the grant to read, the append cannot be recognized as a retry, and so conflicts with the stream. */
+	if (!failed)
+		(void)mp_u64(mp_get(info, "recreated_version"), &stream->begins_at);
+	else if (error_answer_code(answer) != STATUS_ACCESS_DENIED)
 		append_fail_with(append, answer);
 	find_beginnings(call, append);
 }

@@ -237,7 +237,9 @@ static int run_info(struct read_job *job, struct store *store)
 	mp_write_map(result, 4);
 	uint32_t pairs = 4 + result_state(result, &status);
 
-	result->data[0] = (uint8_t)(0x80u | pairs);
+	result->data[0] = (uint8_t)(0x80u | (pairs + (status.recreated_version > 0)));
+	if (status.recreated_version > 0)
+		mp_put_u64(result, "recreated_version", status.recreated_version);
 	mp_put_u64(result, "count", status.count);
 	mp_put_i64(result, "created", created);
 	mp_put_i64(result, "updated", status.updated);

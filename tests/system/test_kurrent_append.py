@@ -5,7 +5,7 @@ import json
 import uuid
 
 from annal_rpc import event
-from grpc_client import STREAMS, STREAMS_V2, decode, encode
+from grpc_client import STREAMS, STREAMS_V2, decode, encode, framed
 from kurrent_case import BINARY, JSON, PATIENT, StreamsCase, events_of, kind, pair, proposed, write_options
 
 
@@ -106,6 +106,34 @@ class IdTest(StreamsCase):
         self.assertEqual([revision for revision, _ in results], [0, 1, 2, 5, 7])
         self.assertEqual([self.written(*append) for append in appends], results)
         self.assertEqual(self.ids(other), [each["id"] for _, events, _ in appends[1:] for each in events])
+
+    def test_no_stream_is_a_retry_only_for_the_events_that_began_the_stream(self):
+        a, b, c, d = (proposed() for _ in range(4))
+        first = self.written(self.stream, [a, b], "no_stream")
+        self.native("stream_truncate", stream=self.stream, before=2)
+        self.assertEqual(kind(self.write(self.stream, [b], "no_stream")), "wrong_expected_version")
+        self.native("stream_delete", stream=self.stream)
+        second = self.written(self.stream, [c, d], "no_stream")
+        self.native("stream_truncate", stream=self.stream, before=4)
+        for events in ([b], [d], [b, c]):
+            self.assertEqual(kind(self.write(self.stream, events, "no_stream")), "wrong_expected_version")
+        self.assertEqual([self.written(self.stream, each, "no_stream") for each in ([a, b], [c, d])], [first, second])
+        self.native("stream_delete", stream=self.stream)
+        self.assertEqual(self.written(self.stream, [c, d], "no_stream"), second)
+
+    def test_no_stream_does_not_adopt_the_result_of_a_concurrent_append(self):
+        reused = proposed()
+        self.written(self.new_stream(), [reused])
+        self.written(self.stream, [proposed()])
+        call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+        ids = {expected: {"string": str(uuid.uuid4())} for expected in ("any", "no_stream")}
+        requests = [
+            {"correlation_id": id, "options": write_options(self.stream, expected), "proposed_messages": [reused]}
+            for expected, id in ids.items()
+        ]
+        call.send_raw(b"".join(framed(encode("BatchAppendReq", {**each, "is_final": True})) for each in requests), True)
+        succeeded = [response.correlation_id.string for response in call if response.HasField("success")]
+        self.assertEqual(succeeded, [ids["any"]["string"]])
 
     def test_a_retry_finds_truncated_events(self):
         events = [proposed(), proposed()]
