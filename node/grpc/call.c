@@ -7,6 +7,7 @@
 #include "base/memory.h"
 #include "node/core/core.h"
 #include "node/net/error_answer.h"
+#include "node/net/input_budget.h"
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -275,6 +276,18 @@ void call_abandon(struct grpc_call *call)
 	call_sent(call, call_unsent(call));
 }
 
+void call_cancel(struct grpc_call *call)
+{
+	if (!call->has_message || call->in.size == 0) {
+		call_abandon(call);
+		return;
+	}
+	call->canceled = true;
+	call->stream_id = 0;
+	call_sent(call, call_unsent(call));
+	call_schedule(call);
+}
+
 /* ---- input ---- */
 
 static void count_input(struct grpc_call *call)
@@ -284,13 +297,20 @@ static void count_input(struct grpc_call *call)
 	if ((!call->has_message || call->finished) && call->stream_id != 0)
 		bytes += PENDING_BYTES;
 	bool grows = bytes > call->counted;
+	uint64_t *of_node = &call->host->node->input->grpc_bytes;
 
 	call->host->input_bytes += bytes - call->counted;
+	*of_node += bytes - call->counted;
 	call->counted = bytes;
 	if (grows && call->host->input_bytes > GRPC_INPUT_BYTES)
 		grpc_finish(call, GRPC_UNAVAILABLE,
 			    "this connection has too much incomplete input; send fewer large "
 			    "requests at a time");
+	if (grows && *of_node > LIMIT_GRPC_INPUT_BYTES &&
+	    call->host->input_bytes > LIMIT_PRESSED_IN_BYTES)
+		grpc_finish(
+			call, GRPC_UNAVAILABLE,
+			"this node has too much incomplete input from its clients; retry later");
 }
 
 void grpc_set_kept(struct grpc_call *call, size_t bytes)
@@ -385,6 +405,8 @@ static bool deliver(struct grpc_call *call)
 		buffer_close(&call->in);
 	else if (at > 0)
 		buffer_consume(&call->in, at);
+	if (call->canceled)
+		call_abandon(call);
 	if (call->input_ended && !call->end_delivered && !call->finished && !waits && !call->paused)
 		deliver_end(call);
 	return !waits;

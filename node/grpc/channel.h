@@ -2,8 +2,8 @@
  * gRPC over HTTP/2 on a client connection: the translator (node/net/translator.h) that turns streams into calls (call.h). Its
  * memory is bounded in each direction:
  *
- * - A call gets flow control credit only while its handler takes messages. A call that pushes its connection's input beyond the
- *   limit fails with UNAVAILABLE, and one that stalls in the middle of its input with DEADLINE_EXCEEDED.
+ * - A call gets flow control credit only while its handler takes messages. A call that pushes the input of its connection or
+ *   node beyond the limit fails with UNAVAILABLE, and one that stalls in the middle of its input with DEADLINE_EXCEEDED.
  * - A handler produces output only while its call is not congested, so a slow reader delays only its own call. If all calls of a
  *   connection together hold too much, their sessions wait and the calls that are not being read are reset.
  *

@@ -91,7 +91,7 @@ void host_close(struct host *host)
 
 	host->working = true;
 	LIST_FOREACH (call, &host->calls, in_host)
-		call_abandon(call);
+		call_cancel(call);
 	serve_ready(host);
 	ASSERT(LIST_EMPTY(&host->calls) && host->input_bytes == 0 && host->output_bytes == 0);
 	links_close(host);

@@ -49,7 +49,8 @@ struct grpc_call {
 	struct buffer path, authorization, requires_leader, connection_name;
 	bool is_post, is_grpc;
 	bool begun, finished, ended;
-	bool is_background;              /* it lasts until grpc_background_free */
+	bool canceled;      /* it finishes after the messages that have already arrived */
+	bool is_background; /* it lasts until grpc_background_free */
 	struct deadline deadline, timer; /* at_ms is 0 if there is no deadline */
 	grpc_callback *on_timer, *on_drained;
 	bool timer_is_due;
@@ -105,6 +106,8 @@ void call_receive(struct grpc_call *call, struct span bytes);
 void call_sent(struct grpc_call *call, size_t bytes);
 /* Finishes the call, discards its output and forgets its stream. */
 void call_abandon(struct grpc_call *call);
+/* The same for a client that has gone. The handler first gets the complete messages that it can take, such as acknowledgments. */
+void call_cancel(struct grpc_call *call);
 /* Finishes the call with a status that does not wait for the rest of the input. */
 void call_cut_short(struct grpc_call *call, enum grpc_status status, const char *message);
 /* Finishes the call with the service's translation of one of annal's errors. */

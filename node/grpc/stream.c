@@ -317,7 +317,7 @@ static int on_stream_closed(nghttp2_session *http2, int32_t stream_id, uint32_t 
 	(void)error;
 	(void)arg;
 	if (call != NULL)
-		call_abandon(call);
+		call_cancel(call);
 	return 0;
 }
 

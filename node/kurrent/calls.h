@@ -41,6 +41,7 @@
 	X(kurrent_group_info) \
 	X(kurrent_group_list) \
 	X(kurrent_group_replay) \
+	X(kurrent_group_truncate) \
 	X(kurrent_group_restart)
 
 /* Discovery and administration. */

@@ -121,7 +121,7 @@ static struct dealer *new_dealer(struct dealer_member *member)
 
 	if (kurrent_group_source(&member->group, &source, &error) != 0) {
 		kurrent_source_close(&source);
-		grpc_finish(member->call, GRPC_INVALID_ARGUMENT, "%s", error.message);
+		kurrent_source_fail(member->call, &error);
 		return NULL;
 	}
 	struct dealer *dealer = memory_zeroed(1, sizeof *dealer);

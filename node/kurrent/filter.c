@@ -2,6 +2,7 @@
 
 #include "base/map.h"
 #include "base/memory.h"
+#include "node/net/translator.h"
 
 #include <errno.h>
 
@@ -12,7 +13,6 @@
 #define PREFIXES_BYTES (64 * KIB)
 #define VERDICTS_BYTES (32 * KIB)
 #define MATCH_HEAP_KIB 1024u
-#define FILTERS_MAX    2048u /* of about 100 KiB each, at worst */
 /* A step is one item of the pattern, one prefix, or STEP_BYTES of the name. It takes some tens of nanoseconds. */
 #define STEP_BYTES  8u
 #define MATCH_STEPS 200000u
@@ -89,11 +89,11 @@ struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, struct 
 				"a filter must select either stream names or event types");
 		return NULL;
 	}
-	if (filter_count >= FILTERS_MAX) {
-		(void)error_set(error, -EINVAL,
+	if (filter_count >= LIMIT_GRPC_FILTERS) {
+		(void)error_set(error, -ENOSPC,
 				"this node has reached its limit of %u filtered reads and "
 				"subscriptions; close some of them, or use another node",
-				FILTERS_MAX);
+				LIMIT_GRPC_FILTERS);
 		return NULL;
 	}
 	struct kurrent_filter *filter = memory_zeroed(1, sizeof *filter);

@@ -23,7 +23,10 @@ enum kurrent_verdict {
 
 struct kurrent_filter;
 
-/* Copies what it needs. Returns NULL, with a message for the client, if the filter is invalid. */
+/*
+ * Copies what it needs. Returns NULL, with a message for the client, if the filter is invalid (-EINVAL) or the node has
+ * too many (-ENOSPC).
+ */
 struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, struct error *error);
 void kurrent_filter_free(struct kurrent_filter *filter); /* NULL is allowed */
 /* Returns the prefixes of a filter by stream name, or an empty list. */

@@ -1,4 +1,4 @@
-/* The calls that create, update and delete persistent subscriptions, and replay their parked events. */
+/* The calls that create, update and delete persistent subscriptions, and replay or discard their parked events. */
 #include "node/kurrent/dealer.h"
 
 #include "base/format/feature_level.h"
@@ -11,8 +11,9 @@ struct admin {
 	/* Update */
 	kurrent_GroupSettings settings;
 	int64_t start;
-	/* ReplayParked */
+	/* ReplayParked and TruncateParked */
 	uint64_t left, after;
+	bool discards;
 };
 
 static void end(struct grpc_call *call)
@@ -177,7 +178,7 @@ static void create(struct grpc_call *call, struct span bytes)
 	if (kurrent_group_source(group, &source, &error) == 0)
 		put_new(call, group, &source);
 	else
-		grpc_finish(call, GRPC_INVALID_ARGUMENT, "%s", error.message);
+		kurrent_source_fail(call, &error);
 	group->filter = (struct span){0};
 	kurrent_source_close(&source);
 	buffer_close(&filter);
@@ -260,9 +261,9 @@ static void delete_group(struct grpc_call *call, struct span bytes)
 		kurrent_group_get(call, &admin->group, 0, 1, delete_found);
 }
 
-/* ---- ReplayParked ---- */
+/* ---- ReplayParked and TruncateParked ---- */
 
-static void replay_page(struct grpc_call *call, void *arg, bool failed, struct span answer);
+static void unpark_page(struct grpc_call *call, void *arg, bool failed, struct span answer);
 
 static void on_unparked(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
@@ -274,10 +275,10 @@ static void on_unparked(struct grpc_call *call, void *arg, bool failed, struct s
 	else if (admin->left == 0)
 		reply_empty(call);
 	else
-		kurrent_group_get(call, &admin->group, admin->after, PARKED_PAGE, replay_page);
+		kurrent_group_get(call, &admin->group, admin->after, PARKED_PAGE, unpark_page);
 }
 
-static void replay_page(struct grpc_call *call, void *arg, bool failed, struct span answer)
+static void unpark_page(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct admin *admin = grpc_state(call);
 	struct buffer params = {0};
@@ -294,8 +295,9 @@ static void replay_page(struct grpc_call *call, void *arg, bool failed, struct s
 		return;
 	}
 	admin->left = count == PARKED_PAGE ? admin->left - count : 0;
-	mp_write_map(&params, 2);
+	mp_write_map(&params, 3);
 	mp_put_str(&params, "group", buffer_span(&admin->group.name));
+	mp_put_bool(&params, "skip", admin->discards);
 	mp_put_array(&params, "positions", count);
 	for (uint32_t i = 0; i < count; i++) {
 		(void)mp_u64(mp_get(mp_at(parked, i), "position"), &admin->after);
@@ -305,8 +307,8 @@ static void replay_page(struct grpc_call *call, void *arg, bool failed, struct s
 	buffer_close(&params);
 }
 
-/* `stop_at` is the number of events to replay, oldest first. */
-static void replay(struct grpc_call *call, struct span bytes)
+/* `stop_at` is the number of events, oldest first. */
+static void unpark(struct grpc_call *call, struct span bytes)
 {
 	struct admin *admin = grpc_state(call);
 	kurrent_GroupParkedReq request;
@@ -320,8 +322,14 @@ static void replay(struct grpc_call *call, struct span bytes)
 		grpc_finish(call, GRPC_INVALID_ARGUMENT, "stop_at must not be negative");
 		return;
 	}
+	admin->discards = grpc_method_of(call) == &kurrent_group_truncate;
+	if (admin->discards && !options->has_stop_at && !options->has_no_limit) {
+		grpc_finish(call, GRPC_INVALID_ARGUMENT,
+			    "discarding parked events requires either stop_at or no_limit");
+		return;
+	}
 	admin->left = options->has_stop_at ? (uint64_t)options->stop_at : UINT64_MAX;
-	kurrent_group_get(call, &admin->group, 0, PARKED_PAGE, replay_page);
+	kurrent_group_get(call, &admin->group, 0, PARKED_PAGE, unpark_page);
 }
 
 /* Consumer groups need no restart. */
@@ -340,5 +348,6 @@ static void restart(struct grpc_call *call, struct span bytes)
 const struct grpc_method kurrent_group_create = ADMIN_METHOD("Create", create);
 const struct grpc_method kurrent_group_update = ADMIN_METHOD("Update", update);
 const struct grpc_method kurrent_group_delete = ADMIN_METHOD("Delete", delete_group);
-const struct grpc_method kurrent_group_replay = ADMIN_METHOD("ReplayParked", replay);
+const struct grpc_method kurrent_group_replay = ADMIN_METHOD("ReplayParked", unpark);
+const struct grpc_method kurrent_group_truncate = ADMIN_METHOD("TruncateParked", unpark);
 const struct grpc_method kurrent_group_restart = ADMIN_METHOD("RestartSubsystem", restart);

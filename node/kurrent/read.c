@@ -405,7 +405,7 @@ static void on_message(struct grpc_call *call, struct span bytes)
 	reader->last_revision = reader->shown_truncation = -1;
 	reader->oldest_ns = INT64_MIN;
 	if (take_source(reader, options, &error) != 0) {
-		grpc_finish(call, GRPC_INVALID_ARGUMENT, "%s", error.message);
+		kurrent_source_fail(call, &error);
 		return;
 	}
 	bool needs_events = reader->remaining > 0 && !(reader->subscribes && reader->from_end);

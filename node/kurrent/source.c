@@ -88,6 +88,12 @@ int kurrent_source_init_stream(struct kurrent_source *source, struct span name, 
 	return 0;
 }
 
+void kurrent_source_fail(struct grpc_call *call, const struct error *error)
+{
+	grpc_finish(call, error->code == -ENOSPC ? GRPC_RESOURCE_EXHAUSTED : GRPC_INVALID_ARGUMENT,
+		    "%s", error->message);
+}
+
 int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter *filter,
 			    struct error *error)
 {
@@ -98,7 +104,7 @@ int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter 
 		return 0;
 	source->filter = kurrent_filter_new(filter, error);
 	if (source->filter == NULL)
-		return -EINVAL;
+		return error->code;
 	struct proto_list prefixes = kurrent_filter_stream_prefixes(source->filter);
 
 	if (prefixes.count != 1 || !proto_next(&prefixes, &prefix))

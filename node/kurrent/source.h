@@ -7,6 +7,7 @@
 #ifndef NODE_KURRENT_SOURCE_H
 #define NODE_KURRENT_SOURCE_H
 
+#include "node/grpc/call.h"
 #include "node/kurrent/event.h"
 #include "node/kurrent/filter.h"
 
@@ -49,6 +50,8 @@ int kurrent_source_init_stream(struct kurrent_source *source, struct span name,
 			       struct error *error);
 int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter *filter,
 			    struct error *error);
+/* Finishes the call with the error of one of these two functions. */
+void kurrent_source_fail(struct grpc_call *call, const struct error *error);
 void kurrent_source_close(struct kurrent_source *source);
 
 bool kurrent_source_is_view(const struct kurrent_source *source);

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "node/net/translator.h"
 #include "storage/tables/kv.h"
 
 /* X(bytes, how they follow from settings, what) with `settings` in scope of the bytes */
@@ -23,6 +24,9 @@
 	X(LIMIT_OLDEST_BYTES, "", "Positions of the oldest events in streams with a count limit")  \
 	X(LIMIT_NODE_INPUT_BYTES + LIMIT_INPUT_ADMITTED * 2 * settings->max_message,               \
 	  "256 MiB + 8 × `max-message`", "Incomplete messages and unanswered requests")            \
+	X(LIMIT_GRPC_INPUT_BYTES, "", "Incomplete gRPC requests")                                  \
+	X(LIMIT_GRPC_FILTERS *LIMIT_GRPC_FILTER_BYTES, "",                                         \
+	  "Filters of gRPC reads and subscriptions")                                               \
 	X((LIMIT_MEMBERS - 1) * LIMIT_PROPOSE_QUEUE_BYTES, "", "Appends forwarded by other nodes") \
 	X(LIMIT_NODE_UNSENT_BYTES, "", "Unsent responses and notifications")                       \
 	X(LIMIT_NODE_READ_BYTES + LIMIT_PAGES_KEPT_BYTES, "", "Read buffers")                      \
@@ -59,7 +63,9 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 		into, "The bound does not include:\n\n"
 		      "- Up to 256 KiB of input and 64 KiB of output per connection, once the "
 		      "node-wide budgets are used up.\n"
-		      "- About 300 bytes, plus the stream name, per subscription.\n");
+		      "- About 300 bytes, plus the stream name, per subscription.\n"
+		      "- About 2 KiB per open gRPC call, and the HTTP/2 state and unsent output of "
+		      "each gRPC connection once the node-wide budget is used up.\n");
 	buffer_append_format(
 		into,
 		"- One bit per position in log ranges that contain deleted events, up to 120 MiB "

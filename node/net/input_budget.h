@@ -45,8 +45,9 @@ TAILQ_HEAD(input_list, input_share);
 
 /* All zero to begin with. */
 struct input_budget {
-	uint64_t bytes; /* of all shares */
-	bool pressed;   /* beyond the bound, and not yet well below it */
+	uint64_t bytes;      /* of all shares */
+	uint64_t grpc_bytes; /* that gRPC calls hold; node/grpc counts and limits them */
+	bool pressed;        /* beyond the bound, and not yet well below it */
 	uint32_t admitted, waiting, nodes;
 	struct input_list in_message,
 		between_messages; /* those that wait, the longest waiting first */

@@ -11,6 +11,12 @@
 #define NODE_TRANSLATOR_H
 
 #include "base/buffer.h"
+#include "base/limits.h"
+
+/* What the gRPC translator can hold on one node. Its input is throttled first, at LIMIT_NODE_INPUT_BYTES. */
+#define LIMIT_GRPC_INPUT_BYTES  (LIMIT_NODE_INPUT_BYTES + 64 * MIB)
+#define LIMIT_GRPC_FILTERS      2048u
+#define LIMIT_GRPC_FILTER_BYTES (128 * KIB) /* of one filter, at worst */
 
 struct node;
 struct session;

@@ -4,7 +4,7 @@ import json
 
 from annal_rpc import RpcError
 from case import OwnCase
-from grpc_client import PERSISTENT, Channel, GrpcError
+from grpc_client import PERSISTENT, Channel, GrpcError, encode, framed
 from test_grpc import GrpcCase
 
 PARK, RETRY, SKIP = 1, 2, 3
@@ -57,6 +57,9 @@ class Subscription:
 
     def replay(self, **options):
         self.channel.unary(PERSISTENT + "ReplayParked", "GroupParkedReq", {"options": self.target | options})
+
+    def truncate(self, **options):
+        self.channel.unary(PERSISTENT + "TruncateParked", "GroupParkedReq", {"options": self.target | options})
 
     def delete(self):
         self.channel.unary(PERSISTENT + "Delete", "GroupDeleteReq", {"options": self.target})
@@ -187,6 +190,32 @@ class DeliveryTest(PersistentCase):
         subscription.replay(stop_at=1)
         self.assertEqual(revisions(member.take()), [0])
         self.assertEqual(subscription.info().parked_message_count, 1)
+
+    def test_truncation_discards_the_oldest_parked_events(self):
+        self.write(self.stream, 4)
+        subscription = self.create()
+        member = subscription.join()
+        member.nack(member.take(4), PARK)
+        self.until(lambda: subscription.info().parked_message_count == 4)
+        self.assert_status("INVALID_ARGUMENT", subscription.truncate)
+        subscription.truncate(stop_at=2)
+        subscription.replay(stop_at=1)
+        self.assertEqual(revisions(member.take()), [2])
+        subscription.truncate(no_limit={})
+        self.assertEqual(subscription.info().parked_message_count, 0)
+        self.write(self.stream)
+        self.assertEqual(revisions(member.take()), [4])
+
+    def test_an_acknowledgment_that_arrives_with_a_cancellation_counts(self):
+        self.write(self.stream, 2)
+        subscription = self.create()
+        member = subscription.join(1)
+        (event,) = member.take()
+        ack = framed(encode("GroupReadReq", {"ack": {"ids": [{"string": event.event.id.string}]}}))
+        member.call.channel.http2.send_data(member.call.stream_id, ack)
+        member.call.cancel()  # sends both frames at once
+        self.until(lambda: subscription.info().last_checkpointed_event_position == "0")
+        self.assertEqual(revisions(subscription.join(1).take()), [1])
 
     def test_an_event_times_out(self):
         self.write(self.stream)

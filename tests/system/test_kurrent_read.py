@@ -91,7 +91,7 @@ class FilterTest(StreamsCase):
                 until_caught_up(calls[-1])
         for call in calls[:2048]:
             call.cancel()
-        self.assertEqual(caught.exception.status, "INVALID_ARGUMENT")
+        self.assertEqual(caught.exception.status, "RESOURCE_EXHAUSTED")
         self.assertGreater(len(calls), 2000)
         until_caught_up(self.follow(None, "end", filter=selection))
 

@@ -106,7 +106,8 @@ static int tear_down(void **state)
 {
 	(void)state;
 	grpc_client_close(&f.client);
-	assert_int_equal(f.whole.node.unsent_bytes + f.whole.input.bytes, 0);
+	assert_int_equal(f.whole.node.unsent_bytes + f.whole.input.bytes + f.whole.input.grpc_bytes,
+			 0);
 	whole_node_close(&f.whole);
 	return 0;
 }
@@ -304,6 +305,44 @@ static void a_subscription_follows_its_credit_and_ends_with_its_call(void **stat
 	assert_int_equal(f.errors, 0);
 }
 
+static void messages_that_precede_a_cancellation_or_a_disconnect_are_delivered(void **state)
+{
+	uint32_t canceled = begin("/duplex"), lost = begin("/duplex");
+
+	(void)state;
+	grpc_client_message(&f.client, canceled, span_of_string("first"));
+	grpc_client_message(&f.client, lost, span_of_string("first"));
+	turn_until(&f.messages, 2);
+	grpc_client_message(&f.client, canceled, span_of_string("last"));
+	grpc_client_frame(&f.client, FRAME_DATA, 0, canceled, span_of("\0\0", 2));
+	grpc_client_number(&f.client, FRAME_RESET, canceled, 8);
+	turn_until(&f.ends, 1);
+	assert_int_equal(f.messages, 3);
+	grpc_client_message(&f.client, lost, span_of_string("last"));
+	grpc_client_close(&f.client);
+	assert_int_equal(f.messages, 4);
+	grpc_client_open(&f.client, &f.whole, f.whole.node.grpc_service);
+}
+
+static void the_input_of_all_connections_has_one_limit(void **state)
+{
+	enum { HELD_BYTES = 60 * MIB, FITTING = LIMIT_GRPC_INPUT_BYTES / HELD_BYTES };
+	struct grpc_client others[FITTING + 1];
+
+	(void)state;
+	for (size_t i = 0; i <= FITTING; i++) {
+		grpc_client_open(&others[i], &f.whole, f.whole.node.grpc_service);
+		(void)grpc_client_call(&others[i], span_of_string("/upload"));
+		grpc_client_turn(&others[i]);
+		grpc_set_kept(f.call, HELD_BYTES);
+		assert_int_equal(grpc_is_finished(f.call), i == FITTING);
+	}
+	grpc_client_message(&f.client, begin("/duplex"), span_of_string("small"));
+	turn_until(&f.messages, 1);
+	for (size_t i = 0; i <= FITTING; i++)
+		grpc_client_close(&others[i]);
+}
+
 static void an_oversized_request_fails_alone(void **state)
 {
 	(void)state;
@@ -345,6 +384,8 @@ int main(void)
 		TEST(a_backlog_holds_back_other_calls_until_the_unread_call_is_reset),
 		TEST(unread_responses_to_canceled_calls_close_the_connection),
 		TEST(a_subscription_follows_its_credit_and_ends_with_its_call),
+		TEST(messages_that_precede_a_cancellation_or_a_disconnect_are_delivered),
+		TEST(the_input_of_all_connections_has_one_limit),
 		TEST(an_oversized_request_fails_alone),
 		TEST(a_background_call_outlives_the_call_that_made_it),
 	};
