@@ -178,6 +178,10 @@ static bool refuse_list(struct request *request, enum method_needs verb, const c
 	char beginning[LIMIT_STREAM_NAME_BYTES + 2];
 
 	(void)arguments_find_bytes(&request->arguments, "prefix", &prefix);
+	/* Whoever may read every stream may also read every metadata document. */
+	if (verb == NEEDS_READ && span_equal_string(prefix, "$$") &&
+	    grants_allow_beginning(grants, verb, span_of(NULL, 0)))
+		return false;
 	if (grants_allow_beginning(grants, verb, prefix) || asks_how_far_the_store_is(request))
 		return false;
 	if (arguments_find_bytes(&request->arguments, "category", &category) && category.size > 0 &&

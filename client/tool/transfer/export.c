@@ -8,6 +8,7 @@
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
+#include "client/tool/transfer/documents.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -66,6 +67,8 @@ struct sink {
 	gzFile gzip;
 	enum tool_payload how;
 	struct buffer text, packed;
+	struct tool_documents documents;
+	uint64_t document_count;
 };
 
 static bool ends_with(const char *text, const char *end)
@@ -111,6 +114,21 @@ static bool write_out(struct sink *sink, bool last)
 	return true;
 }
 
+static enum annal_code write_documents(struct annal_client *client, struct sink *sink,
+				       bool *written)
+{
+	enum annal_code code = ANNAL_OK;
+
+	for (uint32_t i = 0;
+	     i < sink->documents.streams.count && code == ANNAL_OK && *written && !tool_interrupted;
+	     i++) {
+		code = tool_documents_export(client, &sink->documents, i, sink->how, &sink->text,
+					     &sink->document_count);
+		*written = sink->text.size < CHUNK_BYTES || write_out(sink, false);
+	}
+	return code;
+}
+
 static enum annal_code write_events(struct annal_client *client, const struct annal_read *read,
 				    struct sink *sink, uint64_t *count, bool *written)
 {
@@ -126,12 +144,15 @@ static enum annal_code write_events(struct annal_client *client, const struct an
 			tool_mark_erased(&sink->text);
 		buffer_append(&sink->text, "\n", 1);
 		++*count;
+		tool_documents_include(&sink->documents, event->stream);
 		if (sink->text.size >= CHUNK_BYTES && !write_out(sink, false)) {
 			*written = false;
 			break;
 		}
 	}
 	annal_iterator_free(iterator);
+	if (code == ANNAL_OK)
+		code = write_documents(client, sink, written);
 	if (code == ANNAL_OK && *written)
 		*written = write_out(sink, true) && fflush(sink->file) == 0;
 	return code;
@@ -199,6 +220,7 @@ static enum tool_exit close_sink(struct sink *sink, enum tool_exit outcome)
 	ZSTD_freeCStream(sink->zstd);
 	buffer_close(&sink->text);
 	buffer_close(&sink->packed);
+	map_close(&sink->documents.streams);
 	return outcome;
 }
 
@@ -242,7 +264,7 @@ static enum tool_exit run(struct tool *tool)
 	struct sink sink = {0};
 	enum tool_exit outcome = TOOL_DONE;
 	uint64_t count = 0;
-	bool written;
+	bool written = true;
 
 	if (find_begin(tool->client, arguments, &of_stream, &read) != ANNAL_OK)
 		return tool_failed(tool->client, "export");
@@ -252,8 +274,12 @@ static enum tool_exit run(struct tool *tool)
 		tool_tell_narrowed(tool);
 	tool_catch_interruption();
 	read.consistency = choose_consistency(tool->client);
-	enum annal_code code = write_events(tool->client, &read, &sink, &count, &written);
+	enum annal_code code =
+		tool_documents_find(tool->client, arguments->stream,
+				    !tool_query_is_empty(tool->query), &sink.documents);
 
+	if (code == ANNAL_OK)
+		code = write_events(tool->client, &read, &sink, &count, &written);
 	if (tool_interrupted) {
 		tool_complain("export: interrupted: %s",
 			      sink.part[0] != '\0' ? "the output file was not modified"
@@ -274,6 +300,10 @@ static enum tool_exit run(struct tool *tool)
 	if (to_file && outcome == TOOL_DONE)
 		fprintf(stderr, "annal: export: %" PRIu64 " events in %s (%s NDJSON)\n", count,
 			arguments->path, compression);
+	if (to_file && outcome == TOOL_DONE && sink.document_count > 0)
+		fprintf(stderr,
+			"annal: export: the file also has %" PRIu64 " stream metadata documents\n",
+			sink.document_count);
 	return outcome;
 }
 

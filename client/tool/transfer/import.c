@@ -111,6 +111,10 @@ static void take_line(struct import *import, struct span text)
 		import_tell_bad(import, import->source.line, error.message);
 		return;
 	}
+	if (line->is_document) {
+		import_document(import);
+		return;
+	}
 	const char *stream = batch_stream(batch, batch->count++);
 
 	if (!line->has_id)
@@ -181,6 +185,7 @@ static struct import *new_import(struct tool *tool, const struct import_argument
 	import->progress_ms = import->begin_ns / 1000000;
 	tool_order_init(&import->order);
 	import->fields = arguments->fields;
+	import->fields.takes_documents = true;
 	import->look = (struct tool_prescan){.tool = tool,
 					     .source = &import->source,
 					     .fields = &import->fields,

@@ -15,6 +15,7 @@
 #include "client/tool/shared/marked.h"
 #include "client/tool/shared/progress.h"
 #include "client/tool/transfer/compare.h"
+#include "client/tool/transfer/documents.h"
 #include <inttypes.h>
 #include <sys/param.h>
 #include <unistd.h>
@@ -328,4 +329,31 @@ bool import_flush(void *arg)
 	import_submit(import);
 	finish_batch(import);
 	return !import->stop;
+}
+
+void import_document(struct import *import)
+{
+	const struct batch *batch = import->filling; /* it keeps its bytes until the next flush */
+	const struct batch_event *document = &batch->events[batch->count];
+	struct annal_error outcome;
+	char message[640];
+	bool is_duplicate;
+
+	(void)import_flush(import);
+	import->waiting_since_ns = clock_monotonic_ns();
+	do {
+		import_poll(import, 0);
+		if (import->stop)
+			return;
+		tool_documents_import(import->tool->client, &document->line, batch->bytes.data,
+				      &is_duplicate, &outcome);
+	} while (!has_responded(import, &outcome));
+	if (outcome.code == ANNAL_OK) {
+		import->duplicates += is_duplicate;
+		import->stored += !is_duplicate;
+		return;
+	}
+	snprintf(message, sizeof message, "%s: %s (stream %.60s)", annal_code_name(outcome.code),
+		 outcome.message, (const char *)batch->bytes.data + document->line.stream_at);
+	import_tell_bad(import, document->number, message);
 }

@@ -101,6 +101,8 @@ void import_append_start(struct import *import);
 void import_submit(struct import *import);
 /* Stores all events that have been read. Takes a `struct import`; returns false if it has stopped. */
 bool import_flush(void *arg);
+/* Stores all events that have been read, and then the metadata document that was parsed after them. */
+void import_document(struct import *import);
 /* Lets the client send and receive, notices an interruption, and shows progress. */
 void import_poll(struct import *import, uint32_t timeout_ms);
 /* Reports a line that cannot be stored, and stops the import unless --skip-bad is set. */

@@ -20,7 +20,7 @@ struct parts {
 	struct span values[TOOL_FIELDS];
 	struct span kept_names[KEPT_MAX], kept_values[KEPT_MAX];
 	size_t kept;
-	bool keeps_times;
+	bool keeps_times, takes_documents;
 	size_t settled; /* of position, version and created: those that are kept or dropped */
 	size_t unknown;
 	char first_unknown[64]; /* or the first that is a list: of events, perhaps */
@@ -190,6 +190,11 @@ static int take_name(const struct parts *parts, enum tool_field field, size_t *i
 	if (status != 0)
 		return status;
 	struct span name = span_of(bytes->data + at, bytes->size - at);
+	const size_t prefix = sizeof TOOL_DOCUMENT_PREFIX - 1;
+
+	if (field == TOOL_FIELD_STREAM && parts->takes_documents &&
+	    span_extends(name, TOOL_DOCUMENT_PREFIX))
+		name = span_of(name.data + prefix, name.size - prefix);
 	const char *problem = field == TOOL_FIELD_STREAM ? text_stream_name_problem(name)
 							 : text_new_label_problem(name);
 
@@ -575,6 +580,7 @@ static int take_all(const struct parts *parts, struct tool_line *line, struct bu
 {
 	int status = take_name(parts, TOOL_FIELD_STREAM, &line->stream_at, bytes, error);
 
+	line->is_document = status == 0 && bytes->data[line->stream_at] == '$';
 	if (status == 0)
 		status = take_name(parts, TOOL_FIELD_TYPE, &line->type_at, bytes, error);
 	if (status == 0)
@@ -595,6 +601,9 @@ static int take_all(const struct parts *parts, struct tool_line *line, struct bu
 		status = take_erased(parts->values[TOOL_FIELD_ERASED], line, error);
 	if (status == 0)
 		status = take_place(parts, line, error);
+	if (status == 0 && line->is_document && (!line->has_id || line->version == 0))
+		status = wrong(error, "stream",
+			       "names a metadata document, which requires \"id\" and \"version\"");
 	if (status == 0 && line->data_size + line->metadata_size > LIMIT_EVENT_BYTES)
 		status = error_set(error, -EINVAL,
 				   "the event is larger than the limit of %llu bytes",
@@ -605,7 +614,8 @@ static int take_all(const struct parts *parts, struct tool_line *line, struct bu
 int tool_line_parse(struct span text, const struct tool_fields *fields, struct tool_line *line,
 		    struct buffer *bytes, struct error *error)
 {
-	struct parts parts = {.keeps_times = fields != NULL && fields->keeps_times};
+	struct parts parts = {.keeps_times = fields != NULL && fields->keeps_times,
+			      .takes_documents = fields != NULL && fields->takes_documents};
 	size_t before = bytes->size;
 	int status = check_utf8(text, error);
 

@@ -23,6 +23,8 @@
 #include "client/c/annal.h"
 #include "client/tool/transfer/fields.h"
 
+#define TOOL_DOCUMENT_PREFIX "$$" /* of the stream that holds another stream's metadata documents */
+
 /* Offsets in `bytes`, so that many lines can share one buffer that grows. */
 struct tool_line {
 	uint8_t id[ANNAL_ID_BYTES];
@@ -36,6 +38,7 @@ struct tool_line {
 	struct annal_expect expect;
 	uint64_t version;   /* in its stream, as the file says; 0: it does not … */
 	bool from_zero;     /* … or counts from 0, which annal does not */
+	bool is_document;   /* stream metadata, and not an event */
 	bool erased;        /* before it was exported */
 	bool exported;      /* by annal, so where and when it was is known to be given anew: */
 	uint64_t position;  /* 0: not said */

@@ -1,0 +1,33 @@
+/*
+ * Stream metadata documents in an export. They follow the events, as records of the streams `$$NAME`, oldest first. The last
+ * document of a stream carries that stream's retention policy in its `metadata`: {"max_age_s": N, "max_count": N}.
+ */
+#ifndef CLIENT_TOOL_TRANSFER_DOCUMENTS_H
+#define CLIENT_TOOL_TRANSFER_DOCUMENTS_H
+
+#include "base/map.h"
+#include "client/tool/shared/output.h"
+#include "client/tool/transfer/line.h"
+
+/* The streams whose documents an export includes. Starts zeroed; close `streams` with map_close. */
+struct tool_documents {
+	struct map streams; /* name -> 1 if it is included */
+	bool is_filtered;   /* only streams with an exported event are included */
+	bool is_unlisted;   /* the user may not list the documents, so any stream may have some */
+};
+
+/* Finds the streams that have documents. `stream` is the only one to export, or NULL. */
+enum annal_code tool_documents_find(struct annal_client *client, const char *stream,
+				    bool is_filtered, struct tool_documents *documents);
+/* Notes that an event of this stream is being exported. */
+void tool_documents_include(struct tool_documents *documents, struct annal_bytes stream);
+/* Appends the lines for an entry of `streams`, if it is included, and adds their number to `count`. */
+enum annal_code tool_documents_export(struct annal_client *client,
+				      const struct tool_documents *documents, uint32_t entry,
+				      enum tool_payload how, struct buffer *into, uint64_t *count);
+
+/* Stores the document of a line, unless it is already stored. Sets `outcome` in every case. */
+void tool_documents_import(struct annal_client *client, const struct tool_line *line,
+			   const uint8_t *bytes, bool *is_duplicate, struct annal_error *outcome);
+
+#endif

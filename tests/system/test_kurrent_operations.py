@@ -1,0 +1,138 @@
+"""KurrentDB's API with a full disk, after a restore, and after an export and import."""
+
+import os
+import shutil
+import subprocess
+
+import test_tool
+from case import OwnCase
+from cluster import Cluster, program
+from grpc_client import STREAMS, Channel, GrpcError
+from kurrent_case import Calls, events_of, kind, proposed, revisions, write_options
+from test_grpc import GrpcCase
+from test_kurrent_persistent import Subscription
+
+
+class OperationsTest(Calls, test_tool.Tool, OwnCase):
+    nodes = 1
+    one_for_all = True
+
+    def setUp(self):
+        super().setUp()
+        self.node, self.stream = self.cluster[1], self.unique("Order-")
+        self.reconnect(self.node)
+
+    def reconnect(self, node):
+        self.grpc = Channel.to(node)
+        self.addCleanup(self.grpc.close)
+
+    def restart(self, environment=None):
+        self.cluster.environment = environment
+        self.node.restart()
+        self.reconnect(self.node)
+
+    def documents(self, stream):
+        return [(each.stream_revision, each.id.string, each.data) for each in events_of(self.fetch("$$" + stream))]
+
+    def test_a_full_disk_fails_writes_with_a_retryable_status_and_serves_reads(self):
+        self.written(self.stream, [proposed()])
+        self.restart({**os.environ, "ANNAL_DISK_FREE_BYTES": "1000T"})
+        events = [proposed()]
+        try:
+            self.assertEqual(revisions(self.fetch(self.stream)), [0])
+            with self.assertRaises(GrpcError) as caught:
+                self.write(self.stream, events, 0)
+            self.assertEqual(caught.exception.status, "UNAVAILABLE")
+            self.assertIn("disk", caught.exception.message)
+        finally:
+            self.restart()
+        self.cluster.wait_writable()
+        self.assertEqual(self.written(self.stream, events, 0)[0], 1)
+
+    def test_a_restore_keeps_ids_metadata_and_the_progress_of_subscriptions(self):
+        events = [proposed(), proposed()]
+        self.written(self.unique(), events[:1])  # so that the ID is stored in a derived form
+        result = self.written(self.stream, events, "no_stream")
+        self.written("$$" + self.stream, [proposed(b'{"$maxCount": 2}')])
+        documents = self.documents(self.stream)
+        subscription = Subscription(self.grpc, self.stream).put()
+        self.node.call("group_put", {"group": f"kurrent/{self.stream}::g", "lease_ms": 3_600_000})
+        member = subscription.join(1)
+        member.ack(member.take())
+        self.until(lambda: subscription.info().last_checkpointed_event_position == "0")
+
+        backup = os.path.join(self.folder(), "backup")
+        self.node.call("backup", {"path": backup, "timeout_ms": 60000}, 70)
+        self.node.stop()
+        shutil.rmtree(self.node.data)
+        restore = [program("annald"), "restore", backup, "--data", self.node.data, "--config", self.node.conf]
+        subprocess.run(restore, check=True, capture_output=True)
+        self.restart()
+        self.cluster.wait_writable()
+        self.until(lambda: self.node.call("cluster_status")["level"] >= 12)
+
+        self.assertEqual(self.written(self.stream, events, "no_stream"), result)
+        self.assertEqual(self.documents(self.stream), documents)
+        self.assertEqual(Subscription(self.grpc, self.stream).info().last_checkpointed_event_position, "0")
+        self.written(self.stream, [proposed()], 1)
+        self.assertEqual(revisions(self.fetch(self.stream)), [1, 2])
+
+    def test_an_export_keeps_metadata_and_its_retention_policy(self):
+        limited, lifted, deleted, empty = streams = [self.unique("Order-") for _ in range(4)]
+        self.written("$$" + lifted, [proposed(b'{"$maxCount": 1}')])
+        self.written(lifted, [proposed()])
+        early = self.file(self.good("export", "--stream", lifted).raw)
+        for stream, document in ((lifted, b"\xff"), (limited, b'{"$maxCount":\n2}'), (empty, b'{"owner": "anna"}')):
+            self.written("$$" + stream, [proposed(document)])
+        for stream in (limited, lifted, deleted):
+            self.written(stream, [proposed() for _ in range(2 if stream == lifted else 3)])
+        self.grpc.unary(STREAMS + "Delete", "DeleteReq", {"options": write_options(deleted)})
+        documents = [self.documents(stream) for stream in streams]
+        everything = self.file(self.good("export").raw)
+        selected = self.good("export", "--query", f"stream={limited}").lines()
+        self.assertEqual([line["stream"] for line in selected], [limited, limited, "$$" + limited])
+
+        target = Cluster(1)
+        self.addCleanup(target.close)
+        url = target.start().url()
+        self.assertGreater(self.good("import", everything, url=url).json()["new"], 0)
+        for again in (everything, early):
+            self.assertEqual(self.good("import", again, url=url).json()["new"], 0)
+        self.reconnect(target[1])
+        self.assertEqual([self.documents(stream) for stream in streams], documents)
+        self.assertEqual(kind(self.fetch(deleted)[0]), "stream_not_found")
+        for stream, kept in ((limited, [2, 3]), (lifted, [0, 1, 2, 3])):
+            self.written(stream, [proposed()], 2)
+            self.assertEqual(revisions(self.fetch(stream)), kept)
+
+    def test_an_import_does_not_replace_other_metadata(self):
+        for name in (self.stream, "$$" + self.stream):
+            self.written(name, [proposed()])
+        documents = self.documents(self.stream)
+        line = self.good("export", "--stream", self.stream).out.replace(documents[0][1], proposed()["id"]["string"])
+        self.bad(test_tool.REFUSED, "WRONG_EXPECTED_VERSION", "import", self.file(line))
+        self.assertEqual(self.documents(self.stream), documents)
+
+
+class GrantsTest(Calls, test_tool.Tool, GrpcCase):
+    nodes = 1
+    secure = True
+
+    def token(self, grant):
+        return self.client.call("token_make", {"token": self.unique(), "grants": [grant]}, 60)["token"]
+
+    def test_an_export_has_the_metadata_that_its_user_may_read(self):
+        self.grpc = self.channel()
+        mine, other = self.unique("Mine-"), self.unique("Other-")
+        for name in (mine, other, "$$" + mine, "$$" + other):
+            self.written(name, [proposed()])
+        for grant, expected in (("read:*", {mine, other}), ("read:Mine-*", {mine})):
+            url = self.cluster.url().replace(self.cluster.token(), self.token(grant))
+            names = {line["stream"] for line in self.good("export", url=url).lines()}
+            self.assertEqual({name for name in (mine, other) if "$$" + name in names}, expected)
+
+    def test_no_stream_conflicts_with_a_later_event_for_a_user_who_may_not_read(self):
+        self.grpc = self.channel(authorization="Bearer " + self.token("append:*"))
+        stream, events = self.new_stream(), [proposed(), proposed()]
+        self.written(stream, events, "no_stream")
+        self.assertEqual(kind(self.write(stream, events[1:], "no_stream")), "wrong_expected_version")
