@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the seeds of fuzz_kurrent: valid calls of KurrentDB's API."""
+"""Writes the seeds of fuzz_kurrent and fuzz_credentials: valid calls and headers of KurrentDB's API."""
 
 import os
 import sys
@@ -10,6 +10,13 @@ sys.path.insert(0, os.path.join(HERE, "..", "system"))
 from grpc_client import GOSSIP, OPERATIONS, PERSISTENT, PROJECTIONS, STREAMS, STREAMS_V2, encode  # noqa: E402
 
 CALL, MESSAGE, FINISH, TURN, CANCEL, DATA, RAW, CHECK = range(8)
+CREDENTIALS = {
+    "basic": b"Basic YW5uYTpzZWNyZXQ=",
+    "bearer": b"bearer " + b"0f" * 32,
+    "password": b"anna:a:b",
+    "token-as-password": b"token:" + b"0f" * 32,
+    "token-without-user": b":" + b"0f" * 32,
+}
 
 
 def step(action, data=b""):
@@ -90,11 +97,12 @@ def seeds():
 
 
 def main():
-    directory = os.path.join(HERE, "corpus", "fuzz_kurrent")
-    os.makedirs(directory, exist_ok=True)
-    for name, data in seeds().items():
-        with open(os.path.join(directory, name), "wb") as file:
-            file.write(data)
+    for target, files in (("fuzz_kurrent", seeds()), ("fuzz_credentials", CREDENTIALS)):
+        directory = os.path.join(HERE, "corpus", target)
+        os.makedirs(directory, exist_ok=True)
+        for name, data in files.items():
+            with open(os.path.join(directory, name), "wb") as file:
+                file.write(data)
 
 
 if __name__ == "__main__":
