@@ -27,9 +27,13 @@
  */
 #define WAITING_PART 32
 #define WAITING_MAX  (UINT64_C(4) << 20)
-/* Rows of event_id that a flush reads to know all random ids: so many, and for each new one so many more. */
-#define KNOWN_ROWS_MIN  65536
-#define KNOWN_ROWS_EACH 8
+/*
+ * While the ID filter is being built, each flush reads KNOWN_ROWS_MIN rows of event_id, and KNOWN_ROWS_EACH more for each
+ * new random ID. If the tail has room to spare, it reads KNOWN_ROWS_MIN rows up to KNOWN_EXTRA_STEPS more times.
+ */
+#define KNOWN_ROWS_MIN    65536
+#define KNOWN_ROWS_EACH   8
+#define KNOWN_EXTRA_STEPS 64
 
 /* ---- open and close ---- */
 
@@ -403,15 +407,31 @@ static bool freeze(struct store *store)
 	return changed;
 }
 
-/* Read on in the table of ids, if the flush before this one had random ones. */
+static bool tail_has_room_to_spare(struct store *store)
+{
+	return atomic_load_explicit(&store->contents.tail.bytes, memory_order_relaxed) <
+	       store->tail_bytes_max / 4;
+}
+
+/*
+ * Continues to build the ID filter, if the previous flush had random IDs. Until the filter is complete, each random ID
+ * may cost a disk read. That slows appends down, so the progress must not depend on their rate alone.
+ */
 static int learn_ids(struct store *store, struct error *error)
 {
 	uint64_t count = store->flush_blocks.ids.others.size / sizeof(struct placed_id);
+	uint64_t rows = KNOWN_ROWS_MIN + KNOWN_ROWS_EACH * count;
+	uint32_t steps = 0;
+	int rc;
 
-	return count == 0
-		       ? 0
-		       : id_filter_make(&store->known, &store->contents.waiting, store->contents.kv,
-					KNOWN_ROWS_MIN + KNOWN_ROWS_EACH * count, error);
+	if (count == 0)
+		return 0;
+	do {
+		rc = id_filter_make(&store->known, &store->contents.waiting, store->contents.kv,
+				    rows, error);
+		rows = KNOWN_ROWS_MIN;
+	} while (rc == 0 && steps++ < KNOWN_EXTRA_STEPS && tail_has_room_to_spare(store));
+	return rc;
 }
 
 /* The random ids of a flush that is durable become known before they leave the tail. */

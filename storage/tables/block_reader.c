@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "storage/tables/read_ahead.h"
 
 #include <errno.h>
 
@@ -16,6 +17,23 @@ int block_reader_open(struct block_reader *reader, struct kv_txn *txn, struct er
 void block_reader_close(struct block_reader *reader)
 {
 	kv_cursor_close(reader->cursor);
+}
+
+static void announce_block(struct block_reader *reader)
+{
+	if (reader->unannounced.size > 0)
+		kv_cursor_will_read(reader->cursor, reader->unannounced);
+	reader->unannounced.size = 0;
+}
+
+/* A few records cost only their own pages. A reader that wants more of a block gets all of it in one disk read. */
+static void count_page(struct block_reader *reader, struct span record)
+{
+	uintptr_t page = read_ahead_page(record.data);
+
+	if (page != reader->last_page && ++reader->pages == READ_AHEAD_PAGES_MIN)
+		announce_block(reader);
+	reader->last_page = page;
 }
 
 static int seek_block(struct block_reader *reader, uint64_t position, struct error *error)
@@ -38,10 +56,15 @@ static int seek_block(struct block_reader *reader, uint64_t position, struct err
 		return tables_damage(reader->txn->kv, error, "the block around position %llu",
 				     (unsigned long long)position);
 	}
+	reader->unannounced = is_next ? span_of(NULL, 0) : pair.value;
+	reader->last_page = 0;
+	reader->pages = 0;
+	if (block->count < READ_AHEAD_PAGES_MIN) /* each record is a large part of the block */
+		announce_block(reader);
 	return 0;
 }
 
-int block_reader_load(struct block_reader *reader, uint64_t position, struct error *error)
+static int find_block(struct block_reader *reader, uint64_t position, struct error *error)
 {
 	ASSERT(position >= 1);
 	if (block_holds(&reader->block, position))
@@ -53,12 +76,21 @@ int block_reader_load(struct block_reader *reader, uint64_t position, struct err
 	return block_holds(&reader->block, position) ? 0 : -ENOENT;
 }
 
+int block_reader_load(struct block_reader *reader, uint64_t position, struct error *error)
+{
+	int rc = find_block(reader, position, error);
+
+	if (rc == 0)
+		announce_block(reader);
+	return rc;
+}
+
 int block_reader_get(struct block_reader *reader, uint64_t position, struct span *record,
 		     uint64_t *hash, struct error *error)
 {
 	const struct block *block = &reader->block;
 	struct block_entry entry;
-	int rc = block_reader_load(reader, position, error);
+	int rc = find_block(reader, position, error);
 
 	if (rc != 0)
 		return rc;
@@ -73,6 +105,7 @@ int block_reader_get(struct block_reader *reader, uint64_t position, struct span
 		return tables_damage(reader->txn->kv, error, "the record at position %llu",
 				     (unsigned long long)position);
 	reader->sealed = block_sealed(block, entry.index);
+	count_page(reader, *record);
 	return 0;
 }
 

@@ -13,6 +13,10 @@ struct block_reader {
 	struct block block; /* count 0: none yet */
 	struct hole hole;   /* the hole that the last -ENODATA was about */
 	struct span sealed; /* the record that was got last, with its seal (base/format/seal.h) */
+	struct span
+		unannounced; /* the block's bytes, until kv_cursor_will_read is called for them */
+	uintptr_t last_page; /* of the record that was read last */
+	uint32_t pages; /* how many pages of the block the records that were read have touched */
 };
 
 int block_reader_open(struct block_reader *reader, struct kv_txn *txn, struct error *error);
@@ -23,7 +27,7 @@ void block_reader_close(struct block_reader *reader);
  */
 int block_reader_get(struct block_reader *reader, uint64_t position, struct span *record,
 		     uint64_t *hash, struct error *error);
-/* Load the block that holds a position. -ENOENT: there is none. */
+/* Loads the block that holds a position, for a caller that reads all of it. Returns -ENOENT if there is none. */
 int block_reader_load(struct block_reader *reader, uint64_t position, struct error *error);
 /*
  * One record by itself, appended to `into` unless that is NULL. Errors are those of block_reader_get; after -ENODATA

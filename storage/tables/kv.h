@@ -101,10 +101,11 @@ struct kv_operations {
 	int (*cursor_seek)(struct kv_cursor *cursor, enum kv_seek how, struct span key,
 			   struct kv_pair *pair, struct error *error);
 	void (*cursor_close)(struct kv_cursor *cursor);
-	bool (*is_in_memory)(struct kv *kv);                         /* NULL: never */
-	void (*look)(struct kv *kv);                                 /* beside it */
-	uint64_t (*free_bytes)(struct kv *kv);                       /* NULL: none */
-	uint64_t (*table_bytes)(struct kv *kv, enum kv_table table); /* beside it */
+	void (*will_read)(struct kv_cursor *cursor, struct span value); /* NULL: no read-ahead */
+	bool (*is_in_memory)(struct kv *kv);                            /* NULL: never */
+	void (*look)(struct kv *kv);                                    /* beside it */
+	uint64_t (*free_bytes)(struct kv *kv);                          /* NULL: none */
+	uint64_t (*table_bytes)(struct kv *kv, enum kv_table table);    /* beside it */
 	const struct kv_renewing *renewing; /* NULL: what is deleted leaves nothing behind */
 };
 
@@ -327,6 +328,16 @@ static inline int kv_cursor_seek(struct kv_cursor *cursor, enum kv_seek how, str
 				 struct kv_pair *pair, struct error *error)
 {
 	return cursor->txn->kv->operations->cursor_seek(cursor, how, key, pair, error);
+}
+
+/*
+ * Announces that the caller will read all of a value that this cursor has found, so that its pages are not fetched from
+ * the disk one at a time. KV_NEXT implies this.
+ */
+static inline void kv_cursor_will_read(struct kv_cursor *cursor, struct span value)
+{
+	if (cursor->txn->kv->operations->will_read != NULL)
+		cursor->txn->kv->operations->will_read(cursor, value);
 }
 
 static inline void kv_cursor_close(struct kv_cursor *cursor)

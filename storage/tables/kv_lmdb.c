@@ -18,6 +18,7 @@
 #include "base/limits.h"
 #include "base/memory.h"
 #include "storage/tables/old_files.h"
+#include "storage/tables/read_ahead.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -29,6 +30,7 @@
 struct lmdb_cursor {
 	struct kv_cursor base;
 	MDB_cursor *mdb;
+	struct read_ahead ahead;
 };
 
 static struct lmdb_kv *lmdb_of(struct kv *kv)
@@ -422,6 +424,14 @@ static int seek(struct lmdb_cursor *cursor, enum kv_seek how, struct span wanted
 	return MDB_NOTFOUND;
 }
 
+static void lmdb_will_read(struct kv_cursor *base, struct span value)
+{
+	struct span wanted = read_ahead_plan(&((struct lmdb_cursor *)base)->ahead, value);
+
+	if (wanted.size > 0 && !lmdb_is_in_memory(base->txn->kv))
+		read_ahead_request(wanted);
+}
+
 static int lmdb_cursor_seek(struct kv_cursor *base, enum kv_seek how, struct span key,
 			    struct kv_pair *pair, struct error *error)
 {
@@ -433,6 +443,8 @@ static int lmdb_cursor_seek(struct kv_cursor *base, enum kv_seek how, struct spa
 	if (rc != 0)
 		return lmdb_failed(lmdb_of(base->txn->kv), rc, "seek", error);
 	*pair = (struct kv_pair){.key = to_span(&mdb_key), .value = to_span(&mdb_value)};
+	if (how == KV_NEXT)
+		lmdb_will_read(base, pair->value);
 	return 0;
 }
 
@@ -644,6 +656,7 @@ static const struct kv_operations lmdb_operations = {
 	.cursor_open = lmdb_cursor_open,
 	.cursor_seek = lmdb_cursor_seek,
 	.cursor_close = lmdb_cursor_close,
+	.will_read = lmdb_will_read,
 	.is_in_memory = lmdb_is_in_memory,
 	.look = lmdb_look,
 	.free_bytes = lmdb_free_bytes,

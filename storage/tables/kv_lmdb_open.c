@@ -137,7 +137,8 @@ static int check_length(struct lmdb_kv *kv, struct error *error)
 
 static int open_env(struct lmdb_kv *kv, const struct kv_lmdb_options *options, uint64_t map_bytes)
 {
-	unsigned flags = MDB_NOTLS | (options->read_only ? MDB_RDONLY : 0u) |
+	/* Scans request their own read-ahead: see read_ahead.h. */
+	unsigned flags = MDB_NOTLS | MDB_NORDAHEAD | (options->read_only ? MDB_RDONLY : 0u) |
 			 (options->late ? MDB_NOSYNC : 0u);
 	int rc = mdb_env_create(&kv->env);
 

@@ -1,0 +1,184 @@
+/* What a store asks of the disk when its database is not in memory. */
+#include "tests/unit/storage/feed.h"
+
+#include "storage/store/store_inside.h"
+#include "storage/tables/block_reader.h"
+#include "storage/tables/read_ahead.h"
+
+#include <sys/mman.h>
+#include <sys/syscall.h>
+
+#define PAGE         READ_AHEAD_PAGE_BYTES
+#define EVENTS       80000u /* more than a flush must read for the ID filter */
+#define BLOCK_EVENTS 500u   /* a block has at least this many */
+
+static struct feed_place place;
+static struct span requests[4096];
+static size_t request_count;
+
+int madvise(void *address, size_t size, int advice)
+{
+	if (advice == MADV_WILLNEED && request_count < COUNT_OF(requests))
+		requests[request_count++] = span_of(address, size);
+	return (int)syscall(SYS_madvise, address, size, advice);
+}
+
+static bool was_requested(const uint8_t *address)
+{
+	for (size_t i = 0; i < request_count; i++)
+		if ((uintptr_t)address - (uintptr_t)requests[i].data < requests[i].size)
+			return true;
+	return false;
+}
+
+static void append_with_random_id(struct store *store, uint64_t number)
+{
+	struct feed_append append = feed_single("order-1", number);
+	struct error error;
+
+	append.events[0].id[6] = 0x40;
+	assert_ok(feed_apply(store, number, &append, NULL, &error));
+}
+
+static int fill(void **state)
+{
+	struct error error;
+
+	(void)state;
+	feed_place_init(&place, false);
+	struct store *store = feed_store(&place);
+
+	for (uint64_t number = 1; number <= EVENTS; number++)
+		append_with_random_id(store, number);
+	assert_ok(store_flush(store, &error));
+	store_close(store);
+	return 0;
+}
+
+static int remove_store(void **state)
+{
+	(void)state;
+	feed_place_close(&place);
+	return 0;
+}
+
+/* Reads 70 events at this distance from each other. Returns how many of them the disk had been asked for. */
+static uint32_t read_events(int64_t distance)
+{
+	struct kv *kv =
+		feed_kv(&place); /* a database that was just opened counts as not in memory */
+	struct block_reader reader;
+	struct kv_txn *txn;
+	struct error error;
+	uint32_t requested = 0;
+
+	request_count = 0;
+	assert_ok(kv_begin(kv, KV_READ, &txn, &error));
+	assert_ok(block_reader_open(&reader, txn, &error));
+	for (int64_t i = 0; i < 70; i++) {
+		uint64_t position = (uint64_t)((distance > 0 ? 1 : EVENTS) + i * distance), hash;
+		struct span record;
+
+		assert_ok(block_reader_get(&reader, position, &record, &hash, &error));
+		requested += was_requested(record.data);
+	}
+	block_reader_close(&reader);
+	kv_abort(txn);
+	kv_close(kv);
+	return requested;
+}
+
+static void scattered_events_cause_no_read_ahead(void **state)
+{
+	(void)state;
+	read_events(2 * BLOCK_EVENTS);
+	assert_int_equal(request_count, 0);
+}
+
+static void dense_events_are_read_ahead_in_both_directions(void **state)
+{
+	(void)state;
+	assert_in_range(read_events(BLOCK_EVENTS / 20), 35, 70);
+	assert_in_range(read_events(-(int64_t)BLOCK_EVENTS / 20), 35, 70);
+}
+
+static void a_scan_requests_each_block_before_reading_it(void **state)
+{
+	struct kv *kv = feed_kv(&place);
+	struct kv_scan scan;
+	struct kv_txn *txn;
+	struct error error;
+	uint32_t blocks = 0;
+
+	(void)state;
+	request_count = 0;
+	assert_ok(kv_begin(kv, KV_READ, &txn, &error));
+	assert_ok(kv_scan_open(&scan, txn, KV_BLOCK, span_of(NULL, 0), &error));
+	for (; kv_scan_next(&scan) == 0; blocks++)
+		if (scan.pair.value.size >= READ_AHEAD_PAGES_MIN * PAGE)
+			assert_true(was_requested(scan.pair.value.data + scan.pair.value.size - 1));
+	assert_true(blocks > 50);
+	assert_ok(kv_scan_close(&scan, 0));
+	kv_abort(txn);
+	kv_close(kv);
+}
+
+static struct span page_at(uintptr_t number)
+{
+	return span_of((const void *)(number * PAGE), PAGE);
+}
+
+static void the_window_stays_ahead_of_a_scan_and_is_bounded(void **state)
+{
+	struct read_ahead ahead = {0};
+	uintptr_t end = 0;
+
+	(void)state;
+	for (uintptr_t page = 1000; page < 3000; page++) {
+		struct span wanted = read_ahead_plan(&ahead, page_at(page));
+
+		if (wanted.size > 0) {
+			assert_true(end == 0 || read_ahead_page(wanted.data) == end);
+			end = read_ahead_page(wanted.data) + wanted.size / PAGE;
+		}
+		if (page >= 1000 + READ_AHEAD_PAGES_MIN)
+			assert_in_range(end, page + 2, page + MIB / PAGE);
+	}
+}
+
+static void a_scan_of_scattered_pages_requests_nothing(void **state)
+{
+	struct read_ahead ahead = {0};
+
+	(void)state;
+	for (uintptr_t i = 1; i < 100; i++)
+		assert_int_equal(read_ahead_plan(&ahead, page_at(1000 + i * 3700 % 10000)).size, 0);
+}
+
+static void a_few_random_ids_suffice_to_rebuild_the_filter(void **state)
+{
+	struct store *store = feed_store(&place);
+	struct error error;
+
+	(void)state;
+	for (uint64_t number = EVENTS + 1; number <= EVENTS + 2; number++) {
+		append_with_random_id(store, number);
+		assert_ok(store_flush(store, &error));
+	}
+	assert_true(store->known.is_whole);
+	store_close(store);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(scattered_events_cause_no_read_ahead),
+		cmocka_unit_test(dense_events_are_read_ahead_in_both_directions),
+		cmocka_unit_test(a_scan_requests_each_block_before_reading_it),
+		cmocka_unit_test(the_window_stays_ahead_of_a_scan_and_is_bounded),
+		cmocka_unit_test(a_scan_of_scattered_pages_requests_nothing),
+		cmocka_unit_test(a_few_random_ids_suffice_to_rebuild_the_filter),
+	};
+
+	return cmocka_run_group_tests(tests, fill, remove_store);
+}
