@@ -578,10 +578,16 @@ static int lmdb_open_copy(struct kv *base, uint64_t room, struct kv **copy, stru
 		return error_set(error, -ENAMETOOLONG, "the path %s is too long", kv->path);
 	if (statvfs(kv->path, &status) != 0)
 		return error_set_errno(error, errno, "cannot check the free space of %s", kv->path);
-	if ((uint64_t)status.f_bavail * status.f_frsize < room + used_bytes(kv))
+	uint64_t free_bytes = (uint64_t)status.f_bavail * status.f_frsize, needed = used_bytes(kv);
+
+	if (free_bytes < room + needed)
 		return error_set(error, -ENOSPC,
-				 "%s: not enough disk space to make a copy of the database",
-				 kv->path);
+				 "%s: not enough disk space to make a copy of the database: it "
+				 "needs up to %llu MiB plus a reserve of %llu MiB, but %llu MiB "
+				 "are free; free up space or enlarge the disk",
+				 kv->path, (unsigned long long)((needed + MIB - 1) / MIB),
+				 (unsigned long long)(room / MIB),
+				 (unsigned long long)(free_bytes / MIB));
 	return kv_lmdb_open(copy, &options, error);
 }
 
