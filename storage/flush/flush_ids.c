@@ -3,6 +3,10 @@
 #include "base/format/feature_level.h"
 #include "storage/format/system_record.h"
 
+#include <errno.h>
+
+#define VISIT_STRIDE 4u /* several merged IDs usually share a page */
+
 static struct placed_id *all_of(const struct buffer *buffer, size_t *count)
 {
 	*count = buffer->size / sizeof(struct placed_id);
@@ -48,6 +52,51 @@ static bool may_wait(const struct tables_state *state)
 	return state->level >= LEVEL_ENDS;
 }
 
+static int visit_ids(struct kv_cursor *cursor, const struct buffer *merged, struct error *error)
+{
+	size_t count;
+	const struct placed_id *ids = all_of(merged, &count);
+
+	for (size_t i = 0; i < count; i += VISIT_STRIDE) {
+		uint8_t id[UUID_BYTES];
+		struct kv_pair pair;
+
+		bytes_set_be64(id, ids[i].high);
+		bytes_set_be64(id + 8, ids[i].low);
+		int rc = kv_cursor_seek(cursor, KV_AT_LEAST, span_of(id, UUID_BYTES), &pair, error);
+
+		if (rc == 0)
+			kv_cursor_will_read(cursor, pair.value);
+		else if (rc != -ENOENT)
+			return rc;
+	}
+	return 0;
+}
+
+/*
+ * Brings the pages that receive the merged IDs into memory. The previous merge wrote them in order, so a cursor reads
+ * them ahead. The write transaction would wait for the disk once for each page.
+ */
+static int read_merged_range(const struct flush_ids *ids, struct kv *kv, struct error *error)
+{
+	struct kv_cursor *cursor;
+	struct kv_txn *txn;
+
+	if (ids->passed.size == 0 || kv_is_in_memory(kv))
+		return 0;
+	int rc = kv_begin(kv, KV_READ, &txn, error);
+
+	if (rc != 0)
+		return rc;
+	rc = kv_cursor_open(txn, KV_EVENT_ID, &cursor, error);
+	if (rc == 0) {
+		rc = visit_ids(cursor, &ids->passed, error);
+		kv_cursor_close(cursor);
+	}
+	kv_abort(txn);
+	return rc;
+}
+
 /* The others begin to wait. Those that are too many then leave. */
 static int let_wait(struct flush_ids *ids, struct kv *kv, struct placed_id *others, size_t count,
 		    struct error *error)
@@ -62,7 +111,9 @@ static int let_wait(struct flush_ids *ids, struct kv *kv, struct placed_id *othe
 	placed_ids_sort(others, count);
 	waiting_ids_add(&ids->waiting, others, count);
 	ids->others_count = count;
-	return waiting_rows_find_passed(kv, &ids->waiting.hand, &ids->passed_rows, error);
+	int rc = waiting_rows_find_passed(kv, &ids->waiting.hand, &ids->passed_rows, error);
+
+	return rc != 0 ? rc : read_merged_range(ids, kv, error);
 }
 
 int flush_ids_sort(struct flush_ids *ids, struct kv *kv, const struct waiting_ids *before,

@@ -31,12 +31,19 @@ static bool was_requested(const uint8_t *address)
 	return false;
 }
 
+/* To the store, any ID that is not of version 7 is random. */
+static void make_random_id(uint64_t number, uint8_t id[UUID_BYTES])
+{
+	bytes_set_be64(id, number << 16 | 0x4000);
+	bytes_set_be64(id + 8, number);
+}
+
 static void append_with_random_id(struct store *store, uint64_t number)
 {
 	struct feed_append append = feed_single("order-1", number);
 	struct error error;
 
-	append.events[0].id[6] = 0x40;
+	make_random_id(number, append.events[0].id);
 	assert_ok(feed_apply(store, number, &append, NULL, &error));
 }
 
@@ -169,6 +176,36 @@ static void a_few_random_ids_suffice_to_rebuild_the_filter(void **state)
 	store_close(store);
 }
 
+static void a_merge_of_staged_ids_reads_the_index_ahead(void **state)
+{
+	static struct placed_id staged[EVENTS / 40];
+	const struct tables_state tables = {.level = LEVEL_HIGHEST};
+	const struct placed_id next = {.low = 1, .position = 2 * EVENTS};
+	struct waiting_ids waiting = {.hand = {.round = 1}};
+	struct kv *kv = feed_kv(&place);
+	struct flush_ids ids;
+	struct error error;
+
+	(void)state;
+	for (uint64_t i = 0; i < COUNT_OF(staged); i++) {
+		uint8_t id[UUID_BYTES];
+
+		make_random_id(1 + i * 40, id);
+		staged[i] = placed_id_of(id, EVENTS + 1 + i);
+	}
+	placed_ids_sort(staged, COUNT_OF(staged));
+	waiting_ids_add(&waiting, staged, COUNT_OF(staged));
+	flush_ids_init(&ids, 1);
+	buffer_append(&ids.others, &next, sizeof next);
+	request_count = 0;
+	assert_ok(flush_ids_sort(&ids, kv, &waiting, &tables, &error));
+	assert_true(request_count > 0);
+	waiting_ids_free(&waiting, &ids.waiting);
+	waiting_ids_free(&ids.waiting, &(struct waiting_ids){0});
+	flush_ids_close(&ids);
+	kv_close(kv);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -177,6 +214,7 @@ int main(void)
 		cmocka_unit_test(a_scan_requests_each_block_before_reading_it),
 		cmocka_unit_test(the_window_stays_ahead_of_a_scan_and_is_bounded),
 		cmocka_unit_test(a_scan_of_scattered_pages_requests_nothing),
+		cmocka_unit_test(a_merge_of_staged_ids_reads_the_index_ahead),
 		cmocka_unit_test(a_few_random_ids_suffice_to_rebuild_the_filter),
 	};
 
