@@ -20,4 +20,14 @@ check-long: faults-tools
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/faults/run --interpose $(abspath $(INTERPOSE)) \
 	    --short --seconds 30 $(ARGS)
 
-.PHONY: faults check-long faults-tools
+# check-second-site: runs the commands of the second-site runbook in private namespaces. It needs root or sudo.
+#         OUTAGE_SECONDS=600 keeps the link down for at least that long.
+INTEGRATION_SUITES   += check-second-site
+INTEGRATION_PACKAGES += iproute2
+OUTAGE_SECONDS ?= 15
+
+check-second-site: all
+	@$$([ "$$(id -u)" = 0 ] || echo sudo) env ANNAL_BIN_DIR=$(abspath $(B)) OUTAGE_SECONDS=$(OUTAGE_SECONDS) \
+	    unshare --pid --fork --kill-child --mount-proc $(PYTHON) -B tests/faults/test_second_site.py
+
+.PHONY: faults check-long faults-tools check-second-site
