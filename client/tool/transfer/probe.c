@@ -2,12 +2,39 @@
 
 #include "base/limits.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
+#include "client/tool/shared/progress.h"
+#include "client/tool/shared/tool.h"
 #include <stdio.h>
 
 #define IMPOSSIBLE_VERSION (LIMIT_POSITION - 1)
 
-static void note_failure(struct annal_error *failure, const struct annal_error *error)
+struct probe_round {
+	struct annal_error *failure;
+	bool is_limited;
+};
+
+/* Returns whether the request hit a rate limit and should be repeated. Reports that once. */
+static bool waits_for_limit(const struct annal_error *error)
 {
+	static bool reported;
+	MP_UNPACK(fields, span_of(error->fields.data, error->fields.size));
+
+	if (!mp_equals(mp_get(fields, "reason"), "account_limit") || tool_interrupted)
+		return false;
+	if (!reported) {
+		tool_progress_clear();
+		tool_complain("import: waiting to check for stored events: %s", error->message);
+	}
+	reported = true;
+	return true;
+}
+
+static void note_failure(struct probe_round *round, const struct annal_error *error)
+{
+	struct annal_error *failure = round->failure;
+
+	round->is_limited |= waits_for_limit(error);
 	if (failure->code != ANNAL_OK)
 		return;
 	failure->code = error->code;
@@ -25,30 +52,45 @@ static void on_response(void *arg, enum annal_code code, const struct annal_appe
 	} else if (code == ANNAL_WRONG_EXPECTED_VERSION && error->violations_count > 0) {
 		probe->version = error->violations[0].actual;
 	} else if (code != ANNAL_EVENT_ID_CONFLICT) {
-		note_failure(probe->failure, error);
+		note_failure(probe->round, error);
+		return;
 	}
+	probe->round = NULL;
+}
+
+static void send_probe(struct annal_client *client, struct tool_probe *probe)
+{
+	const struct annal_new_event event = {.id = probe->id, .type = "probe"};
+	const struct annal_write write = {.stream = probe->stream,
+					  .expect = {ANNAL_EXPECT_VERSION, IMPOSSIBLE_VERSION},
+					  .events = &event,
+					  .events_count = 1};
+	const struct annal_append append = {.writes = &write, .writes_count = 1};
+
+	if (annal_append_async(client, &append, on_response, probe) != ANNAL_OK)
+		note_failure(probe->round, annal_client_error(client));
 }
 
 enum annal_code tool_probe_all(struct annal_client *client, struct tool_probe *probes,
 			       uint32_t count, struct annal_error *failure)
 {
-	*failure = (struct annal_error){0};
-	for (uint32_t i = 0; i < count; i++) {
-		const struct annal_new_event event = {.id = probes[i].id, .type = "probe"};
-		const struct annal_write write = {
-			.stream = probes[i].stream,
-			.expect = {ANNAL_EXPECT_VERSION, IMPOSSIBLE_VERSION},
-			.events = &event,
-			.events_count = 1};
-		const struct annal_append append = {.writes = &write, .writes_count = 1};
+	struct probe_round round = {.failure = failure};
 
+	for (uint32_t i = 0; i < count; i++) {
 		probes[i].position = probes[i].version = 0;
-		probes[i].failure = failure;
-		if (annal_append_async(client, &append, on_response, &probes[i]) != ANNAL_OK)
-			note_failure(failure, annal_client_error(client));
+		probes[i].round = &round;
 	}
-	while (annal_in_flight(client) > 0)
-		annal_poll(client, 100);
+	do {
+		*failure = (struct annal_error){0};
+		round.is_limited = false;
+		for (uint32_t i = 0; i < count; i++)
+			if (probes[i].round != NULL)
+				send_probe(client, &probes[i]);
+		while (annal_in_flight(client) > 0)
+			annal_poll(client, 100);
+	} while (round.is_limited);
+	for (uint32_t i = 0; i < count; i++)
+		probes[i].round = NULL;
 	return failure->code;
 }
 
@@ -66,8 +108,11 @@ bool tool_probe_none(struct annal_client *client, const struct tool_probe *probe
 					     .events = &events[i],
 					     .events_count = 1};
 	}
-	enum annal_code code = annal_append(client, &append, NULL);
+	enum annal_code code;
 
+	do
+		code = annal_append(client, &append, NULL);
+	while (code == ANNAL_OVERLOADED && waits_for_limit(annal_client_error(client)));
 	memory_free(events);
 	memory_free(writes);
 	return code == ANNAL_WRONG_EXPECTED_VERSION;

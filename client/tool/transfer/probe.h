@@ -1,18 +1,21 @@
 /*
  * Finds out whether an event ID is stored, without storing anything and without the read grant. A
  * probe is an append that expects an impossible version: the node checks for duplicates first.
+ * Probes count toward the write rate of a user or token, and wait for as long as that limit requires.
  */
 #ifndef CLIENT_TOOL_TRANSFER_PROBE_H
 #define CLIENT_TOOL_TRANSFER_PROBE_H
 
 #include "client/c/annal.h"
 
+struct probe_round;
+
 struct tool_probe {
 	const char *stream;
 	const uint8_t *id;
 	uint64_t position; /* of the stored event; 0 if the stream has no event with this ID */
 	uint64_t version;  /* of the stored event, or otherwise of the stream */
-	struct annal_error *failure; /* private */
+	struct probe_round *round; /* private; NULL once the node has responded */
 };
 
 /*
