@@ -17,7 +17,7 @@ from cluster import Cluster, program
 from grpc_client import STREAMS, GrpcError
 from kurrent_case import PATIENT, Calls, proposed, write_options
 from test_kurrent_persistent import PersistentCase
-from test_tool import REFUSED, USAGE, Tool
+from test_tool import REFUSED, UNREACHABLE, USAGE, Tool
 
 HOUR_MS = 3_600_000
 BATCH = 900
@@ -328,6 +328,25 @@ class ToolTest(Tool, LimitCase):
         self.assertEqual(self.listed(), [account | {"subscriptions": 4, "bytes_per_second": 5}])
         self.good("limit", "delete", "token", self.name)
         self.assertEqual(self.listed(), [])
+
+    def test_an_import_waits_for_the_rate_limit(self):
+        self.exhaust()
+        url = self.cluster.url().replace(self.cluster.token(), self.secret)
+        path = self.file(json.dumps({"stream": self.stream, "type": "T", "data": 1}) + "\n")
+
+        def start():
+            """On a stalled machine, the import can time out before it reaches the limit."""
+            command = [program("annal"), "import", path, "--url", url, "--timeout", "1s"]
+            process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+            self.enterContext(process)
+            self.addCleanup(process.kill)
+            return "waiting" in process.stderr.readline() and process
+
+        process = self.until(start)
+        self.limit(events_per_second=0)
+        if process.wait(120) == UNREACHABLE:
+            self.good("import", path, "--timeout", "60s", url=url)
+        self.assertEqual(self.admin("stream_info", stream=self.stream)["version"], 1)
 
     def test_mistakes_change_nothing(self):
         for words in (

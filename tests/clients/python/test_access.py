@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import tempfile
 import unittest
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import annal
 import annal.testing
@@ -20,6 +21,7 @@ class AccessTest(unittest.TestCase):
         annald = os.path.join(os.environ["ANNAL_BIN_DIR"], "annald")
         subprocess.run([annald, "--make-cluster-key", key], check=True, stdout=subprocess.DEVNULL)
         url = cls.enterClassContext(annal.testing.node({"cluster-key-file": key}))
+        cls.url = url
         cls.bare = url.replace(url[len("annals://") : url.index("@") + 1], "", 1)
         with annal.connect(url) as admin:
             cls.wait_level(admin)
@@ -66,6 +68,23 @@ class AccessTest(unittest.TestCase):
         self.assertEqual((handled, clerk.checkpoint_get("narrow").position), ([], 0))
         with self.assertLogs("annal", "WARNING"):
             self.assertEqual([event.stream for event in next(clerk.follow(query(tags="x")))], ["Order-1"])
+
+    def test_a_limited_worker_handles_every_event_once(self):
+        admin = annal.connect(self.url + "&timeout_ms=60000")
+        self.addCleanup(admin.close)
+        token = admin.call("token_make", {"token": "slow", "grants": ["writer:*"]})["token"]
+        admin.call("limit_put", {"token": "slow", "subscriptions": 1, "events_per_second": 20})
+        admin.append([new(f"Job-{number}", "In", number) for number in range(30)])
+        worker = self.connect(f"token={token}")
+        register = worker.group("limited", query(categories="Job"), concurrency=4, lease_ms=600_000)
+        register(lambda event: new("Done-1", "Out", event.data))
+        with ThreadPoolExecutor() as pool:
+            running = pool.submit(worker.run)
+            while admin.count(query(streams="Done-1")) < 30 and not wait([running], 0.05).done:
+                pass
+            worker.stop()
+            running.result()
+        self.assertEqual(sorted(event.data for event in admin.read("Done-1")), list(range(30)))
 
     def test_a_token_logs_in(self):
         shop = self.connect(f"token={self.token}")

@@ -120,6 +120,15 @@ describe("a group's worker", () => {
     assert.equal((await admin.groupFetch("Denied")).events[0].attempt, 1);
   });
 
+  it("handles every event once if its token is limited", async (context) => {
+    const { admin, worker, query } = await prepare(context, "Limited");
+    await admin.call("limit_put", { token: "Limited", subscriptions: 1, events_per_second: 20 });
+    await admin.append(Array.from({ length: 29 }, (_, data) => ({ stream: "Limited-1", type: "In", data })));
+    worker.group("Limited", query, () => ({ stream: "Limited-2", type: "Out" }), { concurrency: 4, leaseMs: 600_000 });
+    worker.run();
+    await until(async () => (await admin.count({ streams: "Limited-2" })) === 30);
+  });
+
   it("stops when its token is revoked", async (context) => {
     const { admin, worker, query } = await prepare(context, "Revoked");
     worker.group("Revoked", query, async () => void (await admin.call("token_revoke", { token: "Revoked" })));
