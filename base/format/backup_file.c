@@ -11,8 +11,9 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#define MAGIC       "ANNALBK1"
-#define MAGIC_BYTES 8
+#define MAGIC           "ANNALBK1"
+#define MAGIC_INCREMENT "ANNALIN1"
+#define MAGIC_BYTES     8
 
 /* Of a record: its first bytes have a fixed width (storage/format/record.h). */
 #define RECORD_FIRST_BYTE      0x99
@@ -20,13 +21,21 @@
 #define RECORD_BYTES_MIN       46
 #define ITEM_DEPTH_MAX         4 /* the tags of a record inside a dated seal */
 
-#define HEADER_CHECKSUM  (BACKUP_HEADER_BYTES - 8)
 #define FRAME_CHECKSUM   (BACKUP_FRAME_HEADER_BYTES - 8)
 #define TRAILER_CHECKSUM (BACKUP_TRAILER_BYTES - 8)
 
-uint64_t backup_header_encode(const struct backup_header *header, uint8_t into[BACKUP_HEADER_BYTES])
+size_t backup_header_bytes(const uint8_t from[BACKUP_HEADER_BYTES])
 {
-	memcpy(into, MAGIC, MAGIC_BYTES);
+	return memcmp(from, MAGIC_INCREMENT, MAGIC_BYTES) == 0 ? BACKUP_HEADER_BYTES_MAX
+							       : BACKUP_HEADER_BYTES;
+}
+
+uint64_t backup_header_encode(const struct backup_header *header, uint8_t *into)
+{
+	const size_t checked =
+		(header->is_increment ? BACKUP_HEADER_BYTES_MAX : BACKUP_HEADER_BYTES) - 8;
+
+	memcpy(into, header->is_increment ? MAGIC_INCREMENT : MAGIC, MAGIC_BYTES);
 	bytes_set_le32(into + 8, level_of(header->level));
 	bytes_set_le32(into + 12, 0);
 	memcpy(into + 16, header->cluster_id, BACKUP_CLUSTER_ID_BYTES);
@@ -36,21 +45,29 @@ uint64_t backup_header_encode(const struct backup_header *header, uint8_t into[B
 	bytes_set_le64(into + 56, (uint64_t)header->last_created);
 	bytes_set_le64(into + 64, header->applied_index);
 	bytes_set_le64(into + 72, header->hash);
-	uint64_t checksum = checksum64(into, HEADER_CHECKSUM);
+	if (header->is_increment) {
+		bytes_set_le64(into + 80, header->after);
+		bytes_set_le64(into + 88, header->after_hash);
+		bytes_set_le64(into + 96, header->erasures);
+	}
+	uint64_t checksum = checksum64(into, checked);
 
-	bytes_set_le64(into + HEADER_CHECKSUM, checksum);
+	bytes_set_le64(into + checked, checksum);
 	return checksum;
 }
 
-int backup_header_decode(const uint8_t from[BACKUP_HEADER_BYTES], struct backup_header *header,
-			 uint64_t *checksum, struct error *error)
+int backup_header_decode(const uint8_t *from, struct backup_header *header, uint64_t *checksum,
+			 struct error *error)
 {
-	if (memcmp(from, MAGIC, MAGIC_BYTES) != 0)
+	const size_t size = backup_header_bytes(from);
+
+	*header = (struct backup_header){.is_increment = size == BACKUP_HEADER_BYTES_MAX};
+	if (!header->is_increment && memcmp(from, MAGIC, MAGIC_BYTES) != 0)
 		return error_set(error, -EBADMSG,
 				 "the file is not an annal backup, or its header is corrupt: it "
 				 "does not begin with " MAGIC);
-	*checksum = checksum64(from, HEADER_CHECKSUM);
-	if (bytes_le64(from + HEADER_CHECKSUM) != *checksum)
+	*checksum = checksum64(from, size - 8);
+	if (bytes_le64(from + size - 8) != *checksum)
 		return error_set(error, -EBADMSG,
 				 "the backup's header is corrupt: checksum mismatch");
 	header->level = bytes_le32(from + 8);
@@ -66,6 +83,14 @@ int backup_header_decode(const uint8_t from[BACKUP_HEADER_BYTES], struct backup_
 	header->last_created = (int64_t)bytes_le64(from + 56);
 	header->applied_index = bytes_le64(from + 64);
 	header->hash = bytes_le64(from + 72);
+	if (!header->is_increment)
+		return 0;
+	header->after = bytes_le64(from + 80);
+	header->after_hash = bytes_le64(from + 88);
+	header->erasures = bytes_le64(from + 96);
+	if (header->after >= header->position)
+		return error_set(error, -EBADMSG,
+				 "the increment's header is corrupt: it ends before it begins");
 	return 0;
 }
 

@@ -14,6 +14,15 @@
  *                72     8  running hash at that position
  *                80     8  XXH3-64 of bytes 0…79
  *
+ * An increment holds only the records after a given position (backup_dir.h). Its header is longer:
+ *
+ *                 0     8  "ANNALIN1"
+ *                 8    72  as above
+ *                80     8  position that its records follow; lower than that of the last record
+ *                88     8  running hash at that position
+ *                96     8  number of erasures in the log up to the last record
+ *               104     8  XXH3-64 of bytes 0…103
+ *
  *   frame         0     4  "ANBF"
  *                 4     4  its number, from 1
  *                 8     4  bytes of the zstd frame behind this
@@ -38,6 +47,7 @@
  * An item is a stored record (a msgpack array of 9, its position at offset 2), possibly behind a seal (base/format/seal.h), or a hole where records
  * were dropped: a msgpack array of 4 numbers [first position, last position, running hash before, and
  * after]. Positions follow each other from 1 without a gap. The running hash begins with 0 and goes on as the seals say.
+ * In an increment, both continue from the values in its header.
  *
  * Nothing in here is trusted before its checksum is right, and no size before it is within its bound.
  * An object belongs to one thread at a time.
@@ -62,6 +72,8 @@ struct backup_header {
 	uint64_t applied_index;
 	uint64_t hash;
 	uint64_t level; /* see base/format/feature_level.h; 0 is written as the first */
+	bool is_increment;
+	uint64_t after, after_hash, erasures; /* zero unless it is an increment */
 };
 
 struct backup_report {
@@ -86,11 +98,23 @@ int backup_file_verify(const char *path, void (*progress)(void *arg, uint64_t by
  */
 int backup_file_peek(const char *path, struct backup_header *header, struct error *error);
 
+/* Checks the checksums of the whole file without decompressing it. This detects corruption in transit or on disk. */
+int backup_file_check_sums(const char *path, struct backup_header *header, struct error *error);
+
 /* ---- read ---- */
 
 struct backup_reader;
 
 int backup_reader_open(struct backup_reader **reader, const char *path, struct error *error);
+/*
+ * Makes the reader continue with increments of the same cluster, as if they were part of its file. next() returns the path of
+ * the next increment, or NULL after the last. Items that earlier files covered are skipped, but a hole may begin among them.
+ * The header, the report and the byte count then describe the current file.
+ */
+void backup_reader_continue(struct backup_reader *reader, const char *(*next)(void *arg),
+			    void *arg);
+/* Skips the items up to `position`, and fails unless the running hash there is `hash`. Call this before the first frame. */
+void backup_reader_skip(struct backup_reader *reader, uint64_t position, uint64_t hash);
 const struct backup_header *backup_reader_header(const struct backup_reader *reader);
 /*
  * Reads and checks the next frame. Its items are valid until the next call. No items: the trailer

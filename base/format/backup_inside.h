@@ -5,6 +5,7 @@
 #include "base/format/backup_file.h"
 
 #define BACKUP_HEADER_BYTES       88
+#define BACKUP_HEADER_BYTES_MAX   112 /* that of an increment */
 #define BACKUP_FRAME_HEADER_BYTES 40
 #define BACKUP_TRAILER_BYTES      64
 #define BACKUP_MAGIC_BYTES        4 /* of a frame and of the trailer */
@@ -33,15 +34,16 @@ struct backup_trailer {
  * Each returns the checksum that it has written into the last field. `seed` is the checksum of the
  * part before.
  */
-uint64_t backup_header_encode(const struct backup_header *header,
-			      uint8_t into[BACKUP_HEADER_BYTES]);
+uint64_t backup_header_encode(const struct backup_header *header, uint8_t *into);
 uint64_t backup_frame_encode(const struct backup_frame *frame, uint64_t seed,
 			     uint8_t into[BACKUP_FRAME_HEADER_BYTES]);
 uint64_t backup_trailer_encode(const struct backup_trailer *trailer, uint64_t seed,
 			       uint8_t into[BACKUP_TRAILER_BYTES]);
-/* -EBADMSG with what is wrong with the header. */
-int backup_header_decode(const uint8_t from[BACKUP_HEADER_BYTES], struct backup_header *header,
-			 uint64_t *checksum, struct error *error);
+/* Returns the size of the header that begins with these bytes. */
+size_t backup_header_bytes(const uint8_t from[BACKUP_HEADER_BYTES]);
+/* Decodes backup_header_bytes() bytes. Returns -EBADMSG with what is wrong with the header. */
+int backup_header_decode(const uint8_t *from, struct backup_header *header, uint64_t *checksum,
+			 struct error *error);
 /* false: the checksum is wrong. */
 bool backup_frame_decode(const uint8_t from[BACKUP_FRAME_HEADER_BYTES], uint64_t seed,
 			 struct backup_frame *frame, uint64_t *checksum);

@@ -20,7 +20,10 @@ struct backup_reader {
 	uint64_t at;       /* bytes read */
 	uint64_t checksum; /* the last field of what was read last */
 	struct buffer packed, content;
-	ZSTD_DCtx *zstd;
+	ZSTD_DCtx *zstd;                   /* NULL before the first frame */
+	uint64_t skip_position, skip_hash; /* see backup_reader_skip */
+	const char *(*next)(void *arg);    /* see backup_reader_continue; may be NULL */
+	void *next_arg;
 };
 
 /* Reads bytes of the file. If *size is less than wanted, the file ends there. */
@@ -62,14 +65,21 @@ static int read_exactly(struct backup_reader *reader, uint8_t *into, size_t want
 
 static int read_header(struct backup_reader *reader, struct error *error)
 {
-	uint8_t bytes[BACKUP_HEADER_BYTES];
-	int rc = read_exactly(reader, bytes, sizeof bytes, "within its header", error);
+	static const char where[] = "within its header";
+	const struct backup_header *header = &reader->report.header;
+	uint8_t bytes[BACKUP_HEADER_BYTES_MAX];
+	int rc = read_exactly(reader, bytes, BACKUP_HEADER_BYTES, where, error);
 
+	if (rc == 0)
+		rc = read_exactly(reader, bytes + BACKUP_HEADER_BYTES,
+				  backup_header_bytes(bytes) - BACKUP_HEADER_BYTES, where, error);
 	if (rc != 0)
 		return rc;
 	rc = backup_header_decode(bytes, &reader->report.header, &reader->checksum, error);
 	if (rc != 0)
 		error_prefix(error, "%s", reader->path);
+	reader->chain =
+		(struct backup_chain){.position = header->after, .hash = header->after_hash};
 	return rc;
 }
 
@@ -77,7 +87,7 @@ static int open_file(struct backup_reader *reader, struct error *error)
 {
 	struct stat stat;
 
-	reader->file = open(reader->path, O_RDONLY | O_CLOEXEC);
+	reader->file = open(reader->path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* it may be a FIFO */
 	if (reader->file < 0)
 		return error_set_errno(error, errno, "cannot open %s", reader->path);
 	if (fstat(reader->file, &stat) < 0)
@@ -97,7 +107,6 @@ int backup_reader_open(struct backup_reader **into, const char *path, struct err
 	reader->path = memory_copy_string(path);
 	buffer_init(&reader->packed);
 	buffer_init(&reader->content);
-	reader->zstd = memory_or_stop(ZSTD_createDCtx());
 	int rc = open_file(reader, error);
 
 	if (rc != 0) {
@@ -106,6 +115,18 @@ int backup_reader_open(struct backup_reader **into, const char *path, struct err
 	}
 	*into = reader;
 	return 0;
+}
+
+void backup_reader_continue(struct backup_reader *reader, const char *(*next)(void *arg), void *arg)
+{
+	reader->next = next;
+	reader->next_arg = arg;
+}
+
+void backup_reader_skip(struct backup_reader *reader, uint64_t position, uint64_t hash)
+{
+	reader->skip_position = position;
+	reader->skip_hash = hash;
 }
 
 const struct backup_header *backup_reader_header(const struct backup_reader *reader)
@@ -182,8 +203,8 @@ static int unpack(struct backup_reader *reader, const struct backup_frame *frame
 {
 	uint8_t *into;
 
-	if (checksum64(reader->packed.data, frame->packed_bytes) != frame->packed_checksum)
-		return damaged(reader, error, "checksum mismatch in the frame's content");
+	if (reader->zstd == NULL)
+		reader->zstd = memory_or_stop(ZSTD_createDCtx());
 	buffer_clear(&reader->content);
 	into = buffer_reserve(&reader->content, frame->content_bytes);
 	size_t size = ZSTD_decompressDCtx(reader->zstd, into, frame->content_bytes,
@@ -195,11 +216,24 @@ static int unpack(struct backup_reader *reader, const struct backup_frame *frame
 	return 0;
 }
 
-static int follow_chain(struct backup_reader *reader, struct error *error)
+static int check_skipped(const struct backup_reader *reader, struct error *error)
+{
+	if (reader->chain.position != reader->skip_position ||
+	    reader->chain.hash == reader->skip_hash)
+		return 0;
+	return error_set(error, -EBADMSG,
+			 "%s is from another history: its running hash at position %" PRIu64
+			 " differs from that of the preceding file",
+			 reader->path, reader->skip_position);
+}
+
+/* Checks the items of the frame, and sets *items to those that are not skipped. */
+static int follow_chain(struct backup_reader *reader, struct span *items, struct error *error)
 {
 	struct span left = buffer_span(&reader->content);
 	size_t size;
 
+	*items = left;
 	while (left.size > 0) {
 		int rc = backup_chain_add(&reader->chain, left, &size, error);
 
@@ -209,33 +243,51 @@ static int follow_chain(struct backup_reader *reader, struct error *error)
 			return rc;
 		}
 		left = span_of(left.data + size, left.size - size);
+		if (reader->chain.position > reader->skip_position)
+			continue;
+		*items = left;
+		rc = check_skipped(reader, error);
+		if (rc != 0)
+			return rc;
 	}
 	return 0;
 }
 
-static int read_frame(struct backup_reader *reader, const uint8_t *bytes, struct error *error)
+/* Reads the compressed content of the frame with this header, and checks both checksums. */
+static int read_packed(struct backup_reader *reader, const uint8_t *bytes,
+		       struct backup_frame *frame, struct error *error)
 {
-	struct backup_frame frame;
-
-	if (!backup_frame_decode(bytes, reader->checksum, &frame, &reader->checksum))
+	if (!backup_frame_decode(bytes, reader->checksum, frame, &reader->checksum))
 		return damaged(reader, error, "checksum mismatch in the frame header");
-	if (frame.number != reader->report.frames + 1 ||
-	    frame.position != reader->chain.position + 1)
-		return damaged(reader, error, "the frame is out of sequence");
-	if (frame.content_bytes == 0 || frame.content_bytes > BACKUP_CONTENT_BYTES_MAX ||
-	    frame.packed_bytes == 0 ||
-	    frame.packed_bytes > ZSTD_COMPRESSBOUND(BACKUP_CONTENT_BYTES_MAX))
+	if (frame->content_bytes == 0 || frame->content_bytes > BACKUP_CONTENT_BYTES_MAX ||
+	    frame->packed_bytes == 0 ||
+	    frame->packed_bytes > ZSTD_COMPRESSBOUND(BACKUP_CONTENT_BYTES_MAX))
 		return damaged(reader, error, "the frame's size is out of bounds");
-	if (frame.packed_bytes > reader->report.file_bytes - reader->at)
+	if (frame->packed_bytes > reader->report.file_bytes - reader->at)
 		return cut_off(reader, error, "within a frame");
 	buffer_clear(&reader->packed);
-	int rc = read_exactly(reader, buffer_reserve(&reader->packed, frame.packed_bytes),
-			      frame.packed_bytes, "within a frame", error);
+	int rc = read_exactly(reader, buffer_reserve(&reader->packed, frame->packed_bytes),
+			      frame->packed_bytes, "within a frame", error);
 
+	if (rc == 0 &&
+	    checksum64(reader->packed.data, frame->packed_bytes) != frame->packed_checksum)
+		return damaged(reader, error, "checksum mismatch in the frame's content");
+	return rc;
+}
+
+static int read_frame(struct backup_reader *reader, const uint8_t *bytes, struct span *items,
+		      struct error *error)
+{
+	struct backup_frame frame;
+	int rc = read_packed(reader, bytes, &frame, error);
+
+	if (rc == 0 && (frame.number != reader->report.frames + 1 ||
+			frame.position != reader->chain.position + 1))
+		return damaged(reader, error, "the frame is out of sequence");
 	if (rc == 0)
 		rc = unpack(reader, &frame, error);
 	if (rc == 0)
-		rc = follow_chain(reader, error);
+		rc = follow_chain(reader, items, error);
 	if (rc != 0)
 		return rc;
 	reader->report.frames++;
@@ -291,26 +343,68 @@ static int read_trailer(struct backup_reader *reader, const uint8_t *bytes, stru
 	return check_end(reader, error);
 }
 
-int backup_reader_next(struct backup_reader *reader, struct span *items, struct error *error)
+/* Reads the header of the next frame, or the trailer. */
+static int read_part(struct backup_reader *reader, uint8_t bytes[BACKUP_TRAILER_BYTES],
+		     bool *is_trailer, struct error *error)
 {
 	static const char where[] = "and its trailer is missing";
-	uint8_t bytes[BACKUP_TRAILER_BYTES];
 	int rc = read_exactly(reader, bytes, BACKUP_FRAME_HEADER_BYTES, where, error);
 
-	if (rc != 0)
+	*is_trailer = rc == 0 && memcmp(bytes, BACKUP_FRAME_MAGIC, BACKUP_MAGIC_BYTES) != 0;
+	if (!*is_trailer)
 		return rc;
-	*items = (struct span){0};
-	if (memcmp(bytes, BACKUP_FRAME_MAGIC, BACKUP_MAGIC_BYTES) == 0) {
-		rc = read_frame(reader, bytes, error);
-		if (rc == 0)
-			*items = buffer_span(&reader->content);
-		return rc;
-	}
 	if (memcmp(bytes, BACKUP_TRAILER_MAGIC, BACKUP_MAGIC_BYTES) != 0)
 		return damaged(reader, error, "expected a frame header or the trailer");
-	rc = read_exactly(reader, bytes + BACKUP_FRAME_HEADER_BYTES,
-			  BACKUP_TRAILER_BYTES - BACKUP_FRAME_HEADER_BYTES, where, error);
-	return rc != 0 ? rc : read_trailer(reader, bytes, error);
+	return read_exactly(reader, bytes + BACKUP_FRAME_HEADER_BYTES,
+			    BACKUP_TRAILER_BYTES - BACKUP_FRAME_HEADER_BYTES, where, error);
+}
+
+static int open_increment(struct backup_reader *reader, const char *path, struct error *error)
+{
+	const struct backup_header previous = reader->report.header;
+	const struct backup_header *header = &reader->report.header;
+
+	close(reader->file);
+	memory_free(reader->path);
+	reader->path = memory_copy_string(path);
+	reader->report = (struct backup_report){0};
+	reader->at = 0;
+	backup_reader_skip(reader, previous.position, previous.hash);
+	int rc = open_file(reader, error);
+
+	if (rc == 0 &&
+	    (header->after > previous.position || header->position <= previous.position ||
+	     memcmp(header->cluster_id, previous.cluster_id, sizeof previous.cluster_id) != 0))
+		return error_set(error, -EBADMSG,
+				 "%s does not continue the backup from position %" PRIu64, path,
+				 previous.position);
+	return rc != 0 ? rc : check_skipped(reader, error);
+}
+
+int backup_reader_next(struct backup_reader *reader, struct span *items, struct error *error)
+{
+	int rc = 0;
+
+	*items = (struct span){0};
+	while (rc == 0 && items->size == 0) {
+		uint8_t bytes[BACKUP_TRAILER_BYTES];
+		bool is_trailer;
+
+		rc = read_part(reader, bytes, &is_trailer, error);
+		if (rc == 0)
+			rc = is_trailer ? read_trailer(reader, bytes, error)
+					: read_frame(reader, bytes, items, error);
+		if (rc != 0 || !is_trailer)
+			continue;
+		const char *path = reader->next != NULL ? reader->next(reader->next_arg) : NULL;
+
+		if (path == NULL)
+			return 0;
+		rc = open_increment(reader, path, error);
+	}
+	if (rc != 0)
+		*items = (struct span){0};
+	return rc;
 }
 
 /* ---- a whole file ---- */
@@ -333,6 +427,32 @@ int backup_file_verify(const char *path, void (*progress)(void *arg, uint64_t by
 	} while (rc == 0 && items.size > 0);
 	if (rc == 0)
 		backup_reader_report(reader, report);
+	backup_reader_close(reader);
+	return rc;
+}
+
+int backup_file_check_sums(const char *path, struct backup_header *header, struct error *error)
+{
+	struct backup_reader *reader;
+	struct backup_trailer trailer;
+	struct backup_frame frame;
+	uint8_t bytes[BACKUP_TRAILER_BYTES];
+	bool is_trailer = false;
+	int rc = backup_reader_open(&reader, path, error);
+
+	if (rc != 0)
+		return rc;
+	*header = reader->report.header;
+	for (; rc == 0 && !is_trailer; reader->report.frames++) {
+		rc = read_part(reader, bytes, &is_trailer, error);
+		if (rc == 0 && !is_trailer)
+			rc = read_packed(reader, bytes, &frame, error);
+	}
+	if (rc == 0 && !backup_trailer_decode(bytes, reader->checksum, &trailer))
+		rc = error_set(error, -EBADMSG, "%s is corrupt: checksum mismatch in its trailer",
+			       path);
+	if (rc == 0)
+		rc = check_end(reader, error);
 	backup_reader_close(reader);
 	return rc;
 }

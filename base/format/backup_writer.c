@@ -19,9 +19,12 @@
 #include <unistd.h>
 #include <zstd.h>
 
-#define LEVEL          1 /* the quickest level, because appends need the processors, too */
-#define SUFFIX         ".partial"
-#define PUSHED_OUT_LAG (16 * MIB) /* writing to the disk may lag this far behind */
+#define LEVEL 1 /* the quickest level, because appends need the processors, too */
+/* Increments compete with appends all the time. Negative levels skip entropy coding, which is most of the work. */
+#define LEVEL_INCREMENT         (-4)
+#define CONTENT_BYTES_INCREMENT (256 * KIB) /* a frame stays in the CPU's cache */
+#define SUFFIX                  ".partial"
+#define PUSHED_OUT_LAG          (16 * MIB) /* writing to the disk may lag this far behind */
 
 struct backup_writer {
 	int file; /* -1: there is none */
@@ -102,10 +105,10 @@ static int write_all(struct backup_writer *writer, const void *data, size_t size
 
 static int write_header(struct backup_writer *writer, struct error *error)
 {
-	uint8_t bytes[BACKUP_HEADER_BYTES];
+	uint8_t bytes[BACKUP_HEADER_BYTES_MAX];
 
 	writer->checksum = backup_header_encode(&writer->header, bytes);
-	return write_all(writer, bytes, sizeof bytes, error);
+	return write_all(writer, bytes, backup_header_bytes(bytes), error);
 }
 
 static int open_partial(struct backup_writer *writer, struct error *error)
@@ -131,6 +134,8 @@ static struct backup_writer *new_writer(const struct backup_header *header)
 
 	writer->file = -1;
 	writer->header = *header;
+	writer->chain =
+		(struct backup_chain){.position = header->after, .hash = header->after_hash};
 	buffer_init(&writer->content);
 	buffer_init(&writer->packed);
 	writer->zstd = memory_or_stop(ZSTD_createCCtx());
@@ -192,7 +197,8 @@ static int write_frame(struct backup_writer *writer, struct error *error)
 	ASSERT(writer->content.size > 0 && writer->content.size <= BACKUP_CONTENT_BYTES_MAX);
 	buffer_clear(&writer->packed);
 	size_t size = ZSTD_compressCCtx(writer->zstd, buffer_reserve(&writer->packed, bound), bound,
-					writer->content.data, writer->content.size, LEVEL);
+					writer->content.data, writer->content.size,
+					writer->header.is_increment ? LEVEL_INCREMENT : LEVEL);
 
 	ASSERT(!ZSTD_isError(size));
 	frame.packed_bytes = (uint32_t)size;
@@ -229,7 +235,8 @@ int backup_writer_add(struct backup_writer *writer, struct span items, struct er
 			writer->first_position = before + 1;
 		buffer_append(&writer->content, items.data, size);
 		items = span_of(items.data + size, items.size - size);
-		if (writer->content.size >= BACKUP_CONTENT_BYTES)
+		if (writer->content.size >=
+		    (writer->header.is_increment ? CONTENT_BYTES_INCREMENT : BACKUP_CONTENT_BYTES))
 			rc = write_frame(writer, error);
 		if (rc != 0)
 			return rc;

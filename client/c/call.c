@@ -176,6 +176,9 @@ static uint32_t attempt_timeout_ms(const struct annal_client *client, const stru
 	if (call->idempotent && left > ATTEMPT_MS_MIN)
 		return (uint32_t)(left / 2);
 	left -= left / 10 < 50 ? left / 10 : 50;
+	if (call->once &&
+	    left > LIMIT_TIMEOUT_MS_MAX) /* the node renews this timeout while a backup makes progress */
+		return LIMIT_TIMEOUT_MS_MAX;
 	return left > 0 ? (uint32_t)left : 1;
 }
 

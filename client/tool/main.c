@@ -46,7 +46,7 @@ static const struct argp_option common_options[] = {
 	 10},
 	{"timeout", 't', "DURATION", 0,
 	 "The request timeout, such as 500ms, 5s or 2m; a bare number is milliseconds (default 5s; "
-	 "2s for `status`, `ping` and `ready`, 1m for `cluster`, 1h for `backup`)",
+	 "2s for `status`, `ping` and `ready`, 1m for `cluster`, none for `backup`)",
 	 10},
 	{"output", 'o', "FORMAT", 0,
 	 "table, json or ndjson (default: table on a terminal, ndjson otherwise)", 10},

@@ -66,6 +66,13 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the group {{ $labels.group }} has reached max_parked and delivers nothing; retry or skip its parked events"
+      # A follower confirms even while the cluster is idle. max_over_time remembers it across restarts of the nodes.
+      # After a day, AnnalBackupOld takes over.
+      - alert: AnnalBackupBehind
+        expr: (time() - max by (job) (max_over_time(annal_backup_follow_timestamp_seconds[26h])) < 26 * 3600) > 300
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: the continuous backup was last up to date {{ $value | humanizeDuration }} ago"
       - alert: AnnalBackupOld
         expr: time() - max by (job) (annal_backup_last_success_timestamp_seconds) > 26 * 3600
         labels: {severity: ticket}

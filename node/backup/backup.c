@@ -1,323 +1,69 @@
-/*
- * One backup at a time, on a thread of its own that gives way to the node's other work. It goes into a file, or through a
- * pipe to the client that asks for one piece after the other.
- */
-#include "node/backup/backup.h"
+/* The backup methods, on the event loop: they start a job, hand out its pieces, and respond when its thread has ended. */
+#include "node/backup/backup_job.h"
 
 #include "base/assert.h"
+#include "base/bytes.h"
+#include "base/checksum.h"
 #include "base/clock.h"
 #include "base/container_of.h"
+#include "base/hex.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/thread.h"
+#include "node/access/access.h"
 #include "node/access/audit.h"
-#include "node/backup/backup_pipe.h"
-#include "node/core/core.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
-#include "storage/backup/backup.h"
-#include "storage/format/erasure.h"
 #include <errno.h>
 #include <inttypes.h>
-#include <limits.h>
-#include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <sys/stat.h>
-#include <sys/statvfs.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
 
-#define FLUSH_WAIT_MS    60000
-#define IO_PRIORITY_OF   1         /* IOPRIO_WHO_PROCESS; 0: this thread */
-#define IO_CLASS_IDLE    (3 << 13) /* IOPRIO_CLASS_IDLE: when nobody else wants the disk */
-#define FREE_MORE_BYTES  (64 * MIB)
-#define ERASURE_POLL_US  20000
-#define PACE_REST        3
-#define PACE_REST_MAX_US 100000
-#define FETCH_IDLE_MS    300000 /* a client that asks for no further piece is waited for so long */
+/* How long a client may take to ask for the next piece. */
+#define FETCH_IDLE_MS     300000
+#define INCREMENT_IDLE_MS 60000
 
-enum backup_phase { BACKUP_RUNNING, BACKUP_PUBLISHING, BACKUP_CANCELLED };
-
-struct backup_service {
-	struct node *node;
-	struct request *request; /* NULL: none runs */
-	bool fetched;            /* piece by piece: `request` is the first that asked */
-	struct request *reading; /* waits for the next piece */
-	struct backup_pipe pipe;
-	struct node_post woken;
-	pthread_t thread;
-	bool joined;
-	char path[PATH_MAX];
-	atomic_int phase; /* enum backup_phase */
-	_Atomic uint64_t position, wanted, bytes;
-	int64_t began_ms;
-	struct backup_history history; /* changes on the loop, while no backup runs */
-	/* These belong to the thread until its post runs: */
-	struct backup_progress progress;
-	bool shares_disk; /* with the data folder */
-	uint64_t seen_head;
-	int64_t worked_us; /* processor time, as of the last rest */
-	int status;
-	struct error error;
-	struct backup_history history_next;
-	struct node_post post;
-};
-
-/* ---- on its thread ---- */
-
-static void lower_priority(void)
+static void cancel(struct backup_job *job)
 {
-	/*
-	 * A backup is right without these; they keep it from disturbing the node. What it takes is bounded by its
-	 * pace.
-	 */
-	thread_give_way();
-	(void)syscall(SYS_ioprio_set, IO_PRIORITY_OF, 0, IO_CLASS_IDLE);
-}
-
-/* The folder in which the file is made. */
-static void folder_of(const char *path, char folder[PATH_MAX])
-{
-	const char *slash = strrchr(path, '/');
-
-	ASSERT(slash != NULL);
-	snprintf(folder, PATH_MAX, "%.*s", slash == path ? 1 : (int)(slash - path), path);
-}
-
-static int check_place(struct backup_service *service, struct error *error)
-{
-	const char *data_dir = service->node->settings.data_dir;
-	char folder[PATH_MAX], real[PATH_MAX], real_data[PATH_MAX];
-	struct stat target, data;
-
-	folder_of(service->path, folder);
-	if (realpath(folder, real) == NULL || stat(real, &target) < 0)
-		return error_set_errno(error, errno, "%s", folder);
-	if (realpath(data_dir, real_data) == NULL || stat(real_data, &data) < 0)
-		return error_set_errno(error, EIO, "%s", data_dir);
-	size_t size = strlen(real_data);
-
-	if (strncmp(real, real_data, size) == 0 && (real[size] == '\0' || real[size] == '/'))
-		return error_set(error, -EINVAL,
-				 "backup path %s is inside the data directory of this node; choose "
-				 "another path",
-				 service->path);
-	service->shares_disk = target.st_dev == data.st_dev;
-	return 0;
-}
-
-/* A flush makes the applied index, the position and the hash durable together. */
-static int flush_first(struct backup_service *service, struct error *error)
-{
-	struct node *node = service->node;
-	struct store_status status;
-
-	store_get_status(node->store, &status);
-	if (status.ingesting)
-		return error_set(error, -EBUSY,
-				 "cannot make a backup while this node is catching up");
-	if (status.applied_index == 0)
-		return 0;
-	int rc = flusher_wait(node->flusher, status.applied_index, FLUSH_WAIT_MS);
-
-	return rc == 0 ? 0
-		       : error_set(error, rc,
-				   "cannot start the backup: the database flush took too long: %s",
-				   strerror(-rc));
-}
-
-/* Processor time of this thread. */
-static int64_t thread_time_us(void)
-{
-	struct timespec time;
-
-	if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time) != 0)
-		return 0;
-	return (int64_t)time.tv_sec * 1000000 + time.tv_nsec / 1000;
-}
-
-static bool is_cancelled(struct backup_service *service)
-{
-	return atomic_load(&service->phase) == BACKUP_CANCELLED;
-}
-
-/* Wait until the backup can contain nothing that the first `count` erasures cover. They must be durable. */
-static int await_erasures(struct backup_service *service, uint64_t count)
-{
-	struct store_status status;
-
-	store_get_status(service->node->store, &status);
-	while (!backup_may_start(service->node->store, count, status.durable_position)) {
-		if (is_cancelled(service))
-			return -ECANCELED;
-		usleep(ERASURE_POLL_US);
-	}
-	return 0;
-}
-
-/* The node stops taking appends when its disk is nearly full, and a backup must not be what fills it. */
-static bool leaves_room(struct backup_service *service)
-{
-	struct statvfs disk;
-
-	if (!service->shares_disk || statvfs(service->node->settings.data_dir, &disk) < 0)
-		return true;
-	return (uint64_t)disk.f_bavail * disk.f_frsize >=
-	       node_settings_disk_floor(&service->node->settings) + FREE_MORE_BYTES;
-}
-
-/*
- * While appends come in the backup rests PACE_REST times as long as it has worked, since both share disk and
- * caches.
- */
-static void pace(struct backup_service *service)
-{
-	uint64_t head = store_head(service->node->store);
-	int64_t now_us = thread_time_us(), rest_us = (now_us - service->worked_us) * PACE_REST;
-	bool busy = head != service->seen_head;
-
-	service->seen_head = head;
-	if (busy && rest_us > 0)
-		usleep(rest_us < PACE_REST_MAX_US ? (useconds_t)rest_us : PACE_REST_MAX_US);
-	service->worked_us = thread_time_us();
-}
-
-static bool go_on(void *arg, const struct backup_progress *progress)
-{
-	struct backup_service *service = arg;
-
-	atomic_store(&service->position, progress->position);
-	atomic_store(&service->wanted, progress->wanted);
-	atomic_store(&service->bytes, progress->bytes);
-	if (is_cancelled(service))
-		return false;
-	if (leaves_room(service)) {
-		pace(service);
-		return true;
-	}
-	service->status = error_set(
-		&service->error, -ENOSPC,
-		"cannot write the backup: free space on the data disk would fall below the "
-		"configured minimum (disk-free-bytes); back up to another disk, or free up space");
-	return false;
-}
-
-/* Of the pipe. A client that asks for nothing more is an error with a message of its own. */
-static bool succeeds(struct backup_service *service, int rc)
-{
-	if (rc == -ETIMEDOUT)
-		service->status = error_set(
-			&service->error, rc,
-			"the backup timed out: the client has requested no data for %d seconds",
-			FETCH_IDLE_MS / 1000);
-	return rc == 0;
-}
-
-static bool publish(void *arg)
-{
-	struct backup_service *service = arg;
 	int running = BACKUP_RUNNING;
 
-	atomic_store(&service->position, service->progress.position);
-	if (service->fetched && !succeeds(service, backup_pipe_finish(&service->pipe)))
-		return false;
-	return atomic_compare_exchange_strong(&service->phase, &running, BACKUP_PUBLISHING) ||
-	       service->fetched;
+	(void)atomic_compare_exchange_strong(&job->phase, &running, BACKUP_CANCELLED);
+	backup_pipe_close(&job->pipe);
 }
 
-static int put(void *arg, struct span bytes, struct error *error)
+static void join(struct backup_job *job)
 {
-	struct backup_service *service = arg;
+	if (job->joined)
+		return;
+	int failed = pthread_join(job->thread, NULL);
 
-	(void)error; /* succeeds() says it */
-	atomic_store(&service->wanted, service->progress.wanted);
-	int rc = backup_pipe_write(&service->pipe, bytes);
-
-	return succeeds(service, rc) ? 0 : -ECANCELED;
+	ASSERT(failed == 0);
+	job->joined = true;
 }
 
-static int run(struct backup_service *service, struct error *error)
+static void add_to_history(struct backup_service *service, const struct backup_made *made)
 {
-	const struct backup_options options = {.path = service->fetched ? NULL : service->path,
-					       .sink = {put, service},
-					       .go_on = go_on,
-					       .publish = publish,
-					       .arg = service};
-	struct stream_status erasures = {0};
-	int rc = service->fetched ? 0 : check_place(service, error);
-
-	if (rc == 0)
-		rc = store_stream_status(service->node->store, span_of_string(ERASURE_STREAM),
-					 &erasures, error);
-	if (rc == 0)
-		rc = flush_first(service, error);
-	if (rc == 0)
-		rc = await_erasures(service, erasures.version);
-	if (rc == 0)
-		rc = backup_write(service->node->store, &options, &service->progress, error);
-	return rc;
+	pthread_mutex_lock(&service->history_lock);
+	backup_history_add(&service->history, made);
+	pthread_mutex_unlock(&service->history_lock);
 }
 
-/* Without the file, what is known of backups is missing after a restart. */
-static void remember_success(struct backup_service *service)
-{
-	const struct backup_made made = {.at_ns = clock_realtime_ns(),
-					 .position = service->progress.position};
-	struct error error;
-
-	service->history_next = service->history;
-	backup_history_add(&service->history_next, &made);
-	if (backup_history_save(&service->history_next, service->node->settings.data_dir, &error) !=
-	    0)
-		log_warn("backup",
-			 "cannot record the completion time of the backup in the data directory",
-			 "reason=\"%s\"", error.message);
-}
-
-static void *thread_run(void *arg)
-{
-	struct backup_service *service = arg;
-	struct error error;
-
-	pthread_setname_np(pthread_self(), "annal-backup");
-	lower_priority();
-	int rc = run(service, &error);
-
-	/* go_on may have said why it gave up. */
-	if (rc != 0 && service->status == 0) {
-		service->status = rc;
-		if (rc != -ECANCELED)
-			service->error = error;
-	}
-	if (rc == 0)
-		remember_success(service);
-	node_post(service->node, &service->post);
-	return NULL;
-}
-
-/* ---- on the loop ---- */
-
-static void answer_result(struct backup_service *service, struct request *request)
+static void answer_result(struct backup_job *job, struct request *request)
 {
 	struct buffer result;
 
 	buffer_init(&result);
 	mp_write_map(&result, 3);
-	mp_put_string(&result, "path", service->path);
-	mp_put_u64(&result, "position", service->progress.position);
-	mp_put_u64(&result, "bytes", service->progress.bytes);
+	mp_put_string(&result, "path", job->path);
+	mp_put_u64(&result, "position", job->progress.position);
+	mp_put_u64(&result, "bytes", job->progress.bytes);
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
 }
 
-static void answer_failure(struct backup_service *service, struct request *request)
+static void answer_failure(struct backup_job *job, struct request *request)
 {
-	const char *message = service->error.message;
+	const char *message = job->error.message;
 
-	switch (service->status) {
+	switch (job->status) {
 	case -ECANCELED:
 		request_answer_error(request, STATUS_SHUTTING_DOWN,
 				     "the backup was aborted because this node is stopping; the "
@@ -345,50 +91,52 @@ static void answer_failure(struct backup_service *service, struct request *reque
 	}
 }
 
-static void log_end(const struct backup_service *service)
+static void log_end(const struct backup_job *job)
 {
-	long long took_ms = (long long)(clock_monotonic_ms() - service->began_ms);
+	long long took_ms = (long long)(clock_monotonic_ms() - job->began_ms);
 
-	if (service->status == 0)
+	if (job->is_increment && (job->status == 0 || job->status == -ECANCELED))
+		return;
+	if (job->status == 0)
 		log_info("backup", "backup finished",
-			 "path=\"%s\" position=%" PRIu64 " bytes=%" PRIu64 " ms=%lld",
-			 service->path, service->progress.position, service->progress.bytes,
-			 took_ms);
-	else if (service->status == -ECANCELED)
-		log_info("backup", "backup canceled", "path=\"%s\" ms=%lld", service->path,
-			 took_ms);
+			 "path=\"%s\" position=%" PRIu64 " bytes=%" PRIu64 " ms=%lld", job->path,
+			 job->progress.position, job->progress.bytes, took_ms);
+	else if (job->status == -ECANCELED)
+		log_info("backup", "backup canceled", "path=\"%s\" ms=%lld", job->path, took_ms);
 	else
-		log_warn("backup", "backup failed", "path=\"%s\" reason=\"%s\" ms=%lld",
-			 service->path, service->error.message, took_ms);
+		log_warn("backup", "backup failed", "path=\"%s\" reason=\"%s\" ms=%lld", job->path,
+			 job->error.message, took_ms);
 }
 
-static void answer_fetch_failure(struct backup_service *service, struct request *request)
+static void answer_fetch_failure(struct backup_job *job, struct request *request)
 {
-	const char *message = service->error.message;
+	const char *message = job->error.message;
 
-	if (service->status == -ECANCELED)
+	if (job->status == -ECANCELED)
 		request_answer_not_found(
 			request, "backup",
 			"the backup was canceled: the data received so far is incomplete");
-	else if (service->status == -EBUSY || service->status == -ENODATA)
+	else if (job->status == -EBUSY || job->status == -ENODATA)
 		request_answer_retry(request, STATUS_OVERLOADED, "catching_up", message);
+	else if (job->status == -EXDEV)
+		request_answer_invalid(request, "hash", "%s", message);
 	else
 		request_answer_error(request, STATUS_INTERNAL, "%s", message);
 }
 
 /* The request that waits for a piece, if there is one; the caller gets its reference. */
-static struct request *take_reading(struct backup_service *service)
+static struct request *take_reading(struct backup_job *job)
 {
-	struct request *request = service->reading;
+	struct request *request = job->reading;
 
-	service->reading = NULL;
+	job->reading = NULL;
 	if (request != NULL)
 		request->ended = NULL;
 	return request;
 }
 
-/* Without bytes it is the end. Releases the request. */
-static void answer_piece(struct backup_service *service, struct request *request, struct span piece)
+/* An empty piece is the end. Releases the request. */
+static void respond(struct request *request, struct span piece, uint64_t position, uint64_t reached)
 {
 	struct buffer result;
 
@@ -396,34 +144,39 @@ static void answer_piece(struct backup_service *service, struct request *request
 	mp_write_map(&result, 4);
 	mp_put_bin(&result, "piece", piece);
 	mp_put_bool(&result, "end", piece.size == 0);
-	mp_put_u64(&result, "position", atomic_load(&service->wanted));
-	mp_put_u64(&result, "reached", atomic_load(&service->position));
+	mp_put_u64(&result, "position", position);
+	mp_put_u64(&result, "reached", reached);
 	request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
 	request_release(request);
 }
 
+static void answer_piece(struct backup_job *job, struct request *request, struct span piece)
+{
+	respond(request, piece, atomic_load(&job->wanted), atomic_load(&job->position));
+}
+
 static void thread_done(struct node_post *post)
 {
-	struct backup_service *service = CONTAINER_OF(post, struct backup_service, post);
-	struct request *request = service->request, *reading = take_reading(service);
+	struct backup_job *job = CONTAINER_OF(post, struct backup_job, post);
+	struct request *request = job->request, *reading = take_reading(job);
 
-	log_end(service);
-	backup_pipe_close(&service->pipe);
+	log_end(job);
+	backup_pipe_close(&job->pipe);
 	request->ended = NULL;
 	request->left = NULL;
-	if (service->status == 0)
-		service->history = service->history_next;
-	service->request = NULL;
-	if (reading != NULL && service->status == 0) {
-		answer_piece(service, reading, span_of_string(""));
+	if (job->status == 0 && !job->is_increment)
+		add_to_history(job->node->backup, &job->made);
+	job->request = NULL;
+	if (reading != NULL && job->status == 0) {
+		answer_piece(job, reading, span_of_string(""));
 	} else if (reading != NULL) {
-		answer_fetch_failure(service, reading);
+		answer_fetch_failure(job, reading);
 		request_release(reading);
-	} else if (!service->fetched && service->status == 0) {
-		answer_result(service, request);
-	} else if (!service->fetched) {
-		answer_failure(service, request);
+	} else if (!job->fetched && job->status == 0) {
+		answer_result(job, request);
+	} else if (!job->fetched) {
+		answer_failure(job, request);
 	}
 	request_release(request);
 }
@@ -431,11 +184,11 @@ static void thread_done(struct node_post *post)
 /* The request's deadline has passed, or its session has gone. */
 static void request_ended(struct request *request)
 {
-	struct backup_service *service = request->handler;
+	struct backup_job *job = request->handler;
 
-	ASSERT(service->request == request);
-	backup_service_stop(service);
-	request->maybe_proposed = atomic_load(&service->phase) == BACKUP_PUBLISHING;
+	ASSERT(job->request == request);
+	cancel(job);
+	request->maybe_proposed = atomic_load(&job->phase) == BACKUP_PUBLISHING;
 }
 
 /* True: a backup to this path may be tried. */
@@ -463,221 +216,386 @@ static bool take_path(struct request *request, char path[PATH_MAX])
 }
 
 /* Takes the reference. */
-static void begin(struct backup_service *service, struct request *request)
+static void begin(struct backup_job *job, struct request *request)
 {
 	/*
 	 * The thread of the last backup ended long ago. Nobody has waited for it yet, because it may be slow to
 	 * end.
 	 */
-	backup_service_join(service);
-	service->request = request;
-	service->status = 0;
-	service->progress = (struct backup_progress){0};
-	service->shares_disk = false;
-	service->seen_head = 0;
-	service->worked_us = 0;
-	service->began_ms = clock_monotonic_ms();
-	service->post.run = thread_done;
-	atomic_store(&service->phase, BACKUP_RUNNING);
-	atomic_store(&service->position, 0);
-	atomic_store(&service->wanted, 0);
-	atomic_store(&service->bytes, 0);
-	request->handler = service;
-	log_info("backup", "backup started", "path=\"%s\" head=%" PRIu64, service->path,
-		 store_head(service->node->store));
-	int failed = pthread_create(&service->thread, NULL, thread_run, service);
+	join(job);
+	job->request = request;
+	job->status = 0;
+	job->progress = (struct backup_progress){0};
+	job->shares_disk = false;
+	job->seen_head = 0;
+	job->worked_us = 0;
+	job->began_ms = clock_monotonic_ms();
+	job->post.run = thread_done;
+	atomic_store(&job->phase, BACKUP_RUNNING);
+	atomic_store(&job->position, 0);
+	atomic_store(&job->wanted, 0);
+	atomic_store(&job->bytes, 0);
+	request->handler = job;
+	if (!job->is_increment)
+		log_info("backup", "backup started", "path=\"%s\" head=%" PRIu64, job->path,
+			 store_head(job->node->store));
+	int failed = pthread_create(&job->thread, NULL, backup_thread_run, job);
 
-	service->joined = failed != 0;
+	job->joined = failed != 0;
 	if (failed == 0)
 		return;
-	service->status = error_set_errno(&service->error, failed, "cannot start a thread");
-	thread_done(&service->post);
+	job->status = error_set_errno(&job->error, failed, "cannot start a thread");
+	thread_done(&job->post);
+}
+
+/* Grows while a backup copies records, or waits for garbage collection to remove them. */
+static uint64_t progress_of(struct backup_job *job)
+{
+	struct store_status status;
+
+	store_get_status(job->node->store, &status);
+	return atomic_load(&job->position) + (atomic_load(&job->wanted) == 0 ? status.removed : 0);
+}
+
+static void renew_or_expire(struct deadline *deadline)
+{
+	struct request *request = CONTAINER_OF(deadline, struct request, deadline);
+	struct backup_job *job = request->handler;
+	uint64_t progress = progress_of(job);
+
+	if (progress == job->renewed_at) {
+		job->expire(deadline);
+		return;
+	}
+	job->renewed_at = progress;
+	deadline->at_ms = clock_monotonic_ms() + LIMIT_TIMEOUT_MS_MAX;
+	deadlines_add(job->node->deadlines, deadline);
+}
+
+/* The longest timeout that a request can have is too short for a large store, so it is renewed while there is progress. */
+static void make_renewable(struct backup_job *job, struct request *request)
+{
+	uint64_t timeout_ms = 0;
+
+	(void)request_arg_u64(request, "timeout_ms", 1, LIMIT_TIMEOUT_MS_MAX, &timeout_ms);
+	if (timeout_ms != LIMIT_TIMEOUT_MS_MAX)
+		return;
+	job->renewed_at = 0;
+	job->expire = request->deadline.expired;
+	request->deadline.expired = renew_or_expire;
 }
 
 void method_backup(struct request *request)
 {
-	struct backup_service *service = request->node->backup;
+	struct backup_job *job = &request->node->backup->jobs[0];
 	char path[PATH_MAX];
 
 	if (!take_path(request, path)) {
 		request_release(request);
 		return;
 	}
-	if (service->request != NULL) {
+	if (job->request != NULL) {
 		request_answer_retry(
 			request, STATUS_OVERLOADED, "backup",
 			"cannot start a backup: another backup is running on this node");
 		request_release(request);
 		return;
 	}
-	memcpy(service->path, path, strlen(path) + 1);
-	service->fetched = false;
+	memcpy(job->path, path, strlen(path) + 1);
+	job->fetched = false;
 	request->ended = request_ended;
-	begin(service, request);
+	make_renewable(job, request);
+	begin(job, request);
 }
 
 /* ---- piece by piece ---- */
 
 /* Answers the request that waits, if there is something to say. */
-static void hand_out(struct backup_service *service)
+static void hand_out(struct backup_job *job)
 {
 	uint64_t limit = BACKUP_PIPE_BYTES;
 	struct buffer piece;
 
-	if (service->reading == NULL)
+	if (job->reading == NULL)
 		return;
-	(void)request_arg_u64(service->reading, "limit", 1, BACKUP_PIPE_BYTES, &limit);
+	(void)request_arg_u64(job->reading, "limit", 1, BACKUP_PIPE_BYTES, &limit);
 	buffer_init(&piece);
 	/* The end is answered when the thread has ended, so that the next backup may begin at once. */
-	if (backup_pipe_take(&service->pipe, limit, &piece) == BACKUP_TAKEN_SOME)
-		answer_piece(service, take_reading(service), buffer_span(&piece));
+	if (backup_pipe_take(&job->pipe, limit, &piece) == BACKUP_TAKEN_SOME)
+		answer_piece(job, take_reading(job), buffer_span(&piece));
 	buffer_close(&piece);
 }
 
 static void on_woken(struct node_post *post)
 {
-	struct backup_service *service = CONTAINER_OF(post, struct backup_service, woken);
+	struct backup_job *job = CONTAINER_OF(post, struct backup_job, woken);
 
-	backup_pipe_woken(&service->pipe);
-	hand_out(service);
+	backup_pipe_woken(&job->pipe);
+	hand_out(job);
 }
 
 static void wake(void *arg)
 {
-	struct backup_service *service = arg;
+	struct backup_job *job = arg;
 
-	node_post(service->node, &service->woken);
+	node_post(job->node, &job->woken);
 }
 
 /* The client of a backup that is fetched has gone. */
 static void fetch_left(struct request *request)
 {
-	backup_service_stop(request->handler);
+	cancel(request->handler);
 }
 
 /* Nobody waits for this piece any more. It can be asked for again, unless the client has gone. */
 static void reading_ended(struct request *request)
 {
-	struct backup_service *service = request->handler;
+	struct backup_job *job = request->handler;
 
-	ASSERT(service->reading == request);
+	ASSERT(job->reading == request);
 	if (request->session == NULL)
-		backup_service_stop(service);
-	(void)take_reading(service);
+		cancel(job);
+	(void)take_reading(job);
 	request_release(request);
 }
 
-static void begin_fetch(struct backup_service *service, struct request *request)
+/* An audit entry for every increment would itself require the next increment, so a connection gets only one. */
+static bool is_new_reader(struct backup_service *service, struct session *session)
 {
-	if (request->node->access != NULL && !session_is_peer(request->session))
-		audit_request(request); /* once for all pieces */
-	snprintf(service->path, sizeof service->path, "to %s", session_peer_name(request->session));
-	service->fetched = true;
-	backup_pipe_open(&service->pipe);
-	request->left = fetch_left;
-	begin(service, request_hold(request));
+	const char *who = access_who(session), *peer = session_peer_name(session);
+	uint64_t reader = checksum64_seeded(who, strlen(who), checksum64(peer, strlen(peer)));
+
+	for (size_t i = 0; i < BACKUP_AUDITED_READERS; i++)
+		if (service->audited[i] == reader)
+			return false;
+	service->audited[service->audited_count++ % BACKUP_AUDITED_READERS] = reader;
+	return true;
 }
 
-/* False: the request was answered, since the piece that it asks for is not the next one of its connection. */
-static bool may_read(struct backup_service *service, struct request *request, uint64_t offset)
+static void begin_fetch(struct backup_job *job, struct request *request)
 {
-	bool own = service->request != NULL && service->fetched &&
-		   service->request->session == request->session;
+	if (request->node->access != NULL && !session_is_peer(request->session) &&
+	    (!job->is_increment || is_new_reader(request->node->backup, request->session)))
+		audit_request(request); /* once for all pieces */
+	snprintf(job->path, sizeof job->path, "to %s", session_peer_name(request->session));
+	job->fetched = true;
+	backup_pipe_open(&job->pipe);
+	request->left = fetch_left;
+	begin(job, request_hold(request));
+}
 
-	if (own && service->reading != NULL) {
-		request_answer_retry(request, STATUS_OVERLOADED, "backup",
-				     "cannot read the backup: another request on this connection "
-				     "is already waiting for the next piece");
-	} else if (own) {
-		uint64_t next = backup_pipe_offset(&service->pipe);
+/* The parameters of backup_read. */
+struct wanted {
+	uint64_t offset;
+	bool is_increment, confirms;
+	uint64_t after, hash;
+	struct span cluster_id, hash_text; /* data is NULL if they are absent */
+};
 
-		if (offset != next)
-			request_answer_invalid(request, "offset",
-					       "invalid offset: the next piece of the backup "
-					       "begins at byte %" PRIu64,
-					       next);
-	} else if (offset > 0) {
+/* These functions return false or NULL if they have responded to the request. */
+static bool read_wanted(struct request *request, struct wanted *wanted)
+{
+	uint8_t hash[8] = {0};
+	uint64_t limit;
+
+	*wanted = (struct wanted){.after = UINT64_MAX};
+	if (!request_arg_u64(request, "offset", 0, UINT64_MAX, &wanted->offset) ||
+	    !request_arg_u64(request, "limit", 1, BACKUP_PIPE_BYTES, &limit) ||
+	    !request_arg_u64(request, "after", 0, INT64_MAX, &wanted->after) ||
+	    !request_arg_str(request, "cluster_id", &wanted->cluster_id) ||
+	    !request_arg_str(request, "hash", &wanted->hash_text) ||
+	    !request_arg_bool(request, "confirm", &wanted->confirms))
+		return false;
+	wanted->is_increment = wanted->after != UINT64_MAX;
+	if (!wanted->is_increment && (wanted->confirms || wanted->hash_text.data != NULL))
+		request_answer_invalid(request, "after",
+				       "'hash' and 'confirm' require the 'after' parameter");
+	else if (wanted->is_increment && wanted->cluster_id.data == NULL)
+		request_answer_invalid(request, "cluster_id",
+				       "'after' requires the 'cluster_id' parameter");
+	else if (wanted->is_increment && !wanted->confirms &&
+		 (wanted->hash_text.size != 2 * sizeof hash ||
+		  !hex_parse(wanted->hash_text.data, hash, sizeof hash)))
+		request_answer_invalid(request, "hash",
+				       "the 'hash' parameter must be the running hash at position "
+				       "'after', as 16 hexadecimal digits");
+	wanted->hash = bytes_be64(hash);
+	return !request->answered;
+}
+
+static bool is_this_cluster(struct request *request, struct span cluster_id)
+{
+	char own[CLUSTER_ID_TEXT_BYTES];
+	struct store_identity identity;
+	struct error error;
+
+	if (store_get_identity(request->node->store, &identity, &error) != 0) {
+		request_answer_retry(request, STATUS_OVERLOADED, "catching_up", error.message);
+		return false;
+	}
+	cluster_id_format(identity.cluster_id, own);
+	if (!span_equal_string(cluster_id, own))
+		request_answer_invalid(request, "cluster_id",
+				       "the backup is of another cluster: this cluster's ID is %s",
+				       own);
+	return !request->answered;
+}
+
+/* Responds to a confirmation, or to a request for an increment that would be empty. */
+static bool has_increment(struct request *request, const struct wanted *wanted)
+{
+	const struct backup_made made = {.at_ns = clock_realtime_ns(),
+					 .position = wanted->after,
+					 .is_chain = true,
+					 .first = wanted->after};
+	struct store_status status;
+
+	store_get_status(request->node->store, &status);
+	if (status.ingesting || status.applied_position < wanted->after) {
+		request_answer_not_ready(
+			request, wanted->after,
+			"this node is behind the backup, or is catching up; use another node");
+		return false;
+	}
+	if (wanted->confirms)
+		add_to_history(request->node->backup, &made);
+	if (wanted->confirms || status.applied_position == wanted->after)
+		respond(request_hold(request), span_of_string(""), wanted->after, wanted->after);
+	return !request->answered;
+}
+
+static struct backup_job *find_idle_job(struct request *request, const struct wanted *wanted)
+{
+	struct backup_job *jobs = request->node->backup->jobs;
+
+	if (wanted->offset > 0) {
 		request_answer_not_found(
 			request, "backup",
 			"cannot continue the backup: no backup is in progress on this connection; "
 			"discard the incomplete data and start a new backup");
-	} else if (service->request != NULL) {
-		request_answer_retry(
-			request, STATUS_OVERLOADED, "backup",
-			"cannot start a backup: another backup is running on this node");
-	} else if (request->node->stopping) {
+		return NULL;
+	}
+	if ((wanted->cluster_id.data != NULL && !is_this_cluster(request, wanted->cluster_id)) ||
+	    (wanted->is_increment && !has_increment(request, wanted)))
+		return NULL;
+	if (request->node->stopping) {
 		request_answer_error(request, STATUS_SHUTTING_DOWN,
 				     "this node is stopping; retry on another node");
+		return NULL;
 	}
-	return !request->answered;
+	for (struct backup_job *job = jobs; job < jobs + BACKUP_JOBS; job++) {
+		if (job->request != NULL || job->is_increment != wanted->is_increment)
+			continue;
+		job->after = job->is_increment ? wanted->after : 0;
+		job->after_hash = wanted->hash;
+		return job;
+	}
+	request_answer_retry(request, STATUS_OVERLOADED, "backup",
+			     "cannot start a backup: another backup is running on this node");
+	return NULL;
+}
+
+/* Returns the job that is sending a backup to the request's connection, or else an idle one. */
+static struct backup_job *find_job(struct request *request, const struct wanted *wanted)
+{
+	struct backup_job *job = request->node->backup->jobs, *end = job + BACKUP_JOBS;
+
+	while (job < end &&
+	       !(job->request != NULL && job->fetched && job->request->session == request->session))
+		job++;
+	if (job == end)
+		return find_idle_job(request, wanted);
+	uint64_t next = backup_pipe_offset(&job->pipe);
+	bool is_another =
+		wanted->confirms || (wanted->offset == 0 && next == 0 &&
+				     (wanted->is_increment != job->is_increment ||
+				      (job->is_increment && wanted->after != job->after)));
+
+	if (job->reading != NULL || is_another)
+		request_answer_retry(request, STATUS_OVERLOADED, "backup",
+				     "cannot read the backup: another request on this connection "
+				     "is already waiting for the next piece");
+	else if (wanted->offset != next)
+		request_answer_invalid(request, "offset",
+				       "invalid offset: the next piece of the backup "
+				       "begins at byte %" PRIu64,
+				       next);
+	return request->answered ? NULL : job;
 }
 
 void method_backup_read(struct request *request)
 {
-	struct backup_service *service = request->node->backup;
-	uint64_t offset = 0, limit;
+	struct wanted wanted;
+	struct backup_job *job = read_wanted(request, &wanted) ? find_job(request, &wanted) : NULL;
 
-	if (!request_arg_u64(request, "offset", 0, UINT64_MAX, &offset) ||
-	    !request_arg_u64(request, "limit", 1, BACKUP_PIPE_BYTES, &limit) ||
-	    !may_read(service, request, offset)) {
+	if (job == NULL) {
 		request_release(request);
 		return;
 	}
-	service->reading = request;
-	request->handler = service;
+	job->reading = request;
+	request->handler = job;
 	request->ended = reading_ended;
-	if (service->request == NULL)
-		begin_fetch(service, request);
-	hand_out(service);
+	if (job->request == NULL)
+		begin_fetch(job, request);
+	hand_out(job);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 struct backup_service *backup_service_new(struct node *node)
 {
 	struct backup_service *service = memory_zeroed(1, sizeof *service);
 
-	service->node = node;
-	service->joined = true;
-	service->woken.run = on_woken;
-	backup_pipe_init(&service->pipe, FETCH_IDLE_MS, wake, service);
+	for (size_t i = 0; i < BACKUP_JOBS; i++) {
+		struct backup_job *job = &service->jobs[i];
+
+		job->node = node;
+		job->is_increment = i > 0;
+		job->joined = true;
+		job->woken.run = on_woken;
+		backup_pipe_init(&job->pipe, job->is_increment ? INCREMENT_IDLE_MS : FETCH_IDLE_MS,
+				 wake, job);
+	}
+	pthread_mutex_init(&service->history_lock, NULL);
+	pthread_mutex_init(&service->save_lock, NULL);
+	service->saved_ms = INT32_MIN;
 	backup_history_load(&service->history, node->settings.data_dir);
 	return service;
 }
 
 void backup_service_stop(struct backup_service *service)
 {
-	int running = BACKUP_RUNNING;
-
-	(void)atomic_compare_exchange_strong(&service->phase, &running, BACKUP_CANCELLED);
-	backup_pipe_close(&service->pipe);
+	for (size_t i = 0; i < BACKUP_JOBS; i++)
+		cancel(&service->jobs[i]);
 }
 
 void backup_service_join(struct backup_service *service)
 {
-	if (service->joined)
-		return;
-	int failed = pthread_join(service->thread, NULL);
-
-	ASSERT(failed == 0);
-	service->joined = true;
+	for (size_t i = 0; i < BACKUP_JOBS; i++)
+		join(&service->jobs[i]);
 }
 
 void backup_service_free(struct backup_service *service)
 {
-	ASSERT(service->joined && service->request == NULL);
-	backup_pipe_destroy(&service->pipe);
+	for (size_t i = 0; i < BACKUP_JOBS; i++) {
+		ASSERT(service->jobs[i].joined && service->jobs[i].request == NULL);
+		backup_pipe_destroy(&service->jobs[i].pipe);
+	}
+	pthread_mutex_destroy(&service->history_lock);
+	pthread_mutex_destroy(&service->save_lock);
 	memory_free(service);
 }
 
 void backup_service_get_status(const struct backup_service *service, struct backup_status *status)
 {
+	const struct backup_job *full = &service->jobs[0];
+
 	*status = (struct backup_status){.history = &service->history};
 	if (service->history.count > 0)
 		status->last_ns = service->history.made[0].at_ns;
-	if (service->request == NULL)
+	if (full->request == NULL)
 		return;
-	status->position = atomic_load(&service->position);
-	status->wanted = atomic_load(&service->wanted);
-	status->bytes = atomic_load(&service->bytes);
+	status->position = atomic_load(&full->position);
+	status->wanted = atomic_load(&full->wanted);
+	status->bytes = atomic_load(&full->bytes);
 }

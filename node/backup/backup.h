@@ -11,7 +11,7 @@
  *   RUNNING ─┤
  *            └──► PUBLISHING  too late to cancel: the file appears; a deadline that passes now says "unknown"
  *
- * One runs at a time, of either kind. No other thread of the node waits for it, except when the node ends.
+ * One full backup runs at a time, of either kind, and up to two increments beside it. No other thread waits for them, except when the node ends.
  */
 #ifndef NODE_BACKUP_BACKUP_H
 #define NODE_BACKUP_BACKUP_H
@@ -29,7 +29,7 @@ void backup_service_join(struct backup_service *service);
 void backup_service_free(struct backup_service *service);
 
 struct backup_status {
-	uint64_t position, wanted, bytes; /* of the backup that runs; 0: none runs */
+	uint64_t position, wanted, bytes; /* of the full backup that runs; 0: none runs */
 	int64_t last_ns; /* since 1970: when the last one was whole; 0: there was none */
 	const struct backup_history *history;
 };

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define LINE_BYTES 64
+#define LINE_BYTES 80
 
 static void write_path(const char *data_dir, char path[PATH_MAX])
 {
@@ -28,22 +28,38 @@ void backup_history_load(struct backup_history *history, const char *data_dir)
 	while (history->count < BACKUPS_KNOWN && fgets(line, sizeof line, file) != NULL) {
 		struct backup_made *made = &history->made[history->count];
 
-		made->position = 0;
-		if (sscanf(line, "%" SCNd64 " %" SCNu64, &made->at_ns, &made->position) < 1 ||
-		    made->at_ns <= 0)
+		int fields = sscanf(line, "%" SCNd64 " %" SCNu64 " %" SCNu64, &made->at_ns,
+				    &made->position, &made->first);
+
+		if (fields < 1 || made->at_ns <= 0)
 			break;
+		made->is_chain = fields == 3;
 		history->count++;
 	}
 	fclose(file);
 }
 
+const struct backup_made *backup_history_chain(const struct backup_history *history)
+{
+	for (uint32_t i = 0; i < history->count; i++)
+		if (history->made[i].is_chain)
+			return &history->made[i];
+	return NULL;
+}
+
 void backup_history_add(struct backup_history *history, const struct backup_made *made)
 {
+	const struct backup_made *chain = made->is_chain ? backup_history_chain(history) : NULL;
 	uint32_t kept = history->count < BACKUPS_KNOWN ? history->count : BACKUPS_KNOWN - 1;
+	uint64_t first = chain != NULL ? chain->first : made->first;
 
+	if (chain != NULL)
+		kept = (uint32_t)(chain - history->made);
+	else
+		history->count = kept + 1;
 	memmove(&history->made[1], &history->made[0], kept * sizeof history->made[0]);
 	history->made[0] = *made;
-	history->count = kept + 1;
+	history->made[0].first = first;
 }
 
 int backup_history_save(const struct backup_history *history, const char *data_dir,
@@ -54,10 +70,15 @@ int backup_history_save(const struct backup_history *history, const char *data_d
 
 	buffer_init(&text);
 	for (uint32_t i = 0; i < history->count; i++) {
-		int size = snprintf(line, sizeof line, "%" PRId64 " %" PRIu64 "\n",
+		int size = snprintf(line, sizeof line, "%" PRId64 " %" PRIu64,
 				    history->made[i].at_ns, history->made[i].position);
 
 		buffer_append(&text, line, (size_t)size);
+		if (history->made[i].is_chain) {
+			size = snprintf(line, sizeof line, " %" PRIu64, history->made[i].first);
+			buffer_append(&text, line, (size_t)size);
+		}
+		buffer_append(&text, "\n", 1);
 	}
 	write_path(data_dir, path);
 	int rc = file_replace(path, buffer_span(&text), error);

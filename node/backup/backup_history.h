@@ -1,13 +1,14 @@
 /*
  * The last backups that this node has made, kept across restarts in the file `last-backup` of the data folder: a line for
  * each, the newest first, with the time in ns since 1970 and the position up to which it goes. The first release wrote the
- * time of the newest alone.
+ * time of the newest alone. Continuous backups share one line, which also has the first position that was confirmed.
  */
 #ifndef NODE_BACKUP_BACKUP_HISTORY_H
 #define NODE_BACKUP_BACKUP_HISTORY_H
 
 #include "base/error.h"
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #define BACKUPS_KNOWN 32u
@@ -15,6 +16,9 @@
 struct backup_made {
 	int64_t at_ns;
 	uint64_t position; /* 0: not known */
+	/* A continuous backup: at that time, it was up to date with that position. */
+	bool is_chain;
+	uint64_t first; /* the first position that it confirmed to this node */
 };
 
 struct backup_history {
@@ -24,7 +28,10 @@ struct backup_history {
 
 /* Without the file, or with one that cannot be read, there is none. */
 void backup_history_load(struct backup_history *history, const char *data_dir);
+/* A chain replaces the chain that is listed, but keeps its first position. */
 void backup_history_add(struct backup_history *history, const struct backup_made *made);
+/* Returns the entry of the continuous backup, or NULL. */
+const struct backup_made *backup_history_chain(const struct backup_history *history);
 int backup_history_save(const struct backup_history *history, const char *data_dir,
 			struct error *error);
 

@@ -76,7 +76,8 @@ static void write_features(struct buffer *into)
 					       "text",
 					       "subscribe_marks",
 					       "groups",
-					       "metadata"};
+					       "metadata",
+					       "backup_follow"};
 	uint32_t count = sizeof features / sizeof features[0];
 
 	mp_put_array(into, "features", count);

@@ -309,4 +309,11 @@ void metrics_write(struct buffer *into, struct node *node)
 		gauge(into, "annal_backup_last_success_timestamp_seconds",
 		      "Unix time at which this node's last backup finished",
 		      (double)backup.last_ns / 1e9);
+	const struct backup_made *chain = backup_history_chain(backup.history);
+
+	if (chain != NULL)
+		gauge(into, "annal_backup_follow_timestamp_seconds",
+		      "Unix time at which a continuous backup last confirmed to this node that it "
+		      "was up to date",
+		      (double)chain->at_ns / 1e9);
 }

@@ -68,7 +68,13 @@ void method_erased(struct request *request)
 
 	look_at_self(request->node, &erased);
 	buffer_init(&result);
-	mp_write_map(&result, 5);
+	const struct backup_made *chain = backup_history_chain(&erased.backups);
+
+	mp_write_map(&result, chain != NULL ? 7 : 5);
+	if (chain != NULL) {
+		mp_put_u64(&result, "chain", (uint64_t)(chain - erased.backups.made));
+		mp_put_u64(&result, "chain_first", chain->first);
+	}
 	mp_put_u64(&result, "head", erased.head);
 	mp_put_u64(&result, "number", erased.number);
 	mp_put_u64(&result, "scrubbed", erased.scrubbed);
@@ -93,7 +99,12 @@ static bool read_erased(struct span result, struct erased *erased)
 	if (!mp_is(backups, MSGPACK_OBJECT_ARRAY) || mp_count(backups) % 2 != 0 ||
 	    mp_count(backups) / 2 > BACKUPS_KNOWN)
 		return false;
-	erased->backups.count = mp_count(backups) / 2;
+	uint64_t chain;
+
+	erased->backups = (struct backup_history){.count = mp_count(backups) / 2};
+	if (mp_u64(mp_get(map, "chain"), &chain) && chain < erased->backups.count)
+		erased->backups.made[chain].is_chain =
+			mp_u64(mp_get(map, "chain_first"), &erased->backups.made[chain].first);
 	for (uint32_t i = 0; i < erased->backups.count; i++)
 		if (!mp_i64(mp_at(backups, 2 * i), &erased->backups.made[i].at_ns) ||
 		    !mp_u64(mp_at(backups, 2 * i + 1), &erased->backups.made[i].position))
@@ -161,14 +172,18 @@ static uint32_t write_older(struct buffer *into, const struct erasure_inquiry *i
 		for (uint32_t at = 0; at < backups->count; at++) {
 			const struct backup_made *made = &backups->made[at];
 
-			if (made->position < first || made->position >= record->position)
+			if (made->position < first ||
+			    (made->is_chain ? made->first : made->position) >= record->position)
 				continue;
 			count++;
 			if (into == NULL)
 				continue;
 			mp_write_map(into, 3);
 			mp_put_u64(into, "node", inquiry->members[i]);
-			mp_put_u64(into, "position", made->position);
+			/* Of a chain, the files before the erasure's own record are affected. */
+			mp_put_u64(into, "position",
+				   made->position < record->position ? made->position
+								     : record->position - 1);
 			mp_put_i64(into, "at", made->at_ns);
 		}
 	}

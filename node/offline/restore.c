@@ -2,6 +2,7 @@
 #include "node/offline/restore.h"
 
 #include "base/clock.h"
+#include "base/time_text.h"
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
@@ -10,19 +11,28 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #define PROGRESS_MS 1000
 
 static const char usage[] =
-	"usage: annald restore FILE --data DIR [--erasures NEWER | --join] [--config FILE]\n"
-	"                           [--SETTING VALUE]...\n"
-	"Creates the data directory DIR from a backup. Pass the settings that the node will run "
-	"with\n"
-	"(node-id, cluster-name, peer-advertise, client-advertise). By default, the node forms a "
-	"new\n"
-	"single-node cluster, to which you can add empty nodes.\n"
+	"usage: annald restore BACKUP --data DIR [--until TIME|POSITION] [--erasures NEWER | "
+	"--join]\n"
+	"                             [--config FILE] [--SETTING VALUE]...\n"
+	"Creates the data directory DIR from a backup file, or from the directory of a continuous\n"
+	"backup. Pass the settings that the node will run with (node-id, cluster-name, "
+	"peer-advertise,\n"
+	"client-advertise). By default, the node forms a new single-node cluster, to which you "
+	"can\n"
+	"add empty nodes.\n"
+	"  --until TIME|POSITION  restore a directory to its last file that ends at or before "
+	"this\n"
+	"                    point, such as 2026-01-31T12:00:00Z, -15m or 120000; erasures made "
+	"after\n"
+	"                    the point are still applied\n"
 	"  --erasures NEWER  omit data that was erased after the backup; NEWER is a later backup "
 	"of\n"
 	"                    the cluster, or the output of `annal erasures --export`\n"
@@ -30,12 +40,16 @@ static const char usage[] =
 
 struct restore {
 	const char *file;
+	bool is_directory;
+	struct backup_dir dir;
+	struct backup_until until;
+	struct backup_plan plan;
 	bool join;
 	const char *newer; /* backup, or list of erasures; NULL: none */
 	struct backup_erased *erased;
 	struct node_settings settings;
 	struct backup_reader *reader;
-	struct backup_header header;
+	struct backup_header header; /* of the last file */
 	struct store *store;
 	struct offline *offline; /* NULL: joining */
 	struct manifest manifest;
@@ -57,12 +71,48 @@ static void print_header(const struct restore *restore)
 	fflush(stdout);
 }
 
+static void print_plan(const struct restore *restore)
+{
+	const struct backup_plan *plan = &restore->plan;
+	char cluster[CLUSTER_ID_TEXT_BYTES], time[40];
+
+	cluster_id_format(restore->header.cluster_id, cluster);
+	time_text_format(plan->time_ns, time);
+	printf("%s: restoring cluster %s to position %" PRIu64 " at %s, hash %016" PRIx64 "\n",
+	       restore->file, cluster, restore->header.position, time, restore->header.hash);
+	printf("%s: using the full backup at position %" PRIu64 " and %" PRIu64 " %s\n",
+	       restore->file, plan->full->position, plan->increments,
+	       plan->increments == 1 ? "increment" : "increments");
+	fflush(stdout);
+}
+
+/* Restoring to a point after a mistaken policy would let the new cluster delete the same events again. */
+static int warn_of_age_limits(const struct restore *restore, struct error *error)
+{
+	struct backup_age_limits limits;
+	char age[32];
+	int status = backup_find_age_limits(restore->store, &limits, error);
+
+	if (status != 0 || limits.count == 0)
+		return status;
+	time_text_format_duration(limits.max_age_s * 1000, age);
+	fprintf(stderr,
+		"annald: warning: retention policies with an age limit are restored too (%" PRIu64
+		"), and delete expired events as soon as the node starts. The shortest limit is "
+		"%s, for %s %.*s. If that policy is a mistake, restore with --until %" PRIu64
+		" instead\n",
+		limits.count, age, limits.is_of_category ? "category" : "stream",
+		(int)limits.name.size, (const char *)limits.name.data, limits.position - 1);
+	return 0;
+}
+
 static void print_erasures(const struct restore *restore)
 {
 	const struct backup_erased_summary *summary = backup_erased_summary(restore->erased);
 
-	printf("%s: erasures made after the backup: %" PRIu32 "\n", restore->newer,
-	       summary->missed);
+	printf("%s: erasures made after the %s: %" PRIu32 "\n",
+	       restore->is_directory ? restore->file : restore->newer,
+	       restore->is_directory ? "restore point" : "backup", summary->missed);
 	fflush(stdout);
 	if (summary->is_older)
 		fprintf(stderr,
@@ -160,6 +210,8 @@ static int fill(struct restore *restore, struct error *error)
 	if (status == 0)
 		status = backup_restore(restore->store, restore->reader, &restore->manifest,
 					restore->erased, print_progress, restore, error);
+	if (status == 0 && restore->is_directory && !restore->join)
+		status = warn_of_age_limits(restore, error);
 	if (status == 0)
 		status = finish(restore, error);
 	if (restore->store != NULL)
@@ -214,6 +266,11 @@ static void print_done(const struct restore *restore)
 
 static int check_header(const struct restore *restore, struct error *error)
 {
+	if (restore->header.is_increment && !restore->is_directory)
+		return error_set(error, -EINVAL,
+				 "%s is an increment, which cannot be restored by itself; pass its "
+				 "directory, with --until %" PRIu64,
+				 restore->file, restore->header.position);
 	if (restore->join && restore->header.node_id == restore->settings.node_id)
 		return error_set(error, -EINVAL,
 				 "node-id %" PRIu64
@@ -223,38 +280,125 @@ static int check_header(const struct restore *restore, struct error *error)
 	return 0;
 }
 
+static void explain_range(const struct restore *restore, struct error *error)
+{
+	const struct backup_entry *first = backup_dir_next_point(&restore->dir, NULL);
+	char time[40];
+
+	if (first == NULL)
+		return;
+	time_text_format(first->time_ns, time);
+	(void)error_set(error, -EINVAL,
+			"%s has no restore point that early: the first is position %" PRIu64
+			" at %s",
+			restore->file, first->position, time);
+}
+
+static int open_directory(struct restore *restore, struct error *error)
+{
+	struct backup_dir *dir = &restore->dir;
+	char path[PATH_MAX];
+	int status = backup_dir_list(dir, restore->file, error);
+
+	if (status != 0)
+		return status;
+	backup_dir_inspect_all(dir);
+	for (size_t i = 0; i < dir->count; i++)
+		if (dir->entries[i].problem != NULL)
+			fprintf(stderr, "annald: warning: %s\n", dir->entries[i].problem);
+	status = backup_plan_make(&restore->plan, dir, &restore->until, error);
+	if (status == -ERANGE)
+		explain_range(restore, error);
+	if (status != 0)
+		return status == -ERANGE ? -EINVAL : -EBADMSG;
+	backup_dir_path(dir, restore->plan.target, path);
+	status = backup_file_peek(path, &restore->header, error);
+	return status != 0 ? status : backup_plan_open(&restore->plan, &restore->reader, error);
+}
+
+static int open_file(struct restore *restore, struct error *error)
+{
+	int status = backup_reader_open(&restore->reader, restore->file, error);
+
+	if (status == 0)
+		restore->header = *backup_reader_header(restore->reader);
+	return status;
+}
+
+/* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
+static int load_erasures(struct restore *restore, struct error *error)
+{
+	if (restore->is_directory && !restore->join)
+		return backup_erased_gather(&restore->plan, restore->newer, &restore->erased,
+					    error);
+	return restore->newer == NULL
+		       ? 0
+		       : backup_erased_read(restore->newer, restore->file, &restore->header,
+					    &restore->erased, error);
+}
+
 static int run(struct restore *restore)
 {
 	struct error error;
 	int status = data_dir_check_empty(restore->settings.data_dir, &error);
 
+	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	if (status == 0)
-		status = backup_reader_open(&restore->reader, restore->file, &error);
+		status = restore->is_directory ? open_directory(restore, &error)
+					       : open_file(restore, &error);
 	if (status != 0)
 		return subcommand_complain(subcommand_exit_of(status), error.message);
-	restore->header = *backup_reader_header(restore->reader);
-	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	status = check_header(restore, &error);
-	if (status == 0 && restore->newer != NULL)
-		status = backup_erased_read(restore->newer, restore->file, &restore->header,
-					    &restore->erased, &error);
-	if (status != 0) {
-		backup_erased_free(restore->erased);
-		backup_reader_close(restore->reader);
-		return subcommand_complain(NODE_EXIT_USAGE, error.message);
-	}
-	print_header(restore);
+	if (status == 0)
+		status = load_erasures(restore, &error);
+	if (status != 0)
+		return subcommand_complain(
+			restore->is_directory && status != -EINVAL
+				? subcommand_exit_of(status == -ENODATA ? -EBADMSG : status)
+				: NODE_EXIT_USAGE,
+			error.message);
+	if (restore->is_directory)
+		print_plan(restore);
+	else
+		print_header(restore);
 	if (restore->erased != NULL)
 		print_erasures(restore);
 	status = make(restore, &error);
-	backup_erased_free(restore->erased);
-	backup_reader_close(restore->reader);
 	if (status != 0) {
 		error_prefix(&error, "%s is unusable: remove it", restore->settings.data_dir);
 		return subcommand_complain(subcommand_exit_of(status), error.message);
 	}
 	print_done(restore);
 	return NODE_EXIT_OK;
+}
+
+/* `text` is the value of --until, or NULL. */
+static int take_until(struct restore *restore, const char *text, struct error *error)
+{
+	struct stat backup;
+	bool exists = stat(restore->file, &backup) == 0;
+
+	restore->is_directory = exists && S_ISDIR(backup.st_mode);
+	restore->until = (struct backup_until){.position = UINT64_MAX, .time_ns = INT64_MAX};
+	if (text == NULL)
+		return 0;
+	if (exists && !restore->is_directory)
+		return error_set(error, -EINVAL,
+				 "--until requires the directory of a continuous backup, but %s is "
+				 "a single file",
+				 restore->file);
+	if (restore->join)
+		return error_set(error, -EINVAL,
+				 "--until is only for a new cluster: a joining node receives all "
+				 "later records from the other members");
+	if (text[0] != '\0' && text[strspn(text, "0123456789")] == '\0')
+		restore->until.position = strtoull(text, NULL, 10);
+	else if (!time_text_parse(text, clock_realtime_ns(), &restore->until.time_ns))
+		return error_set(
+			error, -EINVAL,
+			"--until: '%.100s' is not a position or a valid time: " TIME_TEXT_EXPECTED,
+			text);
+	return 0;
 }
 
 int restore_command(int argc, char **argv)
@@ -273,6 +417,8 @@ int restore_command(int argc, char **argv)
 	argv++;
 	restore.join = subcommand_take_flag(&argc, argv, "--join");
 	restore.newer = subcommand_take_value(&argc, argv, "--erasures");
+	if (take_until(&restore, subcommand_take_value(&argc, argv, "--until"), &error) != 0)
+		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	if (restore.join && restore.newer != NULL)
 		return subcommand_complain(NODE_EXIT_USAGE,
 					   "--erasures is only for a new cluster: a joining node "
@@ -288,5 +434,11 @@ int restore_command(int argc, char **argv)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	if (missing)
 		return subcommand_complain(NODE_EXIT_USAGE, usage);
-	return run(&restore);
+	int code = run(&restore);
+
+	backup_erased_free(restore.erased);
+	if (restore.reader != NULL)
+		backup_reader_close(restore.reader);
+	backup_dir_close(&restore.dir);
+	return code;
 }

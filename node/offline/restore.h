@@ -1,5 +1,6 @@
 /*
- * `annald restore FILE --data DIR [--join] [--SETTING VALUE]...`: make a data folder from a backup.
+ * `annald restore BACKUP --data DIR [--join] [--SETTING VALUE]...`: make a data directory from a backup file, or from the
+ * directory of a continuous backup (base/format/backup_dir.h).
  *
  *   without --join   the first and only voter of a NEW cluster: started with the same settings it serves and
  *                    accepts appends at once; others are added to it, empty

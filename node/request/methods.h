@@ -192,7 +192,8 @@ enum common_argument {
 	X("cluster_transfer", method_cluster_transfer, NEEDS_OPERATE,                              \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_UNORDERED, "id")                                 \
 	X("backup", method_backup, NEEDS_OPERATE, METHOD_BEGINS | METHOD_AUDITED, "path")          \
-	X("backup_read", method_backup_read, NEEDS_USERS, METHOD_OF_ALL, "offset", "limit")
+	X("backup_read", method_backup_read, NEEDS_USERS, METHOD_OF_ALL, "offset", "limit",        \
+	  "after", "hash", "cluster_id", "confirm")
 
 #define X(name, handler, needs, flags, ...) void handler(struct request *request);
 METHOD_TABLE(X)

@@ -3,14 +3,16 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "storage/backup/backup_erased.h"
+#include "storage/format/hole.h"
 #include "storage/store/store_inside.h"
 #include "storage/tables/tables.h"
 
 #include <errno.h>
 #include <inttypes.h>
 
-#define PIECE_BYTES   (512 * KIB) /* of one page: some milliseconds of reading and packing */
-#define PIECE_RECORDS 4096u
+#define PIECE_BYTES           (512 * KIB) /* of one page: some milliseconds of reading and packing */
+#define PIECE_RECORDS         4096u
+#define INCREMENT_PIECE_BYTES (64 * KIB) /* appends wait while a page is copied from the tail */
 
 static_assert(BACKUP_CLUSTER_ID_BYTES == CLUSTER_ID_BYTES, "one cluster id");
 
@@ -44,12 +46,71 @@ static int header_of(struct store *store, struct backup_header *header, struct e
 	return 0;
 }
 
-/* Copies at least one record or hole. */
-static int copy_piece(struct store *store, struct backup_writer *writer, uint64_t from,
-		      uint64_t last, struct page *page, struct error *error)
+/* Describes the state between two commands, which is as consistent as a flushed one. */
+static int increment_header_of(struct store *store, const struct backup_options *options,
+			       struct backup_header *header, struct error *error)
 {
-	const struct read_range range = {
-		.from = from, .limit = PIECE_RECORDS, .bytes_max = PIECE_BYTES, .as_of = last};
+	struct store_status status;
+	struct stream_facts erasures = {0};
+	uint64_t hash = options->after_hash;
+	int rc = header_of(store, header, error);
+
+	if (rc != 0)
+		return rc;
+	pthread_mutex_lock(&store->apply_lock);
+	store_get_status(store, &status);
+	header->level = store_level(store);
+	rc = store_find_stream(store, span_of_string(ERASURE_STREAM), &erasures, error);
+	if (rc == 0 && (status.ingesting || store->failed || status.head <= options->after))
+		rc = error_set(error, -EBUSY,
+			       "cannot make a backup while this node is catching up");
+	if (rc == 0 && options->after > 0)
+		rc = store_find_hash(store, options->after, &hash, error);
+	store_end_lookup(store);
+	pthread_mutex_unlock(&store->apply_lock);
+	if (rc == -ENODATA) /* the position is in a hole by now */
+		hash = options->after_hash;
+	else if (rc != 0)
+		return rc;
+	if (hash != options->after_hash)
+		return error_set(error, -EXDEV,
+				 "the backup is from another history: this node's running hash at "
+				 "position %" PRIu64 " is %016" PRIx64 ", not %016" PRIx64,
+				 options->after, hash, options->after_hash);
+	header->created = clock_realtime_ns();
+	header->position = status.head;
+	header->last_created = status.created;
+	header->applied_index = status.applied_index;
+	header->hash = status.hash;
+	header->is_increment = true;
+	header->after = options->after;
+	header->after_hash = hash;
+	header->erasures = erasures.version;
+	return 0;
+}
+
+/* Shortens a first hole that begins before the increment, so that each file starts exactly where the previous one ends. */
+static void clip_first_hole(const struct backup_options *options, struct buffer *items)
+{
+	struct hole hole;
+
+	if (hole_parse(buffer_span(items), &hole) != 0 || hole.first > options->after)
+		return;
+	hole.first = options->after + 1;
+	hole.hash_before = options->after_hash;
+	hole_encode(&hole, items->data);
+}
+
+/* Copies at least one record or hole. */
+static int copy_piece(struct store *store, const struct backup_options *options,
+		      struct backup_writer *writer, uint64_t from, uint64_t last, struct page *page,
+		      struct error *error)
+{
+	const struct read_range range = {.from = from,
+					 .limit = PIECE_RECORDS,
+					 .bytes_max = options->is_increment ? INCREMENT_PIECE_BYTES
+									    : PIECE_BYTES,
+					 .as_of = last};
 
 	buffer_clear(&page->records);
 	int rc = store_read_raw(store, &range, page, error);
@@ -59,6 +120,8 @@ static int copy_piece(struct store *store, struct backup_writer *writer, uint64_
 			       "backup failed: the record at position %" PRIu64
 			       " is missing from the store",
 			       from);
+	if (rc == 0 && from == options->after + 1)
+		clip_first_hole(options, &page->records);
 	return rc != 0 ? rc : backup_writer_add(writer, buffer_span(&page->records), error);
 }
 
@@ -75,8 +138,8 @@ static int copy_all(struct store *store, const struct backup_options *options,
 			rc = -ECANCELED;
 			break;
 		}
-		rc = copy_piece(store, writer, progress->position + 1, progress->wanted, &page,
-				error);
+		rc = copy_piece(store, options, writer, progress->position + 1, progress->wanted,
+				&page, error);
 		progress->position = backup_writer_position(writer);
 		progress->bytes = backup_writer_bytes(writer);
 	}
@@ -102,7 +165,8 @@ static int write_held(struct store *store, const struct backup_options *options,
 {
 	struct backup_writer *writer;
 	struct backup_header header;
-	int rc = header_of(store, &header, error);
+	int rc = options->is_increment ? increment_header_of(store, options, &header, error)
+				       : header_of(store, &header, error);
 
 	if (rc != 0)
 		return rc;
@@ -136,7 +200,7 @@ int backup_write(struct store *store, const struct backup_options *options,
 {
 	int rc;
 
-	*progress = (struct backup_progress){0};
+	*progress = (struct backup_progress){.position = options->after};
 	/* A collection meanwhile could make a hole that begins before what was written already. */
 	store_hold_gc(store);
 	rc = write_held(store, options, progress, error);
@@ -187,4 +251,48 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 	if (rc == 0 && erased != NULL)
 		rc = backup_add_erasures(store, erased, manifest, error);
 	return rc != 0 ? rc : store_ingest_end(store, manifest, error);
+}
+
+static int find_policy_position(struct store *store, uint64_t revision,
+				struct backup_age_limits *limits, struct error *error)
+{
+	const char *prefix =
+		retention_prefix(limits->is_of_category ? RETENTION_CATEGORY : RETENTION_STREAM);
+	struct buffer stream = {0}, record = {0};
+
+	buffer_append_span(&stream, span_of_string(prefix));
+	buffer_append_span(&stream, limits->name);
+	int rc = store_read_version(store, buffer_span(&stream), revision, &record, error);
+
+	if (rc == 0)
+		limits->position = record_position(record.data);
+	buffer_close(&stream);
+	buffer_close(&record);
+	return rc;
+}
+
+int backup_find_age_limits(struct store *store, struct backup_age_limits *limits,
+			   struct error *error)
+{
+	uint64_t revision = 0;
+
+	*limits = (struct backup_age_limits){0};
+	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++) {
+		const struct map *names = &store->retentions.names[kind];
+
+		for (uint32_t i = 0; i < names->count; i++) {
+			struct span name = map_key(names, &names->entries[i]);
+			struct retention_setting setting =
+				retentions_get(&store->retentions, kind, name);
+			uint64_t age_s = setting.retention.max_age_s;
+
+			if (age_s == 0 || (limits->count++ > 0 && age_s >= limits->max_age_s))
+				continue;
+			limits->max_age_s = age_s;
+			limits->is_of_category = kind == RETENTION_CATEGORY;
+			limits->name = name;
+			revision = setting.revision;
+		}
+	}
+	return limits->count > 0 ? find_policy_position(store, revision, limits, error) : 0;
 }

@@ -5,14 +5,15 @@
  *   restore   reader ─► store_ingest ─► store_ingest_end with the file's manifest
  *
  * A backup runs beside everything else, in pieces; nothing that is applied after it began is in it, and
- * no record is dropped from the store meanwhile. A restore has the store for itself.
+ * no record is dropped from the store meanwhile. An increment needs no flush: it ends with the last applied command, which is
+ * committed, and reads the newest records from the tail. A restore has the store for itself.
  *
  * Errors: negative errno with a message; -ECANCELED without one: the caller said so.
  */
 #ifndef STORAGE_BACKUP_BACKUP_H
 #define STORAGE_BACKUP_BACKUP_H
 
-#include "base/format/backup_file.h"
+#include "base/format/backup_dir.h"
 #include "storage/store/store.h"
 
 struct backup_progress {
@@ -23,6 +24,9 @@ struct backup_progress {
 struct backup_options {
 	const char *path; /* see backup_writer_open; NULL: into the sink */
 	struct backup_sink sink;
+	/* An increment has the records after this position, where the caller's copy has this running hash. */
+	bool is_increment;
+	uint64_t after, after_hash;
 	/* Before each piece; false: give up. */
 	bool (*go_on)(void *arg, const struct backup_progress *progress);
 	/* All is written; false: give up. Once it was true, the file, if there is one, appears under its name. */
@@ -32,7 +36,8 @@ struct backup_options {
 
 /*
  * Write what the last flush made durable (flush before it). *progress is kept up to date, also when it
- * fails. -EBUSY: records are being ingested; -EEXIST and others: backup_writer_open.
+ * fails. -EBUSY: records are being ingested; -EEXIST and others: backup_writer_open. For an increment, the store must have
+ * applied a command that ends beyond `after`; -EXDEV: its running hash there is different.
  */
 int backup_write(struct store *store, const struct backup_options *options,
 		 struct backup_progress *progress, struct error *error);
@@ -61,6 +66,13 @@ struct backup_erased_summary {
  */
 int backup_erased_read(const char *path, const char *backup, const struct backup_header *header,
 		       struct backup_erased **result, struct error *error);
+/*
+ * Load the erasures for a restore from a directory: all that follow the plan's full backup, whether before or after its target.
+ * `newer` is a list or a backup with further erasures, or NULL. Returns -ENODATA if an erasure is in a missing or corrupt file.
+ * Free *result in any case.
+ */
+int backup_erased_gather(const struct backup_plan *plan, const char *newer,
+			 struct backup_erased **result, struct error *error);
 const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased);
 void backup_erased_free(struct backup_erased *erased); /* NULL: nothing */
 
@@ -73,5 +85,18 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 		   struct backup_erased *erased,
 		   void (*progress)(void *arg, const struct backup_progress *progress), void *arg,
 		   struct error *error);
+
+/* The retention policies with an age limit, which a restored node applies at its own current time. */
+struct backup_age_limits {
+	uint64_t count;
+	/* Of the shortest one: */
+	uint64_t max_age_s;
+	uint64_t position; /* of the record that set it */
+	bool is_of_category;
+	struct span name; /* valid while the store is open and unchanged */
+};
+
+int backup_find_age_limits(struct store *store, struct backup_age_limits *limits,
+			   struct error *error);
 
 #endif

@@ -3,8 +3,10 @@
  *
  *   1. Load the missed erasures from a list (erased_list.h) or from a newer backup. If that file is from another cluster,
  *      check by running hashes that both have the same history: a restored cluster has a new id.
+ *      A restore from a directory loads them from the files that follow its full backup.
  *   2. Filter the records in position order. An event is erased if an erasure lists its position or its scope matches.
- *   3. Append the erasures to the restored log, so that the new cluster reports and exports them.
+ *   3. Append the erasures to the restored log, so that the new cluster reports and exports them. Erasures that are
+ *      in the restored increments are part of that log already.
  */
 #include "storage/backup/backup.h"
 
@@ -19,6 +21,7 @@
 #include "storage/backup/backup_items.h"
 #include "storage/backup/erased_list.h"
 #include "storage/backup/scope_index.h"
+#include "storage/backup/snapshot_floors.h"
 #include "storage/format/anchor.h"
 #include "storage/format/system_record.h"
 #include "storage/store/store.h"
@@ -28,8 +31,11 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-/* An erasure that came after the backup. */
+#define COUNT_UNKNOWN UINT64_MAX
+
+/* An erasure that came after the full backup. */
 struct missed {
+	uint64_t position; /* of its record */
 	int64_t created;
 	struct erasure_record erasure; /* its spans point into `bytes` */
 	struct erasure_scope scope;    /* without terms if the erasure has no scope */
@@ -45,12 +51,14 @@ struct placed {
 
 struct backup_erased {
 	uint64_t end; /* last position of the backup that is restored */
+	/* While loading: the erasures up to this position are known, and so many exist up to there. */
+	uint64_t known_position, known_count;
 	struct backup_erased_summary summary;
 	struct buffer missed; /* struct missed, oldest first */
 	struct buffer listed; /* struct placed, ascending: the positions that they list */
 	size_t next_listed;
 	struct scope_index scopes;
-	struct map snapshots;     /* stream → first version whose snapshots are erased */
+	struct snapshot_floors snapshots; /* by stream name */
 	struct buffer candidates; /* uint32_t: indexes of the erasures that may cover an event */
 	struct buffer emptied, scratch;
 };
@@ -88,14 +96,6 @@ static void sort(struct buffer *buffer, size_t each, int (*compare)(const void *
 
 /* ---- 1. loading ---- */
 
-static void note_snapshots(struct backup_erased *erased, struct span stream, uint64_t version)
-{
-	uint64_t *from = map_put(&erased->snapshots, stream, version);
-
-	if (*from > version)
-		*from = version;
-}
-
 static void copy_spans(struct missed *missed)
 {
 	struct erasure_record *erasure = &missed->erasure;
@@ -118,13 +118,15 @@ static void add_erasure(void *arg, const struct record *record,
 	struct backup_erased *erased = arg;
 	struct span positions = erasure->packed;
 	struct span streams = erasure->snapshots;
-	struct missed missed = {.created = record->created, .erasure = *erasure};
+	struct missed missed = {
+		.position = record->position, .created = record->created, .erasure = *erasure};
 	struct placed placed = {.missed = missed_count(erased)};
 	struct span stream;
 	uint64_t version;
 
-	if (record->position <= erased->end) /* the backup has it, and its effect */
+	if (record->position <= erased->known_position) /* loaded, or applied to the full backup */
 		return;
+	erased->summary.missed += record->position > erased->end;
 	copy_spans(&missed);
 	/* A list does not name the streams of the snapshots, so they are found through the events. */
 	if (!erasure_scope_parse(missed.erasure.scope, &missed.scope))
@@ -133,13 +135,15 @@ static void add_erasure(void *arg, const struct record *record,
 		missed.erasure.snapshot_count = 0;
 	if (missed.scope.until > erased->end)
 		missed.scope.until = erased->end;
+	if (missed.scope.until > record->position)
+		missed.scope.until = record->position;
 	while (erasure_next_position(&positions, &placed.position) &&
 	       placed.position <= erased->end) {
 		buffer_append(&erased->listed, &placed, sizeof placed);
 		buffer_append(&missed.positions, &placed.position, sizeof placed.position);
 	}
 	while (erasure_next_snapshots(&streams, &stream, &version))
-		note_snapshots(erased, stream, version);
+		snapshot_floors_add(&erased->snapshots, stream, version, record->position);
 	buffer_append(&erased->missed, &missed, sizeof missed);
 }
 
@@ -152,29 +156,55 @@ static void build_indexes(struct backup_erased *erased)
 	for (uint32_t i = 0; i < count; i++)
 		starts[i] = (struct placed){missed_at(erased, i)->scope.from, i};
 	qsort(starts, count, sizeof *starts, compare_positions);
-	for (uint32_t i = count; i > 0; i--)
-		scope_index_add(&erased->scopes, &missed_at(erased, starts[i - 1].missed)->scope,
-				starts[i - 1].missed);
+	for (uint32_t i = count; i > 0; i--) {
+		const struct missed *missed = missed_at(erased, starts[i - 1].missed);
+
+		scope_index_add(&erased->scopes, &missed->scope, starts[i - 1].missed,
+				missed->position);
+	}
 	memory_free(starts);
 }
 
-/* The file that the erasures come from. */
+/* The file that --erasures names. */
 struct source {
 	const char *path;
 	struct backup_erased *erased;
-	uint8_t cluster_id[CLUSTER_ID_BYTES];
+	const uint8_t *restored_id; /* the cluster that is restored */
+	const uint8_t *cluster_id;  /* the cluster that wrote the file */
+	bool is_foreign;            /* the two differ */
+	uint64_t position, count;   /* the end of its log, and the erasures up to there */
 	struct buffer anchors;
 	/* Of a backup: its last item that the older backup can have, and the next position to anchor. */
 	uint64_t common_last, common_hash, next_anchor;
 };
 
+/* Another cluster shares the history only up to the restored position, so all its later erasures are new. */
+static void add_from_source(void *arg, const struct record *record,
+			    const struct erasure_record *erasure)
+{
+	struct source *source = arg;
+	struct backup_erased *erased = source->erased;
+	const uint64_t known = erased->known_position;
+
+	if (memcmp(source->cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0)
+		erased->known_position = erased->end;
+	add_erasure(erased, record, erasure);
+	erased->known_position = known;
+	source->count = record->version;
+}
+
 static int read_list(struct source *source, struct error *error)
 {
 	struct backup_erased *erased = source->erased;
-	struct erased_list list = {.anchors = &source->anchors, .take = add_erasure, .arg = erased};
+	struct erased_list list = {
+		.anchors = &source->anchors, .take = add_from_source, .arg = source};
+
+	source->cluster_id = list.cluster_id;
 	int rc = erased_list_read(source->path, &list, error);
 
-	memcpy(source->cluster_id, list.cluster_id, CLUSTER_ID_BYTES);
+	source->cluster_id = NULL;
+	source->is_foreign = memcmp(list.cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0;
+	source->position = list.position;
 	erased->summary.is_older = list.position < erased->end;
 	erased->summary.lacks_count = !list.has_count;
 	return rc;
@@ -186,7 +216,7 @@ static void visit_newer(void *arg, const struct backup_item *item)
 	struct erasure_record erasure;
 
 	if (!item->is_hole && erasure_parse(&item->record, &erasure) == 0)
-		add_erasure(source->erased, &item->record, &erasure);
+		add_from_source(source, &item->record, &erasure);
 	if (item->last > source->erased->end)
 		return;
 	source->common_last = item->last;
@@ -209,8 +239,15 @@ static int read_newer_backup(struct source *source, struct error *error)
 		return rc;
 	const struct backup_header *header = backup_reader_header(reader);
 
-	memcpy(source->cluster_id, header->cluster_id, CLUSTER_ID_BYTES);
-	if (header->position < source->erased->end)
+	source->cluster_id = header->cluster_id;
+	source->is_foreign = memcmp(header->cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0;
+	source->position = header->position;
+	if (header->is_increment)
+		rc = error_set(error, -EINVAL,
+			       "%s is an increment, which does not contain all erasures; pass a "
+			       "newer full backup, or a list from `annal erasures --export`",
+			       source->path);
+	else if (header->position < source->erased->end)
 		rc = error_set(error, -EINVAL,
 			       "%s is not newer than the backup to restore, so it cannot contain "
 			       "the erasures made after that backup; pass a newer backup, or a "
@@ -219,16 +256,18 @@ static int read_newer_backup(struct source *source, struct error *error)
 	else
 		rc = backup_items_visit(reader, visit_newer, source, error);
 	anchor_encode(source->common_last, source->common_hash, &source->anchors);
+	source->cluster_id = NULL;
 	backup_reader_close(reader);
 	return rc;
 }
 
-/* Positions from another history would erase the wrong events. */
-static int check_history(const struct source *source, const char *backup, struct error *error)
+/* Positions from another history would erase the wrong events. `restored` reads what is being restored. */
+static int check_history(const struct source *source, struct backup_reader *restored,
+			 struct error *error)
 {
 	struct backup_comparison comparison = {0};
 	int rc = source->anchors.size > 0
-			 ? backup_compare_history(backup, buffer_span(&source->anchors),
+			 ? backup_compare_history(restored, buffer_span(&source->anchors),
 						  &comparison, error)
 			 : 0;
 
@@ -248,25 +287,154 @@ static int check_history(const struct source *source, const char *backup, struct
 	return rc;
 }
 
-int backup_erased_read(const char *path, const char *backup, const struct backup_header *header,
-		       struct backup_erased **result, struct error *error)
+/* Loads the erasures of a list or a newer backup, and closes `restored`. */
+static int read_source(struct backup_erased *erased, const char *path,
+		       struct backup_reader *restored, struct error *error)
 {
-	struct backup_erased *erased = memory_zeroed(1, sizeof *erased);
-	struct source source = {.path = path, .erased = erased};
-
-	scope_index_init(&erased->scopes);
-	map_init(&erased->snapshots);
-	erased->end = header->position;
-	*result = erased;
+	struct source source = {.path = path,
+				.erased = erased,
+				.restored_id = backup_reader_header(restored)->cluster_id};
 	int rc = erased_list_is_one(path) ? read_list(&source, error)
 					  : read_newer_backup(&source, error);
 
-	if (rc == 0 && memcmp(source.cluster_id, header->cluster_id, CLUSTER_ID_BYTES) != 0)
-		rc = check_history(&source, backup, error);
+	if (rc == 0 && source.is_foreign)
+		rc = check_history(&source, restored, error);
+	if (!source.is_foreign && source.position > erased->known_position) {
+		erased->known_position = source.position;
+		erased->known_count = source.count;
+	}
+	buffer_close(&source.anchors);
+	backup_reader_close(restored);
+	return rc;
+}
+
+static struct backup_erased *new_erased(uint64_t full_position, uint64_t end)
+{
+	struct backup_erased *erased = memory_zeroed(1, sizeof *erased);
+
+	scope_index_init(&erased->scopes);
+	snapshot_floors_init(&erased->snapshots);
+	erased->known_position = full_position;
+	erased->known_count = COUNT_UNKNOWN;
+	erased->end = end;
+	return erased;
+}
+
+int backup_erased_read(const char *path, const char *backup, const struct backup_header *header,
+		       struct backup_erased **result, struct error *error)
+{
+	struct backup_reader *restored;
+	int rc = backup_reader_open(&restored, backup, error);
+
+	*result = new_erased(header->position, header->position);
+	if (rc == 0)
+		rc = read_source(*result, path, restored, error);
+	if (rc == 0)
+		build_indexes(*result);
+	return rc;
+}
+
+static void visit_entry(void *arg, const struct backup_item *item)
+{
+	struct backup_erased *erased = arg;
+	struct erasure_record erasure;
+
+	if (item->is_hole || erasure_parse(&item->record, &erasure) != 0)
+		return;
+	add_erasure(erased, &item->record, &erasure);
+	erased->known_count = item->record.version;
+}
+
+/* Loads the erasures of a file that continues the known positions. */
+static int read_entry(struct backup_erased *erased, const struct backup_dir *dir,
+		      const struct backup_entry *entry, struct error *error)
+{
+	struct backup_reader *reader;
+	char path[PATH_MAX];
+
+	backup_dir_path(dir, entry, path);
+	int rc = backup_reader_open(&reader, path, error);
+
+	if (rc != 0)
+		return rc;
+	erased->known_count = entry->erasures;
+	rc = backup_items_visit(reader, visit_entry, erased, error);
+	erased->known_position = entry->position;
+	backup_reader_close(reader);
+	return rc;
+}
+
+/* Reads only the increments whose headers count more erasures than are known. Equal counts also bridge missing files. */
+static int read_increments(struct backup_erased *erased, const struct backup_dir *dir,
+			   struct error *error)
+{
+	int rc = 0;
+
+	for (size_t i = 0; rc == 0 && i < dir->count; i++) {
+		const struct backup_entry *entry = &dir->entries[i];
+
+		if (!entry->is_increment || entry->state != BACKUP_ENTRY_GOOD ||
+		    entry->position <= erased->known_position)
+			continue;
+		if (entry->erasures == erased->known_count)
+			erased->known_position = entry->position;
+		else if (entry->after <= erased->known_position)
+			rc = read_entry(erased, dir, entry, error);
+	}
+	return rc;
+}
+
+/* Where increments are missing, the newest full backup helps: it has every erasure up to its position. */
+static int read_directory(struct backup_erased *erased, const struct backup_plan *plan,
+			  struct error *error)
+{
+	const struct backup_entry *newest = backup_dir_newest(plan->dir, false);
+	int rc = read_increments(erased, plan->dir, error);
+
+	if (rc != 0 || backup_dir_last_position(plan->dir) <= erased->known_position)
+		return rc;
+	if (newest->position > erased->known_position || erased->known_count == COUNT_UNKNOWN)
+		rc = read_entry(erased, plan->dir, newest, error);
+	return rc != 0 ? rc : read_increments(erased, plan->dir, error);
+}
+
+static int check_complete(const struct backup_erased *erased, const struct backup_dir *dir,
+			  struct error *error)
+{
+	const struct backup_entry *last = backup_dir_newest(dir, true);
+	uint64_t count = last != NULL && last->erasures > dir->state.erasures ? last->erasures
+									      : dir->state.erasures;
+
+	if (erased->known_count == COUNT_UNKNOWN || count <= erased->known_count)
+		return 0;
+	(void)backup_dir_check_continues(dir, erased->known_position, error);
+	error_prefix(error,
+		     "cannot apply erasure %" PRIu64 "; put the file back, or pass a list from "
+		     "`annal erasures --export` with --erasures",
+		     erased->known_count + 1);
+	return -ENODATA;
+}
+
+int backup_erased_gather(const struct backup_plan *plan, const char *newer,
+			 struct backup_erased **result, struct error *error)
+{
+	struct backup_erased *erased = new_erased(plan->full->position, plan->target->position);
+	struct backup_plan again = *plan;
+	struct backup_reader *restored;
+	int rc = read_directory(erased, plan, error);
+
+	*result = erased;
+	if (rc == 0 && newer != NULL) {
+		rc = backup_plan_open(&again, &restored, error);
+		if (rc == 0)
+			rc = read_source(erased, newer, restored, error);
+		if (rc == 0)
+			rc = read_increments(erased, plan->dir, error);
+	}
+	if (rc == 0)
+		rc = check_complete(erased, plan->dir, error);
 	if (rc == 0)
 		build_indexes(erased);
-	erased->summary.missed = missed_count(erased);
-	buffer_close(&source.anchors);
 	return rc;
 }
 
@@ -286,7 +454,7 @@ void backup_erased_free(struct backup_erased *erased)
 	buffer_close(&erased->missed);
 	buffer_close(&erased->listed);
 	scope_index_close(&erased->scopes);
-	map_close(&erased->snapshots);
+	snapshot_floors_close(&erased->snapshots);
 	buffer_close(&erased->candidates);
 	buffer_close(&erased->emptied);
 	buffer_close(&erased->scratch);
@@ -323,7 +491,8 @@ static void empty_event(struct backup_erased *erased, const struct missed *misse
 			struct record *event)
 {
 	if (missed->scope.with_snapshots)
-		note_snapshots(erased, event->stream, event->version);
+		snapshot_floors_add(&erased->snapshots, event->stream, event->version,
+				    missed->position);
 	buffer_clear(&erased->scratch);
 	if (event->stream.data[0] == '$')
 		erasure_empty(event, ERASE_ALL, span_of(NULL, 0), &erased->scratch);
@@ -360,12 +529,13 @@ static void filter_event(struct backup_erased *erased, struct record event)
 static void filter_snapshot(struct backup_erased *erased, const struct record *record)
 {
 	struct span stream = system_name(record->stream, SYSTEM_SNAPSHOT_PREFIX);
-	const uint64_t *by_event = map_get(&erased->snapshots, stream);
-	struct erased_place place = {record->position,
-				     scope_index_snapshots_from(&erased->scopes, stream)};
+	uint64_t by_event = snapshot_floors_get(&erased->snapshots, stream, record->position);
+	struct erased_place place = {
+		record->position,
+		scope_index_snapshots_from(&erased->scopes, stream, record->position)};
 
-	if (by_event != NULL && *by_event < place.snapshot_from)
-		place.snapshot_from = *by_event;
+	if (by_event < place.snapshot_from)
+		place.snapshot_from = by_event;
 	if (place.snapshot_from != UINT64_MAX && erasure_takes(&place, record->bytes))
 		erasure_empty(record, ERASE_ALL, span_of(NULL, 0), &erased->emptied);
 }
@@ -459,6 +629,8 @@ int backup_add_erasures(struct store *store, struct backup_erased *erased,
 
 	buffer_init(&sealed);
 	for (uint32_t i = 0; rc == 0 && i < missed_count(erased); i++) {
+		if (missed_at(erased, i)->position <= erased->end)
+			continue;
 		buffer_clear(&sealed);
 		seal_missed(missed_at(erased, i), &status.version, manifest, &sealed);
 		rc = store_ingest(store, buffer_span(&sealed), error);

@@ -65,15 +65,11 @@ static void compare_item(void *arg, const struct backup_item *item)
 		comparing->result.differed = item->last;
 }
 
-int backup_compare_history(const char *path, struct span anchors,
+int backup_compare_history(struct backup_reader *reader, struct span anchors,
 			   struct backup_comparison *comparison, struct error *error)
 {
 	struct comparing comparing = {0};
-	struct backup_reader *reader;
-	int rc = backup_reader_open(&reader, path, error);
 
-	if (rc != 0)
-		return rc;
 	map_init(&comparing.hashes);
 	for (size_t at = 0; at + ANCHOR_BYTES <= anchors.size; at += ANCHOR_BYTES) {
 		const uint64_t position = bytes_le64(anchors.data + at);
@@ -81,9 +77,9 @@ int backup_compare_history(const char *path, struct span anchors,
 		(void)map_put(&comparing.hashes, span_of(&position, sizeof position),
 			      bytes_le64(anchors.data + at + sizeof position));
 	}
-	rc = backup_items_visit(reader, compare_item, &comparing, error);
+	int rc = backup_items_visit(reader, compare_item, &comparing, error);
+
 	*comparison = comparing.result;
 	map_close(&comparing.hashes);
-	backup_reader_close(reader);
 	return rc;
 }

@@ -26,8 +26,8 @@ struct backup_comparison {
 	uint64_t differed; /* lowest position at which they differ; 0: none */
 };
 
-/* Read the whole backup and compare it with encoded anchors (format/anchor.h). Anchors inside its holes are skipped. */
-int backup_compare_history(const char *path, struct span anchors,
+/* Read all remaining items and compare it with encoded anchors (format/anchor.h). Anchors inside its holes are skipped. */
+int backup_compare_history(struct backup_reader *reader, struct span anchors,
 			   struct backup_comparison *comparison, struct error *error);
 
 #endif

@@ -22,7 +22,7 @@ void scope_index_init(struct scope_index *index)
 	map_init(&index->probes);
 	map_init(&index->chains);
 	buffer_init(&index->links);
-	map_init(&index->snapshots);
+	snapshot_floors_init(&index->snapshots);
 }
 
 void scope_index_close(struct scope_index *index)
@@ -30,7 +30,7 @@ void scope_index_close(struct scope_index *index)
 	map_close(&index->probes);
 	map_close(&index->chains);
 	buffer_close(&index->links);
-	map_close(&index->snapshots);
+	snapshot_floors_close(&index->snapshots);
 }
 
 static struct scope_key key_of(const struct scope_term *term)
@@ -52,7 +52,7 @@ static struct scope_probe probe_at(const struct scope_index *index, uint32_t at)
 /* ---- building ---- */
 
 static void add_term(struct scope_index *index, const struct erasure_scope *scope,
-		     const struct scope_term *term, uint32_t number)
+		     const struct scope_term *term, uint32_t number, uint64_t position)
 {
 	struct scope_probe probe = {.kind = term->kind,
 				    .length = term->kind == SCOPE_PREFIX ? term->number : 0};
@@ -60,10 +60,8 @@ static void add_term(struct scope_index *index, const struct erasure_scope *scop
 	memcpy(probe.salt, scope->salt, sizeof probe.salt);
 	(void)map_put(&index->probes, span_of(&probe, sizeof probe), 0);
 	if (term->kind == SCOPE_SNAPSHOTS) {
-		uint64_t *from = map_put(&index->snapshots,
-					 span_of(term->digest, sizeof term->digest), term->number);
-
-		*from = term->number < *from ? term->number : *from;
+		snapshot_floors_add(&index->snapshots, span_of(term->digest, sizeof term->digest),
+				    term->number, position);
 		return;
 	}
 	const struct scope_key key = key_of(term);
@@ -86,7 +84,8 @@ static enum scope_kind best_kind(struct span terms, uint16_t item)
 	return best;
 }
 
-void scope_index_add(struct scope_index *index, const struct erasure_scope *scope, uint32_t number)
+void scope_index_add(struct scope_index *index, const struct erasure_scope *scope, uint32_t number,
+		     uint64_t position)
 {
 	enum scope_kind best = SCOPE_SNAPSHOTS;
 	uint32_t item = UINT32_MAX;
@@ -97,7 +96,7 @@ void scope_index_add(struct scope_index *index, const struct erasure_scope *scop
 			best = best_kind(at, term.item);
 		item = term.item;
 		if (term.kind == best || term.kind == SCOPE_SNAPSHOTS)
-			add_term(index, scope, &term, number);
+			add_term(index, scope, &term, number, position);
 	}
 }
 
@@ -137,7 +136,8 @@ void scope_index_find(struct scope_index *index, const struct record *event, str
 	}
 }
 
-uint64_t scope_index_snapshots_from(const struct scope_index *index, struct span stream)
+uint64_t scope_index_snapshots_from(const struct scope_index *index, struct span stream,
+				    uint64_t position)
 {
 	uint64_t least = UINT64_MAX;
 
@@ -148,11 +148,11 @@ uint64_t scope_index_snapshots_from(const struct scope_index *index, struct span
 			continue;
 		const struct scope_term term =
 			scope_term_of(probe.salt, SCOPE_SNAPSHOTS, stream, 0);
-		const uint64_t *from =
-			map_get(&index->snapshots, span_of(term.digest, sizeof term.digest));
+		uint64_t from = snapshot_floors_get(
+			&index->snapshots, span_of(term.digest, sizeof term.digest), position);
 
-		if (from != NULL && *from < least)
-			least = *from;
+		if (from < least)
+			least = from;
 	}
 	return least;
 }

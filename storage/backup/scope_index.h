@@ -9,23 +9,26 @@
 #define STORAGE_BACKUP_SCOPE_INDEX_H
 
 #include "base/map.h"
+#include "storage/backup/snapshot_floors.h"
 #include "storage/format/erasure_scope.h"
 
 struct scope_index {
-	struct map probes;    /* the set of salts, kinds and prefix lengths that occur in terms */
-	struct map chains;    /* term → 1 + index of its first link */
-	struct buffer links;  /* struct scope_link; each chain ascends by first position */
-	struct map snapshots; /* digest of a stream → first version whose snapshots are erased */
+	struct map probes;   /* the set of salts, kinds and prefix lengths that occur in terms */
+	struct map chains;   /* term → 1 + index of its first link */
+	struct buffer links; /* struct scope_link; each chain ascends by first position */
+	struct snapshot_floors snapshots; /* by digest of the stream name */
 };
 
 void scope_index_init(struct scope_index *index);
 void scope_index_close(struct scope_index *index);
-/* Index a scope under the caller's `number`. Nothing is borrowed. */
-void scope_index_add(struct scope_index *index, const struct erasure_scope *scope, uint32_t number);
+/* Index a scope under the caller's `number`. `position` is that of its erasure. Nothing is borrowed. */
+void scope_index_add(struct scope_index *index, const struct erasure_scope *scope, uint32_t number,
+		     uint64_t position);
 /* Append the numbers (uint32_t) of the scopes that may match the event, in any order and possibly repeated. */
 void scope_index_find(struct scope_index *index, const struct record *event,
 		      struct buffer *numbers);
-/* Returns the first version of the stream whose snapshots a scope erases, or UINT64_MAX if there is none. */
-uint64_t scope_index_snapshots_from(const struct scope_index *index, struct span stream);
+/* Returns the first version that a scope erases of a snapshot at this position, or UINT64_MAX if there is none. */
+uint64_t scope_index_snapshots_from(const struct scope_index *index, struct span stream,
+				    uint64_t position);
 
 #endif

@@ -230,13 +230,15 @@ class EncryptedTest(unittest.TestCase):
         self.tool("checkpoint", "put", "mailer", "1")
         with self.cluster.leader().connect() as connection:
             park_one(connection, max_parked=1)
-        known = names - {"AnnalNoLeader", "AnnalBackupOld"}
+        known = names - {"AnnalNoLeader", "AnnalBackupOld", "AnnalBackupBehind"}
         self.wait_for_alerts(prometheus, known)
         self.tool("backup", os.path.join(self.cluster.parent, "backup.annal"))
+        cluster_id = self.cluster[1].call("hello")["cluster_id"]
+        self.cluster[1].call("backup_read", {"after": 0, "cluster_id": cluster_id, "confirm": True})
         self.tool("checkpoint", "delete", "mailer")
         self.cluster.leader().call("group_delete", {"group": "billing"})
         known -= {"AnnalBackupMissing", "AnnalConsumerBehind", *(name for name in names if "Group" in name)}
-        known |= {"AnnalBackupOld"}
+        known |= {"AnnalBackupOld", "AnnalBackupBehind"}
         self.wait_for_alerts(prometheus, known)
 
 

@@ -17,7 +17,7 @@ file_numbers = itertools.count()
 QUERY = r"query.*"
 RULES_BEYOND_SCHEMA = {
     "append": r"|stream|events.*|writes.*|checks.*|condition.*|expected_version|first_version|created.*|ack.*",
-    "backup_read": "offset",
+    "backup_read": "offset|after|hash|cluster_id",
     "cluster_add": "id|peer_address|client_address",
     "cluster_assign": "id",
     "cluster_move": "id|peer_address|client_address",

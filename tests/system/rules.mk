@@ -38,4 +38,18 @@ system-sanitized: all
 failover: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/failover.py $(ARGS)
 
-.PHONY: system system-programs system-sanitized failover
+# point-in-time: restores every file of a continuous backup that was taken while nodes and the CLI were killed.
+#         ARGS='--points 100 --seed 7'
+POINT_IN_TIME = ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/point_in_time.py
+INTEGRATION_SUITES += point-in-time
+INTEGRATION_SETUP  += $(B)/model/shifted_clock.so
+
+point-in-time: all $(B)/model/shifted_clock.so
+	@$(POINT_IN_TIME) $(ARGS)
+
+point-in-time-long: all $(B)/model/shifted_clock.so
+	@$(POINT_IN_TIME) --points 150
+
+check-long: point-in-time-long
+
+.PHONY: point-in-time point-in-time-long system system-programs system-sanitized failover

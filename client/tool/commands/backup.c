@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "client/tool/commands/backup_folder.h"
+#include "client/tool/commands/backup_follow.h"
 #include "client/tool/commands/backup_output.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
@@ -11,15 +12,19 @@
 
 #include <inttypes.h>
 
-#define KEY_ALLOW_STALE 256
-#define BACKUP_MS       (3600u * 1000u)
-#define CATCH_UP_MS     10000u
+enum { KEY_ALLOW_STALE = 256, KEY_FOLLOW, KEY_EVERY, KEY_FULL_EVERY };
+
+#define DAY_MS        (UINT64_C(24) * 3600 * 1000)
+#define EVERY_MS      10000u
+#define FULL_EVERY_MS (30 * DAY_MS)
+#define CATCH_UP_MS   10000u
 
 struct arguments {
 	const char *path;
 	const char *folder; /* instead of a path */
 	uint64_t keep;      /* 0: all */
 	bool allow_stale;
+	struct backup_follow_options follow;
 	uint64_t head; /* the backup must reach this position */
 	char named[PATH_MAX];
 };
@@ -27,13 +32,44 @@ struct arguments {
 static const struct argp_option options[] = {
 	{"allow-stale", KEY_ALLOW_STALE, NULL, 0,
 	 "Back up a node that cannot reach a leader; acknowledged events may be missing", 0},
-	{"keep", 'k', "N", 0, "With --to: keep only this cluster's newest N backups in DIR", 0},
+	{"every", KEY_EVERY, "DURATION", 0,
+	 "With --follow: the interval between increments (default 10s)", 0},
+	{"follow", KEY_FOLLOW, "DIR", 0,
+	 "Back up continuously to DIR on this machine, until interrupted", 0},
+	{"full-every", KEY_FULL_EVERY, "DURATION", 0,
+	 "With --follow: the interval between full backups (default 30d)", 0},
+	{"keep", 'k', "N", 0,
+	 "With --to or --follow: keep only this cluster's newest N full backups in DIR, with their "
+	 "increments (default: all)",
+	 0},
 	{"to", 'T', "DIR", 0,
 	 "Write a file named after the current time to DIR, and verify it; the node must run on "
 	 "this machine",
 	 0},
 	{0},
 };
+
+static void check_arguments(struct argp_state *state, const struct arguments *arguments)
+{
+	const struct backup_follow_options *follow = &arguments->follow;
+
+	if (follow->directory != NULL &&
+	    (arguments->path != NULL || arguments->folder != NULL || arguments->allow_stale))
+		argp_error(state, "--follow cannot be combined with a path, --to or --allow-stale");
+	if (follow->directory != NULL)
+		return;
+	if (follow->every_ms > 0 || follow->full_every_ms > 0)
+		argp_error(state, "--every and --full-every can be used only with --follow DIR");
+	if ((arguments->path == NULL) == (arguments->folder == NULL))
+		argp_error(state,
+			   "a backup destination is required; specify an absolute path on "
+			   "the node's disk, --to DIR, --follow DIR, or '-' for standard output");
+	if (arguments->keep > 0 && arguments->folder == NULL)
+		argp_error(state, "--keep can be used only with --to DIR or --follow DIR");
+	if (arguments->keep > 0 && arguments->allow_stale)
+		argp_error(state, "--keep cannot be combined with --allow-stale, because existing "
+				  "backups could be deleted in favor of an out-of-date backup");
+}
 
 static error_t parse_backup(int key, char *argument, struct argp_state *state)
 {
@@ -45,6 +81,20 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 		return 0;
 	case KEY_ALLOW_STALE:
 		arguments->allow_stale = true;
+		return 0;
+	case KEY_FOLLOW:
+		if (argument[0] == '-' || argument[0] == '\0')
+			argp_error(state, "--follow requires a directory, such as --follow "
+					  "/var/backups/orders");
+		arguments->follow.directory = argument;
+		return 0;
+	case KEY_EVERY:
+		arguments->follow.every_ms =
+			tool_duration_ms(state, "--every", argument, 1000, 10, DAY_MS);
+		return 0;
+	case KEY_FULL_EVERY:
+		arguments->follow.full_every_ms =
+			tool_duration_ms(state, "--full-every", argument, 1000, 100, 3650 * DAY_MS);
 		return 0;
 	case 'T':
 		arguments->folder = argument;
@@ -59,16 +109,7 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 				   argument);
 		return 0;
 	case ARGP_KEY_END:
-		if ((arguments->path == NULL) == (arguments->folder == NULL))
-			argp_error(state,
-				   "a backup destination is required; specify an absolute path on "
-				   "the node's disk, --to DIR, or '-' for standard output");
-		if (arguments->keep > 0 && arguments->folder == NULL)
-			argp_error(state, "--keep can be used only with --to DIR");
-		if (arguments->keep > 0 && arguments->allow_stale)
-			argp_error(state,
-				   "--keep cannot be combined with --allow-stale, because existing "
-				   "backups could be deleted in favor of an out-of-date backup");
+		check_arguments(state, arguments);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -197,11 +238,28 @@ static enum tool_exit finish(struct backing_up *backing_up)
 	return backing_up->outcome;
 }
 
+static enum tool_exit run_follow(const struct tool *tool, const struct arguments *arguments)
+{
+	struct backup_follow_options follow = arguments->follow;
+
+	follow.keep = arguments->keep;
+	if (follow.every_ms == 0)
+		follow.every_ms = EVERY_MS;
+	if (follow.full_every_ms == 0)
+		follow.full_every_ms = FULL_EVERY_MS;
+	return backup_follow(tool, &follow);
+}
+
 static enum tool_exit run_backup(struct tool *tool)
 {
 	struct arguments *arguments = tool->arguments;
+	struct annal_pong pong;
 	struct error error;
 
+	if (arguments->follow.directory != NULL)
+		return run_follow(tool, arguments);
+	if (tool->timeout_ms == 0 && annal_ping(tool->client, &pong) != ANNAL_OK)
+		return tool_failed(tool->client, "backup");
 	if (arguments->folder != NULL) {
 		if (backup_folder_name(arguments->folder, clock_realtime_ns(), arguments->named,
 				       &error) != 0) {
@@ -221,8 +279,9 @@ static enum tool_exit run_backup(struct tool *tool)
 	struct backing_up backing_up = {.tool = tool, .begin_ns = clock_monotonic_ns()};
 	int64_t look_ms = clock_monotonic_ms() + tool_progress_ms();
 
-	if (annal_backup_async(tool->client, arguments->path, 0, backup_done, &backing_up) !=
-	    ANNAL_OK)
+	if (annal_backup_async(tool->client, arguments->path,
+			       tool->timeout_ms > 0 ? tool->timeout_ms : UINT32_MAX, backup_done,
+			       &backing_up) != ANNAL_OK)
 		return tool_failed(tool->client, "backup");
 	while (!backing_up.done) {
 		annal_poll(tool->client, 100);
@@ -236,8 +295,8 @@ static enum tool_exit run_backup(struct tool *tool)
 
 const struct tool_command tool_backup = {
 	.name = "backup",
-	.operands = "PATH\n-\n--to DIR",
-	.summary = "Back up a running node to a single file.",
+	.operands = "PATH\n-\n--to DIR\n--follow DIR",
+	.summary = "Back up a running cluster, once or continuously.",
 	.details =
 		"PATH is on the machine of the first node in the URL that responds. An interrupted "
 		"backup leaves no file. Use `annal verify` to check the file, and `annald restore` "
@@ -246,14 +305,18 @@ const struct tool_command tool_backup = {
 		"With -, the backup is downloaded to standard output instead. It is complete only "
 		"if "
 		"the exit code is 0.\n\n"
+		"With --follow, DIR receives a full backup and then an increment at every "
+		"interval, from any node. `annald restore DIR --until TIME` restores the end of "
+		"any of these files.\n\n"
+		"Without --timeout, a backup runs for as long as it makes progress.\n\n"
 		"Examples:\n"
 		"  annal backup \"$PWD/monday.backup\"\n"
 		"  annal backup --to /var/backups/annal --keep 7\n"
-		"  annal backup - >monday.backup",
+		"  annal backup - >monday.backup\n"
+		"  annal backup --follow /var/backups/orders --keep 2",
 	.options = options,
 	.parse = parse_backup,
 	.arguments_size = sizeof(struct arguments),
 	.client_options = TOOL_ONE_NODE,
-	.timeout_ms = BACKUP_MS,
 	.run = run_backup,
 };

@@ -1,13 +1,14 @@
 #include "client/tool/commands/backup_output.h"
 
 #include "base/clock.h"
+#include "base/limits.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <unistd.h>
 
-#define PIECE_MS 90000u /* the first piece waits for a flush, which may take a minute */
+#define FIRST_PIECE_MS 90000u /* then the request is repeated */
 
 bool backup_output_is_fit(void)
 {
@@ -18,14 +19,13 @@ bool backup_output_is_fit(void)
 	return false;
 }
 
-/* False with errno set. */
-static bool write_all(struct annal_bytes bytes)
+bool backup_output_write_all(int file, struct annal_bytes bytes)
 {
 	const char *from = (const char *)bytes.data;
 	size_t left = bytes.size;
 
 	while (left > 0) {
-		ssize_t written = write(STDOUT_FILENO, from, left);
+		ssize_t written = write(file, from, left);
 
 		if (written < 0 && errno == EINTR)
 			continue;
@@ -65,20 +65,36 @@ static enum tool_exit read_failed(struct tool *tool, uint64_t offset)
 	return outcome;
 }
 
+enum annal_code backup_output_read(struct annal_client *client, uint64_t offset,
+				   uint32_t timeout_ms, bool is_patient,
+				   struct annal_backup_piece *piece)
+{
+	enum annal_code code;
+
+	/* A node that has stopped responding fails the call as ANNAL_UNREACHABLE. */
+	do
+		code = annal_backup_read(client, offset, timeout_ms, piece);
+	while (code == ANNAL_TIMEOUT && offset == 0 && is_patient && !tool_interrupted);
+	return code;
+}
+
 enum tool_exit backup_output_write(struct tool *tool, uint64_t *position)
 {
-	uint32_t timeout_ms = tool->timeout_ms > 0 ? tool->timeout_ms : PIECE_MS;
 	int64_t show_ms = clock_monotonic_ms() + tool_progress_ms();
 	struct annal_backup_piece piece;
 	uint64_t offset = 0;
 
 	signal(SIGPIPE, SIG_IGN); /* a reader that has gone is told as an error */
 	for (;;) {
-		if (annal_backup_read(tool->client, offset, timeout_ms, &piece) != ANNAL_OK)
+		uint32_t timeout_ms = offset == 0 ? FIRST_PIECE_MS : LIMIT_TIMEOUT_MS_MAX;
+
+		if (backup_output_read(tool->client, offset,
+				       tool->timeout_ms > 0 ? tool->timeout_ms : timeout_ms,
+				       tool->timeout_ms == 0, &piece) != ANNAL_OK)
 			return read_failed(tool, offset);
 		if (piece.bytes.size == 0)
 			break;
-		if (!write_all(piece.bytes))
+		if (!backup_output_write_all(STDOUT_FILENO, piece.bytes))
 			return output_failed();
 		offset += piece.bytes.size;
 		if (clock_monotonic_ms() >= show_ms) {

@@ -1,14 +1,16 @@
-/* `annal verify`: a backup file, without a cluster. */
+/* `annal verify`: a backup file or directory, without a cluster. */
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
 #include "base/format/backup_file.h"
 #include "base/uuid.h"
+#include "client/tool/commands/verify_directory.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
 #include "client/tool/shared/time.h"
 #include <errno.h>
 #include <inttypes.h>
+#include <sys/stat.h>
 
 static void show(void *arg, uint64_t bytes, uint64_t all)
 {
@@ -29,13 +31,17 @@ static json_t *report_as_json(const char *path, const struct backup_report *repo
 	tool_time(header->created, created);
 	tool_time(header->last_created, last);
 	snprintf(hash, sizeof hash, "%016" PRIx64, header->hash);
-	return json_pack("{s:s, s:s, s:s, s:I, s:s, s:I, s:s, s:s, s:I, s:I, s:I, s:I}", "path",
-			 path, "state", "good", "cluster_id", cluster, "node",
-			 (json_int_t)header->node_id, "created", created, "position",
-			 (json_int_t)header->position, "last_created", last, "hash", hash,
-			 "records", (json_int_t)report->records, "holes", (json_int_t)report->holes,
-			 "content_bytes", (json_int_t)report->content_bytes, "bytes",
-			 (json_int_t)report->file_bytes);
+	json_t *result = json_pack(
+		"{s:s, s:s, s:s, s:I, s:s, s:I, s:s, s:s, s:I, s:I, s:I, s:I}", "path", path,
+		"state", "good", "cluster_id", cluster, "node", (json_int_t)header->node_id,
+		"created", created, "position", (json_int_t)header->position, "last_created", last,
+		"hash", hash, "records", (json_int_t)report->records, "holes",
+		(json_int_t)report->holes, "content_bytes", (json_int_t)report->content_bytes,
+		"bytes", (json_int_t)report->file_bytes);
+
+	if (header->is_increment)
+		json_object_set_new(result, "after", json_integer((json_int_t)header->after));
+	return result;
 }
 
 static enum tool_exit run_verify(struct tool *tool)
@@ -43,6 +49,10 @@ static enum tool_exit run_verify(struct tool *tool)
 	int64_t next_ms = clock_monotonic_ms() + tool_progress_ms();
 	struct backup_report report;
 	struct error error;
+	struct stat file;
+
+	if (stat(tool->words[0], &file) == 0 && S_ISDIR(file.st_mode))
+		return verify_directory(tool, tool->words[0]);
 	int status = backup_file_verify(tool->words[0], show, &next_ms, &report, &error);
 
 	tool_progress_clear();
@@ -57,14 +67,16 @@ static enum tool_exit run_verify(struct tool *tool)
 
 const struct tool_command tool_verify = {
 	.name = "verify",
-	.operands = "FILE",
-	.summary = "Verify the integrity of a backup file.",
-	.details = "Checks the checksums, positions and running hash, without a cluster. To check "
-		   "a data"
+	.operands = "FILE\nDIR",
+	.summary = "Verify the integrity of a backup file or directory.",
+	.details = "Checks the checksums, positions and running hash, without a cluster. For the "
+		   "directory of a continuous backup, also names every missing, truncated or "
+		   "foreign file, and prints the range that can be restored. To check a data"
 		   " directory, use `annald verify`.\n\n"
-		   "Example:\n"
-		   "  annal verify monday.backup",
-	.missing_operand = "the path of a backup file is required",
+		   "Examples:\n"
+		   "  annal verify monday.backup\n"
+		   "  annal verify /var/backups/orders",
+	.missing_operand = "the path of a backup file or directory is required",
 	.offline = true,
 	.run = run_verify,
 };

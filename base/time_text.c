@@ -1,5 +1,5 @@
 /* Times as people write them. */
-#include "client/tool/shared/time.h"
+#include "base/time_text.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -70,7 +70,7 @@ static int64_t take_term(const char **text)
 	return number / divisor;
 }
 
-bool tool_duration_parse(const char *text, int64_t *ms)
+bool time_text_parse_duration(const char *text, int64_t *ms)
 {
 	int64_t sum = 0;
 
@@ -85,7 +85,7 @@ bool tool_duration_parse(const char *text, int64_t *ms)
 	return true;
 }
 
-void tool_duration_format(uint64_t ms, char text[32])
+void time_text_format_duration(uint64_t ms, char text[32])
 {
 	const struct unit *best = NULL;
 
@@ -95,11 +95,11 @@ void tool_duration_format(uint64_t ms, char text[32])
 	snprintf(text, 32, "%" PRIu64 "%s", ms / (uint64_t)best->ms, ms > 0 ? best->name : "");
 }
 
-bool tool_span_parse(const char *text, int64_t *seconds)
+bool time_text_parse_seconds(const char *text, int64_t *seconds)
 {
 	int64_t ms;
 
-	if (!tool_duration_parse(text, &ms) || ms % 1000 != 0)
+	if (!time_text_parse_duration(text, &ms) || ms % 1000 != 0)
 		return false;
 	*seconds = ms / 1000;
 	return true;
@@ -257,7 +257,7 @@ static bool parse_seconds(const char *text, int64_t *time_ns)
 	return true;
 }
 
-bool tool_time_parse(const char *text, int64_t now_ns, int64_t *time_ns)
+bool time_text_parse(const char *text, int64_t now_ns, int64_t *time_ns)
 {
 	int64_t ms = 0;
 	bool from_now = strncmp(text, "now", 3) == 0;
@@ -271,7 +271,7 @@ bool tool_time_parse(const char *text, int64_t now_ns, int64_t *time_ns)
 	}
 	if (*text != '-')
 		return !from_now && parse_absolute(text, time_ns);
-	if (!tool_duration_parse(text + 1, &ms))
+	if (!time_text_parse_duration(text + 1, &ms))
 		return false;
 	*time_ns = now_ns - ms * 1000000;
 	return true;
@@ -279,7 +279,7 @@ bool tool_time_parse(const char *text, int64_t now_ns, int64_t *time_ns)
 
 /* ---- shown ---- */
 
-void tool_time(int64_t time_ns, char text[40])
+void time_text_format(int64_t time_ns, char text[40])
 {
 	int64_t part = time_ns % 1000000000;
 	int64_t whole = time_ns / 1000000000 - (part < 0);

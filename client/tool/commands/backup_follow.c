@@ -1,0 +1,287 @@
+/*
+ * The main thread fetches an increment at every interval. A second thread takes the full backups and prunes old chains, so that
+ * increments continue during a full backup that takes hours.
+ *
+ *   node fails or is stale      try the other nodes, then again after a second
+ *   destination fails           keep what is there, and try again at the next interval
+ *   full backup fails           try again, with growing pauses if the directory has a working chain
+ *   another cluster, no grant   exit: waiting would not help
+ *   killed                      the next start discards the partial files and continues after the last complete one
+ */
+#include "client/tool/commands/backup_follow.h"
+
+#include "base/clock.h"
+#include "base/memory.h"
+#include "base/thread.h"
+#include "client/tool/commands/backup_archive.h"
+#include "client/tool/commands/backup_source.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#define POLL_MS           50
+#define RETRY_MS          1000
+#define FULL_RETRY_MS_MAX (3600 * 1000)
+#define REPEAT_MS         60000       /* between two reports of a lasting failure */
+#define RESERVED_BYTES    (256 * MIB) /* that a periodic full backup leaves for increments */
+
+/* Increments or full backups. */
+struct task {
+	const char *name;
+	struct backup_source source;
+	int64_t due_ms;
+	int64_t reported_ms; /* when its failure was last reported; 0: it is not failing */
+};
+
+struct follower {
+	const struct backup_follow_options *options;
+	struct backup_archive archive;
+	struct task increments, full;
+	bool has_caught_up;
+	int64_t full_retry_ms;
+	bool full_runs; /* the thread owns `full` and `full_outcome` until it sets full_has_ended */
+	atomic_bool full_has_ended;
+	pthread_t full_thread;
+	enum backup_outcome full_outcome;
+};
+
+/* Returns false if the follower must exit. */
+static bool report(struct task *task, enum backup_outcome outcome)
+{
+	int64_t now_ms = clock_monotonic_ms();
+
+	if (outcome == BACKUP_DONE || tool_interrupted) {
+		task->reported_ms = 0;
+		return true;
+	}
+	if (outcome == BACKUP_TOO_OLD || outcome == BACKUP_REJECTED) {
+		tool_complain("backup: %s", task->source.error.message);
+		return false;
+	}
+	if (task->reported_ms == 0 || now_ms - task->reported_ms >= REPEAT_MS) {
+		tool_complain("backup: warning: %s failed and will be retried: %s", task->name,
+			      task->source.error.message);
+		task->reported_ms = now_ms;
+	}
+	return true;
+}
+
+/* ---- increments ---- */
+
+static enum backup_outcome attempt_increment(void *arg, struct backup_source *source)
+{
+	struct backup_archive *archive = arg;
+	const struct backup_archive_end end = backup_archive_end(archive);
+	struct backup_download download = {.path = archive->increment_partial,
+					   .is_increment = true,
+					   .after = end.position,
+					   .after_hash = end.hash};
+	enum backup_outcome outcome = backup_source_download(source, &download);
+
+	if (outcome != BACKUP_DONE)
+		return outcome;
+	if ((download.is_empty
+		     ? backup_archive_sync(archive, &source->error)
+		     : backup_archive_add(archive, &download.header, &source->error)) != 0)
+		return BACKUP_CANNOT_WRITE;
+	if (!source->is_current || end.needs_full) /* the latest writes cannot be restored yet */
+		return BACKUP_DONE;
+	return backup_source_confirm(source, backup_archive_end(archive).position);
+}
+
+static bool take_increment(struct follower *follower)
+{
+	struct task *task = &follower->increments;
+	int64_t every_ms = (int64_t)follower->options->every_ms, began_ms = clock_monotonic_ms();
+	enum backup_outcome outcome =
+		backup_source_try(&task->source, attempt_increment, &follower->archive);
+
+	task->due_ms = began_ms +
+		       (outcome == BACKUP_UNAVAILABLE && every_ms > RETRY_MS ? RETRY_MS : every_ms);
+	if (outcome == BACKUP_DONE && !follower->has_caught_up)
+		tool_complain("backup: %s is up to date at position %" PRIu64 "; following %s",
+			      follower->archive.path,
+			      backup_archive_end(&follower->archive).position,
+			      task->source.addresses[task->source.current]);
+	follower->has_caught_up = outcome == BACKUP_DONE;
+	return report(task, outcome);
+}
+
+/* ---- full backups ---- */
+
+static uint64_t reserve_of(const char *directory)
+{
+	struct statvfs disk;
+
+	if (statvfs(directory, &disk) != 0)
+		return 0;
+	uint64_t part = (uint64_t)disk.f_blocks * disk.f_frsize / 20;
+
+	return part < RESERVED_BYTES ? part : RESERVED_BYTES;
+}
+
+static enum backup_outcome attempt_full(void *arg, struct backup_source *source)
+{
+	struct backup_archive *archive = arg;
+	const struct backup_archive_end end = backup_archive_end(archive);
+	struct backup_download download = {
+		.path = archive->full_partial,
+		.reserved_bytes = end.exists && !end.needs_full ? reserve_of(archive->path) : 0};
+
+	if (!source->is_current)
+		return BACKUP_UNAVAILABLE;
+	enum backup_outcome outcome = backup_source_download(source, &download);
+
+	if (outcome != BACKUP_DONE)
+		return outcome;
+	if (download.is_empty) {
+		(void)error_set(&source->error, -EPROTO, "the node sent an empty backup");
+		return BACKUP_UNAVAILABLE;
+	}
+	if (backup_archive_add(archive, &download.header, &source->error) != 0)
+		return BACKUP_CANNOT_WRITE;
+	tool_complain("backup: wrote a full backup up to position %" PRIu64 " (%" PRIu64 " bytes)",
+		      download.header.position, download.bytes);
+	return BACKUP_DONE;
+}
+
+static void prune(struct follower *follower)
+{
+	struct error error;
+	uint64_t removed = 0;
+
+	if (follower->options->keep > 0 &&
+	    backup_archive_prune(&follower->archive, follower->options->keep, &removed, &error) !=
+		    0)
+		tool_complain("backup: warning: cannot delete old backups: %s", error.message);
+	if (removed > 0)
+		tool_complain("backup: deleted %" PRIu64 " old %s (--keep %" PRIu64 ")", removed,
+			      removed == 1 ? "file" : "files", follower->options->keep);
+}
+
+static void *run_full(void *arg)
+{
+	struct follower *follower = arg;
+
+	follower->full_outcome =
+		backup_source_try(&follower->full.source, attempt_full, &follower->archive);
+	backup_source_disconnect(&follower->full.source);
+	if (follower->full_outcome == BACKUP_DONE)
+		prune(follower);
+	atomic_store(&follower->full_has_ended, true);
+	return NULL;
+}
+
+static bool is_full_due(struct follower *follower, const struct backup_archive_end *end)
+{
+	if (follower->full_runs || clock_monotonic_ms() < follower->full.due_ms)
+		return false;
+	return !end->exists || end->needs_full ||
+	       (end->position > end->full_position &&
+		(clock_realtime_ns() - end->full_time_ns) / 1000000 >=
+			(int64_t)follower->options->full_every_ms);
+}
+
+/* Gives a source the nodes and the cluster ID that the other has learned. Neither may be in use. */
+static void share_nodes(struct backup_source *into, const struct backup_source *from)
+{
+	backup_source_disconnect(into);
+	*into = *from;
+	into->client = NULL;
+}
+
+static void begin_full(struct follower *follower)
+{
+	share_nodes(&follower->full.source, &follower->increments.source);
+	follower->full_runs = true;
+	atomic_store(&follower->full_has_ended, false);
+	thread_start(&follower->full_thread, run_full, follower);
+}
+
+static bool end_full(struct follower *follower)
+{
+	const struct backup_archive_end end = backup_archive_end(&follower->archive);
+	int64_t *retry_ms = &follower->full_retry_ms;
+
+	pthread_join(follower->full_thread, NULL);
+	follower->full_runs = false;
+	if (follower->increments.due_ms == 0) /* increments have not begun */
+		share_nodes(&follower->increments.source, &follower->full.source);
+	/* Every attempt costs a node a pass over its store. */
+	bool may_wait =
+		follower->full_outcome == BACKUP_CANNOT_WRITE || (end.exists && !end.needs_full);
+
+	if (follower->full_outcome == BACKUP_DONE)
+		*retry_ms = 0;
+	else if (*retry_ms == 0 || !may_wait)
+		*retry_ms = RETRY_MS;
+	else if (*retry_ms < FULL_RETRY_MS_MAX / 2)
+		*retry_ms *= 2;
+	follower->full.due_ms = clock_monotonic_ms() + *retry_ms;
+	return report(&follower->full, follower->full_outcome);
+}
+
+/* ---- the loop ---- */
+
+static bool step(struct follower *follower)
+{
+	if (follower->full_runs && atomic_load(&follower->full_has_ended) && !end_full(follower))
+		return false;
+	const struct backup_archive_end end = backup_archive_end(&follower->archive);
+	int64_t wait_ms = follower->increments.due_ms - clock_monotonic_ms();
+	/* The first increment needs the cluster ID from the first full backup's thread. */
+	bool may_increment = end.exists && follower->increments.source.has_cluster_id;
+
+	if (is_full_due(follower, &end))
+		begin_full(follower);
+	if (may_increment && wait_ms <= 0)
+		return take_increment(follower);
+	usleep((useconds_t)(may_increment && wait_ms < POLL_MS ? wait_ms : POLL_MS) * 1000);
+	return true;
+}
+
+static enum tool_exit run(struct follower *follower)
+{
+	struct backup_source *source = &follower->increments.source;
+	bool goes_on = true;
+
+	source->has_cluster_id = follower->archive.has_cluster_id;
+	memcpy(source->cluster_id, follower->archive.state.cluster_id, sizeof source->cluster_id);
+	signal(SIGXFSZ, SIG_IGN); /* a file size limit is handled like a full disk */
+	signal(SIGPIPE, SIG_IGN); /* the backup outlives the reader of its messages */
+	tool_catch_interruption();
+	prune(follower); /* the last pruning may have been interrupted */
+	while (goes_on && !tool_interrupted)
+		goes_on = step(follower);
+	backup_source_disconnect(source);
+	return goes_on ? TOOL_DONE : TOOL_REFUSED;
+}
+
+enum tool_exit backup_follow(const struct tool *tool, const struct backup_follow_options *options)
+{
+	struct follower *follower = memory_zeroed(1, sizeof *follower);
+	enum tool_exit outcome;
+	struct error error;
+	int rc = backup_archive_open(&follower->archive, options->directory, &error);
+
+	follower->options = options;
+	follower->increments.name = "an increment";
+	follower->full.name = "a full backup";
+	backup_source_init(&follower->increments.source, tool);
+	if (rc == 0) {
+		outcome = run(follower);
+	} else {
+		tool_complain("backup: %s", error.message);
+		outcome = rc == -EBUSY || rc == -EBADMSG ? TOOL_REFUSED : TOOL_USAGE;
+	}
+	if (follower->full_runs) { /* the thread may be waiting for a node, and every step is safe to abandon */
+		(void)unlink(follower->archive.full_partial);
+		_exit((int)outcome);
+	}
+	backup_archive_close(&follower->archive);
+	memory_free(follower);
+	return outcome;
+}

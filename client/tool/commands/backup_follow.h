@@ -1,0 +1,15 @@
+/* `annal backup --follow`: keeps a directory up to date until it is interrupted. */
+#ifndef CLIENT_TOOL_BACKUP_FOLLOW_H
+#define CLIENT_TOOL_BACKUP_FOLLOW_H
+
+#include "client/tool/shared/tool.h"
+
+struct backup_follow_options {
+	const char *directory;
+	uint64_t every_ms, full_every_ms;
+	uint64_t keep; /* chains; 0: all */
+};
+
+enum tool_exit backup_follow(const struct tool *tool, const struct backup_follow_options *options);
+
+#endif

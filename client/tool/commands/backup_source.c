@@ -1,0 +1,402 @@
+#include "client/tool/commands/backup_source.h"
+
+#include "base/clock.h"
+#include "base/hex.h"
+#include "base/mp.h"
+#include "base/mp_tree.h"
+#include "client/tool/commands/backup_output.h"
+#include "client/tool/shared/place.h"
+#include "client/tool/shared/progress.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#define TIMEOUT_MS_FIRST 2000u /* one silent node must not delay an increment for long */
+#define TIMEOUT_MS_MAX   32000u
+#define ID_TEXT_BYTES    (2 * BACKUP_CLUSTER_ID_BYTES + 1)
+
+/* ---- nodes ---- */
+
+static void add_address(struct backup_source *source, struct span address)
+{
+	if (address.size == 0 || address.size >= BACKUP_SOURCE_ADDRESS_BYTES ||
+	    source->count == BACKUP_SOURCE_NODES)
+		return;
+	for (uint32_t i = 0; i < source->count; i++)
+		if (span_equal_string(address, source->addresses[i]))
+			return;
+	snprintf(source->addresses[source->count++], BACKUP_SOURCE_ADDRESS_BYTES, "%.*s",
+		 (int)address.size, (const char *)address.data);
+}
+
+void backup_source_init(struct backup_source *source, const struct tool *tool)
+{
+	const char *scheme = strstr(tool->url, "://");
+	const char *hosts = scheme != NULL ? scheme + 3 : tool->url;
+	const char *end = hosts + strcspn(hosts, "/?");
+	const char *login = memrchr(hosts, '@', (size_t)(end - hosts));
+
+	*source = (struct backup_source){.tool = tool,
+					 .timeout_ms = tool->timeout_ms > 0 ? tool->timeout_ms
+									    : TIMEOUT_MS_FIRST,
+					 .may_list_members = true};
+	for (const char *at = login != NULL ? login + 1 : hosts; at < end;
+	     at += strcspn(at, ",/?") + 1)
+		add_address(source, span_of(at, strcspn(at, ",/?")));
+	source->in_url = source->count;
+}
+
+void backup_source_disconnect(struct backup_source *source)
+{
+	annal_client_free(source->client);
+	source->client = NULL;
+}
+
+static enum backup_outcome failed(struct backup_source *source)
+{
+	const struct annal_error *error = annal_client_error(source->client);
+
+	(void)error_set(&source->error, -EIO, "%s: %s", annal_code_name(error->code),
+			error->message);
+	if (error->code == ANNAL_ACCESS_DENIED)
+		error_prefix(&source->error,
+			     "a continuous backup requires the grants `users` and `read:*`");
+	return error->code == ANNAL_UNAUTHENTICATED || error->code == ANNAL_ACCESS_DENIED
+		       ? BACKUP_REJECTED
+		       : BACKUP_UNAVAILABLE;
+}
+
+/* Sends a map of `pairs` encoded parameters, and a timeout. */
+static enum annal_code call(struct backup_source *source, const char *method, uint32_t pairs,
+			    struct span encoded, uint32_t timeout_ms, struct span *result)
+{
+	struct annal_bytes bytes = {0};
+	struct buffer params = {0};
+
+	mp_write_map(&params, pairs + 1);
+	buffer_append_span(&params, encoded);
+	mp_put_u64(&params, "timeout_ms",
+		   timeout_ms < LIMIT_TIMEOUT_MS_MAX ? timeout_ms : LIMIT_TIMEOUT_MS_MAX);
+	enum annal_code code = annal_call(source->client, ANNAL_TARGET_READ, method,
+					  (struct annal_bytes){params.data, params.size}, &bytes);
+
+	buffer_close(&params);
+	*result = span_of(bytes.data, bytes.size);
+	return code;
+}
+
+/* Replaces the learned addresses with the current members, except for the address that is in use. */
+static void learn_members(struct backup_source *source)
+{
+	struct span result, address;
+	enum annal_code code =
+		call(source, "cluster_status", 0, span_of_string(""), source->timeout_ms, &result);
+
+	source->may_list_members = code != ANNAL_ACCESS_DENIED;
+	if (code != ANNAL_OK)
+		return;
+	MP_UNPACK(status, result);
+	const msgpack_object *nodes = mp_get(status, "nodes");
+
+	if (!mp_is(nodes, MSGPACK_OBJECT_ARRAY))
+		return;
+	source->count = source->in_url;
+	if (source->current >= source->in_url) {
+		memmove(source->addresses[source->count], source->addresses[source->current],
+			BACKUP_SOURCE_ADDRESS_BYTES);
+		source->current = source->count++;
+	}
+	for (uint32_t i = 0; i < mp_count(nodes); i++)
+		if (mp_str(mp_get(mp_at(nodes, i), "client_address"), &address))
+			add_address(source, address);
+}
+
+static void format_id(const struct backup_source *source, char text[ID_TEXT_BYTES])
+{
+	hex_format(span_of(source->cluster_id, sizeof source->cluster_id), text);
+	text[ID_TEXT_BYTES - 1] = '\0';
+}
+
+static bool can_follow(const msgpack_object *features)
+{
+	struct span name;
+
+	for (uint32_t i = 0; mp_is(features, MSGPACK_OBJECT_ARRAY) && i < mp_count(features); i++)
+		if (mp_str(mp_at(features, i), &name) && span_equal_string(name, "backup_follow"))
+			return true;
+	return false;
+}
+
+static enum backup_outcome check_hello(struct backup_source *source, struct span result)
+{
+	MP_UNPACK(hello, result);
+	uint8_t id[BACKUP_CLUSTER_ID_BYTES];
+	char expected[ID_TEXT_BYTES];
+	struct span text, leader;
+	bool has_id = mp_str(mp_get(hello, "cluster_id"), &text) && text.size == 2 * sizeof id &&
+		      hex_parse(text.data, id, sizeof id);
+
+	if (has_id && source->has_cluster_id && memcmp(id, source->cluster_id, sizeof id) != 0) {
+		format_id(source, expected);
+		(void)error_set(
+			&source->error, -EXDEV,
+			"the node belongs to cluster %.*s, but the directory is a backup of "
+			"cluster %s. A cluster gets a new ID when it is restored or recovered: "
+			"keep this directory, and follow the new cluster into an empty one",
+			(int)text.size, (const char *)text.data, expected);
+		return BACKUP_REJECTED;
+	}
+	if (mp_str(mp_get(hello, "leader"), &leader))
+		add_address(source, leader);
+	if (!can_follow(mp_get(hello, "features"))) {
+		(void)error_set(&source->error, -ENOTSUP,
+				"the node's version does not support continuous backup; upgrade at "
+				"least one node");
+		return BACKUP_TOO_OLD;
+	}
+	if (!has_id) {
+		(void)error_set(&source->error, -EAGAIN, "the node has not joined a cluster yet");
+		return BACKUP_UNAVAILABLE;
+	}
+	memcpy(source->cluster_id, id, sizeof id);
+	source->has_cluster_id = true;
+	return BACKUP_DONE;
+}
+
+/* Checks the current node on every attempt: it may have been replaced since the last one. */
+static enum backup_outcome greet(struct backup_source *source)
+{
+	struct span result;
+
+	if (source->client == NULL)
+		source->client = tool_connect_to(source->tool, source->addresses[source->current],
+						 TOOL_ONE_NODE);
+	if (source->client == NULL) {
+		(void)error_set(&source->error, -EINVAL, "cannot connect to this address");
+		return BACKUP_UNAVAILABLE;
+	}
+	if (call(source, "hello", 0, span_of_string(""), source->timeout_ms, &result) != ANNAL_OK)
+		return failed(source);
+	enum backup_outcome outcome = check_hello(source, result);
+
+	if (source->may_list_members && (outcome == BACKUP_DONE || outcome == BACKUP_TOO_OLD))
+		learn_members(source);
+	return outcome;
+}
+
+static enum backup_outcome
+try_current(struct backup_source *source,
+	    enum backup_outcome (*attempt)(void *arg, struct backup_source *source), void *arg)
+{
+	uint64_t head;
+	enum backup_outcome outcome = greet(source);
+
+	if (outcome != BACKUP_DONE)
+		return outcome;
+	source->is_current = tool_find_end(source->client, source->timeout_ms, &head) == ANNAL_OK;
+	if (source->is_current)
+		return attempt(arg, source);
+	if (failed(source) == BACKUP_REJECTED)
+		return BACKUP_REJECTED;
+	error_prefix(&source->error, "the node cannot confirm that it is up to date");
+	outcome = attempt(arg, source);
+	return outcome == BACKUP_DONE ? BACKUP_UNAVAILABLE : outcome;
+}
+
+enum backup_outcome backup_source_try(struct backup_source *source,
+				      enum backup_outcome (*attempt)(void *arg,
+								     struct backup_source *source),
+				      void *arg)
+{
+	enum backup_outcome worst = BACKUP_DONE;
+	struct error reason = {0};
+	uint32_t tried = 0, too_old = 0;
+
+	for (; tried < source->count && tried < 2 * BACKUP_SOURCE_NODES && !tool_interrupted;
+	     tried++) {
+		enum backup_outcome outcome = try_current(source, attempt, arg);
+
+		if (outcome == BACKUP_DONE && source->tool->timeout_ms == 0 && tried == 0 &&
+		    source->timeout_ms > TIMEOUT_MS_FIRST)
+			source->timeout_ms /= 2;
+		if (outcome == BACKUP_DONE)
+			return outcome;
+		backup_source_disconnect(source); /* the node abandons an unfinished backup */
+		if (outcome == BACKUP_CANNOT_WRITE)
+			return outcome;
+		too_old += outcome == BACKUP_TOO_OLD;
+		if (outcome > worst) {
+			worst = outcome;
+			reason = source->error;
+			error_prefix(&reason, "%s", source->addresses[source->current]);
+		}
+		source->current = (source->current + 1) % source->count;
+	}
+	if (source->tool->timeout_ms == 0 && source->timeout_ms < TIMEOUT_MS_MAX)
+		source->timeout_ms *= 2;
+	source->error = reason;
+	return worst == BACKUP_REJECTED || (worst == BACKUP_TOO_OLD && too_old == tried)
+		       ? worst
+		       : BACKUP_UNAVAILABLE;
+}
+
+/* ---- downloads ---- */
+
+/* Calls backup_read with `after`, `cluster_id` and the one further parameter in `pairs`. */
+static enum annal_code call_after(struct backup_source *source, uint64_t after,
+				  struct buffer *pairs, struct span *result)
+{
+	char id[ID_TEXT_BYTES];
+
+	format_id(source, id);
+	mp_put_u64(pairs, "after", after);
+	mp_put_string(pairs, "cluster_id", id);
+	enum annal_code code =
+		call(source, "backup_read", 3, buffer_span(pairs), 2 * source->timeout_ms, result);
+
+	buffer_close(pairs);
+	return code;
+}
+
+enum backup_outcome backup_source_confirm(struct backup_source *source, uint64_t position)
+{
+	struct buffer pairs = {0};
+	struct span result;
+
+	mp_put_bool(&pairs, "confirm", true);
+	return call_after(source, position, &pairs, &result) == ANNAL_OK ? BACKUP_DONE
+									 : failed(source);
+}
+
+static enum backup_outcome begin_increment(struct backup_source *source,
+					   const struct backup_download *download,
+					   struct annal_backup_piece *piece)
+{
+	struct buffer pairs = {0};
+	struct span result, bytes;
+	char hash[24];
+
+	snprintf(hash, sizeof hash, "%016" PRIx64, download->after_hash);
+	mp_put_string(&pairs, "hash", hash);
+	enum annal_code code = call_after(source, download->after, &pairs, &result);
+
+	if (code != ANNAL_OK)
+		return failed(source);
+	MP_UNPACK(response, result);
+
+	if (!mp_bin(mp_get(response, "piece"), &bytes)) {
+		(void)error_set(&source->error, -EPROTO,
+				"the response to backup_read is malformed");
+		return BACKUP_UNAVAILABLE;
+	}
+	*piece = (struct annal_backup_piece){.bytes = {bytes.data, bytes.size}};
+	return BACKUP_DONE;
+}
+
+static enum backup_outcome read_piece(struct backup_source *source,
+				      const struct backup_download *download,
+				      struct annal_backup_piece *piece)
+{
+	if (download->is_increment && download->bytes == 0)
+		return begin_increment(source, download, piece);
+	/* A full backup cannot resume on another node, so it is worth a longer wait. */
+	uint32_t timeout_ms = download->bytes == 0 || download->is_increment
+				      ? 4 * source->timeout_ms
+				      : LIMIT_TIMEOUT_MS_MAX;
+
+	return backup_output_read(source->client, download->bytes, timeout_ms, true, piece) ==
+			       ANNAL_OK
+		       ? BACKUP_DONE
+		       : failed(source);
+}
+
+static enum backup_outcome cannot_write(struct backup_source *source,
+					const struct backup_download *download, int number)
+{
+	(void)error_set_errno(&source->error, number, "cannot write %s", download->path);
+	return BACKUP_CANNOT_WRITE;
+}
+
+static bool leaves_room(const struct backup_download *download, int file)
+{
+	struct statvfs disk;
+
+	return download->reserved_bytes == 0 || fstatvfs(file, &disk) != 0 ||
+	       (uint64_t)disk.f_bavail * disk.f_frsize >= download->reserved_bytes;
+}
+
+/* Writes the first piece, which has arrived, and all that follow. */
+static enum backup_outcome write_pieces(struct backup_source *source,
+					struct backup_download *download,
+					struct annal_backup_piece *piece, int file)
+{
+	int64_t show_ms = clock_monotonic_ms() + tool_progress_ms();
+	enum backup_outcome outcome = BACKUP_DONE;
+
+	while (outcome == BACKUP_DONE && piece->bytes.size > 0) {
+		if (tool_interrupted)
+			return cannot_write(source, download, EINTR);
+		if (!backup_output_write_all(file, piece->bytes))
+			return cannot_write(source, download, errno);
+		if (!leaves_room(download, file))
+			return cannot_write(source, download, ENOSPC);
+		download->bytes += piece->bytes.size;
+		if (!download->is_increment && clock_monotonic_ms() >= show_ms) {
+			tool_progress_show("backup", piece->reached, piece->position, "position");
+			show_ms = clock_monotonic_ms() + tool_progress_ms();
+		}
+		outcome = read_piece(source, download, piece);
+	}
+	return outcome == BACKUP_DONE && fsync(file) != 0 ? cannot_write(source, download, errno)
+							  : outcome;
+}
+
+/* The node has checked an increment's records, so its checksums suffice. A full backup replaces older ones and is read back. */
+static enum backup_outcome check_file(struct backup_source *source,
+				      struct backup_download *download)
+{
+	const struct backup_header *header = &download->header;
+	struct backup_report report = {0};
+	int rc = download->is_increment
+			 ? backup_file_check_sums(download->path, &report.header, &source->error)
+			 : backup_file_verify(download->path, NULL, NULL, &report, &source->error);
+
+	download->header = report.header;
+	if (rc == 0 &&
+	    (header->is_increment != download->is_increment || header->after != download->after ||
+	     header->after_hash != download->after_hash ||
+	     memcmp(header->cluster_id, source->cluster_id, sizeof source->cluster_id) != 0))
+		rc = error_set(&source->error, -EPROTO,
+			       "the node sent a different backup than was requested");
+	return rc == 0 ? BACKUP_DONE : BACKUP_UNAVAILABLE;
+}
+
+enum backup_outcome backup_source_download(struct backup_source *source,
+					   struct backup_download *download)
+{
+	struct annal_backup_piece piece;
+	enum backup_outcome outcome = read_piece(source, download, &piece);
+
+	download->is_empty = outcome == BACKUP_DONE && piece.bytes.size == 0;
+	if (outcome != BACKUP_DONE || download->is_empty)
+		return outcome;
+	(void)unlink(download->path);
+	int file = open(download->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+
+	if (file < 0)
+		return cannot_write(source, download, errno);
+	outcome = write_pieces(source, download, &piece, file);
+	if (!download->is_increment)
+		tool_progress_clear();
+	if (outcome == BACKUP_DONE)
+		outcome = check_file(source, download);
+	/* A node on this machine needs the page cache more than the backup does. */
+	(void)posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
+	close(file);
+	if (outcome != BACKUP_DONE)
+		(void)unlink(download->path);
+	return outcome;
+}
