@@ -5,6 +5,7 @@ import shutil
 import subprocess
 
 import test_tool
+from annal_rpc import RpcError, event
 from case import OwnCase
 from cluster import Cluster, program
 from grpc_client import STREAMS, Channel, GrpcError
@@ -34,11 +35,20 @@ class OperationsTest(Calls, test_tool.Tool, OwnCase):
     def documents(self, stream):
         return [(each.stream_revision, each.id.string, each.data) for each in events_of(self.fetch("$$" + stream))]
 
+    def rejects_appends(self):
+        try:
+            self.node.call("append", {"stream": self.unique(), "events": [event()]})
+        except RpcError as error:
+            return error.code == "OVERLOADED"
+        return False
+
     def test_a_full_disk_fails_writes_with_a_retryable_status_and_serves_reads(self):
         self.written(self.stream, [proposed()])
         self.restart({**os.environ, "ANNAL_DISK_FREE_BYTES": "1000T"})
         events = [proposed()]
         try:
+            self.good("ready", "--timeout", 60000, timeout=90)
+            self.until(self.rejects_appends)
             self.assertEqual(revisions(self.fetch(self.stream)), [0])
             with self.assertRaises(GrpcError) as caught:
                 self.write(self.stream, events, 0)
