@@ -16,11 +16,11 @@ static struct feed_place place;
 static struct span requests[4096];
 static size_t request_count;
 
-int madvise(void *address, size_t size, int advice)
+int madvise(void *addr, size_t len, int advice)
 {
 	if (advice == MADV_WILLNEED && request_count < COUNT_OF(requests))
-		requests[request_count++] = span_of(address, size);
-	return (int)syscall(SYS_madvise, address, size, advice);
+		requests[request_count++] = span_of(addr, len);
+	return (int)syscall(SYS_madvise, addr, len, advice);
 }
 
 static bool was_requested(const uint8_t *address)
