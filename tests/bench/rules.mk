@@ -8,7 +8,7 @@
 #                        PROFILE="--seconds 20 --flames docs/images --paste tests/bench/profile/README.md"
 #   make bench-calls     functions and files on the way of one append   CALLS="--files"
 #   make bench-peers     the same work on annal and on other stores, side by side: tests/bench/peers/README.md
-#                        PEERS="annal nats etcd"   ROWS="append-64 read-all"   SECONDS_PER_ROW=5
+#                        PEERS="annal nats etcd"   ROWS="append-64 read-all"   SECONDS_PER_ROW=5   ROUNDS=3   HISTORY=FILE
 #   make bench-groups    consumer groups beside JetStream and Kafka share groups: docs/reference/benchmarks.md
 #                        PEERS="annal nats"   ROWS="drain failover"   SIZE=0.1
 #   make bench-grpc      KurrentDB's gRPC API beside the native protocol   SECONDS_PER_ROW=2   PAIRS=3
@@ -17,7 +17,8 @@
 #   make bench-retention  whether the disk stays as full as it is while streams keep a number of events, or an age   SECONDS=3600
 #   make bench-deletion  what appends notice when a stream of ten million events is deleted, and whether its room is used
 #                        again   EVENTS=10000000
-#   make bench-figures   what README.md and docs/reference/benchmarks.md quote: 13 minutes on a quiet machine
+#   make bench-figures   the results in README.md and docs/reference/benchmarks.md, from a clean commit
+#                        HISTORY=FILE   FIGURES="--only peers --rounds 5"
 
 BENCH_ARGS ?=
 
@@ -95,7 +96,7 @@ PEER_GRPC     := $(B)/tests/bench/peers/grpc.o
 $(B)/tests/bench/peers/store_postgres.o: $(PEER_STAMP)
 $(B)/tests/bench/peers/store_postgres.o: COMPILE += -isystem $(PEER_PACKAGES)/usr/include/postgresql \
                                                     -isystem /usr/include/postgresql
-PEER_LIBS     := -L$(PEER_PACKAGES)/lib -Wl,-rpath,$(PEER_PACKAGES)/lib -lxxhash
+PEER_LIBS     := -L$(PEER_PACKAGES)/lib -Wl,-rpath,$(PEER_PACKAGES)/lib -lxxhash -lzstd
 $(addprefix $(B)/bench/peers/bench-,annal_grpc etcd umadb): PEER_LIBS += -lnghttp2
 $(addprefix $(B)/bench/peers/bench-,annal_grpc etcd umadb): $(PEER_GRPC)
 $(B)/bench/peers/bench-postgres: PEER_LIBS += -l:libpq.so.5
@@ -112,9 +113,6 @@ bench-tail: all $(B)/bench/peers/bench-annal
 	@ANNAL_BIN_DIR=$(abspath $(B)) ROWS= $(PYTHON) tests/bench/peers/tail.py $(ROWS)
 .PHONY: bench-tail
 
-# What is kept are runs of everything.
-PEER_RESULTS := $(if $(PEERS)$(ROWS),$(B)/bench-peers.json,tests/bench/results/peers.json)
-
 # Those that are built here. A store that cannot be had is named in the table as left out, with the reason.
 PEER_BUILT := $(filter $(if $(PEERS),$(PEERS:%-sync=%),%),nats etcd kafka umadb)
 
@@ -126,7 +124,8 @@ bench-peers: deps-build peer-stores
 	@$(MAKE) --no-print-directory -k -j2 peer-programs || true
 	@ANNAL_BIN_DIR=$(abspath $(B)) PEERS="$(PEERS)" ROWS="$(ROWS)" \
 	    SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FAILOVERS="$(FAILOVERS)" FILL_STREAMS="$(FILL_STREAMS)" \
-	    MINUTES="$(MINUTES)" $(PYTHON) tests/bench/peers/run.py --json $(PEER_RESULTS)
+	    MINUTES="$(MINUTES)" ROUNDS="$(ROUNDS)" HISTORY="$(abspath $(HISTORY))" \
+	    $(PYTHON) tests/bench/peers/run.py --json $(B)/bench-peers.json
 
 # ---- consumer groups, with the peers driven through their official clients ----
 GROUP_PEERS := $(filter $(if $(PEERS),$(PEERS:%-sync=%),%),nats kafka)
@@ -143,12 +142,17 @@ bench-groups: deps-build
 	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROWS),--rows $(ROWS)) $(SIZE:%=--size %)
 .PHONY: bench-groups
 
-# What README.md and docs/reference/benchmarks.md quote, in at most 13 minutes on a machine that does nothing else.
-bench-figures: deps-build peer-stores build/frameworks/.complete
+# ---- the published results; bench-figures-setup builds and installs everything without measuring ----
+bench-figures-setup: deps-build peer-stores build/frameworks/.complete
+	@tests/integration/unpack-server.sh postgresql
 	@$(MAKE) --no-print-directory -j2 all
 	@$(MAKE) --no-print-directory -k -j2 peer-programs || true
-	@tests/bench/figures.sh measure || true
-	@tests/bench/figures.sh paste
+.PHONY: bench-figures-setup
+
+bench-figures:
+	@$(PYTHON) tests/bench/figures.py --check $(FIGURES)
+	@$(MAKE) --no-print-directory bench-figures-setup
+	@HISTORY="$(abspath $(HISTORY))" $(PYTHON) tests/bench/figures.py $(FIGURES)
 
 # ---- KurrentDB's gRPC API beside the native protocol; the last part of `make bench` ----
 bench-grpc: deps-build

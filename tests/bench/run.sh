@@ -11,6 +11,7 @@ them, and the clients in other languages, stops the nodes and removes the folder
 goes to `annal bench`, and leaves these clients out.
 
   --file FILE      import that file, too
+  --rows NAME,...  only these workloads of `annal bench`, and the clients
   --seconds N      how long each timed row runs (default 2)
   --times N        how many failovers and restarts (default 6)
   --dir DIR        folder of the cluster, on the disk to be measured (default: a new one in TMPDIR)
@@ -32,7 +33,7 @@ die() {
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 export ANNAL_BIN_DIR=${ANNAL_BIN_DIR:-$root/build/release}
 local_sh=$root/cluster/local.sh
-file='' seconds=2 times=6 dir='' base_port=17600 json='' last='' keep=no settings=() extra=()
+file='' rows='' seconds=2 times=6 dir='' base_port=17600 json='' last='' keep=no settings=() extra=()
 
 while (($#)); do
 	case $1 in
@@ -43,6 +44,7 @@ while (($#)); do
 	(($# > 1)) || die "$1: unknown, or its value is missing; see --help"
 	case $1 in
 	--file) file=$2 ;;
+	--rows) rows=$2 ;;
 	--seconds) seconds=$2 ;;
 	--times) times=$2 ;;
 	--dir) dir=$2 ;;
@@ -129,6 +131,7 @@ bench=("$ANNAL_BIN_DIR/annal" bench --url "$url" --cluster-dir "$dir" --seconds 
 	--times "$times" --kill "$local_sh kill --dir $quoted"
 	--restart "$local_sh restart --dir $quoted")
 [[ -n $file ]] && bench+=(--file "$file")
+[[ -n $rows ]] && bench+=(--rows "$rows")
 [[ -n $json ]] && bench+=(--json "$json")
 "${bench[@]}" --output table "${extra[@]}" || exit
 ((${#extra[@]})) || bench_clients || exit

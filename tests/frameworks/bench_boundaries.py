@@ -2,12 +2,14 @@
 framework has beside it: the work by which its makers compare stores. Ten courses and ten students are registered, and
 each student joins each course: his and the course's events are read, and one is stored if nothing else was meanwhile.
 
-Usage: bench_boundaries.py [SECONDS]    for each store (default 5); prints a table of markdown
+Usage: bench_boundaries.py [SECONDS [FILE]]    measures each store for SECONDS (default 5), prints a Markdown table,
+                                               and writes the results to FILE as JSON
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import shutil
 import socket
@@ -53,7 +55,7 @@ def join(recorder: DCBRecorder, student: str, course: str) -> None:
     recorder.append([DCBEvent(JOINED, b"", [student, course])], DCBAppendCondition(boundary, known.head))
 
 
-def measure(name: str, settings: dict[str, str], seconds: float) -> None:
+def measure(name: str, settings: dict[str, str], seconds: float) -> dict[str, float]:
     factory = DCBInfrastructureFactory.construct(Environment("School", settings))
     recorder = factory.dcb_recorder()
     begun = time.monotonic()
@@ -71,6 +73,7 @@ def measure(name: str, settings: dict[str, str], seconds: float) -> None:
     rate = done / (time.monotonic() - begun)
     print(f"| {name} | {rate:,.0f} | {1e3 * statistics.median(joins):.2f} ms |", flush=True)
     factory.close()
+    return {"operations_per_s": rate, "p50_ms": 1e3 * statistics.median(joins)}
 
 
 @contextlib.contextmanager
@@ -120,6 +123,7 @@ def postgres() -> Iterator[dict[str, str]]:
 def main() -> None:
     seconds = float(sys.argv[1]) if len(sys.argv) > 1 else 5.0
     print("| Store | Operations/s | p50 latency of an enrollment |\n|---|--:|--:|", flush=True)
+    results = {}
     for name, store in (
         ("annal, three nodes", annal(3)),
         ("annal, one node", annal(1)),
@@ -127,7 +131,10 @@ def main() -> None:
         ("PostgreSQL, one node", postgres()),
     ):
         with store as settings:
-            measure(name, settings, seconds)
+            results[name] = measure(name, settings, seconds)
+    if len(sys.argv) > 2:
+        with open(sys.argv[2], "w", encoding="utf-8") as file:
+            json.dump(results, file)
 
 
 if __name__ == "__main__":

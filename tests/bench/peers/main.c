@@ -12,7 +12,7 @@
 static const char usage[] =
 	"Usage: bench-STORE --row ROW --servers HOST:PORT,... [OPTION]...\n"
 	"\n"
-	"Rows: append, read-stream, fill, read-all, deliver, failover\n"
+	"Rows: append, read-stream, fill, replay, read-all, deliver, failover\n"
 	"  --servers LIST     the leader first\n"
 	"  --processes LIST   process ids of the servers, for what they cost\n"
 	"  --folder PATH      on the disk that the servers write to\n"
@@ -26,6 +26,8 @@ static const char usage[] =
 	"  --warm-up N        seconds before that (1)\n"
 	"  --settle N         seconds that the disk gets before a row of appends to become calm "
 	"(30)\n"
+	"  --calm N           seconds without writes after which the disk is calm (1)\n"
+	"  --history FILE     events for replay, prepared by history.py\n"
 	"  --rate N           appends a second: deliver, failover (1000)\n"
 	"  --timeout-ms N     of each append: failover (1000)\n"
 	"  --expect N         events that read-all must find\n"
@@ -47,6 +49,8 @@ enum {
 	SECONDS,
 	WARM_UP,
 	SETTLE,
+	CALM,
+	HISTORY,
 	RATE,
 	TIMEOUT,
 	EXPECT,
@@ -70,6 +74,8 @@ static const struct option options[] = {
 	{"seconds", required_argument, NULL, SECONDS},
 	{"warm-up", required_argument, NULL, WARM_UP},
 	{"settle", required_argument, NULL, SETTLE},
+	{"calm", required_argument, NULL, CALM},
+	{"history", required_argument, NULL, HISTORY},
 	{"rate", required_argument, NULL, RATE},
 	{"timeout-ms", required_argument, NULL, TIMEOUT},
 	{"expect", required_argument, NULL, EXPECT},
@@ -193,6 +199,12 @@ static void parse(int count, char **arguments, struct work_options *into)
 		case SETTLE:
 			into->settle = seconds(optarg, "settle");
 			break;
+		case CALM:
+			into->calm = seconds(optarg, "calm");
+			break;
+		case HISTORY:
+			into->history = optarg;
+			break;
 		case HELP:
 			fputs(usage, stdout);
 			exit(0);
@@ -214,6 +226,7 @@ static const struct row {
 	{"append", row_append, false, false}, {"read-stream", row_read_stream, false, false},
 	{"fill", row_fill, false, false},     {"read-all", row_read_all, false, false},
 	{"deliver", row_deliver, true, true}, {"failover", row_failover, false, true},
+	{"replay", row_replay, false, false},
 };
 
 static const struct row *find_row(const char *name)
@@ -234,6 +247,7 @@ int main(int argc, char **argv)
 				      .seconds = 5,
 				      .warm_up = 1,
 				      .settle = 30,
+				      .calm = 1,
 				      .rate = 1000,
 				      .timeout_ms = 1000};
 

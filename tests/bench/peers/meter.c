@@ -26,7 +26,6 @@
 #include <unistd.h>
 
 #define SECTOR_BYTES  512u
-#define SETTLED_MS    1000
 #define SETTLED_BYTES 65536u /* what an idle server may write meanwhile */
 
 struct process {
@@ -214,7 +213,7 @@ void meter_read(struct meter *meter)
 	meter->at_ns = clock_monotonic_ns();
 }
 
-static void wait_calm(double seconds)
+static void wait_calm(double seconds, double calm_seconds)
 {
 	const struct timespec pause = {.tv_nsec = 100000000};
 	int64_t end = clock_monotonic_ms() + (int64_t)(seconds * 1e3);
@@ -227,16 +226,16 @@ static void wait_calm(double seconds)
 		if (meter.dirtied > calm_at + SETTLED_BYTES) {
 			calm_at = meter.dirtied;
 			calm_since = clock_monotonic_ms();
-		} else if (clock_monotonic_ms() - calm_since >= SETTLED_MS) {
+		} else if (clock_monotonic_ms() - calm_since >= (int64_t)(calm_seconds * 1e3)) {
 			return;
 		}
 		nanosleep(&pause, NULL);
 	}
 }
 
-void meter_settle(double seconds)
+void meter_settle(double seconds, double calm_seconds)
 {
-	wait_calm(seconds);
+	wait_calm(seconds, calm_seconds);
 	if (folder_descriptor >= 0)
 		syncfs(folder_descriptor);
 }

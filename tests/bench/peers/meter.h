@@ -19,7 +19,7 @@ void meter_init(const int *processes, uint32_t count);
 /* A folder on the disk that is meant. */
 void meter_init_disk(const char *folder);
 void meter_read(struct meter *meter);
-/* Wait until the servers write no more, at most `seconds`, and what they wrote is on the disk. */
-void meter_settle(double seconds);
+/* Waits up to `seconds` until the servers have written nothing for `calm_seconds`, and syncs the file system. */
+void meter_settle(double seconds, double calm_seconds);
 
 #endif

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 
 #include <string.h>
+#include <zstd.h>
 
 /* Where the fields of the head are. */
 enum {
@@ -24,7 +25,7 @@ enum {
 	AT_COUNT = 57,
 	HEAD_BYTES = 61
 };
-enum { MAGIC = 2, VARINT_BYTES_MAX = 10 };
+enum { MAGIC = 2, VARINT_BYTES_MAX = 10, CODEC_ZSTD = 4, ZSTD_LEVEL = 3 };
 #define POLYNOMIAL 0x82f63b78u /* CRC-32C, bits reversed */
 
 /* ---- checksum: eight bytes at a time, with a table for each ---- */
@@ -128,6 +129,23 @@ uint8_t *record_batch_add(struct buffer *out, uint32_t number, const char *key, 
 	value[size] = 0;
 	out->size += size + 1;
 	return value;
+}
+
+void record_batch_compress(struct buffer *out)
+{
+	static ZSTD_CCtx *context;
+	static struct buffer compressed;
+	size_t size = out->size - HEAD_BYTES, bound = ZSTD_compressBound(size);
+
+	if (context == NULL)
+		context = ZSTD_createCCtx();
+	size = ZSTD_compressCCtx(context, buffer_reserve(&compressed, bound), bound,
+				 out->data + HEAD_BYTES, size, ZSTD_LEVEL);
+	if (ZSTD_isError(size))
+		work_fail("zstd: %s", ZSTD_getErrorName(size));
+	out->size = HEAD_BYTES;
+	buffer_append(out, compressed.data, size);
+	bytes_set_be16(out->data + AT_ATTRIBUTES, CODEC_ZSTD);
 }
 
 void record_batch_end(struct buffer *out, uint32_t count, struct record_batch_writer *writer)

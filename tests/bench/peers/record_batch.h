@@ -18,6 +18,8 @@ struct record_batch_writer {
 void record_batch_begin(struct buffer *out);
 /* Room for a value of that size. */
 uint8_t *record_batch_add(struct buffer *out, uint32_t number, const char *key, size_t size);
+/* Compresses the records with zstd, at the default level of Kafka's producer. Call it before record_batch_end(). */
+void record_batch_compress(struct buffer *out);
 void record_batch_end(struct buffer *out, uint32_t count, struct record_batch_writer *writer);
 
 struct record_batch_record {

@@ -64,11 +64,11 @@ void row_append(void)
 	struct meter start, before, after, settled;
 
 	store_flush(); /* what rows before this one left behind is theirs */
-	meter_settle(work.options.settle);
+	meter_settle(work.options.settle, work.options.calm);
 	meter_read(&start);
 	measure(&before, &after);
 	store_flush();
-	meter_settle(SETTLE_SECONDS);
+	meter_settle(SETTLE_SECONDS, work.options.calm);
 	meter_read(&settled);
 	report_loop(&before, &after);
 	if (settled.written > start.written)
@@ -104,9 +104,44 @@ void row_fill(void)
 				  work.options.streams, FILL_SECONDS);
 	}
 	store_flush();
-	meter_settle(SETTLE_SECONDS);
+	meter_settle(SETTLE_SECONDS, work.options.calm);
 	report_begin();
 	report_number("events", (double)work.events_all);
+	report_end();
+}
+
+/* Appends each event of the history once, and waits until the store has written it. */
+void row_replay(void)
+{
+	struct meter before, after;
+
+	if (work.options.history == NULL)
+		work_fail("replay requires --history");
+	size_t events = history_load(work.options.history, work.options.streams);
+
+	meter_settle(work.options.settle, work.options.calm);
+	meter_read(&before);
+	work.measure_begin_ns = clock_monotonic_ns();
+	work.measuring = true;
+	while (work.events_done < events) {
+		work_begin_all();
+		store_poll(POLL_US);
+		if (work.conflicts + work.failures > 0)
+			work_fail("the store rejected an event: %s", work.complaint);
+		if (clock_monotonic_ns() - before.at_ns > FILL_SECONDS * INT64_C(1000000000))
+			work_fail("the replay did not finish in %d seconds", FILL_SECONDS);
+	}
+	meter_read(&after);
+	store_flush();
+	meter_settle(SETTLE_SECONDS, work.options.calm);
+	double seconds = (double)(after.at_ns - before.at_ns) / 1e9;
+
+	report_begin();
+	report_number("seconds", seconds);
+	report_number("events", (double)work.events_done);
+	report_number("events_per_s", (double)work.events_done / seconds);
+	report_latency("", &work.latency);
+	report_cost(&before, &after, work.events_done);
 	report_end();
 }
 

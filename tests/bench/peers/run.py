@@ -7,15 +7,19 @@ Environment: PEERS        stores, by name (default: all)
              SECONDS_PER_ROW   measured, for each row (default 5)
              FAILOVERS    how many times the leader is killed (default 10)
              FILL_STREAMS streams of 100 events that are read (default 10000)
+             HISTORY      NDJSON file for the history workload (default: this repository's file history)
+             ROUNDS       how many times each store is measured, taking turns with the others (default 1)
+             BRIEF        when set, shortens the warm-up and the wait for an idle disk, except where bytes are counted
              MINUTES      rows that have not begun by then are left out (default: no limit)
              KEEP         when set, folders and logs stay
              ANNAL_BIN_DIR     the build: annald, annal and bench/peers/bench-*
-Prints a line for each row as it is measured, then the table; writes the JSON.
+Prints a line for each row as it is measured, then the tables. Writes the JSON after each store.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import datetime
 import json
 import os
@@ -31,9 +35,12 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+import history
 import namespace
 import table
-from store import ROOT, Programs, Store, StoreError, wait_until
+from results import Results
+from store import ROOT, Programs, Store, StoreError, allocated_bytes, wait_until
+from store_annal import built_commit
 from stores import STORES
 
 Row = dict[str, Any]
@@ -55,8 +62,11 @@ READ_ROWS: dict[str, Row] = {
     "read-stream-16": {"in-flight": 16},
     "deliver": {"rate": 1000},
 }
-ALL_ROWS = [*APPEND_ROWS, *READ_ROWS, "failover"]
-AGAIN = ["append-1", "append-64"]  # of annal, at the end: what the machine's own speed changed by
+ALL_ROWS = [*APPEND_ROWS, *READ_ROWS, "history", "failover"]
+BYTES_ROWS = ("append-64", "batch-100")  # whose bytes written are in the table
+BRIEF = {"warm-up": 0.5, "calm": 0.3}
+HISTORY_IN_FLIGHT = 256
+HISTORY_WARM_UP_SECONDS = 3
 READ_BATCH = 100
 FILL_IN_FLIGHT = 16
 FAILOVER_RATE = 200
@@ -69,6 +79,10 @@ class Settings:
         self.seconds = self.number(environment, "SECONDS_PER_ROW", 5)
         self.failovers = self.number(environment, "FAILOVERS", 10)
         self.fill_streams = self.number(environment, "FILL_STREAMS", 10000)
+        self.rounds = self.number(environment, "ROUNDS", 1)
+        self.brief = BRIEF if environment.get("BRIEF") else {}
+        self.history: Row = {}  # the result of history.prepare()
+        self.history_file = ""
         self.end = time.monotonic() + 60 * self.number(environment, "MINUTES", 24 * 60)
         self.keep = bool(environment.get("KEEP"))
         self.programs = os.path.join(environment["ANNAL_BIN_DIR"], "bench", "peers")
@@ -93,6 +107,39 @@ class RowError(Exception):
     """A row could not be measured: the text says why."""
 
 
+FAILURES = (RowError, StoreError, OSError, ValueError)  # these cost a row or a cluster, but not the run
+
+
+class Cluster:
+    """The one cluster that runs at a time."""
+
+    def __init__(self, programs: Programs, keeps_files: bool) -> None:
+        self.programs = programs
+        self.keeps_files = keeps_files
+        self.store: Store | None = None
+
+    def empty(self, kind: type[Store], compresses: bool = False) -> Store:
+        """Returns a running store of that kind without events."""
+        if self.store is None or self.keeps_files or not self.store.renew(kind, compresses):
+            self.close()
+            self.store = kind(self.programs, tempfile.mkdtemp(prefix=f"annal-peers-{kind.name}-"))
+            self.store.compresses = compresses
+            self.store.start()
+        return self.store
+
+    def close(self) -> None:
+        store, self.store = self.store, None
+        if store is None:
+            return
+        try:
+            store.stop()
+        finally:
+            if self.keeps_files:
+                print(f"  {store.name:10} directory: {store.folder}")
+            else:
+                shutil.rmtree(store.folder, ignore_errors=True)
+
+
 class Run:
     """All rows of one store."""
 
@@ -102,7 +149,6 @@ class Run:
         self.programs = programs
         self.rows: dict[str, Row] = {}
         self.streams = 0  # used so far in the store that runs
-        self.is_warm = False
 
     def program(self) -> str:
         path = os.path.join(self.settings.programs, f"bench-{self.kind.program}")
@@ -128,6 +174,7 @@ class Run:
             "first-stream": self.streams,
             "streams": streams,
             "seconds": self.settings.seconds,
+            **self.settings.brief,
         }
         words = [self.program(), *(f"--{name}={value}" for name, value in (every | dict(options)).items())]
         try:
@@ -146,7 +193,7 @@ class Run:
         try:
             self.rows[name] = measure()
             print(f"  {self.kind.name:10} {name:17} {table.in_a_line(self.rows[name])}", flush=True)
-        except (RowError, StoreError) as problem:
+        except FAILURES as problem:
             self.rows[name] = {"problem": str(problem)}
             print(f"  {self.kind.name:10} {name:17} failed: {problem}", flush=True)
 
@@ -154,17 +201,22 @@ class Run:
         return [name for name in rows if name in self.settings.rows and name not in self.kind.lacks]
 
     def warm_up(self, store: Store) -> None:
-        if store.warm_up_seconds > 0 and not self.is_warm:
-            options = {"in-flight": 64, "seconds": store.warm_up_seconds}
+        if store.warm_up_seconds_left > 0:
+            options = {"in-flight": 64, "seconds": store.warm_up_seconds_left}
             self.measure(store, "append", BATCH_STREAMS, options)
             self.streams += BATCH_STREAMS
-            self.is_warm = True
+            store.warm_up_seconds_left = 0
 
     def appends(self, store: Store, names: Sequence[str]) -> None:
         self.warm_up(store)
         for number, name in enumerate(names):
             options = APPEND_ROWS[name] | ({"settle": 0} if number > 0 else {})  # the row before has waited
+            if name in BYTES_ROWS:
+                options |= {"warm-up": 1, "calm": 1}
             self.keep(name, partial(self.measure, store, "append", BATCH_STREAMS, options))
+            if self.settings.brief and name not in BYTES_ROWS:  # the store may not have finished writing
+                for field in ("written_bytes_per_event", "dirtied_bytes_per_event"):
+                    self.rows[name].pop(field, None)
             self.streams += BATCH_STREAMS
 
     def fill(self, store: Store, streams: int, events: int) -> None:
@@ -192,6 +244,33 @@ class Run:
             self.warm_up(store)
             self.keep("deliver", lambda: self.measure(store, "deliver", BATCH_STREAMS, READ_ROWS["deliver"]))
 
+    def replay(self, store: Store) -> Row:
+        streams = max(self.settings.history["streams"], 2 * HISTORY_IN_FLIGHT)
+        options = {"in-flight": HISTORY_IN_FLIGHT, "history": self.settings.history_file, "first-stream": 0}
+        return self.measure(store, "replay", streams, options)
+
+    def replay_and_weigh(self, cluster: Cluster, store: Store) -> Row:
+        if store.warm_up_seconds > 0:  # a JVM must also compile its code for compressed batches
+            if store.warm_up_seconds_left == store.warm_up_seconds:
+                self.warm_up(store)
+            end = time.monotonic() + HISTORY_WARM_UP_SECONDS
+            while time.monotonic() < end:
+                self.replay(store)
+            store = cluster.empty(self.kind, compresses=True)
+        row = self.replay(store)
+        store.compact()
+        os.sync()
+        copies = row["events"] * len(store.nodes)
+        row["data_bytes_per_event"] = sum(store.data_bytes(node) for node in store.nodes) / copies
+        row["disk_bytes_per_event"] = sum(allocated_bytes(store.node_folder(node)) for node in store.nodes) / copies
+        if row["data_bytes_per_event"] == 0:
+            raise RowError(f"the store's data files were not found in {store.node_folder(0)}")
+        return row
+
+    def history(self, cluster: Cluster, store: Store, names: Sequence[str]) -> None:
+        for name in names:
+            self.keep(name, partial(self.replay_and_weigh, cluster, store))
+
     def failover_once(self, store: Store) -> Row:
         leader = wait_until(store.leader, f"{store.name}: nobody leads")
         options: Row = {"rate": FAILOVER_RATE, "leader": store.process_id(leader)}
@@ -207,45 +286,37 @@ class Run:
         for name in names:
             self.keep(name, lambda: summed_up([self.failover_once(store) for _ in range(self.settings.failovers)]))
 
-    def fresh(self, *parts: tuple[Callable[[Store, Sequence[str]], None], Sequence[str]]) -> None:
+    def fresh(self, cluster: Cluster, *parts: tuple[Callable[[Store, Sequence[str]], None], Sequence[str]]) -> None:
         """Some of the rows on a store that was just set up."""
         names = [name for _, part_names in parts for name in part_names]
         if not names:
             return
-        folder = tempfile.mkdtemp(prefix=f"annal-peers-{self.kind.name}-")
-        store = None
         self.streams = 0
-        self.is_warm = False
         try:
             self.seconds_left()
-            store = self.kind(self.programs, folder)
-            store.start()
+            store = cluster.empty(self.kind, compresses="history" in names)
             for part, part_names in parts:
                 if part_names:
                     part(store, part_names)
-        except (RowError, StoreError) as problem:
+        except FAILURES as problem:
             print(f"  {self.kind.name:10} failed: {problem}", flush=True)
             for name in names:
                 self.rows.setdefault(name, {"problem": str(problem)})
-        finally:
-            if store is not None:
-                store.stop()
-            if self.settings.keep:
-                print(f"  {self.kind.name:10} folder: {folder}")
-            else:
-                shutil.rmtree(folder, ignore_errors=True)
+        if any("problem" in self.rows[name] for name in names):
+            cluster.close()
 
-    def all(self) -> dict[str, Row]:
+    def all(self, cluster: Cluster) -> dict[str, Row]:
         for name in self.wanted(self.kind.same_rows):
             self.rows[name] = {"same_as": self.kind.same_as}
         appends = (self.appends, self.wanted(list(APPEND_ROWS)))
         reads = (self.reads, [name for name in self.wanted(list(READ_ROWS)) if name not in self.kind.same_rows])
         if "read-all" in reads[1]:  # finds nothing but what it is to read
-            self.fresh(appends)
-            self.fresh(reads)
+            self.fresh(cluster, appends)
+            self.fresh(cluster, reads)
         else:
-            self.fresh(appends, reads)
-        self.fresh((self.failovers, self.wanted(["failover"])))
+            self.fresh(cluster, appends, reads)
+        self.fresh(cluster, (partial(self.history, cluster), self.wanted(["history"])))
+        self.fresh(cluster, (self.failovers, self.wanted(["failover"])))
         return self.rows
 
 
@@ -288,43 +359,55 @@ def machine() -> Row:
     }
 
 
-def measure_store(settings: Settings, name: str, programs: Programs) -> Row:
-    kind = STORES[name]
-    result: Row = {"name": name, "promise": kind.promise, "version": "", "nodes": len(kind.nodes), "rows": {}}
+def measure_store(settings: Settings, name: str, cluster: Cluster) -> Row:
+    kind, begun = STORES[name], time.monotonic()
+    result: Row = {"name": name, "promise": kind.promise, "syncs": kind.syncs, "compression": kind.compression}
+    run = Run(settings, kind, cluster.programs)
+    result |= {"version": "", "nodes": len(kind.nodes), "rows": run.rows}
     try:
-        result["version"] = kind(programs, "").version()
-        run = Run(settings, kind, programs)
+        result["version"] = kind(cluster.programs, "").version()
         run.program()
-        result["rows"] = run.all()
-    except StoreError as problem:
+        run.all(cluster)
+    except FAILURES as problem:
         result["missing"] = str(problem)
         print(f"  {name:10} left out: {problem}", flush=True)
+    result["seconds"] = round(time.monotonic() - begun)
     return result
 
 
-def measure_all(settings: Settings, programs: Programs, keep: Callable[[Row], None]) -> Row:
+def measure_all(settings: Settings, cluster: Cluster, path: str | None) -> Row:
     results: Row = {
+        "commit": built_commit(os.environ["ANNAL_BIN_DIR"]),
         "when": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d %H:%M UTC"),
         "seconds_per_row": settings.seconds,
         "failovers": settings.failovers,
         "read_events": settings.fill_streams * READ_BATCH,
+        "history": settings.history,
         "machine": machine(),
-        "stores": [],
+        "rounds": [],
     }
-    for name in settings.peers:
-        results["stores"].append(measure_store(settings, name, programs))
-        keep(results)
-    if "annal" in settings.peers and len(settings.peers) > 1:
-        again = Run(settings, STORES["annal"], programs)
-        again.fresh((again.appends, again.wanted(AGAIN)))
-        results["again"] = again.rows
-        keep(results)
+    for _ in range(settings.rounds):
+        results["rounds"].append([])
+        for name in settings.peers:
+            results["rounds"][-1].append(measure_store(settings, name, cluster))
+            if path:
+                save(path, results)
+        cluster.close()
     return results
+
+
+def save(path: str, results: object) -> None:
+    os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
+    with open(path + ".new", "w", encoding="utf-8") as file:
+        json.dump(results, file, indent=1)
+        file.write("\n")
+    os.replace(path + ".new", path)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n\n", maxsplit=1)[0])
     parser.add_argument("--json", help="file for the results")
+    parser.add_argument("--no-tables", action="store_true", help="print only the progress")
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))  # so that what was started is stopped
     os.environ.setdefault("ANNAL_BIN_DIR", os.path.join(ROOT, "build", "release"))
@@ -333,18 +416,20 @@ def main() -> int:
         namespace.enter()
     except OSError as problem:
         sys.exit(f"run.py: {problem.strerror}")
-
-    def keep(results: Row) -> None:
-        if arguments.json:
-            os.makedirs(os.path.dirname(os.path.abspath(arguments.json)), exist_ok=True)
-            with open(arguments.json, "w", encoding="utf-8") as file:
-                json.dump(results, file, indent=1)
-                file.write("\n")
-
-    results = measure_all(settings, Programs(os.path.join(ROOT, "build", "peers")), keep)
-    print()
-    print(table.markdown(results), table.diagnostics(results), sep="\n\n")
-    return 1 if any("problem" in row for store in results["stores"] for row in store["rows"].values()) else 0
+    cluster = Cluster(Programs(os.path.join(ROOT, "build", "peers")), settings.keep)
+    with tempfile.NamedTemporaryFile(prefix="annal-history-") as prepared, contextlib.closing(cluster):
+        if "history" in settings.rows:
+            try:
+                settings.history = history.prepare(os.environ.get("HISTORY", ""), prepared.name)
+            except history.HistoryError as problem:
+                sys.exit(f"run.py: HISTORY: {problem}")
+            settings.history_file = prepared.name
+            os.fsync(prepared)  # so that these bytes are not counted for a store
+        results = Results(measure_all(settings, cluster, arguments.json))
+    if not arguments.no_tables:
+        print("", table.markdown(results), table.diagnostics(results), sep="\n\n")
+    rows = [row for stores in results.rounds for store in stores.values() for row in store["rows"].values()]
+    return 1 if any("problem" in row for row in rows) else 0
 
 
 if __name__ == "__main__":

@@ -57,6 +57,16 @@ def wait_until(condition: Callable[[], T | None], what: str) -> T:
     raise StoreError(f"{what} after {READY_SECONDS} seconds")
 
 
+def allocated_bytes(path: str) -> int:
+    """Returns the disk space of a file or of the files below a directory, with preallocated space but without holes."""
+    try:
+        if os.path.isdir(path):
+            return sum(allocated_bytes(os.path.join(path, name)) for name in os.listdir(path))
+        return os.lstat(path).st_blocks * 512
+    except FileNotFoundError:
+        return 0
+
+
 class Programs:
     """What fetch.sh brought, and what is installed."""
 
@@ -100,6 +110,9 @@ class Store:
     name = ""  # in the results
     program = ""  # bench-PROGRAM measures it
     promise = ""  # what an acknowledged append means
+    syncs = True  # before it acknowledges
+    compression = "None available"  # in the history workload
+    data_directory = ""  # below a node's directory: the events and their indexes, without a write-ahead log
     nodes: Sequence[int] = NODES
     same_as = ""  # a store which does the same in some rows:
     same_rows: tuple[str, ...] = ()
@@ -110,6 +123,8 @@ class Store:
     def __init__(self, programs: Programs, folder: str) -> None:
         self.programs = programs
         self.folder = folder
+        self.compresses = False  # set before start()
+        self.warm_up_seconds_left = self.warm_up_seconds
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.base = free_ports([kind * 10 + node for kind in range(3) for node in NODES])
 
@@ -172,6 +187,17 @@ class Store:
 
     def prepare_reads(self) -> None:
         """What somebody who looks after the store would do after many appends."""
+
+    def renew(self, kind: type[Store], compresses: bool) -> bool:
+        """Turns this cluster into an empty one of that kind. Returns False if starting a new cluster is as cheap."""
+        del kind, compresses
+        return False
+
+    def compact(self) -> None:
+        """Brings the files into the form that they have in the long run."""
+
+    def data_bytes(self, node: int) -> int:
+        return allocated_bytes(os.path.normpath(os.path.join(self.node_folder(node), self.data_directory)))
 
     def after_kill(self, leader: int) -> str:
         """A shell command that makes another node lead, for stores that do not by themselves."""

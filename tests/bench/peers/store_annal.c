@@ -93,7 +93,36 @@ static void append_done(void *arg, enum annal_code code, const struct annal_appe
 	end(arg, code, error);
 }
 
-void store_append(const struct operation *operation)
+static void append_events(const struct operation *operation, const char *stream,
+			  const struct annal_new_event *events)
+{
+	const struct annal_write write = {
+		.stream = stream,
+		.expect = {operation->version == 0 ? ANNAL_EXPECT_NO_STREAM : ANNAL_EXPECT_VERSION,
+			   operation->version},
+		.events = events,
+		.events_count = operation->events};
+	const struct annal_append append = {
+		.writes = &write, .writes_count = 1, .timeout_ms = timeout_ms};
+
+	if (annal_append_async(client, &append, append_done, as_argument(operation)) != ANNAL_OK)
+		work_fail("append: %s", annal_client_error(client)->message);
+}
+
+static void append_replayed(const struct operation *operation)
+{
+	const struct history_event *replayed = operation->event;
+	const struct annal_new_event event = {.id = replayed->id,
+					      .type = replayed->type,
+					      .data = annal_text(replayed->data),
+					      .metadata = annal_text(replayed->metadata),
+					      .tags = replayed->tags,
+					      .tags_count = replayed->tags_count};
+
+	append_events(operation, replayed->stream, &event);
+}
+
+static void append_generated(const struct operation *operation)
 {
 	static char data[WORK_BATCH_MAX * 1024];
 	static struct annal_new_event events[WORK_BATCH_MAX];
@@ -112,17 +141,15 @@ void store_append(const struct operation *operation)
 						     .data = {data + i * size, size},
 						     .metadata = annal_text("{\"user\":\"u1\"}")};
 	}
-	const struct annal_write write = {
-		.stream = name,
-		.expect = {operation->version == 0 ? ANNAL_EXPECT_NO_STREAM : ANNAL_EXPECT_VERSION,
-			   operation->version},
-		.events = events,
-		.events_count = operation->events};
-	const struct annal_append append = {
-		.writes = &write, .writes_count = 1, .timeout_ms = timeout_ms};
+	append_events(operation, name, events);
+}
 
-	if (annal_append_async(client, &append, append_done, as_argument(operation)) != ANNAL_OK)
-		work_fail("append: %s", annal_client_error(client)->message);
+void store_append(const struct operation *operation)
+{
+	if (operation->event != NULL)
+		append_replayed(operation);
+	else
+		append_generated(operation);
 }
 
 static void read_done(void *arg, enum annal_code code, const struct annal_page *page,

@@ -9,9 +9,17 @@ import subprocess
 from store import NODES, ROOT, Programs, Store, StoreError, free_ports
 
 
+def built_commit(build: str) -> str:
+    """Returns the commit that annald reports. It ends with `.changed` if the build had uncommitted changes."""
+    done = subprocess.run([os.path.join(build, "annald"), "--version"], capture_output=True, text=True, check=False)
+    return done.stdout.strip().partition("+")[2] or "unknown"
+
+
 class Annal(Store):
     name = program = "annal"
     promise = "Synced on a majority (Raft), with an expected version checked and all indexes updated"
+    compression = "LZ4 in the Raft log, which is the default. None in the database"
+    data_directory = "data/store"
     lacks = ("batch-100-packed",)
 
     def __init__(self, programs: Programs, folder: str) -> None:
@@ -38,10 +46,7 @@ class Annal(Store):
         return done.stdout.strip()
 
     def version(self) -> str:
-        done = subprocess.run(
-            ["git", "-C", ROOT, "describe", "--always", "--dirty"], capture_output=True, text=True, check=False
-        )
-        return "annal " + (done.stdout.strip() or "of an unknown commit")
+        return "annal " + built_commit(os.environ["ANNAL_BIN_DIR"])
 
     def start(self) -> None:
         self.url = self.local("start", "--nodes", "3", "--base-port", str(self.base))

@@ -175,18 +175,18 @@ static void put_compare(struct buffer *out, const char *key, bool there)
 	protobuf_put_number(out, COMPARE_VERSION, 0);
 }
 
-static void put_event(struct buffer *out, const struct payload *payload)
+static void put_event(struct buffer *out, const struct operation *operation, uint32_t index)
 {
-	size_t size = work.options.size;
+	size_t size = operation_event_size(operation);
 	size_t put = 2 + KEY_BYTES + 1 + protobuf_number_bytes(size) + size;
 	char key[KEY_BYTES + 1];
 
-	event_key(payload->stream, payload->version, key);
+	event_key(operation->stream, operation->version + index, key);
 	protobuf_put_head(out, TXN_SUCCESS, 1 + protobuf_number_bytes(put) + put);
 	protobuf_put_head(out, OP_PUT, put);
 	protobuf_put_bytes(out, PUT_KEY, key, KEY_BYTES);
 	protobuf_put_head(out, PUT_VALUE, size);
-	payload_write((char *)buffer_reserve(out, size), size, payload);
+	operation_event_write(operation, index, buffer_reserve(out, size));
 	out->size += size;
 }
 
@@ -202,12 +202,8 @@ void store_append(const struct operation *operation)
 		event_key(operation->stream, operation->version - 1, key);
 		put_compare(&call->out, key, true);
 	}
-	for (uint32_t i = 0; i < operation->events; i++) {
-		const struct payload payload = {operation->stream, operation->version + i,
-						operation->begin_ns};
-
-		put_event(&call->out, &payload);
-	}
+	for (uint32_t i = 0; i < operation->events; i++)
+		put_event(&call->out, operation, i);
 	grpc_submit(&appender, "/etcdserverpb.KV/Txn", call);
 }
 

@@ -15,6 +15,7 @@ class Etcd(Store):
         "Synced on a majority (Raft). Reads are in key order, history lasts only until compaction, and all data is in "
         "one memory-mapped file"
     )
+    data_directory = "member/snap"
     first_survives = True
     lacks = ("batch-100-packed",)
 

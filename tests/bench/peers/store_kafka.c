@@ -2,7 +2,8 @@
  * Kafka: its protocol by hand, one topic with one partition, since only that keeps all events in one order.
  * An idempotent producer, acks=all: what waits when a request can be sent goes into one batch of records,
  * and as many requests are on their way as Kafka allows. Nothing can be expected of a stream, whose name is
- * only the key of its records. With --mode packed one record carries all events of an append.
+ * only the key of its records. With --mode packed one record carries all events of an append. The batches of
+ * a replayed history are compressed.
  */
 #include "tests/bench/peers/connection.h"
 #include "tests/bench/peers/payload.h"
@@ -110,6 +111,8 @@ static void send_batch(void)
 	struct buffer *out = &appender.out;
 	struct batch *batch = &sent[(sent_first + sent_count++) % REQUESTS_MAX];
 
+	if (work.options.history != NULL)
+		record_batch_compress(&records);
 	record_batch_end(&records, records_count, &writer);
 	size_t begin = begin_request(out, API_PRODUCE, VERSION_PRODUCE);
 
@@ -264,7 +267,7 @@ void store_open(const struct work_options *options)
 
 void store_append(const struct operation *operation)
 {
-	size_t size = work.options.size;
+	size_t size = operation_event_size(operation);
 	uint32_t each = packed ? operation->events : 1; /* events of a record */
 	char key[KEY_BYTES_MAX];
 	uint8_t *value = NULL;
@@ -273,12 +276,9 @@ void store_append(const struct operation *operation)
 		record_batch_begin(&records);
 	snprintf(key, sizeof key, "order-%08u", operation->stream);
 	for (uint32_t i = 0; i < operation->events; i++) {
-		const struct payload payload = {operation->stream, operation->version + i,
-						operation->begin_ns};
-
 		if (i % each == 0)
 			value = record_batch_add(&records, records_count++, key, each * size);
-		payload_write((char *)value + i % each * size, size, &payload);
+		operation_event_write(operation, i, value + i % each * size);
 	}
 	waiting.tokens[waiting.count++] = operation_token(operation);
 	if (sent_count < REQUESTS_MAX && records.size > BATCH_BYTES / 2)

@@ -12,9 +12,11 @@ from base64 import urlsafe_b64encode
 from store import NODES, Store, StoreError, wait_until
 
 TOPIC = "events"
-CREATE_TOPICS, METADATA = (19, 4), (3, 1)  # number and version in the protocol
+CREATE_TOPICS, DELETE_TOPICS, METADATA = (19, 4), (20, 3), (3, 1)  # number and version in the protocol
 TOPIC_EXISTS = 36
 TIMEOUT_MS = 10000
+NEVER = 2**63 - 1  # the default of flush.messages
+RENEWED_WARM_UP_SECONDS = 2
 # As its own scripts start it.
 JAVA_OPTIONS = ["-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
 JAVA_OPTIONS += ["-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent"]
@@ -49,6 +51,9 @@ class Kafka(Store):
         "In the memory of all in-sync replicas (`acks=all`, at least two), with an idempotent producer. **No expected "
         "version**, and no reads by stream"
     )
+    syncs = False
+    compression = "zstd level 3 in the producer, for each batch"
+    data_directory = f"{TOPIC}-0"
     warm_up_seconds = 20  # until its code is compiled
     lacks = ("read-stream-1", "read-stream-16", "failover")
     more_settings: dict[str, object] = {}
@@ -76,6 +81,8 @@ class Kafka(Store):
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
             "log.dirs": self.node_folder(node),
             "min.insync.replicas": 2,
+            "log.segment.delete.delay.ms": 1000,  # for renew()
+            "log.initial.task.delay.ms": 1000,
             **self.more_settings,
         }
         with open(self.settings_file(node), "w", encoding="utf-8") as file:
@@ -96,8 +103,25 @@ class Kafka(Store):
                 raise StoreError(f"kafka: cannot format: {said.strip()[-300:]}")
         for node in NODES:
             self.launch(node, self.java("kafka.Kafka", self.settings_file(node)))
+        self.open_topic()
+
+    def open_topic(self) -> None:
         wait_until(self.create_topic, "kafka: no topic can be made")
         wait_until(self.is_replicated, "kafka: not all replicas are in sync")
+
+    def renew(self, kind: type[Store], compresses: bool) -> bool:
+        """Replaces the topic, and keeps the JVMs with their compiled code. Compression is up to the producer."""
+        if not issubclass(kind, Kafka):
+            return False
+        self.request(0, DELETE_TOPICS, struct.pack(">i", 1) + text(TOPIC) + struct.pack(">i", TIMEOUT_MS))
+        wait_until(self.has_no_topic, "kafka: the topic's files are still there")
+        self.syncs = kind.syncs
+        self.warm_up_seconds_left = max(self.warm_up_seconds_left, RENEWED_WARM_UP_SECONDS)
+        self.open_topic()
+        return True
+
+    def has_no_topic(self) -> bool:
+        return not any(name.startswith(TOPIC) for node in NODES for name in os.listdir(self.node_folder(node)))
 
     def request(self, node: int, kind: tuple[int, int], body: bytes) -> Answer:
         message = struct.pack(">hhi", *kind, 0) + text("setup") + body
@@ -112,7 +136,8 @@ class Kafka(Store):
 
     def create_topic(self) -> bool:
         self.check_alive()
-        topic = text(TOPIC) + struct.pack(">ihii", 1, len(NODES), 0, 0)
+        topic = text(TOPIC) + struct.pack(">ihii", 1, len(NODES), 0, 1)
+        topic += text("flush.messages") + text(str(1 if self.syncs else NEVER))
         answer = self.request(0, CREATE_TOPICS, struct.pack(">i", 1) + topic + struct.pack(">i?", TIMEOUT_MS, False))
         answer.take("i")
         answer.take("i")
@@ -151,6 +176,7 @@ class Kafka(Store):
 class KafkaSynced(Kafka):
     name = "kafka-sync"
     promise = "As for kafka, but synced on each replica (`log.flush.interval.messages=1`)"
+    syncs = True
     same_as = "kafka"
     same_rows = ("read-all",)
     more_settings = {"log.flush.interval.messages": 1}

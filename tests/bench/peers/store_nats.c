@@ -81,6 +81,15 @@ static void take_ack(const struct message *message)
 
 	if (operation == NULL)
 		return;
+	/*
+	 * Error 10164 means that the subject's previous message still counts as in flight, which can outlast its
+	 * acknowledgment. Only a replay appends to a stream again so soon.
+	 */
+	if (operation->event != NULL &&
+	    memmem(message->data, message->data_size, "\"err_code\":10164", 16) != NULL) {
+		store_append(operation);
+		return;
+	}
 	if (message->head_size > 0 || is_error(message)) {
 		bool conflict = memmem(message->data, message->data_size, "wrong last", 10) != NULL;
 
@@ -278,7 +287,7 @@ void store_open(const struct work_options *options)
 static void put_events(const struct operation *operation, uint32_t from, uint32_t count)
 {
 	bool first = from == 0, last = from + count == operation->events;
-	size_t size = work.options.size;
+	size_t size = operation_event_size(operation);
 	char head[256], inbox[64] = "";
 	int used = snprintf(head, sizeof head, "NATS/1.0\r\n");
 
@@ -299,10 +308,7 @@ static void put_events(const struct operation *operation, uint32_t from, uint32_
 	connection_put_text(&appender, "HPUB ev.%u %s%d %zu\r\n%s", operation->stream, inbox, used,
 			    (size_t)used + count * size, head);
 	for (uint32_t i = from; i < from + count; i++) {
-		const struct payload payload = {operation->stream, operation->version + i,
-						operation->begin_ns};
-
-		payload_write((char *)buffer_reserve(&appender.out, size), size, &payload);
+		operation_event_write(operation, i, buffer_reserve(&appender.out, size));
 		appender.out.size += size;
 	}
 	connection_put(&appender, "\r\n", 2);

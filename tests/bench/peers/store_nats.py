@@ -14,6 +14,9 @@ class Nats(Store):
     name = "nats"
     program = "nats"
     promise = "Replicated with Raft on three nodes, but not yet synced; by default, NATS syncs every 2 minutes"
+    syncs = False
+    compression = "S2. The newest block, of up to 8 MB, stays uncompressed"
+    data_directory = "jetstream/$G/streams/EV"
     first_survives = True
     settings = ""  # of its files
 
@@ -72,6 +75,7 @@ class Nats(Store):
             "max_age": 0,
             "allow_direct": True,
             "allow_atomic": True,
+            "compression": "s2" if self.compresses else "none",
         }
         answer = self.request(0, "$JS.API.STREAM.CREATE.EV", json.dumps(wanted))
         return "error" not in answer and bool(answer)
@@ -101,6 +105,7 @@ class Nats(Store):
 class NatsSynced(Nats):
     name = "nats-sync"
     promise = "Replicated with Raft and synced (`sync_interval: always`)"
+    syncs = True
     same_as = "nats"
     same_rows = ("read-all", "read-stream-1", "read-stream-16")
     settings = ", sync_interval: always"

@@ -88,6 +88,10 @@ static void prepare_all(PGconn *connection)
 		"'{\"user\":\"u1\"}'::jsonb)");
 	prepare(connection, "append-many",
 		"SELECT append_events($1, 'order', $2::bigint, $3::jsonb)");
+	if (work.options.history != NULL)
+		prepare(connection, "append-replayed",
+			"SELECT append_replayed($1, $2::bigint, $3::uuid, $4, $5::jsonb, "
+			"$6::jsonb, $7::jsonb)");
 	prepare(connection, "read-stream",
 		"SELECT " COLUMNS " FROM events WHERE stream_id = $1 ORDER BY version");
 }
@@ -234,6 +238,17 @@ static const char *event_text(const struct operation *operation)
 	return (const char *)text.data;
 }
 
+static void append_replayed(struct lane *lane, const struct history_event *event,
+			    const char *version)
+{
+	const char *const values[] = {
+		event->stream,   version,     event->id_hex,
+		event->type,     event->data, event->metadata[0] != '\0' ? event->metadata : "{}",
+		event->tags_json};
+
+	send_query(lane, "append-replayed", sizeof values / sizeof values[0], values);
+}
+
 void store_append(const struct operation *operation)
 {
 	struct lane *lane = begin(operation);
@@ -243,6 +258,10 @@ void store_append(const struct operation *operation)
 		return;
 	snprintf(stream, sizeof stream, "%u", operation->stream);
 	snprintf(version, sizeof version, "%llu", (unsigned long long)operation->version);
+	if (operation->event != NULL) {
+		append_replayed(lane, operation->event, version);
+		return;
+	}
 	const char *const values[] = {stream, version, event_text(operation)};
 
 	send_query(lane, operation->events > 1 ? "append-many" : "append-one", 3, values);

@@ -51,6 +51,25 @@ BEGIN
 END $$;
 """
 
+# For the history workload, whose events have their own IDs and tags.
+HISTORY = """
+ALTER TABLE events ADD COLUMN tags jsonb;
+CREATE FUNCTION append_replayed(p_stream text, p_expected bigint, p_id uuid, p_event text,
+                                p_data jsonb, p_meta jsonb, p_tags jsonb)
+RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE current bigint;
+BEGIN
+  SELECT coalesce(max(version), 0) INTO current FROM events WHERE stream_id = p_stream;
+  IF current <> p_expected THEN
+    RAISE EXCEPTION 'WrongExpectedVersion: % is at %', p_stream, current;
+  END IF;
+  INSERT INTO events (id, stream_id, stream_type, event_type, event_data, metadata, tags, version)
+  VALUES (p_id, p_stream, split_part(p_stream, '-', 1), p_event, p_data, p_meta, p_tags, current + 1);
+  RETURN current + 1;
+END $$;
+"""
+COMPRESSION = "wal_compression = lz4\ndefault_toast_compression = lz4\n"
+
 SETTINGS = """
 listen_addresses = '127.0.0.1'
 unix_socket_directories = ''
@@ -69,6 +88,7 @@ log_min_error_statement = panic
 
 class Postgres(Store):
     name = program = "postgres"
+    compression = "LZ4, which applies only to rows above 2 kB and to page images in the WAL"
     lacks = ("batch-100-packed",)
     promise = (
         "Synced on the primary and one standby. No automatic failover. Positions can become visible out of order, so "
@@ -140,6 +160,8 @@ class Postgres(Store):
     def configure(self, node: int, upstream: int | None = None) -> None:
         with open(os.path.join(self.node_folder(node), "postgresql.conf"), "a", encoding="utf-8") as file:
             file.write(f"{SETTINGS}port = {self.port(node)}\ncluster_name = 's{node}'\n")
+            if self.compresses:
+                file.write(COMPRESSION)
             if upstream is not None:
                 file.write(f"primary_conninfo = '{self.conninfo(node, upstream)}'\n")
 
@@ -164,7 +186,7 @@ class Postgres(Store):
             file.write("host replication all 127.0.0.1/32 trust\n")
         self.configure(0)
         self.run_node(0)
-        self.sql(0, TABLES)
+        self.sql(0, TABLES + (HISTORY if self.compresses else ""))
         for node in (1, 2):
             self.add_standby(node)
         self.want_synchronous()
@@ -226,6 +248,14 @@ class Postgres(Store):
             ),
             "postgres: the standbys lag",
         )
+
+    def compact(self) -> None:
+        self.prepare_reads()
+        for node in NODES:
+            self.sql(node, "CHECKPOINT")
+
+    def data_bytes(self, node: int) -> int:
+        return int(self.sql(node, "SELECT pg_total_relation_size('events')"))
 
     def after_kill(self, leader: int) -> str:
         """Promote the standby that received most; the other follows it."""

@@ -266,13 +266,11 @@ void store_append(const struct operation *operation)
 	put_argument(connection, key);
 	put_argument(connection, version);
 	for (uint32_t i = 0; i < operation->events; i++) {
-		const struct payload payload = {operation->stream, operation->version + i,
-						operation->begin_ns};
+		size_t size = operation_event_size(operation);
 
-		connection_put_text(connection, "$%u\r\n", work.options.size);
-		payload_write((char *)buffer_reserve(&connection->out, work.options.size),
-			      work.options.size, &payload);
-		connection->out.size += work.options.size;
+		connection_put_text(connection, "$%zu\r\n", size);
+		operation_event_write(operation, i, buffer_reserve(&connection->out, size));
+		connection->out.size += size;
 		connection_put(connection, "\r\n", 2);
 	}
 	COMMAND(connection, "WAIT", "1", "5000");

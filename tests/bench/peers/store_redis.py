@@ -14,6 +14,7 @@ SERVER = "usr/bin/redis-server"
 
 class Redis(Store):
     name = program = "redis"
+    compression = "LZF, when the append-only file is rewritten. Each event is in two streams"
     lacks = ("batch-100-packed",)
     promise = (
         "Synced on the primary and in the memory of one replica (`WAIT 1`). No consensus or automatic failover, so "
@@ -79,6 +80,19 @@ class Redis(Store):
             if not self.has_ended(node) and self.role(node) == "master":
                 return node
         return None
+
+    def compact(self) -> None:
+        for node in NODES:
+            wait_until(partial(self.has_rewritten, node), "redis: the append-only file is still being rewritten")
+            self.command(node, "BGREWRITEAOF")
+        for node in NODES:
+            wait_until(partial(self.has_rewritten, node), "redis: the append-only file is still being rewritten")
+
+    def has_rewritten(self, node: int) -> bool:
+        state = self.command(node, "INFO", "persistence")
+        files = os.listdir(os.path.join(self.node_folder(node), "appendonlydir"))
+        is_idle = "aof_rewrite_in_progress:0" in state and "aof_rewrite_scheduled:0" in state
+        return is_idle and sum(".base." in name for name in files) == 1
 
     def after_kill(self, leader: int) -> str:
         """The replica that received most leads; the other follows it."""

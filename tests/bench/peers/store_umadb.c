@@ -17,8 +17,6 @@
 #define PAGE_EVENTS   4096u /* more are not given at once */
 #define ANSWER_MS     300000
 
-static const char type[] = "OrderPlaced";
-
 const char store_name[] = "umadb";
 const uint32_t store_open_loop_max = WORK_OPERATIONS_MAX;
 
@@ -158,18 +156,19 @@ static void put_query(struct buffer *out, uint32_t field, uint32_t stream)
 	protobuf_put_bytes(out, ITEM_TAGS, tag, strlen(tag));
 }
 
-static void put_event(struct buffer *out, const struct payload *payload)
+static void put_event(struct buffer *out, const struct operation *operation, uint32_t index)
 {
-	size_t size = work.options.size;
+	size_t size = operation_event_size(operation);
 	char tag[TAG_BYTES_MAX];
-	size_t tag_size = write_tag(payload->stream, tag);
+	size_t tag_size = write_tag(operation->stream, tag);
+	const char *type = operation->event != NULL ? operation->event->type : "OrderPlaced";
 
 	protobuf_put_head(out, APPEND_EVENTS,
-			  field_bytes(sizeof type - 1) + field_bytes(tag_size) + field_bytes(size));
-	protobuf_put_bytes(out, EVENT_TYPE, type, sizeof type - 1);
+			  field_bytes(strlen(type)) + field_bytes(tag_size) + field_bytes(size));
+	protobuf_put_bytes(out, EVENT_TYPE, type, strlen(type));
 	protobuf_put_bytes(out, EVENT_TAGS, tag, tag_size);
 	protobuf_put_head(out, EVENT_DATA, size);
-	payload_write((char *)buffer_reserve(out, size), size, payload);
+	operation_event_write(operation, index, buffer_reserve(out, size));
 	out->size += size;
 }
 
@@ -179,12 +178,8 @@ void store_append(const struct operation *operation)
 	struct buffer condition = {0};
 
 	call->token = operation_token(operation);
-	for (uint32_t i = 0; i < operation->events; i++) {
-		const struct payload payload = {operation->stream, operation->version + i,
-						operation->begin_ns};
-
-		put_event(&call->out, &payload);
-	}
+	for (uint32_t i = 0; i < operation->events; i++)
+		put_event(&call->out, operation, i);
 	put_query(&condition, CONDITION_QUERY, operation->stream);
 	if (operation->version > 0)
 		protobuf_put_number(&condition, CONDITION_AFTER, *position_of(operation));

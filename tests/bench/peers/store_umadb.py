@@ -6,6 +6,8 @@ import socket
 
 from store import Store, wait_until
 
+EMPTY_PAGE = bytes(4096)
+
 
 class UmaDb(Store):
     name = program = "umadb"
@@ -28,6 +30,11 @@ class UmaDb(Store):
         self.check_alive()
         with socket.create_connection(("127.0.0.1", self.port(0)), timeout=5):
             return True
+
+    def data_bytes(self, node: int) -> int:
+        """Counts the pages that were written, because the file is preallocated in steps of 256 MiB."""
+        with open(self.node_folder(node), "rb") as file:
+            return sum(len(page) for page in iter(lambda: file.read(len(EMPTY_PAGE)), b"") if page != EMPTY_PAGE)
 
     def leader(self) -> int | None:
         return 0

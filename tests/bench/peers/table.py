@@ -1,10 +1,7 @@
 #!/usr/bin/env python3
 """Formats the results of run.py as Markdown.
 
-Usage: table.py [FILE]               print them, with diagnostics   (default: tests/bench/results/peers.json)
-       table.py --paste PAGE [FILE]  write them between the two `<!-- peers -->` lines of PAGE; print the diagnostics
-
-Each result of another store is followed by annal's advantage as a factor: above 1, annal is better.
+Usage: table.py [FILE]    print the tables and diagnostics (default: tests/bench/results/peers.json)
 """
 
 from __future__ import annotations
@@ -14,17 +11,13 @@ import json
 import os
 import sys
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from page import paste  # noqa: E402
+import targets
+from results import Results, Row
+from summary import Summary, count, markdown_table, two_digits
 
 DEFAULT = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "results", "peers.json")
-Row = dict[str, Any]
-
-
-def count(value: float) -> str:
-    return f"{value:,.0f}"
 
 
 def milliseconds(value: float) -> str:
@@ -62,6 +55,9 @@ LINES = [
     Line("100-event streams, 16 in flight: reads/s", "read-stream-16", "operations_per_s", count, True),
     Line("append to delivery on another node, 1,000/s: p50 ms", "deliver", "p50_us", milliseconds, False),
     Line("append to delivery on another node, 1,000/s: p99 ms", "deliver", "p99_us", milliseconds, False),
+    Line("history, 256 in flight: events/s", "history", "events_per_s", count, True),
+    Line("history: bytes of data and indexes per event and node", "history", "data_bytes_per_event", count, False),
+    Line("history: bytes of all files per event and node", "history", "disk_bytes_per_event", count, False),
     Line("leader killed to next acknowledged append: p50 ms", "failover", "p50_ms", count, False),
     Line("leader killed to next acknowledged append: p99 ms", "failover", "p99_ms", count, False),
     Line("acknowledged events lost in these", "failover", "acknowledged_lost", count, None),
@@ -71,92 +67,64 @@ LINES = [
     Line("bytes written per event and node, 64 in flight", "append-64", "written_bytes_per_event", count, False),
     Line("bytes written per event and node, batches", "batch-100", "written_bytes_per_event", count, False),
 ]
-MARK = "<!-- peers -->"
 
 
-def value_of(store: Row, row: str, field: str) -> float | None:
-    value: float | None = store["rows"].get(row, {}).get(field)
-    if value is not None and field == "written_bytes_per_event":
-        value /= store.get("nodes", 3)
-    return value
+def own_row(line: Line) -> str:
+    """Returns annal's row for a line. Packed batches are compared with its plain batches."""
+    return "batch-100" if line.row == "batch-100-packed" else line.row
 
 
-def reference(results: Row, line: Line) -> float | None:
-    """annal's own figure; packed batches compare with its plain ones."""
-    for store in results["stores"]:
-        if store["name"] == "annal":
-            return value_of(store, "batch-100" if line.row == "batch-100-packed" else line.row, line.field)
-    return None
+def advantage(results: Results, line: Line, peer: str) -> Summary | None:
+    """Returns how many times better annal is than the peer, computed within each round."""
+    own, other = ("annal", own_row(line), line.field), (peer, line.row, line.field)
+    return results.ratio(own, other) if line.more_is_better else results.ratio(other, own)
 
 
-def cell(store: Row, line: Line, own: float | None) -> str:
-    entry = store["rows"].get(line.row, {})
-    if "problem" in entry:
-        return "failed"
-    if "same_as" in entry:
-        return f"as {entry['same_as']}"
-    value = value_of(store, line.row, line.field)
-    if value is None:
-        return "–"
-    text = line.write(value)
-    times = ratio(line, own, value) if store["name"] != "annal" else ""
-    return f"{text} ({times})" if times else text
+def best_cells(results: Results, line: Line, peers: list[str]) -> list[str]:
+    best = results.best(peers, line.row, line.field, bool(line.more_is_better))
+    if best is None or (summary := results.summary(best, line.row, line.field)) is None:
+        return ["–", "–"]
+    factor = advantage(results, line, best)
+    text = two_digits(factor.median) if factor else "–"
+    return [f"{best}: {summary.text(line.write)}", f"**{text}**" if factor and factor.median < 1 else text]
 
 
-def ratio(line: Line, own: float | None, value: float | None) -> str:
-    """How many times better annal's own value is."""
-    if line.more_is_better is None or not own or not value:
-        return ""
-    times = own / value if line.more_is_better else value / own
-    return f"×{times:.2g}" if times < 10 else f"×{times:,.0f}"
-
-
-def table_lines(results: Row) -> Iterator[str]:
-    shown = [store for store in results["stores"] if store["rows"]]
-    yield "| Workload | " + " | ".join(store["name"] for store in shown) + " |"
-    yield "|---|" + "--:|" * len(shown)
+def against_the_best(results: Results) -> str:
+    rows = []
     for line in LINES:
-        own = reference(results, line)
-        cells = [cell(store, line, own) for store in shown]
-        if any(text != "–" for text in cells):
-            yield f"| {line.title} | " + " | ".join(cells) + " |"
+        own = results.summary("annal", own_row(line), line.field)
+        was_run = any(any(results.rows(name, line.row)) for name in results.stores)
+        if own and was_run and line.more_is_better is not None:
+            others = best_cells(results, line, results.peers()) + best_cells(results, line, results.peers(syncing=True))
+            rows.append([line.title, own.text(line.write), *others])
+    return markdown_table(["Workload", "annal", "Best other store", "Factor", "Best that syncs", "Factor"], rows)
 
 
-def noise(results: Row) -> Iterator[str]:
-    """How busy the machine was with other things, in cores, over all rows; and how steady."""
-    rows = [row for store in results["stores"] for row in store["rows"].values()]
+def median_cell(results: Results, line: Line, name: str) -> str:
+    rows = results.rows(name, line.row)
+    if "same_as" in rows[0]:
+        return f"as {rows[0]['same_as']}"
+    if summary := results.summary(name, line.row, line.field):
+        return line.write(summary.median)
+    return "failed" if any("problem" in row or line.field in row for row in rows) else "–"
+
+
+def medians(results: Results) -> str:
+    names = [name for name in results.stores if any(stores.get(name, {}).get("rows") for stores in results.rounds)]
+    rows = [[line.title, *(median_cell(results, line, name) for name in names)] for line in LINES]
+    return markdown_table(["Workload", *names], [row for row in rows if set(row[1:]) != {"–"}])
+
+
+def noise(rows: list[Row]) -> Iterator[str]:
     other = [row["other_cores"] for row in rows if "other_cores" in row]
     steal = [row["steal_cores"] for row in rows if "steal_cores" in row]
     spread = [row["spread_percent"] for row in rows if "spread_percent" in row]
     if other and spread:
         yield (
-            f"Noise: others and the kernel's own threads used {max(other):.2f} cores at most, "
-            f"{sum(other) / len(other):.2f} on average; stolen {max(steal):.2f} at most; the five "
-            f"parts of a row differed by {sum(spread) / len(spread):.0f} % on average, by "
-            f"{max(spread):.0f} % at most."
+            f"other processes and kernel threads used {sum(other) / len(other):.2f} cores on average and "
+            f"{max(other):.2f} at most, steal time was at most {max(steal):.2f} cores, and the five parts of a "
+            f"workload differed by {sum(spread) / len(spread):.0f}% on average."
         )
-    again = results.get("again", {}).get("append-64", {}).get("events_per_s")
-    if again:
-        yield f"annal once more, after all others: {again:,.0f} events/s at 64 in flight."
-
-
-def behind(results: Row) -> Iterator[str]:
-    """Rows in which another store is better, with how many times better annal is."""
-    for line in LINES:
-        own = reference(results, line)
-        better = []
-        for store in results["stores"]:
-            times = ratio(line, own, value_of(store, line.row, line.field))
-            if store["name"] != "annal" and times and float(times[1:].replace(",", "")) < 1:
-                better.append(f"{store['name']} {times}")
-        if better:
-            yield f"- {line.title.partition(': ')[0]}{measured(line)}: {', '.join(better)}"
-
-
-def measured(line: Line) -> str:
-    """The quantile, if it is one."""
-    _, _, what = line.title.partition(": ")
-    return f", {what.removesuffix(' ms')}" if what.startswith("p") else ""
 
 
 def troubles(store: str, name: str, row: Row) -> Iterator[str]:
@@ -180,63 +148,81 @@ def troubles(store: str, name: str, row: Row) -> Iterator[str]:
         yield f"{store}, {name}: {', '.join(texts)}{complaint}"
 
 
-def promises(results: Row) -> Iterator[str]:
-    yield "| Store | Version | What an acknowledgment means |"
-    yield "|---|---|---|"
-    for store in results["stores"]:
+def promises(results: Results) -> Iterator[str]:
+    yield "| Store | Version | What an acknowledgment means | Compression of the history |"
+    yield "|---|---|---|---|"
+    for name, store in results.stores.items():
         missing = f"; **left out:** {store['missing']}" if "missing" in store else ""
-        yield f"| {store['name']} | {store['version']} | {store['promise']}{missing} |"
+        yield f"| {name} | {store['version']} | {store['promise']}{missing} | {store['compression']} |"
 
 
-def markdown(results: Row) -> str:
-    computer = results["machine"]
-    rows = {name for store in results["stores"] for name in store["rows"]}
-    more = f", {results['failovers']} failovers" if "failover" in rows else ""
+def conditions(results: Results) -> str:
+    run, computer = results.run, results.run["machine"]
+    rows = {name for store in results.stores.values() for name in store["rows"]}
+    more = f", {run['failovers']} failovers" if "failover" in rows else ""
     if rows & {"read-all", "read-stream-1", "read-stream-16"}:
-        more += f", {results['read_events']:,} events to read"
-    head = (
-        f"Measured on {results['when']} with {computer['processors']} CPUs ({computer['processor']}), "
-        f"{computer['memory_gib']} GiB, Linux {computer['kernel']} and {computer['file_system']}; "
-        f"{results['seconds_per_row']} s per workload{more}."
+        more += f", {run['read_events']:,} events to read"
+    text = (
+        f"Measured on commit {run['commit']} on {run['when']}, with {computer['processors']} CPUs "
+        f"({computer['processor']}), {computer['memory_gib']} GiB, Linux {computer['kernel']} and "
+        f"{computer['file_system']}; {run['seconds_per_row']} s per workload{more}."
     )
-    parts = [head, "\n".join(table_lines(results))]
-    if others := "\n".join(behind(results)):
-        parts.append(f"Other stores are ahead of annal in these workloads:\n\n{others}")
+    if history := run["history"]:
+        text += (
+            f" The history ({history['name']}) has {history['events']:,} events in {history['streams']:,} streams, "
+            f"and {history['bytes'] / history['events']:.0f} bytes of JSON per event."
+        )
+    return text
+
+
+def markdown(results: Results) -> str:
+    rounds = len(results.rounds)
+    legend = (
+        f"Each result is the median of {rounds} interleaved rounds, with the range in parentheses. "
+        if rounds > 1
+        else "The results are from a single round. "
+    ) + (
+        "A factor is the median of annal's advantage in each round: above 1, annal is better, and below 1 (in bold), "
+        "the other store is better."
+    )
+    parts = [conditions(results), legend]
+    if "annal" in results.stores and results.peers():
+        parts.append(against_the_best(results))
+    parts += ["The medians of all stores are:", medians(results)]
+    if goals := targets.markdown(results):
+        parts += ["The same rounds compare with annal's targets as follows:", goals]
     return "\n\n".join([*parts, "\n".join(promises(results))])
 
 
-def diagnostics(results: Row) -> str:
+def diagnostics(results: Results) -> str:
     """Returns what helps to judge whether a run is fit to publish."""
-    parts = [f"Load before the run: {results['machine']['load_before']:.2f}.", *noise(results)]
-    for store in results["stores"]:
-        for name, row in store["rows"].items():
-            parts += troubles(store["name"], name, row)
-    return "\n\n".join(parts)
+    lines = [f"Load before the run: {results.run['machine']['load_before']:.2f}."]
+    for number, stores in enumerate(results.rounds, 1):
+        texts = list(noise([row for store in stores.values() for row in store["rows"].values()]))
+        for name, store in stores.items():
+            texts += [text for row, values in store["rows"].items() for text in troubles(name, row, values)]
+        lines += [f"Round {number}: {text}" for text in texts]
+    return "\n".join(lines)
 
 
 def in_a_line(row: Row) -> str:
     """For those who watch."""
     names: tuple[str, ...] = ("events_per_s", "operations_per_s", "p50_us", "p99_us", "p50_ms", "p99_ms")
     names += ("servers_cpu_s_per_million", "client_cpu_s_per_million", "written_bytes_per_event")
-    names += ("delivered", "acknowledged_lost")
-    return "  ".join(f"{name} {row[name]:,.5g}" for name in names if name in row)
+    names += ("data_bytes_per_event", "disk_bytes_per_event", "delivered", "acknowledged_lost")
+    return "  ".join(f"{name} {row[name]:,.6g}" for name in names if name in row)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n\n", maxsplit=1)[0])
-    parser.add_argument("--paste", metavar="PAGE")
     parser.add_argument("file", nargs="?", default=DEFAULT)
     arguments = parser.parse_args()
     try:
         with open(arguments.file, encoding="utf-8") as file:
-            results = json.load(file)
+            results = Results(json.load(file))
     except OSError as problem:
-        sys.exit(f"table.py: {problem}: `make bench-peers` writes it")
-    if arguments.paste:
-        paste(arguments.paste, MARK, markdown(results))
-    else:
-        print(markdown(results), end="\n\n")
-    print(diagnostics(results))
+        sys.exit(f"table.py: {problem}")
+    print(markdown(results), diagnostics(results), sep="\n\n")
 
 
 if __name__ == "__main__":

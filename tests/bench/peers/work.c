@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "base/random.h"
+#include "tests/bench/peers/payload.h"
 #include "tests/bench/peers/store.h"
 
 #include <errno.h>
@@ -98,13 +99,40 @@ static uint32_t idle_stream(void)
 	return stream;
 }
 
+size_t operation_event_size(const struct operation *operation)
+{
+	return operation->event != NULL ? operation->event->whole_size : work.options.size;
+}
+
+void operation_event_write(const struct operation *operation, uint32_t index, void *out)
+{
+	const struct payload payload = {operation->stream, operation->version + index,
+					operation->begin_ns};
+
+	if (operation->event != NULL)
+		memcpy(out, operation->event->whole, operation->event->whole_size);
+	else
+		payload_write(out, work.options.size, &payload);
+}
+
 bool work_begin_one(void)
 {
 	if (work.free_count == 0 || (work.each_once && work.next_stream == work.options.streams))
 		return false;
-	struct operation *operation = &work.operations[work.free[--work.free_count]];
-	uint32_t stream = work.each_once ? work.next_stream++ : idle_stream();
+	const struct history_event *event = NULL;
+	uint32_t stream;
 
+	if (work.options.history != NULL) {
+		event = history_next();
+		if (event == NULL)
+			return false;
+		stream = event->stream_number;
+	} else {
+		stream = work.each_once ? work.next_stream++ : idle_stream();
+	}
+	struct operation *operation = &work.operations[work.free[--work.free_count]];
+
+	operation->event = event;
 	work.states[stream] = STREAM_BUSY;
 	operation->stream = work.options.first_stream + stream;
 	operation->version = work.versions[stream];
@@ -160,6 +188,8 @@ static void count_done(const struct operation *operation, int64_t now)
 		work.versions[stream] += operation->events;
 		work.events_all += operation->events;
 	}
+	if (operation->event != NULL)
+		history_acknowledged(operation->event);
 	if (work.kill_ns > 0 && operation->begin_ns > work.kill_ns && work.first_after_kill_ns == 0)
 		work.first_after_kill_ns = now;
 	if (!work.measuring)

@@ -12,6 +12,7 @@
 #define TESTS_BENCH_PEERS_WORK_H
 
 #include "client/tool/bench/histogram.h"
+#include "tests/bench/peers/history.h"
 #include "tests/bench/peers/meter.h"
 
 #include <stdbool.h>
@@ -32,10 +33,12 @@ struct work_options {
 	uint32_t first_stream, streams;        /* numbers of this row's own streams */
 	double seconds, warm_up;               /* measured, and before that */
 	double settle;                         /* at most, before a row of appends */
-	uint32_t rate;                         /* operations a second; deliver and failover */
-	uint32_t timeout_ms;                   /* of an operation; failover */
-	uint64_t expect;                       /* events that read-all must find; 0: any number */
-	int leader;                            /* process to kill; failover */
+	double calm;         /* seconds without writes after which the servers count as settled */
+	const char *history; /* file with the events of `replay` */
+	uint32_t rate;       /* operations a second; deliver and failover */
+	uint32_t timeout_ms; /* of an operation; failover */
+	uint64_t expect;     /* events that read-all must find; 0: any number */
+	int leader;          /* process to kill; failover */
 	const char *after_kill; /* shell command that makes another one lead, or NULL */
 };
 
@@ -47,6 +50,7 @@ struct operation {
 	uint32_t events;  /* to be appended, or that the stream must have */
 	uint64_t version; /* of the first event to be appended */
 	int64_t begin_ns;
+	const struct history_event *event; /* to be replayed; NULL for generated events */
 	bool busy;
 };
 
@@ -55,6 +59,11 @@ static inline uint64_t operation_token(const struct operation *operation)
 {
 	return (uint64_t)operation->generation << 32 | operation->slot;
 }
+
+/* Returns the size of each event of an append, for a store that keeps an event as one value. */
+size_t operation_event_size(const struct operation *operation);
+/* Writes that value, for the event with this index in the append. */
+void operation_event_write(const struct operation *operation, uint32_t index, void *out);
 
 /* ---- what a store tells ---- */
 
@@ -79,6 +88,7 @@ _Noreturn void work_fail(const char *format, ...) __attribute__((format(printf, 
 void row_append(void);
 void row_read_stream(void);
 void row_fill(void); /* each stream gets a batch */
+void row_replay(void);
 void row_read_all(void);
 void row_deliver(void);
 void row_failover(void);
