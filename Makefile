@@ -2,6 +2,13 @@
 #
 # Non-recursive: each folder of sources is a library; one build folder for each flavour.
 
+OS_RELEASE ?= /etc/os-release
+ifeq ($(MAKELEVEL)$(ANY_SYSTEM),0)
+ifneq ($(filter-out help clean,$(or $(MAKECMDGOALS),all)),)
+$(if $(shell cluster/check-system.sh $(OS_RELEASE) || echo failed),$(error unsupported system))
+endif
+endif
+
 FLAVOUR ?= release
 B       := build/$(FLAVOUR)
 PREFIX  ?= /usr/local
@@ -187,13 +194,15 @@ $(EXAMPLES): $(B)/%: $(B)/examples/%.o $(LIB_A)
 all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 
 # ---- packages: what is missing is installed, with sudo when not root ----
-# Debian 13 is the first to have llhttp, and it renamed msgpack-c's package.
-DEBIAN_13      := $(shell . /etc/os-release 2>/dev/null && [ "$$ID" = debian ] && [ "$${VERSION_ID:-13}" -ge 13 ] && echo yes)
+# Debian 13 is the first to have llhttp, and it renamed msgpack-c's package. On other systems than Debian, debootstrap
+# supplies the address of the Debian mirror from which libraft is fetched.
+DEBIAN_13      := $(shell . $(OS_RELEASE) 2>/dev/null && [ "$$ID" = debian ] && [ "$${VERSION_ID:-13}" -ge 13 ] && echo yes)
 PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape node-preact libc6-dev libuv1-dev liblmdb-dev libxxhash-dev \
                   libjansson-dev liblz4-dev libmd-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring \
                   libnghttp2-dev libpcre2-dev libnanopb-dev nanopb \
                   $(if $(DEBIAN_13),libllhttp-dev libmsgpack-c-dev,libhttp-parser-dev libmsgpack-dev) \
-                  $(shell grep -qs '^VERSION_CODENAME=bookworm' /etc/os-release && echo libraft-dev)
+                  $(shell grep -qs '^VERSION_CODENAME=bookworm' $(OS_RELEASE) && echo libraft-dev) \
+                  $(shell grep -qsx 'ID=debian' $(OS_RELEASE) || echo debootstrap)
 PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev libinih-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
                   systemd libseccomp2 python3-h2
 deps: deps-build deps-test
@@ -281,7 +290,10 @@ tarball: deps-build
 	@$(MAKE) --no-print-directory ANNALD=$(TAR_IN)/annald ANNAL=$(TAR_IN)/annal LIBS_node="$(call INSIDE,$(LIBS_node))" \
 	    LIBS_client="$(call INSIDE,$(LIBS_client))" $(TAR_IN)/annald $(TAR_IN)/annal
 	@cluster/packaging/tarball.sh $(VERSION) $(TAR_IN) build/packages
-.PHONY: deb tarball
+wheel: tarball
+	@cluster/install-packages.sh python3
+	@/usr/bin/python3 cluster/packaging/build_wheel.py build/packages/annal-$(VERSION)-$$(uname -m)-linux.tar.gz build/packages
+.PHONY: deb tarball wheel
 
 # ---- for contributors ----
 docs: $(ANNALD) $(ANNAL)
@@ -306,6 +318,7 @@ Build and install
   make install            install the programs and the library              PREFIX=/usr/local DESTDIR=
   make deb                build Debian packages in build/packages
   make tarball            build an archive for other Linux systems
+  make wheel              build a Python wheel that contains annald and annal
 
 Test
   make check              lint, unit and system tests, and samples of the slower suites
@@ -320,6 +333,7 @@ Single suites (see docs/internals/testing.md)
   make check-clients      the cases that all clients share                  CLIENT=python CASES='lost frozen'
   make compat             compatibility with earlier releases               TESTS=test_upgrade
   make check-packages     install the packages in a minimal Debian system   SUITES='bookworm trixie'
+  make check-entry-points the image, Compose and Kubernetes files           TESTS=KubernetesTest
   make check-frameworks   framework adapters and the PostgreSQL import      FRAMEWORK=emmett
   make check-page         the web UI in Chromium                            TESTS=EventsTest
   make check-openapi      Schemathesis and a generated client               SEED=1

@@ -3,7 +3,7 @@
 # apt uses private package lists and checks Debian's signature. This needs no root and does not change the system.
 #
 # usage: cluster/fetch-libraft.sh DIRECTORY     creates DIRECTORY/include/raft.h and DIRECTORY/lib/libraft.a
-# DEBIAN_MIRROR=URL: the mirror to use; required if apt has no Debian mirror, as on Ubuntu.
+# DEBIAN_MIRROR=URL: the mirror to use instead of the one that cluster/debian-mirror.sh finds.
 # Exit codes: 0 success, 1 failure, with the reason on stderr.
 set -eu
 
@@ -29,13 +29,9 @@ keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 [ -r "$keyring" ] || die "$keyring is missing; it is needed to check Debian's signature.
 As root: apt-get install debian-archive-keyring"
 
-# The mirror that this machine uses for Debian itself.
-# shellcheck disable=SC2016 # apt-get replaces these
-mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(LABEL) $(REPO_URI)' 'Created-By: Packages' |
-	sed -n 's/^Debian //p' | head -n 1)}
-[ -n "$mirror" ] || die "version $VERSION comes from Debian $SUITE, but apt has no Debian mirror configured.
-On Debian, run apt-get update as root. On Ubuntu, specify a mirror: DEBIAN_MIRROR=http://HOST/debian make
-(see https://www.debian.org/mirror/list)"
+mirror=$("$(dirname "$0")/debian-mirror.sh")
+[ -n "$mirror" ] || die "version $VERSION comes from Debian $SUITE, but this system knows no Debian mirror.
+Run make deps-build, or specify a mirror: DEBIAN_MIRROR=http://HOST/debian make"
 
 folder=$1
 work=$folder.new

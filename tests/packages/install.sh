@@ -24,9 +24,8 @@ in_root() {
 	chroot "$root" "${clean_environment[@]}" "$@"
 }
 
-# shellcheck disable=SC2016 # apt-get replaces these
-mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(LABEL) $(REPO_URI)' | sed -n 's/^Debian //p' | sed -n 1p)}
-[ -n "$mirror" ] || { echo "apt knows no Debian mirror: run apt-get update, or set DEBIAN_MIRROR" >&2; exit 1; }
+mirror=$("$here/../../cluster/debian-mirror.sh")
+[ -n "$mirror" ] || { echo "this system knows no Debian mirror: set DEBIAN_MIRROR" >&2; exit 1; }
 echo "$suite: creating a minimal system from $mirror"
 mount -t tmpfs -o mode=755 annal-test "$root" # dpkg syncs after every file
 quietly debootstrap --variant=minbase "$suite" "$root" "$mirror"

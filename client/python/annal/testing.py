@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import importlib.metadata
 import os
 import secrets
 import shutil
@@ -20,17 +21,29 @@ START_SECONDS = 60.0
 PORTS = range(10000, 20000)
 
 
+def _installed_program(name: str) -> str | None:
+    """Return the program that was installed from the same wheel as this package, if any."""
+    site = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+    for distribution in importlib.metadata.distributions(name="annal", path=[site]):
+        for file in distribution.files or ():
+            if file.parts[-2:] == ("bin", name):
+                # `pip install --target` moves the programs after it has recorded their paths.
+                moved = shutil.which(os.path.join(site, "bin", name))
+                return moved or shutil.which(os.path.normpath(os.path.join(site, file)))
+    return None
+
+
 def find_program(name: str = "annald") -> str:
-    """Look for a program in ANNAL_BIN_DIR, then in this repository's build directory, then in PATH."""
+    """Look for a program in ANNAL_BIN_DIR, or else in this repository's build, in the installed wheel, and in PATH."""
     asked = os.environ.get("ANNAL_BIN_DIR")
     built = os.path.join(os.path.dirname(__file__), "..", "..", "..", "build", "release")
     path = os.path.join(asked or built, name)
     if os.access(path, os.X_OK):
         return os.path.abspath(path)
-    found = None if asked else shutil.which(name)
+    found = None if asked else _installed_program(name) or shutil.which(name)
     if found is None:
         where = f"in ANNAL_BIN_DIR={asked}" if asked else "in the PATH, and ANNAL_BIN_DIR is not set"
-        raise FileNotFoundError(f"cannot find {name} {where}; build annal, or install it")
+        raise FileNotFoundError(f"cannot find {name} {where}; install the wheel that `make wheel` builds")
     return found
 
 

@@ -1,0 +1,100 @@
+"""What `make` does on other systems, which are simulated by os-release files and mock programs."""
+
+import os
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from cluster import ROOT
+
+UBUNTU = 'ID=ubuntu\nID_LIKE=debian\nVERSION_ID="24.04"\nVERSION_CODENAME=noble\nUBUNTU_CODENAME=noble\n'
+MIRROR = "http://mirror.invalid/debian"
+
+
+class BuildSystemTest(unittest.TestCase):
+    def setUp(self):
+        self.work = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.release = self.work / "os-release"
+        self.mock("uname", "case $1 in -s) echo Linux ;; *) echo x86_64 ;; esac")
+
+    def mock(self, name, script):
+        (self.work / name).write_text(f"#!/bin/sh\n{script}\n")
+        (self.work / name).chmod(0o755)
+
+    def run_with_mocks(self, *command, **variables):
+        environment = {"PATH": f"{self.work}:{os.environ['PATH']}", **variables}
+        return subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
+
+    def check(self, release):
+        self.release.write_text(release)
+        result = self.run_with_mocks("cluster/check-system.sh", self.release)
+        return "rejected" if result.returncode else "warned" if result.stderr else "accepted"
+
+    def make(self, release, *arguments):
+        self.release.write_text(release)
+        return self.run_with_mocks("make", f"OS_RELEASE={self.release}", f"B={self.work}/build", *arguments)
+
+    def test_systems_are_accepted_warned_about_or_rejected(self):
+        for release, expected in {
+            'ID=debian\nVERSION_ID="12"': "accepted",
+            'ID=debian\nVERSION_ID="13"': "accepted",
+            UBUNTU: "accepted",
+            "ID=debian\nVERSION_CODENAME=sid": "warned",
+            'ID=ubuntu\nVERSION_ID="26.04"': "warned",
+            'ID=linuxmint\nID_LIKE="ubuntu debian"\nVERSION_ID=22\nUBUNTU_CODENAME=noble': "warned",
+            'ID=linuxmint\nID_LIKE="ubuntu debian"\nVERSION_ID=21\nUBUNTU_CODENAME=jammy': "rejected",
+            'ID=debian\nVERSION_ID="11"': "rejected",
+            'ID=ubuntu\nID_LIKE=debian\nVERSION_ID="22.04"': "rejected",
+            "ID=fedora\nVERSION_ID=41": "rejected",
+            "ID=arch": "rejected",
+            "": "rejected",
+        }.items():
+            with self.subTest(release):
+                self.assertEqual(self.check(release), expected)
+
+    def test_kernel_and_cpu_are_checked(self):
+        self.mock("uname", "case $1 in -s) echo Linux ;; *) echo aarch64 ;; esac")
+        self.assertEqual(self.check(UBUNTU), "warned")
+        self.mock("uname", "echo Darwin")
+        self.assertEqual(self.check(UBUNTU), "rejected")
+
+    def test_make_stops_before_any_step_and_names_the_alternatives(self):
+        for goal in ((), ("demo",)):
+            result = self.make('ID=fedora\nPRETTY_NAME="Fedora 41"', "--dry-run", *goal)
+            self.assertEqual((result.returncode, result.stdout), (2, ""))
+            for word in ("Fedora 41", "Containerfile", "make wheel", "make tarball", "ANY_SYSTEM=yes"):
+                self.assertIn(word, result.stderr)
+
+    def test_help_and_the_override_work_on_any_system(self):
+        self.assertEqual(self.make("ID=fedora", "help").returncode, 0)
+        self.assertEqual(self.make("ID=fedora", "ANY_SYSTEM=yes", "--dry-run", "nginx").returncode, 0)
+
+    def test_ubuntu_fetches_libraft_from_debootstraps_mirror_without_a_variable(self):
+        self.mock("id", "echo 0")
+        self.mock("dpkg-query", "exit 1")
+        self.mock(
+            "dpkg-deb",
+            'mkdir -p "$3/usr/include" "$3/usr/lib/any" "$3/usr/share/doc/libraft-dev"; cd "$3/usr"\n'
+            "touch include/raft.h lib/any/libraft.a share/doc/libraft-dev/copyright",
+        )
+        self.mock(
+            "apt-get",
+            f"""case "$*" in
+            indextargets*) echo Ubuntu http://mirror.invalid/ubuntu ;;
+            install*debootstrap*) echo 'DEF_MIRROR="{MIRROR}"' >>{self.work}/debootstrap ;;
+            *download*) cp sources {self.work}/sources ;;
+            esac""",
+        )
+        self.mock("debootstrap", "")
+        result = self.make(UBUNTU, f"LIBRAFT={self.work}/libraft", "deps-build")
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertIn(f"] {MIRROR} bookworm main", (self.work / "sources").read_text())
+        self.assertTrue((self.work / "libraft" / "lib" / "libraft.a").exists())
+
+    def test_the_variable_and_then_apts_own_mirror_take_precedence(self):
+        self.mock("debootstrap", f'DEF_MIRROR="{MIRROR}"')
+        self.mock("apt-get", "echo Debian-Security http://security.invalid/; echo Debian http://apt.invalid/")
+        script = "cluster/debian-mirror.sh"
+        self.assertEqual(self.run_with_mocks(script).stdout, "http://apt.invalid/\n")
+        self.assertEqual(self.run_with_mocks(script, DEBIAN_MIRROR="http://own.invalid").stdout, "http://own.invalid\n")
