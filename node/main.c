@@ -3,6 +3,7 @@
 #include "base/memory.h"
 #include "base/service.h"
 #include "base/version.h"
+#include "node/core/container.h"
 #include "node/metrics/memory_bound.h"
 #include "node/metrics/stats.h"
 #include "node/node.h"
@@ -160,6 +161,7 @@ static int read_settings(int argc, char **argv, struct node_settings *settings, 
 	int first_operand;
 
 	settings_set_defaults(&node_settings_table, settings);
+	container_set_defaults(settings);
 	int status = settings_read_arguments(&node_settings_table, settings, argc, argv,
 					     &first_operand, error);
 
@@ -255,18 +257,13 @@ static void prepare_process(void)
 	}
 }
 
-int main(int argc, char **argv)
+static int run_node(int argc, char **argv)
 {
+	bool wants_connection = take_flag(&argc, argv, "--print-connection");
+	bool wants_kurrent = take_flag(&argc, argv, "--print-connection=kurrentdb");
 	struct node_settings settings = {0};
 	struct node *node;
 	struct error error;
-	int code;
-
-	prepare_process();
-	if (handle_words(argc, argv, &code))
-		return code;
-	bool wants_connection = take_flag(&argc, argv, "--print-connection");
-	bool wants_kurrent = take_flag(&argc, argv, "--print-connection=kurrentdb");
 
 	log_never_wait();
 	if (read_settings(argc, argv, &settings, &error) != 0)
@@ -281,11 +278,27 @@ int main(int argc, char **argv)
 		log_warn("settings",
 			 "a command-line option was specified more than once; using the last value",
 			 "reason=\"%s\"", error.message);
-	code = (int)node_start(&node, &settings, &error);
-	if (code != NODE_EXIT_OK)
-		return complain(code, &error);
-	node_handle_signals(node, argc, argv);
-	service_tell("READY=1");
-	node_run(node);
+	do {
+		enum node_exit code = node_start(&node, &settings, &error);
+
+		if (code != NODE_EXIT_OK)
+			return complain((int)code, &error);
+		node_handle_signals(node, argc, argv);
+		service_tell("READY=1");
+	} while (node_run(node));
 	return NODE_EXIT_OK;
+}
+
+int main(int argc, char **argv)
+{
+	int code;
+
+	prepare_process();
+	if (handle_words(argc, argv, &code))
+		return code;
+	char **arguments = container_add_config(&argc, argv);
+
+	code = run_node(argc, arguments);
+	memory_free(arguments);
+	return code;
 }

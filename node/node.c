@@ -25,6 +25,7 @@
 #include "node/catch_up/idle_log.h"
 #include "node/client_state/checkpoint_wait.h"
 #include "node/client_state/claim.h"
+#include "node/cluster/auto_join.h"
 #include "node/cluster/disk_pressure.h"
 #include "node/cluster/divergence.h"
 #include "node/cluster/leader_contact.h"
@@ -69,6 +70,8 @@ struct node_inside {
 	int lock_fd;
 	struct data_dir_owner owner;
 	struct audit_writer *audit;
+	struct auto_join *auto_join;
+	bool restarts;
 	uv_loop_t loop;
 	uv_async_t posted;
 	uv_prepare_t turn; /* forgets the cached status, keeps the wheel of deadlines turning */
@@ -258,6 +261,12 @@ static int begin_loop(struct node *node, struct error *error)
 	return 0;
 }
 
+static void restart(struct node *node)
+{
+	node->inside->restarts = true;
+	node_stop(node);
+}
+
 static void begin_services(struct node *node)
 {
 	const struct flusher_options flusher = {.store = node->store,
@@ -292,6 +301,7 @@ static void begin_services(struct node *node)
 	node->backup = backup_service_new(node);
 	node->contact = leader_contact_new(node);
 	node->member_monitor = member_monitor_new(node, level_watch_check);
+	node->inside->auto_join = auto_join_new(node, restart);
 	node->disk_pressure = disk_pressure_new(node);
 	node->divergence = divergence_new(node);
 	node->sampler = sampler_new(node);
@@ -336,6 +346,7 @@ static int start_replica(struct node *node, struct error *error)
 		.node_id = settings->node_id,
 		.peer_listen = settings->peer_address,
 		.identity = node->identity,
+		.auto_join = settings->auto_join,
 		.election_timeout_ms = settings->election_timeout_ms,
 		.heartbeat_ms = settings->heartbeat_ms,
 		.pack_log = settings->pack_log,
@@ -371,7 +382,8 @@ static enum node_exit give_up(struct node *node, enum node_exit code)
 static enum node_exit start_locked(struct node *node, struct listener_sockets *clients,
 				   struct error *error)
 {
-	enum node_exit code = open_store(node, error);
+	int status = auto_join_choose_id(&node->settings, error);
+	enum node_exit code = status == 0 ? open_store(node, error) : node_exit_of_data(status);
 
 	if (code != NODE_EXIT_OK) {
 		listener_close_sockets(clients);
@@ -383,8 +395,7 @@ static enum node_exit start_locked(struct node *node, struct listener_sockets *c
 		return NODE_EXIT_FAILED;
 	}
 	begin_services(node);
-	int status = start_access(node, error);
-
+	status = start_access(node, error);
 	if (status != 0) {
 		listener_close_sockets(clients);
 		return give_up(node, status == -ENOSYS ? NODE_EXIT_USAGE : exit_of_store(status));
@@ -408,7 +419,8 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
 	struct node *made;
 	int lock_fd;
 
-	if (certificates_read(settings, &identity, error) != 0)
+	if (auto_join_check(settings, error) != 0 ||
+	    certificates_read(settings, &identity, error) != 0)
 		return NODE_EXIT_USAGE;
 	int status = data_dir_check(settings->data_dir, settings->cluster_name, &lock_fd, error);
 
@@ -479,6 +491,7 @@ static void take_down(struct node *node)
 	scrubber_free(node->scrubber);
 	leader_contact_free(node->contact);
 	member_monitor_free(node->member_monitor);
+	auto_join_free(node->inside->auto_join);
 	disk_pressure_free(node->disk_pressure);
 	divergence_free(node->divergence);
 	sampler_free(node->sampler);
@@ -533,7 +546,8 @@ void node_stop(struct node *node)
 	if (node->stopping)
 		return;
 	log_info("node", "stopping", "");
-	service_tell("STOPPING=1");
+	if (!node->inside->restarts)
+		service_tell("STOPPING=1");
 	audit_writer_flush(node->inside->audit);
 	node->stopping = true;
 	move_to(node, NODE_DRAINING);
@@ -582,7 +596,7 @@ void node_handle_signals(struct node *node, int argc, char **argv)
 	uv_signal_start(&node->inside->signals[1], on_signal, SIGINT);
 }
 
-void node_run(struct node *node)
+bool node_run(struct node *node)
 {
 	struct node_inside *inside = node->inside;
 
@@ -605,7 +619,10 @@ void node_run(struct node *node)
 	memory_free(node->input);
 	page_pool_free(node->page_pool);
 	tls_identity_free(node->identity);
+	bool restarts = inside->restarts;
+
 	memory_free(inside);
 	memory_free(node);
 	log_info("node", "stopped", "");
+	return restarts;
 }

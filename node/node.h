@@ -13,8 +13,11 @@
  */
 enum node_exit node_start(struct node **node, const struct node_settings *settings,
 			  struct error *error);
-/* Serves until node_stop is done: the loop runs in the calling thread. Frees the node. */
-void node_run(struct node *node);
+/*
+ * Serves until the node has stopped, with the loop in the calling thread, and frees the node. Returns true if the caller must
+ * start it again with the same settings (node/cluster/auto_join.h).
+ */
+bool node_run(struct node *node);
 /*
  * SIGTERM and SIGINT stop the node; a second one ends the process at once. SIGHUP reloads the certificates, and
  * the settings from the process's arguments (node/reload.h), which must stay valid. A node that logs to a terminal stops on

@@ -4,6 +4,7 @@
 #include "base/memory.h"
 #include "base/settings/settings_value.h"
 #include "node/cluster/level_watch.h"
+#include "node/core/container.h"
 #include "node/core/core.h"
 
 #include <uv.h>
@@ -40,6 +41,7 @@ static void read_sources(uv_work_t *work)
 	int first_operand;
 
 	settings_set_defaults(&node_settings_table, &reload->combined);
+	container_set_defaults(&reload->combined);
 	reload->status = read_file_alone(reload, &reload->file);
 	if (reload->status >= 0)
 		reload->status = settings_read_arguments(&node_settings_table, &reload->combined,
@@ -112,6 +114,8 @@ static void apply(struct reload *reload)
 {
 	unsigned int changed = 0, need_restart = 0;
 
+	if (reload->combined.auto_join) /* the data directory decides the ID */
+		reload->combined.node_id = reload->node->settings.node_id;
 	for (size_t i = 0; i < node_settings_table.count; i++) {
 		const struct setting *setting = &node_settings_table.settings[i];
 

@@ -72,6 +72,22 @@ int offline_node_id(const char *data_dir, uint64_t *node_id, struct error *error
 	return status;
 }
 
+int offline_change_node_id(const char *data_dir, uint64_t node_id, struct error *error)
+{
+	char path[PATH_BYTES];
+	struct peers peers;
+
+	path_in(data_dir, "peers", path);
+	int status = peers_read(path, &peers, error);
+
+	if (status != 0)
+		return status;
+	if (peers.stage != PEERS_NEW)
+		return error_set(error, -EALREADY, "%s already belongs to a cluster", data_dir);
+	peers = (struct peers){.node_id = node_id, .instance = random_u64() | 1};
+	return peers_save(path, &peers, error);
+}
+
 /* ---- reading ---- */
 
 static void on_guard_failed(void *arg, const struct error *error)

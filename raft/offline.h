@@ -38,6 +38,8 @@ struct offline_facts {
 
 /* Whose directory it is: -ENOENT when raft was never there, -EBADMSG when the file is damaged. */
 int offline_node_id(const char *data_dir, uint64_t *node_id, struct error *error);
+/* Durably gives another ID to a node that has never been in a cluster. Returns -EALREADY for any other node. */
+int offline_change_node_id(const char *data_dir, uint64_t node_id, struct error *error);
 
 /*
  * Read what is there, checked as at a start. An empty directory is a log without entries. -EBADMSG: it is

@@ -72,6 +72,7 @@ struct replica_options {
 	char client_advertise[ADDRESS_TEXT_BYTES];
 	/* "1=host:peer/host:client,2=…"; "" with one node: itself. */
 	char initial_members[MEMBERS_TEXT_BYTES];
+	bool auto_join; /* a new node whose ID has lost its data keeps waiting instead of failing */
 	uint64_t election_timeout_ms, heartbeat_ms;
 	bool pack_log; /* as a leader, pack entries (storage/format/pack.h) */
 	uint64_t log_retained_bytes, log_trailing_bytes, segment_bytes, disk_free_bytes;

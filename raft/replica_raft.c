@@ -331,8 +331,9 @@ static void note_removed(struct replica *replica, bool removed)
 static void act_on(struct replica *replica, unsigned effects, const char *reason)
 {
 	struct error error;
+	bool awaits_new_id = replica->options.auto_join && replica->peers.stage == PEERS_NEW;
 
-	if (effects & FOUNDING_DATA_LOST) {
+	if ((effects & FOUNDING_DATA_LOST) && !awaits_new_id) {
 		error_set(&error, -EEXIST, "%s", reason);
 		replica_fail(replica, &error);
 	}

@@ -5,6 +5,7 @@
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/settings/settings_value.h"
+#include "node/core/container.h"
 #include "node/core/data_dir.h"
 #include <errno.h>
 #include <stdio.h>
@@ -89,6 +90,10 @@ static const struct setting rows[] = {
 	     "The members of a new cluster, identical on each of them: "
 	     "ID=PEERHOST:PORT/CLIENTHOST:PORT,… If empty, the node forms a single-node cluster. "
 	     "Ignored once the data directory is initialized."),
+	SWITCH("peer", "auto-join", auto_join, "no",
+	       "Whether a node with an empty data directory joins the running cluster by itself, "
+	       "under a new ID, and removes the member that had its peer address. Requires "
+	       "initial-members to list all nodes."),
 	NUMBER("peer", "election-timeout-ms", election_timeout_ms, "500", 50, 60000, "MS",
 	       "Milliseconds without contact from the leader before a node starts an election. "
 	       "Must be at least three times heartbeat-ms."),
@@ -165,24 +170,26 @@ static int prepare_address(const char *name, const char *text, struct address *a
 	return status;
 }
 
-/* Nobody can connect to a wildcard address, nor to port 0. */
+static bool is_wildcard(const struct address *address)
+{
+	return strcmp(address->host, "0.0.0.0") == 0 || strcmp(address->host, "::") == 0;
+}
+
+/* Nobody can connect to a wildcard address or to port 0. A single container is reached through a port of its host. */
 static int prepare_advertised(const char *name, char *text, const struct address *listen,
 			      struct error *error)
 {
-	struct address address;
-	char listened[ADDRESS_TEXT_BYTES];
-	bool given = text[0] != '\0';
+	struct address address = *listen;
 
-	if (!given) {
-		address_format(listen, listened);
-		snprintf(text, SETTING_TEXT_BYTES, "%s", listened);
-	}
+	if (is_wildcard(listen) && container_is_used())
+		snprintf(address.host, sizeof address.host, "127.0.0.1");
+	if (text[0] == '\0')
+		address_format(&address, text);
 	int status = prepare_address(name, text, &address, error);
 
 	if (status != 0)
 		return status;
-	if (address.port == 0 || strcmp(address.host, "0.0.0.0") == 0 ||
-	    strcmp(address.host, "::") == 0)
+	if (address.port == 0 || is_wildcard(&address))
 		return error_set(error, -EINVAL,
 				 "%s: clients and peers cannot connect to %s; set %s to an address "
 				 "at which other machines can reach this node",

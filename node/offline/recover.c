@@ -135,7 +135,7 @@ static int read_settings(struct recovery *recovery, int argc, char **argv, struc
 	}
 	int status = subcommand_read_settings(argc, argv, recovery->data_dir, settings, error);
 
-	if (status == 0 && settings->node_id != recovery->node_id)
+	if (status == 0 && settings->node_id != recovery->node_id && !settings->auto_join)
 		return error_set(error, -EXDEV,
 				 "data directory %s belongs to node %" PRIu64
 				 ", but node-id is set to %" PRIu64,

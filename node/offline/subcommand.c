@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
+#include "node/core/container.h"
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -116,6 +117,11 @@ int subcommand_read_settings(int argc, char **argv, const char *data_dir,
 		all[count++] = argv[i];
 	all[count++] = flag;
 	all[count++] = folder;
+	char **given = all;
+
+	all = container_add_config(&count, given);
+	memory_free(given);
+	container_set_defaults(settings);
 	int status = settings_read_arguments(&node_settings_table, settings, count, all,
 					     &first_operand, error);
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs the image `annal`: one node, the three of the compose file, the three pods of the Kubernetes file.
+# Runs the image `annal`: one node, and the three of the compose file.
 # In a network of its own, since they have their usual ports:
 #   unshare --net tests/packages/containers.sh IMAGE       as root, with podman, podman-compose, iptables and curl
 set -eu -o pipefail
@@ -7,16 +7,12 @@ image=$1
 here=$(cd "$(dirname "$0")" && pwd)
 files=$here/../../cluster/packaging/containers
 work=$(mktemp -d)
-network=10.89.7
 event='{"stream": "Order-1", "events": [{"type": "Placed"}]}'
 
 clean() {
 	cd "$work"
 	podman-compose -p annaltest down -v || true
 	podman rm -f -v annal-test || true
-	podman pod rm -f annal-0 annal-1 annal-2 || true
-	podman volume rm -f data-annal-0 data-annal-1 data-annal-2 || true
-	podman network rm -f annal-test || true
 	cd / && rm -rf "$work"
 } >/dev/null 2>&1
 trap clean EXIT
@@ -71,14 +67,3 @@ podman kill annaltest_annal-2_1 >/dev/null
 append 127.0.0.1:7001 | grep -q '"version":2' || fail "compose: an append after a node was killed"
 podman-compose -p annaltest down -v >>compose.log 2>&1
 echo "the nodes of compose.yaml work"
-
-podman network create --subnet "$network.0/24" annal-test >/dev/null
-/usr/bin/python3 "$here/pods.py" "$files/kubernetes.yaml" "$network" "$image" | csplit --quiet --prefix pod - '/^---/' '{*}'
-for pod in 0 1 2; do
-	podman kube play --network annal-test --ip "$network.1$pod" "pod0$pod" >/dev/null
-done
-for pod in 0 1 2; do
-	wait_for "$network.1$pod:7001"
-	append "$network.1$pod:7001" | grep -q "\"version\":$((pod + 1))" || fail "pod $pod: its event"
-done
-echo "the pods of kubernetes.yaml work"

@@ -1,36 +1,47 @@
-# Three nodes on one machine: podman-compose up, or docker compose up. Clients: annal://127.0.0.1:7001
-# `annal status` asks each node by its name, which only containers know: podman exec CONTAINER annal status --url annal://annal-1:7001
+# Three nodes on one machine: docker compose up -d, or podman-compose up -d.
+# Clients: annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+#
+# The nodes use the host's network instead of published ports. Each node advertises one client address, which must work both
+# for clients on the host and for the other nodes.
 x-node: &node
   image: annal
-  restart: on-failure
+  network_mode: host
+  restart: always
   stop_grace_period: 15s
-x-members: &members "1=annal-1:7101/annal-1:7001,2=annal-2:7101/annal-2:7001,3=annal-3:7101/annal-3:7001"
+x-cluster: &cluster
+  ANNAL_INITIAL_MEMBERS: "1=127.0.0.1:7101/127.0.0.1:7001,2=127.0.0.1:7102/127.0.0.1:7002,3=127.0.0.1:7103/127.0.0.1:7003"
+  ANNAL_AUTO_JOIN: "yes"
 
 services:
   annal-1:
     <<: *node
     environment:
+      <<: *cluster
       ANNAL_NODE_ID: 1
-      ANNAL_CLIENT_ADVERTISE: annal-1:7001
-      ANNAL_PEER_ADVERTISE: annal-1:7101
-      ANNAL_INITIAL_MEMBERS: *members
-    ports: ["127.0.0.1:7001:7001"]
+      ANNAL_CLIENT_LISTEN: 127.0.0.1:7001
+      ANNAL_PEER_LISTEN: 127.0.0.1:7101
+    healthcheck:
+      test: ["CMD", "annal", "ready", "--url", "annal://127.0.0.1:7001"]
     volumes: ["annal-1:/var/lib/annal"]
   annal-2:
     <<: *node
     environment:
+      <<: *cluster
       ANNAL_NODE_ID: 2
-      ANNAL_CLIENT_ADVERTISE: annal-2:7001
-      ANNAL_PEER_ADVERTISE: annal-2:7101
-      ANNAL_INITIAL_MEMBERS: *members
+      ANNAL_CLIENT_LISTEN: 127.0.0.1:7002
+      ANNAL_PEER_LISTEN: 127.0.0.1:7102
+    healthcheck:
+      test: ["CMD", "annal", "ready", "--url", "annal://127.0.0.1:7002"]
     volumes: ["annal-2:/var/lib/annal"]
   annal-3:
     <<: *node
     environment:
+      <<: *cluster
       ANNAL_NODE_ID: 3
-      ANNAL_CLIENT_ADVERTISE: annal-3:7001
-      ANNAL_PEER_ADVERTISE: annal-3:7101
-      ANNAL_INITIAL_MEMBERS: *members
+      ANNAL_CLIENT_LISTEN: 127.0.0.1:7003
+      ANNAL_PEER_LISTEN: 127.0.0.1:7103
+    healthcheck:
+      test: ["CMD", "annal", "ready", "--url", "annal://127.0.0.1:7003"]
     volumes: ["annal-3:/var/lib/annal"]
 
 volumes:

@@ -1,4 +1,8 @@
-# Three nodes, one on each machine. Clients in the cluster: annal://annal-0.annal:7001,annal-1.annal:7001,annal-2.annal:7001
+# Three nodes on separate machines, with TLS and authentication. Create the cluster key first:
+#   annald --make-cluster-key cluster.key
+#   kubectl create secret generic annal-cluster-key --from-file=cluster.key
+#   kubectl apply -f kubernetes.yaml
+#   kubectl exec annal-0 -- annald --print-connection      # the URL for clients in any namespace
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,13 +33,22 @@ spec:
   serviceName: annal
   replicas: 3
   podManagementPolicy: Parallel
+  minReadySeconds: 10
   selector:
     matchLabels: { app: annal }
   template:
     metadata:
       labels: { app: annal }
     spec:
-      securityContext: { runAsNonRoot: true, runAsUser: 701, fsGroup: 701 }
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 701
+        runAsGroup: 701
+        fsGroup: 701
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -44,28 +57,64 @@ spec:
                 matchLabels: { app: annal }
       containers:
         - name: annald
-          image: annal
+          image: annal # replace with the name in your registry
           command: ["sh", "-c"]
-          # annal-0 is node 1.
-          args:
-            - >-
-              exec annald --node-id $((${HOSTNAME##*-} + 1))
-              --client-advertise $HOSTNAME.annal:7001 --peer-advertise $HOSTNAME.annal:7101
+          # annal-0 starts as node 1. A pod that loses its volume rejoins under a random ID (auto-join).
+          args: ["exec annald --node-id $((${POD##*-} + 1))"]
           env:
+            - name: POD
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - name: SERVICE
+              value: annal.$(NAMESPACE).svc
+            - name: ANNAL_CLIENT_ADVERTISE
+              value: $(POD).$(SERVICE):7001
+            - name: ANNAL_PEER_ADVERTISE
+              value: $(POD).annal:7101
+            # Must list every pod. To add pods, extend this list and raise `replicas`.
             - name: ANNAL_INITIAL_MEMBERS
-              value: "1=annal-0.annal:7101/annal-0.annal:7001,2=annal-1.annal:7101/annal-1.annal:7001,3=annal-2.annal:7101/annal-2.annal:7001"
+              value: >-
+                1=annal-0.annal:7101/annal-0.$(SERVICE):7001,
+                2=annal-1.annal:7101/annal-1.$(SERVICE):7001,
+                3=annal-2.annal:7101/annal-2.$(SERVICE):7001
+            - name: ANNAL_AUTO_JOIN
+              value: "yes"
+            - name: ANNAL_CLUSTER_KEY_FILE
+              value: /run/secrets/annal/cluster.key
+            # Add the host name of an Ingress here.
+            - name: ANNAL_HTTP_HOSTS
+              value: >-
+                annal, annal.$(NAMESPACE), $(SERVICE), $(SERVICE).cluster.local,
+                $(POD).annal, $(POD).annal.$(NAMESPACE), $(POD).$(SERVICE).cluster.local
           ports:
-            - { containerPort: 7001 }
-            - { containerPort: 7101 }
+            - { name: client, containerPort: 7001 }
+            - { name: peer, containerPort: 7101 }
+          # The memory bound of the default settings, plus some page cache (docs/reference/configuration.md).
+          resources:
+            requests: { cpu: "1", memory: 4Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: ["ALL"] }
+          startupProbe:
+            httpGet: { path: /livez, port: client }
+            periodSeconds: 5
+            failureThreshold: 120
           livenessProbe:
-            httpGet: { path: /livez, port: 7001 }
+            httpGet: { path: /livez, port: client }
             periodSeconds: 10
+            timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: 7001 }
+            httpGet: { path: /readyz, port: client }
             periodSeconds: 5
+            timeoutSeconds: 5
           volumeMounts:
             - { name: data, mountPath: /var/lib/annal }
+            - { name: cluster-key, mountPath: /run/secrets/annal, readOnly: true }
+      volumes:
+        - name: cluster-key
+          secret: { secretName: annal-cluster-key, defaultMode: 288 } # 0440
   volumeClaimTemplates:
     - metadata:
         name: data

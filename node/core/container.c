@@ -1,0 +1,52 @@
+#include "node/core/container.h"
+
+#include "base/memory.h"
+#include "base/settings/settings_value.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+bool container_is_used(void)
+{
+	const char *text = getenv("ANNAL_CONTAINER");
+	bool is_used = false;
+
+	return text != NULL && setting_parse_bool(text, &is_used) && is_used;
+}
+
+void container_set_defaults(struct node_settings *settings)
+{
+	if (!container_is_used())
+		return;
+	snprintf(settings->data_dir, sizeof settings->data_dir, "/var/lib/annal");
+	snprintf(settings->client_listen, sizeof settings->client_listen, "0.0.0.0:7001");
+	snprintf(settings->peer_listen, sizeof settings->peer_listen, "0.0.0.0:7101");
+}
+
+static bool names_config(int argc, char **argv)
+{
+	for (int i = 1; i < argc; i++)
+		if (span_equal_string(span_of(argv[i], strcspn(argv[i], "=")), "--config"))
+			return true;
+	return false;
+}
+
+char **container_add_config(int *argc, char **argv)
+{
+	static char flag[] = "--config=" CONTAINER_CONFIG_FILE;
+	char **copy = memory_zeroed((size_t)*argc + 2, sizeof *copy);
+	int count = 0;
+	/* A file that exists but is unreadable must cause an error. */
+	bool adds = container_is_used() && !names_config(*argc, argv) &&
+		    (access(CONTAINER_CONFIG_FILE, F_OK) == 0 || errno != ENOENT);
+
+	for (int i = 0; i < *argc; i++) {
+		copy[count++] = argv[i];
+		if (i == 0 && adds)
+			copy[count++] = flag;
+	}
+	*argc = count;
+	return copy;
+}

@@ -1,0 +1,21 @@
+/*
+ * The container image sets ANNAL_CONTAINER=yes, which changes some defaults. Variables for the settings themselves would
+ * override a mounted configuration file. Each function does nothing without that variable.
+ */
+#ifndef NODE_CORE_CONTAINER_H
+#define NODE_CORE_CONTAINER_H
+
+#include "node/core/settings.h"
+
+#define CONTAINER_CONFIG_FILE "/etc/annal/annald.conf"
+
+bool container_is_used(void);
+/* Sets the data directory to the image's volume, and listens on all interfaces. */
+void container_set_defaults(struct node_settings *settings);
+/*
+ * Returns a copy of `argv` that the caller frees. Unless the arguments have --config, the copy names CONTAINER_CONFIG_FILE if
+ * that exists.
+ */
+char **container_add_config(int *argc, char **argv);
+
+#endif
