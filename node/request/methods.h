@@ -191,6 +191,8 @@ enum common_argument {
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_UNORDERED, "id")                                 \
 	X("cluster_transfer", method_cluster_transfer, NEEDS_OPERATE,                              \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_UNORDERED, "id")                                 \
+	X("compact", method_compact, NEEDS_OPERATE, METHOD_BEGINS | METHOD_AUDITED, "cancel")      \
+	X("compact_status", method_compact_status, NEEDS_OPERATE, 0, NULL)                         \
 	X("backup", method_backup, NEEDS_OPERATE, METHOD_BEGINS | METHOD_AUDITED, "path")          \
 	X("backup_read", method_backup_read, NEEDS_USERS, METHOD_OF_ALL, "offset", "limit",        \
 	  "after", "hash", "cluster_id", "confirm")

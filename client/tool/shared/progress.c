@@ -20,6 +20,12 @@ void tool_progress_show(const char *what, uint64_t done, uint64_t all, const cha
 	fflush(stderr);
 }
 
+void tool_progress_show_text(const char *what)
+{
+	fprintf(stderr, isatty(STDERR_FILENO) ? "\r\033[Kannal: %s" : "annal: %s\n", what);
+	fflush(stderr);
+}
+
 void tool_progress_clear(void)
 {
 	if (isatty(STDERR_FILENO))

@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 void tool_progress_show(const char *what, uint64_t done, uint64_t all, const char *unit);
+void tool_progress_show_text(const char *what); /* for work that cannot be measured */
 void tool_progress_clear(void);
 int64_t tool_progress_ms(void); /* until it is to be shown again */
 

@@ -131,6 +131,8 @@ static const struct {
 	{"cluster_assign", "{}", "---+++"},
 	{"cluster_remove", "{}", "---+++"},
 	{"cluster_transfer", "{}", "---+++"},
+	{"compact", "{cancel: true}", "---+++"},
+	{"compact_status", "{}", "---+++"},
 	{"backup", "{}", "---+++"},
 	{"backup_read", "{}", "----++"},
 	{"$read_barrier", "{}", "-----+"},
