@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from datetime import datetime, timedelta, timezone
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
@@ -31,7 +32,7 @@ def data(value):
     return json.dumps(value).encode()
 
 
-def run_calls(browser, folder, **variables):
+def run_calls(browser, folder, before=lambda: None, **variables):
     """Runs the three calls that the view "Append" shows for shells and Python."""
     environment = {
         **os.environ,
@@ -43,6 +44,7 @@ def run_calls(browser, folder, **variables):
     browser.wait_for("the languages", lambda: browser.all(".tabs button"))
     for button in [one for one in browser.all(".tabs button") if one.text in runs]:
         command = [*runs.pop(button.text)]
+        before()
         button.click()
         command.append(browser.all(".code")[0].get_property("textContent"))
         tried = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=30)
@@ -131,10 +133,10 @@ class EventsTest(SharedCase):
         )[0]
         self.assertEqual(link.find_element("xpath", "../..").text, f"{category} 3")
         link.click()
-        self.browser.wait_for("its streams", lambda: f"{category}-2 2" in self.browser.text("tbody"))
+        self.browser.wait_for("its streams", lambda: f"{category}-2 2" in self.browser.text(".names tbody"))
         self.look(f"#/streams?prefix={category}-2")
-        self.browser.wait_for("a stream", lambda: self.browser.text("tbody") == f"{category}-2 2")
-        self.browser.all("td a")[0].click()
+        self.browser.wait_for("a stream", lambda: self.browser.text(".names tbody") == f"{category}-2 2")
+        self.browser.all(".names td a")[0].click()
         self.browser.wait_for("its events", lambda: len(self.rows()) == 2)
 
     def test_an_event_is_appended_once(self):
@@ -157,7 +159,7 @@ class EventsTest(SharedCase):
 
     def test_the_calls_that_it_shows_work_without_data(self):
         self.look(f"#/append?stream={self.stream}")
-        (field,) = self.browser.wait_for("the form", lambda: self.browser.all("textarea"))
+        (field,) = self.browser.wait_for("the form", lambda: self.browser.all("[name=data]"))
         field.send_keys(Keys.CONTROL, "a", Keys.DELETE)
         run_calls(self.browser, ROOT)
         events = self.read(self.client, self.stream)["events"]
@@ -194,7 +196,7 @@ class EventsTest(SharedCase):
         self.look(f"#/events?stream={self.stream}&text=ul")
         self.browser.wait_for("two events", lambda: len(self.rows()) == 2)
         self.browser.wait_for("the end of the search", lambda: "Looking" not in self.browser.text())
-        self.assertIn("2 403 events", self.browser.text(".about").replace("\u202f", " "))
+        self.browser.wait_for("the count", lambda: "2 403 events" in self.browser.text(".about").replace("\u202f", " "))
         self.look(f"#/events?stream={self.stream}&text=%C5%82%C3%B3d")
         self.browser.wait_for("the one event", lambda: "Łódź" in self.browser.text(".event"))
         self.look(f"#/events?stream={self.stream}&text=event")
@@ -265,17 +267,93 @@ class EventsTest(SharedCase):
         self.look(f"#/event?position={answer['position'] - 1}")
         self.browser.wait_for("what is left of it", lambda: "This event was erased" in self.browser.text(".details"))
 
-    def test_what_became_of_a_stream(self):
-        self.append(self.client, self.stream, 3)
+    def see_summary(self, *texts):
+        self.browser.wait_for(texts, lambda: all(text in self.browser.text(".about") for text in texts))
+
+    def test_a_stream_is_summarized_throughout_its_lifecycle(self):
+        self.append(self.client, self.stream, 4)
         self.client.call("stream_truncate", {"stream": self.stream, "before": 3})
+        self.client.call("retention_put", {"stream": self.stream, "max_count": 70, "max_age_s": 129600})
+        self.client.call("snapshot_put", {"stream": self.stream, "version": 4, "type": "Order.v1", "data": b'{"n":1}'})
         self.look(f"#/events?stream={self.stream}")
-        self.browser.wait_for("its beginning", lambda: "starts at version 3" in self.browser.text(".about"))
-        self.browser.all(".about button")[0].click()
-        self.browser.driver.switch_to.alert.accept()
-        self.browser.wait_for("its end", lambda: "undeleted until" in self.browser.text(".about"))
+        self.see_summary("3 to 4 (2 events", "70 events", "1 d 12 h", "version 4 (Order.v1)")
+        self.browser.all(".about .places button")[0].click()
+        self.browser.wait_for("the question", self.browser.question).accept()
+        self.see_summary("undeleted until")
         self.assertEqual(self.rows(), [])
-        self.browser.all(".about button")[0].click()
-        self.browser.wait_for("its return", lambda: len(self.rows()) == 1)
+        self.browser.all(".about .places button")[0].click()
+        self.browser.wait_for("its return", lambda: len(self.rows()) == 2)
+        self.client.call("stream_tombstone", {"stream": self.stream})
+        self.look(f"#/events?stream={self.stream}")
+        self.see_summary("tombstoned")
+        self.assertEqual(self.browser.all(".about .places *"), [])
+
+    def test_columns_have_headings_and_dates_have_a_time_zone(self):
+        self.append(self.client, self.stream, 1)
+        created = self.client.call("stream_info", {"stream": self.stream})["updated"] / 10**9
+        local = datetime.fromtimestamp(created, timezone(-timedelta(hours=9, minutes=30)))
+        self.browser.driver.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": "Pacific/Marquesas"})
+        self.look(f"#/events?stream={self.stream}")
+        self.browser.wait_for("the event", self.rows)
+        shown = datetime.strptime(self.browser.text(".when"), "%Y-%m-%d %H:%M:%S UTC-9:30")
+        self.assertLessEqual(abs(shown - local.replace(tzinfo=None)), timedelta(seconds=1))
+        headings = self.browser.all(".headings > *")
+        cells = self.browser.all(".event .line > :not(.tags)")
+        self.assertEqual([one.text for one in headings], ["position", "created", "type", "stream", "version", "data"])
+        self.assertEqual([one.rect["x"] for one in headings], [one.rect["x"] for one in cells])
+        for one in (*headings, cells[1]):
+            self.assertLessEqual(one.get_property("scrollWidth"), one.get_property("clientWidth"), one.text)
+
+    def test_recently_changed_streams_are_listed_once_and_newest_first(self):
+        for suffix, events in (("a", 1), ("b", 1), ("deleted", 1), ("a", 60)):
+            self.append(self.client, f"{self.stream}.{suffix}", events)
+        self.client.call("stream_delete", {"stream": f"{self.stream}.deleted"})
+        self.look(f"#/streams?prefix={self.stream}.")
+        links = self.browser.wait_for("the streams", lambda: self.browser.all(".recent a"))
+        self.assertEqual([one.get_attribute("title") for one in links], [f"{self.stream}.a", f"{self.stream}.b"])
+        self.assertEqual(self.browser.text(".recent td.number"), "61 1")
+
+    def test_copy_buttons_work_with_and_without_the_clipboard_api(self):
+        position = self.append(self.client, self.stream, events=[event("T", b'{"big":12345678901234567890123}')])[0][
+            "position"
+        ]
+        self.look(f"#/event?position={position}")
+        self.browser.wait_for("the event", self.rows)
+        for what, wanted in (("stream name", self.stream), ("data", '{\n  "big": 12345678901234567890123\n}')):
+            button = self.browser.all(f"[aria-label='Copy the {what}']")[0]
+            button.click()
+            self.browser.wait_for(what, lambda wanted=wanted: self.pasted() == wanted)
+            # Browsers provide the API on 127.0.0.1, but not on other hosts over plain HTTP.
+            self.browser.driver.execute_script("delete Navigator.prototype.clipboard")
+        self.assertIsNone(self.browser.driver.execute_script("return navigator.clipboard"))
+
+    def pasted(self):
+        field = self.browser.driver.execute_script(
+            "return document.body.appendChild(document.createElement('textarea'))"
+        )
+        field.send_keys(Keys.CONTROL, "v")
+        return field.get_property("value")
+
+    def test_an_append_takes_metadata_and_an_exact_version(self):
+        self.append(self.client, self.stream, 1)
+        self.look(f"#/append?stream={self.stream}")
+        self.browser.wait_for("the form", lambda: self.browser.all("[name=metadata]"))[0].send_keys(
+            '{"by": "it\'s me"}'
+        )
+        self.browser.all("option[value=version]")[0].click()
+        (version,) = self.browser.wait_for("the field", lambda: self.browser.all("[name=version]"))
+
+        def expect(text):
+            version.send_keys(Keys.CONTROL, "a")
+            version.send_keys(text)
+
+        for text, outcome in (("x", ".problem"), ("2", ".problem"), ("1", ".good")):
+            expect(text + Keys.ENTER)
+            self.browser.wait_for(text, lambda outcome=outcome: self.browser.all(f"[role=status] {outcome}"))
+        run_calls(self.browser, ROOT, before=lambda: expect(str(self.read(self.client, self.stream)["events"][-1][1])))
+        events = self.read(self.client, self.stream)["events"]
+        self.assertEqual([json.loads(one[7]) for one in events[1:]], [{"by": "it's me"}] * 4)
+        self.assert_compiles(next(one for one in self.browser.all(".tabs button") if one.text == "C"))
 
 
 class EncryptedTest(SharedCase):
@@ -303,6 +381,21 @@ class EncryptedTest(SharedCase):
             subprocess.run(["openssl", "x509", "-in", self.cluster.key, "-out", pem], check=True)
             run_calls(self.browser, folder, ANNAL_URL=self.cluster.url(), TOKEN=self.cluster.token())
         self.assertEqual(len(self.read(self.client, stream)["events"]), 4)
+
+    def test_a_narrow_token_sees_only_its_own_streams(self):
+        own, other = self.new_stream("Own"), self.new_stream("Other")
+        for stream in (own, other):
+            self.append(self.client, stream, 1)
+        self.browser = Browser(arguments=["--ignore-certificate-errors"])
+        self.addCleanup(self.browser.close)
+        self.browser.open(self.cluster.leader(), "#/streams", "https")
+        self.log_in(self.client.call("token_make", {"token": f"own{os.getpid()}", "grants": ["read:Own-*"]})["token"])
+        link = self.browser.wait_for("its stream", lambda: self.browser.all(f".recent a[title='{own}']"))[0]
+        self.assertEqual(self.browser.all(f"a[title='{other}']"), [])
+        link.click()
+        self.browser.wait_for("the summary", lambda: "no limit" in self.browser.text(".about"))
+        self.browser.driver.execute_script(f"location.hash = '#/events?stream={other}'")
+        self.browser.wait_for("the denial", lambda: self.browser.all("[role=alert]") and not self.browser.all(".event"))
 
 
 class LeaderKilledTest(OwnCase):

@@ -208,6 +208,16 @@ static enum annal_code print_groups(struct annal_client *client, struct annal_li
 	return code == ANNAL_UNKNOWN_METHOD ? ANNAL_OK : code;
 }
 
+static enum tool_exit report_error(struct annal_client *client)
+{
+	enum tool_exit outcome = tool_failed(client, "consumers");
+
+	if (annal_client_error(client)->code == ANNAL_ACCESS_DENIED)
+		tool_complain(
+			"  hint: if your grant covers only some names, select them with --prefix");
+	return outcome;
+}
+
 static enum tool_exit run(struct tool *tool)
 {
 	static const struct tool_column columns[] = {
@@ -221,14 +231,14 @@ static enum tool_exit run(struct tool *tool)
 	struct tool_rows rows;
 
 	if (annal_checkpoint_list(tool->client, &list, &first) != ANNAL_OK)
-		return tool_failed(tool->client, "consumers");
+		return report_error(tool->client);
 	tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
 	enum annal_code code = print_singles(tool->client, list, first, &rows);
 
 	if (code == ANNAL_OK)
 		code = print_groups(tool->client, list, &rows);
 	tool_rows_end(&rows);
-	return code == ANNAL_OK ? TOOL_DONE : tool_failed(tool->client, "consumers");
+	return code == ANNAL_OK ? TOOL_DONE : report_error(tool->client);
 }
 
 const struct tool_command tool_consumers = {

@@ -1,15 +1,18 @@
 /** Appends one event, and shows the same call in each language. */
 import { Component, h } from "preact";
 import { call, newId } from "./api";
-import { parseJson, writeJson } from "./json";
+import { Copy } from "./copy";
+import { Digits, parseJson, writeJson } from "./json";
 import { address } from "./route";
 
 interface Draft {
   stream: string;
   type: string;
   data: string;
+  metadata: string;
   tags: string;
-  expect: "any" | "no_stream" | "stream_exists";
+  expect: "any" | "no_stream" | "stream_exists" | "version";
+  version: string; // if `expect` is "version"
 }
 
 interface State {
@@ -32,6 +35,39 @@ function compact(text: string): string {
   }
 }
 
+/** Returns the expected version as JSON, which is also valid Python and TypeScript. */
+function expectedOf({ expect, version }: Draft): string {
+  return expect === "version" ? version.trim().replace(/^0+(?=\d)/, "") || "VERSION" : `"${expect}"`;
+}
+
+/** Returns `{[name]: value}`, or `{}` if the text is empty. Throws if the text is not JSON. */
+function jsonField(name: string, text: string): object {
+  if (text.trim() === "") return {};
+  try {
+    JSON.parse(text); // its message has the right offset, which that of parseJson() may not
+  } catch (error) {
+    throw new Error(`The ${name} is not valid JSON: ${(error as Error).message}`);
+  }
+  return { [name]: parseJson(text) };
+}
+
+/** Returns the parameters of `append`. Throws if the draft is invalid. */
+function parametersOf(draft: Draft, id: string): object {
+  const isExact = draft.expect === "version";
+  if (isExact && !/^\d+$/.test(expectedOf(draft))) throw new Error("The expected version must be a whole number.");
+  const contents = { ...jsonField("data", draft.data), ...jsonField("metadata", draft.metadata) };
+  return {
+    stream: draft.stream,
+    expected_version: isExact ? new Digits(expectedOf(draft)) : draft.expect,
+    events: [{ id, type: draft.type, tags: tagsOf(draft), ...contents }],
+  };
+}
+
+/** Returns `format(metadata)`, or "" if the draft has no metadata. */
+function withMetadata(draft: Draft, format: (json: string) => string): string {
+  return draft.metadata.trim() === "" ? "" : format(compact(draft.metadata));
+}
+
 function shell(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
@@ -49,30 +85,36 @@ const ADDRESS = ENCRYPTED ? "" : JSON.stringify(`annal://${location.host}`); // 
 const CALLS: Record<string, (draft: Draft) => string> = {
   curl: (draft) => {
     const data = compact(draft.data);
-    const event = `{"type": ${JSON.stringify(draft.type)}${data && `, "data": ${data}`}, "tags": ${JSON.stringify(tagsOf(draft))}}`;
-    const body = `{"stream": ${JSON.stringify(draft.stream)}, "expected_version": "${draft.expect}", "events": [${event}]}`;
+    const metadata = withMetadata(draft, (json) => `, "metadata": ${json}`);
+    const event = `{"type": ${JSON.stringify(draft.type)}${data && `, "data": ${data}`}${metadata}, "tags": ${JSON.stringify(tagsOf(draft))}}`;
+    const body = `{"stream": ${JSON.stringify(draft.stream)}, "expected_version": ${expectedOf(draft)}, "events": [${event}]}`;
     return `${CURL} -H 'Content-Type: application/json' \\\n  -d ${shell(body)}`;
   },
   annal: (draft) =>
     [
       `${TOOL} append ${shell(draft.stream)} --type ${shell(draft.type)}`,
       `--data ${shell(compact(draft.data))}`,
+      withMetadata(draft, (json) => `--metadata ${shell(json)}`),
       ...tagsOf(draft).map((tag) => `--tag ${shell(tag)}`),
-      `--expect ${draft.expect}`,
-    ].join(" \\\n  "),
+      `--expect ${shell(draft.expect === "version" ? expectedOf(draft) : draft.expect)}`,
+    ]
+      .filter((line) => line !== "")
+      .join(" \\\n  "),
   Python: (draft) =>
     `import json, annal\nfrom annal import new\n\nstore = annal.connect(${ADDRESS})\n` +
     `data = ${compact(draft.data) ? `json.loads(${JSON.stringify(compact(draft.data))})` : "None"}\n` +
-    `store.append(new(${JSON.stringify(draft.stream)}, ${JSON.stringify(draft.type)}, data, tags=${JSON.stringify(tagsOf(draft))}), expect="${draft.expect}")`,
+    withMetadata(draft, (json) => `metadata = json.loads(${JSON.stringify(json)})\n`) +
+    `store.append(new(${JSON.stringify(draft.stream)}, ${JSON.stringify(draft.type)}, data, tags=${JSON.stringify(tagsOf(draft))}${withMetadata(draft, () => ", metadata=metadata")}), expect=${expectedOf(draft)})`,
   TypeScript: (draft) =>
     `import { connect } from "@annal/client";\n\nconst store = connect(${ADDRESS});\n` +
-    `const event = { stream: ${JSON.stringify(draft.stream)}, type: ${JSON.stringify(draft.type)}, data: ${compact(draft.data) || "null"}, tags: ${JSON.stringify(tagsOf(draft))} };\n` +
-    `await store.append(event, { expect: "${draft.expect}" });`,
+    `const event = { stream: ${JSON.stringify(draft.stream)}, type: ${JSON.stringify(draft.type)}, data: ${compact(draft.data) || "null"}${withMetadata(draft, (json) => `, metadata: ${json}`)}, tags: ${JSON.stringify(tagsOf(draft))} };\n` +
+    `await store.append(event, { expect: ${expectedOf(draft)} });`,
   C: (draft) =>
     `const char *const tags[] = {${[...tagsOf(draft).map((tag) => JSON.stringify(tag)), "NULL"].join(", ")}};\n` +
     `struct annal_new_event event = {.type = ${JSON.stringify(draft.type)},\n` +
+    withMetadata(draft, (json) => `\t.metadata = annal_text(${JSON.stringify(json)}),\n`) +
     `\t.data = annal_text(${JSON.stringify(compact(draft.data))}), .tags = tags, .tags_count = ${tagsOf(draft).length}};\n` +
-    `annal_append_stream(client, ${JSON.stringify(draft.stream)}, (struct annal_expect){ANNAL_EXPECT_${draft.expect.toUpperCase()}}, &event, 1, NULL);`,
+    `annal_append_stream(client, ${JSON.stringify(draft.stream)}, (struct annal_expect){ANNAL_EXPECT_${draft.expect.toUpperCase()}${draft.expect === "version" ? `, ${expectedOf(draft)}` : ""}}, &event, 1, NULL);`,
 };
 
 export class Append extends Component<{ search: URLSearchParams }, State> {
@@ -82,7 +124,9 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
       type: this.props.search.get("type") ?? "OrderPlaced",
       data: '{"total": 12}',
       tags: this.props.search.get("tag") ?? "",
+      metadata: "",
       expect: "any",
+      version: "",
     },
     language: "curl",
     result: null,
@@ -107,24 +151,9 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
 
   private append = async (event: Event): Promise<void> => {
     event.preventDefault();
-    const { draft } = this.state;
-    try {
-      if (draft.data.trim() !== "") JSON.parse(draft.data);
-    } catch (error) {
-      this.setState({
-        problem: `The data is not valid JSON: ${(error as Error).message}`,
-      });
-      return;
-    }
     this.id ||= newId();
-    const data = draft.data.trim() === "" ? {} : { data: parseJson(draft.data) };
-    const one = { id: this.id, type: draft.type, tags: tagsOf(draft), ...data };
-    const parameters = {
-      stream: draft.stream,
-      expected_version: draft.expect,
-      events: [one],
-    };
     try {
+      const parameters = parametersOf(this.state.draft, this.id);
       const result = await call<{ position: number; version: number }>("append", parameters);
       this.id = "";
       this.setState({ result, problem: "" });
@@ -142,11 +171,31 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
     );
   }
 
+  private jsonArea(name: "data" | "metadata", label: string, hint: string, rows: number): JSX.Element {
+    return (
+      <label>
+        {label} <span class="dim">{hint}</span>
+        <textarea
+          class="mono"
+          name={name}
+          rows={rows}
+          value={this.state.draft[name]}
+          onInput={this.edit}
+          spellCheck={false}
+        />
+      </label>
+    );
+  }
+
   private sameCall(): JSX.Element {
     const { draft, language } = this.state;
+    const code = CALLS[language]?.(draft) ?? "";
     return (
       <section>
-        <h2>Equivalent code</h2>
+        <div class="title">
+          <h2>Equivalent code</h2>
+          <Copy what="code" text={code} />
+        </div>
         <div class="tabs">
           {Object.keys(CALLS).map((name) => (
             <button type="button" aria-pressed={name === language} onClick={() => this.setState({ language: name })}>
@@ -154,7 +203,7 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
             </button>
           ))}
         </div>
-        <pre class="code">{CALLS[language]?.(draft)}</pre>
+        <pre class="code">{code}</pre>
         {ENCRYPTED && (
           <p class="dim">
             On a node, <code>annald --print-connection</code> prints the value for ANNAL_URL, with a token;{" "}
@@ -173,31 +222,34 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
           <h1>Append an event</h1>
           {this.field("stream", "Stream", "the entity, such as Order-42")}
           {this.field("type", "Type", "what happened, such as OrderPaid")}
-          <label>
-            Data <span class="dim">JSON</span>
-            <textarea class="mono" name="data" rows={5} value={draft.data} onInput={this.edit} spellCheck={false} />
-          </label>
+          {this.jsonArea("data", "Data", "JSON", 4)}
+          {this.jsonArea("metadata", "Metadata", "JSON, optional", 2)}
           {this.field("tags", "Tags", "separated by spaces, such as customer:7")}
           <label>
-            The stream
+            Expected version
             <select name="expect" value={draft.expect} onChange={this.edit}>
-              <option value="any">may exist</option>
-              <option value="no_stream">must be new</option>
-              <option value="stream_exists">must exist</option>
+              <option value="any">any</option>
+              <option value="no_stream">the stream must be new</option>
+              <option value="stream_exists">the stream must exist</option>
+              <option value="version">an exact version</option>
             </select>
           </label>
-          <button type="submit" class="main">
-            Append
-          </button>
-          <p role="status">
-            {problem && <span class="problem">{problem}</span>}
-            {result && (
-              <span class="good">
-                Stored at <a href={address("event", { position: result.position })}>position {result.position}</a>,
-                version {result.version} of the stream
-              </span>
-            )}
-          </p>
+          {draft.expect === "version" &&
+            this.field("version", "Version", "of the stream's last event; 0 for a new stream")}
+          <div class="submit">
+            <button type="submit" class="main">
+              Append
+            </button>
+            <p role="status">
+              {problem && <span class="problem">{problem}</span>}
+              {result && (
+                <span class="good">
+                  Stored at <a href={address("event", { position: result.position })}>position {result.position}</a>,
+                  version {result.version} of the stream
+                </span>
+              )}
+            </p>
+          </div>
         </form>
         {this.sameCall()}
       </div>

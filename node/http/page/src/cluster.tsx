@@ -123,7 +123,7 @@ function MemberRow({ node, report, lead }: RowProps): JSX.Element {
   return (
     <tr class={away ? "away" : ""}>
       <td>
-        {node.id} <a href={pageOf(node)}>{node.client_address}</a>
+        {node.id} <span class="dim">at</span> <a href={pageOf(node)}>{node.client_address}</a>
       </td>
       <td data-name="role">{node.role}</td>
       <td data-name="state">

@@ -2,11 +2,14 @@
 import { h } from "preact";
 import { call } from "./api";
 import { diagnoseConsumer, Lag, Status } from "./diagnosis";
-import { Polling } from "./polling";
+import { ItemView } from "./item";
 import { type Consumer, getCheckpoint, getConsumer, isImport, TO_LEADER } from "./progress";
-import { Rewind } from "./rewind";
 import { address } from "./route";
-import { count, Outcome, Plain, Problem, Time } from "./text";
+import { count, Plain, Time } from "./text";
+
+const REWIND_EFFECT =
+  "A running process continues from the new position within seconds. A read model keeps its position in its " +
+  "own database and ignores changes made here, including a skip: rebuild it instead.";
 
 export function Instance({ consumer: { claim } }: { consumer: Consumer }): JSX.Element {
   if (typeof claim === "string") return <span class="dim">unknown</span>;
@@ -21,8 +24,8 @@ export function NextEvents({ position }: { position: number }): JSX.Element {
   );
 }
 
-export class ConsumerView extends Polling<Consumer> {
-  private readonly name = this.props.search.get("name") ?? "";
+export class ConsumerView extends ItemView<Consumer> {
+  protected override readonly kind = "Consumer";
   private written = 0; // the log position of this view's last change
 
   protected override load(): Promise<Consumer> {
@@ -51,17 +54,7 @@ export class ConsumerView extends Polling<Consumer> {
     if (window.confirm(question)) this.act(() => this.move(position, { onlyFrom: from }));
   }
 
-  private remove(): void {
-    const question = `Delete the checkpoint of ${this.name}? If the consumer runs again, it starts at the first event.`;
-    if (!window.confirm(question)) return;
-    this.act(async () => {
-      await call("checkpoint_delete", { consumer: this.name });
-      location.hash = address("consumers");
-      return "";
-    });
-  }
-
-  private details(consumer: Consumer): JSX.Element {
+  protected override details(consumer: Consumer): JSX.Element {
     const { position, claim } = consumer;
     const { isBusy } = this.state;
     const failed = typeof claim === "string" ? undefined : claim.failure?.position;
@@ -93,34 +86,13 @@ export class ConsumerView extends Polling<Consumer> {
             <Instance consumer={consumer} />
           </dd>
         </dl>
-        {!isImport(consumer) && (
-          <section>
-            <h2>Rewind</h2>
-            <p class="dim">
-              A running process continues from the new position within seconds. A read model keeps its position in its
-              own database and ignores changes made here, including a skip: rebuild it instead.
-            </p>
-            <Rewind isBusy={isBusy} rewind={(choose) => this.rewind(position, choose)} />
-          </section>
+        {!isImport(consumer) && this.rewindSection(REWIND_EFFECT, (choose) => this.rewind(position, choose))}
+        {this.deleteSection(
+          "Delete the checkpoint…",
+          `Delete the checkpoint of ${this.name}? If the consumer runs again, it starts at the first event.`,
+          "checkpoint_delete",
+          { consumer: this.name },
         )}
-        <h2>Delete</h2>
-        <button type="button" disabled={isBusy} onClick={() => this.remove()}>
-          Delete the checkpoint…
-        </button>
-      </div>
-    );
-  }
-
-  override render(): JSX.Element {
-    const { data, problem, failure, result } = this.state;
-    return (
-      <div class="consumers">
-        <h1>
-          <span class="dim">Consumer</span> <Plain text={this.name} />
-        </h1>
-        <Outcome failure={failure} result={result} />
-        <Problem text={problem} />
-        {data && this.details(data)}
       </div>
     );
   }

@@ -1,6 +1,7 @@
 /** One event: a line, and all that it holds when it is open. */
 import { Component, h } from "preact";
 import type { StoredEvent } from "./api";
+import { Copy } from "./copy";
 import { briefJson, Digits, isRecord, writeJson } from "./json";
 import { address } from "./route";
 import { Plain, Time } from "./text";
@@ -69,7 +70,7 @@ interface ContentProps {
 }
 
 /** Data or metadata: folded, or raw. Bytes that are no JSON are text, else hex. */
-class Content extends Component<ContentProps, { raw: boolean }> {
+export class Content extends Component<ContentProps, { raw: boolean }> {
   override state = { raw: false };
 
   private body(): JSX.Element {
@@ -88,6 +89,13 @@ class Content extends Component<ContentProps, { raw: boolean }> {
     return <Tree value={json} />;
   }
 
+  private copyButton(): JSX.Element {
+    const { title, json, base64 } = this.props;
+    if (base64 === undefined) return <Copy what={title} text={() => writeJson(json)} />;
+    const text = textOf(bytesOf(base64));
+    return <Copy what={text === null ? `${title} as Base64` : title} text={text ?? base64} />;
+  }
+
   override render(): JSX.Element | null {
     const { title, json, base64 } = this.props;
     if (base64 === undefined ? json === undefined : base64 === "") return null;
@@ -95,10 +103,10 @@ class Content extends Component<ContentProps, { raw: boolean }> {
     return (
       <section class="content">
         <h3>
-          {title}
+          {title} {this.copyButton()}{" "}
           {folds && (
-            <button type="button" class="quiet" onClick={() => this.setState({ raw: !this.state.raw })}>
-              {this.state.raw ? "folded" : "raw"}
+            <button type="button" class="small" onClick={() => this.setState({ raw: !this.state.raw })}>
+              {this.state.raw ? "Show as tree" : "Show as text"}
             </button>
           )}
         </h3>
@@ -154,13 +162,19 @@ function EventDetails({ event, erased }: { event: StoredEvent; erased: boolean |
             earlier events
           </a>
         </dd>
+        <dt>stream</dt>
+        <dd>
+          <Plain text={event.stream} /> <Copy what="stream name" text={event.stream} />
+        </dd>
         <dt>version</dt>
         <dd>{event.version}</dd>
         <dt>id</dt>
-        <dd class="mono">{event.id}</dd>
+        <dd>
+          <span class="mono">{event.id}</span> <Copy what="event ID" text={event.id} />
+        </dd>
         <dt>created</dt>
         <dd>
-          <Time created={event.created} />
+          <Time created={event.created} precise />
         </dd>
         {cause && <dt>caused by</dt>}
         {cause && (
@@ -187,16 +201,10 @@ function EventDetails({ event, erased }: { event: StoredEvent; erased: boolean |
   );
 }
 
-/** For a list of events: room for the longest position. */
-export function widthOf(events: StoredEvent[]): string {
-  const digits = events.map((event) => String(event.position).length);
-  return `--digits: ${Math.max(4, ...digits)}`;
-}
-
 const TAIL = 16;
 
 /** Long names often differ at their end, so where there is no room their middle goes. */
-function StreamName({ name }: { name: string }): JSX.Element {
+export function StreamName({ name }: { name: string }): JSX.Element {
   const characters = [...name];
   const at = characters.length > 2 * TAIL ? characters.length - TAIL : characters.length;
   return (
@@ -214,10 +222,10 @@ function StreamName({ name }: { name: string }): JSX.Element {
 interface LineProps {
   event: StoredEvent;
   erased?: boolean | undefined;
-  opened?: boolean; // at first
+  opened?: boolean | undefined; // at first
 }
 
-export class EventLine extends Component<LineProps, { open: boolean }> {
+class EventLine extends Component<LineProps, { open: boolean }> {
   override state = { open: this.props.opened === true };
 
   override render(): JSX.Element {
@@ -242,6 +250,9 @@ export class EventLine extends Component<LineProps, { open: boolean }> {
             <Plain text={event.type} />
           </a>
           <StreamName name={event.stream} />
+          <span class="version" title="Version">
+            {event.version}
+          </span>
           <span class="tags">
             {event.tags.map((tag) => (
               <a class="tag" href={address("events", { tag })}>
@@ -255,4 +266,35 @@ export class EventLine extends Component<LineProps, { open: boolean }> {
       </li>
     );
   }
+}
+
+interface ListProps {
+  events: StoredEvent[];
+  erased?: number[] | undefined; // positions
+  opened?: boolean;
+}
+
+/** Shows events under column headings. */
+export function EventList({ events, erased, opened }: ListProps): JSX.Element | null {
+  if (events.length === 0) return null;
+  const digits = Math.max(5, ...events.map((event) => String(event.position).length));
+  return (
+    <div class="events" style={`--digits: ${digits}`}>
+      <div class="line headings">
+        {["position", "created", "type", "stream", "version", "data"].map((title) => (
+          <span>{title}</span>
+        ))}
+      </div>
+      <ol>
+        {events.map((event) => (
+          <EventLine
+            key={String(event.position)}
+            event={event}
+            erased={erased?.includes(event.position)}
+            opened={opened}
+          />
+        ))}
+      </ol>
+    </div>
+  );
 }

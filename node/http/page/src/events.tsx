@@ -1,11 +1,11 @@
 /** Events, newest first, one page at a time. */
 import { Component, h } from "preact";
 import { call, type Page, Refused, type StoredEvent } from "./api";
-import { EventLine, holds, plainPart, widthOf } from "./event";
+import { EventList, holds, plainPart } from "./event";
 import { Filter, KINDS, queryOf } from "./filter";
 import { address, go } from "./route";
 import { save } from "./save";
-import { StreamLine } from "./stream";
+import { StreamSummary } from "./stream";
 import { count } from "./text";
 
 const LIMIT = 50;
@@ -140,7 +140,7 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
         this.setState({ page: whole, problem: "", newest: page.last_event, searching });
       }
     } catch (error) {
-      if (number === this.asked) this.setState({ problem: (error as Error).message, searching: false });
+      if (number === this.asked) this.setState({ page: null, problem: (error as Error).message, searching: false });
     }
     if (number === this.asked) this.waits = false;
   }
@@ -156,11 +156,16 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
     if (document.hidden) return;
     try {
       const { last_event } = await call<{ last_event: number }>("ping");
-      this.setState({ newest: last_event, problem: "" });
+      this.setState({ newest: last_event, problem: this.state.page === null ? this.state.problem : "" });
       if (this.state.page === null && !this.waits) this.load();
     } catch (error) {
       if (error instanceof Refused) this.setState({ problem: error.message });
     }
+  }
+
+  /** Returns true if an empty page still needs its navigation: it is not the first, or there are new events. */
+  private hasMoved(page: Page): boolean {
+    return this.props.search.has("from") || this.state.newest > page.last_event;
   }
 
   private places(page: Page, label: string): JSX.Element {
@@ -197,7 +202,7 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
         )}
         {newer > 0 && !search.has("from") && !oldest && (
           <button type="button" class="news" onClick={() => this.load()}>
-            The log went on by {count(newer)}: show
+            Show new events
           </button>
         )}
       </nav>
@@ -237,13 +242,7 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
           {!filtered && page.last_event === 0 && <a href={address("append")}>Append the first one</a>}
         </p>
       );
-    return (
-      <ol class="events" style={widthOf(page.events)}>
-        {page.events.map((event) => (
-          <EventLine key={String(event.position)} event={event} erased={page.erased?.includes(event.position)} />
-        ))}
-      </ol>
-    );
+    return <EventList events={page.events} erased={page.erased} />;
   }
 
   override render(): JSX.Element {
@@ -261,9 +260,11 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
             {problem}
           </p>
         )}
-        {other === undefined && !stream.endsWith("*") && <StreamLine key={stream} name={stream} />}
+        {page && other === undefined && !stream.endsWith("*") && (
+          <StreamSummary key={stream} name={stream} lastEvent={page.last_event} />
+        )}
         {page && searching && this.progress(page)}
-        {page && this.places(page, "Pages")}
+        {page && (page.events.length > 0 || !page.end || this.hasMoved(page)) && this.places(page, "Pages")}
         {page && this.list(page)}
         {page && page.events.length > 10 && this.places(page, "Pages, below the events")}
       </div>
@@ -301,16 +302,7 @@ export class OneEvent extends Component<{ search: URLSearchParams }, { page: Pag
     return (
       <div>
         <h1 class="hidden">One event</h1>
-        <ol class="events" style={widthOf(page.events)}>
-          {page.events.map((event) => (
-            <EventLine
-              key={String(event.position)}
-              event={event}
-              erased={page.erased?.includes(event.position)}
-              opened
-            />
-          ))}
-        </ol>
+        <EventList events={page.events} erased={page.erased} opened />
       </div>
     );
   }

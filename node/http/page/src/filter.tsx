@@ -105,7 +105,7 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
         return (
           <a class="chip" href={address(this.props.view, without)} title="Remove this filter">
             <span class="dim">{kind}</span> <Plain text={value} /> <span aria-hidden="true">×</span>
-            <span class="hidden"> take out</span>
+            <span class="hidden"> remove</span>
           </a>
         );
       }),
@@ -118,7 +118,7 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
       <div class="filter">
         <form onSubmit={this.add}>
           <label>
-            <span class="hidden">Look by</span>
+            <span class="hidden">Filter by</span>
             <select
               value={kind}
               onChange={(event) =>
@@ -149,7 +149,7 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
               <option value={name} />
             ))}
           </datalist>
-          <button type="submit">Add</button>
+          <button type="submit">Filter</button>
         </form>
         {this.chips()}
         {problem && (

@@ -3,16 +3,16 @@ import { h } from "preact";
 import { call, hasCode } from "./api";
 import { NextEvents } from "./consumer";
 import { diagnoseGroup, Lag, Status } from "./diagnosis";
+import { ItemView } from "./item";
 import { ParkedEvent } from "./parked";
-import { Polling } from "./polling";
 import { type Group, TO_LEADER, workersOf } from "./progress";
 import { writeQuery } from "./query";
-import { Rewind } from "./rewind";
 import { address } from "./route";
-import { count, counted, Outcome, Plain, Problem } from "./text";
+import { count, counted, Plain } from "./text";
 
 const PARKED_SHOWN = 20;
 const WORKERS_SHOWN = 100;
+const REWIND_EFFECT = "This resets the group, which discards its progress, its leases and its parked events.";
 
 /** The count is a lower bound while the leader has not read all of the group's events. */
 export function waitingOf({ waiting, halted, details }: Group): string {
@@ -79,8 +79,8 @@ function Workers({ group }: { group: Group }): JSX.Element {
   );
 }
 
-export class GroupView extends Polling<Group> {
-  private readonly name = this.props.search.get("name") ?? "";
+export class GroupView extends ItemView<Group> {
+  protected override readonly kind = "Consumer group";
   private readonly after = Number(this.props.search.get("after"));
 
   protected override load(): Promise<Group> {
@@ -122,15 +122,6 @@ export class GroupView extends Polling<Group> {
         throw new Error("The group was not reset, because it has been changed meanwhile. Review it and try again.");
       });
       return `The group was reset, and continues after position ${count(after)}.`;
-    });
-  }
-
-  private remove(): void {
-    if (!window.confirm(`Delete the group ${this.name}, with its progress and its parked events?`)) return;
-    this.act(async () => {
-      await call("group_delete", { group: this.name });
-      location.hash = address("consumers");
-      return "";
     });
   }
 
@@ -178,8 +169,7 @@ export class GroupView extends Polling<Group> {
     );
   }
 
-  private details(group: Group): JSX.Element {
-    const { isBusy } = this.state;
+  protected override details(group: Group): JSX.Element {
     return (
       <div>
         <Status findings={diagnoseGroup(group)} />
@@ -188,27 +178,13 @@ export class GroupView extends Polling<Group> {
         <Workers group={group} />
         <h2>Parked events</h2>
         {this.parked(group)}
-        <h2>Rewind</h2>
-        <p class="dim">This resets the group, which discards its progress, its leases and its parked events.</p>
-        <Rewind isBusy={isBusy} rewind={(choose) => this.rewind(group, choose)} />
-        <h2>Delete</h2>
-        <button type="button" disabled={isBusy} onClick={() => this.remove()}>
-          Delete the group…
-        </button>
-      </div>
-    );
-  }
-
-  override render(): JSX.Element {
-    const { data, problem, failure, result } = this.state;
-    return (
-      <div class="consumers">
-        <h1>
-          <span class="dim">Consumer group</span> <Plain text={this.name} />
-        </h1>
-        <Outcome failure={failure} result={result} />
-        <Problem text={problem} />
-        {data && this.details(data)}
+        {this.rewindSection(REWIND_EFFECT, (choose) => this.rewind(group, choose))}
+        {this.deleteSection(
+          "Delete the group…",
+          `Delete the group ${this.name}, with its progress and its parked events?`,
+          "group_delete",
+          { group: this.name },
+        )}
       </div>
     );
   }

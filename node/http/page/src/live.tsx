@@ -1,10 +1,10 @@
 /** Events as they come. */
 import { Component, h } from "preact";
 import { follow, type QueryItem, type StoredEvent } from "./api";
-import { EventLine, holds, widthOf } from "./event";
+import { EventList, holds } from "./event";
 import { Filter, queryOf } from "./filter";
 import { parseJson } from "./json";
-import { count } from "./text";
+import { count, counted } from "./text";
 
 const KEPT = 200;
 
@@ -96,20 +96,16 @@ export class Live extends Component<{ search: URLSearchParams }, State> {
           <Filter view="live" search={this.props.search} />
           <div class="jump">
             <button type="button" aria-pressed={paused} onClick={() => this.setState({ paused: !paused, waiting: 0 })}>
-              {paused ? "Go on" : "Pause"}
+              {paused ? "Resume" : "Pause"}
             </button>
             <span class="dim" role="status">
-              {problem || `${count(seen)} events since this view was opened`}
+              {problem || `${counted(seen, "event")} since this view was opened`}
               {paused && `, ${count(waiting)} not shown`}
             </span>
           </div>
         </div>
         {events.length === 0 && <p class="empty">Events appear here as they are appended.</p>}
-        <ol class="events" style={widthOf(events)}>
-          {events.map((event) => (
-            <EventLine key={String(event.position)} event={event} />
-          ))}
-        </ol>
+        <EventList events={events} />
       </div>
     );
   }

@@ -25,6 +25,9 @@ const VIEWS: Record<string, string> = {
 /** The views of one item, which the navigation bar does not list. */
 const ITEM_TITLES: Record<string, string> = { consumer: "Consumer", group: "Consumer group" };
 
+/** The entry of the navigation bar under which such a view belongs. */
+const PARENTS: Record<string, string> = { event: "events", consumer: "consumers", group: "consumers" };
+
 function view({ view: name, search }: Route): JSX.Element {
   switch (name) {
     case "events":
@@ -77,7 +80,7 @@ class App extends Component<Record<string, never>, { route: Route; node: Hello |
           </a>
           <nav aria-label="Views">
             {Object.entries(VIEWS).map(([name, title]) => (
-              <a href={address(name)} aria-current={name === route.view ? "page" : undefined}>
+              <a href={address(name)} aria-current={name === (PARENTS[route.view] ?? route.view) ? "page" : undefined}>
                 {title}
               </a>
             ))}

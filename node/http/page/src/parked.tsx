@@ -1,7 +1,7 @@
 /** One parked event of a consumer group, with its contents and its actions. */
 import { Component, h } from "preact";
 import { call, hasCode, type StoredEvent } from "./api";
-import { EventLine, widthOf } from "./event";
+import { EventList } from "./event";
 import type { FailedEvent } from "./progress";
 import { counted, Plain } from "./text";
 
@@ -73,9 +73,7 @@ export class ParkedEvent extends Component<Props, State> {
           </span>
         </div>
         {found ? (
-          <ol class="events" style={widthOf([found.event])}>
-            <EventLine event={found.event} erased={found.erased !== undefined} />
-          </ol>
+          <EventList events={[found.event]} erased={found.erased} />
         ) : (
           <p class="dim">
             <Plain text={problem || "…"} />

@@ -1,39 +1,124 @@
-/** What a stream is, above its events. */
+/** A stream's state, versions, retention policy and snapshot, shown above its events. */
 import { Component, h } from "preact";
-import { call } from "./api";
+import { call, hasCode } from "./api";
+import { Copy } from "./copy";
+import { Content } from "./event";
 import { address } from "./route";
-import { count, duration, milliseconds, Plain, Time } from "./text";
+import { count, counted, exactDuration, Plain, Problem, Time } from "./text";
 
 interface Info {
   state: string;
+  version: number;
   first_version: number;
   undelete_until?: unknown;
   count: number;
   updated: unknown;
 }
 
-function wordsOf(info: Info): (string | JSX.Element)[] {
-  if (info.state === "deleted" && info.undelete_until !== undefined)
-    return ["was deleted, and can be undeleted until ", <Time created={info.undelete_until} />];
-  if (info.state !== "live") return ["was permanently deleted"];
-  const age = duration((Date.now() - milliseconds(info.updated)) / 1000);
-  const gone = info.first_version > 1 ? `; it starts at version ${count(info.first_version)}` : "";
-  return [`has ${count(info.count)} ${info.count === 1 ? "event" : "events"}, the last one ${age} old${gone}`];
+interface Retention {
+  max_age_s: number | null;
+  max_count: number | null;
+  from: "stream" | "category" | "none";
+}
+
+interface Snapshot {
+  version: number;
+  type: string;
+  created: unknown;
+  data?: unknown;
+  data_base64?: string;
+}
+
+/** The retention policy and the snapshot can each be unavailable without hiding the rest. */
+interface Details {
+  info: Info;
+  retention: Retention | Error;
+  snapshot: Snapshot | Error;
+}
+
+async function load(stream: string): Promise<Details> {
+  const [info, retention, snapshot] = await Promise.all([
+    call<Info>("stream_info", { stream }),
+    call<Retention>("retention_get", { stream }).catch((error: Error) => error),
+    call<Snapshot>("snapshot_get", { stream }).catch((error: Error) => error),
+  ]);
+  return { info, retention, snapshot };
+}
+
+function describeVersions({ state, version, first_version, count: events }: Info): string {
+  if (events === 0) return `none readable; the last version ${state === "live" ? "is" : "was"} ${count(version)}`;
+  const range = events === 1 ? count(version) : `${count(first_version)} to ${count(version)}`;
+  return `${range} (${counted(events, "event")}${first_version > 1 ? "; earlier ones were removed" : ""})`;
+}
+
+function describeRetention(retention: Retention | Error): string {
+  if (retention instanceof Error) return `unknown: ${retention.message}`;
+  const { max_age_s, max_count, from } = retention;
+  const limits = [
+    ...(max_count ? [`at most ${counted(max_count, "event")}`] : []),
+    ...(max_age_s ? [`for ${exactDuration(max_age_s)}`] : []),
+  ];
+  if (limits.length === 0) return "no limit";
+  return `keeps ${max_count ? "" : "events "}${limits.join(", ")}${from === "category" ? " (set for the category)" : ""}`;
+}
+
+function SnapshotSummary({ snapshot }: { snapshot: Snapshot | Error }): JSX.Element {
+  if (snapshot instanceof Error) {
+    const isAbsent = hasCode(snapshot, "NOT_FOUND", "STREAM_NOT_FOUND", "STREAM_TOMBSTONED");
+    return <Plain text={isAbsent ? "none" : `unknown: ${snapshot.message}`} />;
+  }
+  return (
+    <details>
+      <summary>
+        at version {count(snapshot.version)}
+        {snapshot.type && <Plain text={` (${snapshot.type})`} />}, stored <Time created={snapshot.created} />
+      </summary>
+      <Content title="snapshot data" json={snapshot.data} base64={snapshot.data_base64} />
+    </details>
+  );
+}
+
+function Deletion({ info }: { info: Info }): JSX.Element {
+  if (info.state === "tombstoned") return <p class="bad">This stream is tombstoned: it is permanently deleted.</p>;
+  if (info.undelete_until === undefined) return <p class="bad">This stream is deleted, and cannot be undeleted.</p>;
+  return (
+    <p class="bad">
+      This stream is deleted. It can be undeleted until <Time created={info.undelete_until} />.
+    </p>
+  );
 }
 
 const WARNING =
   "Delete this stream? Its events will disappear for all readers. You can undelete it for a limited time.";
 
-export class StreamLine extends Component<{ name: string; key?: string }, { info: Info | null; problem: string }> {
-  override state = { info: null as Info | null, problem: "" };
+interface Props {
+  name: string;
+  lastEvent: number; // of the events shown below; the summary is reloaded when it changes
+  key: string;
+}
+
+export class StreamSummary extends Component<Props, { details: Details | null; problem: string }> {
+  override state = { details: null as Details | null, problem: "" };
 
   override componentDidMount(): void {
-    call<Info>("stream_info", { stream: this.props.name })
-      .then((info) => this.setState({ info }))
-      .catch(() => undefined); // there is none, and the list says so
+    this.refresh();
   }
 
-  /** The view is made anew afterwards, with its events. */
+  override componentDidUpdate(before: Props): void {
+    if (before.lastEvent !== this.props.lastEvent) this.refresh();
+  }
+
+  private refresh(): void {
+    load(this.props.name).then(
+      (details) => this.setState({ details, problem: "" }),
+      (error) => {
+        const problem = hasCode(error, "STREAM_NOT_FOUND") ? "This stream does not exist." : error.message;
+        this.setState({ details: null, problem });
+      },
+    );
+  }
+
+  /** Reloads the whole view afterward, because the stream's events have changed too. */
   private change = async (method: string): Promise<void> => {
     if (method === "stream_delete" && !window.confirm(WARNING)) return;
     try {
@@ -44,16 +129,17 @@ export class StreamLine extends Component<{ name: string; key?: string }, { info
     }
   };
 
-  override render(): JSX.Element | null {
-    const { info, problem } = this.state;
-    if (info === null) return null;
+  private actions(info: Info): JSX.Element {
     return (
-      <p class="dim about">
-        <Plain text={this.props.name} /> {wordsOf(info)}.{" "}
-        {info.state === "live" && <a href={address("append", { stream: this.props.name })}>Append to it</a>}{" "}
+      <div class="places">
         {info.state === "live" && (
-          <button type="button" class="quiet" onClick={() => this.change("stream_delete")}>
-            Delete
+          <a class="button" href={address("append", { stream: this.props.name })}>
+            Append
+          </a>
+        )}
+        {info.state === "live" && (
+          <button type="button" onClick={() => this.change("stream_delete")}>
+            Delete…
           </button>
         )}
         {info.undelete_until !== undefined && (
@@ -61,12 +147,41 @@ export class StreamLine extends Component<{ name: string; key?: string }, { info
             Undelete
           </button>
         )}
-        {problem && (
-          <span class="problem" role="alert">
-            {problem}
-          </span>
+      </div>
+    );
+  }
+
+  override render(): JSX.Element {
+    const { name } = this.props;
+    const { details, problem } = this.state;
+    return (
+      <section class="about">
+        <div class="title">
+          <h2>
+            <span class="dim">Stream</span> <Plain text={name} />
+          </h2>
+          <Copy what="stream name" text={name} />
+          {details && this.actions(details.info)}
+        </div>
+        <Problem text={problem} />
+        {details && details.info.state !== "live" && <Deletion info={details.info} />}
+        {details && (
+          <dl>
+            <dt>versions</dt>
+            <dd>{describeVersions(details.info)}</dd>
+            <dt>last event</dt>
+            <dd>
+              <Time created={details.info.updated} />
+            </dd>
+            <dt>retention</dt>
+            <dd>{describeRetention(details.retention)}</dd>
+            <dt>snapshot</dt>
+            <dd>
+              <SnapshotSummary snapshot={details.snapshot} />
+            </dd>
+          </dl>
         )}
-      </p>
+      </section>
     );
   }
 }

@@ -1,10 +1,12 @@
 /** What there is: categories with their streams, and types. */
 import { Component, h } from "preact";
-import { call } from "./api";
+import { call, hasCode } from "./api";
+import { RecentStreams } from "./recent";
 import { address, go } from "./route";
 import { count, Plain } from "./text";
 
 const LIMIT = 100;
+const DENIED = "Your token may not read all of these. Enter a stream prefix that it covers in the field above.";
 
 interface Names {
   names: [string, number][];
@@ -36,7 +38,7 @@ class NameTable extends Component<TableProps, Names & { problem: string; loaded:
       const { names, next } = await this.props.load(this.state.next === null ? {} : { after: this.state.next });
       this.setState({ names: [...this.state.names, ...names], next, problem: "", loaded: true });
     } catch (error) {
-      this.setState({ problem: (error as Error).message });
+      this.setState({ problem: hasCode(error, "ACCESS_DENIED") ? DENIED : (error as Error).message });
     }
   };
 
@@ -103,6 +105,11 @@ export function Streams({ search: where }: { search: URLSearchParams }): JSX.Ele
           {category === null && prefix === null ? "Streams" : <a href={address("streams")}>Streams</a>}{" "}
           {category !== null && <Plain text={`of ${category}`} />}
         </h1>
+        {(category !== null || prefix !== null) && (
+          <a class="button" href={address("events", events)}>
+            Events of all these streams
+          </a>
+        )}
         <form class="jump" onSubmit={search}>
           <input
             name="prefix"
@@ -114,6 +121,7 @@ export function Streams({ search: where }: { search: URLSearchParams }): JSX.Ele
           <button type="submit">Find</button>
         </form>
       </div>
+      {prefix === null && <RecentStreams key={`recent?${where}`} search={where} />}
       {category === null && prefix === null ? (
         <div class="columns">
           <NameTable
@@ -136,19 +144,15 @@ export function Streams({ search: where }: { search: URLSearchParams }): JSX.Ele
           />
         </div>
       ) : (
-        <div>
-          <a class="button" href={address("events", events)}>
-            Events of all these streams
-          </a>
-          <NameTable
-            key={where.toString()}
-            title={prefix === null ? "All streams" : `Names that start with ${prefix}`}
-            number="version"
-            load={(after) => list("stream_list", "streams", { ...params, ...after })}
-            link={(name) => address("events", { stream: name })}
-          />
-        </div>
+        <NameTable
+          key={where.toString()}
+          title={prefix === null ? "All streams" : `Names that start with ${prefix}`}
+          number="version"
+          load={(after) => list("stream_list", "streams", { ...params, ...after })}
+          link={(name) => address("events", { stream: name })}
+        />
       )}
+      {prefix !== null && <RecentStreams key={`recent?${where}`} search={where} />}
     </div>
   );
 }

@@ -43,13 +43,32 @@ export function duration(seconds: number): string {
   return `${Math.floor(Math.max(seconds, 0) / size)} ${unit}`;
 }
 
-export function Time({ created }: { created: unknown }): JSX.Element {
+/** Returns all units of a duration: 90 → "1 min 30 s". */
+export function exactDuration(seconds: number): string {
+  let rest = seconds;
+  const parts = AGES.flatMap(([size, unit]) => {
+    const whole = Math.floor(rest / size);
+    rest -= whole * size;
+    return whole > 0 ? [`${count(whole)} ${unit}`] : [];
+  });
+  return parts.join(" ");
+}
+
+/** Returns "UTC", "UTC-5" or "UTC+5:30". */
+function zoneOf(offsetMinutes: number): string {
+  const [hours, minutes] = [Math.floor(Math.abs(offsetMinutes) / 60), Math.floor(Math.abs(offsetMinutes) % 60)];
+  if (offsetMinutes === 0) return "UTC";
+  return `UTC${offsetMinutes < 0 ? "-" : "+"}${hours}${minutes > 0 ? `:${String(minutes).padStart(2, "0")}` : ""}`;
+}
+
+/** Shows a timestamp in the browser's time zone, with the offset that was in effect then. `precise` adds milliseconds. */
+export function Time({ created, precise }: { created: unknown; precise?: boolean }): JSX.Element {
   const date = new Date(milliseconds(created));
-  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString();
-  const today = date.toDateString() === new Date().toDateString();
+  const offsetMinutes = -date.getTimezoneOffset();
+  const local = new Date(date.getTime() + offsetMinutes * 60_000).toISOString();
   return (
     <time dateTime={date.toISOString()} title={date.toISOString()}>
-      {today ? local.slice(11, 23) : `${local.slice(0, 10)} ${local.slice(11, 19)}`}
+      {local.slice(0, 10)} {local.slice(11, precise ? 23 : 19)} {zoneOf(offsetMinutes)}
     </time>
   );
 }
