@@ -71,7 +71,7 @@ class EventsTest(SharedCase):
         self.look(f"#/events?stream={self.stream}")
         self.browser.wait_for("a page of events", lambda: len(self.rows()) == 50)
         first = int(self.browser.text(".event:first-child .number"))
-        self.browser.all(".places a")[0].click()
+        self.browser.all("nav.places a")[0].click()
         self.browser.wait_for(
             "older events",
             lambda: int(self.browser.text(".event:first-child .number")) == first - 50,
@@ -202,7 +202,7 @@ class EventsTest(SharedCase):
         self.look(f"#/events?stream={self.stream}&text=event")
         self.browser.wait_for("a page of events", lambda: len(self.rows()) == 50)
         last = int(self.rows()[-1].text.split()[0].strip("▸"))
-        self.browser.all(".places a")[0].click()
+        self.browser.all("nav.places a")[0].click()
         self.browser.wait_for("the next", lambda: int(self.browser.text(".event:first-child .number")) == last - 1)
 
     def test_a_long_search_shows_how_far_it_is_and_can_be_stopped(self):
