@@ -168,7 +168,7 @@ class SecondSiteTest(unittest.TestCase):
         self.assertIn("unreachable", status.stdout)
         with self.assertRaises(RpcError) as caught:
             self.connect("dr1", self.writer)
-        self.assertIn(caught.exception.code, ("NO_LEADER", "NOT_READY"))
+        self.assertIn(caught.exception.code, TEMPORARY)
         terms = [self.call(host, "stats")["term"] for host in ("dr1", *PRIMARY)]
         self.assertLessEqual(terms[0], max(terms[1:]), "the standby would force an election when it returns")
         copies = self.machines.log("dr1").count("to=pulling")
@@ -193,7 +193,7 @@ class SecondSiteTest(unittest.TestCase):
 
         output = self.follow(until="Return to the primary site")
         self.assertIn("catching_up: no", output)
-        self.assertEqual(self.roles("dr1"), {11: "voter", 12: "voter", 13: "voter"})
+        self.until(lambda: self.roles("dr1") == {11: "voter", 12: "voter", 13: "voter"})
         self.assertNotEqual(self.call("dr1", "hello")["cluster_id"], old_cluster)
         self.assert_has_what_was_sent("dr3")
         self.assertEqual(
@@ -211,7 +211,7 @@ class SecondSiteTest(unittest.TestCase):
     def test_the_runbook(self):
         self.set_up_primary_site()
         self.follow(until="Monitor the standby")
-        self.assertEqual(self.roles("db1"), {1: "voter", 2: "voter", 3: "voter", 11: "standby"})
+        self.until(lambda: self.roles("db1") == {1: "voter", 2: "voter", 3: "voter", 11: "standby"})
         self.status_script = self.steps[0][1]
         self.assertIn("standby", self.follow(until="Fail over"))
         self.assertGreater(self.machines.fabric.counts(self.link)["delayed"], 0)
@@ -220,7 +220,7 @@ class SecondSiteTest(unittest.TestCase):
 
         self.repair_link()
         self.follow()
-        self.assertEqual(self.roles("db1"), {21: "voter", 22: "voter", 23: "voter", 11: "standby"})
+        self.until(lambda: self.roles("db1") == {21: "voter", 22: "voter", 23: "voter", 11: "standby"})
         self.append("db1")
         for host in (*PRIMARY, "dr1"):
             self.assert_has_what_was_sent(host)

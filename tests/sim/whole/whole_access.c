@@ -20,6 +20,7 @@ enum permission { PERMITS_NOTHING, PERMITS_ORDERS, PERMITS_ALL };
 
 struct account_state {
 	uint64_t since;
+	uint64_t created_at; /* changes of grants and limits keep it */
 	enum permission permission;
 };
 
@@ -74,8 +75,13 @@ void account_take_record(const struct record *record)
 	for (uint32_t i = 0; i < ACCOUNTS; i++) {
 		snprintf(stream, sizeof stream, "$%s-%s", is_token(i) ? "token" : "user",
 			 name_of(i));
-		if (span_equal_string(record->stream, stream))
-			buffer_append(&histories[i], &state, sizeof state);
+		if (!span_equal_string(record->stream, stream))
+			continue;
+		struct account_state before = account_at(i, record->position);
+
+		state.created_at =
+			before.permission != PERMITS_NOTHING ? before.created_at : state.since;
+		buffer_append(&histories[i], &state, sizeof state);
 	}
 }
 
@@ -88,7 +94,7 @@ static enum permission permission_since(const struct credential *credential, uin
 		struct account_state state = account_at(credential->account, head);
 
 		if (state.permission > most &&
-		    (!is_token(credential->account) || state.since == credential->created_at))
+		    (!is_token(credential->account) || state.created_at == credential->created_at))
 			most = state.permission;
 		if (state.since <= floor)
 			return most;
