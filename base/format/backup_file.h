@@ -98,9 +98,6 @@ int backup_file_verify(const char *path, void (*progress)(void *arg, uint64_t by
  */
 int backup_file_peek(const char *path, struct backup_header *header, struct error *error);
 
-/* Checks the checksums of the whole file without decompressing it. This detects corruption in transit or on disk. */
-int backup_file_check_sums(const char *path, struct backup_header *header, struct error *error);
-
 /* ---- read ---- */
 
 struct backup_reader;

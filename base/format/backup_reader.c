@@ -430,29 +430,3 @@ int backup_file_verify(const char *path, void (*progress)(void *arg, uint64_t by
 	backup_reader_close(reader);
 	return rc;
 }
-
-int backup_file_check_sums(const char *path, struct backup_header *header, struct error *error)
-{
-	struct backup_reader *reader;
-	struct backup_trailer trailer;
-	struct backup_frame frame;
-	uint8_t bytes[BACKUP_TRAILER_BYTES];
-	bool is_trailer = false;
-	int rc = backup_reader_open(&reader, path, error);
-
-	if (rc != 0)
-		return rc;
-	*header = reader->report.header;
-	for (; rc == 0 && !is_trailer; reader->report.frames++) {
-		rc = read_part(reader, bytes, &is_trailer, error);
-		if (rc == 0 && !is_trailer)
-			rc = read_packed(reader, bytes, &frame, error);
-	}
-	if (rc == 0 && !backup_trailer_decode(bytes, reader->checksum, &trailer))
-		rc = error_set(error, -EBADMSG, "%s is corrupt: checksum mismatch in its trailer",
-			       path);
-	if (rc == 0)
-		rc = check_end(reader, error);
-	backup_reader_close(reader);
-	return rc;
-}

@@ -23,8 +23,10 @@
 /* Increments compete with appends all the time. Negative levels skip entropy coding, which is most of the work. */
 #define LEVEL_INCREMENT         (-4)
 #define CONTENT_BYTES_INCREMENT (256 * KIB) /* a frame stays in the CPU's cache */
-#define SUFFIX                  ".partial"
-#define PUSHED_OUT_LAG          (16 * MIB) /* writing to the disk may lag this far behind */
+#define UNCOMPRESSED_FRAMES                                                                        \
+	31 /* of an increment, after a frame that shrank by less than a quarter */
+#define SUFFIX         ".partial"
+#define PUSHED_OUT_LAG (16 * MIB) /* writing to the disk may lag this far behind */
 
 struct backup_writer {
 	int file; /* -1: there is none */
@@ -33,6 +35,7 @@ struct backup_writer {
 	struct backup_header header;
 	struct backup_chain chain;
 	uint32_t frames;
+	uint32_t compress_from; /* the frames of an increment before this one are only copied */
 	uint64_t content_bytes, bytes, pushed_out;
 	uint64_t first_position; /* of what is in `content` */
 	uint64_t checksum;
@@ -186,6 +189,13 @@ int backup_writer_open_sink(struct backup_writer **into, const struct backup_sin
 
 /* ---- frames ---- */
 
+static int level_of_frame(const struct backup_writer *writer)
+{
+	if (!writer->header.is_increment)
+		return LEVEL;
+	return writer->frames < writer->compress_from ? ZSTD_minCLevel() : LEVEL_INCREMENT;
+}
+
 static int write_frame(struct backup_writer *writer, struct error *error)
 {
 	size_t bound = ZSTD_compressBound(writer->content.size);
@@ -198,9 +208,11 @@ static int write_frame(struct backup_writer *writer, struct error *error)
 	buffer_clear(&writer->packed);
 	size_t size = ZSTD_compressCCtx(writer->zstd, buffer_reserve(&writer->packed, bound), bound,
 					writer->content.data, writer->content.size,
-					writer->header.is_increment ? LEVEL_INCREMENT : LEVEL);
+					level_of_frame(writer));
 
 	ASSERT(!ZSTD_isError(size));
+	if (writer->frames >= writer->compress_from && size > writer->content.size / 4 * 3)
+		writer->compress_from = writer->frames + 1 + UNCOMPRESSED_FRAMES;
 	frame.packed_bytes = (uint32_t)size;
 	frame.packed_checksum = checksum64(writer->packed.data, size);
 	writer->checksum = backup_frame_encode(&frame, writer->checksum, bytes);

@@ -11,6 +11,7 @@
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/access/audit.h"
+#include "node/core/page_pool.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
 #include <errno.h>
@@ -20,6 +21,8 @@
 /* How long a client may take to ask for the next piece. */
 #define FETCH_IDLE_MS     300000
 #define INCREMENT_IDLE_MS 60000
+
+#define PIECE_OFFSET (SESSION_PAGE_HEADROOM + 12) /* in a response */
 
 static void cancel(struct backup_job *job)
 {
@@ -135,25 +138,41 @@ static struct request *take_reading(struct backup_job *job)
 	return request;
 }
 
-/* An empty piece is the end. Releases the request. */
-static void respond(struct request *request, struct span piece, uint64_t position, uint64_t reached)
+/* Begins a response in pooled memory, which saves a page fault for every 4 KiB. The piece is appended to it. */
+static void begin_piece(struct node *node, struct buffer *page)
 {
-	struct buffer result;
+	static const uint8_t headroom[SESSION_PAGE_HEADROOM], bin_32[] = {0xc6, 0, 0, 0, 0};
 
-	buffer_init(&result);
-	mp_write_map(&result, 4);
-	mp_put_bin(&result, "piece", piece);
-	mp_put_bool(&result, "end", piece.size == 0);
-	mp_put_u64(&result, "position", position);
-	mp_put_u64(&result, "reached", reached);
-	request_answer_result(request, buffer_span(&result));
-	buffer_close(&result);
+	page_pool_take(node->page_pool, true, page);
+	buffer_append(page, headroom, sizeof headroom);
+	mp_write_map(page, 4);
+	mp_write_string(page, "piece");
+	buffer_append(page, bin_32, sizeof bin_32);
+	ASSERT(page->size == PIECE_OFFSET);
+}
+
+/* An empty piece is the end. Releases the request. */
+static void send_piece(struct request *request, struct buffer *page, uint64_t position,
+		       uint64_t reached)
+{
+	size_t size = page->size - PIECE_OFFSET;
+
+	bytes_set_be32(page->data + PIECE_OFFSET - 4, (uint32_t)size);
+	mp_put_bool(page, "end", size == 0);
+	mp_put_u64(page, "position", position);
+	mp_put_u64(page, "reached", reached);
+	request_answer_page(request, page);
 	request_release(request);
 }
 
-static void answer_piece(struct backup_job *job, struct request *request, struct span piece)
+static void send_end(struct request *request, uint64_t position)
 {
-	respond(request, piece, atomic_load(&job->wanted), atomic_load(&job->position));
+	struct node *node = request->node;
+	struct buffer page;
+
+	begin_piece(node, &page);
+	send_piece(request, &page, position, position);
+	page_pool_give(node->page_pool, &page);
 }
 
 static void thread_done(struct node_post *post)
@@ -169,7 +188,7 @@ static void thread_done(struct node_post *post)
 		add_to_history(job->node->backup, &job->made);
 	job->request = NULL;
 	if (reading != NULL && job->status == 0) {
-		answer_piece(job, reading, span_of_string(""));
+		send_end(reading, job->progress.position);
 	} else if (reading != NULL) {
 		answer_fetch_failure(job, reading);
 		request_release(reading);
@@ -314,16 +333,17 @@ void method_backup(struct request *request)
 static void hand_out(struct backup_job *job)
 {
 	uint64_t limit = BACKUP_PIPE_BYTES;
-	struct buffer piece;
+	struct buffer page;
 
 	if (job->reading == NULL)
 		return;
 	(void)request_arg_u64(job->reading, "limit", 1, BACKUP_PIPE_BYTES, &limit);
-	buffer_init(&piece);
+	begin_piece(job->node, &page);
 	/* The end is answered when the thread has ended, so that the next backup may begin at once. */
-	if (backup_pipe_take(&job->pipe, limit, &piece) == BACKUP_TAKEN_SOME)
-		answer_piece(job, take_reading(job), buffer_span(&piece));
-	buffer_close(&piece);
+	if (backup_pipe_take(&job->pipe, limit, &page) == BACKUP_TAKEN_SOME)
+		send_piece(take_reading(job), &page, atomic_load(&job->wanted),
+			   atomic_load(&job->position));
+	page_pool_give(job->node->page_pool, &page);
 }
 
 static void on_woken(struct node_post *post)
@@ -460,7 +480,7 @@ static bool has_increment(struct request *request, const struct wanted *wanted)
 	if (wanted->confirms)
 		add_to_history(request->node->backup, &made);
 	if (wanted->confirms || status.applied_position == wanted->after)
-		respond(request_hold(request), span_of_string(""), wanted->after, wanted->after);
+		send_end(request_hold(request), wanted->after);
 	return !request->answered;
 }
 
@@ -555,6 +575,7 @@ struct backup_service *backup_service_new(struct node *node)
 		job->woken.run = on_woken;
 		backup_pipe_init(&job->pipe, job->is_increment ? INCREMENT_IDLE_MS : FETCH_IDLE_MS,
 				 wake, job);
+		job->pipe.batches = job->is_increment;
 	}
 	pthread_mutex_init(&service->history_lock, NULL);
 	pthread_mutex_init(&service->save_lock, NULL);

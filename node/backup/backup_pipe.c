@@ -61,9 +61,15 @@ static int await_reader(struct backup_pipe *pipe)
 	return pipe->asked != asked ? 0 : -ETIMEDOUT;
 }
 
+static bool is_filling(const struct backup_pipe *pipe)
+{
+	return pipe->batches && pipe->offset > 0 && !pipe->whole &&
+	       pipe->bytes.size < BACKUP_PIPE_BYTES;
+}
+
 static void wake_reader(struct backup_pipe *pipe)
 {
-	if (!pipe->awaited || pipe->waking)
+	if (!pipe->awaited || pipe->waking || is_filling(pipe))
 		return;
 	pipe->waking = true;
 	pipe->wake(pipe->arg);
@@ -118,7 +124,7 @@ enum backup_taken backup_pipe_take(struct backup_pipe *pipe, size_t limit, struc
 	pthread_mutex_lock(&pipe->mutex);
 	size_t size = pipe->bytes.size < limit ? pipe->bytes.size : limit;
 
-	if (size > 0) {
+	if (size > 0 && !is_filling(pipe)) {
 		buffer_append(into, pipe->bytes.data, size);
 		buffer_consume(&pipe->bytes, size);
 		pipe->offset += size;

@@ -23,6 +23,7 @@ struct backup_pipe {
 	void (*wake)(void *arg); /* called by the thread, again only after backup_pipe_woken() */
 	void *arg;
 	uint32_t idle_ms;
+	bool batches; /* after the first bytes, take only when the pipe is full or complete; set before use */
 	/* Under the mutex: */
 	struct buffer bytes;
 	uint64_t offset; /* of the first byte in there */

@@ -97,7 +97,7 @@ class Workload:
         """Writes enough of them for garbage collection to make holes."""
         with contextlib.suppress(RpcError, *LOST), self.cluster.leader(PATIENCE_S).connect() as connection:
             puts = [
-                connection.begin("checkpoint_put", {"consumer": "noise", "position": 1 + n % 2}) for n in range(600)
+                connection.begin("checkpoint_put", {"consumer": "noise", "position": 1 + n % 2}) for n in range(1100)
             ]
             puts[-1].wait()
 
@@ -138,6 +138,7 @@ def kill_at_random(cluster: Cluster, follower: Follower, seed: int, stopped: thr
     while not stopped.wait(chance.uniform(0.1, 0.9)):
         if len(kills) % 2 == 0:
             follower.kill()
+            stopped.wait(chance.choice([0, 0, 2]))
             follower.start()
             kills.append("cli")
             continue
@@ -154,6 +155,8 @@ def write(cluster: Cluster, follower: Follower, seed: int, points: int) -> Model
     killer = threading.Thread(target=kill_at_random, args=(cluster, follower, seed, stopped, kills))
     killer.start()
     try:
+        workload.append()
+        workload.supersede_checkpoints()
         while (count := len(files(follower.directory))) < points or len(kills) < points // 4:
             assert killer.is_alive(), "a node did not restart"
             workload.step()
@@ -237,7 +240,8 @@ def main() -> None:
             check_point(spare, directory, position, model)
         compared = len(model.hashes.keys() & set(points))
         assert compared > 0
-        print(f"restored {len(points)} points from {report['full_backups']} chains; compared {compared} hashes")
+        holes = sum(verify(path)[1]["holes"] for _, path in files(directory, "increment"))
+        print(f"restored {len(points)} points of {report['full_backups']} chains; {compared} hashes, {holes} holes")
         failed = False
     finally:
         cluster.close(failed)

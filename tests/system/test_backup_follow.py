@@ -1,6 +1,7 @@
 """Continuous backup: `annal backup --follow`, `annal verify DIR` and `annald restore DIR --until`."""
 
 import os
+import pathlib
 import resource
 import shutil
 import struct
@@ -8,7 +9,7 @@ import subprocess
 import time
 import urllib.request
 
-from annal_rpc import event
+from annal_rpc import RpcError, event
 from case import Case
 from cluster import SMALL_SEGMENTS, Cluster, program
 from follower import Follower, files, verify
@@ -259,6 +260,42 @@ class RecoveryTest(FollowCase):
             self.assertEqual(self.data_of("Collected-1"), [b""] * 3)
             self.assertEqual(self.call("snapshot_get", stream="Early-1")["data"], b"rebuilt")
             self.assertEqual(len(self.call("erasure_status")["erasures"]), 3)
+
+    def test_files_may_begin_and_end_inside_a_hole(self):
+        client = self.connect()
+
+        def put_checkpoints(count):
+            puts = [client.begin("checkpoint_put", {"consumer": "c", "position": 1 + n % 2}) for n in range(count)]
+            return max(put.wait(120)["log_position"] for put in puts)
+
+        def is_collected(position):
+            self.add("Order-1")
+            return client.call("read_event", {"position": position}) is None
+
+        self.add("Order-1", count=2)
+        follower = self.follow()
+        self.catch_up(follower)
+        put_checkpoints(2)
+        end = self.catch_up(follower)
+        follower.stop()
+        put_checkpoints(2)
+        full = self.backup(self.cluster[1], "chain/between.annal")["position"]
+        put_checkpoints(1100)
+        with self.assertRaises(RpcError):
+            self.until(lambda: is_collected(full))
+
+        follower.start()
+        head = self.catch_up(follower)
+        follower.stop()
+        digest = self.call("digest")
+        code, report, said = verify(files(follower.directory)[-1][1])
+        self.assertEqual((code, report["after"], report["holes"] > 0), (0, end, True), said)
+        self.assertEqual(verify(follower.directory)[1]["state"], "good")
+        for start in (full, files(follower.directory)[0][0]):
+            self.assertIn(f"full backup at position {start} ", self.restore(follower.directory))
+            self.assertEqual(self.call("digest", position=head)["hash"], digest["hash"])
+            self.assertEqual(self.call("checkpoint_get", consumer="c")["position"], 2)
+            pathlib.Path(self.path("chain/between.annal")).unlink(missing_ok=True)
 
     def test_old_chains_are_deleted_and_a_full_disk_loses_nothing(self):
         follower = self.follow("--full-every", "100ms", "--keep", "2")

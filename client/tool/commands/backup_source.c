@@ -1,15 +1,16 @@
 #include "client/tool/commands/backup_source.h"
 
 #include "base/clock.h"
+#include "base/format/backup_sums.h"
 #include "base/hex.h"
 #include "base/mp.h"
 #include "base/mp_tree.h"
 #include "client/tool/commands/backup_output.h"
+#include "client/tool/commands/direct_file.h"
 #include "client/tool/shared/place.h"
 #include "client/tool/shared/progress.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -331,71 +332,76 @@ static bool leaves_room(const struct backup_download *download, int file)
 /* Writes the first piece, which has arrived, and all that follow. */
 static enum backup_outcome write_pieces(struct backup_source *source,
 					struct backup_download *download,
-					struct annal_backup_piece *piece, int file)
+					struct annal_backup_piece *piece, struct direct_file *file,
+					struct backup_sums *sums)
 {
 	int64_t show_ms = clock_monotonic_ms() + tool_progress_ms();
 	enum backup_outcome outcome = BACKUP_DONE;
 
 	while (outcome == BACKUP_DONE && piece->bytes.size > 0) {
+		const struct span bytes = span_of(piece->bytes.data, piece->bytes.size);
+
 		if (tool_interrupted)
 			return cannot_write(source, download, EINTR);
-		if (!backup_output_write_all(file, piece->bytes))
+		if (backup_sums_add(sums, bytes, &source->error) != 0)
+			return BACKUP_UNAVAILABLE;
+		if (!direct_file_write(file, bytes))
 			return cannot_write(source, download, errno);
-		if (!leaves_room(download, file))
+		if (!leaves_room(download, file->descriptor))
 			return cannot_write(source, download, ENOSPC);
-		download->bytes += piece->bytes.size;
+		download->bytes += bytes.size;
 		if (!download->is_increment && clock_monotonic_ms() >= show_ms) {
 			tool_progress_show("backup", piece->reached, piece->position, "position");
 			show_ms = clock_monotonic_ms() + tool_progress_ms();
 		}
 		outcome = read_piece(source, download, piece);
 	}
-	return outcome == BACKUP_DONE && fsync(file) != 0 ? cannot_write(source, download, errno)
-							  : outcome;
+	return outcome == BACKUP_DONE && !direct_file_finish(file)
+		       ? cannot_write(source, download, errno)
+		       : outcome;
 }
 
 /* The node has checked an increment's records, so its checksums suffice. A full backup replaces older ones and is read back. */
 static enum backup_outcome check_file(struct backup_source *source,
-				      struct backup_download *download)
+				      const struct backup_download *download,
+				      const struct backup_sums *sums)
 {
-	const struct backup_header *header = &download->header;
-	struct backup_report report = {0};
-	int rc = download->is_increment
-			 ? backup_file_check_sums(download->path, &report.header, &source->error)
-			 : backup_file_verify(download->path, NULL, NULL, &report, &source->error);
+	const struct backup_header *header = &sums->header;
+	struct backup_report report;
+	int rc = 0;
 
-	download->header = report.header;
-	if (rc == 0 &&
-	    (header->is_increment != download->is_increment || header->after != download->after ||
-	     header->after_hash != download->after_hash ||
-	     memcmp(header->cluster_id, source->cluster_id, sizeof source->cluster_id) != 0))
-		rc = error_set(&source->error, -EPROTO,
-			       "the node sent a different backup than was requested");
+	if (sums->next != BACKUP_SUMS_COMPLETE || header->is_increment != download->is_increment ||
+	    header->after != download->after || header->after_hash != download->after_hash ||
+	    memcmp(header->cluster_id, source->cluster_id, sizeof source->cluster_id) != 0)
+		rc = error_set(
+			&source->error, -EPROTO,
+			"the node sent an incomplete backup, or not the one that was requested");
+	else if (!download->is_increment)
+		rc = backup_file_verify(download->path, NULL, NULL, &report, &source->error);
 	return rc == 0 ? BACKUP_DONE : BACKUP_UNAVAILABLE;
 }
 
 enum backup_outcome backup_source_download(struct backup_source *source,
 					   struct backup_download *download)
 {
-	struct annal_backup_piece piece;
+	struct annal_backup_piece piece = {0};
+	struct backup_sums sums = {0};
+	struct direct_file file;
 	enum backup_outcome outcome = read_piece(source, download, &piece);
 
 	download->is_empty = outcome == BACKUP_DONE && piece.bytes.size == 0;
 	if (outcome != BACKUP_DONE || download->is_empty)
 		return outcome;
-	(void)unlink(download->path);
-	int file = open(download->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-
-	if (file < 0)
+	if (!direct_file_create(&file, download->path))
 		return cannot_write(source, download, errno);
-	outcome = write_pieces(source, download, &piece, file);
+	outcome = write_pieces(source, download, &piece, &file, &sums);
 	if (!download->is_increment)
 		tool_progress_clear();
 	if (outcome == BACKUP_DONE)
-		outcome = check_file(source, download);
-	/* A node on this machine needs the page cache more than the backup does. */
-	(void)posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
-	close(file);
+		outcome = check_file(source, download, &sums);
+	download->header = sums.header;
+	buffer_close(&sums.part);
+	direct_file_close(&file);
 	if (outcome != BACKUP_DONE)
 		(void)unlink(download->path);
 	return outcome;

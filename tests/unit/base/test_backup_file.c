@@ -1,6 +1,7 @@
 #include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/format/backup_inside.h"
+#include "base/format/backup_sums.h"
 #include "base/format/feature_level.h"
 #include "base/mp.h"
 #include "tests/unit/unit.h"
@@ -471,9 +472,47 @@ static void what_is_no_file_is_refused(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, make_place, leave_place)
 
+static bool sums_accept(struct span bytes, size_t piece_bytes)
+{
+	struct backup_sums sums = {0};
+	struct error error;
+	int rc = 0;
+
+	for (size_t at = 0; rc == 0 && at < bytes.size; at += piece_bytes)
+		rc = backup_sums_add(&sums,
+				     span_of(bytes.data + at, bytes.size - at < piece_bytes
+								      ? bytes.size - at
+								      : piece_bytes),
+				     &error);
+	buffer_close(&sums.part);
+	return rc == 0 && sums.next == BACKUP_SUMS_COMPLETE;
+}
+
+static void a_download_is_checked_in_pieces_of_any_size(void **state)
+{
+	struct items items;
+
+	make_items(&items, 8, 40);
+	write_file(*state, &items);
+	struct buffer bytes = load(*state);
+
+	for (size_t at = 0; at < bytes.size; at++) {
+		assert_true(sums_accept(buffer_span(&bytes), at + 1));
+		assert_false(sums_accept(span_of(bytes.data, at), 7));
+		bytes.data[at] ^= 0x10;
+		assert_false(sums_accept(buffer_span(&bytes), 1 + at % 100));
+		bytes.data[at] ^= 0x10;
+	}
+	buffer_append(&bytes, "x", 1);
+	assert_false(sums_accept(buffer_span(&bytes), 50));
+	buffer_close(&bytes);
+	buffer_close(&items.bytes);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		TEST(a_download_is_checked_in_pieces_of_any_size),
 		TEST(an_empty_store_is_a_header_and_a_trailer),
 		TEST(what_is_read_is_what_was_written),
 		TEST(only_its_owner_may_read_it),
