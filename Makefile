@@ -273,7 +273,7 @@ install: all
 	$(FILL_IN) client/c/install/annal.pc >$(DESTDIR)$(LIBDIR)/pkgconfig/annal.pc
 	$(FILL_IN) client/c/install/annal-config.cmake >$(DESTDIR)$(LIBDIR)/cmake/annal/annal-config.cmake
 	$(FILL_IN) client/c/install/annal-config-version.cmake >$(DESTDIR)$(LIBDIR)/cmake/annal/annal-config-version.cmake
-	for unit in annald.service annal-backup.service annal-backup.timer; do \
+	for unit in annald.service annal-backup.service annal-backup.timer annal-backup-follow.service; do \
 	    $(FILL_IN) cluster/$$unit >$(DESTDIR)$(UNITDIR)/$$unit || exit 1; done
 
 # ---- packages, from the files that git sees. Build on Debian 12: programs need a glibc at least as new as the build's ----
@@ -352,6 +352,7 @@ Single suites (see docs/internals/testing.md)
 
 Benchmark (see tests/bench/README.md)
   make bench              measure a local cluster against the previous run  BENCH='--seconds 5'
+  make bench-backup       the cost of a continuous backup, and the speed and memory of a restore
   make bench-grpc         compare KurrentDB's gRPC API with the native protocol
   make bench-pairs        compare this build with another one               BEFORE=DIR ROWS= PAIRS=4
   make bench-peers        compare with NATS, Kafka, etcd, UmaDB, PostgreSQL and Redis    PEERS= ROWS=

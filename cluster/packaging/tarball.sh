@@ -13,7 +13,7 @@ install -s "$programs/annald" "$programs/annal" "$tree/bin"
 cluster/packaging/man.sh "$programs" "$tree/man"
 cp cluster/packaging/annald.conf cluster/packaging/annal.bash cluster/nginx.conf LICENSE "$tree"
 cp cluster/packaging/tarball.md "$tree/README.md"
-for unit in annald.service annal-backup.service annal-backup.timer; do
+for unit in annald.service annal-backup.service annal-backup.timer annal-backup-follow.service; do
 	sed 's|@PREFIX@|/usr/local|' "cluster/$unit" >"$tree/systemd/$unit"
 done
 cluster/packaging/notices.sh libuv1-dev libllhttp-dev libnghttp2-dev libpcre2-dev liblmdb-dev liblz4-dev libjansson-dev libxxhash-dev libzstd-dev zlib1g-dev >"$tree/THIRD-PARTY"

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Measures continuous backup and point-in-time restore. Needs about 12 GB in TMPDIR, and under four minutes.
 
-  appends   append-64 on three nodes with and without `annal backup --follow`, in interleaved pairs
-  sizes     the restore rate, and the peak private memory of the follower and of the restore, at each number of events
-  files     verify, restore and the follower's restart, with a month of increments
+appends   append-64 on three nodes with and without `annal backup --follow`, in interleaved pairs
+sizes     the restore rate, and the peak private memory of the follower and of the restore, at each number of events
+files     verify, restore and the follower's restart, with a month of increments
 """
 
 import argparse

@@ -344,7 +344,7 @@ class AccessTest(Case):
         node.call("token_revoke", {"token": "narrow"})
 
         def audit_log():
-            return b"".join(each[DATA] for each in self.cluster.read_all(node, system=True))
+            return repr(self.cluster.read_all(node, system=True)).encode()
 
         self.until(lambda: b"token_revoke" in audit_log())
         self.assertIn(audit_log().count(b"backup_read"), range(2, 15))

@@ -14,6 +14,7 @@ import unittest
 from annal_rpc import event
 from case import Case
 from cluster import SMALL_SEGMENTS, Cluster
+from follower import files
 from systemd_unit import Unit, restricted_command
 from test_cluster_life import SMALL_LOG
 from test_install import BUILT, install
@@ -27,7 +28,6 @@ class ServiceTest(Case):
         cls.addClassCleanup(shutil.rmtree, cls.prefix)
         install(f"PREFIX={cls.prefix}")
         cls.node_unit = os.path.join(cls.prefix, "lib/systemd/system/annald.service")
-        cls.backup_unit = os.path.join(cls.prefix, "lib/systemd/system/annal-backup.service")
 
     def start_restricted_cluster(self):
         """Starts three nodes with TLS and authentication. Returns the socket on which they notify systemd."""
@@ -47,20 +47,22 @@ class ServiceTest(Case):
         self.cluster.start()
         return manager
 
-    def run_backup_unit(self):
-        """Runs the unit's commands with the overrides that the manual describes. Returns the backup directory."""
-        unit = Unit(self.backup_unit)
-        directory = os.path.join(self.prefix, "backups")
+    def start_backup_unit(self, name):
+        """Starts a unit with the overrides that the manual describes. Returns its process and the backup directory."""
+        path = os.path.join(self.prefix, "lib/systemd/system", f"{name}.service")
+        unit = Unit(path)
+        directory = os.path.join(self.prefix, name)
         environment = unit.environment() | {"ANNAL_BACKUPS": directory, "ANNAL_URL": self.cluster.url()}
+        environment["ANNAL_EVERY"] = "100ms"
         our_ids = {"-o": str(os.getuid()), "-g": str(os.getgid())}  # The user `annal` does not exist here.
         for words in unit.commands("ExecStartPre", environment):
             command = [our_ids.get(before, word) for before, word in zip(["", *words], words, strict=False)]
             subprocess.run(command, check=True)
-        for words in unit.commands("ExecStart", environment):
-            command = restricted_command(self.backup_unit, *words)
-            done = subprocess.run(command, env=os.environ | environment, capture_output=True, text=True, check=False)
-            self.assertEqual(done.returncode, 0, done.stderr)
-        return directory
+        (words,) = unit.commands("ExecStart", environment)
+        command = restricted_command(path, *words)
+        process = self.enterContext(subprocess.Popen(command, env=os.environ | environment, stdout=subprocess.DEVNULL))
+        self.addCleanup(process.kill)
+        return process, directory
 
     def call(self, method, **params):
         return self.cluster.leader().call(method, {"timeout_ms": 60000, **params}, 70)
@@ -102,7 +104,15 @@ class ServiceTest(Case):
         by_name = {key: address.replace("127.0.0.1", "localhost") for key, address in by_name.items()}
         self.call("cluster_move", id=other.number, **by_name)
 
-        self.assertEqual(len(glob.glob(os.path.join(self.run_backup_unit(), "*.annal"))), 1)
+        backup, directory = self.start_backup_unit("annal-backup")
+        self.assertEqual((backup.wait(), len(glob.glob(os.path.join(directory, "*.annal")))), (0, 1))
+
+        follower, directory = self.start_backup_unit("annal-backup-follow")
+        self.until(lambda: follower.poll() is not None or files(directory), "there is no full backup", 300)
+        self.call("append", stream="Filler-1", events=[event()])
+        self.until(lambda: follower.poll() is not None or files(directory, "increment"), "there is no increment", 300)
+        follower.terminate()
+        self.assertEqual(follower.wait(), 0)
 
         erasure = self.call("erase", stream="Customer-1", versions=[1])["erasure"]
         self.until(lambda: self.is_scrubbed(erasure), "the erasure is not scrubbed", 300)

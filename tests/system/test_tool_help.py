@@ -117,7 +117,7 @@ class HelpTest(ToolCase):
             ("apply only to `snapshot get`", ["snapshot", "delete", "S", "--raw"]),
             ("absolute path", ["backup", "here"]),
             ("a backup destination is required", ["backup"]),
-            ("a backup file is required", ["verify"]),
+            ("a backup file or directory is required", ["verify"]),
             ("cannot open", ["verify", "/no/such/file"]),
             ("cannot open", ["import", "/no/such/file"]),
             ("cannot open", ["append", "--batch", "/no/such/file"]),
