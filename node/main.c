@@ -257,6 +257,20 @@ static void prepare_process(void)
 	}
 }
 
+/*
+ * A reload that is requested while the node starts must not end the process, so the signal waits for its handler. In a
+ * terminal, SIGHUP may mean that the terminal was closed.
+ */
+static void defer_reloads(bool defers)
+{
+	sigset_t hangup;
+
+	sigemptyset(&hangup);
+	sigaddset(&hangup, SIGHUP);
+	pthread_sigmask(defers && isatty(STDERR_FILENO) != 1 ? SIG_BLOCK : SIG_UNBLOCK, &hangup,
+			NULL);
+}
+
 static int run_node(int argc, char **argv)
 {
 	bool wants_connection = take_flag(&argc, argv, "--print-connection");
@@ -265,6 +279,7 @@ static int run_node(int argc, char **argv)
 	struct node *node;
 	struct error error;
 
+	defer_reloads(true);
 	log_never_wait();
 	if (read_settings(argc, argv, &settings, &error) != 0)
 		return complain(NODE_EXIT_USAGE, &error);
@@ -279,11 +294,13 @@ static int run_node(int argc, char **argv)
 			 "a command-line option was specified more than once; using the last value",
 			 "reason=\"%s\"", error.message);
 	do {
+		defer_reloads(true);
 		enum node_exit code = node_start(&node, &settings, &error);
 
 		if (code != NODE_EXIT_OK)
 			return complain((int)code, &error);
 		node_handle_signals(node, argc, argv);
+		defer_reloads(false);
 		service_tell("READY=1");
 	} while (node_run(node));
 	return NODE_EXIT_OK;

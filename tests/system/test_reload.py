@@ -84,6 +84,20 @@ class ReloadTest(OwnCase):
         self.assertEqual(overridden, ["ANNAL_MAX_FEATURE_LEVEL", "--segment-bytes"])
         self.assertEqual(self.hold(), 100)
 
+    def test_a_reload_during_the_start_does_not_end_the_node(self):
+        self.node.stop()
+        pipe = self.node.conf + ".pipe"
+        os.mkfifo(pipe)
+        process = self.node.launch(conf=pipe)
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        # Opening the pipe returns when the node has begun to read its settings.
+        with open(pipe, "w", encoding="utf-8") as file, open(self.node.conf, encoding="utf-8") as settings:
+            process.send_signal(signal.SIGHUP)
+            file.write(settings.read())
+        self.assertTrue(any("cannot reload" in line for line in process.stdout))
+        self.assertIsNone(process.poll())
+
     def test_the_systemd_unit_reloads(self):
         self.node.configure("node", "max-feature-level", 200)
         unit = Unit(os.path.join(ROOT, "cluster", "annald.service"))
