@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -221,7 +222,7 @@ class KubernetesTest(Case):
 
     def test_pod_0_rejoins_under_a_new_id_each_time_it_loses_its_volume(self):
         # An administrator ends the bootstrap token, so the pod can rely only on the cluster key.
-        made = self.annal("token", "make", "admin", "admin", "--output", "json")
+        made = self.annal("token", "make", "admin", "admin", "--timeout", "2m", "--output", "json")
         self.url = f"annals://{json.loads(made)['token']}@{self.url.partition('@')[2]}"
         pod, old_ids = self.pods[0], []
         for events in (2, 3):
@@ -272,6 +273,22 @@ class KubernetesTest(Case):
         self.voters(without=[self.id_of(pod) for pod in lost])
         for pod in self.pods:
             self.assertEqual(self.count_events(self.url_of(pod)), 1)
+
+    def test_empty_pods_join_a_restored_pod(self):
+        first = self.pods[0]
+        self.annal("backup", "/var/lib/annal/copy.annal", url=self.url_of(first))
+        for pod in self.pods:
+            pod.kill()
+        shutil.move(first.volume / "copy.annal", first.path("/run/copy.annal"))
+        os.chown(first.path("/run/copy.annal"), first.user, first.user)
+        for pod in self.pods:
+            pod.replace_volume()
+        restored = first.run("annald", "restore", "/run/copy.annal", "--data", "/var/lib/annal")
+        self.assertEqual(restored.returncode, 0, restored.stderr)
+        for pod in self.pods:
+            pod.start()
+        self.voters()
+        self.assertEqual([self.count_events(self.url_of(pod)) for pod in self.pods], [1, 1, 1])
 
     def test_added_pods_join(self):
         variables = self.stateful_set["spec"]["template"]["spec"]["containers"][0]["env"]

@@ -169,8 +169,18 @@ static void print_disk(const struct row *row)
 
 static void print_rows(const struct row *rows, size_t count)
 {
-	printf("%4s  %-22s %-10s %-8s %-12s %6s %12s %8s %8s %9s  %s\n", "NODE", "ADDRESS", "ROLE",
-	       "MEMBER", "STATE", "TERM", "HEAD", "LAG", "CONTACT", "DISK FREE", "VERSION");
+	int id_width = 4, address_width = 22;
+
+	for (size_t i = 0; i < count; i++) {
+		int digits = snprintf(NULL, 0, "%" PRIu64, rows[i].id);
+		int letters = (int)strlen(rows[i].address);
+
+		id_width = digits > id_width ? digits : id_width;
+		address_width = letters > address_width ? letters : address_width;
+	}
+	printf("%*s  %-*s %-10s %-8s %-12s %6s %12s %8s %8s %9s  %s\n", id_width, "NODE",
+	       address_width, "ADDRESS", "ROLE", "MEMBER", "STATE", "TERM", "HEAD", "LAG",
+	       "CONTACT", "DISK FREE", "VERSION");
 	for (size_t i = 0; i < count; i++) {
 		const struct row *row = &rows[i];
 
@@ -179,8 +189,8 @@ static void print_rows(const struct row *rows, size_t count)
 		snprintf(state, sizeof state, "%s", row->state);
 		if (row->pulled_percent >= 0)
 			snprintf(state, sizeof state, "pulling %d %%", row->pulled_percent);
-		printf("%4" PRIu64 "  %-22s %-10s %-8s %-12s", row->id, row->address, row->role,
-		       row->member, state);
+		printf("%*" PRIu64 "  %-*s %-10s %-8s %-12s", id_width, row->id, address_width,
+		       row->address, row->role, row->member, state);
 		print_cell(row->term > 0 ? row->term : ANNAL_ABSENT, 6);
 		print_cell(row->head, 12);
 		print_cell(row->lag, 8);

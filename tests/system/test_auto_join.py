@@ -1,0 +1,63 @@
+"""The auto-join setting. tests/packages/test_entry_points.py covers lost majorities and authentication."""
+
+import os
+import shutil
+
+from annal_rpc import ConnectionLost, NoAnswer, RpcError
+from case import OwnCase
+
+
+class AutoJoinTest(OwnCase):
+    settings = ("auto-join=yes", "log-retained-bytes=1M", "log-trailing-bytes=256K")
+    one_for_all = True
+
+    def roles(self):
+        """Return the leader's members as {peer address: (ID, role)}, or nothing during an election."""
+        try:
+            status = self.cluster[3].call("cluster_status", {"of_leader": True})
+        except (OSError, ConnectionLost, NoAnswer, RpcError):
+            return {}
+        return {node["address"]: (node["id"], node["role"]) for node in status["nodes"]}
+
+    def launch(self, node):
+        process = node.launch("--log-level", "error")
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        return process
+
+    def test_node_that_is_killed_while_it_rejoins_continues_and_copies_all_events(self):
+        node, client = self.cluster[1], self.connect()
+        for _ in range(4):  # more than the Raft log retains
+            events = [{"id": os.urandom(16), "type": "Large", "data": os.urandom(500_000)}]
+            self.append(client, "Order-1", events=events)
+        node.kill()
+        shutil.rmtree(node.data)
+        marker = os.path.join(node.data, "joining")
+
+        def member():
+            return self.roles().get(node.peer_address, (1, "unknown"))
+
+        def is_added():
+            return member()[0] != 1
+
+        for moment in (lambda: os.path.exists(marker) or is_added(), is_added):
+            process = self.launch(node)
+            self.until(moment, seconds=120)
+            process.kill()
+            process.wait()
+        self.launch(node)
+        self.until(lambda: member()[1] == "voter" and not os.path.exists(marker), seconds=120)
+        self.cluster.wait_converged()
+        self.assertEqual(len(self.cluster.read_all(node)), 4)
+        new_id = node.call("hello")["node_id"]
+        self.assertEqual(sorted(self.until(self.roles).values()), [(2, "voter"), (3, "voter"), (new_id, "voter")])
+
+    def test_a_member_list_that_allows_a_second_bootstrap_is_rejected(self):
+        node = self.cluster[1]
+        own, others = f"1={node.peer_address}/{node.address}", "2=b:7101/b:7001,3=c:7101/c:7001"
+        data = os.path.join(self.cluster.parent, "unused")
+        for members in ("", own, f"{others},4=d:7101/d:7001", f"1=a:7101/a:7001,{others}"):
+            process = node.launch("--initial-members", members, data=data)
+            self.assertIn("auto-join", process.communicate(timeout=60)[0])
+            self.assertEqual(process.returncode, 1)
+            self.assertFalse(os.path.exists(data))
