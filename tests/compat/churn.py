@@ -109,6 +109,12 @@ class Destroyer(Persistent):
         return wrong
 
 
+def create_user(node: Any) -> None:
+    """Call this before the load starts: a node hashes passwords at low priority, which takes long on a busy machine."""
+    user = {"user": "clerk", "password": PASSWORD, "grants": [f"reader:{CATEGORY}-*"]}
+    node.call("user_put", {**user, "timeout_ms": 120000}, timeout=130)
+
+
 class Administrator(Persistent):
     """Creates tokens, and revokes every second one."""
 
@@ -121,8 +127,6 @@ class Administrator(Persistent):
         self.tokens: dict[str, bool] = {}  # whether each is still valid
 
     def one_turn(self) -> None:
-        if self.attempts == 0:
-            self.must("user_put", user="clerk", password=PASSWORD, grants=[f"reader:{CATEGORY}-*"])
         self.attempts += 1
         name = f"token-{self.attempts}"
         made = self.request("token_make", token=name, grants=[f"reader:{CATEGORY}-*"])

@@ -1,6 +1,7 @@
 # compat: what was released keeps working: its data, programs, commands, settings, and nodes beside new ones.
 #         TESTS='test_data test_upgrade.UpgradeTest' runs these alone.
 # compat-long: upgrades whose nodes are killed, for ANNAL_COMPAT_SECONDS=120, and mixed clients under faults; a part of check-long.
+# check-rollback: an upgrade with max-feature-level is rolled back under load; a part of check-integration.
 # compat-release: the set of files that later versions are tested with.
 #         NAME=v1.0 BUILD=DIR   with annald and annal built from that commit or tag
 #
@@ -25,7 +26,12 @@ compat-long: all
 
 check-long: compat-long
 
+check-rollback: all
+	@$(COMPAT) rollback
+
+INTEGRATION_SUITES += check-rollback
+
 compat-release:
 	@ANNAL_BIN_DIR=$(abspath $(BUILD)) $(PYTHON) tests/compat/make_release.py $(BUILD) $(NAME)
 
-.PHONY: compat compat-programs compat-long compat-release
+.PHONY: check-rollback compat compat-programs compat-long compat-release

@@ -121,8 +121,13 @@ class Upgrade:
         leader = self.cluster.leader()
         importer = leader.call("token_make", {"token": "importer", "grants": ["writer:Import-*"]})["token"]
         use_token(self.cluster, leader.call("token_make", {"token": "admin", "grants": ["admin"]})["token"])
+        churn.create_user(self.cluster.leader())
         self.cluster.wait_converged()
         return url_with(self.cluster, importer)
+
+    def url(self) -> str:
+        """Returns an administrator's URL."""
+        return url_with(self.cluster, self.cluster.token()) if self.cluster.secure else str(self.cluster.url())
 
     def some_clients(self) -> list[Any]:
         """Several that contend for the same locks: nodes of two versions must decide alike. The
@@ -135,8 +140,10 @@ class Upgrade:
 
     # ---- what an operator does ----
 
-    def replace(self, number: int, version: str, kill: bool = False) -> None:
-        """Stop a node, start the other version on its data, and wait until it has caught up."""
+    def replace(self, number: int, version: str, kill: bool = False, hold: bool = False) -> None:
+        """Stops a node, starts the version on its data, and waits until it has caught up.
+
+        With `hold`, the node holds the cluster at the release's feature level."""
         node = self.cluster[number]
         self.world.touched[number] = float("inf")
         if kill:
@@ -146,6 +153,7 @@ class Upgrade:
         if "old" in self.versions.values():
             self.check_level_is_unchanged()
         use_build(self.cluster, self.builds[version])
+        node.configure("node", "max-feature-level", self.level if hold else None)
         node.restart()
         self.versions[number] = version
         self.world.touched[number] = time.monotonic()

@@ -1,0 +1,129 @@
+"""While max-feature-level holds the level of a release, a fully upgraded cluster can return to that release."""
+
+from __future__ import annotations
+
+import importlib
+import json
+import os
+import subprocess
+import time
+import unittest
+from typing import Any
+
+import churn
+from nodes import BUILD, PASSING, annal_rpc, run_tool
+from release import releases_with
+from release_build import build_of
+from upgrade import GROUP, Upgrade, level_of
+
+grpc_client: Any = importlib.import_module("grpc_client")
+kurrent_case: Any = importlib.import_module("kurrent_case")
+
+NODES = (1, 2, 3)
+PATIENT = ("--timeout", "60000")
+IMPORTED = {"stream": "History-1", "type": "T", "data": 1, "created": "2020-01-01T00:00:00Z"}
+
+
+class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
+    upgrade: Upgrade
+
+    def test_a_held_cluster_returns_to_the_release(self) -> None:
+        for release in releases_with("secure.json"):
+            with self.subTest(release.name):
+                self.upgrade = Upgrade(release, build_of(release), BUILD, seed=2)
+                wrong = ["the test did not finish"]
+                try:
+                    self.upgrade_and_roll_back()
+                    wrong = self.upgrade.end()
+                finally:
+                    self.upgrade.close(failed=bool(wrong))
+                self.assertFalse(wrong, self.upgrade.verdict(wrong))
+
+    def upgrade_and_roll_back(self) -> None:
+        upgrade = self.upgrade
+        self.bad_tool("upgrade the node", "compact")
+        for number in NODES:
+            upgrade.replace(number, "new", hold=True)
+        self.use_new_version()
+        upgrade.replace(1, "new", kill=True, hold=True)
+        stored = self.read_stored()
+        self.assertEqual({level_of(node) for node in upgrade.cluster.nodes.values()}, {upgrade.level})
+
+        for number in NODES:
+            upgrade.replace(number, "old", kill=number == 2)
+        upgrade.wait_for_churn()
+        self.assertEqual(self.read_stored(), stored)
+        self.run_old("annal", "verify", self.backup_path())
+        upgrade.cluster[3].stop()
+        self.run_old("annald", "verify", upgrade.cluster[3].data)
+
+        for number in reversed(NODES):
+            upgrade.replace(number, "new", hold=True)
+        for node in upgrade.cluster.nodes.values():
+            node.configure("node", "max-feature-level", None)
+            node.reload()
+        upgrade.wait_for_new_level()
+        self.assertEqual(self.read_stored(), stored)
+
+    def use_new_version(self) -> None:
+        """Uses everything that the new version writes differently, or that the release does not have."""
+        self.retry(self.append_with_grpc)
+        self.retry(lambda: self.good_tool("import", "-", stdin=json.dumps(IMPORTED).encode()))
+        self.upgrade.wait_for_churn()
+        self.retry(self.back_up)
+        self.good_tool("compact")
+        self.assertIsNotNone(churn.error_of(self.upgrade.cluster.leader().call, "group_put", GROUP))
+
+    def append_with_grpc(self) -> None:
+        self.grpc = grpc_client.Channel.to(self.upgrade.cluster.leader())
+        try:
+            self.written("Grpc-1", [kurrent_case.proposed(), kurrent_case.proposed(b"\xff", metadata=b"\x00")])
+            self.written("Grpc-1", [kurrent_case.proposed(b"\xfe", content_type=kurrent_case.BINARY)])
+            self.assertTrue(kurrent_case.events_of(self.fetch("Grpc-1")))
+        finally:
+            self.grpc.close()
+
+    def back_up(self) -> None:
+        with open(self.backup_path(), "wb") as file:
+            file.write(self.good_tool("backup", "-"))
+
+    def read_stored(self) -> list[Any]:
+        """Returns what every node has of the events that use_new_version wrote."""
+
+        def read(node: Any, stream: str) -> Any:
+            params = {"stream": stream, "consistency": "linearizable", "timeout_ms": 30000}
+            events = self.retry(lambda: node.call("read_stream", params))["events"]
+            self.assertTrue(events)
+            return [event[: annal_rpc.DATA + 3] for event in events]
+
+        nodes = self.upgrade.cluster.nodes.values()
+        return [read(node, stream) for node in nodes for stream in ("Grpc-1", "History-1")]
+
+    def retry(self, action: Any) -> Any:
+        """Repeats an action that a change of leader can interrupt."""
+        deadline = time.monotonic() + 120
+        while True:
+            try:
+                return action()
+            except (*PASSING, grpc_client.GrpcError, AssertionError):
+                if time.monotonic() > deadline:
+                    raise
+                time.sleep(0.2)
+
+    def backup_path(self) -> str:
+        return os.path.join(self.upgrade.cluster.parent, "held.annal")
+
+    def good_tool(self, *arguments: str, stdin: bytes = b"") -> bytes:
+        done = run_tool(BUILD, *arguments, *PATIENT, url=self.upgrade.url(), stdin=stdin)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def bad_tool(self, words: str, *arguments: str) -> None:
+        done = run_tool(BUILD, *arguments, *PATIENT, url=self.upgrade.url())
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.assertIn(words, done.stderr.decode())
+
+    def run_old(self, name: str, *arguments: str) -> None:
+        command = [os.path.join(self.upgrade.builds["old"], name), *arguments]
+        done = subprocess.run(command, capture_output=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
