@@ -128,6 +128,7 @@ class InterruptionTest(CompactCase):
         self.assertEqual(process.wait(90), 1)
         self.until(lambda: not copy.exists(), "the copy is left behind")
         self.assertEqual([row["state"] for row in self.compact("--node", 1)], ["done"])
+        self.assertEqual([row["state"] for row in self.compact("--cancel")], ["idle"])
         self.assert_intact(self.node)
 
     def test_too_little_space_for_the_copy_is_reported(self):

@@ -97,7 +97,7 @@ static const char *activity_of(const struct target *target)
 {
 	static const char *const activities[][2] = {
 		{"waiting", "waiting for other background work"},
-		{"collecting", "collecting deleted events (waits for a running backup)"},
+		{"collecting", "collecting garbage, after any running backup"},
 		{"copying", "copying the database"},
 		{"cleaning", "removing the unused file"},
 	};
@@ -207,16 +207,20 @@ static json_t *size_as_text(uint64_t bytes)
 			    is_large ? "GiB" : "MiB");
 }
 
-static void print_row(struct tool_rows *rows, const struct target *target)
+/* After --cancel, the outcome of an earlier compaction is of no interest. */
+static void print_row(struct tool_rows *rows, const struct target *target, bool cancel)
 {
+	const char *state = !cancel                           ? "done"
+			    : is_in_state(target, "canceled") ? "canceled"
+							      : "idle";
 	uint64_t before = number_of(target, "before_bytes"),
 		 after = number_of(target, "after_bytes");
 	json_t *row = json_pack("{s:I, s:s, s:s}", "node", (json_int_t)target->id, "address",
-				target->address, "state", text_of(target, "state"));
+				target->address, "state", state);
 	json_t *(*size)(uint64_t) =
 		rows->format == TOOL_FORMAT_TABLE ? size_as_text : tool_json_number;
 
-	if (is_in_state(target, "done")) {
+	if (!cancel) {
 		json_object_set_new(row, "before_bytes", size(before));
 		json_object_set_new(row, "after_bytes", size(after));
 		json_object_set_new(row, "freed_bytes", size(before > after ? before - after : 0));
@@ -271,7 +275,7 @@ static enum tool_exit run_on_nodes(struct tool *tool, struct target *targets, si
 						 : TOOL_USAGE;
 
 		if (outcome == TOOL_DONE)
-			print_row(&rows, target);
+			print_row(&rows, target, arguments->cancel);
 		else
 			result = outcome;
 		json_decref(target->status);
