@@ -360,7 +360,7 @@ Benchmark (see tests/bench/README.md)
   make bench-scale        measure a store that grows to 50 million events   SCALE='--only store --resume'
   make bench-profile      profile appends by stage, with flame graphs       ROWS= PROFILE=
   make bench-tail         attribute the slowest 1% of appends to causes     ROWS=
-  make bench-figures      update the benchmark results in the manual (13 minutes on an idle machine)
+  make bench-figures      update the benchmark results in the manual (23 minutes on an idle machine)
   make soak               check memory use under sustained full load        SECONDS=600
 
 Develop

@@ -9,7 +9,6 @@ results go into tests/bench/results and the two pages.
 from __future__ import annotations
 
 import argparse
-import hashlib
 import json
 import os
 import signal
@@ -47,12 +46,13 @@ PEERS = ("annal", "nats", "nats-sync", "kafka,kafka-sync", "etcd", "umadb", "pos
 PEER_SETTINGS = {
     "ROWS": "append-1 append-64 append-256 append-4k batch-100 batch-100-packed read-stream-1 read-stream-16 deliver "
     "history",
-    "SECONDS_PER_ROW": "2",
     "FILL_STREAMS": "2000",
     "ROUNDS": "1",
     "BRIEF": "1",
 }
-STEP_SECONDS_MAX = 360
+# These workloads of `annal bench` alternate three times with their baseline, so each turn can be shorter.
+ALTERNATING = ("condition", "read-tag", "read-type")
+STEP_SECONDS_MAX = 600
 
 
 class Step(NamedTuple):
@@ -61,15 +61,21 @@ class Step(NamedTuple):
     command: list[str]  # the file for the results is appended
 
 
-def steps_of(parts: Sequence[str]) -> list[Step]:
+def steps_of(parts: Sequence[str], seconds: float) -> list[Step]:
     isolated = "tests/bench/peers/namespace.py"
-    settings = [f"{name}={value}" for name, value in PEER_SETTINGS.items()]
+    settings = [f"{name}={value}" for name, value in (PEER_SETTINGS | {"SECONDS_PER_ROW": f"{seconds:g}"}).items()]
     peers = [sys.executable, "tests/bench/peers/run.py", "--no-tables", "--json"]
-    rows = ",".join(name for name in readme.APPENDS | readme.SECONDS if not name.startswith(("python", "typescript")))
+    others = ("python", "typescript", *ALTERNATING)
+    rows = ",".join(name for name in readme.APPENDS | readme.SECONDS if not name.startswith(others))
     alone = [isolated, "tests/bench/run.sh", "--rows", rows, "--seconds", "2", "--times", "2", "--json"]
+    ratios = [isolated, "tests/bench/run.sh", "--rows", ",".join(ALTERNATING), "--seconds", "1", "--json"]
     boundaries = [isolated, "build/frameworks/bin/python", "tests/frameworks/bench_boundaries.py", "2"]
     steps = [Step("peers", names, ["env", *settings, f"PEERS={names}", *peers]) for names in PEERS]
-    steps += [Step("alone", "alone", alone), Step("boundaries", "boundaries", boundaries)]
+    steps += [
+        Step("alone", "alone", alone),
+        Step("alone", "ratios", ratios),
+        Step("boundaries", "boundaries", boundaries),
+    ]
     return [step for step in steps if step.part in parts]
 
 
@@ -158,8 +164,15 @@ class Session:
     def results(self, part: str) -> dict[str, Any]:
         if part == "peers":
             return self.peers()
-        paths = [self.path(number, step) for number in self.rounds for step in self.steps if step.part == part]
-        return {"commit": self.commit, "rounds": [load(path) for path in paths if path.exists()]}
+        rounds = []
+        for number in self.rounds:
+            paths = [self.path(number, step) for step in self.steps if step.part == part]
+            if all(path.exists() for path in paths):
+                first, *rest = map(load, paths)
+                for other in rest:
+                    first["rows"] += other["rows"]
+                rounds.append(first)
+        return {"commit": self.commit, "rounds": rounds}
 
 
 def boundaries_table(results: dict[str, Any]) -> str:
@@ -193,12 +206,15 @@ def publish(part: str, results: dict[str, Any]) -> None:
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=ROUNDS_MIN, help=f"at least {ROUNDS_MIN}, which is the default")
+    parser.add_argument("--seconds", type=float, default=2, help="for each workload of the comparison; default: 2")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="tables to update; default: all")
     parser.add_argument("--publish", action="store_true", help="measure nothing, and publish failed workloads as such")
     parser.add_argument("--check", action="store_true", help="only check that the checkout is clean")
     arguments = parser.parse_args()
     if arguments.rounds < ROUNDS_MIN:
         parser.error(f"published results require at least {ROUNDS_MIN} rounds")
+    if not 1 <= arguments.seconds <= 10:
+        parser.error("--seconds must be from 1 to 10")
     return arguments
 
 
@@ -209,13 +225,13 @@ def main() -> None:
         return
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
-    events = hashlib.sha256(history.read(os.environ.get("HISTORY", ""))).hexdigest()
+    _, events = history.prepare(os.environ.get("HISTORY", ""))
     os.chdir(ROOT)
     os.environ["ANNAL_BIN_DIR"] = BUILD
     commit = clean_commit(ROOT, built_commit(BUILD))
-    directory = Path("build", "figures", f"{commit}-{events[:8]}")
+    directory = Path("build", "figures", f"{commit}-{events['sha256'][:8]}-{arguments.seconds:g}s")
     directory.mkdir(parents=True, exist_ok=True)
-    session = Session(directory, commit, arguments.rounds, steps_of(arguments.only))
+    session = Session(directory, commit, arguments.rounds, steps_of(arguments.only, arguments.seconds))
     if not arguments.publish:
         for round_number, step in session.missing():
             if clean_commit(ROOT, built_commit(BUILD)) != commit:

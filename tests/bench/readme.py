@@ -10,7 +10,6 @@ APPENDS = {
     "append-256": "Appends, 256 in flight",
     "condition": "Appends, 64 in flight, with a condition on a tag that 1,000,000 older events have: "
     "{ratio} × the rate without",
-    "idle": "Appends, 64 in flight, with 10,000 idle subscriptions on the leader: {ratio} × the rate without",
     "backup": "Appends, 64 in flight, during a backup: {ratio} × the rate without",
     "batch-100": "Appends in batches of 100, 16 in flight",
     "read-stream": "Reads of recently written 100-event streams, 1 in flight (reads/s)",

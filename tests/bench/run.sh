@@ -11,7 +11,7 @@ them, and the clients in other languages, stops the nodes and removes the folder
 goes to `annal bench`, and leaves these clients out.
 
   --file FILE      import that file, too
-  --rows NAME,...  only these workloads of `annal bench`, and the clients
+  --rows NAME,...  only these workloads of `annal bench`; the clients run if append-64 is among them
   --seconds N      how long each timed row runs (default 2)
   --times N        how many failovers and restarts (default 6)
   --dir DIR        folder of the cluster, on the disk to be measured (default: a new one in TMPDIR)
@@ -134,7 +134,9 @@ bench=("$ANNAL_BIN_DIR/annal" bench --url "$url" --cluster-dir "$dir" --seconds 
 [[ -n $rows ]] && bench+=(--rows "$rows")
 [[ -n $json ]] && bench+=(--json "$json")
 "${bench[@]}" --output table "${extra[@]}" || exit
-((${#extra[@]})) || bench_clients || exit
+if ((${#extra[@]} == 0)) && [[ -z $rows || ,$rows, == *,append-64,* ]]; then
+	bench_clients || exit
+fi
 [[ -n $json ]] || exit 0
 add_machine "$json" || exit
 [[ -z $last ]] || python3 "$root/tests/bench/compare.py" "$json" "$last"

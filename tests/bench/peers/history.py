@@ -15,6 +15,7 @@ import subprocess
 import sys
 import uuid
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from store import ROOT
@@ -90,9 +91,7 @@ def fields(event: Event, streams: dict[str, int]) -> list[str]:
     ]
 
 
-def prepare(path: str, prepared: str) -> dict[str, Any]:
-    """Converts the file, or by default this repository's history, for the load generators. Returns its description."""
-    content = read(path)
+def convert(path: str, content: bytes, prepared: str) -> dict[str, int]:
     lines = content.splitlines()
     streams: dict[str, int] = {}
     if not lines:
@@ -105,13 +104,23 @@ def prepare(path: str, prepared: str) -> dict[str, Any]:
                 raise HistoryError(
                     f"{path}, line {number}: expected a JSON object with stream, id, type and data ({problem!r})"
                 ) from None
-    return {
-        "name": os.path.basename(path) or "this repository's file history",
-        "sha256": hashlib.sha256(content).hexdigest(),
-        "events": len(lines),
-        "streams": len(streams),
-        "bytes": len(content),
-    }
+    return {"events": len(lines), "streams": len(streams), "bytes": len(content)}
+
+
+def prepare(path: str) -> tuple[str, dict[str, Any]]:
+    """Converts the file, or by default this repository's history, unless an earlier call has done so.
+
+    Returns the file for the load generators, and a description of the history.
+    """
+    content = read(path)
+    digest = hashlib.sha256(content).hexdigest()
+    prepared = Path(ROOT, "build", "history", digest)
+    counts = prepared.with_suffix(".json")
+    if not counts.exists():
+        prepared.parent.mkdir(parents=True, exist_ok=True)
+        counts.write_text(json.dumps(convert(path, content, str(prepared))), encoding="utf-8")
+    name = os.path.basename(path) or "this repository's file history"
+    return str(prepared), {"name": name, "sha256": digest, **json.loads(counts.read_text(encoding="utf-8"))}
 
 
 if __name__ == "__main__":

@@ -76,7 +76,7 @@ class Settings:
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.peers = self.names(environment.get("PEERS"), list(STORES), "PEERS")
         self.rows = self.names(environment.get("ROWS"), ALL_ROWS, "ROWS")
-        self.seconds = self.number(environment, "SECONDS_PER_ROW", 5)
+        self.seconds = self.duration(environment.get("SECONDS_PER_ROW") or "5")
         self.failovers = self.number(environment, "FAILOVERS", 10)
         self.fill_streams = self.number(environment, "FILL_STREAMS", 10000)
         self.rounds = self.number(environment, "ROUNDS", 1)
@@ -94,6 +94,12 @@ class Settings:
             if name not in known:
                 sys.exit(f"run.py: {what}: there is no {name}; there are {' '.join(known)}")
         return [name for name in known if name in chosen]
+
+    @staticmethod
+    def duration(text: str) -> float:
+        if not text.replace(".", "", 1).isdecimal() or float(text) < 1:
+            sys.exit(f"run.py: SECONDS_PER_ROW takes a number from 1, not '{text}'")
+        return int(text) if text.isdecimal() else float(text)
 
     @staticmethod
     def number(environment: Mapping[str, str], name: str, default: int) -> int:
@@ -417,14 +423,12 @@ def main() -> int:
     except OSError as problem:
         sys.exit(f"run.py: {problem.strerror}")
     cluster = Cluster(Programs(os.path.join(ROOT, "build", "peers")), settings.keep)
-    with tempfile.NamedTemporaryFile(prefix="annal-history-") as prepared, contextlib.closing(cluster):
-        if "history" in settings.rows:
-            try:
-                settings.history = history.prepare(os.environ.get("HISTORY", ""), prepared.name)
-            except history.HistoryError as problem:
-                sys.exit(f"run.py: HISTORY: {problem}")
-            settings.history_file = prepared.name
-            os.fsync(prepared)  # so that these bytes are not counted for a store
+    if "history" in settings.rows:
+        try:
+            settings.history_file, settings.history = history.prepare(os.environ.get("HISTORY", ""))
+        except history.HistoryError as problem:
+            sys.exit(f"run.py: HISTORY: {problem}")
+    with contextlib.closing(cluster):
         results = Results(measure_all(settings, cluster, arguments.json))
     if not arguments.no_tables:
         print("", table.markdown(results), table.diagnostics(results), sep="\n\n")
