@@ -21,7 +21,10 @@ export class Login extends Component<Record<string, never>, { problem: string }>
       <form class="login" onSubmit={this.submit}>
         <h1>Log in</h1>
         <label>
-          Token <span class="dim">from `annal token make` or `annald --print-connection`</span>
+          Token{" "}
+          <span class="dim">
+            from <code>annal token create</code> or <code>annald --print-connection</code>
+          </span>
           <input name="token" type="password" autocomplete="current-password" />
         </label>
         <button type="submit" class="main">
