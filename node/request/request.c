@@ -10,6 +10,7 @@
 #include "node/net/error_answer.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
+#include "storage/format/system_record.h"
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -536,7 +537,11 @@ bool request_arg_stream(struct request *request, struct span *name)
 
 	if (!request_arg_str(request, "stream", &given))
 		return false;
-	if (given.size >= 1 && given.size <= LIMIT_STREAM_NAME_BYTES) {
+	/* A stream with the longest name can have metadata too. */
+	size_t prefix =
+		span_extends(given, SYSTEM_METADATA_PREFIX) ? strlen(SYSTEM_METADATA_PREFIX) : 0;
+
+	if (given.size >= 1 && given.size - prefix <= LIMIT_STREAM_NAME_BYTES) {
 		*name = given;
 		return true;
 	}
@@ -545,7 +550,7 @@ bool request_arg_stream(struct request *request, struct span *name)
 	else
 		request_answer_invalid(request, "stream",
 				       "the stream name must be 1 to %u bytes long, not %zu",
-				       LIMIT_STREAM_NAME_BYTES, given.size);
+				       LIMIT_STREAM_NAME_BYTES, given.size - prefix);
 	return false;
 }
 

@@ -115,6 +115,13 @@ class OperationsTest(Calls, test_tool.Tool, OwnCase):
             self.written(stream, [proposed()], 2)
             self.assertEqual(revisions(self.fetch(stream)), kept)
 
+    def test_a_stream_with_the_longest_name_is_exported_with_its_metadata(self):
+        stream = self.stream.ljust(1024, "x")
+        for name, exported in ((stream, [stream]), ("$$" + stream, [stream, "$$" + stream])):
+            self.written(name, [proposed()])
+            self.assertEqual([line["stream"] for line in self.good("export", "--stream", stream).lines()], exported)
+        self.assertEqual(self.node.call("erase", {"stream": "$$" + stream, "versions": [1]}, 60)["events"], 1)
+
     def test_an_import_does_not_replace_other_metadata(self):
         for name in (self.stream, "$$" + self.stream):
             self.written(name, [proposed()])
