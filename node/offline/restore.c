@@ -337,6 +337,37 @@ static int load_erasures(struct restore *restore, struct error *error)
 					    &restore->erased, error);
 }
 
+/* After the loss of a cluster, neither a missing file nor a list of erasures may be obtainable. */
+static int reject(const struct restore *restore, int status, const struct error *error)
+{
+	if (!restore->is_directory || status == -EINVAL)
+		return subcommand_complain(NODE_EXIT_USAGE, error->message);
+	int code = subcommand_complain(subcommand_exit_of(status == -ENODATA ? -EBADMSG : status),
+				       error->message);
+
+	if (status == -ENODATA)
+		fprintf(stderr,
+			"annald: if both are lost, copy the backup files before the lost one to a "
+			"new "
+			"directory, without the file `state`. Restore that directory, and then "
+			"repeat the later erasures yourself\n");
+	return code;
+}
+
+static int give_up(const struct restore *restore, int status, struct error *error)
+{
+	error_prefix(error, "%s is unusable: remove it", restore->settings.data_dir);
+	int code = subcommand_complain(subcommand_exit_of(status), error->message);
+
+	if (restore->is_directory && status == -EBADMSG)
+		fprintf(stderr,
+			"annald: to restore without a corrupt file, move it out of %s; an older "
+			"full "
+			"backup and its increments can replace a newer one\n",
+			restore->file);
+	return code;
+}
+
 static int run(struct restore *restore)
 {
 	struct error error;
@@ -352,11 +383,7 @@ static int run(struct restore *restore)
 	if (status == 0)
 		status = load_erasures(restore, &error);
 	if (status != 0)
-		return subcommand_complain(
-			restore->is_directory && status != -EINVAL
-				? subcommand_exit_of(status == -ENODATA ? -EBADMSG : status)
-				: NODE_EXIT_USAGE,
-			error.message);
+		return reject(restore, status, &error);
 	if (restore->is_directory)
 		print_plan(restore);
 	else
@@ -364,10 +391,8 @@ static int run(struct restore *restore)
 	if (restore->erased != NULL)
 		print_erasures(restore);
 	status = make(restore, &error);
-	if (status != 0) {
-		error_prefix(&error, "%s is unusable: remove it", restore->settings.data_dir);
-		return subcommand_complain(subcommand_exit_of(status), error.message);
-	}
+	if (status != 0)
+		return give_up(restore, status, &error);
 	print_done(restore);
 	return NODE_EXIT_OK;
 }

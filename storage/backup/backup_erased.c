@@ -401,10 +401,14 @@ static int read_directory(struct backup_erased *erased, const struct backup_plan
 static int check_complete(const struct backup_erased *erased, const struct backup_dir *dir,
 			  struct error *error)
 {
-	const struct backup_entry *last = backup_dir_newest(dir, true);
-	uint64_t count = last != NULL && last->erasures > dir->state.erasures ? last->erasures
-									      : dir->state.erasures;
+	uint64_t count = dir->state.erasures;
 
+	/* The header of a truncated file counts too: a copy that was interrupted has an older state file, or none. */
+	for (size_t i = 0; i < dir->count; i++)
+		if (dir->entries[i].erasures > count &&
+		    memcmp(dir->entries[i].cluster_id, dir->state.cluster_id, CLUSTER_ID_BYTES) ==
+			    0)
+			count = dir->entries[i].erasures;
 	if (erased->known_count == COUNT_UNKNOWN || count <= erased->known_count)
 		return 0;
 	(void)backup_dir_check_continues(dir, erased->known_position, error);

@@ -164,6 +164,26 @@ class DirectoryTest(FollowCase):
         self.assertEqual(self.try_restore("--until", first, "--erasures", self.path("list"))[0], 0)
         self.assertFalse(files_with(self.path("restored"), b"<secret>"))
 
+    def test_an_erasure_in_an_interrupted_copy_is_not_overlooked(self):
+        first, (_, erasing) = str(self.files[0][0]), self.files[4]
+        os.remove(os.path.join(self.directory, "state"))
+        os.remove(self.files[5][1])
+        os.truncate(erasing, os.path.getsize(erasing) - 1)
+        self.assertEqual(self.try_restore("--until", first)[0], DAMAGE)
+        os.remove(erasing)  # the documented last resort
+        self.assertEqual(self.try_restore()[0], 0)
+
+    def test_a_deleted_full_backup_is_replaced_and_its_increments_are_kept(self):
+        follower = self.follow("--keep", "2", name=self._testMethodName)
+        self.until(lambda: "up to date" in follower.said())
+        os.rename(self.files[0][1], self.path("aside"))
+        self.until(lambda: "wrote a full backup" in follower.said())
+        follower.stop()
+        restarted = self.follow("--keep", "2", name=self._testMethodName)
+        self.until(lambda: "up to date" in restarted.said())
+        self.assertEqual(files(self.directory, "increment"), self.files[1:])
+        self.assertEqual(self.try_restore()[0], 0)
+
     def test_a_restart_repairs_a_broken_chain(self):
         os.remove(self.files[2][1])
         os.truncate(self.files[-1][1], 100)
@@ -296,6 +316,17 @@ class RecoveryTest(FollowCase):
             self.assertEqual(self.call("digest", position=head)["hash"], digest["hash"])
             self.assertEqual(self.call("checkpoint_get", consumer="c")["position"], 2)
             pathlib.Path(self.path("chain/between.annal")).unlink(missing_ok=True)
+
+    def test_a_node_with_a_slow_clock_causes_no_extra_full_backups(self):
+        self.cluster[1].stop()
+        self.cluster.shift_clocks(-7200)
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        follower = self.follow("--full-every", "1h")
+        for _ in range(5):
+            self.add("Order-1")
+            self.catch_up(follower)
+        self.assertEqual(len(files(follower.directory, "full")), 1)
 
     def test_old_chains_are_deleted_and_a_full_disk_loses_nothing(self):
         follower = self.follow("--full-every", "100ms", "--keep", "2")

@@ -1,5 +1,6 @@
 #include "client/tool/commands/backup_archive.h"
 
+#include "base/clock.h"
 #include "base/file.h"
 #include "client/tool/shared/tool.h"
 
@@ -98,6 +99,7 @@ static void find_end(struct backup_archive *archive, const struct backup_dir *di
 	     point = backup_dir_next_point(dir, point))
 		reached = point;
 	archive->state.first = first->position;
+	backup_dir_path(dir, full, archive->full_path);
 	archive->end = (struct backup_archive_end){.exists = true,
 						   .position = last->position,
 						   .hash = last->hash,
@@ -150,6 +152,20 @@ struct backup_archive_end backup_archive_end(struct backup_archive *archive)
 	return end;
 }
 
+void backup_archive_check_full(struct backup_archive *archive)
+{
+	struct backup_archive_end *end = &archive->end;
+
+	pthread_mutex_lock(&archive->mutex);
+	if (end->exists && !end->needs_full && access(archive->full_path, F_OK) != 0 &&
+	    errno == ENOENT) {
+		tool_complain("backup: warning: %s is missing; starting a new chain",
+			      archive->full_path);
+		end->needs_full = true;
+	}
+	pthread_mutex_unlock(&archive->mutex);
+}
+
 int backup_archive_sync(struct backup_archive *archive, struct error *error)
 {
 	int rc = 0;
@@ -177,7 +193,9 @@ static void note_added(struct backup_archive *archive, const struct backup_heade
 	if (!header->is_increment) {
 		end->needs_full = false;
 		end->full_position = header->position;
-		end->full_time_ns = header->created;
+		end->full_time_ns = clock_realtime_ns(); /* the node's clock may differ from ours */
+		backup_dir_standard_path(archive->path, false, 0, header->position,
+					 archive->full_path);
 	}
 	if (header->erasures > archive->state.erasures)
 		archive->state.erasures = header->erasures;
@@ -211,7 +229,7 @@ int backup_archive_add(struct backup_archive *archive, const struct backup_heade
 
 /* ---- pruning ---- */
 
-/* Returns the oldest of the newest `keep` good full backups, or NULL if there is none. */
+/* Returns the oldest of the newest `keep` good full backups, or NULL if there are fewer. */
 static const struct backup_entry *oldest_kept(struct backup_dir *dir, uint64_t keep)
 {
 	const struct backup_entry *oldest = NULL;
@@ -227,7 +245,7 @@ static const struct backup_entry *oldest_kept(struct backup_dir *dir, uint64_t k
 			keep--;
 		}
 	}
-	return oldest;
+	return keep == 0 ? oldest : NULL;
 }
 
 static int remove_before(struct backup_archive *archive, struct backup_dir *dir,

@@ -26,6 +26,7 @@ struct backup_archive {
 	bool has_cluster_id, state_is_saved;
 	struct backup_dir_state state;
 	struct backup_archive_end end;
+	char full_path[PATH_MAX]; /* of the newest full backup */
 };
 
 /* Create and lock the directory, and find its end. Warns about unusable files. -EBUSY: another follower has it. */
@@ -33,6 +34,8 @@ int backup_archive_open(struct backup_archive *archive, const char *path, struct
 /* Remove unfinished downloads and unlock the directory. Call this also after a failed open. */
 void backup_archive_close(struct backup_archive *archive);
 struct backup_archive_end backup_archive_end(struct backup_archive *archive);
+/* Set needs_full if the newest full backup has been deleted. */
+void backup_archive_check_full(struct backup_archive *archive);
 /* Give a complete and synced download its name, durably. */
 int backup_archive_add(struct backup_archive *archive, const struct backup_header *header,
 		       struct error *error);

@@ -74,6 +74,8 @@ static bool report(struct task *task, enum backup_outcome outcome)
 static enum backup_outcome attempt_increment(void *arg, struct backup_source *source)
 {
 	struct backup_archive *archive = arg;
+
+	backup_archive_check_full(archive);
 	const struct backup_archive_end end = backup_archive_end(archive);
 	struct backup_download download = {.path = archive->increment_partial,
 					   .is_increment = true,
@@ -101,12 +103,14 @@ static bool take_increment(struct follower *follower)
 
 	task->due_ms = began_ms +
 		       (outcome == BACKUP_UNAVAILABLE && every_ms > RETRY_MS ? RETRY_MS : every_ms);
-	if (outcome == BACKUP_DONE && !follower->has_caught_up)
+	const struct backup_archive_end end = backup_archive_end(&follower->archive);
+	bool is_up_to_date = outcome == BACKUP_DONE && !end.needs_full;
+
+	if (is_up_to_date && !follower->has_caught_up)
 		tool_complain("backup: %s is up to date at position %" PRIu64 "; following %s",
-			      follower->archive.path,
-			      backup_archive_end(&follower->archive).position,
+			      follower->archive.path, end.position,
 			      task->source.addresses[task->source.current]);
-	follower->has_caught_up = outcome == BACKUP_DONE;
+	follower->has_caught_up = is_up_to_date;
 	return report(task, outcome);
 }
 

@@ -228,6 +228,9 @@ enum backup_outcome backup_source_try(struct backup_source *source,
 		backup_source_disconnect(source); /* the node abandons an unfinished backup */
 		if (outcome == BACKUP_CANNOT_WRITE)
 			return outcome;
+		/* A member's advertised address may lead to an unrelated node on this network. */
+		if (outcome == BACKUP_REJECTED && source->current >= source->in_url)
+			outcome = BACKUP_UNAVAILABLE;
 		too_old += outcome == BACKUP_TOO_OLD;
 		if (outcome > worst) {
 			worst = outcome;

@@ -39,7 +39,7 @@ void backup_source_disconnect(struct backup_source *source);
 /*
  * Call attempt() with one node after another until it succeeds on a node that is current. A node that cannot reach a leader
  * gets its attempt too, because its records may be the last that survive. Returns BACKUP_TOO_OLD only if all nodes are too old,
- * and BACKUP_REJECTED if one node rejected the backup and no other succeeded.
+ * and BACKUP_REJECTED if a node in the URL rejected the backup and no other node succeeded.
  */
 enum backup_outcome backup_source_try(struct backup_source *source,
 				      enum backup_outcome (*attempt)(void *arg,
