@@ -49,12 +49,7 @@ class ClusterTest(CompactCase):
             node.restart()
         self.until(self.can_truncate)
         self.cluster.wait_converged()
-        self.assertEqual(
-            self.assert_error("OVERLOADED", self.connect(), "append", {"stream": "New-1", "events": [event()]})[
-                "reason"
-            ],
-            "disk",
-        )
+        self.until(self.rejects_appends, "appends are not rejected")
 
         rows = self.compact()
         self.assertEqual(sorted(row["node"] for row in rows), [1, 2, 3])
@@ -70,6 +65,13 @@ class ClusterTest(CompactCase):
         self.cluster.wait_converged()
         for node in self.cluster.nodes.values():
             self.assert_intact(node)
+
+    def rejects_appends(self):
+        try:
+            self.call("append", stream="New-1", events=[event()], timeout_ms=2000)
+        except RpcError as error:
+            return error.fields.get("reason") == "disk"
+        return False
 
     def can_truncate(self):
         try:

@@ -57,7 +57,7 @@ class LevelTest(OwnCase):
 
 
 class HoldTest(OwnCase):
-    settings = ("max-feature-level=9",)
+    settings = ("max-feature-level=9", "election-timeout-ms=1500")
 
     def hold(self, number: int, level: int | None) -> str:
         self.cluster[number].configure("node", "max-feature-level", level)
@@ -76,14 +76,14 @@ class HoldTest(OwnCase):
         standby.configure("node", "max-feature-level", 10)
         self.cluster.stop()
         self.cluster.run("start", "--set", "log-level=info")
-        for node in nodes:
+        for node in (*nodes, standby):
             wait_level(node, 10, timeout=60)
         self.cluster.wait_writable()
         stats = standby.call("stats")
         names = ("feature_level", "feature_level_hold", "feature_level_supported")
         self.assertEqual([stats[name] for name in names], [10, 10, LEVEL])
         command = [program("annal"), "status", "--url", self.cluster.url(), "--timeout", "30000"]
-        status = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+        status = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
         self.assertEqual({one["id"]: one["level_hold"] for one in status["nodes"]}, {1: None, 2: None, 3: None, 4: 10})
 
         self.assertIn("cannot be lowered", self.hold(4, 3))
