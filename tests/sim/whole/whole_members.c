@@ -202,7 +202,10 @@ void client_operate(struct whole_client *client)
 	char text[ANNAL_ADDRESS_BYTES];
 	struct call call;
 
-	if (os_chance(500)) {
+	if (os_chance(150)) {
+		/* The simulated database has no file to copy, so this covers only the request and its audit entry. */
+		call_init(&call, client, "compact");
+	} else if (os_chance(500)) {
 		snprintf(text, sizeof text, "/annal/backup-%" PRIu64, os.now);
 		call_init(&call, client, "backup");
 		call_add_text(&call, "path", text);
