@@ -483,13 +483,19 @@ static int end(struct catch_up *catch_up)
 	return store_ingest_end(node->store, manifest, &catch_up->error);
 }
 
+static int begin_ingest(struct catch_up *catch_up)
+{
+	store_ingest_expect(catch_up->node->store, &catch_up->manifest);
+	return store_ingest_begin(catch_up->node->store, &catch_up->error);
+}
+
 static void work_run(struct work *work)
 {
 	struct catch_up *catch_up = CONTAINER_OF(work, struct catch_up, work);
 	struct store *store = catch_up->node->store;
 
 	if (catch_up->state == CATCH_UP_BEGINNING)
-		catch_up->status = store_ingest_begin(store, &catch_up->error);
+		catch_up->status = begin_ingest(catch_up);
 	else if (catch_up->state == CATCH_UP_FETCHING)
 		catch_up->status = ingest_slot(catch_up, slot_at(catch_up, 0));
 	else

@@ -232,6 +232,7 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 
 	ASSERT(store_head(store) == 0);
 	buffer_init(&left);
+	store_ingest_expect(store, manifest);
 	int rc = store_ingest_begin(store, error);
 
 	while (rc == 0) {

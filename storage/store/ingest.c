@@ -34,6 +34,15 @@ int store_ingest_begin(struct store *store, struct error *error)
 	return store_flush(store, error);
 }
 
+void store_ingest_expect(struct store *store, const struct manifest *manifest)
+{
+	if (manifest->level < LEVEL_ENDS || store->level_highest < LEVEL_ENDS)
+		return;
+	pthread_mutex_lock(&store->apply_lock);
+	store_raise_level(store, LEVEL_ENDS);
+	pthread_mutex_unlock(&store->apply_lock);
+}
+
 static int refuse(const struct record *record, struct error *error, const char *why,
 		  uint64_t wanted)
 {

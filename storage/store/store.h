@@ -138,6 +138,11 @@ void store_get_manifest(struct store *store, struct manifest *manifest);
 int store_ingest_begin(struct store *store,
 		       struct error *error); /* durable when it returns; may be called again */
 /*
+ * Tells the store which manifest the ingest leads to. The manifest's feature level takes effect only at the end, but if
+ * it allows staged IDs, the store stages them from now on. Otherwise, each flush would rewrite the whole ID index.
+ */
+void store_ingest_expect(struct store *store, const struct manifest *manifest);
+/*
  * Take records and holes as store_read_raw gives them, from the position behind the head on. A hole
  * may begin before the head, when the other node has dropped more than this one. From time to time
  * a flush makes them durable. After a crash the head may be lower than it was, and ingesting goes

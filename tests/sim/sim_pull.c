@@ -189,6 +189,7 @@ static void begin(struct sim_node *node)
 	pull->begun = true;
 	pull->ending = false;
 	pull->manifest = pull->asked;
+	store_ingest_expect(node->store.store, &pull->manifest);
 	if (store_ingest_begin(node->store.store, &error) != 0)
 		sim_store_fail(node, &error);
 	else

@@ -206,6 +206,41 @@ static void a_merge_of_staged_ids_reads_the_index_ahead(void **state)
 	kv_close(kv);
 }
 
+/* Ingests some events toward a manifest of this level. Returns how many of their IDs were staged. */
+static uint64_t count_staged_by_ingest(uint32_t level)
+{
+	const struct read_range range = {.from = 1, .limit = 100, .bytes_max = MIB};
+	struct feed_place target;
+	struct page page = {0};
+	struct error error;
+
+	feed_place_init(&target, true);
+	struct store *from = feed_store(&place), *to = feed_store(&target);
+
+	assert_ok(store_read_raw(from, &range, &page, &error));
+	store_ingest_expect(to, &(struct manifest){.level = level});
+	assert_ok(store_ingest_begin(to, &error));
+	assert_ok(store_ingest(to, buffer_span(&page.records), &error));
+	assert_ok(store_flush(to, &error));
+	store_close(to);
+	to = feed_store(&target);
+	uint64_t staged = waiting_ids_count(&to->contents.waiting);
+
+	assert_true(store_level(to) <= level);
+	buffer_close(&page.records);
+	store_close(from);
+	store_close(to);
+	feed_place_close(&target);
+	return staged;
+}
+
+static void an_empty_store_stages_ingested_ids_if_the_cluster_may(void **state)
+{
+	(void)state;
+	assert_int_equal(count_staged_by_ingest(LEVEL_HIGHEST), 100);
+	assert_int_equal(count_staged_by_ingest(LEVEL_ENDS - 1), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -215,6 +250,7 @@ int main(void)
 		cmocka_unit_test(the_window_stays_ahead_of_a_scan_and_is_bounded),
 		cmocka_unit_test(a_scan_of_scattered_pages_requests_nothing),
 		cmocka_unit_test(a_merge_of_staged_ids_reads_the_index_ahead),
+		cmocka_unit_test(an_empty_store_stages_ingested_ids_if_the_cluster_may),
 		cmocka_unit_test(a_few_random_ids_suffice_to_rebuild_the_filter),
 	};
 
