@@ -63,6 +63,7 @@ class Node:
         self.address = f"127.0.0.1:{base_port + number}"
         self.peer_address = f"127.0.0.1:{base_port + PEER_PORT_OFFSET + number}"
         self.url = f"annal://{self.address}?timeout_ms=120000"
+        self.memory_bytes = memory_bytes
         self.flags: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
         self.directory.mkdir(parents=True, exist_ok=True)
@@ -116,8 +117,9 @@ class Node:
                     os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def preload(self) -> None:
-        """Reads the database into the page cache, at the expense of this node's limit."""
-        subprocess.run(self.limit.wrap(["cat", str(self.database)]), stdout=subprocess.DEVNULL, check=True)
+        """Reads the database into the page cache until this node's memory is full, as it is after running a while."""
+        command = ["head", "--bytes", str(self.memory_bytes), str(self.database)]
+        subprocess.run(self.limit.wrap(command), stdout=subprocess.DEVNULL, check=True)
 
     def usage(self) -> dict[str, float]:
         """Returns the totals since the node started. `loop_faults` counts the event loop's major page faults."""
@@ -129,7 +131,9 @@ class Node:
         return {
             "cpu_seconds": (int(stat[11]) + int(stat[12])) / os.sysconf("SC_CLK_TCK"),
             "read_bytes": int(io["read_bytes"]),
-            "written_bytes": int(io["write_bytes"]),
+            # Not write_bytes, which counts a whole large folio for each page. This omits the Raft log's asynchronous
+            # writes, and includes the responses.
+            "written_bytes": int(io["wchar"]),
             "faults": int(stat[9]),
             "loop_faults": int(loop[9]),
         }

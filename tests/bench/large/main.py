@@ -136,12 +136,8 @@ class Benchmark:
         start = self.clock()
         self.node.start()
         result = {"seconds": self.clock() - start} | self.node.usage()
-        self.preload_if_small()
+        self.node.preload()
         return result
-
-    def preload_if_small(self) -> None:
-        if self.node.database.stat().st_size < self.options.memory_bytes * 3 // 4:
-            self.node.preload()
 
     def subscribe(self) -> Result:
         return self.measure("subscribe", 0, self.seconds)
@@ -265,7 +261,7 @@ def run_store(options: argparse.Namespace, size: int, results: dict[str, dict[st
         benchmark.fill()
         node.evict()  # pages that are already cached would not count toward the limit
         node.start()
-        benchmark.preload_if_small()
+        node.preload()
         for step in steps:
             say(f"{size:,} events: {step}")
             done[step] = STEPS[step](benchmark) | {"load_average": round(os.getloadavg()[0], 1)}
@@ -303,7 +299,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--dir", type=Path, required=True, help="a directory on the disk to measure")
     parser.add_argument("--millions", type=int, nargs="+", default=[5, 150], help="events in each store (5 150)")
-    parser.add_argument("--memory-mib", type=int, default=3072, help="of each node, with its page cache (3072)")
+    parser.add_argument("--memory-mib", type=int, default=4096, help="of each node, with its page cache (4096)")
     parser.add_argument("--seconds", type=int, default=10, help="of each workload (10)")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=list(STEPS), metavar="STEP", help=" ".join(STEPS))
     parser.add_argument("--again", action="store_true", help="repeat steps that already have a result")
