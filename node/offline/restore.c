@@ -84,6 +84,14 @@ static void print_plan(const struct restore *restore)
 	       restore->file, plan->full->position, plan->increments,
 	       plan->increments == 1 ? "increment" : "increments");
 	fflush(stdout);
+	/* A date without dashes, or a Unix time, would otherwise restore the very mistake that it should precede. */
+	if (restore->until.position != UINT64_MAX &&
+	    restore->until.position > backup_dir_last_position(&restore->dir))
+		fprintf(stderr,
+			"annald: warning: --until %" PRIu64
+			" is a position beyond the end of the backup, so everything is restored; "
+			"write a time as 2026-01-31T12:00:00Z\n",
+			restore->until.position);
 }
 
 /* Restoring to a point after a mistaken policy would let the new cluster delete the same events again. */

@@ -104,6 +104,10 @@ class DirectoryTest(FollowCase):
             self.assertIn(f"to position {position} at ", output)
             self.assertFalse(files_with(self.path("restored"), b"<secret>"))
 
+    def test_a_position_beyond_the_end_causes_a_warning(self):
+        code, output = self.try_restore("--until", "20260131")
+        self.assertEqual((code, "warning" in output), (0, True), output)
+
     def test_impossible_targets_are_rejected(self):
         for until in ("0", "2001-01-01", "yesterday", ""):
             self.assertEqual(self.try_restore("--until", until)[0], USAGE, until)
