@@ -1,4 +1,4 @@
-"""A continuous backup during a rolling upgrade: it reads from the upgraded nodes, and releases reject its increments."""
+"""A continuous backup during a rolling upgrade: it reads from upgraded nodes, and releases reject its increments."""
 
 from __future__ import annotations
 
@@ -32,14 +32,15 @@ class FollowTest(ReleasedCase):
         self.addCleanup(follower.kill)
         self.assertEqual(follower.process.wait(300), 1)
 
-        cluster[3].stop()
+        upgraded = list(cluster.nodes.values())[-1]
+        upgraded.stop()
         use_build(cluster, BUILD)
-        cluster[3].restart()
+        upgraded.restart()
         follower.start()
         self.wait_for(follower, 1)
         cluster.wait_writable()
         append = {"stream": "Upgrade-1", "events": [annal_rpc.event()], "timeout_ms": 60000}
-        head = cluster[3].call("append", append, 70)["position"]
+        head = upgraded.call("append", append, 70)["position"]
         self.wait_for(follower, head)
         follower.stop()
 

@@ -188,6 +188,14 @@ class DirectoryTest(FollowCase):
         self.assertEqual(files(self.directory, "increment"), self.files[1:])
         self.assertEqual(self.try_restore()[0], 0)
 
+    def test_a_restart_rebuilds_the_state_file(self):
+        state = pathlib.Path(self.directory, "state")
+        before = state.read_text(encoding="ascii")
+        state.unlink()
+        self.assertEqual(verify(self.directory)[0], 0)
+        self.catch_up(self.follow(name=self._testMethodName))
+        self.assertEqual(state.read_text(encoding="ascii"), before)
+
     def test_a_restart_repairs_a_broken_chain(self):
         os.remove(self.files[2][1])
         os.truncate(self.files[-1][1], 100)

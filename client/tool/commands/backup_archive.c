@@ -91,7 +91,7 @@ static void find_end(struct backup_archive *archive, const struct backup_dir *di
 
 	archive->state = dir->state;
 	archive->has_cluster_id = dir->has_state || full != NULL || last != NULL;
-	if (first == NULL)
+	if (first == NULL || full == NULL)
 		return;
 	if (last == NULL || last->position < first->position)
 		last = first;
@@ -100,6 +100,13 @@ static void find_end(struct backup_archive *archive, const struct backup_dir *di
 		reached = point;
 	archive->state.first = first->position;
 	backup_dir_path(dir, full, archive->full_path);
+	/* The last run may have been killed between adding a file and saving the state. */
+	const struct backup_entry *newest = full->position > last->position ? full : last;
+
+	if (newest->position > archive->state.last)
+		archive->state.last = newest->position;
+	if (last->erasures > archive->state.erasures)
+		archive->state.erasures = last->erasures;
 	archive->end = (struct backup_archive_end){.exists = true,
 						   .position = last->position,
 						   .hash = last->hash,
