@@ -6,7 +6,6 @@ import resource
 import shutil
 import struct
 import subprocess
-import time
 import urllib.request
 
 from annal_rpc import RpcError, event
@@ -401,24 +400,38 @@ class AccessTest(Case):
 
 
 class TimeoutTest(FollowCase):
+    def erase_one(self):
+        return self.call("erase", positions=[self.add("Order-1", b"secret")])["erasure"]
+
     def run_across_an_hour(self, name, *options):
-        """Moves the node's monotonic clock by 61 minutes during a backup. Returns the exit code."""
+        """Moves the node's monotonic clock by 61 minutes during a backup. Returns whether the node abandoned it."""
         node = self.cluster[1]
+        # An increment that nobody reads pauses garbage collection, which a backup waits for after an erasure.
+        reader = self.connect()
+        increment = {"after": 0, "hash": "0" * 16, "cluster_id": reader.call("hello")["cluster_id"]}
+        reader.call("backup_read", increment | {"limit": 8, "timeout_ms": 60000}, 70)
+        self.erase_one()
         command = [program("annal"), "backup", self.path(name), "--url", self.cluster.url(), *options]
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as tool:
-            while tool.poll() is None and not node.call("stats")["backup_position"]:
-                time.sleep(0.001)
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as tool, reader:
+            self.until(lambda: self.path(name) in node.log_text())
             with open(self.path("clock"), "r+b") as clock:
                 offset = struct.unpack_from("2q", clock.read())[1]
                 clock.seek(8)
                 clock.write(struct.pack("q", offset + 3660))
-        return tool.returncode
+            with self.assertRaises(RpcError):  # once this deadline has passed, the backup's has been handled too
+                node.call("read_all", {"consistency": {"at_least": 10**9}, "timeout_ms": 50})
+        # The CLI's clock has not moved, so it repeats a backup that timed out.
+        return f'msg="backup canceled" path="{self.path(name)}"' in node.log_text()
 
-    def test_a_backup_that_makes_progress_outlasts_the_longest_timeout(self):
-        self.fill(self.cluster[1], 24)
+    def test_only_a_given_timeout_ends_a_backup_that_makes_progress(self):
+        for _ in range(64):
+            self.add("Filler-1", os.urandom(32768))
         self.cluster[1].stop()
         self.cluster.shift_clocks(0)
         self.cluster[1].restart()
         self.cluster.wait_writable()
-        self.assertEqual(self.run_across_an_hour("renewed"), 0)
+        number = self.erase_one()  # garbage collection counts as progress
+        self.until(lambda: self.call("erasure_status", erasure=number)["erasures"][0]["nodes"][0]["removed"])
+        self.assertFalse(self.run_across_an_hour("renewed"))
         self.assertEqual(verify(self.path("renewed"))[0], 0)
+        self.assertTrue(self.run_across_an_hour("given", "--timeout", "1h"))
