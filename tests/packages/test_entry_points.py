@@ -3,7 +3,6 @@
 import http.client
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -276,14 +275,13 @@ class KubernetesTest(Case):
 
     def test_empty_pods_join_a_restored_pod(self):
         first = self.pods[0]
-        self.annal("backup", "/var/lib/annal/copy.annal", url=self.url_of(first))
+        first.path("/run/backups").mkdir()
+        os.chown(first.path("/run/backups"), first.user, first.user)
+        self.annal("backup", "/run/backups/copy.annal", url=self.url_of(first))
         for pod in self.pods:
             pod.kill()
-        shutil.move(first.volume / "copy.annal", first.path("/run/copy.annal"))
-        os.chown(first.path("/run/copy.annal"), first.user, first.user)
-        for pod in self.pods:
             pod.replace_volume()
-        restored = first.run("annald", "restore", "/run/copy.annal", "--data", "/var/lib/annal")
+        restored = first.run("annald", "restore", "/run/backups/copy.annal", "--data", "/var/lib/annal")
         self.assertEqual(restored.returncode, 0, restored.stderr)
         for pod in self.pods:
             pod.start()
