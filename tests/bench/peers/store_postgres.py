@@ -81,6 +81,7 @@ wal_keep_size = 1GB
 max_wal_senders = 10
 hot_standby = on
 jit = off
+recovery_init_sync_method = syncfs
 log_min_messages = error
 log_min_error_statement = panic
 """
