@@ -231,6 +231,8 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 	uint64_t hash = 0;
 
 	ASSERT(store_head(store) == 0);
+	if (erased != NULL && backup_erased_is_empty(erased))
+		erased = NULL;
 	buffer_init(&left);
 	store_ingest_expect(store, manifest);
 	int rc = store_ingest_begin(store, error);

@@ -447,6 +447,11 @@ const struct backup_erased_summary *backup_erased_summary(const struct backup_er
 	return &erased->summary;
 }
 
+bool backup_erased_is_empty(const struct backup_erased *erased)
+{
+	return missed_count(erased) == 0;
+}
+
 void backup_erased_free(struct backup_erased *erased)
 {
 	if (erased == NULL)

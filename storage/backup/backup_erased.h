@@ -6,6 +6,8 @@
 
 struct backup_erased;
 
+/* Returns true if no erasure was loaded, so that the items need not be filtered. */
+bool backup_erased_is_empty(const struct backup_erased *erased);
 /* Append the items of a backup without what was erased. *hash: the running hash before them, and then after them. */
 void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t *hash,
 		      struct buffer *into);

@@ -412,7 +412,7 @@ class TimeoutTest(FollowCase):
         reader.call("backup_read", increment | {"limit": 8, "timeout_ms": 60000}, 70)
         self.erase_one()
         command = [program("annal"), "backup", self.path(name), "--url", self.cluster.url(), *options]
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as tool, reader:
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL), reader:
             self.until(lambda: self.path(name) in node.log_text())
             with open(self.path("clock"), "r+b") as clock:
                 offset = struct.unpack_from("2q", clock.read())[1]
