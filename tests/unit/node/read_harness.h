@@ -12,6 +12,7 @@
 #include "base/container_of.h"
 #include "base/mp.h"
 #include "node/access/access.h"
+#include "node/access/audit.h"
 #include "node/catch_up/catch_up.h"
 #include "node/core/core.h"
 #include "node/core/page_pool.h"
@@ -193,6 +194,15 @@ bool access_has_changed(const struct session *session)
 {
 	(void)session;
 	return false;
+}
+
+void audit_limit(struct access *access, const struct session *session, const char *who,
+		 const char *limit, uint64_t value)
+{
+	(void)access;
+	(void)session;
+	(void)value;
+	fail_msg("no account has limits, but %s has reached its limit of %s", who, limit);
 }
 
 /* ---- what dispatch does ---- */

@@ -44,8 +44,8 @@ static uint64_t first_snapshot_in_scope(struct store *leader)
 		assert_ok(erasure_plan_step(&plan, leader, &again, &error));
 	plan.scope.terms = buffer_span(&plan.snapshot_terms);
 	scope_index_init(&index);
-	scope_index_add(&index, &plan.scope, 0);
-	uint64_t first = scope_index_snapshots_from(&index, span_of_string(STREAM));
+	scope_index_add(&index, &plan.scope, 0, UINT64_MAX);
+	uint64_t first = scope_index_snapshots_from(&index, span_of_string(STREAM), 0);
 
 	scope_index_close(&index);
 	erasure_plan_close(&plan);
