@@ -66,13 +66,25 @@ def _free_addresses(count: int) -> list[str]:
             one.close()
 
 
+def _has_final_level(client: Client, timeout: float) -> bool:
+    """Some methods need the feature level that a new node raises after its first election."""
+    hello = client.call("hello", timeout=timeout)
+    supported: int = hello.get("max_level", 1)
+    level: int = client.call("cluster_status", timeout=timeout).get("level", 1)
+    return level >= min(supported, hello.get("level_hold", supported))
+
+
 def _wait(url: str, process: subprocess.Popen[bytes], log: str) -> None:
-    """Until it takes writes."""
+    """Wait until the node accepts writes of every kind."""
     deadline = time.monotonic() + START_SECONDS
     with Client(url) as client:
         while True:
             try:
                 client.head(timeout=0.5)
+                while not _has_final_level(client, timeout=5):
+                    if time.monotonic() > deadline:
+                        raise AnnalError("annald did not raise its feature level")
+                    time.sleep(0.01)
                 return
             except Unavailable as error:
                 if process.poll() is None and time.monotonic() < deadline:

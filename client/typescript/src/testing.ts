@@ -90,8 +90,9 @@ async function waitForWrites(node: TestNode, process: ChildProcess, log: string)
         const options = { timeoutMs: 500 * attempt };
         await client.head(options);
         // Some methods need the feature level that a new node raises after its first election.
-        const { limits } = await client.call("hello", parseAddress(node.url).greeting, options);
-        while ((await client.call("cluster_status", {}, options)).level < limits.max_level) {
+        const hello = await client.call("hello", parseAddress(node.url).greeting, options);
+        const level = Math.min(hello.max_level ?? 1, hello.level_hold ?? Number.POSITIVE_INFINITY);
+        while ((await client.call("cluster_status", {}, options)).level < level) {
           if (Date.now() > deadline) throw new AnnalError("annald did not raise its feature level");
           await sleep(10);
         }

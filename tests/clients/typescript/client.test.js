@@ -446,6 +446,14 @@ describe("programs", () => {
     await orphan.close();
   });
 
+  it("get a node at the feature level that it is held at", async (test) => {
+    const held = await startNode({ "max-feature-level": "11" });
+    test.after(() => held.stop());
+    const client = annal.connect(held.url);
+    test.after(() => client.close());
+    assert.equal((await client.call("cluster_status", {}, { timeoutMs: 60_000 })).level, 11);
+  });
+
   it("are told why a node does not start", async () => {
     await assert.rejects(startNode({ "no-such-setting": "1" }), /no-such-setting/);
   });
