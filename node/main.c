@@ -299,7 +299,7 @@ static int run_node(int argc, char **argv)
 
 		if (code != NODE_EXIT_OK)
 			return complain((int)code, &error);
-		node_handle_signals(node, argc, argv);
+		node_handle_signals(node, argc, argv, &settings);
 		defer_reloads(false);
 		service_tell("READY=1");
 	} while (node_run(node));

@@ -584,13 +584,13 @@ static void on_hangup(uv_signal_t *handle, int number)
 	}
 }
 
-void node_handle_signals(struct node *node, int argc, char **argv)
+void node_handle_signals(struct node *node, int argc, char **argv, struct node_settings *next_start)
 {
 	struct sigaction hangup;
 	bool under_nohup = sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler == SIG_IGN;
 
 	node->inside->in_terminal = isatty(STDERR_FILENO) == 1 && !under_nohup;
-	node->inside->reload = reload_new(node, argc, argv);
+	node->inside->reload = reload_new(node, argc, argv, next_start);
 	uv_signal_start(&node->inside->signals[2], on_hangup, SIGHUP);
 	uv_signal_start(&node->inside->signals[0], on_signal, SIGTERM);
 	uv_signal_start(&node->inside->signals[1], on_signal, SIGINT);

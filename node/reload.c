@@ -20,6 +20,7 @@ struct reload {
 	struct node *node;
 	int argc;
 	char **argv;
+	struct node_settings *next_start;
 	bool has_file, reading, again, closing;
 	struct node_settings file_at_start; /* the defaults and the file, without overrides */
 	uv_work_t work;
@@ -94,6 +95,7 @@ static bool change(struct reload *reload, const struct setting *setting)
 		return false;
 	}
 	setting_copy(setting, &reload->combined, &reload->node->settings);
+	setting_copy(setting, &reload->combined, reload->next_start);
 	REPORT(LOG_LEVEL_INFO, "a setting was changed", "setting=%s old=\"%s\" new=\"%s\"",
 	       setting->name, old, new);
 	return true;
@@ -127,6 +129,7 @@ static void apply(struct reload *reload)
 		else
 			need_restart++;
 	}
+	reload->next_start->level = reload->combined.level;
 	distribute(reload->node, &reload->combined);
 	REPORT(LOG_LEVEL_INFO, "reloaded the configuration file", "changed=%u need_restart=%u",
 	       changed, need_restart);
@@ -171,13 +174,15 @@ bool reload_has_file(const struct reload *reload)
 	return reload->has_file;
 }
 
-struct reload *reload_new(struct node *node, int argc, char **argv)
+struct reload *reload_new(struct node *node, int argc, char **argv,
+			  struct node_settings *next_start)
 {
 	struct reload *reload = memory_zeroed(1, sizeof *reload);
 
 	reload->node = node;
 	reload->argc = argc;
 	reload->argv = argv;
+	reload->next_start = next_start;
 	reload->work.data = reload;
 	/* A file that cannot be reread is reported by each reload. */
 	reload->has_file = read_file_alone(reload, &reload->file_at_start) != 0;

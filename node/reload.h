@@ -11,10 +11,15 @@
 #include <stdbool.h>
 
 struct node;
+struct node_settings;
 struct reload;
 
-/* Borrows the process's arguments, from which the node's settings were read. */
-struct reload *reload_new(struct node *node, int argc, char **argv);
+/*
+ * Borrows the process's arguments, from which the node's settings were read. Each change is also stored in `next_start`, so that
+ * it survives a restart within the process.
+ */
+struct reload *reload_new(struct node *node, int argc, char **argv,
+			  struct node_settings *next_start);
 /* Frees the memory once a read in progress has ended. Accepts NULL. */
 void reload_free(struct reload *reload);
 /* Returns true if the node was started with --config. */

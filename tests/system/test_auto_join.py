@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 
 from annal_rpc import ConnectionLost, NoAnswer, RpcError
 from case import OwnCase
@@ -61,3 +62,31 @@ class AutoJoinTest(OwnCase):
             self.assertIn("auto-join", process.communicate(timeout=60)[0])
             self.assertEqual(process.returncode, 1)
             self.assertFalse(os.path.exists(data))
+
+
+class ReloadTest(OwnCase):
+    settings = ("auto-join=yes",)
+
+    def hello(self):
+        try:
+            return self.cluster[1].call("hello")
+        except (OSError, ConnectionLost, NoAnswer, RpcError):
+            return {}
+
+    def test_a_setting_that_is_reloaded_before_the_node_rejoins_keeps_its_value(self):
+        node, others = self.cluster[1], (self.cluster[2], self.cluster[3])
+        node.kill()
+        shutil.rmtree(node.data)
+        for other in others:
+            other.pause()
+        process = node.launch("--log-level", "error")
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        self.until(self.hello)
+        node.configure("node", "max-feature-level", 200)
+        process.send_signal(signal.SIGHUP)
+        self.until(lambda: self.hello().get("level_hold") == 200)
+        for other in others:
+            other.resume()
+        self.until(lambda: self.hello().get("node_id", 1) != 1, seconds=120)
+        self.assertEqual(self.until(self.hello).get("level_hold"), 200)
