@@ -139,6 +139,8 @@ static void translate_tail(struct command_line *line,
 	     at = next_word(line, at, lists)) {
 		const char *value = line->argv[at + 1];
 
+		if (strcmp(line->argv[at], "-fn") == 0)
+			set_word(line, at, "--last");
 		if (strcmp(line->argv[at], "-f") == 0 &&
 		    (value == NULL || (strcmp(value, "end") != 0 && !tool_is_place(value))))
 			set_word(line, at, "--follow");

@@ -466,7 +466,9 @@ int restore_command(int argc, char **argv)
 				     &error) != 0)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	if (missing)
-		return subcommand_complain(NODE_EXIT_USAGE, usage);
+		return subcommand_complain(NODE_EXIT_USAGE,
+					   "--data is missing: pass --data DIR with the directory "
+					   "to create, even if the configuration sets data-dir");
 	int code = run(&restore);
 
 	backup_erased_free(restore.erased);

@@ -53,7 +53,9 @@ static int check_folder(const char *path, const char *store)
 			 "%s is not a directory: to check a backup, run `annal verify FILE`", path);
 	else if (stat(store, &status) != 0 && errno == ENOENT)
 		snprintf(message, sizeof message,
-			 "%s is not a node's data directory: `store` is missing", path);
+			 "%s is not a node's data directory: `store` is missing; to check a backup "
+			 "directory, run `annal verify DIR`",
+			 path);
 	else
 		return NODE_EXIT_OK;
 	return subcommand_complain(NODE_EXIT_DIRECTORY, message);

@@ -116,6 +116,17 @@ class LastEventsTest(ToolCase):
         self.assertEqual(self.versions("-f", stream, "--limit", 1), [6])
         self.assertEqual(self.versions(stream, "-n", 2, "-f", 3), [4, 5])  # --limit and --after
 
+    def test_fn_is_short_for_f_and_n(self):
+        stream = self.new_stream()
+        self.append(self.client, stream, 5)
+        self.assertEqual(self.versions("-fn", 2, stream, "--limit", 2), [4, 5])
+
+    def test_without_a_stream_the_whole_log_is_followed(self):
+        first = self.append(self.client, self.new_stream(), 2)[0]["position"] - 1
+        for options in (("-n", 2, "-f"), ("-fn", 2)):
+            lines = self.good("tail", *options, "--limit", 2).lines()
+            self.assertEqual([line["position"] >= first for line in lines], [True, True])
+
     def test_erased_events_that_are_skipped_are_not_counted(self):
         stream = self.new_stream()
         self.append(self.client, stream, 4)
@@ -130,6 +141,21 @@ class LastEventsTest(ToolCase):
             self.until(lambda: self.append(self.client, stream, 3) and tail.poll() is not None)
             versions = [json.loads(line)["version"] for line in tail.stdout]
         self.assertEqual((tail.returncode, versions), (0, list(range(versions[0], versions[0] + 20))))
+
+
+class WrongDirectoryTest(ToolCase):
+    def test_a_data_directory_is_not_reported_as_a_corrupt_backup(self):
+        directory = self.folder()
+        os.mkdir(os.path.join(directory, "store"))
+        with open(os.path.join(directory, "store", "data.mdb"), "wb"):
+            self.bad(USAGE, "annald verify", "verify", directory)
+
+    def test_offline_commands_name_the_fix(self):
+        directory = self.folder()
+        for command, code, fix in (("verify", 3, "annal verify DIR"), ("restore", 1, "--data is missing")):
+            done = subprocess.run([program("annald"), command, directory], capture_output=True, text=True, check=False)
+            self.assertEqual(done.returncode, code, done.stderr)
+            self.assertIn(fix, done.stderr)
 
 
 class ConsumersTest(ToolCase):

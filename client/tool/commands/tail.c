@@ -51,6 +51,8 @@ static void check(struct argp_state *state, struct arguments *arguments)
 	const struct tool *tool = state->input;
 	bool chosen = !tool_query_is_empty(tool->query);
 
+	if (arguments->stream == NULL && (arguments->follow || arguments->has_last))
+		arguments->all = true;
 	if (chosen && arguments->stream != NULL)
 		argp_error(state, "a stream argument cannot be combined with filters; use --query "
 				  "'stream=NAME type=...' instead");

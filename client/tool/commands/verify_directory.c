@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <unistd.h>
 
 struct verification {
 	struct backup_dir dir;
@@ -158,8 +159,22 @@ static void print_result(const struct tool *tool, struct verification *verificat
 	tool_print_object(tool, result);
 }
 
+static bool is_data_directory(const char *path)
+{
+	char database[PATH_MAX];
+
+	snprintf(database, sizeof database, "%s/store/data.mdb", path);
+	return access(database, F_OK) == 0;
+}
+
 enum tool_exit verify_directory(const struct tool *tool, const char *path)
 {
+	if (is_data_directory(path)) {
+		tool_complain("verify: %s is a node's data directory, not a backup: stop the node "
+			      "and run `annald verify DIR`",
+			      path);
+		return TOOL_USAGE;
+	}
 	struct verification verification = {.show_ms = clock_monotonic_ms() + tool_progress_ms()};
 	struct error error;
 	int rc = backup_dir_list(&verification.dir, path, &error);
