@@ -139,4 +139,6 @@ class InterfaceTest(ReleasedCase):
             now = cases.options_of(BUILD)
             for command, flags in release.read("options.json").items():
                 with self.subTest(release.name, command=command):
-                    self.assertEqual([flag for flag in flags if flag not in now.get(command, [])], [])
+                    offered = now.get(command, [])
+                    long_forms = ["  " + flag[2:] for flag in offered]  # a flag may gain a short form
+                    self.assertEqual([flag for flag in flags if flag not in offered + long_forms], [])
