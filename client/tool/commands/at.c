@@ -2,9 +2,9 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
+#include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 
 struct arguments {
 	const char *text;
@@ -18,8 +18,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	switch (key) {
 	case ARGP_KEY_ARG:
 		tool_operand(state, &arguments->text, argument);
-		if (!tool_time_parse(argument, clock_realtime_ns(), &arguments->time_ns))
-			argp_error(state, "'%s' is not a valid time: " TOOL_TIME_WANTED, argument);
+		if (!time_text_parse(argument, clock_realtime_ns(), &arguments->time_ns))
+			argp_error(state, "'%s' is not a valid time: " TIME_TEXT_EXPECTED,
+				   argument);
 		return 0;
 	case ARGP_KEY_END:
 		if (arguments->text == NULL)
@@ -41,7 +42,7 @@ static enum tool_exit run(struct tool *tool)
 		return tool_failed(tool->client, "at");
 	uint64_t head = annal_client_position(tool->client);
 
-	tool_time(arguments->time_ns, text);
+	time_text_format(arguments->time_ns, text);
 	tool_print_object(tool, json_pack("{s:s, s:I, s:I}", "time", text, "position",
 					  (json_int_t)position, "head", (json_int_t)head));
 	return TOOL_DONE;

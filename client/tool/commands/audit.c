@@ -1,9 +1,9 @@
 /* `annal audit`: who has done what, and who was refused. */
 #include "client/tool/commands/commands.h"
 
+#include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 #include <stdlib.h>
 
 #define STREAM        "$audit"
@@ -51,7 +51,7 @@ static json_t *row_of(const struct annal_event *event, bool table)
 		json_decref(row);
 		row = json_object();
 	}
-	tool_time(event->created_ns, time);
+	time_text_format(event->created_ns, time);
 	json_object_set_new(row, "time", json_string(time));
 	json_object_set_new(row, "what", json_stringn(event->type.data, event->type.size));
 	if (table)

@@ -1,10 +1,10 @@
 /* `annal checkpoint`. */
 #include "client/tool/commands/commands.h"
 
+#include "base/time_text.h"
 #include "client/tool/commands/consumers.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 
 #define TTL_MS  30000
 #define KEY_TTL 256
@@ -160,7 +160,7 @@ static enum tool_exit run_claim(struct tool *tool, const struct arguments *argum
 	if (annal_claim(tool->client, tool->words[1], tool->words[2], (uint32_t)ttl_ms, &claim) !=
 	    ANNAL_OK)
 		return tool_failed(tool->client, "checkpoint");
-	tool_time(claim.expires_ns, expires);
+	time_text_format(claim.expires_ns, expires);
 	tool_print_object(tool, json_pack("{s:o, s:o, s:s}", "epoch", tool_json_number(claim.epoch),
 					  "position", tool_json_number(claim.position), "expires",
 					  expires));

@@ -2,9 +2,9 @@
 #include "client/tool/commands/consumers.h"
 
 #include "base/mp.h"
+#include "base/time_text.h"
 #include "client/tool/commands/commands.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 
 #include <inttypes.h>
 
@@ -91,7 +91,7 @@ json_t *consumer_as_json(struct annal_client *client, const struct annal_checkpo
 {
 	char updated[40];
 
-	tool_time(info->updated_ns, updated);
+	time_text_format(info->updated_ns, updated);
 	json_t *object =
 		json_pack("{s:s%, s:o, s:o, s:s}", "consumer", info->consumer.data,
 			  info->consumer.size, "position", tool_json_number(info->position),

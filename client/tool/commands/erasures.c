@@ -1,10 +1,10 @@
 /* `annal erasures`: what was erased, how far each node is with it, and which backups still have it. */
 #include "client/tool/commands/commands.h"
 
+#include "base/time_text.h"
 #include "client/tool/commands/erasures_export.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 
 enum stage { HIDDEN, REMOVED, SCRUBBED };
 
@@ -64,7 +64,7 @@ static json_t *time_or_null(int64_t time_ns)
 
 	if (time_ns == 0)
 		return json_null();
-	tool_time(time_ns, text);
+	time_text_format(time_ns, text);
 	return json_string(text);
 }
 

@@ -2,9 +2,9 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
+#include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 #include <inttypes.h>
 
 static enum tool_exit run_ping(struct tool *tool)
@@ -24,7 +24,7 @@ static enum tool_exit run_ping(struct tool *tool)
 		return tool_failed(tool->client, "ping");
 	int64_t end = clock_monotonic_ns();
 
-	tool_time(pong.time_ns, time);
+	time_text_format(pong.time_ns, time);
 	tool_print_object(tool, json_pack("{s:s, s:I, s:s%, s:I, s:s, s:f}", "cluster", cluster,
 					  "node", (json_int_t)node, "role",
 					  pong.role.size > 0 ? pong.role.data : "", pong.role.size,

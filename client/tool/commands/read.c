@@ -1,12 +1,12 @@
 /* `annal read` and `annal event`. */
 #include "client/tool/commands/commands.h"
 
+#include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
-#include "client/tool/shared/time.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -312,7 +312,7 @@ static void print_one(const struct annal_event *event)
 	char id[ANNAL_ID_TEXT_BYTES], created[40];
 
 	annal_id_format(event->id, id);
-	tool_time(event->created_ns, created);
+	time_text_format(event->created_ns, created);
 	printf("%-15s %" PRIu64 "\n%-15s %" PRIu64 "\n", "position", event->position, "version",
 	       event->version);
 	print_part("stream", event->stream);

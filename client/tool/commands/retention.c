@@ -1,11 +1,11 @@
 /* `annal retention`: how many events are kept, and for how long. */
 #include "client/tool/commands/commands.h"
 
+#include "base/time_text.h"
 #include "client/tool/commands/retention_loss.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 
 #include <inttypes.h>
 
@@ -67,7 +67,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		arguments->of_category = true;
 		return 0;
 	case KEY_AGE:
-		if (!tool_span_parse(argument, &seconds) || seconds == 0)
+		if (!time_text_parse_seconds(argument, &seconds) || seconds == 0)
 			argp_error(state,
 				   "--max-age: '%s' is not a duration such as 30d, 12h or 1d12h "
 				   "(units: s, m, h, d, w)",

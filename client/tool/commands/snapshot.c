@@ -1,12 +1,12 @@
 /* `annal snapshot` and `annal load`. */
 #include "client/tool/commands/commands.h"
 
+#include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
-#include "client/tool/shared/time.h"
 
 #include <inttypes.h>
 
@@ -82,7 +82,7 @@ static void append_snapshot(struct buffer *into, const struct annal_snapshot *sn
 {
 	char head[96], created[40];
 
-	tool_time(snapshot->created_ns, created);
+	time_text_format(snapshot->created_ns, created);
 	snprintf(head, sizeof head,
 		 "{\"version\":%" PRIu64 ",\"created\":\"%s\",\"type\":", snapshot->version,
 		 created);
@@ -106,7 +106,7 @@ static void print_table(const struct annal_snapshot *snapshot)
 	char created[40];
 	struct buffer data;
 
-	tool_time(snapshot->created_ns, created);
+	time_text_format(snapshot->created_ns, created);
 	buffer_init(&data);
 	tool_table_data(&data, snapshot->data);
 	printf("snapshot of version %" PRIu64 "%s", snapshot->version,

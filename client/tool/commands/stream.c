@@ -1,10 +1,10 @@
 /* `annal stream`: what there is of a stream, and what is to become of it. */
 #include "client/tool/commands/commands.h"
 
+#include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 
 #include <inttypes.h>
 
@@ -89,7 +89,7 @@ static void set_until(json_t *object, int64_t until_ns)
 
 	if (until_ns == 0)
 		return;
-	tool_time(until_ns, until);
+	time_text_format(until_ns, until);
 	json_object_set_new(object, "undelete_until", json_string(until));
 }
 
@@ -101,8 +101,8 @@ static enum tool_exit run_info(struct tool *tool, const char *stream)
 
 	if (annal_stream_info(tool->client, stream, &info) != ANNAL_OK)
 		return info_failed(tool, stream);
-	tool_time(info.created_ns, created);
-	tool_time(info.updated_ns, updated);
+	time_text_format(info.created_ns, created);
+	time_text_format(info.updated_ns, updated);
 	json_t *object = json_pack("{s:s, s:s%, s:I, s:I, s:I, s:s, s:s}", "stream", stream,
 				   "state", info.state.data == NULL ? "" : info.state.data,
 				   info.state.size, "version", (json_int_t)info.version,

@@ -3,9 +3,9 @@
 
 #include "base/clock.h"
 #include "base/mp.h"
+#include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/time.h"
 #include <string.h>
 #include <termios.h>
 #include <unistd.h>
@@ -59,9 +59,9 @@ static int64_t take_expires(struct argp_state *state, const char *argument)
 	int length = snprintf(back, sizeof back, "-%s", argument);
 
 	if (argument[0] >= '0' && argument[0] <= '9' && length < (int)sizeof back &&
-	    tool_time_parse(back, now, &time))
+	    time_text_parse(back, now, &time))
 		return now + (now - time);
-	if (!tool_time_parse(argument, now, &time) || time <= now)
+	if (!time_text_parse(argument, now, &time) || time <= now)
 		argp_error(state,
 			   "--expires: '%s' is not in the future; specify a duration such as 90d "
 			   "or 12h, or a future date",
@@ -266,10 +266,10 @@ static json_t *row_of(json_t *entry)
 	char text[40];
 	json_t *expires = json_object_get(entry, "expires");
 
-	tool_time(json_integer_value(json_object_get(entry, "updated")), text);
+	time_text_format(json_integer_value(json_object_get(entry, "updated")), text);
 	json_object_set_new(entry, "updated", json_string(text));
 	if (json_is_integer(expires)) {
-		tool_time(json_integer_value(expires), text);
+		time_text_format(json_integer_value(expires), text);
 		json_object_set_new(entry, "expires", json_string(text));
 	}
 	return json_incref(entry);

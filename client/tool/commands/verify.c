@@ -3,11 +3,11 @@
 
 #include "base/clock.h"
 #include "base/format/backup_file.h"
+#include "base/time_text.h"
 #include "base/uuid.h"
 #include "client/tool/commands/verify_directory.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
-#include "client/tool/shared/time.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <sys/stat.h>
@@ -28,8 +28,8 @@ static json_t *report_as_json(const char *path, const struct backup_report *repo
 	char cluster[UUID_TEXT_BYTES], created[40], last[40], hash[24];
 
 	uuid_format(header->cluster_id, cluster);
-	tool_time(header->created, created);
-	tool_time(header->last_created, last);
+	time_text_format(header->created, created);
+	time_text_format(header->last_created, last);
 	snprintf(hash, sizeof hash, "%016" PRIx64, header->hash);
 	json_t *result = json_pack(
 		"{s:s, s:s, s:s, s:I, s:s, s:I, s:s, s:s, s:I, s:I, s:I, s:I}", "path", path,

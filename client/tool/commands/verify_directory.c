@@ -2,10 +2,10 @@
 
 #include "base/clock.h"
 #include "base/format/backup_dir.h"
+#include "base/time_text.h"
 #include "base/uuid.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
-#include "client/tool/shared/time.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -102,8 +102,8 @@ static json_t *range_as_json(const struct backup_entry *first, const struct back
 {
 	char from[40], until[40];
 
-	tool_time(first->time_ns, from);
-	tool_time(last->time_ns, until);
+	time_text_format(first->time_ns, from);
+	time_text_format(last->time_ns, until);
 	return json_pack("{s:s, s:I, s:s, s:I}", "from", from, "from_position",
 			 (json_int_t)first->position, "until", until, "until_position",
 			 (json_int_t)last->position);

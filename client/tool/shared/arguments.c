@@ -5,7 +5,7 @@
 #include "base/json/scan.h"
 #include "base/limits.h"
 #include "base/text.h"
-#include "client/tool/shared/time.h"
+#include "base/time_text.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -34,11 +34,11 @@ uint64_t tool_duration_ms(struct argp_state *state, const char *name, const char
 	int64_t ms = 0;
 
 	snprintf(with_unit, sizeof with_unit, "%s%s", text, bare_ms == 1 ? "ms" : "s");
-	if (tool_duration_parse(is_bare ? with_unit : text, &ms) && (uint64_t)ms >= min_ms &&
+	if (time_text_parse_duration(is_bare ? with_unit : text, &ms) && (uint64_t)ms >= min_ms &&
 	    (uint64_t)ms <= max_ms)
 		return (uint64_t)ms;
-	tool_duration_format(min_ms, min);
-	tool_duration_format(max_ms, max);
+	time_text_format_duration(min_ms, min);
+	time_text_format_duration(max_ms, max);
 	argp_error(state,
 		   "%s: '%s' is not a duration from %s to %s (units: ms, s, m, h, d, w; a number "
 		   "without a unit means %s)",

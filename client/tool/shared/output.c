@@ -4,8 +4,8 @@
 #include "base/assert.h"
 #include "base/base64.h"
 #include "base/text.h"
+#include "base/time_text.h"
 #include "client/tool/shared/cell.h"
-#include "client/tool/shared/time.h"
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -33,7 +33,7 @@ void tool_event_line(struct buffer *into, const struct annal_event *event, enum 
 	char id[ANNAL_ID_TEXT_BYTES], created[40];
 
 	annal_id_format(event->id, id);
-	tool_time(event->created_ns, created);
+	time_text_format(event->created_ns, created);
 	buffer_append_string(into, "{");
 	append_string(into, "stream", event->stream);
 	append_string(into, "id", annal_text(id));
@@ -113,7 +113,7 @@ static void append_row(struct buffer *into, const struct annal_event *event)
 {
 	char head[128], created[40];
 
-	tool_time(event->created_ns, created);
+	time_text_format(event->created_ns, created);
 	int size = snprintf(head, sizeof head, "%10" PRIu64 " %7" PRIu64 " %.23s  ",
 			    event->position, event->version, created);
 

@@ -4,9 +4,9 @@
 #include "base/clock.h"
 #include "base/mp.h"
 #include "base/text.h"
+#include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/json.h"
-#include "client/tool/shared/time.h"
 #include <inttypes.h>
 #include <strings.h>
 
@@ -22,8 +22,8 @@ static bool read_time(const char *text, struct tool_place *into)
 
 	snprintf(ago, sizeof ago, "-%s", text);
 	*into = (struct tool_place){.given = true, .is_time = true};
-	return tool_time_parse(text, now_ns, &into->time_ns) ||
-	       (strlen(text) < sizeof ago - 1 && tool_time_parse(ago, now_ns, &into->time_ns));
+	return time_text_parse(text, now_ns, &into->time_ns) ||
+	       (strlen(text) < sizeof ago - 1 && time_text_parse(ago, now_ns, &into->time_ns));
 }
 
 bool tool_is_place(const char *text)
@@ -40,7 +40,7 @@ void tool_take_place(struct argp_state *state, const char *option, const char *t
 		*into = (struct tool_place){
 			.given = true, .number = tool_number(state, option, text, min, INT64_MAX)};
 	else if (!read_time(text, into))
-		argp_error(state, "%s: '%s' is not a number or a valid time: " TOOL_TIME_WANTED,
+		argp_error(state, "%s: '%s' is not a number or a valid time: " TIME_TEXT_EXPECTED,
 			   option, text);
 }
 
@@ -48,7 +48,8 @@ void tool_take_time(struct argp_state *state, const char *option, const char *te
 		    struct tool_place *into)
 {
 	if (!read_time(text, into))
-		argp_error(state, "%s: '%s' is not a valid time: " TOOL_TIME_WANTED, option, text);
+		argp_error(state, "%s: '%s' is not a valid time: " TIME_TEXT_EXPECTED, option,
+			   text);
 }
 
 enum annal_code tool_place_find(struct annal_client *client, const struct tool_place *place,

@@ -7,8 +7,8 @@
 #include "base/json/scan.h"
 #include "base/limits.h"
 #include "base/text.h"
+#include "base/time_text.h"
 #include "client/tool/shared/json.h"
-#include "client/tool/shared/time.h"
 #include "client/tool/shared/tool.h"
 #include <errno.h>
 
@@ -496,7 +496,7 @@ static bool read_created(struct span value, int64_t *created_ns)
 	if (value.data[0] != '"' || value.size >= sizeof text)
 		return false;
 	snprintf(text, sizeof text, "%.*s", (int)value.size - 2, (const char *)value.data + 1);
-	return text[0] >= '0' && text[0] <= '9' && tool_time_parse(text, 0, created_ns);
+	return text[0] >= '0' && text[0] <= '9' && time_text_parse(text, 0, created_ns);
 }
 
 static bool add_rest(struct span value, int64_t *created_ns)

@@ -8,9 +8,9 @@
 #include "base/limits.h"
 #include "base/memory.h"
 #include "base/mp.h"
+#include "base/time_text.h"
 #include "client/c/wire.h"
 #include "client/tool/shared/json.h"
-#include "client/tool/shared/time.h"
 #include "client/tool/shared/tool.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -65,11 +65,11 @@ static void check_time(const char *text)
 	int64_t time_ns, again;
 	char printed[40];
 
-	if (!tool_time_parse(text, now, &time_ns))
+	if (!time_text_parse(text, now, &time_ns))
 		return;
-	tool_time(time_ns, printed);
+	time_text_format(time_ns, printed);
 	/* Microseconds are printed. */
-	ASSERT(tool_time_parse(printed, now, &again));
+	ASSERT(time_text_parse(printed, now, &again));
 	ASSERT(again <= time_ns && time_ns - again < 1000);
 }
 

@@ -1,5 +1,5 @@
 /* Times as people write them. */
-#include "client/tool/shared/time.h"
+#include "base/time_text.h"
 #include "client/tool/shared/tool.h"
 #include "tests/unit/unit.h"
 
@@ -42,7 +42,7 @@ static void a_time_is_understood(void **state)
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		int64_t time_ns = -1;
 
-		if (!tool_time_parse(cases[i].text, NOW, &time_ns))
+		if (!time_text_parse(cases[i].text, NOW, &time_ns))
 			fail_msg("%s is not understood", cases[i].text);
 		if (time_ns != cases[i].seconds * 1000000000 + cases[i].part)
 			fail_msg("%s: %lld", cases[i].text, (long long)time_ns);
@@ -103,7 +103,7 @@ static void what_is_no_time_is_refused(void **state)
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		int64_t time_ns;
 
-		if (tool_time_parse(cases[i], NOW, &time_ns))
+		if (time_text_parse(cases[i], NOW, &time_ns))
 			fail_msg("'%s' is taken for %lld", cases[i], (long long)time_ns);
 	}
 }
