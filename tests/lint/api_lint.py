@@ -18,7 +18,7 @@ PROTOCOL = "docs/reference/protocol.md"
 # Only a node that is catching up may send it.
 NODE_PARAMETERS = {"raw"}
 # They are rejected on a stopping node, like writes, but change nothing in the cluster.
-BEGIN_WITHOUT_WRITING = {"checkpoint_wait", "backup"}
+BEGIN_WITHOUT_WRITING = {"checkpoint_wait", "backup", "compact"}
 # For each client: the file with its error classes, the file with WRITES, and all of its sources.
 CLIENTS = [
     ("client/python/annal/_errors.py", "client/python/annal/_machine.py", "client/python/annal/*.py"),

@@ -62,6 +62,16 @@ class Case(unittest.TestCase):
         params = {"stream": stream, "events": sent, "timeout_ms": 30000, **more}
         return connection.call("append", params, 40), sent
 
+    def append_with_retries(self, stream, events):
+        """Repeats the append with the same IDs if a change of leader interrupts it. Returns the response."""
+        for attempts_left in reversed(range(5)):
+            try:
+                with self.cluster.leader().connect() as connection:
+                    return self.append(connection, stream, events=events)[0]
+            except RpcError as error:
+                if error.code != "TIMEOUT" or not attempts_left:
+                    raise
+
     def read(self, connection, stream, **more):
         return connection.call("read_stream", {"stream": stream, **more})
 

@@ -421,7 +421,7 @@ class TimeoutTest(FollowCase):
             with self.assertRaises(RpcError):  # once this deadline has passed, the backup's has been handled too
                 node.call("read_all", {"consistency": {"at_least": 10**9}, "timeout_ms": 50})
         # The CLI's clock has not moved, so it repeats a backup that timed out.
-        return f'msg="backup canceled" path="{self.path(name)}"' in node.log_text()
+        return node.log_text().count(f'msg="backup started" path="{self.path(name)}"') > 1
 
     def test_only_a_given_timeout_ends_a_backup_that_makes_progress(self):
         for _ in range(64):

@@ -121,10 +121,8 @@ class GrowTest(LifeCase):
         self.append(self.connect(), self.new_stream())
 
     def fill(self, events):
-        with self.connect() as connection:
-            for _ in range(events // 5000):
-                batch = [event(data=b"x" * 200) for _ in range(5000)]
-                connection.call("append", {"stream": self.new_stream(), "events": batch, "timeout_ms": 60000}, 60)
+        for _ in range(events // 5000):
+            self.append_with_retries(self.new_stream(), [event(data=b"x" * 200) for _ in range(5000)])
 
     def test_a_voter_that_takes_long_to_catch_up_is_waited_for(self):
         self.fill(150_000)

@@ -45,7 +45,7 @@ class LifeCase(OwnCase):
         deadline = time.monotonic() + timeout
         while True:
             try:
-                return self.cluster.leader().call(method, params, 30)
+                return self.cluster.leader().call(method, {"timeout_ms": 25000, **params}, 30)
             except (OSError, ConnectionLost, NoAnswer, RpcError) as error:
                 if isinstance(error, RpcError) and error.fields.get("outcome") == "unknown":
                     return None

@@ -137,7 +137,7 @@ class InstallTest(unittest.TestCase):
 
     def test_systemd_finds_nothing_wrong_with_the_units(self):
         units = glob.glob(os.path.join(os.path.dirname(self.unit), "*"))
-        self.assertEqual(len(units), 3)
+        self.assertEqual(len(units), 4)
         done = subprocess.run(
             ["systemd-analyze", "verify", "--man=no", *units], capture_output=True, text=True, check=False
         )

@@ -46,7 +46,7 @@ class UsersTest(Tool, SharedCase):
         self.bad(USAGE, "8 to 1024 bytes", *put, stdin="short\r\n".encode("utf-16"))
         self.assertNotIn("{secret", self.good(*put, stdin=b"{secret horse").err)
         self.good("user", "delete", "bob")
-        self.bad(USAGE, "put, list or delete", "user", "make", "bob")
+        self.bad(USAGE, "put, list or delete", "user", "enroll", "bob")
         self.bad(USAGE, "expected `annal user delete NAME`", "user", "delete", "bob", "carl")
 
     def test_a_token_is_told_once(self):
