@@ -30,6 +30,7 @@ static const struct {
 /* These commands only list, so `list` after their name adds nothing. */
 static const char *const listing_commands[] = {"streams",   "categories", "types",
 					       "consumers", "erasures",   NULL};
+static const char *const create_words[] = {"create", "add", "new", "make", NULL};
 static const char *const list_words[] = {"list", "ls", NULL};
 
 static bool is_one_of(const char *word, const char *const *words)
@@ -184,8 +185,10 @@ void alias_translate(struct command_line *line, struct tool *tool,
 	} else if (command->verbs != NULL) {
 		/* A single operand of `annal stream` is a stream's name. */
 		if (command->missing_operand == NULL ||
-		    find_operand(line, at + 1, lists) < line->argc)
+		    find_operand(line, at + 1, lists) < line->argc) {
+			tool->must_be_new = is_one_of(line->argv[at], create_words);
 			set_word(line, at, verb_for(command, line->argv[at]));
+		}
 	} else if (is_one_of(command->name, listing_commands) &&
 		   is_one_of(line->argv[at], list_words)) {
 		remove_word(line, at);

@@ -54,6 +54,7 @@ class AliasTest(ToolCase):
         stream = f"{name}-1"
         self.append(self.client, stream, events=[event(name, b"1")])
         self.assertEqual(self.good("group", "create", name, "--all", "--after", "end").json()["put"], "done")
+        self.bad(USAGE, "already exists", "group", "create", name, "--all")
         self.good("retention", "set", stream, "--max-count", 5)
         for alias, command in (
             (f"stream info {stream}", f"stream {stream}"),
@@ -98,6 +99,7 @@ class AccountAliasTest(Tool, SharedCase):
         name = self.unique()
         self.assertIn("token", self.good("token", "create", name, "reader:*").json())
         self.good("user", "create", name, "reader:*", "--password", "-", "-t", "1m", stdin=b"a long password")
+        self.bad(USAGE, "already exists", "user", "create", name, "admin:*")
         for noun in ("token", "user"):
             self.assertIn(name, self.good(f"{noun}s").out)
             self.good(noun, "rm", name)

@@ -433,6 +433,10 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 			return confirmed;
 		if (group.if_revision == NULL)
 			group.if_revision = &confirmed_revision;
+	} else if (tool->must_be_new && group_exists(tool->client, group.name)) {
+		tool_complain("group: '%s' already exists; use `annal group put` to change it",
+			      group.name);
+		return TOOL_USAGE;
 	} else if (is_given(arguments, KEY_AFTER) && group_exists(tool->client, group.name)) {
 		tool_complain("note: --after has no effect because the group already exists; use "
 			      "`annal group reset` to change its position");

@@ -306,36 +306,64 @@ static void print_page(struct tool_rows *rows, const json_t *entries)
 	}
 }
 
+/* Replaces *page with the next page of a list, or with the first if it is NULL. Returns false if the call fails. */
+static bool turn_page(struct tool *tool, const char *method, json_t **page)
+{
+	const char *after = json_string_value(json_object_get(*page, "next"));
+	struct buffer params;
+
+	buffer_init(&params);
+	mp_write_map(&params, after != NULL);
+	if (after != NULL)
+		mp_put_string(&params, "after", after);
+	json_decref(*page);
+	enum annal_code code = call(tool, method, &params, page);
+
+	buffer_close(&params);
+	return code == ANNAL_OK;
+}
+
 static enum tool_exit list(struct tool *tool, const char *method, const char *key,
 			   const struct tool_column *columns, size_t count)
 {
-	struct buffer params;
 	struct tool_rows rows;
-	json_t *page = NULL, *next;
+	json_t *page = NULL;
 	bool begun = false;
 
-	buffer_init(&params);
 	do {
-		const char *after = json_string_value(json_object_get(page, "next"));
-
-		buffer_clear(&params);
-		mp_write_map(&params, after != NULL);
-		if (after != NULL) {
-			mp_put_string(&params, "after", after);
-		}
-		json_decref(page);
-		if (call(tool, method, &params, &page) != ANNAL_OK)
+		if (!turn_page(tool, method, &page))
 			return tool_failed(tool->client, tool->command->name);
 		if (!begun)
 			tool_rows_begin(&rows, tool, columns, count);
 		begun = true;
 		print_page(&rows, json_object_get(page, key));
-		next = json_object_get(page, "next");
-	} while (json_is_string(next));
+	} while (json_is_string(json_object_get(page, "next")));
 	tool_rows_end(&rows);
 	json_decref(page);
-	buffer_close(&params);
 	return TOOL_DONE;
+}
+
+/* Returns TOOL_DONE if no user has this name. Otherwise, prints the error. */
+static enum tool_exit require_new_user(struct tool *tool, const char *name)
+{
+	json_t *page = NULL, *entry;
+	bool exists = false;
+	size_t i;
+
+	do {
+		if (!turn_page(tool, "user_list", &page))
+			return tool_failed(tool->client, "user");
+		json_array_foreach(json_object_get(page, "users"), i, entry)
+		{
+			const char *listed = json_string_value(json_object_get(entry, "user"));
+
+			exists |= listed != NULL && strcmp(listed, name) == 0;
+		}
+	} while (json_is_string(json_object_get(page, "next")));
+	json_decref(page);
+	if (exists)
+		tool_complain("user: '%s' already exists; use `annal user put` to change it", name);
+	return exists ? TOOL_USAGE : TOOL_DONE;
 }
 
 /* ---- the commands ---- */
@@ -350,6 +378,11 @@ static enum tool_exit run_user(struct tool *tool)
 	if (tool_verb_is(tool, "list"))
 		return list(tool, "user_list", "users", columns,
 			    sizeof columns / sizeof columns[0]);
+	enum tool_exit outcome =
+		tool->must_be_new ? require_new_user(tool, tool->words[1]) : TOOL_DONE;
+
+	if (outcome != TOOL_DONE)
+		return outcome;
 	return change(tool, tool_verb_is(tool, "put") ? "user_put" : "user_delete", "user");
 }
 

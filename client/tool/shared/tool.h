@@ -41,6 +41,7 @@ struct tool {
 	const char *words[5];
 	size_t word_count;
 	const struct tool_verb *verb; /* set before the command's parser gets ARGP_KEY_END */
+	bool must_be_new;             /* the verb was typed as `create` or a synonym */
 	void *arguments; /* of the command: command->arguments_size bytes, zeroed before parsing */
 	struct annal_client *client;
 };
