@@ -126,7 +126,7 @@
 #define LIMIT_OLDEST_BYTES (100 * MIB)
 /* What tells new random ids from stored ones: enough for 38 million. */
 #define LIMIT_ID_FILTER_BYTES   (73 * MIB)
-#define LIMIT_FLUSH_AHEAD_BYTES (1 * MIB) /* of blocks that a flush writes in one transaction */
+#define LIMIT_FLUSH_AHEAD_BYTES (1 * MIB) /* of blocks in one transaction of an urgent flush */
 #define LIMIT_FLUSH_AGE_MS      2000u     /* of the oldest record that is not durable in tables */
 #define LIMIT_SCAN_RECORDS      65536u    /* records looked at for one page, if many do not match */
 #define LIMIT_SCAN_BYTES        (64 * MIB) /* the same of what is searched for a text */

@@ -15,7 +15,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define SPARES 4u
+/*
+ * One compaction of a log of small writes drops about this many segments. Each one that is not kept must later be
+ * filled with zeros again, which delays appends.
+ */
+#define SPARES 12u
 #define ZEROS_BYTES                                                                                \
 	(128u * 1024) /* zeros in one write; between two of them appends get their turn */
 #define NUMBER_DIGITS 16

@@ -18,11 +18,14 @@ struct writing {
 	const struct tail_generation *generation;
 	struct error *error;
 	struct block_builder builder;
+	uint64_t written_bytes;
 };
 
-void flush_blocks_init(struct flush_blocks *blocks, size_t ahead_bytes, uint32_t waiting_max)
+void flush_blocks_init(struct flush_blocks *blocks, size_t ahead_bytes, uint32_t waiting_max,
+		       flush_urgency *is_urgent, void *arg)
 {
-	*blocks = (struct flush_blocks){.ahead_bytes = ahead_bytes};
+	*blocks = (struct flush_blocks){
+		.ahead_bytes = ahead_bytes, .is_urgent = is_urgent, .arg = arg};
 	flush_ids_init(&blocks->ids, waiting_max);
 }
 
@@ -157,6 +160,7 @@ static int write_ahead(struct writing *writing)
 	struct flush_blocks *blocks = writing->blocks;
 	int rc = kv_write(writing->kv, put_ahead, blocks, writing->error);
 
+	writing->written_bytes += blocks->values.size;
 	buffer_clear(&blocks->rows);
 	buffer_clear(&blocks->values);
 	return rc;
@@ -232,7 +236,11 @@ static int finish_block(struct writing *writing)
 		buffer_append(&blocks->rows, &row, sizeof row);
 	}
 	block_builder_start(builder, builder->next_position, builder->hash);
-	return blocks->values.size < blocks->ahead_bytes ? 0 : write_ahead(writing);
+	bool is_urgent = blocks->is_urgent(blocks->arg, writing->written_bytes);
+
+	if (blocks->values.size < (is_urgent ? blocks->ahead_bytes : blocks->ahead_bytes / 4))
+		return 0;
+	return write_ahead(writing);
 }
 
 static int add_hole(struct writing *writing, const struct hole *hole)

@@ -15,16 +15,26 @@
 #include "storage/tables/tables.h"
 #include "storage/tail/tail.h"
 
+/* Returns true if the flush must hurry, given the bytes of blocks that it has written so far. */
+typedef bool flush_urgency(void *arg, uint64_t written_bytes);
+
 /* Kept from flush to flush, which saves the page faults of new memory. */
 struct flush_blocks {
-	size_t ahead_bytes; /* so many bytes of blocks are gathered before a transaction writes them */
+	/*
+	 * The size of a transaction while the flush is urgent. Otherwise, transactions have a quarter of this size, because
+	 * an append's sync waits for the transaction that the disk is writing.
+	 */
+	size_t ahead_bytes;
+	flush_urgency *is_urgent;
+	void *arg;
 	struct flush_ids ids;       /* gathered on the way */
 	struct buffer values, rows; /* finished blocks that no transaction has written yet */
 	struct buffer resumed;      /* replaces the last stored block; empty: that block stays */
 	uint64_t last_stored, last_block; /* first positions; 0: none */
 };
 
-void flush_blocks_init(struct flush_blocks *blocks, size_t ahead_bytes, uint32_t waiting_max);
+void flush_blocks_init(struct flush_blocks *blocks, size_t ahead_bytes, uint32_t waiting_max,
+		       flush_urgency *is_urgent, void *arg);
 void flush_blocks_close(struct flush_blocks *blocks);
 
 /* Drop the blocks behind the last one of the state, unless the kv is read-only. */

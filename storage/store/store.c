@@ -125,6 +125,25 @@ static int load_state(struct store *store, struct error *error)
 	return rc;
 }
 
+static uint64_t tail_bytes_now(const struct store *store)
+{
+	return atomic_load_explicit(&store->contents.tail.bytes, memory_order_relaxed);
+}
+
+/*
+ * A flush is urgent if appends could soon find the tail full: it is nearly full already, or it grows at more than half
+ * the speed of the flush. An ingest waits for its flushes, so those are always urgent.
+ */
+static bool is_flush_urgent(void *arg, uint64_t written_bytes)
+{
+	const struct store *store = arg;
+	uint64_t bytes = tail_bytes_now(store);
+
+	return store->frozen.ingesting || bytes > store->tail_bytes_max / 4 * 3 ||
+	       bytes > store->tail_bytes_before_flush + written_bytes / 2 +
+			       store->flush_blocks.ahead_bytes;
+}
+
 static void init_flush(struct store *store)
 {
 	uint64_t ahead_bytes = store->tail_bytes_max / AHEAD_PART;
@@ -134,7 +153,8 @@ static void init_flush(struct store *store)
 		ahead_bytes = LIMIT_FLUSH_AHEAD_BYTES;
 	if (waiting > WAITING_MAX)
 		waiting = WAITING_MAX;
-	flush_blocks_init(&store->flush_blocks, ahead_bytes, (uint32_t)waiting);
+	flush_blocks_init(&store->flush_blocks, ahead_bytes, (uint32_t)waiting, is_flush_urgent,
+			  store);
 }
 
 static void free_waiting(struct store *store)
@@ -284,8 +304,7 @@ void store_get_status(struct store *store, struct store_status *status)
 		.hash = store->contents.head.hash,
 		.durable_index = store->durable.applied_index,
 		.durable_position = store->durable.position,
-		.tail_bytes =
-			atomic_load_explicit(&store->contents.tail.bytes, memory_order_relaxed),
+		.tail_bytes = tail_bytes_now(store),
 		.tail_records = tail_records(&store->contents.tail),
 		.stream_count = store->stream_count,
 		.event_count = store->contents.event_count,
@@ -467,6 +486,8 @@ static int flush_frozen(struct store *store, struct error *error)
 {
 	struct tables_state state = store->frozen;
 	int64_t started_ns = clock_monotonic_ns();
+
+	store->tail_bytes_before_flush = tail_bytes_now(store);
 	int rc = learn_ids(store, error);
 
 	if (rc == 0)

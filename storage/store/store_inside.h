@@ -65,6 +65,7 @@ struct store {
 
 	/* Only the thread that holds flush_lock looks at these. */
 	struct flush_blocks flush_blocks;
+	uint64_t tail_bytes_before_flush;
 	struct id_filter_making known; /* random ids in the tables */
 	struct tables_state frozen;    /* what holds once the frozen generation is durable */
 	struct gc_pass gc_pass;
