@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import resource
 import shutil
 import struct
@@ -404,7 +405,7 @@ class TimeoutTest(FollowCase):
         return self.call("erase", positions=[self.add("Order-1", b"secret")])["erasure"]
 
     def run_across_an_hour(self, name, *options):
-        """Moves the node's monotonic clock by 61 minutes during a backup. Returns whether the node abandoned it."""
+        """Moves the node's monotonic clock by 61 minutes during a backup. Returns how its first attempt ended."""
         node = self.cluster[1]
         # An increment that nobody reads pauses garbage collection, which a backup waits for after an erasure.
         reader = self.connect()
@@ -420,8 +421,9 @@ class TimeoutTest(FollowCase):
                 clock.write(struct.pack("q", offset + 3660))
             with self.assertRaises(RpcError):  # once this deadline has passed, the backup's has been handled too
                 node.call("read_all", {"consistency": {"at_least": 10**9}, "timeout_ms": 50})
-        # The CLI's clock has not moved, so it repeats a backup that timed out.
-        return node.log_text().count(f'msg="backup started" path="{self.path(name)}"') > 1
+        ending = re.compile(f'msg="backup (finished|canceled|failed)" path="{re.escape(self.path(name))}"')
+        self.until(lambda: ending.search(node.log_text()))
+        return ending.search(node.log_text())[1]
 
     def test_only_a_given_timeout_ends_a_backup_that_makes_progress(self):
         for _ in range(64):
@@ -432,6 +434,7 @@ class TimeoutTest(FollowCase):
         self.cluster.wait_writable()
         number = self.erase_one()  # garbage collection counts as progress
         self.until(lambda: self.call("erasure_status", erasure=number)["erasures"][0]["nodes"][0]["removed"])
-        self.assertFalse(self.run_across_an_hour("renewed"))
+        # An attempt fails if the clock moves while it still waits for a flush. The CLI then repeats it.
+        self.assertIn(self.run_across_an_hour("renewed"), ("finished", "failed"))
         self.assertEqual(verify(self.path("renewed"))[0], 0)
-        self.assertTrue(self.run_across_an_hour("given", "--timeout", "1h"))
+        self.assertIn(self.run_across_an_hour("given", "--timeout", "1h"), ("canceled", "failed"))

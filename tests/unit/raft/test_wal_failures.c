@@ -14,9 +14,9 @@
 static struct driver driver;
 
 /* Over several segments, with a snapshot of its own and one that replaces the log. */
-static void work(void)
+static void work(unsigned rounds)
 {
-	for (unsigned i = 0; i < 14; i++) {
+	for (unsigned i = 0; i < rounds; i++) {
 		driver_append(&driver, 2, 5000);
 		driver_append(&driver, 1, 100);
 		driver_wait(&driver);
@@ -53,7 +53,7 @@ static void begin(void)
 }
 
 /* Whether somebody was told. */
-static bool live(int cause)
+static bool live(int cause, unsigned rounds)
 {
 	struct wal_loaded loaded;
 	struct error error = {.message = ""};
@@ -64,7 +64,7 @@ static bool live(int cause)
 		return true;
 	}
 	wal_loaded_free(&loaded);
-	work();
+	work(rounds);
 	bool failed = driver.append_failed || driver.put_failed;
 
 	if (failed && strstr(driver.failure.message, strerror(cause)) == NULL)
@@ -100,6 +100,8 @@ static void a_call_that_fails_costs_nothing_that_was_acknowledged(void **state)
 
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		/* Segments are unlinked only when more are dropped than can be kept as spares. */
+		unsigned rounds = strcmp(cases[i].name, "unlink") == 0 ? 56 : 14;
 		unsigned told = 0;
 		uint64_t in = 1;
 
@@ -108,7 +110,7 @@ static void a_call_that_fails_costs_nothing_that_was_acknowledged(void **state)
 			assert_true(in < CALLS_MAX);
 			begin();
 			failing_calls_set(cases[i].name, cases[i].cause, in++);
-			told += live(cases[i].cause);
+			told += live(cases[i].cause, rounds);
 			failing_calls_stop();
 		} while (failing_calls.struck != NULL);
 		print_message("%s failed %llu times, told %u times\n", cases[i].name,
