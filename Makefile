@@ -358,6 +358,7 @@ Benchmark (see tests/bench/README.md)
   make bench-peers        compare with NATS, Kafka, etcd, UmaDB, PostgreSQL and Redis    PEERS= ROWS=
   make bench-groups       compare consumer groups with NATS and Kafka       PEERS= ROWS= SIZE=
   make bench-scale        measure a store that grows to 50 million events   SCALE='--only store --resume'
+  make bench-large        measure a store that is larger than memory
   make bench-profile      profile appends by stage, with flame graphs       ROWS= PROFILE=
   make bench-tail         attribute the slowest 1% of appends to causes     ROWS=
   make bench-figures      update the benchmark results in the manual (23 minutes on an idle machine)
