@@ -361,7 +361,7 @@ Benchmark (see tests/bench/README.md)
   make bench-large        measure a store that is larger than memory
   make bench-profile      profile appends by stage, with flame graphs       ROWS= PROFILE=
   make bench-tail         attribute the slowest 1% of appends to causes     ROWS=
-  make bench-figures      update the benchmark results in the manual (23 minutes on an idle machine)
+  make bench-figures      update the benchmark results in the manual (30 minutes on an idle machine)
   make soak               check memory use under sustained full load        SECONDS=600
 
 Develop
