@@ -160,9 +160,18 @@ class Upgrade:
         self.wait_caught_up(number)
 
     def wait_caught_up(self, number: int) -> None:
-        head = self.cluster.leader().call("ping")["head"]
-        params = {"limit": 1, "consistency": {"at_least": head}, "timeout_ms": 30000}
-        self.cluster[number].call("read_all", params, timeout=40)
+        """Waits until the node serves reads at the leader's head. It may reject calls until then."""
+        deadline = time.monotonic() + 120
+        while True:
+            try:
+                head = self.cluster.leader().call("ping")["head"]
+                params = {"limit": 1, "consistency": {"at_least": head}, "timeout_ms": 30000}
+                self.cluster[number].call("read_all", params, timeout=40)
+                return
+            except PASSING:
+                if time.monotonic() > deadline:
+                    raise
+            time.sleep(0.05)
 
     def lead(self, number: int) -> None:
         """That node leads for a while."""

@@ -19,6 +19,7 @@ SCRIPT = os.path.join(ROOT, "cluster", "local.sh")
 # Below the ports that the kernel gives to outgoing connections.
 PORT_FIRST, PORT_LAST = 20000, 32000
 NODES_MAX = 9
+CATCH_UP_SECONDS = 60
 # A new node fills two log segments with zeros, and reads them at each restart. At the default size, that is most of
 # the CPU time of a short test. A segment must hold the largest append, so those limits shrink too.
 SMALL_SEGMENTS = ("segment-bytes=4M", "max-append=2M", "max-event=2M")
@@ -126,12 +127,21 @@ class Node:
         return (resident - shared) * os.sysconf("SC_PAGESIZE")
 
     def connect(self, **options):
+        """Connects and authenticates. A secure node cannot authenticate while it catches up, so this waits for it."""
         if not self.cluster.secure:
             return Connection(self.address, **options)
-        token = self.cluster.token()  # first: who does not log in soon is let go
-        connection = Connection(self.address, certificate=self.cluster.key, **options)
-        connection.call("hello", {"token": token})
-        return connection
+        token = self.cluster.token()  # first, because the node closes a connection that does not authenticate soon
+        deadline = time.monotonic() + CATCH_UP_SECONDS
+        while True:
+            connection = Connection(self.address, certificate=self.cluster.key, **options)
+            try:
+                connection.call("hello", {"token": token})
+                return connection
+            except RpcError as error:
+                connection.close()
+                if error.code != "NOT_READY" or time.monotonic() > deadline:
+                    raise
+            time.sleep(0.05)
 
     def call(self, method, params=None, timeout=40):
         with self.connect() as connection:
