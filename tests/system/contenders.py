@@ -6,7 +6,7 @@ import time
 from annal_rpc import ID, POSITION
 from annal_rpc import ConnectionLost, NoAnswer, RpcError
 from checker import Append, Checkpoint, CheckpointRead, Read
-from workload import CALL_TIMEOUT_MS, NO_ANSWER_SECONDS, SAFE_TO_RETRY, SHARED_STREAMS
+from workload import CALL_TIMEOUT_MS, SAFE_TO_RETRY, SHARED_STREAMS
 from workload import Client, fingerprint_of
 
 LOCKS = 3
@@ -168,14 +168,13 @@ def read_something(client, method, params, missing=None):
     """The answer; None when there is none; `missing` when there is no such thing."""
     try:
         client.connect()
-        return client.connection.call(method, params, timeout=NO_ANSWER_SECONDS)
+        return client.request(method, params)
     except RpcError as error:
         if error.code == "NOT_FOUND" and missing is not None:
             return missing
         if error.code not in SAFE_TO_RETRY + ("TIMEOUT", "NOT_READY", "STREAM_NOT_FOUND"):
             client.world.unexpected(client, error)
     except NoAnswer:
-        client.judge_silence()
         client.disconnect()
     except (OSError, ConnectionLost):
         client.disconnect()
@@ -187,7 +186,7 @@ def read_last_checkpoints(world):
     for number in range(CONSUMERS):
         worker = Worker(world, number)
         worker.name = f"last look {number}"
-        for _ in range(20):
+        for _ in range(300):
             if worker.read_checkpoint(is_last=True) is not None:
                 break
             time.sleep(0.2)

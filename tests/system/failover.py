@@ -21,6 +21,7 @@ from workload import QUERY, Subscriber, World, collect, histories, save_history
 
 FAULTS_PER_SECOND_MIN = 0.1
 ACKED_PER_SECOND_MIN = 10
+OVERTIME_SECONDS = 240  # the longest extension of a run that has too few faults or appends
 
 
 class Nemesis(threading.Thread):
@@ -160,6 +161,17 @@ class Watcher(threading.Thread):
 # ---- the run ----
 
 
+def shortfalls(world, nemesis, seconds):
+    """Returns the reasons why a run of this length would not be meaningful yet."""
+    found = []
+    faults = sum(nemesis.struck.values())
+    if faults < max(1, seconds * FAULTS_PER_SECOND_MIN):
+        found.append(("too-few-faults", f"only {faults} faults were injected"))
+    if world.counts["ok"] < seconds * ACKED_PER_SECOND_MIN:
+        found.append(("too-few-appends", f"only {world.counts['ok']} appends were acknowledged"))
+    return found
+
+
 def run_storm(world, seconds, client_count):
     nodes = list(world.cluster.nodes)
     subscribers = [Subscriber(world, number) for number in nodes]
@@ -171,11 +183,14 @@ def run_storm(world, seconds, client_count):
     for thread in subscribers + clients + [nemesis, Watcher(world, nemesis)]:
         thread.start()
     time.sleep(seconds)
+    deadline = time.monotonic() + OVERTIME_SECONDS
+    while shortfalls(world, nemesis, seconds) and not world.problems and time.monotonic() < deadline:
+        time.sleep(0.25)
     nemesis.stopping.set()
     nemesis.join()
     world.stop_clients.set()
     for client in clients:
-        client.join(60)
+        client.join(120)
         if client.is_alive():
             world.problem("client-hangs", client.name)
     return subscribers, nemesis
@@ -186,12 +201,7 @@ def judge(world, subscribers, nemesis, seconds, logs, digests):
     if logs:
         found = checker.check(world.appends, logs, digests, **histories(world, subscribers))
         violations += [(one.kind, one.detail) for one in found]
-    faults = sum(nemesis.struck.values())
-    if faults < max(1, seconds * FAULTS_PER_SECOND_MIN):
-        violations.append(("too-few-faults", f"only {faults} faults were injected in {seconds} s"))
-    if world.counts["ok"] < seconds * ACKED_PER_SECOND_MIN:
-        violations.append(("too-few-appends", f"only {world.counts['ok']} appends were acknowledged"))
-    return violations
+    return violations + shortfalls(world, nemesis, seconds)
 
 
 def print_verdict(world, subscribers, nemesis, logs, violations):

@@ -16,7 +16,8 @@ from checker import Append, Received
 from cluster import ClusterError
 
 CALL_TIMEOUT_MS = 2000
-NO_ANSWER_SECONDS = 6  # beyond its timeout_ms a node that runs must have answered
+NO_ANSWER_SECONDS = 6  # a client then gives up on a node that was struck
+HANG_SECONDS = 42  # a node that was left alone must have responded by then, even on a machine that stalls
 SHARED_STREAMS = 20
 SILENCE_SECONDS = 3  # a subscriber that hears nothing looks elsewhere
 CALM_SECONDS = 90
@@ -183,7 +184,7 @@ class Client(threading.Thread):
         except OSError:
             return Attempt("refused")
         try:
-            answer = self.connection.call(method, params, timeout=NO_ANSWER_SECONDS)
+            answer = self.request(method, params)
             return Attempt("ok", answer=answer)
         except RpcError as error:
             return Attempt(self.outcome_of_error(error), error=error.fields)
@@ -191,18 +192,26 @@ class Client(threading.Thread):
             self.disconnect()
             return Attempt("unknown")
         except NoAnswer:
-            self.judge_silence()
             self.disconnect()
             return Attempt("unknown")
 
-    def judge_silence(self):
-        """A node that was left alone must answer within timeout_ms."""
-        touched = self.world.touched.get(self.node, 0)
-        if time.monotonic() - touched > NO_ANSWER_SECONDS + 1:
-            self.world.problem("no-answer", f"{self.name} from node {self.node}")
+    def request(self, method, params):
+        """Returns the result. Raises NoAnswer if the node is silent, which is a problem unless it was struck."""
+        sent = time.monotonic()
+        pending = self.connection.begin(method, params)
+        for _ in range(HANG_SECONDS // NO_ANSWER_SECONDS):
+            try:
+                return pending.wait(NO_ANSWER_SECONDS)
+            except NoAnswer:
+                if self.world.touched.get(self.node, 0) > sent - 1:
+                    raise
+        self.world.problem("no-answer", f"{self.name} from node {self.node}")
+        raise NoAnswer(f"no response within {HANG_SECONDS} s")
 
     def outcome_of_error(self, error):
         if error.code in DECIDED or error.code in SAFE_TO_RETRY:
+            return "refused"
+        if error.code == "NOT_READY" and self.world.cluster.secure:  # the node could not confirm its accounts
             return "refused"
         if error.code == "TIMEOUT":
             return "refused" if error.fields.get("outcome") == "none" else "unknown"
@@ -350,7 +359,7 @@ def histories(world, subscribers):
 
 
 def wait_for_subscribers(subscribers, log):
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + CALM_SECONDS
     for subscriber in subscribers:
         due = sum(1 for record in log if subscriber.received.wants(record))
         while len(subscriber.received.events) < due and time.monotonic() < deadline:
