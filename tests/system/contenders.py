@@ -168,7 +168,7 @@ def read_something(client, method, params, missing=None):
     """The answer; None when there is none; `missing` when there is no such thing."""
     try:
         client.connect()
-        return client.request(method, params)
+        return client.call_node(method, params)
     except RpcError as error:
         if error.code == "NOT_FOUND" and missing is not None:
             return missing

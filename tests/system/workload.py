@@ -184,7 +184,7 @@ class Client(threading.Thread):
         except OSError:
             return Attempt("refused")
         try:
-            answer = self.request(method, params)
+            answer = self.call_node(method, params)
             return Attempt("ok", answer=answer)
         except RpcError as error:
             return Attempt(self.outcome_of_error(error), error=error.fields)
@@ -195,7 +195,7 @@ class Client(threading.Thread):
             self.disconnect()
             return Attempt("unknown")
 
-    def request(self, method, params):
+    def call_node(self, method, params):
         """Returns the result. Raises NoAnswer if the node is silent, which is a problem unless it was struck."""
         sent = time.monotonic()
         pending = self.connection.begin(method, params)
