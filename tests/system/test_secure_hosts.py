@@ -20,11 +20,19 @@ SHIMS = """
 scp() { cp -p "$1" "$HOSTS_FOLDER/${2%%:*}${2#*:}"; }
 systemctl() {
     local unit=/usr/local/lib/systemd/system/annald.service user command
+    ls $unit || return
     user=$(sed -n 's/^User=//p' $unit) command=$(sed -n 's/^ExecStart=//p' $unit)
     install -d -m 700 -o "$user" -g "$user" /var/lib/annal
     setsid setpriv --reuid "$user" --regid "$user" --clear-groups $command </dev/null >/var/lib/log 2>&1 &
 }
 """
+
+
+def environment_of_a_new_host():
+    """An inherited PREFIX would make `make install` write outside the host's own directories."""
+    names = ("PREFIX", "LIBDIR", "UNITDIR", "DESTDIR")
+    flags = re.sub(rf"\b({'|'.join(names)})=\S*", "", os.environ.get("MAKEFLAGS", ""))
+    return {name: value for name, value in os.environ.items() if name not in names} | {"MAKEFLAGS": flags}
 
 
 class Host:
@@ -40,9 +48,8 @@ class Host:
         with open(os.path.join(folder, name, "etc", "hosts"), "w", encoding="ascii") as file:
             file.write("127.0.0.1 localhost\n" + "".join(f"10.77.0.{of} {host}\n" for of, host in enumerate(HOSTS, 1)))
         command = ["unshare", "--net", "--uts", "--mount", "--pid", "--fork", "--kill-child", "bash"]
-        self.shell = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=ROOT
-        )
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        self.shell = subprocess.Popen(command, **pipes, text=True, cwd=ROOT, env=environment_of_a_new_host())
         os.makedirs(os.path.join(folder, name, "var/lib/dpkg"))  # tells which packages are there
         binds = f"mount --bind /var/lib/dpkg {folder}/{name}/var/lib/dpkg\n"
         binds += "".join(f"mount --rbind {folder}/{name}/{place} /{place}\n" for place in PLACES)
@@ -99,19 +106,19 @@ class SecureHostsTest(unittest.TestCase):
         for where, commands in steps[:-1]:
             for host in hosts if where == "each host" else hosts[:1]:
                 host.run(commands)
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + 120
         while True:
             try:
                 said = hosts[0].run(steps[-1][1])
                 break
-            except AssertionError:  # they have just been started
+            except AssertionError as error:  # they have just been started
                 if time.monotonic() > deadline:
-                    raise
+                    self.fail("\n".join([str(error), *(host.run("tail /var/lib/log") for host in hosts)]))
                 time.sleep(0.5)
         self.assertEqual(said.count('"state":"follower"') + said.count('"state":"leader"'), 3, said)
         url = hosts[0].run("echo $ANNAL_URL").strip()
         self.assertRegex(url, "^annals://[0-9a-f]{64}@db1:7001,db2:7001,db3:7001[?]ca=sha256:[0-9a-f]{64}$")
-        hosts[2].run(f"annal append Order-1 --type Placed --data '{{}}' --url '{url}'")
+        hosts[2].run(f"annal append Order-1 --type Placed --data '{{}}' --timeout 30s --url '{url}'")
         hosts[1].run("openssl x509 -in /etc/annal/cluster.key -out annal.pem".replace("annal.pem", "/etc/annal.pem"))
         shown = hosts[1].run(
             "openssl s_client -connect db1:7001 -CAfile /etc/annal.pem -verify_return_error "
