@@ -13,6 +13,7 @@ import select
 import socket
 import ssl
 import threading
+import time
 
 import msgpack
 
@@ -20,6 +21,9 @@ REQUEST, RESPONSE, NOTIFICATION = 0, 1, 2
 OF_SUBSCRIPTIONS = ("events", "caught_up", "fell_behind", "checkpoint", "dropped", "life")
 # Fields of an event in a result.
 POSITION, VERSION, CREATED, ID, STREAM, TYPE, DATA, METADATA, TAGS = range(9)
+# A busy machine can stall for ten seconds or more. The nodes of the tests give a request this long by default.
+REQUEST_SECONDS = 30
+RESPONSE_SECONDS = 2 * REQUEST_SECONDS
 
 
 class RpcError(Exception):
@@ -48,7 +52,7 @@ class Pending:
         self.result = None
         self.lost = None
 
-    def wait(self, timeout=30):
+    def wait(self, timeout=RESPONSE_SECONDS):
         if not self.done.wait(timeout):
             raise NoAnswer(f"no answer within {timeout} s")
         if self.lost is not None:
@@ -56,6 +60,19 @@ class Pending:
         if self.error is not None:
             raise RpcError(self.error)
         return self.result
+
+
+def retry_during_election(write, idempotent=True):
+    """Calls `write` again while a change of leader interrupts it, but not after it has used up its timeout."""
+    deadline = time.monotonic() + REQUEST_SECONDS
+    while True:
+        try:
+            return write()
+        except RpcError as error:
+            may_repeat = error.code == "NO_LEADER" or (idempotent and error.fields.get("outcome") == "unknown")
+            if not may_repeat or time.monotonic() > deadline:
+                raise
+        time.sleep(0.05)
 
 
 def packed(message):
@@ -182,8 +199,14 @@ class Connection:
             self._pending[msgid] = pending = Pending()
         return pending
 
-    def call(self, method, params=None, timeout=30, raw_params=None):
+    def call(self, method, params=None, timeout=RESPONSE_SECONDS, raw_params=None):
         return self.begin(method, params, raw_params).wait(timeout)
+
+    def append(self, params):
+        """Appends, and retries during an election. An unknown outcome is retried only if every event has an ID."""
+        has_ids = all("id" in one for write in params.get("writes", [params]) for one in write["events"])
+        params = {"timeout_ms": REQUEST_SECONDS * 1000, **params}
+        return retry_during_election(lambda: self.call("append", params), has_ids)
 
     def notify(self, method, params):
         self.send_raw(packed([NOTIFICATION, method, params]))
@@ -263,7 +286,7 @@ class Connection:
 
     # ---- subscriptions ----
 
-    def subscribe(self, timeout=30, **params):
+    def subscribe(self, timeout=RESPONSE_SECONDS, **params):
         answer = self.call("subscribe", params, timeout)
         return Subscription(self, answer["subscription"], answer["head"])
 

@@ -6,11 +6,13 @@ import os
 import time
 import unittest
 
-from annal_rpc import RpcError, event
-from cluster import SMALL_SEGMENTS, Cluster
+from annal_rpc import RESPONSE_SECONDS, RpcError, event
+from cluster import LONG_TIMEOUT, SMALL_SEGMENTS, Cluster
 
 # No test stops a node of a shared cluster, so a leader that is silent is only waiting for the CPU of a busy machine.
 SHARED_SETTINGS = ("election-timeout-ms=3000",)
+# For a cluster whose tests need one leader throughout. The first election takes about this long too.
+STEADY_LEADER = ("election-timeout-ms=2000",)
 
 _shared = {}
 _failed = set()
@@ -20,7 +22,7 @@ _names = itertools.count(1)
 def shared_cluster(nodes, secure=False):
     """Started when first asked for, stopped when the tests end."""
     if (nodes, secure) not in _shared:
-        cluster = Cluster(nodes, SHARED_SETTINGS, secure=secure)
+        cluster = Cluster(nodes, (LONG_TIMEOUT, *SHARED_SETTINGS), secure=secure)
         _shared[nodes, secure] = cluster
         cluster.start()
     return _shared[nodes, secure]
@@ -59,18 +61,7 @@ class Case(unittest.TestCase):
     def append(self, connection, stream, count=1, events=None, **more):
         """(answer, events sent)"""
         sent = events or [event(data=b"event %d" % number) for number in range(1, count + 1)]
-        params = {"stream": stream, "events": sent, "timeout_ms": 30000, **more}
-        return connection.call("append", params, 40), sent
-
-    def append_with_retries(self, stream, events):
-        """Repeats the append with the same IDs if a change of leader interrupts it. Returns the response."""
-        for attempts_left in reversed(range(5)):
-            try:
-                with self.cluster.leader().connect() as connection:
-                    return self.append(connection, stream, events=events)[0]
-            except RpcError as error:
-                if error.code != "TIMEOUT" or not attempts_left:
-                    raise
+        return connection.append({"stream": stream, "events": sent, **more}), sent
 
     def read(self, connection, stream, **more):
         return connection.call("read_stream", {"stream": stream, **more})
@@ -87,12 +78,10 @@ class Case(unittest.TestCase):
         """A connection to each node, each having applied that position."""
         connections = [self.connect(node) for node in self.cluster.nodes.values()]
         for connection in connections:
-            connection.call(
-                "read_all", {"limit": 1, "consistency": {"at_least": position}, "timeout_ms": 20000}, 30
-            )
+            connection.call("read_all", {"limit": 1, "consistency": {"at_least": position}, "timeout_ms": 30000})
         return connections
 
-    def assert_error(self, code, connection, method, params=None, timeout=30, **fields):
+    def assert_error(self, code, connection, method, params=None, timeout=RESPONSE_SECONDS, **fields):
         """The call is answered with this error; returns its fields."""
         with self.assertRaises(RpcError) as caught:
             connection.call(method, params, timeout)
@@ -128,7 +117,7 @@ class OwnCase(Case):
     @classmethod
     def setUpClass(cls):
         if cls.one_for_all:
-            cls.cluster = Cluster(cls.nodes, (*cls.segments, *cls.settings))
+            cls.cluster = Cluster(cls.nodes, (LONG_TIMEOUT, *cls.segments, *cls.settings))
             cls.addClassCleanup(lambda: cls.cluster.close(failed=cls.cluster in _failed))
             try:
                 cls.cluster.start()
@@ -147,7 +136,7 @@ class OwnCase(Case):
                 if node.pid() is None:
                     node.restart()
             return
-        self.cluster = Cluster(self.nodes, (*self.segments, *self.settings))
+        self.cluster = Cluster(self.nodes, (LONG_TIMEOUT, *self.segments, *self.settings))
         self.addCleanup(lambda: self.cluster.close(failed=self.has_failed()))
         self.cluster.start()
 

@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 
-from annal_rpc import Connection, ConnectionLost, NoAnswer, RpcError
+from annal_rpc import REQUEST_SECONDS, RESPONSE_SECONDS, Connection, ConnectionLost, NoAnswer, RpcError
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SCRIPT = os.path.join(ROOT, "cluster", "local.sh")
@@ -23,6 +23,7 @@ CATCH_UP_SECONDS = 60
 # A new node fills two log segments with zeros, and reads them at each restart. At the default size, that is most of
 # the CPU time of a short test. A segment must hold the largest append, so those limits shrink too.
 SMALL_SEGMENTS = ("segment-bytes=4M", "max-append=2M", "max-event=2M")
+LONG_TIMEOUT = f"timeout-ms={REQUEST_SECONDS * 1000}"
 
 
 def program(name):
@@ -34,6 +35,11 @@ def program(name):
     if asked:  # another one would be tested instead
         sys.exit(f"no {name} in ANNAL_BIN_DIR={asked}")
     return shutil.which(name) or sys.exit(f"no {name} in build/release nor in the PATH: run make")
+
+
+def with_long_timeout(url):
+    """Returns the URL with a timeout that suffices on a busy machine, unless it already has a timeout."""
+    return url if "timeout_ms=" in url else f"{url}{'&' if '?' in url else '?'}timeout_ms={REQUEST_SECONDS * 1000}"
 
 
 def is_free(port):
@@ -143,7 +149,7 @@ class Node:
                     raise
             time.sleep(0.05)
 
-    def call(self, method, params=None, timeout=40):
+    def call(self, method, params=None, timeout=RESPONSE_SECONDS):
         with self.connect() as connection:
             return connection.call(method, params, timeout)
 
@@ -189,6 +195,7 @@ class Node:
             stderr=subprocess.STDOUT,
             text=True,
             errors="replace",
+            start_new_session=True,  # as in local.sh: Linux shares the CPU among sessions, and the tests' is crowded
         )
 
 
@@ -199,7 +206,7 @@ class Cluster:
         self.settings = list({setting.split("=")[0]: setting for setting in settings}.values())  # the last one wins
         # Hashing a password takes a quarter of a second of CPU time, which can be many seconds on a busy machine.
         if secure and not any(setting.startswith("timeout-ms=") for setting in settings):
-            self.settings.append("timeout-ms=30000")
+            self.settings.append(LONG_TIMEOUT)
         self.parent = folder or tempfile.mkdtemp(prefix="annal-test-")
         self.folder = os.path.join(self.parent, "cluster")
         self.secure = secure

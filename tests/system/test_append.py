@@ -125,7 +125,7 @@ class ExpectationTest(SharedCase):
             params = {"stream": stream, "expected_version": 0}
             requests = [c.begin("append", {**params, "events": [event()]}) for c in connections]
             for request in requests:
-                request.done.wait(15)
+                request.done.wait(60)
             won = [request.result for request in requests if request.error is None]
             lost = [request.error["code"] for request in requests if request.error is not None]
             self.assertEqual((len(won), lost), (1, ["WRONG_EXPECTED_VERSION"] * 2))
@@ -292,7 +292,7 @@ class IdempotencyTest(SharedCase):
         for _ in range(20):
             params = {"stream": self.new_stream(), "events": [event(), event()]}
             requests = [connection.begin("append", params) for connection in connections]
-            answers = [request.wait(15) for request in requests]
+            answers = [request.wait() for request in requests]
             self.assertEqual(sorted(a["duplicate"] for a in answers), [False, True, True])
             self.assertEqual({a["position"] for a in answers}, {answers[0]["position"]})
 

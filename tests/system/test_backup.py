@@ -13,6 +13,7 @@ import time
 
 import msgpack
 from annal_rpc import ConnectionLost, RpcError, event, packed
+from case import STEADY_LEADER
 from cluster import Cluster, program
 from test_cluster_life import END_SECONDS, LifeCase
 
@@ -63,7 +64,7 @@ class BackupCase(LifeCase):
 
     def backup(self, node, name="backup", timeout_ms=60000):
         """Once the one before, which was given up, has ended."""
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while True:
             try:
                 return node.call("backup", {"path": self.path(name), "timeout_ms": timeout_ms}, 90)
@@ -83,11 +84,11 @@ class BackupCase(LifeCase):
                     for _ in range(50)
                 ]
                 params = {"stream": f"Filler-{number % 4}", "events": events}
-                connection.call("append", params, 20)
+                connection.append(params)
                 sent.append(params)
         return sent
 
-    def wait_gone(self, path, timeout=20):
+    def wait_gone(self, path, timeout=60):
         deadline = time.monotonic() + timeout
         while os.path.exists(path):
             self.assertLess(time.monotonic(), deadline, f"{path} is still there")
@@ -139,6 +140,7 @@ class BackupCase(LifeCase):
 class BackupCallTest(BackupCase):
     """What a backup answers while it runs, and when it is given up."""
 
+    settings = STEADY_LEADER
     one_for_all = True
 
     @classmethod
@@ -274,7 +276,7 @@ class BackupTest(BackupCase):
         os.kill(pid, signal.SIGTERM)  # node.stop() starts a shell, which can take longer than the backup
         self.until(lambda: node.pid() is None, "the node did not stop")
         try:
-            pending.wait(20)
+            pending.wait()
         except (RpcError, ConnectionLost):
             return True
         os.unlink(self.path())
@@ -715,11 +717,11 @@ class RecoverTest(BackupCase):
         self.fill(leader, 1)
         before, _ = self.cluster.wait_converged()
         others = [n for n in self.cluster.nodes.values() if n is not leader]
+        connection, one = self.connect(leader), event(data=b"only here")
         for node in others:
             node.pause()
-        one = event(data=b"only here")
-        with self.assertRaises(RpcError) as caught:
-            leader.call("append", {"stream": "Only-1", "events": [one], "timeout_ms": 300})
+        with self.assertRaises(RpcError) as caught:  # when the leader steps down
+            connection.call("append", {"stream": "Only-1", "events": [one]})
         self.assertEqual(caught.exception.fields.get("outcome"), "unknown")
         leader.kill()
         for node in others:

@@ -44,7 +44,7 @@ class FetchedBackupTest(BackupCase):
 
     def begin(self, connection, limit: int = PIPE_BYTES) -> bytes:
         """The first piece, as soon as the node has given up what it was sending to others that went away."""
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while True:
             try:
                 return connection.call("backup_read", {"limit": limit}, 30)["piece"]
@@ -55,7 +55,7 @@ class FetchedBackupTest(BackupCase):
 
     def test_through_a_pipe_it_is_whole_and_restores(self) -> None:
         node = self.cluster.followers()[0]
-        head = self.cluster.leader().call("ping")["head"]
+        head, _ = self.cluster.wait_converged()
         with open(self.path(), "wb") as file:
             with subprocess.Popen(self.command(node), stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tool:
                 subprocess.run(["cat"], stdin=tool.stdout, stdout=file, check=True)

@@ -7,7 +7,7 @@ import time
 import urllib.request
 
 from case import OwnCase, SharedCase, shared_cluster
-from cluster import program
+from cluster import program, with_long_timeout
 
 USAGE, UNREACHABLE = 2, 3
 
@@ -21,7 +21,7 @@ class BackupFolderTest(SharedCase):
 
     def annal(self, *arguments):
         node = next(iter(self.cluster.nodes.values()))
-        command = [program("annal"), *arguments, "--url", f"annal://{node.address}", "-o", "json"]
+        command = [program("annal"), *arguments, "--url", with_long_timeout(f"annal://{node.address}"), "-o", "json"]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
 
     def backups(self):
@@ -110,12 +110,12 @@ class LastBackupTest(OwnCase):
     def test_its_age_is_known_after_a_restart(self):
         figure = "annal_backup_last_success_timestamp_seconds "
         metrics = f"http://{self.cluster[1].address}/metrics"
-        self.assertIn("last backup: none", self.say("status", "-o", "table"))
-        self.assertNotIn(figure, urllib.request.urlopen(metrics, timeout=10).read().decode())
+        self.assertIn("last backup: none", self.say("status", "-t", "30s", "-o", "table"))
+        self.assertNotIn(figure, urllib.request.urlopen(metrics, timeout=60).read().decode())
         begun = time.time()
         self.say("backup", "--to", self.cluster.folder)
         self.cluster[1].restart()
         self.cluster.wait_writable()
-        self.assertIn("last backup: 0 minutes ago, by node 1", self.say("status", "-o", "table"))
-        shown = urllib.request.urlopen(metrics, timeout=10).read().decode()
+        self.assertIn("last backup: 0 minutes ago, by node 1", self.say("status", "-t", "30s", "-o", "table"))
+        shown = urllib.request.urlopen(metrics, timeout=60).read().decode()
         self.assertAlmostEqual(float(shown.split(f"\n{figure}")[1].split()[0]), begun, delta=60)

@@ -11,7 +11,7 @@ import urllib.request
 
 from annal_rpc import RpcError, event
 from case import Case
-from cluster import SMALL_SEGMENTS, Cluster, program
+from cluster import SMALL_SEGMENTS, Cluster, program, with_long_timeout
 from follower import Follower, files, verify
 from test_backup import DAMAGE, USAGE, BackupCase, annald
 from test_restore_erased import files_with
@@ -412,18 +412,23 @@ class TimeoutTest(FollowCase):
         increment = {"after": 0, "hash": "0" * 16, "cluster_id": reader.call("hello")["cluster_id"]}
         reader.call("backup_read", increment | {"limit": 8, "timeout_ms": 60000}, 70)
         self.erase_one()
-        command = [program("annal"), "backup", self.path(name), "--url", self.cluster.url(), *options]
+        url = with_long_timeout(self.cluster.url())
+        command = [program("annal"), "backup", self.path(name), "--url", url, *options]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL), reader:
             self.until(lambda: self.path(name) in node.log_text())
+            # The backup first waits at most a minute for a flush. Flushing a later event ends that wait.
+            later = self.add("Order-1")
+            self.until(lambda: node.call("stats")["durable_position"] >= later)
             with open(self.path("clock"), "r+b") as clock:
                 offset = struct.unpack_from("2q", clock.read())[1]
                 clock.seek(8)
                 clock.write(struct.pack("q", offset + 3660))
             with self.assertRaises(RpcError):  # once this deadline has passed, the backup's has been handled too
                 node.call("read_all", {"consistency": {"at_least": 10**9}, "timeout_ms": 50})
-        ending = re.compile(f'msg="backup (finished|canceled|failed)" path="{re.escape(self.path(name))}"')
-        self.until(lambda: ending.search(node.log_text()))
-        return ending.search(node.log_text())[1]
+        ending = re.compile(rf'msg="backup (finished|canceled|failed)" path="{re.escape(self.path(name))}".* ms=(\d+)')
+        outcome, took_ms = self.until(lambda: ending.search(node.log_text())).groups()
+        self.assertGreater(int(took_ms), 3_600_000, "the attempt ended before the clock moved")
+        return outcome
 
     def test_only_a_given_timeout_ends_a_backup_that_makes_progress(self):
         for _ in range(64):
@@ -434,7 +439,6 @@ class TimeoutTest(FollowCase):
         self.cluster.wait_writable()
         number = self.erase_one()  # garbage collection counts as progress
         self.until(lambda: self.call("erasure_status", erasure=number)["erasures"][0]["nodes"][0]["removed"])
-        # An attempt fails if the clock moves while it still waits for a flush. The CLI then repeats it.
-        self.assertIn(self.run_across_an_hour("renewed"), ("finished", "failed"))
+        self.assertEqual(self.run_across_an_hour("renewed"), "finished")
         self.assertEqual(verify(self.path("renewed"))[0], 0)
-        self.assertIn(self.run_across_an_hour("given", "--timeout", "1h"), ("canceled", "failed"))
+        self.assertEqual(self.run_across_an_hour("given", "--timeout", "1h"), "canceled")

@@ -207,7 +207,7 @@ class BytesTest(BadInputCase):
         answer = connection.expect(77)
         for byte in packed([0, 77, "ping", [{}]]):
             connection.send_raw(bytes([byte]))
-        self.assertIn("role", answer.wait(10))
+        self.assertIn("role", answer.wait())
 
     def test_half_a_message_then_the_end(self):
         for _ in range(100):
@@ -314,7 +314,7 @@ class ArgumentsTest(BadInputCase):
         for params, argument in cases:
             with self.subTest(method=method, params=repr(params)[:80]):
                 try:
-                    self.client.call(method, params, 15)
+                    self.client.call(method, params)
                 except RpcError as error:
                     self.assertEqual(error.code, "INVALID_ARGUMENT", error.fields)
                     # It may say more: `writes[0].events[3].type`.

@@ -174,7 +174,7 @@ class LeaderChangeTest(OwnCase):
 
     def test_a_claim_outlives_its_leader(self) -> None:
         wait_level(self.cluster.leader(), CLAIM_LEVEL)
-        claim = {"consumer": "work", "holder": "a", "ttl_ms": 60_000}
+        claim = {"consumer": "work", "holder": "a", "ttl_ms": 600_000}
         epoch = self.cluster.leader().call("claim", claim)["epoch"]
         self.cluster.leader().kill()
         connection = self.connect(self.cluster.leader())

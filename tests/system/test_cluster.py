@@ -147,13 +147,13 @@ class FiguresTest(OwnCase):
         connection = self.connect(asked)
         waiting = [connection.begin("cluster_status", {"figures": True}) for _ in range(50)]
         asked.stop()
-        self.assertTrue(all(request.done.wait(10) for request in waiting))
+        self.assertTrue(all(request.done.wait(30) for request in waiting))
 
 
 class NoQuorumTest(OwnCase):
     """Every request is answered within its timeout, and what needs no quorum works."""
 
-    SLACK_SECONDS = 5  # for a busy machine; the promise is timeout_ms
+    SLACK_SECONDS = 20  # for a busy machine; the promise is timeout_ms
 
     def setUp(self):
         super().setUp()

@@ -1,11 +1,13 @@
 """Members that come and go while clients append, with the checker at the end; standbys; ids used twice."""
 
+import os
 import random
+import signal
 import subprocess
 import time
 
 import checker
-from annal_rpc import ConnectionLost, NoAnswer, RpcError, event
+from annal_rpc import REQUEST_SECONDS, ConnectionLost, NoAnswer, RpcError, event
 from cluster import program
 from test_cluster_life import SMALL_LOG, LifeCase
 from workload import CALM_SECONDS, Client, World, fingerprint
@@ -112,17 +114,18 @@ class GrowTest(LifeCase):
         with self.assertRaises(RpcError) as caught:
             self.cluster.leader().call(
                 "cluster_add",
-                {"id": 4, "peer_address": "127.0.0.1:9", "client_address": "127.0.0.1:9"}, 30,
+                {"id": 4, "peer_address": "127.0.0.1:9", "client_address": "127.0.0.1:9"},
             )
-        self.assertLess(time.monotonic() - begun, 10)
+        self.assertLess(time.monotonic() - begun, REQUEST_SECONDS)
         self.assertEqual(caught.exception.code, "INVALID_ARGUMENT")
         self.assertIn("127.0.0.1:9", str(caught.exception))
         self.assertEqual(self.member_ids(), [1, 2, 3])
         self.append(self.connect(), self.new_stream())
 
     def fill(self, events):
+        connection = self.connect()
         for _ in range(events // 5000):
-            self.append_with_retries(self.new_stream(), [event(data=b"x" * 200) for _ in range(5000)])
+            self.append(connection, self.new_stream(), events=[event(data=b"x" * 200) for _ in range(5000)])
 
     def test_a_voter_that_takes_long_to_catch_up_is_waited_for(self):
         self.fill(150_000)
@@ -140,7 +143,7 @@ class GrowTest(LifeCase):
         with self.cluster.leader().connect() as connection:
             adding = connection.begin("cluster_add", {**params, "timeout_ms": 6000})
             self.until(lambda: self.roles().get(4) == "standby", "nobody saw it catch up")
-            node.pause()
+            os.kill(node.pid(), signal.SIGSTOP)  # node.pause() starts a shell, which can take longer than catching up
             with self.assertRaises(RpcError) as late:
                 adding.wait(30)
             self.assertEqual((late.exception.code, late.exception.fields["outcome"]), ("TIMEOUT", "unknown"))
@@ -199,5 +202,5 @@ class GrowTest(LifeCase):
         self.cluster[3].kill()
         with self.assertRaises((RpcError, NoAnswer, ConnectionLost)):
             self.cluster[1].call(
-                "append", {"stream": stream, "events": [event()], "timeout_ms": 3000}, 10
+                "append", {"stream": stream, "events": [event()], "timeout_ms": 3000}
             )

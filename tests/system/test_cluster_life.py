@@ -11,7 +11,7 @@ import threading
 import time
 
 from annal_rpc import ConnectionLost, NoAnswer, RpcError, event
-from case import OwnCase
+from case import STEADY_LEADER, OwnCase
 from cluster import NODES_MAX, Cluster, ClusterError
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -27,9 +27,7 @@ class LifeCase(OwnCase):
         with node.connect() as connection:
             for _ in range(megabytes * 4):
                 events = [event(data=os.urandom(4 * KIB)) for _ in range(64)]
-                connection.call(
-                    "append", {"stream": stream, "events": events, "timeout_ms": 30000}, 40
-                )
+                connection.append({"stream": stream, "events": events})
                 ids += [one["id"] for one in events]
         return ids
 
@@ -287,9 +285,9 @@ class MembersTest(LifeCase):
         for turn in range(12):
             follower = self.cluster.followers()[turn % 2]
             with self.subTest(turn=turn):
-                follower.call("cluster_transfer", {"id": follower.number}, 10)
+                follower.call("cluster_transfer", {"id": follower.number})
                 for node in (follower, self.cluster[1 + turn % 3]):
-                    self.assertEqual(node.call("cluster_assign", {"id": 1, "role": "voter"}, 10), {})
+                    self.assertEqual(node.call("cluster_assign", {"id": 1, "role": "voter"}), {})
 
     def test_members_survive_a_restart(self):
         self.add(4)
@@ -542,6 +540,8 @@ class DamageTest(RefusalCase):
 
 
 class OtherClusterTest(LifeCase):
+    settings = STEADY_LEADER
+
     def test_nodes_of_two_clusters_do_not_mix(self):
         """A node told to join the members of another cluster neither joins nor disturbs it."""
         other = Cluster(1)

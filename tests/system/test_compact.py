@@ -5,9 +5,9 @@ import pathlib
 import signal
 import subprocess
 
-from annal_rpc import RpcError, event
+from annal_rpc import RpcError, event, retry_during_election
 from case import Case
-from cluster import SMALL_SEGMENTS, Cluster, program
+from cluster import LONG_TIMEOUT, SMALL_SEGMENTS, Cluster, program
 from test_tool import Tool
 
 MIB = 1 << 20
@@ -16,16 +16,17 @@ PATIENT = ("--timeout", "30s")
 
 class CompactCase(Tool, Case):
     def start(self, nodes, **options):
-        self.cluster = Cluster(nodes, (*SMALL_SEGMENTS, "election-timeout-ms=1500"), **options)
+        self.cluster = Cluster(nodes, (LONG_TIMEOUT, *SMALL_SEGMENTS, "election-timeout-ms=1500"), **options)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
 
     def call(self, method, **params):
-        return self.cluster.leader().call(method, {"timeout_ms": 30000, **params})
+        return retry_during_election(lambda: self.cluster.leader().call(method, params), idempotent=False)
 
     def fill(self, stream, mebibytes):
+        connection = self.connect()
         for _ in range(mebibytes * 4):
-            self.call("append", stream=stream, events=[event(data=os.urandom(4096)) for _ in range(64)])
+            self.append(connection, stream, events=[event(data=os.urandom(4096)) for _ in range(64)])
 
     def compact(self, *arguments):
         return self.good("compact", *PATIENT, *arguments).lines()

@@ -34,9 +34,8 @@ class DivergenceTest(OwnCase):
         return node, process
 
     def write(self, stream, **more):
-        params = {"stream": stream, "events": [event()], "timeout_ms": 20000, **more}
         try:
-            self.healthy[0].call("append", params, 30)
+            self.append(self.connect(self.healthy[0]), stream, **more)
         except RpcError as error:
             self.assertEqual(error.code, "WRONG_EXPECTED_VERSION")
 

@@ -18,7 +18,7 @@ import unittest
 
 from annal_rpc import Connection, packed
 from case import Case, OwnCase
-from cluster import ROOT, SMALL_SEGMENTS, Cluster, program
+from cluster import ROOT, SMALL_SEGMENTS, Cluster, program, with_long_timeout
 from keys import certificate_of, fingerprint_of, first_token_of, make_key
 
 sys.path.insert(0, os.path.join(ROOT, "client", "python"))
@@ -163,7 +163,7 @@ class SecureTest(Case):
         to_node, from_node = ssl.MemoryBIO(), ssl.MemoryBIO()
         tls = context.wrap_bio(from_node, to_node, server_hostname="annal.cluster")
         host, port = self.cluster[1].address.split(":")
-        with socket.create_connection((host, int(port)), timeout=10) as plain:
+        with socket.create_connection((host, int(port)), timeout=60) as plain:
 
             def step(action):
                 while True:
@@ -380,13 +380,13 @@ class OwnCertificateTest(Case):
     def test_clients_check_the_name_and_renewed_files_are_taken(self):
         load = Appender(self.cluster.url())
         self.addCleanup(load.end)
-        self.assertEqual(run_tool("ping", url=self.url("localhost"))[0], 0)
+        self.assertEqual(run_tool("ping", "-t", "30s", url=self.url("localhost"))[0], 0)
         code, said = run_tool("ping", url=self.url("127.0.0.1"))
         self.assertNotEqual(code, 0)
         self.assertIn('not valid for "127.0.0.1"', said)
         self.certify("other.example", 2)
         self.wait_for(lambda: "not valid for" in run_tool("ping", url=self.url("localhost"))[1])
-        self.assertEqual(run_tool("ping", url=self.cluster.url())[0], 0)
+        self.assertEqual(run_tool("ping", "-t", "30s", url=self.cluster.url())[0], 0)
         shutil.copy(self.at("ca.key"), self.at("node.key"))  # belongs to another certificate
         self.wait_for(lambda: self.cluster[1].call("stats")["certificates_refused"] > 0)
         log = self.cluster[1].log_text()
@@ -400,9 +400,9 @@ class OwnCertificateTest(Case):
         self.assertIn("a certificate expires soon", self.cluster[1].log_text())
         self.certify("localhost", 20000, begins="20700101000000Z")  # a clock that is off looks the same
         self.wait_for(lambda: "not valid until 2070-01-01" in run_tool("ping", url=self.url("localhost"))[1])
+        self.until(lambda: load.count > 100 or load.failures)
         load.end()
         self.assertEqual(load.failures, [])
-        self.assertGreater(load.count, 100)
 
     def test_a_node_starts_when_its_own_certificate_has_ended(self):
         self.certify("localhost", 0)
@@ -444,7 +444,7 @@ class Appender:
     def _run(self):
         while not self._over:
             url = self.url
-            with client.connect(url) as store:
+            with client.connect(with_long_timeout(url)) as store:
                 while url == self.url and not self._over:
                     try:
                         store.append(client.new("Load-1", "Counted", {"n": self.count}))

@@ -14,7 +14,7 @@ import uuid
 from typing import Any
 
 from annal_rpc import Connection, RpcError, event
-from case import OwnCase, SharedCase
+from case import STEADY_LEADER, OwnCase, SharedCase
 from cluster import Node, program
 from test_backup import BackupCase
 from test_login import LoginCase
@@ -41,6 +41,7 @@ def status_of(connection: Connection, erasure: int) -> dict[str, Any]:
 class EraseTest(OwnCase):
     """Has its own cluster: once a log has old events, an unknown ID may belong to a collected event."""
 
+    settings = STEADY_LEADER
     one_for_all = True
 
     def fill(self, connection: Connection, count: int = 3) -> tuple[str, list[int], list[dict[str, Any]]]:

@@ -122,8 +122,7 @@ class GroupMembersTest(GroupCalls, OwnCase):
                 self.assertIn(error.code, ("NO_LEADER", "TIMEOUT"))
 
     def test_a_new_node_loads_the_group_from_a_journal_that_was_trimmed(self):
-        written = self.append_with_retries(f"{self.category}-a", [event(data=bytes(400)) for _ in range(6000)])
-        inputs = list(range(written["first_position"], written["first_position"] + 6000))
+        inputs = self.write("a", 6000, data=bytes(400))
         self.put(key="none", lease_ms=LONG_MS)
         held, first = self.fetch(limit=1)
         while (fetched := self.fetch(limit=1000))[1]:

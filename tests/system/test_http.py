@@ -16,7 +16,7 @@ import unittest
 import uuid
 from typing import Any
 
-from cluster import ROOT, Cluster
+from cluster import LONG_TIMEOUT, ROOT, Cluster
 from test_protocol import matches, parse
 
 BLOCK = re.compile(r"^```console\n(.*?)^```$", re.M | re.S)
@@ -93,7 +93,7 @@ class ClusterCase(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.cluster = Cluster(cls.nodes, settings=cls.settings)
+        cls.cluster = Cluster(cls.nodes, settings=(LONG_TIMEOUT, *cls.settings))
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
         cls.address = cls.cluster.leader().address
@@ -616,7 +616,7 @@ class OwnPortTest(ClusterCase):
             self.assertIn(b" 400 ", talk(own, b"\x94\x00\x01\xa4ping\x90", half_close=False).split(b"\r\n")[0])
         finally:
             process.terminate()
-            process.communicate(timeout=20)
+            process.communicate(timeout=60)
 
 
 if __name__ == "__main__":

@@ -48,7 +48,7 @@ class InputBoundTest(OwnCase):
         return one
 
     def stats(self):
-        return self.leader.call("stats", timeout=20)
+        return self.leader.call("stats")
 
     def assert_bounded(self, stats):
         self.assertLess(stats["input_bytes"], BOUND + TURNS * 2 * MESSAGE + CLIENTS * MIB // 4)

@@ -20,7 +20,7 @@ def level_of(node: Node) -> int:
     return int(node.call("cluster_status").get("level", 1))
 
 
-def wait_level(node: Node, level: int, timeout: float = 20) -> None:
+def wait_level(node: Node, level: int, timeout: float = 60) -> None:
     deadline = time.monotonic() + timeout
     while level_of(node) < level:
         if time.monotonic() > deadline:
@@ -77,7 +77,7 @@ class HoldTest(OwnCase):
         self.cluster.stop()
         self.cluster.run("start", "--set", "log-level=info")
         for node in (*nodes, standby):
-            wait_level(node, 10, timeout=60)
+            wait_level(node, 10)
         self.cluster.wait_writable()
         stats = standby.call("stats")
         names = ("feature_level", "feature_level_hold", "feature_level_supported")
@@ -91,4 +91,4 @@ class HoldTest(OwnCase):
         self.assertEqual({level_of(node) for node in nodes}, {10})
         self.hold(4, None)
         for node in nodes:
-            wait_level(node, LEVEL, timeout=60)
+            wait_level(node, LEVEL)

@@ -547,7 +547,7 @@ class ConsumerTest(SharedCase):
         for wanted in (True, False):
             until = time.monotonic() + 90
             while True:
-                shown = urllib.request.urlopen(metrics, timeout=10).read().decode()
+                shown = urllib.request.urlopen(metrics, timeout=60).read().decode()
                 lags = [one.split()[-1] for one in shown.splitlines() if one.startswith(line)]
                 if lags and (lags != ["0"]) == wanted:
                     break

@@ -1,10 +1,11 @@
 """A raft log that is long when a burst of appends ends is cut soon after, without another append, so that a start
 has little to read."""
 
+import functools
 import os
 import time
 
-from annal_rpc import event
+from annal_rpc import event, retry_during_election
 from case import OwnCase
 
 MIB = 1 << 20
@@ -17,7 +18,7 @@ class LogAtRestTest(OwnCase):
         f"log-retained-bytes={RETAINED}", f"log-trailing-bytes={TRAILING}", f"segment-bytes={SEGMENT}",
         "tail-bytes=64M", "max-append=1M", "max-event=512K",
     )
-    REST_SECONDS = 30
+    REST_SECONDS = 60
 
     def burst(self, appends):
         """Half a megabyte each, a few at a time: they go on while a snapshot is taken."""
@@ -46,7 +47,7 @@ class LogAtRestTest(OwnCase):
         found_long = False
         # Each burst ends at a different moment of a snapshot. On a fast disk, few of them leave a long log.
         for number in range(80):
-            self.burst(20 + number % 8)
+            retry_during_election(functools.partial(self.burst, 20 + number % 8))
             found_long = found_long or max(self.logs().values()) > RETAINED
             self.wait_short()
             if found_long and number >= 7:

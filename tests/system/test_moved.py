@@ -71,7 +71,7 @@ class MovedNodeTest(MovedCase):
         self.annal("cluster", "move", moved.number, "127.0.0.1:9", moved.address, code=2)
         self.annal(*command.split()[1:])
         self.cluster.wait_converged()
-        status = json.loads(self.annal("cluster", "status"))
+        status = json.loads(self.annal("cluster", "status", "-t", "30s"))
         self.assertIn(moved.address, [node["address"] for node in status["nodes"]])
         other.kill()  # the moved one is needed, so it votes and stores
         self.wait_for(lambda: self.append(self.connect(), "S-1"))
@@ -98,7 +98,7 @@ class CopyTest(MovedCase):
         ports = ["--client-listen", f"127.0.0.1:{base + 9}", "--peer-listen", f"127.0.0.1:{base + 109}"]
         ports += ["--client-advertise", f"127.0.0.1:{base + 9}", "--peer-advertise", f"127.0.0.1:{base + 109}"]
         process = node.launch(*ports, data=copy)
-        text = process.communicate(timeout=20)[0]
+        text = process.communicate(timeout=60)[0]
         self.assertIn(f"node {node.number} of this cluster is already running at {node.peer_address}", text)
         self.assertEqual(process.returncode, 5)
         self.append(self.connect(node), "S-1")

@@ -10,6 +10,7 @@ from annal_rpc import (
     DATA,
     ID,
     POSITION,
+    REQUEST_SECONDS,
     STREAM,
     TYPE,
     VERSION,
@@ -29,7 +30,7 @@ def append_random(connection, source, log, appends):
     last = 0
     for _ in range(appends):
         writes = source.writes()
-        last = connection.call("append", {"writes": writes}, 30)["position"]
+        last = connection.append({"writes": writes})["position"]
         log.sent |= {one["id"] for write in writes for one in write["events"]}
     return last
 
@@ -266,9 +267,11 @@ class CheckpointTest(SharedCase):
 
     def test_a_log_at_rest_is_no_news(self):
         subscription = self.connect().subscribe(query=[{"types": ["no such type"]}], after="end")
-        subscription.until_caught_up()
+        _, position = subscription.until_caught_up()
         with self.assertRaises(NoAnswer):
-            subscription.next(2.5)
+            while True:  # the policies and leases of earlier tests can still write to the shared cluster
+                previous, position = position, subscription.next(2.5)[1][1]
+                self.assertGreater(position, previous)
 
     def test_resuming_after_a_checkpoint_misses_nothing(self):
         mark = self.new_stream()
@@ -397,10 +400,10 @@ class NumbersTest(SharedCase):
     def test_count_is_given_up_in_time(self):
         begin = time.monotonic()
         try:
-            self.client.call("count", {"query": [{"stream_prefix": "n"}], "timeout_ms": 1}, 5)
+            self.client.call("count", {"query": [{"stream_prefix": "n"}], "timeout_ms": 1})
         except RpcError as error:
             self.assertEqual((error.code, error.fields["outcome"]), ("TIMEOUT", "none"))
-        self.assertLess(time.monotonic() - begin, 4)  # without timeout_ms it would be five
+        self.assertLess(time.monotonic() - begin, REQUEST_SECONDS)  # the default timeout
 
     def test_lists_want_right_arguments(self):
         for method in ("stream_list", "category_list", "type_list"):

@@ -21,7 +21,7 @@ def append_in_time(connection: Connection, append: dict[str, Any]) -> dict[str, 
     """With such a small tail the nodes refuse some while they flush."""
     while True:
         try:
-            answer: dict[str, Any] = connection.call("append", append, 60)
+            answer: dict[str, Any] = connection.append(append)
             return answer
         except RpcError as error:
             if error.code != "OVERLOADED":

@@ -281,15 +281,12 @@ class ConsistencyTest(SharedCase):
         answer, _ = self.append(self.client, stream)
         for node in self.cluster.nodes.values():
             reader = self.connect(node)
-            wanted = answer["position"] + 1
-            reading = reader.begin(
-                "read_all",
-                {"from": wanted, "consistency": {"at_least": wanted}, "timeout_ms": 20000},
-            )
+            wanted = answer["position"] + 50  # the policies and leases of earlier tests can write a few records
+            reading = reader.begin("read_all", {"from": wanted, "consistency": {"at_least": wanted}})
             time.sleep(0.1)
             self.assertFalse(reading.done.is_set())
-            answer, sent = self.append(self.client, stream)
-            self.assertEqual(reading.wait(20)["events"][0][ID], sent[0]["id"])
+            answer, sent = self.append(self.client, stream, 50)
+            self.assertEqual(reading.wait()["events"][0][ID], sent[wanted - answer["first_position"]]["id"])
 
     def test_position_that_does_not_come(self):
         for method, params in (
@@ -312,15 +309,13 @@ class ConsistencyTest(SharedCase):
             self.client.call("read_all", consistency)
 
     def test_waiting_reads_do_not_hold_up_others(self):
-        waiting = [
-            self.client.begin(
-                "read_all", {"consistency": {"at_least": LARGE}, "timeout_ms": 3000}
-            )
-            for _ in range(100)
-        ]
+        waiting, expiring = (
+            [self.client.begin("read_all", {"consistency": {"at_least": LARGE}, "timeout_ms": ms}) for _ in range(100)]
+            for ms in (600_000, 100)
+        )
         self.client.call("ping")
         self.client.call("read_all", {"limit": 1})
         self.assertFalse(any(one.done.is_set() for one in waiting))
-        for one in waiting:
-            self.assertTrue(one.done.wait(20))
+        for one in expiring:
+            self.assertTrue(one.done.wait(60))
             self.assertEqual(one.error["code"], "NOT_READY")

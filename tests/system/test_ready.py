@@ -58,7 +58,7 @@ class FullDiskTest(OwnCase):
         node = self.cluster[1]
         self.cluster.environment = {**os.environ, "ANNAL_DISK_FREE_BYTES": "1000T"}
         node.restart()
-        done = ready(node, "--timeout", "10000")
+        done = ready(node, "--timeout", "30000")
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         done = ready(node, "--write", "--timeout", "10000")
         self.assertEqual(done.returncode, 1)
@@ -68,7 +68,7 @@ class FullDiskTest(OwnCase):
 class FullLeaderTest(OwnCase):
     def leader_besides(self, full):
         """On a busy machine the others may be late: then it leads for a moment, and gives way."""
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while (leader := self.cluster.leader()) is full:
             self.assertLess(time.monotonic(), deadline, "the node without room goes on leading")
             time.sleep(0.1)
@@ -84,7 +84,7 @@ class FullLeaderTest(OwnCase):
         self.cluster.environment = {**os.environ, "ANNAL_DISK_FREE_BYTES": "1000T"}
         full.restart()
         self.cluster.environment = None
-        time.sleep(1.5)  # until it has looked at its disk
+        self.until(lambda: full.call("ping").get("disk_full"))
         for end in ("kill", "pause", "kill", "pause"):
             leader = self.leader_besides(full)
             self.until(lambda: self.others_can_lead(full), "a node with room lacks entries")
@@ -103,8 +103,8 @@ class FullLeaderTest(OwnCase):
             self.assertTrue(connection.call("ping")["disk_full"])
             connection.call("cluster_transfer", {"id": full.number, "timeout_ms": 20000}, 30)
         self.cluster.wait_writable(full)
-        self.assertIsNot(self.cluster.leader(), full)
-        command = [program("annal"), "status", "--url", self.cluster.url()]
+        self.leader_besides(full)
+        command = [program("annal"), "status", "-t", "30s", "--url", self.cluster.url()]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, 1)
         states = {node["id"]: node["state"] for node in json.loads(done.stdout)["nodes"]}

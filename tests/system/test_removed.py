@@ -31,7 +31,7 @@ class RemovedTest(OwnCase):
                     event(type="Measured", data=os.urandom(300), tags=[f"item:{stream}-{number // 10}"])
                     for number in range(first, first + 500)
                 ]
-                leader.call("append", {"stream": stream, "events": events})
+                leader.append({"stream": stream, "events": events})
         self.cluster.shift_clocks(3 * 3600)
         for node in self.cluster.running():
             node.restart()
@@ -44,7 +44,7 @@ class RemovedTest(OwnCase):
         """Writes, behind which nodes flush and remove."""
         leader, end = self.connect(), time.monotonic() + seconds
         while True:
-            leader.call("append", {"stream": "New-1", "events": [event("Stirred", os.urandom(60_000))]})
+            leader.append({"stream": "New-1", "events": [event("Stirred", os.urandom(60_000))]})
             if time.monotonic() > end:
                 return
             time.sleep(0.1)

@@ -94,8 +94,9 @@ class ServiceTest(Case):
         # The others flush and truncate their logs meanwhile, so this node has to catch up from their databases.
         away, other = self.cluster.followers()
         away.stop()
+        writer = self.connect()
         for _ in range(48):
-            self.call("append", stream="Filler-1", events=[event(data=os.urandom(4096)) for _ in range(64)])
+            self.append(writer, "Filler-1", events=[event(data=os.urandom(4096)) for _ in range(64)])
         away.restart()
         self.cluster.wait_converged(120)
         self.assertIn(" catch_up ", away.log_text())
@@ -109,7 +110,7 @@ class ServiceTest(Case):
 
         follower, directory = self.start_backup_unit("annal-backup-follow")
         self.until(lambda: follower.poll() is not None or files(directory), "there is no full backup", 300)
-        self.call("append", stream="Filler-1", events=[event()])
+        self.append(self.connect(), "Filler-1")
         self.until(lambda: follower.poll() is not None or files(directory, "increment"), "there is no increment", 300)
         follower.terminate()
         self.assertEqual(follower.wait(), 0)

@@ -30,7 +30,7 @@ class SessionTest(SharedCase):
             connection = self.connect(self.leader)
             connection.call("hello", {"client": name + '"\n'})
             connection.send_raw(b"\xc1")
-            self.assertTrue(connection.wait_lost(10))
+            self.assertTrue(connection.wait_lost())
             time.sleep(0.2)  # only so many lines a second tell of connections that end
 
     def test_hello_gives_the_limits(self):
@@ -92,7 +92,7 @@ class SessionTest(SharedCase):
         connection = self.connect()
         connection.call("ping")
         ends = f"{connection.socket.getpeername()[1]:04X} {connection.socket.getsockname()[1]:04X}"
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 60
         while True:
             with open("/proc/net/tcp", encoding="ascii") as file:
                 rows = [line.split() for line in file.readlines()[1:]]
@@ -116,9 +116,9 @@ class SessionTest(SharedCase):
             ]
             connection.socket.shutdown(socket.SHUT_WR)
             for request in requests[:3]:
-                request.wait(10)
+                request.wait()
             with self.assertRaises(RpcError) as caught:
-                requests[3].wait(10)
+                requests[3].wait()
             self.assertEqual(caught.exception.code, "NOT_READY")
             self.assertTrue(connection.wait_lost(30), "the node kept a connection that has ended")
 

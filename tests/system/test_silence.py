@@ -59,12 +59,12 @@ class FrozenLeaderTest(OwnCase):
         leader = cluster.leader()
         client = Client(cluster.url() + "?timeout_ms=1000")
         self.addCleanup(client.close)
-        self.assertEqual(client.append("S-1"), 0)
+        self.until(lambda: client.append("S-1") == 0)
         leader.pause()
         self.addCleanup(leader.resume)
         codes = [client.append("S-1")]
         cluster.wait_writable(next(node for node in cluster.nodes.values() if node is not leader))
-        end = time.monotonic() + 12
+        end = time.monotonic() + 60
         while time.monotonic() < end and codes[-3:] != [0, 0, 0]:
             codes.append(client.append("S-1"))
         self.assertEqual(codes[-3:], [0, 0, 0], codes)
@@ -257,7 +257,7 @@ class LogTest(OwnCase):
         fake = FakeNode(self.cluster.leader().call("hello"))
         self.addCleanup(fake.server_close)
         self.addCleanup(fake.shutdown)
-        status = [program("annal"), "cluster", "status", "--url", self.cluster.url()]
+        status = [program("annal"), "cluster", "status", "-t", "30s", "--url", self.cluster.url()]
         good = subprocess.run(status, stdout=subprocess.PIPE, text=True, check=True)
         self.assertEqual(json.loads(good.stdout)["members_differ"], [])
         new = self.cluster.add(4)
@@ -287,7 +287,11 @@ class RemovalTest(OwnCase):
             "INVALID_ARGUMENT", connection, "cluster_remove", {"id": alive.number}, argument="id"
         )
         self.assertIn(f"did you mean to specify node {dead.number}?", answer["message"])
-        time.sleep(3)
+
+        def rejection() -> str:
+            return str(self.assert_error("INVALID_ARGUMENT", connection, "cluster_remove", {"id": alive.number}))
+
+        self.until(lambda: "has not responded for" in rejection())
         for method, params in (("cluster_remove", {}), ("cluster_assign", {"role": "standby"})):
             answer = self.assert_error(
                 "INVALID_ARGUMENT", connection, method, {"id": alive.number, **params}, argument="id"
@@ -312,14 +316,16 @@ class TransferTest(OwnCase):
         frozen, other = self.cluster.followers()
         frozen.pause()
         self.addCleanup(frozen.resume)
-        taken = []
-        for _ in range(4):  # the first one comes before its silence is noticed
+
+        def seconds_to_reject() -> float:
             begun = time.monotonic()
             done = self.transfer(str(frozen.number))
-            taken.append(time.monotonic() - begun)
             self.assertEqual(done.returncode, 2, done.stderr)
             self.assertRegex(done.stderr, rf"node {frozen.number} has not responded for \d+\.\d s")
-        self.assertLess(min(taken), 1, "it is not refused at once")
+            return time.monotonic() - begun
+
+        seconds_to_reject()  # before the leader has noticed the silence
+        self.until(lambda: seconds_to_reject() < 1, "the transfer is never rejected at once")
         self.assertIs(self.cluster.leader(), leader)
         self.assertEqual(self.transfer().returncode, 0)
         self.assertIs(self.cluster.leader(), other)
@@ -352,7 +358,7 @@ class TailTest(SharedCase):
         stream = self.new_stream()
         self.append(self.client, stream)
         command = f'"{program("annal")}" tail {stream} --url {self.cluster.url()} | head -n 1'
-        done = subprocess.run(["bash", "-c", command], stdout=subprocess.PIPE, text=True, check=True, timeout=20)
+        done = subprocess.run(["bash", "-c", command], stdout=subprocess.PIPE, text=True, check=True, timeout=60)
         self.assertIn(stream, done.stdout)
 
 
@@ -362,12 +368,13 @@ class QuietTailTest(OwnCase):
     def test_a_quiet_stream_and_a_silent_node_do_not_look_the_same(self) -> None:
         node = self.cluster[1]
         command = [program("annal"), "tail", "--all", "--url", self.cluster.url()]
-        tail = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+        tail = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.addCleanup(tail.communicate)
         self.addCleanup(tail.kill)
-        time.sleep(1)
+        assert tail.stdout and tail.stderr
+        self.append(self.connect(), "S-1")
+        self.assertIn("S-1", tail.stdout.readline())
         node.pause()
-        assert tail.stderr
         told = tail.stderr.readline()
         node.resume()
         self.assertRegex(told, rf"waiting for a node to become available: {node.address}: .*does not respond")

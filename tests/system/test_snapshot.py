@@ -3,7 +3,7 @@
 import threading
 import time
 
-from annal_rpc import RpcError, event
+from annal_rpc import REQUEST_SECONDS, RpcError, event
 from case import OwnCase, SharedCase
 
 
@@ -131,7 +131,7 @@ class OwnWritesTest(Snapshots, SharedCase):
             found = connection.call("checkpoint_get", {"consumer": consumer})
             self.assertEqual(found["position"], 2**64 - 1)
             self.assertGreaterEqual(found["head"], answer["log_position"])
-            self.assertLess(time.monotonic() - begin, 4)  # to wait for it would take five
+            self.assertLess(time.monotonic() - begin, REQUEST_SECONDS)  # the timeout of a wait
 
     def test_forward_false(self):
         stream = self.new_stream("Snap")

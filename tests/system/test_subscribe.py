@@ -144,7 +144,7 @@ class SubscribeTest(SharedCase):
             queue = connection._queue_of(number)
             method = None
             while method != "events":
-                method, params = queue.get(timeout=20)
+                method, params = queue.get(timeout=60)
             self.assertEqual(params[1][0][4], stream)
 
     def test_two_subscriptions_of_one_stream(self):

@@ -57,7 +57,7 @@ class LoneNode:
         return self.process.wait(30)
 
     def wait_writable(self) -> None:
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while True:
             try:
                 with Connection(self.address) as client:
@@ -97,7 +97,7 @@ class LogTest(LoneCase):
         os.close(writer)
         with Connection(self.node.address) as client:
             for _ in range(100):  # each connection that ends by an error is a line, up to ten a second
-                with socket.create_connection((client.address.split(":")[0], self.node.port + 1), timeout=3) as probe:
+                with socket.create_connection((client.address.split(":")[0], self.node.port + 1), timeout=60) as probe:
                     probe.sendall(b"\xc1")
                     while probe.recv(1000):
                         pass
@@ -208,7 +208,7 @@ class NameTest(LoneCase):
         self.node.start(*self.listen_on("both"), before=before)
         for address in ("127.0.0.1", "::1"):
             for of in (1, 101):
-                socket.create_connection((address, self.node.port + of), timeout=5).close()
+                socket.create_connection((address, self.node.port + of), timeout=60).close()
 
     def test_a_name_that_no_other_machine_can_reach_is_told(self) -> None:
         before = self.names("127.0.1.1 debian\n")

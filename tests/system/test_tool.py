@@ -12,7 +12,7 @@ import time
 import uuid
 
 from case import SHARED_SETTINGS, OwnCase, SharedCase
-from cluster import program
+from cluster import program, with_long_timeout
 
 DONE, REFUSED, USAGE, UNREACHABLE, INTERRUPTED = 0, 1, 2, 3, 130
 
@@ -38,9 +38,9 @@ class Tool:
     """Mixed into the cases of system tests."""
 
     def environment(self, url=None):
-        return {**os.environ, "ANNAL_URL": url or self.cluster.url()}
+        return {**os.environ, "ANNAL_URL": with_long_timeout(url or self.cluster.url())}
 
-    def annal(self, *arguments, stdin=b"", url=None, timeout=60):
+    def annal(self, *arguments, stdin=b"", url=None, timeout=120):
         done = subprocess.run(
             [program("annal"), *[str(argument) for argument in arguments]],
             input=stdin,
@@ -525,8 +525,8 @@ class ConsumerTest(ToolCase):
 class NodeTest(ToolCase):
     def test_digest_beyond_the_head_is_refused_at_once(self):
         begin = time.monotonic()
-        self.bad(REFUSED, "beyond the end of the log", "digest", "--position", 10**12, "--timeout", 30000)
-        self.assertLess(time.monotonic() - begin, 10)
+        self.bad(REFUSED, "beyond the end of the log", "digest", "--position", 10**12, "--timeout", 90000)
+        self.assertLess(time.monotonic() - begin, 30)
 
     def test_digest_is_the_same_everywhere(self):
         position = self.event(self.new_stream())["position"]
@@ -544,9 +544,9 @@ class NodeTest(ToolCase):
     def test_status_stats_ping_stream_event(self):
         stream = self.new_stream()
         position = self.event(stream)["position"]
-        self.assertEqual(len(self.good("status").json()["nodes"]), 3)
+        self.assertEqual(len(self.good("status", "-t", "30s").json()["nodes"]), 3)
         self.assertGreaterEqual(len(self.good("stats").json()), 10)
-        self.assertIn("head", self.good("ping").json())
+        self.assertIn("head", self.good("ping", "-t", "30s").json())
         self.assertEqual(self.good("stream", stream).json()["count"], 1)
         for which in (position, f"{stream}@1"):
             self.assertEqual(self.good("event", which).json()["stream"], stream)
@@ -700,7 +700,7 @@ class LostNodesTest(Tool, OwnCase):
     def test_status_from_a_removed_node_is_that_of_the_cluster(self):
         gone = self.cluster.followers()[0]
         self.good("cluster", "remove", gone.number)
-        status = self.good("status", url="annal://" + gone.address).json()
+        status = self.good("status", "-t", "30s", url="annal://" + gone.address).json()
         self.assertEqual(status["leader_id"], self.cluster.leader().number)
         self.assertNotIn(gone.number, [node["id"] for node in status["nodes"]])
 

@@ -20,12 +20,6 @@ class GroupCase(Tool, SharedCase):
         super().setUp()
         self.name = self.type = self.unique("g")
 
-    def environment(self, url=None):
-        url = url or self.cluster.url()
-        return super().environment(
-            url if "timeout_ms" in url else url + ("&" if "?" in url else "?") + "timeout_ms=30000"
-        )
-
     def put(self, *options):
         return self.good("group", "put", self.name, "--type", self.type, "--lease-ms", 600000, *options).json()
 

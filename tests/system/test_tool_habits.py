@@ -38,9 +38,9 @@ class DurationTest(ToolCase):
 class AddressTest(ToolCase):
     def test_addresses_need_no_scheme(self):
         addresses = [node.address for node in self.cluster.nodes.values()]
-        self.good("count", "--url", addresses[0], url="not a URL")
+        self.good("count", "-t", "30s", "--url", addresses[0], url="not a URL")
         self.good("count", url=",".join(addresses) + "?timeout_ms=30000")
-        self.assertIn(addresses[-1], self.annal("status", "-u", addresses[0]).out)
+        self.assertIn(addresses[-1], self.annal("status", "-t", "30s", "-u", addresses[0]).out)
 
     def test_credentials_need_a_scheme_and_are_not_shown(self):
         address = self.cluster.leader().address

@@ -7,7 +7,7 @@ import subprocess
 import threading
 import time
 
-from annal_rpc import ConnectionLost, NoAnswer, RpcError, event
+from annal_rpc import ConnectionLost, NoAnswer, RpcError, event, retry_during_election
 from case import OwnCase
 from cluster import program
 
@@ -19,6 +19,9 @@ class HolesTest(OwnCase):
     settings = ("log-retained-bytes=1M", "log-trailing-bytes=256K")
 
     def commit(self, connection, first, count):
+        return retry_during_election(lambda: self.try_commit(connection, first, count))
+
+    def try_commit(self, connection, first, count):
         """Checkpoints of three consumers, and now and then events that the log is not kept for."""
         pending = [
             connection.begin("checkpoint_put", {"consumer": f"c{number % 3}", "position": number})
@@ -30,7 +33,7 @@ class HolesTest(OwnCase):
                 {"stream": "Filler-1", "events": [event(data=os.urandom(4 * KIB)) for _ in range(64)]},
             )
         )
-        for request in pending:
+        for request in reversed(pending):  # a repetition must not overtake the last request
             request.wait(60)
         return first + count
 

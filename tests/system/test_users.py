@@ -8,10 +8,6 @@ from test_tool import REFUSED, USAGE, Tool
 
 
 class UsersTest(Tool, SharedCase):
-    def environment(self, url=None):
-        """Hashing a password can take longer than the default timeout on a busy machine."""
-        return super().environment(url or self.cluster.url() + "?timeout_ms=30000")
-
     def password(self, text):
         path = os.path.join(self.folder(), "password")
         with open(path, "w", encoding="utf-8") as file:

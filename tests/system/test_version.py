@@ -14,7 +14,7 @@ class VersionTest(SharedCase):
         self.assertRegex(version, r"^\d+\.\d+\.\d+(-dev)?(\+[0-9a-f]{7,}(\.changed)?)?$")
         self.assertEqual(subprocess.check_output([program("annal"), "--version"], text=True), f"annal {version}\n")
         url = f"annal://{self.leader.address}"
-        status = json.loads(subprocess.check_output([program("annal"), "status", "--url", url]))
+        status = json.loads(subprocess.check_output([program("annal"), "status", "-t", "30s", "--url", url]))
         self.assertEqual({node["version"] for node in status["nodes"]}, {version})
         for node in self.cluster.nodes.values():
             self.assertEqual(node.call("hello", {"client": "test"})["version"], version)
