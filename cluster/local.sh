@@ -4,6 +4,9 @@
 # Below the cluster's folder: `cluster` (how it was made), `cluster.key` with --secure, and for each node `node-N/` with data/,
 # annald.conf, annald.log and annald.pid. A process is touched only when the pid file names it and
 # /proc says that it runs annald with that node's configuration.
+#
+# Functions use builtins and set their caller's variables where they can: subshells and other processes would take more CPU
+# time than the nodes do.
 set -u -o pipefail
 
 readonly START_SECONDS=90 # on an idle machine it takes three
@@ -57,27 +60,30 @@ die() {
 
 # ---- programs ----
 
+# Sets the caller's `annald` or `annal` to the path of that program, unless it is already set.
 find_program() {
-	local name=$1 here
+	local name=$1 here path
+	[[ -z ${!name} ]] || return 0
 	if [[ -n ${ANNAL_BIN_DIR:-} ]]; then
 		[[ -x $ANNAL_BIN_DIR/$name ]] || die 1 "$name was not found in ANNAL_BIN_DIR=$ANNAL_BIN_DIR"
-		printf '%s\n' "$ANNAL_BIN_DIR/$name"
-		return
-	fi
-	here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-	if [[ -x $here/build/release/$name ]]; then
-		printf '%s\n' "$here/build/release/$name"
+		path=$ANNAL_BIN_DIR/$name
 	else
-		command -v "$name" || die 1 "$name was not found in $here/build/release or in PATH: run make"
+		here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+		path=$here/build/release/$name
+		[[ -x $path ]] || path=$(command -v "$name") ||
+			die 1 "$name was not found in $here/build/release or in PATH: run make"
 	fi
+	printf -v "$name" %s "$path"
 }
 
 # ---- the folder ----
 
-known_nodes() {
+# Sets the caller's `known` to the numbers of all nodes.
+list_nodes() {
 	local folder
+	known=()
 	for folder in "$dir"/node-[1-9] "$dir"/node-[1-9][0-9]; do
-		[[ ! -f $folder/annald.conf ]] || printf '%s\n' "${folder##*/node-}"
+		[[ ! -f $folder/annald.conf ]] || known+=("${folder##*/node-}")
 	done
 }
 
@@ -86,8 +92,9 @@ require_cluster() {
 }
 
 require_node() {
-	[[ -f $dir/node-$1/annald.conf ]] ||
-		die 3 "there is no node $1 in $dir; its nodes are $(known_nodes | paste -sd' ')"
+	local known
+	list_nodes
+	[[ -f $dir/node-$1/annald.conf ]] || die 3 "there is no node $1 in $dir; its nodes are ${known[*]}"
 }
 
 # One `name=value` a line; settings have the name `set`.
@@ -125,18 +132,20 @@ client_address() {
 	printf '%s\n' "$host:$client_port"
 }
 
-initial_members() {
-	local node host client_port peer_port members=
+# Sets the caller's `members` to the value of initial-members.
+list_members() {
+	local node host client_port peer_port
+	members=
 	for ((node = 1; node <= made_nodes; node++)); do
 		locate "$node"
 		members+="${members:+,}$node=$host:$peer_port/$host:$client_port"
 	done
-	printf '%s\n' "$members"
 }
 
 cluster_url() {
-	local node host client_port peer_port url addresses=
-	for node in $(known_nodes); do
+	local node host client_port peer_port url known addresses=
+	list_nodes
+	for node in "${known[@]}"; do
 		locate "$node"
 		addresses+="${addresses:+,}$host:$client_port"
 	done
@@ -157,16 +166,17 @@ own_url() {
 set_url() {
 	url=annal://$1
 	[[ -f $dir/cluster.key ]] || return 0
+	find_program annald
 	[[ -n $connection ]] ||
-		connection=$("$(find_program annald)" --print-connection --config "$dir/node-1/annald.conf") || exit 1
+		connection=$(exec "$annald" --print-connection --config "$dir/node-1/annald.conf") || exit 1
 	url="${connection%%@*}@$1?${connection#*\?}"
 }
 
 write_node() {
-	local node=$1 folder=$dir/node-$1 host client_port peer_port
+	local node=$1 folder=$dir/node-$1 host client_port peer_port members text
 	locate "$node"
-	mkdir -p "$folder" || die 1 "cannot create $folder"
-	cat >"$folder/annald.conf" <<END
+	list_members
+	IFS= read -r -d '' text <<END
 [node]
 node-id = $node
 cluster-name = local
@@ -179,16 +189,14 @@ client-advertise = $host:$client_port
 [peer]
 peer-listen = $host:$peer_port
 peer-advertise = $host:$peer_port
-initial-members = $(initial_members)
+initial-members = $members
 END
+	printf %s "$text" >"$folder/annald.conf" || die 1 "cannot write $folder/annald.conf"
 	[[ -f $dir/cluster.key ]] || return 0
 	printf '\n[security]\ncluster-key-file = %s\n' "$dir/cluster.key" >>"$folder/annald.conf"
 }
 
 # ---- processes ----
-
-# The functions that are called while waiting use shell builtins where they can: starting processes would take more CPU
-# time than the nodes do.
 
 # Sleeps for that many seconds, by reading from a pipe that stays empty.
 nap() {
@@ -247,7 +255,7 @@ require_free_ports() {
 
 launch() {
 	local node=$1 folder=$dir/node-$1 setting flags=()
-	[[ -n $annald ]] || annald=$(find_program annald) || exit
+	find_program annald
 	require_free_ports "$node"
 	for setting in "${made_settings[@]}"; do
 		flags+=("--${setting%%=*}" "${setting#*=}")
@@ -348,7 +356,7 @@ stop_nodes() {
 		done
 		pid_files+=("$dir/node-$node/annald.pid")
 	done
-	rm -f -- "${pid_files[@]}"
+	((${#pid_files[@]} == 0)) || rm -f -- "${pid_files[@]}"
 }
 
 kill_node() {
@@ -374,7 +382,7 @@ signal_node() {
 # ---- commands ----
 
 make_cluster() {
-	local node
+	local node folders=()
 	for node in "$dir"/*; do
 		[[ -e $node ]] && die 1 "$dir is not empty and contains no cluster: choose another --dir"
 	done
@@ -384,10 +392,12 @@ make_cluster() {
 	made_settings=("${settings[@]}")
 	for ((node = 1; node <= made_nodes; node++)); do
 		require_free_ports "$node"
+		folders+=("$dir/node-$node")
 	done
-	mkdir -p "$dir" || die 1 "cannot create $dir"
+	find_program annald
+	mkdir -p "${folders[@]}" || die 1 "cannot create $dir"
 	if [[ -n $secure ]]; then
-		"$(find_program annald)" --make-cluster-key "$dir/cluster.key" >/dev/null || exit 1
+		"$annald" --make-cluster-key "$dir/cluster.key" >/dev/null || exit 1
 	fi
 	for ((node = 1; node <= made_nodes; node++)); do
 		write_node "$node"
@@ -412,10 +422,11 @@ check_existing_cluster() {
 }
 
 command_start() {
-	local node annal launched=()
-	annal=$(find_program annal) || exit
+	local node known launched=()
+	find_program annal
 	if [[ -f $dir/cluster ]]; then check_existing_cluster; else make_cluster; fi
-	for node in $(known_nodes); do
+	list_nodes
+	for node in "${known[@]}"; do
 		((node > made_nodes || node <= ${nodes:-$made_nodes})) || continue
 		is_running "$node" && continue
 		launch "$node"
@@ -439,20 +450,22 @@ command_start() {
 }
 
 command_stop() {
+	local known
 	if (($#)); then
 		stop_nodes "$@"
 	else
-		# shellcheck disable=SC2046 # node ids are numbers
-		stop_nodes $(known_nodes)
+		list_nodes
+		stop_nodes "${known[@]}"
 	fi
 }
 
 command_status() {
-	local node pid state all_run=0
+	local node pid state known all_run=0
 	require_cluster
 	read_cluster
 	printf '%-6s %-8s %-9s %-18s %s\n' NODE PID STATE CLIENTS DIRECTORY
-	for node in $(known_nodes); do
+	list_nodes
+	for node in "${known[@]}"; do
 		state=running
 		if find_pid "$node"; then
 			has_state "$pid" T && state=paused
@@ -464,7 +477,8 @@ command_status() {
 			"$(client_address "$node")" "$dir/node-$node"
 	done
 	printf '\n'
-	"$(find_program annal)" status --url "$(own_url)" || all_run=1
+	find_program annal
+	"$annal" status --url "$(own_url)" || all_run=1
 	return "$all_run"
 }
 
@@ -487,6 +501,7 @@ command_add() {
 		require_free_ports "$node"
 	done
 	for node in "$@"; do
+		mkdir -p "$dir/node-$node" || die 1 "cannot create $dir/node-$node"
 		write_node "$node"
 	done
 	command_restart "$@"
@@ -564,12 +579,22 @@ parse_option() {
 	esac
 }
 
+# Succeeds if the path is absolute, and has no symbolic link and no redundant part.
+is_canonical() {
+	local path=$1
+	[[ $path == /* && $path/ != *//* && $path != */.* ]] || return 1
+	while [[ -n $path ]]; do
+		[[ ! -L $path ]] || return 1
+		path=${path%/*}
+	done
+}
+
 main() {
 	local command='' nodes='' base_port='' hosts='' secure='' has_administrator='' dir=${TMPDIR:-/tmp}/annal-local-$UID
 	local operands=() settings=() made_nodes=3 made_port=7000 made_hosts='' made_settings=() taken_ports='' empty_pipe=''
-	local annald='' connection=''
+	local annald='' annal='' connection=''
 	parse "$@"
-	dir=$(realpath -m -- "$dir") # the configuration's path tells our processes from others
+	is_canonical "$dir" || dir=$(realpath -m -- "$dir") # the configuration's path tells our processes from others
 	case $command in
 	start | status | url)
 		((${#operands[@]} == 0)) || die 2 "unexpected argument '${operands[0]}' for $command"
