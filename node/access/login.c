@@ -6,6 +6,9 @@
  *                                                                                 │ many failures from this address
  *                                                                                 └─► a second later
  *
+ * A client that times out repeats its `hello`. If the same password is still being hashed, the new login shares that result.
+ * Otherwise, on a busy node, the retries would queue up faster than they are hashed.
+ *
  * An unknown user takes as long as a wrong password. Nobody is locked out: who knows the secret gets in, if late. But from an
  * address where many have failed, passwords are checked one at a time: it can neither guess by many connections at once, nor
  * keep the threads from checking those of others.
@@ -47,6 +50,8 @@ struct login {
 	uint8_t salt[SECRET_SALT_BYTES];
 	uint8_t hash[SECRET_BYTES]; /* of the secret, as accounts store it */
 	bool hashed;                /* false: OpenSSL failed */
+	bool hashing;               /* submitted to a worker, whose result has not arrived yet */
+	struct login *repeat;       /* the next login that waits for the same hash */
 	LIST_ENTRY(login) in_guesses;
 	int64_t due_ms; /* of a delayed response */
 	STAILQ_ENTRY(login) in_late;
@@ -338,8 +343,18 @@ static void on_password_hashed(struct node_post *post)
 {
 	struct login *login = CONTAINER_OF(post, struct login, post);
 
-	login->access->passwords--;
-	on_hashed(login);
+	login->hashing = false;
+	while (login != NULL) {
+		struct login *repeat = login->repeat;
+
+		if (repeat != NULL) {
+			repeat->hashed = login->hashed;
+			memcpy(repeat->hash, login->hash, SECRET_BYTES);
+		}
+		login->access->passwords--;
+		on_hashed(login);
+		login = repeat;
+	}
 }
 
 static struct login *take_late(struct access *access)
@@ -425,6 +440,20 @@ static bool take_name(struct login *login, struct span user, struct span token)
 	return valid || login->kind == LOGIN_BOOTSTRAP;
 }
 
+/* Returns the login from the same address for which a worker is computing the same hash, or NULL. */
+static struct login *find_original(const struct login *login)
+{
+	struct login *other;
+
+	LIST_FOREACH (other, &login->access->guesses, in_guesses)
+		if (other->hashing && other->address == login->address &&
+		    strcmp(other->who, login->who) == 0 &&
+		    memcmp(other->salt, login->salt, SECRET_SALT_BYTES) == 0 &&
+		    secret_equal(other->secret, login->secret))
+			return other;
+	return NULL;
+}
+
 /* An unknown user costs the same work as a wrong password, so that timing does not reveal which users exist. */
 static void submit_password(struct login *login)
 {
@@ -433,11 +462,19 @@ static void submit_password(struct login *login)
 
 	if (entry != NULL && entry->account.salt.size == SECRET_SALT_BYTES)
 		memcpy(login->salt, entry->account.salt.data, SECRET_SALT_BYTES);
-	login->work.run = hash_password;
-	login->post.run = on_password_hashed;
+	struct login *original = find_original(login);
+
 	access->passwords++;
 	LIST_INSERT_HEAD(&access->guesses, login, in_guesses);
 	session_hold(login->request->session, true);
+	if (original != NULL) {
+		login->repeat = original->repeat;
+		original->repeat = login;
+		return;
+	}
+	login->hashing = true;
+	login->work.run = hash_password;
+	login->post.run = on_password_hashed;
 	workers_submit(access->workers, &login->work);
 }
 

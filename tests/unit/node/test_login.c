@@ -4,6 +4,8 @@
  */
 #include "tests/unit/node/secure_node.h"
 
+#include "base/container_of.h"
+
 static void until_a_login_there_are_hello_and_ping(void **state)
 {
 	struct world *world = open_world();
@@ -220,6 +222,65 @@ static void a_password_is_known_even_if_its_client_gave_up(void **state)
 	close_world(world);
 }
 
+/* Occupies a worker until it is released. */
+struct blocker {
+	struct work work;
+	atomic_bool started, released;
+};
+
+static void wait_for_release(struct work *work)
+{
+	struct blocker *blocker = CONTAINER_OF(work, struct blocker, work);
+
+	atomic_store(&blocker->started, true);
+	while (!atomic_load(&blocker->released))
+		usleep(1000);
+}
+
+static void a_repeated_password_shares_the_pending_check(void **state)
+{
+	static const struct {
+		const char *hello, *response;
+	} logins[] = {
+		{"[0, 1, 'hello', [{user: 'anna', password: 'long enough'}]]", "server"},
+		{"[0, 1, 'hello', [{user: 'anna', password: 'long enougH'}]]", "UNAUTHENTICATED"},
+		{"[0, 1, 'hello', [{user: 'bob', password: 'long enough'}]]", "UNAUTHENTICATED"},
+	};
+	enum { KINDS = COUNT_OF(logins) };
+	struct world *world = open_world();
+	struct access *access = world->whole.node.access;
+	struct fake_client *admin = first_admin(world), *clients[3 * KINDS];
+	struct blocker blocker = {.work.run = wait_for_release};
+	struct buffer bytes = {0};
+
+	(void)state;
+	raise_level(world);
+	call(world, admin, "user_put", "{user: 'anna', password: 'long enough', grants: []}");
+	workers_free(access->workers);
+	access->workers = workers_new(1, "test");
+	workers_submit(access->workers, &blocker.work);
+	for (uint32_t i = 0; i < COUNT_OF(clients); i++) {
+		clients[i] = connect_client(world);
+		buffer_clear(&bytes);
+		notation_append(&bytes, logins[i % KINDS].hello);
+		session_receive(clients[i]->session, bytes.data, bytes.size);
+	}
+	while (access->passwords < COUNT_OF(clients) || !atomic_load(&blocker.started))
+		whole_node_turn(&world->whole);
+	assert_int_equal(workers_queued(access->workers), KINDS);
+	for (uint32_t i = 0; i < KINDS; i++)
+		disconnect(clients[i]);
+	atomic_store(&blocker.released, true);
+	for (uint32_t i = KINDS; i < COUNT_OF(clients); i++) {
+		settle_for(world, clients[i], logins[i % KINDS].response);
+		disconnect(clients[i]);
+	}
+	assert_int_equal(access->passwords, 0);
+	buffer_close(&bytes);
+	disconnect(admin);
+	close_world(world);
+}
+
 /* What a node has done is read back from the stream, whoever asked for it. */
 static void the_audit_tells_logins_changes_and_refusals(void **state)
 {
@@ -346,6 +407,7 @@ int main(void)
 		cmocka_unit_test(many_connections_do_not_guess_faster),
 		cmocka_unit_test(a_password_is_known_for_a_while),
 		cmocka_unit_test(a_password_is_known_even_if_its_client_gave_up),
+		cmocka_unit_test(a_repeated_password_shares_the_pending_check),
 		cmocka_unit_test(a_login_is_small),
 		cmocka_unit_test(who_has_not_logged_in_fills_no_audit),
 		cmocka_unit_test(the_first_token_ends_with_its_key),
