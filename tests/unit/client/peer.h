@@ -55,6 +55,9 @@ struct peers {
 	pthread_t thread;
 };
 
+static struct peers *peers_running;
+static pthread_mutex_t peers_serving = PTHREAD_MUTEX_INITIALIZER;
+
 /* ---- what a handler writes ---- */
 
 /* Begins a successful answer. The handler must write exactly one value behind it. */
@@ -236,6 +239,38 @@ static inline void peer_accept(struct peers *peers, int node)
 	close(fd);
 }
 
+/* Works like poll(), which idle_clock.h replaces. */
+static inline int peer_poll(struct pollfd *fds, nfds_t count, int timeout_ms)
+{
+	struct timespec timeout = {timeout_ms / 1000, timeout_ms % 1000 * 1000000L};
+
+	return ppoll(fds, count, timeout_ms < 0 ? NULL : &timeout, NULL);
+}
+
+static inline int peers_wait(const struct peers *peers,
+			     struct pollfd fds[PEER_NODES + PEER_CONNECTIONS], int timeout_ms)
+{
+	for (int i = 0; i < PEER_NODES; i++)
+		fds[i] = (struct pollfd){.fd = peers->listeners[i], .events = POLLIN};
+	for (int i = 0; i < PEER_CONNECTIONS; i++)
+		fds[PEER_NODES + i] =
+			(struct pollfd){.fd = peers->connections[i].fd, .events = POLLIN};
+	return peer_poll(fds, PEER_NODES + PEER_CONNECTIONS, timeout_ms);
+}
+
+/* Returns whether the nodes have handled everything that was sent to them. */
+static inline bool peers_are_idle(void)
+{
+	struct pollfd fds[PEER_NODES + PEER_CONNECTIONS];
+
+	if (pthread_mutex_trylock(&peers_serving) != 0)
+		return false;
+	bool idle = peers_running == NULL || peers_wait(peers_running, fds, 0) == 0;
+
+	pthread_mutex_unlock(&peers_serving);
+	return idle;
+}
+
 static inline void *peer_run(void *arg)
 {
 	struct peers *peers = arg;
@@ -243,18 +278,15 @@ static inline void *peer_run(void *arg)
 	while (!atomic_load(&peers->over)) {
 		struct pollfd fds[PEER_NODES + PEER_CONNECTIONS];
 
-		for (int i = 0; i < PEER_NODES; i++)
-			fds[i] = (struct pollfd){.fd = peers->listeners[i], .events = POLLIN};
-		for (int i = 0; i < PEER_CONNECTIONS; i++)
-			fds[PEER_NODES + i] =
-				(struct pollfd){.fd = peers->connections[i].fd, .events = POLLIN};
-		poll(fds, PEER_NODES + PEER_CONNECTIONS, 20);
+		peers_wait(peers, fds, 20);
+		pthread_mutex_lock(&peers_serving);
 		for (int i = 0; i < PEER_CONNECTIONS; i++)
 			if (fds[PEER_NODES + i].fd >= 0 && fds[PEER_NODES + i].revents != 0)
 				peer_serve(peers, &peers->connections[i]);
 		for (int i = 0; i < PEER_NODES; i++)
 			if (fds[i].revents != 0)
 				peer_accept(peers, i);
+		pthread_mutex_unlock(&peers_serving);
 	}
 	return NULL;
 }
@@ -281,6 +313,7 @@ static inline void peers_begin(struct peers *peers, peer_handler *handle, void *
 	}
 	snprintf(peers->url, sizeof peers->url, "annal://%s,%s,%s%s%s", peers->addresses[0],
 		 peers->addresses[1], peers->addresses[2], options[0] != '\0' ? "?" : "", options);
+	peers_running = peers;
 	assert_int_equal(pthread_create(&peers->thread, NULL, peer_run, peers), 0);
 }
 
@@ -288,6 +321,7 @@ static inline void peers_end(struct peers *peers)
 {
 	atomic_store(&peers->over, true);
 	pthread_join(peers->thread, NULL);
+	peers_running = NULL;
 	for (int i = 0; i < PEER_NODES; i++)
 		close(peers->listeners[i]);
 	for (int i = 0; i < PEER_CONNECTIONS; i++)

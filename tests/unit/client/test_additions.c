@@ -1,4 +1,5 @@
 /* What nodes have learned since the first release: asked of those that know it, and never sent to the others. */
+#include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
 #include "base/uuid.h"

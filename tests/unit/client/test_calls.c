@@ -1,4 +1,5 @@
 /* How calls end, over scripted nodes: answers, repeated attempts, deadlines, hostile answers. */
+#include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
 #include <sys/wait.h>
@@ -196,18 +197,6 @@ static void stay_silent(struct peer_request *request)
 	}
 }
 
-/*
- * Connects first, so that a slow machine does not spend the deadline of the calls that follow on
- * it.
- */
-static void connect_first(struct annal_client *client)
-{
-	struct annal_pong pong;
-
-	while (annal_ping(client, &pong) != ANNAL_OK)
-		;
-}
-
 /* The old leader still believes that it leads, and answers pings. */
 static void let_the_first_wait_for_a_leader(struct peer_request *request)
 {
@@ -302,10 +291,8 @@ static void silence_ends_at_the_deadline_with_unknown_outcome(void **state)
 	peers_begin(&peers, stay_silent, &script, "timeout_ms=150");
 	struct annal_client *client = peers_client(&peers);
 
-	connect_first(client);
 	assert_int_equal(append_one(client, NULL), ANNAL_TIMEOUT);
 	assert_true(annal_client_error(client)->outcome_unknown);
-	connect_first(client);
 	assert_int_equal(annal_read_position(client, 1, &page), ANNAL_TIMEOUT);
 	assert_false(annal_client_error(client)->outcome_unknown);
 	annal_client_free(client);

@@ -1,4 +1,5 @@
 /* Decisions are made on all that there is, and anew when something else was there first. */
+#include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
 #include "base/clock.h"

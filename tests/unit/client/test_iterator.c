@@ -1,4 +1,5 @@
 /* Iterators: the next page is on its way while the user looks at events. */
+#include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
 #define PAGE_EVENTS 50u

@@ -1,13 +1,13 @@
 /* Name servers that are slow or silent: calls keep their deadline, and what is found in the end is used. */
 #include "base/clock.h"
+#include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
 #include <dlfcn.h>
 #include <netdb.h>
 
-#define SLOW_MS 1000
-
-static atomic_bool over; /* ends the lookups that never answer */
+static atomic_bool over;         /* ends the lookups that never answer */
+static atomic_bool slow_may_end; /* ends the lookup of "slow" */
 static atomic_int lookups;
 static char dead_port[8]; /* of the first addresses of the name "several" */
 
@@ -25,7 +25,8 @@ int getaddrinfo(const char *host, const char *service, const struct addrinfo *hi
 	*(void **)&next = dlsym(RTLD_NEXT, "getaddrinfo");
 	if ((hints->ai_flags & AI_NUMERICHOST) == 0 && is_named(host, "slow")) {
 		atomic_fetch_add(&lookups, 1);
-		usleep(SLOW_MS * 1000);
+		while (!atomic_load(&slow_may_end))
+			usleep(1000);
 		host = "127.0.0.1";
 	}
 	while ((hints->ai_flags & AI_NUMERICHOST) == 0 && is_named(host, "silent")) {
@@ -122,9 +123,11 @@ static void a_name_that_takes_longer_than_a_call_is_found_by_a_later_one(void **
 	struct annal_client *client =
 		client_of("slow", strchr(peers.addresses[0], ':'), "timeout_ms=200&follow=off");
 
-	while (append_one(client) != ANNAL_OK && calls < 50)
-		calls++;
-	assert_in_range(calls, 2, 25);
+	for (int i = 0; i < 2; i++)
+		assert_int_equal(append_one(client), ANNAL_UNREACHABLE);
+	atomic_store(&slow_may_end, true);
+	while (append_one(client) != ANNAL_OK)
+		assert_true(++calls < 300);
 	assert_int_equal(atomic_load(&lookups), 1);
 	annal_client_free(client);
 	peers_end(&peers);

@@ -1,6 +1,7 @@
 /* Counts, names, checkpoints, snapshots: what is asked, over scripted nodes, and what is understood. */
 #include "client/tool/shared/json.h"
 #include "client/tool/shared/tool.h"
+#include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
 #define HEAD 90

@@ -2,6 +2,7 @@
  * Subscriptions over scripted nodes: no event is left out and none comes twice, whichever node goes
  * away.
  */
+#include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
 struct script {

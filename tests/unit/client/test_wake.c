@@ -1,4 +1,5 @@
 /* Other threads, signal handlers and event loops: what waits is woken, and nothing is slept through. */
+#include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
 #include "base/clock.h"

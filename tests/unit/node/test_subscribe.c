@@ -191,13 +191,16 @@ static void a_query_by_each_of_its_parts(void **state)
 	}
 }
 
+/* A stall counts as a short turn, so that the timers that became due during it still run. */
 static void run_for_ms(int64_t ms)
 {
-	int64_t until = clock_monotonic_ms() + ms;
-
-	while (clock_monotonic_ms() < until) {
+	for (int64_t last_ms = clock_monotonic_ms(); ms > 0;) {
 		turn();
 		usleep(1000);
+		int64_t turn_ms = clock_monotonic_ms() - last_ms;
+
+		last_ms += turn_ms;
+		ms -= turn_ms < 20 ? turn_ms : 20;
 	}
 }
 

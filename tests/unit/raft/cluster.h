@@ -54,6 +54,45 @@ struct cluster_append {
 	uint64_t position;
 };
 
+/* ---- the clock ---- */
+
+#define CLUSTER_TURN_MAX_NS 100000000
+
+static _Thread_local bool cluster_runs_loop;
+
+/* The loop's thread reads the clock at each turn. Its time stands still during a longer gap, which is a stall. */
+int64_t clock_monotonic_ns(void)
+{
+	static int64_t read_ns, stalled_ns;
+	int64_t now_ns = (int64_t)uv_hrtime();
+
+	if (!cluster_runs_loop)
+		return now_ns;
+	if (read_ns != 0 && now_ns - read_ns > CLUSTER_TURN_MAX_NS)
+		stalled_ns += now_ns - read_ns - CLUSTER_TURN_MAX_NS;
+	read_ns = now_ns;
+	return now_ns - stalled_ns;
+}
+
+int64_t clock_monotonic_ms(void)
+{
+	return clock_monotonic_ns() / 1000000;
+}
+
+uint64_t uv_now(const uv_loop_t *loop)
+{
+	(void)loop;
+	return (uint64_t)clock_monotonic_ms();
+}
+
+int64_t clock_realtime_ns(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
 static inline void on_heart(uv_timer_t *timer)
 {
 	(void)timer;
@@ -260,6 +299,7 @@ static inline void cluster_stop(struct cluster *cluster, uint64_t id, uint64_t g
 static inline void cluster_init(struct cluster *cluster, uint32_t initial)
 {
 	memset(cluster, 0, sizeof *cluster);
+	cluster_runs_loop = true;
 	signal(SIGPIPE, SIG_IGN); /* as a node does */
 	log_set_level(getenv("TEST_LOG") != NULL ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR);
 	cluster->election_timeout_ms = 500;

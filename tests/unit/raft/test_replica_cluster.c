@@ -112,6 +112,16 @@ static void a_lost_leader_is_replaced_and_comes_back(void **state)
 	cluster_close(&cluster);
 }
 
+/* Unlike cluster_leader(), this does not wait for the disk to store the new leader's first entry. */
+static bool has_elected(struct cluster *cluster)
+{
+	for (uint64_t id = 1; id <= 3; id++)
+		if (cluster_node(cluster, id)->running &&
+		    cluster_status(cluster, id).role == REPLICA_LEADER)
+			return true;
+	return false;
+}
+
 /* The leader's connections break and it takes no new one, so no node waits for a timeout. */
 static void a_leader_that_ends_is_replaced_before_an_election_timeout(void **state)
 {
@@ -127,7 +137,7 @@ static void a_leader_that_ends_is_replaced_before_an_election_timeout(void **sta
 	cluster_stop(&cluster, cluster_leader(&cluster), 0);
 	int64_t ended_ms = clock_monotonic_ms();
 
-	cluster_run_until(&cluster, cluster_leader(&cluster) != 0);
+	cluster_run_until(&cluster, has_elected(&cluster));
 	assert_true(clock_monotonic_ms() - ended_ms < 5400);
 	cluster_append_many(&cluster, 21, 20, 200);
 	cluster_close(&cluster);

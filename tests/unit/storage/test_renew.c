@@ -3,7 +3,6 @@
  * store in memory has that is written alike, also after a process has ended anywhere in between. Nothing that was deleted is
  * left in them.
  */
-#include "base/clock.h"
 #include "tests/unit/storage/feed.h"
 
 #include <fcntl.h>
@@ -19,9 +18,8 @@
 
 /* ---- in place of the C library's ---- */
 
-#define SLOW_MS 1000
-
 static atomic_bool disk_is_slow;
+static atomic_uint reads_tried, slow_syncs, syncs_that_blocked_reads;
 static uint64_t steps_left; /* of this process, which then ends; 0: it goes on */
 
 static void take_step(void)
@@ -30,11 +28,24 @@ static void take_step(void)
 		_exit(0);
 }
 
+/* Waits until a read has been tried from start to finish. Gives up after a minute. */
+static void wait_for_a_read(void)
+{
+	unsigned before = atomic_load(&reads_tried);
+
+	for (int waited_ms = 0; waited_ms < 60000 && atomic_load(&reads_tried) < before + 2;
+	     waited_ms++)
+		usleep(1000);
+	atomic_fetch_add(atomic_load(&reads_tried) < before + 2 ? &syncs_that_blocked_reads
+								: &slow_syncs,
+			 1);
+}
+
 int fsync(int file)
 {
 	take_step();
 	if (atomic_load(&disk_is_slow))
-		usleep(SLOW_MS * 1000);
+		wait_for_a_read();
 	return (int)syscall(SYS_fsync, file);
 }
 
@@ -255,7 +266,6 @@ static void who_only_tries_waits_for_no_disk(void **state)
 {
 	struct feed_place place;
 	pthread_t thread;
-	int64_t longest_ms = 0;
 	struct error error;
 	struct kv_txn *txn;
 
@@ -266,17 +276,14 @@ static void who_only_tries_waits_for_no_disk(void **state)
 	atomic_store(&disk_is_slow, true);
 	assert_int_equal(pthread_create(&thread, NULL, renew_slowly, kv), 0);
 	while (atomic_load(&disk_is_slow)) {
-		int64_t begun_ms = clock_monotonic_ms();
-
 		if (kv_begin(kv, KV_READ_TRY, &txn, &error) == 0)
 			kv_abort(txn);
-		int64_t taken_ms = clock_monotonic_ms() - begun_ms;
-
-		longest_ms = taken_ms > longest_ms ? taken_ms : longest_ms;
+		atomic_fetch_add(&reads_tried, 1);
 		usleep(1000);
 	}
 	assert_int_equal(pthread_join(thread, NULL), 0);
-	assert_true(longest_ms < SLOW_MS / 2);
+	assert_true(atomic_load(&slow_syncs) > 0);
+	assert_int_equal(atomic_load(&syncs_that_blocked_reads), 0);
 	kv_close(kv);
 	feed_place_close(&place);
 }
