@@ -14,7 +14,7 @@ import sys
 import tempfile
 import unittest
 
-from cluster import ROOT, Cluster
+from cluster import ROOT, Cluster, program
 
 PAGES = ("exactly-once", "read-models", "conditional-appends", "migrating", "consumer-groups")
 # By client: the column of its code in a table, and how a block of it begins.
@@ -153,25 +153,26 @@ class PagesTest(unittest.TestCase):
         cluster = Cluster(3).start()
         self.addCleanup(cluster.close)
         # One row expects an event at position 1. The first program's claim could otherwise get there first.
-        cluster.leader().call("append", {"stream": "Start-1", "events": [{"type": "Started", "data": b"{}"}]})
+        start = [program("annal"), "append", "Start-1", "--type", "Started", "--data", "{}"]
+        url = cluster.url() + "?timeout_ms=50000"
+        subprocess.run([*start, "--url", url], check=True, stdout=subprocess.DEVNULL)
         found = list(programs(self.client))
         inside = os.path.join(TYPESCRIPT, "user") if self.client == "typescript" else None
         ending, run = (".py", [sys.executable]) if self.client == "python" else (".mjs", ["node"])
         with tempfile.TemporaryDirectory(dir=inside) as folder:
-            for name, program, _ in found:
+            for name, text, _ in found:
                 source = os.path.join(folder, name + (".py" if self.client == "python" else ".mts"))
                 with open(source, "w", encoding="utf-8") as file:
-                    file.write(program)
+                    file.write(text)
             if self.client == "typescript":
                 self.compile(folder, [name for name, _, _ in found])
             for name, _, wanted in found:
                 with self.subTest(program=name):
-                    url = cluster.url() + "?timeout_ms=50000"
                     self.compare([*run, os.path.join(folder, name + ending)], url, wanted)
 
     def compare(self, command, url, wanted):
         environment = {**os.environ, "ANNAL_URL": url}
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300)
         self.assertEqual(done.returncode, 0, done.stderr)
         lines = done.stdout.splitlines()
         if command[-1].rsplit(".", 1)[0].endswith("-rows"):

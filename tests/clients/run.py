@@ -177,7 +177,7 @@ class CaseTest(unittest.TestCase):
                     self.do(resolved(numbered(step, number) if "repeat" in step else step, self.saved))
 
     def connect(self, name, step):
-        url = self.store.user_url(name, step["grants"]) if "grants" in step else self.store.url()
+        url = self.store.account_url(name, step["grants"], step.get("user")) if "grants" in step else self.store.url()
         url = step["url"].format(**self.store.places()) if "url" in step else url
         variables = {key: value.format(**self.store.places()) for key, value in step.get("env", {}).items()}
         self.clients[name] = Client(self.client, url, variables)

@@ -11,12 +11,15 @@ from annal_rpc import RpcError
 from cluster import Cluster
 from proxy import Proxy
 
+PATIENT = "timeout-ms=120000"  # for the requests that a store sends itself
+PASSWORD = "a-password-for-tests"
+
 
 class One:
     """A single node behind a proxy."""
 
-    def __init__(self, **options):
-        self.cluster = Cluster(1, **options).start()
+    def __init__(self, settings=(), **options):
+        self.cluster = Cluster(1, [PATIENT, *settings], **options).start()
         self.proxy = Proxy(self.cluster[1].address)
         self.closed = socket.socket()  # bound, but not listening: connections to it are refused
         self.closed.bind(("127.0.0.1", 0))
@@ -101,11 +104,23 @@ class Secure(One):
     def places(self):
         return {**super().places(), "token": self.cluster.token(), "files": self.files}
 
-    def user_url(self, name, grants):
-        """Creates a user, and returns the URL to connect as that user."""
-        password = "a-password-for-tests"
-        self.cluster[1].call("user_put", {"user": name, "password": password, "grants": grants}, timeout=60)
-        return self.url(f"{name}:{password}")
+    def account_url(self, name, grants, is_user):
+        """Creates a user or a token, and returns the URL to connect with it."""
+        if not is_user:
+            return self.url(self.cluster[1].call("token_make", {"token": name, "grants": grants})["token"])
+        self.cluster[1].call("user_put", {"user": name, "password": PASSWORD, "grants": grants}, timeout=130)
+        self.cache_password(name)
+        return self.url(f"{name}:{PASSWORD}")
+
+    def cache_password(self, user):
+        """On a busy machine, the first check of a password can take longer than a step may."""
+        with self.cluster[1].connect() as connection:
+            connection.call("hello", {"user": user, "password": PASSWORD}, 130)
+
+    def fault(self, name, step):
+        super().fault(name, step)
+        if step.get("method") == "user_put":
+            self.cache_password(step["params"]["user"])
 
 
 class Three:
@@ -134,14 +149,15 @@ class Three:
         self.struck.append(leader)
 
     def remove(self, node):
-        """The leader may not have heard yet of one that was frozen before."""
-        deadline = time.monotonic() + 30
-        while True:
+        """Repeats the removal if an election interrupts it, or if the leader has not heard from a node lately."""
+        other = next(one for one in self.cluster.nodes.values() if one is not node)
+        deadline = time.monotonic() + 120
+        while any(member["id"] == node.number for member in other.call("cluster_status")["nodes"]):
             try:
-                self.cluster.followers()[0].call("cluster_remove", {"id": node.number, "timeout_ms": 30000}, 35)
+                other.call("cluster_remove", {"id": node.number, "timeout_ms": 30000})
                 return
-            except RpcError as error:
-                if "has not responded" not in str(error) or time.monotonic() > deadline:
+            except RpcError:
+                if time.monotonic() > deadline:
                     raise
             time.sleep(0.2)
 

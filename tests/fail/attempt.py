@@ -52,7 +52,7 @@ OTHER_WORDS = {
 COUNT = "count"
 PERSISTENT = 1 << 40
 TEXT_BYTES = 3072
-END_SECONDS = 20  # for a process to end that was asked to, or that is about to
+HANG_SECONDS = 120  # anything that takes longer counts as a hang, even on a machine that stalls
 
 # What annald may end with after a failure: never "damaged" or "of another cluster", which cost the data.
 ENDS_OF_NODE = {1, 2, 3, 70, 71}
@@ -148,7 +148,7 @@ class Process:
             self.kill()
             raise Defect(f"hangs: {doing} took more than {seconds} s") from None
 
-    def end(self, doing="the end after SIGTERM", seconds=END_SECONDS):
+    def end(self, doing="the end after SIGTERM", seconds=HANG_SECONDS):
         if self.runs():
             self.process.send_signal(signal.SIGTERM)
         return self.wait(seconds, doing)

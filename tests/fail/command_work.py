@@ -6,13 +6,12 @@ import shutil
 import subprocess
 import threading
 
-from attempt import Defect, wait_until
+from attempt import HANG_SECONDS, Defect, wait_until
 from node_work import RpcError, NodeWork, all_calls, check_whole, command_of, free_base_port, program
 from program_work import ClientWork, run, verify
 
 # Of the commands of annald: as a node that starts, but never "damaged" (4) or "of another cluster" (5).
 ENDS_OF_COMMANDS = {1, 2, 3, 70, 71}
-NODE_SECONDS = 20
 DAMAGE = 4  # the exit code of a node on a folder that a command has not finished
 
 
@@ -81,7 +80,7 @@ class RestoreWork:
         mark = os.path.join(data, "unfinished")
         if not os.path.exists(mark) or not os.path.getsize(mark):
             return os.path.isdir(os.path.join(data, "raft"))
-        done = subprocess.run(command_of(data, base), capture_output=True, text=True, timeout=20, check=False)
+        done = subprocess.run(command_of(data, base), capture_output=True, text=True, timeout=HANG_SECONDS, check=False)
         if done.returncode != DAMAGE or "not finished" not in done.stderr:
             raise Defect(f"a node on what was left ends with {done.returncode}: {done.stderr.strip()}")
         return False
@@ -145,7 +144,7 @@ class BackupWork(ClientWork):
         path = os.path.join(folder, "backup")
         with self._one_at_a_time:
             code, report = super().attempt(strike, folder, library)
-            wait_until(lambda: self._is_idle(path), NODE_SECONDS, "the end of a backup that nobody waits for")
+            wait_until(lambda: self._is_idle(path), HANG_SECONDS, "the end of a backup that nobody waits for")
         if code == 0 or os.path.exists(path):
             done = subprocess.run([program("annal"), "verify", path], capture_output=True, text=True, check=False)
             if done.returncode != 0:
@@ -157,7 +156,7 @@ class BackupWork(ClientWork):
         client, other = self.client(), path + "-after"
         client.call("ping")
         try:
-            client.connection.call("backup", {"path": other})
+            client.connection.call("backup", {"path": other, "timeout_ms": 60000}, HANG_SECONDS)
         except RpcError as error:
             if error.code != "OVERLOADED":
                 raise

@@ -6,7 +6,7 @@ import subprocess
 import sys
 import time
 
-from attempt import CLEAN_ENDS, ENDS_OF_NODE, Defect, Process, wait_until
+from attempt import CLEAN_ENDS, ENDS_OF_NODE, HANG_SECONDS, Defect, Process, wait_until
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "tests", "system"))
@@ -24,8 +24,7 @@ SETTINGS = {
     "max-event": "256K",
     "disk-free-bytes": "1M",
 }
-WORK_SECONDS = 25
-START_SECONDS = 15
+PERSISTENT_SECONDS = 25  # how long the work is tried under a persistent failure, which may prevent it
 LARGE, LARGE_COUNT = b"x" * 40000, 34  # more than the log keeps
 
 
@@ -44,9 +43,10 @@ def command_of(data, base_port, settings=()):
 class Client:
     """Asks one node, again and again until it has answered or the process has ended; keeps what was acknowledged."""
 
-    def __init__(self, process, address, seconds=WORK_SECONDS):
+    def __init__(self, process, address, seconds=HANG_SECONDS):
         self.process = process
         self.address = address
+        self.seconds = seconds
         self.deadline = time.monotonic() + seconds
         self.connection = None
         self.acknowledged = {}  # id -> position
@@ -68,7 +68,7 @@ class Client:
                 reason = error
                 self.close()
             time.sleep(0.01)
-        raise Defect(f"hangs: {method} had no success within {WORK_SECONDS} s: {reason}")
+        raise Defect(f"hangs: {method} had no success within {self.seconds} s: {reason}")
 
     def append(self, stream, count=1, data=b"", **more):
         events = [event(data=data, id=new_id(), tags=["red"]) for _ in range(count)]
@@ -109,7 +109,7 @@ def back_up(client, folder):
         path = os.path.join(folder, f"backup-{number}")
         client.call("ping")
         try:
-            client.connection.call("backup", {"path": path, "timeout_ms": 10000}, timeout=12)
+            client.connection.call("backup", {"path": path, "timeout_ms": client.seconds * 400}, client.seconds / 2)
             return
         except (OSError, ConnectionLost, NoAnswer, RpcError, AttributeError) as error:
             if isinstance(error, ConnectionLost):
@@ -117,7 +117,7 @@ def back_up(client, folder):
             if os.path.exists(path) and isinstance(error, RpcError):
                 raise Defect(f"a backup that failed left {path}: {error}") from None
             if time.monotonic() > client.deadline:
-                raise Defect(f"hangs: no backup within {WORK_SECONDS} s: {error}") from None
+                raise Defect(f"hangs: no backup within {client.seconds} s: {error}") from None
             time.sleep(0.02)
 
 
@@ -184,7 +184,8 @@ class NodeWork:
             acknowledged = dict(self.acknowledged)
         process = Process(command_of(data, base), strike, library, folder)
         try:
-            client = Client(process, f"127.0.0.1:{base + 1}")
+            seconds = PERSISTENT_SECONDS if strike.error.endswith("+") else HANG_SECONDS
+            client = Client(process, f"127.0.0.1:{base + 1}", seconds)
             try:
                 self._work(client, folder, strike)
             except Gone:
@@ -213,7 +214,7 @@ def check_whole(data, base, acknowledged, library, folder):
     after = os.path.join(folder, "after")
     os.makedirs(after, exist_ok=True)
     process = Process(command_of(data, base), None, library, after)
-    client = Client(process, f"127.0.0.1:{base + 1}", START_SECONDS)
+    client = Client(process, f"127.0.0.1:{base + 1}")
     try:
         client.append("After-1")
         found = read_back(client)

@@ -4,10 +4,9 @@ import json
 import os
 import subprocess
 
-from attempt import Defect, Process
+from attempt import HANG_SECONDS, Defect, Process
 from node_work import Client, command_of, few_calls, free_base_port, program
 
-RUN_SECONDS = 30
 # Of the programs here: 0 done, 1 refused or failed, 2 an argument that is of no use, 3 not reached, 70 out of memory.
 ENDS = {1, 2, 3, 70}
 
@@ -15,7 +14,7 @@ ENDS = {1, 2, 3, 70}
 def run(command, strike, folder, library, ends=frozenset(ENDS)):
     process = Process(command, strike, library, folder)
     try:
-        process.wait(RUN_SECONDS, "the program")
+        process.wait(HANG_SECONDS, "the program")
         return process.check_code(ends), process
     finally:
         process.kill()
@@ -78,7 +77,7 @@ class ClientWork:
         return Client(self.node, self.address)
 
     def attempt(self, strike, folder, library):
-        url = f"annal://{self.address}"
+        url = f"annal://{self.address}?timeout_ms=60000"
         code, process = run(self.command(url, folder), strike, folder, library)
         if self.check is not None:
             self.check(code, folder, process.output(), self)

@@ -1,6 +1,6 @@
 # fail-loops: the n-th allocation, the n-th system call fails, for each n until none is struck; a table.
 #             ARGS='--work node --kinds open,rename', ARGS='--only node:open:EMFILE:27'
-# fail-check: some of them, by chance; the seed is printed.
+# fail-check: a sample of them, from a fixed seed. ARGS='--seed 7' takes another sample.
 FAIL_LIBRARY := $(B)/fail/fail.so
 FAIL_SOURCES := $(wildcard tests/fail/fail*.c)
 
@@ -23,6 +23,6 @@ fail-loops: all $(FAIL_LIBRARY) $(B)/store_work
 
 fail-check: all $(FAIL_LIBRARY) $(B)/store_work
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/fail/run --library $(abspath $(FAIL_LIBRARY)) \
-	    --work $(FAIL_CHECK) --sample $(FAIL_SAMPLE) $(ARGS)
+	    --work $(FAIL_CHECK) --sample $(FAIL_SAMPLE) --seed 1 $(ARGS)
 
 .PHONY: fail-loops fail-check

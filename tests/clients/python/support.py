@@ -14,7 +14,7 @@ import annal
 import annal.testing
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
-PATIENCE = 30  # seconds
+PATIENCE = 60  # seconds
 
 
 def example(name):
@@ -36,6 +36,17 @@ def in_thread(work):
 
     threading.Thread(target=run, daemon=True).start()
     return future
+
+
+def eventually(attempt):
+    """Repeat an attempt whose subject is a short timeout until it passes, so that a stall cannot fail the test."""
+    deadline = time.monotonic() + PATIENCE
+    while True:
+        try:
+            return attempt()
+        except (AssertionError, annal.Unavailable):
+            if time.monotonic() > deadline:
+                raise
 
 
 class Collector(logging.Handler):

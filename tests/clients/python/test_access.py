@@ -21,30 +21,19 @@ class AccessTest(unittest.TestCase):
         annald = os.path.join(os.environ["ANNAL_BIN_DIR"], "annald")
         subprocess.run([annald, "--make-cluster-key", key], check=True, stdout=subprocess.DEVNULL)
         url = cls.enterClassContext(annal.testing.node({"cluster-key-file": key}))
+        url += "&timeout_ms=180000"  # a busy machine takes long to hash a password
         cls.url = url
         cls.bare = url.replace(url[len("annals://") : url.index("@") + 1], "", 1)
         with annal.connect(url) as admin:
-            cls.wait_level(admin)
             anna = {"user": "anna", "password": "correct horse", "grants": ["writer:Order-*"]}
-            admin.call("user_put", anna, write=True, timeout=30)
+            admin.call("user_put", anna, write=True)
             cls.token = admin.call("token_make", {"token": "shop", "grants": ["append:Order-*"]})["token"]
             clerk = {"token": "clerk", "grants": ["writer:Order-*", "checkpoint:*"]}
             cls.clerk = admin.call("token_make", clerk)["token"]
             admin.append([new("Order-1", "T", 1, tags="x"), new("Account-1", "T", 2, tags="x")])
 
-    @staticmethod
-    def wait_level(admin):
-        """Users begin with a level that a new node comes to within moments."""
-        while True:
-            try:
-                return admin.call("token_list", {}) and admin.call("token_revoke", {"token": "nobody"})
-            except annal.NotFound:
-                return None
-            except annal.Unsupported:
-                pass
-
     def connect(self, login):
-        client = annal.connect(f"{self.bare}&timeout_ms=30000&{login}")
+        client = annal.connect(f"{self.bare}&{login}")
         self.addCleanup(client.close)
         return client
 
@@ -70,7 +59,7 @@ class AccessTest(unittest.TestCase):
             self.assertEqual([event.stream for event in next(clerk.follow(query(tags="x")))], ["Order-1"])
 
     def test_a_limited_worker_handles_every_event_once(self):
-        admin = annal.connect(self.url + "&timeout_ms=60000")
+        admin = annal.connect(self.url)
         self.addCleanup(admin.close)
         token = admin.call("token_make", {"token": "slow", "grants": ["writer:*"]})["token"]
         admin.call("limit_put", {"token": "slow", "subscriptions": 1, "events_per_second": 20})

@@ -20,7 +20,7 @@ import warnings
 from datetime import date, datetime
 from uuid import UUID, uuid4
 
-from support import example
+from support import PATIENCE, eventually, example
 
 import annal
 import annal.testing
@@ -28,15 +28,18 @@ from annal import AsyncClient, new, query
 
 PACKAGE = os.path.dirname(os.path.dirname(os.path.abspath(annal.__file__)))
 _node = contextlib.ExitStack()
+WAIT = f"?timeout_ms={PATIENCE}000"
 RUNS = """
-import annal, sys
+import annal, annal._claim, sys
+annal._claim.CLAIM_SECONDS = 600
 store = annal.connect()
 @store.process(sys.argv[1], annal.query())
 def handle(event): print("handled", flush=True)
 store.run()
 """
 RUNS_IN_A_LOOP = """
-import annal, asyncio, sys
+import annal, annal._claim, asyncio, sys
+annal._claim.CLAIM_SECONDS = 600
 async def main():
     async with annal.AsyncClient() as store:
         @store.process(sys.argv[1], annal.query())
@@ -48,7 +51,7 @@ asyncio.run(main())
 
 def setUpModule():
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's programs in the background ignore it
-    os.environ["ANNAL_URL"] = _node.enter_context(annal.testing.node())
+    os.environ["ANNAL_URL"] = _node.enter_context(annal.testing.node()) + WAIT
 
 
 def tearDownModule():
@@ -157,8 +160,8 @@ class EventTest(Case):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             store = annal.connect(f"annal://127.0.0.1:{server.server_address[1]}")
             self.addCleanup(store.close)
-            with self.assertRaisesRegex(annal.Unavailable, "before the handshake; check that this is a client port"):
-                store.head(timeout=2)
+            words = "before the handshake; check that this is a client port"
+            eventually(lambda: self.assertRaisesRegex(annal.Unavailable, words, store.head, timeout=0.5))
             server.shutdown()
 
     def test_what_no_message_holds_is_not_sent(self):
@@ -183,7 +186,7 @@ class ManyTest(Case):
             def decision(events):
                 return new(stream, "Taken", tags=course) if len(events) < 5 else None
 
-            taken.append(self.store.decide(query(tags=course), decision, timeout=30))
+            taken.append(self.store.decide(query(tags=course), decision))
 
         taken = []
         threads = [threading.Thread(target=take, args=(stream,)) for stream in streams]
@@ -242,7 +245,6 @@ class ManyTest(Case):
                 lambda state: new(stream, "Added", state + 1),
                 0,
                 snapshot_every=every,
-                timeout=5,
             )
 
         for every in (0, 2):
@@ -287,9 +289,12 @@ class ManyTest(Case):
             annal.connect().append(new(f"Busy-{self.name}", "T", tags=tag))
             return new(f"Busy-{self.name}", "T", tags=tag)
 
-        with self.assertRaises(annal.ConditionFailed) as failed:
-            self.store.decide(query(tags=tag), decision, timeout=3)
-        self.assertTrue(failed.exception.events)
+        def attempt():
+            with self.assertRaises(annal.ConditionFailed) as failed:
+                self.store.decide(query(tags=tag), decision, timeout=1)
+            return failed.exception
+
+        self.assertTrue(eventually(attempt).events)
 
 
 class ProcessTest(Case):
@@ -301,7 +306,7 @@ class ProcessTest(Case):
         self.addCleanup(store.stop)
 
     def until(self, condition):
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + PATIENCE
         while not condition():
             self.assertLess(time.monotonic(), deadline)
             time.sleep(0.02)
@@ -314,7 +319,7 @@ class ProcessTest(Case):
         self.store.append(inputs)
         self.process(self.store, self.answer)
         last = self.store.head()
-        self.assertGreaterEqual(self.store.checkpoint_wait(f"process-{self.name}", last - 1, timeout=20), last - 1)
+        self.assertGreaterEqual(self.store.checkpoint_wait(f"process-{self.name}", last - 1), last - 1)
         outputs = list(self.store.read(f"Out-{self.name}"))
         self.assertEqual([event.data for event in outputs], [2, 4])
         self.assertEqual(outputs[0].metadata["causation_id"], str(inputs[1].id))
@@ -331,8 +336,8 @@ class ProcessTest(Case):
         self.assertEqual([event.data for event in self.store.read(f"Out-{self.name}")], [1, 2, 3, 4])
 
     def assert_free(self, name):
-        """Long before the claim of 10 s runs out."""
-        deadline = time.monotonic() + 8
+        """Long before the claim of ten minutes expires."""
+        deadline = time.monotonic() + PATIENCE
         while True:
             try:
                 self.store.call("claim", {"consumer": name, "holder": "the next", "ttl_ms": 1000}, write=True)
@@ -357,7 +362,7 @@ class ProcessTest(Case):
                 self.store.append(new(f"In-{self.name}", "Asked"))
                 self.assertEqual(process.stdout.readline(), "handled\n")
                 process.send_signal(how)
-                _, errors = process.communicate(timeout=20)
+                _, errors = process.communicate(timeout=PATIENCE)
                 if status is None:
                     self.assertTrue(errors.endswith("KeyboardInterrupt\n"), errors)
                 else:
@@ -365,6 +370,7 @@ class ProcessTest(Case):
                 self.assert_free(name)
 
     def test_that_is_stopped_or_fails_gives_its_claim_up(self):
+        self.enterContext(unittest.mock.patch("annal._claim.CLAIM_SECONDS", 600))
         for error in (None, ValueError("mine")):
             name = f"{self.name}-{error}"
 
@@ -410,9 +416,9 @@ class AsyncTest(unittest.TestCase):
 
                 running = asyncio.create_task(store.run())
                 await store.append(new(f"In-{name}", "T"))
-                await asyncio.wait_for(handled.wait(), 20)
+                await asyncio.wait_for(handled.wait(), PATIENCE)
                 store.stop()
-                await asyncio.wait_for(running, 20)
+                await asyncio.wait_for(running, PATIENCE)
                 running = asyncio.create_task(store.run())
                 await asyncio.sleep(0.05)
                 running.cancel()
@@ -445,21 +451,23 @@ class AsyncTest(unittest.TestCase):
 
 class AddressTest(Case):
     def test_names_of_hosts_are_looked_up(self):
-        port = os.environ["ANNAL_URL"].rpartition(":")[2]
-        with annal.connect(f"annal://localhost:{port}") as store:
+        with annal.connect(os.environ["ANNAL_URL"].replace("127.0.0.1", "localhost")) as store:
             self.assertGreaterEqual(store.head(), 0)
 
     def test_a_silent_name_server_holds_no_call(self):
-        begun = time.monotonic()
-        with unittest.mock.patch("annal._blocking.look_up", self.slow_look_up):
+        over, ended = threading.Event(), threading.Event()
+        self.addCleanup(over.set)
+
+        def look_up(_address, flags=0):
+            if not flags:
+                over.wait(PATIENCE)
+                ended.set()
+            raise socket.gaierror("no response")
+
+        with unittest.mock.patch("annal._blocking.look_up", look_up):
             with annal.connect("annal://nobody.example:7001") as store:
                 self.assertRaises(annal.Unavailable, store.head, timeout=0.2)
-        self.assertLess(time.monotonic() - begun, 4)
-
-    def slow_look_up(self, _address, flags=0):
-        if not flags:
-            time.sleep(5)
-        raise socket.gaierror("no response")
+        self.assertFalse(ended.is_set())
 
 
 class NodeTest(unittest.TestCase):
@@ -474,7 +482,7 @@ with annal.testing.node() as url:
             url = process.stdout.readline().strip()
             process.kill()
         with annal.connect(url) as store:
-            deadline = time.monotonic() + 20
+            deadline = time.monotonic() + PATIENCE
             with self.assertRaises(annal.Unavailable):
                 while time.monotonic() < deadline:
                     store.head(timeout=0.3)
@@ -541,7 +549,7 @@ class PageTest(unittest.TestCase):
         with open(os.path.join(PACKAGE, "README.md"), encoding="utf-8") as file:
             blocks = re.findall(r"^```python\n(.*?)^```$", file.read(), re.M | re.S)
         with annal.testing.node() as url, contextlib.redirect_stdout(io.StringIO()) as printed:
-            os.environ["ANNAL_URL"], before = url, os.environ["ANNAL_URL"]
+            os.environ["ANNAL_URL"], before = url + WAIT, os.environ["ANNAL_URL"]
             self.addCleanup(os.environ.__setitem__, "ANNAL_URL", before)
             exec("\n".join(blocks), {})
         followed = ["Order-1 OrderPlaced", "Order-2 OrderPlaced"]

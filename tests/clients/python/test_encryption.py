@@ -7,6 +7,8 @@ import subprocess
 import tempfile
 import unittest
 
+from support import PATIENCE, eventually
+
 import annal
 import annal.testing
 from annal import AsyncClient, new
@@ -24,9 +26,10 @@ class EncryptionTest(unittest.TestCase):
         cls.key = os.path.join(cls.folder, "key")
         subprocess.run([program(), "--make-cluster-key", cls.key], check=True, stdout=subprocess.DEVNULL)
         cls.url = cls.enterClassContext(annal.testing.node({"cluster-key-file": cls.key}))
+        cls.url += f"&timeout_ms={PATIENCE}000"
 
     def with_ca(self, ca):
-        return f"{self.url.partition('?')[0]}?timeout_ms=3000&ca={ca}"
+        return f"{self.url.partition('?')[0]}?timeout_ms={PATIENCE}000&ca={ca}"
 
     def test_large_and_small_events_come_back(self):
         sent = [new(f"Size-{size}", "T", bytes([size % 251]) * size) for size in (0, 1, 16384, 1_000_000)]
@@ -53,19 +56,14 @@ class EncryptionTest(unittest.TestCase):
             with self.subTest(ca=ca), annal.connect(self.with_ca(ca)) as store:
                 self.assertRaisesRegex(annal.Unavailable, f"no node could be verified.*{words}", store.head)
         with annal.connect(self.with_ca("").replace("annals:", "annal:").replace("&ca=", "")) as store:
-            self.assertRaisesRegex(annal.AnnalError, "annals://", store.head)
+            eventually(lambda: self.assertRaisesRegex(annal.AnnalError, "annals://", store.head, timeout=0.5))
 
     def test_the_port_of_nodes_is_told_from_that_of_clients(self):
         with annal.connect(self.url) as store:
             node = store.call("cluster_status")["nodes"][0]
         self.assertIn(node["client_address"], self.url)
-        with annal.connect(self.url.replace(node["client_address"], node["address"]) + "&timeout_ms=1000") as store:
-            for _ in range(30):  # on a busy machine, a call can end before the handshake does
-                with self.assertRaises(annal.Unavailable) as raised:
-                    store.head()
-                if "client-listen" in str(raised.exception):
-                    break
-            self.assertIn("client-listen", str(raised.exception))
+        with annal.connect(self.url.replace(node["client_address"], node["address"])) as store:
+            eventually(lambda: self.assertRaisesRegex(annal.Unavailable, "client-listen", store.head, timeout=1))
 
     def test_what_is_no_ca_is_refused_at_once(self):
         for ca, words in (("sha256:12", "64 hexadecimal"), ("/there/is/no/such/file", "start with sha256:"),

@@ -160,7 +160,7 @@ class RunTest(GroupCase):
     def test_sigterm_finishes_the_event_and_releases_the_rest(self):
         self.append(1, 2, 3)
         self.store.group_put(self.name, self.query, lease_ms=LONG_MS)
-        done = subprocess.run([sys.executable, "-c", WORKER, self.url, self.name], capture_output=True, timeout=60)
+        done = subprocess.run([sys.executable, "-c", WORKER, self.url, self.name], capture_output=True, timeout=300)
         self.assertEqual((done.returncode, done.stdout.split()), (-signal.SIGTERM, [b"1", b"2"]), done.stderr)
         lease = self.store.group_fetch(self.name, wait_ms=10_000)
         self.assertEqual([(event.data, event.attempt) for event in lease.events], [(3, 1)])

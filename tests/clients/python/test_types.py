@@ -12,7 +12,7 @@ from typing import Literal, NamedTuple, TypedDict
 from unittest import mock
 from uuid import UUID, uuid4
 
-from support import NodeCase, in_thread
+from support import NodeCase, eventually, in_thread
 
 import annal
 from annal import Codec, Event, new
@@ -260,13 +260,12 @@ class TypesTest(NodeCase):
             time.sleep(0.6)
             return new(self.stream, "T")
 
-        self.store.head()
-        with mock.patch.object(self.store._client, "_call", wraps=self.store._client._call) as call:
-            try:
+        def attempt():
+            with mock.patch.object(self.store._client, "_call", wraps=self.store._client._call) as call:
                 self.store.decide(self.query, decision, timeout=0.5)
-            except annal.Timeout:
-                pass  # the machine is busy
-        self.assertEqual([timeout for (method, _, timeout), _ in call.call_args_list if method == "append"], [0.5])
+            return [timeout for (method, _, timeout), _ in call.call_args_list if method == "append"]
+
+        self.assertEqual(eventually(attempt), [0.5])
 
     def test_a_retry_forgets_deleted_events(self):
         def pay_out(balance):

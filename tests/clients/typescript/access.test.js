@@ -12,6 +12,7 @@ const annal = require("@annal/client");
 const { startNode } = require("@annal/client/testing");
 const { block, until } = require("./fixture.js");
 
+const PASSWORD_MS = 180_000; // a busy machine takes long to hash a password
 const folder = mkdtempSync(join(tmpdir(), "annal-test-"));
 let node;
 let token;
@@ -20,7 +21,7 @@ before(async () => {
   const key = join(folder, "key");
   execFileSync(join(process.env.ANNAL_BIN_DIR, "annald"), ["--make-cluster-key", key]);
   node = await startNode({ "cluster-key-file": key });
-  const admin = annal.connect(`${node.url}&timeout_ms=60000`);
+  const admin = annal.connect(`${node.url}&timeout_ms=${PASSWORD_MS}`);
   await admin.call("user_put", { user: "anna", password: "correct horse", grants: ["writer:Order-*"] });
   token = (await admin.call("token_make", { token: "shop", grants: ["append:Order-*"] })).token;
   await admin.append([
@@ -35,7 +36,7 @@ after(async () => {
 });
 
 async function withLogin(login, work) {
-  const store = annal.connect(`${node.url.replace(/\/\/[^@]*@/, "//")}&timeout_ms=60000&${login}`);
+  const store = annal.connect(`${node.url.replace(/\/\/[^@]*@/, "//")}&timeout_ms=${PASSWORD_MS}&${login}`);
   try {
     return await work(store);
   } finally {
