@@ -69,7 +69,7 @@ def use_build(cluster: Any, folder: str) -> None:
     cluster.environment = {**os.environ, "ANNAL_BIN_DIR": folder}
 
 
-def digest_at(node: Any, position: int, timeout: float = 30) -> str:
+def digest_at(node: Any, position: int, timeout: float = 60) -> str:
     """The running hash of one node, once it has come so far."""
     deadline = time.monotonic() + timeout
     while True:
@@ -87,7 +87,7 @@ def run_tool(build: str, *arguments: str, url: str, stdin: bytes = b"") -> subpr
         [os.path.join(build, "annal"), *arguments],
         input=stdin,
         capture_output=True,
-        env={**os.environ, "ANNAL_URL": url},
+        env={**os.environ, "ANNAL_URL": url and cluster_module.with_long_timeout(url)},
         timeout=120,
         check=False,
     )

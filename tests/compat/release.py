@@ -28,7 +28,7 @@ import subprocess
 from collections.abc import Iterable
 from typing import Any
 
-from nodes import HERE, make_cluster
+from nodes import HERE, cluster_module, make_cluster
 
 RELEASES = os.path.join(HERE, "releases")
 PLACE = "@FOLDER@"  # of the cluster, in configuration files
@@ -115,6 +115,8 @@ class Release:
         subprocess.run(command, check=True)
         for path in glob.glob(f"{folder}/node-*/annald.conf"):
             replace_in(path, PLACE, folder)
+        with open(os.path.join(folder, "cluster"), "a", encoding="utf-8") as file:
+            file.write(f"set={cluster_module.LONG_TIMEOUT}\n")
         numbers = sorted(int(path.rpartition("-")[2]) for path in glob.glob(f"{folder}/node-*"))
         return make_cluster(parent, tuple(numbers))
 

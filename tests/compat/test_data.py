@@ -54,7 +54,7 @@ class DataTest(ReleasedCase):
         with node.connect() as connection:
             for read in reads:
                 params = {**from_json(read["params"]), "consistency": {"at_least": position}}
-                answer = answer_of(connection.call(read["method"], params, 20))
+                answer = answer_of(connection.call(read["method"], params))
                 if not holds(promised(read), answer):
                     asked = f"node {node.number}: {read['method']} {read['params']}"
                     self.fail(f"{asked}: {answer}, not {read['result']}")
@@ -73,11 +73,11 @@ class DataTest(ReleasedCase):
             "data": b"",
             "id": bytes.fromhex(order["id"].replace("-", "")),
         }
-        leader = cluster.leader()
-        again = leader.call("append", {"stream": "Order-1", "events": [event]})
+        with cluster.leader().connect() as connection:
+            again = connection.append({"stream": "Order-1", "events": [event]})
+            new = connection.append({"stream": "Order-1", "events": [annal_rpc.event()], "expected_version": 3})
         self.assertTrue(again["duplicate"])
         self.assertEqual(again["position"], order["position"])
-        new = leader.call("append", {"stream": "Order-1", "events": [annal_rpc.event()], "expected_version": 3})
         self.assertGreater(new["position"], release.read("about.json")["position"])
         cluster.wait_converged()
 

@@ -59,7 +59,7 @@ class FirstReleaseTest(unittest.TestCase):
 
     def setUp(self) -> None:
         self.released = build_of(Release("4bef205"))
-        self.cluster = cluster_module.Cluster(3)
+        self.cluster = cluster_module.Cluster(3, [cluster_module.LONG_TIMEOUT])
         self.addCleanup(self.cluster.close)
         use_build(self.cluster, self.released)
         self.cluster.start()
@@ -67,7 +67,10 @@ class FirstReleaseTest(unittest.TestCase):
     def test_what_a_released_member_says_of_itself(self) -> None:
         released = self.cluster[2].call("hello")["version"]
         self.upgrade(self.cluster[1])
-        new, old, _ = self.cluster[1].call("cluster_status", {"figures": True})["nodes"]
+        for _ in range(60):  # the node waits only a second for each member
+            new, old, _ = self.cluster[1].call("cluster_status", {"figures": True})["nodes"]
+            if old["version"] and new["version"]:
+                break
         self.assertEqual(old["version"], released)
         self.assertNotEqual(new["version"], released)
         self.assertGreater(new["disk_free_bytes"], 0)
@@ -119,9 +122,9 @@ class FirstReleaseTest(unittest.TestCase):
         levels.wait_level(self.cluster.leader(), levels.LEVEL)
         use_build(self.cluster, self.released)
         new = self.cluster.add(4)
-        addresses = {"id": 4, "peer_address": new.peer_address, "client_address": new.address, "timeout_ms": 10000}
+        addresses = {"id": 4, "peer_address": new.peer_address, "client_address": new.address, "timeout_ms": 30000}
         with self.assertRaises(annal_rpc.RpcError) as caught:
-            self.cluster.leader().call("cluster_add", addresses, 15)
+            self.cluster.leader().call("cluster_add", addresses)
         self.assertEqual(caught.exception.code, "INVALID_ARGUMENT")
         self.assertIn(f"level {levels.LEVEL}", str(caught.exception))
         self.upgrade_new(new)

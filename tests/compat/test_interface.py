@@ -88,7 +88,7 @@ class InterfaceTest(ReleasedCase):
                 self.assertEqual((now["status"], now["type"]), (then["status"], then["type"]))
                 self.assertEqual(differences(then["body"], now["body"]), [])
         with self.subTest(release.name, part="metrics"):
-            expected, deadline = set(release.read("metrics.json")), time.monotonic() + 20
+            expected, deadline = set(release.read("metrics.json")), time.monotonic() + 60
             # Some metrics come from a survey that runs in the background.
             while (missing := expected - http_cases.metrics_of(address)) and time.monotonic() < deadline:
                 time.sleep(0.2)

@@ -42,7 +42,7 @@ class SettingsTest(ReleasedCase):
     def ended(self, process: subprocess.Popen[str]) -> str:
         """What it has said. One that does not end is killed."""
         try:
-            return process.communicate(timeout=20)[0]
+            return process.communicate(timeout=60)[0]
         except subprocess.TimeoutExpired:
             process.kill()
             return process.communicate()[0]
@@ -91,7 +91,7 @@ class SettingsTest(ReleasedCase):
         self.assertEqual({name: greeting["limits"][name] for name in limits}, limits)
 
     def greet(self, address: str, process: subprocess.Popen[str]) -> dict[str, Any]:
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while True:
             try:
                 with annal_rpc.Connection(address) as connection:

@@ -10,7 +10,7 @@ from nodes import digest_at, program, use_build
 from release import Release, all_releases
 from release_build import build_of
 from released_case import ReleasedCase
-from upgrade import Upgrade, max_level_of
+from upgrade import APPENDS_MIN, Upgrade, max_level_of
 
 # (node, the version that it gets), from 3 × old to 3 × new
 STEPS = [(1, "new"), (2, "new"), (1, "old"), (3, "new"), (1, "new")]
@@ -49,7 +49,7 @@ class UpgradeTest(unittest.TestCase):
         if wrong:
             self.fail(upgrade.verdict(wrong))
         self.assertLessEqual(MIXTURES, upgrade.led)
-        self.assertGreater(upgrade.world.counts["ok"], 100)
+        self.assertGreater(upgrade.world.counts["ok"], APPENDS_MIN)
 
 
 class PullTest(ReleasedCase):

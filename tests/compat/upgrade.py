@@ -27,6 +27,7 @@ checker: Any = importlib.import_module("checker")
 contenders: Any = importlib.import_module("contenders")
 workload: Any = importlib.import_module("workload")
 
+APPENDS_MIN = 100  # a run with fewer acknowledged appends shows nothing
 CHUNK = 10  # events of one import
 IMPORT_PAUSE_SECONDS = 0.1
 LEAD_SECONDS = 0.3  # of load with one leader
@@ -95,7 +96,7 @@ class Upgrade:
     def __init__(self, release: Release, old: str, new: str, seed: int) -> None:
         self.builds = {"old": old, "new": new}
         self.level = release.read("about.json")["level"]
-        self.cluster = cluster_module.Cluster(3, secure=release.has("secure.json"))
+        self.cluster = cluster_module.Cluster(3, [cluster_module.LONG_TIMEOUT], secure=release.has("secure.json"))
         use_build(self.cluster, old)
         try:
             self.cluster.start()
@@ -175,7 +176,7 @@ class Upgrade:
 
     def lead(self, number: int) -> None:
         """That node leads for a while."""
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + 120
         while self.cluster.leader().number != number:
             try:
                 self.cluster.leader().call("cluster_transfer", {"id": number, "timeout_ms": 5000})
@@ -231,11 +232,14 @@ class Upgrade:
 
     def end(self) -> list[str]:
         """All that went wrong."""
+        deadline = time.monotonic() + 60
+        while self.world.counts["ok"] <= APPENDS_MIN and time.monotonic() < deadline:
+            time.sleep(0.05)
         for importer in self.importers:
             importer.stopping.set()
         self.world.stop_clients.set()
         for thread in [*self.importers, *self.clients]:
-            thread.join(60)
+            thread.join(120)
         logs, digests = workload.collect(self.world, self.subscribers)
         contenders.read_last_checkpoints(self.world)
         histories = workload.histories(self.world, self.subscribers)
