@@ -37,6 +37,7 @@ struct kurrent_metadata_write {
 	int64_t expected;
 	bool is_applied;
 	bool retries_conflict; /* the expected version was annal's choice */
+	uint64_t last_version; /* of the document that was read before writing, or 0 */
 	uint64_t version, position;
 	int64_t created;
 	bool is_duplicate;
@@ -217,31 +218,56 @@ static void apply(struct grpc_call *call, struct kurrent_metadata_write *write)
 
 static void read_last(struct grpc_call *call, struct kurrent_metadata_write *write);
 
+/* KurrentDB requires IDs to be unique only within a stream, and not even there. A retry derives the same IDs in the same order. */
+static void use_next_id(struct grpc_call *call, struct kurrent_metadata_write *write)
+{
+	uint8_t taken[UUID_BYTES];
+
+	memcpy(taken, write->id, UUID_BYTES);
+	uuid5_of_name(taken, buffer_span(&write->name), write->id);
+	read_last(call, write);
+}
+
+/* Handles a stored document that has this write's ID. The write is a retry only if it expects that document's version. */
+static void take_duplicate(struct grpc_call *call, struct kurrent_metadata_write *write,
+			   bool is_in_effect)
+{
+	if (write->expected >= KURRENT_NO_STREAM &&
+	    write->version != (uint64_t)(write->expected + 1) + 1) {
+		use_next_id(call, write);
+		return;
+	}
+	write->is_duplicate = true;
+	if (is_in_effect)
+		apply(call, write);
+	else
+		succeed(call, write);
+}
+
 static void on_stored(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct kurrent_metadata_write *write = arg;
 	enum status_code code = failed ? kurrent_error_code(answer, NULL) : STATUS_OK;
 	MP_UNPACK(map, answer);
 	struct span stream = {0};
+	bool is_duplicate = false;
 
 	(void)mp_u64(mp_get(map, "version"), &write->version);
 	(void)mp_bytes(mp_get(map, "stream"), &stream);
 	if (code == STATUS_OK) {
 		(void)mp_u64(mp_get(map, "position"), &write->position);
 		(void)mp_signed(mp_get(map, "created"), &write->created);
-		(void)mp_bool(mp_get(map, "duplicate"), &write->is_duplicate);
-		apply(call, write);
+		(void)mp_bool(mp_get(map, "duplicate"), &is_duplicate);
+		if (is_duplicate)
+			take_duplicate(call, write, write->version > write->last_version);
+		else
+			apply(call, write);
 	} else if (code == STATUS_EVENT_ID_CONFLICT &&
 		   span_equal(stream, buffer_span(&write->name))) {
-		write->is_duplicate = true; /* and a later document has replaced it */
-		succeed(call, write);
+		write->position = 0;
+		take_duplicate(call, write, false); /* a later document has replaced it */
 	} else if (code == STATUS_EVENT_ID_CONFLICT) {
-		/* KurrentDB requires IDs to be unique only within a stream. */
-		uint8_t given[UUID_BYTES];
-
-		memcpy(given, write->id, UUID_BYTES);
-		uuid5_of_name(given, buffer_span(&write->name), write->id);
-		read_last(call, write);
+		use_next_id(call, write);
 	} else if (code == STATUS_WRONG_EXPECTED_VERSION && write->retries_conflict) {
 		read_last(call, write);
 	} else {
@@ -294,10 +320,10 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 		write->version = last.version;
 		write->position = last.position;
 		write->created = last.created;
-		write->is_duplicate = true;
-		apply(call, write);
+		take_duplicate(call, write, span_equal(last.data, buffer_span(&write->json)));
 		return;
 	}
+	write->last_version = last.version;
 	const struct directives previous = directives_of(last.data);
 	int64_t revision = (int64_t)last.version - 1;
 	bool holds = write->expected == KURRENT_ANY || write->expected == revision ||

@@ -124,6 +124,22 @@ class MetadataTest(StreamsCase):
         self.written("$$" + self.stream, [proposed(b'{"$maxCount": 2}', "$metadata")])
         self.assertEqual(revisions(self.fetch(self.stream)), [1, 2])
 
+    def test_a_document_with_a_reused_id_truncates_only_if_it_is_stored(self):
+        name, first = "$$" + self.stream, proposed(b"{}")
+        reused = {**first, "data": b'{"$tb": 2}'}
+        self.append(self.client, self.stream, 3)
+        self.written(name, [first], "no_stream")
+        for _ in range(2):  # the ID belongs to the last document, and then to an earlier one
+            self.assertEqual(kind(self.write(name, [reused], 9)), "wrong_expected_version")
+            self.assertEqual(self.written(name, [reused], "any")[0], 0)
+            self.assertEqual(self.written(name, [first], "no_stream")[0], 0)
+            self.assertEqual(revisions(self.fetch(self.stream)), [0, 1, 2])
+            self.written(name, [proposed(b"{}")])
+        for _ in range(2):  # the second write is a retry
+            self.assertEqual(self.written(name, [reused], 2)[0], 3)
+        self.assertEqual([each.data for each in events_of(self.fetch(name, 3))], [reused["data"]])
+        self.assertEqual(revisions(self.fetch(self.stream)), [2])
+
 
 class ViewTest(StreamsCase):
     def test_views_consist_of_links_whose_revisions_are_positions(self):
