@@ -154,6 +154,15 @@ void audit_refusal(struct request *request, const char *who, enum status_code co
 	buffer_close(&json);
 }
 
+void audit_stranger(struct access *access, const struct session *session, const char *method)
+{
+	struct buffer json = {0};
+
+	write_pair(&json, "method", span_of_string(method));
+	add_refusal(access, session, "refused", &json, "", status_name(STATUS_UNAUTHENTICATED));
+	buffer_close(&json);
+}
+
 void audit_limit(struct access *access, const struct session *session, const char *who,
 		 const char *limit, uint64_t value)
 {

@@ -34,6 +34,8 @@ void audit_login(struct access *access, const struct session *session, const cha
 		 const char *error);
 /* Records that a request was rejected for lack of permissions. */
 void audit_refusal(struct request *request, const char *who, enum status_code code);
+/* Records that a translator has rejected an unauthenticated call before it became a request. */
+void audit_stranger(struct access *access, const struct session *session, const char *method);
 /* Records that an account has reached a limit. The caller limits how often. */
 void audit_limit(struct access *access, const struct session *session, const char *who,
 		 const char *limit, uint64_t value);

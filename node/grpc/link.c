@@ -9,6 +9,7 @@
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "node/access/access.h"
+#include "node/access/audit.h"
 #include "node/core/core.h"
 #include "node/grpc/credentials.h"
 #include "node/net/error_answer.h"
@@ -572,14 +573,16 @@ bool link_admits(struct grpc_call *call)
 
 	if (link == NULL || !link_has_room(call))
 		return false;
-	if (link->refusal.size > 0)
+	if (link->refusal.size > 0) {
 		call->host->service->fail(call, buffer_span(&link->refusal));
-	else if ((call->method->flags & GRPC_PUBLIC) == 0 && session_is_stranger(link->session))
+	} else if ((call->method->flags & GRPC_PUBLIC) == 0 && session_is_stranger(link->session)) {
+		audit_stranger(call->host->node->access, link->session, call->method->path);
 		call_fail(call,
 			  link->authorization.size > 0 ? STATUS_UNAUTHENTICATED
 						       : STATUS_ACCESS_DENIED,
 			  "this cluster requires authentication: put a user and password into the "
 			  "connection string, or any user with a token as its password");
+	}
 	return !call->finished;
 }
 

@@ -10,7 +10,7 @@ import tempfile
 import urllib.parse
 import urllib.request
 
-from annal_rpc import event
+from annal_rpc import DATA, event
 from case import SharedCase
 from cluster import Cluster, program
 from grpc_client import FEATURES, GOSSIP, OPERATIONS, PROJECTIONS, STREAMS, Channel, GrpcError, basic, framed
@@ -192,6 +192,18 @@ class LoginTest(GrpcCase):
         calls[1].result()
         error = self.assert_status("PERMISSION_DENIED", calls[2].result)
         self.assertEqual(error.trailers["exception"], "access-denied")
+
+    def test_a_call_without_credentials_is_audited(self):
+        channel, path = self.channel(), OPERATIONS + "StartScavenge"
+        channel.unary(MERGE)  # keeps the connection
+        self.assert_status("PERMISSION_DENIED", channel.unary, path, headers={"authorization": None})
+
+        def outcomes():
+            entries = [json.loads(each[DATA]) for each in self.read(self.client, "$audit")["events"]]
+            return [entry["outcome"] for entry in entries if entry.get("method") == path]
+
+        self.until(outcomes)
+        self.assertEqual(outcomes(), ["UNAUTHENTICATED"])
 
     def test_each_call_has_its_own_credentials(self):
         name = self.new_stream("reader").replace(".", "-")
