@@ -65,7 +65,9 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 		      "node-wide budgets are used up.\n"
 		      "- About 300 bytes, plus the stream name, per subscription.\n"
 		      "- About 2 KiB per open gRPC call, and the HTTP/2 state and unsent output of "
-		      "each gRPC connection once the node-wide budget is used up.\n");
+		      "each gRPC connection once the node-wide budget is used up.\n"
+		      "- One page of events and their link targets per gRPC read that resolves "
+		      "links, and 8 bytes per parked event for each gRPC read of parked events.\n");
 	buffer_append_format(
 		into,
 		"- One bit per position in log ranges that contain deleted events, up to 120 MiB "
