@@ -92,6 +92,9 @@ static void send_event(struct grpc_call *call, struct reader *reader, struct rec
 	bool has_target = link != NULL && link->result.size > 0 &&
 			  kurrent_link_target(buffer_span(&link->result), &target);
 
+	/* An erased document is empty, which clients cannot parse as JSON. */
+	if (reader->source.kind == KURRENT_SOURCE_METADATA && record->data.size == 0)
+		record->data = span_of_string("{}");
 	if (reader->shown_truncation >= 0) {
 		kurrent_metadata_show(record->data, (uint64_t)reader->shown_truncation, &document);
 		record->data = buffer_span(&document);

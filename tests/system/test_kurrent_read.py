@@ -140,6 +140,13 @@ class MetadataTest(StreamsCase):
         self.assertEqual([each.data for each in events_of(self.fetch(name, 3))], [reused["data"]])
         self.assertEqual(revisions(self.fetch(self.stream)), [2])
 
+    def test_an_erased_document_is_an_empty_object(self):
+        name = "$$" + self.stream
+        position = self.written(name, [proposed(b'{"owner": "Anna"}')])[1]
+        self.native("erase", positions=[position], reason="test")
+        (document,) = events_of(self.fetch(name))
+        self.assertEqual((document.data, pair(document, "content-type")), (b"{}", "application/json"))
+
 
 class ViewTest(StreamsCase):
     def test_views_consist_of_links_whose_revisions_are_positions(self):
