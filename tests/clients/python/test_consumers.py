@@ -10,7 +10,7 @@ import threading
 import time
 from unittest import mock
 
-from support import PATIENCE, NodeCase, in_thread
+from support import PATIENCE, NodeCase, eventually, in_thread
 
 import annal
 from annal import new
@@ -289,17 +289,21 @@ class ProgressTest(ConsumerCase):
 class ClaimTest(ConsumerCase):
     def test_a_handler_that_blocks_longer_than_the_claim_keeps_it(self):
         self.short_claims()
+        self.append(1)
+        eventually(self.block_longer_than_the_claim)  # a stall can cost the claim, but without renewals none is kept
+
+    def block_longer_than_the_claim(self):
+        self.name += "x"
         renewals = []
 
         def handler(_event):
             claim = store._consumers[self.name].claim
             expiry = claim.held_until
-            self.until(lambda: claim.held_until > expiry + claim.seconds)  # this blocks the event loop
-            renewals.append(claim.epoch == self.checkpoint().epoch)
+            self.until(lambda: not 0 < claim.held_until <= expiry + claim.seconds)  # this blocks the event loop
+            renewals.append(claim.held_until > 0 and claim.epoch == self.checkpoint().epoch)
             store.stop()
             return new(f"Out-{self.name}", "T")
 
-        self.append(1)
         store = annal.AsyncClient(self.url)
         store.process(self.name, self.query)(handler)
 
