@@ -28,6 +28,7 @@ SETTINGS = {
     "ANNAL_LOG_RETAINED_BYTES": "1M",
     "ANNAL_LOG_TRAILING_BYTES": "256K",
     "ANNAL_DISK_FREE_BYTES": "16M",
+    "ANNAL_ELECTION_TIMEOUT_MS": "2000",  # the test relays every packet, and may have to wait for the CPU
 }
 TEMPORARY = ("NO_LEADER", "NOT_LEADER", "NOT_READY", "TIMEOUT", "OVERLOADED", "UNKNOWN_METHOD")
 
@@ -94,7 +95,7 @@ class SecondSiteTest(unittest.TestCase):
             except RpcError as error:
                 found = error
                 self.assertIn(error.code, TEMPORARY, error)
-            except (ConnectionLost, NoAnswer) as error:
+            except (OSError, ConnectionLost, NoAnswer) as error:
                 found = error
             self.assertLess(time.monotonic(), deadline, found)
             time.sleep(0.2)
@@ -163,9 +164,8 @@ class SecondSiteTest(unittest.TestCase):
             self.assertLess(time.monotonic() - cut_at, OUTAGE_SECONDS + 300)
             self.append("db1", 1)
             time.sleep(0.5)
-        status = self.shell("db1", self.status_script)
+        status = self.until(lambda: "unreachable" in (done := self.shell("db1", self.status_script)).stdout and done)
         self.assertEqual(status.returncode, 1)
-        self.assertIn("unreachable", status.stdout)
         with self.assertRaises(RpcError) as caught:
             self.connect("dr1", self.writer)
         self.assertIn(caught.exception.code, TEMPORARY)

@@ -1,6 +1,7 @@
 """Runs the Emmett adapter's tests in emmett/ against a node, and the example while the leader is killed."""
 
 import os
+import signal
 import subprocess
 import sys
 import unittest
@@ -17,6 +18,18 @@ import annal.testing  # noqa: E402
 FOLDER = os.path.join(ROOT, "build", "emmett")
 PATIENCE = "?timeout_ms=60000"  # machines have other work
 SECONDS = 300
+# Runs the example, and stops its process when it has sent its 20th append. The test then cannot be too late.
+STOPS_MIDWAY = """
+import { Socket } from "node:net";
+const { write } = Socket.prototype;
+let appends = 0;
+Socket.prototype.write = function (data, ...rest) {
+  const result = write.call(this, data, ...rest);
+  if (data.includes("SeatSold") && ++appends === 20) process.kill(process.pid, "SIGSTOP");
+  return result;
+};
+await import("./cinema.mjs");
+"""
 
 
 class Adapter(unittest.TestCase):
@@ -44,17 +57,16 @@ class Example(unittest.TestCase):
         self.addCleanup(cluster.close)
         cluster.start()
         url = "annal://" + ",".join(node.address for node in cluster.nodes.values()) + PATIENCE
-        command = ["node", os.path.join(FOLDER, "cinema.mjs")]
+        command = ["node", "--input-type=module", "--eval", STOPS_MIDWAY]
         with annal.connect(url) as store:
-            example = subprocess.Popen(command, env={**os.environ, "ANNAL_URL": url}, stdout=subprocess.PIPE, text=True)
-            for batch in store.follow():
-                if batch:
-                    break
+            env = {**os.environ, "ANNAL_URL": url}
+            example = subprocess.Popen(command, cwd=FOLDER, env=env, stdout=subprocess.PIPE, text=True)
+            self.addCleanup(example.kill)
+            self.assertTrue(os.WIFSTOPPED(os.waitpid(example.pid, os.WUNTRACED)[1]))
             cluster.leader().kill()
-            sold = store.count()
+            example.send_signal(signal.SIGCONT)
             printed, _ = example.communicate(timeout=SECONDS)
-            self.assertLess(sold, 100)
-            self.assertEqual(store.count(), 100)
+            self.assertEqual(store.call("count", {"consistency": "linearizable"})["count"], 100)
         self.assertEqual(printed, "sold: 100 refused: 100 income: 1200\n")
 
 

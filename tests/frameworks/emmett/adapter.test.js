@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const { randomUUID } = require("node:crypto");
 const { after, beforeEach, describe, it } = require("node:test");
-const { connect } = require("@annal/client");
+const { connect, Unavailable } = require("@annal/client");
 const { getAnnalEventStore } = require("@annal/client/emmett");
 const { startNode } = require("@annal/client/testing");
 const { isExpectedVersionConflictError, ValidationError } = require("@event-driven-io/emmett");
@@ -18,6 +18,17 @@ after(() => client.close());
 beforeEach(() => {
   stream = `Count-${randomUUID()}`;
 });
+
+/** Repeats a call whose short timeout a stall can exceed. */
+async function patiently(call) {
+  for (const deadline = Date.now() + 60_000; ; ) {
+    try {
+      return await call();
+    } catch (error) {
+      if (!(error instanceof Unavailable) || Date.now() > deadline) throw error;
+    }
+  }
+}
 
 describe("a stream", () => {
   it("is appended to when it is as expected", async () => {
@@ -63,18 +74,17 @@ describe("a stream", () => {
     try {
       const own = getAnnalEventStore(hasty);
       const events = made(2);
-      await hasty.head(); // it is connected
+      await hasty.head({ timeoutMs: 60_000 }); // it is connected
       node.node.kill("SIGSTOP");
       await assert.rejects(own.appendToStream(stream, events), { outcomeUnknown: true });
       node.node.kill("SIGCONT");
-      await hasty.head({ timeoutMs: 10_000 });
       for (const version of [2n, 4n]) {
-        const { nextExpectedStreamVersion } = await own.appendToStream(stream, events, {
-          expectedStreamVersion: version - 2n,
-        });
+        const { nextExpectedStreamVersion } = await patiently(() =>
+          own.appendToStream(stream, events, { expectedStreamVersion: version - 2n }),
+        );
         assert.equal(nextExpectedStreamVersion, version);
       }
-      assert.deepEqual(numbers((await own.readStream(stream)).events), [1, 2, 1, 2]);
+      assert.deepEqual(numbers((await patiently(() => own.readStream(stream))).events), [1, 2, 1, 2]);
     } finally {
       await hasty.close();
       await node.stop();
@@ -102,7 +112,7 @@ describe("a processor", () => {
     ]);
     const { epoch } = await client.call(
       "claim",
-      { consumer: stream, holder: "other", ttl_ms: 60_000 },
+      { consumer: stream, holder: "other", ttl_ms: 600_000 },
       { write: true },
     );
     assert(epoch > 0);
