@@ -35,13 +35,35 @@ class Persistent(workload.Client):  # type: ignore[misc]
 
     pause_seconds = 0.1
 
+    def __init__(self, world: Any, number: int) -> None:
+        super().__init__(world, number)
+        self.connections: dict[int, Any] = {}  # by node; a handshake for each request would take too much CPU time
+
+    def connect(self) -> None:
+        """Picks a node for the next attempt."""
+        self.node = self.random.choice(list(self.world.cluster.nodes))
+        if self.node not in self.connections or self.connections[self.node].is_lost():
+            self.disconnect()
+            self.connections[self.node] = self.world.cluster[self.node].connect(connect_timeout=1)
+        self.connection = self.connections[self.node]
+
+    def disconnect(self) -> None:
+        if self.node in self.connections:
+            self.connections.pop(self.node).close()
+
+    def run(self) -> None:
+        try:
+            super().run()
+        finally:
+            for connection in self.connections.values():
+                connection.close()
+
     def outcome_of_error(self, error: Any) -> str:
         return "unknown" if error.code in (*workload.SAFE_TO_RETRY, "TIMEOUT", "NOT_READY") else "rejected"
 
     def request(self, method: str, **params: Any) -> Any:
         deadline = time.monotonic() + GIVE_UP_SECONDS
         while True:
-            self.disconnect()
             attempt = self.attempt({**params, "timeout_ms": workload.CALL_TIMEOUT_MS}, method)
             if attempt.outcome in ("ok", "rejected"):
                 return attempt

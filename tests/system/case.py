@@ -67,12 +67,14 @@ class Case(unittest.TestCase):
         return connection.call("read_stream", {"stream": stream, **more})
 
     def until(self, condition, what="it never came to that", seconds=60):
-        """What the condition gives once that is true."""
+        """Returns the condition's first true result. A condition that takes much CPU time is polled less often."""
         deadline = time.monotonic() + seconds
-        while not (found := condition()):
+        while True:
+            cpu_before = time.thread_time()
+            if found := condition():
+                return found
             self.assertLess(time.monotonic(), deadline, what)
-            time.sleep(0.02)
-        return found
+            time.sleep(min(max(0.02, 10 * (time.thread_time() - cpu_before)), 0.25))
 
     def everywhere(self, position):
         """A connection to each node, each having applied that position."""

@@ -1,5 +1,6 @@
 """A cluster of its own for a test: own folder, own free ports, run by cluster/local.sh."""
 
+import contextlib
 import os
 import random
 import re
@@ -199,6 +200,26 @@ class Node:
         )
 
 
+class Poller:
+    """Calls nodes repeatedly, and reconnects only after an error. A TLS handshake costs as much as a hundred calls."""
+
+    def __init__(self):
+        self.connections = {}
+
+    def call(self, node, method, timeout=RESPONSE_SECONDS):
+        if node not in self.connections:
+            self.connections[node] = node.connect()
+        try:
+            return self.connections[node].call(method, timeout=timeout)
+        except Exception:
+            self.connections.pop(node).close()
+            raise
+
+    def close(self):
+        while self.connections:
+            self.connections.popitem()[1].close()
+
+
 class Cluster:
     def __init__(self, nodes=3, settings=(), folder=None, hosts=None, secure=False):
         self.size = nodes
@@ -212,6 +233,7 @@ class Cluster:
         self.secure = secure
         self.key = os.path.join(self.folder, "cluster.key")
         self._token = None
+        self._last_leader = None  # unless a node was started, stopped or paused since
         self.base_port = free_base_port()
         self.environment = None  # of local.sh and of what it starts; None: as ours
         self.nodes = {number: Node(self, number) for number in range(1, nodes + 1)}
@@ -221,6 +243,7 @@ class Cluster:
         return self.nodes[number]
 
     def run(self, command, *arguments):
+        self._last_leader = None
         process = subprocess.Popen(
             [SCRIPT, command, *arguments, "--dir", self.folder],
             stdout=subprocess.PIPE,
@@ -249,12 +272,13 @@ class Cluster:
         """Until each node takes all methods: some begin with a level, which a new cluster comes to within moments."""
         deadline = time.monotonic() + timeout
         for node in self.nodes.values():
-            hello = node.call("hello")
-            wanted = min(hello.get("max_level", 1), hello.get("level_hold", float("inf")))
-            while node.call("cluster_status").get("level", 1) < wanted:
-                if time.monotonic() > deadline:
-                    raise ClusterError(f"node {node.number} comes to no higher level within {timeout} s")
-                time.sleep(0.05)
+            with node.connect() as connection:
+                hello = connection.call("hello")
+                wanted = min(hello.get("max_level", 1), hello.get("level_hold", float("inf")))
+                while connection.call("cluster_status").get("level", 1) < wanted:
+                    if time.monotonic() > deadline:
+                        raise ClusterError(f"node {node.number} comes to no higher level within {timeout} s")
+                    time.sleep(0.05)
 
     def _how_to_make(self):
         options = ["--nodes", str(self.size), "--base-port", str(self.base_port)]
@@ -313,14 +337,14 @@ class Cluster:
     def leader(self, timeout=60):
         """The node that leads: it says so itself, and takes writes."""
         deadline = time.monotonic() + timeout
-        while time.monotonic() < deadline:
-            for node in self.running():
-                try:
-                    if node.call("ping", timeout=2)["role"] == "leader":
-                        return node
-                except (OSError, ConnectionLost, NoAnswer, RpcError):
-                    continue
-            time.sleep(0.05)
+        with contextlib.closing(Poller()) as poller:
+            while time.monotonic() < deadline:
+                for node in sorted(self.running(), key=lambda node: node is not self._last_leader):
+                    with contextlib.suppress(OSError, ConnectionLost, NoAnswer, RpcError):
+                        if poller.call(node, "ping", timeout=2)["role"] == "leader":
+                            self._last_leader = node
+                            return node
+                time.sleep(0.05)
         raise ClusterError(f"no leader within {timeout} s")
 
     def followers(self):
@@ -354,18 +378,19 @@ class Cluster:
         """Until all nodes have one head and one digest; returns it as (position, hash)."""
         deadline = time.monotonic() + timeout
         digests = {}
-        while time.monotonic() < deadline:
-            digests = {}
-            for node in nodes or self.nodes.values():
-                try:
-                    answer = node.call("digest", timeout=3)
-                    digests[node.number] = (answer["position"], answer["hash"])
-                except (OSError, ConnectionLost, NoAnswer, RpcError) as error:
-                    digests[node.number] = str(error)
-            values = list(digests.values())
-            if all(value == values[0] and isinstance(value, tuple) for value in values):
-                return values[0]
-            time.sleep(0.1)
+        with contextlib.closing(Poller()) as poller:
+            while time.monotonic() < deadline:
+                digests = {}
+                for node in nodes or self.nodes.values():
+                    try:
+                        answer = poller.call(node, "digest", timeout=3)
+                        digests[node.number] = (answer["position"], answer["hash"])
+                    except (OSError, ConnectionLost, NoAnswer, RpcError) as error:
+                        digests[node.number] = str(error)
+                values = list(digests.values())
+                if all(value == values[0] and isinstance(value, tuple) for value in values):
+                    return values[0]
+                time.sleep(0.1)
         raise ClusterError(f"the nodes differ after {timeout} s: {digests}")
 
     def read_all(self, node, system=False, start=1):
