@@ -156,6 +156,10 @@ class Call:
 
 
 class _Http2(h2.connection.H2Connection):
+    def _open_streams(self, remainder):
+        """h2 visits every stream for each new call, to enforce a limit that the node also enforces."""
+        return 0
+
     def _receive_goaway_frame(self, frame):
         """h2 would reject all further frames, but the calls in progress may still finish."""
         event = h2.events.ConnectionTerminated()

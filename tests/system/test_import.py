@@ -8,6 +8,7 @@ import json
 import subprocess
 from typing import Any
 
+import annal_rpc
 import test_tool
 from cluster import program
 
@@ -153,8 +154,9 @@ class FieldsTest(ImportCase):
 
     def test_an_export_gives_the_same_events_in_a_new_store(self) -> None:
         stream = self.new_stream()
-        for number in range(700):  # more than one append
-            self.event(f"{stream}.{number % 7}")
+        with self.cluster.leader().connect() as connection:
+            for number in range(700):  # more than the import sends in one append
+                self.append(connection, f"{stream}.{number % 7}", events=[annal_rpc.event("T")])
         exported = self.good("export", "-", "--query", f"prefix={stream}.")
         other = test_tool.Other(self)
         again = self.good("import", "-", stdin=exported.raw, url=other.url)
