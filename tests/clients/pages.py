@@ -143,6 +143,7 @@ class PagesTest(unittest.TestCase):
         tools = os.path.join(TYPESCRIPT, "package", "node_modules")
         # typescript/client.test.js checks the declarations of the package.
         options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node", "--skipLibCheck"]
+        options += ["--lib", "es2022"]  # without the browser's declarations, which are slow to load
         command = [os.path.join(tools, ".bin", "tsc"), *options, "--typeRoots", os.path.join(tools, "@types")]
         done = subprocess.run(
             [*command, *(os.path.join(folder, name + ".mts") for name in names)], capture_output=True, text=True

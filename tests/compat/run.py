@@ -53,6 +53,7 @@ class Result(unittest.TestResult):
 
 
 def main() -> int:
+    os.environ.pop("NODE_EXTRA_CA_CERTS", None)  # no test needs them, and parsing them triples Node.js's startup time
     if sys.argv[1:]:
         suite = unittest.defaultTestLoader.loadTestsFromNames(sys.argv[1:])
     else:

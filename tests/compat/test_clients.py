@@ -44,6 +44,7 @@ class ApiTest(unittest.TestCase):
                 os.symlink(typescript_modules(ROOT), os.path.join(work, "node_modules"))
                 program = shutil.copy(os.path.join(source_of(release), "tests/clients/typescript/types.ts"), work)
                 options = ["--noEmit", "--strict", "--skipLibCheck", "--module", "node16", "--target", "es2022"]
+                options += ["--lib", "es2022"]  # without the browser's declarations, which are slow to load
                 output_of(TSC, *options, "--typeRoots", os.path.join(NODE_TOOLS, "@types"), "--types", "node", program)
 
 

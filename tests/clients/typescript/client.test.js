@@ -409,10 +409,8 @@ describe("programs", () => {
     folder = await mkdtemp(join(USER, "test-"));
     const files = Object.keys(programs).map((program) => join(folder, `${program}.mts`));
     await Promise.all(Object.values(programs).map((text, place) => writeFile(files[place], text)));
-    const tools = join(ROOT, "build", "typescript", "package", "node_modules");
-    const options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node"];
-    const command = [...options, "--skipDefaultLibCheck", "--typeRoots", join(tools, "@types"), ...files];
-    await run(join(tools, ".bin", "tsc"), command).catch((error) => assert.fail(error.stdout));
+    const command = [join(__dirname, "compile.js"), ...files];
+    await run(process.execPath, command).catch((error) => assert.fail(error.stdout + error.stderr));
   });
   after(() => rm(folder, { recursive: true }));
 
