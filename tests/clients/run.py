@@ -25,6 +25,7 @@ sys.path[:0] = [HERE, os.path.join(ROOT, "tests", "system")]
 import test_protocol  # noqa: E402
 from annal_rpc import RpcError  # noqa: E402
 from cluster import program  # noqa: E402
+from forked import Forked  # noqa: E402
 from pages import LANGUAGES, PagesTest  # noqa: E402
 from stores import One, Secure, Three  # noqa: E402
 
@@ -54,7 +55,10 @@ class Client:
         command, environment = CLIENTS[name]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         environment = {**os.environ, **environment, **(variables or {})}
-        self.process = subprocess.Popen([*command, url], text=True, env=environment, **pipes)
+        if command[0] == sys.executable and not variables:  # a library may read the variables when it is loaded
+            self.process = Forked(command[1], url, environment)
+        else:
+            self.process = subprocess.Popen([*command, url], text=True, env=environment, **pipes)
 
     def ask(self, **request):
         self.process.stdin.write(json.dumps(request) + "\n")

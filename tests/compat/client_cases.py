@@ -9,7 +9,6 @@ module paths of the two other clients. `quick` leaves out the cases that inject 
 
 from __future__ import annotations
 
-import compileall
 import importlib
 import os
 import sys
@@ -31,13 +30,27 @@ def has_empty_name(step: dict[str, Any]) -> bool:
     return any(count == 0 for _, count in step.get("result", []))
 
 
+def with_forked_drivers(runner: Any) -> Any:
+    """Returns a replacement for the release's Client class that forks the drivers that are written in Python."""
+    sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "clients"))
+    forked: Any = importlib.import_module("forked")
+
+    class Client(runner.Client):  # type: ignore[misc]
+        def __init__(self, name: str, url: str) -> None:
+            command, environment = runner.CLIENTS[name]
+            if command[0] == sys.executable:
+                self.process = forked.Forked(command[1], url, {**os.environ, **environment})
+            else:
+                super().__init__(name, url)
+
+    return Client
+
+
 def main(source: str, extent: str, *clients: str) -> int:
-    os.environ.pop("NODE_EXTRA_CA_CERTS", None)  # no case needs them, and parsing them triples Node.js's startup time
     sys.path.insert(0, os.path.join(source, "tests", "clients"))
     runner: Any = importlib.import_module("run")
     runner.PYTHON_PATH["PYTHONPATH"] = os.environ["CLIENT_PYTHON"]
-    if "python" in clients:  # each case starts an interpreter, which does not write bytecode itself
-        compileall.compile_dir(os.path.join(os.environ["CLIENT_PYTHON"], "annal"), quiet=1)
+    runner.Client = with_forked_drivers(runner)
     runner.NODE_PATH["NODE_PATH"] = os.environ["CLIENT_NODE"]
     suite = unittest.TestSuite(
         runner.CaseTest(client, without_corrected(case))
