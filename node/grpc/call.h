@@ -132,6 +132,8 @@ typedef void grpc_notified(struct grpc_call *call, struct span name, struct mp_r
  */
 void grpc_invoke(struct grpc_call *call, const char *method, struct span params,
 		 grpc_answered *answered, void *arg);
+/* Returns whether the session is overloaded. A handler must then add no invocation to those that it has in flight for one task. */
+bool grpc_is_overloaded(const struct grpc_call *call);
 /*
  * Invokes `subscribe`. A call has at most one subscription, which ends with the call. Use a `window`, and give credit when the
  * call is not congested. A node that stops ends the subscription with "dropped".

@@ -567,6 +567,11 @@ bool link_has_room(struct grpc_call *call)
 	return false;
 }
 
+bool grpc_is_overloaded(const struct grpc_call *call)
+{
+	return !has_room(call->link);
+}
+
 bool link_admits(struct grpc_call *call)
 {
 	struct link *link = call->link;

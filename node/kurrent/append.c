@@ -31,7 +31,8 @@ void append_close(struct kurrent_append *append)
 
 size_t append_bytes(const struct kurrent_append *append)
 {
-	return sizeof *append + append->bytes.size + append->streams.size + append->events.size;
+	return sizeof *append + append->bytes.size + append->streams.size + append->events.size +
+	       append_lookup_bytes(append);
 }
 
 void append_fail_with(struct kurrent_append *append, struct span error)

@@ -65,6 +65,7 @@ struct kurrent_append {
 
 /* Call this from finished() or when the call ends, or for an append that was not started. */
 void append_close(struct kurrent_append *append);
+/* Returns the memory that the append holds, and that it needs if its IDs must be looked up. */
 size_t append_bytes(const struct kurrent_append *append);
 
 /* Returns the stream of this name, or NULL. The pointer is valid until a stream is added. */
@@ -118,6 +119,7 @@ void append_derive_id(const struct kurrent_append *append, uint32_t event, uint8
 		      uint8_t id[UUID_BYTES]);
 /* Looks up the IDs, and then finishes the append or submits it with IDs that are free. */
 void append_resolve_ids(struct grpc_call *call, struct kurrent_append *append);
+size_t append_lookup_bytes(const struct kurrent_append *append);
 void append_lookup_free(struct append_lookup *lookup);
 
 #endif

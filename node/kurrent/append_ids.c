@@ -93,6 +93,11 @@ bool append_repeats_id(const struct kurrent_append *append)
 	return repeats;
 }
 
+size_t append_lookup_bytes(const struct kurrent_append *append)
+{
+	return sizeof(struct append_lookup) + append->event_count * sizeof(struct search);
+}
+
 void append_lookup_free(struct append_lookup *lookup)
 {
 	memory_free(lookup);
@@ -243,13 +248,16 @@ static void look_up(struct grpc_call *call, struct search *search)
 	buffer_close(&params);
 }
 
-/* After a failure, the append still waits for the lookups in flight, because they point to it. */
+/*
+ * While the session is overloaded, each append continues with a single lookup. After a failure, the append still waits for the
+ * lookups in flight, because they point to it.
+ */
 static void continue_lookups(struct grpc_call *call, struct kurrent_append *append)
 {
 	struct append_lookup *lookup = append->lookup;
 
 	while (append->code == STATUS_OK && lookup->next < append->event_count &&
-	       lookup->in_flight < LOOKUPS_IN_FLIGHT)
+	       lookup->in_flight < (grpc_is_overloaded(call) ? 1 : LOOKUPS_IN_FLIGHT))
 		look_up(call, &lookup->searches[lookup->next++]);
 	if (lookup->in_flight > 0)
 		return;
@@ -285,8 +293,7 @@ void append_resolve_ids(struct grpc_call *call, struct kurrent_append *append)
 	struct map seen;
 
 	append_lookup_free(append->lookup);
-	append->lookup = memory_zeroed(1, sizeof *append->lookup +
-						  append->event_count * sizeof(struct search));
+	append->lookup = memory_zeroed(1, append_lookup_bytes(append));
 	map_init(&seen);
 	for (uint32_t i = 0; i < append->event_count; i++) {
 		append->lookup->searches[i].append = append;

@@ -286,6 +286,9 @@ static void next_group(struct grpc_call *call)
 	struct mp_reader reader = mp_reader_of(buffer_span(&listing->page));
 	struct span map;
 
+	grpc_set_kept(call, listing->page.capacity + listing->infos.size);
+	if (grpc_is_finished(call))
+		return;
 	while (mp_read_raw(&reader, &map)) {
 		if (take_group(call, map)) {
 			buffer_consume(&listing->page, (size_t)(reader.at - listing->page.data));

@@ -107,6 +107,18 @@ class IdTest(StreamsCase):
         self.assertEqual([self.written(*append) for append in appends], results)
         self.assertEqual(self.ids(other), [each["id"] for _, events, _ in appends[1:] for each in events])
 
+    def test_lookups_that_overload_the_session_still_complete(self):
+        events = [proposed() for _ in range(250)]
+        self.written(self.stream, events)
+        call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+        for _ in range(6):  # with these long names, the lookups exceed the 1 MiB that a session queues
+            options = write_options(self.new_stream().ljust(1000, "x"))
+            call.send(
+                {"correlation_id": proposed()["id"], "options": options, "proposed_messages": events, "is_final": True}
+            )
+        call.finish()
+        self.assertEqual([response.success.current_revision for response in call], [249] * 6)
+
     def test_no_stream_is_a_retry_only_for_the_events_that_began_the_stream(self):
         a, b, c, d = (proposed() for _ in range(4))
         first = self.written(self.stream, [a, b], "no_stream")
