@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/mp_tree.h"
+#include "node/access/quota.h"
 #include "node/kurrent/errors.h"
 
 #define NS_PER_S 1000000000
@@ -99,7 +100,42 @@ void reader_send_tombstone(struct grpc_call *call, uint64_t position)
 	grpc_send_end(call);
 }
 
+/* ---- the limit on subscriptions ---- */
+
+void reader_set_counted(struct grpc_call *call, bool is_counted)
+{
+	struct reader *reader = grpc_state(call);
+
+	if (is_counted && !reader->is_counted)
+		quota_add_subscription(grpc_session(call));
+	else if (!is_counted && reader->is_counted)
+		quota_remove_subscription(grpc_session(call));
+	reader->is_counted = is_counted;
+}
+
+bool reader_admit(struct grpc_call *call)
+{
+	const struct reader *reader = grpc_state(call);
+	char message[QUOTA_MESSAGE_BYTES];
+
+	if (reader->is_confirmed)
+		return true;
+	if (!quota_allows_subscription(grpc_session(call), message)) {
+		grpc_finish(call, GRPC_RESOURCE_EXHAUSTED, "%s", message);
+		return false;
+	}
+	reader_set_counted(call, true);
+	reader_confirm(call);
+	return true;
+}
+
 /* ---- notifications ---- */
+
+static void leave_live(struct grpc_call *call)
+{
+	grpc_unsubscribe(call);
+	reader_set_counted(call, true);
+}
 
 static void fetch_when_drained(struct grpc_call *call)
 {
@@ -113,12 +149,12 @@ static void fetch_when_drained(struct grpc_call *call)
 static void take_events(struct grpc_call *call, struct span events, uint64_t position)
 {
 	if (!reader_deliver(call, mp_elements(events), fetch_when_drained)) {
-		grpc_unsubscribe(call);
+		leave_live(call);
 		return;
 	}
 	reader_pass(call, position);
 	if (grpc_is_congested(call)) {
-		grpc_unsubscribe(call);
+		leave_live(call);
 		fetch_when_drained(call);
 	}
 }
@@ -154,7 +190,7 @@ static void on_notified(struct grpc_call *call, struct span name, struct mp_read
 		reader->is_caught_up = false;
 	} else if (grpc_is_congested(call)) {
 		/* Checkpoints must not pile up either. */
-		grpc_unsubscribe(call);
+		leave_live(call);
 		fetch_when_drained(call);
 	} else {
 		reader_pass(call, position);
@@ -206,6 +242,7 @@ void reader_go_live(struct grpc_call *call)
 			mp_put_u64(&params, "after",
 				   kind == KURRENT_SOURCE_STREAM ? reader->head : reader->from - 1);
 	}
+	reader_set_counted(call, false);
 	grpc_subscribe(call, buffer_span(&params), on_subscribed, on_notified);
 	buffer_close(&params);
 }

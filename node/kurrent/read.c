@@ -133,9 +133,12 @@ static bool take_stream_state(struct grpc_call *call, struct reader *reader,
 	if (reader->page_is_last || reader->from_end)
 		(void)mp_u64(mp_get(page, "head"), &reader->head);
 	reader->last_revision = (int64_t)version - 1;
-	if (reader->subscribes)
-		reader_confirm(call);
-	if (mp_equals(mp_get(page, "state"), "tombstoned")) {
+	bool is_tombstoned = mp_equals(mp_get(page, "state"), "tombstoned");
+
+	/* A subscription from the end reads no pages, so the core admits it. */
+	if (reader->subscribes && (!reader->from_end || is_tombstoned) && !reader_admit(call))
+		return false;
+	if (is_tombstoned) {
 		if (reader->subscribes && reader->has_page)
 			reader_send_tombstone(call, reader->head);
 		kurrent_fail_stream_deleted(call, reader->source.name);
@@ -418,6 +421,7 @@ static void on_end(struct grpc_call *call)
 {
 	struct reader *reader = grpc_state(call);
 
+	reader_set_counted(call, false);
 	reader_release(reader);
 	buffer_close(&reader->parked);
 	kurrent_source_close(&reader->source);

@@ -57,6 +57,7 @@ struct reader {
 	uint64_t head; /* for a stream: all its events up to this position come before `from` */
 	uint64_t checkpoint, checkpoint_interval; /* the interval is 0 without a filter */
 	bool is_confirmed, is_caught_up;
+	bool is_counted; /* toward the account's limit, while the core has no subscription for it */
 };
 
 static inline bool reader_counts_versions(const struct reader *reader)
@@ -83,6 +84,9 @@ void reader_release(struct reader *reader);
 
 /* live.c */
 void reader_confirm(struct grpc_call *call);
+/* Confirms a subscription that begins with pages, if its account may have another one. Returns false after finishing the call. */
+bool reader_admit(struct grpc_call *call);
+void reader_set_counted(struct grpc_call *call, bool is_counted);
 void reader_go_live(struct grpc_call *call);
 /* Notes that everything up to the position has been sent, and sends a checkpoint if one is due. */
 void reader_pass(struct grpc_call *call, uint64_t position);

@@ -15,7 +15,7 @@ from annal_rpc import DATA, Connection, RpcError, event, new_id
 from case import Case, SharedCase
 from cluster import Cluster, program
 from grpc_client import STREAMS, GrpcError
-from kurrent_case import PATIENT, Calls, proposed, write_options
+from kurrent_case import PATIENT, Calls, next_event, proposed, until_caught_up, write_options
 from test_kurrent_persistent import PersistentCase
 from test_tool import REFUSED, UNREACHABLE, USAGE, Tool
 
@@ -298,6 +298,31 @@ class GrpcTest(Limited, Calls, PersistentCase):
         self.assert_status("RESOURCE_EXHAUSTED", self.follow, self.stream)
         self.grpc = self.channel(authorization="Bearer " + self.secret)
         self.assert_status("RESOURCE_EXHAUSTED", self.write, self.stream, [proposed()])
+
+    def test_a_subscription_counts_once_while_it_reads_pages(self):
+        def append_more_than_the_window():
+            for _ in range(4):
+                self.append(self.client, self.stream, events=[event(data=bytes(300_000))])
+
+        self.limit(subscriptions=1)
+        append_more_than_the_window()
+        call = self.follow(self.stream)
+        for first in (0, 4):  # it catches up, and then falls behind
+            for start in ("start", "end"):
+                self.assert_status("RESOURCE_EXHAUSTED", self.follow, self.stream, start)
+            self.assertEqual([next_event(call).event.stream_revision for _ in range(4)], list(range(first, first + 4)))
+            if first == 0:
+                until_caught_up(call)
+            append_more_than_the_window()
+        call.cancel()
+        self.until(self.may_follow)
+
+    def may_follow(self):
+        try:
+            return self.follow(self.stream, "end")
+        except GrpcError as error:
+            self.assertEqual(error.status, "RESOURCE_EXHAUSTED")
+            return None
 
     def test_a_member_of_a_persistent_subscription_counts_once(self):
         self.limit(connections=1, subscriptions=1)
