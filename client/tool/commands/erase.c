@@ -296,8 +296,33 @@ static bool is_sure(const struct sum *sum)
 	return tool_confirm("Erase them? This cannot be undone.");
 }
 
+static bool has_system_stream(const struct sum *sum)
+{
+	const char *name;
+	json_t *value;
+
+	json_object_foreach(sum->streams, name, value)
+	{
+		if (name[0] == '$')
+			return true;
+	}
+	return false;
+}
+
+static bool names_metadata_stream(const struct annal_query *query)
+{
+	for (size_t i = 0; query != NULL && i < query->count; i++)
+		for (size_t j = 0; j < query->items[i].streams.count; j++)
+			if (strncmp(query->items[i].streams.items[j], "$$", 2) == 0)
+				return true;
+	return false;
+}
+
 static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 {
+	if ((erase->replacement.size > 0 || erase->fields != 0) && has_system_stream(sum))
+		tool_complain("erase: note: --replace and --fields do not apply to streams whose "
+			      "names begin with '$'; their records are emptied completely");
 	if (erase->until > sum->until)
 		tool_complain("erase: note: the last position in the log is %llu, so the erasure "
 			      "applies only up to that position",
@@ -354,6 +379,10 @@ static enum tool_exit run(struct tool *tool)
 		print_notes(erase, &sum);
 	if (code != ANNAL_OK) {
 		status = tool_failed(tool->client, "erase");
+		if (code == ANNAL_INVALID_ARGUMENT && names_metadata_stream(erase->query))
+			tool_complain("erase: to erase stream metadata, list its versions with "
+				      "annal read '$$NAME', and then run annal erase '$$NAME' "
+				      "--versions N,...");
 	} else if (arguments->dry_run) {
 		print(tool, &sum, true);
 	} else if (sum.first_position == 0) {
