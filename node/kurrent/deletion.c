@@ -101,7 +101,10 @@ static void on_end(struct grpc_call *call)
 
 /* ---- Delete ---- */
 
-/* If events were deleted, the call has succeeded even if its document could not be stored. */
+/*
+ * If events were deleted, the call has succeeded even if its document could not be stored. For a user who may not read, the
+ * stream keeps its metadata, and does not exist without events.
+ */
 static void on_document_stored(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	const struct deletion *deletion = grpc_state(call);
@@ -109,6 +112,9 @@ static void on_document_stored(struct grpc_call *call, void *arg, bool failed, s
 	(void)arg;
 	if (deletion->position > 0)
 		reply(call, deletion->position);
+	else if (failed && kurrent_error_code(answer, NULL) == STATUS_ACCESS_DENIED)
+		kurrent_fail_wrong_version(call, buffer_span(&deletion->stream), deletion->expected,
+					   -1);
 	else if (failed)
 		fail(call, answer);
 	else

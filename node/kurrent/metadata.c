@@ -3,7 +3,8 @@
  *           └──── another writer ──┘
  *
  * The last document tells whether the retention policy must change. A retry of a stored document applies `$tb` again, because
- * the first attempt may have ended before that step.
+ * the first attempt may have ended before that step. Neither can be decided without the last document, so a write requires the
+ * grant to read.
  */
 #include "node/kurrent/metadata.h"
 
@@ -258,10 +259,13 @@ static void on_stored(struct grpc_call *call, void *arg, bool failed, struct spa
 		(void)mp_u64(mp_get(map, "position"), &write->position);
 		(void)mp_signed(mp_get(map, "created"), &write->created);
 		(void)mp_bool(mp_get(map, "duplicate"), &is_duplicate);
-		if (is_duplicate)
-			take_duplicate(call, write, write->version > write->last_version);
-		else
+		if (!is_duplicate)
 			apply(call, write);
+		else if (write->version > write->last_version)
+			read_last(call,
+				  write); /* a concurrent write may have stored other content */
+		else
+			take_duplicate(call, write, false);
 	} else if (code == STATUS_EVENT_ID_CONFLICT &&
 		   span_equal(stream, buffer_span(&write->name))) {
 		write->position = 0;
@@ -299,7 +303,17 @@ static void store_document(struct grpc_call *call, struct kurrent_metadata_write
 	invoke(call, "metadata_put", &params, on_stored, write);
 }
 
-/* If the last document is unknown or erased, it may have set a policy. */
+static void reject(struct grpc_call *call, struct kurrent_metadata_write *write,
+		   enum status_code code, const char *message)
+{
+	struct buffer error = {0};
+
+	error_answer_begin(&error, 0, code, message);
+	write->answered(call, write->arg, true, buffer_span(&error));
+	buffer_close(&error);
+}
+
+/* If the last document is erased, it may have set a policy. */
 static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct kurrent_metadata_write *write = arg;
@@ -308,7 +322,9 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 	struct record last = {0};
 
 	if (code == STATUS_ACCESS_DENIED) {
-		store_document(call, write, write->expected, true);
+		reject(call, write, code,
+		       "writing a stream's metadata requires the grants read and delete for that "
+		       "stream");
 		return;
 	}
 	if (code != STATUS_OK && code != STATUS_STREAM_NOT_FOUND) {
@@ -348,16 +364,11 @@ static void read_last(struct grpc_call *call, struct kurrent_metadata_write *wri
 
 static void refuse_acl(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
-	struct kurrent_metadata_write *write = arg;
-	struct buffer error = {0};
-
 	(void)failed;
 	(void)answer;
-	error_answer_begin(&error, 0, STATUS_INVALID_ARGUMENT,
-			   "annal does not enforce $acl in stream metadata; use grants instead, or "
-			   "set kurrent-acl = ignore to store the ACL without enforcing it");
-	write->answered(call, write->arg, true, buffer_span(&error));
-	buffer_close(&error);
+	reject(call, arg, STATUS_INVALID_ARGUMENT,
+	       "annal does not enforce $acl in stream metadata; use grants instead, or "
+	       "set kurrent-acl = ignore to store the ACL without enforcing it");
 }
 
 struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,

@@ -9,7 +9,7 @@ from annal_rpc import RpcError, event
 from case import OwnCase
 from cluster import Cluster, program
 from grpc_client import STREAMS, Channel, GrpcError
-from kurrent_case import Calls, events_of, kind, proposed, revisions, write_options
+from kurrent_case import PATIENT, Calls, events_of, kind, proposed, revisions, write_options
 from test_grpc import GrpcCase
 from test_kurrent_persistent import Subscription
 
@@ -135,8 +135,8 @@ class GrantsTest(Calls, test_tool.Tool, GrpcCase):
     nodes = 1
     secure = True
 
-    def token(self, grant):
-        return self.client.call("token_make", {"token": self.unique(), "grants": [grant]}, 60)["token"]
+    def token(self, *grants):
+        return self.client.call("token_make", {"token": self.unique(), "grants": grants}, 60)["token"]
 
     def test_an_export_has_the_metadata_that_its_user_may_read(self):
         self.grpc = self.channel()
@@ -153,3 +153,39 @@ class GrantsTest(Calls, test_tool.Tool, GrpcCase):
         stream, events = self.new_stream(), [proposed(), proposed()]
         self.written(stream, events, "no_stream")
         self.assertEqual(kind(self.write(stream, events[1:], "no_stream")), "wrong_expected_version")
+
+    def test_a_user_who_may_not_read_cannot_write_metadata(self):
+        self.grpc = admin = self.channel()
+        stream, first = self.new_stream(), proposed()
+        self.written(stream, [proposed(), proposed()])
+        self.written("$$" + stream, [first])
+        self.grpc = self.channel(authorization="Bearer " + self.token("append:*", "delete:*"))
+        for document in (proposed(), {**first, "data": b'{"$tb": 1}'}):
+            self.assert_status("PERMISSION_DENIED", self.write, "$$" + stream, [document])
+        self.grpc = admin
+        self.assertEqual((revisions(self.fetch(stream)), revisions(self.fetch("$$" + stream))), ([0, 1], [0]))
+
+    def test_a_delete_by_a_user_who_may_not_read_keeps_the_retention_policy(self):
+        def delete(name):
+            return channel.unary(
+                STREAMS + "Delete", "DeleteReq", {"options": write_options(name)}, "DeleteResp", PATIENT
+            )
+
+        self.grpc, stream = self.channel(), self.new_stream()
+        channel = self.channel(authorization="Bearer " + self.token("delete:*"))
+        self.written(stream, [proposed()])
+        self.client.call("retention_put", {"stream": stream, "max_count": 100, "timeout_ms": 60000}, 70)
+        for _ in range(2):  # the second call is a retry
+            delete(stream)
+        self.assertEqual(kind(self.fetch(stream)[0]), "stream_not_found")
+        self.assertEqual(self.client.call("retention_get", {"stream": stream}, 60)["max_count"], 100)
+        with self.assertRaises(GrpcError) as caught:
+            delete(self.new_stream())
+        self.assertEqual(caught.exception.trailers["exception"], "wrong-expected-version")
+
+    def test_erase_names_the_options_that_apply_to_metadata(self):
+        self.grpc, name = self.channel(), "$$" + self.new_stream()
+        position = self.written(name, [proposed()])[1]
+        self.bad(test_tool.USAGE, "--versions", "erase", name, "--yes")
+        self.assertIn("--replace", self.good("erase", "--position", position, "--replace", "{}", "--dry-run").err)
+        self.assertEqual(self.good("erase", name, "--versions", 1, "--dry-run").err, "")
