@@ -57,8 +57,19 @@ libraft: $(LIBRAFT_READY)
 # Files with a main() are programs, not parts of a library.
 PROGRAMS := node/main.c client/tool/main.c
 MODULES  := base storage raft node client
+SOURCES   = $(filter-out $(PROGRAMS),$(shell find $(1) -name '*.c' | sort))
+ifdef UNITY
+# For fuzz-replay: the files that match no pattern in APART are compiled several at a time, without warnings.
+OBJECTS = $(patsubst %.c,%.o,$(addprefix $(B)/,$(filter $(APART),$(SOURCES))) \
+          $(shell /usr/bin/python3 tests/unity.py $(B) $(filter-out $(APART),$(SOURCES))))
+$(B)/%.unit.o: $(B)/%.unit.c | $(LIBRAFT_READY) $(B)/generated/kurrent.pb.h
+	@echo "  CC    $<"
+	@$(COMPILE) -w -isystem $(GENERATED) -MMD -MP -c $< -o $@
+else
+OBJECTS = $(patsubst %.c,$(B)/%.o,$(SOURCES))
+endif
 define module_rules
-OBJECTS_$(1) := $$(OBJECTS_$(1)) $$(patsubst %.c,$$(B)/%.o,$$(filter-out $$(PROGRAMS),$$(shell find $(1) -name '*.c' | sort)))
+OBJECTS_$(1) := $$(OBJECTS_$(1)) $(OBJECTS)
 $$(B)/$(1).a: $$(OBJECTS_$(1))
 	@rm -f $$@
 	@ar qcs $$@ $$^
@@ -101,8 +112,7 @@ LIBS_http     = $(call ONCE,LIBS_http,$(shell $(CC) $(CFLAGS) -E -include llhttp
 LIBS_node     = -lraft -luv -llmdb -llz4 $(LIBS_http) -lnghttp2 -lpcre2-8 -lprotobuf-nanopb $(LIBS_client)
 
 $(B)/%.o: %.c | $(LIBRAFT_READY)
-	@mkdir -p $(@D)
-	@echo "  CC    $<"
+	@echo "  CC    $<"; [ -d $(@D) ] || mkdir -p $(@D)
 	@$(COMPILE) -MMD -MP -c $< -o $@
 
 # The key-value store in memory, for tests of the layers that store something.

@@ -4,16 +4,25 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import importlib
 import os
 import subprocess
+import sys
 import unittest
 from collections.abc import Callable
+from pathlib import Path
+from typing import Any
 
 from nodes import ROOT
 from release import Release, all_releases
 
+sys.path.append(os.path.join(ROOT, "tests"))
+unity: Any = importlib.import_module("unity")
+
 # Newer compilers may have new warnings, and an unoptimized build takes a fraction of the time.
 FLAGS = ("WARNINGS=-w", "FLAGS_release=-O0")
+# The sources of the programs. Those of libannal stay apart, because the Makefiles select some of them by name.
+COMBINED = ("storage/**/*.c", "raft/**/*.c", "node/**/*.c", "client/tool/**/*.c", "base/*/*.c")
 TARGETS = ("annald", "annal", "libannal.a")
 # What the Makefile hands on: where this system has its compiler and libraries.
 HANDED_ON = ("CC", "CFLAGS", "LDFLAGS", "LIBS_base", "LIBS_library")
@@ -35,6 +44,7 @@ def unpack_source(commit: str, folder: str) -> None:
     os.makedirs(folder, exist_ok=True)
     archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True, check=True)
     subprocess.run(["tar", "--extract", "--directory", folder], input=archive.stdout, check=True)
+    combine_sources(folder)
 
 
 def run_once(folder: str, step: str, work: Callable[[], None]) -> None:
@@ -70,6 +80,15 @@ def compile_program(path: str, *arguments: str) -> None:
     done = subprocess.run([*command, "-pthread"], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise AssertionError(f"{path} does not compile:\n{done.stderr[-4000:]}")
+
+
+def combine_sources(folder: str) -> None:
+    """Replaces the release's C files by fewer and larger ones, which compile in half the time."""
+    for pattern in COMBINED:
+        sources = [path for path in Path(folder).glob(pattern) if path.name != "main.c"]
+        for files in unity.groups_of(sources, Path(folder)):
+            parts = [file.rename(file.with_suffix(".part")) for file in files]
+            files[0].with_suffix(".unit.c").write_text(unity.unit_of(parts), encoding="utf-8")
 
 
 def make(folder: str) -> None:

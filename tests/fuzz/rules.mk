@@ -58,8 +58,12 @@ fuzz:
 
 # Replaying a few thousand inputs takes less time than compiling. Leave out optimization, most debug information and the
 # coverage instrumentation, which only the search for new inputs uses.
+# It is a unity build, except for the files whose functions some targets replace. Those files may be linked all the same,
+# for the other functions of a unit; the target's definitions come first and win.
 # Only the build gets a low priority, because each input has a timeout.
-REPLAY_MAKE = $(FUZZ_MAKE) CFLAGS='$(CFLAGS) -O0 -gline-tables-only -fno-sanitize=fuzzer-no-link'
+REPLAY_MAKE = $(FUZZ_MAKE) UNITY=yes APART='node/node.c raft/replica%' \
+              CFLAGS='$(CFLAGS) -O0 -gline-tables-only -fno-sanitize=fuzzer-no-link' \
+              LDFLAGS='$(LDFLAGS) -Wl,--allow-multiple-definition'
 fuzz-replay: FUZZ_BUILD = $(B)/replay
 fuzz-replay:
 	@+nice -n 19 $(REPLAY_MAKE) fuzz-build
