@@ -189,8 +189,7 @@ wait_until_equal() {
 }
 
 ids_of() {
-	LC_ALL=C sed -nE 's/.*"id": ?"([0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12})".*/\1/p' \
-		"$1" | tr -d -
+	LC_ALL=C grep -oE '"id": ?"[0-9a-f-]{32,36}"' "$1" | cut -d'"' -f4 | tr -d -
 }
 
 read_every_node() {

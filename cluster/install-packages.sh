@@ -8,10 +8,13 @@ if [ $# -eq 0 ] || [ "$1" = --help ]; then
 	exit 0
 fi
 
+states=$(dpkg-query -W -f ' ${Package}=${db:Status-Status} ' "$@" 2>/dev/null || true)
 missing=
 for package in "$@"; do
-	state=$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null || true)
-	[ "$state" = installed ] || missing="$missing $package"
+	case $states in
+	*" ${package%:*}=installed "*) ;;
+	*) missing="$missing $package" ;;
+	esac
 done
 [ -n "$missing" ] || exit 0
 
