@@ -128,7 +128,7 @@ class Reader(Client):
     pause_seconds = 0.02
 
     def one_turn(self):
-        if self.random.random() < 0.2:
+        if self.random.random() < (0.04 if self.world.cluster.secure else 0.2):  # TLS handshakes are expensive
             self.disconnect()  # on to another node
         consistency = self.random.choices(
             ["linearizable", "local", {"at_least": self.world.last_position}], [6, 2, 2]

@@ -21,11 +21,6 @@ class LoginCase(OwnCase):
         self.cluster = Cluster(self.nodes, SMALL_SEGMENTS, secure=True)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
-        self.wait_level()
-
-    def wait_level(self):
-        while self.cluster.leader().call("cluster_status")["level"] < self.cluster.leader().call("hello")["max_level"]:
-            time.sleep(0.05)
 
     def log_in(self, address, **secret):
         connection = Connection(address, certificate=self.cluster.key)
