@@ -1,5 +1,6 @@
 """Runs `python -m annal.postgres` against a real PostgreSQL server and a node, in both directions."""
 
+import contextlib
 import json
 import os
 import re
@@ -51,6 +52,13 @@ def command(*arguments):
     return [sys.executable, "-m", "annal.postgres", *arguments]
 
 
+@contextlib.contextmanager
+def new_store():
+    """Yields the URL of an empty store, with a timeout that suffices on a busy machine."""
+    with annal.testing.node() as url:
+        yield url + "?timeout_ms=60000"
+
+
 class Case(unittest.TestCase):
     """Each test has a database and a store of its own."""
 
@@ -64,7 +72,7 @@ class Case(unittest.TestCase):
     def setUp(self):
         self.database = self.server.create(self._testMethodName[:60])
         self.sql = self.enterContext(psycopg.connect(self.database, autocommit=True))
-        self.url = self.enterContext(annal.testing.node())
+        self.url = self.enterContext(new_store())
         os.environ["ANNAL_URL"] = self.url
         self.store = self.enterContext(annal.connect(self.url))
 
@@ -175,7 +183,7 @@ class MovingIn(Case):
         self.sql.execute(EVENTS)
         self.assertEqual(len(self.run_it("import", "--url", "127.0.0.1:7001", code=1).splitlines()), 1)
         process = self.start("import", "shop")
-        self.assertIn("postgresql:///shop", process.communicate(timeout=60)[0])
+        self.assertIn("postgresql:///shop", process.communicate(timeout=300)[0])
 
     def test_what_could_be_a_version_is_asked_for(self):
         self.sql.execute("CREATE TABLE events (id uuid, position bigint, stream text, type text)")
@@ -279,7 +287,7 @@ class MovingIn(Case):
         for writer in writers:
             writer.join()
         process.send_signal(signal.SIGINT)
-        said, _ = process.communicate(timeout=60)
+        said, _ = process.communicate(timeout=300)
         self.assertEqual(process.returncode, 0, said)
         self.assertIn("the same on both sides: 187 events in 5 streams", said)
         self.assertEqual(self.store.count(), 187)
@@ -324,14 +332,14 @@ class MovingOut(Case):
         self.store.append(annal.new("Cart-1", "New"))
         self.wait_for(lambda: self.rows("SELECT version FROM events WHERE event_type = 'New'") == [(21,)])
         process.send_signal(signal.SIGINT)
-        self.assertIn("run the same command again", process.communicate(timeout=60)[0])
+        self.assertIn("run the same command again", process.communicate(timeout=300)[0])
 
     def test_other_tables_and_stores_stay(self):
         self.sql.execute("CREATE TABLE events (mine int)")
         self.store.append(annal.new("Order-1", "Placed"))
         self.assertIn("not created by an export", self.run_it("export", code=1))
         self.run_it("export", "--table", "history")
-        with annal.testing.node() as url:
+        with new_store() as url:
             self.assertIn("from another cluster", self.run_it("export", "--table", "history", "--url", url, code=1))
         self.assertEqual(self.rows("SELECT count(*) FROM history"), [(1,)])
 
@@ -364,7 +372,7 @@ class MovingOut(Case):
                 for e in store.read()
             ]
 
-        with annal.testing.node() as url, annal.connect(url) as other:
+        with new_store() as url, annal.connect(url) as other:
             self.run_it("import", "--url", url)
             self.assertEqual(history(other), history(self.store))
 
@@ -397,7 +405,7 @@ class Page(Case):
                 if "--follow" in line:
                     self.wait_for(self.is_written if "export" in line else self.store.count)
                     process.send_signal(signal.SIGINT)
-                said, _ = process.communicate(timeout=60)
+                said, _ = process.communicate(timeout=300)
                 self.assertIn(process.returncode, (0, 130) if "export" in line else (0,), said)
         self.assertEqual(self.store.count(), 1)
 

@@ -9,7 +9,7 @@ import unittest
 from unittest import mock
 
 import psycopg
-from test_postgres import EMMETT, ID, MARTEN, MESSAGE_DB, Case
+from test_postgres import EMMETT, ID, MARTEN, MESSAGE_DB, Case, new_store
 
 import annal
 from annal.postgres import __main__ as program
@@ -387,7 +387,7 @@ class Verification(HistoryCase):
         convert = _table.Table._row
         for name, fault in faults.items():
             faulty = mock.patch.object(_table.Table, "_row", lambda table, raw, f=fault: f(convert(table, raw)))
-            with self.subTest(name), annal.testing.node() as url, faulty, mock.patch("sys.stderr"):
+            with self.subTest(name), new_store() as url, faulty, mock.patch("sys.stderr"):
                 self.assertEqual(program.main(["import", self.database, "--url", url]), int(name != "none"))
 
     def test_a_row_that_was_deleted_from_the_table_is_a_difference(self):

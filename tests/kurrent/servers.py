@@ -40,7 +40,7 @@ class SecureCluster(Cluster):
 
     def start(self):
         super().start()
-        self.leader().call("user_put", {"user": "admin", "password": "changeit", "grants": ["admin"]})
+        self.leader().call("user_put", {"user": "admin", "password": "changeit", "grants": ["admin"]}, 70)
         return self
 
 

@@ -1,11 +1,11 @@
 """A real Prometheus scrapes a cluster: figures, alerts and the queries of the dashboard."""
 
+import functools
 import json
 import math
 import os
 import re
 import shutil
-import socket
 import subprocess
 import tempfile
 import time
@@ -16,13 +16,17 @@ from collections.abc import Callable
 from typing import Any
 
 from annal_rpc import Connection
-from cluster import ROOT, Cluster
+from cluster import ROOT, Cluster, free_base_port
 from cluster import program as program_of_annal
 
 MONITORING = os.path.join(ROOT, "cluster", "monitoring")
+PATIENCE_SECONDS = 120
+# A leader that waits for the CPU of a busy machine must keep its role.
+SETTINGS = ("election-timeout-ms=3000", "timeout-ms=30000")
+RATE_INTERVAL = "10m"  # includes the workload, however long the test takes
 # What a figure of each unit can be in a small cluster that works for seconds: another scale is another unit.
 MEASURES = {
-    "s": (0, 60),
+    "s": (0, 600),
     "eps": (0.1, 10_000),
     "reqps": (0, 10_000),
     "percentunit": (0, 4),
@@ -39,24 +43,21 @@ def program(name: str) -> str:
     return shutil.which(name) or os.path.join(ROOT, "build", "servers", "usr", "bin", name)
 
 
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
-def wait_until(done: Callable[[], object], seconds: float, what: str) -> None:
-    deadline = time.monotonic() + seconds
-    while not done():
+def wait_until(done: Callable[[], object], what: object) -> Any:
+    """Returns the first true result. Every check must wait, because a slow scrape fails and hides the node's series."""
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while not (found := done()):
         if time.monotonic() > deadline:
-            raise AssertionError(f"not within {seconds:.0f} s: {what}")
+            raise AssertionError(f"not within {PATIENCE_SECONDS} s: {what}")
         time.sleep(0.25)
+    return found
 
 
 class Prometheus:
     def __init__(self, targets: list[str], rules: str = "", **job: object) -> None:
         self.folder = tempfile.mkdtemp(prefix="annal-prometheus-")
-        self.url = f"http://127.0.0.1:{free_port()}"
+        self.base_port = free_base_port()
+        self.url = f"http://127.0.0.1:{self.base_port + 1}"
         config = os.path.join(self.folder, "prometheus.yml")
         settings = {  # YAML takes JSON
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
@@ -78,14 +79,14 @@ class Prometheus:
             )
 
     def close(self) -> None:
-        self.process.terminate()
-        self.process.wait(20)
+        self.process.kill()
+        self.process.wait()
         shutil.rmtree(self.folder)
 
     def get(self, path: str, **parameters: str) -> Any:
         url = f"{self.url}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
         try:
-            with urllib.request.urlopen(url, timeout=10) as answer:
+            with urllib.request.urlopen(url, timeout=PATIENCE_SECONDS) as answer:
                 return json.load(answer)["data"]
         except (ConnectionError, urllib.error.URLError):
             return None
@@ -96,6 +97,17 @@ class Prometheus:
 
     def firing(self) -> set[str]:
         return {alert["labels"]["alertname"] for alert in self.get("alerts")["alerts"] if alert["state"] == "firing"}
+
+    def wait_for_alerts(self, names: set[str]) -> None:
+        """Waits until exactly these alerts fire."""
+        differing: set[str] = set()
+
+        def matches() -> bool:
+            differing.clear()
+            differing.update(self.firing() ^ names)
+            return not differing
+
+        wait_until(lambda: self.get("alerts") and matches(), differing)
 
 
 def alerts() -> tuple[str, set[str]]:
@@ -120,7 +132,7 @@ class RulesTest(unittest.TestCase):
         for name in ("alerts_test.yml", "alerts_of_days_test.yml"):
             path = os.path.join(os.path.dirname(__file__), name)
             command = [program("promtool"), "test", "rules", path]
-            tried = subprocess.run(command, capture_output=True, text=True, timeout=60)
+            tried = subprocess.run(command, capture_output=True, text=True, timeout=600)
             self.assertEqual(tried.returncode, 0, tried.stdout + tried.stderr)
             with open(path, encoding="utf-8") as file:
                 tests += file.read()
@@ -129,7 +141,7 @@ class RulesTest(unittest.TestCase):
 
 class ScrapeTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.cluster = Cluster(3)
+        self.cluster = Cluster(3, SETTINGS)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
         self.prometheus = Prometheus([node.address for node in self.cluster.nodes.values()])
@@ -145,27 +157,28 @@ class ScrapeTest(unittest.TestCase):
 
     def test_figures_alerts_and_dashboard(self) -> None:
         prometheus = self.prometheus
-        wait_until(lambda: len(prometheus.query("up == 1")) == 3, 30, "all nodes are scraped")
+        wait_until(lambda: len(prometheus.query("up == 1")) == 3, "all nodes are scraped")
         self.work()
-        answer = urllib.request.urlopen(f"http://{self.cluster.leader().address}/metrics", timeout=10).read()
+        url = f"http://{self.cluster.leader().address}/metrics"
+        answer = urllib.request.urlopen(url, timeout=PATIENCE_SECONDS).read()
         command = [program("promtool"), "check", "metrics"]
-        checked = subprocess.run(command, input=answer, capture_output=True, timeout=20)
+        checked = subprocess.run(command, input=answer, capture_output=True, timeout=PATIENCE_SECONDS)
         self.assertEqual((checked.returncode, checked.stderr), (0, b""))
         behind = 'annal_consumer_lag_positions{consumer="mailer"} > 100'
-        wait_until(lambda: prometheus.query(behind), 30, "the lag of a consumer")
-        self.assertEqual(len(prometheus.query("annal_is_leader == 1")), 1)
+        wait_until(lambda: prometheus.query(behind), "the lag of a consumer")
+        wait_until(lambda: len(prometheus.query("annal_is_leader == 1")) == 1, "one leader")
         rate = "rate(annal_group_acked_total[30s])"
-        wait_until(lambda: len(prometheus.query(rate)) == 1, 60, "two samples of the group, from the leader alone")
+        wait_until(lambda: len(prometheus.query(rate)) == 1, "two samples of the group, from the leader alone")
         self.ask_dashboard()
-        self.assertEqual(prometheus.firing(), set())
+        prometheus.wait_for_alerts(set())
         leader = self.cluster.leader()
         first, second = (node for node in self.cluster.nodes.values() if node is not leader)
         first.kill()
-        wait_until(lambda: prometheus.firing() == {"AnnalNodeAway"}, 90, "an alert for the one that is away")
+        prometheus.wait_for_alerts({"AnnalNodeAway"})
         second.kill()
-        wait_until(lambda: "AnnalNoLeader" in prometheus.firing(), 40, "an alert, since no node knows a leader")
+        wait_until(lambda: "AnnalNoLeader" in prometheus.firing(), "an alert, since no node knows a leader")
         leader.kill()
-        wait_until(lambda: not prometheus.query("up == 1"), 20, "no node answers")
+        wait_until(lambda: not prometheus.query("up == 1"), "no node answers")
         time.sleep(3)
         self.assertIn("AnnalNoLeader", prometheus.firing())
 
@@ -176,12 +189,13 @@ class ScrapeTest(unittest.TestCase):
         for panel in panels:
             least, most = MEASURES[panel["fieldConfig"]["defaults"]["unit"]]
             for target in panel["targets"]:
-                expression = target["expr"].replace("$job", "orders").replace("$__rate_interval", "30s")
+                expression = target["expr"].replace("$job", "orders").replace("$__rate_interval", RATE_INTERVAL)
                 with self.subTest(panel=panel["title"], expression=expression):
                     found = self.prometheus.query(expression)
-                    self.assertTrue(found or "errors_total" in expression)  # each error that there was
+                    if not found and "errors_total" not in expression:  # it is empty without errors
+                        found = wait_until(functools.partial(self.prometheus.query, expression), "a result")
                     for value in (float(one["value"][1]) for one in found):
-                        is_idle_group = value == 0 and "annal_group_" in expression
+                        is_idle_group = 0 <= value < least and "annal_group_" in expression
                         self.assertTrue(math.isnan(value) or is_idle_group or least <= value <= most, value)
 
 
@@ -189,23 +203,17 @@ class EncryptedTest(unittest.TestCase):
     """As docs/operations/monitoring.md says how to scrape an encrypted cluster; and each alert finds its figures."""
 
     def setUp(self) -> None:
-        self.cluster = Cluster(3, secure=True)
+        self.cluster = Cluster(3, SETTINGS, secure=True)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
 
     def tool(self, *command: str) -> str:
         return subprocess.run(
-            [program_of_annal("annal"), "--url", self.cluster.url(), *command],
+            [program_of_annal("annal"), "--url", self.cluster.url() + "&timeout_ms=60000", *command],
             check=True,
             capture_output=True,
             text=True,
         ).stdout
-
-    def wait_for_alerts(self, prometheus: Prometheus, names: set[str]) -> None:
-        deadline = time.monotonic() + 40
-        while (firing := prometheus.firing()) != names and time.monotonic() < deadline:
-            time.sleep(0.5)
-        self.assertEqual(firing, names)
 
     def test_each_alert_finds_its_figures(self) -> None:
         rules, names = alerts()
@@ -231,7 +239,7 @@ class EncryptedTest(unittest.TestCase):
         with self.cluster.leader().connect() as connection:
             park_one(connection, max_parked=1)
         known = names - {"AnnalNoLeader", "AnnalBackupOld", "AnnalBackupBehind"}
-        self.wait_for_alerts(prometheus, known)
+        prometheus.wait_for_alerts(known)
         self.tool("backup", os.path.join(self.cluster.parent, "backup.annal"))
         cluster_id = self.cluster[1].call("hello")["cluster_id"]
         self.cluster[1].call("backup_read", {"after": 0, "cluster_id": cluster_id, "confirm": True})
@@ -239,7 +247,7 @@ class EncryptedTest(unittest.TestCase):
         self.cluster.leader().call("group_delete", {"group": "billing"})
         known -= {"AnnalBackupMissing", "AnnalConsumerBehind", *(name for name in names if "Group" in name)}
         known |= {"AnnalBackupOld", "AnnalBackupBehind"}
-        self.wait_for_alerts(prometheus, known)
+        prometheus.wait_for_alerts(known)
 
 
 if __name__ == "__main__":

@@ -89,7 +89,7 @@ class OpenApiTest(unittest.TestCase):
         )
 
     def test_a_generated_client_appends_and_reads(self):
-        self.start_node()
+        self.start_node("timeout-ms=60000")
         self.run_tool(
             *("openapi-python-client", "generate", "--url", f"{self.url}/openapi.json"),
             *("--meta", "none", "--output-path", "annal_client", "--fail-on-warning"),

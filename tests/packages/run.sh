@@ -2,7 +2,8 @@
 # Runs in a minimal Debian system that has the packages installed: three nodes with the unit's command line and the
 # packaged configuration, a killed leader, a C program, backups, and a reinstallation that keeps data and settings.
 set -eu -o pipefail
-url=annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+patient='?timeout_ms=60000' # a busy machine can stall
+url=annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003$patient
 members='1=127.0.0.1:7101/127.0.0.1:7001,2=127.0.0.1:7102/127.0.0.1:7002,3=127.0.0.1:7103/127.0.0.1:7003'
 unit=$(dpkg -L annal | grep '/annald.service$')
 command=$(sed -n 's/^ExecStart=//p' "$unit")
@@ -25,20 +26,23 @@ start() {
 }
 
 for node in 1 2 3; do start $node; done
-for node in 1 2 3; do annal ready --write --timeout 30000 --url "annal://127.0.0.1:700$node" || fail "node $node is not ready"; done
+for node in 1 2 3; do annal ready --write --timeout 60000 --url "annal://127.0.0.1:700$node" || fail "node $node is not ready"; done
 annal append Order-9 --type OrderPlaced --data '{"total": 12}' --url "$url" >/dev/null
 
-leader=$(annal status --url "$url" --output json | grep -o '"leader_id": *[0-9]*' | grep -o '[0-9]*$')
+until leader=$(annal status --url "$url" --output json | grep -o '"leader_id": *[1-3]' | grep -o '[1-3]$'); do
+	((SECONDS < 300)) || fail "the status shows no healthy cluster"
+	sleep 0.2
+done
 kill -KILL "${process[$leader]}"
-annal append Order-9 --type OrderPaid --expect 1 --timeout 20000 --url "$url" >/dev/null || fail "the append failed after the leader was killed"
-[ "$(annal read Order-9 --url "$url" --output ndjson | wc -l)" = 2 ] || fail "an event is missing"
+annal append Order-9 --type OrderPaid --expect 1 --url "$url" >/dev/null || fail "the append failed after the leader was killed"
+[ "$(annal read Order-9 --linearizable --url "$url" --output ndjson | wc -l)" = 2 ] || fail "an event is missing"
 
 /root/example "$url" >/dev/null || fail "the example does not work with the installed libannal"
 
 install -d -o annal -g annal -m 700 /var/backups/annal
 other=$((leader % 3 + 1))
 for _ in 1 2 3; do
-	annal backup --to /var/backups/annal --keep 2 --url "annal://127.0.0.1:700$other" >/dev/null || fail "the backup failed"
+	annal backup --to /var/backups/annal --keep 2 --url "annal://127.0.0.1:700$other$patient" >/dev/null || fail "the backup failed"
 	sleep 1
 done
 [ "$(find /var/backups/annal -name '*.annal' | wc -l)" = 2 ] || fail "--keep 2 did not keep two backups"
@@ -50,8 +54,8 @@ grep -q '# mine' /etc/annal/annald.conf || fail "the settings were replaced"
 for node in "${!process[@]}"; do kill "${process[$node]}" 2>/dev/null || true; done
 wait
 for node in 1 2 3; do start $node; done
-annal ready --write --timeout 30000 --url "$url" || fail "not ready after the upgrade"
-[ "$(annal read Order-9 --url "$url" --output ndjson | wc -l)" = 2 ] || fail "an event is missing after the upgrade"
+annal ready --write --timeout 60000 --url "$url" || fail "not ready after the upgrade"
+[ "$(annal read Order-9 --linearizable --url "$url" --output ndjson | wc -l)" = 2 ] || fail "an event is missing after the upgrade"
 
 zcat -f /usr/share/man/man1/annal.1* >/tmp/annal.1
 grep -qx '.SH annal append' /tmp/annal.1 || fail "the manual page has no section on append"

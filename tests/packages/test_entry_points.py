@@ -263,7 +263,7 @@ class KubernetesTest(Case):
         survivor.start()
         self.assert_waits_without_voting(lost[0])
         self.assert_waits_without_voting(lost[1])
-        self.assertEqual(self.probe(survivor, "readiness"), 503)
+        self.assertEqual(self.until(lambda: self.probe(survivor, "readiness")), 503)
 
         survivor.kill()
         recovered = survivor.run("annald", "recover", "--data", "/var/lib/annal", "--accept-loss")

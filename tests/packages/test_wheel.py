@@ -14,7 +14,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 USE = """
 import subprocess, annal, annal.postgres, annal.testing
-with annal.testing.node() as url, annal.connect(url) as store:
+with annal.testing.node() as url, annal.connect(url + "?timeout_ms=60000") as store:
     cli = annal.testing.find_program("annal")
     append = [cli, "append", "Order-1", "--type", "Placed", "--url", url, "--timeout", "60000"]
     subprocess.run(append, check=True, stdout=subprocess.DEVNULL)

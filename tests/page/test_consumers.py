@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
 from browser import Browser
-from case import OwnCase, SharedCase
+from case import SHARED_SETTINGS, OwnCase, SharedCase
 from selenium.webdriver.common.keys import Keys
 from test_group import GroupCalls
 
@@ -54,8 +54,11 @@ class Views(GroupCalls):
     def see(self, text, selector="main"):
         self.browser.wait_for(text, lambda: text in self.browser.text(selector).replace("\u202f", ","))
 
+    def see_exactly(self, text, selector):
+        self.browser.wait_for(text, lambda: self.browser.text(selector) == text)
+
     def see_status(self, *titles):
-        self.browser.wait_for(titles, lambda: self.browser.text(".status strong") == " ".join(f"{t}." for t in titles))
+        self.see_exactly(" ".join(f"{title}." for title in titles), ".status strong")
 
     def click(self, label):
         def clicked():
@@ -225,7 +228,7 @@ class ConsumerViewTest(Views, SharedCase):
         self.client.call("checkpoint_put", {"consumer": self.group, "position": first - 1, "epoch": epoch})
         self.client.call("claim_fail", {**named, "position": first, "reason": "KeyError"})
         self.see(f"Retrying. It failed on event {first} with KeyError")
-        self.assertEqual(self.browser.text("[data-name=behind]"), "2")
+        self.see_exactly("2", "[data-name=behind]")
         self.client.call("release", named)
         self.click(self.group)
         self.see_status("Stopped")
@@ -238,7 +241,7 @@ class ConsumerViewTest(Views, SharedCase):
         self.write("a")
         self.look("consumers", prefix=self.group)
         self.see_status("No worker")
-        self.assertEqual(self.browser.text(".instance"), "none")
+        self.see_exactly("none", ".instance")
 
     def test_a_checkpoint_that_does_not_move_is_stalled(self):
         self.claim()
@@ -285,7 +288,7 @@ class NarrowTokenTest(Views, SharedCase):
         self.see("Enter a name or a prefix", ".groups")
         self.browser.all("input[name=prefix]")[0].send_keys(self.group, Keys.ENTER)
         self.see_status("Parked", "Running")
-        self.assertEqual(self.browser.text(".singles [data-name=lag]"), "unknown")
+        self.see_exactly("unknown", ".singles [data-name=lag]")
         self.click(self.group)
         self.see("token may not read", ".parked")
         self.assertNotIn("secret", self.browser.text())
@@ -308,7 +311,7 @@ class LargeTest(Views, OwnCase):
         self.client.call("checkpoint_put", {"consumer": "mailer", "position": 0})
         self.look("consumers")
         self.see("1,002 groups, sorted by lag. 2 need attention.")
-        self.assertEqual(self.browser.text(".groups .name").split()[:2], ["z", "y"])
+        self.browser.wait_for("the order", lambda: self.browser.text(".groups .name").split()[:2] == ["z", "y"])
         self.assertEqual(len(self.browser.all(".groups .name")), 50)
         self.see("mailer", ".singles")
         self.click("Next")
@@ -334,6 +337,8 @@ class LargeTest(Views, OwnCase):
 
 
 class FailoverTest(Views, OwnCase):
+    settings = SHARED_SETTINGS
+
     def test_a_follower_shows_groups_across_a_failover_and_reports_a_missing_leader(self):
         self.write("a")
         self.put(lease_ms=HOUR_MS)

@@ -12,7 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from annal_rpc import event
 from browser import Browser
-from case import OwnCase, SharedCase
+from case import SHARED_SETTINGS, OwnCase, SharedCase
 from cluster import ROOT, program
 from selenium.webdriver.common.keys import Keys
 
@@ -47,14 +47,17 @@ def run_calls(browser, folder, before=lambda: None, **variables):
         before()
         button.click()
         command.append(browser.all(".code")[0].get_property("textContent"))
-        tried = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=30)
+        tried = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=120)
         assert tried.returncode == 0 and '"code"' not in tried.stdout, (command, tried)
     assert not runs
 
 
-class EventsTest(SharedCase):
+class EventsTest(OwnCase):
+    nodes, segments, one_for_all = 1, (), True
+
     def setUp(self):
         super().setUp()
+        self.client = self.connect()
         self.browser = Browser()
         self.addCleanup(self.browser.close)
         self.node = self.cluster.leader()
@@ -248,8 +251,8 @@ class EventsTest(SharedCase):
             self.browser.wait_for("the button", lambda: self.browser.all("button[title*=import]"))[0].click()
             file = os.path.join(folder, "events.ndjson")
             self.browser.wait_for("the file", lambda: os.path.exists(file))
-            tool = [program("annal"), "--url", f"annal://{self.node.address}", "import", file]
-            imported = subprocess.run([*tool, "-o", "json"], capture_output=True, text=True, timeout=30)
+            tool = [program("annal"), "--url", f"annal://{self.node.address}?timeout_ms=60000", "import", file]
+            imported = subprocess.run([*tool, "-o", "json"], capture_output=True, text=True, timeout=120)
             self.assertEqual(imported.returncode, 0, imported.stderr)
             answer = json.loads(imported.stdout)
             self.assertEqual((answer["already_there"], answer["new"]), (3, 0), imported.stdout)
@@ -280,7 +283,7 @@ class EventsTest(SharedCase):
         self.browser.all(".about .places button")[0].click()
         self.browser.wait_for("the question", self.browser.question).accept()
         self.see_summary("undeleted until")
-        self.assertEqual(self.rows(), [])
+        self.browser.wait_for("no events", lambda: not self.rows())
         self.browser.all(".about .places button")[0].click()
         self.browser.wait_for("its return", lambda: len(self.rows()) == 2)
         self.client.call("stream_tombstone", {"stream": self.stream})
@@ -347,9 +350,15 @@ class EventsTest(SharedCase):
             version.send_keys(Keys.CONTROL, "a")
             version.send_keys(text)
 
+        shown = []
+
+        def new_status(outcome):
+            status = self.browser.text(f"[role=status] {outcome}")
+            return status not in shown and status
+
         for text, outcome in (("x", ".problem"), ("2", ".problem"), ("1", ".good")):
             expect(text + Keys.ENTER)
-            self.browser.wait_for(text, lambda outcome=outcome: self.browser.all(f"[role=status] {outcome}"))
+            shown.append(self.browser.wait_for(text, lambda outcome=outcome: new_status(outcome)))
         run_calls(self.browser, ROOT, before=lambda: expect(str(self.read(self.client, self.stream)["events"][-1][1])))
         events = self.read(self.client, self.stream)["events"]
         self.assertEqual([json.loads(one[7]) for one in events[1:]], [{"by": "it's me"}] * 4)
@@ -357,7 +366,7 @@ class EventsTest(SharedCase):
 
 
 class EncryptedTest(SharedCase):
-    secure = True
+    nodes, secure = 1, True
 
     def log_in(self, token):
         field = self.browser.wait_for("the login", lambda: self.browser.all("input[name=token]"))[0]
@@ -399,6 +408,8 @@ class EncryptedTest(SharedCase):
 
 
 class LeaderKilledTest(OwnCase):
+    settings = SHARED_SETTINGS
+
     def test_another_node_leads_when_asked_to(self):
         browser = Browser()
         self.addCleanup(browser.close)
@@ -429,9 +440,8 @@ class LeaderKilledTest(OwnCase):
             browser.wait_for("what is left", lambda: "Can lose one more node: no" in browser.text())
             browser.wait_for("who is away", lambda: "unreachable" in browser.text(".away"))
             browser.wait_for("what it does not say", lambda: "not responding" in browser.text(".away"))
-            version = node.call("hello")["version"]
-            self.assertEqual([version in row.text for row in browser.all("tbody tr")].count(True), 2)
-            self.assertEqual([" %" in row.text for row in browser.all("tbody tr")].count(True), 2)
+            for text in (node.call("hello")["version"], " %"):
+                browser.wait_for(text, lambda text=text: sum(text in row.text for row in browser.all("tbody tr")) == 2)
 
 
 if __name__ == "__main__":

@@ -215,7 +215,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     options = parser.parse_args()
     print(f"seed {options.seed}", flush=True)
-    cluster, spare, failed = Cluster(3, SMALL_SEGMENTS), Cluster(1, SMALL_SEGMENTS), True
+    cluster, spare, failed = Cluster(3, SMALL_SEGMENTS), Cluster(1, (*SMALL_SEGMENTS, "timeout-ms=30000")), True
     directory = os.path.join(cluster.parent, "backup")
     cluster.shift_clocks(0)
     try:

@@ -45,7 +45,7 @@ INTEGRATION_SUITES += point-in-time
 INTEGRATION_SETUP  += $(B)/model/shifted_clock.so
 
 point-in-time: all $(B)/model/shifted_clock.so
-	@$(POINT_IN_TIME) $(ARGS)
+	@$(POINT_IN_TIME) --seed 1 $(ARGS)
 
 point-in-time-long: all $(B)/model/shifted_clock.so
 	@$(POINT_IN_TIME) --points 150

@@ -38,9 +38,10 @@ async function install(directory, ...packages) {
 /** Starts an empty store for one test. */
 async function newStore(context) {
   const node = await startNode();
-  const store = connect(`${node.url}?timeout_ms=60000`);
+  const url = `${node.url}?timeout_ms=60000`;
+  const store = connect(url);
   context.after(() => store.close().then(() => node.stop()));
-  return { store, env: { ANNAL_URL: node.url } };
+  return { store, env: { ANNAL_URL: url } };
 }
 
 before(async () => {
