@@ -36,6 +36,7 @@ struct memory_put {
 struct pending {
 	struct map index; /* key → number of the put */
 	struct buffer puts;
+	bool *deleted; /* for each stored pair; NULL until the first deletion */
 };
 
 struct memory_txn {
@@ -143,6 +144,7 @@ static void memory_abort(struct kv_txn *base)
 		memory_table_release(txn->tables[table]);
 		map_close(&txn->pending[table].index);
 		buffer_close(&txn->pending[table].puts);
+		memory_free(txn->pending[table].deleted);
 	}
 	buffer_close(&txn->bytes);
 	if (base->write)
@@ -269,11 +271,25 @@ static int memory_get(struct kv_txn *base, enum kv_table table, struct span key,
 	return 0;
 }
 
-static bool is_deleted(struct memory_txn *txn, enum kv_table table, struct span key)
+/* Returns whether the transaction has deleted the stored pair at this place. */
+static bool is_deleted(const struct memory_txn *txn, enum kv_table table, size_t at)
 {
-	const struct memory_put *put = find_put(txn, table, key);
+	const bool *deleted = txn->pending[table].deleted;
 
-	return put != NULL && put->deleted;
+	return deleted != NULL && at < memory_table_count(txn->tables[table]) && deleted[at];
+}
+
+static void set_deleted(struct memory_txn *txn, enum kv_table table, struct span key, bool deleted)
+{
+	const struct memory_table *stored = txn->tables[table];
+	struct pending *pending = &txn->pending[table];
+	size_t at = memory_table_find(stored, key);
+
+	if (!span_equal(pair_at(stored, at).key, key))
+		return;
+	if (pending->deleted == NULL)
+		pending->deleted = memory_zeroed(memory_table_count(stored), sizeof(bool));
+	pending->deleted[at] = deleted;
 }
 
 static int memory_around(struct kv_txn *base, enum kv_table table, struct span key,
@@ -291,11 +307,9 @@ static int memory_around(struct kv_txn *base, enum kv_table table, struct span k
 		around->after.value = span_of(txn->bytes.data + put->value_offset, put->value_size);
 		return 0;
 	}
-	while (base->write && at < memory_table_count(stored) &&
-	       is_deleted(txn, table, memory_table_pair(stored, at).key))
+	while (is_deleted(txn, table, at))
 		at++;
-	while (base->write && before < memory_table_count(stored) &&
-	       is_deleted(txn, table, memory_table_pair(stored, before).key))
+	while (is_deleted(txn, table, before))
 		before--;
 	around->after = pair_at(stored, at);
 	if (!span_equal(around->after.key, key))
@@ -310,7 +324,7 @@ static bool is_above_all(struct memory_txn *txn, enum kv_table table, struct spa
 	size_t count = txn->pending[table].puts.size / sizeof puts[0],
 	       last = memory_table_count(stored);
 
-	while (last > 0 && is_deleted(txn, table, memory_table_pair(stored, last - 1).key))
+	while (last > 0 && is_deleted(txn, table, last - 1))
 		last--;
 	if (last > 0 && span_compare(memory_table_pair(stored, last - 1).key, key) >= 0)
 		return false;
@@ -334,6 +348,8 @@ static void remember_put(struct memory_txn *txn, enum kv_table table, struct spa
 	buffer_append_span(&txn->bytes, value);
 
 	struct memory_put *before = find_put(txn, table, key);
+	if (deleted || (before != NULL && before->deleted))
+		set_deleted(txn, table, key, deleted);
 	if (before != NULL) {
 		*before = put;
 		return;

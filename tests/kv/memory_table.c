@@ -218,7 +218,7 @@ struct memory_table *memory_table_change(const struct memory_table *table,
 					 const struct memory_change *changes, size_t count)
 {
 	struct making making = {.count = 0};
-	size_t done = 0;
+	size_t done = 0, next = count > 0 ? find_leaf(table, changes[0].key) : 0;
 
 	for (size_t i = 0; i < table->leaf_count; i++) {
 		struct leaf *leaf = table->leaves[i].leaf;
@@ -226,8 +226,9 @@ struct memory_table *memory_table_change(const struct memory_table *table,
 
 		if (i + 1 == table->leaf_count)
 			end = count;
-		while (end < count && find_leaf(table, changes[end].key) <= i)
-			end++;
+		while (end < count && next <= i) /* `next` is the leaf of changes[end] */
+			if (++end < count)
+				next = find_leaf(table, changes[end].key);
 		if (end == done)
 			share_leaf(&making, leaf);
 		else

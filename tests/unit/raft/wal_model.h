@@ -48,10 +48,8 @@ static inline void model_install(struct model *model, uint64_t index)
 	model->next = model->end = index + 1;
 }
 
-static inline uint8_t model_byte(uint64_t index, uint64_t term, size_t at)
-{
-	return (uint8_t)(index * 7 + term * 13 + at * 31 + (at >> 8));
-}
+/* A macro, because unit tests are not optimized and this is computed for every byte. */
+#define MODEL_BYTE(index, term, at) ((uint8_t)((index)*7 + (term)*13 + (at)*31 + ((at) >> 8)))
 
 /* With memory of its own, of raft_malloc. */
 static inline struct raft_entry model_entry(uint64_t index, uint64_t term, size_t bytes)
@@ -60,7 +58,7 @@ static inline struct raft_entry model_entry(uint64_t index, uint64_t term, size_
 	uint8_t *data = entry.buf.base = raft_malloc(bytes);
 
 	for (size_t i = 0; i < bytes; i++)
-		data[i] = model_byte(index, term, i);
+		data[i] = MODEL_BYTE(index, term, i);
 	return entry;
 }
 
@@ -74,7 +72,7 @@ static inline void model_check_entry(const struct raft_entry *entry, uint64_t in
 			 (unsigned long long)index, entry->term, entry->buf.len,
 			 (unsigned long long)term, bytes);
 	for (size_t i = 0; i < bytes; i++)
-		if (data[i] != model_byte(index, term, i))
+		if (data[i] != MODEL_BYTE(index, term, i))
 			fail_msg("index %llu has another byte at %zu", (unsigned long long)index,
 				 i);
 }
