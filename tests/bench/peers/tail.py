@@ -3,6 +3,7 @@
 
 Usage: tail.py [WORKLOAD]...      default: append-1 append-64 deliver
 Environment: ANNAL_BIN_DIR, SECONDS_PER_ROW (default 5)
+             WARM_UP_SECONDS   of appends before the trace; after 60, the log reuses its segments (default: none)
 
 Each workload runs on a new cluster while `perf record` traces the scheduler, which requires root.
 timeline.py explains how the time is attributed.
@@ -59,6 +60,9 @@ def trace(settings: run.Settings, workload: str, scratch: str) -> tuple[list[Sam
     try:
         store.start()
         client = [os.path.join(settings.programs, "bench-annal"), f"--servers={','.join(store.servers())}"]
+        if warm_up := os.environ.get("WARM_UP_SECONDS"):
+            appends = ["--row=append", "--in-flight=1", f"--seconds={warm_up}", f"--first-stream={run.BATCH_STREAMS}"]
+            subprocess.run([*client, *appends], stdout=subprocess.DEVNULL, check=True)
         client += [f"--{name}={value}" for name, value in options.items()]
         subprocess.run([*record, "-e", ",".join(EVENTS), "--", *client], stdout=subprocess.DEVNULL, check=True)
         roles = thread_roles(store)
