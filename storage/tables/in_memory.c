@@ -7,12 +7,14 @@
 
 #include <errno.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #define FILE_BYTES_MAX (1 * GIB) /* no larger file is looked at … */
 #define LOOK_MS        10000     /* … and none more often */
 #define LOOKED_MS      30000     /* so long a look counts */
 #define AHEAD_BYTES    (256 * MIB)
+#define FAULTS_MAX     16 /* since the last look; a few may come from the program's own code */
 
 int in_memory_open(struct in_memory *memory, int file, const char *path, struct error *error)
 {
@@ -47,6 +49,14 @@ static bool has_pages(struct in_memory *memory, size_t bytes)
 	return count == pages;
 }
 
+/* Returns the number of page faults for which any thread has waited for a disk. */
+static int64_t major_faults(void)
+{
+	struct rusage usage;
+
+	return getrusage(RUSAGE_SELF, &usage) == 0 ? usage.ru_majflt : 0;
+}
+
 bool in_memory_look_is_due(const struct in_memory *memory)
 {
 	return clock_monotonic_ms() - atomic_load(&memory->looked_ms) >= LOOK_MS;
@@ -56,11 +66,23 @@ void in_memory_look(struct in_memory *memory, size_t bytes)
 {
 	ASSERT(memory->map != NULL && bytes > 0);
 	atomic_store(&memory->looked_ms, clock_monotonic_ms());
+	atomic_store(&memory->faults, major_faults());
 	atomic_store(&memory->all, bytes <= FILE_BYTES_MAX && has_pages(memory, bytes));
 }
 
-bool in_memory_is(const struct in_memory *memory)
+bool in_memory_is(struct in_memory *memory)
 {
-	return atomic_load_explicit(&memory->all, memory_order_relaxed) &&
-	       clock_monotonic_ms() - atomic_load(&memory->looked_ms) < LOOKED_MS;
+	if (!atomic_load_explicit(&memory->all, memory_order_relaxed))
+		return false;
+	int64_t now_ms = clock_monotonic_ms();
+
+	/* Counting the faults takes a system call, so it is done once per millisecond. */
+	if (now_ms != atomic_load(&memory->counted_ms)) {
+		atomic_store(&memory->counted_ms, now_ms);
+		if (major_faults() - atomic_load(&memory->faults) > FAULTS_MAX) {
+			atomic_store(&memory->all, false);
+			return false;
+		}
+	}
+	return now_ms - atomic_load(&memory->looked_ms) < LOOKED_MS;
 }

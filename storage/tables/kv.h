@@ -214,8 +214,8 @@ static inline uint64_t kv_table_bytes(struct kv *kv, enum kv_table table)
 }
 
 /*
- * Whether all of it was in memory at the last look, so that a short search waits for no disk. The kernel may have dropped a
- * page since. A look counts for half a minute. Commits look, and so does who reads and may wait (kv_look).
+ * Returns whether the whole database was in memory at the last look, so that a short search does not wait for the disk; see
+ * in_memory.h. Commits take a new look, and so do readers that are allowed to block (kv_look).
  */
 static inline bool kv_is_in_memory(struct kv *kv)
 {
