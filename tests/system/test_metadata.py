@@ -71,7 +71,11 @@ class MetadataTest(OwnCase):
         subprocess.run(restore, check=True, capture_output=True)
         subprocess.run([program("annald"), "verify", restored], check=True, capture_output=True)
         self.assertFalse(contains(restored, secret))
-        self.assertIn(secret, pathlib.Path(backup).read_bytes())
+
+        # The backup is compressed, so only a restore shows that it still has the document.
+        unerased = restored + "-unerased"
+        subprocess.run([program("annald"), "restore", backup, "--data", unerased], check=True, capture_output=True)
+        self.assertTrue(contains(unerased, secret))
 
     def test_bad_documents_and_names_are_rejected(self):
         for argument, params in (("data", {"data": bytes(65537)}), ("stream", {"stream": "$audit"})):
