@@ -30,6 +30,7 @@ SPARE_BYTES = 8 << 30
 IN_FLIGHT = 64
 READERS = 4
 ROUNDS = 5
+NEIGHBOR = str(Path(__file__).with_name("neighbor.py"))
 FILTER_EVENTS_PER_SECOND = 1_000_000  # a restarted node rebuilds its ID filter at least this fast
 
 
@@ -173,6 +174,20 @@ class Benchmark:
         result = {f"p99_{name}_ms": statistics.median(values) for name, values in p99s.items()}
         return result | {"loop_faults": self.used_since(before)["loop_faults"]}
 
+    def beside_neighbors(self) -> Result:
+        """Like beside_reads, but the load comes from processes that do not use annal."""
+        seconds = max(1, self.seconds // ROUNDS)
+        neighbors = {"disk": [str(self.node.database), str(READERS)], "cpu": []}
+        p99s: dict[str, list[float]] = {name: [] for name in ("alone", *neighbors)}
+        for _ in range(ROUNDS):
+            p99s["alone"].append(self.drive("ordered", 1, seconds)["p99_ms"])
+            for name, arguments in neighbors.items():
+                with subprocess.Popen([sys.executable, NEIGHBOR, name, str(seconds), *arguments]) as neighbor:
+                    p99s[name].append(self.finish(self.begin("ordered", 1, seconds))["p99_ms"])
+                if neighbor.returncode != 0:
+                    sys.exit(f"{neighbor.args!r} failed")
+        return {f"p99_{name}_ms": statistics.median(values) for name, values in p99s.items()}
+
     def cluster(self, *arguments: object) -> None:
         command = [program("annal"), "--url", self.node.url, "cluster", *map(str, arguments)]
         subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
@@ -236,6 +251,7 @@ STEPS: dict[str, Callable[[Benchmark], Result]] = {
     "tag-query": partial(Benchmark.read, workload="tag"),
     "active-beside-reads": lambda benchmark: benchmark.beside_reads("active", 1),
     "append-beside-reads": lambda benchmark: benchmark.beside_reads("ordered", 1),
+    "append-beside-neighbors": Benchmark.beside_neighbors,
     "ping-beside-reads": lambda benchmark: benchmark.beside_reads("ping"),
     "append-ordered": partial(Benchmark.append, workload="ordered"),
     "restart": partial(Benchmark.restart, how=signal.SIGTERM),
@@ -287,12 +303,12 @@ def figures(result: Result) -> Result:
 
 
 def report(small: dict[str, Result], large: dict[str, Result]) -> None:
-    print(f"{'':46}{'small':>18}{'large':>18}{'ratio':>10}")
+    print(f"{'':48}{'small':>18}{'large':>18}{'ratio':>10}")
     for step in (step for step in STEPS if step in small and step in large):
         after = figures(large[step])
         for name, value in figures(small[step]).items():
             ratio = f"{after[name] / value:.2f}" if value else ""
-            print(f"{step:22}{name:24}{value:18,.2f}{after[name]:18,.2f}{ratio:>10}")
+            print(f"{step:24}{name:24}{value:18,.2f}{after[name]:18,.2f}{ratio:>10}")
 
 
 def main() -> None:
