@@ -396,8 +396,9 @@ make_cluster() {
 	done
 	find_program annald
 	mkdir -p "${folders[@]}" || die 1 "cannot create $dir"
-	if [[ -n $secure ]]; then
-		"$annald" --make-cluster-key "$dir/cluster.key" >/dev/null || exit 1
+	if [[ -n $secure ]] && ! "$annald" --make-cluster-key "$dir/cluster.key" >/dev/null; then
+		rmdir "${folders[@]}" # the next attempt requires an empty directory
+		exit 1
 	fi
 	for ((node = 1; node <= made_nodes; node++)); do
 		write_node "$node"
