@@ -58,7 +58,7 @@ libraft: $(LIBRAFT_READY)
 PROGRAMS := node/main.c client/tool/main.c
 MODULES  := base storage raft node client
 SOURCES   = $(filter-out $(PROGRAMS),$(shell find $(1) -name '*.c' | sort))
-ifdef UNITY
+ifeq ($(origin UNITY),command line)
 # For fuzz-replay: the files that match no pattern in APART are compiled several at a time, without warnings.
 OBJECTS = $(patsubst %.c,%.o,$(addprefix $(B)/,$(filter $(APART),$(SOURCES))) \
           $(shell /usr/bin/python3 tests/unity.py $(B) $(filter-out $(APART),$(SOURCES))))
