@@ -380,6 +380,7 @@ static inline uint64_t cluster_leader(struct cluster *cluster)
 static inline bool cluster_agrees(struct cluster *cluster)
 {
 	struct store_status first = {0}, other;
+	bool has_first = false;
 
 	for (uint64_t id = 1; id <= CLUSTER_NODES; id++) {
 		struct cluster_node *node = cluster_node(cluster, id);
@@ -387,8 +388,9 @@ static inline bool cluster_agrees(struct cluster *cluster)
 		if (!node->running)
 			continue;
 		store_get_status(node->store, &other);
-		if (first.applied_index == 0)
+		if (!has_first)
 			first = other;
+		has_first = true;
 		if (other.applied_index != first.applied_index || other.head != first.head ||
 		    other.ingesting)
 			return false;
