@@ -580,22 +580,12 @@ parse_option() {
 	esac
 }
 
-# Succeeds if the path is absolute, and has no symbolic link and no redundant part.
-is_canonical() {
-	local path=$1
-	[[ $path == /* && $path/ != *//* && $path != */.* ]] || return 1
-	while [[ -n $path ]]; do
-		[[ ! -L $path ]] || return 1
-		path=${path%/*}
-	done
-}
-
 main() {
 	local command='' nodes='' base_port='' hosts='' secure='' has_administrator='' dir=${TMPDIR:-/tmp}/annal-local-$UID
 	local operands=() settings=() made_nodes=3 made_port=7000 made_hosts='' made_settings=() taken_ports='' empty_pipe=''
 	local annald='' annal='' connection=''
 	parse "$@"
-	is_canonical "$dir" || dir=$(realpath -m -- "$dir") # the configuration's path tells our processes from others
+	dir=$(realpath -m -- "$dir") # the configuration's path tells our processes from others
 	case $command in
 	start | status | url)
 		((${#operands[@]} == 0)) || die 2 "unexpected argument '${operands[0]}' for $command"
