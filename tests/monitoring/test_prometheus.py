@@ -16,13 +16,13 @@ from collections.abc import Callable
 from typing import Any
 
 from annal_rpc import Connection
-from cluster import ROOT, Cluster, free_base_port
+from cluster import LONG_TIMEOUT, ROOT, Cluster, free_base_port
 from cluster import program as program_of_annal
 
 MONITORING = os.path.join(ROOT, "cluster", "monitoring")
 PATIENCE_SECONDS = 120
 # A leader that waits for the CPU of a busy machine must keep its role.
-SETTINGS = ("election-timeout-ms=3000", "timeout-ms=30000")
+SETTINGS = ("election-timeout-ms=3000", LONG_TIMEOUT)
 RATE_INTERVAL = "10m"  # includes the workload, however long the test takes
 # What a figure of each unit can be in a small cluster that works for seconds: another scale is another unit.
 MEASURES = {
