@@ -7,9 +7,11 @@ Environment: ROWS     rows of run.py, by name, but for failover (default: read-a
              SECONDS_PER_ROW   measured, each time (default 3)
              FILL_STREAMS      streams of 100 events that are read (default 4000)
 Each build has a cluster of its own, filled once. Prints a line for each run, and the medians of each build
-with the ratio of the second to the first.
+with the ratio of the second to the first. The last line of a row has the geometric mean of the pairs' throughput
+ratios, with its standard error.
 """
 
+import math
 import os
 import shutil
 import statistics
@@ -77,6 +79,11 @@ def shown(result):
     return {key: result[key] for key in SHOWN if key in result}
 
 
+def paired(before, after):
+    logs = [math.log(new["events_per_s"] / old["events_per_s"]) for old, new in zip(before, after, strict=True)]
+    return f"{math.exp(statistics.fmean(logs)):.2f} ± {statistics.stdev(logs) / math.sqrt(len(logs)):.2f}"
+
+
 def compare(builds, row, pairs, streams):
     results = {build.name: [] for build in builds}
     for number in range(pairs):
@@ -90,6 +97,8 @@ def compare(builds, row, pairs, streams):
     for name, values in medians.items():
         line(row, f"{name} *", values)
     line(row, "ratio *", {key: after[key] / before[key] for key in after if before.get(key)})
+    if pairs > 1 and before.get("events_per_s"):
+        print(f"{row:15} pairs * events/s {paired(*results.values())}", flush=True)
 
 
 def main():
