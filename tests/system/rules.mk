@@ -52,4 +52,10 @@ point-in-time-long: all $(B)/model/shifted_clock.so
 
 check-long: point-in-time-long
 
-.PHONY: point-in-time point-in-time-long system system-programs system-sanitized failover
+# check-sniffer: captures a cluster's packets in a private network namespace. It needs root or sudo.
+INTEGRATION_SUITES += check-sniffer
+
+check-sniffer: all
+	@$$([ "$$(id -u)" = 0 ] || echo sudo) env ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -B tests/system/sniffer.py
+
+.PHONY: check-sniffer point-in-time point-in-time-long system system-programs system-sanitized failover

@@ -1,9 +1,7 @@
 """What somebody sees who hears all that nodes and clients send each other."""
 
-import contextlib
 import os
 import shutil
-import signal
 import socket
 import subprocess
 import tempfile
@@ -13,7 +11,7 @@ import unittest
 
 from annal_rpc import Connection, RpcError, event
 from case import Case
-from cluster import Cluster, free_base_port, program
+from cluster import free_base_port, program
 from keys import first_token_of, make_key
 
 MARKER = b"nobody-may-read-this"
@@ -128,75 +126,6 @@ class WireTest(Case):
         if key:
             connection.call("hello", {"token": first_token_of(key)})
         return connection
-
-
-def interfaces():
-    with open("/proc/net/dev", encoding="ascii") as file:
-        return [line.split(":")[0].strip() for line in file if ":" in line]
-
-
-@unittest.skipUnless(shutil.which("tshark"), "there is no tshark")
-@unittest.skipUnless(interfaces() == ["lo"], "listens in a network of its own alone (unshare --net)")
-class SnifferTest(Case):
-    """Wireshark's eyes on all that nodes and clients send each other, the other sides' ports included."""
-
-    SECRETS = (b"Patient-4711", b"DiagnosisMade", MARKER, b"ward:seven", b"a long password")
-
-    def setUp(self):
-        self.folder = tempfile.mkdtemp(prefix="annal-test-")
-        self.addCleanup(shutil.rmtree, self.folder, ignore_errors=True)
-
-    def test_nothing_is_readable(self):
-        for secure in (False, True):
-            with self.subTest(secure=secure):
-                packets = self.capture(secure)
-                with open(packets, "rb") as file:
-                    seen = file.read()
-                self.assertGreater(len(seen), 20_000)
-                found = [secret for secret in self.SECRETS if secret in seen]
-                self.assertEqual(found, [] if secure else list(self.SECRETS))
-                shown = "tcp.len > 0 && !tls && !tcp.reassembled_in && !tcp.analysis.retransmission"
-                unencrypted = self.tshark(packets, shown)
-                self.assertEqual(unencrypted == [], secure, unencrypted[:5])
-                if secure:
-                    older = "tls.handshake.type == 2 && !(tls.handshake.extensions.supported_version == 0x0304)"
-                    self.assertEqual(self.tshark(packets, older), [])
-
-    def capture(self, secure):
-        packets = os.path.join(self.folder, f"{secure}.pcap")
-        self.cluster = cluster = Cluster(3, secure=secure, settings=("pack-log=no",))
-        self.addCleanup(cluster.close)
-        listener = subprocess.Popen(
-            ["tshark", "-i", "lo", "-f", "tcp", "-F", "pcap", "-w", packets], stderr=subprocess.PIPE, text=True
-        )
-        self.addCleanup(listener.stderr.close)
-        self.addCleanup(listener.wait)
-        self.addCleanup(listener.kill)
-        while "Capturing on" not in listener.stderr.readline():
-            self.assertIsNone(listener.poll(), "tshark cannot listen")
-        time.sleep(0.5)
-        cluster.start()
-        secret = event("DiagnosisMade", data=MARKER, tags=["ward:seven"])
-        for node in cluster.nodes.values():  # two of them send it on to the leader
-            self.append(self.connect(node), "Patient-4711", events=[secret | {"id": os.urandom(16)}])
-        for connection in self.everywhere(3):
-            self.assertEqual(len(self.read(connection, "Patient-4711")["events"]), 3)
-        with contextlib.suppress(RpcError):  # nobody can log in where there is no key
-            self.connect().call("hello", {"user": "anna", "password": "a long password"})
-        cluster.stop()
-        time.sleep(0.5)
-        listener.send_signal(signal.SIGINT)
-        listener.wait()
-        return packets
-
-    def tshark(self, packets, shown):
-        ports = [node.address.rsplit(":", 1)[1] for node in self.cluster.nodes.values()]
-        ports += [str(int(port) + 100) for port in ports]
-        decode = [part for port in ports for part in ("-d", f"tcp.port=={port},tls")]
-        done = subprocess.run(
-            ["tshark", "-r", packets, *decode, "-Y", shown], capture_output=True, text=True, check=True
-        )
-        return done.stdout.splitlines()
 
 
 if __name__ == "__main__":
