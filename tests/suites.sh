@@ -14,7 +14,7 @@ suites_begin() {
 	mkdir -p "$logs"
 }
 
-# count LOG STATUS: prints "PASSED FAILED", from the summary lines of the test runners in the log.
+# count LOG STATUS: prints "PASSED FAILED SKIPPED", from the summary lines of the test runners in the log.
 count() {
 	awk -v status="$2" '
 		function field(name) {
@@ -22,28 +22,30 @@ count() {
 		}
 		/^\[ +OK +\] / { ok++ }
 		/^\[  FAILED  \] [A-Za-z_0-9]+$/ && !seen[$0]++ { bad++ } # cmocka prints each failure twice
+		/^\[  SKIPPED \] [A-Za-z_0-9]+$/ && !seen[$0]++ || /^SKIP: / { skipped++ }
+		/^(OK|FAILED) \(/ { n = field("skipped"); skipped += n; ok -= n } # unittest includes them in "Ran"
 		/^Ran [0-9]+ .*tests? (in|with) / || /^checked [0-9]+ / { ok += $2 }
 		/^FAILED \(/ { n = field("failures") + field("errors"); bad += n; ok -= n }
 		/^fail-loops: [0-9]+ tried, [0-9]+ defects$/ { bad += $4; if ($4 == 0) ok += $2 }
 		END {
 			# The exit status decides, whatever the suite printed.
 			if (status != 0 && bad == 0) bad = 1
-			if (status == 0 && ok <= 0) ok = 1
-			print ok + 0, bad + 0
+			if (ok <= 0) ok = (status == 0 && skipped == 0)
+			print ok + 0, bad + 0, skipped + 0
 		}' "$1"
 }
 
 # suite NAME COMMAND...: runs the command with its output in NAME.log. Prints one line, and the end of the log on failure.
 suite() {
-	local name=$1 log=$logs/$1.log start=$SECONDS status=0 ok bad
+	local name=$1 log=$logs/$1.log start=$SECONDS status=0 ok bad skipped
 	shift
 	[ -z "$only" ] || [[ " $only " == *" $name "* ]] || return 0
 	timeout --kill-after=20 "$LIMIT_SECONDS" "$@" >"$log" 2>&1 || status=$?
 	[ "$status" -eq 124 ] && echo "stopped after $LIMIT_SECONDS s: a test hangs" >>"$log"
-	read -r ok bad < <(count "$log" "$status")
+	read -r ok bad skipped < <(count "$log" "$status")
 	echo "$ok $bad" >"$logs/$name.result"
 	{
-		printf '%-12s %5d passed %3d failed  %4d s\n' "$name" "$ok" "$bad" $((SECONDS - start))
+		printf '%-12s %5d passed %3d failed %3d skipped  %4d s\n' "$name" "$ok" "$bad" "$skipped" $((SECONDS - start))
 		if [ "$status" -ne 0 ]; then
 			echo "---- the end of $log:"
 			tail -n 40 "$log"

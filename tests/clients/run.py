@@ -303,14 +303,14 @@ def is_long(job):
 
 
 def run_job(number):
-    """Returns the names of the job's failed tests, and its report."""
+    """Returns the names of the job's failed tests, the number of skipped tests, and its report."""
     report = io.StringIO()
     try:
         result = unittest.TextTestRunner(report, verbosity=2).run(unittest.TestSuite(_jobs[number]))
     finally:
         while _stores:
             _stores.popitem()[1].close()
-    return [str(test) for test, _ in result.failures + result.errors], report.getvalue()
+    return [str(test) for test, _ in result.failures + result.errors], len(result.skipped), report.getvalue()
 
 
 def main():
@@ -325,17 +325,21 @@ def main():
             chosen = [test for test in job if not options.words or any(word in str(test) for word in options.words)]
             _jobs.extend([chosen] if chosen else [])
     _jobs.sort(key=lambda job: not is_long(job))
-    begun, failures = time.monotonic(), []
+    begun, failures, skipped = time.monotonic(), [], 0
     with concurrent.futures.ProcessPoolExecutor(options.jobs, multiprocessing.get_context("fork")) as pool:
         for done in concurrent.futures.as_completed([pool.submit(run_job, number) for number in range(len(_jobs))]):
-            failed, report = done.result()
+            failed, skips, report = done.result()
             print(report if failed else report.rsplit("\n\n---", 1)[0], flush=True)
             failures += failed
+            skipped += skips
     for name in failures:
         print("failed:", name)
     print(f"Ran {sum(map(len, _jobs))} tests in {time.monotonic() - begun:.3f}s\n")
-    print(f"FAILED (failures={len(failures)})" if failures or not _jobs else "OK")
-    return 1 if failures or not _jobs else 0
+    if failures or not _jobs:
+        print(f"FAILED (failures={len(failures)}, skipped={skipped})")
+        return 1
+    print(f"OK (skipped={skipped})" if skipped else "OK")
+    return 0
 
 
 if __name__ == "__main__":

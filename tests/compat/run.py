@@ -44,7 +44,6 @@ class Result(unittest.TestResult):
 
     def addSkip(self, test: unittest.TestCase, reason: str) -> None:
         super().addSkip(test, reason)
-        self.checked -= 1
         print(f"    left out: {reason}", flush=True)
 
     def addSubTest(self, test: unittest.TestCase, subtest: unittest.TestCase, error: Any) -> None:
@@ -64,9 +63,12 @@ def main() -> int:
     for test, text in failures:
         print(f"\n---- {test}\n{text}")
     print(f"checked {result.checked} promises of releases")
+    skipped = len(result.skipped)
     if failures:
-        print(f"FAILED (failures={len(failures)})")
-    return 0 if result.checked and not failures and not result.shouldStop else 1
+        print(f"FAILED (failures={len(failures)}, skipped={skipped})")
+    elif skipped:
+        print(f"OK (skipped={skipped})")
+    return 0 if result.checked > skipped and not failures and not result.shouldStop else 1
 
 
 if __name__ == "__main__":

@@ -125,7 +125,10 @@ class Totals:
         failed = len({test for test, _, _ in self.problems})
         print("slowest: " + ", ".join(f"{name} {took:.1f} s" for name, took in self.seconds.most_common(10)))
         print(f"Ran {self.run} tests in {seconds:.1f}s\n")
-        print(f"FAILED (failures={failed})" if failed else f"OK (skipped={self.skipped})" if self.skipped else "OK")
+        if failed:
+            print(f"FAILED (failures={failed}, skipped={self.skipped})")
+        else:
+            print(f"OK (skipped={self.skipped})" if self.skipped else "OK")
         print(f"system: {self.run - failed - self.skipped} passed, {failed} failed, {self.skipped} skipped")
 
 
