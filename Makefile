@@ -214,7 +214,7 @@ PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape
                   $(shell grep -qs '^VERSION_CODENAME=bookworm' $(OS_RELEASE) && echo libraft-dev) \
                   $(shell grep -qsx 'ID=debian' $(OS_RELEASE) || echo debootstrap)
 PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev libinih-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
-                  systemd libseccomp2 python3-h2
+                  systemd libseccomp2 python3-h2 iproute2 nodejs
 deps: deps-build deps-test
 deps-build:
 	@cluster/install-packages.sh $(PACKAGES_BUILD)
