@@ -30,6 +30,7 @@ use_go() {
 	local toolchain
 	need go golang-go || return 1
 	export GOTOOLCHAIN=auto GOFLAGS=-mod=mod CGO_ENABLED=0
+	export GOVCS='*:off' # Go must not fall back from the module proxy to cloning a repository
 	[[ -z $(go env GOTOOLCHAIN) ]] || return 0
 	toolchain=golang.org/toolchain@v0.0.1-go$go.linux-$(go env GOARCH)
 	go mod download "$toolchain" || return 1

@@ -7,6 +7,9 @@ cd "$(dirname "$0")"
 # shellcheck source=tests/bench/peers/versions.sh
 . ../../bench/peers/versions.sh
 
+# Modules come only from the module proxy: Go must not fall back to cloning a repository.
+export GOVCS='*:off'
+
 # Since 1.21, Go downloads the toolchain that a module needs. An older Go can download one as a module.
 export GOTOOLCHAIN=auto
 if [[ -z $(go env GOTOOLCHAIN) ]]; then
