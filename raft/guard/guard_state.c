@@ -232,7 +232,8 @@ static int check(struct guard *guard, const struct loaded *loaded)
 	if (status == 0)
 		status = note_members(guard, loaded, error);
 	if (status < 0) {
-		snprintf(guard->io.errmsg, sizeof guard->io.errmsg, "%s", error->message);
+		snprintf(guard->io.errmsg, sizeof guard->io.errmsg, "%.*s",
+			 (int)sizeof guard->io.errmsg - 1, error->message);
 		return RAFT_CORRUPT;
 	}
 	return 0;
