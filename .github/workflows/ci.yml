@@ -11,8 +11,13 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-latest
+    # Debian 13 builds with llhttp instead of http-parser, and downloads libraft.
+    strategy:
+      fail-fast: false
+      matrix:
+        debian: [12, 13]
     container:
-      image: debian:12
+      image: debian:${{ matrix.debian }}
       # --init reaps the nodes that tests kill. The package test and others create namespaces, which needs --privileged.
       options: --init --privileged
     timeout-minutes: 60
@@ -28,7 +33,7 @@ jobs:
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: check-logs
+          name: check-logs-debian-${{ matrix.debian }}
           path: |
             build/check/
             build/integration/
