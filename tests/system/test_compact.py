@@ -6,6 +6,7 @@ import signal
 import subprocess
 
 from annal_rpc import RpcError, event, retry_during_election
+from audit import latest_audit_entries
 from case import Case
 from cluster import LONG_TIMEOUT, SMALL_SEGMENTS, Cluster, program
 from test_tool import Tool
@@ -81,7 +82,7 @@ class ClusterTest(CompactCase):
             return False
 
     def audited_compactions(self):
-        return sum("compact" in kind for *_, kind, _, _, _ in self.call("read_stream", stream="$audit")["events"])
+        return sum("compact" in kind for *_, kind, _, _, _ in latest_audit_entries(self.cluster.leader()))
 
 
 class InterruptionTest(CompactCase):

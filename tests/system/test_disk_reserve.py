@@ -6,6 +6,7 @@ import subprocess
 import unittest
 
 from annal_rpc import Connection, RpcError, event
+from audit import latest_audit_entries
 from case import Case
 from cluster import Cluster, program
 
@@ -38,7 +39,7 @@ class DiskReserveTest(Case):
         self.until(is_rejected, "appends are not rejected")
 
     def has_audited_the_revocation(self):
-        entries = self.call("read_stream", stream="$audit")["events"]
+        entries = latest_audit_entries(self.cluster.leader())
         return any("revoke" in kind and b"runaway" in data for *_, kind, data, _, _ in entries)
 
     def test_remedies_commit_when_every_disk_is_full(self):

@@ -11,6 +11,7 @@ import urllib.parse
 import urllib.request
 
 from annal_rpc import DATA, event
+from audit import latest_audit_entries
 from case import SharedCase
 from cluster import Cluster, program
 from grpc_client import FEATURES, GOSSIP, OPERATIONS, PROJECTIONS, STREAMS, Channel, GrpcError, basic, framed
@@ -199,7 +200,7 @@ class LoginTest(GrpcCase):
         self.assert_status("PERMISSION_DENIED", channel.unary, path, headers={"authorization": None})
 
         def outcomes():
-            entries = [json.loads(each[DATA]) for each in self.read(self.client, "$audit")["events"]]
+            entries = [json.loads(each[DATA]) for each in latest_audit_entries(self.client)]
             return [entry["outcome"] for entry in entries if entry.get("method") == path]
 
         self.until(outcomes)

@@ -12,6 +12,7 @@ import subprocess
 import time
 
 from annal_rpc import DATA, Connection, RpcError, event, new_id
+from audit import latest_audit_entries
 from case import Case, SharedCase
 from cluster import Cluster, program
 from grpc_client import STREAMS, GrpcError
@@ -111,7 +112,7 @@ class ConnectionTest(LimitCase):
 
     def test_changes_and_rejections_are_audited_and_counted(self):
         def entries():
-            events = self.admin("read_stream", stream="$audit", direction="backward", limit=500)["events"]
+            events = latest_audit_entries(self.client)
             found = [json.loads(entry[DATA]) for entry in events if self.name.encode() in entry[DATA]]
             return [entry for entry in found if "connections" in entry.get("about", ())]
 
