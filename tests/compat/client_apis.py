@@ -54,4 +54,4 @@ def python_api_of(source: str) -> dict[str, Any]:
 def typescript_api_of(source: str) -> dict[str, int]:
     declarations = os.path.realpath(os.path.join(typescript_modules(source), "@annal", "client", "dist"))
     script = os.path.join(HERE, "typescript_api.js")
-    return dict(json.loads(output_of("node", script, declarations, NODE_PATH=NODE_TOOLS)))
+    return dict(json.loads(output_of("node", script, declarations, NODE_PATH=typescript_modules(ROOT))))

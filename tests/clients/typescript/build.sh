@@ -26,6 +26,7 @@ if [ ! -e "$user/.complete" ] || [ -n "$(find "$source" -newer "$user/.complete"
 	cd "$user"
 	rm -rf package-lock.json node_modules/.package-lock.json node_modules/@annal
 	printf '{"private": true}\n' >package.json
-	npm install --prefer-offline ./annal-client-*.tgz >&2
+	# The package is built with TypeScript 7, but must also work in projects that use TypeScript 5.
+	npm install --prefer-offline ./annal-client-*.tgz typescript@5.9.3 >&2
 	touch .complete
 fi
