@@ -101,6 +101,8 @@ static void add_feature(struct buffer *list, const struct grpc_method *method)
 		at += strcspn(at, " ");
 	}
 	size_t service_bytes = strcspn(method->path + 1, "/");
+
+	ASSERT(path.size > service_bytes);
 	kurrent_SupportedMethod supported = {
 		.service_name = span_of(path.data, service_bytes),
 		.method_name =

@@ -1,6 +1,7 @@
 /* in_memory.h, with a real file and the kernel's page cache. */
 #include "storage/tables/in_memory.h"
 
+#include "base/assert.h"
 #include "base/clock.h"
 #include "base/limits.h"
 
@@ -31,7 +32,7 @@ static long evict_and_read(int file)
 	uint8_t *map = mmap(NULL, FILE_BYTES, PROT_READ, MAP_SHARED, file, 0);
 	long before = major_faults();
 
-	assert_true(map != MAP_FAILED);
+	ASSERT(map != MAP_FAILED);
 	assert_int_equal(madvise(map, FILE_BYTES, MADV_RANDOM), 0);
 	assert_int_equal(posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED), 0);
 	for (size_t at = 0; at < FILE_BYTES; at += PAGE_BYTES)
@@ -49,7 +50,7 @@ static void a_look_is_discarded_after_major_page_faults(void **state)
 	int file = mkstemp(path);
 
 	(void)state;
-	assert_true(file >= 0);
+	ASSERT(file >= 0);
 	assert_int_equal(unlink(path), 0);
 	assert_int_equal(write(file, zeros, FILE_BYTES), FILE_BYTES);
 	assert_int_equal(in_memory_open(&memory, file, path, &error), 0);
