@@ -58,16 +58,7 @@ libraft: $(LIBRAFT_READY)
 PROGRAMS := node/main.c client/tool/main.c
 MODULES  := base storage raft node client
 SOURCES   = $(filter-out $(PROGRAMS),$(shell find $(1) -name '*.c' | sort))
-ifeq ($(origin UNITY),command line)
-# For fuzz-replay: the files that match no pattern in APART are compiled several at a time, without warnings.
-OBJECTS = $(patsubst %.c,%.o,$(addprefix $(B)/,$(filter $(APART),$(SOURCES))) \
-          $(shell /usr/bin/python3 tests/unity.py $(B) $(filter-out $(APART),$(SOURCES))))
-$(B)/%.unit.o: $(B)/%.unit.c | $(LIBRAFT_READY) $(B)/generated/kurrent.pb.h
-	@echo "  CC    $<"
-	@$(COMPILE) -w -isystem $(GENERATED) -MMD -MP -c $< -o $@
-else
-OBJECTS = $(patsubst %.c,$(B)/%.o,$(SOURCES))
-endif
+OBJECTS  = $(patsubst %.c,$(B)/%.o,$(SOURCES))
 define module_rules
 OBJECTS_$(1) := $$(OBJECTS_$(1)) $(OBJECTS)
 $$(B)/$(1).a: $$(OBJECTS_$(1))

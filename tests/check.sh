@@ -20,13 +20,17 @@ if [ -z "${TMPDIR-}" ] && grep -qsP '^\S+ /dev/shm tmpfs rw(?!\S*noexec)' /proc/
 	in_memory=(env TMPDIR=/dev/shm)
 fi
 
+# Compilers, linters and simulators spend up to a fifth of their time in malloc and page faults. This gives them huge
+# pages and larger caches. Real nodes keep the defaults, because tests measure their memory.
+fast_malloc=(env GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=1000:glibc.malloc.top_pad=16777216)
+
 # Everything that two suites need is made first, so that no two of them write the same file.
 suite tools "${run[@]}" -j2 test-tools &
 ! command -v npm >/dev/null || suite typescript tests/clients/typescript/build.sh &
 # The tests start hundreds of interpreters, which do not write bytecode themselves.
 /usr/bin/python3 -m compileall -qq client/python/annal tests/system
 # Compiling here also keeps the compilers from competing with tests that have timeouts.
-suite build "${run[@]}" -j2 system-programs unit-programs compat-programs
+suite build "${fast_malloc[@]}" "${run[@]}" -j2 system-programs unit-programs compat-programs
 wait
 
 # These suites mostly wait for nodes. The sequences take about equally long.
@@ -43,10 +47,8 @@ suite system "${in_memory[@]}" "${run[@]}" system TESTS='--jobs 6' &
 suite unit "${run[@]}" -k -j3 --output-sync unit &
 
 # These only compute, and use the CPU time that is left. Each ends with work that fills two cores.
-# fuzz-replay builds at the lowest priority too.
-suite lint nice -n 19 "${run[@]}" lint &
-suite simulator nice -n 19 "${run[@]}" -j2 sim-check &
-suite fuzz-replay nice -n 5 "${run[@]}" -j2 fuzz-replay &
+suite lint "${fast_malloc[@]}" nice -n 19 "${run[@]}" lint &
+suite simulator "${fast_malloc[@]}" nice -n 19 "${run[@]}" -j2 sim-check &
 wait
 
 suites_end

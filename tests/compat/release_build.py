@@ -4,20 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import importlib
 import os
 import subprocess
-import sys
 import unittest
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
+import unity
 from nodes import ROOT
 from release import Release, all_releases
-
-sys.path.append(os.path.join(ROOT, "tests"))
-unity: Any = importlib.import_module("unity")
 
 # Newer compilers may have new warnings, and an unoptimized build takes a fraction of the time.
 FLAGS = ("WARNINGS=-w", "FLAGS_release=-O0")

@@ -4,7 +4,7 @@
 #
 #   make fuzz            run each target for FUZZ_SECONDS, FUZZ_JOBS at a time (default: one for each processor),
 #                        then a table; FUZZ='fuzz_<what> …' picks some
-#   make fuzz-replay     run each target over its seeds only: part of `make check`
+#   make fuzz-replay     run each target over its seeds only: part of `make check-integration`
 #   make fuzz-minimise   make seeds of what the runs have grown, where it reaches something new
 #   make fuzz-seeds      write the seeds that are made by a script (tests/fuzz/make_*_corpus.py), and pack plain files
 #   make fuzz-afl        build the targets for AFL++ instead, with FUZZ_AFL_CC; their seeds are in $(B)/afl/seeds/
@@ -56,18 +56,10 @@ fuzz-build: $(FUZZ_TARGETS)
 fuzz:
 	@+$(FUZZ_MAKE) fuzz-run
 
-# Replaying a few thousand inputs takes less time than compiling. Leave out optimization, most debug information and the
-# coverage instrumentation, which only the search for new inputs uses.
-# It is a unity build, except for the files whose functions some targets replace. Those files may be linked all the same,
-# for the other functions of a unit; the target's definitions come first and win.
-# Only the build gets a low priority, because each input has a timeout.
-REPLAY_MAKE = $(FUZZ_MAKE) UNITY=yes APART='node/node.c raft/replica%' \
-              CFLAGS='$(CFLAGS) -O0 -gline-tables-only -fno-sanitize=fuzzer-no-link' \
-              LDFLAGS='$(LDFLAGS) -Wl,--allow-multiple-definition'
-fuzz-replay: FUZZ_BUILD = $(B)/replay
+# The replay shares its objects with asan-short. They lack the coverage instrumentation, which only the search for new
+# inputs uses.
 fuzz-replay:
-	@+nice -n 19 $(REPLAY_MAKE) fuzz-build
-	@+$(REPLAY_MAKE) fuzz-run-seeds
+	@+$(SANITIZED_MAKE) fuzz-run-seeds
 
 fuzz-minimise:
 	@+$(FUZZ_MAKE) fuzz-run-minimise

@@ -17,13 +17,15 @@ check-integration: deps-integration
 	@tests/integration/run.sh '$(INTEGRATION_SETUP)' \
 	    $(or $(ONLY),$(INTEGRATION_FIRST) $(filter-out $(INTEGRATION_FIRST),$(INTEGRATION_SUITES)))
 
-# asan-short: a sample of the system tests, with nodes and CLI under the address and undefined behavior sanitizers.
+# asan-short: the fuzzers' corpus and a sample of the system tests, under the address and undefined behavior sanitizers.
+# Both use one build, made by clang because the corpus needs libFuzzer.
 # test_http.GreedyTest is left out, because its memory limit does not allow for the sanitizer's quarantine of freed memory.
 ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_erasure.EraseTest test_login.EveryNodeTest \
                     $(addprefix test_http.,MethodsTest BytesTest SiteTest SubscribeTest MetricsTest LoginTest)
+SANITIZED_MAKE = $(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_CC) B=build/asan-clang CFLAGS='$(CFLAGS) -gline-tables-only'
 asan-short:
-	@nice -n 5 $(MAKE) --no-print-directory -j2 FLAVOUR=asan all
-	@$(MAKE) --no-print-directory FLAVOUR=asan system-sanitized SANITIZED_TESTS='$(ASAN_SHORT_TESTS)'
+	@+nice -n 5 $(SANITIZED_MAKE) -j2 all fuzz-build
+	@+$(SANITIZED_MAKE) -k fuzz-run-seeds system-sanitized SANITIZED_TESTS='$(ASAN_SHORT_TESTS)'
 
 typescript-package: deps-npm
 	@tests/clients/typescript/build.sh

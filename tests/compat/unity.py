@@ -1,18 +1,14 @@
-#!/usr/bin/env python3
-"""Combines C files into larger translation units (a unity build), for the extra builds that only tests need.
+"""Combines C files into larger translation units (a unity build), to build earlier releases quickly.
 
 Without optimization, about half of a compiler's time goes into starting up and parsing the same headers again. Files
 share a unit if they are in the same directory and no private name of one is visible in another. If a unit does not
 compile although its files do, the patterns below have missed a name: extend them, or rename it.
-
-usage: unity.py DIRECTORY SOURCE...     writes the units below DIRECTORY, and prints their paths
 """
 
 from __future__ import annotations
 
 import functools
 import re
-import sys
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -75,16 +71,3 @@ def unit_of(files: Iterable[Path]) -> str:
         lines.append(f'#include "{file}"\n')
         lines += [f"#undef {name}\n" for name in matches(MACRO, file)]
     return "".join(lines)
-
-
-def main(directory: str, *sources: str) -> None:
-    for files in groups_of(map(Path, sources), Path()):
-        path, text = directory / files[0].with_suffix(".unit.c"), unit_of(files)
-        if not path.exists() or path.read_text(encoding="utf-8") != text:  # make goes by the modification time
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(text, encoding="utf-8")
-        print(path)
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])
