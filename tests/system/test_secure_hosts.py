@@ -36,9 +36,9 @@ def environment_of_a_new_host():
 
 
 class Host:
-    """A shell in namespaces of its own."""
+    """A shell in its own namespaces. The first host has the bridge, so that the machine's network stays unchanged."""
 
-    def __init__(self, folder, number, name):
+    def __init__(self, folder, number, name, first):
         self.name = name
         self.script = os.path.join(folder, f"{name}.sh")
         for place in PLACES:
@@ -54,10 +54,12 @@ class Host:
         binds = f"mount --bind /var/lib/dpkg {folder}/{name}/var/lib/dpkg\n"
         binds += "".join(f"mount --rbind {folder}/{name}/{place} /{place}\n" for place in PLACES)
         self.run(f"hostname {name}\n{binds}HOSTS_FOLDER={folder}\n{SHIMS}\nip link set lo up")
-        inside = subprocess.run(["pgrep", "-P", str(self.shell.pid)], capture_output=True, text=True, check=True).stdout
-        for line in (f"link add {name} type veth peer name eth0 netns {inside.strip()}",
-                     f"link set {name} master hosts up"):  # fmt: skip
-            subprocess.run(["ip", *line.split()], check=True)
+        if first:
+            link = f"link add {name} netns {first.shell.pid} type veth peer name eth0 netns {self.shell.pid}"
+            subprocess.run(["ip", *link.split()], check=True)
+            first.run(f"ip link set {name} master eth0 up")
+        else:
+            self.run("ip link add eth0 address 02:00:00:00:00:01 type bridge")
         self.run(f"ip addr add 10.77.0.{number}/24 dev eth0; ip link set eth0 up")
 
     def run(self, commands):
@@ -96,12 +98,9 @@ class SecureHostsTest(unittest.TestCase):
         self.assertEqual(len(steps), 4)
         folder = tempfile.mkdtemp(prefix="annal-test-")
         self.addCleanup(shutil.rmtree, folder, ignore_errors=True)
-        subprocess.run(["ip", "link", "add", "hosts", "type", "bridge"], check=True)
-        self.addCleanup(subprocess.run, ["ip", "link", "del", "hosts"], check=True)
-        subprocess.run(["ip", "link", "set", "hosts", "up"], check=True)
         hosts = []
         for number, name in enumerate(HOSTS, 1):
-            hosts.append(Host(folder, number, name))
+            hosts.append(Host(folder, number, name, hosts[0] if hosts else None))
             self.addCleanup(hosts[-1].end)
         for where, commands in steps[:-1]:
             for host in hosts if where == "each host" else hosts[:1]:
