@@ -410,7 +410,7 @@ class ScrubbedTest(OwnCase):
 
     def write_on(self, stop: threading.Event) -> None:
         with self.cluster.leader().connect() as connection:
-            while not stop.is_set():
+            while not stop.wait(0.005):
                 self.append(connection, "Other-1", events=[event(data=os.urandom(2000), tags=["other:1"])])
 
     def wait_scrubbed(self, erasure: int, stage: str = "scrubbed") -> None:

@@ -2,6 +2,7 @@
 and those that other nodes forward, do not, and nobody waits for ever."""
 
 import os
+import select
 import socket
 import threading
 import time
@@ -76,6 +77,7 @@ class InputBoundTest(OwnCase):
                 left[number] = left[number][sent:]
                 if sent:
                     moved = time.monotonic()
+            select.select([], [one for one, rest in zip(begun, left) if rest], [], 0.1)
         return begun
 
     def finish(self, one, rest, answers):

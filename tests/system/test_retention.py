@@ -121,6 +121,7 @@ class AgeTest(SharedCase):
         while writer.call("count", query)["count"] > 0:
             self.assertLess(time.monotonic(), until)
             self.append(writer, self.new_stream("Beside"))
+            time.sleep(0.05)
         self.assertEqual(writer.call("stream_info", {"stream": f"{category}-7"})["first_version"], 3)
 
 
