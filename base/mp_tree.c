@@ -166,3 +166,45 @@ struct span mp_elements(struct span array)
 		return (struct span){0};
 	return span_of(reader.at, (size_t)(reader.end - reader.at));
 }
+
+struct span mp_next(struct span *rest)
+{
+	uint64_t values;
+	struct span value = span_of(rest->data, mp_measure(*rest, &values));
+
+	if (value.size > 0)
+		*rest = span_of(rest->data + value.size, rest->size - value.size);
+	return value;
+}
+
+bool mp_next_bool(struct span *rest, bool *value)
+{
+	MP_UNPACK(next, *rest);
+
+	*rest = next_tree.rest;
+	return mp_bool(next, value);
+}
+
+bool mp_next_u64(struct span *rest, uint64_t *value)
+{
+	MP_UNPACK(next, *rest);
+
+	*rest = next_tree.rest;
+	return mp_u64(next, value);
+}
+
+bool mp_next_i64(struct span *rest, int64_t *value)
+{
+	MP_UNPACK(next, *rest);
+
+	*rest = next_tree.rest;
+	return mp_i64(next, value);
+}
+
+bool mp_next_bin(struct span *rest, struct span *value)
+{
+	MP_UNPACK(next, *rest);
+
+	*rest = next_tree.rest;
+	return mp_bin(next, value);
+}

@@ -85,4 +85,14 @@ struct span mp_encoded(const msgpack_object *value);
 /* Returns the bytes of an encoded array without its header. */
 struct span mp_elements(struct span array);
 
+/* ---- sequences of encoded values: each function removes the first value from *rest ---- */
+
+/* Returns the encoded bytes of the value, or an empty span if no complete value is left. */
+struct span mp_next(struct span *rest);
+/* These unpack one value at a time, so a sequence may have any length. After false, *rest is unspecified. */
+bool mp_next_bool(struct span *rest, bool *value);
+bool mp_next_u64(struct span *rest, uint64_t *value);
+bool mp_next_i64(struct span *rest, int64_t *value);
+bool mp_next_bin(struct span *rest, struct span *value);
+
 #endif

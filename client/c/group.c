@@ -237,9 +237,9 @@ static bool decode_parked(const msgpack_object *array, struct annal_group_info *
 	return events != NULL || array == NULL;
 }
 
-static bool decode_info(struct span encoded, struct annal_group_info *info)
+static bool decode_info(const msgpack_object *map, struct span encoded,
+			struct annal_group_info *info)
 {
-	MP_UNPACK(map, encoded);
 	const struct decode_field fields[] = {{"group", DECODE_TEXT, &info->name},
 					      {"revision", DECODE_U64, &info->revision},
 					      {"lease_ms", DECODE_U64, &info->lease_ms},
@@ -262,30 +262,28 @@ static bool decode_info(struct span encoded, struct annal_group_info *info)
 
 static bool decode_one(struct span answer, struct groups *page)
 {
+	MP_UNPACK(map, answer);
+
 	page->items = memory_zeroed(1, sizeof page->items[0]);
 	page->public = (struct annal_groups){.items = page->items, .count = 1, .end = true};
-	return decode_info(answer, &page->items[0]);
+	return decode_info(map, answer, &page->items[0]);
 }
 
 static bool decode_list(struct span answer, struct groups *page)
 {
-	struct span array = {0}, item;
-	const struct decode_field fields[] = {{"groups", DECODE_RAW, &array},
-					      {"next", DECODE_TEXT, &page->public.next},
+	MP_UNPACK(map, answer);
+	const msgpack_object *array = mp_get(map, "groups");
+	struct span encoded = mp_elements(mp_encoded(array));
+	const struct decode_field fields[] = {{"next", DECODE_TEXT, &page->public.next},
 					      {"end", DECODE_BOOL, &page->public.end}};
-	uint32_t count;
 
-	if (!decode_in_place(answer, NULL, fields, sizeof fields / sizeof fields[0]) ||
-	    array.size == 0)
+	page->public.items = page->items =
+		decode_new_items(array, PAGE_ITEMS_MAX, sizeof page->items[0]);
+	if (page->items == NULL || !DECODE_MAP(map, fields))
 		return false;
-	struct mp_reader reader = mp_reader_of(array);
-
-	if (!mp_read_array(&reader, &count) || count > PAGE_ITEMS_MAX)
-		return false;
-	page->public.items = page->items = memory_zeroed(count, sizeof page->items[0]);
-	page->public.count = count;
-	for (uint32_t i = 0; i < count; i++)
-		if (!mp_read_raw(&reader, &item) || !decode_info(item, &page->items[i]))
+	page->public.count = mp_count(array);
+	for (uint32_t i = 0; i < mp_count(array); i++)
+		if (!decode_info(mp_at(array, i), mp_next(&encoded), &page->items[i]))
 			return false;
 	return page->public.end || page->public.next.size > 0;
 }

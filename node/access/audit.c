@@ -227,12 +227,10 @@ uint32_t audit_write_batch(const struct access *access, struct span *entries, st
 {
 	uint64_t half = access->node->settings.max_message / 2;
 	size_t most = half < BATCH_BYTES ? half : BATCH_BYTES, size = 0;
-	struct mp_reader reader = mp_reader_of(*entries);
-	struct span entry;
+	struct span rest = *entries, entry;
 	uint32_t count = 0;
 
-	while (size < entries->size && mp_read_raw(&reader, &entry) &&
-	       (count == 0 || size + entry.size <= most)) {
+	while ((entry = mp_next(&rest)).size > 0 && (count == 0 || size + entry.size <= most)) {
 		size += entry.size;
 		count++;
 	}

@@ -1,6 +1,7 @@
 #include "node/group/definition.h"
 
 #include "base/memory.h"
+#include "base/mp_tree.h"
 
 struct group_settings group_settings_default(void)
 {
@@ -155,25 +156,24 @@ void group_definition_store(const struct group_definition *definition, struct bu
 	mp_write_bin(into, settings->metadata);
 }
 
-static bool read_option(struct mp_reader *reader, uint64_t minimum, uint64_t maximum,
-			uint64_t *value)
+static bool read_option(struct span *rest, uint64_t minimum, uint64_t maximum, uint64_t *value)
 {
-	return mp_read_u64(reader, value) && *value >= minimum && *value <= maximum;
+	return mp_next_u64(rest, value) && *value >= minimum && *value <= maximum;
 }
 
-struct group_definition *group_definition_read(struct mp_reader *reader)
+struct group_definition *group_definition_read(struct span *rest)
 {
 	struct group_settings settings = {0};
 	uint64_t revision = 0, key_kind = 0;
-	bool valid = mp_read_u64(reader, &revision) && mp_read_bin(reader, &settings.query) &&
-		     read_option(reader, 0, GROUP_KEY_TAG, &key_kind) &&
-		     mp_read_bin(reader, &settings.key_prefix);
+	bool valid = mp_next_u64(rest, &revision) && mp_next_bin(rest, &settings.query) &&
+		     read_option(rest, 0, GROUP_KEY_TAG, &key_kind) &&
+		     mp_next_bin(rest, &settings.key_prefix);
 
 #define X(name, minimum, maximum, fallback)                                                        \
-	valid = valid && read_option(reader, minimum, maximum, &settings.options.name);
+	valid = valid && read_option(rest, minimum, maximum, &settings.options.name);
 	GROUP_OPTIONS(X)
 #undef X
-	if (!valid || !mp_read_bin(reader, &settings.metadata))
+	if (!valid || !mp_next_bin(rest, &settings.metadata))
 		return NULL;
 	settings.key_kind = (enum group_key_kind)key_kind;
 	return group_definition_new(&settings, revision);

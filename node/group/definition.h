@@ -57,7 +57,7 @@ struct span group_definition_key(const struct group_definition *definition,
 
 /* The stored form: a sequence of MessagePack values. Reading returns NULL if it is malformed. */
 void group_definition_store(const struct group_definition *definition, struct buffer *into);
-struct group_definition *group_definition_read(struct mp_reader *reader);
+struct group_definition *group_definition_read(struct span *rest);
 
 /* Writes the definition as GROUP_DEFINITION_PAIRS pairs of a response. */
 #define GROUP_DEFINITION_PAIRS 8u

@@ -1,6 +1,7 @@
 #include "node/group/journal.h"
 
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "node/group/lease.h"
 
 #include <errno.h>
@@ -127,18 +128,16 @@ void group_journal_write_receipt(const uint64_t *positions, uint32_t count, stru
 /* ---- replaying records ---- */
 
 /* Returns KINDS if the record is malformed. */
-static enum kind read_kind(struct mp_reader *reader)
+static enum kind read_kind(struct span *rest)
 {
 	uint64_t kind;
 
-	return mp_read_u64(reader, &kind) && kind < KINDS ? (enum kind)kind : KINDS;
+	return mp_next_u64(rest, &kind) && kind < KINDS ? (enum kind)kind : KINDS;
 }
 
 static enum kind kind_of(struct span record)
 {
-	struct mp_reader reader = mp_reader_of(record);
-
-	return read_kind(&reader);
+	return read_kind(&record);
 }
 
 bool group_journal_is_deleted(struct span record)
@@ -197,12 +196,11 @@ static struct saved_lease *saved_lease_of(struct replay *replay, uint64_t number
 }
 
 /* Reads a position, and returns its entry in a reset state. Returns NULL if the record is malformed. */
-static struct saved_entry *read_position(struct replay *replay, struct mp_reader *reader,
-					 bool is_removed)
+static struct saved_entry *read_position(struct replay *replay, struct span *rest, bool is_removed)
 {
 	int64_t difference;
 
-	if (!mp_read_i64(reader, &difference))
+	if (!mp_next_i64(rest, &difference))
 		return NULL;
 	replay->position += (uint64_t)difference;
 	struct saved_entry *entry = saved_entry_of(replay);
@@ -211,34 +209,33 @@ static struct saved_entry *read_position(struct replay *replay, struct mp_reader
 	return entry;
 }
 
-static bool replay_operation(struct replay *replay, struct mp_reader *reader)
+static bool replay_operation(struct replay *replay, struct span *rest)
 {
 	struct saved_entry *entry;
 	struct saved_lease *lease;
 	struct span stream;
 	uint64_t operation = 0, number;
 
-	if (!mp_read_u64(reader, &operation))
+	if (!mp_next_u64(rest, &operation))
 		return false;
 	switch (operation) {
 	case OP_ENTRY:
-		entry = read_position(replay, reader, false);
-		return entry != NULL && mp_read_u64(reader, &entry->lease);
+		entry = read_position(replay, rest, false);
+		return entry != NULL && mp_next_u64(rest, &entry->lease);
 	case OP_FAILURE:
 		entry = saved_entry_of(replay);
-		return mp_read_u64(reader, &entry->failures) && entry->failures <= UINT32_MAX / 2 &&
-		       mp_read_bool(reader, &entry->is_parked) &&
-		       mp_read_bin(reader, &entry->reason);
+		return mp_next_u64(rest, &entry->failures) && entry->failures <= UINT32_MAX / 2 &&
+		       mp_next_bool(rest, &entry->is_parked) && mp_next_bin(rest, &entry->reason);
 	case OP_REMOVAL:
-		return read_position(replay, reader, true) != NULL;
+		return read_position(replay, rest, true) != NULL;
 	case OP_LEASE:
-		lease = mp_read_u64(reader, &number) ? saved_lease_of(replay, number) : NULL;
-		return lease != NULL && mp_read_bin(reader, &lease->name) &&
-		       mp_read_bin(reader, &lease->member);
+		lease = mp_next_u64(rest, &number) ? saved_lease_of(replay, number) : NULL;
+		return lease != NULL && mp_next_bin(rest, &lease->name) &&
+		       mp_next_bin(rest, &lease->member);
 	case OP_BOOKMARK:
-		return mp_read_bin(reader, &stream) && stream.size > 0 &&
+		return mp_next_bin(rest, &stream) && stream.size > 0 &&
 		       stream.size <= LIMIT_STREAM_NAME_BYTES &&
-		       mp_read_u64(reader, map_put(&replay->bookmarks, stream, 0));
+		       mp_next_u64(rest, map_put(&replay->bookmarks, stream, 0));
 	case OP_UNORDERED:
 		saved_entry_of(replay)->is_unordered = true;
 		return true;
@@ -249,20 +246,19 @@ static bool replay_operation(struct replay *replay, struct mp_reader *reader)
 
 static bool replay_record(struct replay *replay, struct span record)
 {
-	struct mp_reader reader = mp_reader_of(record);
-	enum kind kind = read_kind(&reader);
+	enum kind kind = read_kind(&record);
 	bool valid = kind != KINDS;
 
 	replay->position = 0;
 	if (kind == KIND_SNAPSHOT) {
-		replay->definition = group_definition_read(&reader);
+		replay->definition = group_definition_read(&record);
 		valid = replay->definition != NULL;
 	}
 	if (kind != KIND_RECEIPT)
-		valid = valid && mp_read_u64(&reader, &replay->cursor);
-	while (valid && reader.at != reader.end)
-		valid = kind == KIND_RECEIPT ? read_position(replay, &reader, true) != NULL
-					     : replay_operation(replay, &reader);
+		valid = valid && mp_next_u64(&record, &replay->cursor);
+	while (valid && record.size > 0)
+		valid = kind == KIND_RECEIPT ? read_position(replay, &record, true) != NULL
+					     : replay_operation(replay, &record);
 	return valid;
 }
 

@@ -287,7 +287,7 @@ static void deal_record(struct dealer *dealer, const struct record *record, bool
 {
 	uint64_t attempt = 1;
 
-	(void)mp_read_u64(&dealer->attempts, &attempt);
+	(void)mp_next_u64(&dealer->attempts, &attempt);
 	struct held_event *event =
 		holdings_add(&dealer->holdings, dealer->lease, record->position, attempt);
 
@@ -385,7 +385,7 @@ static void on_fetched(struct grpc_call *worker, void *arg, bool failed, struct 
 	MP_UNPACK(map, buffer_span(&dealer->batch));
 
 	dealer->records = mp_elements(mp_encoded(mp_get(map, "events")));
-	dealer->attempts = mp_reader_of(mp_elements(mp_encoded(mp_get(map, "attempts"))));
+	dealer->attempts = mp_elements(mp_encoded(mp_get(map, "attempts")));
 	dealer->rejected = 0;
 	/* If the subscription has been deleted and created again, the old filter or start must not skip its events. */
 	if (dealer->records.size > 0 &&

@@ -64,9 +64,9 @@ struct dealer {
 	bool is_watching; /* the periodic group_get is in flight */
 	uint64_t lease;   /* of the current fetch or batch, or 0 */
 	struct buffer batch;
-	struct span records;       /* those of the batch that remain to be dealt */
-	struct mp_reader attempts; /* and their attempts */
-	uint32_t rejected;         /* by the filter, in the last batch */
+	struct span records;  /* those of the batch that remain to be dealt */
+	struct span attempts; /* and their attempts */
+	uint32_t rejected;    /* by the filter, in the last batch */
 	uint64_t sent_total;
 };
 

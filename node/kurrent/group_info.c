@@ -231,21 +231,25 @@ static void get_info(struct grpc_call *call, struct span bytes)
 
 /* ---- List ---- */
 
-static void on_page(struct grpc_call *call, void *arg, bool failed, struct span answer)
+static void keep_page(struct listing *listing, struct span answer)
 {
-	struct listing *listing = grpc_state(call);
 	MP_UNPACK(map, answer);
 	struct span next;
 
+	buffer_clear(&listing->after);
+	if (!is_true(map, "end") && mp_bytes(mp_get(map, "next"), &next))
+		buffer_append_span(&listing->after, next);
+	buffer_append_span(&listing->page, mp_elements(mp_encoded(mp_get(map, "groups"))));
+}
+
+static void on_page(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
 	(void)arg;
 	if (failed) {
 		kurrent_fail(call, answer);
 		return;
 	}
-	buffer_clear(&listing->after);
-	if (!is_true(map, "end") && mp_bytes(mp_get(map, "next"), &next))
-		buffer_append_span(&listing->after, next);
-	buffer_append_span(&listing->page, mp_elements(mp_encoded(mp_get(map, "groups"))));
+	keep_page(grpc_state(call), answer);
 	next_group(call);
 }
 
@@ -283,15 +287,14 @@ static bool take_group(struct grpc_call *call, struct span bytes)
 static void next_group(struct grpc_call *call)
 {
 	struct listing *listing = grpc_state(call);
-	struct mp_reader reader = mp_reader_of(buffer_span(&listing->page));
-	struct span map;
+	struct span rest = buffer_span(&listing->page), map;
 
 	grpc_set_kept(call, listing->page.capacity + listing->infos.size);
 	if (grpc_is_finished(call))
 		return;
-	while (mp_read_raw(&reader, &map)) {
+	while ((map = mp_next(&rest)).size > 0) {
 		if (take_group(call, map)) {
-			buffer_consume(&listing->page, (size_t)(reader.at - listing->page.data));
+			buffer_consume(&listing->page, listing->page.size - rest.size);
 			return;
 		}
 	}

@@ -58,10 +58,7 @@ bool erasure_next_snapshots(struct span *rest, struct span *stream, uint64_t *ve
 
 bool erasure_next_position(struct span *rest, uint64_t *position)
 {
-	MP_UNPACK(number, *rest);
-
-	*rest = number_tree.rest;
-	return mp_u64(number, position);
+	return mp_next_u64(rest, position);
 }
 
 static bool read_lists(const msgpack_object *positions, const msgpack_object *snapshots,

@@ -128,6 +128,25 @@ static void a_value_in_a_map_keeps_its_encoding(void **state)
 	assert_true(span_equal(map_tree.rest, SPAN("\x2a")));
 }
 
+static void a_sequence_is_read_one_value_at_a_time(void **state)
+{
+	struct span rest = SPAN("\xcc\x01\xff\xc3\xc4\x01x\x91\x90\x92\x01"), bytes;
+	uint64_t number;
+	int64_t negative;
+	bool is_true;
+
+	(void)state;
+	assert_true(mp_next_u64(&rest, &number) && number == 1);
+	assert_true(mp_next_i64(&rest, &negative) && negative == -1);
+	assert_true(mp_next_bool(&rest, &is_true) && is_true);
+	assert_true(mp_next_bin(&rest, &bytes) && span_equal_string(bytes, "x"));
+	assert_true(span_equal(mp_next(&rest), SPAN("\x91\x90")));
+	assert_int_equal(mp_next(&rest).size, 0); /* an incomplete array remains */
+	assert_false(mp_next_u64(&rest, &number));
+	rest = SPAN("\xff");
+	assert_false(mp_next_u64(&rest, &number));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -138,6 +157,7 @@ int main(void)
 		cmocka_unit_test(the_last_value_of_a_key_counts_and_nil_is_absent),
 		cmocka_unit_test(an_empty_string_is_not_absent),
 		cmocka_unit_test(a_value_in_a_map_keeps_its_encoding),
+		cmocka_unit_test(a_sequence_is_read_one_value_at_a_time),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
