@@ -12,6 +12,14 @@
 #define ENOUGH_BYTES   (16 * KIB) /* no further value starts after this many */
 static_assert(ENOUGH_BYTES + 7 * VALUE_BYTES < AUDIT_ABOUT_BYTES,
 	      "JSON needs up to six bytes for each byte of the last value");
+/*
+ * A handler may reject a parameter while it still holds that parameter's tree, so a tree that is built here must fit into the
+ * rest of the reserve. The elements of a valid parameter are far fewer.
+ */
+#define TREE_VALUES 90000u
+static_assert((LIMIT_TREE_VALUES + TREE_VALUES) * sizeof(msgpack_object) <= LIMIT_TREE_BYTES &&
+		      TREE_VALUES > LIMIT_GROUP_PARKED,
+	      "both trees fit the reserve, and the longest valid list is recorded");
 
 /* Passwords, replacement data and the tags of a query are never recorded. `token` is the name of a token. */
 static const char *const recorded[] = {"user",
@@ -127,6 +135,14 @@ static void write_member(struct about *about, const char *name, const msgpack_ob
 	write_value(about, value);
 }
 
+/* Returns the parameter, or an empty span if it has too many values to unpack here. */
+static struct span if_small(struct span raw)
+{
+	uint64_t values;
+
+	return mp_measure(raw, &values) > 0 && values <= TREE_VALUES ? raw : span_of(NULL, 0);
+}
+
 static bool are_grants(struct span raw)
 {
 	struct grants grants;
@@ -144,7 +160,7 @@ static bool are_grants(struct span raw)
  */
 static void write_argument(struct about *about, const char *name, struct span raw, bool succeeded)
 {
-	MP_UNPACK(value, raw);
+	MP_UNPACK(value, if_small(raw));
 	bool names_account = strcmp(name, "user") == 0 || strcmp(name, "token") == 0;
 
 	about->mask = text_mask_tokens;
@@ -171,7 +187,7 @@ static void write_erasure(struct about *about, struct span result)
 /* Records the streams that the query of an erasure names, which matters most if the request failed. */
 static void write_query_streams(struct about *about, struct span query)
 {
-	MP_UNPACK(items, query);
+	MP_UNPACK(items, if_small(query));
 
 	about->mask = text_mask_tokens;
 	if (mp_count(items) == 1)

@@ -81,20 +81,19 @@ bool group_read_positions(struct request *request, const char *argument, struct 
 	return true;
 }
 
-/* Checks the keys of a map inside the parameters. Returns false if it has responded with an error. */
-static bool check_keys(struct request *request, const char *argument, struct span raw,
-		       const char *const *known)
+/* Indexes a map inside the parameters and checks its keys. Returns false if it has responded with an error. */
+static bool index_map(struct request *request, const char *argument, struct span raw,
+		      const char *const *known, struct arguments *map)
 {
 	struct unknown_key unknown;
-	struct arguments map;
 
-	if (!arguments_index(&map, raw)) {
+	if (!arguments_index(map, raw)) {
 		request_answer_invalid(request, argument, "invalid parameter '%s': expected a map",
 				       argument);
 		return false;
 	}
-	map.strict = request->arguments.strict;
-	if (arguments_keep_known(&map, known, &unknown))
+	map->strict = request->arguments.strict;
+	if (arguments_keep_known(map, known, &unknown))
 		return true;
 	request_answer_invalid(request, argument, "%s has the key %s, which %s", argument,
 			       unknown.name, unknown.message);
@@ -102,9 +101,8 @@ static bool check_keys(struct request *request, const char *argument, struct spa
 }
 
 /* Returns what is wrong with an element of `failed`, or NULL. */
-static const char *read_failure(struct span raw, struct group_failure *failure)
+static const char *read_failure(const msgpack_object *map, struct group_failure *failure)
 {
-	MP_UNPACK(map, raw);
 	const msgpack_object *reason = mp_get(map, "reason"), *park = mp_get(map, "park");
 	const msgpack_object *retry_ms = mp_get(map, "retry_ms");
 
@@ -126,17 +124,17 @@ static const char *read_failure(struct span raw, struct group_failure *failure)
 static bool read_failures(struct request *request, struct span raw, struct buffer *into)
 {
 	static const char *const keys[] = {"position", "reason", "retry_ms", "park", NULL};
-	struct mp_reader reader = mp_reader_of(raw);
+	MP_UNPACK(array, raw);
+	struct span elements = mp_elements(raw);
 	struct group_failure failure;
-	struct span element;
-	uint32_t count = 0;
+	struct arguments map;
 
-	if (!mp_read_array(&reader, &count) || count > LIMIT_GROUP_FETCH_EVENTS)
+	if (!mp_is(array, MSGPACK_OBJECT_ARRAY) || mp_count(array) > LIMIT_GROUP_FETCH_EVENTS)
 		return request_arg_check(request, "failed",
 					 "must be an array of at most 1000 maps");
-	for (uint32_t i = 0; i < count && mp_read_raw(&reader, &element); i++) {
-		if (!check_keys(request, "failed", element, keys) ||
-		    !request_arg_check(request, "failed", read_failure(element, &failure)))
+	for (uint32_t i = 0; i < mp_count(array); i++) {
+		if (!index_map(request, "failed", mp_next(&elements), keys, &map) ||
+		    !request_arg_check(request, "failed", read_failure(mp_at(array, i), &failure)))
 			return false;
 		buffer_append(into, &failure, sizeof failure);
 	}
@@ -282,19 +280,20 @@ static bool read_receipt(struct request *request, struct span raw, struct receip
 {
 	static const char *const keys[] = {"group", "lease", "positions", NULL};
 	struct append_ack *ack = &receipt->public;
+	struct span positions = {0};
+	struct arguments map;
 
-	if (!check_keys(request, "ack", raw, keys))
+	if (!index_map(request, "ack", raw, keys, &map))
 		return false;
-	MP_UNPACK(map, raw);
-
-	(void)mp_bytes(mp_get(map, "lease"), &ack->lease);
+	(void)arguments_find_bytes(&map, "lease", &ack->lease);
+	(void)arguments_find(&map, "positions", &positions);
 	return request_arg_check(request, "ack.group",
-				 mp_bytes(mp_get(map, "group"), &ack->group)
+				 arguments_find_bytes(&map, "group", &ack->group)
 					 ? text_stream_name_problem(ack->group)
 					 : "must be the name of a consumer group") &&
 	       request_arg_check(request, "ack.lease", lease_name_problem(ack->lease)) &&
-	       group_read_positions(request, "ack.positions", mp_encoded(mp_get(map, "positions")),
-				    LIMIT_GROUP_FETCH_EVENTS, &receipt->positions) &&
+	       group_read_positions(request, "ack.positions", positions, LIMIT_GROUP_FETCH_EVENTS,
+				    &receipt->positions) &&
 	       request_arg_check(request, "ack.positions",
 				 receipt->positions.size == 0 ? "must not be empty" : NULL);
 }

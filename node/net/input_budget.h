@@ -25,7 +25,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* The rest of the budget is reserved for the tree that a parameter is unpacked into. The loop handles one at a time. */
+/*
+ * The rest of the budget is reserved for the tree that a parameter is unpacked into. The loop handles one at a time: code
+ * that holds such a tree passes it down instead of unpacking a part of it again.
+ */
 #define INPUT_HELD_BYTES_MAX (LIMIT_NODE_INPUT_BYTES - LIMIT_TREE_BYTES)
 
 enum input_state { INPUT_READ, INPUT_WAITING, INPUT_ADMITTED };

@@ -162,6 +162,10 @@ class ToolTest(LoginCase):
             row = next(row for row in rows if row["what"] in ("_".join(words[:2]), words[0]))
             self.assertEqual((row["who"], row["outcome"]), ("the first token", "OK"), row)
             self.assertIn(row["about"]["stream"], words)
+        # A rejected parameter that is too large to unpack a second time is left out.
+        with self.cluster.leader().connect() as connection:
+            self.assert_error("INVALID_ARGUMENT", connection, "erase", {"stream": "Long-1", "versions": [1] * 90_000})
+        self.assertEqual(json.loads(self.wait_audit("erase", b"Long-1")[0][6])["about"], {"stream": "Long-1"})
 
     def test_who_may_read_a_part_is_told_that_it_is_one(self):
         first, token = self.cluster.token(), self.token_for("shop", "reader:Order-*")
