@@ -27,9 +27,10 @@ static inline int mp_packer_put(void *cursor, const char *bytes, size_t size)
 	return 0;
 }
 
-/* Packs an array header that always takes 5 bytes, so that it can precede elements that were written first. */
+/* Each packs a header that always takes 5 bytes, so that it can precede contents that were written first. */
 void mp_pack_wide_array(uint8_t *at, uint32_t count);
 void mp_pack_wide_map(uint8_t *at, uint32_t pairs);
+void mp_pack_wide_bin(uint8_t *at, uint32_t size);
 #define MP_WIDE_HEADER_BYTES 5u
 
 #endif

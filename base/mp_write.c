@@ -88,3 +88,9 @@ MP_PACKS void mp_pack_wide_map(uint8_t *at, uint32_t pairs)
 	msgpack_pack_map(MP_PACKER(at), UINT32_MAX);
 	bytes_set_be32(at - sizeof pairs, pairs);
 }
+
+MP_PACKS void mp_pack_wide_bin(uint8_t *at, uint32_t size)
+{
+	msgpack_pack_bin(MP_PACKER(at), UINT32_MAX);
+	bytes_set_be32(at - sizeof size, size);
+}

@@ -9,6 +9,7 @@
 #include "base/hex.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/mp_packer.h"
 #include "node/access/access.h"
 #include "node/access/audit.h"
 #include "node/core/page_pool.h"
@@ -141,13 +142,13 @@ static struct request *take_reading(struct backup_job *job)
 /* Begins a response in pooled memory, which saves a page fault for every 4 KiB. The piece is appended to it. */
 static void begin_piece(struct node *node, struct buffer *page)
 {
-	static const uint8_t headroom[SESSION_PAGE_HEADROOM], bin_32[] = {0xc6, 0, 0, 0, 0};
+	static const uint8_t headroom[SESSION_PAGE_HEADROOM], bin_header[MP_WIDE_HEADER_BYTES];
 
 	page_pool_take(node->page_pool, true, page);
 	buffer_append(page, headroom, sizeof headroom);
 	mp_write_map(page, 4);
 	mp_write_string(page, "piece");
-	buffer_append(page, bin_32, sizeof bin_32);
+	buffer_append(page, bin_header, sizeof bin_header); /* send_piece fills it in */
 	ASSERT(page->size == PIECE_OFFSET);
 }
 
@@ -157,7 +158,7 @@ static void send_piece(struct request *request, struct buffer *page, uint64_t po
 {
 	size_t size = page->size - PIECE_OFFSET;
 
-	bytes_set_be32(page->data + PIECE_OFFSET - 4, (uint32_t)size);
+	mp_pack_wide_bin(page->data + PIECE_OFFSET - MP_WIDE_HEADER_BYTES, (uint32_t)size);
 	mp_put_bool(page, "end", size == 0);
 	mp_put_u64(page, "position", position);
 	mp_put_u64(page, "reached", reached);
