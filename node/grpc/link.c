@@ -12,6 +12,7 @@
 #include "node/access/audit.h"
 #include "node/core/core.h"
 #include "node/grpc/credentials.h"
+#include "node/net/envelope.h"
 #include "node/net/error_answer.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
@@ -295,23 +296,15 @@ static void complete(struct link *link, struct invocation *invocation, bool fail
 		done.answered(done.call, done.arg, failed, answer);
 }
 
-static void take_response(struct link *link, struct mp_reader *reader)
+static void take_response(struct link *link, const struct envelope *response)
 {
-	struct span error = {0}, result = {0};
-	uint64_t msgid = 0;
+	struct invocation *invocation = find_invocation(link, response->msgid);
+	bool failed = response->error.size > 0;
 
-	(void)mp_read_u64(reader, &msgid);
-	bool failed = !mp_read_nil(reader);
-
-	if (failed)
-		(void)mp_read_raw(reader, &error);
-	(void)mp_read_raw(reader, &result);
-	struct invocation *invocation = find_invocation(link, msgid);
-
-	if (msgid == HELLO_MSGID)
-		take_hello(link, failed, error);
+	if (response->msgid == HELLO_MSGID)
+		take_hello(link, failed, response->error);
 	else if (invocation != NULL)
-		complete(link, invocation, failed, failed ? error : result);
+		complete(link, invocation, failed, failed ? response->error : response->value);
 }
 
 static struct grpc_call *find_subscriber(const struct link *link, uint64_t number)
@@ -337,15 +330,11 @@ static void take_last_error(struct link *link)
 		free_invocation(link, LIST_FIRST(&link->all));
 }
 
-static void take_notification(struct link *link, struct mp_reader *reader)
+static void take_notification(struct link *link, struct span name, struct span params)
 {
-	struct span name = {0}, params = {0};
+	struct mp_reader inside = mp_reader_of(params);
 	uint64_t number;
 	uint32_t count;
-
-	(void)mp_read_bytes(reader, &name);
-	(void)mp_read_raw(reader, &params);
-	struct mp_reader inside = mp_reader_of(params);
 
 	if (span_equal_string(name, "error"))
 		take_last_error(link);
@@ -397,15 +386,14 @@ static void take_responses(struct link *link)
 {
 	struct buffer responses = link->responses;
 	struct mp_reader reader = mp_reader_of(buffer_span(&responses));
-	uint32_t elements;
-	uint64_t type;
+	struct envelope message;
 
 	buffer_init(&link->responses);
-	while (mp_read_array(&reader, &elements) && mp_read_u64(&reader, &type)) {
-		if (elements == 4)
-			take_response(link, &reader);
+	while (envelope_read(&reader, &message)) {
+		if (message.is_response)
+			take_response(link, &message);
 		else
-			take_notification(link, &reader);
+			take_notification(link, message.method, message.value);
 	}
 	recycle(&link->responses, &responses);
 }

@@ -13,6 +13,7 @@
 #include "node/http/json_answer.h"
 #include "node/http/login.h"
 #include "node/http/routes.h"
+#include "node/net/envelope.h"
 #include "node/net/error_answer.h"
 #include "node/net/session.h"
 #include <uv.h>
@@ -233,18 +234,11 @@ void http_exchange_call(struct http_exchange *exchange, struct span method, stru
 
 /* ---- what the session says ---- */
 
-static void take_response(struct http_exchange *exchange, struct mp_reader *reader)
+static void take_response(struct http_exchange *exchange, const struct envelope *response)
 {
-	struct span error = {0}, result = {0};
-	uint64_t msgid = 0;
+	bool failed = response->error.size > 0;
 
-	(void)mp_read_u64(reader, &msgid);
-	(void)mp_read_raw(reader, &error);
-	(void)mp_read_raw(reader, &result);
-	struct mp_reader inside = mp_reader_of(error);
-	bool failed = !mp_read_nil(&inside);
-
-	if (exchange->state != EXCHANGE_CALLING || msgid != exchange->msgid)
+	if (exchange->state != EXCHANGE_CALLING || response->msgid != exchange->msgid)
 		return;
 	if (exchange->logging_in && !failed) {
 		exchange->logging_in = false; /* flush() sends the call */
@@ -254,10 +248,10 @@ static void take_response(struct http_exchange *exchange, struct mp_reader *read
 		exchange->logging_in = false;
 		exchange->spoilt = true;
 		buffer_clear(&exchange->call);
-		http_exchange_reply_json(exchange, true, error);
+		http_exchange_reply_json(exchange, true, response->error);
 		return;
 	}
-	exchange->answered(exchange, failed, failed ? error : result);
+	exchange->answered(exchange, failed, failed ? response->error : response->value);
 }
 
 /* The session has ended: what it says last is the answer to what was under way. */
@@ -280,13 +274,9 @@ static void take_last_words(struct http_exchange *exchange, struct span params)
 	http_exchange_reply(exchange, status, HTTP_JSON, &body, NULL);
 }
 
-static void take_notification(struct http_exchange *exchange, struct mp_reader *reader,
-			      struct buffer *events)
+static void take_notification(struct http_exchange *exchange, struct span method,
+			      struct span params, struct buffer *events)
 {
-	struct span method = {0}, params = {0};
-
-	(void)mp_read_bytes(reader, &method);
-	(void)mp_read_raw(reader, &params);
 	if (span_equal_string(method, "error"))
 		take_last_words(exchange, params);
 	else if (exchange->state == EXCHANGE_STREAMING &&
@@ -299,15 +289,14 @@ static void translate(struct http_exchange *exchange, struct span messages)
 {
 	struct mp_reader reader = mp_reader_of(messages);
 	struct buffer events;
-	uint32_t elements;
-	uint64_t type;
+	struct envelope message;
 
 	buffer_init(&events);
-	while (mp_read_array(&reader, &elements) && mp_read_u64(&reader, &type)) {
-		if (elements == 4)
-			take_response(exchange, &reader);
+	while (envelope_read(&reader, &message)) {
+		if (message.is_response)
+			take_response(exchange, &message);
 		else
-			take_notification(exchange, &reader, &events);
+			take_notification(exchange, message.method, message.value, &events);
 	}
 	ASSERT(reader.at == reader.end);
 	if (events.size > 0 && exchange->state == EXCHANGE_STREAMING)

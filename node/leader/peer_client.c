@@ -20,6 +20,7 @@
 #include "base/memory.h"
 #include "base/mp.h"
 #include "base/tls/identity.h"
+#include "node/net/envelope.h"
 #include "node/net/session.h"
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -194,28 +195,17 @@ static struct peer_call *take_call(struct peer_client *client, uint64_t msgid)
 static bool handle_message(struct peer_client *client, struct span message)
 {
 	struct mp_reader reader = mp_reader_of(message);
-	struct span error, value;
-	uint32_t elements;
-	uint64_t type, msgid;
+	struct envelope envelope;
 
-	if (!mp_read_array(&reader, &elements) || !mp_read_u64(&reader, &type))
+	if (!envelope_read(&reader, &envelope))
 		return false;
-	if (type == 2 && elements == 3)
+	if (!envelope.is_response)
 		return true;
-	if (type != 1 || elements != 4 || !mp_read_u64(&reader, &msgid) ||
-	    !mp_read_raw(&reader, &error) || !mp_read_raw(&reader, &value))
-		return false;
-	struct mp_reader error_reader = mp_reader_of(error);
-
-	if (mp_read_nil(&error_reader))
-		error.size = 0;
-	else if (mp_read_type(&error_reader) != MP_TYPE_MAP)
-		return false;
-	struct peer_call *call = take_call(client, msgid);
+	struct peer_call *call = take_call(client, envelope.msgid);
 
 	if (call == NULL)
 		return false;
-	call->done(call, PEER_ANSWERED, error, value);
+	call->done(call, PEER_ANSWERED, envelope.error, envelope.value);
 	return true;
 }
 

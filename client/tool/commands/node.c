@@ -2,6 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
+#include "base/hex.h"
 #include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
@@ -97,7 +98,6 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 static json_t *hash_as_text(struct annal_bytes hash)
 {
 	char text[129];
-	size_t size = 0;
 
 	for (size_t i = 0; i < hash.size; i++)
 		if (((const uint8_t *)hash.data)[i] < 0x20 ||
@@ -105,9 +105,9 @@ static json_t *hash_as_text(struct annal_bytes hash)
 			goto binary;
 	return json_stringn(hash.size > 0 ? hash.data : "", hash.size);
 binary:
-	for (size_t i = 0; i < hash.size && size + 2 < sizeof text; i++, size += 2)
-		snprintf(text + size, 3, "%02x", ((const uint8_t *)hash.data)[i]);
-	return json_stringn(text, size);
+	hex_format(span_of(hash.data, hash.size < sizeof text / 2 ? hash.size : sizeof text / 2),
+		   text);
+	return json_string(text);
 }
 
 /* The head of the leader; 0: it cannot be asked. */
