@@ -25,6 +25,7 @@
 	X(LIMIT_NODE_INPUT_BYTES + LIMIT_INPUT_ADMITTED * 2 * settings->max_message,               \
 	  "256 MiB + 8 × `max-message`", "Incomplete messages and unanswered requests")            \
 	X(LIMIT_GRPC_INPUT_BYTES, "", "Incomplete gRPC requests")                                  \
+	X(2 * LIMIT_GRPC_INPUT_BYTES, "", "Two translated copies of each gRPC append")             \
 	X(LIMIT_GRPC_FILTERS *LIMIT_GRPC_FILTER_BYTES, "",                                         \
 	  "Filters of gRPC reads and subscriptions")                                               \
 	X((LIMIT_MEMBERS - 1) * LIMIT_PROPOSE_QUEUE_BYTES, "", "Appends forwarded by other nodes") \
