@@ -92,7 +92,7 @@ spec:
             - { name: peer, containerPort: 7101 }
           # The memory bound of the default settings, plus some page cache (docs/reference/configuration.md).
           resources:
-            requests: { cpu: "1", memory: 4Gi }
+            requests: { cpu: "1", memory: 5Gi }
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: ["ALL"] }
