@@ -15,6 +15,7 @@
 #include "storage/tables/kv_lmdb_inside.h"
 
 #include "base/assert.h"
+#include "base/clock.h"
 #include "base/limits.h"
 #include "base/memory.h"
 #include "storage/tables/old_files.h"
@@ -428,7 +429,8 @@ static void lmdb_will_read(struct kv_cursor *base, struct span value)
 {
 	struct span wanted = read_ahead_plan(&((struct lmdb_cursor *)base)->ahead, value);
 
-	if (wanted.size > 0 && !lmdb_is_in_memory(base->txn->kv))
+	if (wanted.size > 0 && !lmdb_is_in_memory(base->txn->kv) &&
+	    read_ahead_is_useful(clock_monotonic_ms()))
 		read_ahead_request(wanted);
 }
 

@@ -1,12 +1,15 @@
 #include "storage/tables/read_ahead.h"
 
+#include <stdatomic.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #define GAP_PAGES    16u  /* a longer jump starts a new run */
 #define WINDOW_PAGES 128u /* the most that is requested beyond what the caller reads */
 /* The kernel shortens each request to the device's read-ahead size, which is at least this by default. */
 #define REQUEST_BYTES (128 * KIB)
+#define QUIET_MS      1000 /* after this long without a disk read, the pages in use count as cached */
 
 struct span read_ahead_plan(struct read_ahead *ahead, struct span bytes)
 {
@@ -30,6 +33,21 @@ struct span read_ahead_plan(struct read_ahead *ahead, struct span bytes)
 	ahead->requested = last + 1 + window;
 	return span_of((const void *)(from * READ_AHEAD_PAGE_BYTES),
 		       (ahead->requested - from) * READ_AHEAD_PAGE_BYTES);
+}
+
+bool read_ahead_is_useful(int64_t now_ms)
+{
+	static atomic_int_fast64_t counted_ms, reads, last_read_ms;
+	struct rusage usage;
+
+	/* Counting takes a system call, so it is done once per millisecond. */
+	if (atomic_exchange(&counted_ms, now_ms) != now_ms && getrusage(RUSAGE_SELF, &usage) == 0) {
+		int64_t count = usage.ru_majflt + usage.ru_inblock;
+
+		if (atomic_exchange(&reads, count) != count)
+			atomic_store(&last_read_ms, now_ms);
+	}
+	return now_ms - atomic_load(&last_read_ms) < QUIET_MS;
 }
 
 void read_ahead_request(struct span wanted)

@@ -28,6 +28,11 @@ static inline uintptr_t read_ahead_page(const void *address)
 
 /* Notes that the caller is about to read `bytes`. Returns the memory to request, which is usually empty. */
 struct span read_ahead_plan(struct read_ahead *ahead, struct span bytes);
+/*
+ * Returns whether the process has recently read from a disk. Otherwise the pages are probably cached, and requesting them
+ * would only cost time. A scan's first pages are read without read-ahead, so a scan of uncached pages turns it on.
+ */
+bool read_ahead_is_useful(int64_t now_ms);
 /* Asks the kernel to read mapped memory from the disk. Does not wait for the data. */
 void read_ahead_request(struct span wanted);
 

@@ -1,9 +1,10 @@
-/* in_memory.h, with a real file and the kernel's page cache. */
+/* in_memory.h and read_ahead_is_useful, with a real file and the kernel's page cache. */
 #include "storage/tables/in_memory.h"
 
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/limits.h"
+#include "storage/tables/read_ahead.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -41,19 +42,26 @@ static long evict_and_read(int file)
 	return major_faults() - before;
 }
 
-static void a_look_is_discarded_after_major_page_faults(void **state)
+static int file_of_zeros(void)
 {
 	static const uint8_t zeros[FILE_BYTES];
 	char path[] = "/var/tmp/annal-in-memory-XXXXXX"; /* /tmp may have no disk behind it */
-	struct in_memory memory = {0};
-	struct error error;
 	int file = mkstemp(path);
 
-	(void)state;
 	ASSERT(file >= 0);
 	assert_int_equal(unlink(path), 0);
 	assert_int_equal(write(file, zeros, FILE_BYTES), FILE_BYTES);
-	assert_int_equal(in_memory_open(&memory, file, path, &error), 0);
+	return file;
+}
+
+static void a_look_is_discarded_after_major_page_faults(void **state)
+{
+	struct in_memory memory = {0};
+	struct error error;
+	int file = file_of_zeros();
+
+	(void)state;
+	assert_int_equal(in_memory_open(&memory, file, "zeros", &error), 0);
 	in_memory_look(&memory, FILE_BYTES); /* dirty pages cannot have been evicted */
 	assert_true(in_memory_is(&memory));
 
@@ -71,10 +79,30 @@ static void a_look_is_discarded_after_major_page_faults(void **state)
 	assert_false(is_in_memory);
 }
 
+static void read_ahead_is_useful_only_after_a_read_from_the_disk(void **state)
+{
+	int file = file_of_zeros();
+	int64_t now_ms = 0;
+
+	(void)state;
+	assert_int_equal(fsync(file), 0);
+	/* The test program itself may still be read from the disk. */
+	while (read_ahead_is_useful(now_ms += 2000))
+		assert_true(now_ms < 1000000);
+	bool was_evicted = evict_and_read(file) > 0;
+
+	close(file);
+	if (!was_evicted)
+		skip();
+	assert_true(read_ahead_is_useful(now_ms + 1));
+	assert_true(read_ahead_is_useful(now_ms + 500));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_look_is_discarded_after_major_page_faults),
+		cmocka_unit_test(read_ahead_is_useful_only_after_a_read_from_the_disk),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
