@@ -11,7 +11,7 @@
 INTEGRATION_SUITES += asan-short
 INTEGRATION_SETUP  += all typescript-package
 # These take longest, so they start first.
-INTEGRATION_FIRST  := check-packages asan-short
+INTEGRATION_FIRST  := asan-short check-page check-packages check-openapi check-moving check-entry-points
 
 check-integration: deps-integration
 	@tests/integration/run.sh '$(INTEGRATION_SETUP)' \
