@@ -276,6 +276,7 @@ static int run_node(int argc, char **argv)
 	bool wants_connection = take_flag(&argc, argv, "--print-connection");
 	bool wants_kurrent = take_flag(&argc, argv, "--print-connection=kurrentdb");
 	struct node_settings settings = {0};
+	struct reload_origin origin = {0};
 	struct node *node;
 	struct error error;
 
@@ -285,6 +286,7 @@ static int run_node(int argc, char **argv)
 		return complain(NODE_EXIT_USAGE, &error);
 	if (wants_connection || wants_kurrent)
 		return print_connection(&settings, wants_kurrent);
+	reload_origin_init(&origin, argc, argv, &settings);
 	log_set_level(settings.level);
 	log_set_json(strcmp(settings.log_format, "json") == 0);
 	log_set_node(settings.node_id);
@@ -299,7 +301,7 @@ static int run_node(int argc, char **argv)
 
 		if (code != NODE_EXIT_OK)
 			return complain((int)code, &error);
-		node_handle_signals(node, argc, argv, &settings);
+		node_handle_signals(node, &origin);
 		defer_reloads(false);
 		service_tell("READY=1");
 	} while (node_run(node));

@@ -46,7 +46,6 @@
 #include "node/net/input_budget.h"
 #include "node/net/listener.h"
 #include "node/read/read_queue.h"
-#include "node/reload.h"
 #include "node/request/deadline.h"
 #include "node/subscribe/notify.h"
 #include "node/write/append.h"
@@ -584,13 +583,13 @@ static void on_hangup(uv_signal_t *handle, int number)
 	}
 }
 
-void node_handle_signals(struct node *node, int argc, char **argv, struct node_settings *next_start)
+void node_handle_signals(struct node *node, const struct reload_origin *origin)
 {
 	struct sigaction hangup;
 	bool under_nohup = sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler == SIG_IGN;
 
 	node->inside->in_terminal = isatty(STDERR_FILENO) == 1 && !under_nohup;
-	node->inside->reload = reload_new(node, argc, argv, next_start);
+	node->inside->reload = reload_new(node, origin);
 	uv_signal_start(&node->inside->signals[2], on_hangup, SIGHUP);
 	uv_signal_start(&node->inside->signals[0], on_signal, SIGTERM);
 	uv_signal_start(&node->inside->signals[1], on_signal, SIGINT);

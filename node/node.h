@@ -6,6 +6,7 @@
 #define NODE_NODE_H
 
 #include "node/core/core.h"
+#include "node/reload.h"
 
 /*
  * Starts a node whose settings are prepared. Any result but NODE_EXIT_OK comes with a message for the operator, and
@@ -20,11 +21,10 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
 bool node_run(struct node *node);
 /*
  * SIGTERM and SIGINT stop the node; a second one ends the process at once. SIGHUP reloads the certificates, and
- * the settings from the process's arguments (node/reload.h), which must stay valid. A node that logs to a terminal stops on
- * SIGHUP instead if the terminal was closed or there is no configuration file. Reloads also update `next_start`.
+ * the settings from `origin`, which must stay valid. A node that logs to a terminal stops on SIGHUP instead if the terminal
+ * was closed or there is no configuration file.
  */
-void node_handle_signals(struct node *node, int argc, char **argv,
-			 struct node_settings *next_start);
+void node_handle_signals(struct node *node, const struct reload_origin *origin);
 /* Finishes what is in flight, hands leadership over and flushes, in NODE_GRACE_MS at most. Loop thread. */
 #define NODE_GRACE_MS 5000
 void node_stop(struct node *node);

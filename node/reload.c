@@ -18,11 +18,8 @@
 
 struct reload {
 	struct node *node;
-	int argc;
-	char **argv;
-	struct node_settings *next_start;
-	bool has_file, reading, again, closing;
-	struct node_settings file_at_start; /* the defaults and the file, without overrides */
+	const struct reload_origin *origin;
+	bool reading, again, closing;
 	uv_work_t work;
 	/* The worker's results. */
 	struct node_settings file, combined;
@@ -30,23 +27,24 @@ struct reload {
 	struct error error;
 };
 
-static int read_file_alone(struct reload *reload, struct node_settings *into)
+static int read_file_alone(char **argv, struct node_settings *into, struct error *error)
 {
 	settings_set_defaults(&node_settings_table, into);
-	return settings_reread_files(&node_settings_table, into, reload->argv, &reload->error);
+	return settings_reread_files(&node_settings_table, into, argv, error);
 }
 
 static void read_sources(uv_work_t *work)
 {
 	struct reload *reload = work->data;
+	const struct reload_origin *origin = reload->origin;
 	int first_operand;
 
 	settings_set_defaults(&node_settings_table, &reload->combined);
 	container_set_defaults(&reload->combined);
-	reload->status = read_file_alone(reload, &reload->file);
+	reload->status = read_file_alone(origin->argv, &reload->file, &reload->error);
 	if (reload->status >= 0)
 		reload->status = settings_read_arguments(&node_settings_table, &reload->combined,
-							 reload->argc, reload->argv, &first_operand,
+							 origin->argc, origin->argv, &first_operand,
 							 &reload->error);
 	if (reload->status == 0)
 		reload->status = node_settings_prepare(&reload->combined, &reload->error);
@@ -67,13 +65,13 @@ static void report_if_overridden(const struct reload *reload, const struct setti
 	char in_file[SETTING_TEXT_BYTES], in_use[SETTING_TEXT_BYTES];
 	struct buffer source;
 
-	if (!differs(setting, &reload->file, &reload->file_at_start) ||
+	if (!differs(setting, &reload->file, &reload->origin->file) ||
 	    !differs(setting, &reload->file, &reload->combined))
 		return;
 	setting_format(setting, &reload->file, in_file);
 	setting_format(setting, &reload->node->settings, in_use);
 	buffer_init(&source);
-	if (settings_find_override(&node_settings_table, setting, reload->argv, &source))
+	if (settings_find_override(&node_settings_table, setting, reload->origin->argv, &source))
 		REPORT(LOG_LEVEL_WARN,
 		       "a change in the configuration file has no effect, because a flag or an "
 		       "environment variable overrides it",
@@ -95,7 +93,7 @@ static bool change(struct reload *reload, const struct setting *setting)
 		return false;
 	}
 	setting_copy(setting, &reload->combined, &reload->node->settings);
-	setting_copy(setting, &reload->combined, reload->next_start);
+	setting_copy(setting, &reload->combined, reload->origin->next_start);
 	REPORT(LOG_LEVEL_INFO, "a setting was changed", "setting=%s old=\"%s\" new=\"%s\"",
 	       setting->name, old, new);
 	return true;
@@ -129,7 +127,7 @@ static void apply(struct reload *reload)
 		else
 			need_restart++;
 	}
-	reload->next_start->level = reload->combined.level;
+	reload->origin->next_start->level = reload->combined.level;
 	distribute(reload->node, &reload->combined);
 	REPORT(LOG_LEVEL_INFO, "reloaded the configuration file", "changed=%u need_restart=%u",
 	       changed, need_restart);
@@ -158,7 +156,7 @@ static void on_read(uv_work_t *work, int status)
 
 void reload_start(struct reload *reload)
 {
-	if (!reload->has_file) {
+	if (!reload_has_file(reload)) {
 		REPORT(LOG_LEVEL_WARN,
 		       "no settings to reload: the node was started without --config", "");
 		return;
@@ -171,21 +169,28 @@ void reload_start(struct reload *reload)
 
 bool reload_has_file(const struct reload *reload)
 {
-	return reload->has_file;
+	return reload->origin->has_file;
 }
 
-struct reload *reload_new(struct node *node, int argc, char **argv,
-			  struct node_settings *next_start)
+void reload_origin_init(struct reload_origin *origin, int argc, char **argv,
+			struct node_settings *next_start)
+{
+	struct error error;
+
+	origin->argc = argc;
+	origin->argv = argv;
+	origin->next_start = next_start;
+	/* A file that cannot be reread is reported by each reload. */
+	origin->has_file = read_file_alone(argv, &origin->file, &error) != 0;
+}
+
+struct reload *reload_new(struct node *node, const struct reload_origin *origin)
 {
 	struct reload *reload = memory_zeroed(1, sizeof *reload);
 
 	reload->node = node;
-	reload->argc = argc;
-	reload->argv = argv;
-	reload->next_start = next_start;
+	reload->origin = origin;
 	reload->work.data = reload;
-	/* A file that cannot be reread is reported by each reload. */
-	reload->has_file = read_file_alone(reload, &reload->file_at_start) != 0;
 	return reload;
 }
 

@@ -8,18 +8,30 @@
 #ifndef NODE_RELOAD_H
 #define NODE_RELOAD_H
 
+#include "node/core/settings.h"
+
 #include <stdbool.h>
 
 struct node;
-struct node_settings;
 struct reload;
 
+/* Where the process's settings came from. It outlives a restart within the process. */
+struct reload_origin {
+	int argc;
+	char **argv;
+	struct node_settings *next_start; /* receives each change */
+	bool has_file;
+	struct node_settings file; /* the defaults and the file, without overrides */
+};
+
 /*
- * Borrows the process's arguments, from which the node's settings were read. Each change is also stored in `next_start`, so that
- * it survives a restart within the process.
+ * Borrows the arguments and `next_start`. Call it before the node starts: a start can take minutes, and an edit made during that
+ * time must count as a change.
  */
-struct reload *reload_new(struct node *node, int argc, char **argv,
-			  struct node_settings *next_start);
+void reload_origin_init(struct reload_origin *origin, int argc, char **argv,
+			struct node_settings *next_start);
+/* Borrows `origin`. */
+struct reload *reload_new(struct node *node, const struct reload_origin *origin);
 /* Frees the memory once a read in progress has ended. Accepts NULL. */
 void reload_free(struct reload *reload);
 /* Returns true if the node was started with --config. */

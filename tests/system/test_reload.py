@@ -1,9 +1,13 @@
 """SIGHUP applies the reloadable settings of the configuration file, and reports every change that it does not apply."""
 
+import contextlib
+import itertools
 import os
 import re
 import signal
+import socket
 import subprocess
+import time
 
 from annal_rpc import RpcError, event
 from case import OwnCase
@@ -97,6 +101,21 @@ class ReloadTest(OwnCase):
             file.write(settings.read())
         self.assertTrue(any("cannot reload" in line for line in process.stdout))
         self.assertIsNone(process.poll())
+
+    def test_an_edit_during_the_start_counts_as_a_change(self):
+        self.node.stop()
+        process = self.node.launch()
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        host, port = self.node.address.split(":")
+        while process.poll() is None:  # the port opens after the settings are read, and before the data is
+            with contextlib.suppress(ConnectionRefusedError), socket.create_connection((host, int(port))):
+                break
+            time.sleep(0.001)
+        self.node.configure("limits", "segment-bytes", "100M")
+        process.send_signal(signal.SIGHUP)
+        logged = itertools.takewhile(lambda line: "reloaded the configuration file" not in line, process.stdout)
+        self.assertIn("overridden_by=--segment-bytes", "".join(logged))
 
     def test_the_systemd_unit_reloads(self):
         self.node.configure("node", "max-feature-level", 200)
