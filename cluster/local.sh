@@ -292,10 +292,16 @@ wait_for_node() {
 	done
 }
 
-is_listening() {
-	local pid
+# A node opens its ports before its data, which it may still reject. Its last step is to catch SIGTERM (signal 15).
+has_started() {
+	local pid name mask
+	find_pid "$1" || return 1
 	# The node may be in its own network namespace.
-	find_pid "$1" && [[ $(listening_ports "/proc/$pid/net/tcp") == *" $((made_port + $1)) "* ]]
+	[[ $(listening_ports "/proc/$pid/net/tcp") == *" $((made_port + $1)) "* ]] || return 1
+	while read -r name mask; do
+		[[ $name == SigCgt: ]] && ((16#${mask: -4} & 1 << 14)) && return 0
+	done 2>/dev/null <"/proc/$pid/status"
+	return 1
 }
 
 # An append that must be refused by its expectation: decided by the whole cluster, writes nothing.
@@ -435,7 +441,7 @@ command_start() {
 	done
 	for node in "${launched[@]}"; do
 		if ((node > made_nodes)); then # perhaps no member
-			wait_for_node is_listening "$node"
+			wait_for_node has_started "$node"
 		else
 			wait_for_node takes_writes "$node"
 		fi || die 1 "node $node is not ready after $START_SECONDS seconds:" \
@@ -490,7 +496,7 @@ command_restart() {
 		launch "$node"
 	done
 	for node in "$@"; do
-		wait_for_node is_listening "$node" || die 1 "node $node is not listening after" \
+		wait_for_node has_started "$node" || die 1 "node $node has not started after" \
 			"$START_SECONDS seconds: see $dir/node-$node/annald.log"
 	done
 }

@@ -1,12 +1,13 @@
 """cluster/local.sh: what it says, and that it never touches a process that is not its own."""
 
 import os
+import pathlib
 import subprocess
 import tempfile
 import time
 
 from case import OwnCase, SharedCase
-from cluster import SCRIPT, free_base_port, is_free, program
+from cluster import SCRIPT, ClusterError, free_base_port, is_free, program
 
 
 class Script(SharedCase):
@@ -149,6 +150,13 @@ class StrikeTest(OwnCase):
         node.restart()
         self.assertNotEqual(second, node.pid())
         self.cluster.wait_converged()
+
+    def test_restart_fails_if_the_node_rejects_its_data(self):
+        node = self.cluster[1]
+        node.stop()
+        (database,) = pathlib.Path(node.data).rglob("data.mdb")
+        database.write_bytes(b"not a database" * 1000)
+        self.assertRaisesRegex(ClusterError, "node 1 exited", node.restart)
 
     def test_frozen_node_can_be_stopped(self):
         self.cluster[1].pause()
