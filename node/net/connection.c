@@ -163,21 +163,26 @@ static void hear_refused(struct connection *connection, const uint8_t *bytes, si
 	receive(connection, bytes, size);
 }
 
+/*
+ * libuv would read up to 32 buffers from a connection before it serves anything else, so a few large messages could delay
+ * Raft's heartbeats. An empty buffer postpones the next read to the next loop iteration.
+ */
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
 {
 	struct connection *connection = handle->data;
+	bool pressed = connection->connections->node->input->pressed;
+	unsigned int size = pressed ? LIMIT_PRESSED_IN_BYTES : RECEIVE_BYTES;
 
 	(void)suggested;
-	*buf = uv_buf_init((char *)connection->connections->receive,
-			   connection->connections->node->input->pressed ? LIMIT_PRESSED_IN_BYTES
-									 : RECEIVE_BYTES);
+	*buf = uv_buf_init((char *)connection->connections->receive, connection->yields ? 0 : size);
 }
 
 static void on_read(uv_stream_t *tcp, ssize_t count, const uv_buf_t *buf)
 {
 	struct connection *connection = tcp->data;
 
-	if (count < 0) {
+	connection->yields = count > 0 && (size_t)count == buf->len;
+	if (count < 0 && count != UV_ENOBUFS) {
 		(void)uv_read_stop(tcp);
 		connection->reading = false;
 		connection->ended = true;
