@@ -128,7 +128,8 @@ class SignalTest(LoneCase):
 
     def test_a_terminal_that_is_closed_stops_its_node(self) -> None:
         terminal, log = os.openpty()
-        self.node.run(self.node.command(), stderr=log, start_new_session=True)
+        # The tests may run under nohup, which the node would inherit.
+        self.node.run(["env", "--default-signal=HUP", *self.node.command()], stderr=log, start_new_session=True)
         os.close(log)
         os.close(terminal)
         for _ in range(2):
