@@ -427,11 +427,15 @@ static int seek(struct lmdb_cursor *cursor, enum kv_seek how, struct span wanted
 
 static void lmdb_will_read(struct kv_cursor *base, struct span value)
 {
-	struct span wanted = read_ahead_plan(&((struct lmdb_cursor *)base)->ahead, value);
+	struct read_ahead *ahead = &((struct lmdb_cursor *)base)->ahead;
+	struct span wanted = read_ahead_plan(ahead, value);
 
-	if (wanted.size > 0 && !lmdb_is_in_memory(base->txn->kv) &&
-	    read_ahead_is_useful(clock_monotonic_ms()))
+	if (wanted.size == 0 || lmdb_is_in_memory(base->txn->kv))
+		return;
+	if (read_ahead_is_useful(clock_monotonic_ms()))
 		read_ahead_request(wanted);
+	else
+		ahead->requested = 0; /* decide again at the next page */
 }
 
 static int lmdb_cursor_seek(struct kv_cursor *base, enum kv_seek how, struct span key,
