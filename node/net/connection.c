@@ -165,8 +165,16 @@ static void hear_refused(struct connection *connection, const uint8_t *bytes, si
 
 /*
  * libuv would read up to 32 buffers from a connection before it serves anything else, so a few large messages could delay
- * Raft's heartbeats. An empty buffer postpones the next read to the next loop iteration.
+ * Raft's heartbeats. Another node's connection is exempt, because it carries the requests of many clients. Under input
+ * pressure, reads are smaller and never yield, because the input budget already makes clients take turns.
  */
+static bool must_yield(const struct connection *connection, ssize_t count)
+{
+	return count == RECEIVE_BYTES &&
+	       (connection->session == NULL || !session_serves_node(connection->session));
+}
+
+/* An empty buffer postpones the read to the next loop iteration. */
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
 {
 	struct connection *connection = handle->data;
@@ -181,7 +189,7 @@ static void on_read(uv_stream_t *tcp, ssize_t count, const uv_buf_t *buf)
 {
 	struct connection *connection = tcp->data;
 
-	connection->yields = count > 0 && (size_t)count == buf->len;
+	connection->yields = must_yield(connection, count);
 	if (count < 0 && count != UV_ENOBUFS) {
 		(void)uv_read_stop(tcp);
 		connection->reading = false;

@@ -33,7 +33,7 @@ struct connection {
 	uint8_t preface_seen; /* bytes of "PRI" that have arrived before the protocol is known */
 	bool paused;          /* the session wants nothing more for now */
 	bool reading, writing, dirty;
-	bool yields;           /* the last read filled the buffer */
+	bool yields;           /* the next read waits for the next loop iteration */
 	bool ended;            /* the other side sends no more */
 	bool broken;           /* nothing can be sent any more */
 	struct output sending; /* given to uv_write while `writing` */

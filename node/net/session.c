@@ -631,6 +631,11 @@ struct session_requests *session_requests(struct session *session)
 	return &session->requests;
 }
 
+bool session_serves_node(const struct session *session)
+{
+	return session->input.of_node;
+}
+
 void session_is_of_node(struct session *session)
 {
 	input_is_of_node(session->node->input, &session->input);

@@ -118,6 +118,8 @@ void session_refuse_plain(struct session *session);
 bool session_is_refused(const struct session *session);
 /* The other side is a node, and is read however much clients send (node/net/input_budget.h). */
 void session_is_of_node(struct session *session);
+/* Returns true if session_is_of_node took effect. */
+bool session_serves_node(const struct session *session);
 
 /* Nobody has logged in here, and may do nothing without. */
 bool session_is_stranger(const struct session *session);
