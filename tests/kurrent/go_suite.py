@@ -21,6 +21,7 @@ from servers import CLIENTS, PATIENT, Cluster, SecureCluster, make_certificate, 
 import namespace
 
 SUITE = os.path.join(CLIENTS, "go-suite")
+ONLY_FOR_OLD_SERVERS = "TestMultiAppendEventsSuite/TestMultiStreamAppendUnsupported"
 # annal has no JavaScript projections and no OAuth. The other three only repeat other suites.
 LEFT_OUT = {
     "TestProjectionSuite",
@@ -108,6 +109,8 @@ def main():
             print(node.log_text()[-4000:])
             verdicts[f"the node on {node.address} keeps running"] = "FAIL"
     for name, verdict in verdicts.items():
+        if verdict == "SKIP" and name != ONLY_FOR_OLD_SERVERS:
+            verdicts[name] = "FAIL"
         if verdict != "PASS":
             print(f"{verdict}: {name}")
     ran = [verdict for verdict in verdicts.values() if verdict != "SKIP"]

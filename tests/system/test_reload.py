@@ -114,7 +114,7 @@ class ReloadTest(OwnCase):
             time.sleep(0.001)
         self.node.configure("limits", "segment-bytes", "100M")
         process.send_signal(signal.SIGHUP)
-        logged = itertools.takewhile(lambda line: "reloaded the configuration file" not in line, process.stdout)
+        logged = itertools.takewhile(lambda line: not re.search("reload(ed)? the config", line), process.stdout)
         self.assertIn("overridden_by=--segment-bytes", "".join(logged))
 
     def test_the_systemd_unit_reloads(self):
