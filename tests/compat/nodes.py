@@ -24,7 +24,7 @@ cluster_module: Any = importlib.import_module("cluster")
 
 HOSTS = "127.73.4"
 BASE_PORT = 18400
-PORTS_WAIT_SECONDS = 120
+PORTS_WAIT_SECONDS = 600  # another checkout may be running its upgrade tests
 PASSING = (OSError, annal_rpc.ConnectionLost, annal_rpc.NoAnswer, annal_rpc.RpcError)
 
 

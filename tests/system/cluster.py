@@ -306,9 +306,10 @@ class Cluster:
         self.environment = {**os.environ, "LD_PRELOAD": library, "SHIFTED_CLOCK": offsets}
 
     def close(self, failed=False):
-        """Stop; remove the folder unless something failed: then say where it is."""
+        """Stops the nodes and releases their ports. Removes the directory, or prints its path if something failed."""
         if os.path.exists(os.path.join(self.folder, "cluster")):
             self.run("stop")
+        self.base_port = int(self.base_port)  # the cluster and its nodes refer to each other, so they are freed late
         if failed or self.keep:
             print(f"\nlogs and data are kept in {self.folder}", flush=True)
         else:
