@@ -53,7 +53,9 @@ class Unit:
 def system_call_groups():
     """Returns the members of each group, as this machine's systemd defines them."""
     command = ["systemd-analyze", "syscall-filter", "--no-pager"]
-    listing = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    # Newer versions would report their own exit status to the node's notification socket.
+    environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
+    listing = subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout
     groups, members = {}, []
     for line in listing.splitlines():
         if line.startswith("@"):
