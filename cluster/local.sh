@@ -233,13 +233,14 @@ has_state() {
 	[[ $2 == *"${stat%% *}"* ]]
 }
 
-# Prints the listening ports in these /proc/net/tcp files, each between spaces. The kernel lists them first, and takes
-# long to list the connections.
+# Prints the listening sockets in these /proc/net/tcp files as A.B.C.D:PORT, each between spaces. Every IPv6 socket counts
+# as 0.0.0.0. The kernel lists them first, and takes long to list the connections.
 listening_ports() {
-	local port
-	while read -r port; do
-		printf ' %d ' "0x$port"
-	done < <(exec awk 'FNR > 1 { if ($4 != "0A") nextfile; print substr($2, length($2) - 3) }' "$@" 2>/dev/null)
+	local host port
+	while IFS=: read -r host port; do
+		((${#host} == 8)) || host=00000000
+		printf ' %d.%d.%d.%d:%d ' "0x${host:6:2}" "0x${host:4:2}" "0x${host:2:2}" "0x${host:0:2}" "0x$port"
+	done < <(exec awk 'FNR > 1 { if ($4 != "0A") nextfile; print $2 }' "$@" 2>/dev/null)
 }
 
 require_free_ports() {
@@ -247,8 +248,9 @@ require_free_ports() {
 	taken_ports=${taken_ports:-$(listening_ports /proc/net/tcp{,6}) } # once for each command
 	locate "$node"
 	for port in "$client_port" "$peer_port"; do
-		[[ $taken_ports == *" $port "* ]] && die 1 "port $port is in use, but node $node needs it:" \
-			"stop the process that listens on it, or choose another --base-port"
+		[[ $taken_ports == *" $host:$port "* || $taken_ports == *" 0.0.0.0:$port "* ]] &&
+			die 1 "port $port is in use, but node $node needs it:" \
+				"stop the process that listens on it, or choose another --base-port"
 	done
 	return 0
 }
@@ -297,7 +299,7 @@ has_started() {
 	local pid name mask
 	find_pid "$1" || return 1
 	# The node may be in its own network namespace.
-	[[ $(listening_ports "/proc/$pid/net/tcp") == *" $((made_port + $1)) "* ]] || return 1
+	[[ $(listening_ports "/proc/$pid/net/tcp") == *":$((made_port + $1)) "* ]] || return 1
 	while read -r name mask; do
 		[[ $name == SigCgt: ]] && ((16#${mask: -4} & 1 << 14)) && return 0
 	done 2>/dev/null <"/proc/$pid/status"

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import socket
 import subprocess
 import tempfile
 import time
@@ -82,6 +83,13 @@ class UsageTest(Script):
         self.assertEqual(code, 1)
         self.assertIn(str(self.cluster.base_port + 1), text)
         self.assertFalse(os.path.exists(folder))
+
+    def test_a_port_that_is_in_use_on_another_address_is_free(self):
+        folder, base = os.path.join(self.new_folder(), "c"), free_base_port()
+        self.enterContext(socket.create_server(("127.0.0.2", base + 1)))
+        self.addCleanup(self.script, "stop", "--dir", folder)
+        code, text = self.script("start", "--dir", folder, "--nodes", "1", "--base-port", str(base))
+        self.assertEqual(code, 0, text)
 
     def test_folder_of_something_else(self):
         folder = self.new_folder()
