@@ -554,6 +554,13 @@ class NodeTest(ToolCase):
         self.bad(REFUSED, "NOT_FOUND", "event", 10**12)
 
 
+class EmptyLogTest(Tool, OwnCase):
+    nodes = 1
+
+    def test_digest_of_a_position_is_rejected(self):
+        self.bad(REFUSED, "which is at position 0", "digest", "--position", 1)
+
+
 class WholeStoreTest(Tool, OwnCase):
     """Commands that read or fill the whole store. In a shared cluster, they would process all other tests' events."""
 

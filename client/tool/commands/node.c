@@ -110,21 +110,21 @@ binary:
 	return json_string(text);
 }
 
-/* The head of the leader; 0: it cannot be asked. */
-static uint64_t ask_leader(const struct tool *tool)
+/* Gets the leader's head. Returns false if no leader responds. */
+static bool ask_leader(const struct tool *tool, uint64_t *head)
 {
 	struct annal_client *client = tool_connect(tool, tool->url, "read_from=leader");
 	struct annal_server server;
 	struct annal_pong pong;
-	uint64_t head = 0;
+	/* Any node's `hello` response names the leader. */
+	bool responded = client != NULL && annal_hello(client, &server) == ANNAL_OK &&
+			 server.leader_id > 0 && annal_ping(client, &pong) == ANNAL_OK &&
+			 pong.role.size == 6 && memcmp(pong.role.data, "leader", 6) == 0;
 
-	/* The greeting of any node tells who leads. */
-	if (client != NULL && annal_hello(client, &server) == ANNAL_OK && server.leader_id > 0 &&
-	    annal_ping(client, &pong) == ANNAL_OK && pong.role.size == 6 &&
-	    memcmp(pong.role.data, "leader", 6) == 0)
-		head = pong.head;
+	if (responded)
+		*head = pong.head;
 	annal_client_free(client);
-	return head;
+	return responded;
 }
 
 /*
@@ -137,8 +137,7 @@ static bool is_beyond(const struct tool *tool, uint64_t position, uint64_t *head
 
 	if (annal_ping(tool->client, &pong) != ANNAL_OK || position <= pong.head)
 		return false;
-	*head = ask_leader(tool);
-	return *head > 0 && position > *head;
+	return ask_leader(tool, head) && position > *head;
 }
 
 static enum tool_exit run_digest(struct tool *tool)
