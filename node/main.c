@@ -257,30 +257,18 @@ static void prepare_process(void)
 	}
 }
 
-/*
- * A reload that is requested while the node starts must not end the process, so the signal waits for its handler. In a
- * terminal, SIGHUP may mean that the terminal was closed.
- */
-static void defer_reloads(bool defers)
-{
-	sigset_t hangup;
-
-	sigemptyset(&hangup);
-	sigaddset(&hangup, SIGHUP);
-	pthread_sigmask(defers && isatty(STDERR_FILENO) != 1 ? SIG_BLOCK : SIG_UNBLOCK, &hangup,
-			NULL);
-}
-
 static int run_node(int argc, char **argv)
 {
 	bool wants_connection = take_flag(&argc, argv, "--print-connection");
 	bool wants_kurrent = take_flag(&argc, argv, "--print-connection=kurrentdb");
 	struct node_settings settings = {0};
 	struct reload_origin origin = {0};
+	struct signal_source signals;
 	struct node *node;
 	struct error error;
 
-	defer_reloads(true);
+	if (signal_source_init(&signals, &error) != 0)
+		return complain(NODE_EXIT_FAILED, &error);
 	log_never_wait();
 	if (read_settings(argc, argv, &settings, &error) != 0)
 		return complain(NODE_EXIT_USAGE, &error);
@@ -296,13 +284,11 @@ static int run_node(int argc, char **argv)
 			 "a command-line option was specified more than once; using the last value",
 			 "reason=\"%s\"", error.message);
 	do {
-		defer_reloads(true);
 		enum node_exit code = node_start(&node, &settings, &error);
 
 		if (code != NODE_EXIT_OK)
 			return complain((int)code, &error);
-		node_handle_signals(node, &origin);
-		defer_reloads(false);
+		node_handle_signals(node, &signals, &origin);
 		service_tell("READY=1");
 	} while (node_run(node));
 	return NODE_EXIT_OK;

@@ -52,7 +52,6 @@
 #include "node/write/pending_write.h"
 #include "storage/tables/kv.h"
 #include <errno.h>
-#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 #include <uv.h>
@@ -60,7 +59,6 @@
 #define ANSWERING_MS 1000 /* for what is in flight when the replica has stopped */
 #define CLOSING_MS   500  /* for the last answers to leave */
 #define STEP_MS      10
-#define SIGNALS      3
 
 enum node_state { NODE_SERVING, NODE_DRAINING, NODE_ANSWERING, NODE_CLOSING, NODE_GONE };
 
@@ -70,15 +68,13 @@ struct node_inside {
 	struct data_dir_owner owner;
 	struct audit_writer *audit;
 	struct auto_join *auto_join;
+	struct signals *signals; /* NULL until signals are handled */
 	bool restarts;
 	uv_loop_t loop;
 	uv_async_t posted;
 	uv_prepare_t turn; /* forgets the cached status, keeps the wheel of deadlines turning */
 	uv_timer_t wheel;  /* active while a request waits */
 	uv_timer_t step;   /* while stopping */
-	uv_signal_t signals[SIGNALS];
-	bool in_terminal;      /* the node stops when its terminal closes */
-	struct reload *reload; /* NULL until signals are handled */
 	int64_t step_until_ms;
 };
 
@@ -253,10 +249,6 @@ static int begin_loop(struct node *node, struct error *error)
 	inside->wheel.data = node;
 	uv_timer_init(loop, &inside->step);
 	inside->step.data = node;
-	for (size_t i = 0; i < SIGNALS; i++) {
-		uv_signal_init(loop, &inside->signals[i]);
-		inside->signals[i].data = node;
-	}
 	return 0;
 }
 
@@ -468,8 +460,6 @@ static void close_handles(struct node_inside *inside)
 	uv_close((uv_handle_t *)&inside->wheel, NULL);
 	uv_close((uv_handle_t *)&inside->step, NULL);
 	uv_close((uv_handle_t *)&inside->posted, NULL);
-	for (size_t i = 0; i < SIGNALS; i++)
-		uv_close((uv_handle_t *)&inside->signals[i], NULL);
 }
 
 /* Sessions go first, then the parts that work for them, then what those stand on. */
@@ -495,7 +485,7 @@ static void take_down(struct node *node)
 	divergence_free(node->divergence);
 	sampler_free(node->sampler);
 	certificates_free(node->certificates);
-	reload_free(node->inside->reload);
+	signals_free(node->inside->signals);
 	catch_up_free(node->catch_up);
 	idle_log_free(node->idle_log);
 	groups_free(node->groups);
@@ -557,42 +547,10 @@ void node_stop(struct node *node)
 	replica_stop(node->replica, NODE_GRACE_MS, on_replica_stopped, node);
 }
 
-static void on_signal(uv_signal_t *handle, int number)
+void node_handle_signals(struct node *node, const struct signal_source *source,
+			 const struct reload_origin *origin)
 {
-	struct node *node = handle->data;
-
-	(void)number;
-	if (node->stopping)
-		_exit(NODE_EXIT_SIGNAL);
-	node_stop(node);
-}
-
-/* A closed terminal is no longer a terminal to isatty. Its SIGHUP may come twice: from the kernel and from the shell. */
-static void on_hangup(uv_signal_t *handle, int number)
-{
-	struct node *node = handle->data;
-	struct node_inside *inside = node->inside;
-
-	(void)number;
-	if (inside->in_terminal &&
-	    (isatty(STDERR_FILENO) != 1 || !reload_has_file(inside->reload))) {
-		node_stop(node);
-	} else if (!node->stopping) {
-		reload_start(inside->reload);
-		certificates_look(node->certificates);
-	}
-}
-
-void node_handle_signals(struct node *node, const struct reload_origin *origin)
-{
-	struct sigaction hangup;
-	bool under_nohup = sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler == SIG_IGN;
-
-	node->inside->in_terminal = isatty(STDERR_FILENO) == 1 && !under_nohup;
-	node->inside->reload = reload_new(node, origin);
-	uv_signal_start(&node->inside->signals[2], on_hangup, SIGHUP);
-	uv_signal_start(&node->inside->signals[0], on_signal, SIGTERM);
-	uv_signal_start(&node->inside->signals[1], on_signal, SIGINT);
+	node->inside->signals = signals_new(node, source, origin, node_stop);
 }
 
 bool node_run(struct node *node)

@@ -7,6 +7,7 @@
 
 #include "node/core/core.h"
 #include "node/reload.h"
+#include "node/signals.h"
 
 /*
  * Starts a node whose settings are prepared. Any result but NODE_EXIT_OK comes with a message for the operator, and
@@ -19,12 +20,9 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
  * start it again with the same settings (node/cluster/auto_join.h).
  */
 bool node_run(struct node *node);
-/*
- * SIGTERM and SIGINT stop the node; a second one ends the process at once. SIGHUP reloads the certificates, and
- * the settings from `origin`, which must stay valid. A node that logs to a terminal stops on SIGHUP instead if the terminal
- * was closed or there is no configuration file.
- */
-void node_handle_signals(struct node *node, const struct reload_origin *origin);
+/* Makes the node respond to signals (node/signals.h). Borrows `source` and `origin`. */
+void node_handle_signals(struct node *node, const struct signal_source *source,
+			 const struct reload_origin *origin);
 /* Finishes what is in flight, hands leadership over and flushes, in NODE_GRACE_MS at most. Loop thread. */
 #define NODE_GRACE_MS 5000
 void node_stop(struct node *node);

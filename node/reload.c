@@ -142,8 +142,10 @@ static void on_read(uv_work_t *work, int status)
 		memory_free(reload);
 		return;
 	}
-	if (status != 0 || reload->node->stopping)
+	if (status != 0 || reload->node->stopping) {
+		reload->again = true;
 		return;
+	}
 	if (reload->status == 0)
 		apply(reload);
 	else
@@ -172,6 +174,11 @@ bool reload_has_file(const struct reload *reload)
 	return reload->origin->has_file;
 }
 
+bool reload_is_unfinished(const struct reload *reload)
+{
+	return reload->reading || reload->again;
+}
+
 void reload_origin_init(struct reload_origin *origin, int argc, char **argv,
 			struct node_settings *next_start)
 {
@@ -196,7 +203,7 @@ struct reload *reload_new(struct node *node, const struct reload_origin *origin)
 
 void reload_free(struct reload *reload)
 {
-	if (reload != NULL && reload->reading)
+	if (reload->reading)
 		reload->closing = true;
 	else
 		memory_free(reload);

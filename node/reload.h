@@ -32,10 +32,12 @@ void reload_origin_init(struct reload_origin *origin, int argc, char **argv,
 			struct node_settings *next_start);
 /* Borrows `origin`. */
 struct reload *reload_new(struct node *node, const struct reload_origin *origin);
-/* Frees the memory once a read in progress has ended. Accepts NULL. */
+/* Frees the memory once a read in progress has ended. */
 void reload_free(struct reload *reload);
 /* Returns true if the node was started with --config. */
 bool reload_has_file(const struct reload *reload);
+/* Returns true if a reload is in progress, or was dropped because the node is stopping. */
+bool reload_is_unfinished(const struct reload *reload);
 /* Starts a reload. A request that arrives during one starts another afterward. */
 void reload_start(struct reload *reload);
 

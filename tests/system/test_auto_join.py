@@ -3,6 +3,7 @@
 import os
 import shutil
 import signal
+import threading
 
 from annal_rpc import ConnectionLost, NoAnswer, RpcError
 from case import OwnCase
@@ -64,29 +65,57 @@ class AutoJoinTest(OwnCase):
             self.assertFalse(os.path.exists(data))
 
 
-class ReloadTest(OwnCase):
+class SignalTest(OwnCase):
+    """A node that has lost its data restarts within its process to take a new ID."""
+
     settings = ("auto-join=yes",)
+
+    def setUp(self):
+        super().setUp()
+        self.node = self.cluster[1]
+        self.node.kill()
+        shutil.rmtree(self.node.data)
+        for number in (2, 3):
+            self.cluster[number].pause()
+        self.process = self.node.launch("--log-level", "warn")
+        self.addCleanup(self.process.communicate)
+        self.addCleanup(self.process.kill)
+        self.until(self.hello)
 
     def hello(self):
         try:
-            return self.cluster[1].call("hello")
+            return self.node.call("hello")
         except (OSError, ConnectionLost, NoAnswer, RpcError):
             return {}
 
+    def let_it_rejoin(self):
+        for number in (2, 3):
+            self.cluster[number].resume()
+
+    def wait_for_the_restart(self):
+        deadline = threading.Timer(120, self.process.kill)
+        deadline.start()
+        self.addCleanup(deadline.cancel)
+        self.assertTrue(any("joining under a new node ID" in line for line in self.process.stdout))
+
     def test_a_setting_that_is_reloaded_before_the_node_rejoins_keeps_its_value(self):
-        node, others = self.cluster[1], (self.cluster[2], self.cluster[3])
-        node.kill()
-        shutil.rmtree(node.data)
-        for other in others:
-            other.pause()
-        process = node.launch("--log-level", "error")
-        self.addCleanup(process.communicate)
-        self.addCleanup(process.kill)
-        self.until(self.hello)
-        node.configure("node", "max-feature-level", 200)
-        process.send_signal(signal.SIGHUP)
+        self.node.configure("node", "max-feature-level", 200)
+        self.process.send_signal(signal.SIGHUP)
         self.until(lambda: self.hello().get("level_hold") == 200)
-        for other in others:
-            other.resume()
+        self.let_it_rejoin()
         self.until(lambda: self.hello().get("node_id", 1) != 1, seconds=120)
         self.assertEqual(self.until(self.hello).get("level_hold"), 200)
+
+    def test_a_reload_during_the_restart_takes_effect(self):
+        self.node.configure("node", "max-feature-level", 200)
+        self.let_it_rejoin()
+        self.wait_for_the_restart()
+        self.process.send_signal(signal.SIGHUP)
+        self.until(lambda: self.hello().get("node_id", 1) != 1, seconds=120)
+        self.until(lambda: self.hello().get("level_hold") == 200)
+
+    def test_sigterm_during_the_restart_stops_the_node_gracefully(self):
+        self.let_it_rejoin()
+        self.wait_for_the_restart()
+        self.process.terminate()
+        self.assertEqual(self.process.wait(60), 0)

@@ -126,6 +126,12 @@ class SignalTest(LoneCase):
         self.assertIn("no settings to reload", self.node.log_text())
         self.assertEqual(self.node.stop(), 0)
 
+    def test_a_second_signal_ends_the_node_at_once(self) -> None:
+        self.node.start()
+        for number in (signal.SIGSTOP, signal.SIGTERM, signal.SIGINT, signal.SIGCONT):
+            self.node.process.send_signal(number)
+        self.assertEqual(self.node.process.wait(20), 130)
+
     def test_a_terminal_that_is_closed_stops_its_node(self) -> None:
         terminal, log = os.openpty()
         # The tests may run under nohup, which the node would inherit.
