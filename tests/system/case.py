@@ -97,7 +97,11 @@ class Case(unittest.TestCase):
 
 
 class SharedCase(Case):
-    """Tests that leave the nodes as they are."""
+    """Tests that leave the nodes as they are.
+
+    Some tests require that nothing else writes to the log. The leader writes on its own when it saves a consumer group
+    or expires events, so each class's groups are deleted, and a test must remove an age limit that can still apply.
+    """
 
     nodes = 3
     secure = False  # connections are encrypted
@@ -106,6 +110,14 @@ class SharedCase(Case):
         self.cluster = shared_cluster(self.nodes, self.secure)
         self.leader = self.cluster.leader()
         self.client = self.connect(self.leader)
+
+    @classmethod
+    def tearDownClass(cls):
+        if cluster := _shared.get((cls.nodes, cls.secure)):
+            with cluster.leader().connect() as client:
+                while groups := client.call("group_list")["groups"]:
+                    for group in groups:
+                        client.call("group_delete", {"group": group["group"]})
 
 
 class OwnCase(Case):

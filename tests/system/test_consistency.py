@@ -76,7 +76,7 @@ class AtLeastTest(SharedCase):
         for method, params_of in READS:
             stream, one = self.new_stream(), event()
             self.append(self.client, stream)
-            wanted = self.client.call("ping")["head"] + 50  # earlier tests' policies and leases can write a few records
+            wanted = self.client.call("ping")["head"] + 50
             consistency = {"consistency": {"at_least": wanted}}
             params = params_of(stream, one["id"])
             waiting = [connection.begin(method, {**params, **consistency}) for connection in connections]

@@ -102,8 +102,6 @@ class DivergenceTest(OwnCase):
 
 
 class IdleTest(OwnCase):
-    """A shared cluster is not idle: it expires what other tests have left."""
-
     def test_comparing_writes_nothing(self):
         self.leader = self.cluster.leader()
         self.client = self.connect(self.leader)

@@ -56,6 +56,7 @@ class ReadTest(StreamsCase):
         self.assertEqual(revisions(self.fetch(self.stream)), [0])
         self.until(lambda: time.time_ns() > created + 10**9)
         self.native("retention_put", stream=self.stream, max_age_s=1)
+        self.addCleanup(self.native, "retention_put", stream=self.stream)
         self.assertEqual(self.fetch(self.stream), [])
 
 

@@ -267,11 +267,9 @@ class CheckpointTest(SharedCase):
 
     def test_a_log_at_rest_is_no_news(self):
         subscription = self.connect().subscribe(query=[{"types": ["no such type"]}], after="end")
-        _, position = subscription.until_caught_up()
+        subscription.until_caught_up()
         with self.assertRaises(NoAnswer):
-            while True:  # the policies and leases of earlier tests can still write to the shared cluster
-                previous, position = position, subscription.next(2.5)[1][1]
-                self.assertGreater(position, previous)
+            subscription.next(2.5)
 
     def test_resuming_after_a_checkpoint_misses_nothing(self):
         mark = self.new_stream()
@@ -385,8 +383,8 @@ class NumbersTest(SharedCase):
         first, _ = self.append(self.client, stream)
         second, _ = self.append(self.client, stream)
         for connection in self.everywhere(second["position"]):
-            # Other tests share the cluster, and may have deleted its first events.
-            oldest = connection.call("read_all", {"limit": 1, "system": True})["events"][0][POSITION]
+            # Other tests share the cluster, so the log may begin with deleted events or with checkpoints.
+            oldest = connection.call("read_all", {"limit": 1})["events"][0][POSITION]
             for time_ns, expected in ((first["created"], first["position"]), (0, oldest), (-5, oldest)):
                 answer = connection.call("position_at", {"time": time_ns})
                 self.assertLessEqual(answer["position"], expected)

@@ -281,7 +281,7 @@ class ConsistencyTest(SharedCase):
         answer, _ = self.append(self.client, stream)
         for node in self.cluster.nodes.values():
             reader = self.connect(node)
-            wanted = answer["position"] + 50  # the policies and leases of earlier tests can write a few records
+            wanted = answer["position"] + 50
             reading = reader.begin("read_all", {"from": wanted, "consistency": {"at_least": wanted}})
             time.sleep(0.1)
             self.assertFalse(reading.done.is_set())

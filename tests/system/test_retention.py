@@ -99,6 +99,7 @@ class AgeTest(SharedCase):
         while any(writer.call("stream_info", {"stream": stream})["count"] for stream in (short, alone)):
             self.assertLess(time.monotonic(), until)
             time.sleep(0.5)
+        writer.call("retention_put", {"stream": alone})  # or the next event would expire too
         answer, _ = self.append(writer, alone)
         self.assertEqual(answer["version"], 4)
         for connection in self.everywhere(answer["position"]):
