@@ -69,8 +69,8 @@ void wal_go_on(struct wal *wal);
  */
 void wal_truncate(struct wal *wal, uint64_t index);
 /*
- * Save a snapshot, one at a time. trailing 0: it replaces the log, which goes on behind it. Else entries
- * before it are dropped, but for the last `trailing` ones and those that share a segment with them.
+ * Saves a snapshot, one at a time. If `trailing` is 0, the snapshot replaces the log, which continues after it. Otherwise,
+ * drops the segments that end before the snapshot's index minus `trailing`.
  */
 void wal_put_snapshot(struct wal *wal, struct raft_io_snapshot_put *request,
 		      const struct raft_snapshot *snapshot, unsigned trailing);

@@ -162,10 +162,13 @@ static void a_snapshot_drops_as_much_as_was_said(void **state)
 	driver_wait(&driver);
 	driver_truncate(&driver, 10);
 	for (uint64_t index = 30; index <= 120; index += 30) {
-		while (driver.model.next <= index)
-			driver_append(&driver, 1, SEGMENT_BYTES / 10);
+		/* The first batch overfills a segment, which then ends with the oldest entry to keep. */
+		driver_append(&driver, (unsigned)(index - 4 - driver.model.next),
+			      SEGMENT_BYTES / 10);
 		driver_wait(&driver);
-		uint64_t said = wal_bytes(driver.wal, index - 5);
+		driver_append(&driver, 5, SEGMENT_BYTES / 10);
+		driver_wait(&driver);
+		uint64_t said = wal_bytes(driver.wal, index - 6);
 		uint64_t all = wal_bytes(driver.wal, UINT64_MAX);
 
 		assert_true(said > 0 || index <= 100);
