@@ -232,7 +232,7 @@ static void a_failed_trim_is_told_once(void **state)
 	stop(&watched);
 }
 
-/* Flushes and removal have something to do all the time. */
+/* Flushes and removal always have work. The rests between steps last up to seconds, so the number of rounds has no limit. */
 static void a_scrub_gets_its_turn_beside_removal(void **state)
 {
 	static struct watched watched;
@@ -240,13 +240,16 @@ static void a_scrub_gets_its_turn_beside_removal(void **state)
 
 	(void)state;
 	start_on(&watched, 64 * MIB, 1 * GIB, LONG_MS);
-	flusher_scrub(watched.flusher, 1);
+	int64_t deadline_ms = clock_monotonic_ms() + 120000;
+
 	do {
 		for (int i = 0; i < 5000; i++)
 			commit_one(&watched);
 		assert_int_equal(flusher_wait(watched.flusher, watched.applied, LONG_MS), 0);
+		if (watched.applied == 10000) /* removal has work from now on */
+			flusher_scrub(watched.flusher, 1);
 		store_get_status(watched.store, &status);
-		assert_true(watched.applied < 250000);
+		assert_true(clock_monotonic_ms() < deadline_ms);
 	} while (status.scrubbed == 0);
 	flusher_free(watched.flusher);
 	assert_int_equal(atomic_load(&watched.failed), 0);
