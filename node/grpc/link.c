@@ -132,7 +132,12 @@ static void withdraw_if_too_large(struct link *link, size_t at, uint32_t msgid)
 	mp_write_array(&link->responses, 4);
 	mp_write_u64(&link->responses, 1);
 	mp_write_u64(&link->responses, msgid);
-	error_answer_too_large(&link->responses, limit, request.size, "the request is too large");
+	if (request.size > limit)
+		error_answer_too_large(&link->responses, limit, request.size,
+				       "the request is too large");
+	else
+		error_answer_too_large(&link->responses, LIMIT_MESSAGE_VALUES, values,
+				       "the request has too many values");
 	mp_write_nil(&link->responses);
 }
 

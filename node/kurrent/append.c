@@ -57,13 +57,14 @@ void append_fail(struct kurrent_append *append, enum status_code code, const cha
 	error_answer_begin(&append->error, 0, code, message);
 }
 
-void append_fail_too_large(struct kurrent_append *append, size_t size)
+/* Fails the append if `size` exceeds `limit`, unless it has already failed. */
+static void check_limit(struct kurrent_append *append, uint64_t size, uint64_t limit,
+			const char *message)
 {
-	if (append->code != STATUS_OK)
+	if (append->code != STATUS_OK || size <= limit)
 		return;
 	append->code = STATUS_TOO_LARGE;
-	error_answer_too_large(&append->error, LIMIT_APPEND_BYTES, size,
-			       "the append has too many events or bytes; split it");
+	error_answer_too_large(&append->error, limit, size, message);
 }
 
 struct append_stream *append_find_stream(const struct kurrent_append *append, struct span name)
@@ -101,8 +102,10 @@ struct append_stream *append_add_stream(struct kurrent_append *append, struct sp
 			    "stream names that start with '$' are reserved");
 	else if (problem != NULL)
 		append_fail(append, STATUS_INVALID_ARGUMENT, "the stream name %s", problem);
-	else if (append->stream_count == STREAMS_MAX || append->bytes.size > LIMIT_APPEND_BYTES)
-		append_fail_too_large(append, append->bytes.size);
+	check_limit(append, append->stream_count + 1, STREAMS_MAX,
+		    "the append names too many streams; split it");
+	check_limit(append, append->bytes.size, LIMIT_APPEND_BYTES,
+		    "the append has too many bytes; split it");
 	if (append->code != STATUS_OK)
 		return NULL;
 	const struct append_stream stream = {
@@ -124,9 +127,10 @@ void append_add_event(struct kurrent_append *append, struct append_stream *strea
 {
 	size_t size = event->type.size + event->data.size + event->metadata.size;
 
-	if (append->event_count == LIMIT_APPEND_EVENTS ||
-	    append->bytes.size + size > LIMIT_APPEND_BYTES)
-		append_fail_too_large(append, append->bytes.size + size);
+	check_limit(append, append->event_count + 1, LIMIT_APPEND_EVENTS,
+		    "the append has too many events; split it");
+	check_limit(append, append->bytes.size + size, LIMIT_APPEND_BYTES,
+		    "the append has too many bytes; split it");
 	if (append->code != STATUS_OK)
 		return;
 	struct append_event added = {.at = (uint32_t)append->bytes.size,

@@ -80,7 +80,6 @@ void append_add_event(struct kurrent_append *append, struct append_stream *strea
 void append_fail(struct kurrent_append *append, enum status_code code, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));
 void append_fail_with(struct kurrent_append *append, struct span error);
-void append_fail_too_large(struct kurrent_append *append, size_t size);
 
 /* Calls finished() once, possibly before it returns. */
 void append_start(struct grpc_call *call, struct kurrent_append *append, append_finished *finished);

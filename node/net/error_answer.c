@@ -27,7 +27,6 @@ void error_answer_absent(struct buffer *into, const char *message, const char *w
 
 void error_answer_too_large(struct buffer *into, uint64_t limit, uint64_t size, const char *message)
 {
-	ASSERT(size > limit);
 	error_answer_begin(into, 2, STATUS_TOO_LARGE, message);
 	mp_put_u64(into, "limit", limit);
 	mp_put_u64(into, "size", size);

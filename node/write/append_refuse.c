@@ -79,7 +79,6 @@ bool decode_too_large(struct decode *decode, uint64_t size, uint64_t limit, cons
 {
 	struct append_problem *problem = decode->problem;
 
-	ASSERT(size > limit);
 	problem->code = STATUS_TOO_LARGE;
 	problem->argument[0] = '\0';
 	problem->size = size;

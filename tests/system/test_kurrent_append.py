@@ -260,3 +260,23 @@ class V2Test(StreamsCase):
         self.assertEqual(json.loads(events_of(self.fetch(self.stream))[0].custom_metadata)["k"], [[True, {}], {}])
         too_deep = record(self.stream, properties=[{"key": "k", "value": value}])
         self.assert_status("INVALID_ARGUMENT", self.records, [too_deep])
+
+
+class EventCountTest(StreamsCase):
+    def test_every_append_call_rejects_more_than_10000_events(self):
+        count = 10001
+        self.assert_status("INVALID_ARGUMENT", self.write, self.stream, [proposed() for _ in range(count)])
+
+        batch = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+        request = {"correlation_id": {"string": str(uuid.uuid4())}, "options": write_options(self.stream)}
+        batch.send({**request, "proposed_messages": [proposed() for _ in range(count)], "is_final": True})
+        self.assertTrue(batch.receive().HasField("error"))
+
+        records = [record(self.stream)] * count
+        session = self.grpc.call(STREAMS_V2 + "AppendSession", "AppendSessionReq", "AppendRecordsResp", PATIENT)
+        session.send({"stream": self.stream, "records": records}, last=True)
+        self.assert_status("ABORTED", session.result)
+        arguments = (STREAMS_V2 + "AppendRecords", "AppendRecordsReq", {"records": records}, "AppendRecordsResp")
+        self.assert_status("ABORTED", self.grpc.unary, *arguments, PATIENT)
+
+        self.assertEqual(self.written(self.stream, [proposed() for _ in range(count - 1)], "no_stream")[0], count - 2)
