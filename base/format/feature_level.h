@@ -38,7 +38,10 @@
 
 #define LEVEL_LIMITS UINT32_C(13) /* the records of users and tokens can have limits */
 
-#define LEVEL_HIGHEST LEVEL_LIMITS /* the highest level that this version supports */
+/* Revised rules for erasure, stream metadata and consumer groups; file-formats.md lists them. */
+#define LEVEL_REVISED UINT32_C(14)
+
+#define LEVEL_HIGHEST LEVEL_REVISED /* the highest level that this version supports */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)
