@@ -327,7 +327,7 @@ static void check_limits(const struct change *change)
 
 /* ---- records ---- */
 
-/* A snapshot includes the entries of appends that the leader did not know to be stored. */
+/* A snapshot or a delta can name the entries of appends that the leader did not know to be stored. */
 static void apply_earlier_receipts(const struct change *change)
 {
 	for (uint32_t i = change->after->count; i > 0; i--) {
@@ -377,7 +377,7 @@ static void check_change(struct change *change)
 
 	if (after->cursor < change->before.cursor || after->plan.id != change->before.plan.id)
 		os_violation("group %s starts again within an epoch", change->group->name);
-	if (change->kind == WHOLE_SNAPSHOT)
+	if (change->kind != WHOLE_RECEIPT)
 		apply_earlier_receipts(change);
 	if (change->kind == WHOLE_RECEIPT)
 		check_receipt(change);
