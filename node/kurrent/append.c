@@ -7,13 +7,15 @@
 #include "node/core/core.h"
 #include "node/kurrent/metadata.h"
 #include "node/net/error_answer.h"
+#include "node/write/append_decode.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
 #define ATTEMPTS        8u
-#define STREAMS_MAX     (LIMIT_APPEND_EVENTS + LIMIT_QUERY_NAMES)
+#define STREAMS_MAX     (2 * (uint64_t)LIMIT_APPEND_EVENTS) /* written and checked */
 #define EVENT_KEY_BYTES 48u /* what surrounds an event's fields in the parameters */
+#define TOO_MANY_BYTES  "the append has too many bytes; split it"
 
 /* ---- input ---- */
 
@@ -57,7 +59,10 @@ void append_fail(struct kurrent_append *append, enum status_code code, const cha
 	error_answer_begin(&append->error, 0, code, message);
 }
 
-/* Fails the append if `size` exceeds `limit`, unless it has already failed. */
+/*
+ * Fails the append if `size` exceeds `limit`, unless it has already failed. These checks bound the memory of an incomplete append.
+ * None is stricter than the method `append`, which has the last word.
+ */
 static void check_limit(struct kurrent_append *append, uint64_t size, uint64_t limit,
 			const char *message)
 {
@@ -104,8 +109,7 @@ struct append_stream *append_add_stream(struct kurrent_append *append, struct sp
 		append_fail(append, STATUS_INVALID_ARGUMENT, "the stream name %s", problem);
 	check_limit(append, append->stream_count + 1, STREAMS_MAX,
 		    "the append names too many streams; split it");
-	check_limit(append, append->bytes.size, LIMIT_APPEND_BYTES,
-		    "the append has too many bytes; split it");
+	check_limit(append, append->bytes.size, APPEND_ITEM_BYTES_MAX, TOO_MANY_BYTES);
 	if (append->code != STATUS_OK)
 		return NULL;
 	const struct append_stream stream = {
@@ -129,8 +133,9 @@ void append_add_event(struct kurrent_append *append, struct append_stream *strea
 
 	check_limit(append, append->event_count + 1, LIMIT_APPEND_EVENTS,
 		    "the append has too many events; split it");
-	check_limit(append, append->bytes.size + size, LIMIT_APPEND_BYTES,
-		    "the append has too many bytes; split it");
+	append->content_bytes += event->data.size + event->metadata.size;
+	check_limit(append, append->content_bytes, LIMIT_APPEND_BYTES, TOO_MANY_BYTES);
+	check_limit(append, append->bytes.size + size, APPEND_ITEM_BYTES_MAX, TOO_MANY_BYTES);
 	if (append->code != STATUS_OK)
 		return;
 	struct append_event added = {.at = (uint32_t)append->bytes.size,

@@ -50,8 +50,9 @@ typedef void append_finished(struct grpc_call *call, struct kurrent_append *appe
 struct kurrent_append {
 	struct buffer bytes, streams, events;
 	uint32_t stream_count, event_count;
-	struct map names;    /* the index of each stream, if there are several */
-	int64_t deadline_ms; /* monotonic; 0 means the call's deadline */
+	size_t content_bytes; /* the data and metadata of all events */
+	struct map names;     /* the index of each stream, if there are several */
+	int64_t deadline_ms;  /* monotonic; 0 means the call's deadline */
 	append_finished *finished;
 	uint32_t attempts, waiting;
 	bool ids_are_resolved;

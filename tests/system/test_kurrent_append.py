@@ -280,3 +280,13 @@ class EventCountTest(StreamsCase):
         self.assert_status("ABORTED", self.grpc.unary, *arguments, PATIENT)
 
         self.assertEqual(self.written(self.stream, [proposed() for _ in range(count - 1)], "no_stream")[0], count - 2)
+
+
+class SizeTest(StreamsCase):
+    def test_an_append_can_have_exactly_8_mib_of_data_and_metadata(self):
+        def halves():
+            return [proposed(bytes(2**22)), proposed(bytes(2**22 - 1), metadata=b"m")]
+
+        self.assertEqual(self.written(self.stream, halves())[0], 1)
+        error = self.assert_status("INVALID_ARGUMENT", self.write, self.stream, [*halves(), proposed(b"1")])
+        self.assertEqual(error.trailers["maximum-append-size"], str(2**23))
