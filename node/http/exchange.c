@@ -13,6 +13,7 @@
 #include "node/http/json_answer.h"
 #include "node/http/login.h"
 #include "node/http/routes.h"
+#include "node/http/site.h"
 #include "node/net/envelope.h"
 #include "node/net/error_answer.h"
 #include "node/net/session.h"
@@ -124,6 +125,7 @@ void http_exchange_reply(struct http_exchange *exchange, unsigned status, const 
 	move_to(exchange, EXCHANGE_READING);
 	http_reader_next(&exchange->reader);
 	exchange->is_allowed = false;
+	exchange->is_authenticated = false;
 	exchange->is_event_source = false;
 }
 
@@ -385,13 +387,49 @@ static void refuse_bytes(struct http_exchange *exchange)
 	http_exchange_reply(exchange, exchange->reader.status, HTTP_JSON, &body, NULL);
 }
 
+static void on_authenticated(struct http_exchange *exchange, bool failed, struct span answer)
+{
+	if (failed) {
+		http_exchange_reply_json(exchange, true, answer);
+	} else if (session_is_stranger(exchange->session)) {
+		http_exchange_refuse(exchange, STATUS_UNAUTHENTICATED, SESSION_ANONYMOUS_MESSAGE);
+	} else {
+		exchange->is_authenticated = true;
+		move_to(exchange, EXCHANGE_READING); /* flush() continues with the request */
+	}
+}
+
+/* Checks the credentials of a large request before the rest of its body is read or decoded. Returns whether it does. */
+static bool authenticates_first(struct http_exchange *exchange)
+{
+	const struct http_request *request = &exchange->reader.request;
+
+	if (request->body.size <= SESSION_ANONYMOUS_BYTES || exchange->node->access == NULL ||
+	    exchange->is_authenticated)
+		return false;
+	exchange->is_allowed =
+		site_origin_of(&exchange->node->settings, buffer_span(&request->host),
+			       buffer_span(&request->origin)) == SITE_ALLOWED;
+	move_to(exchange, EXCHANGE_SERVING);
+	http_exchange_call(exchange, span_of_string("ping"), MP_EMPTY_MAP, on_authenticated);
+	return true;
+}
+
+static void serve_if_complete(struct http_exchange *exchange)
+{
+	if (exchange->state != EXCHANGE_READING || !exchange->reader.whole)
+		return;
+	move_to(exchange, EXCHANGE_SERVING);
+	http_serve(exchange);
+}
+
 /* Returns how many of the bytes were taken. */
 static size_t read_requests(struct http_exchange *exchange, const uint8_t *bytes, size_t size)
 {
 	size_t at = 0, taken;
 	struct buffer go_on;
 
-	while (exchange->state == EXCHANGE_READING && at < size) {
+	while (exchange->state == EXCHANGE_READING && !exchange->reader.whole && at < size) {
 		enum http_reading found =
 			http_reader_take(&exchange->reader, bytes + at, size - at, &taken);
 
@@ -402,9 +440,8 @@ static size_t read_requests(struct http_exchange *exchange, const uint8_t *bytes
 			buffer_init(&go_on);
 			buffer_append_span(&go_on, span_of_string("HTTP/1.1 100 Continue\r\n\r\n"));
 			write_out(exchange, &go_on);
-		} else if (found == HTTP_READ_WHOLE) {
-			move_to(exchange, EXCHANGE_SERVING);
-			http_serve(exchange);
+		} else if (!authenticates_first(exchange)) {
+			serve_if_complete(exchange);
 		}
 	}
 	return at;
@@ -437,6 +474,7 @@ static void flush(struct translator *translator)
 	struct http_exchange *exchange = exchange_of(translator);
 
 	translate_later(exchange);
+	serve_if_complete(exchange);
 	if (exchange->state == EXCHANGE_CALLING && !exchange->logging_in && exchange->call.size > 0)
 		send_call(exchange);
 	if (exchange->state == EXCHANGE_READING && exchange->ahead.size > 0) {

@@ -9,6 +9,9 @@
  *
  *   any of them ── an answer says "Connection: close" ──► CLOSING
  *
+ * If the node requires authentication, a body that grows beyond SESSION_ANONYMOUS_BYTES first takes the same path with a `ping`,
+ * which checks its credentials.
+ *
  * What is sent meanwhile waits, up to EXCHANGE_AHEAD_BYTES; then the socket is not read. To make JSON of large answers takes
  * time, and the loop has more to do: after EXCHANGE_TURN_MS of one turn, further large answers wait for the next one. Loop thread.
  */
@@ -57,6 +60,7 @@ struct http_exchange {
 	bool spoilt;     /* the session is not to be used for another request */
 	bool by_stream;  /* ids of streamed events are versions */
 	bool is_allowed; /* the origin of the request may read the answer from a page of its own */
+	bool is_authenticated; /* the credentials of a large request were checked ahead of its body */
 	bool is_event_source;  /* the request subscribes and accepts server-sent events */
 	uint32_t quiet_checks; /* since the node has said something */
 };

@@ -11,16 +11,14 @@
 #include "base/memory.h"
 #include "base/tls/identity.h"
 #include "node/core/core.h"
-#include "node/net/input_budget.h"
 #include "node/net/session.h"
 #include "node/net/socket.h"
 #include "node/net/translator.h"
 #include <unistd.h>
 #include <uv.h>
 
-#define RECEIVE_BYTES (256 * KIB)
-#define REFUSED_MS    1000 /* within which one that is refused may say that it speaks HTTP */
-#define TOO_MANY      "this node has reached its connection limit"
+#define REFUSED_MS 1000 /* within which one that is refused may say that it speaks HTTP */
+#define TOO_MANY   "this node has reached its connection limit"
 
 static void mark_dirty(struct connection *connection);
 
@@ -163,33 +161,23 @@ static void hear_refused(struct connection *connection, const uint8_t *bytes, si
 	receive(connection, bytes, size);
 }
 
-/*
- * libuv would read up to 32 buffers from a connection before it serves anything else, so a few large messages could delay
- * Raft's heartbeats. Another node's connection is exempt, because it carries the requests of many clients. Under input
- * pressure, reads are smaller and never yield, because the input budget already makes clients take turns.
- */
-static bool must_yield(const struct connection *connection, ssize_t count)
-{
-	return count == RECEIVE_BYTES &&
-	       (connection->session == NULL || !session_serves_node(connection->session));
-}
-
-/* An empty buffer postpones the read to the next loop iteration. */
+/* An empty buffer postpones the read to the next loop iteration. on_turn renews the read budget. */
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
 {
 	struct connection *connection = handle->data;
-	bool pressed = connection->connections->node->input->pressed;
-	unsigned int size = pressed ? LIMIT_PRESSED_IN_BYTES : RECEIVE_BYTES;
+	size_t size = connection_read_size(connection);
 
 	(void)suggested;
-	*buf = uv_buf_init((char *)connection->connections->receive, connection->yields ? 0 : size);
+	if (size <= READ_SMALL_BYTES)
+		mark_dirty(connection);
+	*buf = uv_buf_init((char *)connection->connections->receive, (unsigned)size);
 }
 
 static void on_read(uv_stream_t *tcp, ssize_t count, const uv_buf_t *buf)
 {
 	struct connection *connection = tcp->data;
 
-	connection->yields = must_yield(connection, count);
+	connection_note_read(connection, count, buf->len);
 	if (count < 0 && count != UV_ENOBUFS) {
 		(void)uv_read_stop(tcp);
 		connection->reading = false;
@@ -470,6 +458,7 @@ static void end_connection(struct connection *connection)
 		connection->speaks->end(connection->translator);
 	connection->speaks = NULL;
 	unlink_dirty(connection);
+	read_budget_leave(&connection->connections->reads, &connection->reads);
 	connection->state = CONNECTION_GONE;
 	LIST_REMOVE(connection, entry);
 	if (connection->refused)
@@ -573,6 +562,7 @@ static void on_turn(uv_idle_t *turn)
 
 	connections->dirty = NULL;
 	connections->handshakes = 0;
+	read_budget_renew(&connections->reads);
 	for (; connection != NULL; connection = next) {
 		next = connection->dirty_next;
 		connection->dirty = false;
@@ -655,7 +645,8 @@ struct connections *connections_new(struct node *node)
 	struct connections *connections = memory_zeroed(1, sizeof *connections);
 
 	connections->node = node;
-	connections->receive = memory_alloc(RECEIVE_BYTES);
+	connections->receive = memory_alloc(CONNECTION_RECEIVE_BYTES);
+	read_budget_init(&connections->reads);
 	uv_idle_init(node->loop, &connections->turn);
 	uv_timer_init(node->loop, &connections->check);
 	connections->handles = 2;

@@ -6,8 +6,11 @@
 #include "node/net/connection.h"
 #include "node/net/output.h"
 #include "node/net/pace.h"
+#include "node/net/read_budget.h"
 #include "node/net/socket.h"
 #include "node/net/translator.h"
+
+#define CONNECTION_RECEIVE_BYTES (256 * KIB)
 
 enum connection_state {
 	CONNECTION_REFUSED,
@@ -40,6 +43,7 @@ struct connection {
 	struct output pending; /* waits behind `sending` */
 	struct buffer held;    /* of a handshake that waits for another turn of the loop */
 	uint64_t written;      /* bytes given to the socket in all */
+	struct read_share reads;
 	struct pace in_pace, out_pace;
 	uint64_t last_message; /* number of the message that in_pace is about */
 	int64_t linger_until_ms;
@@ -58,7 +62,8 @@ struct connections {
 	struct connection *dirty;
 	uint32_t count, refused;
 	bool done_reading; /* the node stops */
-	/* RECEIVE_BYTES, shared by all: what a read brings is handled before the next one */
+	struct read_budget reads;
+	/* CONNECTION_RECEIVE_BYTES, shared by all: what a read brings is handled before the next one */
 	uint8_t *receive;
 	struct buffer decrypted; /* the same, of a connection that is encrypted */
 	uint32_t handshakes;     /* steps of them in this turn */
@@ -78,6 +83,13 @@ connection_multiplexing(const struct connection *connection)
 bool connection_speaks_http(const struct connection *connection, uint8_t first);
 /* Returns the translation for HTTP/1 or HTTP/2, or NULL after counting `bytes` in preface_seen if they could begin either. */
 const struct translation *connection_choose_http(struct connection *connection, struct span bytes);
+
+/* ---- connection_read.c ---- */
+
+/* Returns the size of the next read, or 0 if it must wait for a later loop iteration. */
+size_t connection_read_size(struct connection *connection);
+/* Records that a read of `size` bytes returned `count`, which may be an error. */
+void connection_note_read(struct connection *connection, ssize_t count, size_t size);
 
 /* ---- connection_watch.c ---- */
 

@@ -447,6 +447,40 @@ static void refuse_bytes(struct session *session, enum mp_scan found)
 	}
 }
 
+/* A request also gets a response, so that its client knows that it was not executed. */
+static void reject_anonymous(struct session *session, struct span message)
+{
+	struct mp_reader reader = mp_reader_of(message);
+	struct buffer error = {0};
+	uint64_t type, msgid;
+	uint32_t elements;
+
+	error_answer_begin(&error, 0, STATUS_UNAUTHENTICATED, SESSION_ANONYMOUS_MESSAGE);
+	if (mp_read_array(&reader, &elements) && mp_read_u64(&reader, &type) &&
+	    type == MESSAGE_REQUEST && mp_read_u64(&reader, &msgid) && msgid <= UINT32_MAX)
+		session_answer_error(session, (uint32_t)msgid, buffer_span(&error));
+	buffer_close(&error);
+	session_fail(session, STATUS_UNAUTHENTICATED, SESSION_ANONYMOUS_MESSAGE);
+}
+
+/*
+ * Scans the message at the front of the bytes, and ends the session if the message is too long for a client that has not
+ * authenticated. A session whose credentials were revoked is exempt: its requests are rejected one by one, and it ends soon.
+ */
+static enum mp_scan scan(struct session *session, const uint8_t *bytes, size_t size)
+{
+	if (size <= SESSION_ANONYMOUS_BYTES || session->principal != NULL ||
+	    !session_is_stranger(session))
+		return mp_scan(&session->scanner, bytes, size);
+	enum mp_scan found = MP_SCAN_MORE;
+
+	if (session->scanner.offset < SESSION_ANONYMOUS_BYTES)
+		found = mp_scan(&session->scanner, bytes, SESSION_ANONYMOUS_BYTES);
+	if (found == MP_SCAN_MORE)
+		reject_anonymous(session, span_of(bytes, size));
+	return found;
+}
+
 /* Up to LIMIT_PRESSED_OUT_BYTES may always be unsent. */
 static bool is_stalled(const struct session *session)
 {
@@ -462,7 +496,7 @@ static size_t handle_whole(struct session *session, const uint8_t *bytes, size_t
 	size_t taken = 0;
 
 	while (taken < size && !session->failed && !is_stalled(session)) {
-		enum mp_scan found = mp_scan(&session->scanner, bytes + taken, size - taken);
+		enum mp_scan found = scan(session, bytes + taken, size - taken);
 
 		if (found == MP_SCAN_MORE)
 			break;

@@ -24,6 +24,13 @@ struct request;
 /* The notification [2, "$node", []], with which a node starts each connection to another node's client port. */
 #define SESSION_NODE_GREETING "\x93\x02\xa5$node\x90"
 
+/* The size of a message or HTTP body from a client that must authenticate first. Any valid `hello` fits. */
+#define SESSION_ANONYMOUS_BYTES (128u * 1024u)
+#define SESSION_ANONYMOUS_MESSAGE                                                                  \
+	"this cluster requires authentication, and accepts at most 128 KiB in a request before "   \
+	"it: "                                                                                     \
+	"authenticate with a token or a password"
+
 struct session_transport {
 	void *arg;
 	/*
