@@ -124,11 +124,17 @@ static void on_changed(void *arg)
 	if (node->inside->state >= NODE_ANSWERING)
 		return;
 	leader_contact_changed(node->contact);
+	member_monitor_changed(node->member_monitor);
 	groups_role_changed(node->groups);
 	router_changed(node->router);
 	read_points_role_changed(node->read_points);
 	notifier_role_changed(node->notifier);
 	level_watch_check(node);
+}
+
+static bool on_stamp(void *arg, int64_t *time_ns)
+{
+	return member_monitor_stamp(((struct node *)arg)->member_monitor, time_ns);
 }
 
 /* Records were applied by the replica, or pulled from another node. */
@@ -348,6 +354,7 @@ static int start_replica(struct node *node, struct error *error)
 		.log_writes = &node->counters->syncs,
 		.arg = node,
 		.changed = on_changed,
+		.stamp = on_stamp,
 		.applied = on_applied,
 		.pull = on_pull,
 		.fail = on_fail,

@@ -261,12 +261,25 @@ static void fill_members(struct replica *replica, struct replica_status *status)
 				    &status->members[status->member_count++]);
 }
 
+bool replica_standby_lost_leader(const struct replica *replica)
+{
+	const struct raft *raft = &replica->instance->raft;
+	const struct raft_server *self = configuration_find(&raft->configuration, raft->id);
+
+	return raft->state == RAFT_FOLLOWER && self != NULL && self->role == RAFT_STANDBY &&
+	       transport_last_contact_ms(replica->transport,
+					 raft->follower_state.current_leader.id) >
+		       (int64_t)(STANDBY_SILENT_TIMEOUTS * replica->options.election_timeout_ms);
+}
+
 static void fill_leader(struct replica *replica, struct replica_status *status)
 {
 	raft_id leader = 0;
 	const char *address;
 
 	raft_leader(&replica->instance->raft, &leader, &address);
+	if (replica_standby_lost_leader(replica))
+		leader = 0;
 	status->leader_id = leader;
 	for (uint32_t i = 0; i < status->member_count; i++)
 		if (status->members[i].id == leader)

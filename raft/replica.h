@@ -81,6 +81,11 @@ struct replica_options {
 	void *arg;
 	/* Role, term, leader, readiness or members changed. */
 	void (*changed)(void *arg);
+	/*
+	 * Supplies the time of the next commands. If it returns false, proposals wait for replica_retry_proposals().
+	 * NULL: this node's wall clock.
+	 */
+	bool (*stamp)(void *arg, int64_t *time_ns);
 	/* Records first…last have joined the tail (visible to reads since before this call). */
 	void (*applied)(void *arg, uint64_t first_position, uint64_t last_position);
 	/*
@@ -120,6 +125,12 @@ static inline uint64_t replica_furthest_head(const struct replica_status *status
 	return own;
 }
 
+/* Returns false for a node that is cut off, which cannot know what it is missing. */
+static inline bool replica_knows_lag(const struct replica_status *status)
+{
+	return status->leader_id != 0 || status->state == REPLICA_PULLING;
+}
+
 bool replica_is_leader(const struct replica *replica); /* cheap */
 /* Returns replica_status.ready without collecting the whole status. */
 bool replica_is_ready(const struct replica *replica);
@@ -131,6 +142,8 @@ uint64_t replica_term(const struct replica *replica);
  * calls.
  */
 enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal);
+/* Tries again to propose what has waited for options.stamp. */
+void replica_retry_proposals(struct replica *replica);
 /* Returns what replica_propose would return now for an item of this size. */
 enum propose_refusal replica_refusal(struct replica *replica, size_t item_bytes, bool uses_reserve);
 

@@ -20,6 +20,7 @@
 #include "raft/replica_inside.h"
 
 #include "base/assert.h"
+#include "base/clock.h"
 #include "base/memory.h"
 #include "raft/format/configuration.h"
 
@@ -171,7 +172,7 @@ void replica_on_raft_event(void *arg)
 	facts.configuration_index = raft->configuration_index;
 	facts.members = raft->configuration.n;
 	facts.agreed = raft->configuration_index <= raft->commit_index;
-	if (raft->state == RAFT_FOLLOWER)
+	if (raft->state == RAFT_FOLLOWER && !replica_standby_lost_leader(replica))
 		facts.leader_id = raft->follower_state.current_leader.id;
 	if (raft->state == RAFT_LEADER)
 		replica->work |= WORK_TELL_COMMIT;
@@ -263,11 +264,28 @@ static void take_applied(struct replica *replica)
 
 /* ---- the turn ---- */
 
+/* Sets the time of the next commands. Returns false if they have to wait. */
+static bool stamp(struct replica *replica)
+{
+	if (replica->options.stamp != NULL)
+		return replica->options.stamp(replica->options.arg, &replica->propose.time_ns);
+	replica->propose.time_ns = clock_realtime_ns();
+	return true;
+}
+
+void replica_retry_proposals(struct replica *replica)
+{
+	replica->work |= WORK_PROPOSE;
+	replica_wake(replica);
+}
+
 /* The new entries are on their way to the other members before this node begins to write them: theirs is the longer way. */
 static void propose(struct replica *replica)
 {
 	struct wal *wal = replica->instance->io.wal;
 
+	if (replica->propose.queue.count > 0 && !stamp(replica))
+		return;
 	wal_hold(wal);
 	propose_flush(&replica->propose);
 	if (replica->work & WORK_SEND)

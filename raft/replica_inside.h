@@ -175,6 +175,12 @@ void replica_fail(struct replica *replica, const struct error *error);
 void replica_wake(struct replica *replica); /* ask for a review, soon */
 /* Whether the replica is ready, and no change of members or of the lead needs the log to be quiet. */
 bool replica_may_propose(const struct replica *replica);
+/*
+ * A standby never starts an election, so libraft keeps its leader forever. Returns true if this node is a standby that has not
+ * heard from the leader for this many election timeouts.
+ */
+#define STANDBY_SILENT_TIMEOUTS 6u
+bool replica_standby_lost_leader(const struct replica *replica);
 void replica_review(struct replica *replica);
 void replica_open_handles(struct replica *replica);
 

@@ -100,4 +100,4 @@ groups:
         for: 30s
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }}: its clock is {{ $value | humanizeDuration }} off; events get the time of the leader"
+          summary: "{{ $labels.instance }}: its clock is {{ $value | humanizeDuration }} off"

@@ -236,6 +236,20 @@ static void write_polled_metrics(struct buffer *into, const struct member_result
 	}
 }
 
+/* Returns the address of the member to which this node cannot connect, or NULL. */
+static const char *unreachable_address(const struct node *node, const struct replica_status *status,
+				       const struct member *member)
+{
+	if (member->id == node->settings.node_id || status->state != REPLICA_RUNNING ||
+	    status->removed)
+		return NULL;
+	if (!member->reached)
+		return member->peer_address;
+	return member_monitor_report(node->member_monitor, member->id)->is_unreachable
+		       ? member->client_address
+		       : NULL;
+}
+
 /* Includes the member's metrics unless `polled` is NULL. */
 static void write_member(struct buffer *into, const struct node *node,
 			 const struct replica_status *status, const struct member *member,
@@ -247,8 +261,9 @@ static void write_member(struct buffer *into, const struct node *node,
 	uint64_t own = store_head(node->store), head = self ? own : member->head;
 	bool is_known = self || member->told;
 	uint64_t furthest = replica_furthest_head(status, own);
+	const char *unreachable = unreachable_address(node, status, member);
 
-	mp_write_map(into, polled != NULL ? 13 : 9);
+	mp_write_map(into, polled != NULL ? 14 : 10);
 	mp_put_u64(into, "id", member->id);
 	mp_put_string(into, "address", member->peer_address);
 	mp_put_string(into, "client_address", member->client_address);
@@ -256,10 +271,12 @@ static void write_member(struct buffer *into, const struct node *node,
 	mp_put_string(into, "state", member_state(node, status, member));
 	write_number_or_nil(into, "match", known, match);
 	write_number_or_nil(into, "head", is_known, head);
-	write_number_or_nil(into, "lag", is_known, furthest > head ? furthest - head : 0);
+	write_number_or_nil(into, "lag", self ? replica_knows_lag(status) : member->told,
+			    furthest > head ? furthest - head : 0);
 	write_number_or_nil(into, "last_contact_ms",
 			    self || (known && member->last_contact_ms >= 0),
 			    self ? 0 : (uint64_t)member->last_contact_ms);
+	write_text_or_nil(into, "unreachable_address", unreachable != NULL, unreachable);
 	if (polled != NULL && self)
 		write_own_metrics(into, node, status);
 	else if (polled != NULL)

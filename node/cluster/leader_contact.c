@@ -1,7 +1,6 @@
 /* Counts for how long no leader is heard, tells the parts that must know, and compares the members' clocks. */
 #include "node/cluster/leader_contact.h"
 
-#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -19,10 +18,6 @@
 #define WARN_MS     5000u
 #define WARN_AGAIN  (60000u / TICK_MS)
 #define NAMES_BYTES 256
-
-#define CLOCK_DIFF_NS INT64_C(1000000000)
-#define AHEAD_NS      (60 * CLOCK_DIFF_NS)
-#define CLOCK_KEPT_MS 120000 /* how long the last reading of a silent member's clock counts */
 
 struct leader_contact {
 	struct node *node;
@@ -93,13 +88,13 @@ static void compare_clocks(struct leader_contact *contact, const struct replica_
 		const struct member_report *report =
 			member_monitor_report(contact->node->member_monitor, id);
 
-		if (!report->is_current || llabs(report->clock_offset_ns) <= CLOCK_DIFF_NS)
+		if (!report->is_current ||
+		    llabs(report->clock_offset_ns) <= CLUSTER_CLOCK_TOLERANCE_NS)
 			continue;
 		contact->next_clock_warning = contact->ticks + WARN_AGAIN;
 		log_warn("contact",
 			 "the clocks of two nodes differ; synchronize them, for example with NTP. "
-			 "Event timestamps come from the leader's clock, and age-based retention "
-			 "pauses while that clock is a minute or more ahead",
+			 "Event timestamps follow the median of the voters' clocks",
 			 "peer=%llu ahead_ms=%lld", (unsigned long long)id,
 			 (long long)(report->clock_offset_ns / 1000000));
 	}
@@ -151,21 +146,6 @@ void leader_contact_changed(struct leader_contact *contact)
 	/* A leader between two ticks counts, too. */
 	contact->silent_ticks = 0;
 	contact->node->leaderless = false;
-}
-
-bool leader_contact_clock_is_ahead(const struct leader_contact *contact)
-{
-	const struct replica_status *status = node_replica_status(contact->node);
-
-	for (uint32_t i = 0; i < status->member_count; i++) {
-		const struct member_report *report =
-			member_monitor_report(contact->node->member_monitor, status->members[i].id);
-
-		if (report->clock_offset_ns < -AHEAD_NS &&
-		    clock_monotonic_ms() - report->received_ms < CLOCK_KEPT_MS)
-			return true;
-	}
-	return false;
 }
 
 void leader_contact_free(struct leader_contact *contact)

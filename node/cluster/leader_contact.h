@@ -15,8 +15,6 @@ struct node;
 struct leader_contact *leader_contact_new(struct node *node);
 /* Leader, role or term changed. */
 void leader_contact_changed(struct leader_contact *contact);
-/* Returns true if this node's clock is more than a minute ahead of another member's. */
-bool leader_contact_clock_is_ahead(const struct leader_contact *contact);
 /* Its memory goes when the loop has closed its timer. */
 void leader_contact_free(struct leader_contact *contact);
 

@@ -13,16 +13,22 @@
 
 /* Counted in rounds instead of time, so that a process that was frozen does not blame its peers. */
 #define PING_TIMEOUT_ROUNDS 3u
+/* Writes wait at most this long for the other voters' clocks, whose client addresses may be unreachable. */
+#define CLOCK_WAIT_MS 2000
 
 struct monitored {
+	struct member_monitor *monitor;
 	uint64_t id; /* 0: the slot is free */
 	char address[ADDRESS_TEXT_BYTES];
 	struct peer_client *client; /* NULL: not connected */
 	struct peer_call ping;
 	bool ping_in_flight;
 	uint32_t rounds_waited;
+	uint32_t rounds_failed; /* in a row, while the Raft transport was connected */
 	int64_t sent_wall_ns, sent_monotonic_ns;
 	struct member_report report;
+	bool is_voter, has_clock;
+	struct clock_reading clock;
 };
 
 /* A poll ends when its timer fires, and is freed when its late calls have ended too. */
@@ -47,6 +53,8 @@ struct member_monitor {
 	uv_timer_t timer;
 	struct monitored members[LIMIT_MEMBERS];
 	struct member_poll *polls;
+	int64_t unconfirmed_since_ms; /* 0: the cluster's time was confirmed when it was last needed */
+	bool is_delaying_writes;
 };
 
 /* ---- pings ---- */
@@ -73,6 +81,35 @@ static int64_t least_clock_offset_ns(const struct monitored *member, int64_t mem
 	return ahead_ns > 0 ? ahead_ns : 0;
 }
 
+/* Copies the voters' readings to the node's cluster clock. */
+static void update_clock(struct member_monitor *monitor)
+{
+	struct cluster_clock *clock = &monitor->node->clock;
+
+	clock->other_voters = clock->count = 0;
+	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
+		const struct monitored *member = &monitor->members[slot];
+
+		clock->other_voters += member->is_voter;
+		if (member->is_voter && member->has_clock)
+			clock->readings[clock->count++] = member->clock;
+	}
+	if (monitor->is_delaying_writes && !monitor->node->stopping)
+		replica_retry_proposals(monitor->node->replica);
+	monitor->is_delaying_writes = false;
+}
+
+static void take_clock(struct monitored *member, int64_t member_ns)
+{
+	member->report.clock_offset_ns = least_clock_offset_ns(member, member_ns);
+	member->has_clock = true;
+	member->clock =
+		(struct clock_reading){.earliest_ns = member_ns - clock_monotonic_ns(),
+				       .latest_ns = member_ns - member->sent_monotonic_ns,
+				       .own_ns = member->sent_wall_ns - member->sent_monotonic_ns};
+	update_clock(member->monitor);
+}
+
 static void on_pong(struct peer_call *call, enum peer_result result, struct span error,
 		    struct span value)
 {
@@ -86,12 +123,12 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 	if (result != PEER_ANSWERED || error.size > 0 ||
 	    !mp_u64(mp_get(pong, "head"), &report.head))
 		return;
-	if (mp_u64(mp_get(pong, "time"), &time_ns) && time_ns <= INT64_MAX)
-		report.clock_offset_ns = least_clock_offset_ns(member, (int64_t)time_ns);
 	/* `last_event` and `disk_full` were added together; `disk_full` is present only when true. */
 	report.reports_disk = mp_get(pong, "last_event") != NULL;
 	report.disk_full = mp_get(pong, "disk_full") != NULL;
 	member->report = report;
+	if (mp_u64(mp_get(pong, "time"), &time_ns) && time_ns <= INT64_MAX)
+		take_clock(member, (int64_t)time_ns);
 }
 
 static void disconnect(struct monitored *member)
@@ -137,16 +174,47 @@ static void follow_membership(struct member_monitor *monitor, const struct repli
 	for (uint32_t i = 0; !status->removed && i < status->member_count; i++) {
 		const struct member *configured = &status->members[i];
 
-		if (configured->id == monitor->node->settings.node_id ||
-		    find_slot(monitor, configured->id) < LIMIT_MEMBERS)
+		if (configured->id == monitor->node->settings.node_id)
 			continue;
-		uint32_t slot = find_slot(monitor, 0);
+		uint32_t slot = find_slot(monitor, configured->id);
 
-		ASSERT(slot < LIMIT_MEMBERS);
-		monitor->members[slot].id = configured->id;
-		snprintf(monitor->members[slot].address, ADDRESS_TEXT_BYTES, "%s",
-			 configured->client_address);
+		if (slot == LIMIT_MEMBERS) {
+			slot = find_slot(monitor, 0);
+			ASSERT(slot < LIMIT_MEMBERS);
+			monitor->members[slot].monitor = monitor;
+			monitor->members[slot].id = configured->id;
+			snprintf(monitor->members[slot].address, ADDRESS_TEXT_BYTES, "%s",
+				 configured->client_address);
+		}
+		monitor->members[slot].is_voter = configured->role == MEMBER_VOTER;
 	}
+	update_clock(monitor);
+}
+
+void member_monitor_changed(struct member_monitor *monitor)
+{
+	if (monitor->node->replica != NULL)
+		follow_membership(monitor, node_replica_status(monitor->node));
+}
+
+bool member_monitor_stamp(struct member_monitor *monitor, int64_t *time_ns)
+{
+	struct cluster_time now = cluster_clock_now(&monitor->node->clock);
+
+	*time_ns = now.ns;
+	if (now.is_confirmed) {
+		monitor->unconfirmed_since_ms = 0;
+		return true;
+	}
+	if (monitor->unconfirmed_since_ms == 0)
+		monitor->unconfirmed_since_ms = clock_monotonic_ms();
+	if (clock_monotonic_ms() - monitor->unconfirmed_since_ms >= CLOCK_WAIT_MS)
+		return true;
+	for (uint32_t slot = 0; slot < LIMIT_MEMBERS && !monitor->node->stopping; slot++)
+		if (monitor->members[slot].is_voter && !monitor->members[slot].ping_in_flight)
+			send_ping(monitor->node, &monitor->members[slot]);
+	monitor->is_delaying_writes = true;
+	return false;
 }
 
 static void on_timer(uv_timer_t *timer)
@@ -170,6 +238,9 @@ static void on_timer(uv_timer_t *timer)
 		if ((!reached && member->report.is_current) ||
 		    (member->ping_in_flight && ++member->rounds_waited >= PING_TIMEOUT_ROUNDS))
 			disconnect(member);
+		member->rounds_failed =
+			reached && !member->report.is_current ? member->rounds_failed + 1 : 0;
+		member->report.is_unreachable = member->rounds_failed > PING_TIMEOUT_ROUNDS;
 		if (reached && !member->ping_in_flight)
 			send_ping(node, member);
 	}

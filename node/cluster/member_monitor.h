@@ -3,6 +3,7 @@
  *
  * - It pings each member once per second while the Raft transport is connected to it, and keeps the latest report (head, disk
  *   space, clock).
+ * - It keeps the node's cluster clock (node/core/cluster_clock.h) up to date.
  * - A poll calls a method on all members at once and collects the results.
  *
  * A ping that gets no response within a few seconds closes the connection, which also ends every other call on it. Loop thread.
@@ -27,6 +28,7 @@ struct request;
 struct member_report {
 	int64_t received_ms; /* monotonic clock; 0: the member has never responded */
 	bool is_current;     /* the latest ping succeeded and the connection is still open */
+	bool is_unreachable; /* its peer address responds, but for some seconds its client address has not */
 	uint64_t head;
 	bool reports_disk; /* false for the first release, which never sets disk_full */
 	bool disk_full;
@@ -57,6 +59,14 @@ struct member_poll_kind {
 struct member_monitor *member_monitor_new(struct node *node, void (*on_round)(struct node *node));
 /* Ends all calls in flight, and drops all polls without calling done(). The memory is freed when the loop has closed the timers. */
 void member_monitor_free(struct member_monitor *monitor);
+
+/* The members or their roles may have changed. */
+void member_monitor_changed(struct member_monitor *monitor);
+/*
+ * Sets `time_ns` to the time for the leader's next command. Returns false if the command must wait for the other voters' clocks,
+ * which happens after a start and after this node's clock has jumped. The monitor then calls replica_retry_proposals().
+ */
+bool member_monitor_stamp(struct member_monitor *monitor, int64_t *time_ns);
 
 /* Returns an all-zero report for this node and for an unknown member. Valid until the next turn of the loop. */
 const struct member_report *member_monitor_report(const struct member_monitor *monitor,

@@ -9,6 +9,7 @@
 #include "base/free_list.h"
 #include "base/mailbox.h"
 #include "base/workers.h"
+#include "node/core/cluster_clock.h"
 #include "node/core/counters.h"
 #include "node/core/settings.h"
 #include "raft/replica.h"
@@ -92,6 +93,7 @@ struct node {
 	void (*applied)(void *node, uint64_t first, uint64_t last);
 	struct awaited_by awaited_by;
 	uint64_t applied_position; /* what applied() has told last; 0: nothing yet */
+	struct cluster_clock clock;
 	int64_t started_ms;
 	bool stopping;
 	bool is_polling_levels; /* private to node/cluster/level_watch.c */

@@ -135,16 +135,15 @@ static void write_stats(struct buffer *into, struct node *node)
 static void write_members(struct buffer *into, struct node *node)
 {
 	const struct replica_status *status = node_replica_status(node);
-	uint64_t own = store_head(node->store), furthest = own;
+	uint64_t own = store_head(node->store);
 
-	for (uint32_t i = 0; i < status->member_count; i++)
-		if (status->members[i].told && status->members[i].head > furthest)
-			furthest = status->members[i].head;
 	gauge(into, "annal_has_leader", "1 while a leader is known, otherwise 0",
 	      status->leader_id != 0 ? 1 : 0);
-	gauge(into, "annal_applied_lag_positions",
-	      "How far this node lags behind the most advanced member that it knows of",
-	      (double)(furthest - own));
+	begin(into, "annal_applied_lag_positions", "gauge",
+	      "How far this node lags behind the most advanced member; absent while it is cut off");
+	if (replica_knows_lag(status))
+		buffer_append_format(into, "annal_applied_lag_positions %" PRIu64 "\n",
+				     replica_furthest_head(status, own) - own);
 	begin(into, "annal_peer_last_contact_seconds", "gauge",
 	      "Time since the last message from a member; only on the leader");
 	for (uint32_t i = 0; i < status->member_count; i++) {

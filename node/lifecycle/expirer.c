@@ -4,7 +4,6 @@
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "node/cluster/leader_contact.h"
 #include "node/core/core.h"
 #include "storage/gc/expiry.h"
 
@@ -28,6 +27,7 @@ struct expirer {
 	struct node_post post;
 	bool busy; /* a look, or proposals, are under way */
 	bool more;
+	int64_t now_ns; /* the cluster's time when the look began */
 	int status;
 	struct error error;
 	struct buffer items, places; /* struct expiry_item */
@@ -41,8 +41,7 @@ static bool may_expire(const struct expirer *expirer)
 {
 	const struct replica_status *status = node_replica_status(expirer->node);
 
-	return status->role == REPLICA_LEADER && status->ready && !expirer->node->stopping &&
-	       !leader_contact_clock_is_ahead(expirer->node->contact);
+	return status->role == REPLICA_LEADER && status->ready && !expirer->node->stopping;
 }
 
 /* ---- proposing ---- */
@@ -121,8 +120,8 @@ static void run(struct work *work)
 	struct expirer *expirer = CONTAINER_OF(work, struct expirer, work);
 
 	expirer->status =
-		expiry_look(expirer->expiry, clock_realtime_ns(), clock_monotonic_ms(),
-			    &expirer->items, &expirer->places, &expirer->more, &expirer->error);
+		expiry_look(expirer->expiry, expirer->now_ns, clock_monotonic_ms(), &expirer->items,
+			    &expirer->places, &expirer->more, &expirer->error);
 	node_post(expirer->node, &expirer->post);
 }
 
@@ -142,6 +141,7 @@ static void on_looked(struct node_post *post)
 static void look(struct expirer *expirer)
 {
 	expirer->busy = true;
+	expirer->now_ns = cluster_clock_now(&expirer->node->clock).ns;
 	expirer->next = 0;
 	buffer_clear(&expirer->items);
 	buffer_clear(&expirer->places);

@@ -422,6 +422,7 @@ struct append_service *append_service_new(struct node *node)
 
 	service->node = node;
 	append_decoder_init(&service->decoder, node->settings.max_append, node->settings.max_event);
+	service->decoder.clock = &node->clock;
 	return service;
 }
 

@@ -8,6 +8,7 @@
 
 #include "base/format/status_code.h"
 #include "base/map.h"
+#include "node/core/cluster_clock.h"
 #include "node/request/arguments.h"
 #include "node/write/salts.h"
 #include "storage/format/command.h"
@@ -28,6 +29,7 @@ struct append_decoder {
 	struct query query;   /* of a condition */
 	struct buffer text;   /* of the checkpoint's record */
 	struct salts salts;
+	const struct cluster_clock *clock; /* NULL: this node's clock */
 };
 
 void append_decoder_init(struct append_decoder *decoder, uint64_t max_append, uint64_t max_event);

@@ -1,7 +1,6 @@
 #include "raft/commit/propose.h"
 
 #include "base/assert.h"
-#include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "raft/format/payload.h"
@@ -108,7 +107,7 @@ static void gather(const struct propose *propose, uint32_t count, uint8_t *at)
 {
 	const struct proposal *proposal = propose->queue.first;
 
-	command_header_write(at, COMMAND_BATCH, count, clock_realtime_ns());
+	command_header_write(at, COMMAND_BATCH, count, propose->time_ns);
 	command_header_set_level(at, level_of(propose->level));
 	at += COMMAND_HEADER_BYTES;
 	for (uint32_t i = 0; i < count; i++, proposal = proposal->next) {

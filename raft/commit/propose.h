@@ -55,7 +55,8 @@ struct propose {
 	struct batch **in_flight_last;
 	uint32_t unsettled;                /* batches that libraft has not called back for */
 	struct proposals unknown, refused; /* propose_tell calls their done() */
-	uint32_t level; /* of commands from now on (base/format/feature_level.h); 0: the first */
+	uint32_t level;  /* of commands from now on (base/format/feature_level.h); 0: the first */
+	int64_t time_ns; /* of commands from now on */
 	struct pack pack;
 	struct buffer gathered; /* scratch: a batch before it is packed */
 };

@@ -239,7 +239,12 @@ static void hand_over(struct members *members, struct instance *instance)
 	int status =
 		raft_transfer(&instance->raft, &instance->transfer, members->id, on_transferred);
 
-	if (status != 0)
+	if (status == RAFT_NOCONNECTION)
+		over(members, error_set(&members->error, -EBUSY,
+					"cannot transfer leadership: there is no connection to "
+					"node %llu; check that it is running, and retry",
+					(unsigned long long)members->id));
+	else if (status != 0)
 		refused_by_raft(members, instance, status);
 	else if (!members->removing_self)
 		members->proposed = true;

@@ -108,4 +108,4 @@ tests:
         eval_time: 3600s
         exp_alerts:
           - exp_labels: {severity: ticket, instance: b}
-            exp_annotations: {summary: "b: its clock is 8s off; events get the time of the leader"}
+            exp_annotations: {summary: "b: its clock is 8s off"}

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "base/thread.h"
+#include "client/tool/commands/missing_connections.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
@@ -14,6 +15,9 @@
 #define MEMBERS_BYTES 512
 #define WAIT_STEP_MS  100
 #define LOOK_AGAIN_MS 500 /* during a change of members the nodes differ for a moment */
+
+/* The others connect to a node that has just started within about a second. */
+#define RECONNECT_LOOKS 4
 
 /* ---- status ---- */
 
@@ -33,6 +37,7 @@ struct row {
 	/* The members as this node knows them; "": it did not say, or is still learning them. */
 	char members[MEMBERS_BYTES];
 	char version[48];
+	struct missing_connections missing;
 };
 
 /* Lists members by id, those that do not vote with their role: "1 2 3 4=standby". */
@@ -114,6 +119,7 @@ static void *ask_node(void *arg)
 		if (annal_cluster_status(client, status) == ANNAL_OK)
 			take_own_view(row, status);
 		ask_figures(client, row);
+		missing_connections_ask(client, &row->missing);
 	} else if (client != NULL) {
 		snprintf(row->role, sizeof row->role, "-");
 		snprintf(row->state, sizeof row->state, "unreachable");
@@ -332,6 +338,34 @@ static void print_differing(const struct row *rows, size_t count)
 	       "(docs/operations/upgrades.md).\n");
 }
 
+/* Lists the missing connections between nodes that respond. `of_peers` leaves out client addresses. */
+static json_t *list_missing(const struct row *rows, size_t count, bool of_peers)
+{
+	json_t *array = json_array();
+
+	for (const struct row *from = rows; from < rows + count; from++)
+		for (const struct row *to = rows; to < rows + count; to++) {
+			const char *address = missing_connections_find(&from->missing, to->id);
+
+			if (address == NULL || !to->answered || to->members[0] == '\0' ||
+			    (of_peers && strcmp(address, to->address) == 0))
+				continue;
+			json_array_append_new(
+				array, json_pack("{s:I, s:I, s:s}", "from", (json_int_t)from->id,
+						 "to", (json_int_t)to->id, "address", address));
+		}
+	return array;
+}
+
+static bool lacks_peer_connection(const struct row *rows, size_t count)
+{
+	json_t *missing = list_missing(rows, count, true);
+	bool lacks = json_array_size(missing) > 0;
+
+	json_decref(missing);
+	return lacks;
+}
+
 static void print_status(const struct tool *tool, struct annal_client *client,
 			 const struct annal_cluster_status *status, const struct row *rows)
 {
@@ -342,13 +376,16 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 	(void)annal_cluster_identity(client, &identity);
 	tool_copy_text(id, sizeof id, identity.id);
 	if (tool_format(tool) != TOOL_FORMAT_TABLE) {
-		tool_print_object(
-			tool, json_pack("{s:s, s:s, s:I, s:I, s:I, s:o, s:o}", "cluster", cluster,
-					"cluster_id", id, "level", (json_int_t)identity.level,
-					"term", (json_int_t)status->term, "leader_id",
-					(json_int_t)status->leader_id, "nodes",
-					rows_as_json(rows, status->nodes_count), "members_differ",
-					differing_as_json(rows, status->nodes_count)));
+		tool_print_object(tool, json_pack("{s:s, s:s, s:I, s:I, s:I, s:o, s:o, s:o}",
+						  "cluster", cluster, "cluster_id", id, "level",
+						  (json_int_t)identity.level, "term",
+						  (json_int_t)status->term, "leader_id",
+						  (json_int_t)status->leader_id, "nodes",
+						  rows_as_json(rows, status->nodes_count),
+						  "members_differ",
+						  differing_as_json(rows, status->nodes_count),
+						  "missing_connections",
+						  list_missing(rows, status->nodes_count, false)));
 		return;
 	}
 	printf("cluster %s, level %" PRIu64 ", term %" PRIu64 ", ", cluster, identity.level,
@@ -361,6 +398,7 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 	print_last_backup(rows, status->nodes_count);
 	print_level_holds(rows, status->nodes_count, identity.level);
 	print_differing(rows, status->nodes_count);
+	missing_connections_print(list_missing(rows, status->nodes_count, false));
 }
 
 /* Gets the members from the node that `client` asks, and then asks each of them. */
@@ -398,7 +436,6 @@ static struct annal_client *connect_to_leader(const struct tool *tool, const str
 	return leader != NULL ? tool_connect_to(tool, leader->address, TOOL_ONE_NODE) : NULL;
 }
 
-/* Exits with 1 if a node does not answer or has a full disk, there is no leader, or nodes differ about the members. */
 static enum tool_exit run_status(struct tool *tool)
 {
 	struct annal_cluster_status *status = memory_zeroed(1, sizeof *status);
@@ -417,7 +454,14 @@ static enum tool_exit run_status(struct tool *tool)
 		(void)poll(NULL, 0, LOOK_AGAIN_MS);
 		code = look_around(tool, client, status, rows, &all_well);
 	}
+	for (int look = 0; code == ANNAL_OK && look < RECONNECT_LOOKS &&
+			   lacks_peer_connection(rows, status->nodes_count);
+	     look++) {
+		(void)poll(NULL, 0, LOOK_AGAIN_MS);
+		code = look_around(tool, client, status, rows, &all_well);
+	}
 	bool good = code == ANNAL_OK && all_well && status->leader_id > 0 &&
+		    !lacks_peer_connection(rows, status->nodes_count) &&
 		    !members_differ(rows, status->nodes_count);
 	enum tool_exit outcome = good ? TOOL_DONE : TOOL_REFUSED;
 
@@ -434,9 +478,9 @@ static enum tool_exit run_status(struct tool *tool)
 const struct tool_command tool_status = {
 	.name = "status",
 	.summary = "Show the status of every node in the cluster.",
-	.details = "Exits with code 1 if a node does not respond or has a full disk, there is no "
-		   "leader,"
-		   " or the nodes disagree about the membership.\n\n"
+	.details = "Exits with code 1 if a node does not respond, has a full disk or cannot "
+		   "connect to another node's peer address, if there is no leader, or if the nodes "
+		   "disagree about the membership.\n\n"
 		   "Example:\n"
 		   "  annal status --url annal://127.0.0.1:7001",
 	.timeout_ms = 2000,

@@ -215,11 +215,11 @@ json_t *tool_json_from_msgpack(struct span value)
 	return tool_json_from_tree(unpacked);
 }
 
-json_t *tool_ask_stats(struct annal_client *client)
+json_t *tool_ask(struct annal_client *client, const char *method)
 {
 	struct annal_bytes result;
 
-	if (annal_call(client, ANNAL_TARGET_READ, "stats", (struct annal_bytes){0}, &result) !=
+	if (annal_call(client, ANNAL_TARGET_READ, method, (struct annal_bytes){0}, &result) !=
 	    ANNAL_OK)
 		return NULL;
 	return tool_json_from_msgpack(span_of(result.data, result.size));

@@ -22,7 +22,12 @@ json_t *tool_json_number(uint64_t value);
 json_t *tool_json_from_msgpack(struct span value);
 json_t *tool_json_from_tree(const msgpack_object *value);
 
-/* Returns the metrics of the client's node, or NULL if the call fails. */
-json_t *tool_ask_stats(struct annal_client *client);
+/* Calls a method without parameters on the client's node. Returns NULL if the call fails. */
+json_t *tool_ask(struct annal_client *client, const char *method);
+
+static inline json_t *tool_ask_stats(struct annal_client *client)
+{
+	return tool_ask(client, "stats");
+}
 
 #endif

@@ -258,7 +258,9 @@ export class Cluster extends Component<Record<string, never>, State> {
           <Plot
             title="Behind the leader"
             unit="positions"
-            points={samples.map(({ time, figures: now }) => ({ time, value: now.annal_applied_lag_positions ?? 0 }))}
+            points={samples.flatMap(({ time, figures: { annal_applied_lag_positions: value } }) =>
+              value === undefined ? [] : [{ time, value }],
+            )}
           />
           <Plot title="Records applied" unit="/s" points={growth(samples, "annal_head_position")} />
           <Plot title="Events read" unit="/s" points={growth(samples, "annal_read_events_total")} />

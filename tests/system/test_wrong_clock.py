@@ -1,0 +1,63 @@
+"""One node's wrong clock does not move the cluster's time."""
+
+import os
+import struct
+import time
+
+from annal_rpc import event
+from case import OwnCase
+
+MONTH = 30 * 86400
+SLACK_NS = 3600 * 10**9
+
+
+class WrongClockTest(OwnCase):
+    def give_own_clock(self, node, seconds):
+        """Restarts the node with a clock that is this far ahead. Returns a function that moves the clock."""
+        plain = self.cluster.environment
+        self.cluster.shift_clocks(seconds)
+        path = self.cluster.environment["SHIFTED_CLOCK"]
+        own = self.cluster.environment["SHIFTED_CLOCK"] = f"{path}-{node.number}"
+        os.rename(path, own)
+        node.restart()
+        self.cluster.environment = plain
+
+        def move(seconds):
+            with open(own, "r+b") as file:
+                file.write(struct.pack("q", seconds))
+
+        return move
+
+    def lead(self, node):
+        self.cluster.wait_converged()
+        if (leader := self.cluster.leader()) is not node:
+            self.until(lambda: not any(each["unreachable_address"] for each in leader.call("cluster_status")["nodes"]))
+            leader.call("cluster_transfer", {"id": node.number})
+        self.assertIs(self.cluster.leader(), node)
+        return self.connect(node)
+
+    def stamp_ahead_ns(self, connection):
+        connection.append({"stream": "Order-1", "events": [event()]})
+        return self.read(connection, "Order-1", direction="backward", limit=1)["events"][0][2] - time.time_ns()
+
+    def assert_stamps(self, connection):
+        self.assertLess(abs(self.stamp_ahead_ns(connection)), SLACK_NS)
+
+    def test_a_leader_that_starts_with_a_wrong_clock_stamps_the_time_of_the_others(self):
+        self.give_own_clock(self.cluster[1], MONTH)
+        leader = self.lead(self.cluster[1])
+        self.assert_stamps(leader)
+        future = {"stream": "Order-2", "events": [event()], "created": time.time_ns() + 86400 * 10**9}
+        self.assert_error("INVALID_ARGUMENT", leader, "append", future, argument="created")
+
+    def test_a_jump_counts_only_once_a_majority_has_made_it(self):
+        move = {number: self.give_own_clock(self.cluster[number], 0) for number in (1, 2)}
+        leader = self.lead(self.cluster[1])
+        self.assert_stamps(leader)
+        move[1](MONTH)
+        self.assert_stamps(leader)
+        move[1](0)
+        self.assert_stamps(leader)
+        move[2](MONTH)
+        move[1](MONTH)
+        self.until(lambda: abs(self.stamp_ahead_ns(leader) - MONTH * 10**9) < SLACK_NS)

@@ -1,0 +1,100 @@
+/* The cluster's time follows the majority of the voters' clocks. */
+#include "tests/unit/unit.h"
+
+#include "node/core/cluster_clock.h"
+
+#define SECOND    INT64_C(1000000000)
+#define MONTH     (SECOND * 86400 * 30)
+#define MONOTONIC (500 * SECOND)
+#define BASE      (1700000000 * SECOND)
+#define NOW       (BASE + MONOTONIC)
+
+/* Adds a reading of a clock that is off by `error_ns`, taken while this node's was off by `own_error_ns`. */
+static void add(struct cluster_clock *clock, int64_t error_ns, int64_t own_error_ns)
+{
+	clock->readings[clock->count++] = (struct clock_reading){.earliest_ns = BASE + error_ns,
+								 .latest_ns = BASE + error_ns,
+								 .own_ns = BASE + own_error_ns};
+}
+
+static void a_single_voter_uses_its_own_clock(void **state)
+{
+	const struct cluster_clock clock = {0};
+	struct cluster_time time = cluster_clock_at(&clock, NOW + MONTH, MONOTONIC);
+
+	(void)state;
+	assert_int_equal(time.ns, NOW + MONTH);
+	assert_true(time.is_confirmed);
+}
+
+static void one_wrong_clock_of_three_or_more_has_no_effect(void **state)
+{
+	(void)state;
+	for (uint32_t voters = 3; voters <= LIMIT_MEMBERS; voters++)
+		for (uint32_t wrong = 0; wrong < voters; wrong++)
+			for (int64_t error_ns = -MONTH; error_ns <= MONTH; error_ns += 2 * MONTH) {
+				struct cluster_clock clock = {.other_voters = voters - 1};
+				int64_t own_ns = wrong == 0 ? error_ns : 0;
+
+				for (uint32_t i = 1; i < voters; i++)
+					add(&clock, i == wrong ? error_ns : 0, own_ns);
+				struct cluster_time time =
+					cluster_clock_at(&clock, NOW + own_ns, MONOTONIC);
+
+				assert_int_equal(time.ns, NOW);
+				assert_true(time.is_confirmed);
+			}
+}
+
+static void of_two_clocks_the_earlier_one_counts(void **state)
+{
+	struct cluster_clock clock = {.other_voters = 2};
+
+	(void)state;
+	add(&clock, 0, MONTH);
+	assert_int_equal(cluster_clock_at(&clock, NOW + MONTH, MONOTONIC).ns, NOW);
+	assert_int_equal(cluster_clock_at(&clock, NOW - MONTH, MONOTONIC).ns, NOW - MONTH);
+}
+
+static void a_jump_of_the_own_clock_needs_new_readings(void **state)
+{
+	struct cluster_clock clock = {.other_voters = 2};
+
+	(void)state;
+	assert_false(cluster_clock_at(&clock, NOW, MONOTONIC).is_confirmed);
+	add(&clock, 0, 0);
+	add(&clock, 0, 0);
+	struct cluster_time time = cluster_clock_at(&clock, NOW + MONTH, MONOTONIC);
+
+	assert_int_equal(time.ns, NOW);
+	assert_false(time.is_confirmed);
+	clock.count--;
+	add(&clock, MONTH, MONTH);
+	time = cluster_clock_at(&clock, NOW + MONTH, MONOTONIC);
+	assert_int_equal(time.ns, NOW + MONTH);
+	assert_true(time.is_confirmed);
+}
+
+static void small_differences_and_slow_round_trips_change_nothing(void **state)
+{
+	struct cluster_clock clock = {.other_voters = 1};
+
+	(void)state;
+	add(&clock, -CLUSTER_CLOCK_TOLERANCE_NS, 0);
+	assert_int_equal(cluster_clock_at(&clock, NOW, MONOTONIC).ns, NOW);
+	clock.readings[0].earliest_ns = BASE - 60 * SECOND;
+	assert_int_equal(cluster_clock_at(&clock, NOW, MONOTONIC).ns, NOW);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_single_voter_uses_its_own_clock),
+		cmocka_unit_test(one_wrong_clock_of_three_or_more_has_no_effect),
+		cmocka_unit_test(of_two_clocks_the_earlier_one_counts),
+		cmocka_unit_test(a_jump_of_the_own_clock_needs_new_readings),
+		cmocka_unit_test(small_differences_and_slow_round_trips_change_nothing),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
