@@ -326,6 +326,7 @@ Test
   make check-integration  packages, frameworks, PostgreSQL, web UI, OpenAPI, Prometheus, ASan    ONLY=check-page
   make check-long         eight fault scenarios, upgrades with killed nodes, and the long model test
   make check-all          all three of the above
+  make hunt               look for new faults with fresh random seeds       MINUTES=60
 
 Single suites (see docs/internals/testing.md)
   make lint               check layers, formatting, static analysis and types
