@@ -448,6 +448,8 @@ static int ingest_slot(struct catch_up *catch_up, struct slot *slot)
 		rc = cut_behind(catch_up, &page, slot, wanted, &items);
 	if (rc != 0)
 		return rc;
+	if (items.size > 0)
+		store_ingest_target(store, wanted);
 	if (has_hole)
 		store_ingest_horizon(store, page.horizon);
 	return store_ingest(store, items, &catch_up->error);
@@ -601,6 +603,9 @@ static void finish(struct catch_up *catch_up)
 	log_info("catch_up", "catch-up finished", "position=%llu records=%llu",
 		 (unsigned long long)catch_up->manifest.position,
 		 (unsigned long long)(catch_up->manifest.position - catch_up->started_from));
+	/* A store that restarted with all its records becomes complete only now, so wake those who wait for that. */
+	if (catch_up->ingested > 0 && catch_up->ingested == catch_up->started_from)
+		catch_up->node->applied(catch_up->node, catch_up->ingested, catch_up->ingested);
 	replica_resume(catch_up->node->replica);
 }
 

@@ -8,7 +8,8 @@
  *
  * FETCHING: up to LIMIT_PULLS_IN_FLIGHT pages are asked for ahead, each with its own range of positions. The first in order
  * is verified and ingested on a worker, one at a time. A page that was cut short, by its bytes or by the peer's head, is
- * asked for again from where it ended.
+ * asked for again from where it ended. A page can end inside an append, so the node serves no reads from the first page until
+ * its head reaches the manifest (store_complete_from).
  *
  * Pages are raw: they have holes and emptied records, which only later records explain (storage/transfer.h). If those lie
  * beyond the manifest, the peer's own manifest, which comes with each page, becomes the one to reach, and the hard state notes

@@ -38,8 +38,9 @@ bool stream_has_forgotten(const struct stream_facts *facts, uint64_t version, in
 			  int64_t now);
 
 /*
- * Records of the stream were removed elsewhere, and the next one that is known has this version. What they did to the facts
- * follows all the same. The ordinals of what is listed here go on with the version.
+ * Advances a stream over versions that a peer has garbage-collected, so that its next record has version `next`. The records that
+ * this node still has move up in the stream's list, to the ordinals just before `next`. Below `kept_from`, an ordinal is therefore
+ * not necessarily its record's version.
  */
 static inline void stream_skip_to(struct stream_facts *facts, uint64_t next)
 {

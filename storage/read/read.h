@@ -24,9 +24,9 @@ struct hidden_snapshot;
 struct store;
 
 /*
- * A store that catches up receives holes and emptied records before the records that explain them. Until its head reaches the
- * position that this returns, it shows a state that the log never had. So a result is valid only if that position, asked for
- * after the read, is not beyond the head from before the read. Raw pages are always valid. One atomic load.
+ * A store that catches up receives parts of appends, and holes and emptied records before the records that explain them. Until
+ * its head reaches the position that this returns, it shows a state that the log never had. So a result is valid only if that
+ * position, asked for after the read, is not beyond the head from before the read. Raw pages are always valid. One atomic load.
  */
 uint64_t store_complete_from(struct store *store);
 /* Returns whether the head has reached that position. */
@@ -184,12 +184,14 @@ struct record_place {
 	uint64_t version;
 };
 
-/* The same, also for what was truncated or deleted. -EIDRM: it was removed. */
+/* Also reads truncated and deleted records. Returns -EIDRM if this node, or the peer that it caught up from, has removed it. */
 int store_read_kept(struct store *store, const struct record_place *place, struct buffer *into,
 		    struct error *error);
 
 /* Whether the record at this position was truncated or deleted. Cheap. */
 bool store_is_hidden(struct store *store, uint64_t position);
+/* Sets *head, and returns whether a record that was just read is neither truncated nor deleted at exactly that head. */
+bool store_is_visible(struct store *store, uint64_t position, uint64_t *head);
 /* Whether an event has lost something by an erasure. Cheap. */
 bool store_is_erased(struct store *store, uint64_t position);
 /* Appends the positions of the erased events among `records` as MessagePack integers. Returns their number. */

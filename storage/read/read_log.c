@@ -281,6 +281,20 @@ bool store_is_hidden(struct store *store, uint64_t position)
 	return is_hidden(&contents_of(store)->hidden, position);
 }
 
+bool store_is_visible(struct store *store, uint64_t position, uint64_t *head)
+{
+	struct contents *contents = contents_of(store);
+
+	pthread_rwlock_rdlock(&contents->sight);
+	pthread_rwlock_rdlock(&contents->tail.lock);
+	*head = contents->head.position;
+	pthread_rwlock_unlock(&contents->tail.lock);
+	bool visible = !is_hidden(&contents->hidden, position);
+
+	pthread_rwlock_unlock(&contents->sight);
+	return visible;
+}
+
 bool store_is_erased(struct store *store, uint64_t position)
 {
 	return is_hidden(&contents_of(store)->erasures.erased, position);
@@ -307,7 +321,9 @@ bool store_has_erased(struct store *store, struct span record)
 	struct buffer emptied;
 
 	buffer_init(&emptied);
-	bool erased = erasures_apply(&contents_of(store)->erasures, record, UINT64_MAX, &emptied);
+	bool erased = erasures_apply(&contents_of(store)->erasures, record, UINT64_MAX, &emptied) &&
+		      !span_equal(buffer_span(&emptied), record);
+
 	buffer_close(&emptied);
 	return erased;
 }
@@ -496,6 +512,12 @@ int store_read_kept(struct store *store, const struct record_place *place, struc
 	rc = get_one(contents, &lookup, error);
 	if (rc == 0 && place->id != NULL)
 		rc = check_id(contents, place->id, into, start, error);
+	/* After a catch-up, older records can be listed in the places of removed versions (stream_skip_to). */
+	if (rc == 0 && place->stream.size > 0 &&
+	    record_version(into->data + start) != place->version) {
+		into->size = start;
+		rc = -ENODATA;
+	}
 	if (rc == 0)
 		empty_appended(contents, into, start);
 	return rc == -ENODATA

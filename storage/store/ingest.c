@@ -322,10 +322,15 @@ static void raise_horizon(struct store *store, uint64_t horizon)
 	pthread_mutex_unlock(&store->apply_lock);
 }
 
+void store_ingest_target(struct store *store, uint64_t position)
+{
+	if (position > store->contents.complete_from)
+		store->contents.complete_from = position;
+}
+
 void store_ingest_horizon(struct store *store, uint64_t horizon)
 {
-	if (horizon > store->contents.complete_from)
-		store->contents.complete_from = horizon;
+	store_ingest_target(store, horizon);
 	raise_horizon(store, horizon);
 }
 
@@ -429,6 +434,8 @@ int store_ingest_end(struct store *store, const struct manifest *manifest, struc
 	if (rc == 0) {
 		set_ingesting(store, false, manifest->applied_index);
 		store_raise_level(store, (uint32_t)manifest->level);
+		if (store->contents.complete_from > manifest->position)
+			store->contents.complete_from = manifest->position;
 	}
 	pthread_mutex_unlock(&store->apply_lock);
 	if (rc != 0)

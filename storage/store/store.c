@@ -194,6 +194,8 @@ int store_open(struct store **result, const struct store_options *options, struc
 	store->ingesting = durable->ingesting;
 	store->horizon = durable->horizon;
 	atomic_init(&store->contents.complete_from, durable->ingesting ? durable->horizon : 0);
+	if (durable->ingesting && durable->position > 0) /* the head may be inside an append */
+		store_ingest_target(store, durable->position + 1);
 	atomic_init(&store->level, level_of(durable->level));
 	store->level_highest = options->level_highest > 0 ? options->level_highest : LEVEL_HIGHEST;
 	atomic_init(&store->head_position, durable->position);

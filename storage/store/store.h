@@ -153,6 +153,11 @@ void store_ingest_expect(struct store *store, const struct manifest *manifest);
  */
 int store_ingest(struct store *store, struct span records, struct error *error);
 /*
+ * Marks the store as incomplete (store_complete_from) until it reaches this position, which must be the end of an append.
+ * Call it before ingesting into a store that has readers: records do not tell where their append ends.
+ */
+void store_ingest_target(struct store *store, uint64_t position);
+/*
  * Call this before holes are ingested, with the horizon (store_status) of the store that they come
  * from. Records up to that position have superseded what was dropped. So ingesting may only end
  * with a manifest of that position or a later one.

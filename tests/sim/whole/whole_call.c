@@ -145,6 +145,7 @@ static void check_head(const struct call *call, uint64_t head)
 		os_violation("%s responds with position %" PRIu64 ", but %" PRIu64
 			     " was known before and the log ends at %" PRIu64,
 			     call->method, head, call->floor, model.head);
+	model_check_atomic(call->method, head);
 }
 
 bool call_write(struct call *call)

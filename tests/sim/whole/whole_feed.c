@@ -96,6 +96,8 @@ void whole_feed_caught_up(struct whole_feed *feed, uint64_t position)
 		os_violation("%s is told twice that it has caught up", feed->name);
 	feed->caught_up = true;
 	whole_saw(WHOLE_SEEN_CAUGHT_UP);
+	if (!feed->of_stream) /* a stream's subscription reports the stream's last event */
+		model_check_atomic(feed->name, position);
 	check_delivered(feed, position, "has caught up at");
 	check_delivered(feed, floor_of(feed), "has caught up with a node that had");
 }

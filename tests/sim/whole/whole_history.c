@@ -270,7 +270,16 @@ static void take_writes(struct whole_append *append, uint64_t head, int64_t now,
 			seal_date(span_of(write->bytes - write->seal, write->seal + write->size));
 
 		take_record(&record, write->hash, date != 0 ? date : now);
+		model.records[position].continues = i + 1 < decision->write_count;
 	}
+}
+
+void model_check_atomic(const char *who, uint64_t head)
+{
+	if (head <= model.head && model.records[head].continues)
+		os_violation("%s shows the log up to position %" PRIu64
+			     ", which is inside an atomic append",
+			     who, head);
 }
 
 /* ---- the hook ---- */

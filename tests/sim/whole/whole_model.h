@@ -81,6 +81,7 @@ struct whole_record {
 	int64_t created;
 	int64_t written; /* later than `created` for an imported event */
 	bool is_checkpoint;
+	bool continues;                  /* the next record belongs to the same atomic write */
 	const struct whole_event *event; /* NULL: a system record */
 	uint64_t version;
 	/* The positions of the records that first did this to the event; 0: none did. */
@@ -131,6 +132,9 @@ struct whole_model {
 };
 
 extern struct whole_model model;
+
+/* Reports a violation if `who` shows the log as of a head inside an atomic write. */
+void model_check_atomic(const char *who, uint64_t head);
 
 static inline void whole_raise(uint64_t *value, uint64_t least)
 {

@@ -76,6 +76,7 @@ static bool check_head(const char *who, uint64_t head, const struct floors *floo
 		os_violation("%s is of position %" PRIu64 ", but %" PRIu64
 			     " had been seen before it was sent and the log ends at %" PRIu64,
 			     who, head, floors->head, model.head);
+	model_check_atomic(who, head);
 	return !os.violated;
 }
 

@@ -93,9 +93,11 @@ static void it_waits_until_somebody_has_the_records(void **state)
 		step();
 	assert_int_equal(store_head(harness.node.store), 500);
 	assert_false(harness.resumed);
+	assert_false(store_is_complete(harness.node.store)); /* 500 may be inside an append */
 	peer_head[0] = store_head(source);
 	while (!harness.resumed)
 		step();
+	assert_true(store_is_complete(harness.node.store));
 	assert_equals(&manifest);
 }
 

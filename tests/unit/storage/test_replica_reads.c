@@ -362,6 +362,64 @@ static void a_page_has_a_manifest_that_covers_unflushed_erasures(void **state)
 	replicas_close(&replicas);
 }
 
+/* The receiver has versions 1 and 2 when it learns that the stream continues at version 7. */
+static void a_removed_version_is_not_confused_with_an_older_record(void **state)
+{
+	struct buffer record = {0};
+	struct replicas replicas;
+	struct error error;
+
+	(void)state;
+	replicas_open(&replicas, LEVEL_HIGHEST);
+	replicas_append(&replicas, "Person-1", "Noted", 7);
+	replicas_change_life(&replicas, "Person-1", LIFE_TRUNCATE, 7);
+	replicas.now += 2 * HOUR_NS;
+	replicas_append(&replicas, "Other-1", "Noted", 1);
+	struct store *receiver = replicas_renew_receiver(&replicas);
+
+	send_page(&replicas, 2);
+	replicas_collect(replicas.stores[COLLECTOR]);
+	send_page(&replicas, 100);
+	for (int flushes = 0; flushes < 2; flushes++) {
+		for (uint64_t version = 3; version <= 7; version++) {
+			const struct record_place place = {.stream = span_of_string("Person-1"),
+							   .version = version};
+			int rc = store_read_kept(receiver, &place, &record, &error);
+
+			assert_int_equal(rc == 0, version == 7);
+			assert_true(flushes == 0 || rc == 0 || rc == -EIDRM);
+		}
+		assert_int_equal(record_version(record.data), 7);
+		buffer_close(&record);
+		assert_ok(store_flush(receiver, &error));
+	}
+	replicas_close(&replicas);
+}
+
+static void a_store_that_restarts_inside_an_append_is_incomplete(void **state)
+{
+	struct replicas replicas;
+	struct error error;
+
+	(void)state;
+	replicas_open(&replicas, LEVEL_HIGHEST);
+	replicas_append(&replicas, "Account-1", "Moved", 2);
+	replicas_renew_receiver(&replicas);
+	for (int page = 0; page < 2; page++) {
+		struct transfer transfer = send_page(&replicas, 1);
+
+		assert_ok(store_flush(replicas.stores[RECEIVER], &error));
+		store_close(replicas.stores[RECEIVER]);
+		replicas.stores[RECEIVER] = feed_store(&replicas.places[RECEIVER]);
+		assert_false(store_is_complete(replicas.stores[RECEIVER]));
+		if (page == 1)
+			assert_ok(store_ingest_end(replicas.stores[RECEIVER], &transfer.manifest,
+						   &error));
+	}
+	assert_true(store_is_complete(replicas.stores[RECEIVER]));
+	replicas_close(&replicas);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -374,6 +432,8 @@ int main(void)
 		cmocka_unit_test(an_erasure_waits_for_a_read_without_asking_for_more_steps),
 		cmocka_unit_test(reads_always_find_the_event_that_a_max_count_keeps),
 		cmocka_unit_test(a_store_is_incomplete_until_it_reaches_the_horizon),
+		cmocka_unit_test(a_removed_version_is_not_confused_with_an_older_record),
+		cmocka_unit_test(a_store_that_restarts_inside_an_append_is_incomplete),
 		cmocka_unit_test(a_page_has_a_manifest_that_covers_unflushed_erasures),
 	};
 
