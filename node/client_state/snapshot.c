@@ -39,7 +39,7 @@ static int check_stream(struct read_job *job, struct store *store, struct snapsh
 	struct stream_status status;
 	int rc = store_stream_status(store, job->stream, &status, &job->error);
 
-	if (rc != 0 || (!snapshot_is_old(found, &status) && snapshot_is_there(store, found)))
+	if (rc != 0 || !snapshot_is_lost(store, found, &status))
 		return rc;
 	job->position = 0;
 	return READ_JOB_AGAIN;
@@ -48,7 +48,7 @@ static int check_stream(struct read_job *job, struct store *store, struct snapsh
 static int run_get(struct read_job *job, struct store *store)
 {
 	struct buffer *result = &job->result;
-	struct snapshot_found found = {0};
+	struct snapshot_found found = {.head = job->first_head};
 	struct stream_status status;
 	int rc = store_stream_status(store, job->stream, &status, &job->error);
 
@@ -57,6 +57,7 @@ static int run_get(struct read_job *job, struct store *store)
 		snapshot_pass_old(&found, &status);
 		rc = snapshot_find(store, job->stream, job->version, &job->position, &found,
 				   &job->error);
+		job->first_head = found.head;
 	}
 	if (rc == 0 && found.found)
 		rc = check_stream(job, store, &found);

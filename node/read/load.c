@@ -1,9 +1,8 @@
 /*
  * load: an aggregate in one call: its latest snapshot, and the events after it. See read_job.h.
  *
- * The snapshot is read first. What is appended between the two reads is among the events, so together they are the
- * stream as of `head`. A snapshot that is stored in between is not seen, but the events that it covers are, unless they were
- * truncated too; then the search is repeated.
+ * The snapshot is read first, and the result has the head of the events. If a search at that head might find another snapshot,
+ * both reads are repeated. Appends alone never cause that.
  */
 #include "node/read/read_job.h"
 
@@ -42,22 +41,13 @@ static void leave_out_what_does_not_fit(const struct read_job *job, struct page 
 	page->end = false;
 }
 
-/* Returns whether the stream changed after the search in a way that calls for another snapshot. */
-static bool must_search_again(struct store *store, const struct snapshot_found *latest,
-			      const struct stream_status *status, uint64_t head)
-{
-	if (latest->found)
-		return snapshot_is_old(latest, status) || !snapshot_is_there(store, latest);
-	/* The first snapshot and a truncation may both have committed since. `least` limits this to one retry. */
-	return latest->least == 0 && status->first_version > 1 && head > latest->head;
-}
-
 /* Returns READ_JOB_AGAIN if the snapshot must be searched for again. */
 static int read_rest(struct read_job *job, struct store *store, struct snapshot_found *latest)
 {
 	struct read_range range = job->range;
 	struct stream_status status;
 	struct page page = {0};
+	bool outdated = false;
 
 	range.from = latest->found ? latest->snapshot.version + 1 : 1;
 	range.bytes_max =
@@ -68,7 +58,10 @@ static int read_rest(struct read_job *job, struct store *store, struct snapshot_
 
 	if (rc == 0 && status.state == STREAM_NONE)
 		rc = -ENOENT;
-	if (rc == 0 && must_search_again(store, latest, &status, page.head)) {
+	if (rc == 0)
+		rc = snapshot_check(store, job->stream, latest, &status, &outdated, &job->error);
+	/* Nobody receives the result of a job that was given up, so constant changes cannot hold the worker. */
+	if (rc == 0 && outdated && !atomic_load(&job->given_up)) {
 		snapshot_pass_old(latest, &status);
 		rc = READ_JOB_AGAIN;
 	}

@@ -181,46 +181,47 @@ static int run_all(struct read_job *job, struct store *store)
 	return 0;
 }
 
-static void event_begin(struct read_job *job)
+static int read_event(struct read_job *job, struct store *store, struct buffer *into)
 {
-	mp_write_map(&job->result, 2);
-	mp_write_string(&job->result, "event");
-	job->record_at = job->result.size;
+	if (job->position > 0)
+		return store_read_position(store, job->position, into, &job->error);
+	if (job->version > 0)
+		return store_read_version(store, job->stream, job->version, into, &job->error);
+	return store_read_id(store, job->id, into, &job->error);
 }
 
-static int event_end(struct read_job *job, struct store *store, int status)
+/* The head is read after the event. If the event was deleted or erased in between, it is read again. */
+static int run_event(struct read_job *job, struct store *store)
 {
-	uint64_t position = status == 0 ? record_position(job->result.data + job->record_at) : 0;
+	struct buffer *result = &job->result;
+	uint64_t position, head;
+	bool is_current, is_erased;
 
-	if (position > 0 && store_is_erased(store, position)) {
-		job->result.data[0]++; /* the map's header counts one more pair */
-		mp_put_array(&job->result, "erased", 1);
-		mp_write_u64(&job->result, position);
-	}
-	mp_put_u64(&job->result, "head", store_head(store));
+	mp_write_map(result, 2);
+	mp_write_string(result, "event");
+	job->record_at = result->size;
 	job->events = 1;
-	return status;
-}
+	do {
+		result->size = job->record_at;
+		int rc = read_event(job, store, result);
 
-static int run_position(struct read_job *job, struct store *store)
-{
-	event_begin(job);
-	return event_end(job, store,
-			 store_read_position(store, job->position, &job->result, &job->error));
-}
+		if (rc != 0)
+			return rc;
+		struct span record =
+			span_of(result->data + job->record_at, result->size - job->record_at);
 
-static int run_id(struct read_job *job, struct store *store)
-{
-	event_begin(job);
-	return event_end(job, store, store_read_id(store, job->id, &job->result, &job->error));
-}
-
-static int run_version(struct read_job *job, struct store *store)
-{
-	event_begin(job);
-	return event_end(
-		job, store,
-		store_read_version(store, job->stream, job->version, &job->result, &job->error));
+		position = record_position(record.data);
+		is_current = store_is_visible(store, position, &head);
+		is_erased = store_is_erased(store, position);
+		is_current = is_current && !store_has_erased(store, record);
+	} while (!is_current && !atomic_load(&job->given_up));
+	if (is_erased) {
+		result->data[0]++; /* the map's header counts one more pair */
+		mp_put_array(result, "erased", 1);
+		mp_write_u64(result, position);
+	}
+	mp_put_u64(result, "head", head);
+	return 0;
 }
 
 static int run_info(struct read_job *job, struct store *store)
@@ -280,9 +281,7 @@ static const struct read_job_kind stream_kind = {run_stream, read_job_answer_no_
 static const struct read_job_kind all_kind = {run_all, NULL, false, NULL};
 static const struct read_job_kind raw_kind = {run_raw, NULL, false, NULL};
 static const struct read_job_kind info_kind = {run_info, read_job_answer_no_stream, true, NULL};
-static const struct read_job_kind position_kind = {run_position, answer_no_event, true, NULL};
-static const struct read_job_kind id_kind = {run_id, answer_no_event, true, NULL};
-static const struct read_job_kind version_kind = {run_version, answer_no_event, true, NULL};
+static const struct read_job_kind event_kind = {run_event, answer_no_event, true, NULL};
 
 /* ---- arguments ---- */
 
@@ -399,7 +398,6 @@ static bool get_id(struct read_job *job, struct span raw)
 			"the 'id' parameter must be 16 bytes of binary data or a UUID string");
 		return false;
 	}
-	job->kind = &id_kind;
 	return true;
 }
 
@@ -407,7 +405,6 @@ static bool get_version(struct read_job *job)
 {
 	struct request *request = job->request;
 
-	job->kind = &version_kind;
 	if (!request_arg_stream(request, &job->stream) ||
 	    !request_arg_u64(request, "version", 1, UINT64_MAX, &job->version))
 		return false;
@@ -443,7 +440,7 @@ static bool get_event(struct read_job *job)
 
 void method_read_event(struct request *request)
 {
-	struct read_job *job = read_job_new(request, &position_kind);
+	struct read_job *job = read_job_new(request, &event_kind);
 
 	read_job_begin(job, get_event(job));
 }

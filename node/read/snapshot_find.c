@@ -2,6 +2,7 @@
 #include "node/read/snapshot_find.h"
 
 #include "base/mp.h"
+#include "storage/format/life.h"
 
 #include <errno.h>
 
@@ -62,7 +63,7 @@ int snapshot_find(struct store *store, struct span stream, uint64_t max_version,
 				   .backward = true,
 				   .limit = *from == 0 ? 1 : STEP_RECORDS,
 				   .bytes_max = LIMIT_READ_BYTES_DEFAULT};
-	struct stream_status status;
+	struct stream_status status = {0};
 	struct page page = {0};
 	enum look look = LOOK_ON;
 	struct buffer name;
@@ -76,22 +77,62 @@ int snapshot_find(struct store *store, struct span stream, uint64_t max_version,
 
 	if (rc == 0)
 		rc = look_through(&page, max_version, found, &look, error);
-	found->head = page.head;
+	if (*from == 0) {
+		found->head = page.head;
+		found->records = status.version;
+	}
 	*from = look == LOOK_ON && !page.end ? page.next : 0;
 	buffer_close(&name);
 	buffer_close(&page.records);
 	return rc;
 }
 
-bool snapshot_is_there(struct store *store, const struct snapshot_found *found)
+bool snapshot_is_lost(struct store *store, const struct snapshot_found *found,
+		      const struct stream_status *status)
 {
-	return !store_is_hidden(store, record_position(found->record.data)) &&
-	       !store_has_erased(store, buffer_span(&found->record));
+	if (found->least > 0 && found->least >= status->first_version)
+		return true;
+	return found->found && (found->snapshot.version + 1 < status->first_version ||
+				store_is_hidden(store, record_position(found->record.data)) ||
+				store_has_erased(store, buffer_span(&found->record)));
 }
 
-bool snapshot_is_old(const struct snapshot_found *found, const struct stream_status *status)
+/* Finds the position of the stream's latest deletion, undelete or tombstone, or 0. */
+static int find_lifecycle_change(struct store *store, struct span stream, uint64_t *position,
+				 struct error *error)
 {
-	return found->snapshot.version + 1 < status->first_version;
+	const struct read_range last = {.backward = true, .limit = 1, .bytes_max = 1};
+	struct stream_status status;
+	struct buffer name = {0};
+	struct page page = {0};
+
+	system_stream_name(LIFE_PREFIX, stream, &name);
+	int rc = store_read_stream(store, buffer_span(&name), &last, &page, &status, error);
+
+	*position = rc == 0 && page.count > 0 ? record_position(page.records.data) : 0;
+	buffer_close(&name);
+	buffer_close(&page.records);
+	return rc;
+}
+
+int snapshot_check(struct store *store, struct span stream, const struct snapshot_found *found,
+		   const struct stream_status *status, bool *outdated, struct error *error)
+{
+	struct stream_status snapshots = {0};
+	struct buffer name = {0};
+	uint64_t changed = 0;
+
+	*outdated = snapshot_is_lost(store, found, status);
+	if (*outdated || status->head == found->head)
+		return 0;
+	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, stream, &name);
+	int rc = store_stream_status(store, buffer_span(&name), &snapshots, error);
+
+	buffer_close(&name);
+	if (rc == 0 && snapshots.version > 0 && store_has_life(store))
+		rc = find_lifecycle_change(store, stream, &changed, error);
+	*outdated = snapshots.version != found->records || changed > found->head;
+	return rc;
 }
 
 void snapshot_pass_old(struct snapshot_found *found, const struct stream_status *status)

@@ -12,7 +12,8 @@ struct snapshot_found {
 	bool found;
 	struct system_snapshot snapshot;
 	int64_t created;
-	uint64_t head;        /* as of the last step */
+	uint64_t head;        /* as of the first step */
+	uint64_t records;     /* the version of the stream of snapshots at that head */
 	struct buffer record; /* the caller initialises and closes it */
 };
 
@@ -25,12 +26,14 @@ int snapshot_find(struct store *store, struct span stream, uint64_t max_version,
 		  struct snapshot_found *found, struct error *error);
 
 /*
- * To be asked after the stream was looked at, since it may have been deleted or truncated after the snapshot was found.
- * False: the snapshot was deleted with the stream, or erased.
+ * Returns whether the snapshot that was found has been erased, deleted with its stream, or made unusable by a truncation, or
+ * whether an undelete has made a skipped one usable. `status` is that of the stream, and was read after the search.
  */
-bool snapshot_is_there(struct store *store, const struct snapshot_found *found);
-/* True: events that follow it were truncated, so nothing can be built on it. `status`: of the stream. */
-bool snapshot_is_old(const struct snapshot_found *found, const struct stream_status *status);
+bool snapshot_is_lost(struct store *store, const struct snapshot_found *found,
+		      const struct stream_status *status);
+/* Sets *outdated if a search at status->head might have another result, also because a newer snapshot was stored. */
+int snapshot_check(struct store *store, struct span stream, const struct snapshot_found *found,
+		   const struct stream_status *status, bool *outdated, struct error *error);
 /*
  * Look for one on which something can be built. It may have been stored before an old one, by a program that was faster. Not
  * long before: where many old ones follow each other, there is none.

@@ -130,11 +130,6 @@ class Session:
 
         outcome = self.send(node, method, params, begin_with_reads)
         observed = [(*read, wait()) for *read, wait in started]
-        if method == "snapshot_put":
-            # `load` may miss a snapshot that is stored while it runs. It must then be right for the earlier state.
-            for _, read, _, response in observed:
-                if read == "load" and "head" in response and (response["snapshot"] or {}).get("data") != params["data"]:
-                    response["head"] = self.state.head
         observed = self.check_observed(observed)
         self.apply(node, method, params, outcome)
         observed = self.check_observed(observed)

@@ -199,12 +199,11 @@ static void get_event(struct whole_client *client, uint32_t stream)
 	uint64_t got = 0;
 
 	model_write_marker((uint32_t)(model.records[position].event - model.events), marker);
-	/* The node reads its head after the event, so the event may be gone at that head. */
 	bool has_data = memmem(event.data, event.size, marker, sizeof marker) != NULL;
 
 	if (!mp_read_array(&reader, &count) || !mp_read_u64(&reader, &got) || got != position ||
-	    !model_was_visible(position, call.floor) ||
-	    (has_data ? erased_at != 0 && erased_at <= call.floor : erased_at == 0))
+	    !model_is_visible(position, head_of(&call)) ||
+	    (has_data ? erased_at != 0 && erased_at <= head_of(&call) : erased_at == 0))
 		os_violation("read_event returns something else than position %" PRIu64
 			     " has at head %" PRIu64,
 			     position, head_of(&call));

@@ -178,10 +178,6 @@ static void check_snapshot(const struct call *call, uint32_t stream, struct span
 	uint32_t got = number_in(field_bytes(snapshot, "data"));
 	uint32_t wanted = find_usable(stream, head);
 
-	/* `load` looks for the snapshot before it reads the events, so it may miss one that is stored in between. */
-	for (uint64_t earlier = head; got != wanted && earlier > call->floor; earlier--)
-		if (got == NONE || (got < snapshots_count && exists(&snapshots[got], head)))
-			wanted = find_usable(stream, earlier - 1);
 	if (got != wanted ||
 	    (got != NONE && field_number(snapshot, "version") != snapshots[got].version))
 		os_violation("%s of %s at head %" PRIu64 " returns snapshot %d, the model has %d",
