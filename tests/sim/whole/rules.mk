@@ -17,6 +17,8 @@ $(B)/tests/sim/whole/plain.o: $(SIM_WHOLE_PLAIN)
 # Calls that the simulator observes or adjusts; see WHOLE_WRAP in whole.h, and whole_raft.c.
 SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge machine_decide store_find_match \
                      store_wants_gc tail_add_hole request_answer_result groups_new group_save store_apply)
+SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,request_new requests_abandon session_answer_result \
+                     session_answer_page session_answer_error os_disk_slow)
 
 # -rdynamic: libuv and libraft get the simulated functions, too.
 # The programs use libannal as its users get it; the nodes use parts of the same sources.
