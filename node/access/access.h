@@ -10,7 +10,7 @@
  *   an account record is applied ─► its principal changes ─► subscriptions and unanswered reads are checked again
  *
  * Every decision uses all account records that this node has applied. node/accounts/admission.h makes sure that those are
- * current. A forwarded request names its client, and the leader authorizes it again. Loop thread.
+ * current. A forwarded request names its client, and the leader authorizes it and its response again. Loop thread.
  */
 #ifndef NODE_ACCESS_H
 #define NODE_ACCESS_H
@@ -67,7 +67,7 @@ void access_login(struct request *request, void (*then)(struct request *request)
 bool access_has_token_form(struct span token);
 /* Authorizes a request before its handler runs. Returns true if it has responded with an error. */
 bool access_refuses(struct request *request);
-/* Authorizes a request again after it has waited for a leader. Returns true if it has responded with an error. */
+/* Authorizes a request again after it has waited. Returns true if it has responded with an error. */
 bool access_refuses_again(struct request *request);
 /*
  * Narrows a query to what the request's session may read, and sets *narrowed if that removes anything. Returns false if nothing

@@ -350,29 +350,31 @@ static bool refuse_principal(struct request *request, struct principal *principa
 
 static void deny_query(struct request *request, const struct query *query);
 
-/* Returns the session's principal if its permissions have changed since the request was authorized, or else NULL. */
-static struct principal *changed_principal(const struct request *request)
+/*
+ * Authorizes a request again, with the current permissions of its client. Returns true if it has responded with an error.
+ * Otherwise sets *principal, to NULL if the client's access is not limited.
+ */
+static bool refuse_again(struct request *request, struct principal **principal)
 {
-	struct principal *principal =
-		request->session != NULL ? session_principal(request->session) : NULL;
-
 	access_update(request->node->access);
-	return principal != NULL && principal->generation > request->authorized_at ? principal
-										   : NULL;
+	if (session_is_peer(request->session))
+		return !forwarded_find_principal(request, principal) ||
+		       (*principal != NULL && refuse_principal(request, *principal));
+	request->principal = *principal = session_principal(request->session);
+	return *principal != NULL && (*principal)->generation > request->authorized_at &&
+	       refuse_principal(request, *principal);
 }
 
 /* For request->withhold: a read may have waited, and may have seen records that follow a change of its permissions. */
 static bool withhold_response(struct request *request, bool is_result, struct span response)
 {
-	struct principal *principal = changed_principal(request);
+	struct principal *principal;
 
 	(void)response;
-	if (principal == NULL)
-		return false;
-	if (refuse_principal(request, principal))
+	if (refuse_again(request, &principal))
 		return true;
-	if (!is_result || request->query == NULL ||
-	    grants_allow_query(&principal->grants, request->query))
+	if (principal == NULL || principal->generation <= request->authorized_at || !is_result ||
+	    request->query == NULL || grants_allow_query(&principal->grants, request->query))
 		return false;
 	deny_query(request, request->query);
 	return true;
@@ -381,21 +383,21 @@ static bool withhold_response(struct request *request, bool is_result, struct sp
 /* For request->withhold: a group's query was authorized for its creator, who may read more than this worker. */
 static bool withhold_unreadable(struct request *request, bool is_result, struct span response)
 {
-	struct principal *principal =
-		request->session != NULL ? session_principal(request->session) : NULL;
+	struct principal *principal;
 	struct arguments result;
 	struct span events = {0}, event;
 	struct record record;
 	uint32_t count = 0;
 
-	if (!is_result || principal == NULL)
+	if (!is_result)
 		return false;
-	if (withhold_response(request, is_result, response))
+	if (refuse_again(request, &principal))
 		return true;
+	if (principal == NULL)
+		return false;
 	(void)(arguments_index(&result, response) && arguments_find(&result, "events", &events));
 	struct mp_reader reader = mp_reader_of(events);
 
-	request->principal = principal;
 	for ((void)mp_read_array(&reader, &count); count > 0; count--) {
 		if (!mp_read_raw(&reader, &event) || record_parse(event, &record) != 0 ||
 		    !grants_allow(&principal->grants, NEEDS_READ, record.stream))
@@ -404,26 +406,51 @@ static bool withhold_unreadable(struct request *request, bool is_result, struct 
 	return false;
 }
 
-bool access_refuses_again(struct request *request)
+static bool only_reads(const struct request *request)
 {
-	struct principal *principal = changed_principal(request);
+	void (*handle)(struct request *) = request->method->handle;
 
-	if (principal == NULL)
-		return false;
-	/* An earlier leader may have committed the request, so a rejection must not claim that nothing happened. */
-	return request_answer_if_unsure(request) || refuse_principal(request, principal);
+	return (request->method->flags & METHOD_BEGINS) == 0 || handle == method_checkpoint_wait ||
+	       handle == method_group_get || handle == method_group_list ||
+	       handle == method_claim_get ||
+	       (handle == method_erase && is_true(&request->arguments, "dry_run"));
 }
 
+/* Has the response checked just before it is sent. The result of a write is never withheld, because the write has happened. */
+static void guard_response(struct request *request, bool is_limited)
+{
+	if (request->method->handle == method_group_fetch)
+		request->withhold = withhold_unreadable;
+	else if (only_reads(request))
+		request->withhold = withhold_response;
+	else if (is_limited)
+		request->hide = redact_error;
+}
+
+bool access_refuses_again(struct request *request)
+{
+	struct principal *principal =
+		request->session != NULL ? session_principal(request->session) : NULL;
+
+	access_update(request->node->access);
+	/* An earlier leader may have committed the request, so a rejection must not claim that nothing happened. */
+	if (principal != NULL && principal->generation > request->authorized_at &&
+	    request_answer_if_unsure(request))
+		return true;
+	return request->session != NULL && refuse_again(request, &principal);
+}
+
+/* The forwarding node may lag, so the leader checks both the request and its response. */
 static bool refuse_forwarded(struct request *request)
 {
 	struct principal *principal;
 
 	if (!forwarded_find_principal(request, &principal))
 		return true;
-	if (principal == NULL)
-		return false;
-	request->hide = redact_error;
-	return refuse_principal(request, principal);
+	if (principal != NULL && refuse_principal(request, principal))
+		return true;
+	guard_response(request, principal != NULL);
+	return false;
 }
 
 /* Workers call group_put whenever they start, so only a reset is audited. */
@@ -452,14 +479,8 @@ bool access_refuses(struct request *request)
 		return true;
 	if (access_is_audited(request))
 		audit_request(request);
-	if (principal == NULL)
-		return false;
-	if (method->handle == method_group_fetch)
-		request->withhold = withhold_unreadable;
-	else if ((method->flags & METHOD_BEGINS) == 0 || method->handle == method_checkpoint_wait)
-		request->withhold = withhold_response;
-	else
-		request->hide = redact_error;
+	if (principal != NULL)
+		guard_response(request, true);
 	return false;
 }
 
@@ -622,6 +643,7 @@ bool access_allows(const struct session *session, enum method_needs verb, struct
 
 	if (principal == NULL)
 		return !session_is_stranger(session);
+	access_update(principal->access);
 	return !principal_has_ended(principal) && grants_allow(&principal->grants, verb, name);
 }
 

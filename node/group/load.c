@@ -9,6 +9,7 @@
 #include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "node/access/access.h"
 #include "node/group/journal.h"
 
 #include <errno.h>
@@ -36,7 +37,8 @@ void group_waiters_resume(struct group_waiters *waiters)
 		const struct group_waiter resumed = *waiter;
 
 		memory_free(waiter);
-		if (resumed.request->answered)
+		if (resumed.request->answered || (resumed.request->node->access != NULL &&
+						  access_refuses_again(resumed.request)))
 			request_release(resumed.request);
 		else
 			resumed.here(resumed.request);
