@@ -224,7 +224,7 @@ static void deliver(struct fetch *fetch)
 
 static bool is_deleted(void *store, uint64_t position)
 {
-	return store_is_hidden(store, position);
+	return store_is_withheld(store, position);
 }
 
 void group_serve_fetches(struct group *group, int64_t now_ms)

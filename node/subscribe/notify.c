@@ -98,8 +98,10 @@ static void page_start(struct notifier *notifier)
 	page->head_before = store_head(notifier->node->store);
 	page->work.run = page_run;
 	page->post.run = page_arrived;
-	page->range = (struct read_range){
-		.from = notifier->seen + 1, .limit = LIMIT_READ_EVENTS, .bytes_max = FEED_BYTES};
+	page->range = (struct read_range){.from = notifier->seen + 1,
+					  .limit = LIMIT_READ_EVENTS,
+					  .bytes_max = FEED_BYTES,
+					  .is_live = true};
 	buffer_init(&page->page.records);
 	error_set(&page->error, -EBADMSG,
 		  "cannot deliver events to a subscriber: the records after position %llu cannot "

@@ -12,6 +12,7 @@
 #include "storage/tables/erasures.h"
 #include "storage/tables/hidden.h"
 #include "storage/tables/tables.h"
+#include "storage/tail/counted.h"
 #include "storage/tail/tail.h"
 
 struct store;
@@ -23,6 +24,7 @@ struct contents {
 	struct machine_head head;
 	uint64_t event_count; /* records outside of system streams that are not hidden */
 	struct hidden hidden;
+	struct counted counted; /* has its own lock */
 	struct erasures erasures;
 	struct waiting_ids waiting; /* ids that are not in the tables yet; as of the last flush */
 	/* Held for writing from a change of `hidden` until the head has its cause; for reading while a snapshot is opened. */

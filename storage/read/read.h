@@ -45,6 +45,7 @@ struct read_range {
 	 * ends when LIMIT_SCAN_RECORDS or LIMIT_SCAN_BYTES were looked at for it.
 	 */
 	struct span text;
+	bool is_live; /* of the log, forward: it omits only withheld events (store_is_withheld) */
 	bool with_hidden; /* of a query: events that were truncated or deleted, too, as long as they were not removed */
 	uint64_t
 		as_of; /* of a raw read: erasures behind this position do not count yet; 0: all do */
@@ -192,6 +193,8 @@ int store_read_kept(struct store *store, const struct record_place *place, struc
 bool store_is_hidden(struct store *store, uint64_t position);
 /* Sets *head, and returns whether a record that was just read is neither truncated nor deleted at exactly that head. */
 bool store_is_visible(struct store *store, uint64_t position, uint64_t *head);
+/* Returns whether even live subscribers must skip the event: it is hidden, and not merely by a recent count limit. */
+bool store_is_withheld(struct store *store, uint64_t position);
 /* Whether an event has lost something by an erasure. Cheap. */
 bool store_is_erased(struct store *store, uint64_t position);
 /* Appends the positions of the erased events among `records` as MessagePack integers. Returns their number. */
@@ -213,8 +216,8 @@ int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct
 /* ---- the latest records ---- */
 
 /*
- * Call visit() with each record from `first` to `last` that is still in the tail, oldest first. The tail is locked
- * meanwhile, so visit() copies what it needs and returns soon. -ENOENT: `first` has left the tail, and visit() was not
+ * Call visit() with each record from `first` to `last` that is still in the tail and not withheld, oldest first. The tail
+ * is locked meanwhile, so visit() copies what it needs and returns soon. -ENOENT: `first` has left the tail, and visit() was not
  * called; read pages instead.
  */
 int store_visit_tail(struct store *store, uint64_t first, uint64_t last,

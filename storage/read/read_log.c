@@ -81,7 +81,13 @@ static void skip_hidden(struct reading_all *reading)
 
 	if (reading->raw)
 		return;
-	reading->position = hidden_skip(&reading->snapshot.hidden, reading->position, backward);
+	uint64_t from = reading->position, counted = 0;
+
+	reading->position = hidden_skip(&reading->snapshot.hidden, from, backward);
+	if (reading->filling.range->is_live && reading->position > from)
+		counted = counted_find(&reading->contents->counted, from, reading->position);
+	if (counted != 0)
+		reading->position = counted;
 	if (!backward && reading->position > behind)
 		reading->position = behind;
 }
@@ -274,6 +280,12 @@ static int get_one(struct contents *contents, struct lookup *lookup, struct erro
 	rc = get_one_from_tables(txn, lookup, error);
 	kv_abort(txn);
 	return rc;
+}
+
+bool store_is_withheld(struct store *store, uint64_t position)
+{
+	return store_is_hidden(store, position) &&
+	       counted_find(&contents_of(store)->counted, position, position) == 0;
 }
 
 bool store_is_hidden(struct store *store, uint64_t position)
@@ -772,7 +784,7 @@ int store_visit_tail(struct store *store, uint64_t first, uint64_t last,
 		const struct hole *hole =
 			record == NULL ? tail_find_hole(&contents->tail, position) : NULL;
 
-		if (record != NULL && !is_hidden(&contents->hidden, position))
+		if (record != NULL && !store_is_withheld(store, position))
 			visit_one(contents, record_span(record), visit, arg);
 		else if (record != NULL)
 			continue;

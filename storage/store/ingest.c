@@ -30,6 +30,7 @@ int store_ingest_begin(struct store *store, struct error *error)
 {
 	pthread_mutex_lock(&store->apply_lock);
 	set_ingesting(store, true, store->applied_index);
+	counted_expire(&store->contents.counted, INT64_MAX); /* a hole can cover a deletion */
 	pthread_mutex_unlock(&store->apply_lock);
 	return store_flush(store, error);
 }

@@ -204,6 +204,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	init_flush(store);
 	tail_init(&store->contents.tail, &store->contents.head);
 	thread_lock_init(&store->contents.sight);
+	counted_init(&store->contents.counted);
 	stream_cache_init(&store->cache, LIMIT_STREAM_CACHE_BYTES);
 	store->machine = machine_new(&view);
 	*result = store;
@@ -224,6 +225,7 @@ void store_close(struct store *store)
 	free_waiting(store);
 	id_filter_close(&store->known.filter);
 	oldest_close(&store->oldest);
+	counted_close(&store->contents.counted);
 	pthread_rwlock_destroy(&store->contents.sight);
 	flush_blocks_close(&store->flush_blocks);
 	pthread_mutex_destroy(&store->apply_lock);

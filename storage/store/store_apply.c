@@ -242,6 +242,7 @@ static int finish(struct batch *batch, uint64_t index, int rc, struct error *err
 		return rc;
 	}
 	store_raise_level(store, batch->command.level);
+	counted_expire(&store->contents.counted, store->contents.head.created);
 	pthread_rwlock_wrlock(&store->contents.tail.lock);
 	store->applied_index = index;
 	store->applied_position = store->contents.head.position;

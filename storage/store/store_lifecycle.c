@@ -251,6 +251,9 @@ int store_life_begin(struct store *store, const struct record *record, struct li
 		if (counts_events(target))
 			effect->events_hidden += hidden_count(&store->contents.hidden) - hidden;
 	}
+	if (rc == 0 && life_is_stream(record->stream))
+		counted_end_stream(&store->contents.counted, effect->targets[0].name,
+				   &store->contents.hidden);
 	if (rc == 0 && life_is_truncations(record->stream))
 		rc = hide_superseded(store, record->stream, error);
 	return rc;

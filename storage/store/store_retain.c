@@ -102,6 +102,8 @@ static void take_new(struct store *store, const struct machine_decision *decisio
 
 		if (target->facts.max_count == 0)
 			continue;
+		if (!record_is_system(record))
+			counted_add(&store->contents.counted, record);
 		if (of != decision->writes[i].target)
 			oldest = oldest_of(&store->oldest, target->name);
 		of = decision->writes[i].target;

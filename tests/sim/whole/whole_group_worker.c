@@ -85,7 +85,7 @@ static void check_event(const struct call *call, const struct record *record)
 	if (record->data.size == 0 && !is_listed(field_raw(call->result, "erased"), event.position))
 		os_violation("group_fetch does not report that event %" PRIu64 " is erased",
 			     event.position);
-	if (!model_was_visible(event.position, call->floor))
+	if (!model_was_deliverable(event.position, call->floor))
 		os_violation("group_fetch delivers event %" PRIu64 ", which was deleted before",
 			     event.position);
 }

@@ -204,6 +204,7 @@ static void take_event(const struct record *record)
 	state.undelete_until = 0;
 	state.undeleted = false;
 	model.records[record->position].event = event;
+	model.records[record->position].is_counted = max_count > 0;
 	if (model.records[record->position].written > record->created + WHOLE_HOUR_NS / 4)
 		model.last_backdated = event->append;
 	model_change_state(event->stream, &state);

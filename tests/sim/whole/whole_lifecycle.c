@@ -155,6 +155,13 @@ void lifecycle_take_record(const struct record *record)
 	apply(change, &state, record->created);
 	state.since = change->position = record->position;
 	model_change_state(change->stream, &state);
+	for (uint64_t version = 1; version < model_first_visible(&state); version++) {
+		struct whole_record *event =
+			&model.records[model_position(change->stream, version)];
+
+		if (event->withheld_at == 0)
+			event->withheld_at = record->position;
+	}
 	os_trace("position %" PRIu64 ": %s is %s, versions %" PRIu64 " to %" PRIu64, state.since,
 		 model.streams[change->stream].name, model_life_name(state.life), state.kept_from,
 		 state.version);

@@ -197,6 +197,14 @@ bool model_was_visible(uint64_t position, uint64_t floor)
 	return false;
 }
 
+bool model_was_deliverable(uint64_t position, uint64_t floor)
+{
+	const struct whole_record *record = &model.records[position];
+
+	return model_was_visible(position, floor) ||
+	       (record->is_counted && (record->withheld_at == 0 || record->withheld_at > floor));
+}
+
 bool model_is_collectable(uint64_t position, uint64_t head)
 {
 	const struct whole_record *record = &model.records[position];

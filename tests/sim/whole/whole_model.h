@@ -86,6 +86,9 @@ struct whole_record {
 	uint64_t version;
 	/* The positions of the records that first did this to the event; 0: none did. */
 	uint64_t hidden_at, data_erased_at, tags_erased_at;
+	/* A count limit applied when it was appended, so it can be delivered until a lifecycle change covers it. */
+	bool is_counted;
+	uint64_t withheld_at;
 	/* The numbers of the first erasures whose requests covered the field; 0: none did. */
 	uint64_t data_erasure, tags_erasure;
 };
@@ -175,6 +178,8 @@ uint64_t model_position(uint32_t stream, uint64_t version);
 bool model_is_visible(uint64_t position, uint64_t head);
 /* Returns whether that was so at any head from `floor` on. */
 bool model_was_visible(uint64_t position, uint64_t floor);
+/* The same for a consumer group, which also delivers events that only a count limit has hidden. */
+bool model_was_deliverable(uint64_t position, uint64_t floor);
 /* Returns whether a node at `head` has forgotten the event's id and may remove the event. */
 bool model_is_collectable(uint64_t position, uint64_t head);
 /*

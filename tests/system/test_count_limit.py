@@ -1,0 +1,49 @@
+"""A count limit applies to reads, and hides nothing from subscribers that have caught up."""
+
+import uuid
+
+from annal_rpc import VERSION
+from kurrent_case import StreamsCase, next_event, until_caught_up
+
+
+class CountLimitTest(StreamsCase):
+    def setUp(self):
+        super().setUp()
+        self.native("retention_put", stream=self.stream, max_count=1)
+        self.query = [{"streams": [self.stream]}]
+
+    def test_live_subscribers_receive_every_event(self):
+        natives = [self.client.subscribe(stream=self.stream), self.client.subscribe(query=self.query)]
+        calls = [self.follow(self.stream), self.follow(None, "end")]
+        for subscription in natives:
+            subscription.until_caught_up()
+        for call in calls:
+            until_caught_up(call)
+        for _ in range(5):
+            self.append(self.client, self.stream, 3)
+        for subscription in natives:
+            self.assertEqual([event[VERSION] for event in subscription.events(15)], list(range(1, 16)))
+        for call in calls:
+            self.assertEqual([next_event(call).event.stream_revision for _ in range(15)], list(range(15)))
+        late = self.client.subscribe(stream=self.stream)
+        self.assertEqual([event[VERSION] for event in late.events(1)], [15])
+
+    def lease(self, wait_ms):
+        result = self.native("group_fetch", group=self.stream, lease=uuid.uuid4().hex, wait_ms=wait_ms)
+        return [event[VERSION] for event in result["events"]]
+
+    def start_group(self):
+        self.native("group_put", group=self.stream, query=self.query)
+        self.assertEqual(self.lease(0), [])
+
+    def test_a_group_receives_every_event(self):
+        self.start_group()
+        self.append(self.client, self.stream, 3)
+        self.assertEqual(self.lease(10000), [1, 2, 3])
+
+    def test_a_group_receives_nothing_from_before_a_deletion(self):
+        self.start_group()
+        self.append(self.client, self.stream, 3)
+        self.native("stream_delete", stream=self.stream)
+        self.append(self.client, self.stream, 2)
+        self.assertEqual(self.lease(10000), [4, 5])
