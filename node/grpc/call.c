@@ -8,6 +8,7 @@
 #include "node/core/core.h"
 #include "node/net/error_answer.h"
 #include "node/net/input_budget.h"
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -45,6 +46,19 @@ struct span grpc_header(const struct grpc_call *call, const char *name)
 		return buffer_span(&call->requires_leader);
 	ASSERT(strcmp(name, "connection-name") == 0);
 	return buffer_span(&call->connection_name);
+}
+
+bool grpc_is_from_java(const struct grpc_call *call)
+{
+	return call->is_java;
+}
+
+bool grpc_probe(struct grpc_call *call, int64_t since_ms)
+{
+	bool is_heard = call->host->heard_ms > since_ms;
+
+	call->host->needs_ping |= !is_heard;
+	return is_heard;
 }
 
 const char *grpc_peer_name(const struct grpc_call *call)
@@ -128,7 +142,8 @@ struct buffer *grpc_send_begin(struct grpc_call *call)
 	return &call->out;
 }
 
-void grpc_send_end(struct grpc_call *call)
+/* Sends the output from message_at on. */
+static void commit_output(struct grpc_call *call)
 {
 	size_t size = call->out.size - call->message_at;
 
@@ -136,10 +151,23 @@ void grpc_send_end(struct grpc_call *call)
 		call->out.size = call->message_at;
 		return;
 	}
-	bytes_set_be32(call->out.data + call->message_at + 1, (uint32_t)(size - GRPC_PREFIX_BYTES));
 	call->host->output_bytes += size;
 	call->host->node->unsent_bytes += size;
 	stream_respond(call);
+}
+
+void grpc_send_end(struct grpc_call *call)
+{
+	bytes_set_be32(call->out.data + call->message_at + 1,
+		       (uint32_t)(call->out.size - call->message_at - GRPC_PREFIX_BYTES));
+	commit_output(call);
+}
+
+void call_send_bytes(struct grpc_call *call, struct span bytes)
+{
+	call->message_at = call->out.size;
+	buffer_append_span(&call->out, bytes);
+	commit_output(call);
 }
 
 void grpc_send(struct grpc_call *call, const pb_msgdesc_t *fields, const void *message)
@@ -323,7 +351,10 @@ void call_receive(struct grpc_call *call, struct span bytes)
 {
 	call->silent_checks = 0;
 	call->uncredited += bytes.size;
-	if (!call->finished)
+	call->received += bytes.size;
+	if (call->finished)
+		stream_respond(call);
+	else
 		buffer_append_span(&call->in, bytes);
 	count_input(call);
 	call_schedule(call);
@@ -359,6 +390,12 @@ static bool accept_prefix(struct grpc_call *call, const uint8_t *prefix)
 		grpc_trailer(call, "grpc-accept-encoding", span_of_string("identity"));
 		grpc_finish(call, GRPC_UNIMPLEMENTED,
 			    "compressed messages are not supported; turn compression off");
+	} else if (size > limit && call_may_idle(call)) {
+		/* The call carries many requests, and clients report its status for each of them. */
+		grpc_finish(call, GRPC_RESOURCE_EXHAUSTED,
+			    "the call has ended because one of its messages has %" PRIu32
+			    " bytes, and max-message is %" PRIu64,
+			    size, limit);
 	} else if (size > limit) {
 		error_answer_too_large(&error, limit, size, "the message is too large");
 		call->host->service->fail(call, buffer_span(&error));
@@ -442,6 +479,8 @@ static void end(struct grpc_call *call)
 	call->state = NULL;
 	call->kept = 0;
 	link_detach(call);
+	bridge_detach(call);
+	buffer_close(&call->request_head);
 	buffer_close(&call->in);
 }
 
@@ -457,6 +496,7 @@ static void free_call(struct grpc_call *call)
 	buffer_close(&call->connection_name);
 	buffer_close(&call->out);
 	buffer_close(&call->trailers);
+	buffer_close(&call->response_fields);
 	memory_free(call);
 }
 
@@ -466,7 +506,9 @@ void call_serve(struct grpc_call *call)
 
 	if (!call->finished && !call->begun && link_admits(call))
 		begin(call);
-	if (!call->finished)
+	if (!call->finished && call->is_http)
+		bridge_serve(call);
+	else if (!call->finished)
 		blocked = !call->begun || !deliver(call);
 	if (!call->finished && call->timer_is_due) {
 		call->timer_is_due = false;

@@ -44,6 +44,8 @@ enum grpc_method_flag {
 	GRPC_STATUS_AFTER_INPUT = 2,
 	/* Credentials are ignored, and messages must be small. */
 	GRPC_PUBLIC = 4,
+	/* The status waits for the client's first message, because some clients misreport an earlier one. */
+	GRPC_STATUS_AFTER_MESSAGE = 8,
 };
 
 typedef void grpc_callback(struct grpc_call *call);
@@ -70,6 +72,10 @@ const struct grpc_method *grpc_method_of(const struct grpc_call *call);
 bool grpc_is_finished(const struct grpc_call *call);
 /* Returns the value of a request header, or an empty span. Only "requires-leader" and "connection-name" are kept. */
 struct span grpc_header(const struct grpc_call *call, const char *name);
+/* Returns whether the user agent is gRPC's Java library. */
+bool grpc_is_from_java(const struct grpc_call *call);
+/* Returns whether the client has sent anything after a monotonic time. If it has not, it is sent a PING. */
+bool grpc_probe(struct grpc_call *call, int64_t since_ms);
 const char *grpc_peer_name(const struct grpc_call *call);
 /* Returns the name of the authenticated user or token, or "". */
 const char *grpc_user(const struct grpc_call *call);

@@ -1,6 +1,7 @@
 /* Moves bytes between a connection and nghttp2, and ends the calls and connections that are stuck. */
 #include "node/grpc/inside.h"
 
+#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -14,6 +15,10 @@
 	(1 * MIB) /* further output stays with its calls while the socket has this much */
 #define GRACE_CHECKS   (LIMIT_HANDSHAKE_MS / CONNECTION_CHECK_MS)
 #define SILENCE_CHECKS (GRPC_SILENCE_MS / CONNECTION_CHECK_MS)
+#define PING_CHECKS    (GRPC_PING_MS / CONNECTION_CHECK_MS)
+#define REFUSED_CHECKS                                                                             \
+	4u /* for which a connection beyond the limit can ask for the node's health */
+#define TOO_MANY "this node has reached its connection limit"
 
 struct translator {
 	struct stream_sink sink;
@@ -23,6 +28,8 @@ struct translator {
 	uint64_t messages_told;
 	uint32_t stranger_checks; /* without a login that the node requires */
 	uint32_t leaving_checks;  /* since the client was asked to reconnect */
+	uint32_t quiet_checks;    /* with open calls, since the client sent anything */
+	uint32_t refused_checks;
 	bool closed;
 };
 
@@ -99,14 +106,15 @@ static void receive(struct translator *channel, const uint8_t *bytes, size_t siz
 
 	if (channel->closed)
 		return;
-	if (channel->way.refused) {
-		shut_down(channel, NGHTTP2_ENHANCE_YOUR_CALM,
-			  "this node has reached its connection limit");
-		return;
-	}
+	channel->quiet_checks = 0;
+	host->heard_ms = clock_monotonic_ms();
 	ssize_t taken = nghttp2_session_mem_recv(host->http2, bytes, size);
 
 	wake(host);
+	if (taken >= 0 && channel->way.refused && channel->sink.has_routed_grpc) {
+		shut_down(channel, NGHTTP2_ENHANCE_YOUR_CALM, TOO_MANY);
+		return;
+	}
 	/* The response to a canceled call stays queued, so the limit on calls does not bound the queue. */
 	if (taken >= 0 &&
 	    nghttp2_session_get_outbound_queue_size(host->http2) <= GRPC_QUEUED_FRAMES)
@@ -166,12 +174,9 @@ static bool may_read(const struct translator *channel)
 
 static bool is_mid_input(const struct grpc_call *call)
 {
-	bool may_idle = call->method != NULL && (call->method->flags & GRPC_CLIENT_STREAM) != 0 &&
-			(call->method->flags & GRPC_STATUS_AFTER_INPUT) == 0;
-
 	if (call->input_ended || call->blocked || call->paused)
 		return false;
-	return !may_idle || call->in.size > 0;
+	return !call_may_idle(call) || call->in.size > 0 || (call->finished && !call->responding);
 }
 
 static void check_call(struct grpc_call *call)
@@ -191,35 +196,72 @@ static void check_call(struct grpc_call *call)
 static bool is_stranger(const struct translator *channel)
 {
 	return session_is_stranger(channel->session) &&
-	       !links_are_authenticated(&channel->sink.host);
+	       !links_are_authenticated(&channel->sink.host) &&
+	       !bridges_are_authenticated(&channel->sink.host);
 }
 
-/* The first GOAWAY makes the client use another connection, and rejects none of the calls that are on their way. */
+/*
+ * The first GOAWAY makes the client use another connection, and rejects none of the calls that are on their way. A busy client may
+ * not read it for a long time, so the connection stays open. At its connection limit, the node closes unauthenticated ones sooner.
+ */
 static void leave(struct translator *channel)
 {
 	struct host *host = &channel->sink.host;
 
 	if (channel->leaving_checks++ == 0)
 		(void)nghttp2_submit_shutdown_notice(host->http2);
-	bool is_over = channel->leaving_checks > GRACE_CHECKS && LIST_EMPTY(&host->calls);
-
-	if (is_over || (channel->leaving_checks > SILENCE_CHECKS && is_stranger(channel)))
+	if (channel->leaving_checks <= SILENCE_CHECKS)
+		return;
+	if (is_stranger(channel))
 		shut_down(channel, NGHTTP2_NO_ERROR, "the connection did not authenticate in time");
+	else if (LIST_EMPTY(&host->calls))
+		shut_down(channel, NGHTTP2_NO_ERROR, "the client was asked to reconnect");
+}
+
+/*
+ * PINGs keep proxies from ending idle subscriptions, and reveal a client that is frozen or gone. Under input pressure the node may
+ * not be reading the socket, so silence then proves nothing.
+ */
+static void keep_alive(struct translator *channel, bool has_calls)
+{
+	struct host *host = &channel->sink.host;
+
+	channel->quiet_checks = has_calls ? channel->quiet_checks + 1 : 0;
+	if (channel->quiet_checks > PING_CHECKS && host->node->input->pressed)
+		channel->quiet_checks = 0;
+	if (channel->quiet_checks == PING_CHECKS || host->needs_ping) {
+		host->needs_ping = false;
+		(void)nghttp2_submit_ping(host->http2, NGHTTP2_FLAG_NONE, NULL);
+		wake(host);
+	}
+	if (channel->quiet_checks < 2 * PING_CHECKS)
+		return;
+	log_info("grpc", "closing a connection whose client does not respond to pings", "peer=%s",
+		 host->peer_name);
+	host->node->counters->connections_cut++;
+	shut_down(channel, NGHTTP2_NO_ERROR, "the client did not respond to a ping in time");
 }
 
 static void check(struct translator *channel)
 {
 	struct host *host = &channel->sink.host;
 	struct grpc_call *call;
+	bool has_calls = false;
 
 	if (channel->closed)
 		return;
-	LIST_FOREACH (call, &host->calls, in_host)
+	LIST_FOREACH (call, &host->calls, in_host) {
+		has_calls |= call->stream_id != 0 && !call->is_http;
 		if (call->stream_id != 0)
 			check_call(call);
+	}
+	bridges_check(host);
+	keep_alive(channel, has_calls);
+	if (channel->way.refused && ++channel->refused_checks > REFUSED_CHECKS)
+		shut_down(channel, NGHTTP2_ENHANCE_YOUR_CALM, TOO_MANY);
 	channel->stranger_checks = is_stranger(channel) ? channel->stranger_checks + 1 : 0;
 	if (channel->leaving_checks > 0 || host->node->stopping ||
-	    channel->stranger_checks > GRACE_CHECKS)
+	    channel->stranger_checks > GRACE_CHECKS || host->bridge_count > GRPC_HTTP_REQUESTS / 2)
 		leave(channel);
 	/* The node's budgets may have changed. */
 	if (host->input_bytes > 0 || host->output_bytes > 0 || channel->leaving_checks == 1)
@@ -230,7 +272,9 @@ static void check(struct translator *channel)
 
 static uint32_t in_flight(const struct translator *channel)
 {
-	return channel->closed ? 0 : links_in_flight(&channel->sink.host);
+	return channel->closed ? 0
+			       : links_in_flight(&channel->sink.host) +
+					 bridges_in_flight(&channel->sink.host);
 }
 
 static void stop(struct translator *channel)
@@ -238,6 +282,7 @@ static void stop(struct translator *channel)
 	if (channel->closed)
 		return;
 	links_cut_short(&channel->sink.host);
+	bridges_cut_short(&channel->sink.host);
 	host_work(&channel->sink.host);
 	shut_down(channel, NGHTTP2_NO_ERROR, "this node is stopping");
 }
@@ -251,7 +296,8 @@ static struct translator *begin(struct node *node, struct session *session,
 	channel->way = *way;
 	host_init(&channel->sink.host, node, session_peer_name(session), wake);
 	channel->sink.host.service = node->grpc_service;
-	channel->sink.is_plain_refused = session_is_refused(session);
+	channel->sink.host.way = &channel->way;
+	channel->sink.host.is_plain_refused = session_is_refused(session);
 	streams_open(&channel->sink);
 	session_set_client(session, span_of_string("gRPC"));
 	return channel;
@@ -262,6 +308,7 @@ static void end(struct translator *channel)
 	host_close(&channel->sink.host);
 	nghttp2_session_del(channel->sink.host.http2);
 	buffer_close(&channel->sink.out);
+	bridge_request_close(&channel->sink.request);
 	memory_free(channel);
 }
 

@@ -1,6 +1,6 @@
 /*
- * gRPC over HTTP/2 on a client connection: the translator (node/net/translator.h) that turns streams into calls (call.h). Its
- * memory is bounded in each direction:
+ * HTTP/2 on a client connection: the translator (node/net/translator.h) that turns streams into gRPC calls (call.h), or into
+ * requests for node->http. Its memory is bounded in each direction:
  *
  * - A call gets flow control credit only while its handler takes messages. A call that pushes the input of its connection or
  *   node beyond the limit fails with UNAVAILABLE, and one that stalls in the middle of its input with DEADLINE_EXCEEDED.
@@ -25,7 +25,11 @@
 #define GRPC_CONGESTED_BYTES         (256 * KIB)              /* of one call's output */
 #define GRPC_BACKLOG_BYTES           (64 * MIB)               /* of one connection's output */
 #define GRPC_QUEUED_FRAMES           (2 * (size_t)GRPC_CALLS) /* of one connection, besides data */
-#define GRPC_SILENCE_MS              60000u                   /* in the middle of a call's input */
+#define GRPC_HTTP_REQUESTS                                                                         \
+	1024u /* open on one connection; at half, the client is asked to open another */
+#define GRPC_PING_MS                                                                               \
+	10000u /* of silence before a PING, and again before the connection is closed */
+#define GRPC_SILENCE_MS 60000u /* in the middle of a call's input */
 
 /* An API that is served over gRPC. */
 struct grpc_service {

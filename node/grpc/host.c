@@ -95,6 +95,7 @@ void host_close(struct host *host)
 	serve_ready(host);
 	ASSERT(LIST_EMPTY(&host->calls) && host->input_bytes == 0 && host->output_bytes == 0);
 	links_close(host);
+	bridges_close(host);
 }
 
 /* ---- background calls ---- */

@@ -5,6 +5,8 @@
  *                                        ▲           │ grpc_invoke
  *                                        └─ link.c ◄─┘ ◄─► session
  *
+ * A request for the HTTP API is also a call, which bridge.c serves in place of a handler and a link.
+ *
  * Neither nghttp2 nor a session may be entered from its own callbacks. Those callbacks therefore only queue work, and host_work
  * runs the handlers once per turn of the loop.
  */
@@ -25,16 +27,22 @@ struct host {
 	struct node *node;
 	const struct grpc_service *service; /* NULL in the background */
 	struct nghttp2_session *http2;      /* NULL in the background */
+	const struct translator_way *way;   /* NULL in the background */
 	void (*wake)(struct host *host);    /* asks for host_work in the next turn */
 	char peer_name[80];
 	TAILQ_HEAD(, link) links; /* the least recently used first */
 	uint32_t link_count;
+	LIST_HEAD(, bridge) busy_bridges, idle_bridges; /* the most recently used first */
+	uint32_t bridge_count;
 	LIST_HEAD(, grpc_call) calls;
 	struct call_queue ready;          /* calls that have work */
 	struct call_queue drained;        /* calls whose grpc_when_drained callback is due */
 	uint32_t blocked;                 /* calls that have input which they cannot take yet */
 	uint64_t messages;                /* received so far */
 	size_t input_bytes, output_bytes; /* that all calls hold */
+	int64_t heard_ms;                 /* when the client last sent anything */
+	bool needs_ping;
+	bool is_plain_refused;
 	bool working;
 };
 
@@ -47,7 +55,7 @@ struct grpc_call {
 	struct link *link; /* NULL before the call is routed and after it has ended */
 	int32_t stream_id; /* 0: the HTTP/2 stream is closed, or there never was one */
 	struct buffer path, authorization, requires_leader, connection_name;
-	bool is_post, is_grpc;
+	bool is_post, is_grpc, is_java;
 	bool begun, finished, ended;
 	bool canceled;      /* it finishes after the messages that have already arrived */
 	bool is_background; /* it lasts until grpc_background_free */
@@ -57,6 +65,7 @@ struct grpc_call {
 
 	/* Input. */
 	struct buffer in;
+	size_t received;   /* in all */
 	size_t kept;       /* by the handler */
 	size_t counted;    /* in host->input_bytes */
 	size_t uncredited; /* received, and not yet returned to the stream's window */
@@ -71,6 +80,12 @@ struct grpc_call {
 	bool deferred;          /* nghttp2 is waiting for more output */
 	bool status_is_urgent;  /* it does not wait for the end of the input */
 	uint32_t stalled_checks;
+
+	/* For a request of the HTTP API. */
+	bool is_http;
+	struct bridge *bridge;
+	struct buffer request_head;    /* as HTTP/1.1, without its end */
+	struct buffer response_fields; /* in the format of `trailers` */
 
 	/* These belong to link.c. */
 	LIST_HEAD(, invocation) invocations;
@@ -102,6 +117,8 @@ void call_schedule(struct grpc_call *call);
 void call_serve(struct grpc_call *call);
 void call_set_deadline(struct grpc_call *call, int64_t timeout_ms);
 void call_receive(struct grpc_call *call, struct span bytes);
+/* Sends bytes without a message's prefix. */
+void call_send_bytes(struct grpc_call *call, struct span bytes);
 /* The transport has sent this many bytes from the front of the output. */
 void call_sent(struct grpc_call *call, size_t bytes);
 /* Finishes the call, discards its output and forgets its stream. */
@@ -113,10 +130,40 @@ void call_cut_short(struct grpc_call *call, enum grpc_status status, const char 
 /* Finishes the call with the service's translation of one of annal's errors. */
 void call_fail(struct grpc_call *call, enum status_code code, const char *message);
 
+/* Returns whether the call lasts for many requests, so that its client may pause between messages. */
+static inline bool call_may_idle(const struct grpc_call *call)
+{
+	return call->method != NULL &&
+	       (call->method->flags & (GRPC_CLIENT_STREAM | GRPC_STATUS_AFTER_INPUT)) ==
+		       GRPC_CLIENT_STREAM;
+}
+
 static inline size_t call_unsent(const struct grpc_call *call)
 {
 	return call->out.size - call->out_sent;
 }
+
+/* ---- bridge.c ---- */
+
+/* The headers that are arriving. Only one request of a connection can be in that state. */
+struct bridge_request {
+	struct buffer method, target, lines;
+	bool has_authority;
+};
+void bridge_add_header(struct bridge_request *request, struct span name, struct span value);
+void bridge_request_clear(struct bridge_request *request);
+void bridge_request_close(struct bridge_request *request);
+/* Makes the call a request of the HTTP API. */
+void bridge_route(struct grpc_call *call, const struct bridge_request *request);
+/* Passes the request to a bridge once it is complete. */
+void bridge_serve(struct grpc_call *call);
+void bridge_detach(struct grpc_call *call);
+/* Call it every CONNECTION_CHECK_MS. The other functions correspond to those of link.c. */
+void bridges_check(struct host *host);
+uint32_t bridges_in_flight(const struct host *host);
+bool bridges_are_authenticated(const struct host *host);
+void bridges_cut_short(struct host *host);
+void bridges_close(struct host *host);
 
 /* ---- stream.c ---- */
 
@@ -126,7 +173,8 @@ struct stream_sink {
 	struct buffer out;
 	size_t room;
 	size_t uncredited; /* received, and not yet returned to the connection's window */
-	bool is_plain_refused;
+	struct bridge_request request;
+	bool has_routed_grpc;
 };
 void streams_open(struct stream_sink *sink);
 /* Submits the call's new output, or its status. */

@@ -2,13 +2,20 @@
 #include "node/grpc/inside.h"
 
 #include "base/memory.h"
+#include "node/core/core.h"
 #include <nghttp2/nghttp2.h>
 
 #define FRAME_HEADER_BYTES  9u
 #define FRAME_BYTES         (64 * KIB) /* the largest that a client may send */
 #define HEADER_BYTES        256u       /* longer values are cut */
 #define AUTHORIZATION_BYTES (2 * KIB)
-#define RESPONSE_FIELDS     16u
+#define RESPONSE_FIELDS     24u
+
+/* nghttp2 has this function from version 1.67. The reference is weak, because the library may be newer than its header was. */
+#if NGHTTP2_VERSION_NUM < 0x014300
+void nghttp2_option_set_glitch_rate_limit(nghttp2_option *option, uint64_t burst, uint64_t rate);
+#endif
+#pragma weak nghttp2_option_set_glitch_rate_limit
 
 static struct grpc_call *call_of(nghttp2_session *http2, int32_t stream_id)
 {
@@ -25,11 +32,11 @@ static nghttp2_nv field_of(const char *name, const char *value)
 			    .valuelen = strlen(value)};
 }
 
-/* Adds the trailers after the first `count` fields. Returns the new count. */
-static size_t add_trailers(const struct grpc_call *call, nghttp2_nv *fields, size_t count)
+/* Adds the fields of a list after the first `count` ones. Returns the new count. */
+static size_t add_fields(const struct buffer *list, nghttp2_nv *fields, size_t count)
 {
-	for (size_t at = 0; at < call->trailers.size; count++) {
-		const char *name = (const char *)call->trailers.data + at;
+	for (size_t at = 0; at < list->size; count++) {
+		const char *name = (const char *)list->data + at;
 
 		ASSERT(count < RESPONSE_FIELDS);
 		fields[count] = field_of(name, name + strlen(name) + 1);
@@ -41,7 +48,9 @@ static size_t add_trailers(const struct grpc_call *call, nghttp2_nv *fields, siz
 static bool is_status_due(const struct grpc_call *call)
 {
 	unsigned flags = call->method != NULL ? call->method->flags : GRPC_CLIENT_STREAM;
-	bool waits = (flags & GRPC_CLIENT_STREAM) == 0 || (flags & GRPC_STATUS_AFTER_INPUT) != 0;
+	bool waits =
+		(flags & GRPC_CLIENT_STREAM) == 0 || (flags & GRPC_STATUS_AFTER_INPUT) != 0 ||
+		((flags & GRPC_STATUS_AFTER_MESSAGE) != 0 && call->received <= GRPC_PREFIX_BYTES);
 
 	return call->finished && (!waits || call->input_ended || call->status_is_urgent);
 }
@@ -58,11 +67,14 @@ static ssize_t measure_data(nghttp2_session *http2, int32_t stream_id, uint8_t *
 	if (call == NULL)
 		return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
 	size_t size = call_unsent(call) < room ? call_unsent(call) : room;
+	bool is_last = size == call_unsent(call) && is_status_due(call);
 
-	if (size == call_unsent(call) && is_status_due(call)) {
+	if (is_last && call->is_http) {
+		*flags |= NGHTTP2_DATA_FLAG_EOF;
+	} else if (is_last) {
 		*flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
 		if (nghttp2_submit_trailer(http2, stream_id, fields,
-					   add_trailers(call, fields, 0)) != 0)
+					   add_fields(&call->trailers, fields, 0)) != 0)
 			return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
 	} else if (size == 0) {
 		call->deferred = true;
@@ -83,10 +95,11 @@ static int send_data(nghttp2_session *http2, nghttp2_frame *frame, const uint8_t
 		return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
 	if (sink->out.size >= sink->room)
 		return NGHTTP2_ERR_WOULDBLOCK;
-	if (size == 0) /* the trailers follow */
+	if (size == 0 && !call->is_http) /* the trailers follow */
 		return 0;
 	buffer_append(&sink->out, header, FRAME_HEADER_BYTES);
-	buffer_append(&sink->out, call->out.data + call->out_sent, size);
+	if (size > 0)
+		buffer_append(&sink->out, call->out.data + call->out_sent, size);
 	call_sent(call, size);
 	return 0;
 }
@@ -104,15 +117,21 @@ static ssize_t send_bytes(nghttp2_session *http2, const uint8_t *bytes, size_t s
 	return (ssize_t)size;
 }
 
-/* A response without messages has its status in the headers. */
+/* A response without messages has its status in the headers. So does an HTTP request that the transport has rejected. */
 static void submit_response(struct grpc_call *call)
 {
 	static const nghttp2_data_provider data = {.read_callback = measure_data};
-	nghttp2_nv fields[RESPONSE_FIELDS] = {field_of(":status", call->is_grpc ? "200" : "415"),
+	nghttp2_nv fields[RESPONSE_FIELDS] = {field_of(":status", call->is_http   ? "503"
+								  : call->is_grpc ? "200"
+										  : "415"),
 					      field_of("content-type", "application/grpc")};
 	bool has_data = call_unsent(call) > 0;
-	size_t count = has_data ? 2 : add_trailers(call, fields, 2);
+	size_t count = 2;
 
+	if (call->response_fields.size > 0)
+		count = add_fields(&call->response_fields, fields, 0);
+	else if (!has_data)
+		count = add_fields(&call->trailers, fields, count);
 	call->responding = true;
 	if (nghttp2_submit_response(call->host->http2, call->stream_id, fields, count,
 				    has_data ? &data : NULL) != 0)
@@ -180,6 +199,7 @@ static int on_headers_begun(nghttp2_session *http2, const nghttp2_frame *frame, 
 		return 0;
 	struct grpc_call *call = call_new(&sink->host);
 
+	bridge_request_clear(&sink->request);
 	call->stream_id = frame->hd.stream_id;
 	return nghttp2_session_set_stream_user_data(http2, call->stream_id, call);
 }
@@ -219,11 +239,13 @@ static int on_header(nghttp2_session *http2, const nghttp2_frame *frame, const u
 {
 	struct grpc_call *call = call_of(http2, frame->hd.stream_id);
 	struct span name = span_of(name_bytes, name_size), value = span_of(value_bytes, value_size);
+	struct stream_sink *sink = arg;
 
 	(void)flags;
-	(void)arg;
 	if (call == NULL || !is_request(frame))
 		return 0;
+	if (!call->is_grpc)
+		bridge_add_header(&sink->request, name, value);
 	if (span_equal_string(name, ":path"))
 		keep(&call->path, value, HEADER_BYTES);
 	else if (span_equal_string(name, ":method"))
@@ -231,6 +253,8 @@ static int on_header(nghttp2_session *http2, const nghttp2_frame *frame, const u
 	else if (span_equal_string(name, "content-type"))
 		call->is_grpc = span_equal_string(value, "application/grpc") ||
 				span_equal_string(value, "application/grpc+proto");
+	else if (span_equal_string(name, "user-agent"))
+		call->is_java = span_begins_with(value, span_of_string("grpc-java"));
 	else if (span_equal_string(name, "authorization"))
 		keep(&call->authorization, value, AUTHORIZATION_BYTES);
 	else if (span_equal_string(name, "requires-leader"))
@@ -246,11 +270,15 @@ static void route(struct stream_sink *sink, struct grpc_call *call)
 {
 	if (call->finished) /* its headers took too long */
 		return;
+	if ((!call->is_grpc || sink->host.way->figures_only) && sink->host.node->http != NULL) {
+		bridge_route(call, &sink->request);
+		return;
+	}
+	sink->has_routed_grpc = true;
 	call->is_grpc = call->is_grpc && call->is_post;
 	if (!call->is_grpc) {
-		grpc_finish(
-			call, GRPC_INVALID_ARGUMENT,
-			"this port serves only gRPC over HTTP/2; use HTTP/1.1 for the HTTP API");
+		grpc_finish(call, GRPC_INVALID_ARGUMENT,
+			    "a gRPC call must be a POST request of the type application/grpc");
 		return;
 	}
 	call->method = sink->host.service->route(call, buffer_span(&call->path));
@@ -258,7 +286,7 @@ static void route(struct stream_sink *sink, struct grpc_call *call)
 		return;
 	if ((call->method->flags & GRPC_PUBLIC) != 0)
 		buffer_clear(&call->authorization);
-	if (sink->is_plain_refused)
+	if (sink->host.is_plain_refused)
 		grpc_finish(call, GRPC_UNAUTHENTICATED,
 			    "this port accepts only encrypted connections; remove tls=false from "
 			    "the connection string");
@@ -352,6 +380,9 @@ static nghttp2_option *new_options(void)
 	nghttp2_option_set_no_closed_streams(options, 1);
 	/* Clients cancel calls routinely. The sessions limit the work in flight instead. */
 	nghttp2_option_set_stream_reset_rate_limit(options, 1000000, 1000000);
+	/* Data after a reset counts as a "glitch". */
+	if (nghttp2_option_set_glitch_rate_limit != NULL)
+		nghttp2_option_set_glitch_rate_limit(options, 1000000, 1000000);
 	return options;
 }
 

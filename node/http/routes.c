@@ -1,6 +1,8 @@
 #include "node/http/routes.h"
 
 #include "base/assert.h"
+#include "base/clock.h"
+#include "base/format/feature_level.h"
 #include "base/limits.h"
 #include "node/core/core.h"
 #include "node/http/event_stream.h"
@@ -14,10 +16,13 @@
 #include "node/http/subscribe_params.h"
 #include "node/kurrent/gossip.h"
 #include <stdio.h>
+#include <stdlib.h>
 
 /* A message is [0, msgid, method, [params]], so params begin two levels down. */
 #define PARAMS_DEPTH_MAX (LIMIT_DEPTH - 2)
 #define METHOD_PREFIX    "/v1/"
+/* How long /health/live waits for the feature level of a node that is otherwise ready. An older member or a hold can keep it low. */
+#define LEVEL_WAIT_MS 5000
 
 /* ---- what is not answered by a method ---- */
 
@@ -63,6 +68,56 @@ static void serve_readyz(struct http_exchange *exchange, struct http_target targ
 	bool ready = health_write(&body, exchange->node, write);
 
 	http_exchange_reply(exchange, ready ? 200 : 503, HTTP_JSON, &body, NULL);
+}
+
+/* Returns whether the node is ready for KurrentDB's clients, or has been before. Test fixtures make their first call at once. */
+static bool has_started(struct node *node)
+{
+	static _Thread_local int64_t ready_since_ms;
+	struct buffer checks = {0};
+
+	if (ready_since_ms == 0 && health_write(&checks, node, false))
+		ready_since_ms = clock_monotonic_ms();
+	buffer_close(&checks);
+	return ready_since_ms != 0 && (node_replica_status(node)->level >= LEVEL_METADATA ||
+				       clock_monotonic_ms() - ready_since_ms >= LEVEL_WAIT_MS);
+}
+
+/* The parameter liveCode chooses another status of success, for probes that accept only 200. */
+static void serve_health_live(struct http_exchange *exchange, struct http_target target)
+{
+	struct buffer name = {0}, value = {0}, none = {0};
+	unsigned long status = 204;
+
+	while (http_target_next(&target, &name, &value) > 0) {
+		buffer_append(&value, "", 1);
+		unsigned long given = strtoul((const char *)value.data, NULL, 10);
+
+		if (span_equal_string(buffer_span(&name), "liveCode") && given / 100 == 2)
+			status = given;
+	}
+	buffer_close(&name);
+	buffer_close(&value);
+	http_exchange_reply(exchange, has_started(exchange->node) ? (unsigned)status : 503, NULL,
+			    &none, NULL);
+}
+
+static void serve_ping(struct http_exchange *exchange, struct http_target target)
+{
+	struct buffer body = {0};
+
+	(void)target;
+	buffer_append_string(&body, "{\"text\":\"Ping request successfully handled\"}\n");
+	http_exchange_reply(exchange, 200, HTTP_JSON, &body, NULL);
+}
+
+static void serve_info(struct http_exchange *exchange, struct http_target target)
+{
+	struct buffer body = {0};
+
+	(void)target;
+	kurrent_info_write_json(&body, exchange->node);
+	http_exchange_reply(exchange, 200, HTTP_JSON, &body, NULL);
 }
 
 static void serve_gossip(struct http_exchange *exchange, struct http_target target)
@@ -205,9 +260,11 @@ static const struct route {
 	{"/page.svg", HTTP_GET, 0, http_page_serve},
 	{"/openapi.json", HTTP_GET, 0, http_page_serve},
 	/* KurrentDB's paths. */
-	{"/health/live", HTTP_GET, ROUTE_FREE | ROUTE_FIGURES, serve_livez},
+	{"/health/live", HTTP_GET, ROUTE_FREE | ROUTE_FIGURES, serve_health_live},
 	{"/health/liveness", HTTP_GET, ROUTE_FREE | ROUTE_FIGURES, serve_livez},
 	{"/health/readiness", HTTP_GET, ROUTE_FREE | ROUTE_FIGURES, serve_readyz},
+	{"/ping", HTTP_GET, ROUTE_FREE, serve_ping},
+	{"/info", HTTP_GET, ROUTE_FREE, serve_info},
 	{"/gossip", HTTP_GET, 0, serve_gossip},
 };
 

@@ -6,6 +6,8 @@
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/kurrent/calls.h"
+#include "node/kurrent/service.h"
+#include <ctype.h>
 #include <time.h>
 
 enum state {
@@ -165,4 +167,22 @@ void kurrent_gossip_write_json(struct buffer *into, struct node *node)
 		write_member(into, &members[i], now);
 	}
 	buffer_append_string(into, "]}\n");
+}
+
+void kurrent_info_write_json(struct buffer *into, struct node *node)
+{
+	const struct replica_status *status = node_replica_status(node);
+	enum state state = STATE_UNKNOWN;
+
+	for (uint32_t i = 0; i < status->member_count; i++)
+		if (status->members[i].id == node->settings.node_id)
+			state = state_of(node, status, &status->members[i]);
+	buffer_append_string(into, "{\"dbVersion\":\"" KURRENT_API_VERSION
+				   "\",\"esVersion\":\"" KURRENT_API_VERSION "\",\"state\":\"");
+	for (const char *at = state_names[state]; *at != '\0'; at++)
+		buffer_append(into, &(char){(char)tolower((unsigned char)*at)}, 1);
+	buffer_append_format(into,
+			     "\",\"features\":{\"projections\":false,\"userManagement\":false,"
+			     "\"atomPub\":false},\"authentication\":{\"type\":\"%s\"}}\n",
+			     node->access != NULL ? "internal" : "insecure");
 }

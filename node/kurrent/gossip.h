@@ -11,5 +11,7 @@ struct node;
 
 /* Appends the body of GET /gossip. */
 void kurrent_gossip_write_json(struct buffer *into, struct node *node);
+/* Appends the body of GET /info. */
+void kurrent_info_write_json(struct buffer *into, struct node *node);
 
 #endif

@@ -7,9 +7,6 @@
 #include <ctype.h>
 #include <strings.h>
 
-/* The release of KurrentDB whose API this is. Some clients accept only numbers here. */
-#define API_VERSION "26.1.0"
-
 static const struct grpc_method *const methods[] = {
 #define X(name) &(name),
 	KURRENT_CALLS(X)
@@ -115,18 +112,18 @@ static void add_feature(struct buffer *list, const struct grpc_method *method)
 	buffer_close(&features);
 }
 
+/* Clients keep this list, so it includes the calls that the feature level does not allow yet. */
 static void list_features(struct grpc_call *call, struct span request)
 {
 	struct buffer list = {0};
 
 	(void)request;
 	for (size_t i = 0; i < METHOD_COUNT; i++)
-		if (is_available(call, methods[i]))
-			add_feature(&list, methods[i]);
+		add_feature(&list, methods[i]);
 	grpc_reply(call, kurrent_SupportedMethods_fields,
 		   &(kurrent_SupportedMethods){
 			   .methods = proto_list_of(&list),
-			   .event_store_server_version = span_of_string(API_VERSION),
+			   .event_store_server_version = span_of_string(KURRENT_API_VERSION),
 		   });
 	buffer_close(&list);
 }

@@ -4,6 +4,9 @@
 
 #include "node/grpc/channel.h"
 
+/* The release of KurrentDB whose API this is. Some clients accept only numbers here. */
+#define KURRENT_API_VERSION "26.1.0"
+
 extern const struct grpc_service kurrent_service;
 
 #endif

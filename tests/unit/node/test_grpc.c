@@ -129,11 +129,26 @@ static void turn_until(const uint32_t *counter, uint32_t value)
 	assert_int_equal(*counter, value);
 }
 
-static void pass(uint32_t ms)
+static void pass_in_silence(uint32_t ms)
 {
 	for (uint32_t i = 0; i < ms / CONNECTION_CHECK_MS; i++)
 		grpc_translation.check(f.client.translator);
 	grpc_client_turn(&f.client);
+}
+
+static void answer_ping(void)
+{
+	grpc_client_frame(&f.client, FRAME_PING, FRAME_ACK, 0, span_of_string("12345678"));
+}
+
+static void pass(uint32_t ms)
+{
+	for (; ms > GRPC_PING_MS; ms -= GRPC_PING_MS) {
+		answer_ping();
+		pass_in_silence(GRPC_PING_MS);
+	}
+	answer_ping();
+	pass_in_silence(ms);
 }
 
 static bool has_status(uint32_t stream_id)
@@ -205,6 +220,45 @@ static void a_call_may_idle_between_messages_but_not_within_its_request(void **s
 	assert_int_equal(f.ends, 0);
 	pass(CONNECTION_CHECK_MS);
 	assert_true(has_status(partial) && has_status(upload) && !has_status(idle));
+}
+
+static void a_silent_client_with_a_call_is_pinged_and_then_disconnected(void **state)
+{
+	(void)state;
+	pass_in_silence(3 * GRPC_PING_MS);
+	uint32_t stream_id = begin("/duplex");
+
+	for (uint32_t pings = 1; pings <= 3; pings++) {
+		answer_ping();
+		pass_in_silence(2 * GRPC_PING_MS - CONNECTION_CHECK_MS);
+		assert_int_equal(grpc_client_count(&f.client, FRAME_PING, 0, 0), pings);
+		assert_false(f.client.closed);
+	}
+	pass_in_silence(CONNECTION_CHECK_MS);
+	assert_true(f.client.closed && has_status(stream_id));
+	assert_int_equal(f.ends, 1);
+}
+
+static bool is_always_stranger(const struct node *node, const struct session *session)
+{
+	(void)node;
+	(void)session;
+	return true;
+}
+
+static void a_busy_client_has_a_minute_to_make_its_first_call(void **state)
+{
+	const struct session_handlers *usual = f.whole.node.session_handlers;
+	struct session_handlers strict = *usual;
+
+	(void)state;
+	strict.is_stranger = is_always_stranger;
+	f.whole.node.session_handlers = &strict;
+	pass_in_silence(GRPC_SILENCE_MS);
+	assert_false(f.client.closed);
+	pass_in_silence(2 * LIMIT_HANDSHAKE_MS);
+	assert_true(f.client.closed);
+	f.whole.node.session_handlers = usual;
 }
 
 static void a_call_that_ends_before_its_headers_do_is_not_routed(void **state)
@@ -378,6 +432,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(an_upload_gets_its_error_after_its_last_message),
 		TEST(a_call_may_idle_between_messages_but_not_within_its_request),
+		TEST(a_silent_client_with_a_call_is_pinged_and_then_disconnected),
+		TEST(a_busy_client_has_a_minute_to_make_its_first_call),
 		TEST(a_call_that_ends_before_its_headers_do_is_not_routed),
 		TEST(a_paused_call_gets_no_messages_and_returns_no_credit),
 		TEST(a_congested_call_is_drained_when_its_client_gives_credit),
