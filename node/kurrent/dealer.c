@@ -76,6 +76,7 @@ static void free_dealer(struct dealer *dealer)
 	while ((event = event_queue_take(&dealer->unassigned)) != NULL)
 		holdings_forget(&dealer->holdings, event);
 	abandon_fetch(dealer);
+	hash_table_close(&dealer->deliveries);
 	holdings_close(&dealer->holdings, dealer->worker);
 	grpc_background_free(dealer->worker);
 	kurrent_source_close(&dealer->source);
@@ -91,6 +92,17 @@ void dealer_drop(struct dealer *dealer)
 	TAILQ_FOREACH (member, &dealer->members, in_dealer)
 		kurrent_group_end(member->call, &dealer->group, KURRENT_GROUP_DROPPED);
 	free_dealer(dealer);
+}
+
+void dealers_drop_all(const struct node *node)
+{
+	struct dealer *next;
+
+	for (struct dealer *dealer = LIST_FIRST(&dealers); dealer != NULL; dealer = next) {
+		next = LIST_NEXT(dealer, in_all);
+		if (dealer->node == node)
+			dealer_drop(dealer);
+	}
 }
 
 static void end_members(struct dealer *dealer, enum grpc_status status, const char *message)
@@ -134,6 +146,7 @@ static struct dealer *new_dealer(struct dealer_member *member)
 	dealer->holdings.group = buffer_span(&dealer->group.name);
 	TAILQ_INIT(&dealer->members);
 	TAILQ_INIT(&dealer->unassigned.events);
+	TAILQ_INIT(&dealer->overdue.deliveries);
 	LIST_INSERT_HEAD(&dealers, dealer, in_all);
 	return dealer;
 }
@@ -213,7 +226,7 @@ static bool is_pinned(const struct dealer *dealer)
 	return dealer->group.settings.named_consumer_strategy >= KURRENT_PINNED;
 }
 
-/* An event without a correlation ID is pinned by its stream. */
+/* An event without a correlation ID is pinned by its stream, and a link by the stream of its target. */
 static uint64_t pin_of(const struct dealer *dealer, const struct record *record)
 {
 	struct span metadata = record->metadata, key, value;
@@ -227,9 +240,16 @@ static uint64_t pin_of(const struct dealer *dealer, const struct record *record)
 		bool is_object = object.at < object.end && *object.at == '{';
 
 		while (is_object && scan_member(&object, &key, &value, &problem) == 1)
-			if (span_equal_string(key, "$correlationId"))
+			if (span_equal_string(key, "$correlationId") && value.data[0] == '"')
 				return hash64(value.data, value.size);
 	}
+	const uint8_t *at =
+		span_equal_string(record->type, KURRENT_LINK_TYPE) && record->data.size > 0
+			? memchr(record->data.data, '@', record->data.size)
+			: NULL;
+
+	if (at != NULL)
+		return hash64(at + 1, record->data.size - (size_t)(at + 1 - record->data.data));
 	return hash64(record->stream.data, record->stream.size);
 }
 
@@ -250,14 +270,17 @@ static struct dealer_member *choose_pinned(const struct dealer *dealer, uint64_t
 	return best;
 }
 
-/* Returns NULL if no member has a free place. */
+/* DispatchToSingle stays with a member until it is full. Returns NULL if no member has a free place. */
 static struct dealer_member *choose(struct dealer *dealer, const struct held_event *event)
 {
 	if (is_pinned(dealer))
 		return choose_pinned(dealer, event->pin);
 	struct dealer_member *first = TAILQ_FIRST(&dealer->members), *start = first;
 
-	if (dealer->last_served != NULL && TAILQ_NEXT(dealer->last_served, in_dealer) != NULL)
+	if (dealer->last_served != NULL &&
+	    dealer->group.settings.named_consumer_strategy == KURRENT_DISPATCH_TO_SINGLE)
+		start = dealer->last_served;
+	else if (dealer->last_served != NULL && TAILQ_NEXT(dealer->last_served, in_dealer) != NULL)
 		start = TAILQ_NEXT(dealer->last_served, in_dealer);
 	struct dealer_member *member = start;
 
@@ -267,8 +290,7 @@ static struct dealer_member *choose(struct dealer *dealer, const struct held_eve
 		if (member == start)
 			return NULL;
 	}
-	if (dealer->group.settings.named_consumer_strategy == KURRENT_ROUND_ROBIN)
-		dealer->last_served = member;
+	dealer->last_served = member;
 	return member;
 }
 

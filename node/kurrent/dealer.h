@@ -4,8 +4,8 @@
  *
  *   group_fetch ─► rejected by the filter ───────────────────────────────────────────────────────► acknowledged
  *        └─► [dealer.unassigned] ─► [member.waiting] ─► member.sent ─┬─ ack, skip ───────────────► acknowledged
- *                    ▲                      │                        └─ nack, timeout, member lost ► failed: retried or parked
- *                    └── member lost or slow┘
+ *                    ▲                      │               │        └─ nack, timeout ───────────► failed: retried or parked
+ *                    └── member lost or slow┴───────────────┘
  *
  * The dealer fetches only for free places, so most events are sent at once. One that has to wait is read again before it is sent.
  * The dealer's session has the credentials of its oldest member, and each member's own permissions are checked for every event.
@@ -14,6 +14,7 @@
 #ifndef NODE_KURRENT_DEALER_H
 #define NODE_KURRENT_DEALER_H
 
+#include "base/uuid.h"
 #include "node/kurrent/group.h"
 #include "node/kurrent/holdings.h"
 
@@ -21,6 +22,11 @@
 
 struct event_queue {
 	TAILQ_HEAD(held_events, held_event) events;
+	uint32_t count;
+};
+
+struct delivery_queue {
+	TAILQ_HEAD(, delivery) deliveries; /* by time */
 	uint32_t count;
 };
 
@@ -36,8 +42,8 @@ struct dealer_member {
 	struct event_queue waiting; /* by position */
 	struct held_event *reading; /* it is being read again, or its link is being resolved */
 	struct buffer link;         /* the record of that link */
-	struct event_queue sent;    /* by time */
-	struct hash_table sent_by_id;
+	struct delivery_queue sent;
+	bool awaits_id; /* the first waiting event has the ID of one that was sent */
 	uint64_t sent_total;
 };
 
@@ -57,9 +63,11 @@ struct dealer {
 	struct kurrent_source source;
 	struct grpc_call *worker;
 	TAILQ_HEAD(, dealer_member) members; /* oldest first */
-	struct dealer_member *last_served;   /* by RoundRobin; may be NULL */
+	struct dealer_member *last_served;   /* may be NULL */
 	struct holdings holdings;
 	struct event_queue unassigned; /* by position */
+	struct hash_table deliveries;  /* by ID */
+	struct delivery_queue overdue;
 	enum dealer_state state;
 	bool is_watching; /* the periodic group_get is in flight */
 	uint64_t lease;   /* of the current fetch or batch, or 0 */
@@ -79,6 +87,7 @@ bool dealer_join(struct dealer_member *member);
 void dealer_leave(struct dealer_member *member);
 /* Ends all members because the subscription has changed, and frees the dealer. */
 void dealer_drop(struct dealer *dealer);
+void dealers_drop_all(const struct node *node);
 /* Schedules a turn, which sends outcomes, deals waiting events and fetches more. */
 void dealer_wake(struct dealer *dealer);
 
@@ -100,7 +109,28 @@ void member_serve(struct dealer_member *member);
 void member_check(struct dealer_member *member, int64_t now_ms);
 /* Returns the waiting events to the dealer. */
 void member_give_back(struct dealer_member *member);
-/* Takes all events from a member that leaves. Those that it has received count as failed if `is_lost`. */
+/* Takes all events from a member that leaves. `is_lost` is false if the node or the subscription has caused that. */
 void member_clear(struct dealer_member *member, bool is_lost);
+
+/* ---- settle.c ---- */
+
+enum delivery_verdict {
+	DELIVERY_SEND,
+	DELIVERY_DONE,   /* a late acknowledgment has made this retry unnecessary */
+	DELIVERY_WAIT,   /* the member has not responded to another event with this ID */
+	DELIVERY_RENAME, /* and it is taking too long, so this event needs another ID */
+};
+enum delivery_outcome { OUTCOME_DONE, OUTCOME_RETRY, OUTCOME_PARK };
+
+enum delivery_verdict delivery_check(struct dealer_member *member, const struct held_event *event,
+				     const uint8_t id[UUID_BYTES]);
+/* Notes that the member has been sent an event under this ID. */
+void delivery_add(struct dealer_member *member, struct held_event *event,
+		  const uint8_t id[UUID_BYTES]);
+/* Applies the member's response. An unknown ID is ignored. */
+void deliveries_settle(struct dealer_member *member, const uint8_t id[UUID_BYTES],
+		       enum delivery_outcome outcome, const char *reason);
+void deliveries_expire(struct dealer_member *member, int64_t now_ms);
+void deliveries_clear(struct dealer_member *member, bool is_lost);
 
 #endif

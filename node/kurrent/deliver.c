@@ -166,6 +166,7 @@ static bool deliver(struct grpc_call *call, struct reader *reader, struct span *
 void reader_release(struct reader *reader)
 {
 	clear_targets(reader);
+	kurrent_group_close(&reader->group);
 	buffer_close(&reader->suspended);
 	reader->suspended_at = 0;
 }

@@ -29,6 +29,7 @@ void kurrent_group_init(struct kurrent_group *group, struct span stream, struct 
 void kurrent_group_close(struct kurrent_group *group)
 {
 	buffer_close(&group->name);
+	buffer_close(&group->query);
 	buffer_close(&group->metadata);
 	*group = (struct kurrent_group){0};
 }
@@ -44,10 +45,11 @@ void kurrent_group_encode(const struct kurrent_group *group, struct buffer *into
 	struct buffer settings = {0};
 
 	proto_encode(&settings, kurrent_GroupSettings_fields, &group->settings);
-	mp_write_map(into, 4 + (group->filter.data != NULL));
+	mp_write_map(into, 5 + (group->filter.data != NULL));
 	mp_put_u64(into, "stream_bytes", group->stream.size);
 	mp_put_bin(into, "settings", buffer_span(&settings));
 	mp_put_i64(into, "start", group->start);
+	mp_put_u64(into, "after", group->after);
 	mp_put_u64(into, "first_revision", group->first_revision);
 	if (group->filter.data != NULL)
 		mp_put_bin(into, "filter", group->filter);
@@ -56,7 +58,8 @@ void kurrent_group_encode(const struct kurrent_group *group, struct buffer *into
 
 static bool decode_name(struct kurrent_group *group, struct span name, uint64_t stream_bytes)
 {
-	if (stream_bytes > name.size || PREFIX_BYTES + stream_bytes + SEPARATOR_BYTES > name.size)
+	if (stream_bytes == 0 || stream_bytes > name.size ||
+	    PREFIX_BYTES + stream_bytes + SEPARATOR_BYTES > name.size)
 		return false;
 	size_t group_at = PREFIX_BYTES + stream_bytes + SEPARATOR_BYTES;
 
@@ -75,9 +78,12 @@ bool kurrent_group_decode(struct kurrent_group *group, const msgpack_object *map
 	if (!mp_bytes(mp_get(map, "group"), &name) ||
 	    !mp_bytes(mp_get(map, "metadata"), &metadata) || !mp_equals(mp_get(map, "key"), "none"))
 		return false;
+	buffer_append_span(&group->query, mp_encoded(mp_get(map, "query")));
 	buffer_append_span(&group->metadata, metadata);
 	MP_UNPACK(stored, buffer_span(&group->metadata));
 
+	(void)mp_u64(mp_get(stored, "after"),
+		     &group->after); /* earlier releases did not store it */
 	(void)mp_bytes(mp_get(stored, "filter"), &group->filter);
 	return mp_u64(mp_get(stored, "stream_bytes"), &stream_bytes) &&
 	       decode_name(group, name, stream_bytes) &&
@@ -117,6 +123,14 @@ bool kurrent_group_require_leader(struct grpc_call *call)
 	if (node_replica_status(grpc_node(call))->role == REPLICA_LEADER)
 		return true;
 	kurrent_fail_not_leader(call);
+	return false;
+}
+
+bool kurrent_group_require_ready(struct grpc_call *call)
+{
+	if (node_replica_status(grpc_node(call))->role == REPLICA_LEADER)
+		return true;
+	grpc_finish(call, GRPC_UNAVAILABLE, "Server Is Not Ready");
 	return false;
 }
 

@@ -12,6 +12,7 @@
 
 #define KURRENT_GROUP_PREFIX "kurrent/"
 #define KURRENT_GROUP_ALL    "$all"
+#define KURRENT_PLACE_BYTES  48u
 #define KURRENT_GROUP_END    (-1) /* as a start */
 
 /* The first three are the values of `named_consumer_strategy`. */
@@ -28,10 +29,12 @@ extern const char *const kurrent_strategy_names[KURRENT_STRATEGIES];
 struct kurrent_group {
 	struct buffer name;        /* of the consumer group */
 	struct span stream, group; /* point into `name` */
+	struct buffer query;       /* of the consumer group, encoded; set by kurrent_group_decode */
 	struct buffer metadata;    /* the stored form of the following fields */
 	/* Times are in milliseconds, and the strategy is in named_consumer_strategy. */
 	kurrent_GroupSettings settings;
 	int64_t start;           /* a revision or position, which is only reported */
+	uint64_t after;          /* the position at which the group began */
 	uint64_t first_revision; /* earlier events of a stream are skipped */
 	struct span filter;      /* an encoded Filter, or data is NULL */
 };
@@ -50,6 +53,8 @@ int kurrent_group_source(const struct kurrent_group *group, struct kurrent_sourc
 /* ---- steps of a call; those that return false have finished it ---- */
 
 bool kurrent_group_require_leader(struct grpc_call *call);
+/* The same for GetInfo and List, which KurrentDB never redirects. Python's client would take a redirect for an empty list. */
+bool kurrent_group_require_ready(struct grpc_call *call);
 /* Checks the names in a request and that this node leads, and initializes the group. */
 bool kurrent_group_begin(struct grpc_call *call, struct kurrent_group *group, bool all,
 			 struct span stream, struct span name);
@@ -64,5 +69,18 @@ void kurrent_group_end(struct grpc_call *call, const struct kurrent_group *group
 /* Translates the error of a group method. */
 void kurrent_group_fail(struct grpc_call *call, const struct kurrent_group *group,
 			struct span error);
+
+/* ---- group_checkpoint.c; a place is a revision of a stream, or a position in $all or a view ---- */
+
+void kurrent_group_format_place(const struct kurrent_group *group, int64_t place,
+				char text[KURRENT_PLACE_BYTES]);
+/* Returns the position up to which every event is done or parked. `head` is the store's head from before the group was described. */
+uint64_t kurrent_group_done(const msgpack_object *map, uint64_t head);
+/* Reads the group's last event up to a position, which is UINT64_MAX for the whole log. */
+void kurrent_group_read_last(struct grpc_call *call, const struct kurrent_group *group,
+			     uint64_t position, grpc_answered *answered);
+/* Returns the place of the event in that response, or -1. An event before the subscription's start is not a checkpoint. */
+int64_t kurrent_group_place_of(const struct kurrent_group *group, struct span answer,
+			       bool is_checkpoint);
 
 #endif

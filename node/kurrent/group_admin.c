@@ -2,6 +2,7 @@
 #include "node/kurrent/dealer.h"
 
 #include "base/format/feature_level.h"
+#include "node/core/core.h"
 
 #define TICKS_PER_MS 10000
 #define PARKED_PAGE  1000u
@@ -11,8 +12,9 @@ struct admin {
 	/* Update */
 	kurrent_GroupSettings settings;
 	int64_t start;
+	uint64_t revision, head;
 	/* ReplayParked and TruncateParked */
-	uint64_t left, after;
+	uint64_t left, after, before;
 	bool discards;
 };
 
@@ -100,6 +102,12 @@ static bool begin_put(struct grpc_call *call, const kurrent_GroupPutOptions *opt
 	const char *problem = take_settings(&options->settings, &admin->settings);
 
 	admin->start = start_of(options);
+	admin->head = store_head(grpc_node(call)->store);
+	if (options->all.position.prepare_position > options->all.position.commit_position)
+		problem = "the start's prepare position must not exceed its commit position";
+	if (options->has_all && admin->start > (int64_t)admin->head + 1 &&
+	    node_replica_status(grpc_node(call))->has_applied_term)
+		problem = "the start position is beyond the end of the log";
 	if (problem != NULL)
 		kurrent_fail_group(call, KURRENT_GROUP_FAILED, admin->group.stream,
 				   admin->group.group, problem);
@@ -122,14 +130,21 @@ static void on_created(struct grpc_call *call, void *arg, bool failed, struct sp
 }
 
 /* A stream's first revision may not exist yet, so the group starts at the beginning and the dealer skips earlier events. */
+static void set_beginning(struct kurrent_group *group, uint64_t head)
+{
+	uint64_t start = group->start > 0 ? (uint64_t)group->start : 0;
+
+	group->first_revision = group->stream.data[0] != '$' ? start : 0;
+	group->after = start > group->first_revision ? start - 1 : 0;
+	if (group->start == KURRENT_GROUP_END)
+		group->after = head;
+}
+
 static void put_new(struct grpc_call *call, struct kurrent_group *group,
 		    const struct kurrent_source *source)
 {
 	struct buffer params = {0};
-	uint64_t start = group->start > 0 ? (uint64_t)group->start : 0;
 
-	if (source->kind == KURRENT_SOURCE_STREAM)
-		group->first_revision = start;
 	kurrent_group_encode(group, &group->metadata);
 	if (group->metadata.size > LIMIT_GROUP_METADATA_BYTES) {
 		grpc_finish(call, GRPC_INVALID_ARGUMENT,
@@ -145,7 +160,7 @@ static void put_new(struct grpc_call *call, struct kurrent_group *group,
 	if (group->start == KURRENT_GROUP_END)
 		mp_put_string(&params, "after", "end");
 	else
-		mp_put_u64(&params, "after", start > group->first_revision ? start - 1 : 0);
+		mp_put_u64(&params, "after", group->after);
 	mp_put_u64(&params, "lease_ms", DEALER_LEASE_MS);
 	mp_put_u64(&params, "max_attempts", 0);
 	mp_put_u64(&params, "retry_ms", 0);
@@ -174,6 +189,7 @@ static void create(struct grpc_call *call, struct span bytes)
 	}
 	group->settings = admin->settings;
 	group->start = admin->start;
+	set_beginning(group, admin->head);
 	group->filter = buffer_span(&filter);
 	if (kurrent_group_source(group, &source, &error) == 0)
 		put_new(call, group, &source);
@@ -201,28 +217,65 @@ static void on_changed(struct grpc_call *call, void *arg, bool failed, struct sp
 	reply_empty(call);
 }
 
-static void update_found(struct grpc_call *call, void *arg, bool failed, struct span answer)
+static void put_update(struct grpc_call *call, bool starts_again)
 {
 	struct admin *admin = grpc_state(call);
 	struct buffer params = {0}, metadata = {0};
-	uint64_t revision = 0;
+
+	admin->group.settings = admin->settings;
+	admin->group.start = admin->start;
+	if (starts_again)
+		set_beginning(&admin->group, admin->head);
+	kurrent_group_encode(&admin->group, &metadata);
+	mp_write_map(&params, starts_again ? 5 : 3);
+	mp_put_str(&params, "group", buffer_span(&admin->group.name));
+	mp_put_bin(&params, "metadata", buffer_span(&metadata));
+	mp_put_u64(&params, "if_revision", admin->revision);
+	if (starts_again) {
+		mp_put_bool(&params, "reset", true);
+		mp_put_u64(&params, "after", admin->group.after);
+	}
+	grpc_invoke(call, "group_put", buffer_span(&params), on_changed, NULL);
+	buffer_close(&params);
+	buffer_close(&metadata);
+}
+
+static void on_checkpoint(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	const struct admin *admin = grpc_state(call);
+
+	(void)arg;
+	if (failed)
+		kurrent_fail(call, answer);
+	else
+		put_update(call, kurrent_group_place_of(&admin->group, answer, true) < 0);
+}
+
+/*
+ * KurrentDB applies a new start while the subscription has no checkpoint. Only an earlier start is applied here, because the default
+ * settings of most clients start at the end, and would skip every unhandled event.
+ */
+static void update_found(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct admin *admin = grpc_state(call);
+	const struct kurrent_group *group = &admin->group;
+	uint64_t parked = 0;
 
 	(void)arg;
 	if (!kurrent_group_load(call, &admin->group, failed, answer))
 		return;
 	MP_UNPACK(map, answer);
+	struct kurrent_group moved = {.stream = group->stream, .start = admin->start};
 
-	(void)mp_u64(mp_get(map, "revision"), &revision);
-	admin->group.settings = admin->settings;
-	admin->group.start = admin->start;
-	kurrent_group_encode(&admin->group, &metadata);
-	mp_write_map(&params, 3);
-	mp_put_str(&params, "group", buffer_span(&admin->group.name));
-	mp_put_bin(&params, "metadata", buffer_span(&metadata));
-	mp_put_u64(&params, "if_revision", revision);
-	grpc_invoke(call, "group_put", buffer_span(&params), on_changed, NULL);
-	buffer_close(&params);
-	buffer_close(&metadata);
+	(void)mp_u64(mp_get(map, "revision"), &admin->revision);
+	(void)mp_u64(mp_get(map, "parked"), &parked);
+	set_beginning(&moved, admin->head);
+	if (parked == 0 && admin->start != KURRENT_GROUP_END &&
+	    (moved.after < group->after || moved.first_revision < group->first_revision))
+		kurrent_group_read_last(call, group, kurrent_group_done(map, admin->head),
+					on_checkpoint);
+	else
+		put_update(call, false);
 }
 
 static void update(struct grpc_call *call, struct span bytes)
@@ -290,6 +343,10 @@ static void unpark_page(struct grpc_call *call, void *arg, bool failed, struct s
 	const msgpack_object *parked = mp_get(map, "parked_events");
 	uint32_t count = mp_count(parked) < admin->left ? mp_count(parked) : (uint32_t)admin->left;
 
+	for (uint64_t position = 0; count > 0; count--)
+		if (mp_u64(mp_get(mp_at(parked, count - 1), "position"), &position) &&
+		    position < admin->before)
+			break;
 	if (count == 0) {
 		reply_empty(call);
 		return;
@@ -307,7 +364,10 @@ static void unpark_page(struct grpc_call *call, void *arg, bool failed, struct s
 	buffer_close(&params);
 }
 
-/* `stop_at` is the number of events, oldest first. */
+/*
+ * In KurrentDB, `stop_at` is a revision of the parked stream, which applications also use as a count. Here those revisions are
+ * positions, so the two differ. A replay takes it as a count and a truncation as a revision, which never discards too much.
+ */
 static void unpark(struct grpc_call *call, struct span bytes)
 {
 	struct admin *admin = grpc_state(call);
@@ -319,7 +379,8 @@ static void unpark(struct grpc_call *call, struct span bytes)
 				 options->stream_identifier.stream_name, options->group_name))
 		return;
 	if (options->stop_at < 0) {
-		grpc_finish(call, GRPC_INVALID_ARGUMENT, "stop_at must not be negative");
+		kurrent_fail_group(call, KURRENT_GROUP_FAILED, admin->group.stream,
+				   admin->group.group, "stop_at must not be negative");
 		return;
 	}
 	admin->discards = grpc_method_of(call) == &kurrent_group_truncate;
@@ -329,14 +390,8 @@ static void unpark(struct grpc_call *call, struct span bytes)
 		return;
 	}
 	admin->left = options->has_stop_at ? (uint64_t)options->stop_at : UINT64_MAX;
+	admin->before = admin->discards ? admin->left : UINT64_MAX;
 	kurrent_group_get(call, &admin->group, 0, PARKED_PAGE, unpark_page);
-}
-
-/* Consumer groups need no restart. */
-static void restart(struct grpc_call *call, struct span bytes)
-{
-	(void)bytes;
-	reply_empty(call);
 }
 
 #define ADMIN_METHOD(name, handler)                                                                \
@@ -350,4 +405,3 @@ const struct grpc_method kurrent_group_update = ADMIN_METHOD("Update", update);
 const struct grpc_method kurrent_group_delete = ADMIN_METHOD("Delete", delete_group);
 const struct grpc_method kurrent_group_replay = ADMIN_METHOD("ReplayParked", unpark);
 const struct grpc_method kurrent_group_truncate = ADMIN_METHOD("TruncateParked", unpark);
-const struct grpc_method kurrent_group_restart = ADMIN_METHOD("RestartSubsystem", restart);

@@ -6,11 +6,7 @@
 #include "node/kurrent/dealer.h"
 
 #include "base/format/feature_level.h"
-
-#include <inttypes.h>
-#include <stdio.h>
-
-#define PLACE_BYTES 48u
+#include "node/core/core.h"
 
 struct listing {
 	bool is_list;
@@ -18,11 +14,11 @@ struct listing {
 	struct buffer page;   /* the maps that remain to be described */
 	struct buffer after;  /* where the next page starts; empty: there is none */
 	struct buffer infos;
+	uint64_t head; /* when the call began */
 	/* The subscription that is being described. */
 	struct kurrent_group group;
-	struct buffer query;
 	uint64_t done, waiting, parked;
-	char last_known[PLACE_BYTES];
+	char last_known[KURRENT_PLACE_BYTES];
 };
 
 static void next_group(struct grpc_call *call);
@@ -35,49 +31,20 @@ static void end(struct grpc_call *call)
 	buffer_close(&listing->page);
 	buffer_close(&listing->after);
 	buffer_close(&listing->infos);
-	buffer_close(&listing->query);
 	kurrent_group_close(&listing->group);
 }
 
 /* ---- one subscription ---- */
 
-static void format_place(const struct kurrent_group *group, int64_t place, char text[PLACE_BYTES])
-{
-	if (kurrent_group_is_of_all(group))
-		snprintf(text, PLACE_BYTES, "C:%" PRId64 "/P:%" PRId64, place, place);
-	else
-		snprintf(text, PLACE_BYTES, "%" PRId64, place);
-}
-
 /* Formats the place of the event in a result of read_all. The text is empty if there is none, or the caller may not read it. */
 static void format_found(const struct kurrent_group *group, bool failed, struct span answer,
-			 char text[PLACE_BYTES])
+			 bool is_checkpoint, char text[KURRENT_PLACE_BYTES])
 {
-	MP_UNPACK(map, answer);
-	const msgpack_object *event = failed ? NULL : mp_at(mp_get(map, "events"), 0);
-	bool by_position = span_begins_with(group->stream, span_of_string("$"));
-	int64_t place;
+	int64_t place = failed ? -1 : kurrent_group_place_of(group, answer, is_checkpoint);
 
 	text[0] = '\0';
-	if (mp_i64(mp_at(event, by_position ? 0 : 1), &place))
-		format_place(group, by_position ? place : place - 1, text);
-}
-
-/* Reads the group's last event up to a position, or in the whole log. */
-static void read_last(struct grpc_call *call, uint64_t position, grpc_answered *answered)
-{
-	struct listing *listing = grpc_state(call);
-	struct buffer params = {0};
-
-	mp_write_map(&params, 3 + (position != UINT64_MAX));
-	mp_write_string(&params, "query");
-	buffer_append_span(&params, buffer_span(&listing->query));
-	mp_put_string(&params, "direction", "backward");
-	mp_put_u64(&params, "limit", 1);
-	if (position != UINT64_MAX)
-		mp_put_u64(&params, "from", position);
-	grpc_invoke(call, "read_all", buffer_span(&params), answered, NULL);
-	buffer_close(&params);
+	if (place >= 0)
+		kurrent_group_format_place(group, place, text);
 }
 
 static void add_connections(const struct dealer *dealer, kurrent_GroupInfo *info,
@@ -110,9 +77,9 @@ static void describe(struct grpc_call *call, const char *checkpoint)
 	const kurrent_GroupSettings *settings = &group->settings;
 	const struct dealer *dealer = dealer_find(grpc_node(call), group);
 	struct buffer connections = {0};
-	char start[PLACE_BYTES];
+	char start[KURRENT_PLACE_BYTES];
 
-	format_place(group, group->start, start);
+	kurrent_group_format_place(group, group->start, start);
 	kurrent_GroupInfo info = {
 		.event_source = group->stream,
 		.group_name = group->group,
@@ -153,10 +120,10 @@ static void describe(struct grpc_call *call, const char *checkpoint)
 static void on_checkpoint(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct listing *listing = grpc_state(call);
-	char checkpoint[PLACE_BYTES];
+	char checkpoint[KURRENT_PLACE_BYTES];
 
 	(void)arg;
-	format_found(&listing->group, failed, answer, checkpoint);
+	format_found(&listing->group, failed, answer, true, checkpoint);
 	describe(call, checkpoint);
 }
 
@@ -165,32 +132,8 @@ static void on_last_known(struct grpc_call *call, void *arg, bool failed, struct
 	struct listing *listing = grpc_state(call);
 
 	(void)arg;
-	format_found(&listing->group, failed, answer, listing->last_known);
-	if (listing->done == 0)
-		describe(call, "");
-	else
-		read_last(call, listing->done, on_checkpoint);
-}
-
-static bool is_true(const msgpack_object *map, const char *key)
-{
-	bool value = false;
-
-	return mp_bool(mp_get(map, key), &value) && value;
-}
-
-/* Returns the position up to which every event is done or parked. Unlike `floor`, KurrentDB's checkpoint passes parked events. */
-static uint64_t done_of(const msgpack_object *map)
-{
-	const msgpack_object *details = mp_get(map, "details");
-	uint64_t position = 0;
-
-	if (mp_u64(mp_get(mp_get(details, "oldest"), "position"), &position))
-		return position - 1;
-	if (!is_true(map, "halted") && !is_true(details, "scanning") && !is_true(details, "full"))
-		return UINT64_MAX;
-	(void)mp_u64(mp_get(map, "floor"), &position);
-	return position;
+	format_found(&listing->group, failed, answer, false, listing->last_known);
+	kurrent_group_read_last(call, &listing->group, listing->done, on_checkpoint);
 }
 
 static void begin_group(struct grpc_call *call, const msgpack_object *map)
@@ -199,10 +142,8 @@ static void begin_group(struct grpc_call *call, const msgpack_object *map)
 
 	(void)mp_u64(mp_get(map, "waiting"), &listing->waiting);
 	(void)mp_u64(mp_get(map, "parked"), &listing->parked);
-	listing->done = done_of(map);
-	buffer_clear(&listing->query);
-	buffer_append_span(&listing->query, mp_encoded(mp_get(map, "query")));
-	read_last(call, UINT64_MAX, on_last_known);
+	listing->done = kurrent_group_done(map, listing->head);
+	kurrent_group_read_last(call, &listing->group, UINT64_MAX, on_last_known);
 }
 
 /* ---- GetInfo ---- */
@@ -222,7 +163,9 @@ static void get_info(struct grpc_call *call, struct span bytes)
 	struct listing *listing = grpc_state(call);
 	kurrent_GroupInfoReq request;
 
+	listing->head = store_head(grpc_node(call)->store);
 	if (GRPC_DECODE(call, kurrent_GroupInfoReq, bytes, &request) &&
+	    kurrent_group_require_ready(call) &&
 	    kurrent_group_begin(call, &listing->group, request.options.has_all,
 				request.options.stream_identifier.stream_name,
 				request.options.group_name))
@@ -235,9 +178,11 @@ static void keep_page(struct listing *listing, struct span answer)
 {
 	MP_UNPACK(map, answer);
 	struct span next;
+	bool is_last = false;
 
 	buffer_clear(&listing->after);
-	if (!is_true(map, "end") && mp_bytes(mp_get(map, "next"), &next))
+	(void)mp_bool(mp_get(map, "end"), &is_last);
+	if (!is_last && mp_bytes(mp_get(map, "next"), &next))
 		buffer_append_span(&listing->after, next);
 	buffer_append_span(&listing->page, mp_elements(mp_encoded(mp_get(map, "groups"))));
 }
@@ -316,9 +261,10 @@ static void list(struct grpc_call *call, struct span bytes)
 	const kurrent_GroupListSource *source = &request.options.list_for_stream;
 
 	if (!GRPC_DECODE(call, kurrent_GroupListReq, bytes, &request) ||
-	    !kurrent_group_require_leader(call))
+	    !kurrent_group_require_ready(call))
 		return;
 	listing->is_list = true;
+	listing->head = store_head(grpc_node(call)->store);
 	buffer_append_span(&listing->stream, source->has_all ? span_of_string(KURRENT_GROUP_ALL)
 							     : source->stream.stream_name);
 	request_page(call);

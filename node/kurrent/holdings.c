@@ -39,7 +39,7 @@ static struct held_lease *find_lease(const struct holdings *holdings, uint64_t n
 	return NULL;
 }
 
-static struct held_event *find_event(const struct holdings *holdings, uint64_t position)
+struct held_event *holdings_find(const struct holdings *holdings, uint64_t position)
 {
 	for (struct hash_table_link *link =
 		     hash_table_first(&holdings->events, hash_table_hash_number(position));
@@ -60,7 +60,7 @@ struct held_event *holdings_add(struct holdings *holdings, uint64_t lease, uint6
 				uint64_t attempt)
 {
 	struct held_lease *into = find_lease(holdings, lease);
-	struct held_event *event = find_event(holdings, position);
+	struct held_event *event = holdings_find(holdings, position);
 
 	if (into == NULL) {
 		into = memory_zeroed(1, sizeof *into);

@@ -9,9 +9,9 @@
 
 #include "base/hash_table.h"
 #include "base/list.h"
-#include "base/uuid.h"
 #include "node/grpc/call.h"
 
+struct delivery;
 struct held_lease;
 
 /* Has no data, so that a slow member costs little memory and never receives a copy of what was erased. */
@@ -21,10 +21,8 @@ struct held_event {
 	struct held_lease *lease;
 	struct hash_table_link by_position;
 	/* These belong to the dealer and its members. */
-	uint8_t id[UUID_BYTES];
-	uint64_t pin; /* a hash of the stream name or correlation ID */
-	int64_t sent_ms;
-	struct hash_table_link by_id;
+	uint64_t pin;              /* a hash of the stream name or correlation ID */
+	struct delivery *delivery; /* NULL unless a member is handling the event */
 	TAILQ_ENTRY(held_event) in_queue;
 };
 
@@ -40,6 +38,8 @@ void holdings_put_names(const struct holdings *holdings, uint64_t lease, struct 
 /* Adds an event of a lease. Returns NULL if the event was held already. */
 struct held_event *holdings_add(struct holdings *holdings, uint64_t lease, uint64_t position,
 				uint64_t attempt);
+/* Returns NULL if the event is not held. */
+struct held_event *holdings_find(const struct holdings *holdings, uint64_t position);
 /* These three free the event, which must not be in a queue. A forgotten event returns to the group without a failure. */
 void holdings_ack(struct holdings *holdings, struct held_event *event);
 void holdings_fail(struct holdings *holdings, struct held_event *event, bool parks,

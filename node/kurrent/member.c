@@ -1,13 +1,14 @@
 /* PersistentSubscriptions.Read: one member of a subscription, with the events that its dealer (dealer.h) has given to it. */
 #include "node/kurrent/dealer.h"
 
-#include "base/clock.h"
-#include "base/container_of.h"
 #include "base/format/feature_level.h"
 #include "base/text.h"
 #include "node/access/quota.h"
+#include "node/core/core.h"
 
-enum nack_action { NACK_PARK = 1, NACK_SKIP = 3 };
+#include <stdio.h>
+
+enum nack_action { NACK_PARK = 1, NACK_SKIP = 3, NACK_STOP = 4 };
 
 /* ---- queues ---- */
 
@@ -68,6 +69,18 @@ static bool may_receive(const struct dealer_member *member, const struct record 
 	return false;
 }
 
+/* Clients acknowledge by the link if there is one, so a copy of the event serves as a link with a unique ID, which replaces `id`. */
+static void put_renaming_link(const struct dealer_member *member, const struct record *record,
+			      uint8_t id[UUID_BYTES], struct buffer *out)
+{
+	struct kurrent_event link;
+
+	kurrent_event_of(record, &link);
+	uuid5_of_name(record->id, record->stream, link.id);
+	memcpy(id, link.id, UUID_BYTES);
+	kurrent_put_event(out, kurrent_ReadEvent_link_tag, &link, member->string_ids);
+}
+
 /* Sends the event in `reading`. If the member may not receive it, the event stays there until the member leaves. */
 static void send_event(struct dealer_member *member, const struct record *record,
 		       const struct record *target)
@@ -76,23 +89,33 @@ static void send_event(struct dealer_member *member, const struct record *record
 	struct held_event *event = member->reading;
 	const struct kurrent_style style = {.resolve_links = dealer->group.settings.resolve_links,
 					    .string_ids = member->string_ids};
+	uint8_t id[UUID_BYTES];
 
 	if (!may_receive(member, record))
 		return;
+	member->reading = NULL;
+	kurrent_source_id(&dealer->source, record, id);
+	enum delivery_verdict verdict = delivery_check(member, event, id);
+
+	if (verdict == DELIVERY_DONE) {
+		holdings_ack(&dealer->holdings, event);
+		return;
+	}
+	if (verdict == DELIVERY_WAIT) {
+		event_queue_insert(&member->waiting, event);
+		member->awaits_id = true;
+		return;
+	}
 	struct buffer *out = grpc_send_begin(member->call);
 	size_t begun = proto_begin(out, kurrent_GroupReadResp_event_tag);
 
 	kurrent_source_put(&dealer->source, style, record, target, out);
+	if (verdict == DELIVERY_RENAME)
+		put_renaming_link(member, record, id, out);
 	proto_put_varint(out, kurrent_ReadEvent_retry_count_tag, event->attempt - 1);
 	proto_end(out, begun);
 	grpc_send_end(member->call);
-	member->reading = NULL;
-	kurrent_source_id(&dealer->source, record, event->id);
-	event->sent_ms = clock_monotonic_ms();
-	TAILQ_INSERT_TAIL(&member->sent.events, event, in_queue);
-	member->sent.count++;
-	hash_table_put(&member->sent_by_id, &event->by_id,
-		       hash_table_hash(span_of(event->id, UUID_BYTES)));
+	delivery_add(member, event, id);
 	member->sent_total++;
 	dealer->sent_total++;
 }
@@ -151,7 +174,7 @@ static void on_read_again(struct grpc_call *call, void *arg, bool failed, struct
 
 static bool can_send(const struct dealer_member *member)
 {
-	return is_open(member) && member->reading == NULL &&
+	return is_open(member) && member->reading == NULL && !member->awaits_id &&
 	       member->sent.count < member->buffer_size;
 }
 
@@ -190,42 +213,16 @@ void member_serve(struct dealer_member *member)
 
 /* ---- outcomes ---- */
 
-static struct held_event *take_sent(struct dealer_member *member, struct held_event *event)
+/* KurrentDB ignores a request to stop and discards the event. Parking also ends its retries, but does not lose it. */
+static enum delivery_outcome outcome_of(int32_t action)
 {
-	TAILQ_REMOVE(&member->sent.events, event, in_queue);
-	member->sent.count--;
-	hash_table_remove(&member->sent_by_id, &event->by_id);
-	return event;
+	if (action == NACK_PARK || action == NACK_STOP)
+		return OUTCOME_PARK;
+	return action == NACK_SKIP ? OUTCOME_DONE : OUTCOME_RETRY;
 }
 
-static void fail_sent(struct dealer_member *member, struct held_event *event, bool parks,
-		      const char *reason)
-{
-	struct dealer *dealer = member->dealer;
-	bool is_last = (int64_t)event->attempt > dealer->group.settings.max_retry_count;
-
-	holdings_fail(&dealer->holdings, take_sent(member, event), parks || is_last, reason);
-}
-
-/* Events of different streams can have the same ID. Returns the oldest, or NULL. */
-static struct held_event *find_sent(const struct dealer_member *member,
-				    const uint8_t id[UUID_BYTES])
-{
-	struct held_event *oldest = NULL;
-
-	for (struct hash_table_link *link = hash_table_first(
-		     &member->sent_by_id, hash_table_hash(span_of(id, UUID_BYTES)));
-	     link != NULL; link = hash_table_next(link)) {
-		struct held_event *event = CONTAINER_OF(link, struct held_event, by_id);
-
-		if (memcmp(event->id, id, UUID_BYTES) == 0 &&
-		    (oldest == NULL || event->position < oldest->position))
-			oldest = event;
-	}
-	return oldest;
-}
-
-static void settle(struct dealer_member *member, const kurrent_GroupAck *ack, bool is_done)
+static void settle(struct dealer_member *member, const kurrent_GroupAck *ack,
+		   enum delivery_outcome outcome)
 {
 	char reason[LIMIT_GROUP_REASON_BYTES + 1];
 	struct proto_list ids = ack->ids;
@@ -240,13 +237,9 @@ static void settle(struct dealer_member *member, const kurrent_GroupAck *ack, bo
 				    "an acknowledged event ID is not a valid UUID");
 			return;
 		}
-		struct held_event *event = find_sent(member, id);
-
-		if (event != NULL && is_done)
-			holdings_ack(&member->dealer->holdings, take_sent(member, event));
-		else if (event != NULL)
-			fail_sent(member, event, ack->action == NACK_PARK, reason);
+		deliveries_settle(member, id, outcome, reason);
 	}
+	member->awaits_id = false;
 	dealer_wake(member->dealer);
 }
 
@@ -273,14 +266,9 @@ static bool is_within_limit(struct dealer_member *member)
 
 void member_check(struct dealer_member *member, int64_t now_ms)
 {
-	int32_t timeout_ms = member->dealer->group.settings.message_timeout_ms;
-	struct held_event *event;
-
-	if (!may_consume(member) || !is_within_limit(member))
-		return;
-	while (timeout_ms > 0 && (event = TAILQ_FIRST(&member->sent.events)) != NULL &&
-	       now_ms - event->sent_ms >= timeout_ms)
-		fail_sent(member, event, false, "the message timed out");
+	member->awaits_id = false;
+	if (may_consume(member) && is_within_limit(member))
+		deliveries_expire(member, now_ms);
 }
 
 void member_give_back(struct dealer_member *member)
@@ -293,18 +281,11 @@ void member_give_back(struct dealer_member *member)
 
 void member_clear(struct dealer_member *member, bool is_lost)
 {
-	struct held_event *event;
-
 	if (member->reading != NULL)
 		event_queue_insert(&member->dealer->unassigned, member->reading);
 	member->reading = NULL;
 	member_give_back(member);
-	while ((event = TAILQ_FIRST(&member->sent.events)) != NULL) {
-		if (is_lost)
-			fail_sent(member, event, false, "the subscriber disconnected");
-		else
-			holdings_forget(&member->dealer->holdings, take_sent(member, event));
-	}
+	deliveries_clear(member, is_lost);
 }
 
 /* ---- the call ---- */
@@ -330,6 +311,23 @@ static void on_found(struct grpc_call *call, void *arg, bool failed, struct span
 	grpc_pause(call, false);
 }
 
+/* Java's client 1.1 ignores a redirect of this call, but looks for the leader after UNAVAILABLE. Later ones follow the trailers. */
+static bool redirects_java(struct grpc_call *call)
+{
+	const struct replica_status *status = node_replica_status(grpc_node(call));
+	struct address leader;
+	struct error error;
+	char port[8];
+
+	if (!grpc_is_from_java(call) || status->role == REPLICA_LEADER ||
+	    address_parse(status->leader_address, &leader, &error) != 0)
+		return false;
+	snprintf(port, sizeof port, "%u", (unsigned)leader.port);
+	grpc_trailer(call, "leader-endpoint-host", span_of_string(leader.host));
+	grpc_trailer(call, "leader-endpoint-port", span_of_string(port));
+	return !kurrent_group_require_ready(call);
+}
+
 static void subscribe(struct dealer_member *member, const kurrent_GroupReadOptions *options)
 {
 	if (options->buffer_size <= 0) {
@@ -337,7 +335,8 @@ static void subscribe(struct dealer_member *member, const kurrent_GroupReadOptio
 			    "the first message must have options with a positive buffer size");
 		return;
 	}
-	if (!kurrent_group_begin(member->call, &member->group, options->has_all,
+	if (redirects_java(member->call) ||
+	    !kurrent_group_begin(member->call, &member->group, options->has_all,
 				 options->stream_identifier.stream_name, options->group_name))
 		return;
 	member->buffer_size = (uint32_t)options->buffer_size < LIMIT_GROUP_ENTRIES
@@ -358,9 +357,9 @@ static void on_message(struct grpc_call *call, struct span bytes)
 	if (member->dealer == NULL)
 		subscribe(member, &request.options);
 	else if (request.has_ack && may_consume(member))
-		settle(member, &request.ack, true);
+		settle(member, &request.ack, OUTCOME_DONE);
 	else if (request.has_nack && may_consume(member))
-		settle(member, &request.nack, request.nack.action == NACK_SKIP);
+		settle(member, &request.nack, outcome_of(request.nack.action));
 }
 
 static void begin(struct grpc_call *call)
@@ -369,7 +368,7 @@ static void begin(struct grpc_call *call)
 
 	member->call = call;
 	TAILQ_INIT(&member->waiting.events);
-	TAILQ_INIT(&member->sent.events);
+	TAILQ_INIT(&member->sent.deliveries);
 }
 
 static void end(struct grpc_call *call)
@@ -379,7 +378,6 @@ static void end(struct grpc_call *call)
 	stop_counting(member);
 	if (member->dealer != NULL)
 		dealer_leave(member);
-	hash_table_close(&member->sent_by_id);
 	buffer_close(&member->link);
 	kurrent_group_close(&member->group);
 }
@@ -389,7 +387,7 @@ const struct grpc_method kurrent_group_read = {
 	.path = KURRENT_PERSISTENT "Read",
 	.features = "stream all",
 	.level = LEVEL_GROUPS,
-	.flags = GRPC_CLIENT_STREAM,
+	.flags = GRPC_CLIENT_STREAM | GRPC_STATUS_AFTER_MESSAGE,
 	.state_bytes = sizeof(struct dealer_member),
 	.begin = begin,
 	.message = on_message,

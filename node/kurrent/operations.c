@@ -1,6 +1,5 @@
 /* KurrentDB's administrative calls. Most have nothing to do in annal, and succeed so that scheduled jobs keep working. */
-#include "node/kurrent/calls.h"
-#include "node/kurrent/errors.h"
+#include "node/kurrent/dealer.h"
 
 #include "base/uuid.h"
 #include "node/core/core.h"
@@ -13,6 +12,30 @@ static void reply_empty(struct grpc_call *call, struct span request)
 	grpc_reply(call, kurrent_Empty_fields, &(kurrent_Empty){0});
 }
 
+/* Returns false after finishing the call. */
+static bool may_operate(struct grpc_call *call)
+{
+	if (grpc_allows(call, NEEDS_OPERATE, span_of_string("")))
+		return true;
+	kurrent_fail_access_denied(call, "this call requires the role `operator`");
+	return false;
+}
+
+static void merge_indexes(struct grpc_call *call, struct span request)
+{
+	if (may_operate(call))
+		reply_empty(call, request);
+}
+
+/* Consumer groups need no restart, but subscribers expect to be dropped. */
+static void restart_subscriptions(struct grpc_call *call, struct span request)
+{
+	if (!may_operate(call))
+		return;
+	dealers_drop_all(grpc_node(call));
+	reply_empty(call, request);
+}
+
 /* annal collects garbage continuously. */
 static void start_scavenge(struct grpc_call *call, struct span request)
 {
@@ -20,6 +43,8 @@ static void start_scavenge(struct grpc_call *call, struct span request)
 	char text[UUID_TEXT_BYTES];
 
 	(void)request;
+	if (!may_operate(call))
+		return;
 	uuid7_generate(id);
 	uuid_format(id, text);
 	grpc_reply(call, kurrent_ScavengeResp_fields,
@@ -30,7 +55,7 @@ static void stop_scavenge(struct grpc_call *call, struct span bytes)
 {
 	kurrent_NamedReq request;
 
-	if (GRPC_DECODE(call, kurrent_NamedReq, bytes, &request))
+	if (may_operate(call) && GRPC_DECODE(call, kurrent_NamedReq, bytes, &request))
 		grpc_reply(call, kurrent_ScavengeResp_fields,
 			   &(kurrent_ScavengeResp){request.options.name, SCAVENGE_STOPPED});
 }
@@ -49,6 +74,8 @@ static void resign(struct grpc_call *call, struct span request)
 {
 	const struct replica_status *status = node_replica_status(grpc_node(call));
 
+	if (!may_operate(call))
+		return;
 	if (status->role == REPLICA_LEADER && status->member_count > 1)
 		grpc_invoke(call, "cluster_transfer", MP_EMPTY_MAP, on_transferred, NULL);
 	else
@@ -78,9 +105,13 @@ const struct grpc_method kurrent_start_scavenge = {.path = KURRENT_OPERATIONS "S
 const struct grpc_method kurrent_stop_scavenge = {.path = KURRENT_OPERATIONS "StopScavenge",
 						  .message = stop_scavenge};
 const struct grpc_method kurrent_merge_indexes = {.path = KURRENT_OPERATIONS "MergeIndexes",
-						  .message = reply_empty};
-const struct grpc_method kurrent_restart_subscriptions = {
-	.path = KURRENT_OPERATIONS "RestartPersistentSubscriptions", .message = reply_empty};
+						  .message = merge_indexes};
+const struct grpc_method kurrent_restart_subscriptions = {.path = KURRENT_OPERATIONS
+							  "RestartPersistentSubscriptions",
+							  .message = restart_subscriptions};
+const struct grpc_method kurrent_group_restart = {.path = KURRENT_PERSISTENT "RestartSubsystem",
+						  .features = "stream all",
+						  .message = restart_subscriptions};
 const struct grpc_method kurrent_resign = {.path = KURRENT_OPERATIONS "ResignNode",
 					   .message = resign};
 const struct grpc_method kurrent_enable_projection = {.path = KURRENT_PROJECTIONS "Enable",

@@ -13,6 +13,7 @@
 #define NODE_KURRENT_READER_H
 
 #include "node/kurrent/calls.h"
+#include "node/kurrent/group.h"
 #include "node/kurrent/source.h"
 
 #define READER_LINKS 32u /* that are resolved at once */
@@ -52,6 +53,7 @@ struct reader {
 
 	struct buffer parked; /* the positions of parked events, as uint64_t */
 	size_t parked_read;
+	struct kurrent_group group; /* whose checkpoint stream is read */
 
 	/* For subscriptions. */
 	uint64_t head; /* for a stream: all its events up to this position come before `from` */
@@ -91,6 +93,9 @@ void reader_go_live(struct grpc_call *call);
 /* Notes that everything up to the position has been sent, and sends a checkpoint if one is due. */
 void reader_pass(struct grpc_call *call, uint64_t position);
 void reader_send_tombstone(struct grpc_call *call, uint64_t position);
+
+/* group_checkpoint.c: serves the read or subscription and returns true, if the source is a checkpoint stream. */
+bool reader_open_checkpoint(struct grpc_call *call);
 
 /* lists.c */
 void reader_list_parked(struct grpc_call *call);

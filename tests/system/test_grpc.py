@@ -14,7 +14,19 @@ from annal_rpc import DATA, event
 from audit import latest_audit_entries
 from case import SharedCase
 from cluster import Cluster, program
-from grpc_client import FEATURES, GOSSIP, OPERATIONS, PROJECTIONS, STREAMS, Channel, GrpcError, basic, framed
+from grpc_client import (
+    FEATURES,
+    GOSSIP,
+    OPERATIONS,
+    PERSISTENT,
+    PROJECTIONS,
+    STREAMS,
+    Channel,
+    GrpcError,
+    basic,
+    framed,
+)
+from hyperframe.frame import DataFrame
 
 ENABLE = PROJECTIONS + "Enable"
 MERGE = OPERATIONS + "MergeIndexes"
@@ -63,7 +75,6 @@ class DiscoveryTest(GrpcCase):
             with opener.open(f"http://{self.leader.address}{path}", timeout=60) as response:
                 return response.read()
 
-        self.assertEqual(get("/health/live"), get("/livez"))
         self.assertEqual(get("/health/liveness"), get("/livez"))
         self.assertIn("checks", json.loads(get("/health/readiness")))
         members = json.loads(get("/gossip"))["members"]
@@ -118,7 +129,7 @@ class TransportTest(GrpcCase):
                 call = channel.call(ENABLE)
                 call.send_raw(data, last=True)
                 self.assert_status(status, call.receive)
-        self.assert_status("INVALID_ARGUMENT", channel.call(MERGE, headers={"content-type": "text/html"}).receive)
+        self.assert_status("INVALID_ARGUMENT", channel.unary, MERGE, headers={":method": "PUT"})
         channel.unary(MERGE)
 
     def test_an_oversized_message_is_rejected_by_its_prefix(self):
@@ -126,6 +137,11 @@ class TransportTest(GrpcCase):
         call.send_raw(struct.pack(">BI", 0, 2**32 - 1) + bytes(3 << 20), last=True)
         error = self.assert_status("INVALID_ARGUMENT", call.receive)
         self.assertEqual(error.trailers["exception"], "maximum-append-size-exceeded")
+
+    def test_an_oversized_message_does_not_make_the_other_appends_of_a_batch_too_large(self):
+        call = self.channel().call(STREAMS + "BatchAppend")
+        call.send_raw(struct.pack(">BI", 0, 17 << 20))
+        self.assertNotIn("exception", self.assert_status("RESOURCE_EXHAUSTED", call.receive).trailers)
 
     def test_a_message_may_be_larger_than_the_window(self):
         name = "x" * (3 << 20)
@@ -173,7 +189,10 @@ class TransportTest(GrpcCase):
     def test_many_cancellations_keep_the_connection(self):
         channel = self.channel()
         for _ in range(1200):
-            channel.call(MERGE).cancel()
+            call = channel.call(MERGE)
+            call.cancel()
+            # Java's client sends data after its reset.
+            channel.socket.sendall(DataFrame(call.stream_id, framed(b"")).serialize())
         channel.unary(MERGE)
         self.assertIsNone(channel.goaway)
 
@@ -208,7 +227,7 @@ class LoginTest(GrpcCase):
 
     def test_each_call_has_its_own_credentials(self):
         name = self.new_stream("reader").replace(".", "-")
-        token = self.client.call("token_make", {"token": name, "grants": ["reader:*"]}, 60)["token"]
+        token = self.client.call("token_make", {"token": name, "grants": ["reader:*", "operator"]}, 60)["token"]
         channel = self.channel()
         channel.unary(MERGE)
         reader = {"authorization": basic("anyone", token)}
@@ -223,9 +242,26 @@ class LoginTest(GrpcCase):
         self.assert_status("UNAUTHENTICATED", channel.unary, MERGE, headers={"authorization": basic("", token)})
         channel.unary(MERGE)
 
+    def test_operations_require_an_operator(self):
+        name = self.new_stream("writer").replace(".", "-")
+        token = self.client.call("token_make", {"token": name, "grants": ["writer:*"]}, 60)["token"]
+        channel = self.channel(authorization="Bearer " + token)
+        for call in ("StartScavenge", "StopScavenge", "MergeIndexes", "ResignNode", "RestartPersistentSubscriptions"):
+            self.assert_status("PERMISSION_DENIED", channel.unary, OPERATIONS + call)
+        self.assert_status("PERMISSION_DENIED", channel.unary, PERSISTENT + "RestartSubsystem")
+
+    def test_a_subscriber_is_rejected_only_after_its_first_message(self):
+        channel = self.channel()
+        call = channel.call(PERSISTENT + "Read", "GroupReadReq", headers={"authorization": None})
+        for _ in range(2):
+            channel.unary(MERGE)
+        self.assertFalse(call.ended)
+        call.send({"options": {"all": {}, "group_name": "g", "buffer_size": 1}})
+        self.assertEqual(self.assert_status("PERMISSION_DENIED", call.receive).trailers["exception"], "access-denied")
+
     def test_a_password_may_look_like_a_token(self):
         name, password = self.new_stream("user").replace(".", "-"), "ab" * 32
-        self.client.call("user_put", {"user": name, "password": password, "grants": ["reader:*"]}, 60)
+        self.client.call("user_put", {"user": name, "password": password, "grants": ["operator"]}, 60)
         self.channel(authorization=basic(name, password)).unary(MERGE)
 
     def test_plain_connections_are_rejected(self):

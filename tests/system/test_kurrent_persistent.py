@@ -195,10 +195,11 @@ class DeliveryTest(PersistentCase):
         self.write(self.stream, 4)
         subscription = self.create()
         member = subscription.join()
-        member.nack(member.take(4), PARK)
+        events = member.take(4)
+        member.nack(events, PARK)
         self.until(lambda: subscription.info().parked_message_count == 4)
         self.assert_status("INVALID_ARGUMENT", subscription.truncate)
-        subscription.truncate(stop_at=2)
+        subscription.truncate(stop_at=events[2].commit_position)  # its revision in the parked stream
         subscription.replay(stop_at=1)
         self.assertEqual(revisions(member.take()), [2])
         subscription.truncate(no_limit={})
@@ -255,11 +256,16 @@ class DeliveryTest(PersistentCase):
         self.write(self.stream)
         self.assertEqual(revisions(member.take()), [1])
 
-    def test_dispatch_to_single_fills_the_first_member(self):
+    def test_dispatch_to_single_stays_with_a_member_until_it_is_full(self):
         subscription = self.create()
         first, second = subscription.join(3), subscription.join(3)
         self.write(self.stream, 4)
-        self.assertEqual((revisions(first.take(3)), revisions(second.take())), ([0, 1, 2], [3]))
+        events = first.take(3)
+        self.assertEqual((revisions(events), revisions(second.take())), ([0, 1, 2], [3]))
+        first.ack(events)
+        self.until(lambda: subscription.info().total_in_flight_messages == 1)
+        self.write(self.stream)
+        self.assertEqual(revisions(second.take()), [4])
 
     def test_pinning_keeps_related_events_with_one_member(self):
         def stream_of(event):
@@ -273,7 +279,7 @@ class DeliveryTest(PersistentCase):
             subscription = self.create("$ce-" + category, consumer_strategy=strategy, resolve_links=True)
             members = [subscription.join(100) for _ in range(3)]
             events = [
-                {"type": "T", "data": b"", "metadata": json.dumps({"$correlationId": n}).encode()} for n in range(8)
+                {"type": "T", "data": b"", "metadata": json.dumps({"$correlationId": n}).encode()} for n in "abcdefgh"
             ]
             for number in range(8):
                 self.append(self.client, f"{category}-{number}", events=events)
@@ -284,7 +290,7 @@ class DeliveryTest(PersistentCase):
     def test_a_waiting_event_that_is_deleted_or_erased_is_not_revealed(self):
         first, deleted, erased = (f"{self.category}-{name}" for name in ("first", "deleted", "erased"))
         for stream in (first, deleted, erased):
-            self.write(stream, data=b"secret", metadata=b'{"$correlationId": 1}')
+            self.write(stream, data=b"secret", metadata=b'{"$correlationId": "1"}')
         # The idle member's free places make the dealer fetch events that then wait for the busy one.
         subscription = self.create("$ce-" + self.category, consumer_strategy="PinnedByCorrelation", resolve_links=True)
         members = [subscription.join(1), subscription.join(1)]
@@ -339,7 +345,7 @@ class RedirectTest(GrpcCase):
     def test_a_follower_names_the_leader(self):
         def redirect():
             with self.assertRaises(GrpcError) as caught:
-                Subscription(self.channel(self.cluster.followers()[0]), self.new_stream()).info()
+                Subscription(self.channel(self.cluster.followers()[0]), self.new_stream()).delete()
             return caught.exception.trailers.get("exception") == "not-leader" and caught.exception
 
         error = self.until(redirect)
