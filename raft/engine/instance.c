@@ -187,6 +187,7 @@ static void make_guard(struct instance *instance, const struct instance_options 
 		.keeper = hardstate_file_keeper(instance->hardstate),
 		.loaded = *loaded,
 		.store_applied_index = options->store_applied_index,
+		.discarded_entries = &instance->io.discarded,
 		.arg = options->arg,
 		.became_leader = options->became_leader,
 		.changed = options->changed,

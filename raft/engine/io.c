@@ -79,6 +79,7 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *vote,
 
 	if (status < 0)
 		return io_fail(io, status);
+	io->discarded = loaded.discarded;
 	*term = *vote = 0;
 	*snapshot = loaded.snapshot;
 	*start = loaded.start;

@@ -31,6 +31,7 @@ struct io {
 	bool muted;           /* nothing is sent or delivered any more */
 	struct wal *wal;      /* NULL until the log is loaded */
 	struct error failure; /* why the log could not be loaded */
+	uint64_t discarded;   /* wal_loaded.discarded, once the log is loaded */
 	uv_timer_t ticker;
 	raft_io_tick_cb tick;
 	raft_io_recv_cb receive; /* NULL until started */

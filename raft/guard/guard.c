@@ -9,7 +9,8 @@
  * which libraft hears of their ends and of the results of followers; truncations and snapshots),
  * guard_receive.c (messages that are dropped or changed before libraft sees them), guard_send.c (answers
  * that say too much, and flow), guard_state.c (what is remembered on disk beside the log),
- * guard_members.c (which members count), guard_elect.c (when elections begin).
+ * guard_members.c (which members count), guard_elect.c (when elections begin), guard_repair.c (votes after
+ * a discarded write).
  *
  * After each event (guard_after_event) the guard looks at libraft's public state: has libraft given up,
  * does it count the right members, has this node become leader, can something go on that was held back.
@@ -72,6 +73,15 @@ const struct raft_entry *guard_entry(const struct raft *raft, raft_index index)
 	if (index <= log->offset || index > log->offset + count)
 		return NULL;
 	return &log->entries[(log->front + (size_t)(index - 1 - log->offset)) % log->size];
+}
+
+raft_term guard_term_at(const struct raft *raft, raft_index index)
+{
+	const struct raft_entry *entry = guard_entry(raft, index);
+
+	if (entry != NULL)
+		return entry->term;
+	return index == raft->log.snapshot.last_index ? raft->log.snapshot.last_term : 0;
 }
 
 /* ---- leadership ---- */
@@ -159,6 +169,8 @@ void guard_after_event(struct guard *guard)
 		begin_leadership(guard);
 	if (guard->done.first != NULL || guard->results_first != NULL)
 		guard_pump(guard);
+	if (guard_awaits_repair(guard) && !guard->over)
+		guard_repair_step(guard);
 	if (!guard->over && guard->options.changed != NULL)
 		guard->options.changed(guard->options.arg);
 }

@@ -34,6 +34,11 @@ enum guard_row {
 	GUARD_ALL = (1 << 13) - 1,
 };
 
+/* The term and index of a log's last entry. Elections compare logs by these, the term first. */
+struct log_end {
+	uint64_t term, index;
+};
+
 /*
  * What a node must not forget, beside its log. raft/guard/hardstate.c keeps it in a file, and the simulator in
  * memory. Every function returns 0 or a negative errno.
@@ -47,6 +52,8 @@ struct hardstate {
 	 * from a peer may be ahead of the log up to here.
 	 */
 	uint64_t pulled_index;
+	/* The furthest point that a discarded write can have reached; zeros once the log is repaired (guard_repair.c). */
+	struct log_end discarded;
 };
 
 struct hardstate_keeper {
@@ -65,6 +72,8 @@ struct guard_options {
 	struct hardstate loaded; /* what the keeper found at start; all 0 for a new node */
 	/* The store has applied this index, so the log (its snapshot or its entries) must reach it. */
 	uint64_t store_applied_index;
+	/* Where the inner raft_io's load() leaves wal_loaded.discarded. May be NULL. */
+	const uint64_t *discarded_entries;
 	void *arg;
 	/* Called inside the callback of libraft that made this node leader, after the barrier is proposed. */
 	void (*became_leader)(void *arg, uint64_t term);
@@ -87,6 +96,11 @@ struct raft_io *guard_io(struct guard *guard); /* what raft_init gets */
 void guard_free(struct guard *guard);          /* after raft_close has called back */
 /* After raft_start has failed: why the guard refused what was loaded, uncut; "": it did not. */
 const struct error *guard_damage(const struct guard *guard);
+
+/* Returns whether this node has discarded a write that it may have acknowledged, and therefore restricts its votes. */
+bool guard_awaits_repair(const struct guard *guard);
+/* Lifts that restriction durably, at the risk of losing the write. */
+void guard_accept_loss(struct guard *guard);
 
 /* Whether libraft may take a snapshot now. If not, fsm->snapshot answers RAFT_BUSY. */
 bool guard_snapshot_allowed(const struct guard *guard);

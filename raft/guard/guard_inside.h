@@ -3,6 +3,7 @@
 #define RAFT_GUARD_INSIDE_H
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "base/memory.h"
 #include "raft/guard/guard.h"
 
@@ -47,6 +48,12 @@ struct guard_success {
 	raft_term term;
 	raft_index index;
 	raft_time sent_ms;
+};
+
+/* Where a voter has said that its log ends. */
+struct guard_report {
+	raft_id id;
+	struct log_end end;
 };
 
 struct guard_peer {
@@ -117,6 +124,7 @@ struct guard {
 	unsigned waiting_ticks;  /* … and for how many ticks it has been the oldest */
 
 	struct hardstate hard;
+	struct guard_report reports[LIMIT_MEMBERS]; /* in the order of configuration[0] */
 	struct guard_peer peers[GUARD_PEERS];
 	raft_index all_told; /* all members know that this is committed; 0: perhaps not */
 	struct guard_dropped *dropped;
@@ -133,6 +141,8 @@ int guard_inner_status(struct guard *guard, int status);
 /* With FAILSTOP an error ends the node, and libraft hears of success. */
 int guard_fail_stop(struct guard *guard, int status, const char *what);
 void guard_after_event(struct guard *guard);
+/* Returns the term of the entry at this index, or 0 if libraft's log does not know it. */
+raft_term guard_term_at(const struct raft *raft, raft_index index);
 
 /* guard_order.c */
 void guard_appends_init(struct guard_appends *appends);
@@ -165,6 +175,13 @@ void guard_elect_tick(struct guard *guard);       /* call it before libraft's ti
 /* guard_receive.c */
 void guard_receive(struct raft_io *inner, struct raft_message *message);
 
+/* guard_repair.c */
+/* Records a write that the load has discarded after index `last`. Durable on return. */
+void guard_repair_loaded(struct guard *guard, raft_index last);
+/* Call these two only while guard_awaits_repair(). The second returns whether libraft may see the message. */
+void guard_repair_step(struct guard *guard);
+bool guard_repair_admits(struct guard *guard, const struct raft_message *message);
+
 /* guard_send.c */
 int guard_send(struct raft_io *io, struct raft_io_send *request, const struct raft_message *message,
 	       raft_io_send_cb done);
@@ -174,6 +191,8 @@ void guard_end_dropped(struct guard *guard);
 bool guard_tell(struct guard *guard, const struct raft_message *message);
 
 /* guard_state.c */
+/* Saves the hard state durably, or fails the guard. */
+void guard_save(struct guard *guard, const struct hardstate *hard);
 int guard_load(struct raft_io *io, raft_term *term, raft_id *vote, struct raft_snapshot **snapshot,
 	       raft_index *start, struct raft_entry *entries[], size_t *count);
 int guard_bootstrap(struct raft_io *io, const struct raft_configuration *configuration);

@@ -6,6 +6,7 @@
  *   TimeoutNow while entries are being written                 dropped
  *   a second vote in a term, asked by the node that this one
  *   hands leadership to                                        dropped
+ *   a vote that a discarded write makes unsafe                 dropped (guard_repair.c)
  *   InstallSnapshot during a put or a truncation               dropped
  *   entries that conflict with ours during a put or truncation stripped: a heartbeat remains
  *   entries while this node takes none                         stripped
@@ -77,15 +78,6 @@ static bool must_drop(const struct guard *guard, const struct raft_message *mess
 
 /* ---- AppendEntries ---- */
 
-static raft_term term_at(const struct raft *raft, raft_index index)
-{
-	const struct raft_entry *entry = guard_entry(raft, index);
-
-	if (entry != NULL)
-		return entry->term;
-	return index == raft->log.snapshot.last_index ? raft->log.snapshot.last_term : 0;
-}
-
 /* The index of the first entry for which libraft would truncate its log; 0: there is none. */
 static raft_index first_conflict(const struct guard *guard,
 				 const struct raft_append_entries *append)
@@ -94,11 +86,11 @@ static raft_index first_conflict(const struct guard *guard,
 
 	if (append->term < raft->current_term ||
 	    (append->prev_log_index > 0 &&
-	     term_at(raft, append->prev_log_index) != append->prev_log_term))
+	     guard_term_at(raft, append->prev_log_index) != append->prev_log_term))
 		return 0;
 	for (unsigned i = 0; i < append->n_entries; i++) {
 		raft_index index = append->prev_log_index + 1 + i;
-		raft_term term = term_at(raft, index);
+		raft_term term = guard_term_at(raft, index);
 
 		if (term == 0)
 			return 0;
@@ -123,7 +115,7 @@ static void trim(struct guard *guard, struct raft_append_entries *append)
 
 	if (append->term < guard->raft->current_term || log->snapshot.last_index == 0 ||
 	    append->prev_log_index >= log->snapshot.last_index ||
-	    term_at(guard->raft, append->prev_log_index) != 0)
+	    guard_term_at(guard->raft, append->prev_log_index) != 0)
 		return;
 	raft_index skip = log->snapshot.last_index - append->prev_log_index;
 
@@ -161,7 +153,7 @@ static bool comes_back(const struct guard *guard, const struct raft_append_entri
 		raft_index index = append->prev_log_index + 1 + i;
 		raft_term term = append->entries[i].term;
 
-		if (term_at(raft, index) != term && is_referred_to(&raft->log, index, term))
+		if (guard_term_at(raft, index) != term && is_referred_to(&raft->log, index, term))
 			return true;
 	}
 	return false;
@@ -231,6 +223,10 @@ void guard_receive(struct raft_io *inner, struct raft_message *message)
 		return;
 	}
 	if (guard_has(guard, GUARD_SERIAL) && must_drop(guard, message)) {
+		drop(guard, message);
+		return;
+	}
+	if (guard_awaits_repair(guard) && !guard_repair_admits(guard, message)) {
 		drop(guard, message);
 		return;
 	}

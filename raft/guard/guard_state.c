@@ -45,7 +45,7 @@ static raft_term last_term_of(const struct loaded *loaded)
 
 /* ---- saving ---- */
 
-static void save(struct guard *guard, const struct hardstate *hard)
+void guard_save(struct guard *guard, const struct hardstate *hard)
 {
 	const struct hardstate_keeper *keeper = &guard->options.keeper;
 	struct error error;
@@ -65,7 +65,7 @@ void guard_forget_synced(struct guard *guard, raft_index last)
 	if (hard.synced_index <= last)
 		return;
 	hard.synced_index = last;
-	save(guard, &hard);
+	guard_save(guard, &hard);
 }
 
 /* The applied index in the manifest. A later snapshot may have an earlier manifest. */
@@ -92,7 +92,7 @@ void guard_record_install(struct guard *guard, const struct raft_snapshot *snaps
 		hard.synced_index = snapshot->index;
 	if (pulled > hard.pulled_index)
 		hard.pulled_index = pulled;
-	save(guard, &hard);
+	guard_save(guard, &hard);
 }
 
 int guard_set_term(struct raft_io *io, raft_term term)
@@ -104,7 +104,7 @@ int guard_set_term(struct raft_io *io, raft_term term)
 	hard.vote = 0;
 	ASSERT(term >= guard->hard.term);
 	if (!guard->failed)
-		save(guard, &hard);
+		guard_save(guard, &hard);
 	return 0;
 }
 
@@ -115,7 +115,7 @@ int guard_set_vote(struct raft_io *io, raft_id vote)
 
 	hard.vote = vote;
 	if (!guard->failed)
-		save(guard, &hard);
+		guard_save(guard, &hard);
 	return 0;
 }
 
@@ -128,7 +128,7 @@ int guard_bootstrap(struct raft_io *io, const struct raft_configuration *configu
 	struct guard *guard = io->impl;
 	const struct hardstate hard = {.term = 1};
 
-	save(guard, &hard);
+	guard_save(guard, &hard);
 	if (guard->failed)
 		return RAFT_IOERR;
 	return guard_inner_status(guard, guard->inner->bootstrap(guard->inner, configuration));
@@ -239,6 +239,26 @@ static int check(struct guard *guard, const struct loaded *loaded)
 	return 0;
 }
 
+/*
+ * libraft makes a sole voter the leader without a new term. A standby may have received entries that this node lost before it
+ * had stored them, and would take the entries that replace them for the same ones.
+ */
+static void begin_sole_voters_term(struct guard *guard)
+{
+	const struct raft_configuration *members = &guard->configuration[0];
+	struct hardstate hard = guard->hard;
+
+	for (unsigned i = 0; i < members->n; i++)
+		if ((members->servers[i].role == RAFT_VOTER) !=
+		    (members->servers[i].id == guard->raft->id))
+			return;
+	if (members->n < 2 || guard->failed)
+		return;
+	hard.term++;
+	hard.vote = guard->raft->id;
+	guard_save(guard, &hard);
+}
+
 int guard_load(struct raft_io *io, raft_term *term, raft_id *vote, struct raft_snapshot **snapshot,
 	       raft_index *start, struct raft_entry *entries[], size_t *count)
 {
@@ -258,6 +278,12 @@ int guard_load(struct raft_io *io, raft_term *term, raft_id *vote, struct raft_s
 	if (status != 0) {
 		free_loaded(&loaded, *snapshot);
 		return status;
+	}
+	guard_repair_loaded(guard, last_of(&loaded));
+	begin_sole_voters_term(guard);
+	if (guard->failed) {
+		free_loaded(&loaded, *snapshot);
+		return RAFT_IOERR;
 	}
 	*term = guard->hard.term;
 	*vote = guard->hard.vote;

@@ -18,14 +18,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define MAGIC         "ANHS0001"
-#define MAGIC_BYTES   8
-#define SLOT_BYTES    512
-#define SLOT_CHECKSUM 48
-#define NOTES_OFFSET  4096
-#define NOTE_BYTES    64
-#define NOTE_CHECKSUM 24
-#define FILE_BYTES    8192
+#define MAGIC              "ANHS0001"
+#define MAGIC_BYTES        8
+#define SLOT_BYTES         512
+#define SLOT_CHECKSUM      48
+#define DISCARDED_OFFSET   56
+#define DISCARDED_CHECKSUM 72
+#define NOTES_OFFSET       4096
+#define NOTE_BYTES         64
+#define NOTE_CHECKSUM      24
+#define FILE_BYTES         8192
 
 #define START_ANEW                                                                                 \
 	"The node may have forgotten a vote: empty its directory, remove it from the cluster and " \
@@ -55,12 +57,21 @@ static void slot_encode(const struct hardstate *state, uint64_t sequence, uint8_
 	bytes_set_le64(into + 32, state->synced_index);
 	bytes_set_le64(into + 40, state->pulled_index);
 	bytes_set_le64(into + SLOT_CHECKSUM, checksum64(into, SLOT_CHECKSUM));
+	if (state->discarded.index == 0)
+		return;
+	bytes_set_le64(into + DISCARDED_OFFSET, state->discarded.term);
+	bytes_set_le64(into + DISCARDED_OFFSET + 8, state->discarded.index);
+	bytes_set_le64(into + DISCARDED_CHECKSUM, checksum64(into, DISCARDED_CHECKSUM));
 }
 
 static bool slot_is_whole(const uint8_t *slot)
 {
+	static const uint8_t none[DISCARDED_CHECKSUM + 8 - DISCARDED_OFFSET];
+
 	return memcmp(slot, MAGIC, MAGIC_BYTES) == 0 &&
-	       bytes_le64(slot + SLOT_CHECKSUM) == checksum64(slot, SLOT_CHECKSUM);
+	       bytes_le64(slot + SLOT_CHECKSUM) == checksum64(slot, SLOT_CHECKSUM) &&
+	       (memcmp(slot + DISCARDED_OFFSET, none, sizeof none) == 0 ||
+		bytes_le64(slot + DISCARDED_CHECKSUM) == checksum64(slot, DISCARDED_CHECKSUM));
 }
 
 /*
@@ -116,6 +127,8 @@ static int read_slots(struct hardstate_file *file, struct hardstate *state, stru
 	state->vote = bytes_le64(newest + 24);
 	state->synced_index = bytes_le64(newest + 32);
 	state->pulled_index = bytes_le64(newest + 40);
+	state->discarded.term = bytes_le64(newest + DISCARDED_OFFSET);
+	state->discarded.index = bytes_le64(newest + DISCARDED_OFFSET + 8);
 	return 0;
 }
 

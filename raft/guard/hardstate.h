@@ -3,7 +3,8 @@
  * two slots with checksums. The whole one with the higher sequence counts.
  *
  *   offset 0, 512    slots:  (of even and of odd sequence) "ANHS0001"; u64 sequence; u64 term; u64 vote; u64 synced index;
- *                            u64 pulled index; u64 XXH3-64 of what is before it; zeros up to 512
+ *                            u64 pulled index; u64 XXH3-64 of what is before it; then, only while the log awaits repair:
+ *                            u64 term and u64 index of the discarded write, u64 XXH3-64 of what is before it; zeros up to 512
  *   offset 4096, 4160 notes: u64 sequence of the odd slot of the save it belongs to; u64 count; u64 synced index;
  *                            u64 XXH3-64 of what is before it
  *   8192 bytes, little-endian

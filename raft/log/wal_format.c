@@ -150,6 +150,34 @@ bool wal_parse(struct span bytes, uint64_t segment, uint64_t key, struct wal_wri
 	return true;
 }
 
+bool wal_is_remnant(const uint8_t *head, uint64_t segment, uint64_t index, uint64_t previous)
+{
+	int matches = (memcmp(head, MAGIC, 8) == 0) + (bytes_le64(head + 8) == segment) +
+		      (bytes_le64(head + 16) == index) +
+		      (previous != 0 && bytes_le64(head + 24) == previous);
+
+	return matches >= 2;
+}
+
+uint64_t wal_remnant_entries(struct span bytes)
+{
+	uint64_t claimed = bytes_le32(bytes.data + 32), found = 0;
+	uint64_t room = bytes_le32(bytes.data + 36) / WAL_ENTRY_BYTES;
+
+	for (size_t at = WAL_HEAD_BYTES; at + WAL_ENTRY_BYTES <= bytes.size; found++) {
+		uint32_t type = bytes_le32(bytes.data + at + 12);
+
+		if (type < RAFT_COMMAND || type > RAFT_CHANGE)
+			break;
+		at += WAL_ENTRY_BYTES + (size_t)bytes_le32(bytes.data + at + 8);
+	}
+	if (claimed > room)
+		claimed = room;
+	if (claimed > found)
+		found = claimed;
+	return found > 0 ? found : 1;
+}
+
 void wal_next_entry(struct span *entries, struct raft_entry *entry)
 {
 	const uint8_t *at = entries->data;

@@ -68,6 +68,16 @@ struct wal_write {
 size_t wal_claimed_bytes(const uint8_t *head, uint64_t segment);
 /* Whether a whole write of that segment begins with these bytes. */
 bool wal_parse(struct span bytes, uint64_t segment, uint64_t key, struct wal_write *write);
+/*
+ * Returns whether a head that fails wal_parse is still recognizable as the write that follows the one with checksum `previous`
+ * and begins at `index`. Two of its four identifying fields must match; an earlier use of the file leaves only the magic.
+ */
+bool wal_is_remnant(const uint8_t *head, uint64_t segment, uint64_t index, uint64_t previous);
+/*
+ * Returns how many entries such a write can have held, at least 1. The result is not too low even if one field is corrupt.
+ * `bytes` begins with the head and may extend beyond the write.
+ */
+uint64_t wal_remnant_entries(struct span bytes);
 /* The next entry of a write that was parsed; its data stays where it is. */
 void wal_next_entry(struct span *entries, struct raft_entry *entry);
 

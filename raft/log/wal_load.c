@@ -181,6 +181,7 @@ static int take_write(struct loading *loading, const struct wal_write *write, st
 		take_entry(loading, &entry);
 	}
 	loaded->previous = write->checksum;
+	loaded->discarded = 0;
 	return 0;
 }
 
@@ -207,6 +208,31 @@ static int check_rest(struct loading *loading, uint64_t number, uint64_t at, str
 			 reader->path, at, write.first_index);
 }
 
+/* Counts the entries of the invalid writes from `at` on. Returns 1 if there is such a write, 0 if not, or an error. */
+static int count_discarded(struct loading *loading, uint64_t number, uint64_t at,
+			   struct error *error)
+{
+	struct wal_loaded *loaded = loading->loaded;
+	struct reader *reader = &loading->reader;
+	uint64_t index = loaded->start + loaded->count;
+	struct span bytes;
+	int status = look(reader, at, WINDOW_BYTES, &bytes, error);
+
+	if (loaded->snapshot != NULL && index <= loaded->snapshot->index)
+		index = loaded->snapshot->index + 1;
+	if (status < 0 || bytes.size < WAL_HEAD_BYTES ||
+	    !wal_is_remnant(bytes.data, number, index, loaded->previous))
+		return status;
+	loaded->discarded += wal_remnant_entries(bytes);
+	while (status == 0 && (at += WAL_BLOCK_BYTES) + WAL_HEAD_BYTES <= reader->file_bytes) {
+		status = look(reader, at, WAL_HEAD_BYTES, &bytes, error);
+		if (status == 0 && wal_claimed_bytes(bytes.data, number) != 0)
+			loaded->discarded += wal_remnant_entries(bytes);
+	}
+	return status < 0 ? status : 1;
+}
+
+/* Returns 1 if the segment ends with an invalid write, 0 if not, or an error. */
 static int read_segment(struct loading *loading, uint64_t number, struct wal_segment *segment,
 			struct error *error)
 {
@@ -227,7 +253,9 @@ static int read_segment(struct loading *loading, uint64_t number, struct wal_seg
 			segment->last_index = write.first_index + write.count - 1;
 	}
 	segment->bytes = at;
-	return found == 0 ? check_rest(loading, number, at, error) : found;
+	if (found == 0)
+		found = check_rest(loading, number, at, error);
+	return found == 0 ? count_discarded(loading, number, at, error) : found;
 }
 
 /* 1: the segment holds no write. */
@@ -244,7 +272,8 @@ static int load_segment(struct loading *loading, uint64_t number, struct error *
 	close_reader(&loading->reader);
 	if (status < 0)
 		return status;
-	if (segment.bytes == 0)
+	/* An invalid write must stay on disk until the guard has recorded it. */
+	if (segment.bytes == 0 && status == 0)
 		return 1;
 	wal_files_add(loading->files, &segment);
 	return 0;

@@ -6,8 +6,9 @@
  * write before it, it begins the log anew, and the snapshot must hold all entries before it.
  *
  * So a write that is missing or damaged between two others is found, unless the snapshot covers all of it. Behind the last
- * whole write there may be one that a crash cut short. It is taken for damage if another write comes behind it. A damaged
- * write at the very end cannot be told from one that was cut short: the guard finds that (raft/guard/hardstate.h).
+ * whole write there may be one that a crash cut short. It is taken for damage if another write comes behind it. A corrupt
+ * write at the very end cannot be distinguished from a torn one. Both are reported in `discarded`, and the guard decides
+ * (raft/guard/guard_repair.c).
  */
 #ifndef RAFT_WAL_LOAD_H
 #define RAFT_WAL_LOAD_H
@@ -23,6 +24,8 @@ struct wal_loaded {
 	struct raft_entry *entries; /* each with memory of its own, of raft_malloc; no batches */
 	size_t count;
 	uint64_t previous; /* checksum of the last write; 0: the next one begins the log */
+	uint64_t
+		discarded; /* at most this many entries were in invalid writes after the last one */
 };
 
 /*

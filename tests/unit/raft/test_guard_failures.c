@@ -259,16 +259,20 @@ static void what_is_found_is_compared_with_what_was_recorded(void **state)
 		unsigned without;
 		const char *said; /* NULL: it starts */
 	} cases[] = {
-		{"all that there is", {2, 2, 3, 0}, 3, 0, NULL},
-		{"less than the log has", {2, 2, 2, 0}, 3, 0, NULL},
-		{"a log that was longer", {2, 2, 4, 0}, 0, 0, "synced up to index 4"},
-		{"a store that is ahead", {2, 2, 3, 0}, 4, 0, "the store has already applied 4"},
-		{"a store that was filled", {2, 2, 3, 4}, 4, 0, NULL},
-		{"filled with less", {2, 2, 3, 3}, 4, 0, "the store has already applied 4"},
-		{"a later term", {3, 1, 3, 0}, 0, 0, NULL},
-		{"a term before", {1, 0, 3, 0}, 0, 0, "an entry of term 2, but"},
+		{"all that there is", {2, 2, 3, 0, {0}}, 3, 0, NULL},
+		{"less than the log has", {2, 2, 2, 0, {0}}, 3, 0, NULL},
+		{"a log that was longer", {2, 2, 4, 0, {0}}, 0, 0, "synced up to index 4"},
+		{"a store that is ahead",
+		 {2, 2, 3, 0, {0}},
+		 4,
+		 0,
+		 "the store has already applied 4"},
+		{"a store that was filled", {2, 2, 3, 4, {0}}, 4, 0, NULL},
+		{"filled with less", {2, 2, 3, 3, {0}}, 4, 0, "the store has already applied 4"},
+		{"a later term", {3, 1, 3, 0, {0}}, 0, 0, NULL},
+		{"a term before", {1, 0, 3, 0, {0}}, 0, 0, "an entry of term 2, but"},
 		{"nothing", {0}, 0, 0, "an entry of term 2, but"},
-		{"no row MEMORY", {9, 9, 9, 0}, 9, GUARD_MEMORY, NULL},
+		{"no row MEMORY", {9, 9, 9, 0, {0}}, 9, GUARD_MEMORY, NULL},
 	};
 
 	(void)state;

@@ -56,7 +56,7 @@ static struct hardstate_file *open_file(bool create, struct hardstate *hard)
 
 static void save(struct hardstate_file *file, uint64_t term, uint64_t vote, uint64_t synced)
 {
-	const struct hardstate hard = {term, vote, synced, synced + 1};
+	const struct hardstate hard = {term, vote, synced, synced + 1, {0}};
 	struct hardstate_keeper keeper = hardstate_file_keeper(file);
 	struct error error;
 
@@ -104,6 +104,24 @@ static void every_field_is_there_again(void **state)
 	hardstate_file_close(open_file(false, &hard));
 	assert_int_equal(hard.pulled_index, 11);
 	expect(3, 2, 10);
+}
+
+static void a_discarded_write_is_remembered_despite_a_flipped_bit(void **state)
+{
+	const struct hardstate saved = {.term = 3, .discarded = {.term = 2, .index = 9}};
+	struct hardstate hard;
+	struct hardstate_file *file = open_file(true, &hard);
+	struct hardstate_keeper keeper = hardstate_file_keeper(file);
+	struct error error;
+
+	(void)state;
+	assert_int_equal(keeper.save(keeper.impl, &saved, &error), 0);
+	hardstate_file_close(file);
+	for (off_t at = 512; at < 512 + 80; at += 4) {
+		flip(at);
+		hardstate_file_close(open_file(false, &hard));
+		assert_memory_equal(&hard, &saved, sizeof hard);
+	}
 }
 
 static void missing_file_is_not_made_unasked(void **state)
@@ -267,6 +285,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		FILE_TEST(missing_file_is_not_made_unasked),
 		FILE_TEST(every_field_is_there_again),
+		FILE_TEST(a_discarded_write_is_remembered_despite_a_flipped_bit),
 		FILE_TEST(saves_and_notes_are_there_again),
 		FILE_TEST(save_takes_notes_back),
 		FILE_TEST(damaged_note_costs_only_the_note),

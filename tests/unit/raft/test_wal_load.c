@@ -194,6 +194,51 @@ static void expect_refusal(const char *words)
 	assert_null(outcome.loaded.snapshot);
 }
 
+static uint64_t load_discarded(void)
+{
+	struct outcome outcome = load();
+	uint64_t discarded = outcome.loaded.discarded;
+
+	assert_int_equal(outcome.status, 0);
+	wal_loaded_free(&outcome.loaded);
+	return discarded;
+}
+
+static void flip_in(const struct place *place, off_t offset, uint8_t bit)
+{
+	char path[WAL_PATH_BYTES];
+	uint8_t byte;
+
+	wal_segment_path(directory, place->segment, path);
+	int file = open(path, O_RDWR);
+
+	assert_int_equal(pread(file, &byte, 1, place->at + offset), 1);
+	byte ^= bit;
+	assert_int_equal(pwrite(file, &byte, 1, place->at + offset), 1);
+	close(file);
+}
+
+/* The same directory is loaded again and again, so a load must also leave the write in place. */
+static void a_corrupt_last_write_is_reported_with_all_its_entries(void **state)
+{
+	static const unsigned lengths[] = {2, 4, 6}; /* first in its segment, later, truncating */
+
+	for (size_t i = 0; i < COUNT_OF(lengths); i++) {
+		struct place place = write_log(usual, lengths[i], UINT32_MAX);
+
+		assert_int_equal(load_discarded(), 0);
+		for (off_t at = 0; at < WAL_HEAD_BYTES + WAL_ENTRY_BYTES + 8; at++) {
+			for (uint8_t bit = 2; bit <= 4; bit *= 2) {
+				flip_in(&place, at, bit);
+				assert_true(load_discarded() >= usual[lengths[i] - 1].count);
+				flip_in(&place, at, bit);
+			}
+		}
+		tear_down(state);
+		set_up(state);
+	}
+}
+
 /* ---- whole logs ---- */
 
 static void what_was_written_is_read_after_each_write(void **state)
@@ -529,6 +574,7 @@ int main(void)
 #define LOAD_TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 	const struct CMUnitTest tests[] = {
 		LOAD_TEST(what_was_written_is_read_after_each_write),
+		LOAD_TEST(a_corrupt_last_write_is_reported_with_all_its_entries),
 		LOAD_TEST(a_segment_may_be_full_to_the_last_byte),
 		LOAD_TEST(what_a_snapshot_covers_may_be_gone),
 		LOAD_TEST(a_write_that_was_cut_short_is_there_or_not),
