@@ -344,6 +344,7 @@ static int start_replica(struct node *node, struct error *error)
 		.peer_listen = settings->peer_address,
 		.identity = node->identity,
 		.auto_join = settings->auto_join,
+		.joins_as_voter = auto_join_is_unfinished(settings),
 		.election_timeout_ms = settings->election_timeout_ms,
 		.heartbeat_ms = settings->heartbeat_ms,
 		.pack_log = settings->pack_log,

@@ -105,6 +105,7 @@ static void tell_changed(struct replica *replica)
 	}
 	facts.state = replica->state;
 	facts.removed = replica->removed;
+	facts.joining = replica->joining;
 	facts.ready = replica_is_ready(replica);
 	if (memcmp(&facts, &replica->told, sizeof facts) == 0)
 		return;
@@ -128,6 +129,7 @@ static void set_pace(struct replica *replica)
 	const struct instance *instance = replica->instance;
 	bool restless = replica->stop != STOP_NOT || replica->members.kind != MEMBERS_NONE ||
 			replica->state == REPLICA_FORMING || replica->state == REPLICA_PULLING ||
+			(replica->joining && replica->joined_index != 0) ||
 			(instance != NULL &&
 			 (instance->raft.transfer != NULL || instance_cuts_log(instance)));
 	uint64_t every_ms = restless ? REPLICA_STEP_MS : REPLICA_KEEP_MS;
@@ -145,6 +147,8 @@ void replica_review(struct replica *replica)
 	replica->open = false; /* nothing is proposed before all is looked at */
 	replica_step_form(replica);
 	replica_step_pull(replica);
+	replica_step_join(replica);
+	replica_step_repair(replica);
 	replica_step_lead(replica);
 	replica_step_move(replica);
 	members_step(&replica->members, replica->instance, replica->propose.unsettled == 0);
@@ -316,6 +320,7 @@ static void fill_from_raft(struct replica *replica, struct replica_status *statu
 
 	status->role = role_of(replica);
 	status->ready = replica_is_ready(replica);
+	status->awaits_repair = guard_awaits_repair(replica->instance->guard);
 	status->term = raft->current_term;
 	status->has_applied_term = replica->applied_term == raft->current_term;
 	status->commit_index = raft->commit_index;
@@ -336,6 +341,7 @@ void replica_get_status(struct replica *replica, struct replica_status *status)
 	memset(status, 0, sizeof *status);
 	status->state = replica->state;
 	status->removed = replica->removed;
+	status->joining = replica->state == REPLICA_FORMING || replica->joining;
 	status->disk_full = replica->disk.low;
 	status->disk_free_bytes = replica->disk.free_bytes;
 	status->disk_size_bytes = replica->disk.size_bytes;

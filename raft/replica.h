@@ -40,6 +40,9 @@ struct replica_status {
 	enum replica_state state;
 	enum replica_role role;
 	bool removed; /* this node is no member any more, so no leader will send it anything */
+	/* This node is FORMING, or is being added and has not yet applied the log up to its addition. */
+	bool joining;
+	bool awaits_repair; /* the log's last write was discarded (raft/guard/guard_repair.c) */
 	bool ready; /* as a leader: everything of earlier terms is applied, so appends are decided at once */
 	bool has_applied_term; /* an entry of the current term was applied since Raft started here */
 	bool disk_full;        /* below options.disk_free_bytes: only the reserve is left */
@@ -73,6 +76,7 @@ struct replica_options {
 	/* "1=host:peer/host:client,2=…"; "" with one node: itself. */
 	char initial_members[MEMBERS_TEXT_BYTES];
 	bool auto_join; /* a new node whose ID has lost its data keeps waiting instead of failing */
+	bool joins_as_voter; /* this node is joining until it is a voter */
 	uint64_t election_timeout_ms, heartbeat_ms;
 	bool pack_log; /* as a leader, pack entries (storage/format/pack.h) */
 	uint64_t log_retained_bytes, log_trailing_bytes, segment_bytes, disk_free_bytes;
@@ -128,7 +132,7 @@ static inline uint64_t replica_furthest_head(const struct replica_status *status
 /* Returns false for a node that is cut off, which cannot know what it is missing. */
 static inline bool replica_knows_lag(const struct replica_status *status)
 {
-	return status->leader_id != 0 || status->state == REPLICA_PULLING;
+	return !status->joining && (status->leader_id != 0 || status->state == REPLICA_PULLING);
 }
 
 bool replica_is_leader(const struct replica *replica); /* cheap */

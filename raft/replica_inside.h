@@ -98,7 +98,7 @@ struct raft_facts {
 struct replica_facts {
 	struct raft_facts raft;
 	enum replica_state state;
-	bool ready, removed;
+	bool ready, removed, joining;
 };
 
 struct replica {
@@ -150,10 +150,13 @@ struct replica {
 	bool pull_wanted;          /* the store does not cover `manifest` */
 	bool raft_closed, drained; /* both: the pull may begin */
 	bool resume_wanted;
-	bool removed;      /* peers say that this node is no member any more */
-	bool moves_itself; /* this node is alone, and will change its address in the log */
-	bool starting;     /* replica_start runs, and returns errors itself */
-	bool abandoned;    /* replica_start has failed, so no callback is called any more */
+	bool removed; /* peers say that this node is no member any more */
+	bool joining; /* see replica_status */
+	uint64_t
+		joined_index; /* the store must apply this command to end the join; 0: not known yet */
+	bool moves_itself;    /* this node is alone, and will change its address in the log */
+	bool starting;        /* replica_start runs, and returns errors itself */
+	bool abandoned;       /* replica_start has failed, so no callback is called any more */
 	bool failed;
 	struct error start_error;
 	struct manifest manifest;
@@ -203,6 +206,9 @@ const char *replica_on_endpoint_of(void *arg, uint64_t peer);
 /* replica_start.c */
 int replica_open_instance(struct replica *replica, bool bootstrap, struct error *error);
 void replica_step_form(struct replica *replica);
+void replica_step_join(struct replica *replica);
+/* Ends the wait for a repair if the operator has created data_dir/accept-loss. */
+void replica_step_repair(struct replica *replica);
 void replica_save_peers(struct replica *replica); /* off the loop */
 
 /* replica_raft.c */

@@ -339,6 +339,10 @@ static void act_on(struct replica *replica, unsigned effects, const char *reason
 	}
 	if (effects & FOUNDING_RECORDED)
 		replica_save_peers(replica);
+	if (effects & FOUNDING_CONFIRM) {
+		replica->asked_ms = clock_monotonic_ms() - REPLICA_ASK_MS;
+		replica_wake(replica);
+	}
 	if (effects & (FOUNDING_COMPLETE | FOUNDING_ADOPTED)) {
 		replica->founding_wanted = true;
 		replica_wake(replica);

@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/random.h"
+#include "raft/format/configuration.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -215,6 +216,22 @@ static int open_with(struct replica *replica, struct instance_options *options, 
 	return status;
 }
 
+/* Removes the operator's file. Returns whether it existed. */
+static bool take_accept_loss(struct replica *replica)
+{
+	char path[REPLICA_PATH_BYTES];
+
+	path_in(replica, "accept-loss", path);
+	return unlink(path) == 0;
+}
+
+void replica_step_repair(struct replica *replica)
+{
+	if (replica->instance != NULL && guard_awaits_repair(replica->instance->guard) &&
+	    take_accept_loss(replica))
+		guard_accept_loss(replica->instance->guard);
+}
+
 int replica_open_instance(struct replica *replica, bool bootstrap, struct error *error)
 {
 	struct instance_options options = {
@@ -248,6 +265,9 @@ int replica_open_instance(struct replica *replica, bool bootstrap, struct error 
 		status = open_with(replica, &options, !has_log, error);
 	if (status < 0)
 		return status;
+	/* A file that was left over from an earlier incident says nothing about this write. */
+	if (guard_awaits_repair(replica->instance->guard))
+		(void)take_accept_loss(replica);
 	replica->instance->io.muted = replica->pull_wanted;
 	if (replica->peers.stage != PEERS_STARTED) {
 		replica->peers.stage = PEERS_STARTED;
@@ -277,8 +297,40 @@ static int leave_forming(struct replica *replica, struct error *error)
 	if (status < 0)
 		return status;
 	log_info("replica", initial ? "formed" : "joined", "cluster=%s", replica->cluster_name);
+	replica->joining = !initial;
 	replica_move(replica, REPLICA_RUNNING);
 	return replica_open_instance(replica, initial, error);
+}
+
+/* Returns whether the log names this node in the role that it joins for, and the store does not need to catch up. */
+static bool is_added(const struct replica *replica)
+{
+	if (replica->state != REPLICA_RUNNING || replica->instance == NULL || replica->pull_wanted)
+		return false;
+	const struct raft *raft = &replica->instance->raft;
+	const struct raft_server *own = configuration_find(&raft->configuration, raft->id);
+
+	return own != NULL && (own->role == RAFT_VOTER || !replica->options.joins_as_voter);
+}
+
+void replica_step_join(struct replica *replica)
+{
+	struct store_status store;
+
+	if (!replica->joining || !is_added(replica))
+		return;
+	const struct raft *raft = &replica->instance->raft;
+
+	if (replica->joined_index == 0 && raft->configuration_uncommitted_index == 0 &&
+	    raft->configuration_index <= raft->last_applied &&
+	    fsm_held(replica->instance->fsm) == 0)
+		replica->joined_index = apply_put_index(replica->apply);
+	store_get_status(replica->options.store, &store);
+	if (replica->joined_index == 0 || store.applied_index < replica->joined_index)
+		return;
+	replica->joining = false;
+	log_info("replica", "this node has caught up with the cluster that it joined",
+		 "head=%" PRIu64, store.head);
 }
 
 /* Tell the operator which initial members are missing. Nothing else says why a cluster does not form. */
@@ -288,15 +340,14 @@ static void tell_missing(struct replica *replica)
 	char text[512] = "";
 	size_t used = 0;
 
-	if (clock_monotonic_ms() - replica->missing_ms < REPLICA_MISSING_MS)
-		return;
-	replica->missing_ms = clock_monotonic_ms();
 	for (uint32_t i = 0; i < founding->roster.count && used < sizeof text; i++)
 		if (founding->found[i].instance == 0)
 			used += (size_t)snprintf(text + used, sizeof text - used,
 						 "%s%" PRIu64 " at %s", used > 0 ? ", " : "",
 						 founding->found[i].id,
 						 founding->roster.members[i].endpoint.peer);
+	if (used == 0)
+		return;
 	log_warn("replica",
 		 "waiting for the other initial members: a new cluster cannot form until all of "
 		 "them are reachable",
@@ -305,17 +356,21 @@ static void tell_missing(struct replica *replica)
 
 static void ask_initial_members(struct replica *replica)
 {
-	const struct founding *founding = &replica->founding;
+	struct founding *founding = &replica->founding;
 
 	if (founding_is_joining(founding) ||
 	    clock_monotonic_ms() - replica->asked_ms < REPLICA_ASK_MS)
 		return;
 	replica->asked_ms = clock_monotonic_ms();
-	tell_missing(replica);
+	if (replica->asked_ms - replica->missing_ms >= REPLICA_MISSING_MS) {
+		replica->missing_ms = replica->asked_ms;
+		tell_missing(replica);
+		founding_forget(founding);
+	}
 	for (uint32_t i = 0; i < founding->roster.count; i++) {
 		char text[ENDPOINT_TEXT_BYTES];
 
-		if (founding->found[i].instance != 0)
+		if (!founding_must_ask(founding, i))
 			continue;
 		endpoint_format(&founding->roster.members[i].endpoint, text);
 		transport_ask(replica->transport, founding->found[i].id, text);
@@ -328,6 +383,9 @@ void replica_step_form(struct replica *replica)
 
 	if (replica->state != REPLICA_FORMING || replica->stop != STOP_NOT || replica->failed)
 		return;
+	/* Another instance may have appeared since the last member confirmed. */
+	if (replica->peers.stage == PEERS_NEW && !founding_is_complete(&replica->founding))
+		replica->founding_wanted = false;
 	if (!replica->founding_wanted) {
 		ask_initial_members(replica);
 		return;
@@ -413,10 +471,13 @@ static int start_or_form(struct replica *replica, struct error *error)
 			log_error("replica",
 				  "this node was removed from the cluster and should be stopped",
 				  "reason=\"a member reported the removal before this start\"");
-		return replica_open_instance(replica,
-					     replica->peers.initial_count > 0 &&
-						     replica->peers.stage == PEERS_FORMED,
-					     error);
+		bool initial = replica->peers.initial_count > 0;
+
+		status = replica_open_instance(
+			replica, initial && replica->peers.stage == PEERS_FORMED, error);
+		replica->joining =
+			!initial && (replica->options.joins_as_voter || !is_added(replica));
+		return status;
 	}
 	if (founding_is_complete(&replica->founding))
 		return leave_forming(replica, error);

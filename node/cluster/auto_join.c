@@ -63,6 +63,11 @@ static bool is_random_id(uint64_t id)
 	return id >= RANDOM_ID_FIRST;
 }
 
+bool auto_join_is_unfinished(const struct node_settings *settings)
+{
+	return settings->auto_join && is_random_id(settings->node_id) && has_marker(settings);
+}
+
 /* A node that the list omits could hold the only data while all listed nodes bootstrap a second cluster. */
 int auto_join_check(const struct node_settings *settings, struct error *error)
 {
@@ -243,6 +248,9 @@ static void act_on_status(struct auto_join *join, const msgpack_object *status)
 		note_problem(join, span_of_string("a listed node belongs to another cluster"));
 		join->has_failed = true;
 	} else if (is_added && mp_equals(mp_get(occupant, "role"), "voter")) {
+		/* The leader lists a role before it is committed. A restart must still find the marker. */
+		if (node_replica_status(join->node)->joining)
+			return;
 		log_info("auto_join", "this node has joined the cluster as a voter", "");
 		finish(join);
 	} else if (is_added || (occupant == NULL && has_joining_id)) {

@@ -26,6 +26,9 @@ int auto_join_check(const struct node_settings *settings, struct error *error);
  */
 int auto_join_choose_id(struct node_settings *settings, struct error *error);
 
+/* Returns whether the node has taken a random ID and is not known to be a voter yet. Blocks on file I/O. */
+bool auto_join_is_unfinished(const struct node_settings *settings);
+
 /* Returns NULL if there is nothing to do. restart() must stop the node and start it again. */
 struct auto_join *auto_join_new(struct node *node, void (*restart)(struct node *node));
 /* Accepts NULL. The memory is freed when the loop has closed the timer. */

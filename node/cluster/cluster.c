@@ -175,6 +175,8 @@ static const char *own_state(const struct replica_status *status)
 	case REPLICA_PULLING:
 		return "catching_up";
 	default:
+		if (status->joining && !status->removed)
+			return "catching_up";
 		return status->disk_full ? "disk-full" : replica_role_name(status->role);
 	}
 }

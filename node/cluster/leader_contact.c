@@ -75,6 +75,12 @@ static void warn_of_silence(const struct leader_contact *contact,
 		 "majority of the voting nodes are running and can reach each other",
 		 "seconds=%u voters_reached=%s voters_not_reached=%s",
 		 contact->silent_ticks * TICK_MS / 1000, reached, missing);
+	if (status->awaits_repair)
+		log_warn("contact",
+			 "this node discarded a write that it may have acknowledged, and withholds "
+			 "its vote until all voters are reachable; if a voter will not return, "
+			 "create the named file to continue at the risk of losing that write",
+			 "file=%s/accept-loss", contact->node->settings.data_dir);
 }
 
 /* ---- clocks ---- */

@@ -160,7 +160,8 @@ const struct replica_status *node_replica_status(struct node *node);
 	"this node was removed from the cluster: connect to one of its members, and stop this "    \
 	"node"
 #define NODE_FORMING_MESSAGE                                                                       \
-	"this node is not in a cluster yet: it is waiting to be added, or for the other initial "  \
+	"this node is not in a cluster yet: it is being added, or is waiting for the other "       \
+	"initial "                                                                                 \
 	"members"
 
 #endif

@@ -39,8 +39,12 @@ static void check_member(struct checks *checks, const struct replica_status *sta
 {
 	if (status->removed)
 		add(checks, "member", false, NODE_REMOVED_MESSAGE);
-	else if (status->state == REPLICA_FORMING)
+	else if (status->joining)
 		add(checks, "member", false, NODE_FORMING_MESSAGE);
+	else if (status->awaits_repair)
+		add(checks, "member", false,
+		    "this node discarded its last log write and is waiting for a leader to repair "
+		    "it");
 	else
 		add(checks, "member", true, "this node is a member of its cluster");
 }
@@ -63,6 +67,16 @@ static void check_leader(struct checks *checks, const struct node *node,
 	add(checks, "leader", known, reason);
 }
 
+/* A node that is catching up has closed Raft, so it neither hears of the other members' positions nor votes. */
+static bool knows_head(const struct node *node, const struct replica_status *status)
+{
+	bool known = status->leader_id == node->settings.node_id;
+
+	for (uint32_t i = 0; i < status->member_count; i++)
+		known |= status->members[i].told;
+	return known && status->state == REPLICA_RUNNING;
+}
+
 static void check_applied(struct checks *checks, struct node *node,
 			  const struct replica_status *status)
 {
@@ -70,14 +84,21 @@ static void check_applied(struct checks *checks, struct node *node,
 	struct store_status store;
 
 	store_get_status(node->store, &store);
-	uint64_t furthest = replica_furthest_head(status, 0);
-	uint64_t behind = furthest > store.head ? furthest - store.head : 0;
+	if (!knows_head(node, status)) {
+		snprintf(reason, sizeof reason, "at position %" PRIu64 "%s", store.head,
+			 status->state == REPLICA_PULLING
+				 ? ": catching up from other members"
+				 : "; no other member has reported its position");
+		add(checks, "applied", false, reason);
+		return;
+	}
+	uint64_t furthest = replica_furthest_head(status, store.head);
 	int64_t behind_ms = (clock_realtime_ns() - store.created) / 1000000;
 
-	snprintf(reason, sizeof reason, "at position %" PRIu64 " of %" PRIu64 "%s", store.head,
-		 furthest > store.head ? furthest : store.head,
-		 status->state == REPLICA_PULLING ? ": catching up from other members" : "");
-	add(checks, "applied", behind <= HEALTH_BEHIND_POSITIONS || behind_ms <= HEALTH_BEHIND_MS,
+	snprintf(reason, sizeof reason, "at position %" PRIu64 " of %" PRIu64, store.head,
+		 furthest);
+	add(checks, "applied",
+	    furthest - store.head <= HEALTH_BEHIND_POSITIONS || behind_ms <= HEALTH_BEHIND_MS,
 	    reason);
 }
 

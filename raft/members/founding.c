@@ -23,10 +23,18 @@ void founding_init(struct founding *founding, uint64_t node_id, const char *clus
 		(struct founding){.node_id = node_id, .cluster_name = cluster_name, .peers = peers};
 	founding->roster = *roster;
 	ASSERT(peers->instance != 0 && peers->node_id == node_id);
-	for (uint32_t i = 0; i < roster->count; i++) {
-		founding->found[i].id = roster->members[i].id;
-		if (roster->members[i].id == node_id)
-			founding->found[i].instance = peers->instance;
+	founding_forget(founding);
+}
+
+void founding_forget(struct founding *founding)
+{
+	for (uint32_t i = 0; i < founding->roster.count; i++) {
+		uint64_t id = founding->roster.members[i].id;
+		bool is_own = id == founding->node_id;
+
+		founding->found[i] =
+			(struct handshake_instance){id, is_own ? founding->peers->instance : 0};
+		founding->confirmations[i] = is_own ? FOUNDING_CONFIRMED : FOUNDING_UNASKED;
 	}
 }
 
@@ -35,10 +43,24 @@ bool founding_is_joining(const struct founding *founding)
 	return roster_find(&founding->roster, founding->node_id) == NULL;
 }
 
-bool founding_is_complete(const struct founding *founding)
+static bool has_found_all(const struct founding *founding)
 {
 	for (uint32_t i = 0; i < founding->roster.count; i++)
 		if (founding->found[i].instance == 0)
+			return false;
+	return true;
+}
+
+bool founding_must_ask(const struct founding *founding, uint32_t place)
+{
+	return founding->found[place].instance == 0 ||
+	       (has_found_all(founding) && founding->confirmations[place] != FOUNDING_CONFIRMED);
+}
+
+bool founding_is_complete(const struct founding *founding)
+{
+	for (uint32_t i = 0; i < founding->roster.count; i++)
+		if (founding->confirmations[i] != FOUNDING_CONFIRMED)
 			return false;
 	return !founding_is_joining(founding);
 }
@@ -129,8 +151,12 @@ static void introduce(const struct founding *founding, uint64_t peer, struct han
 	}
 }
 
-void founding_hello(const struct founding *founding, uint64_t peer, struct handshake *hello)
+void founding_hello(struct founding *founding, uint64_t peer, struct handshake *hello)
 {
+	for (uint32_t i = 0; i < founding->roster.count; i++)
+		if (founding->found[i].id == peer &&
+		    founding->confirmations[i] == FOUNDING_UNASKED && has_found_all(founding))
+			founding->confirmations[i] = FOUNDING_ASKED;
 	introduce(founding, peer, hello);
 }
 
@@ -220,12 +246,29 @@ static bool judge_basics(const struct founding *founding, const struct handshake
 	return true;
 }
 
-static unsigned note_found(struct founding *founding, uint64_t id, uint64_t instance)
+static void set_confirmations(struct founding *founding, enum founding_confirmation confirmation)
 {
 	for (uint32_t i = 0; i < founding->roster.count; i++)
-		if (founding->found[i].id == id && id != founding->node_id)
-			founding->found[i].instance = instance;
-	return founding_is_complete(founding) ? FOUNDING_COMPLETE : FOUNDING_NOTHING;
+		if (founding->found[i].id != founding->node_id)
+			founding->confirmations[i] = confirmation;
+}
+
+/* Notes that a member is empty. Only a response can confirm that, because the member's own question may be old. */
+static unsigned note_found(struct founding *founding, uint64_t id, uint64_t instance,
+			   bool is_response)
+{
+	for (uint32_t i = 0; i < founding->roster.count; i++) {
+		if (founding->found[i].id != id || id == founding->node_id)
+			continue;
+		if (founding->found[i].instance != instance)
+			set_confirmations(founding, FOUNDING_UNASKED);
+		founding->found[i].instance = instance;
+		if (is_response && founding->confirmations[i] == FOUNDING_ASKED)
+			founding->confirmations[i] = FOUNDING_CONFIRMED;
+	}
+	if (founding_is_complete(founding))
+		return FOUNDING_COMPLETE;
+	return has_found_all(founding) ? FOUNDING_CONFIRM : FOUNDING_NOTHING;
 }
 
 /*
@@ -278,7 +321,7 @@ static unsigned judge_forming(struct founding *founding, const struct handshake 
 			       hello->from, founding->node_id);
 	/* The node that asks has told its own instance, too. */
 	return verdict(welcome, HANDSHAKE_ACCEPTED,
-		       note_found(founding, hello->from, hello->instance), "%s", "");
+		       note_found(founding, hello->from, hello->instance, false), "%s", "");
 }
 
 static unsigned judge_joining(struct founding *founding, const struct handshake *hello,
@@ -443,7 +486,11 @@ static unsigned take_list(struct founding *founding, const struct handshake *wel
 				   "than those of node %" PRIu64,
 				   founding->cluster_name, founding->node_id);
 	for (uint32_t i = 0; i < welcome->instance_count; i++)
-		note_found(founding, welcome->instances[i].id, welcome->instances[i].instance);
+		note_found(founding, welcome->instances[i].id, welcome->instances[i].instance,
+			   false);
+	/* The node that formed has confirmed this list. */
+	if (has_found_all(founding))
+		set_confirmations(founding, FOUNDING_CONFIRMED);
 	return founding_is_complete(founding) ? FOUNDING_COMPLETE : FOUNDING_NOTHING;
 }
 
@@ -455,7 +502,7 @@ static unsigned welcomed_forming(struct founding *founding, uint64_t peer,
 		return FOUNDING_NOTHING;
 	if (welcome->instance_count > 0)
 		return take_list(founding, welcome, problem);
-	return note_found(founding, peer, welcome->instance);
+	return note_found(founding, peer, welcome->instance, true);
 }
 
 static unsigned welcomed_member(struct founding *founding, uint64_t peer,

@@ -8,6 +8,10 @@
  * node that is in the list with its own instance may form, too. A node that is in it with another instance has lost
  * its data and must not form: its vote and its log are gone, and the other members count on them.
  *
+ * A node forms only if there was a moment at which all initial members were empty. It therefore asks twice: once all instances
+ * are known, each member must confirm its instance in response to a new question. An instance never becomes empty again, so all
+ * of them were empty between the two rounds. Any other instance restarts the second round.
+ *
  * Joining. A new node that is no initial member waits until a member of a cluster of its name, which has
  * it in its configuration, connects; it takes over the cluster id from there.
  *
@@ -28,6 +32,8 @@
 
 #include "raft/peer/peers.h"
 
+enum founding_confirmation { FOUNDING_UNASKED, FOUNDING_ASKED, FOUNDING_CONFIRMED };
+
 struct founding {
 	uint64_t node_id;
 	const char *cluster_name;
@@ -36,6 +42,7 @@ struct founding {
 	char endpoint[ENDPOINT_TEXT_BYTES]; /* of this node while no configuration has it */
 	/* In the roster's order; instance 0: not found yet. */
 	struct handshake_instance found[LIMIT_MEMBERS];
+	enum founding_confirmation confirmations[LIMIT_MEMBERS]; /* of `found` */
 	/* Set by the replica. */
 	bool running;                                   /* raft runs on this node */
 	const struct raft_configuration *configuration; /* NULL while raft does not run */
@@ -48,25 +55,30 @@ struct founding {
 enum founding_effect {
 	FOUNDING_NOTHING = 0,
 	FOUNDING_RECORDED = 1 << 0, /* peers has a new record: save it */
-	FOUNDING_COMPLETE = 1 << 1, /* every initial member is found: founding_finish */
+	FOUNDING_COMPLETE = 1 << 1, /* every initial member has confirmed: founding_finish */
 	/* Peers has the cluster id of the cluster to join: save, start raft. */
 	FOUNDING_ADOPTED = 1 << 2,
 	FOUNDING_DATA_LOST = 1 << 3, /* this node was here with other data: stop, with the reason */
 	FOUNDING_REMOVED = 1 << 4,   /* this node was removed */
 	FOUNDING_USE = 1 << 5,       /* welcomed: the connection may be used */
+	FOUNDING_CONFIRM = 1 << 6,   /* every initial member is found: ask them again now */
 };
 
 void founding_init(struct founding *founding, uint64_t node_id, const char *cluster_name,
 		   const struct roster *roster, struct peers *peers);
 bool founding_is_joining(const struct founding *founding); /* not an initial member */
 bool founding_is_complete(const struct founding *founding);
+/* Returns whether the member at this place of the roster must be asked now. */
+bool founding_must_ask(const struct founding *founding, uint32_t place);
+/* Forgets the other members' instances, so that old responses do not count. */
+void founding_forget(struct founding *founding);
 /* Cluster id, initial members, their records and the stage FORMED, into peers. */
 void founding_finish(struct founding *founding);
 /* The first configuration, the same on every initial member; the caller closes it. */
 void founding_first_configuration(const struct founding *founding,
 				  struct raft_configuration *configuration);
 
-void founding_hello(const struct founding *founding, uint64_t peer, struct handshake *hello);
+void founding_hello(struct founding *founding, uint64_t peer, struct handshake *hello);
 unsigned founding_judge(struct founding *founding, const struct handshake *hello,
 			struct handshake *welcome);
 /* FOUNDING_DATA_LOST and FOUNDING_REMOVED, with the reason in `problem`, count only when founding_believes. */

@@ -1,5 +1,7 @@
 """The auto-join setting. tests/packages/test_entry_points.py covers lost majorities and authentication."""
 
+import contextlib
+import http.client
 import os
 import shutil
 import signal
@@ -7,6 +9,15 @@ import threading
 
 from annal_rpc import ConnectionLost, NoAnswer, RpcError
 from case import OwnCase
+
+
+def is_ready(node):
+    with contextlib.closing(http.client.HTTPConnection(node.address, timeout=60)) as connection:
+        try:
+            connection.request("GET", "/readyz")
+            return connection.getresponse().status == 200
+        except OSError:
+            return False
 
 
 class AutoJoinTest(OwnCase):
@@ -48,6 +59,10 @@ class AutoJoinTest(OwnCase):
             process.kill()
             process.wait()
         self.launch(node)
+        self.until(lambda: is_ready(node), seconds=120)
+        own = node.call("hello")
+        self.assertIn(own["role"], ("follower", "candidate", "leader"))
+        self.assertGreaterEqual(own["head"], 4)
         self.until(lambda: member()[1] == "voter" and not os.path.exists(marker), seconds=120)
         self.cluster.wait_converged()
         self.assertEqual(len(self.cluster.read_all(node)), 4)

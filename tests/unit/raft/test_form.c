@@ -71,9 +71,9 @@ static void founding_three(struct node nodes[3])
 		node_init(&nodes[i], i + 1, 100 + i, INITIAL);
 	/* Both the node that asks and the node that answers learn the other's instance. */
 	assert_int_equal(meet(&nodes[0], &nodes[1], HANDSHAKE_FORMING).welcomed, FOUNDING_NOTHING);
-	struct meeting second = meet(&nodes[0], &nodes[2], HANDSHAKE_FORMING);
-
-	assert_int_equal(second.welcomed, FOUNDING_COMPLETE);
+	assert_int_equal(meet(&nodes[0], &nodes[2], HANDSHAKE_FORMING).welcomed, FOUNDING_CONFIRM);
+	assert_int_equal(meet(&nodes[0], &nodes[1], HANDSHAKE_FORMING).welcomed, FOUNDING_CONFIRM);
+	assert_int_equal(meet(&nodes[0], &nodes[2], HANDSHAKE_FORMING).welcomed, FOUNDING_COMPLETE);
 	founding_finish(&nodes[0].founding);
 	/* The other members may come after this one has formed. */
 	assert_int_equal(meet(&nodes[1], &nodes[0], HANDSHAKE_FORMING).welcomed, FOUNDING_COMPLETE);
@@ -109,6 +109,35 @@ static void all_come_to_the_same_cluster(void **state)
 	assert_int_equal(raft.welcome.verdict, HANDSHAKE_ACCEPTED);
 	assert_true(raft.welcomed & FOUNDING_USE);
 	close_three(nodes);
+}
+
+static void members_that_were_empty_at_different_times_do_not_form(void **state)
+{
+	struct node nodes[3];
+	struct meeting late = {.hello = {.purpose = HANDSHAKE_FORMING}};
+
+	(void)state;
+	for (uint64_t i = 0; i < 3; i++)
+		node_init(&nodes[i], i + 1, 100 + i, INITIAL);
+	meet(&nodes[1], &nodes[0], HANDSHAKE_FORMING);
+	/* A second response of node 1 is delayed until node 1 is restored and node 3 is emptied. */
+	founding_hello(&nodes[1].founding, 1, &late.hello);
+	founding_judge(&nodes[0].founding, &late.hello, &late.welcome);
+	node_init(&nodes[0], 1, 999, "1=a:1/a:2");
+	founding_finish(&nodes[0].founding);
+	for (int round = 0; round < 3; round++) {
+		meet(&nodes[2], &nodes[1], HANDSHAKE_FORMING);
+		meet(&nodes[1], &nodes[2], HANDSHAKE_FORMING);
+		if (round == 0)
+			founding_welcomed(&nodes[1].founding, 1, &late.welcome, late.problem);
+		meet(&nodes[1], &nodes[0], HANDSHAKE_FORMING);
+		assert_false(founding_is_complete(&nodes[1].founding));
+	}
+	/* Once node 1 is empty again, every member must confirm after its new instance is known. */
+	node_init(&nodes[0], 1, 1000, INITIAL);
+	assert_int_equal(meet(&nodes[1], &nodes[0], HANDSHAKE_FORMING).welcomed, FOUNDING_CONFIRM);
+	assert_int_equal(meet(&nodes[1], &nodes[0], HANDSHAKE_FORMING).welcomed, FOUNDING_CONFIRM);
+	assert_int_equal(meet(&nodes[1], &nodes[2], HANDSHAKE_FORMING).welcomed, FOUNDING_COMPLETE);
 }
 
 static void another_instance_makes_another_cluster(void **state)
@@ -581,6 +610,7 @@ int main(void)
 		cmocka_unit_test(the_peers_file_comes_back_or_says_that_it_is_damaged),
 		cmocka_unit_test(all_come_to_the_same_cluster),
 		cmocka_unit_test(another_instance_makes_another_cluster),
+		cmocka_unit_test(members_that_were_empty_at_different_times_do_not_form),
 		cmocka_unit_test(a_member_that_lost_its_data_does_not_form_again),
 		cmocka_unit_test(a_running_member_with_another_directory_is_refused),
 		cmocka_unit_test(who_is_refused_learns_nothing),
