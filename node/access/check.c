@@ -510,7 +510,7 @@ void access_answer_unconfirmed(struct request *request)
 	bool is_read = (request->method->flags & METHOD_READS) != 0;
 	const char *outside = status->removed ? NODE_REMOVED_MESSAGE : NODE_FORMING_MESSAGE;
 
-	if (!status->removed && status->state != REPLICA_FORMING) {
+	if (!status->removed && !status->joining) {
 		if (request->standing == REQUEST_NO_QUORUM)
 			request_answer_retry(
 				request, STATUS_NO_LEADER, NULL,

@@ -43,7 +43,7 @@ static enum state state_of(const struct node *node, const struct replica_status 
 
 	if (is_self && node->stopping)
 		return STATE_SHUTTING_DOWN;
-	if (is_self && status->state == REPLICA_PULLING)
+	if (is_self && (status->state == REPLICA_PULLING || status->joining))
 		return STATE_CATCHING_UP;
 	if (is_self && node->leaderless)
 		return STATE_UNKNOWN;
@@ -96,9 +96,10 @@ static void read_gossip(struct grpc_call *call, struct span request)
 
 	(void)request;
 	/* Python's client asks the next host only if this one fails, so it would never find the leader. */
-	if (grpc_node(call)->leaderless) {
-		grpc_finish(call, GRPC_UNAVAILABLE,
-			    "this node has no contact with a leader; ask another node");
+	if (grpc_node(call)->leaderless || node_replica_status(grpc_node(call))->joining) {
+		grpc_finish(
+			call, GRPC_UNAVAILABLE,
+			"this node is joining, or has no contact with a leader; ask another node");
 		return;
 	}
 	for (const struct gossip_member *member = members; member < members + count; member++) {

@@ -619,7 +619,7 @@ bool read_points_refuse_outside(struct request *request)
 {
 	const struct replica_status *status = node_replica_status(request->node);
 
-	if (status->state != REPLICA_FORMING && !status->removed)
+	if (!status->joining && !status->removed)
 		return false;
 	request_answer_not_ready(request, 0,
 				 status->removed ? NODE_REMOVED_MESSAGE : NODE_FORMING_MESSAGE);

@@ -92,7 +92,7 @@ static void answer_no_leader(struct request *request)
 	if (status->removed) {
 		why = NODE_REMOVED_MESSAGE "; the request was not executed";
 		reason = NODE_REMOVED_REASON;
-	} else if (status->state == REPLICA_FORMING) {
+	} else if (status->joining) {
 		why = NODE_FORMING_MESSAGE "; the request was not executed";
 		reason = NODE_FORMING_REASON;
 	}

@@ -17,14 +17,14 @@ static bool defer_while_behind(struct request *request)
 {
 	const struct replica_status *status = node_replica_status(request->node);
 	bool is_replaying = !status->has_applied_term && status->applied_index < status->last_index;
-	const char *reason = status->state == REPLICA_FORMING ? NODE_FORMING_REASON : NULL;
+	const char *reason = status->joining ? NODE_FORMING_REASON : NULL;
 
 	if (status->removed || status->leader_id == 0)
 		request_answer_retry(request, STATUS_NO_LEADER,
 				     status->removed ? NODE_REMOVED_REASON : reason,
 				     "the request was not executed: this node cannot determine the "
 				     "cluster's feature level until a leader is elected");
-	else if (status->state != REPLICA_RUNNING || is_replaying)
+	else if (status->state != REPLICA_RUNNING || status->joining || is_replaying)
 		request_answer_retry(request, STATUS_OVERLOADED, "catching_up",
 				     "the request was not executed: this node cannot determine the "
 				     "cluster's feature level until it has caught up");

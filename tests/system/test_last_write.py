@@ -2,6 +2,7 @@
 
 import glob
 import os
+import shutil
 import signal
 
 from annal_rpc import event
@@ -24,7 +25,11 @@ class LastWriteCase(OwnCase):
         return None
 
     def corrupt(self, node):
-        """Corrupts the write with the mark, and drops the unsynced notes as a power cut does."""
+        """Corrupts the write with the mark, and drops the unsynced notes as a power cut does.
+
+        The database goes too, because a slow machine may have flushed the mark. The node rebuilds it from its log.
+        """
+        shutil.rmtree(os.path.join(node.data, "store"))
         path, offset = self.segment_with_mark(node)
         with open(path, "r+b") as file:
             file.seek(offset)
