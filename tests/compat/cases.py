@@ -135,6 +135,30 @@ TOOL: list[tuple[str, str]] = [
     ("token revoke tool", ""),
     ("audit --limit 2", ""),
     ("backup --to {dir} --keep 2", ""),
+    ("backup {dir}/stale.annal --allow-stale", ""),
+    ("tail Order-1 --follow --limit 1", ""),
+    ("stream tombstone Tool-3 --yes", ""),
+    ("retention put Tool-1 --max-count 10 --yes", ""),
+    ("group put tool --category Order --prefix Order-1 --tag customer:7 --type OrderPlaced --if-revision 0", ""),
+    ("group put tool --lease-ms 10m --max-attempts 3 --max-parked 5 --retry-ms 0", ""),
+    ("group put tool --max-attempts 4 --if-revision 9", ""),
+    ("group reset tool --query category=Order --key none --after 0 --yes", ""),
+    ("group run tool --member first --limit 1 -- true", ""),
+    ("group get tool --after 0 --limit 1", ""),
+    ("group list --prefix to", ""),
+    ("consumers --prefix tool", ""),
+    ("group unpark tool --all", ""),
+    ("group skip tool 1", ""),
+    ("group delete tool --yes", ""),
+    ("group get tool", ""),
+    ("token make limited reader:*", ""),
+    ("limit put token limited --connections 2 --subscriptions 3 --events-per-second 4 --bytes-per-second 5000", ""),
+    ("limit list", ""),
+    ("limit delete token limited", ""),
+    ("limit put user nobody --connections 2", ""),
+    ("token revoke limited", ""),
+    ("compact --node 1", ""),
+    ("compact --cancel", ""),
     ("ready --write", ""),
     ("status", ""),
     ("status -o json", ""),
@@ -157,6 +181,7 @@ COMMON = {"--help", "--usage", "--version", "--output", "--timeout", "--url"}
 # They kill and restart nodes, or need their folders.
 UNTRIED = {
     "bench": {"--backup-dir", "--cluster-dir", "--file", "--kill", "--restart", "--times"},
+    "backup": {"--follow", "--every", "--full-every"},  # it runs until it is stopped; test_services.py has it
     "erasures": {"--erasures"},  # not a flag of this command: its help text mentions it
 }
 
@@ -178,6 +203,8 @@ QUERY = [
         "streams": ["Order-1"],
     }
 ]
+LEASE = {"group": "method", "lease": "first"}
+GROUP_OPTIONS = {"after": 0, "lease_ms": 600000, "max_attempts": 3, "retry_ms": 0, "max_parked": 5, "metadata": b"m"}
 METHODS: list[tuple[str, dict[str, Any]]] = [
     ("hello", {"client": "cases", "user": "u", "password": "p", "token": "t"}),
     ("ping", {}),
@@ -289,7 +316,25 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("unsubscribe", {"subscription": 99}),
     ("claim", {"consumer": "claimed", "holder": "first", "ttl_ms": 600000}),
     ("claim", {"consumer": "claimed", "holder": "second", "ttl_ms": 600000}),
+    ("claim_fail", {"consumer": "claimed", "holder": "first", "position": 4, "reason": "KeyError"}),
+    ("claim_get", {"consumer": "claimed"}),
     ("release", {"consumer": "claimed", "holder": "first"}),
+    ("append", {"stream": "Grouped-1", "events": [{"type": "T", "data": b""}]}),
+    ("group_put", {"group": "method", "query": [{"streams": ["Grouped-1"]}], "key": {"tag": "a"}, **GROUP_OPTIONS}),
+    ("group_put", {"group": "method", "key": "none"}),
+    ("group_put", {"group": "method", "key": "stream", "reset": True, "if_revision": 1}),
+    ("group_fetch", {**LEASE, "member": "m", "limit": 1, "max_bytes": 1000, "wait_ms": 10000}),
+    ("group_get", {"group": "method", "after": 0, "limit": 1, "details": True}),
+    ("group_ack", {**LEASE, "positions": [1], "failed": [{"position": 2, "reason": "r", "park": True}], "renew": True}),
+    ("group_ack", {**LEASE, "release": True}),
+    ("append", {"stream": "Grouped-2", "events": [{"type": "T", "data": b""}], "ack": {**LEASE, "positions": [1]}}),
+    ("group_unpark", {"group": "method", "positions": [1], "skip": True}),
+    ("group_list", {"prefix": "m", "after": "a", "limit": 10}),
+    ("group_delete", {"group": "method"}),
+    ("group_delete", {"group": "method"}),
+    ("metadata_put", {"stream": "Grouped-1", "data": b"{}", "max_age_s": 9999, "max_count": 5, "id": b"e" * 16}),
+    ("metadata_put", {"stream": "Grouped-1", "data": b"{}", "expected_version": 0}),
+    ("read_stream", {"stream": "$$Grouped-1"}),
     ("checkpoint_wait", {"consumer": "billing", "position": 1}),
     ("stream_truncate", {"stream": "Method-1", "before": 2, "expected_version": 2, "id": b"t" * 16}),
     ("stream_delete", {"stream": "Method-1", "expected_version": 2, "id": b"d" * 16}),
@@ -308,11 +353,14 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("erasure_status", {"erasure": 1}),
     ("erasure_status", {"limit": 1, "before": 3}),
     ("erasure_status", {"erasure": 99}),
+    ("erasure_list", {"from": 1}),
     ("user_put", {"user": "method", "password": "correct horse", "grants": ["reader:*"]}),
     ("user_list", {"after": "a", "limit": 10}),
     ("user_delete", {"user": "method"}),
     ("user_delete", {"user": "method"}),
     ("token_make", {"token": "method", "grants": ["reader:*"], "expires": 7 * 10**18}),
+    ("limit_put", {"token": "method", "connections": 1, "subscriptions": 2, "events_per_second": 3}),
+    ("limit_put", {"user": "nobody", "bytes_per_second": 4000}),
     ("token_list", {"after": "a", "limit": 10}),
     ("token_revoke", {"token": "method"}),
     ("token_revoke", {"token": "method"}),
@@ -328,6 +376,8 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("backup", {"path": "{dir}/method.annal", "timeout_ms": 20000}),
     ("backup", {"path": "{dir}/method.annal"}),
     ("backup_read", {"offset": 0, "limit": 100}),
+    ("compact_status", {}),
+    ("compact", {"cancel": True}),
     ("no_such_method", {}),
     ("cluster_transfer", {"id": 99}),
     ("cluster_transfer", {"timeout_ms": 20000}),
@@ -371,6 +421,10 @@ SETTINGS: dict[str, tuple[str, str]] = {
     "reset-login": ("yes", "perhaps"),
     "undelete-seconds": ("3600", "soon"),
     "audit-days": ("30", "none"),
+    "max-feature-level": ("13", "none"),
+    "auto-join": ("no", "perhaps"),  # the node of the tests is the only member
+    "allow-tls12": ("yes", "perhaps"),
+    "kurrent-acl": ("ignore", "perhaps"),
 }
 
 
@@ -447,7 +501,7 @@ def settings_of(build: str) -> dict[str, str]:
     """Of each setting the section that it stands in."""
     found, section = {}, ""
     for line in help_of(build, "annald").splitlines():
-        heading, setting = re.match(r"\[([a-z]+)\]$", line), re.match(r"  --([a-z-]+) ", line)
+        heading, setting = re.match(r"\[([a-z]+)\]$", line), re.match(r"  --([a-z0-9-]+) ", line)
         if heading:
             section = heading[1]
         elif setting and section:

@@ -55,8 +55,11 @@ class Persistent(workload.Client):  # type: ignore[misc]
         try:
             super().run()
         finally:
-            for connection in self.connections.values():
-                connection.close()
+            self.close()
+
+    def close(self) -> None:
+        for connection in self.connections.values():
+            connection.close()
 
     def outcome_of_error(self, error: Any) -> str:
         return "unknown" if error.code in (*workload.SAFE_TO_RETRY, "TIMEOUT", "NOT_READY") else "rejected"
@@ -65,7 +68,7 @@ class Persistent(workload.Client):  # type: ignore[misc]
         deadline = time.monotonic() + GIVE_UP_SECONDS
         while True:
             attempt = self.attempt({**params, "timeout_ms": workload.CALL_TIMEOUT_MS}, method)
-            if attempt.outcome in ("ok", "rejected"):
+            if attempt.outcome not in ("unknown", "refused"):
                 return attempt
             if time.monotonic() > deadline:
                 raise AssertionError(f"{method} {params}: {attempt}")
@@ -84,13 +87,14 @@ class Destroyer(Persistent):
     def __init__(self, world: Any, number: int) -> None:
         super().__init__(world, number)
         self.done: dict[str, str] = {}
+        self.repeats_erasures = False
 
     def change(self, method: str, **params: Any) -> Any:
         return self.must(method, id=annal_rpc.new_id(), **params)
 
     def erase(self, **params: Any) -> None:
-        """A released leader that has not applied its log finds no events. It says so, and the erasure is sent again."""
-        for _ in range(100):
+        """A leader of cc85f2b that has not applied its log finds no events. Only then is the erasure sent again."""
+        for _ in range(100 if self.repeats_erasures else 1):
             attempt = self.request("erase", id=annal_rpc.new_id(), **params)
             if attempt.outcome == "ok" and attempt.answer["events"] > 0:
                 return

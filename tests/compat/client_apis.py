@@ -35,7 +35,8 @@ def typescript_modules(source: str) -> str:
         output_of(build_script)
         return os.path.join(ROOT, "build", "typescript", "user", "node_modules")
     output_of(build_script, "tools")
-    package, modules = os.path.join(source, "client", "typescript"), os.path.join(source, "node_modules")
+    # Not in `source` itself, where the release's driver would find it before the client that NODE_PATH names.
+    package, modules = os.path.join(source, "client", "typescript"), os.path.join(source, "user", "node_modules")
     installed = os.path.join(modules, "@annal", "client")
     if not os.path.exists(installed):
         if not os.path.lexists(os.path.join(package, "node_modules")):

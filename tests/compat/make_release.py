@@ -30,6 +30,7 @@ from reads import all_reads, answer_of
 from release import Release, compressed
 from release_build import source_of
 from secure import write_secure
+from services import write_grpc, write_services
 
 
 def show(name: str, path: str) -> str:
@@ -181,7 +182,7 @@ def main() -> int:
     release = Release(arguments.name)
     os.makedirs(release.folder, exist_ok=True)
     addresses = Addresses()
-    for write in (write_data, write_cases, write_secure):
+    for write in (write_data, write_cases, write_secure, write_services, write_grpc):
         with tempfile.TemporaryDirectory(prefix="annal-release-") as work:
             write(release, arguments.build, work)
     addresses.close()

@@ -17,10 +17,16 @@ from typing import Any
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
-sys.path.insert(0, os.path.join(ROOT, "tests", "system"))
-# They have no types.
-annal_rpc: Any = importlib.import_module("annal_rpc")
-cluster_module: Any = importlib.import_module("cluster")
+sys.path.append(os.path.join(ROOT, "tests", "system"))  # last, because both directories have a test_backup_follow
+
+
+def system_module(name: str) -> Any:
+    """Returns a module of tests/system. These modules have no types."""
+    return importlib.import_module(name)
+
+
+annal_rpc = system_module("annal_rpc")
+cluster_module = system_module("cluster")
 
 HOSTS = "127.73.4"
 BASE_PORT = 18400

@@ -8,6 +8,10 @@ reads.ndjson.zst   reads and their responses
 about.json         commit, feature level, and the expected positions and running hashes
 secure.tar.zst     data directories of a cluster with users and tokens, without its key
 secure.json        its tokens, account listings, audit log and running hash
+services.tar.zst   the data directory of a killed node with groups, subscriptions, metadata and events from gRPC
+continuous.tar.zst a continuous backup of that node
+services.json      the work that its groups have left, reads, and running hashes
+grpc.ndjson        gRPC requests to that node, and their responses
 annal.h            the C header
 python.ndjson      the Python API
 typescript.ndjson  the TypeScript API
@@ -99,20 +103,15 @@ class Release:
         ]
         subprocess.run([*command, "--exclude=annald.pid", "."], check=True)
 
+    def unpack(self, name: str, folder: str) -> None:
+        command = ["tar", "--extract", "--file", self.path(name), "--directory", folder]
+        subprocess.run([*command, "--no-same-owner", "--use-compress-program=zstd -q --long=27"], check=True)
+
     def unpack_cluster(self, parent: str, name: str = "cluster.tar.zst") -> Any:
         """The cluster of then in a folder below `parent`. It does not run yet."""
         folder = os.path.join(parent, "cluster")
         os.mkdir(folder)
-        command = [
-            "tar",
-            "--extract",
-            "--file",
-            self.path(name),
-            "--directory",
-            folder,
-        ]
-        command += ["--no-same-owner", "--use-compress-program=zstd -q --long=27"]
-        subprocess.run(command, check=True)
+        self.unpack(name, folder)
         for path in glob.glob(f"{folder}/node-*/annald.conf"):
             replace_in(path, PLACE, folder)
         with open(os.path.join(folder, "cluster"), "a", encoding="utf-8") as file:

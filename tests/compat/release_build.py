@@ -78,9 +78,13 @@ def compile_program(path: str, *arguments: str) -> None:
 
 
 def combine_sources(folder: str) -> None:
-    """Replaces the release's C files by fewer and larger ones, which compile in half the time."""
+    """Replaces the release's C files by fewer and larger ones, which compile in half the time.
+
+    A file that the Makefile names stays apart."""
+    named = Path(folder, "Makefile").read_text(encoding="utf-8").split()
     for pattern in COMBINED:
-        sources = [path for path in Path(folder).glob(pattern) if path.name != "main.c"]
+        sources = [path for path in Path(folder).glob(pattern) if str(path.relative_to(folder)) not in named]
+        sources = [path for path in sources if path.name != "main.c"]
         for files in unity.groups_of(sources, Path(folder)):
             parts = [file.rename(file.with_suffix(".part")) for file in files]
             files[0].with_suffix(".unit.c").write_text(unity.unit_of(parts), encoding="utf-8")

@@ -11,7 +11,7 @@ import unittest
 from typing import Any
 
 import churn
-from nodes import BUILD, PASSING, annal_rpc, run_tool
+from nodes import BUILD, annal_rpc, run_tool
 from release import releases_with
 from release_build import build_of
 from upgrade import GROUP, Upgrade, level_of
@@ -41,7 +41,8 @@ class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
 
     def upgrade_and_roll_back(self) -> None:
         upgrade = self.upgrade
-        self.bad_tool("upgrade the node", "compact")
+        if not upgrade.has_groups:  # online compaction came with the same release
+            self.bad_tool("upgrade the node", "compact")
         for number in NODES:
             upgrade.replace(number, "new", hold=True)
         self.use_new_version()
@@ -68,11 +69,13 @@ class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
     def use_new_version(self) -> None:
         """Uses everything that the new version writes differently, or that the release does not have."""
         self.retry(self.append_with_grpc)
-        self.retry(lambda: self.good_tool("import", "-", stdin=json.dumps(IMPORTED).encode()))
+        self.good_tool("import", "-", stdin=json.dumps(IMPORTED).encode())
         self.upgrade.wait_for_churn()
-        self.retry(self.back_up)
+        self.back_up()
         self.good_tool("compact")
-        self.assertIsNotNone(churn.error_of(self.upgrade.cluster.leader().call, "group_put", GROUP))
+        self.upgrade.wait_for_workers()
+        if not self.upgrade.has_groups:
+            self.assertIsNotNone(churn.error_of(self.upgrade.cluster.leader().call, "group_put", GROUP))
 
     def append_with_grpc(self) -> None:
         self.grpc = grpc_client.Channel.to(self.upgrade.cluster.leader())
@@ -100,15 +103,16 @@ class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
         return [read(node, stream) for node in nodes for stream in ("Grpc-1", "History-1")]
 
     def retry(self, action: Any) -> Any:
-        """Repeats an action that a change of leader can interrupt."""
+        """Repeats an action while the restarts leave the cluster without a leader."""
         deadline = time.monotonic() + 120
         while True:
             try:
                 return action()
-            except (*PASSING, grpc_client.GrpcError, AssertionError):
-                if time.monotonic() > deadline:
+            except (annal_rpc.RpcError, grpc_client.GrpcError) as error:
+                code = error.code if isinstance(error, annal_rpc.RpcError) else error.status
+                if code not in ("NO_LEADER", "NOT_READY", "UNAVAILABLE") or time.monotonic() > deadline:
                     raise
-                time.sleep(0.2)
+            time.sleep(0.2)
 
     def backup_path(self) -> str:
         return os.path.join(self.upgrade.cluster.parent, "held.annal")

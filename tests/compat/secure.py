@@ -46,6 +46,9 @@ def store_accounts(filler: Filler) -> dict[str, str]:
     filler.call("user_put", user="clerk", password=PASSWORD, grants=["writer:Order-*"])
     filler.call("user_put", user="deleted", password=PASSWORD, grants=["reader:*"])
     filler.call("user_delete", user="deleted")
+    tokens["limited"] = filler.call("token_make", token="limited", grants=["reader:*"])["token"]
+    filler.call("limit_put", token="limited", connections=1, subscriptions=1)
+    filler.call("limit_put", user="clerk", events_per_second=500, bytes_per_second=1 << 20)
     return tokens
 
 

@@ -1,4 +1,4 @@
-"""A continuous backup during a rolling upgrade: it reads from upgraded nodes, and releases reject its increments."""
+"""A continuous backup during a rolling upgrade: it reads from upgraded nodes, and cc85f2b rejects its increments."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import time
 from typing import Any
 
 from nodes import BUILD, annal_rpc, program, use_build
-from release import all_releases
+from release import Release
 from release_build import build_of
 from released_case import ReleasedCase
 
@@ -24,7 +24,7 @@ class FollowTest(ReleasedCase):
             time.sleep(0.05)
 
     def test_one_upgraded_node_is_enough(self) -> None:
-        release = all_releases()[-1]
+        release = Release("cc85f2b")  # the last one without increments
         cluster, directory = self.of_release(release), os.path.join(self.work, "backup")
         use_build(cluster, build_of(release))
         cluster.start().wait_writable()

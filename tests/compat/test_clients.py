@@ -67,6 +67,7 @@ class MixedClientsTest(unittest.TestCase):
         os.symlink(os.path.join(clients, "annal"), os.path.join(programs, "annal"))
         driver = [*glob.glob(f"{source}/tests/clients/c/*.c"), "-D_GNU_SOURCE", "-I", source, "-I", release.folder]
         linked = [os.path.join(clients, "libannal.a"), os.path.join(build_of(release), "base.a"), "-ljansson", "-lzstd"]
+        linked += os.environ.get("LIBS_base", "").split()
         compile_program(os.path.join(programs, "client-c"), *driver, *linked)
 
         def run(client: str) -> str:
@@ -74,7 +75,7 @@ class MixedClientsTest(unittest.TestCase):
                 *(sys.executable, os.path.join(HERE, "client_cases.py"), source, self.extent, client),
                 ANNAL_BIN_DIR=programs,
                 CLIENT_PYTHON=os.path.join(libraries, "client", "python"),
-                CLIENT_NODE=typescript_modules(libraries) if client == "typescript" else "",
+                CLIENT_NODE=f"{typescript_modules(libraries)}:{NODE_TOOLS}" if client == "typescript" else "",
             )
 
         # Each client has its own nodes, and mostly waits for them.

@@ -1,4 +1,4 @@
-"""The users, tokens and audit log that a release stored are in force on every node."""
+"""The users, tokens, limits and audit log that a release stored are in force on every node."""
 
 from __future__ import annotations
 
@@ -37,11 +37,21 @@ class SecureTest(ReleasedCase):
                 self.assert_writes_only_orders(node, token=tokens[name])
             for token in (tokens["revoked"], bootstrap):
                 self.assert_error("UNAUTHENTICATED", connect_as, node, token=token)
+            if "limited" in tokens:
+                self.assert_limits_apply(node, tokens["limited"])
         self.assert_writes_only_orders(cluster[1], user="clerk", password=PASSWORD)
         self.assert_error("UNAUTHENTICATED", connect_as, cluster[2], user="clerk", password="previous password")
         self.assert_error("UNAUTHENTICATED", connect_as, cluster[3], user="deleted", password=PASSWORD)
         audit = audit_of(BUILD, cluster, tokens["admin"])
         self.assertTrue(holds(about["audit"], audit[: len(about["audit"])]), audit)
+        cluster.stop()
+
+    def assert_limits_apply(self, node: Any, token: str) -> None:
+        """The token may have one connection and one subscription on each node."""
+        with connect_as(node, token=token) as connection:
+            self.assert_error("OVERLOADED", connect_as, node, token=token)
+            connection.subscribe(stream="Order-1")
+            self.assert_error("OVERLOADED", connection.subscribe, stream="Order-1")
 
     def assert_writes_only_orders(self, node: Any, **credentials: str) -> None:
         with connect_as(node, **credentials) as connection:

@@ -3,14 +3,13 @@ while."""
 
 from __future__ import annotations
 
-import os
 import unittest
 
-from nodes import digest_at, program, use_build
+from nodes import BUILD, digest_at, use_build
 from release import Release, all_releases
 from release_build import build_of
 from released_case import ReleasedCase
-from upgrade import APPENDS_MIN, Upgrade, max_level_of
+from upgrade import APPENDS_MIN, Upgrade
 
 # (node, the version that it gets), from 3 × old to 3 × new
 STEPS = [(1, "new"), (2, "new"), (1, "old"), (3, "new"), (1, "new")]
@@ -29,7 +28,7 @@ class UpgradeTest(unittest.TestCase):
                 self.check_upgrade(release)
 
     def check_upgrade(self, release: Release) -> None:
-        upgrade = Upgrade(release, build_of(release), os.path.dirname(program("annald")), seed=1)
+        upgrade = Upgrade(release, build_of(release), BUILD, seed=1)
         wrong = ["it did not come to its end"]
         try:
             for number, version in STEPS:
@@ -59,21 +58,19 @@ class PullTest(ReleasedCase):
     def test_from_released_nodes(self) -> None:
         for release in all_releases():
             with self.subTest(release.name):
-                self.check_pull(release, build_of(release), os.path.dirname(program("annald")))
+                self.check_pull(release, build_of(release), BUILD)
 
     def test_from_new_nodes(self) -> None:
         for release in all_releases():
             with self.subTest(release.name):
-                self.check_pull(release, os.path.dirname(program("annald")), build_of(release))
+                self.check_pull(release, BUILD, build_of(release))
 
     def check_pull(self, release: Release, serving: str, joining: str) -> None:
         about, cluster = release.read("about.json"), self.of_release(release)
         use_build(cluster, serving)
+        for node in cluster.nodes.values() if serving == BUILD else ():
+            node.configure("node", "max-feature-level", about["level"])
         cluster.start()
-        if max_level_of(cluster.leader()) > about["level"]:
-            print(f"    {release.name}: today's nodes write what it cannot read", flush=True)
-            cluster.stop()
-            return
         use_build(cluster, joining)
         new = cluster.add(5)
         addresses = {"peer_address": new.peer_address, "client_address": new.address}

@@ -6,6 +6,7 @@ was lost, doubled or misplaced. Beside them `annal import` of the release and of
 without a break; the library in them tries again, so none of their appends may fail.
 
 If the release has authentication, the cluster is secure, and the clients of churn.py erase, delete and change tokens.
+If it has consumer groups, the workers of group_workers.py run too.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ import uuid
 from typing import Any
 
 import churn
+import group_workers
 from nodes import PASSING, annal_rpc, cluster_module, run_tool, use_build
 from release import Release
 from secure import url_with, use_token
@@ -96,11 +98,14 @@ class Upgrade:
     def __init__(self, release: Release, old: str, new: str, seed: int) -> None:
         self.builds = {"old": old, "new": new}
         self.level = release.read("about.json")["level"]
+        self.has_groups = self.level >= group_workers.LEVEL
         self.cluster = cluster_module.Cluster(3, [cluster_module.LONG_TIMEOUT], secure=release.has("secure.json"))
         use_build(self.cluster, old)
         try:
             self.cluster.start()
             url = self.create_tokens() if self.cluster.secure else self.cluster.url()
+            if self.has_groups:
+                group_workers.create_group(self.cluster.leader())
         except BaseException:
             self.cluster.close(failed=True)
             raise
@@ -112,7 +117,10 @@ class Upgrade:
         self.subscribers = [workload.Subscriber(self.world, number, query=query) for number in self.cluster.nodes]
         kinds = [churn.Destroyer, churn.Administrator] if self.cluster.secure else []
         self.churners = [kind(self.world, 0) for kind in kinds]
-        self.clients = [*self.some_clients(), *self.churners]
+        if self.churners:
+            self.churners[0].repeats_erasures = release.name == "cc85f2b"
+        self.workers = [group_workers.Worker(self.world, number) for number in range(3 if self.has_groups else 0)]
+        self.clients = [*self.some_clients(), *self.churners, *self.workers]
         for thread in [*self.importers, *self.subscribers, *self.clients]:
             thread.start()
 
@@ -185,6 +193,7 @@ class Upgrade:
                     raise
         self.led.add((" ".join(sorted(self.versions.values())), self.versions[number]))
         time.sleep(LEAD_SECONDS)
+        self.wait_for_workers()
 
     def lead_by_each_version(self) -> None:
         """Leadership goes from one version to the other, and back."""
@@ -198,7 +207,7 @@ class Upgrade:
         levels = {node.number: level_of(node) for node in self.cluster.running()}
         if max(levels.values()) > self.level:
             self.world.problem("level-raised-early", f"levels {levels} with versions {self.versions}")
-        for node in self.cluster.running():
+        for node in [] if self.has_groups else self.cluster.running():
             if churn.error_of(node.call, "group_put", GROUP) is None:
                 self.world.problem("group-created-early", f"node {node.number} with versions {self.versions}")
 
@@ -224,6 +233,17 @@ class Upgrade:
         while len(destroyer.done) < wanted and destroyer.is_alive():
             time.sleep(0.05)
 
+    def wait_for_workers(self) -> None:
+        """Waits until the group has handled another event."""
+        before, deadline = self.handled(), time.monotonic() + 120
+        while self.workers and self.handled() == before:
+            if time.monotonic() > deadline:
+                raise AssertionError(f"the group makes no progress with versions {self.versions}")
+            time.sleep(0.05)
+
+    def handled(self) -> int:
+        return sum(worker.handled for worker in self.workers)
+
     def may_go_back(self) -> bool:
         """Returns False if the new version has a level that the release cannot read."""
         return bool(max_level_of(self.cluster.leader()) <= self.level)
@@ -240,6 +260,7 @@ class Upgrade:
         self.world.stop_clients.set()
         for thread in [*self.importers, *self.clients]:
             thread.join(120)
+        totals = group_workers.finish(self.world) if self.workers else []
         logs, digests = workload.collect(self.world, self.subscribers)
         contenders.read_last_checkpoints(self.world)
         histories = workload.histories(self.world, self.subscribers)
@@ -249,7 +270,7 @@ class Upgrade:
         found = checker.check(self.world.appends, logs, digests, **histories)
         found = [one for one in found if not self.churners or one.kind != "position-gap"]
         wrong = [f"{kind}: {detail}" for kind, detail in self.world.problems]
-        wrong += [str(violation) for violation in found]
+        wrong += [str(violation) for violation in found] + totals
         for churner, node in itertools.product(self.churners, self.cluster.nodes.values()):
             wrong += churner.verify(node)
         return wrong + self.lost_imports(next(iter(logs.values()), []))
@@ -272,6 +293,8 @@ class Upgrade:
             imported += (
                 f"; {len(self.churners[0].done)} streams erased or deleted, {len(self.churners[1].tokens)} tokens"
             )
+        if self.workers:
+            imported += f"; {self.handled()} events handled by a group"
         return f"appends: {counts}; longest gap {self.world.longest_gap:.2f} s; imported {imported}"
 
     def close(self, failed: bool) -> None:
