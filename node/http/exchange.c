@@ -192,8 +192,7 @@ static void log_in(struct http_exchange *exchange)
 	exchange->logging_in = true;
 	buffer_init(&hello);
 	write_request(&hello, exchange->msgid, span_of_string("hello"));
-	mp_write_map(&hello, 1);
-	mp_put_str(&hello, "token", buffer_span(&exchange->token));
+	http_login_write_hello(&hello, buffer_span(&exchange->token));
 	session_receive(exchange->session, hello.data, hello.size);
 	buffer_close(&hello);
 }

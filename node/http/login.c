@@ -15,10 +15,12 @@
 #define SCHEME      "Bearer "
 #define COOKIE      "annal-token"
 #define TOKEN_BYTES 512u
+/* A user's credentials take the place of a token, as the name and the password, each followed by a newline. No header has one. */
+#define CREDENTIALS_BYTES (LIMIT_ACCOUNT_NAME_BYTES + LIMIT_PASSWORD_BYTES + 2)
 
 /* An encrypted cookie is SEALED, followed by the sealed token (base/tls/cipher.h) in hexadecimal. */
 #define SEALED            '~'
-#define SEALED_BYTES      (TOKEN_BYTES + CIPHER_OVERHEAD_BYTES)
+#define SEALED_BYTES      (CREDENTIALS_BYTES + CIPHER_OVERHEAD_BYTES)
 #define COOKIE_NAME_BYTES 32u
 
 /* ---- the cookie ---- */
@@ -60,7 +62,7 @@ static bool seal(const struct http_exchange *exchange, struct span token, struct
 static void unseal(const struct http_exchange *exchange, struct span hex, struct buffer *token)
 {
 	const size_t size = hex.size / 2;
-	uint8_t sealed[SEALED_BYTES], plain[TOKEN_BYTES];
+	uint8_t sealed[SEALED_BYTES], plain[CREDENTIALS_BYTES];
 
 	if (exchange->node->identity == NULL || size > sizeof sealed ||
 	    !hex_parse(hex.data, sealed, size))
@@ -125,6 +127,21 @@ void http_login_token(const struct http_exchange *exchange, struct buffer *token
 		buffer_append_span(token, text);
 }
 
+void http_login_write_hello(struct buffer *into, struct span token)
+{
+	const uint8_t *end = memchr(token.data, '\n', token.size - 1);
+
+	mp_write_map(into, end != NULL ? 2 : 1);
+	if (end == NULL) {
+		mp_put_str(into, "token", token);
+		return;
+	}
+	size_t name_bytes = (size_t)(end - token.data);
+
+	mp_put_str(into, "user", span_of(token.data, name_bytes));
+	mp_put_str(into, "password", span_of(end + 1, token.size - name_bytes - 2));
+}
+
 /* ---- POST /login ---- */
 
 /* An empty value deletes the cookie. */
@@ -182,36 +199,52 @@ static void on_tried(struct http_exchange *exchange, bool failed, struct span an
 		reply_with_cookie(exchange, buffer_span(&exchange->token));
 }
 
-static bool find_token(struct span params, struct span *token)
+/* Appends the token or the user's credentials of a request for /login. Returns false if it has neither, or both. */
+static bool find_credentials(struct span params, struct buffer *into)
 {
 	MP_UNPACK(map, params);
+	struct span token, user, password;
 
-	return mp_bytes(mp_get(map, "token"), token);
+	if (mp_get(map, "user") == NULL) {
+		if (!mp_bytes(mp_get(map, "token"), &token) || !is_plain(token))
+			return false;
+		buffer_append_span(into, token);
+		return true;
+	}
+	if (mp_get(map, "token") != NULL || !mp_bytes(mp_get(map, "user"), &user) ||
+	    !mp_bytes(mp_get(map, "password"), &password) || user.size == 0 || !is_plain(user) ||
+	    user.size > LIMIT_ACCOUNT_NAME_BYTES || password.size > LIMIT_PASSWORD_BYTES)
+		return false;
+	buffer_append_span(into, user);
+	buffer_append(into, "\n", 1);
+	buffer_append_span(into, password);
+	buffer_append(into, "\n", 1);
+	return true;
 }
 
 void http_login_serve(struct http_exchange *exchange, struct http_target target)
 {
 	struct http_request *request = &exchange->reader.request;
 	char problem[JSON_PARAMS_PROBLEM_BYTES];
-	struct buffer params;
-	struct span token = {0};
+	struct buffer params = {0}, token = {0};
 
 	(void)target;
-	buffer_init(&params);
 	if (!json_params_write(&params, buffer_span(&request->body), 2, problem)) {
 		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT, problem);
-	} else if (!find_token(buffer_span(&params), &token) || !is_plain(token)) {
-		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT,
-				     "expected {\"token\": \"…\"}, with a token as printed by "
-				     "`annal token make`");
+	} else if (!find_credentials(buffer_span(&params), &token)) {
+		http_exchange_refuse(
+			exchange, STATUS_INVALID_ARGUMENT,
+			"expected {\"user\": \"…\", \"password\": \"…\"} with a valid user name, "
+			"or {\"token\": \"…\"} with a token as printed by `annal token create`");
 	} else if (token.size == 0) {
-		reply_with_cookie(exchange, token);
+		reply_with_cookie(exchange, buffer_span(&token));
 	} else {
-		/* Any call tries the token of its request. */
+		/* Every call authenticates with the credentials of its request. */
 		buffer_clear(&request->authorization);
 		buffer_append_span(&request->authorization, span_of_string(SCHEME));
-		buffer_append_span(&request->authorization, token);
+		buffer_append_span(&request->authorization, buffer_span(&token));
 		http_exchange_call(exchange, span_of_string("ping"), MP_EMPTY_MAP, on_tried);
 	}
+	buffer_close(&token);
 	buffer_close(&params);
 }

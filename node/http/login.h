@@ -17,5 +17,7 @@
 void http_login_token(const struct http_exchange *exchange, struct buffer *token);
 /* POST /login {"token": …}: tries the token; an empty one takes the cookie away. */
 void http_login_serve(struct http_exchange *exchange, struct http_target target);
+/* Writes the parameters of `hello` for what http_login_token() returned, which must not be empty. */
+void http_login_write_hello(struct buffer *into, struct span token);
 
 #endif

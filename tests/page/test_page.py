@@ -391,6 +391,19 @@ class EncryptedTest(SharedCase):
             run_calls(self.browser, folder, ANNAL_URL=self.cluster.url(), TOKEN=self.cluster.token())
         self.assertEqual(len(self.read(self.client, stream)["events"]), 4)
 
+    def test_a_person_logs_in_with_a_password(self):
+        user = f"ada{os.getpid()}"
+        self.client.call("user_put", {"user": user, "password": "correct horse ", "grants": ["reader:*"]})
+        self.browser = Browser(arguments=["--ignore-certificate-errors"])
+        self.addCleanup(self.browser.close)
+        self.browser.open(self.cluster.leader(), "#/streams", "https")
+        self.browser.wait_for("the login", lambda: self.browser.all("input[name=user]"))[0].send_keys(user)
+        password = self.browser.all("input[name=password]")[0]
+        password.send_keys("correct horse", Keys.ENTER)
+        self.browser.wait_for("the rejection", lambda: self.browser.all(".login [role=alert]"))
+        password.send_keys(" ", Keys.ENTER)
+        self.browser.wait_for("a way out", lambda: self.browser.all(".leave"))
+
     def test_a_narrow_token_sees_only_its_own_streams(self):
         own, other = self.new_stream("Own"), self.new_stream("Other")
         for stream in (own, other):

@@ -565,6 +565,28 @@ class LoginTest(unittest.TestCase):
             self.assertEqual(self.ask("/metrics", token)[0], 200)
             self.assertEqual(self.ask("/v1/count")[0], 401)
 
+    def test_a_password_login_lasts_until_the_password_changes(self) -> None:
+        def put_user(password):
+            user = {"user": "ada", "password": password, "grants": ["reader:*"], "timeout_ms": 60000}
+            self.assertEqual(self.ask("/v1/user_put", self.cluster.token(), user)[0], 200)
+
+        def post(path, body, cookie=""):
+            self.connection.request("POST", path, json.dumps(body), {"Cookie": cookie} if cookie else {})
+            answer = self.connection.getresponse()
+            answer.read()
+            return answer.status, answer.getheader("Set-Cookie", "").split(";")[0]
+
+        password = " é\n;" + "x" * 1018 + " "
+        put_user(password)
+        self.assertEqual(post("/login", {"user": "ada", "password": password[:-1]}), (401, ""))
+        for body in ({"user": "ada"}, {"user": "a\nb", "password": "x"}, {"user": "ada", "password": password + "x"}):
+            self.assertEqual(post("/login", body), (400, ""))
+        status, cookie = post("/login", {"user": "ada", "password": password})
+        self.assertEqual(status, 204)
+        self.assertEqual([post(path, {}, cookie)[0] for path in ("/v1/count", "/v1/user_list")], [200, 403])
+        put_user("another password")
+        self.assertEqual(post("/v1/count", {}, cookie)[0], 401)
+
     def test_grants_hold(self) -> None:
         token = self.cluster.token()
         _, made = self.ask("/v1/token_make", token, {"token": "reader", "grants": ["reader:Order-*"]})

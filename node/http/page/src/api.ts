@@ -155,8 +155,8 @@ export async function figures(): Promise<Record<string, number>> {
 }
 
 /** The node answers with a cookie, which goes with all that this page asks. An empty token takes it away. */
-export async function logIn(token: string): Promise<void> {
-  await post("login", { token });
+export async function logIn(credentials: { token: string } | { user: string; password: string }): Promise<void> {
+  await post("login", credentials);
 }
 
 const AGAIN_MS = 1000;

@@ -1,4 +1,4 @@
-/** Where the cluster wants to know who asks. */
+/** The login form of a cluster that requires authentication. */
 import { Component, h } from "preact";
 import { logIn } from "./api";
 
@@ -7,9 +7,14 @@ export class Login extends Component<Record<string, never>, { problem: string }>
 
   private submit = async (event: Event): Promise<void> => {
     event.preventDefault();
-    const field = (event.target as HTMLFormElement).elements.namedItem("token") as HTMLInputElement;
+    const form = new FormData(event.target as HTMLFormElement);
+    const [token, user] = [String(form.get("token")).trim(), String(form.get("user")).trim()];
+    if (token === "" && user === "") {
+      this.setState({ problem: "Enter a user name and password, or a token." });
+      return;
+    }
     try {
-      await logIn(field.value.trim());
+      await logIn(token !== "" ? { token } : { user, password: String(form.get("password")) });
       location.reload();
     } catch (error) {
       this.setState({ problem: (error as Error).message });
@@ -21,11 +26,19 @@ export class Login extends Component<Record<string, never>, { problem: string }>
       <form class="login" onSubmit={this.submit}>
         <h1>Log in</h1>
         <label>
-          Token{" "}
+          User name
+          <input name="user" autocomplete="username" />
+        </label>
+        <label>
+          Password
+          <input name="password" type="password" autocomplete="current-password" />
+        </label>
+        <label>
+          Or a token{" "}
           <span class="dim">
             from <code>annal token create</code> or <code>annald --print-connection</code>
           </span>
-          <input name="token" type="password" autocomplete="current-password" />
+          <input name="token" type="password" autocomplete="off" />
         </label>
         <button type="submit" class="main">
           Log in
