@@ -265,9 +265,11 @@ static struct account wanted_account(const struct change *change)
 
 	if (change->kind == CHANGE_PUT)
 		account.salt = span_of(change->salt, SECRET_SALT_BYTES);
+	if (!account.deleted || (change->account == ACCOUNT_TOKEN &&
+				 store_level(change->write.request->node->store) >= LEVEL_REVISED))
+		memcpy(account.limits, stored->limits, sizeof account.limits);
 	if (account.deleted || stored->deleted)
 		return account;
-	memcpy(account.limits, stored->limits, sizeof account.limits);
 	if (change->grants.data == NULL)
 		account.grants = stored->grants;
 	if (change->password.data == NULL) {

@@ -52,10 +52,12 @@ void account_put_limits(struct buffer *into, const struct account *account)
 
 static void write_account(const struct account *account, struct buffer *text)
 {
-	mp_write_map(text, account->deleted ? 1 : 6u + account_has_limits(account));
+	mp_write_map(text, (account->deleted ? 1u : 6u) + account_has_limits(account));
 	mp_put_str(text, "made_by", account->made_by);
-	if (account->deleted)
+	if (account->deleted) {
+		account_put_limits(text, account);
 		return;
+	}
 	mp_write_string(text, "grants");
 	buffer_append_span(text, account->grants);
 	mp_put_i64(text, "expires", account->expires);
@@ -90,7 +92,7 @@ int account_parse(const struct record *record, struct account *account)
 	for (int i = 0; i < ACCOUNT_LIMITS; i++)
 		(void)mp_u64(mp_get(limits, account_limit_names[i]), &account->limits[i]);
 	if (!system_is_access_stream(record->stream) || mp_pairs(limits) != count_limits(account) ||
-	    mp_pairs(map) != (account->deleted ? 1 : 6u + account_has_limits(account)) ||
+	    mp_pairs(map) != (account->deleted ? 1u : 6u) + account_has_limits(account) ||
 	    !mp_str(mp_get(map, "made_by"), &account->made_by))
 		return -EBADMSG;
 	if (account->deleted)

@@ -8,6 +8,7 @@
  *                    $token-revoked    {made_by: str}
  *
  * From feature level 13 on, an account that has limits has a seventh key, `limits`: a map from names in account_limit_names to u64.
+ * From level 14 on, `$token-revoked` keeps that key, so that a new token of the same name inherits the limits.
  *
  * `kind` says how the secret was made: 1 scrypt of the password with N = 16384, r = 8, p = 5 and the salt (RFC 7914);
  * 2 SHA-256 of the whole token, without a salt, since a token is 32 random bytes. What a grant may be is the business of

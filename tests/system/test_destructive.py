@@ -206,6 +206,13 @@ class ConfirmationTest(Tool, SharedCase):
         for age, loss in (("1h", "0 of the 4"), ("1s", "4 of the 4")):
             self.assertIn(loss, self.on_terminal("retention", "put", stream, "--max-age", age, reply=b"no\n")[1])
 
+    def test_a_category_counts_all_of_its_streams(self):
+        category = self.unique("C")
+        writes = [{"stream": f"{category}-{number}", "events": [event(), event()]} for number in range(1500)]
+        self.client.append({"writes": writes})
+        _, shown = self.on_terminal("retention", "put", category, "--category", "--max-count", 1, reply=b"no\n")
+        self.assertIn("1500 of the 3000 events in 1500 streams", shown)
+
     def test_a_category_counts_streams_by_the_limit_that_applies(self):
         category = self.unique("C")
         self.filled(5, category)

@@ -355,6 +355,19 @@ class ToolTest(Tool, LimitCase):
         self.good("limit", "delete", "token", self.name)
         self.assertEqual(self.listed(), [])
 
+    def test_a_replaced_token_keeps_its_limits(self):
+        self.good("limit", "put", "token", self.name, "--connections", 3)
+        expected = self.listed()
+        successor = self.name + "-2"
+        self.good("token", "create", successor, "--replaces", self.name)
+        tokens = {each["token"]: each for each in self.admin("token_list")["tokens"]}
+        for field in ("grants", "limits"):
+            self.assertEqual(tokens[successor][field], tokens[self.name][field])
+        self.good("token", "revoke", self.name)
+        self.assertEqual(self.listed(), [])
+        self.good("token", "create", self.name, "reader:*")
+        self.assertEqual(self.listed(), expected)
+
     def test_an_import_waits_for_the_rate_limit(self):
         self.exhaust()
         url = self.cluster.url().replace(self.cluster.token(), self.secret)

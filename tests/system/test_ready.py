@@ -42,6 +42,13 @@ class NotReadyTest(OwnCase):
                 break
         self.assertIn(f"annal: not ready: {reason}", done.stderr)
 
+    def test_a_named_node_is_checked_itself(self):
+        asked, named = self.cluster[1], self.cluster[2]
+        self.assertEqual(json.loads(ready(asked, "--node", "2", "--timeout", "60s").stdout)["node"], 2)
+        named.kill()
+        self.assert_not_ready(asked, "the node does not respond", "--node", "2")
+        self.assert_not_ready(asked, "the cluster has no node 7", "--node", "7")
+
     def test_a_node_without_a_leader_is_not(self):
         self.cluster[1].kill()
         self.cluster[2].kill()

@@ -1,17 +1,23 @@
 /* `annal ready`, for load balancers and for scripts that restart one node after the other. */
 #include "client/tool/commands/commands.h"
 
+#include "base/memory.h"
 #include "base/mp.h"
 #include "base/text.h"
+#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
+#include <inttypes.h>
+
 struct arguments {
 	bool write;
+	uint64_t node; /* 0: the first node of the URL that responds */
 };
 
 static const struct argp_option options[] = {
 	{"write", 'w', NULL, 0, "Also check that an append would be accepted", 0},
+	{"node", 'n', "ID", 0, "Check this member, instead of any node in the URL", 0},
 	{0},
 };
 
@@ -23,9 +29,12 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		argp_error(state,
 			   "unexpected argument '%s': this command takes no positional arguments",
 			   argument);
-	if (key != 'w')
+	if (key == 'n')
+		arguments->node = tool_number(state, "--node", argument, 1, INT64_MAX);
+	else if (key == 'w')
+		arguments->write = true;
+	else
 		return ARGP_ERR_UNKNOWN;
-	arguments->write = true;
 	return 0;
 }
 
@@ -66,30 +75,68 @@ static const char *reason(enum annal_code code)
 	}
 }
 
-static enum tool_exit run(struct tool *tool)
+static enum tool_exit report_not_ready(const struct annal_client *client, enum annal_code code)
+{
+	tool_complain("not ready: %s: %s: %s", reason(code), annal_code_name(code),
+		      annal_client_error(client)->message);
+	return TOOL_REFUSED;
+}
+
+static enum tool_exit check(struct tool *tool, struct annal_client *client)
 {
 	const struct arguments *arguments = tool->arguments;
 	struct annal_server server;
-	enum annal_code code = annal_hello(tool->client, &server);
+	enum annal_code code = annal_hello(client, &server);
 	char role[32] = "";
 	uint64_t node = 0, end;
 
 	if (code == ANNAL_OK) { /* the texts are valid until the next call */
 		tool_copy_text(role, sizeof role, server.role);
 		node = server.node_id;
-		code = tool_find_end(tool->client, 0, &end);
+		code = tool_find_end(client, 0, &end);
 	}
 	if (code == ANNAL_OK && arguments->write)
-		code = try_append(tool->client);
-	if (code != ANNAL_OK) {
-		tool_complain("not ready: %s: %s: %s", reason(code), annal_code_name(code),
-			      annal_client_error(tool->client)->message);
+		code = try_append(client);
+	if (code != ANNAL_OK)
+		return report_not_ready(client, code);
+	if (arguments->node != 0 && node != arguments->node) {
+		tool_complain("not ready: node %" PRIu64
+			      " responds at the address of node %" PRIu64,
+			      node, arguments->node);
 		return TOOL_REFUSED;
 	}
 	tool_print_object(tool, json_pack("{s:s, s:I, s:s}", "ready",
 					  arguments->write ? "read and write" : "read", "node",
 					  (json_int_t)node, "role", role));
 	return TOOL_DONE;
+}
+
+static enum tool_exit run(struct tool *tool)
+{
+	uint64_t id = ((const struct arguments *)tool->arguments)->node;
+	char address[ANNAL_ADDRESS_BYTES] = "";
+
+	if (id == 0)
+		return check(tool, tool->client);
+	struct annal_cluster_status *status = memory_zeroed(1, sizeof *status);
+	enum annal_code code = annal_cluster_status(tool->client, status);
+
+	for (size_t i = 0; code == ANNAL_OK && i < status->nodes_count; i++)
+		if (status->nodes[i].id == id)
+			tool_copy_text(address, sizeof address, status->nodes[i].client_address);
+	memory_free(status);
+	if (code != ANNAL_OK)
+		return report_not_ready(tool->client, code);
+	if (address[0] == '\0') {
+		tool_complain("not ready: the cluster has no node %" PRIu64 "; see `annal status`",
+			      id);
+		return TOOL_REFUSED;
+	}
+	struct annal_client *client = tool_connect_to(tool, address, TOOL_ONE_NODE);
+	enum tool_exit outcome = client != NULL ? check(tool, client) : TOOL_REFUSED;
+
+	annal_client_free(client);
+	return outcome;
 }
 
 const struct tool_command tool_ready = {
@@ -100,7 +147,7 @@ const struct tool_command tool_ready = {
 		   "stderr, "
 		   "and exits with code 1.\n\n"
 		   "Example:\n"
-		   "  annal ready --write --url annal://127.0.0.1:7001",
+		   "  annal ready --write --node 2",
 	.options = options,
 	.parse = parse,
 	.arguments_size = sizeof(struct arguments),

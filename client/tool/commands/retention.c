@@ -122,11 +122,9 @@ static void show_loss(const char *stream, const char *category, const struct ret
 			      loss->lost, loss->events, stream);
 	else
 		tool_complain("this retention policy will permanently delete up to %" PRIu64
-			      " of the %" PRIu64 " events in %s%" PRIu64
-			      " streams of the category %s%s",
-			      loss->lost, loss->events, loss->incomplete ? "the first " : "",
-			      loss->streams, category,
-			      loss->incomplete ? "; its other streams were not counted" : "");
+			      " of the %" PRIu64 " events in %" PRIu64
+			      " streams of the category %s",
+			      loss->lost, loss->events, loss->streams, category);
 }
 
 /*

@@ -6,6 +6,8 @@
 #include "client/tool/shared/progress.h"
 #include "client/tool/shared/tool.h"
 
+#include <inttypes.h>
+
 /* Counts the events of a stream that are older than `max_age_s`. */
 static enum annal_code count_expired(struct annal_client *client, const char *stream,
 				     const struct annal_stream_info *info, uint64_t max_age_s,
@@ -99,27 +101,39 @@ static enum annal_code add_member(struct annal_client *client, struct annal_byte
 	return add_stream(client, stream, &limits, loss);
 }
 
+static void show_progress(const struct retention_loss *loss)
+{
+	char text[64];
+
+	snprintf(text, sizeof text, "retention: counted %" PRIu64 " streams", loss->streams);
+	tool_progress_show_text(text);
+}
+
 static enum annal_code find_for_category(struct annal_client *client, const char *category,
 					 const struct annal_retention *policy,
 					 struct retention_loss *loss)
 {
-	const struct annal_list list = {.category = category, .limit = RETENTION_LOSS_STREAMS_MAX};
+	struct annal_list list = {.category = category};
 	int64_t show_ms = clock_monotonic_ms() + tool_progress_ms();
 	struct annal_retention current;
-	struct annal_names *names;
+	struct annal_names *names = NULL;
 	enum annal_code code = annal_retention_get(client, NULL, category, &current);
 
-	if (code == ANNAL_OK)
+	while (code == ANNAL_OK && (names == NULL || !names->end)) {
+		struct annal_names *previous = names; /* `list.after` points into it */
+
+		names = NULL;
 		code = annal_list_streams(client, &list, &names);
-	if (code != ANNAL_OK)
-		return code;
-	loss->incomplete = !names->end;
-	for (size_t i = 0; code == ANNAL_OK && i < names->count; i++) {
-		code = add_member(client, names->items[i].name, &current, policy, loss);
-		if (clock_monotonic_ms() >= show_ms) {
-			tool_progress_show("retention", i + 1, names->count, "stream");
-			show_ms = clock_monotonic_ms() + tool_progress_ms();
+		annal_names_free(previous);
+		for (size_t i = 0; code == ANNAL_OK && i < names->count; i++) {
+			code = add_member(client, names->items[i].name, &current, policy, loss);
+			if (clock_monotonic_ms() >= show_ms) {
+				show_progress(loss);
+				show_ms = clock_monotonic_ms() + tool_progress_ms();
+			}
 		}
+		if (code == ANNAL_OK)
+			list.after = names->next;
 	}
 	tool_progress_clear();
 	annal_names_free(names);

@@ -4,13 +4,9 @@
 
 #include "client/c/annal.h"
 
-/* A category may have millions of streams, and each costs a few requests. */
-#define RETENTION_LOSS_STREAMS_MAX 1000u
-
 struct retention_loss {
-	uint64_t events, lost; /* of the streams that were examined */
+	uint64_t events, lost;
 	uint64_t streams;
-	bool incomplete; /* the category has more streams than were examined */
 };
 
 /*

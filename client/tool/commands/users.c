@@ -13,13 +13,15 @@
 #define GRANTS_MAX     64
 #define PASSWORD_BYTES 1024
 
-enum { KEY_PASSWORD = 256, KEY_EXPIRES };
+enum { KEY_PASSWORD = 256, KEY_EXPIRES, KEY_REPLACES };
 
 struct arguments {
 	const char *grants[GRANTS_MAX];
 	size_t grants_count;
 	struct buffer password; /* of --password; empty: it is asked for when it is needed */
 	int64_t expires_ns;     /* 0: never */
+	const char *replaces;
+	json_t *limits; /* of the replaced token; NULL: none */
 };
 
 /* ---- the command line ---- */
@@ -35,6 +37,10 @@ static const struct argp_option user_options[] = {
 static const struct argp_option token_options[] = {
 	{"expires", KEY_EXPIRES, "TIME", 0,
 	 "With `make`: a lifetime such as 90d or 12h (units: s, m, h, d, w), or a date", 0},
+	{"replaces", KEY_REPLACES, "NAME", 0,
+	 "With `make`: copy the limits of this token, and its grants if none are given. It stays "
+	 "valid until you revoke it",
+	 0},
 	{0},
 };
 
@@ -101,7 +107,7 @@ static const struct tool_verb user_verbs[] = {
 };
 
 static const struct tool_verb token_verbs[] = {
-	{"make", 1, 1, "token make NAME GRANT... [--expires TIME]"},
+	{"make", 1, 1, "token make NAME GRANT... [--expires TIME] [--replaces NAME]"},
 	{"list", 0, 0, "token list"},
 	{"revoke", 1, 1, "token revoke NAME"},
 	{0},
@@ -119,6 +125,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case KEY_EXPIRES:
 		arguments->expires_ns = take_expires(state, argument);
 		return 0;
+	case KEY_REPLACES:
+		arguments->replaces = argument;
+		return 0;
 	case ARGP_KEY_ARG:
 		if (tool->word_count < 2) /* the verb and the name precede the grants */
 			return ARGP_ERR_UNKNOWN;
@@ -128,7 +137,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		/* Only the first verb takes grants and options. */
 		if (tool->verb != tool->command->verbs &&
 		    (arguments->grants_count > 0 || arguments->password.size > 0 ||
-		     arguments->expires_ns != 0))
+		     arguments->expires_ns != 0 || arguments->replaces != NULL))
 			tool_want_usage(state, tool->verb);
 		return 0;
 	default:
@@ -227,6 +236,26 @@ static bool lacks_password(const struct tool *tool, enum annal_code code)
 	       ((struct arguments *)tool->arguments)->password.size == 0;
 }
 
+/* Gives the new token the limits of the one that it replaces. */
+static enum annal_code copy_limits(struct tool *tool)
+{
+	json_t *limits = ((struct arguments *)tool->arguments)->limits, *value, *result;
+	struct buffer params = {0};
+	const char *name;
+
+	mp_write_map(&params, 1 + (uint32_t)json_object_size(limits));
+	mp_put_string(&params, "token", tool->words[1]);
+	json_object_foreach(limits, name, value)
+	{
+		mp_put_i64(&params, name, json_integer_value(value));
+	}
+	enum annal_code code = call(tool, "limit_put", &params, &result);
+
+	json_decref(result);
+	buffer_close(&params);
+	return code;
+}
+
 static enum tool_exit change(struct tool *tool, const char *method, const char *key)
 {
 	struct arguments *arguments = tool->arguments;
@@ -249,8 +278,13 @@ static enum tool_exit change(struct tool *tool, const char *method, const char *
 	}
 	buffer_close(&params);
 	buffer_close(&arguments->password);
-	if (code != ANNAL_OK)
+	/* The secret is printed only afterward, so a token without its limits cannot be used. */
+	if (code == ANNAL_OK && json_object_size(arguments->limits) > 0)
+		code = copy_limits(tool);
+	if (code != ANNAL_OK) {
+		json_decref(result);
 		return tool_failed(tool->client, tool->command->name);
+	}
 	if (json_object_get(result, "token") == NULL) {
 		json_decref(result);
 		result = json_pack("{s:s}", tool->verb->name, "done");
@@ -343,27 +377,66 @@ static enum tool_exit list(struct tool *tool, const char *method, const char *ke
 	return TOOL_DONE;
 }
 
+/* Sets *found to the list's entry whose `key` is `name`, or to NULL. Returns false if a call fails. */
+static bool find_account(struct tool *tool, const char *method, const char *list_key,
+			 const char *key, const char *name, json_t **found)
+{
+	json_t *page = NULL, *entry;
+	size_t i;
+
+	*found = NULL;
+	do {
+		if (!turn_page(tool, method, &page))
+			return false;
+		json_array_foreach(json_object_get(page, list_key), i, entry)
+		{
+			const char *listed = json_string_value(json_object_get(entry, key));
+
+			if (listed != NULL && strcmp(listed, name) == 0)
+				*found = json_incref(entry);
+		}
+	} while (*found == NULL && json_is_string(json_object_get(page, "next")));
+	json_decref(page);
+	return true;
+}
+
 /* Returns TOOL_DONE if no user has this name. Otherwise, prints the error. */
 static enum tool_exit require_new_user(struct tool *tool, const char *name)
 {
-	json_t *page = NULL, *entry;
-	bool exists = false;
-	size_t i;
+	json_t *user;
 
-	do {
-		if (!turn_page(tool, "user_list", &page))
-			return tool_failed(tool->client, "user");
-		json_array_foreach(json_object_get(page, "users"), i, entry)
-		{
-			const char *listed = json_string_value(json_object_get(entry, "user"));
+	if (!find_account(tool, "user_list", "users", "user", name, &user))
+		return tool_failed(tool->client, "user");
+	if (user == NULL)
+		return TOOL_DONE;
+	json_decref(user);
+	tool_complain("user: '%s' already exists; use `annal user put` to change it", name);
+	return TOOL_USAGE;
+}
 
-			exists |= listed != NULL && strcmp(listed, name) == 0;
-		}
-	} while (json_is_string(json_object_get(page, "next")));
-	json_decref(page);
-	if (exists)
-		tool_complain("user: '%s' already exists; use `annal user put` to change it", name);
-	return exists ? TOOL_USAGE : TOOL_DONE;
+static enum tool_exit make_replacement(struct tool *tool)
+{
+	struct arguments *arguments = tool->arguments;
+	json_t *old;
+
+	if (!find_account(tool, "token_list", "tokens", "token", arguments->replaces, &old))
+		return tool_failed(tool->client, "token");
+	if (old == NULL) {
+		tool_complain("token: there is no token '%s' to replace; see `annal token list`",
+			      arguments->replaces);
+		return TOOL_REFUSED;
+	}
+	const json_t *grants = json_object_get(old, "grants");
+	size_t count = arguments->grants_count == 0 ? json_array_size(grants) : 0;
+
+	for (size_t i = 0; i < count && i < GRANTS_MAX; i++)
+		arguments->grants[arguments->grants_count++] =
+			json_string_value(json_array_get(grants, i));
+	arguments->limits = json_object_get(old, "limits");
+	enum tool_exit outcome = change(tool, "token_make", "token");
+
+	json_decref(old);
+	return outcome;
 }
 
 /* ---- the commands ---- */
@@ -397,6 +470,8 @@ static enum tool_exit run_token(struct tool *tool)
 	if (tool_verb_is(tool, "list"))
 		return list(tool, "token_list", "tokens", columns,
 			    sizeof columns / sizeof columns[0]);
+	if (((const struct arguments *)tool->arguments)->replaces != NULL)
+		return make_replacement(tool);
 	return change(tool, tool_verb_is(tool, "make") ? "token_make" : "token_revoke", "token");
 }
 
