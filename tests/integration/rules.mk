@@ -22,9 +22,15 @@ check-integration: deps-integration
 # test_http.GreedyTest is left out, because its memory limit does not allow for the sanitizer's quarantine of freed memory.
 ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_erasure.EraseTest test_login.EveryNodeTest \
                     $(addprefix test_http.,MethodsTest BytesTest SiteTest SubscribeTest MetricsTest LoginTest)
-SANITIZED_MAKE = $(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_CC) B=build/asan-clang CFLAGS='$(CFLAGS) -gline-tables-only'
-asan-short:
-	@+nice -n 5 $(SANITIZED_MAKE) -j2 all fuzz-build
+SANITIZED_BUILD := build/asan-clang
+SANITIZED_MAKE = $(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_CC) B=$(SANITIZED_BUILD) CFLAGS='$(CFLAGS) -gline-tables-only'
+# Suites that run at the same time share this build, so they take turns making it.
+sanitized-programs:
+	@mkdir -p build
+	@+flock $(SANITIZED_BUILD).lock nice -n 5 $(SANITIZED_MAKE) -j2 all
+
+asan-short: sanitized-programs
+	@+flock $(SANITIZED_BUILD).lock nice -n 5 $(SANITIZED_MAKE) -j2 fuzz-build
 	@+$(SANITIZED_MAKE) -k fuzz-run-seeds system-sanitized SANITIZED_TESTS='$(ASAN_SHORT_TESTS)'
 
 typescript-package: deps-npm
@@ -38,4 +44,4 @@ deps-integration: deps-test deps-npm
 deps-npm:
 	@command -v npm >/dev/null || cluster/install-packages.sh npm
 
-.PHONY: check-integration asan-short typescript-package deps-integration deps-npm
+.PHONY: check-integration sanitized-programs asan-short typescript-package deps-integration deps-npm
