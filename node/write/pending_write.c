@@ -157,12 +157,26 @@ void write_answer_refusal(struct request *request, enum propose_refusal refusal)
 	}
 }
 
+/* Returns true after responding with an error. */
+static bool is_too_large(struct pending_write *write)
+{
+	const uint64_t limit = LIMIT_ENTRY_BYTES_MAX - COMMAND_HEADER_BYTES;
+
+	if (write->item.size <= limit)
+		return false;
+	if (write->kind->refused != NULL)
+		write->kind->refused(write);
+	request_answer_too_large(write->request, limit, write->item.size,
+				 "the request does not fit into one log entry; split it");
+	return true;
+}
+
 void write_propose(struct pending_write *write, bool made)
 {
 	const struct write_kind *kind = write->kind;
 
 	write_check(write);
-	if (!made) {
+	if (!made || is_too_large(write)) {
 		write_end(write);
 		return;
 	}
