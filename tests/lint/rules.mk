@@ -42,6 +42,8 @@ lint: lint-tools
 	@$(PYTHON) tests/lint/lint.py
 	@$(PYTHON) tests/lint/test_api_lint.py --quiet
 	@$(PYTHON) tests/lint/api_lint.py
+	@$(PYTHON) tests/lint/test_limit_lint.py --quiet
+	@$(PYTHON) tests/lint/limit_lint.py
 	@$(PYTHON) tests/defects/defects.py check
 	@$(LINT_TOOLS)/bin/ruff check --quiet --output-format concise
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/ruff format --check $(PYTHON_SOURCES))
