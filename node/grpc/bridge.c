@@ -12,6 +12,7 @@
 #include "node/core/core.h"
 #include "node/net/session.h"
 #include <ctype.h>
+#include <nghttp2/nghttp2.h>
 #include <stdlib.h>
 
 #define IDLE_BRIDGES 16u
@@ -30,26 +31,34 @@ struct bridge {
 
 /* ---- the request ---- */
 
+static void replace(struct buffer *buffer, struct span value)
+{
+	buffer_clear(buffer);
+	buffer_append_span(buffer, value);
+}
+
+/* A line break in a header could forge another header or request, so each one is checked. */
 void bridge_add_header(struct bridge_request *request, struct span name, struct span value)
 {
 	struct buffer *lines = &request->lines;
+	bool is_authority = span_equal_string(name, ":authority");
+	bool is_host = is_authority || span_equal_string(name, "host");
 
-	if (span_equal_string(name, ":method")) {
-		buffer_append_span(&request->method, value);
+	request->is_malformed |= !nghttp2_check_header_name(name.data, name.size) ||
+				 !nghttp2_check_header_value(value.data, value.size);
+	if (request->is_malformed)
 		return;
-	}
-	if (span_equal_string(name, ":authority")) {
-		request->has_authority = true;
+	if (span_equal_string(name, ":method"))
+		replace(&request->method, value);
+	else if (span_equal_string(name, ":path"))
+		replace(&request->target, value);
+	else if (is_authority)
 		name = span_of_string("host");
-	} else if (name.data[0] == ':' || span_equal_string(name, "content-length") ||
-		   span_equal_string(name, "expect") ||
-		   (request->has_authority && span_equal_string(name, "host"))) {
-		if (span_equal_string(name, ":path"))
-			buffer_append_span(&request->target, value);
+	if (name.data[0] == ':' || span_equal_string(name, "content-length") ||
+	    span_equal_string(name, "expect") || (is_host && request->has_host) ||
+	    lines->size > HEAD_BYTES)
 		return;
-	}
-	if (lines->size > HEAD_BYTES)
-		return;
+	request->has_host |= is_host;
 	buffer_append_span(lines, name);
 	buffer_append(lines, ": ", 2);
 	buffer_append_span(lines, value);
@@ -61,7 +70,7 @@ void bridge_request_clear(struct bridge_request *request)
 	buffer_clear(&request->method);
 	buffer_clear(&request->target);
 	buffer_clear(&request->lines);
-	request->has_authority = false;
+	request->has_host = request->is_malformed = false;
 }
 
 void bridge_request_close(struct bridge_request *request)
@@ -74,10 +83,16 @@ void bridge_request_close(struct bridge_request *request)
 void bridge_route(struct grpc_call *call, const struct bridge_request *request)
 {
 	call->is_http = true;
+	if (request->is_malformed || request->method.size == 0) {
+		stream_reset(call);
+		return;
+	}
 	buffer_append_span(&call->request_head, buffer_span(&request->method));
 	buffer_append_string(&call->request_head, " ");
 	buffer_append_span(&call->request_head, buffer_span(&request->target));
-	buffer_append_string(&call->request_head, " HTTP/1.1\r\n");
+	/* Only HTTP/1.0 allows a request without a host. */
+	buffer_append_string(&call->request_head,
+			     request->has_host ? " HTTP/1.1\r\n" : " HTTP/1.0\r\n");
 	buffer_append_span(&call->request_head, buffer_span(&request->lines));
 	call->kept = call->request_head.size;
 }

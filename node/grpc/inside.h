@@ -148,7 +148,7 @@ static inline size_t call_unsent(const struct grpc_call *call)
 /* The headers that are arriving. Only one request of a connection can be in that state. */
 struct bridge_request {
 	struct buffer method, target, lines;
-	bool has_authority;
+	bool has_host, is_malformed;
 };
 void bridge_add_header(struct bridge_request *request, struct span name, struct span value);
 void bridge_request_clear(struct bridge_request *request);

@@ -378,6 +378,8 @@ static nghttp2_option *new_options(void)
 	nghttp2_option_set_no_auto_window_update(options, 1);
 	/* Java's client sends data after its own reset, which is a connection error if the stream is remembered. */
 	nghttp2_option_set_no_closed_streams(options, 1);
+	/* nghttp2's checks would reject HAProxy's health checks, which have no :authority. bridge.c checks what it needs. */
+	nghttp2_option_set_no_http_messaging(options, 1);
 	/* Clients cancel calls routinely. The sessions limit the work in flight instead. */
 	nghttp2_option_set_stream_reset_rate_limit(options, 1000000, 1000000);
 	/* Data after a reset counts as a "glitch". */

@@ -84,7 +84,16 @@ class Http2Test(GrpcCase):
         self.assertEqual(get(channel, "/", {"padding": "x" * 17000})[0], 431)
         self.assertEqual(response_of(begin(channel, "POST", "/v1/ping", bytes(17 << 20)))[0], 413)
         self.assertEqual(response_of(begin(channel, "BREW", "/"))[0], 400)
+        channel.http2.config.validate_outbound_headers = False
+        forged = begin(channel, "GET", "/livez", headers={"padding": "x\r\n\r\nGET /info HTTP/1.0"})
+        self.assert_status("RESET", forged.receive)
         self.assertEqual(post(channel, "ping")[0], 200)
+
+    def test_a_health_check_needs_no_authority(self):
+        channel = self.channel()
+        channel.http2.config.validate_outbound_headers = False
+        for _ in range(2):
+            self.assertEqual(get(channel, "/readyz", {":authority": None})[0], 200)
 
     def test_a_subscription_that_is_not_read_delays_nothing_and_loses_nothing(self):
         channel, stream = self.channel(), self.new_stream()
