@@ -134,11 +134,11 @@ static int choose_certificate(SSL *ssl, int *alert, void *arg)
 	return SSL_TLSEXT_ERR_OK;
 }
 
-/* gRPC clients offer only h2. Browsers and curl offer both, and need HTTP/1.1 for the HTTP API and the web UI. */
+/* A proxy that offers both versions needs h2 to pass gRPC calls. */
 static int choose_protocol(SSL *ssl, const unsigned char **chosen, unsigned char *size,
 			   const unsigned char *offered, unsigned offered_size, void *arg)
 {
-	static const unsigned char ours[] = "\x08http/1.1\x02h2";
+	static const unsigned char ours[] = "\x02h2\x08http/1.1";
 	unsigned char *found;
 
 	(void)ssl;

@@ -287,6 +287,8 @@ static void open_source(struct grpc_call *call, struct reader *reader)
 	const struct kurrent_source *source = &reader->source;
 	struct buffer params = {0};
 
+	if (reader_open_checkpoint(call))
+		return;
 	if (source->kind == KURRENT_SOURCE_STREAM) {
 		reader_begin_params(reader, &params, 1);
 		mp_put_str(&params, "stream", source->name);

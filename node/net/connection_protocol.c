@@ -17,7 +17,7 @@ const struct translation *connection_choose_http(struct connection *connection, 
 	struct span rest = span_of_string(&CONNECTION_HTTP2_PREFACE[connection->preface_seen]);
 
 	if (span_begins_with(bytes, rest))
-		return node->http2 != NULL && !connection->http_only ? node->http2 : node->http;
+		return node->http2 != NULL ? node->http2 : node->http;
 	if (!span_begins_with(rest, bytes))
 		return node->http;
 	connection->preface_seen = (uint8_t)(connection->preface_seen + bytes.size);

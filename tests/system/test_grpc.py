@@ -267,13 +267,13 @@ class LoginTest(GrpcCase):
     def test_plain_connections_are_rejected(self):
         self.assert_status("UNAUTHENTICATED", self.channel(tls=None).unary, MERGE)
 
-    def test_a_client_that_offers_both_protocols_gets_http_1(self):
+    def test_a_client_that_offers_both_protocols_gets_http_2(self):
         context = ssl.create_default_context(cafile=self.cluster.key)
         context.set_alpn_protocols(["h2", "http/1.1"])
         host, port = self.leader.address.split(":")
         plain = socket.create_connection((host, int(port)), 60)
         with context.wrap_socket(plain, server_hostname="annal.cluster") as tls:
-            self.assertEqual(tls.selected_alpn_protocol(), "http/1.1")
+            self.assertEqual(tls.selected_alpn_protocol(), "h2")
 
     def test_tls_1_2_is_off_by_default(self):
         context = ssl.create_default_context(cafile=self.cluster.key)

@@ -107,6 +107,25 @@ class Http2Test(GrpcCase):
         self.assertEqual(slow.trailers["content-type"].split(";")[0], "text/event-stream")
 
 
+class MonitoringPortTest(OwnCase):
+    nodes = 1
+
+    def test_the_monitoring_port_serves_only_its_own_paths(self):
+        node, address = self.cluster[1], f"127.0.0.1:{self.cluster.base_port + 9}"
+        self.cluster.stop()
+        process = node.launch("--http-listen", address)
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        self.until(lambda: not is_free(self.cluster.base_port + 9))
+        channel = Channel(address)
+        self.addCleanup(channel.close)
+        self.assertEqual(get(channel, "/livez"), (200, b"ok\n"))
+        self.assertEqual(post(channel, "ping")[0], 403)
+        call = channel.call(MERGE)
+        call.send({}, last=True)
+        self.assertEqual(response_of(call)[0], 403)
+
+
 class StartTest(OwnCase):
     def test_a_new_cluster_announces_every_call_at_once_and_is_live_when_it_can_serve_them(self):
         def connect(node):

@@ -4,7 +4,7 @@ import json
 import uuid
 
 from grpc_client import PERSISTENT, GrpcError
-from kurrent_case import Calls, proposed
+from kurrent_case import Calls, events_of, kind, next_event, pair, proposed
 from test_grpc import GrpcCase
 from test_kurrent_persistent import RETRY, PersistentCase, Subscription, revisions
 
@@ -136,6 +136,25 @@ class StartTest(DeliveryCase):
         for position in ({"commit_position": 2**40}, {"prepare_position": 1}):
             start = {"position": position}
             self.assert_exception("persistent-subscription-failed", "INTERNAL", subscription.put, start=start)
+
+
+class CheckpointStreamTest(DeliveryCase):
+    open, fetch, follow = Calls.open, Calls.fetch, Calls.follow
+
+    def test_the_checkpoint_stream_reports_progress(self):
+        self.grpc, name = self.channel(), f"$persistentsubscription-{self.stream}::g-checkpoint"
+        following = self.follow(name)
+        self.assertEqual(kind(following.receive()), "caught_up")
+        self.write(self.stream, 3)
+        member = self.create().join()
+        events = member.take(3)
+        member.ack(events[1:2])
+        self.assertEqual(kind(self.fetch(name)[0]), "stream_not_found")
+        for event, data in ((events[0], b'"1"'), (events[2], b'"2"')):
+            member.ack([event])
+            checkpoint = next_event(following).event
+            self.assertEqual((pair(checkpoint, "type"), checkpoint.data), ("$SubscriptionCheckpoint", data))
+        self.assertEqual([event.data for event in events_of(self.fetch(name, "end", backward=True))], [b'"2"'])
 
 
 class PinningTest(DeliveryCase):
