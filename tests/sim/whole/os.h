@@ -165,6 +165,7 @@ unsigned os_process_files(const struct os_process *process); /* that are open */
 /* ---- clocks ---- */
 
 int64_t os_monotonic_ns(const struct os_process *process);
+int64_t os_true_wall_ns(void); /* what a correct wall clock shows */
 void os_clock_set_rate(struct os_process *process, int64_t ppm);
 /* When the process's monotonic clock will show that. */
 uint64_t os_time_of(const struct os_process *process, int64_t monotonic_ns);

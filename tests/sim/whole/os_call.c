@@ -95,6 +95,11 @@ int clock_gettime(clockid_t clock, struct timespec *time)
 	return 0;
 }
 
+int64_t os_true_wall_ns(void)
+{
+	return WALL_BEGIN_NS + BOOTED_NS + os.wall_jump_ns + (int64_t)os.now;
+}
+
 int gettimeofday(struct timeval *restrict time, void *restrict zone)
 {
 	struct timespec found;

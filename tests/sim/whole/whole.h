@@ -59,7 +59,10 @@ struct kv_memory_disk;
 	X(TRANSFER, "leads handed over")                                                           \
 	X(ROLE, "members without a vote for a while")                                              \
 	X(REPLACE, "members replaced by new nodes")                                                \
-	X(LOST, "members replaced for their disk")
+	X(LOST, "members replaced for their disk")                                                 \
+	X(REJOIN, "members that join again by themselves")                                         \
+	X(ROT, "bits flipped in a power cut")                                                      \
+	X(WRONG_CLOCK, "wall clocks wrong by a month")
 
 enum whole_fault {
 #define X(name, text) WHOLE_FAULT_##name,
@@ -101,6 +104,8 @@ const char *whole_fault_name(unsigned fault);
 	X(FAILSTOP, "nodes that ended for a failed write")                                         \
 	X(FLIPPED, "bits flipped at rest")                                                         \
 	X(DAMAGED, "starts refused for a flipped bit")                                             \
+	X(TORN, "nodes that awaited repair of a torn write")                                       \
+	X(REJOINED, "nodes that joined again by themselves")                                       \
 	X(NO_SPACE, "appends refused for want of disk space")                                      \
 	X(CLAIMED, "consumers claimed anew")                                                       \
 	X(HELD, "claims refused: another one holds it")                                            \
@@ -195,6 +200,11 @@ struct whole_node {
 	struct os_process *process;
 	struct node *node; /* NULL: not started, or ended */
 	struct kv_memory_disk *tables;
+	uint64_t id;           /* its number, until auto-join draws another */
+	uint64_t head_to_join; /* a new node is not ready before it has this position; 0: it was */
+	bool rejoins;          /* auto-join has not finished */
+	bool rotten; /* a bit of its last write has flipped, and it has not started since */
+	bool awaits_repair;
 	bool stopping, serving;
 	bool retired;                 /* it was removed, or lost its disk: it never starts again */
 	bool excused;                 /* its disk fails: it may end by itself, or not start */
@@ -280,8 +290,9 @@ void whole_saw(enum whole_seen seen);
 
 void whole_raft_trace(void); /* where each node is */
 /* Of the newest members that are agreed upon. */
-bool whole_raft_was_removed(unsigned node);
-bool whole_raft_was_member(unsigned node); /* it may still be */
+bool whole_raft_was_removed(const struct whole_node *node);
+bool whole_raft_was_member(const struct whole_node *node);  /* it may still be */
+bool whole_raft_votes_again(const struct whole_node *node); /* under a random ID */
 unsigned whole_raft_voters(void);
 
 /* ---- whole_garbage.c, whole_scrub.c ---- */
@@ -419,7 +430,26 @@ bool whole_members_replace(struct whole_node *node, bool lost);
 bool whole_members_transfer(void);
 /* That one loses its vote, and gets it back. False: not now. */
 bool whole_members_demote(const struct whole_node *node);
-bool whole_members_settled(void); /* nobody is being replaced, or without its vote */
+bool whole_members_settled(void);     /* nobody is being replaced, or without its vote */
+bool whole_members_lack_a_disk(void); /* a member whose disk is lost has not been replaced yet */
+
+/* ---- whole_join.c: auto-join ---- */
+
+bool whole_join_uses_auto_join(const struct whole_node *node);
+void whole_join_start_in_stages(void); /* starts the initial members */
+void whole_join_lose_disk(
+	struct whole_node *node); /* does nothing if the cluster cannot afford it */
+bool whole_join_is_over(void);
+void whole_join_look(struct whole_node *node); /* on the node's loop */
+
+/* ---- whole_rot.c: a flipped bit in a power cut ---- */
+
+void whole_rot_begin(struct whole_node *victim); /* does nothing if the cluster cannot afford it */
+void whole_rot_step(bool ends);
+bool whole_rot_is_over(void);
+/* Flips the bit back for a node that has refused to start. Returns false if none had flipped. */
+bool whole_rot_undo(struct whole_node *node);
+void whole_rot_look(struct whole_node *node, bool awaits_repair);
 
 /* ---- whole_nemesis.c ---- */
 

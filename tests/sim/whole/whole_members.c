@@ -52,7 +52,7 @@ bool whole_members_replace(struct whole_node *node, bool lost)
 {
 	bool add_first = os_chance(500);
 
-	if (!may_replace(node, lost))
+	if (!may_replace(node, lost) || (lost && !whole_rot_is_over()))
 		return false;
 	operator.old = node->process->number;
 	operator.lost = lost;
@@ -92,7 +92,12 @@ bool whole_members_demote(const struct whole_node *node)
 
 bool whole_members_settled(void)
 {
-	return operator.tasks_done == operator.tasks_count;
+	return operator.tasks_done == operator.tasks_count && whole_join_is_over();
+}
+
+bool whole_members_lack_a_disk(void)
+{
+	return (operator.old != 0 && operator.lost) || !whole_join_is_over();
 }
 
 /* ---- one step after the other ---- */
@@ -119,9 +124,10 @@ static bool is_done(struct annal_client *client, const struct task *task, enum a
 
 static void check_done(const struct task *task)
 {
-	bool removed = whole_raft_was_removed(task->node);
+	const struct whole_node *node = &whole.nodes[task->node - 1];
+	bool removed = whole_raft_was_removed(node);
 
-	if (removed != (task->kind == TASK_REMOVE) || !whole_raft_was_member(task->node))
+	if (removed != (task->kind == TASK_REMOVE) || !whole_raft_was_member(node))
 		os_violation("the operator is told that node %u was %s, and nobody has agreed upon "
 			     "that",
 			     task->node,
@@ -135,10 +141,11 @@ static bool do_task(struct annal_client *client, const struct task *task)
 	static const char *const names[] = {"remove", "add", "assign"};
 	static const enum whole_seen seen[] = {WHOLE_SEEN_REMOVED, WHOLE_SEEN_ADDED,
 					       WHOLE_SEEN_ASSIGNED};
-	enum annal_code code = task->kind == TASK_REMOVE ? annal_cluster_remove(client, task->node)
+	uint64_t id = whole.nodes[task->node - 1].id;
+	enum annal_code code = task->kind == TASK_REMOVE ? annal_cluster_remove(client, id)
 			       : task->kind == TASK_ADD
 				       ? add(client, task)
-				       : annal_cluster_assign(client, task->node, task->role);
+				       : annal_cluster_assign(client, id, task->role);
 	bool done = is_done(client, task, code);
 
 	os_trace("operator: %s node %u %s: %s", names[task->kind], task->node,
@@ -213,7 +220,7 @@ void client_operate(struct whole_client *client)
 		unsigned node = whole_pick_node();
 
 		call_init(&call, client, "cluster_move");
-		call_add_number(&call, "id", node);
+		call_add_number(&call, "id", whole.nodes[node - 1].id);
 		snprintf(text, sizeof text, "10.0.0.%u:%u", node, WHOLE_PEER_PORT);
 		call_add_text(&call, "peer_address", text);
 		snprintf(text, sizeof text, "10.0.0.%u:%u", node, WHOLE_CLIENT_PORT);
@@ -238,7 +245,8 @@ static void *run(void *arg)
 			operator.transfer = false;
 			hand_over(client);
 		}
-		if (whole_members_settled() || annal_cluster_status(client, &status) != ANNAL_OK)
+		if (operator.tasks_done == operator.tasks_count ||
+		    annal_cluster_status(client, &status) != ANNAL_OK)
 			continue;
 		if (!do_task(client, &operator.tasks[operator.tasks_done]))
 			continue;

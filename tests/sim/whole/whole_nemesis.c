@@ -13,6 +13,7 @@
 #define SLOW_DISK_NS  (300 * OS_MS)
 #define SLOW_LINK_NS  (400 * OS_MS)
 #define CLOCK_STEP_MS 10000
+#define MONTH_NS      (30 * 86400 * (int64_t)OS_SECOND)
 #define RATE_PPM      300000
 #define FULL_NS       (3 * OS_SECOND) /* that a disk is full, beyond what other faults last */
 #define FAILSTOP_NS   (8 * OS_SECOND) /* from a write that failed to its end; it may be paused */
@@ -33,7 +34,8 @@ struct active {
 static struct {
 	struct active active[ACTIVE_MAX];
 	uint64_t next_at;
-	bool ending; /* only what has not struck yet */
+	bool ending;                    /* only what has not struck yet */
+	struct whole_node *wrong_clock; /* the only node of this run whose clock may be far off */
 } nemesis;
 
 /* ---- striking ---- */
@@ -63,7 +65,7 @@ static bool runs(const struct whole_node *node)
 
 static bool serves(const struct whole_node *node)
 {
-	return runs(node) && whole_node_serves(node) &&
+	return runs(node) && whole_node_serves(node) && !node->rejoins &&
 	       node->process->started_at + OS_SECOND < os.now;
 }
 
@@ -242,6 +244,19 @@ static bool begin_machine(struct active *active)
 	}
 }
 
+static bool begin_wrong_clock(struct active *active)
+{
+	if (whole.leader == 0)
+		return false;
+	if (nemesis.wrong_clock == NULL)
+		nemesis.wrong_clock = &whole.nodes[whole.leader - 1];
+	active->node = nemesis.wrong_clock;
+	active->node->process->clock_offset_ns = os_chance(750) ? MONTH_NS : -MONTH_NS;
+	active->until += os_between(0, SILENT_NS);
+	struck(active->fault);
+	return true;
+}
+
 static void cut_off(const struct whole_node *node, bool is_cut)
 {
 	for (unsigned other = 1; other < OS_PROCESSES; other++) {
@@ -308,8 +323,8 @@ static bool begin_disk(struct active *active)
 }
 
 /*
- * Loses the whole disk, or flips a bit on it; the node is replaced either way. A bit flips only after everything is written
- * back: right after a power cut, nothing can tell a flipped bit in the last write from a write that was never completed.
+ * Loses the whole disk, or flips a bit on it; the node is replaced either way. The bit flips in any file, after everything is
+ * written back. whole_rot.c flips bits in a power cut.
  */
 static void lose_disk(struct whole_node *node)
 {
@@ -352,8 +367,13 @@ static bool begin_members(struct active *active)
 	}
 	if (node != NULL && whole.leader != 0 && os_chance(400))
 		node = &whole.nodes[whole.leader - 1];
-	if (node != NULL && serves(node) && !node->excused && whole_members_replace(node, lost) &&
-	    lost)
+	if (node == NULL || !serves(node) || node->excused)
+		return false;
+	if (active->fault == WHOLE_FAULT_REJOIN)
+		whole_join_lose_disk(node);
+	else if (active->fault == WHOLE_FAULT_ROT)
+		whole_rot_begin(node);
+	else if (whole_members_replace(node, lost) && lost)
 		lose_disk(node);
 	return false;
 }
@@ -391,7 +411,11 @@ static bool begin(struct active *active)
 	case WHOLE_FAULT_ROLE:
 	case WHOLE_FAULT_REPLACE:
 	case WHOLE_FAULT_LOST:
+	case WHOLE_FAULT_REJOIN:
+	case WHOLE_FAULT_ROT:
 		return begin_members(active);
+	case WHOLE_FAULT_WRONG_CLOCK:
+		return begin_wrong_clock(active);
 	case WHOLE_FAULT_CLIENT_CUT:
 		active->side = draw_side(FIRST_CLIENT, OS_PROCESSES - FIRST_CLIENT);
 		cut_clients(active, true);
@@ -505,6 +529,9 @@ static void end(struct active *active)
 	case WHOLE_FAULT_SLOW_DISK:
 		os_disk_slow(active->node->process->disk, 0);
 		break;
+	case WHOLE_FAULT_WRONG_CLOCK:
+		active->node->process->clock_offset_ns = 0;
+		return;
 	case WHOLE_FAULT_BLACKOUT:
 		end_blackout();
 		return;
@@ -588,6 +615,7 @@ bool nemesis_step(bool ending)
 		if (nemesis.active[i].runs && is_over(&nemesis.active[i]))
 			end(&nemesis.active[i]);
 	tend_all();
+	whole_rot_step(false);
 	nemesis.ending = ending;
 	if (ending && all_struck() && whole_members_settled())
 		return false;
@@ -623,6 +651,7 @@ void nemesis_end(void)
 	for (unsigned i = 0; i < ACTIVE_MAX; i++)
 		if (nemesis.active[i].runs && nemesis.active[i].fault != WHOLE_FAULT_STOP)
 			end(&nemesis.active[i]);
+	whole_rot_step(true);
 	os_links_heal();
 	for (unsigned i = 0; i < whole.nodes_count; i++)
 		os_clock_set_rate(whole.nodes[i].process, 0);
@@ -634,6 +663,7 @@ void nemesis_end(void)
 void nemesis_stopping(void)
 {
 	tend_all();
+	whole_rot_step(true);
 	for (unsigned i = 0; i < ACTIVE_MAX; i++)
 		if (nemesis.active[i].runs && is_over(&nemesis.active[i]))
 			end(&nemesis.active[i]);

@@ -89,6 +89,7 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	set(settings, "read-threads", "", limits->read_threads, "");
 	set(settings, "undelete-seconds", "", limits->undelete_s, "");
 	set_members(node, settings);
+	settings->auto_join = whole_join_uses_auto_join(node);
 	int status = node_settings_prepare(settings, &error);
 
 	if (status != 0)
@@ -101,6 +102,7 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	settings->simulated_token = whole.login ? WHOLE_TOKEN : NULL;
 	/* In some runs the first nodes are an older release, until they are upgraded at a restart. */
 	if (whole.first_level != 0 && node->process->number <= whole.options.nodes &&
+	    !node->rejoins && node->id == node->process->number &&
 	    node->process->starts <= 1 + node->process->number % 2)
 		settings->level_highest = whole.first_level;
 }
@@ -126,9 +128,9 @@ static void check_closed(const struct os_process *process)
 			     process->name, files, fibers - 1);
 }
 
-static void *run_node(void *arg)
+/* Returns whether the node wants to be started again. */
+static bool run_once(struct whole_node *node)
 {
-	struct whole_node *node = arg;
 	struct node_settings settings;
 	struct error error = {0};
 
@@ -137,6 +139,8 @@ static void *run_node(void *arg)
 
 	if (code != NODE_EXIT_OK) {
 		os_trace("does not start: %s", reason_of(code, &error));
+		if (code == NODE_EXIT_DAMAGE && whole_rot_undo(node))
+			os_process_exit(0);
 		if (node->damaged)
 			whole_saw(WHOLE_SEEN_DAMAGED);
 		else if (!node->excused)
@@ -144,9 +148,22 @@ static void *run_node(void *arg)
 				     reason_of(code, &error));
 		os_process_exit((int)code);
 	}
+	node->id = node->node->settings.node_id;
+	node->rotten = false;
 	node->serving = true;
-	node_run(node->node);
+	bool restarts = node_run(node->node);
+
 	node->node = NULL;
+	node->rejoins |= restarts;
+	return restarts && !node->stopping;
+}
+
+static void *run_node(void *arg)
+{
+	struct whole_node *node = arg;
+
+	while (run_once(node))
+		os_trace("starts again under a new ID");
 	check_closed(node->process);
 	os_process_exit(0);
 }
@@ -170,6 +187,8 @@ void whole_node_gone(struct whole_node *node)
 /* ---- looking at it ---- */
 
 #define TERM_MAX 65536
+/* Correct clocks are set off by up to 10 s, and gain up to 30%. */
+#define CLOCK_SLACK_NS (300 * (int64_t)OS_SECOND)
 
 static struct {
 	uint64_t leader[TERM_MAX];
@@ -192,6 +211,16 @@ static void check_digest(struct whole_node *node, const struct store_status *sta
 			     node->process->name, status->head);
 }
 
+static void check_time(const struct store_status *status)
+{
+	int64_t ahead_ns = status->created - os_true_wall_ns();
+
+	if (ahead_ns > CLOCK_SLACK_NS)
+		os_violation("one wrong clock has moved the time of position %" PRIu64
+			     " ahead by %" PRId64 " s",
+			     status->head, ahead_ns / (int64_t)OS_SECOND);
+}
+
 static void check_removal(struct whole_node *node, const struct store_status *status)
 {
 	whole.outcome->seen[WHOLE_SEEN_COLLECTED] += status->removed - node->removed;
@@ -204,7 +233,7 @@ static void check_removal(struct whole_node *node, const struct store_status *st
 
 static void check_leader(const struct whole_node *node, const struct replica_status *status)
 {
-	if (status->leader_id != node->process->number || status->role != REPLICA_LEADER ||
+	if (status->leader_id != node->id || status->role != REPLICA_LEADER ||
 	    status->term >= TERM_MAX)
 		return;
 	uint64_t *leader = &seen.leader[status->term];
@@ -217,7 +246,7 @@ static void check_leader(const struct whole_node *node, const struct replica_sta
 	*leader = status->leader_id;
 	if (status->term > whole.leader_term) {
 		whole.leader_term = status->term;
-		whole.leader = (unsigned)status->leader_id;
+		whole.leader = node->process->number;
 	}
 }
 
@@ -246,7 +275,11 @@ static void look(struct node_post *post)
 		return;
 	store_get_status(node->node->store, &status);
 	check_digest(node, &status);
+	check_time(&status);
 	check_removal(node, &status);
+	whole_join_look(node);
+	if (node_replica_status(node->node)->state == REPLICA_RUNNING)
+		whole_rot_look(node, node_replica_status(node->node)->awaits_repair);
 	note_pulling(node, node_replica_status(node->node));
 	check_leader(node, node_replica_status(node->node));
 	if (!node->pulling && whole.end_head == 0)
@@ -346,6 +379,8 @@ unsigned whole_node_make(void)
 	unsigned number = whole.nodes_count;
 
 	node->process = &os.processes[number];
+	node->id = number;
+	node->head_to_join = model.head;
 	snprintf(node->process->name, sizeof node->process->name, "node %u", number);
 	node->process->disk = os_disk_new();
 	node->tables = kv_memory_disk_new();

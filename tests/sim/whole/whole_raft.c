@@ -17,13 +17,15 @@
 #include "raft/peer/wire.h"
 #include "tests/sim/whole/whole.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #define ENTRIES_MAX 65536u
 #define TERMS_MAX   4096u
 #define CHANGES_MAX 64u
+#define MEMBERS_MAX (2 * WHOLE_NODES_MAX)
 
-/* Sets of nodes, a bit for each. */
+/* Sets of members, a bit for each (member_of). */
 struct members {
 	unsigned voters, standbys, spares;
 };
@@ -47,6 +49,9 @@ struct log {
 	struct change changes[CHANGES_MAX];     /* ascending; the first may be a snapshot's */
 	unsigned changes_count;
 	raft_id votes[TERMS_MAX]; /* by term */
+	/* The last entry that was stored before a bit flipped. The node may have acknowledged it. */
+	raft_index rotten_stored;
+	raft_term *rotten_terms;
 
 	/* Of the run under way. */
 	struct raft *raft;
@@ -61,7 +66,7 @@ struct log {
 	raft_term seen_leading;
 };
 
-static struct log logs[WHOLE_NODES_MAX + 1]; /* by number */
+static struct log logs[MEMBERS_MAX + 1]; /* by member */
 
 /* What is agreed upon. */
 static struct {
@@ -73,9 +78,25 @@ static struct {
 	unsigned ever, removed; /* members; those that a later change lacks */
 } agreed;
 
+/* A node that has joined again under a random ID is another member on the same host. */
+static unsigned member_of(unsigned host, uint64_t id)
+{
+	return id == host ? host : WHOLE_NODES_MAX + host;
+}
+
+static unsigned member_at(const char *endpoint, uint64_t id)
+{
+	return member_of((unsigned)strtoul(endpoint + strlen("10.0.0."), NULL, 10), id);
+}
+
+static unsigned member_on(const struct whole_node *node)
+{
+	return member_of(node->process->number, node->id);
+}
+
 static struct log *own_log(void)
 {
-	return &logs[os_current()->number];
+	return &logs[member_on(&whole.nodes[os_current()->number - 1])];
 }
 
 /* ---- members ---- */
@@ -90,7 +111,7 @@ static struct members members_of(const struct raft_configuration *configuration)
 				: server->role == RAFT_STANDBY ? &members.standbys
 							       : &members.spares;
 
-		*set |= 1u << server->id;
+		*set |= 1u << member_at(server->address, server->id);
 	}
 	return members;
 }
@@ -154,14 +175,15 @@ static const struct change *change_at(const struct log *log, raft_index index)
 /* A disk that is lost counts with what it had: its node has said so, and its vote is gone with it. */
 static bool has(const struct log *log, raft_index index, raft_term term)
 {
-	return log->snapshot >= index || (log->stored >= index && log->terms[index] == term);
+	return log->snapshot >= index || (log->stored >= index && log->terms[index] == term) ||
+	       (log->rotten_stored >= index && log->rotten_terms[index] == term);
 }
 
 static bool is_stored_by_majority(const struct change *change, raft_index index, raft_term term)
 {
 	int voters = __builtin_popcount(change->members.voters), stored = 0;
 
-	for (unsigned node = 1; node <= whole.nodes_count; node++)
+	for (unsigned node = 1; node <= MEMBERS_MAX; node++)
 		stored += (change->members.voters >> node & 1) && has(&logs[node], index, term);
 	return stored > voters / 2;
 }
@@ -261,7 +283,7 @@ static void check_loaded(const struct log *before, const struct log *now)
 	const struct whole_node *node = &whole.nodes[os_current()->number - 1];
 	raft_index index = before->stored;
 
-	if (node->damaged || index <= now->snapshot)
+	if (node->damaged || node->rotten || index <= now->snapshot)
 		return;
 	if (index > now->submitted || now->terms[index] != before->terms[index])
 		os_violation("node %u starts without index %llu, which was said to be stored",
@@ -292,6 +314,11 @@ static int on_load(struct raft_io *io, raft_term *term, raft_id *vote,
 	log->stored = log->submitted;
 	if (before.terms != NULL)
 		check_loaded(&before, log);
+	if (whole.nodes[os_current()->number - 1].rotten && before.stored > log->stored) {
+		log->rotten_stored = before.stored;
+		log->rotten_terms = before.terms;
+		before.terms = before.rotten_terms;
+	}
 	memory_free(before.terms);
 	return 0;
 }
@@ -426,7 +453,7 @@ unsigned __wrap_founding_judge(struct founding *form, const struct handshake *he
 
 	if (welcome->verdict == HANDSHAKE_REMOVED) {
 		whole_saw(WHOLE_SEEN_TOLD_REMOVED);
-		if (!whole_raft_was_removed((unsigned)hello->from))
+		if (!(agreed.removed >> member_at(hello->endpoint, hello->from) & 1))
 			os_violation("node %" PRIu64 " tells node %" PRIu64
 				     " that it was removed, and nobody has agreed upon that",
 				     form->node_id, hello->from);
@@ -437,7 +464,8 @@ unsigned __wrap_founding_judge(struct founding *form, const struct handshake *he
 void whole_raft_trace(void)
 {
 	for (unsigned node = 1; node <= whole.nodes_count; node++) {
-		const struct raft *raft = logs[node].raft;
+		const struct log *log = &logs[member_on(&whole.nodes[node - 1])];
+		const struct raft *raft = log->raft;
 
 		if (raft == NULL || !os.processes[node].runs)
 			continue;
@@ -445,20 +473,25 @@ void whole_raft_trace(void)
 
 		os_trace("node %u: raft state %d, term %llu, log up to %llu, stored %llu, "
 			 "committed %llu, voters %x, others %x",
-			 node, raft->state, raft->current_term, logs[node].submitted,
-			 logs[node].stored, raft->commit_index, members.voters,
-			 members.standbys | members.spares);
+			 node, raft->state, raft->current_term, log->submitted, log->stored,
+			 raft->commit_index, members.voters, members.standbys | members.spares);
 	}
 }
 
-bool whole_raft_was_removed(unsigned node)
+bool whole_raft_was_removed(const struct whole_node *node)
 {
-	return agreed.removed >> node & 1;
+	return agreed.removed >> member_on(node) & 1;
 }
 
-bool whole_raft_was_member(unsigned node)
+bool whole_raft_was_member(const struct whole_node *node)
 {
-	return agreed.ever >> node & 1;
+	return agreed.ever >> member_on(node) & 1;
+}
+
+bool whole_raft_votes_again(const struct whole_node *node)
+{
+	return node->id != node->process->number &&
+	       (agreed.members.members.voters >> member_on(node) & 1);
 }
 
 unsigned whole_raft_voters(void)

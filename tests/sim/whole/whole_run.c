@@ -186,7 +186,6 @@ static void faults(void)
 	uint64_t until = os.now + whole.options.seconds * OS_SECOND;
 	uint64_t last = until + MORE_FAULTS_S * OS_SECOND;
 
-	nemesis_begin();
 	whole.under_faults = true;
 	while (!os.violated && os.now < last && nemesis_step(os.now >= until)) {
 		whole_garbage_step();
@@ -205,7 +204,7 @@ static bool all_run(void)
 		if (!node->retired && (!node->process->runs || node->stopping))
 			return false;
 	}
-	return whole_members_settled();
+	return whole_members_settled() && whole_rot_is_over();
 }
 
 static bool all_served(void)
@@ -363,8 +362,12 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	make_processes();
 	model_begin();
 	groups_begin();
-	for (unsigned i = 0; i < whole.nodes_count; i++)
-		whole_node_start(&whole.nodes[i]);
+	nemesis_begin();
+	if (whole_join_uses_auto_join(&whole.nodes[0]))
+		whole_join_start_in_stages();
+	else
+		for (unsigned i = 0; i < whole.nodes_count; i++)
+			whole_node_start(&whole.nodes[i]);
 	whole_clients_start();
 	whole_subscribers_start();
 	whole_plain_start();
