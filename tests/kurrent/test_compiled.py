@@ -10,7 +10,7 @@ import shutil
 import tempfile
 import unittest
 
-from servers import CLIENTS, HERE, ClusterCase, SecureCluster, guide_program, make_certificate
+from servers import CLIENTS, HERE, ClusterCase, SecureCluster, guide_program, make_certificate, program
 
 CASES = pathlib.Path(HERE, "java", "ClientTest.java")
 
@@ -53,6 +53,10 @@ class Java(CompiledCase):
 
     def test_a_killed_leader(self):
         self.assertEqual(self.java(CASES, "failover", **self.failover_variables()), "failover\n")
+
+    def test_a_subscriber_follows_a_leader_transfer(self):
+        variables = {"KURRENTDB_URL": self.url, "ANNAL": program("annal"), "ANNAL_URL": self.cluster.url()}
+        self.assertEqual(self.java(CASES, "leaderTransfer", **variables), "leaderTransfer\n")
 
 
 class Rust(CompiledCase):

@@ -120,11 +120,11 @@ class SecureTest(Case):
         for wrong in ('{"token": "wrong"}', '{"token": "a; Path=/x"}', '{"token": 5}', "{}", "["):
             status, head, _ = self.curl(*to, "--data", wrong, f"{page}/login")
             self.assertIn(status, (400, 401), wrong)
-            self.assertNotIn("Set-Cookie", head)
+            self.assertNotIn("set-cookie", head.lower())
         login = json.dumps({"token": self.cluster.token()})
         status, head, _ = self.curl(*to, "--data", login, f"{page}/login")
         self.assertEqual(status, 204)
-        cookie = re.search("Set-Cookie: ([^;]*);(.*)", head)
+        cookie = re.search("(?i)Set-Cookie: ([^;]*);(.*)", head)
         for word in ("HttpOnly", "SameSite=Strict", "Secure"):
             self.assertIn(word, cookie[2])
         with_cookie = [*to, "--cookie", f"other=1; {cookie[1]}", "--data", "{}"]
@@ -132,7 +132,7 @@ class SecureTest(Case):
         self.assertNotIn(self.cluster.token(), head)
         key = ["--header", "Annal-Cookie-Key: known to this origin only"]
         _, head, _ = self.curl(*to, *key, "--data", login, f"{page}/login")
-        name, value = re.search("Set-Cookie: ([^=]*)=([^;]*)", head).groups()
+        name, value = re.search("(?i)Set-Cookie: ([^=]*)=([^;]*)", head).groups()
         for expected, cookie, header in (
             (200, f"{name}={value}", key),
             (401, f"{name}={value}", []),

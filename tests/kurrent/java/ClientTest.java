@@ -1,4 +1,4 @@
-// KurrentDB's Java client. The arguments name the tests. test_compiled.py sets KURRENTDB_URL, and LEADER_PID for failover.
+// KurrentDB's Java client. The arguments name the tests. test_compiled.py sets KURRENTDB_URL, and what the last two need.
 import io.kurrent.dbclient.*;
 import java.util.*;
 import java.util.concurrent.*;
@@ -193,6 +193,22 @@ public class ClientTest {
         assertEqual(groups.listToStream(stream).get().stream().map(info -> info.getGroupName()).toList(), List.of("billing"));
         groups.deleteToStream(stream, "billing").get();
         assertEqual(groups.getInfoToStream(stream, "billing").get(), Optional.empty());
+    }
+
+    static void leaderTransfer() throws Exception {
+        var groups = KurrentDBPersistentSubscriptionsClient.create(settings);
+        var ended = new CompletableFuture<Throwable>();
+        var listener = new PersistentSubscriptionListener() {
+            @Override
+            public void onCancelled(PersistentSubscription subscription, Throwable error) {
+                ended.complete(error);
+            }
+        };
+        groups.createToStream("Jobs-1", "workers").get();
+        groups.subscribeToStream("Jobs-1", "workers", listener).get();
+        assertEqual(new ProcessBuilder(System.getenv("ANNAL"), "cluster", "transfer").start().waitFor(), 0);
+        ended.get(120, TimeUnit.SECONDS);
+        untilItWorks(() -> groups.subscribeToStream("Jobs-1", "workers", listener).get());
     }
 
     static void failover() throws Exception {
