@@ -271,8 +271,11 @@ static void a_call_that_ends_before_its_headers_do_is_not_routed(void **state)
 	grpc_client_header(&block, ":authority", span_of_string("annal"));
 	grpc_client_header(&block, ":path", span_of_string("/duplex"));
 	grpc_client_frame(&f.client, FRAME_HEADERS, 0, 1, buffer_span(&block));
-	pass(GRPC_SILENCE_MS);
 	buffer_clear(&block);
+	for (uint32_t ms = 0; ms < GRPC_SILENCE_MS; ms += GRPC_PING_MS) {
+		grpc_client_frame(&f.client, FRAME_CONTINUATION, 0, 1, buffer_span(&block));
+		pass_in_silence(GRPC_PING_MS);
+	}
 	grpc_client_header(&block, "content-type", span_of_string("application/grpc"));
 	grpc_client_frame(&f.client, FRAME_CONTINUATION, FRAME_END_HEADERS, 1, buffer_span(&block));
 	grpc_client_turn(&f.client);

@@ -144,6 +144,11 @@ enum propose_refusal replica_refusal(struct replica *replica, size_t item_bytes,
 	return whole_node_of_replica->refusal;
 }
 
+void replica_retry_proposals(struct replica *replica)
+{
+	(void)replica;
+}
+
 enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal)
 {
 	struct whole_node *whole = whole_node_of_replica;
