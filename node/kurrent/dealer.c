@@ -428,7 +428,7 @@ static void fetch(struct dealer *dealer)
 
 	TAILQ_FOREACH (member, &dealer->members, in_dealer) {
 		limit += member_free_places(member);
-		waiting += member->waiting.count;
+		waiting += member->waiting.count + member->deferred.count;
 	}
 	if (limit == 0 || waiting >= WAITING_MAX)
 		return;

@@ -37,11 +37,12 @@ struct dealer_member {
 	TAILQ_ENTRY(dealer_member) in_dealer;
 	uint32_t buffer_size;
 	bool string_ids;
-	bool is_counted;            /* toward its account's subscription limit */
-	uint64_t seed;              /* for pinning */
-	struct event_queue waiting; /* by position */
-	struct held_event *reading; /* it is being read again, or its link is being resolved */
-	struct buffer link;         /* the record of that link */
+	bool is_counted;             /* toward its account's subscription limit */
+	uint64_t seed;               /* for pinning */
+	struct event_queue waiting;  /* by position */
+	struct event_queue deferred; /* they rejoin `waiting` at each tick */
+	struct held_event *reading;  /* it is being read again, or its link is being resolved */
+	struct buffer link;          /* the record of that link */
 	struct delivery_queue sent;
 	bool awaits_id; /* the first waiting event has the ID of one that was sent */
 	uint64_t sent_total;
@@ -118,7 +119,8 @@ enum delivery_verdict {
 	DELIVERY_SEND,
 	DELIVERY_DONE,   /* a late acknowledgment has made this retry unnecessary */
 	DELIVERY_WAIT,   /* the member has not responded to another event with this ID */
-	DELIVERY_RENAME, /* and it is taking too long, so this event needs another ID */
+	DELIVERY_DEFER,  /* the same, but for so long that later events should pass this one */
+	DELIVERY_RENAME, /* the response is no longer expected, so this event needs another ID */
 };
 enum delivery_outcome { OUTCOME_DONE, OUTCOME_RETRY, OUTCOME_PARK };
 

@@ -101,9 +101,9 @@ static void send_event(struct dealer_member *member, const struct record *record
 		holdings_ack(&dealer->holdings, event);
 		return;
 	}
-	if (verdict == DELIVERY_WAIT) {
-		event_queue_insert(&member->waiting, event);
-		member->awaits_id = true;
+	if (verdict == DELIVERY_WAIT || verdict == DELIVERY_DEFER) {
+		member->awaits_id = verdict == DELIVERY_WAIT;
+		event_queue_insert(member->awaits_id ? &member->waiting : &member->deferred, event);
 		return;
 	}
 	struct buffer *out = grpc_send_begin(member->call);
@@ -264,8 +264,17 @@ static bool is_within_limit(struct dealer_member *member)
 	return false;
 }
 
+static void move_events(struct event_queue *from, struct event_queue *to)
+{
+	struct held_event *event;
+
+	while ((event = event_queue_take(from)) != NULL)
+		event_queue_insert(to, event);
+}
+
 void member_check(struct dealer_member *member, int64_t now_ms)
 {
+	move_events(&member->deferred, &member->waiting);
 	member->awaits_id = false;
 	if (may_consume(member) && is_within_limit(member))
 		deliveries_expire(member, now_ms);
@@ -273,10 +282,8 @@ void member_check(struct dealer_member *member, int64_t now_ms)
 
 void member_give_back(struct dealer_member *member)
 {
-	struct held_event *event;
-
-	while ((event = event_queue_take(&member->waiting)) != NULL)
-		event_queue_insert(&member->dealer->unassigned, event);
+	move_events(&member->waiting, &member->dealer->unassigned);
+	move_events(&member->deferred, &member->dealer->unassigned);
 }
 
 void member_clear(struct dealer_member *member, bool is_lost)
@@ -368,6 +375,7 @@ static void begin(struct grpc_call *call)
 
 	member->call = call;
 	TAILQ_INIT(&member->waiting.events);
+	TAILQ_INIT(&member->deferred.events);
 	TAILQ_INIT(&member->sent.deliveries);
 }
 

@@ -3,6 +3,8 @@
  *
  * Clients name an event by its ID, which is not unique, and they may respond long after a timeout. A delivery is therefore
  * remembered until its member has responded, and a member never has open deliveries of two different events under one ID.
+ * If the member never responds to the first, the second is sent under another ID. Some applications acknowledge it by the original
+ * ID all the same, so from then on that ID settles nothing for this member.
  */
 #include "node/kurrent/dealer.h"
 
@@ -11,7 +13,7 @@
 #include "base/memory.h"
 
 #define OVERDUE_MAX LIMIT_GROUP_ENTRIES
-/* An event waits for an earlier one with its ID until that has timed out and been retried. */
+/* How long after its timeout a delivery is still expected to be retried or responded to. */
 #define ID_WAIT_MS         3000
 #define ID_WAIT_UNTIMED_MS 30000
 
@@ -19,6 +21,7 @@ struct delivery {
 	uint8_t id[UUID_BYTES];
 	uint64_t position, attempt;
 	int64_t sent_ms;
+	bool is_void;                 /* its ID has become ambiguous */
 	struct dealer_member *member; /* NULL: it was acknowledged late, and a retry is not sent */
 	struct held_event *event; /* NULL: it is overdue, or was settled through another delivery */
 	struct hash_table_link by_id;
@@ -83,32 +86,48 @@ static struct held_event *withdraw(struct dealer *dealer, struct delivery *deliv
 	return event;
 }
 
+/* Returns whether a member has acknowledged an earlier attempt. The replay of a parked event begins with the first attempt again. */
+static bool take_late_ack(struct dealer *dealer, const struct held_event *event,
+			  const uint8_t id[UUID_BYTES])
+{
+	for (struct delivery *at = find(dealer, id, NULL); at != NULL; at = find(dealer, id, at)) {
+		if (at->member != NULL || at->position != event->position)
+			continue;
+		bool is_retry = event->attempt > at->attempt;
+
+		(void)forget(dealer, at);
+		return is_retry;
+	}
+	return false;
+}
+
 enum delivery_verdict delivery_check(struct dealer_member *member, const struct held_event *event,
 				     const uint8_t id[UUID_BYTES])
 {
 	struct dealer *dealer = member->dealer;
-	int64_t timeout_ms = dealer->group.settings.message_timeout_ms, oldest_ms = INT64_MAX;
-	struct delivery *next;
-
-	for (struct delivery *other = find(dealer, id, NULL); other != NULL; other = next) {
-		next = find(dealer, id, other);
-		if (other->member == NULL && other->position == event->position) {
-			/* The replay of a parked event begins with the first attempt again. */
-			bool is_retry = event->attempt > other->attempt;
-
-			(void)forget(dealer, other);
-			if (is_retry)
-				return DELIVERY_DONE;
-		} else if (other->member == member && other->position != event->position &&
-			   other->sent_ms < oldest_ms) {
-			oldest_ms = other->sent_ms;
-		}
-	}
-	if (oldest_ms == INT64_MAX)
-		return DELIVERY_SEND;
+	int64_t timeout_ms = dealer->group.settings.message_timeout_ms;
 	int64_t wait_ms = timeout_ms > 0 ? timeout_ms + ID_WAIT_MS : ID_WAIT_UNTIMED_MS;
+	bool has_old = false, has_recent = false;
 
-	return clock_monotonic_ms() - oldest_ms < wait_ms ? DELIVERY_WAIT : DELIVERY_RENAME;
+	if (take_late_ack(dealer, event, id))
+		return DELIVERY_DONE;
+	for (struct delivery *at = find(dealer, id, NULL); at != NULL; at = find(dealer, id, at)) {
+		if (at->member == member && at->is_void)
+			return DELIVERY_RENAME;
+		if (at->member != member || at->position == event->position)
+			continue;
+		bool is_old = clock_monotonic_ms() - at->sent_ms >= wait_ms;
+
+		has_old |= is_old;
+		has_recent |= !is_old || at->event != NULL;
+	}
+	if (!has_old)
+		return has_recent ? DELIVERY_WAIT : DELIVERY_SEND;
+	if (has_recent)
+		return DELIVERY_DEFER;
+	for (struct delivery *at = find(dealer, id, NULL); at != NULL; at = find(dealer, id, at))
+		at->is_void |= at->member == member;
+	return DELIVERY_RENAME;
 }
 
 void delivery_add(struct dealer_member *member, struct held_event *event,
@@ -168,7 +187,7 @@ void deliveries_settle(struct dealer_member *member, const uint8_t id[UUID_BYTES
 	struct delivery *overdue = NULL;
 
 	for (struct delivery *at = find(dealer, id, NULL); at != NULL; at = find(dealer, id, at)) {
-		if (at->member != member)
+		if (at->member != member || at->is_void)
 			continue;
 		if (at->event != NULL) {
 			apply(dealer, forget(dealer, at), outcome, reason);

@@ -115,6 +115,20 @@ class RepeatedIdTest(DeliveryCase):
         member.ack([first])
         self.until(lambda: subscription.info().parked_message_count == 2)
 
+    def test_an_acknowledgment_of_the_second_event_never_settles_the_first(self):
+        subscription = self.subscribe_to_twins(message_timeout_ms=1, max_retry_count=4)
+        member = subscription.join()
+        while (event := member.take()[0]).event.data == b"0":
+            pass
+        member.call.send({"ack": {"ids": [{"string": self.event_id}]}})
+        member.ack([event])
+        self.until(
+            lambda: subscription.info().last_checkpointed_event_position.startswith(f"C:{event.commit_position}/")
+        )
+        group = self.client.call("group_get", {"group": f"kurrent/$all::{self.category}"}, 60)
+        (first,) = self.read(self.client, self.category + "0")["events"]
+        self.assertEqual([each["position"] for each in group["parked_events"]], [first[0]])
+
 
 class StartTest(DeliveryCase):
     def test_an_update_moves_the_start_back_until_there_is_a_checkpoint(self):
