@@ -5,6 +5,7 @@
 #include "base/mp_tree.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
+#include "raft/format/endpoint.h"
 
 uint32_t level_watch_parse_hello(struct span hello)
 {
@@ -55,12 +56,24 @@ void level_watch_report_hold(struct node *node)
 			 node->settings.level_highest);
 }
 
+/* Auto-join removes a member before it adds the replacement, whose hold would not count in between. */
+static bool awaits_replacement(const struct node *node, uint32_t member_count)
+{
+	struct roster roster;
+	struct error error;
+
+	return node->settings.auto_join &&
+	       roster_parse(node->settings.initial_members, &roster, &error) == 0 &&
+	       member_count < roster.count;
+}
+
 static bool level_might_rise(struct node *node)
 {
 	const struct replica_status *status = node_replica_status(node);
 
 	return status->role == REPLICA_LEADER && status->ready && !node->stopping &&
-	       status->level < allowed_here(node);
+	       status->level < allowed_here(node) &&
+	       !awaits_replacement(node, status->member_count);
 }
 
 static void on_polled(const struct member_results *results)
