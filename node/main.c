@@ -162,6 +162,7 @@ static int read_settings(int argc, char **argv, struct node_settings *settings, 
 
 	settings_set_defaults(&node_settings_table, settings);
 	container_set_defaults(settings);
+	settings->cluster_name[0] = '\0'; /* a restored directory has its backup's name */
 	int status = settings_read_arguments(&node_settings_table, settings, argc, argv,
 					     &first_operand, error);
 

@@ -41,6 +41,7 @@ static void read_sources(uv_work_t *work)
 
 	settings_set_defaults(&node_settings_table, &reload->combined);
 	container_set_defaults(&reload->combined);
+	reload->combined.cluster_name[0] = '\0'; /* as at the start */
 	reload->status = read_file_alone(origin->argv, &reload->file, &reload->error);
 	if (reload->status >= 0)
 		reload->status = settings_read_arguments(&node_settings_table, &reload->combined,

@@ -8,12 +8,17 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #define STATE_NAME       "state"
+#define LOCK_NAME        ".lock"
 #define STATE_BYTES      160
 #define FULL_PREFIX      "full-"
 #define INCREMENT_PREFIX "increment-"
@@ -145,6 +150,63 @@ static int load_state(const char *dir, struct backup_dir_state *state, bool *exi
 			 path);
 }
 
+/* ---- the lock file ---- */
+
+int backup_dir_lock(const char *dir, struct error *error)
+{
+	char path[PATH_MAX];
+	struct stat lock;
+
+	snprintf(path, sizeof path, "%s/" LOCK_NAME, dir);
+	int file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+
+	if (file < 0)
+		return error_set_errno(error, errno, "cannot open %s", path);
+	if (flock(file, LOCK_EX | LOCK_NB) == 0 && fstat(file, &lock) == 0) {
+		/* On a full disk the file stays empty, which also marks an original. */
+		if (ftruncate(file, 0) == 0)
+			(void)dprintf(file, "%" PRIu64 "\n", (uint64_t)lock.st_ino);
+		return file;
+	}
+	int failed = errno;
+
+	close(file);
+	if (failed == EWOULDBLOCK)
+		return error_set(error, -EBUSY,
+				 "another `annal backup --follow` is writing to %s; stop it, or "
+				 "choose another directory",
+				 dir);
+	return error_set_errno(error, failed, "cannot lock %s", path);
+}
+
+bool backup_dir_is_locked(const char *dir, int lock_file)
+{
+	char path[PATH_MAX];
+	struct stat named, locked;
+
+	snprintf(path, sizeof path, "%s/" LOCK_NAME, dir);
+	return stat(path, &named) == 0 && fstat(lock_file, &locked) == 0 &&
+	       named.st_dev == locked.st_dev && named.st_ino == locked.st_ino;
+}
+
+/* Returns true if a follower wrote to this very directory. Earlier releases leave the lock file empty. */
+static bool is_original(const char *dir)
+{
+	char path[PATH_MAX], text[32];
+	struct stat lock;
+
+	snprintf(path, sizeof path, "%s/" LOCK_NAME, dir);
+	FILE *file = fopen(path, "re");
+
+	if (file == NULL)
+		return errno != ENOENT;
+	bool is_copy = fgets(text, sizeof text, file) != NULL && fstat(fileno(file), &lock) == 0 &&
+		       strtoull(text, NULL, 10) != lock.st_ino;
+
+	fclose(file);
+	return !is_copy;
+}
+
 /* ---- headers ---- */
 
 void backup_entry_reject(struct backup_entry *entry, enum backup_entry_state state,
@@ -185,6 +247,7 @@ static void take_header(struct backup_entry *entry, const struct backup_header *
 		header->created > header->last_created ? header->created : header->last_created;
 	/* Times are printed in microseconds, and a printed time must select its own restore point. */
 	entry->time_ns -= entry->time_ns % 1000;
+	entry->made_ns = header->created - header->created % 1000;
 	entry->after_hash = header->after_hash;
 	entry->hash = header->hash;
 	entry->erasures = header->erasures;
@@ -312,11 +375,14 @@ int backup_dir_list(struct backup_dir *dir, const char *path, struct error *erro
 	closedir(stream);
 	if (rc == 0)
 		rc = load_state(path, &later, &exists, error);
-	if (rc != 0 || !dir->has_state || later.last == dir->state.last)
+	if (rc != 0 || !dir->has_state)
 		return rc;
 	/* The listing may have skipped some of the files that a follower added meanwhile, so all of them are left out. */
-	while (dir->count > 0 && dir->entries[dir->count - 1].position > dir->state.last)
+	while (later.last != dir->state.last && dir->count > 0 &&
+	       dir->entries[dir->count - 1].position > dir->state.last)
 		drop_last(dir);
+	if (!is_original(path))
+		backup_dir_fit_state(dir);
 	return 0;
 }
 
@@ -325,5 +391,7 @@ void backup_dir_close(struct backup_dir *dir)
 	while (dir->count > 0)
 		drop_last(dir);
 	memory_free(dir->entries);
+	memory_free(dir->mismatch);
 	dir->entries = NULL;
+	dir->mismatch = NULL;
 }

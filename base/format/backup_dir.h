@@ -8,7 +8,8 @@
  *                                  first        position of the oldest full backup that is kept
  *                                  last         position of the newest file
  *                                  erasures     number of erasures up to the newest increment
- *   .lock, .*.partial            belong to the running follower
+ *   .lock                        locked by the running follower; holds its own inode number, so a copy of it is recognized
+ *   .*.partial                   downloads in progress
  *
  * The increments form one unbroken sequence, which continues while a full backup is taken. A full backup is an entry point into
  * that sequence, and usually ends inside an increment. A full backup and the increments after it are a chain:
@@ -18,6 +19,7 @@
  *
  * The end of a file is a restore point if a chain reaches it. Only `state` is ever changed. It is optional: without it, files
  * that are missing at either end of the sequence cannot be detected. Full backups with other names are used too.
+ * In a copy of the directory, `state` may be from another moment than the files, so it does not prove that a file was lost.
  *
  * Errors: negative errno with a message that names the file.
  */
@@ -46,6 +48,7 @@ struct backup_entry {
 	bool is_increment;
 	/* From the header. All its records were written before time_ns. */
 	int64_t time_ns;
+	int64_t made_ns; /* by the clock of the node that made it; at most time_ns */
 	uint64_t after_hash, hash, erasures;
 	uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES];
 };
@@ -62,6 +65,7 @@ struct backup_dir {
 	size_t count;
 	bool has_state; /* otherwise `state` is zero, except that inspecting sets its cluster ID to the most common one */
 	struct backup_dir_state state;
+	char *mismatch; /* a warning if this is a copy whose state was adjusted to its files, or NULL */
 };
 
 /* ---- backup_dir.c ---- */
@@ -69,6 +73,10 @@ struct backup_dir {
 /* List the directory, which a follower may be writing to. Opens only files with other names. Close it in any case. */
 int backup_dir_list(struct backup_dir *dir, const char *path, struct error *error);
 void backup_dir_close(struct backup_dir *dir);
+/* Lock the directory for a follower. Returns the descriptor that holds the lock, or -EBUSY if another follower has it. */
+int backup_dir_lock(const char *dir, struct error *error);
+/* Returns false if the file that backup_dir_lock() locked is no longer in the directory. */
+bool backup_dir_is_locked(const char *dir, int lock_file);
 /* Read the header and the trailer of a file, unless that was done already. Compares cluster IDs only if there is a state. */
 void backup_dir_inspect(const struct backup_dir *dir, struct backup_entry *entry);
 void backup_dir_inspect_all(struct backup_dir *dir);
@@ -100,10 +108,14 @@ void backup_dir_find_missing(const struct backup_dir *dir,
 int backup_dir_check_continues(const struct backup_dir *dir, uint64_t position,
 			       struct error *error);
 
+/* Adjust the state of a listed copy to the files that were copied, and set dir->mismatch if it named others. */
+void backup_dir_fit_state(struct backup_dir *dir);
+
 /* The latest state to restore. Set the unused limit to its maximum. */
 struct backup_until {
 	uint64_t position;
 	int64_t time_ns;
+	int64_t now_ns; /* with time_ns: a file from after this time was made by a wrong clock */
 };
 
 /* The files of a restore. Points into the directory's entries. */
@@ -118,7 +130,7 @@ struct backup_plan {
 
 /*
  * Choose the last restore point within the limit in an inspected directory. Returns -ERANGE if there is none, and -ENODATA if a
- * missing or unusable file may have held a later one.
+ * missing or unusable file may have held a later one. Returns -EDOM if a wrong clock makes the time ambiguous.
  */
 int backup_plan_make(struct backup_plan *plan, const struct backup_dir *dir,
 		     const struct backup_until *until, struct error *error);

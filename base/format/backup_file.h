@@ -33,6 +33,9 @@
  *                          the header, for the first): so frames cannot change places, nor files
  *                40     …  a zstd frame: whole items, one after the other
  *
+ * In the first frame of a full backup, the zstd frame may follow a skippable zstd frame (magic 0x184D2A50) with the cluster's
+ * name. The size and the checksum cover both. zstd ignores it, so releases that do not know it can read the file.
+ *
  *   trailer       0     4  "ANBT"
  *                 4     4  number of frames
  *                 8     8  records
@@ -98,6 +101,9 @@ int backup_file_verify(const char *path, void (*progress)(void *arg, uint64_t by
  */
 int backup_file_peek(const char *path, struct backup_header *header, struct error *error);
 
+/* Reads the cluster's name from a full backup. It is empty if the backup has none that fits into `size` bytes. */
+int backup_file_cluster_name(const char *path, char *name, size_t size, struct error *error);
+
 /* ---- read ---- */
 
 struct backup_reader;
@@ -132,7 +138,7 @@ void backup_reader_close(struct backup_reader *reader);
 struct backup_writer;
 
 /*
- * Begins PATH.partial, which only its owner may read. -EEXIST: PATH or PATH.partial exists;
+ * Begins a file that only its owner may read, without a name or as PATH.partial. -EEXIST: PATH or PATH.partial exists;
  * -EINVAL: the name is too long; or an error of the file system.
  */
 int backup_writer_open(struct backup_writer **writer, const char *path,
@@ -147,6 +153,8 @@ struct backup_sink {
 };
 int backup_writer_open_sink(struct backup_writer **writer, const struct backup_sink *sink,
 			    const struct backup_header *header, struct error *error);
+/* Stores the cluster's name, which must outlive the writer. Call this before adding items. */
+void backup_writer_name_cluster(struct backup_writer *writer, struct span name);
 /*
  * Adds whole items, which must follow those before. Items behind the position in the header are
  * left out. -EBADMSG: they do not follow.
@@ -164,7 +172,7 @@ int backup_writer_complete(struct backup_writer *writer, struct error *error);
  * -EEXIST: another file has taken the name.
  */
 int backup_writer_publish(struct backup_writer *writer, struct error *error);
-/* Frees the writer, and removes PATH.partial unless it was published. */
+/* Frees the writer, and removes the file unless it was published. */
 void backup_writer_close(struct backup_writer *writer);
 
 #endif

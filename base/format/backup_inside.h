@@ -8,7 +8,9 @@
 #define BACKUP_HEADER_BYTES_MAX   112 /* that of an increment */
 #define BACKUP_FRAME_HEADER_BYTES 40
 #define BACKUP_TRAILER_BYTES      64
-#define BACKUP_MAGIC_BYTES        4 /* of a frame and of the trailer */
+#define BACKUP_MAGIC_BYTES        4                    /* of a frame and of the trailer */
+#define BACKUP_NAME_MAGIC         UINT32_C(0x184D2A50) /* of a skippable zstd frame */
+#define BACKUP_NAME_HEADER_BYTES  8u
 #define BACKUP_FRAME_MAGIC        "ANBF"
 #define BACKUP_TRAILER_MAGIC      "ANBT"
 

@@ -1,8 +1,12 @@
 /* The chains in a backup directory: which files are missing, which points can be restored, and from which files. */
 #include "base/format/backup_dir.h"
 
+#include "base/memory.h"
+
 #include <errno.h>
 #include <inttypes.h>
+
+#define CLOCK_SKEW_NS INT64_C(5000000000) /* by which two correct clocks may differ */
 
 static bool is_usable(const struct backup_entry *entry)
 {
@@ -53,6 +57,38 @@ const struct backup_entry *backup_dir_next_point(const struct backup_dir *dir,
 }
 
 /* ---- missing files ---- */
+
+void backup_dir_fit_state(struct backup_dir *dir)
+{
+	const struct backup_dir_state named = dir->state;
+	const struct backup_entry *first = NULL, *last = NULL;
+	struct error warning;
+
+	for (size_t i = 0; i < dir->count; i++) {
+		const struct backup_entry *entry = &dir->entries[i];
+
+		if (!has_place(entry))
+			continue;
+		last = entry;
+		if (!entry->is_increment && (first == NULL || first->position < named.first))
+			first = entry;
+	}
+	if (first == NULL || (first->position == named.first && last->position >= named.last))
+		return;
+	dir->state.first = first->position;
+	if (last->position < named.last) {
+		dir->state.last = last->position;
+		dir->state.erasures = 0; /* the headers of the files count them too */
+	}
+	(void)error_set(
+		&warning, -ENODATA,
+		"%s is a copy that covers positions %" PRIu64 " to %" PRIu64
+		", but the original covered %" PRIu64 " to %" PRIu64
+		" when its state file was copied. Copy the directory again to get any later "
+		"writes, erasures and revocations",
+		dir->path, first->position, last->position, named.first, named.last);
+	dir->mismatch = memory_copy_string(warning.message);
+}
 
 struct search {
 	const struct backup_dir *dir;
@@ -196,6 +232,51 @@ static int explain_no_point(const struct backup_dir *dir, struct error *error)
 		       : error_set(error, -ERANGE, "%s contains no usable full backup", dir->path);
 }
 
+/* Record times never decrease, so after a clock jump they disagree with the node's clock until that has caught up. */
+static bool has_doubtful_time(const struct backup_entry *point, int64_t now_ns)
+{
+	return point->time_ns - CLOCK_SKEW_NS > point->made_ns ||
+	       point->time_ns - CLOCK_SKEW_NS > now_ns;
+}
+
+/* A point with a doubtful time may lie on either side of the limit, unless a sound point separates the two. */
+static int check_clocks(const struct backup_plan *plan, const struct backup_until *until,
+			struct error *error)
+{
+	const struct backup_dir *dir = plan->dir;
+	const struct backup_entry *sound = NULL, *doubtful = NULL;
+	uint64_t by_nodes = 0;
+	bool has_passed = false;
+
+	if (until->time_ns >= until->now_ns && plan->target != NULL &&
+	    backup_dir_next_point(dir, plan->target) == NULL)
+		return 0;
+	for (const struct backup_entry *point = backup_dir_next_point(dir, NULL); point != NULL;
+	     point = backup_dir_next_point(dir, point)) {
+		bool is_made_before = point->made_ns <= until->time_ns;
+
+		if (is_made_before)
+			by_nodes = point->position;
+		if (has_doubtful_time(point, until->now_ns)) {
+			if (!has_passed || is_made_before)
+				doubtful = point;
+		} else if (point->time_ns <= until->time_ns) {
+			sound = point;
+		} else {
+			has_passed = true;
+		}
+	}
+	if (doubtful == NULL || (sound != NULL && doubtful->position <= sound->position))
+		return 0;
+	return error_set(
+		error, -EDOM,
+		"%s: a clock was wrong, so the restore points after position %" PRIu64
+		" and up to position %" PRIu64
+		" cannot be placed in time; pass --until a position instead. By the nodes' "
+		"own clocks, the last file made before that time ends at position %" PRIu64,
+		dir->path, sound != NULL ? sound->position : 0, doubtful->position, by_nodes);
+}
+
 int backup_plan_make(struct backup_plan *plan, const struct backup_dir *dir,
 		     const struct backup_until *until, struct error *error)
 {
@@ -219,6 +300,8 @@ int backup_plan_make(struct backup_plan *plan, const struct backup_dir *dir,
 		plan->time_ns =
 			is_same && plan->time_ns < point->time_ns ? plan->time_ns : point->time_ns;
 	}
+	if (until->time_ns != INT64_MAX && check_clocks(plan, until, error) != 0)
+		return -EDOM;
 	if (plan->target == NULL)
 		return explain_no_point(dir, error);
 	uint64_t position = plan->target->position;

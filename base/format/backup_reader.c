@@ -2,6 +2,7 @@
 #include "base/format/backup_inside.h"
 
 #include "base/buffer.h"
+#include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/memory.h"
 
@@ -269,6 +270,7 @@ static int read_packed(struct backup_reader *reader, const uint8_t *bytes,
 	int rc = read_exactly(reader, buffer_reserve(&reader->packed, frame->packed_bytes),
 			      frame->packed_bytes, "within a frame", error);
 
+	reader->packed.size = frame->packed_bytes;
 	if (rc == 0 &&
 	    checksum64(reader->packed.data, frame->packed_bytes) != frame->packed_checksum)
 		return damaged(reader, error, "checksum mismatch in the frame's content");
@@ -408,6 +410,31 @@ int backup_reader_next(struct backup_reader *reader, struct span *items, struct 
 }
 
 /* ---- a whole file ---- */
+
+int backup_file_cluster_name(const char *path, char *name, size_t size, struct error *error)
+{
+	struct backup_reader *reader;
+	struct span items;
+	int rc = backup_reader_open(&reader, path, error);
+
+	name[0] = '\0';
+	if (rc != 0)
+		return rc;
+	rc = backup_reader_next(reader, &items, error);
+	const struct span packed = buffer_span(&reader->packed);
+
+	if (items.size > 0 && packed.size > BACKUP_NAME_HEADER_BYTES &&
+	    bytes_le32(packed.data) == BACKUP_NAME_MAGIC) {
+		size_t length = bytes_le32(packed.data + 4);
+
+		if (length < size && length <= packed.size - BACKUP_NAME_HEADER_BYTES) {
+			memcpy(name, packed.data + BACKUP_NAME_HEADER_BYTES, length);
+			name[length] = '\0';
+		}
+	}
+	backup_reader_close(reader);
+	return rc;
+}
 
 int backup_file_verify(const char *path, void (*progress)(void *arg, uint64_t bytes, uint64_t all),
 		       void *arg, struct backup_report *report, struct error *error)

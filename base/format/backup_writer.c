@@ -1,12 +1,14 @@
 /*
- * Writing a backup file: PATH.partial until it is whole, then PATH. What is written goes to the disk
- * soon and leaves the page cache, so that a large backup does not push out what the store reads.
+ * Writes a backup file. The file has no name until it is complete, so a killed process leaves nothing behind. Where the file
+ * system does not support that, it is PATH.partial meanwhile. Written data soon leaves the page cache, so that a large backup
+ * does not evict the store's pages.
  * Instead of a file, a sink may take the same bytes.
  */
 #include "base/format/backup_inside.h"
 
 #include "base/assert.h"
 #include "base/buffer.h"
+#include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/file.h"
 #include "base/memory.h"
@@ -14,6 +16,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -26,11 +29,14 @@
 #define UNCOMPRESSED_FRAMES                                                                        \
 	31 /* of an increment, after a frame that shrank by less than a quarter */
 #define SUFFIX         ".partial"
+#define DESCRIPTORS    "/proc/self/fd"
 #define PUSHED_OUT_LAG (16 * MIB) /* writing to the disk may lag this far behind */
 
 struct backup_writer {
 	int file; /* -1: there is none */
-	char *path, *partial;
+	char *path;
+	char *partial; /* NULL: the file has no name */
+	struct span cluster_name;
 	struct backup_sink sink; /* put is NULL: there is a file */
 	struct backup_header header;
 	struct backup_chain chain;
@@ -56,7 +62,7 @@ static int push_range(const struct backup_writer *writer, uint64_t from, uint64_
 	if (sync_file_range(writer->file, (off_t)from, (off_t)size, how) == 0 || errno == ENOSYS ||
 	    errno == EINVAL || errno == EOPNOTSUPP)
 		return 0;
-	return error_set_errno(error, errno, "cannot write %s", writer->partial);
+	return error_set_errno(error, errno, "cannot write %s", writer->path);
 }
 
 /*
@@ -98,7 +104,7 @@ static int write_all(struct backup_writer *writer, const void *data, size_t size
 			continue;
 		if (written <= 0)
 			return error_set_errno(error, written < 0 ? errno : ENOSPC,
-					       "cannot write %s", writer->partial);
+					       "cannot write %s", writer->path);
 		from += written;
 		size -= (size_t)written;
 		writer->bytes += (uint64_t)written;
@@ -114,12 +120,28 @@ static int write_header(struct backup_writer *writer, struct error *error)
 	return write_all(writer, bytes, backup_header_bytes(bytes), error);
 }
 
+/* Returns -EOPNOTSUPP, without a message, if a file cannot be created without a name and linked later. */
+static int open_nameless(struct backup_writer *writer, struct error *error)
+{
+	char directory[PATH_MAX];
+
+	if (access(DESCRIPTORS, X_OK) != 0)
+		return -EOPNOTSUPP;
+	snprintf(directory, sizeof directory, "%s", writer->path);
+	writer->file = open(dirname(directory), O_WRONLY | O_TMPFILE | O_CLOEXEC, 0600);
+	if (writer->file >= 0)
+		return 0;
+	return errno == EOPNOTSUPP || errno == EISDIR
+		       ? -EOPNOTSUPP
+		       : error_set_errno(error, errno, "cannot create %s", writer->path);
+}
+
 static int open_partial(struct backup_writer *writer, struct error *error)
 {
-	if (access(writer->path, F_OK) == 0)
-		return error_set(error, -EEXIST,
-				 "backup file %s already exists; choose another name",
-				 writer->path);
+	size_t size = strlen(writer->path) + sizeof SUFFIX;
+
+	writer->partial = memory_alloc(size);
+	snprintf(writer->partial, size, "%s" SUFFIX, writer->path);
 	writer->file = open(writer->partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (writer->file < 0 && errno == EEXIST)
 		return error_set(error, -EEXIST,
@@ -128,7 +150,22 @@ static int open_partial(struct backup_writer *writer, struct error *error)
 				 writer->partial);
 	if (writer->file < 0)
 		return error_set_errno(error, errno, "cannot create %s", writer->partial);
-	return write_header(writer, error);
+	return 0;
+}
+
+static int open_file(struct backup_writer *writer, struct error *error)
+{
+	if (access(writer->path, F_OK) == 0)
+		return error_set(error, -EEXIST,
+				 "backup file %s already exists; choose another name",
+				 writer->path);
+	int rc = errno == ENAMETOOLONG
+			 ? error_set_errno(error, errno, "cannot create %s", writer->path)
+			 : open_nameless(writer, error);
+
+	if (rc == -EOPNOTSUPP)
+		rc = open_partial(writer, error);
+	return rc != 0 ? rc : write_header(writer, error);
 }
 
 static struct backup_writer *new_writer(const struct backup_header *header)
@@ -157,10 +194,7 @@ int backup_writer_open(struct backup_writer **into, const char *path,
 	struct backup_writer *writer = new_writer(header);
 
 	writer->path = memory_copy_string(path);
-	writer->partial = memory_alloc(size + sizeof SUFFIX);
-	memcpy(writer->partial, path, size);
-	memcpy(writer->partial + size, SUFFIX, sizeof SUFFIX);
-	int rc = open_partial(writer, error);
+	int rc = open_file(writer, error);
 
 	if (rc != 0) {
 		backup_writer_close(writer);
@@ -189,6 +223,22 @@ int backup_writer_open_sink(struct backup_writer **into, const struct backup_sin
 
 /* ---- frames ---- */
 
+void backup_writer_name_cluster(struct backup_writer *writer, struct span name)
+{
+	ASSERT(writer->frames == 0);
+	writer->cluster_name = name;
+}
+
+static void add_cluster_name(struct backup_writer *writer)
+{
+	uint8_t head[BACKUP_NAME_HEADER_BYTES];
+
+	bytes_set_le32(head, BACKUP_NAME_MAGIC);
+	bytes_set_le32(head + 4, (uint32_t)writer->cluster_name.size);
+	buffer_append(&writer->packed, head, sizeof head);
+	buffer_append_span(&writer->packed, writer->cluster_name);
+}
+
 static int level_of_frame(const struct backup_writer *writer)
 {
 	if (!writer->header.is_increment)
@@ -206,6 +256,8 @@ static int write_frame(struct backup_writer *writer, struct error *error)
 
 	ASSERT(writer->content.size > 0 && writer->content.size <= BACKUP_CONTENT_BYTES_MAX);
 	buffer_clear(&writer->packed);
+	if (writer->frames == 0 && writer->cluster_name.size > 0)
+		add_cluster_name(writer);
 	size_t size = ZSTD_compressCCtx(writer->zstd, buffer_reserve(&writer->packed, bound), bound,
 					writer->content.data, writer->content.size,
 					level_of_frame(writer));
@@ -213,6 +265,7 @@ static int write_frame(struct backup_writer *writer, struct error *error)
 	ASSERT(!ZSTD_isError(size));
 	if (writer->frames >= writer->compress_from && size > writer->content.size / 4 * 3)
 		writer->compress_from = writer->frames + 1 + UNCOMPRESSED_FRAMES;
+	size += writer->packed.size;
 	frame.packed_bytes = (uint32_t)size;
 	frame.packed_checksum = checksum64(writer->packed.data, size);
 	writer->checksum = backup_frame_encode(&frame, writer->checksum, bytes);
@@ -295,7 +348,7 @@ int backup_writer_complete(struct backup_writer *writer, struct error *error)
 	if (rc == 0)
 		rc = write_all(writer, bytes, sizeof bytes, error);
 	if (rc == 0 && writer->file >= 0 && fsync(writer->file) < 0)
-		rc = error_set_errno(error, errno, "cannot sync %s", writer->partial);
+		rc = error_set_errno(error, errno, "cannot sync %s", writer->path);
 	return rc;
 }
 
@@ -309,16 +362,27 @@ static int rename_new(const char *from, const char *to)
 	return link(from, to) == 0 ? unlink(from) : -1;
 }
 
+static int give_name(const struct backup_writer *writer)
+{
+	char descriptor[sizeof DESCRIPTORS + 16];
+
+	if (writer->partial != NULL)
+		return rename_new(writer->partial, writer->path);
+	snprintf(descriptor, sizeof descriptor, DESCRIPTORS "/%d", writer->file);
+	return linkat(AT_FDCWD, descriptor, AT_FDCWD, writer->path, AT_SYMLINK_FOLLOW);
+}
+
 int backup_writer_publish(struct backup_writer *writer, struct error *error)
 {
 	ASSERT(writer->file >= 0);
-	if (rename_new(writer->partial, writer->path) < 0)
-		return error_set_errno(error, errno, "cannot rename the backup to %s",
-				       writer->path);
+	if (give_name(writer) < 0)
+		return error_set_errno(error, errno, "cannot create %s", writer->path);
+	int rc = fsync(writer->file) == 0 /* its link count */
+			 ? file_sync_parent(writer->path, error)
+			 : error_set_errno(error, errno, "cannot sync %s", writer->path);
+
 	close(writer->file);
 	writer->file = -1;
-	int rc = file_sync_parent(writer->path, error);
-
 	/* The caller reports that there is no backup, so none may be left. */
 	if (rc != 0)
 		unlink(writer->path);
@@ -327,10 +391,10 @@ int backup_writer_publish(struct backup_writer *writer, struct error *error)
 
 void backup_writer_close(struct backup_writer *writer)
 {
-	if (writer->file >= 0) {
+	if (writer->file >= 0)
 		close(writer->file);
+	if (writer->file >= 0 && writer->partial != NULL)
 		unlink(writer->partial);
-	}
 	ZSTD_freeCCtx(writer->zstd);
 	buffer_close(&writer->content);
 	buffer_close(&writer->packed);

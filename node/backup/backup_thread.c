@@ -200,14 +200,16 @@ static int put(void *arg, struct span bytes, struct error *error)
 
 static int run(struct backup_job *job, struct error *error)
 {
-	const struct backup_options options = {.path = job->fetched ? NULL : job->path,
-					       .sink = {put, job},
-					       .is_increment = job->is_increment,
-					       .after = job->after,
-					       .after_hash = job->after_hash,
-					       .go_on = go_on,
-					       .publish = publish,
-					       .arg = job};
+	const struct backup_options options = {
+		.path = job->fetched ? NULL : job->path,
+		.sink = {put, job},
+		.cluster_name = span_of_string(job->node->settings.cluster_name),
+		.is_increment = job->is_increment,
+		.after = job->after,
+		.after_hash = job->after_hash,
+		.go_on = go_on,
+		.publish = publish,
+		.arg = job};
 	struct stream_status erasures = {0};
 
 	if (job->is_increment) /* a restore applies erasures to increments, so none is waited for */

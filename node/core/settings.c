@@ -46,7 +46,7 @@ static const struct setting rows[] = {
 	NUMBER("node", "node-id", node_id, "1", 1, INT64_MAX, "ID",
 	       "The node's ID within the cluster. Never reuse an ID, even for a node that has lost "
 	       "its data."),
-	LITERAL("node", "cluster-name", cluster_name, "annal", "NAME",
+	LITERAL("node", "cluster-name", cluster_name, NODE_CLUSTER_NAME, "NAME",
 		"The cluster's name. It must be the same on all nodes; nodes with different names "
 		"reject each other."),
 	LITERAL("node", "data-dir", data_dir, NULL, "DIR",
@@ -379,6 +379,13 @@ static int prepare_security(struct node_settings *settings, struct error *error)
 
 int node_settings_prepare(struct node_settings *settings, struct error *error)
 {
+	char *name = settings->cluster_name;
+
+	/* A directory that cannot be read is reported when the node opens it. */
+	if (name[0] == '\0' &&
+	    (data_dir_cluster(settings->data_dir, name, SETTING_TEXT_BYTES, error) != 0 ||
+	     name[0] == '\0'))
+		snprintf(name, SETTING_TEXT_BYTES, NODE_CLUSTER_NAME);
 	int status = settings_check(&node_settings_table, settings, error);
 
 	drop_blanks(settings->initial_members);

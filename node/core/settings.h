@@ -10,6 +10,8 @@
 #include "base/log.h"
 #include "base/settings/settings.h"
 
+#define NODE_CLUSTER_NAME "annal" /* the default */
+
 struct node_settings {
 	uint64_t node_id;
 	char cluster_name[SETTING_TEXT_BYTES];
@@ -67,7 +69,7 @@ static inline uint64_t node_settings_scrub_room(const struct node_settings *sett
 
 /*
  * Checks what the table cannot (addresses, relations between settings), and fills in what follows from other
- * settings. -EINVAL, with a message that names the setting.
+ * settings. An empty cluster name becomes the data directory's, or the default. -EINVAL, with a message that names the setting.
  */
 int node_settings_prepare(struct node_settings *settings, struct error *error);
 

@@ -1,9 +1,12 @@
-/* Makes a data folder from a backup: the raft part, the store, and a mark until both are whole. */
+/* Creates a data directory from a backup: the Raft files, the store, and a marker file until both are complete. */
 #include "node/offline/restore.h"
 
 #include "base/clock.h"
+#include "base/format/feature_level.h"
 #include "base/time_text.h"
+#include "node/access/accounts.h"
 #include "node/core/data_dir.h"
+#include "node/offline/restore_undo.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
 #include "storage/backup/backup.h"
@@ -17,25 +20,30 @@
 #include <unistd.h>
 
 #define PROGRESS_MS 1000
+#define UNNAMED     "(not set)" /* cluster-name, until a setting or the backup replaces it */
 
 static const char usage[] =
-	"usage: annald restore BACKUP --data DIR [--until TIME|POSITION] [--erasures NEWER | "
-	"--join]\n"
-	"                             [--config FILE] [--SETTING VALUE]...\n"
+	"usage: annald restore BACKUP --data DIR [OPTION]... [--config FILE] [--SETTING VALUE]...\n"
 	"Creates the data directory DIR from a backup file, or from the directory of a continuous\n"
-	"backup. Pass the settings that the node will run with (node-id, cluster-name, "
-	"peer-advertise,\n"
+	"backup. Pass the settings that the node will run with (node-id, peer-advertise,\n"
 	"client-advertise). By default, the node forms a new single-node cluster, to which you "
 	"can\n"
 	"add empty nodes.\n"
 	"  --until TIME|POSITION  restore a directory to its last file that ends at or before "
 	"this\n"
-	"                    point, such as 2026-01-31T12:00:00Z, -15m or 120000; erasures made "
-	"after\n"
-	"                    the point are still applied\n"
+	"                    point, such as 2026-01-31T12:00:00Z, -15m or 120000; later erasures "
+	"and\n"
+	"                    revocations are still applied\n"
+	"  --undo KIND:NAME  restore a directory without a mistaken deletion, truncation or "
+	"retention\n"
+	"                    (the KIND) of a stream or category; can be repeated\n"
+	"  --since TIME|POSITION  with --undo: undo only what was done at or after this point\n"
 	"  --erasures NEWER  omit data that was erased after the backup; NEWER is a later backup "
 	"of\n"
 	"                    the cluster, or the output of `annal erasures --export`\n"
+	"  --trust-erasures  accept NEWER although it cannot prove that it has the backup's "
+	"history\n"
+	"  --dry-run         print what would be restored, and create nothing\n"
 	"  --join            prepare a new node to be added to the existing cluster";
 
 struct restore {
@@ -44,8 +52,9 @@ struct restore {
 	struct backup_dir dir;
 	struct backup_until until;
 	struct backup_plan plan;
-	bool join;
-	const char *newer; /* backup, or list of erasures; NULL: none */
+	bool join, is_dry_run;
+	struct backup_newer newer;
+	struct backup_undo undo;
 	struct backup_erased *erased;
 	struct node_settings settings;
 	struct backup_reader *reader;
@@ -119,7 +128,7 @@ static void print_erasures(const struct restore *restore)
 	const struct backup_erased_summary *summary = backup_erased_summary(restore->erased);
 
 	printf("%s: erasures made after the %s: %" PRIu32 "\n",
-	       restore->is_directory ? restore->file : restore->newer,
+	       restore->is_directory ? restore->file : restore->newer.path,
 	       restore->is_directory ? "restore point" : "backup", summary->missed);
 	fflush(stdout);
 	if (summary->is_older)
@@ -127,13 +136,62 @@ static void print_erasures(const struct restore *restore)
 			"annald: warning: %s is older than the backup. If anything was erased "
 			"after "
 			"the backup, restore again with a newer list\n",
-			restore->newer);
+			restore->newer.path);
+	if (summary->is_foreign && !summary->is_older && summary->proven < restore->header.position)
+		fprintf(stderr,
+			"annald: warning: %s is from another cluster, whose log is proven to equal "
+			"the "
+			"backup up to position %" PRIu64 ". If they split after that, it lacks the "
+			"erasures of the cluster that made the backup\n",
+			restore->newer.path, summary->proven);
+	if (summary->missed > 0 && restore->header.level < LEVEL_ENDS)
+		fprintf(stderr,
+			"annald: warning: erasures raise the feature level from %" PRIu64
+			" to %" PRIu32 "\n",
+			restore->header.level, LEVEL_ENDS);
 	if (summary->lacks_count)
 		fprintf(stderr,
 			"annald: warning: %s was written by an earlier version and does not state "
 			"its "
 			"length, so missing lines at its end cannot be detected\n",
-			restore->newer);
+			restore->newer.path);
+}
+
+static void note_account(void *arg, struct span record)
+{
+	(void)record;
+	*(bool *)arg = true;
+}
+
+static int report_access(const struct restore *restore, struct error *error)
+{
+	const struct backup_erased_summary *summary =
+		restore->erased != NULL ? backup_erased_summary(restore->erased) : NULL;
+	struct stream_status audit = {0};
+	bool has_accounts = false;
+	int status = accounts_visit(restore->store, note_account, &has_accounts, error);
+
+	if (status == 0)
+		status = store_stream_status(restore->store, span_of_string(SYSTEM_AUDIT_STREAM),
+					     &audit, error);
+	if (summary != NULL && summary->accounts.size > 0)
+		printf("%.*s", (int)summary->accounts.size, (const char *)summary->accounts.data);
+	fflush(stdout);
+	if (has_accounts && (summary == NULL || summary->lacks_accounts))
+		fprintf(stderr,
+			"annald: warning: later changes to users and tokens are missing from the "
+			"backup, so revoked tokens and old passwords may be valid again; check "
+			"`annal "
+			"token list` and `annal user list`\n");
+	if ((has_accounts || audit.version > 0) &&
+	    (restore->settings.cluster_key_file[0] == '\0' || restore->settings.allow_plain))
+		fprintf(stderr,
+			"annald: warning: the backup is of a cluster with authentication, but with "
+			"these settings the node requires no login: anyone who can connect can "
+			"read "
+			"and change everything. Start it with cluster-key-file, and without "
+			"allow-plain\n");
+	return status;
 }
 
 static void print_progress(void *arg, const struct backup_progress *progress)
@@ -220,6 +278,8 @@ static int fill(struct restore *restore, struct error *error)
 					restore->erased, print_progress, restore, error);
 	if (status == 0 && restore->is_directory && !restore->join)
 		status = warn_of_age_limits(restore, error);
+	if (status == 0 && !restore->join)
+		status = report_access(restore, error);
 	if (status == 0)
 		status = finish(restore, error);
 	if (restore->store != NULL)
@@ -267,9 +327,9 @@ static void print_done(const struct restore *restore)
 		       settings->client_advertise);
 	else
 		printf("start node %" PRIu64 " with this directory: it is the only member of "
-		       "cluster %s, at %s (peers: %s)\n",
+		       "cluster %s, at %s (peers: %s; cluster-name: %s)\n",
 		       settings->node_id, cluster, settings->client_advertise,
-		       settings->peer_advertise);
+		       settings->peer_advertise, settings->cluster_name);
 }
 
 static int check_header(const struct restore *restore, struct error *error)
@@ -302,6 +362,24 @@ static void explain_range(const struct restore *restore, struct error *error)
 			restore->file, first->position, time);
 }
 
+/* Returns false, and rejects the plan's full backup, if it is corrupt and an older one could replace it. */
+static bool keeps_full(struct restore *restore)
+{
+	struct backup_dir *dir = &restore->dir;
+	struct backup_entry *full = &dir->entries[restore->plan.full - dir->entries];
+	struct backup_report report;
+	char path[PATH_MAX];
+	struct error error;
+
+	backup_dir_path(dir, full, path);
+	if (backup_dir_next_point(dir, NULL) == full ||
+	    backup_file_verify(path, NULL, NULL, &report, &error) == 0)
+		return true;
+	fprintf(stderr, "annald: warning: %s; trying an older full backup\n", error.message);
+	backup_entry_reject(full, BACKUP_ENTRY_BAD, error.message);
+	return false;
+}
+
 static int open_directory(struct restore *restore, struct error *error)
 {
 	struct backup_dir *dir = &restore->dir;
@@ -314,11 +392,17 @@ static int open_directory(struct restore *restore, struct error *error)
 	for (size_t i = 0; i < dir->count; i++)
 		if (dir->entries[i].problem != NULL)
 			fprintf(stderr, "annald: warning: %s\n", dir->entries[i].problem);
-	status = backup_plan_make(&restore->plan, dir, &restore->until, error);
+	if (dir->mismatch != NULL)
+		fprintf(stderr, "annald: warning: %s\n", dir->mismatch);
+	if (restore->undo.count > 0)
+		backup_undo_choose_files(&restore->undo, dir);
+	do
+		status = backup_plan_make(&restore->plan, dir, &restore->until, error);
+	while (status == 0 && !keeps_full(restore));
 	if (status == -ERANGE)
 		explain_range(restore, error);
 	if (status != 0)
-		return status == -ERANGE ? -EINVAL : -EBADMSG;
+		return status == -ERANGE || status == -EDOM ? -EINVAL : -EBADMSG;
 	backup_dir_path(dir, restore->plan.target, path);
 	status = backup_file_peek(path, &restore->header, error);
 	return status != 0 ? status : backup_plan_open(&restore->plan, &restore->reader, error);
@@ -336,13 +420,45 @@ static int open_file(struct restore *restore, struct error *error)
 /* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
 static int load_erasures(struct restore *restore, struct error *error)
 {
+	const uint64_t hold = restore->settings.max_feature_level;
+	int status = 0;
+
 	if (restore->is_directory && !restore->join)
-		return backup_erased_gather(&restore->plan, restore->newer, &restore->erased,
-					    error);
-	return restore->newer == NULL
-		       ? 0
-		       : backup_erased_read(restore->newer, restore->file, &restore->header,
+		status = backup_erased_gather(&restore->plan, &restore->newer, &restore->erased,
+					      error);
+	else if (restore->newer.path != NULL)
+		status = backup_erased_read(&restore->newer, restore->file, &restore->header,
 					    &restore->erased, error);
+	if (status != 0 || restore->erased == NULL)
+		return status;
+	if (restore->undo.count > 0)
+		backup_erased_add_undo(restore->erased, &restore->undo);
+	if (hold != 0 && hold < LEVEL_ENDS && restore->header.level < LEVEL_ENDS &&
+	    backup_erased_summary(restore->erased)->missed > 0)
+		return error_set(error, -EINVAL,
+				 "erasures require feature level %" PRIu32
+				 ", but max-feature-level is %" PRIu64
+				 "; raise or remove that setting",
+				 LEVEL_ENDS, hold);
+	return 0;
+}
+
+/* A setting overrides the backup's name. An unreadable name is no error here, because the restore reads the same frame. */
+static void choose_cluster_name(struct restore *restore)
+{
+	char *setting = restore->settings.cluster_name;
+	char path[PATH_MAX], name[SETTING_TEXT_BYTES];
+	struct error error;
+
+	if (restore->is_directory)
+		backup_dir_path(&restore->dir, restore->plan.full, path);
+	(void)backup_file_cluster_name(restore->is_directory ? path : restore->file, name,
+				       sizeof name, &error);
+	if (strcmp(setting, UNNAMED) == 0)
+		snprintf(setting, SETTING_TEXT_BYTES, "%s",
+			 name[0] != '\0' ? name : NODE_CLUSTER_NAME);
+	else if (name[0] != '\0' && strcmp(name, setting) != 0)
+		printf("%s: cluster-name changes from %s to %s\n", restore->file, name, setting);
 }
 
 /* After the loss of a cluster, neither a missing file nor a list of erasures may be obtainable. */
@@ -369,9 +485,7 @@ static int give_up(const struct restore *restore, int status, struct error *erro
 
 	if (restore->is_directory && status == -EBADMSG)
 		fprintf(stderr,
-			"annald: to restore without a corrupt file, move it out of %s; an older "
-			"full "
-			"backup and its increments can replace a newer one\n",
+			"annald: `annal verify %s` shows what can be restored with --until\n",
 			restore->file);
 	return code;
 }
@@ -379,7 +493,8 @@ static int give_up(const struct restore *restore, int status, struct error *erro
 static int run(struct restore *restore)
 {
 	struct error error;
-	int status = data_dir_check_empty(restore->settings.data_dir, &error);
+	int status =
+		restore->is_dry_run ? 0 : data_dir_check_empty(restore->settings.data_dir, &error);
 
 	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	if (status == 0)
@@ -398,6 +513,15 @@ static int run(struct restore *restore)
 		print_header(restore);
 	if (restore->erased != NULL)
 		print_erasures(restore);
+	choose_cluster_name(restore);
+	if (restore->undo.count > 0)
+		status = restore_undo_report(&restore->undo, &restore->plan, &error);
+	if (status != 0)
+		return reject(restore, status, &error);
+	if (restore->is_dry_run) {
+		printf("dry run: nothing was created\n");
+		return NODE_EXIT_OK;
+	}
 	status = make(restore, &error);
 	if (status != 0)
 		return give_up(restore, status, &error);
@@ -412,7 +536,13 @@ static int take_until(struct restore *restore, const char *text, struct error *e
 	bool exists = stat(restore->file, &backup) == 0;
 
 	restore->is_directory = exists && S_ISDIR(backup.st_mode);
-	restore->until = (struct backup_until){.position = UINT64_MAX, .time_ns = INT64_MAX};
+	restore->until = (struct backup_until){
+		.position = UINT64_MAX, .time_ns = INT64_MAX, .now_ns = clock_realtime_ns()};
+	if (restore->undo.count > 0 && (restore->join || (exists && !restore->is_directory)))
+		return error_set(
+			error, -EINVAL,
+			"--undo requires the directory of a continuous backup, and cannot be "
+			"combined with --join");
 	if (text == NULL)
 		return 0;
 	if (exists && !restore->is_directory)
@@ -424,14 +554,8 @@ static int take_until(struct restore *restore, const char *text, struct error *e
 		return error_set(error, -EINVAL,
 				 "--until is only for a new cluster: a joining node receives all "
 				 "later records from the other members");
-	if (text[0] != '\0' && text[strspn(text, "0123456789")] == '\0')
-		restore->until.position = strtoull(text, NULL, 10);
-	else if (!time_text_parse(text, clock_realtime_ns(), &restore->until.time_ns))
-		return error_set(
-			error, -EINVAL,
-			"--until: '%.100s' is not a position or a valid time: " TIME_TEXT_EXPECTED,
-			text);
-	return 0;
+	return restore_parse_point("--until", text, &restore->until.position,
+				   &restore->until.time_ns, error);
 }
 
 int restore_command(int argc, char **argv)
@@ -441,7 +565,7 @@ int restore_command(int argc, char **argv)
 
 	if (subcommand_help(argc, argv, usage))
 		return NODE_EXIT_OK;
-	if (subcommand_check_repeated(argc, argv, &error) != 0)
+	if (restore_undo_take_options(&restore.undo, &argc, argv, &error) != 0)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	if (argc < 1 || argv[0][0] == '-')
 		return subcommand_complain(NODE_EXIT_USAGE, usage);
@@ -449,10 +573,12 @@ int restore_command(int argc, char **argv)
 	argc--;
 	argv++;
 	restore.join = subcommand_take_flag(&argc, argv, "--join");
-	restore.newer = subcommand_take_value(&argc, argv, "--erasures");
+	restore.is_dry_run = subcommand_take_flag(&argc, argv, "--dry-run");
+	restore.newer.is_trusted = subcommand_take_flag(&argc, argv, "--trust-erasures");
+	restore.newer.path = subcommand_take_value(&argc, argv, "--erasures");
 	if (take_until(&restore, subcommand_take_value(&argc, argv, "--until"), &error) != 0)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
-	if (restore.join && restore.newer != NULL)
+	if (restore.join && restore.newer.path != NULL)
 		return subcommand_complain(NODE_EXIT_USAGE,
 					   "--erasures is only for a new cluster: a joining node "
 					   "receives the erasures from the other members");
@@ -462,10 +588,11 @@ int restore_command(int argc, char **argv)
 
 	/* The folder may be missing because its flag is misspelt, which the settings notice. */
 	settings_set_defaults(&node_settings_table, &restore.settings);
+	snprintf(restore.settings.cluster_name, sizeof restore.settings.cluster_name, UNNAMED);
 	if (subcommand_read_settings(argc, argv, missing ? "." : data_dir, &restore.settings,
 				     &error) != 0)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
-	if (missing)
+	if (missing && !restore.is_dry_run)
 		return subcommand_complain(NODE_EXIT_USAGE,
 					   "--data is missing: pass --data DIR with the directory "
 					   "to create, even if the configuration sets data-dir");

@@ -176,6 +176,8 @@ static int write_held(struct store *store, const struct backup_options *options,
 		     : backup_writer_open_sink(&writer, &options->sink, &header, error);
 	if (rc != 0)
 		return rc;
+	if (!options->is_increment)
+		backup_writer_name_cluster(writer, options->cluster_name);
 	rc = copy_all(store, options, writer, progress, error);
 	if (rc == 0)
 		rc = finish(options, writer, progress, error);
@@ -231,8 +233,8 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 	uint64_t hash = 0;
 
 	ASSERT(store_head(store) == 0);
-	if (erased != NULL && backup_erased_is_empty(erased))
-		erased = NULL;
+	const bool filters = erased != NULL && !backup_erased_is_empty(erased);
+
 	buffer_init(&left);
 	store_ingest_expect(store, manifest);
 	int rc = store_ingest_begin(store, error);
@@ -242,9 +244,9 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 		if (rc != 0 || items.size == 0)
 			break;
 		buffer_clear(&left);
-		if (erased != NULL)
+		if (filters)
 			backup_leave_out(items, erased, &hash, &left);
-		rc = store_ingest(store, erased != NULL ? buffer_span(&left) : items, error);
+		rc = store_ingest(store, filters ? buffer_span(&left) : items, error);
 		done.position = store_head(store);
 		done.bytes = backup_reader_bytes(reader);
 		if (rc == 0 && progress != NULL)
@@ -252,7 +254,7 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 	}
 	buffer_close(&left);
 	if (rc == 0 && erased != NULL)
-		rc = backup_add_erasures(store, erased, manifest, error);
+		rc = backup_add_later(store, erased, manifest, error);
 	return rc != 0 ? rc : store_ingest_end(store, manifest, error);
 }
 

@@ -14,6 +14,7 @@
 #define STORAGE_BACKUP_BACKUP_H
 
 #include "base/format/backup_dir.h"
+#include "storage/backup/backup_undo.h"
 #include "storage/store/store.h"
 
 struct backup_progress {
@@ -24,6 +25,7 @@ struct backup_progress {
 struct backup_options {
 	const char *path; /* see backup_writer_open; NULL: into the sink */
 	struct backup_sink sink;
+	struct span cluster_name; /* stored in a full backup; may be empty */
 	/* An increment has the records after this position, where the caller's copy has this running hash. */
 	bool is_increment;
 	uint64_t after, after_hash;
@@ -52,27 +54,40 @@ bool backup_may_start(struct store *store, uint64_t erasures, uint64_t position)
 /* What a backup says that it holds. */
 void backup_manifest(const struct backup_header *header, struct manifest *manifest);
 
-struct backup_erased; /* the erasures that came after a backup */
+struct backup_erased; /* the erasures and account changes that came after a backup */
 
 struct backup_erased_summary {
 	uint32_t missed; /* erasures that the backup does not have */
 	bool is_older;   /* the list was written before the backup */
 	bool lacks_count; /* the list is in the first format, in which truncation cannot be detected */
+	bool is_foreign; /* the list is from another cluster, whose log provably equals the backup's up to `proven` */
+	uint64_t proven;
+	bool lacks_accounts; /* later changes to accounts are unknown, or some of them may be in lost files */
+	struct buffer
+		accounts; /* after backup_restore: a line of text for each account that changed later */
+};
+
+/* The file that `annald restore --erasures` names: a list (erased_list.h) or a newer backup. */
+struct backup_newer {
+	const char *path; /* NULL: there is none */
+	bool is_trusted;  /* accept it although it cannot be proven to have the backup's history */
 };
 
 /*
- * Load the erasures for the backup file `backup`, which has this header, from `path`: a list (erased_list.h) or a newer backup.
- * Returns -EINVAL if `path` is from another history or is an older backup. Free *result in any case.
+ * Load the erasures for the backup file `backup`, which has this header. Returns -EINVAL if `newer` is an older backup, or if
+ * its history is different or unproven. Free *result in any case.
  */
-int backup_erased_read(const char *path, const char *backup, const struct backup_header *header,
-		       struct backup_erased **result, struct error *error);
+int backup_erased_read(const struct backup_newer *newer, const char *backup,
+		       const struct backup_header *header, struct backup_erased **result,
+		       struct error *error);
 /*
- * Load the erasures for a restore from a directory: all that follow the plan's full backup, whether before or after its target.
- * `newer` is a list or a backup with further erasures, or NULL. Returns -ENODATA if an erasure is in a missing or corrupt file.
- * Free *result in any case.
+ * Load the erasures for a restore from a directory: all that follow the plan's full backup, whether before or after its target,
+ * and those of `newer`. Returns -ENODATA if an erasure is in a missing or corrupt file. Free *result in any case.
  */
-int backup_erased_gather(const struct backup_plan *plan, const char *newer,
+int backup_erased_gather(const struct backup_plan *plan, const struct backup_newer *newer,
 			 struct backup_erased **result, struct error *error);
+/* Make the restore also leave out the records that `undo` selects. It must outlive `erased`. */
+void backup_erased_add_undo(struct backup_erased *erased, const struct backup_undo *undo);
 const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased);
 void backup_erased_free(struct backup_erased *erased); /* NULL: nothing */
 

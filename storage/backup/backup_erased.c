@@ -1,10 +1,10 @@
 /*
  * Applies erasures to a backup that was made before them, while it is restored.
  *
- *   1. Load the missed erasures from a list (erased_list.h) or from a newer backup. If that file is from another cluster,
- *      check by running hashes that both have the same history: a restored cluster has a new id.
- *      A restore from a directory loads them from the files that follow its full backup.
+ *   1. Load the missed erasures from a list (erased_list.h) or from a newer backup. A restore from a directory also loads
+ *      them from the files that follow its full backup. Later backup files supply account changes too (later_accounts.h).
  *   2. Filter the records in position order. An event is erased if an erasure lists its position or its scope matches.
+ *      A list's running hashes must first prove that it has the backup's history, up to the last event that it would erase.
  *   3. Append the erasures to the restored log, so that the new cluster reports and exports them. Erasures that are
  *      in the restored increments are part of that log already.
  */
@@ -15,11 +15,11 @@
 #include "base/format/seal.h"
 #include "base/map.h"
 #include "base/memory.h"
-#include "base/random.h"
 #include "base/uuid.h"
 #include "storage/backup/backup_erased.h"
 #include "storage/backup/backup_items.h"
 #include "storage/backup/erased_list.h"
+#include "storage/backup/later_accounts.h"
 #include "storage/backup/scope_index.h"
 #include "storage/backup/snapshot_floors.h"
 #include "storage/format/anchor.h"
@@ -40,6 +40,8 @@ struct missed {
 	struct erasure_record erasure; /* its spans point into `bytes` */
 	struct erasure_scope scope;    /* without terms if the erasure has no scope */
 	struct buffer bytes;
+	bool is_foreign;         /* another cluster made it */
+	struct buffer snapshot;  /* its first [stream, version] pair, if a list named none */
 	struct buffer positions; /* u64: those in the backup that it lists or matches */
 };
 
@@ -61,6 +63,10 @@ struct backup_erased {
 	struct snapshot_floors snapshots; /* by stream name */
 	struct buffer candidates; /* uint32_t: indexes of the erasures that may cover an event */
 	struct buffer emptied, scratch;
+	struct buffer anchors; /* of the list or newer backup */
+	struct later_accounts accounts;
+	const struct backup_undo *undo; /* or NULL */
+	int64_t last_created;           /* of the last record that was not left out */
 };
 
 static struct missed *missed_at(const struct backup_erased *erased, size_t index)
@@ -173,7 +179,6 @@ struct source {
 	const uint8_t *cluster_id;  /* the cluster that wrote the file */
 	bool is_foreign;            /* the two differ */
 	uint64_t position, count;   /* the end of its log, and the erasures up to there */
-	struct buffer anchors;
 	/* Of a backup: its last item that the older backup can have, and the next position to anchor. */
 	uint64_t common_last, common_hash, next_anchor;
 };
@@ -185,10 +190,15 @@ static void add_from_source(void *arg, const struct record *record,
 	struct source *source = arg;
 	struct backup_erased *erased = source->erased;
 	const uint64_t known = erased->known_position;
+	const bool is_foreign =
+		memcmp(source->cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0;
+	const uint32_t index = missed_count(erased);
 
-	if (memcmp(source->cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0)
+	if (is_foreign)
 		erased->known_position = erased->end;
 	add_erasure(erased, record, erasure);
+	if (missed_count(erased) > index)
+		missed_at(erased, index)->is_foreign = is_foreign;
 	erased->known_position = known;
 	source->count = record->version;
 }
@@ -197,7 +207,7 @@ static int read_list(struct source *source, struct error *error)
 {
 	struct backup_erased *erased = source->erased;
 	struct erased_list list = {
-		.anchors = &source->anchors, .take = add_from_source, .arg = source};
+		.anchors = &erased->anchors, .take = add_from_source, .arg = source};
 
 	source->cluster_id = list.cluster_id;
 	int rc = erased_list_read(source->path, &list, error);
@@ -217,12 +227,14 @@ static void visit_newer(void *arg, const struct backup_item *item)
 
 	if (!item->is_hole && erasure_parse(&item->record, &erasure) == 0)
 		add_from_source(source, &item->record, &erasure);
+	if (!item->is_hole)
+		later_accounts_note(&source->erased->accounts, &item->record);
 	if (item->last > source->erased->end)
 		return;
 	source->common_last = item->last;
 	source->common_hash = item->hash;
 	if (item->last >= source->next_anchor) {
-		anchor_encode(item->last, item->hash, &source->anchors);
+		anchor_encode(item->last, item->hash, &source->erased->anchors);
 		source->next_anchor = item->last + item->last / 64 + 1;
 	}
 }
@@ -255,56 +267,81 @@ static int read_newer_backup(struct source *source, struct error *error)
 			       source->path);
 	else
 		rc = backup_items_visit(reader, visit_newer, source, error);
-	anchor_encode(source->common_last, source->common_hash, &source->anchors);
+	anchor_encode(source->common_last, source->common_hash, &source->erased->anchors);
+	if (header->position > source->erased->known_position)
+		source->erased->summary.lacks_accounts = false;
 	source->cluster_id = NULL;
 	backup_reader_close(reader);
 	return rc;
 }
 
-/* Positions from another history would erase the wrong events. `restored` reads what is being restored. */
-static int check_history(const struct source *source, struct backup_reader *restored,
-			 struct error *error)
+static void find_candidates(struct backup_erased *erased, const struct record *event);
+
+static bool is_erased_by_foreign(void *arg, const struct record *record)
+{
+	struct backup_erased *erased = arg;
+
+	if (!erased->summary.is_foreign || !system_is_erasable_stream(record->stream))
+		return false;
+	find_candidates(erased, record);
+	const uint32_t *candidates = (const uint32_t *)(void *)erased->candidates.data;
+
+	for (size_t i = 0; i < erased->candidates.size / sizeof *candidates; i++) {
+		const struct missed *missed = missed_at(erased, candidates[i] / 2);
+
+		if (missed->is_foreign &&
+		    (candidates[i] % 2 == 0 || erasure_scope_matches(&missed->scope, record)))
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Erasures from another history would erase the wrong events. Equal cluster IDs are proof enough unless a running hash differs,
+ * as it can after a copy of a data directory was started. `restored` reads what is being restored.
+ */
+static int check_history(struct backup_erased *erased, const struct backup_newer *newer,
+			 struct backup_reader *restored, struct error *error)
 {
 	struct backup_comparison comparison = {0};
-	int rc = source->anchors.size > 0
-			 ? backup_compare_history(restored, buffer_span(&source->anchors),
-						  &comparison, error)
-			 : 0;
+	int rc = erased->anchors.size == 0
+			 ? 0
+			 : backup_compare_history(restored, buffer_span(&erased->anchors),
+						  is_erased_by_foreign, erased, &comparison, error);
 
-	if (rc == 0 && comparison.agreed == 0)
-		return error_set(
-			error, -EINVAL,
-			"%s lists the erasures of another cluster, which is unrelated to the "
-			"backup; use an erasure list from the cluster that made the backup",
-			source->path);
+	erased->next_listed = 0;
+	erased->summary.proven = comparison.agreed;
 	if (rc == 0 && comparison.differed != 0)
 		return error_set(error, -EINVAL,
 				 "%s lists the erasures of another cluster: its log differs from "
 				 "the backup at position %" PRIu64
 				 "; use an erasure list from the cluster that made the backup, or "
 				 "restore an earlier backup",
-				 source->path, comparison.differed);
-	return rc;
+				 newer->path, comparison.differed);
+	if (rc != 0 || !erased->summary.is_foreign || newer->is_trusted ||
+	    (comparison.agreed > 0 && comparison.marked <= comparison.agreed))
+		return rc;
+	return error_set(error, -EINVAL,
+			 "%s lists the erasures of another cluster, and cannot prove that its log "
+			 "equals the backup after position %" PRIu64
+			 ", so the wrong events might be erased. If that cluster was restored from "
+			 "this backup or a later one, pass --trust-erasures",
+			 newer->path, comparison.agreed);
 }
 
-/* Loads the erasures of a list or a newer backup, and closes `restored`. */
-static int read_source(struct backup_erased *erased, const char *path,
-		       struct backup_reader *restored, struct error *error)
+/* Loads the erasures of a list or a newer backup. */
+static int read_source(struct backup_erased *erased, const char *path, const uint8_t *restored_id,
+		       struct error *error)
 {
-	struct source source = {.path = path,
-				.erased = erased,
-				.restored_id = backup_reader_header(restored)->cluster_id};
+	struct source source = {.path = path, .erased = erased, .restored_id = restored_id};
 	int rc = erased_list_is_one(path) ? read_list(&source, error)
 					  : read_newer_backup(&source, error);
 
-	if (rc == 0 && source.is_foreign)
-		rc = check_history(&source, restored, error);
+	erased->summary.is_foreign = source.is_foreign;
 	if (!source.is_foreign && source.position > erased->known_position) {
 		erased->known_position = source.position;
 		erased->known_count = source.count;
 	}
-	buffer_close(&source.anchors);
-	backup_reader_close(restored);
 	return rc;
 }
 
@@ -316,21 +353,27 @@ static struct backup_erased *new_erased(uint64_t full_position, uint64_t end)
 	snapshot_floors_init(&erased->snapshots);
 	erased->known_position = full_position;
 	erased->known_count = COUNT_UNKNOWN;
-	erased->end = end;
+	erased->end = erased->accounts.end = end;
+	erased->summary.lacks_accounts = true;
 	return erased;
 }
 
-int backup_erased_read(const char *path, const char *backup, const struct backup_header *header,
-		       struct backup_erased **result, struct error *error)
+int backup_erased_read(const struct backup_newer *newer, const char *backup,
+		       const struct backup_header *header, struct backup_erased **result,
+		       struct error *error)
 {
 	struct backup_reader *restored;
-	int rc = backup_reader_open(&restored, backup, error);
 
 	*result = new_erased(header->position, header->position);
+	int rc = read_source(*result, newer->path, header->cluster_id, error);
+
 	if (rc == 0)
-		rc = read_source(*result, path, restored, error);
-	if (rc == 0)
-		build_indexes(*result);
+		rc = backup_reader_open(&restored, backup, error);
+	if (rc != 0)
+		return rc;
+	build_indexes(*result);
+	rc = check_history(*result, newer, restored, error);
+	backup_reader_close(restored);
 	return rc;
 }
 
@@ -419,7 +462,7 @@ static int check_complete(const struct backup_erased *erased, const struct backu
 	return -ENODATA;
 }
 
-int backup_erased_gather(const struct backup_plan *plan, const char *newer,
+int backup_erased_gather(const struct backup_plan *plan, const struct backup_newer *newer,
 			 struct backup_erased **result, struct error *error)
 {
 	struct backup_erased *erased = new_erased(plan->full->position, plan->target->position);
@@ -428,10 +471,9 @@ int backup_erased_gather(const struct backup_plan *plan, const char *newer,
 	int rc = read_directory(erased, plan, error);
 
 	*result = erased;
-	if (rc == 0 && newer != NULL) {
-		rc = backup_plan_open(&again, &restored, error);
-		if (rc == 0)
-			rc = read_source(erased, newer, restored, error);
+	erased->summary.lacks_accounts = !later_accounts_read(&erased->accounts, plan->dir);
+	if (rc == 0 && newer->path != NULL) {
+		rc = read_source(erased, newer->path, plan->full->cluster_id, error);
 		if (rc == 0)
 			rc = read_increments(erased, plan->dir, error);
 	}
@@ -439,7 +481,19 @@ int backup_erased_gather(const struct backup_plan *plan, const char *newer,
 		rc = check_complete(erased, plan->dir, error);
 	if (rc == 0)
 		build_indexes(erased);
+	if (rc != 0 || newer->path == NULL)
+		return rc;
+	rc = backup_plan_open(&again, &restored, error);
+	if (rc != 0)
+		return rc;
+	rc = check_history(erased, newer, restored, error);
+	backup_reader_close(restored);
 	return rc;
+}
+
+void backup_erased_add_undo(struct backup_erased *erased, const struct backup_undo *undo)
+{
+	erased->undo = undo;
 }
 
 const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased)
@@ -449,7 +503,7 @@ const struct backup_erased_summary *backup_erased_summary(const struct backup_er
 
 bool backup_erased_is_empty(const struct backup_erased *erased)
 {
-	return missed_count(erased) == 0;
+	return missed_count(erased) == 0 && erased->undo == NULL;
 }
 
 void backup_erased_free(struct backup_erased *erased)
@@ -459,6 +513,7 @@ void backup_erased_free(struct backup_erased *erased)
 	for (uint32_t i = 0; i < missed_count(erased); i++) {
 		buffer_close(&missed_at(erased, i)->bytes);
 		buffer_close(&missed_at(erased, i)->positions);
+		buffer_close(&missed_at(erased, i)->snapshot);
 	}
 	buffer_close(&erased->missed);
 	buffer_close(&erased->listed);
@@ -467,6 +522,9 @@ void backup_erased_free(struct backup_erased *erased)
 	buffer_close(&erased->candidates);
 	buffer_close(&erased->emptied);
 	buffer_close(&erased->scratch);
+	buffer_close(&erased->anchors);
+	buffer_close(&erased->summary.accounts);
+	later_accounts_close(&erased->accounts);
 	memory_free(erased);
 }
 
@@ -496,12 +554,13 @@ static void find_candidates(struct backup_erased *erased, const struct record *e
 }
 
 /* Apply one erasure. *event then points into erased->emptied. */
-static void empty_event(struct backup_erased *erased, const struct missed *missed,
-			struct record *event)
+static void empty_event(struct backup_erased *erased, struct missed *missed, struct record *event)
 {
 	if (missed->scope.with_snapshots)
 		snapshot_floors_add(&erased->snapshots, event->stream, event->version,
 				    missed->position);
+	if (missed->scope.with_snapshots && missed->snapshot.size == 0)
+		erasure_add_snapshots(&missed->snapshot, event->stream, event->version);
 	buffer_clear(&erased->scratch);
 	if (event->stream.data[0] == '$')
 		erasure_empty(event, ERASE_ALL, span_of(NULL, 0), &erased->scratch);
@@ -554,7 +613,12 @@ void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t 
 {
 	struct backup_item item = {.hash = *hash};
 
-	while (backup_item_next(&items, &item)) {
+	for (; backup_item_next(&items, &item); *hash = item.hash) {
+		if (!item.is_hole && erased->undo != NULL &&
+		    backup_undo_leave_out(erased->undo, &item.record, *hash, item.hash, into))
+			continue;
+		if (!item.is_hole)
+			erased->last_created = item.record.created;
 		buffer_clear(&erased->emptied);
 		if (!item.is_hole && system_is_erasable_stream(item.record.stream))
 			filter_event(erased, item.record);
@@ -566,7 +630,6 @@ void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t 
 		else
 			buffer_append_span(into, item.bytes);
 	}
-	*hash = item.hash;
 }
 
 /* ---- 3. appending the erasures ---- */
@@ -575,7 +638,6 @@ void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t 
 static void seal_erasure(const struct erasure_record *erasure, int64_t created, uint64_t version,
 			 struct manifest *manifest, struct buffer *into)
 {
-	const uint32_t level = erasure->scope.size > 0 ? LEVEL_SCOPES : LEVEL_ENDS;
 	uint8_t id[UUID_BYTES];
 	struct buffer data;
 
@@ -587,18 +649,11 @@ static void seal_erasure(const struct erasure_record *erasure, int64_t created, 
 					     .type = span_of_string(ERASURE_TYPE),
 					     .data = buffer_span(&data)};
 
-	manifest->position++;
 	if (created > manifest->created)
 		manifest->created = created;
-	if (level > manifest->level)
-		manifest->level = level;
-	seal_write_salt(into, random_u64());
-	size_t start = into->size;
-
-	record_encode(into, &fields);
-	record_stamp(into->data + start, manifest->position, version, manifest->created);
-	(void)seal_hash(span_of(into->data + start, into->size - start), SEAL_SALT_BYTES,
-			manifest->hash, &manifest->hash);
+	if (manifest->level < LEVEL_ENDS) /* restore.c has checked that no hold forbids this */
+		manifest->level = LEVEL_ENDS;
+	backup_item_append(&fields, version, manifest, into);
 	buffer_close(&data);
 }
 
@@ -608,14 +663,22 @@ static void seal_missed(struct missed *missed, uint64_t *version, struct manifes
 {
 	struct erasure_record erasure = missed->erasure;
 	size_t left = missed->positions.size / sizeof(uint64_t);
+	/* A restore does not raise the level, which an operator may be holding back. */
+	const bool may_have_scope = manifest->level >= LEVEL_SCOPES;
+	const bool lacks_snapshots = missed->scope.with_snapshots && erasure.snapshot_count == 0;
 	struct buffer scope;
 
-	if (left == 0 && missed->scope.terms.size == 0)
+	if (left == 0 && (missed->scope.terms.size == 0 || !may_have_scope))
 		return;
 	sort(&missed->positions, sizeof(uint64_t), compare_positions);
 	buffer_init(&scope);
-	if (erasure.scope.size > 0 || (missed->scope.with_snapshots && erasure.snapshot_count == 0))
+	if (may_have_scope && (erasure.scope.size > 0 || lacks_snapshots)) {
 		erasure_scope_encode(&missed->scope, &scope);
+	} else if (lacks_snapshots && missed->snapshot.size > 0) {
+		/* All of them are erased already. One pair tells a later restore to erase them too. */
+		erasure.snapshots = buffer_span(&missed->snapshot);
+		erasure.snapshot_count = 1;
+	}
 	erasure.scope = buffer_span(&scope);
 	erasure.positions = (const uint64_t *)(void *)missed->positions.data;
 	for (;; erasure.positions += erasure.count) {
@@ -629,13 +692,15 @@ static void seal_missed(struct missed *missed, uint64_t *version, struct manifes
 	buffer_close(&scope);
 }
 
-int backup_add_erasures(struct store *store, struct backup_erased *erased,
-			struct manifest *manifest, struct error *error)
+int backup_add_later(struct store *store, struct backup_erased *erased, struct manifest *manifest,
+		     struct error *error)
 {
 	struct stream_status status;
 	struct buffer sealed;
 	int rc = store_stream_status(store, span_of_string(ERASURE_STREAM), &status, error);
 
+	if (erased->undo != NULL) /* the backup's last record may have been left out */
+		manifest->created = erased->last_created;
 	buffer_init(&sealed);
 	for (uint32_t i = 0; rc == 0 && i < missed_count(erased); i++) {
 		if (missed_at(erased, i)->position <= erased->end)
@@ -645,5 +710,7 @@ int backup_add_erasures(struct store *store, struct backup_erased *erased,
 		rc = store_ingest(store, buffer_span(&sealed), error);
 	}
 	buffer_close(&sealed);
-	return rc;
+	return rc != 0 ? rc
+		       : later_accounts_apply(&erased->accounts, store, manifest,
+					      &erased->summary.accounts, error);
 }

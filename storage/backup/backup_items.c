@@ -2,8 +2,10 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/format/feature_level.h"
 #include "base/format/seal.h"
 #include "base/map.h"
+#include "base/random.h"
 #include "storage/format/anchor.h"
 #include "storage/format/hole.h"
 
@@ -32,6 +34,21 @@ bool backup_item_next(struct span *items, struct backup_item *item)
 	return true;
 }
 
+void backup_item_append(const struct record_fields *fields, uint64_t version,
+			struct manifest *manifest, struct buffer *into)
+{
+	const uint32_t seal = manifest->level >= LEVEL_ENDS ? SEAL_SALT_BYTES : 0;
+
+	if (seal > 0)
+		seal_write_salt(into, random_u64());
+	size_t start = into->size;
+
+	record_encode(into, fields);
+	record_stamp(into->data + start, ++manifest->position, version, manifest->created);
+	(void)seal_hash(span_of(into->data + start, into->size - start), seal, manifest->hash,
+			&manifest->hash);
+}
+
 int backup_items_visit(struct backup_reader *reader,
 		       void (*visit)(void *arg, const struct backup_item *item), void *arg,
 		       struct error *error)
@@ -51,6 +68,8 @@ int backup_items_visit(struct backup_reader *reader,
 
 struct comparing {
 	struct map hashes; /* position → running hash */
+	bool (*is_marked)(void *arg, const struct record *record);
+	void *arg;
 	struct backup_comparison result;
 };
 
@@ -59,6 +78,8 @@ static void compare_item(void *arg, const struct backup_item *item)
 	struct comparing *comparing = arg;
 	const uint64_t *hash = map_get(&comparing->hashes, span_of(&item->last, sizeof item->last));
 
+	if (!item->is_hole && comparing->is_marked(comparing->arg, &item->record))
+		comparing->result.marked = item->last;
 	if (hash != NULL && *hash == item->hash)
 		comparing->result.agreed = item->last;
 	else if (hash != NULL && comparing->result.differed == 0)
@@ -66,9 +87,10 @@ static void compare_item(void *arg, const struct backup_item *item)
 }
 
 int backup_compare_history(struct backup_reader *reader, struct span anchors,
+			   bool (*is_marked)(void *arg, const struct record *record), void *arg,
 			   struct backup_comparison *comparison, struct error *error)
 {
-	struct comparing comparing = {0};
+	struct comparing comparing = {.is_marked = is_marked, .arg = arg};
 
 	map_init(&comparing.hashes);
 	for (size_t at = 0; at + ANCHOR_BYTES <= anchors.size; at += ANCHOR_BYTES) {

@@ -3,6 +3,7 @@
 #define STORAGE_BACKUP_BACKUP_ITEMS_H
 
 #include "base/format/backup_file.h"
+#include "storage/format/manifest.h"
 #include "storage/format/record.h"
 
 /* A record or a hole. Start with zeros: each item continues the running hash of the previous one. */
@@ -16,6 +17,9 @@ struct backup_item {
 
 /* Decode the next item and advance *items, which backup_reader_next has checked. Returns false at the end. */
 bool backup_item_next(struct span *items, struct backup_item *item);
+/* Append a sealed record after the manifest's last one, with the manifest's time, and advance the manifest. */
+void backup_item_append(const struct record_fields *fields, uint64_t version,
+			struct manifest *manifest, struct buffer *into);
 /* Call visit() for every remaining item of the reader. Returns 0 or the reader's error. */
 int backup_items_visit(struct backup_reader *reader,
 		       void (*visit)(void *arg, const struct backup_item *item), void *arg,
@@ -24,10 +28,13 @@ int backup_items_visit(struct backup_reader *reader,
 struct backup_comparison {
 	uint64_t agreed;   /* highest position at which the running hashes are equal; 0: none */
 	uint64_t differed; /* lowest position at which they differ; 0: none */
+	uint64_t
+		marked; /* highest position of a record for which is_marked() returned true; 0: none */
 };
 
-/* Read all remaining items and compare it with encoded anchors (format/anchor.h). Anchors inside its holes are skipped. */
+/* Read all remaining items and compare them with encoded anchors (format/anchor.h). Anchors inside holes are skipped. */
 int backup_compare_history(struct backup_reader *reader, struct span anchors,
+			   bool (*is_marked)(void *arg, const struct record *record), void *arg,
 			   struct backup_comparison *comparison, struct error *error);
 
 #endif

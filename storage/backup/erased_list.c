@@ -1,6 +1,7 @@
 #include "storage/backup/erased_list.h"
 
 #include "base/base64.h"
+#include "base/encoding.h"
 #include "base/hex.h"
 #include "base/json/scan.h"
 #include "base/mp.h"
@@ -14,19 +15,97 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define CHUNK_BYTES (64 * KIB)
+
 struct line {
 	struct span cluster_id, erasure, position, created, fields, snapshots, positions,
 		replacement, count, scope, anchors;
 };
 
+/* The file as UTF-8, however an editor or a shell has saved it. */
+struct text {
+	FILE *file;
+	struct encoding encoding; /* zero before the first chunk */
+	struct buffer raw, decoded;
+	size_t taken;  /* bytes of `decoded` that were returned */
+	uint64_t line; /* the number of the last line that was returned */
+};
+
+static void text_close(struct text *text)
+{
+	fclose(text->file);
+	buffer_close(&text->raw);
+	buffer_close(&text->decoded);
+}
+
+/* Returns 1, 0 at the end of the file, or a negative errno. */
+static int decode_chunk(struct text *text, struct error *error)
+{
+	size_t size = fread(buffer_reserve(&text->raw, CHUNK_BYTES), 1, CHUNK_BYTES, text->file);
+
+	if (ferror(text->file))
+		return error_set(error, -EIO, "the file is unreadable");
+	if (size == 0)
+		return 0;
+	text->raw.size += size;
+	if (text->encoding.unit_bytes == 0) {
+		text->encoding = encoding_find(buffer_span(&text->raw));
+		buffer_consume(&text->raw, text->encoding.mark_bytes);
+	}
+	buffer_consume(&text->decoded, text->taken);
+	text->taken = 0;
+	if (text->encoding.unit_bytes > 1)
+		return encoding_convert(text->encoding, &text->raw, &text->decoded, error) == 0
+			       ? 1
+			       : -EBADMSG;
+	buffer_append_span(&text->decoded, buffer_span(&text->raw));
+	buffer_clear(&text->raw);
+	return 1;
+}
+
+/* Takes the next line that is not blank, without its indentation. Returns 1, 0 at the end, or a negative errno. */
+static int next_line(struct text *text, struct span *line, struct error *error)
+{
+	for (int rc = 1;;) {
+		size_t left = text->decoded.size - text->taken;
+		const uint8_t *start = left > 0 ? text->decoded.data + text->taken : NULL;
+		const uint8_t *end = left > 0 ? memchr(start, '\n', left) : NULL;
+
+		if (end == NULL && rc == 1) {
+			rc = decode_chunk(text, error);
+			if (rc < 0)
+				return rc;
+			continue;
+		}
+		if (left == 0)
+			return 0;
+		end = end != NULL ? end + 1 : start + left;
+		text->taken += (size_t)(end - start);
+		text->line++;
+		start = scan_space(start, end);
+		*line = span_of(start, (size_t)(end - start));
+		if (line->size > 0)
+			return 1;
+	}
+}
+
 bool erased_list_is_one(const char *path)
 {
-	FILE *file = fopen(path, "re");
-	int first = file != NULL ? fgetc(file) : EOF;
+	struct text text = {.file = fopen(path, "re")};
+	struct error error;
 
-	if (file != NULL)
-		fclose(file);
-	return first == '{';
+	if (text.file == NULL)
+		return false;
+	bool is_list = decode_chunk(&text, &error) == 1 && text.decoded.size > 0;
+
+	if (is_list) {
+		const uint8_t *end = text.decoded.data + text.decoded.size;
+		const uint8_t *first = scan_space(text.decoded.data, end);
+
+		is_list = first < end && *first == '{';
+	}
+	text_close(&text);
+	return is_list;
 }
 
 /* ---- values ---- */
@@ -202,9 +281,9 @@ static bool take_erasure(const struct erased_list *list, const struct line *line
 	return valid;
 }
 
-/* Line 0 is the header, and line N must be erasure N. */
-static int take_line(struct erased_list *list, const char *path, uint64_t index, struct span text,
-		     struct error *error)
+/* The first line is the header, and the Nth after it must be erasure N. */
+static int take_line(struct erased_list *list, const char *path, uint64_t index,
+		     uint64_t line_number, struct span text, struct error *error)
 {
 	struct line line = {0};
 	uint64_t number = 0;
@@ -213,34 +292,35 @@ static int take_line(struct erased_list *list, const char *path, uint64_t index,
 	    list->anchors->size % ANCHOR_BYTES != 0 ||
 	    !(index == 0 ? take_header(list, &line) : take_erasure(list, &line, &number)))
 		return error_set(error, -EBADMSG,
-				 "line %" PRIu64 " of %s is malformed or truncated"
-				 "; export the list again with `annal erasures --export`",
-				 index + 1, path);
+				 "line %" PRIu64 " of %s is malformed or truncated: expected one "
+				 "JSON object per line, as `annal erasures --export` writes it",
+				 line_number, path);
 	if (number != index)
 		return error_set(error, -EBADMSG,
 				 "line %" PRIu64 " of %s is out of sequence: found erasure %" PRIu64
 				 ", expected erasure %" PRIu64
 				 "; export the list again with `annal erasures --export`",
-				 index + 1, path, number, index);
+				 line_number, path, number, index);
 	return 0;
 }
 
-static int read_lines(FILE *file, const char *path, struct erased_list *list, struct error *error)
+static int read_lines(struct text *text, const char *path, struct erased_list *list,
+		      struct error *error)
 {
-	char *text = NULL;
-	size_t capacity = 0;
+	struct span line;
 	uint64_t lines = 0;
-	ssize_t size;
-	int rc = 0;
+	int rc;
 
-	while (rc == 0 && (size = getline(&text, &capacity, file)) > 0)
-		rc = take_line(list, path, lines++, span_of(text, (size_t)size), error);
-	free(text);
-	if (rc == 0 && (ferror(file) || lines == 0))
-		return error_set(error, -EIO,
-				 "cannot read the erasure list %s: the file is empty or unreadable",
-				 path);
-	if (rc == 0 && list->has_count && lines - 1 != list->count)
+	while ((rc = next_line(text, &line, error)) == 1) {
+		rc = take_line(list, path, lines++, text->line, line, error);
+		if (rc != 0)
+			return rc;
+	}
+	if (rc == 0 && lines == 0)
+		rc = error_set(error, -EIO, "the file is empty");
+	if (rc != 0)
+		error_prefix(error, "cannot read the erasure list %s", path);
+	else if (list->has_count && lines - 1 != list->count)
 		return error_set(error, -EBADMSG,
 				 "%s contains %" PRIu64
 				 " erasures, but its first line declares %" PRIu64
@@ -251,13 +331,13 @@ static int read_lines(FILE *file, const char *path, struct erased_list *list, st
 
 int erased_list_read(const char *path, struct erased_list *list, struct error *error)
 {
-	FILE *file = fopen(path, "re");
+	struct text text = {.file = fopen(path, "re")};
 
-	if (file == NULL)
+	if (text.file == NULL)
 		return error_set(error, -errno, "cannot read the erasure list %s: %s", path,
 				 strerror(errno));
-	int rc = read_lines(file, path, list, error);
+	int rc = read_lines(&text, path, list, error);
 
-	fclose(file);
+	text_close(&text);
 	return rc;
 }

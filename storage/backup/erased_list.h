@@ -16,7 +16,7 @@
  *
  *   ¹ Absent from lists written before LEVEL_SCOPES was introduced.
  *
- * Unknown keys are ignored.
+ * Unknown keys and blank lines are ignored. The file may be in any encoding of base/encoding.h.
  */
 #ifndef STORAGE_BACKUP_ERASED_LIST_H
 #define STORAGE_BACKUP_ERASED_LIST_H

@@ -1,6 +1,8 @@
 """Backups while a cluster works, new clusters and joining nodes made from them, and what is left when most
 of a cluster is gone for good."""
 
+import contextlib
+import glob
 import os
 import re
 import shutil
@@ -88,15 +90,18 @@ class BackupCase(LifeCase):
                 sent.append(params)
         return sent
 
-    def wait_gone(self, path, timeout=60):
-        deadline = time.monotonic() + timeout
-        while os.path.exists(path):
-            self.assertLess(time.monotonic(), deadline, f"{path} is still there")
-            time.sleep(0.05)
+    def is_writing(self):
+        """Returns whether a node has a backup file open. The file has no name until it is complete."""
+        for node in self.cluster.running():
+            for descriptor in glob.glob(f"/proc/{node.pid()}/fd/*"):
+                with contextlib.suppress(FileNotFoundError):
+                    if os.readlink(descriptor).startswith(os.path.realpath(self.cluster.parent) + "/#"):
+                        return True
+        return False
 
     def assert_nothing_left(self, name="backup"):
-        self.wait_gone(self.path(name) + ".partial")
-        self.assertFalse(os.path.exists(self.path(name)))
+        self.until(lambda: not self.is_writing())
+        self.assertEqual(glob.glob(self.path(name) + "*"), [])
 
     def replace_data(self, node, *arguments, keep=None):
         """The node, stopped, with a data folder that `annald restore` makes."""
@@ -194,14 +199,14 @@ class BackupCallTest(BackupCase):
         """When whoever wants it ends in the middle: now and then it is through before."""
         for _ in range(20):
             begin_and_end()
-            self.wait_gone(self.path() + ".partial")
+            self.until(lambda: not self.is_writing())
             if not os.path.exists(self.path()):
                 return
             os.unlink(self.path())
         self.fail("each time there was a whole backup")
 
     def wait_begun(self):
-        self.until(lambda: os.path.exists(self.path() + ".partial") or os.path.exists(self.path()))
+        self.until(lambda: self.is_writing() or os.path.exists(self.path()))
 
     def test_connection_that_breaks_takes_it_along(self):
         node = self.cluster.leader()
@@ -323,7 +328,7 @@ class BackupTest(BackupCase):
         """False: the backup ended before; then it is removed, and the node runs again."""
         with node.connect() as connection:
             connection.begin("backup", {"path": self.path(), "timeout_ms": 60000})
-            while not os.path.exists(self.path() + ".partial") and not os.path.exists(self.path()):
+            while not self.is_writing() and not os.path.exists(self.path()):
                 time.sleep(0.0005)
             node.kill()
         if not os.path.exists(self.path()):
@@ -340,11 +345,7 @@ class BackupTest(BackupCase):
             ids += self.fill(node, 24)  # the more there is, the longer it takes
         node.restart()
         self.assert_same_everywhere(ids)
-        answer = self.assert_error(
-            "INVALID_ARGUMENT", self.connect(node), "backup", {"path": self.path()}
-        )
-        self.assertIn(".partial", answer["message"])
-        os.unlink(self.path() + ".partial")
+        self.assert_nothing_left()
         self.backup(node)
 
     def test_full_disk_is_an_error_and_the_node_lives_on(self):

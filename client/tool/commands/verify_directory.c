@@ -180,6 +180,8 @@ enum tool_exit verify_directory(const struct tool *tool, const char *path)
 	int rc = backup_dir_list(&verification.dir, path, &error);
 
 	if (rc == 0) {
+		if (verification.dir.mismatch != NULL)
+			tool_complain("verify: warning: %s", verification.dir.mismatch);
 		backup_dir_inspect_all(&verification.dir);
 		read_files(&verification);
 		backup_dir_find_missing(&verification.dir, report_missing, &verification);

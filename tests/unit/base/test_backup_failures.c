@@ -146,17 +146,28 @@ static void an_interrupted_call_is_made_again(void **state)
 	}
 }
 
-/* Where a file cannot be renamed without replacing, it is linked. */
-static void a_file_system_without_an_exclusive_rename_will_do(void **state)
+/* Such a file system may also lack an exclusive rename, and then the file is linked. */
+static void a_file_system_without_nameless_files_will_do(void **state)
 {
-	static const int codes[] = {EINVAL, ENOSYS};
+	static const int codes[] = {0, EINVAL, ENOSYS};
 	struct error error = {.message = ""};
+	struct backup_writer *writer, *other;
 
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(codes); i++) {
-		failing_calls_set("renameat2", codes[i], 1);
-		assert_int_equal(write_file(&error), 0);
+		failing_calls_set("open", EOPNOTSUPP, 1);
+		assert_int_equal(backup_writer_open(&writer, path, &header, &error), 0);
+		assert_int_equal(access(partial, F_OK), 0);
+		failing_calls_set("open", EOPNOTSUPP, 1);
+		assert_int_equal(backup_writer_open(&other, path, &header, &error), -EEXIST);
 		failing_calls_stop();
+		assert_int_equal(backup_writer_add(writer, buffer_span(&items), &error), 0);
+		assert_int_equal(backup_writer_complete(writer, &error), 0);
+		if (codes[i] != 0)
+			failing_calls_set("renameat2", codes[i], 1);
+		assert_int_equal(backup_writer_publish(writer, &error), 0);
+		failing_calls_stop();
+		backup_writer_close(writer);
 		assert_int_equal(check_file(&error), 0);
 		assert_int_not_equal(access(partial, F_OK), 0);
 		assert_int_equal(unlink(path), 0);
@@ -175,7 +186,7 @@ static void a_write_that_failed_on_its_way_to_the_disk_is_told_of(void **state)
 		failing_calls_set("sync_file_range", codes[i], 1);
 		assert_int_equal(write_file(&error), -codes[i]);
 		failing_calls_stop();
-		assert_non_null(strstr(error.message, partial));
+		assert_non_null(strstr(error.message, path));
 		assert_int_not_equal(access(partial, F_OK), 0);
 		assert_int_not_equal(access(path, F_OK), 0);
 	}
@@ -199,7 +210,7 @@ int main(void)
 		cmocka_unit_test(a_file_that_cannot_be_written_is_no_backup),
 		cmocka_unit_test(a_file_that_cannot_be_read_is_not_called_whole),
 		cmocka_unit_test(an_interrupted_call_is_made_again),
-		cmocka_unit_test(a_file_system_without_an_exclusive_rename_will_do),
+		cmocka_unit_test(a_file_system_without_nameless_files_will_do),
 		cmocka_unit_test(a_write_that_failed_on_its_way_to_the_disk_is_told_of),
 		cmocka_unit_test(a_file_system_that_cannot_write_ahead_will_do),
 	};

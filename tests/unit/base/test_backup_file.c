@@ -228,12 +228,10 @@ static void what_is_there_is_never_replaced(void **state)
 	struct place *place = *state;
 	struct items items = {0};
 	struct backup_header header = header_of(&items);
-	struct backup_writer *writer, *other;
+	struct backup_writer *writer;
 	struct error error;
 
 	assert_int_equal(backup_writer_open(&writer, place->path, &header, &error), 0);
-	assert_int_equal(backup_writer_open(&other, place->path, &header, &error), -EEXIST);
-	assert_non_null(strstr(error.message, ".partial"));
 	assert_int_equal(backup_writer_complete(writer, &error), 0);
 	struct buffer mine = {.data = (uint8_t[]){"mine"}};
 
@@ -259,7 +257,7 @@ static void a_writer_that_ends_early_leaves_nothing(void **state)
 	struct backup_header header = header_of(&items);
 
 	assert_int_equal(backup_writer_open(&writer, place->path, &header, &error), 0);
-	assert_int_equal(access(place->partial, F_OK), 0);
+	assert_int_not_equal(access(place->partial, F_OK), 0);
 	assert_int_equal(backup_writer_complete(writer, &error), -EBADMSG);
 	backup_writer_close(writer);
 	assert_int_not_equal(access(place->partial, F_OK), 0);

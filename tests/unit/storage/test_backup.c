@@ -399,7 +399,7 @@ static void a_disk_that_is_full_is_said_and_leaves_nothing(void **state)
 	assert_int_equal(setrlimit(RLIMIT_FSIZE, &before), 0);
 	signal(SIGXFSZ, SIG_DFL);
 	assert_int_equal(status, -EFBIG);
-	assert_non_null(strstr(error.message, place->partial));
+	assert_non_null(strstr(error.message, place->path));
 	assert_int_not_equal(access(place->path, F_OK), 0);
 	assert_int_not_equal(access(place->partial, F_OK), 0);
 	job.pieces = 0;

@@ -1,0 +1,129 @@
+#include "node/offline/restore_undo.h"
+
+#include "base/clock.h"
+#include "base/time_text.h"
+#include "node/offline/subcommand.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+static const char *const kinds[] = {[BACKUP_MISTAKE_DELETION] = "deletion:",
+				    [BACKUP_MISTAKE_TRUNCATION] = "truncation:",
+				    [BACKUP_MISTAKE_RETENTION] = "retention:"};
+
+int restore_parse_point(const char *option, const char *text, uint64_t *position, int64_t *time_ns,
+			struct error *error)
+{
+	if (text[0] != '\0' && text[strspn(text, "0123456789")] == '\0')
+		*position = strtoull(text, NULL, 10);
+	else if (!time_text_parse(text, clock_realtime_ns(), time_ns))
+		return error_set(
+			error, -EINVAL,
+			"%s: '%.100s' is not a position or a valid time: " TIME_TEXT_EXPECTED,
+			option, text);
+	return 0;
+}
+
+static int add_mistake(struct backup_undo *undo, const char *text, struct error *error)
+{
+	if (undo->count == BACKUP_UNDO_MISTAKES)
+		return error_set(error, -EINVAL,
+				 "--undo can be given at most %d times; name a category instead",
+				 BACKUP_UNDO_MISTAKES);
+	for (size_t kind = 0; kind < sizeof kinds / sizeof kinds[0]; kind++) {
+		if (!span_extends(span_of_string(text), kinds[kind]))
+			continue;
+		undo->mistakes[undo->count++] =
+			(struct backup_mistake){.kind = (enum backup_mistake_kind)kind,
+						.name = span_of_string(text + strlen(kinds[kind]))};
+		return 0;
+	}
+	return error_set(error, -EINVAL,
+			 "--undo: '%.100s' is invalid: expected deletion:NAME (which includes "
+			 "tombstones), truncation:NAME or retention:NAME",
+			 text);
+}
+
+int restore_undo_take_options(struct backup_undo *undo, int *argc, char **argv, struct error *error)
+{
+	const char *text;
+	int rc = 0;
+
+	while (rc == 0 && (text = subcommand_take_value(argc, argv, "--undo")) != NULL)
+		rc = add_mistake(undo, text, error);
+	if (rc == 0)
+		rc = subcommand_check_repeated(*argc, argv, error);
+	if (rc != 0)
+		return rc;
+	text = subcommand_take_value(argc, argv, "--since");
+	if ((text != NULL) != (undo->count > 0))
+		return error_set(error, -EINVAL,
+				 "--undo and --since require each other; --since is a time or a "
+				 "position just before the mistake");
+	return text == NULL ? 0
+			    : restore_parse_point("--since", text, &undo->since_position,
+						  &undo->since_ns, error);
+}
+
+/* Names come from clients, so their control characters must not reach the terminal. */
+static void print_name(FILE *file, struct span name)
+{
+	for (size_t i = 0; i < name.size; i++) {
+		bool is_c1 = i > 0 && name.data[i - 1] == 0xc2 && name.data[i] < 0xa0;
+
+		fputc(name.data[i] < ' ' || name.data[i] == 0x7f || is_c1 ? '?' : name.data[i],
+		      file);
+	}
+}
+
+static void print_undone(void *arg, const struct record *record, const char *what, struct span name)
+{
+	uint64_t *first = arg;
+	char time[40];
+
+	if (*first == 0)
+		*first = record->position;
+	time_text_format(record->created, time);
+	printf("undo position %" PRIu64 " at %s: %s ", record->position, time, what);
+	print_name(stdout, name);
+	putchar('\n');
+}
+
+static void print_lost(void *arg, struct span stream, uint64_t first, uint64_t last)
+{
+	(void)arg;
+	fflush(stdout);
+	fprintf(stderr, "annald: warning: versions %" PRIu64 " to %" PRIu64 " of stream ", first,
+		last);
+	print_name(stderr, stream);
+	fprintf(stderr,
+		" were garbage-collected before the backup copied them, and are lost. If the "
+		"stream has later events, it begins with those\n");
+}
+
+int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan,
+			struct error *error)
+{
+	uint64_t first = 0;
+	const struct backup_undo_visitor visitor = {print_undone, print_lost, &first};
+	int rc = backup_undo_survey(undo, plan, &visitor, error);
+
+	fflush(stdout);
+	for (uint32_t i = 0; rc == 0 && i < undo->count; i++)
+		if (!undo->mistakes[i].is_found)
+			rc = error_set(
+				error, -EINVAL,
+				"--undo %s%.*s matches nothing in the backup; check the name "
+				"and --since, and that the backup has reached the mistake",
+				kinds[undo->mistakes[i].kind], (int)undo->mistakes[i].name.size,
+				(const char *)undo->mistakes[i].name.data);
+	if (rc == 0)
+		printf("all other records up to position %" PRIu64
+		       " are kept. Consumers keep their progress, so no side effect repeats unless "
+		       "you reset one. They may have skipped events that were hidden from position "
+		       "%" PRIu64 " on\n",
+		       plan->target->position, first);
+	return rc;
+}

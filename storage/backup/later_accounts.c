@@ -1,0 +1,163 @@
+#include "storage/backup/later_accounts.h"
+
+#include "base/assert.h"
+#include "base/format/feature_level.h"
+#include "storage/backup/backup_items.h"
+#include "storage/format/access_record.h"
+
+#include <errno.h>
+
+static struct record record_at(const struct later_accounts *accounts, uint64_t offset)
+{
+	struct record record;
+	int rc = record_parse(
+		span_of(accounts->records.data + offset, accounts->records.size - offset), &record);
+
+	ASSERT(rc == 0);
+	return record;
+}
+
+void later_accounts_note(struct later_accounts *accounts, const struct record *record)
+{
+	if (record->position <= accounts->end || !system_is_access_stream(record->stream))
+		return;
+	uint64_t *offset = map_put(&accounts->latest, record->stream, UINT64_MAX);
+
+	if (*offset != UINT64_MAX) {
+		const struct record known = record_at(accounts, *offset);
+
+		/* The records may be from a restored cluster, whose positions are not comparable. */
+		if (known.created > record->created ||
+		    (known.created == record->created && known.position >= record->position))
+			return;
+	}
+	*offset = accounts->records.size;
+	buffer_append_span(&accounts->records, record->bytes);
+}
+
+static void visit_item(void *arg, const struct backup_item *item)
+{
+	if (!item->is_hole)
+		later_accounts_note(arg, &item->record);
+}
+
+static bool read_entry(struct later_accounts *accounts, const struct backup_dir *dir,
+		       const struct backup_entry *entry)
+{
+	struct backup_reader *reader;
+	char path[PATH_MAX];
+	struct error error;
+
+	backup_dir_path(dir, entry, path);
+	if (backup_reader_open(&reader, path, &error) != 0)
+		return false;
+	int rc = backup_items_visit(reader, visit_item, accounts, &error);
+
+	backup_reader_close(reader);
+	return rc == 0;
+}
+
+bool later_accounts_read(struct later_accounts *accounts, const struct backup_dir *dir)
+{
+	const struct backup_entry *full = backup_dir_newest(dir, false);
+	uint64_t reached = accounts->end, last_unread = 0;
+
+	for (size_t i = 0; i < dir->count; i++) {
+		const struct backup_entry *entry = &dir->entries[i];
+
+		if (!entry->is_increment || entry->state != BACKUP_ENTRY_GOOD ||
+		    entry->position <= reached || !read_entry(accounts, dir, entry))
+			continue;
+		if (entry->after > reached)
+			last_unread = entry->after;
+		reached = entry->position;
+	}
+	if (backup_dir_last_position(dir) > reached)
+		last_unread = backup_dir_last_position(dir);
+	/* A full backup has the latest record of every account up to its position. */
+	return last_unread == 0 ||
+	       (full->position > accounts->end && read_entry(accounts, dir, full) &&
+		full->position >= last_unread);
+}
+
+/* Sets *version to that of the account's stream, or to 0 if the account does not exist or is deleted. */
+static int find_account(struct store *store, struct span stream, uint64_t *version,
+			struct error *error)
+{
+	struct stream_status status = {0};
+	struct buffer bytes = {0};
+	struct account account;
+	struct record record;
+	int rc = store_stream_status(store, stream, &status, error);
+
+	*version = 0;
+	if (rc == 0 && status.version > 0)
+		rc = store_read_version(store, stream, status.version, &bytes, error);
+	if (rc == 0 && status.version > 0 &&
+	    !(record_parse(buffer_span(&bytes), &record) == 0 &&
+	      account_parse(&record, &account) == 0 && account.deleted))
+		*version = status.version;
+	buffer_close(&bytes);
+	return rc;
+}
+
+static void add_line(struct buffer *report, enum account_kind kind, struct span name,
+		     const char *what)
+{
+	buffer_append_span(report, span_of_string(kind == ACCOUNT_USER ? "user " : "token "));
+	buffer_append_span(report, name);
+	buffer_append_span(report, span_of_string(what));
+}
+
+static int apply_record(const struct record *record, struct store *store, struct manifest *manifest,
+			struct buffer *report, struct error *error)
+{
+	const enum account_kind kind =
+		span_extends(record->stream, SYSTEM_USER_PREFIX) ? ACCOUNT_USER : ACCOUNT_TOKEN;
+	const struct span name = system_name(record->stream, account_stream_prefix(kind));
+	struct buffer text = {0}, sealed = {0};
+	struct record_fields fields;
+	struct account account;
+	uint8_t id[UUID_BYTES];
+	uint64_t version;
+
+	if (account_parse(record, &account) != 0)
+		return error_set(error, -EBADMSG, "the record of the account '%.*s' is corrupt",
+				 (int)name.size, (const char *)name.data);
+	int rc = find_account(store, record->stream, &version, error);
+
+	if (rc == 0 && version == 0 && !account.deleted)
+		add_line(report, kind, name, " was created later, and is not restored\n");
+	if (rc != 0 || version == 0)
+		return rc;
+	add_line(report, kind, name,
+		 account.deleted ? " was removed later, and stays removed\n"
+				 : " was changed later, and keeps that change\n");
+	if (manifest->level < LEVEL_LIMITS) /* a restore does not raise the level */
+		memset(account.limits, 0, sizeof account.limits);
+	account_fields(kind, name, &account, id, &text, &fields);
+	backup_item_append(&fields, version + 1, manifest, &sealed);
+	rc = store_ingest(store, buffer_span(&sealed), error);
+	buffer_close(&text);
+	buffer_close(&sealed);
+	return rc;
+}
+
+int later_accounts_apply(const struct later_accounts *accounts, struct store *store,
+			 struct manifest *manifest, struct buffer *report, struct error *error)
+{
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < accounts->latest.count; i++) {
+		const struct record record = record_at(accounts, accounts->latest.entries[i].value);
+
+		rc = apply_record(&record, store, manifest, report, error);
+	}
+	return rc;
+}
+
+void later_accounts_close(struct later_accounts *accounts)
+{
+	map_close(&accounts->latest);
+	buffer_close(&accounts->records);
+}
