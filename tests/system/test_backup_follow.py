@@ -79,6 +79,7 @@ class DirectoryTest(FollowCase):
             self.catch_up(follower)
             self.assertEqual(follower.stop(), 0)
         self.directory = shutil.copytree(self.path("chain"), self.path(self._testMethodName))
+        pathlib.Path(self.directory, ".lock").write_bytes(b"")  # it stands for an original, as of release af6172a
         self.files = files(self.directory)
         self.assertEqual(len(self.files), 6)
 
@@ -135,6 +136,26 @@ class DirectoryTest(FollowCase):
                     self.assertEqual((code, path in output), (DAMAGE, True), output)
                 with open(path, "wb") as file:
                     file.write(whole)
+
+    def test_a_copy_restores_whenever_its_state_file_was_copied(self):
+        state = pathlib.Path(self.directory, "state")
+        newest = state.read_text(encoding="ascii")
+        for _, path in self.files[4:]:
+            os.remove(path)
+        first, last = self.files[0][0], self.files[3][0]
+        older = re.sub(r"last \d+\nerasures \d+", f"last {first}\nerasures 0", newest)
+        pruned = re.sub(r"first \d+", f"first {self.files[-1][0]}", newest)
+        lock = pathlib.Path(self.directory, ".lock")
+        for copy_lock in (lock.unlink, lambda: shutil.copy(self.path("chain/.lock"), lock)):
+            copy_lock()
+            for text in (older, newest, pruned):
+                state.write_text(text, encoding="ascii")
+                code, report, said = verify(self.directory)
+                self.assertEqual((code, report["until_position"], "warning" in said), (0, last, text != older), said)
+                code, output = self.try_restore()
+                self.assertEqual((code, "warning" in output), (0, text != older), output)
+        os.remove(self.files[2][1])
+        self.assert_named(self.files[2][1], self.files[1][0])
 
     def test_a_file_of_another_cluster_is_named(self):
         other = self.other_cluster()

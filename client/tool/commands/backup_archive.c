@@ -5,15 +5,13 @@
 #include "client/tool/shared/tool.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 /* ---- opening ---- */
 
-static int lock_directory(struct backup_archive *archive, struct error *error)
+static int make_directory(const struct backup_archive *archive, struct error *error)
 {
 	char path[PATH_MAX];
 
@@ -23,24 +21,7 @@ static int lock_directory(struct backup_archive *archive, struct error *error)
 		return error_set_errno(error, errno, "cannot create %s", archive->path);
 	snprintf(path, sizeof path, "%s/..", archive->path);
 	(void)file_sync_directory(path, error); /* the parent may not be readable */
-	snprintf(path, sizeof path, "%s/.lock", archive->path);
-	int file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-
-	if (file < 0)
-		return error_set_errno(error, errno, "cannot open %s", path);
-	if (flock(file, LOCK_EX | LOCK_NB) == 0) {
-		archive->lock_file = file;
-		return 0;
-	}
-	int failed = errno;
-
-	close(file);
-	if (failed == EWOULDBLOCK)
-		return error_set(error, -EBUSY,
-				 "another `annal backup --follow` is writing to %s; stop it, or "
-				 "choose another directory",
-				 archive->path);
-	return error_set_errno(error, failed, "cannot lock %s", path);
+	return 0;
 }
 
 /* Reads only the full backups and the newest increments, so that a start takes no longer than listing the directory. */
@@ -99,7 +80,6 @@ static void find_end(struct backup_archive *archive, const struct backup_dir *di
 	     point = backup_dir_next_point(dir, point))
 		reached = point;
 	archive->state.first = first->position;
-	backup_dir_path(dir, full, archive->full_path);
 	/* The last run may have been killed between adding a file and saving the state. */
 	const struct backup_entry *newest = full->position > last->position ? full : last;
 
@@ -115,16 +95,20 @@ static void find_end(struct backup_archive *archive, const struct backup_dir *di
 						   .full_time_ns = full->time_ns};
 }
 
-int backup_archive_open(struct backup_archive *archive, const char *path, struct error *error)
+int backup_archive_open(struct backup_archive *archive, const char *path, bool may_create,
+			struct error *error)
 {
 	struct backup_dir dir;
 
 	*archive = (struct backup_archive){.path = path, .lock_file = -1};
 	pthread_mutex_init(&archive->mutex, NULL);
-	int rc = lock_directory(archive, error);
+	int rc = may_create ? make_directory(archive, error) : 0;
 
-	if (rc != 0)
+	if (rc == 0)
+		rc = backup_dir_lock(path, error);
+	if (rc < 0)
 		return rc;
+	archive->lock_file = rc;
 	snprintf(archive->increment_partial, PATH_MAX, "%s/.increment.partial", path);
 	snprintf(archive->full_partial, PATH_MAX, "%s/.full.partial", path);
 	(void)unlink(archive->increment_partial);
@@ -139,13 +123,20 @@ int backup_archive_open(struct backup_archive *archive, const char *path, struct
 	return rc;
 }
 
+bool backup_archive_is_locked(const struct backup_archive *archive)
+{
+	return backup_dir_is_locked(archive->path, archive->lock_file);
+}
+
 void backup_archive_close(struct backup_archive *archive)
 {
-	if (archive->lock_file < 0)
-		return;
-	(void)unlink(archive->increment_partial);
-	(void)unlink(archive->full_partial);
-	close(archive->lock_file);
+	if (backup_archive_is_locked(archive)) { /* otherwise they may be another follower's */
+		(void)unlink(archive->increment_partial);
+		(void)unlink(archive->full_partial);
+	}
+	if (archive->lock_file >= 0)
+		close(archive->lock_file);
+	pthread_mutex_destroy(&archive->mutex);
 }
 
 /* ---- adding ---- */
@@ -159,18 +150,23 @@ struct backup_archive_end backup_archive_end(struct backup_archive *archive)
 	return end;
 }
 
-void backup_archive_check_full(struct backup_archive *archive)
+void backup_archive_break_chain(struct backup_archive *archive,
+				const struct backup_archive_end *checked, const char *problem)
 {
-	struct backup_archive_end *end = &archive->end;
-
 	pthread_mutex_lock(&archive->mutex);
-	if (end->exists && !end->needs_full && access(archive->full_path, F_OK) != 0 &&
-	    errno == ENOENT) {
-		tool_complain("backup: warning: %s is missing; starting a new chain",
-			      archive->full_path);
-		end->needs_full = true;
+	if (archive->end.full_time_ns == checked->full_time_ns) {
+		tool_complain("backup: warning: %s; starting a new chain", problem);
+		archive->end.needs_full = true;
 	}
 	pthread_mutex_unlock(&archive->mutex);
+}
+
+int backup_archive_save_state(struct backup_archive *archive, struct error *error)
+{
+	pthread_mutex_lock(&archive->mutex);
+	archive->state_is_saved = false;
+	pthread_mutex_unlock(&archive->mutex);
+	return backup_archive_sync(archive, error);
 }
 
 int backup_archive_sync(struct backup_archive *archive, struct error *error)
@@ -201,8 +197,6 @@ static void note_added(struct backup_archive *archive, const struct backup_heade
 		end->needs_full = false;
 		end->full_position = header->position;
 		end->full_time_ns = clock_realtime_ns(); /* the node's clock may differ from ours */
-		backup_dir_standard_path(archive->path, false, 0, header->position,
-					 archive->full_path);
 	}
 	if (header->erasures > archive->state.erasures)
 		archive->state.erasures = header->erasures;
@@ -221,6 +215,8 @@ int backup_archive_add(struct backup_archive *archive, const struct backup_heade
 
 	backup_dir_standard_path(archive->path, header->is_increment, header->after,
 				 header->position, path);
+	if (!backup_archive_is_locked(archive))
+		return error_set(error, -ENOLCK, "%s was removed or replaced", archive->path);
 	/* A file that already has this name is an unusable copy of the same records. */
 	if (rename(partial, path) != 0)
 		return error_set_errno(error, errno, "cannot rename the backup to %s", path);

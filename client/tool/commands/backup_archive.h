@@ -26,19 +26,23 @@ struct backup_archive {
 	bool has_cluster_id, state_is_saved;
 	struct backup_dir_state state;
 	struct backup_archive_end end;
-	char full_path[PATH_MAX]; /* of the newest full backup */
 };
 
-/* Create and lock the directory, and find its end. Warns about unusable files. -EBUSY: another follower has it. */
-int backup_archive_open(struct backup_archive *archive, const char *path, struct error *error);
+/* Lock the directory, and find its end. Warns about unusable files. -EBUSY: another follower has it. */
+int backup_archive_open(struct backup_archive *archive, const char *path, bool may_create,
+			struct error *error);
+/* Returns false if the directory or its lock file was removed or replaced. Close the archive then, and open it again. */
+bool backup_archive_is_locked(const struct backup_archive *archive);
 /* Remove unfinished downloads and unlock the directory. Call this also after a failed open. */
 void backup_archive_close(struct backup_archive *archive);
 struct backup_archive_end backup_archive_end(struct backup_archive *archive);
-/* Set needs_full if the newest full backup has been deleted. */
-void backup_archive_check_full(struct backup_archive *archive);
+/* Warn and set needs_full, unless a full backup was added since `checked` was the end. */
+void backup_archive_break_chain(struct backup_archive *archive,
+				const struct backup_archive_end *checked, const char *problem);
 /* Give a complete and synced download its name, durably. */
 int backup_archive_add(struct backup_archive *archive, const struct backup_header *header,
 		       struct error *error);
+int backup_archive_save_state(struct backup_archive *archive, struct error *error);
 /* Repeat the last update of the state file if it failed. */
 int backup_archive_sync(struct backup_archive *archive, struct error *error);
 /* Delete all but the newest `keep` chains. Files with other names, and backups of other clusters, stay. */

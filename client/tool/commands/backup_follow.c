@@ -5,6 +5,9 @@
  *   node fails or is stale      try the other nodes, then again after a second
  *   destination fails           keep what is there, and try again at the next interval
  *   full backup fails           try again, with growing pauses if the directory has a working chain
+ *   file lost or corrupt        take a new full backup (backup_patrol.h)
+ *   directory replaced          lock the new directory and continue from its files; exit if another follower has it
+ *   stopped by a signal         take a last increment, and report a failure unless the directory is then up to date
  *   another cluster, no grant   exit: waiting would not help
  *   killed                      the next start discards the partial files and continues after the last complete one
  */
@@ -14,6 +17,7 @@
 #include "base/memory.h"
 #include "base/thread.h"
 #include "client/tool/commands/backup_archive.h"
+#include "client/tool/commands/backup_patrol.h"
 #include "client/tool/commands/backup_source.h"
 
 #include <errno.h>
@@ -39,6 +43,7 @@ struct task {
 struct follower {
 	const struct backup_follow_options *options;
 	struct backup_archive archive;
+	struct backup_patrol patrol;
 	struct task increments, full;
 	bool has_caught_up;
 	int64_t full_retry_ms;
@@ -75,7 +80,6 @@ static enum backup_outcome attempt_increment(void *arg, struct backup_source *so
 {
 	struct backup_archive *archive = arg;
 
-	backup_archive_check_full(archive);
 	const struct backup_archive_end end = backup_archive_end(archive);
 	struct backup_download download = {.path = archive->increment_partial,
 					   .is_increment = true,
@@ -230,10 +234,53 @@ static bool end_full(struct follower *follower)
 
 /* ---- the loop ---- */
 
+/* Opens the directory, and accepts only nodes of the directory's cluster from then on. */
+static int open_archive(struct follower *follower, bool may_create, struct error *error)
+{
+	struct backup_archive *archive = &follower->archive;
+	struct backup_source *source = &follower->increments.source;
+	int rc = backup_archive_open(archive, follower->options->directory, may_create, error);
+
+	if (rc == 0 && archive->has_cluster_id) {
+		source->has_cluster_id = true;
+		memcpy(source->cluster_id, archive->state.cluster_id, sizeof source->cluster_id);
+	}
+	return rc;
+}
+
+/* Does not create a missing directory, which may be on a volume that is not mounted. Returns false if the follower must exit. */
+static bool reopen_archive(struct follower *follower)
+{
+	struct error *error = &follower->increments.source.error;
+
+	backup_patrol_close(&follower->patrol);
+	backup_archive_close(&follower->archive);
+	follower->has_caught_up = false;
+	int rc = open_archive(follower, false, error);
+
+	if (rc == 0) {
+		tool_complain("backup: warning: %s or its lock file was replaced; locked it again",
+			      follower->archive.path);
+		return true;
+	}
+	usleep(RETRY_MS * 1000);
+	return report(&follower->increments, rc == -EBUSY || follower->archive.lock_file >= 0
+						     ? BACKUP_REJECTED
+						     : BACKUP_CANNOT_WRITE);
+}
+
 static bool step(struct follower *follower)
 {
 	if (follower->full_runs && atomic_load(&follower->full_has_ended) && !end_full(follower))
 		return false;
+	if (!backup_archive_is_locked(&follower->archive)) {
+		if (!follower->full_runs)
+			return reopen_archive(follower);
+		usleep(POLL_MS * 1000); /* the full backup cannot be added, and will fail */
+		return true;
+	}
+	backup_patrol_step(&follower->patrol, &follower->archive,
+			   (int64_t)follower->options->every_ms, false);
 	const struct backup_archive_end end = backup_archive_end(&follower->archive);
 	int64_t wait_ms = follower->increments.due_ms - clock_monotonic_ms();
 	/* The first increment needs the cluster ID from the first full backup's thread. */
@@ -247,21 +294,50 @@ static bool step(struct follower *follower)
 	return true;
 }
 
+/* Copies the writes that were acknowledged before the signal. A second signal ends the attempt. */
+static enum tool_exit finish(struct follower *follower)
+{
+	struct backup_archive *archive = &follower->archive;
+	struct backup_source *source = &follower->increments.source;
+	enum backup_outcome outcome = BACKUP_CANNOT_WRITE;
+
+	tool_interrupted = 0;
+	(void)error_set(&source->error, -ENOENT, "it has no complete chain");
+	if (backup_archive_is_locked(archive) && backup_archive_end(archive).exists) {
+		source->has_cluster_id = true;
+		memcpy(source->cluster_id, archive->state.cluster_id, sizeof source->cluster_id);
+		backup_patrol_step(&follower->patrol, archive, 0, true);
+		outcome = backup_source_try(source, attempt_increment, archive);
+	}
+	const struct backup_archive_end end = backup_archive_end(archive);
+
+	if (outcome == BACKUP_DONE && !end.needs_full) {
+		tool_complain("backup: stopped; %s has every write up to position %" PRIu64,
+			      archive->path, end.position);
+		return TOOL_DONE;
+	}
+	tool_complain("backup: stopped, but %s may lack the latest writes: %s", archive->path,
+		      outcome == BACKUP_DONE ? "it needs a new full backup"
+		      : tool_interrupted     ? "interrupted again"
+					     : source->error.message);
+	return outcome == BACKUP_UNAVAILABLE ? TOOL_UNREACHABLE : TOOL_REFUSED;
+}
+
 static enum tool_exit run(struct follower *follower)
 {
-	struct backup_source *source = &follower->increments.source;
 	bool goes_on = true;
 
-	source->has_cluster_id = follower->archive.has_cluster_id;
-	memcpy(source->cluster_id, follower->archive.state.cluster_id, sizeof source->cluster_id);
 	signal(SIGXFSZ, SIG_IGN); /* a file size limit is handled like a full disk */
 	signal(SIGPIPE, SIG_IGN); /* the backup outlives the reader of its messages */
 	tool_catch_interruption();
 	prune(follower); /* the last pruning may have been interrupted */
 	while (goes_on && !tool_interrupted)
 		goes_on = step(follower);
-	backup_source_disconnect(source);
-	return goes_on ? TOOL_DONE : TOOL_REFUSED;
+	enum tool_exit outcome = goes_on ? finish(follower) : TOOL_REFUSED;
+
+	backup_source_disconnect(&follower->increments.source);
+	backup_patrol_close(&follower->patrol);
+	return outcome;
 }
 
 enum tool_exit backup_follow(const struct tool *tool, const struct backup_follow_options *options)
@@ -269,12 +345,13 @@ enum tool_exit backup_follow(const struct tool *tool, const struct backup_follow
 	struct follower *follower = memory_zeroed(1, sizeof *follower);
 	enum tool_exit outcome;
 	struct error error;
-	int rc = backup_archive_open(&follower->archive, options->directory, &error);
 
 	follower->options = options;
 	follower->increments.name = "an increment";
 	follower->full.name = "a full backup";
 	backup_source_init(&follower->increments.source, tool);
+	int rc = open_archive(follower, true, &error);
+
 	if (rc == 0) {
 		outcome = run(follower);
 	} else {
@@ -282,7 +359,8 @@ enum tool_exit backup_follow(const struct tool *tool, const struct backup_follow
 		outcome = rc == -EBUSY || rc == -EBADMSG ? TOOL_REFUSED : TOOL_USAGE;
 	}
 	if (follower->full_runs) { /* the thread may be waiting for a node, and every step is safe to abandon */
-		(void)unlink(follower->archive.full_partial);
+		if (backup_archive_is_locked(&follower->archive))
+			(void)unlink(follower->archive.full_partial);
 		_exit((int)outcome);
 	}
 	backup_archive_close(&follower->archive);

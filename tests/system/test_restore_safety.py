@@ -1,0 +1,242 @@
+"""A restore keeps revocations, holds and the cluster's name, and does not guess at histories or times."""
+
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import time
+
+from annal_rpc import Connection, RpcError, event
+from case import Case, OwnCase
+from cluster import SMALL_SEGMENTS, Cluster, program
+from follower import Follower, files
+from test_backup import USAGE, annald
+from test_backup_follow import FollowCase
+from test_level import LEVEL, level_of, wait_level
+from test_restore_erased import files_with
+
+
+def utc(seconds):
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
+
+
+class RestoreCase(FollowCase):
+    def export_erasures(self, name):
+        command = [program("annal"), "erasures", "--export", "--url", self.cluster.url()]
+        text = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+        pathlib.Path(self.path(name)).write_text(text, encoding="utf-8")
+        return text
+
+    def try_restore(self, source, *options):
+        shutil.rmtree(self.path("restored"), ignore_errors=True)
+        return annald("restore", self.path(source), "--data", self.path("restored"), *options)
+
+    def shift_clock(self, seconds):
+        self.cluster[1].stop()
+        self.cluster.shift_clocks(seconds)
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+
+
+class RestoreTest(RestoreCase):
+    def test_a_resaved_list_is_accepted(self):
+        self.add("Customer-1", b"<secret>")
+        self.backup(self.cluster[1], "old")
+        self.call("erase", positions=[self.add("Filler-1", count=4000)])
+        self.call("erase", positions=list(range(1, 4001)))  # a line that spans several chunks
+        text = self.export_erasures("list")
+        forms = [(text + "\n", "utf-8"), (text, "utf-8-sig"), (text.rstrip(), "utf-16-be"), (text, "utf-32")]
+        forms += [(text.replace("\n", "\r\n"), "utf-16"), ("\n " + text.replace("\n", " \n\n\t"), "utf-8")]
+        for content, encoding in forms:
+            pathlib.Path(self.path("list")).write_bytes(content.encode(encoding))
+            code, output = self.try_restore("old", "--erasures", self.path("list"))
+            self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
+
+    def test_a_list_that_cannot_prove_its_history_needs_an_option(self):
+        node = self.cluster[1]
+        self.add("Filler-1", count=921)  # the list has a running hash for this position
+        self.backup(node, "fork")
+        self.add("Customer-1", b"<of the first history>")
+        self.backup(node, "first")
+        self.restore(self.path("fork"))
+        self.add("Filler-1", count=200)
+        head = self.add("Customer-1", count=2)
+        self.call("stream_truncate", stream="Customer-1", before=2)  # so that the erasure records its scope
+        self.shift_clock(7200)
+        number = self.call("erase", positions=[self.add("Tick")])["erasure"]
+        self.until(lambda: self.call("erasure_status", erasure=number)["erasures"][0]["nodes"][0]["removed"])
+        self.call("erase", query=[{"streams": ["Customer-1"]}], until=head)
+        header, *lines = self.export_erasures("list").splitlines()
+        unanchored = json.dumps({key: value for key, value in json.loads(header).items() if key != "anchors"})
+        pathlib.Path(self.path("unanchored")).write_text("\n".join([unanchored, *lines]), encoding="ascii")
+        self.assertEqual(self.try_restore("fork", "--erasures", self.path("list"))[0], 0)
+        for name in ("list", "unanchored"):
+            code, output = self.try_restore("first", "--erasures", self.path(name))
+            self.assertEqual((code, "--trust-erasures" in output), (USAGE, True), output)
+            self.assertEqual(self.try_restore("first", "--erasures", self.path(name), "--trust-erasures")[0], 0)
+            self.assertEqual(files_with(self.path("restored"), b"<of the first history>"), [])
+
+    def test_a_time_is_rejected_where_a_clock_jump_makes_it_ambiguous(self):
+        first = self.add("Order-1")
+        follower = self.follow()
+        self.catch_up(follower)
+        before = time.time()
+        for seconds in (30 * 86400, 0):
+            follower.stop()
+            self.shift_clock(seconds)
+            last = self.add("Order-1")
+            follower.start()
+            self.catch_up(follower)
+            code, output = self.try_restore("chain", "--until", utc(before + 3600))
+            self.assertEqual(
+                (code, f"after position {first} and up to position {last} " in output), (USAGE, True), output
+            )
+        for until in (str(last), utc(before + 31 * 86400)):
+            self.assertIn(f"up to position {last} ", self.try_restore("chain", "--until", until)[1])
+
+    def test_a_time_is_rejected_while_the_clock_was_behind(self):
+        self.add("Order-1")
+        follower = self.follow()
+        self.catch_up(follower)
+        follower.stop()
+        self.shift_clock(-86400)
+        self.add("Order-1")
+        follower.start()
+        self.catch_up(follower)
+        output = self.try_restore("chain", "--dry-run")[1]
+        stuck = output.split(" at ")[1].split(",")[0]
+        self.assertEqual(self.try_restore("chain", "--until", stuck)[0], USAGE)
+
+    def test_the_cluster_keeps_its_name_unless_a_setting_changes_it(self):
+        node = self.cluster[1]
+        self.add("Order-1")
+        self.backup(node, "old")
+        name = self.call("hello")["cluster"]
+        self.assertEqual(self.try_restore("old", "--cluster-name", "other")[0], 0)
+        self.assertEqual(pathlib.Path(self.path("restored/cluster")).read_text(encoding="ascii"), "other\n")
+        node.configure("node", "cluster-name", None)
+        self.restore(self.path("old"))
+        self.assertEqual((self.call("hello")["cluster"], name), ("local", "local"))
+        self.assertIn("need_restart=0", node.reload())
+
+
+class HoldTest(RestoreCase):
+    settings = ("max-feature-level=9",)
+
+    def test_erasures_keep_the_level_and_still_reach_snapshots_through_a_second_list(self):
+        self.add("Customer-1", b"<secret>")
+        self.call("snapshot_put", stream="Customer-1", version=1, data=b"<secret>")
+        self.backup(self.cluster[1], "old")
+        self.call("erase", stream="Customer-1", versions=[1])
+        for _ in range(2):
+            self.export_erasures("list")
+            self.restore(self.path("old"), "--erasures", self.path("list"), absent=[b"<secret>"])
+            self.add("Order-1")
+            self.assertEqual(level_of(self.cluster[1]), 9)
+
+
+class LowHoldTest(RestoreCase):
+    def test_a_hold_that_allows_no_erasures_fails_the_restore(self):
+        other = Cluster(1, (*SMALL_SEGMENTS, "max-feature-level=6"))
+        self.addCleanup(other.close)
+        other.start()[1].call("append", {"stream": "Customer-1", "events": [event()]})
+        self.backup(other[1], "old")
+        self.restore(self.path("old"))
+        wait_level(self.cluster[1], LEVEL)
+        self.call("erase", stream="Customer-1", versions=[1])
+        self.export_erasures("list")
+        options = ("old", "--erasures", self.path("list"))
+        self.assertEqual(self.try_restore(*options, "--max-feature-level", "6")[0], USAGE)
+        code, output = self.try_restore(*options)
+        self.assertEqual((code, "warning" in output), (0, True), output)
+
+
+class AutoJoinHoldTest(OwnCase):
+    settings = ("auto-join=yes", "max-feature-level=9")
+
+    def test_the_hold_of_a_member_that_is_being_replaced_stays_in_force(self):
+        self.cluster.stop()
+        flags = pathlib.Path(self.cluster.folder, "cluster")  # they would override the configuration files
+        flags.write_text(flags.read_text("ascii").replace("set=max-feature-level=9\n", ""), "ascii")
+        for node in self.cluster.nodes.values():
+            node.configure("node", "max-feature-level", 9)
+        self.cluster.start()
+        leader, (other, held) = self.cluster.leader(), self.cluster.followers()
+        held.kill()
+        for node in (leader, other):
+            node.configure("node", "max-feature-level", None)
+            self.assertIn("setting=max-feature-level", node.reload())
+        leader.call("cluster_remove", {"id": held.number})  # the first step of auto-join
+        for node in (leader, other):
+            node.reload()  # polls the members' levels at once
+        shutil.rmtree(held.data)
+        process = held.launch("--log-level", "error")
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        self.until(lambda: [one["role"] for one in leader.call("cluster_status")["nodes"]] == ["voter"] * 3)
+        self.assertEqual(level_of(leader), 9)
+
+
+class AccountTest(Case):
+    def setUp(self):
+        self.cluster = Cluster(1, SMALL_SEGMENTS, secure=True)
+        self.addCleanup(self.cluster.close)
+        self.node = self.cluster.start()[1]
+
+    def logs_in(self, **credentials):
+        with Connection(self.node.address, certificate=self.cluster.key) as connection:
+            try:
+                connection.call("hello", credentials)
+            except RpcError as error:
+                self.assertEqual(error.code, "UNAUTHENTICATED")
+                return False
+        return True
+
+    def make_token(self, name):
+        return self.node.call("token_make", {"token": name, "grants": ["read:*"]})["token"]
+
+    def test_later_revocations_and_passwords_stay_in_force(self):
+        node, directory = self.node, os.path.join(self.cluster.parent, "chain")
+        tokens = {name: self.make_token(name) for name in ("kept", "revoked", "replaced")}
+        for user in ("anna", "gone"):
+            node.call("user_put", {"user": user, "password": "old password", "grants": ["read:*", "append:*"]})
+        follower = Follower(directory, self.cluster.url(), "--every", "30ms", "--timeout", "1m")
+        self.addCleanup(follower.kill)
+        self.until(lambda: follower.position() > 0)
+        point, full = files(directory, "full")[0]
+        for name in ("revoked", "replaced"):
+            node.call("token_revoke", {"token": name})
+        tokens |= {"replacement": self.make_token("replaced"), "later": self.make_token("later")}
+        node.call("user_put", {"user": "anna", "password": "new password", "grants": ["read:*"]})
+        node.call("user_delete", {"user": "gone"})
+        self.assertEqual(follower.stop(), 0)
+        copy = shutil.copytree(directory, directory + "-copy")
+        for _, path in files(copy, "increment"):
+            if path != files(copy, "increment")[-1][1]:
+                os.remove(path)
+        newer = os.path.join(copy, "newer.annal")
+        node.call("backup", {"path": newer})
+
+        def restore(*arguments):
+            node.stop()
+            shutil.rmtree(node.data)
+            code, output = annald("restore", *arguments, "--data", node.data)
+            self.assertEqual(code, 0, output)
+            return output
+
+        for source in ((directory, "--until", str(point)), (copy, "--until", str(point)), (full, "--erasures", newer)):
+            self.assertNotIn("warning", restore(*source, "--config", node.conf))
+            self.assertEqual(annald("verify", node.data)[0], 0)
+            node.restart()
+            self.cluster.wait_writable()
+            self.assertEqual(
+                [name for name, token in tokens.items() if self.logs_in(token=token)], ["kept", "replacement"]
+            )
+            users = node.call("user_list")["users"]
+            self.assertEqual([(user["user"], user["grants"]) for user in users], [("anna", ["read:*"])])
+        self.assertEqual(
+            [self.logs_in(user="anna", password=f"{age} password") for age in ("old", "new")], [False, True]
+        )
+        output = restore(full)
+        self.assertEqual(("may be valid again" in output, "requires no login" in output), (True, True), output)

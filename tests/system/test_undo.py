@@ -1,0 +1,258 @@
+"""`annald restore --undo`, and its runbook in docs/operations/backup-restore.md."""
+
+import contextlib
+import json
+import os
+import pathlib
+import re
+import sqlite3
+import subprocess
+import sys
+import threading
+
+from annal_rpc import ID, STREAM, event
+from case import STEADY_LEADER, Case
+from cluster import ROOT, Cluster, program, with_long_timeout
+from follower import Follower, files, verify
+from test_backup import DAMAGE, USAGE, annald
+from test_backup_follow import DATA, FollowCase
+
+sys.path.insert(0, os.path.join(ROOT, "client", "python"))
+
+import annal
+
+
+class UndoTest(FollowCase):
+    def events(self):
+        return self.cluster.read_all(self.cluster[1])
+
+    def start_following(self):
+        follower = self.follow()
+        self.until(lambda: "up to date" in follower.said())
+        return follower
+
+    def test_only_the_named_mistakes_are_undone(self):
+        for stream in ("Order-1", "Cart-1", "Cart-2", "Log-1", "Log-2", "Seat-1", "Customer-1"):
+            self.add(stream, stream.encode(), 3)
+        self.call("snapshot_put", stream="Cart-1", version=3, data=b"cart")
+        self.call("stream_truncate", stream="Log-1", before=2)
+        follower = self.start_following()
+        wanted = [one for one in self.events() if one[STREAM] not in ("Cart-2", "Log-2", "Customer-1")]
+        since = self.call("retention_put", category="Order", max_count=1)["position"]
+        self.call("stream_tombstone", stream="Cart-1")
+        self.call("stream_tombstone", stream="Cart-2")
+        self.call("stream_truncate", stream="Log-1", before=4)
+        self.call("stream_truncate", stream="Log-2", before=4)
+        self.call("stream_delete", stream="Seat-1")
+        self.call("stream_tombstone", stream="Customer-1")
+        self.call("erase", query=[{"streams": ["Customer-1"]}], until=since)
+        for stream in ("Order-1", "Order-1", "Seat-1", "Log-1"):
+            wanted.append(self.call("read_event", position=self.add(stream))["event"])
+        self.catch_up(follower)
+        self.backup(self.cluster[1], "chain/after-the-mistake.annal")
+        self.call("stream_truncate", stream="Log-1", before=5)  # the log ends with a mistake
+        self.assertEqual(follower.stop(), 0)
+        undo = ["--since", str(since)]
+        for mistake in ("retention:Order", "deletion:Cart-1", "truncation:Log-1", "deletion:Seat", "deletion:Customer"):
+            undo += ["--undo", mistake]
+
+        code, output = annald("restore", follower.directory, *undo, "--dry-run", "--data", self.path("dry"))
+        self.assertEqual((code, output.count("undo position"), os.path.exists(self.path("dry"))), (0, 6, False), output)
+        for wrong in (["--undo", "deletion:Order"], ["--undo", "Order"], ["--join"]):
+            self.assertEqual(annald("restore", follower.directory, *undo, *wrong, "--dry-run")[0], USAGE, wrong)
+        too_early = ("--undo", "deletion:*", "--since", "1", "--dry-run")
+        self.assertEqual(annald("restore", follower.directory, *too_early)[0], DAMAGE)
+
+        self.restore(follower.directory, *undo)
+        self.assertEqual(self.data_of("Customer-1"), [b""] * 3)
+        self.assertEqual(self.call("snapshot_get", stream="Cart-1")["data"], b"cart")
+        added = self.cluster.add(2)  # it copies a log that ends with a hole
+        member = {"id": 2, "peer_address": added.peer_address, "client_address": added.address, "role": "standby"}
+        self.call("cluster_add", **member)
+        self.until(lambda: self.cluster.read_all(added) == self.events())
+        added.stop()
+        for _ in range(2):  # the result can be backed up and restored in turn
+            self.assertEqual([one for one in self.events() if one[STREAM] != "Customer-1"], wanted)
+            again = self.backup(self.cluster[1], f"again-{self.call('hello')['cluster_id']}")["path"]
+            self.cluster[1].stop()
+            self.assertEqual(annald("verify", self.cluster[1].data)[0], 0)
+            self.restore(again)
+        self.assertEqual(self.call("append", stream="Cart-1", expected_version=3, events=[event()])["version"], 4)
+
+    def test_expired_events_return_and_those_that_were_never_copied_are_named(self):
+        self.add("Order-1", b"copied", 2)
+        follower = self.start_following()
+        follower.stop()
+        self.add("Order-2", b"never copied", 2)
+        since = self.call("retention_put", category="Order", max_age_s=1)["position"]
+        self.cluster[1].stop()
+        self.cluster.shift_clocks(7200)
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        self.until(lambda: not self.events())
+        number = self.call("erase", positions=[self.add("Tick")])["erasure"]  # forces a garbage collection
+        self.until(lambda: self.call("erasure_status", erasure=number)["erasures"][0]["nodes"][0]["removed"])
+        follower.start()
+        self.catch_up(follower)
+        follower.stop()
+        output = self.restore(follower.directory, "--undo", "retention:Order", "--since", str(since))
+        lost = 2 - len(self.data_of("Order-2"))
+        self.assertEqual(re.findall(r"warning: versions (.*) were", output), [f"1 to {lost} of stream Order-2"])
+        self.assertEqual(self.data_of("Order-1"), [b"copied"] * 2)
+
+
+class Totals:
+    """A read model of the orders."""
+
+    def __init__(self):
+        self.lock = threading.Lock()
+        self.database = sqlite3.connect(":memory:", check_same_thread=False)
+        self.database.executescript("CREATE TABLE paid (position, amount); CREATE TABLE bookmark AS SELECT '' AS value")
+
+    @contextlib.contextmanager
+    def transaction(self):
+        with self.lock, self.database:
+            yield self.database
+
+    def load(self, tx):
+        return tx.execute("SELECT value FROM bookmark").fetchone()[0]
+
+    def save(self, tx, old, new):
+        return tx.execute("UPDATE bookmark SET value = ? WHERE value = ?", (new, old)).rowcount == 1
+
+    def apply(self, tx, paid):
+        if not paid.erased:
+            tx.execute("INSERT INTO paid VALUES (?, ?)", (paid.position, paid.data["amount"]))
+
+    def forget(self, tx, life):
+        if life.what == "erased":
+            tx.executemany("DELETE FROM paid WHERE position = ?", [(position,) for position in life.positions])
+
+    def reset(self, tx):
+        tx.execute("DELETE FROM paid")
+
+    def total(self):
+        with self.transaction() as tx:
+            return tx.execute("SELECT total(amount) FROM paid").fetchone()[0]
+
+
+class RunbookTest(Case):
+    """Runs each code block on the hosts that the sentence before it names. Only addresses and paths are replaced."""
+
+    def setUp(self):
+        self.cluster = Cluster(3, STEADY_LEADER, secure=True)
+        self.addCleanup(self.cluster.close)
+        self.cluster.start().wait_writable()
+        self.url = with_long_timeout(self.cluster.url())
+        self.backups = os.path.join(self.cluster.parent, "annal-follow")
+        self.follower = Follower(self.backups, self.cluster.url(), "--every", "100ms", "--timeout", "1m")
+        self.addCleanup(self.follower.kill)
+        page = pathlib.Path(ROOT, "docs", "operations", "backup-restore.md").read_text("utf-8")
+        parts = page.split("\n## Undo a mistaken deletion\n")[1].split("\n## ")[0].split("```\n")
+        self.steps = list(zip(parts[::2], parts[1::2], strict=False))
+        self.variables = {"ANNAL_URL": self.url, "PATH": f"{os.path.dirname(program('annal'))}:{os.environ['PATH']}"}
+        self.model, self.paid = Totals(), []
+
+    def run_line(self, node, line):
+        services = {
+            "systemctl stop annald": node.stop,
+            "systemctl start annald": node.restart,
+            "systemctl stop annal-backup-follow": lambda: self.assertEqual(self.follower.stop(), 0),
+            "systemctl start annal-backup-follow": self.follower.start,
+        }
+        if line in services:
+            services[line]()
+            return ""
+        places = {
+            "/var/lib/annal": node.data,
+            "/etc/annal/annald.conf": node.conf,
+            "/var/backups/annal-follow": self.backups,
+        }
+        for number, member in self.cluster.nodes.items():
+            places |= {f"db{number}:7101": member.peer_address, f"db{number}:7001": member.address}
+        for place, ours in places.items():
+            line = line.replace(place, ours)
+        script = f'{line}\nprintf %s "${{UNDO-}}" >{self.cluster.parent}/variable'
+        done = subprocess.run(["bash", "-euc", script], env=self.variables, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, f"{line}\n{done.stdout}{done.stderr}")
+        self.variables["UNDO"] = pathlib.Path(self.cluster.parent, "variable").read_text("ascii")
+        return done.stdout
+
+    def next_step(self):
+        text, script = self.steps.pop(0)
+        hosts = re.findall(r"\d", re.findall(r"On\s((?:`\w+`(?:,\s|\sand\s)?)+)", text)[-1])
+        return "".join(self.run_line(self.cluster[int(host)], line) for host in hosts for line in script.splitlines())
+
+    @contextlib.contextmanager
+    def application(self, rebuilds=False):
+        """Runs a writer, a read model and two group workers."""
+        store, stopping = annal.connect(self.url), threading.Event()
+        orders = annal.query(categories="Order", types="Paid")
+        store.read_model("totals", orders, self.model)
+        store.group("shipping", orders, concurrency=2)(lambda paid: annal.new("Shipment-1", "Shipped", str(paid.id)))
+        if rebuilds:
+            store.rebuild("totals")
+
+        def write():
+            while not stopping.wait(0.01):
+                amount = len(self.paid) + 1
+                store.append(annal.new(f"Order-{amount % 3}", "Paid", {"amount": amount}))
+                self.paid.append(amount)
+
+        writer, consumers = threading.Thread(target=write), threading.Thread(target=store.run)
+        writer.start()
+        consumers.start()
+        try:
+            yield store
+            stopping.set()
+            writer.join()
+            if rebuilds:
+                self.until(lambda: self.model.total() == sum(self.paid))
+                self.until(lambda: len(self.stored("Shipment")) >= len(self.paid))
+        finally:
+            stopping.set()
+            writer.join()
+            store.stop()
+            consumers.join()
+            store.close()
+
+    def stored(self, category, node=None):
+        return [one for one in self.cluster.read_all(node or self.cluster.leader()) if one[STREAM].startswith(category)]
+
+    def await_orders(self):
+        wanted = len(self.paid) + 20
+        self.until(lambda: len(self.paid) >= wanted)
+
+    def test_a_mistake_is_undone_without_losing_or_repeating_anything(self):
+        leader = self.cluster.leader()
+        leader.call("token_make", {"token": "leaked", "grants": ["read:*"]})
+        leader.call("append", {"stream": "Cart-7", "events": [event(data=b"<secret>"), event(data=b"kept")]})
+        self.until(lambda: files(self.backups, "full") if os.path.exists(self.backups) else None)
+        with self.application():
+            self.await_orders()
+            early = self.stored("Order")
+            since = leader.call("retention_put", {"category": "Order", "max_count": 1})["position"]
+            leader.call("stream_tombstone", {"stream": "Cart-7"})
+            leader.call("token_revoke", {"token": "leaked"})
+            head = leader.call("erase", {"stream": "Cart-7", "versions": [1]})["position"]
+            self.await_orders()
+            self.until(lambda: self.follower.position() >= head)
+            self.variables |= {"SINCE": str(since), "HANDLED": "0"}
+            self.assertEqual(self.next_step().count("undo position"), 2)
+        self.assertEqual(self.next_step(), "")
+        while self.steps:
+            self.next_step()
+        with self.application(rebuilds=True):
+            self.await_orders()
+
+        self.cluster.wait_converged()
+        for node in self.cluster.nodes.values():
+            orders = self.stored("Order", node)
+            self.assertEqual(orders[: len(early)], early)
+            self.assertEqual([json.loads(one[DATA])["amount"] for one in orders], self.paid)
+            shipped = [json.loads(one[DATA]).replace("-", "") for one in self.stored("Shipment", node)]
+            self.assertEqual(sorted(shipped), sorted(one[ID].hex() for one in orders))
+            self.assertEqual([one[DATA] for one in self.stored("Cart", node)], [b"", b"kept"])
+        self.assertEqual(self.cluster.leader().call("token_list")["tokens"], [])
+        self.until(lambda: self.follower.position() > 0)
+        self.assertEqual((self.follower.stop(), verify(self.backups)[0]), (0, 0))
