@@ -66,10 +66,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the group {{ $labels.group }} has reached max_parked and delivers nothing; retry or skip its parked events"
-      # A follower confirms even while the cluster is idle. max_over_time remembers it across restarts of the nodes.
-      # After a day, AnnalBackupOld takes over.
+      # A continuous backup confirms even while the cluster is idle. This series outlives the node that received the last
+      # confirmation, and ends only with the job.
+      - record: job:annal_backup_follow_timestamp_seconds:max
+        expr: >-
+          max by (job) (annal_backup_follow_timestamp_seconds
+          or last_over_time(job:annal_backup_follow_timestamp_seconds:max[1d]) and on (job) up)
       - alert: AnnalBackupBehind
-        expr: (time() - max by (job) (max_over_time(annal_backup_follow_timestamp_seconds[26h])) < 26 * 3600) > 300
+        expr: time() - job:annal_backup_follow_timestamp_seconds:max > 300
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the continuous backup was last up to date {{ $value | humanizeDuration }} ago"

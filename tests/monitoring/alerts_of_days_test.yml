@@ -21,13 +21,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: b}
             exp_annotations: {summary: "b: a certificate ends in 10d 0h 0m 0s"}
-  # A follower that has failed over, one that has stopped, and one whose node has restarted since it stopped.
+  # A follower that has failed over, one that has stopped, and one whose node was replaced since it stopped.
   - interval: 4m
     input_series:
       - {series: 'annal_backup_follow_timestamp_seconds{job="good", instance="a"}', values: "0x420"}
       - {series: 'annal_backup_follow_timestamp_seconds{job="good", instance="b"}', values: "0+240x420"}
       - {series: 'annal_backup_follow_timestamp_seconds{job="stopped", instance="a"}', values: "0 240x420"}
       - {series: 'annal_backup_follow_timestamp_seconds{job="restarted", instance="a"}', values: "0 240 stale"}
+      - {series: 'up{job="restarted", instance="a"}', values: "1x420"}
+      - {series: 'annal_backup_follow_timestamp_seconds{job="retired", instance="a"}', values: "0 240 stale"}
     alert_rule_test:
       - {alertname: AnnalBackupBehind, eval_time: 8m, exp_alerts: []}
       - alertname: AnnalBackupBehind
@@ -37,7 +39,13 @@ tests:
             exp_annotations: {summary: "stopped: the continuous backup was last up to date 16m 0s ago"}
           - exp_labels: {severity: page, job: restarted}
             exp_annotations: {summary: "restarted: the continuous backup was last up to date 16m 0s ago"}
-      - {alertname: AnnalBackupBehind, eval_time: 27h, exp_alerts: []}
+      - alertname: AnnalBackupBehind
+        eval_time: 27h
+        exp_alerts:
+          - exp_labels: {severity: page, job: stopped}
+            exp_annotations: {summary: "stopped: the continuous backup was last up to date 1d 2h 56m 0s ago"}
+          - exp_labels: {severity: page, job: restarted}
+            exp_annotations: {summary: "restarted: the continuous backup was last up to date 1d 2h 56m 0s ago"}
   # A cluster without a backup, beside one that is an hour old, one whose other node makes them, and one that is empty.
   - interval: 4m
     input_series:
