@@ -93,6 +93,8 @@ def check_cut_list(session, node, backup, path):
 def start_restored(session, backup, path, count):
     """Replaces the session's cluster and model with those that a restore yields."""
     later = session.state.erasures[backup.erasure_count : count]
+    # A restored cluster may have collected the records whose hashes would prove its history. A mismatch still fails.
+    trust = ("--trust-erasures",) if backup.cluster != session.bed.cluster.folder else ()
     session.bed = bed = Testbed(session.directory, session.bed.library, 1, session.bed.offsets_s[0])
     session.state, session.subscribers = pickle.loads(backup.state), []
     session.release_claims()
@@ -101,7 +103,7 @@ def start_restored(session, backup, path, count):
     shutil.rmtree(node.data)
     if path and "lists-" in path:
         check_cut_list(session, node, backup, path)
-    options = ("--erasures", path) if path else ()
+    options = ("--erasures", path, *trust) if path else ()
     bed.must_run("annald", "restore", backup.path, *options, "--data", node.data, "--config", node.conf)
     found = markers.search(node.data)  # before the node runs: erased data must never have been written
     bed.must_run("annald", "verify", node.data)
