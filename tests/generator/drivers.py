@@ -173,12 +173,14 @@ class Grpc(Driver):
 
     def start(self, values, node, token):
         self.values = values
-        name, request_type, messages = calls.request(values)
-        self.last = (name, messages)
         if node not in self.connections:
             self.connections[node] = Channel.to(node, authorization=None, timeout=HANG_SECONDS)
         channel = self.connections[node]
         headers = {"authorization": token and f"Bearer {token}"}
+        if values.chance(0.1):
+            return self.start_http(values, node, channel, headers)
+        name, request_type, messages = calls.request(values)
+        self.last = (name, messages)
         if values.chance(0.05):
             headers["grpc-timeout"] = values.choice(["0n", "1m", "20m", "99999999H"])
         if values.chance(0.1):
@@ -204,14 +206,39 @@ class Grpc(Driver):
                 calls.learn(self.world, name, messages)
             return STATUSES[int(call.trailers["grpc-status"])]
 
-        def abandon():
-            if self.connections.get(node) is channel:
-                self.use(node, channel, call.cancel)
-
-        flight = Flight(f"{values.number}: {name}", poll, abandon, is_member or subscribes)
+        # A generated token may have a rate limit, which delays a write until any deadline.
+        endless = is_member or subscribes or token in self.world.tokens
+        flight = Flight(f"{values.number}: {name}", poll, lambda: self.use(node, channel, call.cancel), endless)
         if values.chance(0.03):
-            abandon()
+            flight.abandon()
         return flight
+
+    def start_http(self, values, node, channel, headers):
+        """The HTTP API can share a connection with gRPC calls."""
+        requests = methods.Requests(values, self.cluster, is_json=True)
+        headers |= {":authority": node.address, "content-type": "application/json", "te": None}
+        if values.chance(0.2):
+            target, body, params = requests.target(), b"", {}
+            self.last, headers[":method"] = target, "GET"
+        else:
+            method, params = self.last = requests.call(methods.POST)
+            target, body = f"/v1/{method}", json.dumps(to_json(params)).encode()
+        call = channel.call(target[:16_000], headers=headers)
+        channel.http2.increment_flow_control_window(2**30, call.stream_id)
+        self.use(node, channel, lambda: call.send_raw(body, last=True))
+        subscribes = target.startswith("/v1/subscribe")
+
+        def poll(seconds):
+            self.use(node, channel, lambda: self.read(call, seconds, subscribes))
+            call.data.clear()
+            if self.connections.get(node) is not channel:
+                return "closed"
+            if call.trailers.get(":status") == "500":
+                raise Finding(f"{target} failed with an internal error")
+            return call.ended and call.trailers.get(":status", "reset")
+
+        endless = subscribes or is_endless(params)
+        return Flight(f"{values.number}: HTTP/2", poll, lambda: self.use(node, channel, call.cancel), endless)
 
     def use(self, node, channel, action):
         """Runs the action unless the channel is closed. A node may close one, such as one without credentials."""
