@@ -144,21 +144,24 @@
 #define LIMIT_DISK_FREE_BYTES (512 * MIB)  /* below it, writes are refused */
 
 /* ---- consumer groups ---- */
-#define LIMIT_GROUPS        1024u
-#define LIMIT_GROUP_ENTRIES 8192u /* unacknowledged events in memory, besides the parked ones */
-#define LIMIT_GROUP_PARKED  50000u
+#define LIMIT_GROUPS          1024u
+#define LIMIT_GROUP_ENTRIES   8192u /* unacknowledged events in memory, besides the parked ones */
+#define LIMIT_GROUP_PARKED    50000u
+#define LIMIT_GROUP_SUSPENDED 20000u /* entries of soft-deleted events */
+#define LIMIT_GROUP_KEYS      (LIMIT_GROUP_ENTRIES + LIMIT_GROUP_PARKED + LIMIT_GROUP_SUSPENDED)
 #define LIMIT_GROUP_LEASES                                                                         \
 	2048u /* and waiting fetches; also the fetches that a follower forwards */
 #define LIMIT_GROUP_FETCH_EVENTS   1000u
 #define LIMIT_GROUP_LABEL_BYTES    64u /* the name of a lease or member */
 #define LIMIT_GROUP_REASON_BYTES   200u
-#define LIMIT_GROUP_NOTE_BYTES     (256 * KIB) /* all bookmarks of a group, and all its reasons */
+#define LIMIT_GROUP_NOTE_BYTES     (256 * KIB) /* all named bookmarks of a group, and all its reasons */
 #define LIMIT_GROUP_QUERY_BYTES    (64 * KIB)
 #define LIMIT_GROUP_METADATA_BYTES (4 * KIB)
-#define LIMIT_GROUP_RECORD_BYTES   (3 * MIB)
+#define LIMIT_GROUP_RECORD_BYTES   (4 * MIB)
 /* While all groups together use more memory than this, each may only have LIMIT_GROUP_ENTRIES_PRESSED entries. */
-#define LIMIT_GROUPS_BYTES          (256 * MIB)
-#define LIMIT_GROUP_ENTRIES_PRESSED 64u
+#define LIMIT_GROUPS_BYTES               (256 * MIB)
+#define LIMIT_GROUP_ENTRIES_PRESSED      64u
+#define LIMIT_GROUP_PARKED_BYTES_PRESSED (128 * KIB) /* a group with more halts meanwhile */
 
 static_assert(LIMIT_EVENT_BYTES <= LIMIT_APPEND_BYTES, "one event is an append");
 static_assert(LIMIT_APPEND_BYTES < LIMIT_MESSAGE_BYTES, "an append travels in one message");
@@ -177,7 +180,7 @@ static_assert(LIMIT_SUBSCRIPTION_UNSENT_BYTES < LIMIT_OUT_QUEUE_BYTES,
 	      "subscriptions stop before requests do");
 static_assert((LIMIT_MEMBERS - 1) * 5 <= LIMIT_INPUT_NODES,
 	      "each peer connects for writes, fetches, read barriers, its monitor and catch-up");
-static_assert((LIMIT_GROUP_ENTRIES + LIMIT_GROUP_PARKED) * 22 +
+static_assert(LIMIT_GROUP_KEYS * (22 + 19) +
 				      LIMIT_GROUP_LEASES * (2 * LIMIT_GROUP_LABEL_BYTES + 16) +
 				      2 * LIMIT_GROUP_NOTE_BYTES + LIMIT_GROUP_QUERY_BYTES +
 				      8 * KIB <=

@@ -3,10 +3,11 @@
 
 #include "base/clock.h"
 
-/* If parked keys fill the table, later events wait unseen in the log. The newest entry then estimates their age. */
+/* If parked keys halt the group or fill its table, later events wait unseen in the log. The newest entry then estimates their age. */
 int64_t group_lag_ms(const struct group *group, const struct group_progress *progress)
 {
-	bool is_blocked = progress->oldest_ns == 0 && group_is_full(group);
+	bool is_blocked =
+		progress->oldest_ns == 0 && (group_is_halted(group) || group_is_full(group));
 	int64_t since_ns = is_blocked ? progress->newest_ns : progress->oldest_ns;
 	int64_t now_ns = clock_realtime_ns();
 
@@ -30,7 +31,7 @@ static struct survey survey_keys(const struct group_table *table)
 	const struct group_key *key;
 
 	TAILQ_FOREACH (key, &table->keys, in_table) {
-		if (key->first == NULL)
+		if (key->first == NULL || key->deletion != GROUP_NOT_DELETED)
 			continue;
 		if (key->is_parked) {
 			survey.blocked += key->count - 1;

@@ -111,7 +111,7 @@ static int read_events(struct read_job *job, struct store *store)
 	return rc;
 }
 
-/* An event was garbage-collected between the deal and the read. The response releases the lease, and the next deal drops it. */
+/* An event was garbage-collected between the deal and the read. The response releases the lease, and a review drops the event. */
 static void answer_removed(struct read_job *job)
 {
 	request_answer_unknown(job->request);
@@ -222,16 +222,10 @@ static void deliver(struct fetch *fetch)
 	group_await_commit(group, &fetch->commit);
 }
 
-static bool is_deleted(void *store, uint64_t position)
-{
-	return store_is_withheld(store, position);
-}
-
 void group_serve_fetches(struct group *group, int64_t now_ms)
 {
 	struct node *node = group->groups->node;
-	const struct group_deal deal = {
-		.now_ms = now_ms, .is_deleted = is_deleted, .arg = node->store};
+	const struct group_deal deal = group_deal_at(group, now_ms);
 	struct group_demand *demand, *next;
 
 	if (TAILQ_EMPTY(&group->demands))

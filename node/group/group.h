@@ -62,7 +62,7 @@ struct group {
 	struct group_table *table; /* NULL: the group is not loaded, or does not exist */
 	struct group_journal journal;
 	uint32_t proposals; /* in flight, including appends with a receipt */
-	bool is_reading;    /* a worker loads or scans for this group */
+	bool is_reading;    /* a worker loads, scans or reviews for this group */
 	bool is_awake;
 	bool is_at_head; /* new events are added as they are applied */
 	struct group_watch *watch;
@@ -101,6 +101,8 @@ struct groups {
 	struct live_queries queries;
 	struct group_watch all_events;
 	uint32_t watching; /* groups */
+	uint32_t ticks;
+	bool saw_undelete; /* among the records that are being added at the head */
 	uint64_t head;     /* the groups at the head have seen the log up to here */
 	uv_idle_t step;
 	uv_timer_t tick;
@@ -123,6 +125,14 @@ struct group *groups_add(struct groups *groups, struct span name);
 struct group *groups_open(struct request *request, struct span name,
 			  void (*here)(struct request *request));
 void group_wake(struct group *group);
+/* Updates the group's share of the memory that all groups use. */
+void group_count_bytes(struct group *group);
+
+static inline bool groups_are_pressed(const struct groups *groups)
+{
+	return groups->bytes > LIMIT_GROUPS_BYTES;
+}
+
 /* Replaces the table, or frees it if `table` is NULL. Whatever is in flight for the old table is ignored. */
 void group_set_table(struct group *group, struct group_table *table);
 /* Discards the group's state, which is then loaded again. */
@@ -142,6 +152,10 @@ void group_await_load(struct group *group, struct request *request,
 void group_waiters_resume(struct group_waiters *waiters);
 void group_waiters_add(struct group_waiters *waiters, struct request *request,
 		       void (*here)(struct request *request));
+
+/* Finds an event as group_journal_load.find_event does. The record points into `bytes`. Any thread. */
+int group_find_event(struct store *store, uint64_t position, struct buffer *bytes,
+		     struct record *record, struct error *error);
 
 /* ---- save.c ---- */
 
@@ -172,19 +186,35 @@ void groups_respond_if_leading(struct request *request, struct buffer *response,
 
 /* ---- scan.c ---- */
 
-/* Starts a scan or a refill if the table has room and no read is running. */
+/* Starts a review, or a scan or a refill if the table has room, unless a read is running. */
 void group_scan(struct group *group);
+/* Ends a read. After an error, the next tick tries again. */
+void group_end_read(struct group *group, int rc, const struct error *error);
+/* Returns whether parked events stop the group: there are max_parked, or they take too much of the groups' memory. */
+bool group_is_halted(const struct group *group);
 /* Returns whether the table has all events that fit. */
 bool group_is_scanned(const struct group *group);
 /* Returns whether the table has no room although the log has not been scanned to its end. */
 bool group_is_full(const struct group *group);
-/* Bookmarks a stream if the table is full and more events are waiting. Returns whether it did. */
+/* Bookmarks streams if the table is full and more events are waiting. Returns whether it did. */
 bool group_make_room(struct group *group);
 /* Adds newly applied events to the groups that are at the head. */
 void groups_follow_log(struct groups *groups, uint64_t head);
 /* Brings the cursor of a group at the head up to date. */
 void group_update_cursor(struct group *group);
 void group_leave_head(struct group *group);
+
+/* ---- review.c ---- */
+
+struct group_deal group_deal_at(const struct group *group, int64_t now_ms);
+/* These call their namesakes in suspend.h, and wake the group. */
+void group_follow_deletions(struct group *group);
+void group_find_deletions(struct group *group);
+/* Starts a review if a key needs one, and returns true. Otherwise enforces the limit on suspended entries. */
+bool group_review(struct group *group);
+/* Finds out whether an event is deleted permanently. Any thread. */
+int group_event_is_gone(struct store *store, const struct record *record, bool *is_gone,
+			struct error *error);
 
 /* ---- fetch.c ---- */
 

@@ -3,12 +3,14 @@
 
 #include "base/clock.h"
 #include "base/container_of.h"
+#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
 
 #define TICK_MS             1000
+#define REVIEW_TICKS        600u /* between the reviews that find soft deletes to have become permanent */
 #define RETRY_SAVE_MS       5
 #define IDLE_SAVE_POSITIONS 100000u /* how far an idle group's cursor moves before it is saved */
 
@@ -116,7 +118,7 @@ struct group *groups_open(struct request *request, struct span name,
 
 /* ---- the state of a group ---- */
 
-static void count_bytes(struct group *group)
+void group_count_bytes(struct group *group)
 {
 	uint64_t bytes = group->table != NULL ? group_table_bytes(group->table) : 0;
 
@@ -131,7 +133,7 @@ void group_set_table(struct group *group, struct group_table *table)
 	group->table = table;
 	group->generation++;
 	group->worker_seen_ms = clock_monotonic_ms();
-	count_bytes(group);
+	group_count_bytes(group);
 	group_wake(group);
 }
 
@@ -191,9 +193,11 @@ static void step_group(struct group *group, int64_t now_ms)
 		return;
 	}
 	if (group->table != NULL) {
+		group->table->anchors_bookmarks =
+			store_level(group->groups->node->store) >= LEVEL_REVISED;
 		group->counters.expired += group_leases_advance(group->table, now_ms);
 		group_serve_fetches(group, now_ms);
-		count_bytes(group);
+		group_count_bytes(group);
 		group_scan(group);
 		due_ms = group_leases_next_due_ms(group->table);
 	}
@@ -219,19 +223,6 @@ static void on_step(uv_idle_t *idle)
 
 /* ---- once per second, on the leader ---- */
 
-static void drop_deleted_parked(struct group *group)
-{
-	struct group_key *next;
-
-	for (struct group_key *key = TAILQ_FIRST(&group->table->parked); key != NULL; key = next) {
-		next = TAILQ_NEXT(key, in_state);
-		/* An event that this node received as a hole is not marked as deleted. */
-		if (key->first->bytes == 0 ||
-		    store_is_hidden(group->groups->node->store, key->first->position))
-			group_table_drop(group->table, key->first->position);
-	}
-}
-
 static void on_tick(uv_timer_t *timer)
 {
 	struct groups *groups = CONTAINER_OF(timer, struct groups, tick);
@@ -239,9 +230,12 @@ static void on_tick(uv_timer_t *timer)
 
 	if (!groups->is_listed)
 		groups_list(groups);
+	groups->ticks++;
 	TAILQ_FOREACH (group, &groups->all, in_service) {
 		if (group->table != NULL) {
-			drop_deleted_parked(group);
+			if (groups->ticks % REVIEW_TICKS == 0)
+				group_find_deletions(group);
+			group_follow_deletions(group);
 			group_update_cursor(group);
 			if (group->table->cursor - group->journal.saved_cursor >=
 			    IDLE_SAVE_POSITIONS)
@@ -327,8 +321,7 @@ void groups_visit(struct groups *groups,
 						      .waiting = progress.waiting,
 						      .leased = group->table->leased_count,
 						      .parked = group->table->parked_count,
-						      .is_halted =
-							      group_table_is_halted(group->table),
+						      .is_halted = group_is_halted(group),
 						      .counters = group->counters};
 
 		visit(arg, &metrics);

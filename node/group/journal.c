@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 enum kind { KIND_SNAPSHOT, KIND_DELTA, KIND_RECEIPT, KIND_DELETED, KINDS };
-enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK, OP_UNORDERED };
+enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK, OP_UNORDERED, OP_ANCHOR };
 
 /* ---- writing ---- */
 
@@ -59,7 +59,7 @@ static void write_entry(struct writer *writer, const struct group_entry *entry)
 	mp_write_u64(into, OP_FAILURE);
 	mp_write_u64(into, key->failures);
 	mp_write_bool(into, key->is_parked);
-	mp_write_bin(into, span_of_string(key->reason != NULL ? key->reason : ""));
+	mp_write_bin(into, group_key_reason(key));
 }
 
 static void write_bookmark(struct buffer *into, struct span stream, uint64_t position)
@@ -67,6 +67,13 @@ static void write_bookmark(struct buffer *into, struct span stream, uint64_t pos
 	mp_write_u64(into, OP_BOOKMARK);
 	mp_write_bin(into, stream);
 	mp_write_u64(into, position);
+}
+
+static void write_anchor(struct writer *writer, uint64_t anchor, uint64_t bookmark)
+{
+	mp_write_u64(writer->into, OP_ANCHOR);
+	write_position(writer, anchor);
+	mp_write_u64(writer->into, bookmark != 0 ? anchor - bookmark + 1 : 0);
 }
 
 void group_journal_write_snapshot(struct group_table *table, struct buffer *into)
@@ -86,7 +93,9 @@ void group_journal_write_snapshot(struct group_table *table, struct buffer *into
 		for (const struct group_entry *entry = key->first; entry != NULL;
 		     entry = entry->next)
 			write_entry(&writer, entry);
-		if (key->bookmark != 0)
+		if (key->is_anchored)
+			write_anchor(&writer, key->skipped, key->bookmark);
+		else if (key->bookmark != 0)
 			write_bookmark(into, group_key_name(key), key->bookmark);
 	}
 	group_table_forget_changes(table);
@@ -95,7 +104,9 @@ void group_journal_write_snapshot(struct group_table *table, struct buffer *into
 void group_journal_write_delta(struct group_table *table, struct buffer *into)
 {
 	const uint64_t *positions = (const void *)table->changed_positions.data;
+	const uint64_t *stale_anchors = (const void *)table->stale_anchors.data;
 	const struct map *bookmarks = &table->changed_bookmarks;
+	const struct group_key *key;
 	struct writer writer = {.table = table, .into = into};
 
 	mp_write_u64(into, KIND_DELTA);
@@ -113,6 +124,10 @@ void group_journal_write_delta(struct group_table *table, struct buffer *into)
 	for (uint32_t i = 0; i < bookmarks->count; i++)
 		write_bookmark(into, map_key(bookmarks, &bookmarks->entries[i]),
 			       bookmarks->entries[i].value);
+	for (size_t i = 0; i < table->stale_anchors.size / sizeof *stale_anchors; i++)
+		write_anchor(&writer, stale_anchors[i], 0);
+	TAILQ_FOREACH (key, &table->moved, in_moved)
+		write_anchor(&writer, key->skipped, key->bookmark);
 	group_table_forget_changes(table);
 }
 
@@ -168,7 +183,8 @@ struct replay {
 	struct buffer entries, leases;         /* struct saved_entry, struct saved_lease */
 	struct map entry_places, lease_places; /* position or number → offset in the buffer */
 	struct map bookmarks;
-	uint64_t position; /* the previous one in the record */
+	struct map anchors; /* position → the distance as it is stored */
+	uint64_t position;  /* the previous one in the record */
 };
 
 /* Returns the element with this number, and adds a zeroed one if there is none. Valid until the next call. */
@@ -209,6 +225,17 @@ static struct saved_entry *read_position(struct replay *replay, struct span *res
 	return entry;
 }
 
+static bool replay_anchor(struct replay *replay, struct span *rest)
+{
+	int64_t difference;
+
+	if (!mp_next_i64(rest, &difference))
+		return false;
+	replay->position += (uint64_t)difference;
+	return mp_next_u64(rest, map_put(&replay->anchors,
+					 span_of(&replay->position, sizeof replay->position), 0));
+}
+
 static bool replay_operation(struct replay *replay, struct span *rest)
 {
 	struct saved_entry *entry;
@@ -239,6 +266,8 @@ static bool replay_operation(struct replay *replay, struct span *rest)
 	case OP_UNORDERED:
 		saved_entry_of(replay)->is_unordered = true;
 		return true;
+	case OP_ANCHOR:
+		return replay_anchor(replay, rest);
 	default:
 		return false;
 	}
@@ -311,6 +340,8 @@ static bool restore_state(struct replay *replay, struct group_table *table,
 	if (is_first)
 		group_key_set_failure(table, key, (uint32_t)saved->failures, saved->is_parked,
 				      saved->reason);
+	if (is_first && !saved->is_parked && saved->failures > 0)
+		key->is_suspect = span_equal_string(saved->reason, GROUP_EXPIRY_REASON);
 	if (lease != NULL && lease->restored == NULL)
 		lease->restored =
 			group_lease_new(table, lease->name, lease->member, saved->lease, now_ms);
@@ -330,7 +361,7 @@ static int restore_entries(struct replay *replay, const struct group_journal_loa
 	if (count > 1)
 		qsort(saved, count, sizeof *saved, compare_entries);
 	for (size_t i = 0; i < count; i++) {
-		/* A removed event keeps its entry and lease, without a key, until a fetch drops it. */
+		/* A removed event keeps its entry and lease, without a key, until a review drops it. */
 		struct group_event event = {.position = saved[i].position};
 
 		if (saved[i].is_removed)
@@ -352,15 +383,47 @@ static int restore_entries(struct replay *replay, const struct group_journal_loa
 	return 0;
 }
 
-/* Returns false if a bookmark lies beyond the cursor, or covers an entry. */
-static bool restore_bookmarks(const struct map *bookmarks, struct group_table *table)
+/* Appends the anchors that have been garbage-collected to `removed`. */
+static int restore_anchors(const struct map *anchors, const struct group_journal_load *load,
+			   struct group_table *table, struct buffer *removed, struct error *error)
 {
-	const struct group_key *key;
+	struct record record;
+	uint64_t anchor;
 
+	for (uint32_t i = 0; i < anchors->count; i++) {
+		uint64_t distance = anchors->entries[i].value;
+
+		memcpy(&anchor, map_key(anchors, &anchors->entries[i]).data, sizeof anchor);
+		if (distance == 0)
+			continue;
+		if (distance > anchor || anchor > table->cursor)
+			return malformed(error);
+		int rc = load->find_event(load->arg, anchor, &record, error);
+
+		if (rc == -ENOENT)
+			buffer_append(removed, &anchor, sizeof anchor);
+		else if (rc != 0)
+			return rc;
+		else if (!group_table_set_anchored(table, record.stream, anchor - distance + 1,
+						   anchor))
+			return malformed(error);
+	}
+	return 0;
+}
+
+static void restore_bookmarks(const struct map *bookmarks, struct group_table *table)
+{
 	for (uint32_t i = 0; i < bookmarks->count; i++)
 		if (bookmarks->entries[i].value != 0)
 			group_table_set_bookmark(table, map_key(bookmarks, &bookmarks->entries[i]),
 						 bookmarks->entries[i].value);
+}
+
+/* Returns false if a bookmark lies beyond the cursor, or covers an entry. */
+static bool has_valid_bookmarks(const struct group_table *table)
+{
+	const struct group_key *key;
+
 	TAILQ_FOREACH (key, &table->keys, in_table)
 		if (key->bookmark > table->cursor || (key->bookmark != 0 && key->last != NULL &&
 						      key->last->position >= key->bookmark))
@@ -382,11 +445,18 @@ static void note_unordered(struct group_table *table)
 static int build_table(struct replay *replay, const struct group_journal_load *load,
 		       struct group_table *table, struct error *error)
 {
+	struct buffer removed = {0};
 	int rc = restore_entries(replay, load, table, error);
 
-	if (rc == 0 && !restore_bookmarks(&replay->bookmarks, table))
+	restore_bookmarks(&replay->bookmarks, table);
+	if (rc == 0)
+		rc = restore_anchors(&replay->anchors, load, table, &removed, error);
+	if (rc == 0 && !has_valid_bookmarks(table))
 		rc = malformed(error);
 	group_table_forget_changes(table);
+	/* The next leader may still have these events, and must not restore their bookmarks. */
+	buffer_append_span(&table->stale_anchors, buffer_span(&removed));
+	buffer_close(&removed);
 	note_unordered(table);
 	return rc;
 }
@@ -423,5 +493,6 @@ int group_journal_load(const struct group_journal_load *load, struct group_table
 	map_close(&replay.entry_places);
 	map_close(&replay.lease_places);
 	map_close(&replay.bookmarks);
+	map_close(&replay.anchors);
 	return rc;
 }

@@ -16,6 +16,10 @@
  *   3 lease      number, name, member: before the first entry that uses it. A lease ends when no entry uses it
  *   4 bookmark   stream, absolute position or 0 to remove it
  *   5 unordered  nothing: the preceding entry has no key, even on a node that still has its event
+ *   6 anchor     position, and 1 + the distance back to the bookmark, or 0 to remove it (from LEVEL_REVISED)
+ *
+ * An anchor is the last event that a bookmark covers, and stands for the stream's name so that every key's bookmark fits into a
+ * snapshot. A stream loses its events oldest first, so a bookmark whose anchor has been garbage-collected covers nothing.
  *
  * A table is the last snapshot, changed by the deltas after it, without the positions in any receipt of its epoch. Receipts before
  * the snapshot count too, because a snapshot includes the entries of undecided appends.

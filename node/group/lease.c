@@ -138,20 +138,44 @@ static void deal_entry(struct group_table *table, struct group_entry *entry,
 static void deal_key(struct group_table *table, struct group_key *key, struct group_demand *demand,
 		     const struct group_deal *deal)
 {
-	struct group_entry *next;
-
 	group_key_unqueue(table, key);
 	for (struct group_entry *entry = key->first; entry != NULL && !demand->is_full;
-	     entry = next) {
-		next = entry->next;
-		if (entry->bytes > 0 && !deal->is_deleted(deal->arg, entry->position)) {
-			deal_entry(table, entry, demand, deal->now_ms);
-		} else {
-			group_table_note_change(table, entry);
-			group_key_remove(table, entry);
+	     entry = entry->next) {
+		if (group_entry_is_deleted(entry, deal)) {
+			if (entry == key->first)
+				key->deletion = GROUP_DELETION_UNREVIEWED;
+			break;
 		}
+		deal_entry(table, entry, demand, deal->now_ms);
 	}
 	group_key_requeue(table, key);
+}
+
+/* Deals a suspect to each demand whose member has none, and moves those demands to the front of the queue. */
+static void deal_suspects(struct group_table *table, struct group_demands *demands,
+			  const struct group_deal *deal)
+{
+	struct group_demand *demand, *next;
+	const struct group_lease *lease;
+	struct group_key *key;
+	struct map busy = {0};
+
+	TAILQ_FOREACH (lease, &table->leases, in_table)
+		if (TAILQ_FIRST(&lease->keys)->is_suspect)
+			(void)map_put(&busy, lease->member, 0);
+	for (demand = TAILQ_FIRST(demands); demand != NULL; demand = next) {
+		next = TAILQ_NEXT(demand, in_queue);
+		while (map_get(&busy, demand->member) == NULL &&
+		       (key = group_heap_top(&table->suspects)) != NULL) {
+			deal_key(table, key, demand, deal);
+			if (demand->lease == NULL)
+				continue;
+			(void)map_put(&busy, demand->member, 0);
+			TAILQ_REMOVE(demands, demand, in_queue);
+			TAILQ_INSERT_HEAD(demands, demand, in_queue);
+		}
+	}
+	map_close(&busy);
 }
 
 /* Continues a deal in which every demand has a lease and `open` of them have room for more. */
@@ -188,8 +212,9 @@ void group_leases_deal(struct group_table *table, struct group_demands *demands,
 
 	if (group_table_is_halted(table))
 		return;
+	if (group_heap_top(&table->suspects) != NULL)
+		deal_suspects(table, demands, deal);
 	TAILQ_FOREACH (demand, demands, in_queue) {
-		ASSERT(demand->lease == NULL && !demand->is_full);
 		while (demand->lease == NULL) {
 			struct group_key *key = group_heap_top(&table->ready);
 
@@ -294,12 +319,15 @@ static void fail_key(struct group_table *table, struct group_key *key,
 	uint32_t failures = key->failures + (key->failures < FAILURES_MAX);
 	uint64_t delay_ms =
 		failure->has_retry_ms ? failure->retry_ms : options->retry_ms << doublings;
-	bool parks =
-		failure->parks || (options->max_attempts > 0 && failures >= options->max_attempts);
+	uint64_t attempts_max = options->max_attempts > 0 ? options->max_attempts : UINT64_MAX;
+	bool may_be_innocent = failure->is_expiry && key->lease->is_shared && !key->is_suspect;
+	bool parks = failure->parks || (failures >= attempts_max && !may_be_innocent);
 
 	group_key_unqueue(table, key);
 	release_key(table, key);
 	group_key_set_failure(table, key, failures, parks, failure->reason);
+	key->is_suspect =
+		failure->is_expiry && !parks && (failures > 1 || failures + 1 >= attempts_max);
 	if (!parks && delay_ms > 0)
 		key->retry_at_ms = now_ms + (int64_t)delay_ms;
 	group_key_requeue(table, key);
@@ -382,9 +410,23 @@ void group_entries_unlock(struct group_table *table, const uint64_t *positions, 
 
 /* ---- time ---- */
 
+/* Finds out whether the member of an expired lease held other keys, and tells its other leases. */
+static void mark_shared(struct group_table *table, struct group_lease *expired)
+{
+	struct group_lease *lease;
+
+	if (expired->is_shared)
+		return;
+	expired->is_shared = TAILQ_NEXT(TAILQ_FIRST(&expired->keys), in_state) != NULL;
+	TAILQ_FOREACH (lease, &table->leases, in_table)
+		if (lease != expired && span_equal(lease->member, expired->member))
+			lease->is_shared = expired->is_shared = true;
+}
+
 uint32_t group_leases_advance(struct group_table *table, int64_t now_ms)
 {
-	const struct group_failure expiry = {.reason = span_of_string("the lease expired")};
+	const struct group_failure expiry = {.reason = span_of_string(GROUP_EXPIRY_REASON),
+					     .is_expiry = true};
 	struct group_lease *lease;
 	struct group_key *key;
 	uint32_t expired = 0;
@@ -394,6 +436,7 @@ uint32_t group_leases_advance(struct group_table *table, int64_t now_ms)
 			renew_lease(table, lease, now_ms);
 			continue;
 		}
+		mark_shared(table, lease);
 		for (; (key = TAILQ_FIRST(&lease->keys)) != NULL; expired++)
 			fail_key(table, key, &expiry, now_ms);
 		group_lease_end_if_empty(table, lease);

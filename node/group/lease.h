@@ -1,11 +1,18 @@
 /*
  * Leases on the entries of a group's table: dealing events to workers, acknowledgments, failures and expiry. A lease ends, and
  * its pointer becomes invalid, as soon as it holds nothing. No I/O; time is passed in.
+ *
+ * When a worker dies, all its events fail together, although at most one of them is to blame. An event becomes a suspect if that
+ * happens to it again, or if its next failure would park it. A member gets one suspect at a time, and an expiry parks only a
+ * suspect or an event that was alone with its member. An event that kills its workers therefore takes no other with it.
  */
 #ifndef NODE_GROUP_LEASE_H
 #define NODE_GROUP_LEASE_H
 
 #include "node/group/table.h"
+
+/* The failure reason after an expiry. It is stored in journals, where it marks suspects. */
+#define GROUP_EXPIRY_REASON "the lease expired"
 
 struct group_lease *group_lease_find(const struct group_table *table, struct span name);
 
@@ -31,9 +38,16 @@ struct group_deal {
 	void *arg;
 };
 
+/* An event that this node received as a hole is not marked as deleted. */
+static inline bool group_entry_is_deleted(const struct group_entry *entry,
+					  const struct group_deal *deal)
+{
+	return entry->bytes == 0 || deal->is_deleted(deal->arg, entry->position);
+}
+
 /*
- * Deals the ready keys, oldest first, to the demands in turn. The demands that receive a lease are a prefix of the queue, and
- * the caller must remove them. No lease may have a demand's name yet. A deleted event is dropped when its turn comes.
+ * Deals the ready keys, oldest first, to the demands in turn. The demands that receive a lease end up as a prefix of the queue,
+ * and the caller must remove them. No lease may have a demand's name yet. A key whose next event is deleted becomes UNREVIEWED.
  */
 void group_leases_deal(struct group_table *table, struct group_demands *demands,
 		       const struct group_deal *deal);
@@ -51,7 +65,7 @@ void group_lease_list(const struct group_lease *lease, struct group_delivery *de
 struct group_failure {
 	uint64_t position;
 	struct span reason;
-	bool has_retry_ms, parks;
+	bool has_retry_ms, parks, is_expiry;
 	uint64_t retry_ms;
 };
 

@@ -249,17 +249,25 @@ static int read_journal(struct load *load, struct store *store)
 	return rc;
 }
 
+int group_find_event(struct store *store, uint64_t position, struct buffer *bytes,
+		     struct record *record, struct error *error)
+{
+	const struct record_place place = {.position = position};
+
+	buffer_clear(bytes);
+	int rc = store_read_kept(store, &place, bytes, error);
+
+	if (rc == 0 && record_parse(buffer_span(bytes), record) != 0)
+		return error_set(error, -EBADMSG, "a stored event is corrupt and cannot be parsed");
+	return rc == -EIDRM ? -ENOENT : rc;
+}
+
 static int find_event(void *arg, uint64_t position, struct record *record, struct error *error)
 {
 	struct load *load = arg;
-	const struct record_place place = {.position = position};
 
-	buffer_clear(&load->event);
-	int rc = store_read_kept(load->group->groups->node->store, &place, &load->event, error);
-
-	if (rc == 0 && record_parse(buffer_span(&load->event), record) != 0)
-		return error_set(error, -EBADMSG, "a stored event is corrupt and cannot be parsed");
-	return rc == -EIDRM ? -ENOENT : rc;
+	return group_find_event(load->group->groups->node->store, position, &load->event, record,
+				error);
 }
 
 static int build_table(struct load *load)
@@ -320,6 +328,7 @@ static void on_loaded(struct node_post *post)
 		if (load->table != NULL) {
 			group->journal.saved_cursor = load->table->cursor;
 			group_leases_restart(load->table, clock_monotonic_ms());
+			group_find_deletions(group);
 		}
 		group_waiters_resume(&group->waiters);
 		load_next(group->groups);

@@ -361,6 +361,7 @@ static void write_status(struct group *group, bool has_details, struct buffer *i
 	const struct group_table *table = group->table;
 
 	group_update_cursor(group);
+	group_follow_deletions(group);
 	const struct group_progress progress = group_table_progress(table);
 
 	mp_put_str(into, "group", group->name);
@@ -370,7 +371,7 @@ static void write_status(struct group *group, bool has_details, struct buffer *i
 	mp_put_u64(into, "waiting", progress.waiting);
 	mp_put_u64(into, "leased", table->leased_count);
 	mp_put_u64(into, "parked", table->parked_count);
-	mp_put_bool(into, "halted", group_table_is_halted(table));
+	mp_put_bool(into, "halted", group_is_halted(group));
 	write_members(table, into);
 	if (has_details) {
 		mp_write_string(into, "details");

@@ -140,7 +140,9 @@ static void write_changes(struct group *group, struct buffer *into)
 		group_journal_write_delta(group->table, into);
 		journal->records++;
 		journal->bytes += into->size;
-		return;
+		if (into->size <= LIMIT_GROUP_RECORD_BYTES)
+			return;
+		buffer_clear(into); /* a snapshot always fits */
 	}
 	group_journal_write_snapshot(group->table, into);
 	/* Receipts after this position are not in the table yet, even if the apply thread has stored them. */

@@ -8,6 +8,7 @@
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "storage/format/life.h"
 
 #include <errno.h>
 
@@ -15,17 +16,35 @@
 #define PAGE_BYTES  (1 * MIB)
 /* A scan waits for this much room unless a fetch is waiting, so that it does not read one event at a time. */
 #define ROOM_SHARE 8u
+/* How many pages of permanently deleted events one read passes over. */
+#define EMPTY_PAGES_MAX 64u
+
+bool group_is_halted(const struct group *group)
+{
+	return group_table_is_halted(group->table) ||
+	       (groups_are_pressed(group->groups) &&
+		group->table->parked_bytes > LIMIT_GROUP_PARKED_BYTES_PRESSED);
+}
 
 static uint32_t room_of(const struct group *group)
 {
-	size_t entries = group->table->entries.count - group->table->parked_count;
 	uint32_t room = group_table_room(group->table);
 
-	if (group->groups->bytes <= LIMIT_GROUPS_BYTES || room == 0)
+	if (!groups_are_pressed(group->groups) || room == 0)
 		return room;
-	return entries < LIMIT_GROUP_ENTRIES_PRESSED
-		       ? LIMIT_GROUP_ENTRIES_PRESSED - (uint32_t)entries
+	uint32_t active = group_table_active(group->table);
+
+	return active < LIMIT_GROUP_ENTRIES_PRESSED && !group_is_halted(group)
+		       ? LIMIT_GROUP_ENTRIES_PRESSED - active
 		       : 0;
+}
+
+static void add_event(struct group *group, const struct record *record)
+{
+	const struct group_event event = group_event_of(group->table, record);
+
+	group_table_add_scanned(group->table, &event);
+	group_count_bytes(group);
 }
 
 /* ---- at the head ---- */
@@ -99,9 +118,7 @@ static void add_live(struct group *group, const struct record *record)
 		group->table->cursor = record->position - 1;
 		group->is_at_head = false;
 	} else {
-		const struct group_event event = group_event_of(group->table, record);
-
-		group_table_add_scanned(group->table, &event);
+		add_event(group, record);
 	}
 	group_wake(group);
 }
@@ -119,12 +136,26 @@ static void on_match(void *arg, struct live_query *live_query)
 	add_to_watch(live_query->owner, arg);
 }
 
+static bool is_undelete(struct span bytes)
+{
+	struct life_record life;
+	struct record record;
+
+	return span_extends(record_stream(bytes.data), LIFE_PREFIX) &&
+	       record_parse(bytes, &record) == 0 && life_parse(&record, &life) == 0 &&
+	       life.action == LIFE_UNDELETE;
+}
+
 static void visit_for_all(void *arg, struct span bytes)
 {
 	struct groups *groups = arg;
 	struct record record;
 
-	if (record_is_system(bytes.data) || record_parse(bytes, &record) != 0)
+	if (record_is_system(bytes.data)) {
+		groups->saw_undelete |= is_undelete(bytes);
+		return;
+	}
+	if (record_parse(bytes, &record) != 0)
 		return;
 	add_to_watch(&groups->all_events, &record);
 	live_queries_match(&groups->queries, &record, on_match, &record);
@@ -136,12 +167,18 @@ void groups_follow_log(struct groups *groups, uint64_t head)
 
 	if (groups->watching == 0 || head <= groups->head)
 		return;
-	if (store_visit_tail(groups->node->store, groups->head + 1, head, visit_for_all, groups) !=
-	    0)
+	if (store_visit_whole_tail(groups->node->store, groups->head + 1, head, visit_for_all,
+				   groups) != 0)
 		TAILQ_FOREACH (group, &groups->all, in_service)
 			if (group->is_at_head)
 				fall_behind(group);
 	groups->head = head;
+	if (!groups->saw_undelete)
+		return;
+	groups->saw_undelete = false;
+	TAILQ_FOREACH (group, &groups->all, in_service)
+		if (group->table != NULL)
+			group_follow_deletions(group);
 }
 
 static void visit_for_one(void *arg, struct span bytes)
@@ -163,8 +200,8 @@ static void join_head(struct group *group)
 		return;
 	group->is_at_head = true;
 	if (group->table->cursor < groups->head &&
-	    store_visit_tail(groups->node->store, group->table->cursor + 1, groups->head,
-			     visit_for_one, group) != 0)
+	    store_visit_whole_tail(groups->node->store, group->table->cursor + 1, groups->head,
+				   visit_for_one, group) != 0)
 		group->is_at_head = false;
 	groups_follow_log(groups, store_head(groups->node->store));
 }
@@ -204,11 +241,9 @@ static void add_scanned(struct group *group, const struct scan *scan)
 	struct record record;
 
 	while (next_event(&records, &record)) {
-		const struct group_event event = group_event_of(table, &record);
-
-		if (group_table_room(table) == 0)
+		if (room_of(group) == 0)
 			return;
-		group_table_add_scanned(table, &event);
+		add_event(group, &record);
 	}
 	if (scanned > table->cursor)
 		table->cursor = scanned;
@@ -233,33 +268,64 @@ static void add_refilled(struct group *group, const struct scan *scan)
 	group_table_end_refill(table, buffer_span(&scan->stream), next, scan->page.end);
 }
 
+void group_end_read(struct group *group, int rc, const struct error *error)
+{
+	group->is_reading = false;
+	if (rc != 0)
+		log_error("groups", "cannot read the events of a consumer group",
+			  "group=\"%.*s\" reason=\"%s\"", (int)group->name.size,
+			  (const char *)group->name.data, error->message);
+	if (rc == 0 || group->table == NULL)
+		group_wake(group);
+}
+
 static void on_read(struct node_post *post)
 {
 	struct scan *scan = CONTAINER_OF(post, struct scan, post);
 	struct group *group = scan->group;
 
-	group->is_reading = false;
-	if (scan->rc != 0)
-		log_error("groups", "cannot read the events of a consumer group",
-			  "group=\"%.*s\" reason=\"%s\"", (int)group->name.size,
-			  (const char *)group->name.data, scan->error.message);
-	else if (scan->generation == group->generation && scan->stream.size > 0)
+	group_end_read(group, scan->rc, &scan->error);
+	if (scan->rc == 0 && scan->generation == group->generation && scan->stream.size > 0)
 		add_refilled(group, scan);
-	else if (scan->generation == group->generation)
+	else if (scan->rc == 0 && scan->generation == group->generation)
 		add_scanned(group, scan);
-	if (scan->rc == 0 || group->table == NULL)
-		group_wake(group);
 	group_definition_release(scan->definition);
 	buffer_close(&scan->stream);
 	buffer_close(&scan->page.records);
 	memory_free(scan);
 }
 
+/* Reads a page, and removes the events that are deleted permanently from its records. */
+static int read_page(struct scan *scan, const struct query *query)
+{
+	struct store *store = scan->node->store;
+	struct buffer *into = &scan->page.records;
+	struct record record;
+
+	scan->page = (struct page){.records = *into};
+	int rc = query_is_all(query)
+			 ? store_read_all(store, &scan->range, false, &scan->page, &scan->error)
+			 : store_read_query(store, query, &scan->range, &scan->page, &scan->error);
+	struct span records = buffer_span(into);
+
+	into->size = 0;
+	while (rc == 0 && next_event(&records, &record)) {
+		bool is_gone;
+
+		rc = group_event_is_gone(store, &record, &is_gone, &scan->error);
+		if (is_gone)
+			continue;
+		if (record.bytes.data != into->data + into->size)
+			memmove(into->data + into->size, record.bytes.data, record.bytes.size);
+		into->size += record.bytes.size;
+	}
+	return rc;
+}
+
 static void run_read(struct work *work)
 {
 	struct scan *scan = CONTAINER_OF(work, struct scan, work);
 	const struct query *query = &scan->definition->query;
-	struct store *store = scan->node->store;
 	struct query of_stream;
 
 	query_init(&of_stream);
@@ -268,10 +334,17 @@ static void run_read(struct work *work)
 		query_add_name(&of_stream, QUERY_STREAMS, buffer_span(&scan->stream));
 		query = &of_stream;
 	}
-	scan->rc =
-		query_is_all(query)
-			? store_read_all(store, &scan->range, false, &scan->page, &scan->error)
-			: store_read_query(store, query, &scan->range, &scan->page, &scan->error);
+	/* A prefix is found faster without hidden events, and only a lifecycle record hides events that can come back. */
+	if (!store_has_life(scan->node->store))
+		scan->rc = read_page(scan, query);
+	scan->range.with_hidden = store_has_life(scan->node->store);
+	for (uint32_t pages = 0; scan->range.with_hidden && pages < EMPTY_PAGES_MAX; pages++) {
+		scan->rc = read_page(scan, query);
+		scan->range.from = scan->page.next;
+		if (scan->rc != 0 || scan->page.count == 0 || scan->page.records.size > 0 ||
+		    scan->page.end)
+			break;
+	}
 	query_close(&of_stream);
 	scan->post.run = on_read;
 	node_post(scan->node, &scan->post);
@@ -305,12 +378,15 @@ bool group_is_scanned(const struct group *group)
 
 	return group_table_is_halted(table) ||
 	       (!group->is_reading && TAILQ_EMPTY(&table->to_refill) &&
-		(!has_unscanned(group) || room_of(group) == 0));
+		TAILQ_EMPTY(&table->to_review) && (!has_unscanned(group) || room_of(group) == 0));
 }
 
 void group_scan(struct group *group)
 {
 	struct group_table *table = group->table;
+
+	if (!group->is_reading && group_review(group))
+		return;
 	const struct group_key *refill = TAILQ_FIRST(&table->to_refill);
 	uint32_t room = room_of(group);
 
@@ -332,5 +408,5 @@ bool group_is_full(const struct group *group)
 
 bool group_make_room(struct group *group)
 {
-	return group_is_full(group) && group_table_bookmark_largest(group->table);
+	return group_is_full(group) && group_table_bookmark_blocked(group->table);
 }

@@ -4,9 +4,12 @@
 #include "base/memory.h"
 #include "node/group/lease.h"
 
-#define BOOKMARK_OVERHEAD_BYTES 16u /* in a snapshot, besides the stream's name */
+#define BOOKMARK_OVERHEAD_BYTES   16u /* in a snapshot, besides the stream's name */
+#define ALLOCATION_OVERHEAD_BYTES 32u /* the allocator's header, and a share of a hash table */
 
 const struct group_limits group_default_limits = {.entries = LIMIT_GROUP_ENTRIES,
+						  .suspended = LIMIT_GROUP_SUSPENDED,
+						  .bookmarks = LIMIT_GROUP_KEYS,
 						  .bookmark_bytes = LIMIT_GROUP_NOTE_BYTES,
 						  .reason_bytes = LIMIT_GROUP_NOTE_BYTES};
 
@@ -91,6 +94,11 @@ static struct group_key *find_key(const struct group_table *table, struct span n
 	return NULL;
 }
 
+static size_t key_bytes_of(const struct group_key *key)
+{
+	return sizeof *key + key->name_bytes + ALLOCATION_OVERHEAD_BYTES;
+}
+
 /* Returns an unqueued key. */
 static struct group_key *new_key(struct group_table *table, struct span name)
 {
@@ -102,7 +110,7 @@ static struct group_key *new_key(struct group_table *table, struct span name)
 		hash_table_put(&table->keys_by_name, &key->link, hash_table_hash(name));
 	}
 	TAILQ_INSERT_TAIL(&table->keys, key, in_table);
-	table->key_bytes += sizeof *key + name.size;
+	table->key_bytes += key_bytes_of(key);
 	return key;
 }
 
@@ -111,7 +119,7 @@ static void free_key(struct group_table *table, struct group_key *key)
 	if (key->name_bytes > 0)
 		hash_table_remove(&table->keys_by_name, &key->link);
 	TAILQ_REMOVE(&table->keys, key, in_table);
-	table->key_bytes -= sizeof *key + key->name_bytes;
+	table->key_bytes -= key_bytes_of(key);
 	memory_free(key);
 }
 
@@ -121,28 +129,57 @@ static enum group_key_state state_of(const struct group_key *key)
 		return GROUP_KEY_REFILL;
 	if (key->leased > 0)
 		return GROUP_KEY_LEASED;
+	if (key->deletion != GROUP_NOT_DELETED)
+		return key->deletion == GROUP_DELETION_UNDOABLE ? GROUP_KEY_SUSPENDED
+								: GROUP_KEY_UNREVIEWED;
 	if (key->is_parked)
 		return GROUP_KEY_PARKED;
-	return key->retry_at_ms != 0 ? GROUP_KEY_RETRYING : GROUP_KEY_READY;
+	if (key->retry_at_ms != 0)
+		return GROUP_KEY_RETRYING;
+	return key->is_suspect ? GROUP_KEY_SUSPECT : GROUP_KEY_READY;
+}
+
+/* Returns NULL if the key's state has a list instead. */
+static struct buffer *heap_of(struct group_table *table, const struct group_key *key)
+{
+	if (key->state == GROUP_KEY_READY)
+		return &table->ready;
+	if (key->state == GROUP_KEY_SUSPECT)
+		return &table->suspects;
+	return key->state == GROUP_KEY_RETRYING ? &table->retrying : NULL;
 }
 
 static struct group_keys *list_of(struct group_table *table, const struct group_key *key)
 {
-	if (key->state == GROUP_KEY_LEASED)
+	switch (key->state) {
+	case GROUP_KEY_LEASED:
 		return &key->lease->keys;
-	return key->state == GROUP_KEY_PARKED ? &table->parked : &table->to_refill;
+	case GROUP_KEY_PARKED:
+		return &table->parked;
+	case GROUP_KEY_UNREVIEWED:
+		return &table->to_review;
+	case GROUP_KEY_SUSPENDED:
+		return &table->suspended;
+	default:
+		return &table->to_refill;
+	}
 }
 
 void group_key_unqueue(struct group_table *table, struct group_key *key)
 {
+	struct buffer *heap = heap_of(table, key);
+
 	ASSERT(key->state != GROUP_KEY_UNQUEUED);
-	if (key->state == GROUP_KEY_READY)
-		heap_remove(&table->ready, key);
-	else if (key->state == GROUP_KEY_RETRYING)
-		heap_remove(&table->retrying, key);
+	if (heap != NULL)
+		heap_remove(heap, key);
 	else
 		TAILQ_REMOVE(list_of(table, key), key, in_state);
-	table->parked_count -= key->state == GROUP_KEY_PARKED;
+	if (key->state == GROUP_KEY_PARKED) {
+		table->parked_count--;
+		table->parked_bytes -= key_bytes_of(key);
+	}
+	if (key->deletion != GROUP_NOT_DELETED)
+		table->suspended_count -= key->count;
 	key->state = GROUP_KEY_UNQUEUED;
 }
 
@@ -154,13 +191,18 @@ void group_key_requeue(struct group_table *table, struct group_key *key)
 		return;
 	}
 	key->state = state_of(key);
-	table->parked_count += key->state == GROUP_KEY_PARKED;
+	if (key->state == GROUP_KEY_PARKED) {
+		table->parked_count++;
+		table->parked_bytes += key_bytes_of(key);
+	}
+	if (key->deletion != GROUP_NOT_DELETED)
+		table->suspended_count += key->count;
 	if (key->state != GROUP_KEY_LEASED)
 		key->lease = NULL;
-	if (key->state == GROUP_KEY_READY)
-		heap_add(&table->ready, key, key->first->position);
-	else if (key->state == GROUP_KEY_RETRYING)
+	if (key->state == GROUP_KEY_RETRYING)
 		heap_add(&table->retrying, key, (uint64_t)key->retry_at_ms);
+	else if (key->state == GROUP_KEY_READY || key->state == GROUP_KEY_SUSPECT)
+		heap_add(heap_of(table, key), key, key->first->position);
 	else
 		TAILQ_INSERT_TAIL(list_of(table, key), key, in_state);
 }
@@ -175,6 +217,7 @@ void group_key_set_failure(struct group_table *table, struct group_key *key, uin
 	key->reason = NULL;
 	key->failures = failures;
 	key->is_parked = is_parked;
+	key->is_suspect = false;
 	key->retry_at_ms = 0;
 	if (reason.size == 0 || table->reason_bytes + reason.size > table->limits.reason_bytes)
 		return;
@@ -217,6 +260,23 @@ void group_table_note_change(struct group_table *table, struct group_entry *entr
 	table->must_save = true;
 }
 
+/* Call before an anchored bookmark or its anchor changes. */
+static void note_move(struct group_table *table, struct group_key *key)
+{
+	if (key->is_moved)
+		return;
+	if (key->bookmark != 0)
+		buffer_append(&table->stale_anchors, &key->skipped, sizeof key->skipped);
+	key->is_moved = true;
+	TAILQ_INSERT_TAIL(&table->moved, key, in_moved);
+}
+
+static void forget_move(struct group_table *table, struct group_key *key)
+{
+	key->is_moved = false;
+	TAILQ_REMOVE(&table->moved, key, in_moved);
+}
+
 void group_table_forget_changes(struct group_table *table)
 {
 	const uint64_t *positions = (const void *)table->changed_positions.data;
@@ -229,6 +289,9 @@ void group_table_forget_changes(struct group_table *table)
 	}
 	buffer_clear(&table->changed_positions);
 	map_clear(&table->changed_bookmarks);
+	buffer_clear(&table->stale_anchors);
+	while (!TAILQ_EMPTY(&table->moved))
+		forget_move(table, TAILQ_FIRST(&table->moved));
 	table->must_save = false;
 }
 
@@ -255,6 +318,7 @@ void group_key_remove(struct group_table *table, struct group_entry *entry)
 		before = at;
 	if (before == NULL) {
 		key->first = entry->next;
+		key->deletion = GROUP_NOT_DELETED;
 		group_key_set_failure(table, key, 0, false, span_of(NULL, 0));
 	} else {
 		before->next = entry->next;
@@ -270,6 +334,16 @@ struct group_event group_event_of(const struct group_table *table, const struct 
 				    .created = record->created,
 				    .bytes = (uint32_t)record->bytes.size,
 				    .key = group_definition_key(table->definition, record)};
+}
+
+/* A new event may have recreated the key's stream, or may be blocked by the deleted events. */
+static void review_again(struct group_table *table, struct group_key *key)
+{
+	if (key->state != GROUP_KEY_SUSPENDED)
+		return;
+	group_key_unqueue(table, key);
+	key->deletion = GROUP_DELETION_UNREVIEWED;
+	group_key_requeue(table, key);
 }
 
 static struct group_entry *add_entry(struct group_table *table, struct group_key *key,
@@ -291,8 +365,10 @@ static struct group_entry *add_entry(struct group_table *table, struct group_key
 	*(is_first ? &key->first : &key->last->next) = entry;
 	key->last = entry;
 	key->count++;
+	table->suspended_count += key->deletion != GROUP_NOT_DELETED;
 	if (is_first)
 		group_key_requeue(table, key);
+	review_again(table, key);
 	note_position(table, entry);
 	return entry;
 }
@@ -308,10 +384,14 @@ void group_table_add_scanned(struct group_table *table, const struct group_event
 
 	ASSERT(event->position > table->cursor);
 	table->cursor = event->position;
-	if (key == NULL || key->bookmark == 0)
+	if (key == NULL || key->bookmark == 0) {
 		(void)add_entry(table, key, event);
-	else
-		key->skipped = event->position;
+		return;
+	}
+	if (key->is_anchored)
+		note_move(table, key);
+	key->skipped = event->position;
+	review_again(table, key);
 }
 
 bool group_table_is_halted(const struct group_table *table)
@@ -319,13 +399,22 @@ bool group_table_is_halted(const struct group_table *table)
 	return table->parked_count >= table->definition->settings.options.max_parked;
 }
 
+uint32_t group_table_active(const struct group_table *table)
+{
+	uint32_t suspended = table->suspended_count < table->limits.suspended
+				     ? table->suspended_count
+				     : table->limits.suspended;
+
+	return (uint32_t)table->entries.count - table->parked_count - suspended;
+}
+
 uint32_t group_table_room(const struct group_table *table)
 {
-	size_t unparked = table->entries.count - table->parked_count;
+	uint32_t active = group_table_active(table);
 
-	return group_table_is_halted(table) || unparked >= table->limits.entries
+	return group_table_is_halted(table) || active >= table->limits.entries
 		       ? 0
-		       : table->limits.entries - (uint32_t)unparked;
+		       : table->limits.entries - active;
 }
 
 void group_table_drop(struct group_table *table, uint64_t position)
@@ -368,71 +457,100 @@ static uint32_t bookmark_bytes_of(const struct group_key *key)
 	return key->name_bytes + BOOKMARK_OVERHEAD_BYTES;
 }
 
-static void move_bookmark(struct group_table *table, struct group_key *key, uint64_t position)
+void group_key_move_bookmark(struct group_table *table, struct group_key *key, uint64_t position)
 {
-	if (key->bookmark != 0)
-		table->bookmark_bytes -= bookmark_bytes_of(key);
-	if (position != 0)
-		table->bookmark_bytes += bookmark_bytes_of(key);
+	table->bookmark_count += (uint32_t)((position != 0) - (key->bookmark != 0));
+	if (key->is_anchored) {
+		note_move(table, key);
+		if (position == 0)
+			forget_move(table, key);
+		key->is_anchored = position != 0;
+	} else {
+		if (key->bookmark != 0)
+			table->bookmark_bytes -= bookmark_bytes_of(key);
+		if (position != 0)
+			table->bookmark_bytes += bookmark_bytes_of(key);
+		*map_put(&table->changed_bookmarks, group_key_name(key), 0) = position;
+	}
 	key->bookmark = position;
-	*map_put(&table->changed_bookmarks, group_key_name(key), 0) = position;
 }
 
-void group_table_set_bookmark(struct group_table *table, struct span stream, uint64_t position)
+/* Returns the stream's key, unqueued. */
+static struct group_key *take_key(struct group_table *table, struct span stream)
 {
 	struct group_key *key = find_key(table, stream);
 
 	if (key == NULL)
-		key = new_key(table, stream);
-	else
-		group_key_unqueue(table, key);
-	move_bookmark(table, key, position);
+		return new_key(table, stream);
+	group_key_unqueue(table, key);
+	return key;
+}
+
+void group_table_set_bookmark(struct group_table *table, struct span stream, uint64_t position)
+{
+	struct group_key *key = take_key(table, stream);
+
+	group_key_move_bookmark(table, key, position);
 	group_key_requeue(table, key);
+}
+
+bool group_table_set_anchored(struct group_table *table, struct span stream, uint64_t position,
+			      uint64_t anchor)
+{
+	struct group_key *key = take_key(table, stream);
+	bool is_new = key->bookmark == 0;
+
+	if (is_new) {
+		key->is_anchored = true;
+		key->skipped = anchor;
+		group_key_move_bookmark(table, key, position);
+	}
+	group_key_requeue(table, key);
+	return is_new;
 }
 
 void group_table_end_refill(struct group_table *table, struct span stream, uint64_t next,
 			    bool is_complete)
 {
-	bool has_more =
-		next <= table->cursor && (!is_complete || find_key(table, stream)->skipped >= next);
+	const struct group_key *key = find_key(table, stream);
+	/* After a load, only an anchored bookmark knows its last event. */
+	bool has_more = key->skipped >= next ||
+			(!key->is_anchored && !is_complete && next <= table->cursor);
 
 	group_table_set_bookmark(table, stream, has_more ? next : 0);
 }
 
-/* The first entry stays even if it is not leased, because it carries the key's failures. */
-static uint32_t entries_kept(const struct group_key *key)
+/* Returns how many entries a bookmark can replace. The first stays even if it is not leased, because it carries the failures. */
+static uint32_t replaceable(const struct group_table *table, const struct group_key *key)
 {
-	return key->leased > 0 ? key->leased : 1;
-}
-
-bool group_table_bookmark_largest(struct group_table *table)
-{
-	struct group_key *key, *largest = NULL;
-	uint32_t most = 0;
+	uint32_t kept = key->leased > 0 ? key->leased : 1;
+	bool fits = key->bookmark != 0 ||
+		    (table->bookmark_count < table->limits.bookmarks &&
+		     (table->anchors_bookmarks || table->bookmark_bytes + bookmark_bytes_of(key) <=
+							  table->limits.bookmark_bytes));
 
 	if (table->definition->settings.key_kind != GROUP_KEY_STREAM)
-		return false;
-	/* With more workers than events, this spares every step a pass over all keys. */
-	if (table->entries.count == table->leased_count + table->parked_count)
-		return false;
-	TAILQ_FOREACH (key, &table->keys, in_table) {
-		bool fits = key->bookmark != 0 || table->bookmark_bytes + bookmark_bytes_of(key) <=
-							  table->limits.bookmark_bytes;
+		return 0;
+	return fits && key->count > kept ? key->count - kept : 0;
+}
 
-		if (fits && key->count > entries_kept(key) + most) {
-			largest = key;
-			most = key->count - entries_kept(key);
-		}
+void group_key_bookmark(struct group_table *table, struct group_key *key)
+{
+	uint32_t count = replaceable(table, key);
+
+	if (count == 0)
+		return;
+	if (key->bookmark == 0) {
+		key->is_anchored = table->anchors_bookmarks;
+		key->skipped = key->last->position;
 	}
-	if (largest == NULL)
-		return false;
-	largest->last = largest->first;
-	for (uint32_t kept = 1; kept < entries_kept(largest); kept++)
-		largest->last = largest->last->next;
-	struct group_entry *entry = largest->last->next;
+	key->last = key->first;
+	for (uint32_t kept = 1; kept < key->count - count; kept++)
+		key->last = key->last->next;
+	struct group_entry *entry = key->last->next;
 
-	largest->last->next = NULL;
-	move_bookmark(table, largest, entry->position);
+	key->last->next = NULL;
+	group_key_move_bookmark(table, key, entry->position);
 	while (entry != NULL) {
 		struct group_entry *next = entry->next;
 
@@ -441,6 +559,36 @@ bool group_table_bookmark_largest(struct group_table *table)
 		free_entry(table, entry);
 		entry = next;
 	}
+}
+
+static void bookmark_queued(struct group_table *table, struct group_key *key)
+{
+	group_key_unqueue(table, key);
+	group_key_bookmark(table, key);
+	group_key_requeue(table, key);
+}
+
+bool group_table_bookmark_blocked(struct group_table *table)
+{
+	struct group_key *key, *largest = NULL;
+	uint32_t most = 0;
+
+	/* With more workers than events, this spares every step a pass over all keys. */
+	if (table->definition->settings.key_kind != GROUP_KEY_STREAM ||
+	    group_table_active(table) == table->leased_count)
+		return false;
+	TAILQ_FOREACH (key, &table->keys, in_table)
+		if (replaceable(table, key) > most) {
+			largest = key;
+			most = replaceable(table, key);
+		}
+	if (largest == NULL)
+		return false;
+	bookmark_queued(table, largest);
+	TAILQ_FOREACH (key, &table->keys, in_table)
+		if ((key->state == GROUP_KEY_PARKED || key->state == GROUP_KEY_RETRYING) &&
+		    replaceable(table, key) > 0)
+			bookmark_queued(table, key);
 	return true;
 }
 
@@ -461,6 +609,9 @@ struct group_table *group_table_new(struct group_definition *definition,
 	TAILQ_INIT(&table->keys);
 	TAILQ_INIT(&table->parked);
 	TAILQ_INIT(&table->to_refill);
+	TAILQ_INIT(&table->to_review);
+	TAILQ_INIT(&table->suspended);
+	TAILQ_INIT(&table->moved);
 	TAILQ_INIT(&table->leases);
 	return table;
 }
@@ -485,6 +636,8 @@ void group_table_free(struct group_table *table)
 	hash_table_close(&table->leases_by_name);
 	map_close(&table->changed_bookmarks);
 	buffer_close(&table->ready);
+	buffer_close(&table->suspects);
+	buffer_close(&table->stale_anchors);
 	buffer_close(&table->retrying);
 	buffer_close(&table->changed_positions);
 	group_definition_release(table->definition);
@@ -505,7 +658,7 @@ void group_table_redefine(struct group_table *table, struct group_definition *de
 
 uint64_t group_table_bytes(const struct group_table *table)
 {
-	return table->entries.count * (sizeof(struct group_entry) + 2 * sizeof(void *)) +
+	return table->entries.count * (sizeof(struct group_entry) + ALLOCATION_OVERHEAD_BYTES) +
 	       table->leases_by_name.count *
 		       (sizeof(struct group_lease) + 2 * (size_t)LIMIT_GROUP_LABEL_BYTES) +
 	       table->key_bytes + table->reason_bytes + table->changed_positions.capacity;
@@ -515,10 +668,13 @@ struct group_progress group_table_progress(const struct group_table *table)
 {
 	struct group_progress progress = {.floor = table->cursor,
 					  .waiting = (uint32_t)table->entries.count -
-						     table->leased_count - table->parked_count};
+						     table->leased_count - table->parked_count -
+						     table->suspended_count};
 	const struct group_key *key;
 
 	TAILQ_FOREACH (key, &table->keys, in_table) {
+		if (key->state == GROUP_KEY_SUSPENDED)
+			continue;
 		uint64_t oldest = key->first != NULL ? key->first->position : key->bookmark;
 
 		if (oldest - 1 < progress.floor)
@@ -550,6 +706,7 @@ static void check_key(const struct group_table *table, const struct group_key *k
 	ASSERT(count == key->count && key->state == state_of(key));
 	ASSERT((key->lease != NULL) == (key->leased > 0));
 	ASSERT(key->name_bytes > 0 || count == 1);
+	ASSERT(!key->is_anchored || (key->bookmark != 0 && key->bookmark <= key->skipped));
 }
 
 void group_table_check(const struct group_table *table)
@@ -557,17 +714,18 @@ void group_table_check(const struct group_table *table)
 	const struct group_key *key;
 	const struct group_lease *lease;
 	size_t entries = 0;
-	uint32_t parked = 0, held = 0;
+	uint32_t parked = 0, suspended = 0, held = 0;
 
 	TAILQ_FOREACH (key, &table->keys, in_table) {
 		check_key(table, key);
 		entries += key->count;
-		parked += key->is_parked;
+		parked += key->state == GROUP_KEY_PARKED;
+		suspended += key->deletion != GROUP_NOT_DELETED ? key->count : 0;
 	}
 	TAILQ_FOREACH (lease, &table->leases, in_table) {
 		ASSERT(lease->held > 0 && lease->locked <= lease->held);
 		held += lease->held;
 	}
 	ASSERT(entries == table->entries.count && parked == table->parked_count);
-	ASSERT(held == table->leased_count);
+	ASSERT(held == table->leased_count && suspended == table->suspended_count);
 }

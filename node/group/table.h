@@ -11,6 +11,9 @@
  *     ├── due ──── RETRYING ◄──┤
  *     └─ unparked ── PARKED ◄──┘
  *
+ * SUSPECT takes the place of READY for an event that may be what kills its workers (lease.h). A key that is not leased and whose
+ * first event is found to be deleted becomes UNREVIEWED, and then SUSPENDED if the deletion can be undone (suspend.h).
+ *
  * A key's leased entries are a prefix of its queue and belong to one lease. Its locked entries are a prefix of those.
  *
  * table.c has the entries, keys and bookmarks; lease.c has the leases. Both note what they change for the journal.
@@ -31,7 +34,12 @@ enum group_key_state {
 	GROUP_KEY_RETRYING,
 	GROUP_KEY_PARKED,
 	GROUP_KEY_REFILL,
+	GROUP_KEY_SUSPECT,
+	GROUP_KEY_UNREVIEWED,
+	GROUP_KEY_SUSPENDED,
 };
+
+enum group_deletion { GROUP_NOT_DELETED, GROUP_DELETION_UNREVIEWED, GROUP_DELETION_UNDOABLE };
 
 struct group_entry {
 	struct hash_table_link link; /* by position */
@@ -48,20 +56,24 @@ struct group_entry {
 struct group_key {
 	struct hash_table_link link; /* by name, unless the name is empty */
 	TAILQ_ENTRY(group_key) in_table;
-	TAILQ_ENTRY(group_key) in_state; /* in its lease, the parked keys, or the keys to refill */
+	TAILQ_ENTRY(group_key) in_state; /* in its lease, or in the table's list for its state */
+	TAILQ_ENTRY(group_key) in_moved; /* while is_moved */
 	struct group_entry *first, *last;
 	const struct group_entry *next_to_ack; /* scratch space for checking the order of an ack */
 	struct group_lease *lease;
 	uint32_t count, leased;
-	uint32_t heap_index; /* while READY or RETRYING */
+	uint32_t heap_index; /* while READY, SUSPECT or RETRYING */
 	enum group_key_state state;
 	uint64_t bookmark; /* 0: none */
-	uint64_t skipped;  /* the last position that a scan has left to the bookmark */
+	uint64_t skipped;  /* the last position that was left to the bookmark */
+	bool is_anchored;  /* the journal identifies the bookmark by `skipped` instead of by name */
+	bool is_moved;     /* the journal does not have the anchored bookmark as it is now */
 	/* These describe the first entry. */
 	int64_t retry_at_ms; /* 0: it does not wait */
 	char *reason;        /* NULL: none */
 	uint32_t failures;
-	bool is_parked;
+	enum group_deletion deletion;
+	bool is_parked, is_suspect;
 	uint16_t name_bytes;
 	uint8_t name[];
 };
@@ -76,14 +88,17 @@ struct group_lease {
 	int64_t begun_ms, expires_ms;
 	uint32_t held, locked;    /* entries */
 	bool is_new;              /* the journal does not name it yet */
+	bool is_shared;           /* its member held another lease when that one expired */
 	bool is_released;         /* only its locked entries are left */
 	struct span name, member; /* in this allocation */
 };
 
 /* Parameters, so that tests can reach them. */
 struct group_limits {
-	uint32_t entries; /* that are not parked */
-	uint32_t bookmark_bytes, reason_bytes;
+	uint32_t entries; /* that are neither parked nor suspended */
+	uint32_t suspended, bookmarks;
+	uint32_t bookmark_bytes; /* of those that are not anchored */
+	uint32_t reason_bytes;
 };
 
 struct group_table {
@@ -91,17 +106,22 @@ struct group_table {
 	struct group_limits limits;
 	uint64_t cursor;
 	struct hash_table entries, keys_by_name, leases_by_name;
-	struct group_keys keys, parked, to_refill;
-	struct buffer ready;              /* a heap of keys, by the position of their first entry */
+	struct group_keys keys, parked, to_refill, to_review, suspended;
+	struct buffer ready, suspects;    /* heaps of keys, by the position of their first entry */
 	struct buffer retrying;           /* a heap of keys, by retry_at_ms */
 	TAILQ_HEAD(, group_lease) leases; /* in order of expiry */
 	uint64_t last_lease_number;
 	uint32_t leased_count, parked_count;
-	uint32_t bookmark_bytes, reason_bytes;
-	uint64_t key_bytes; /* memory used by keys */
+	uint32_t suspended_count; /* the entries of UNREVIEWED and SUSPENDED keys */
+	uint32_t bookmark_count, bookmark_bytes, reason_bytes;
+	uint64_t key_bytes, parked_bytes; /* memory used by all keys, and by the parked ones */
+	bool anchors_bookmarks; /* new bookmarks are anchored, which requires LEVEL_REVISED */
+	bool has_evicted;       /* a limit has removed events that could still be undeleted */
 	/* What the journal does not have yet. */
 	struct buffer changed_positions; /* uint64_t */
 	struct map changed_bookmarks;    /* stream → position */
+	struct group_keys moved;         /* keys with an anchored bookmark */
+	struct buffer stale_anchors;     /* uint64_t */
 	bool must_save;                  /* more has changed than the results of scans */
 };
 
@@ -128,14 +148,19 @@ void group_table_check(const struct group_table *table);
 /* ---- adding events ---- */
 
 struct group_event group_event_of(const struct group_table *table, const struct record *record);
+/* Returns the number of entries that count against limits.entries. */
+uint32_t group_table_active(const struct group_table *table);
 /* Returns how many more events a scan may add. */
 uint32_t group_table_room(const struct group_table *table);
 /* Adds the next matching event, unless its stream is bookmarked, and moves the cursor to it. */
 void group_table_add_scanned(struct group_table *table, const struct group_event *event);
 /* Adds an event after the last entry of its key, for a refill or a load. */
 struct group_entry *group_table_add(struct group_table *table, const struct group_event *event);
-/* Replaces the unleased entries of the stream that has the most with a bookmark. Returns false if no stream qualifies. */
-bool group_table_bookmark_largest(struct group_table *table);
+/*
+ * Replaces unleased entries with a bookmark, in the stream that has the most and in all parked and retrying streams. Returns
+ * false if no stream qualifies.
+ */
+bool group_table_bookmark_blocked(struct group_table *table);
 /*
  * Ends a refill that has added the stream's events before `next`. `is_complete` means that the stream had no later events when it
  * was read; a scan may have skipped some since.
@@ -144,6 +169,9 @@ void group_table_end_refill(struct group_table *table, struct span stream, uint6
 			    bool is_complete);
 /* Moves a stream's bookmark. Position 0 removes it. */
 void group_table_set_bookmark(struct group_table *table, struct span stream, uint64_t position);
+/* Restores an anchored bookmark. Returns false if the stream has a bookmark already. */
+bool group_table_set_anchored(struct group_table *table, struct span stream, uint64_t position,
+			      uint64_t anchor);
 
 /* ---- operators ---- */
 
@@ -160,7 +188,8 @@ bool group_table_is_halted(const struct group_table *table);
 uint64_t group_table_bytes(const struct group_table *table);
 
 struct group_progress {
-	uint64_t floor;    /* the position before the oldest unacknowledged event, or the cursor */
+	uint64_t
+		floor; /* the position before the oldest unacknowledged event that is not suspended, or the cursor */
 	int64_t oldest_ns; /* when the oldest entry of a key that is not parked was created; 0: none */
 	int64_t newest_ns; /* when the newest entry was created; 0: none */
 	uint32_t waiting;
@@ -173,7 +202,12 @@ static inline struct span group_key_name(const struct group_key *key)
 	return span_of(key->name, key->name_bytes);
 }
 
-/* ---- for lease.c and journal.c ---- */
+static inline struct span group_key_reason(const struct group_key *key)
+{
+	return span_of_string(key->reason != NULL ? key->reason : "");
+}
+
+/* ---- for lease.c, suspend.c and journal.c ---- */
 
 /* Bracket every change to a key. Requeuing frees a key that has neither entries nor a bookmark. */
 void group_key_unqueue(struct group_table *table, struct group_key *key);
@@ -182,7 +216,10 @@ void group_key_requeue(struct group_table *table, struct group_key *key);
 void group_key_remove(struct group_table *table, struct group_entry *entry);
 void group_key_set_failure(struct group_table *table, struct group_key *key, uint32_t failures,
 			   bool is_parked, struct span reason);
-/* Returns the top of `ready` or `retrying`, or NULL. */
+/* Replaces the key's later entries with a bookmark, if the key is a stream and the limits allow it. */
+void group_key_bookmark(struct group_table *table, struct group_key *key);
+void group_key_move_bookmark(struct group_table *table, struct group_key *key, uint64_t position);
+/* Returns the top of a heap, or NULL. */
 struct group_key *group_heap_top(const struct buffer *heap);
 void group_table_note_change(struct group_table *table, struct group_entry *entry);
 void group_table_forget_changes(struct group_table *table);

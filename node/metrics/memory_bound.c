@@ -32,6 +32,8 @@
 	X(LIMIT_NODE_UNSENT_BYTES, "", "Unsent responses and notifications")                       \
 	X(LIMIT_NODE_READ_BYTES + LIMIT_PAGES_KEPT_BYTES, "", "Read buffers")                      \
 	X(LIMIT_FOLLOWED_BYTES, "", "Subscription queries")                                        \
+	X(LIMIT_GROUPS_BYTES + LIMIT_GROUPS * 4 * LIMIT_GROUP_PARKED_BYTES_PRESSED, "",            \
+	  "Consumer groups, on the leader")                                                        \
 	X(LIMIT_PULLS_IN_FLIGHT *LIMIT_MESSAGE_BYTES, "", "Catch-up buffers")
 
 uint64_t memory_bound(const struct node_settings *settings)

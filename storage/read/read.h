@@ -46,7 +46,7 @@ struct read_range {
 	 */
 	struct span text;
 	bool is_live; /* of the log, forward: it omits only withheld events (store_is_withheld) */
-	bool with_hidden; /* of a query: events that were truncated or deleted, too, as long as they were not removed */
+	bool with_hidden; /* of a log or a query: events that were truncated or deleted, too, as long as they were not removed */
 	uint64_t
 		as_of; /* of a raw read: erasures behind this position do not count yet; 0: all do */
 };
@@ -222,5 +222,8 @@ int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct
  */
 int store_visit_tail(struct store *store, uint64_t first, uint64_t last,
 		     void (*visit)(void *arg, struct span record), void *arg);
+/* The same, including withheld events. */
+int store_visit_whole_tail(struct store *store, uint64_t first, uint64_t last,
+			   void (*visit)(void *arg, struct span record), void *arg);
 
 #endif

@@ -79,7 +79,7 @@ static void skip_hidden(struct reading_all *reading)
 	bool backward = reading->filling.range->backward;
 	uint64_t behind = reading->filling.page->head + 1;
 
-	if (reading->raw)
+	if (reading->raw || reading->filling.range->with_hidden)
 		return;
 	uint64_t from = reading->position, counted = 0;
 
@@ -769,8 +769,8 @@ static void visit_one(struct contents *contents, struct span record,
 	buffer_close(&emptied);
 }
 
-int store_visit_tail(struct store *store, uint64_t first, uint64_t last,
-		     void (*visit)(void *arg, struct span record), void *arg)
+static int visit_tail(struct store *store, uint64_t first, uint64_t last, bool with_withheld,
+		      void (*visit)(void *arg, struct span record), void *arg)
 {
 	struct contents *contents = contents_of(store);
 	int rc = 0;
@@ -784,7 +784,7 @@ int store_visit_tail(struct store *store, uint64_t first, uint64_t last,
 		const struct hole *hole =
 			record == NULL ? tail_find_hole(&contents->tail, position) : NULL;
 
-		if (record != NULL && !store_is_withheld(store, position))
+		if (record != NULL && (with_withheld || !store_is_withheld(store, position)))
 			visit_one(contents, record_span(record), visit, arg);
 		else if (record != NULL)
 			continue;
@@ -795,4 +795,16 @@ int store_visit_tail(struct store *store, uint64_t first, uint64_t last,
 	}
 	pthread_rwlock_unlock(&contents->tail.lock);
 	return rc;
+}
+
+int store_visit_tail(struct store *store, uint64_t first, uint64_t last,
+		     void (*visit)(void *arg, struct span record), void *arg)
+{
+	return visit_tail(store, first, last, false, visit, arg);
+}
+
+int store_visit_whole_tail(struct store *store, uint64_t first, uint64_t last,
+			   void (*visit)(void *arg, struct span record), void *arg)
+{
+	return visit_tail(store, first, last, true, visit, arg);
 }

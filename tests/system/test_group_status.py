@@ -75,8 +75,10 @@ class GroupStatusTest(GroupCalls, SharedCase):
         self.assertEqual(self.metrics() | {"lag_seconds": 0}, expected | {"lag_seconds": 0})
         self.put(lease_ms=100)
         self.until(lambda: self.metrics()["halted"])
-        expected |= {"events leased": 0, "events parked": 2, "halted": 1, "expired_total": 1, "lag_seconds": 0}
-        self.assertEqual(self.metrics(), expected)
+        expected |= {"events leased": 0, "events parked": 2, "halted": 1, "expired_total": 1}
+        halted = self.metrics()
+        self.assertGreater(halted.pop("lag_seconds"), 0)
+        self.assertEqual(halted, expected)
         self.call("group_delete")
         self.assertEqual(self.metrics(), {})
 

@@ -11,7 +11,8 @@
 #define WHOLE_GROUPS            2
 #define WHOLE_FETCH_EVENTS      12 /* at most */
 #define WHOLE_PARKED_MAX        20 /* the highest max_parked */
-#define WHOLE_TABLE_ENTRIES_MAX 160
+#define WHOLE_SUSPENDED_MAX     40
+#define WHOLE_TABLE_ENTRIES_MAX 200
 #define WHOLE_KEY_PREFIX        "k:" /* of the tags that all streams share */
 
 /* In the order of the journal's format. */
@@ -38,6 +39,7 @@ struct whole_table {
 	uint64_t key_kind, lease_ms, max_parked;
 	uint64_t cursor;
 	uint64_t bookmarks[WHOLE_STREAMS_MAX];
+	uint64_t anchors[WHOLE_STREAMS_MAX]; /* 0: the bookmark is named */
 	uint32_t count;
 	struct whole_entry entries[WHOLE_TABLE_ENTRIES_MAX]; /* by position */
 };
@@ -86,7 +88,7 @@ enum whole_fate {
 	WHOLE_FATE_OPEN,
 	WHOLE_FATE_ACKED,
 	WHOLE_FATE_SKIPPED,
-	WHOLE_FATE_DROPPED, /* it had an entry, and was deleted */
+	WHOLE_FATE_DROPPED, /* it had an entry, and was deleted permanently or evicted */
 };
 
 struct whole_journal_record {
@@ -98,6 +100,8 @@ struct whole_group {
 	const char *name;
 	uint64_t epoch;
 	uint64_t changed_at; /* the position at which the epoch began */
+	uint64_t
+		evicted_at; /* events deleted up to here may have exceeded the limit on suspended entries */
 	struct whole_table table;
 	struct buffer leases;
 	struct buffer records;    /* struct whole_journal_record, by version */
@@ -114,7 +118,7 @@ extern struct whole_group whole_groups[WHOLE_GROUPS];
 
 /* Returns the key of an event with its original tags, or 0 if it is not ordered. */
 uint32_t group_key_of(const struct whole_table *table, uint64_t position);
-/* Returns whether the group must handle this event, and has not yet. */
+/* Returns whether the group must handle this event, now or after an undelete, and has not yet. */
 bool group_owes(const struct whole_group *group, uint64_t position);
 /* Returns whether no event is leased, and every event is done or may stay blocked by a parked one. */
 bool group_is_drained(const struct whole_group *group);

@@ -6,7 +6,7 @@
 
 #define LEASES_MAX 200000U
 
-enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK, OP_UNORDERED };
+enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK, OP_UNORDERED, OP_ANCHOR };
 
 /* ---- leases ---- */
 
@@ -161,6 +161,20 @@ static void read_failure(struct decoder *decoder)
 	(void)read_bytes(decoder); /* the reason */
 }
 
+static void read_anchor(struct decoder *decoder)
+{
+	struct whole_table *table = decoder->table;
+	uint64_t anchor = read_position(decoder), distance = read_number(decoder);
+
+	if (os.violated)
+		return;
+	uint32_t stream = model.records[anchor].event->stream;
+
+	require(table->anchors[stream] == (distance == 0 ? anchor : 0));
+	table->anchors[stream] = distance == 0 ? 0 : anchor;
+	table->bookmarks[stream] = distance == 0 ? 0 : anchor - distance + 1;
+}
+
 static void read_operation(struct decoder *decoder)
 {
 	uint64_t operation = read_number(decoder);
@@ -183,6 +197,8 @@ static void read_operation(struct decoder *decoder)
 
 		ASSERT(stream < WHOLE_STREAMS_MAX);
 		decoder->table->bookmarks[stream] = read_number(decoder);
+	} else if (operation == OP_ANCHOR) {
+		read_anchor(decoder);
 	} else {
 		require(operation == OP_UNORDERED);
 	}

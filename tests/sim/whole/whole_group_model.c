@@ -47,12 +47,13 @@ uint32_t group_key_of(const struct whole_table *table, uint64_t position)
 	return table->key_kind == WHOLE_KEY_TAG && event->tag < WHOLE_TAGS ? event->tag + 1 : 0;
 }
 
-/* Returns whether a leader may no longer know the event's key. */
+/* Returns whether a leader may no longer know the event's key, or may have taken it out of its key. */
 static bool may_lack_key(const struct whole_table *table, uint64_t position)
 {
 	const struct whole_record *record = &model.records[position];
 
-	return (table->key_kind == WHOLE_KEY_TAG && record->tags_erased_at != 0) ||
+	return (table->key_kind == WHOLE_KEY_TAG &&
+		(record->tags_erased_at != 0 || record->hidden_at != 0)) ||
 	       (record->hidden_at != 0 && model_is_collectable(position, model.head));
 }
 
@@ -68,18 +69,32 @@ static bool matches(const struct whole_table *table, uint64_t position, uint64_t
 	       model_matches(table->plan.query, table->plan.query_name, position, head);
 }
 
+/* Returns whether the event is deleted permanently, or was deleted while the group had no room for it. */
+static bool may_be_dropped(const struct whole_group *group, uint64_t position)
+{
+	const struct whole_record *record = &model.records[position];
+
+	if (record->hidden_at == 0)
+		return false;
+	const struct whole_state *state = model_state(record->event->stream, model.head);
+
+	return record->hidden_at <= group->evicted_at || record->version < state->kept_from ||
+	       (state->life != WHOLE_LIVE &&
+		state->undelete_until < model.records[model.head].created);
+}
+
 bool group_owes(const struct whole_group *group, uint64_t position)
 {
-	return model.records[position].hidden_at == 0 &&
-	       matches(&group->table, position, model.head) &&
+	return matches(&group->table, position, model.head) && !may_be_dropped(group, position) &&
 	       group->events[position].fate == WHOLE_FATE_OPEN;
 }
 
 static bool is_bookmarked(const struct whole_table *table, uint64_t position)
 {
-	uint64_t bookmark = table->bookmarks[model.records[position].event->stream];
+	uint32_t stream = model.records[position].event->stream;
 
-	return bookmark != 0 && bookmark <= position;
+	return table->bookmarks[stream] != 0 && table->bookmarks[stream] <= position &&
+	       (table->anchors[stream] == 0 || position <= table->anchors[stream]);
 }
 
 /* ---- leases ---- */
@@ -162,7 +177,8 @@ static enum whole_fate fate_of(const struct change *change, const struct whole_e
 		return WHOLE_FATE_ACKED;
 	if (change->group->skip_sent[entry->position] && (entry->is_parked || lease != NULL))
 		return WHOLE_FATE_SKIPPED;
-	return model.records[entry->position].hidden_at != 0 ? WHOLE_FATE_DROPPED : WHOLE_FATE_OPEN;
+	return may_be_dropped(change->group, entry->position) ? WHOLE_FATE_DROPPED
+							      : WHOLE_FATE_OPEN;
 }
 
 static void check_ack_order(const struct change *change, uint64_t position)
@@ -312,7 +328,7 @@ static void check_limits(const struct change *change)
 	uint32_t bookmarks = bookmarks_of(table);
 
 	/* A refill adds the room that there was at its start, and at least one entry. */
-	if (table->count > 2 * whole.limits.group_entries + WHOLE_PARKED_MAX +
+	if (table->count > 2 * whole.limits.group_entries + WHOLE_PARKED_MAX + WHOLE_SUSPENDED_MAX +
 				   whole.limits.group_bookmarks ||
 	    bookmarks > whole.limits.group_bookmarks)
 		os_violation("group %s has %u entries and %u bookmarks, which exceeds its limits",
@@ -439,7 +455,8 @@ uint32_t group_count_parked(const struct whole_group *group)
 	uint32_t count = 0;
 
 	for (uint32_t i = 0; i < group->table.count; i++)
-		count += group->table.entries[i].is_parked;
+		count += group->table.entries[i].is_parked &&
+			 model_is_visible(group->table.entries[i].position, model.head);
 	return count;
 }
 
@@ -457,13 +474,12 @@ bool group_is_drained(const struct whole_group *group)
 				? &table->entries[next++]
 				: NULL;
 
-		if (!matches(table, at, 0) || group->events[at].fate != WHOLE_FATE_OPEN)
+		if (!matches(table, at, 0) || group->events[at].fate != WHOLE_FATE_OPEN ||
+		    !model_is_visible(at, model.head))
 			continue;
 		uint32_t key = group_key_of(table, at);
 
 		if (entry != NULL && entry->is_parked) {
-			if (!model_is_visible(at, model.head))
-				return false; /* the leader drops it within a second */
 			is_blocked[key] = key != 0;
 		} else if (is_blocked[key]) {
 			blocked++;

@@ -19,6 +19,8 @@ struct groups *wrap_groups_new(struct node *node)
 
 	groups->limits = (struct group_limits){
 		.entries = (uint32_t)whole.limits.group_entries,
+		.suspended = WHOLE_SUSPENDED_MAX,
+		.bookmarks = (uint32_t)whole.limits.group_bookmarks,
 		.bookmark_bytes = (uint32_t)whole.limits.group_bookmarks * BOOKMARK_BYTES_MAX,
 		.reason_bytes = REASON_BYTES};
 	return groups;
@@ -30,6 +32,10 @@ bool wrap_group_save(struct group *group)
 {
 	if (group->table != NULL)
 		group_table_check(group->table);
+	for (uint32_t i = 0; group->table != NULL && group->table->has_evicted && i < WHOLE_GROUPS;
+	     i++)
+		if (span_equal_string(group->name, whole_groups[i].name))
+			whole_groups[i].evicted_at = model.head;
 	if (group->journal.records >= whole.limits.snapshot_records)
 		group->journal.records = UINT32_MAX;
 	return real_group_save(group);
@@ -153,7 +159,9 @@ static const char *load_problem(struct loading *loading, struct span bytes, uint
 		records[i - 1] = (struct group_journal_record){checkpoint.epoch, checkpoint.group};
 	}
 	int status = group_journal_load(&load, &table, &error);
-	bool is_same = digest_of(table) == digest;
+	/* A node that has collected an anchor does not restore its bookmark. */
+	bool is_same =
+		digest_of(table) == digest || (table != NULL && table->stale_anchors.size > 0);
 
 	group_table_free(table);
 	memory_free(records);

@@ -174,7 +174,7 @@ static void get_group(struct whole_client *client, uint32_t number)
 	uint64_t floor = field_number(call.result, "floor");
 
 	for (uint64_t position = plan->after + 1; position <= floor; position++)
-		if (group_owes(group, position))
+		if (model.records[position].hidden_at == 0 && group_owes(group, position))
 			os_violation("group %s reports the floor %" PRIu64 ", but event %" PRIu64
 				     " is not done",
 				     group->name, floor, position);

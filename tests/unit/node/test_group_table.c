@@ -5,7 +5,7 @@
 #include "tests/unit/unit.h"
 
 #include "node/group/journal.h"
-#include "node/group/lease.h"
+#include "node/group/suspend.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -15,7 +15,8 @@
 #define RECORDS 4096u
 #define DEMANDS 3u
 
-static const struct group_limits limits = {.entries = 8, .bookmark_bytes = 60, .reason_bytes = 40};
+static const struct group_limits limits = {
+	.entries = 8, .suspended = 8, .bookmarks = 4, .bookmark_bytes = 60, .reason_bytes = 40};
 static const char *const stream_names[STREAMS] = {"a", "b", "c", "d", "e"};
 
 struct world {
@@ -160,6 +161,7 @@ static void save(struct world *world)
 
 	assert_int_equal(loaded->cursor, world->table->cursor);
 	assert_int_equal(loaded->entries.count, world->table->entries.count);
+	assert_int_equal(loaded->bookmark_count, world->table->bookmark_count);
 	assert_int_equal(loaded->bookmark_bytes, world->table->bookmark_bytes);
 	for (uint64_t position = 1; position <= EVENTS; position++)
 		if (group_table_find(world->table, position) != NULL)
@@ -191,7 +193,7 @@ static void scan(struct world *world)
 		return;
 	}
 	uint64_t next = refill->bookmark;
-	uint8_t stream = world->stream_of[next];
+	uint8_t stream = (uint8_t)(refill->name[0] - 'a');
 
 	for (uint32_t room = 1 + draw(world, 3); next <= table->cursor; next++) {
 		const struct group_event event = event_at(world, next);
@@ -223,7 +225,7 @@ static void fetch(struct world *world)
 	}
 	group_leases_deal(world->table, &queue, &deal);
 	if (demands[0].lease == NULL && group_table_room(world->table) == 0)
-		(void)group_table_bookmark_largest(world->table);
+		(void)group_table_bookmark_blocked(world->table);
 	for (uint32_t i = 0; i < DEMANDS; i++) {
 		uint32_t held = demands[i].lease != NULL ? demands[i].lease->held : 0;
 
@@ -333,11 +335,24 @@ static void pass_time(struct world *world)
 		world->is_deleted[1 + draw(world, EVENTS)] = true;
 }
 
+/* Every deletion is permanent here. */
+static void review(struct world *world)
+{
+	const struct group_deal deal = {.is_deleted = is_deleted, .arg = world};
+	struct buffer found = {0};
+
+	group_table_follow_deletions(world->table, &deal);
+	group_review_begin(world->table, &deal, 3, &found);
+	for (size_t i = 0; i < found.size / sizeof(uint64_t); i++)
+		group_table_drop(world->table, ((const uint64_t *)(const void *)found.data)[i]);
+	buffer_close(&found);
+}
+
 static void run_seed(uint64_t seed)
 {
 	static void (*const operations[])(struct world *) = {
 		scan,        scan,          fetch,  fetch,     acknowledge, acknowledge,
-		acknowledge, decide_append, unpark, pass_time, save};
+		acknowledge, decide_append, unpark, pass_time, save,        review};
 	static const uint8_t all_events[4];
 	struct world *world = memory_zeroed(1, sizeof *world);
 	struct group_settings settings = group_settings_default();
@@ -354,6 +369,7 @@ static void run_seed(uint64_t seed)
 	save(world);
 	/* The journal's capacity ends the run if the group stops making progress. */
 	while (world->table->cursor < EVENTS || !TAILQ_EMPTY(&world->table->keys)) {
+		world->table->anchors_bookmarks = world->table->cursor > seed % 3 * EVENTS / 2;
 		operations[draw(world, COUNT_OF(operations))](world);
 		check_against_model(world);
 	}
@@ -452,12 +468,40 @@ static void a_leader_may_have_an_event_that_its_predecessor_had_collected(void *
 	memory_free(world);
 }
 
+static void a_bookmark_ends_with_its_collected_anchor_on_later_leaders_too(void **state)
+{
+	struct world *world = memory_zeroed(1, sizeof *world);
+	static const uint8_t all_events[4];
+	struct group_settings settings = group_settings_default();
+
+	(void)state;
+	settings.query = span_of(all_events, sizeof all_events);
+	world->table = group_table_new(group_definition_new(&settings, 1), &limits, 0);
+	world->table->anchors_bookmarks = true;
+	scan(world);
+	assert_true(group_table_bookmark_blocked(world->table));
+	group_journal_write_snapshot(world->table, next_record(world));
+	fail_over(world, 0);
+	assert_int_equal(bookmark_of(world->table, "a"), 2);
+	fail_over(world, limits.entries);
+	scan(world);
+	group_journal_write_delta(world->table, next_record(world));
+	fail_over(world, 0);
+	assert_int_equal(bookmark_of(world->table, "a"), 0);
+	assert_non_null(group_table_find(world->table, limits.entries + 1));
+	group_table_free(world->table);
+	for (size_t i = 0; i < world->record_count; i++)
+		buffer_close(&world->records[i]);
+	memory_free(world);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(every_event_is_done_once_and_in_order),
 		cmocka_unit_test(a_truncated_journal_is_rejected_or_loads),
 		cmocka_unit_test(a_leader_may_have_an_event_that_its_predecessor_had_collected),
+		cmocka_unit_test(a_bookmark_ends_with_its_collected_anchor_on_later_leaders_too),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
