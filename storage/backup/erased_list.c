@@ -79,6 +79,8 @@ static int next_line(struct text *text, struct span *line, struct error *error)
 		}
 		if (left == 0)
 			return 0;
+		if (end == NULL) /* lines may also end in a carriage return alone */
+			end = memchr(start, '\r', left);
 		end = end != NULL ? end + 1 : start + left;
 		text->taken += (size_t)(end - start);
 		text->line++;
@@ -235,7 +237,7 @@ static bool read_members(struct span json, struct line *line)
 		for (size_t i = 0; i < sizeof members / sizeof members[0]; i++)
 			if (span_equal_string(key, members[i].name))
 				*members[i].value = value;
-	return rc == 0;
+	return rc == 0 && scan_space(object.at, object.end) == object.end;
 }
 
 static bool take_header(struct erased_list *list, const struct line *line)

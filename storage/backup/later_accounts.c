@@ -133,7 +133,8 @@ static int apply_record(const struct record *record, struct store *store, struct
 	add_line(report, kind, name,
 		 account.deleted ? " was removed later, and stays removed\n"
 				 : " was changed later, and keeps that change\n");
-	if (manifest->level < LEVEL_LIMITS) /* a restore does not raise the level */
+	/* A restore does not raise the level. */
+	if (manifest->level < (account.deleted ? LEVEL_REVISED : LEVEL_LIMITS))
 		memset(account.limits, 0, sizeof account.limits);
 	account_fields(kind, name, &account, id, &text, &fields);
 	backup_item_append(&fields, version + 1, manifest, &sealed);

@@ -48,6 +48,7 @@ class RestoreTest(RestoreCase):
         text = self.export_erasures("list")
         forms = [(text + "\n", "utf-8"), (text, "utf-8-sig"), (text.rstrip(), "utf-16-be"), (text, "utf-32")]
         forms += [(text.replace("\n", "\r\n"), "utf-16"), ("\n " + text.replace("\n", " \n\n\t"), "utf-8")]
+        forms += [(text.replace("\n", "\r"), "utf-8")]
         for content, encoding in forms:
             pathlib.Path(self.path("list")).write_bytes(content.encode(encoding))
             code, output = self.try_restore("old", "--erasures", self.path("list"))
