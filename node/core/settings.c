@@ -48,7 +48,7 @@ static const struct setting rows[] = {
 	       "its data."),
 	LITERAL("node", "cluster-name", cluster_name, NODE_CLUSTER_NAME, "NAME",
 		"The cluster's name. It must be the same on all nodes; nodes with different names "
-		"reject each other."),
+		"reject each other. If it is not set, an existing data directory keeps its name."),
 	LITERAL("node", "data-dir", data_dir, NULL, "DIR",
 		"The node's data directory. It is created if it does not exist, and must not be "
 		"shared."),
