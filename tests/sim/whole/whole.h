@@ -440,6 +440,8 @@ void whole_join_start_in_stages(void); /* starts the initial members */
 void whole_join_lose_disk(
 	struct whole_node *node); /* does nothing if the cluster cannot afford it */
 bool whole_join_is_over(void);
+/* Returns whether the planned fault could not strike any more if this node were replaced. */
+bool whole_join_needs(const struct whole_node *node);
 void whole_join_look(struct whole_node *node); /* on the node's loop */
 
 /* ---- whole_rot.c: a flipped bit in a power cut ---- */

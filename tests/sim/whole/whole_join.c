@@ -42,19 +42,26 @@ bool whole_join_uses_auto_join(const struct whole_node *node)
 	       node->process->number <= whole.options.nodes;
 }
 
-/* The node finds the cluster only through the other initial members. */
-static bool has_other_initial_member(const struct whole_node *node)
+/* A node finds the cluster only through another initial member. */
+static unsigned count_initial_members(void)
 {
+	unsigned count = 0;
+
 	for (unsigned i = 0; i < whole.options.nodes; i++)
-		if (&whole.nodes[i] != node && whole_node_in_use(&whole.nodes[i]))
-			return true;
-	return false;
+		count += whole_node_in_use(&whole.nodes[i]);
+	return count;
+}
+
+bool whole_join_needs(const struct whole_node *node)
+{
+	return whole_join_uses_auto_join(node) && whole.outcome->struck[WHOLE_FAULT_REJOIN] == 0 &&
+	       count_initial_members() <= 2;
 }
 
 void whole_join_lose_disk(struct whole_node *node)
 {
 	if (!whole_join_uses_auto_join(node) || node->id != node->process->number ||
-	    node->excused || !has_other_initial_member(node) || !whole_members_settled() ||
+	    node->excused || count_initial_members() < 2 || !whole_members_settled() ||
 	    !whole_rot_is_over() || whole_raft_voters() != whole.options.nodes)
 		return;
 	os_trace("%s loses its disk, and is to join again", node->process->name);

@@ -52,7 +52,7 @@ bool whole_members_replace(struct whole_node *node, bool lost)
 {
 	bool add_first = os_chance(500);
 
-	if (!may_replace(node, lost) || (lost && !whole_rot_is_over()))
+	if (!may_replace(node, lost) || whole_join_needs(node) || (lost && !whole_rot_is_over()))
 		return false;
 	operator.old = node->process->number;
 	operator.lost = lost;
