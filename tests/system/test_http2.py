@@ -1,5 +1,6 @@
 """The HTTP API over HTTP/2, and KurrentDB's health checks."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -105,6 +106,38 @@ class Http2Test(GrpcCase):
             self.assertEqual(post(channel, "append", {"stream": stream, "events": [event]})[0], 200)
         read_until(slow, lambda: slow.data.count(b'"Large"') == 40)
         self.assertEqual(slow.trailers["content-type"].split(";")[0], "text/event-stream")
+
+    def test_a_client_with_many_subscriptions_is_asked_to_open_another_connection(self):
+        channel, path = self.channel(), f"/v1/subscribe?stream={self.new_stream()}"
+        calls = [begin(channel, "GET", path) for _ in range(1025)]
+        self.assertEqual(response_of(calls.pop())[0], 503)
+        read_until(calls[0], lambda: channel.goaway and all(call.data for call in calls))
+        self.assertFalse(any(call.ended for call in calls))
+
+    def test_a_subscription_ends_when_its_token_is_revoked(self):
+        name = self.new_stream("reader").replace(".", "-")
+        token = self.client.call("token_make", {"token": name, "grants": ["reader:*"]}, 60)["token"]
+        call = begin(self.channel(authorization="Bearer " + token), "GET", f"/v1/subscribe?stream={name}")
+        read_until(call, lambda: call.data)
+        self.client.call("token_revoke", {"token": name}, 60)
+        self.assertIn(b"event: dropped", response_of(call)[1])
+
+
+class ConnectionLimitTest(OwnCase):
+    nodes = 1
+    settings = ("max-connections=4",)
+
+    def test_a_connection_beyond_the_limit_can_ask_only_for_health(self):
+        def connect_beyond():
+            channel = Channel.to(self.cluster[1])
+            self.addCleanup(channel.close)
+            # On a busy machine, the node may close such a connection before the requests arrive.
+            with contextlib.suppress(OSError):
+                calls = begin(channel, "GET", "/livez"), begin(channel, "POST", "/v1/ping")
+                return [response_of(call)[0] for call in calls] == [200, 503]
+            return False
+
+        self.until(connect_beyond)
 
 
 class MonitoringPortTest(OwnCase):
