@@ -276,12 +276,14 @@ static void rest(const struct expiry *expiry, struct aged *aged)
 	aged->due = expiry->now + (late < LATE_MIN ? LATE_MIN : late > LATE_MAX ? LATE_MAX : late);
 }
 
-/* The oldest event is of then; no event that comes later is old before that. */
+/* Postpones the next look until an event of time `created` expires. With the longest ages, that is beyond the clock's range. */
 static void wait_for(const struct expiry *expiry, struct aged *aged, int64_t created)
 {
+	int64_t expires = created > INT64_MAX - aged->age ? INT64_MAX : created + aged->age;
+
 	rest(expiry, aged);
-	if (created + aged->age > aged->due)
-		aged->due = created + aged->age;
+	if (expires > aged->due)
+		aged->due = expires;
 }
 
 static int look_at_stream(struct expiry *expiry, struct aged *aged, struct span stream,

@@ -405,6 +405,26 @@ static void the_records_of_truncations_do_not_pile_up(void **state)
 	free_world(world);
 }
 
+/* The time of expiry does not fit into 63 bits. `make asan` detects an overflow. */
+static void the_longest_age_expires_nothing(void **state)
+{
+	struct world *world = memory_zeroed(1, sizeof *world);
+
+	(void)state;
+	world->now = 1800000000 * SECOND;
+	feed_place_init(&world->place, true);
+	world->store = feed_store(&world->place);
+	world->expiry = expiry_new(world->store, 0);
+	append_to(world, 0);
+	append_to(world, 1);
+	set_age(world, true, 0, LIMIT_RETENTION_AGE_S);
+	set_age(world, false, 1, LIMIT_RETENTION_AGE_S);
+	for (int day = 0; day < 3; day++, world->now += 86400 * SECOND)
+		expire(world, false);
+	assert_int_equal(world->items, 0);
+	free_world(world);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -414,6 +434,7 @@ int main(void)
 		cmocka_unit_test(a_round_ends_although_events_get_old_meanwhile),
 		cmocka_unit_test(thousands_of_streams_are_truncated_less_often),
 		cmocka_unit_test(the_records_of_truncations_do_not_pile_up),
+		cmocka_unit_test(the_longest_age_expires_nothing),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
