@@ -11,6 +11,7 @@
 #include "base/memory.h"
 #include "base/thread.h"
 #include "storage/compaction.h"
+#include "storage/flusher_step.h"
 #include "storage/gc/pace.h"
 
 #include <errno.h>
@@ -27,8 +28,8 @@ struct flusher {
 	struct compaction *compaction;
 	/* Only the thread looks at these three. */
 	struct pace pace;
-	int64_t haste_ns;     /* when a step last looked whether it holds up a flush */
-	bool scrubs;          /* the last step was one of a scrub or a compaction */
+	int64_t haste_ns; /* when a step last looked whether it holds up a flush */
+	enum flusher_step last_step;
 	pthread_mutex_t lock; /* guards the fields below, except the atomic ones */
 	pthread_cond_t wake;  /* the flush thread waits for a reason to flush */
 	pthread_cond_t done;  /* callers of flusher_wait wait for their index */
@@ -238,16 +239,16 @@ static void end_step(struct flusher *flusher, bool trims, bool scrubs)
 
 	store_get_status(store, &status);
 	const struct pace_step step = {.removed = status.removed,
-				       .has_left = trims && !flusher->scrubs,
+				       .has_left =
+					       trims && flusher->last_step == FLUSHER_STEP_REMOVE,
 				       .is_awaited = scrubs || store_is_erasing(store)};
 
 	pace_end_step(&flusher->pace, &step, clock_monotonic_ns());
 }
 
 /*
- * Take steps until nothing is left to do, or the next flush is due. A node that flushes without a pause takes one between two
- * flushes, when it has rested. Removal and scrubbing take turns, since under load removal always has something left. The lock
- * is held on entry and on return.
+ * Takes steps until nothing is left to do, or the next flush is due. A node that flushes continuously takes one step between two
+ * flushes, once it has rested. The lock is held on entry and on return.
  */
 static void take_steps(struct flusher *flusher)
 {
@@ -257,13 +258,14 @@ static void take_steps(struct flusher *flusher)
 	struct error error;
 
 	while ((trims || scrubs) && !flusher->failed && rest(flusher) && !flusher->stopping) {
-		flusher->scrubs = scrubs && !(trims && flusher->scrubs);
+		flusher->last_step = flusher_choose_step(flusher->last_step, trims, scrubs);
 		uint64_t room = flusher->options.room;
 
 		pace_begin_step(&flusher->pace, clock_monotonic_ns());
 		pthread_mutex_unlock(&flusher->lock);
-		int rc = flusher->scrubs ? take_rebuild_step(flusher, room, &error)
-					 : store_gc(store, &trims, &error);
+		int rc = flusher->last_step == FLUSHER_STEP_REBUILD
+				 ? take_rebuild_step(flusher, room, &error)
+				 : store_gc(store, &trims, &error);
 		if (rc != 0)
 			flusher->options.failed(flusher->options.arg, &error);
 		scrubs = wants_rebuild(flusher);

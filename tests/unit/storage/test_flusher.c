@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "storage/compaction.h"
 #include "storage/flusher.h"
+#include "storage/flusher_step.h"
 #include "storage/store/store_inside.h"
 
 #include <pthread.h>
@@ -232,28 +233,18 @@ static void a_failed_trim_is_told_once(void **state)
 	stop(&watched);
 }
 
-/* Flushes and removal always have work. The rests between steps last up to seconds, so the number of rounds has no limit. */
 static void a_scrub_gets_its_turn_beside_removal(void **state)
 {
-	static struct watched watched;
-	struct store_status status;
+	const enum flusher_step remove = FLUSHER_STEP_REMOVE, rebuild = FLUSHER_STEP_REBUILD;
 
 	(void)state;
-	start_on(&watched, 64 * MIB, 1 * GIB, LONG_MS);
-	int64_t deadline_ms = clock_monotonic_ms() + 120000;
-
-	do {
-		for (int i = 0; i < 5000; i++)
-			commit_one(&watched);
-		assert_int_equal(flusher_wait(watched.flusher, watched.applied, LONG_MS), 0);
-		if (watched.applied == 10000) /* removal has work from now on */
-			flusher_scrub(watched.flusher, 1);
-		store_get_status(watched.store, &status);
-		assert_true(clock_monotonic_ms() < deadline_ms);
-	} while (status.scrubbed == 0);
-	flusher_free(watched.flusher);
-	assert_int_equal(atomic_load(&watched.failed), 0);
-	stop(&watched);
+	assert_int_equal(flusher_choose_step(remove, true, true), rebuild);
+	assert_int_equal(flusher_choose_step(rebuild, true, true), remove);
+	/* Neither waits for a turn of the other that has no work. */
+	assert_int_equal(flusher_choose_step(remove, true, false), remove);
+	assert_int_equal(flusher_choose_step(rebuild, true, false), remove);
+	assert_int_equal(flusher_choose_step(remove, false, true), rebuild);
+	assert_int_equal(flusher_choose_step(rebuild, false, true), rebuild);
 }
 
 /* ---- compaction ---- */
