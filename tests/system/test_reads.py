@@ -302,12 +302,6 @@ class ConsistencyTest(SharedCase):
                 )
                 self.assertIsInstance(answer["head"], int)
 
-    def test_local_is_the_default(self):
-        stream = self.new_stream()
-        self.append(self.client, stream)
-        for consistency in ({}, {"consistency": "local"}):
-            self.client.call("read_all", consistency)
-
     def test_waiting_reads_do_not_hold_up_others(self):
         waiting, expiring = (
             [self.client.begin("read_all", {"consistency": {"at_least": LARGE}, "timeout_ms": ms}) for _ in range(100)]

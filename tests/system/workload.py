@@ -17,7 +17,8 @@ from cluster import ClusterError
 
 CALL_TIMEOUT_MS = 2000
 NO_ANSWER_SECONDS = 6  # a client then gives up on a node that was struck
-HANG_SECONDS = 42  # a node that was left alone must have responded by then, even on a machine that stalls
+# This only detects hangs. The whole-node simulator checks that a node responds within the request's timeout.
+HANG_SECONDS = 42
 SHARED_STREAMS = 20
 SILENCE_SECONDS = 3  # a subscriber that hears nothing looks elsewhere
 CALM_SECONDS = 90
