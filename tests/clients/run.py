@@ -31,7 +31,6 @@ from stores import One, Secure, Three  # noqa: E402
 
 ANY = "…"
 ANSWER_SECONDS = 60
-TIMED_ATTEMPTS = 4
 JOBS = 5
 ABOUT_THE_STEP = {"client", "row", "result", "error", "within_ms", "eventually_ms", "lengths", "repeat", "save"}
 PYTHON_PATH = {"PYTHONPATH": os.path.join(ROOT, "client", "python"), "PYTHONDONTWRITEBYTECODE": "1"}
@@ -88,14 +87,11 @@ class AsConnection:
         write = write and method != "cluster_status"
         params = test_protocol.from_wire(params)
         timeout = {"timeout_ms": params.pop("timeout_ms")} if "timeout_ms" in params else {}
-        for _ in range(3):
-            answer = self.client.ask(do="call", method=method, params=params, write=write, **timeout)
-            # Where processors are busy, a client's own deadline can come before the answer that the page shows.
-            if "no response from" not in answer.get("error", {}).get("message", ""):
-                break
-        if "error" in answer:
-            del answer["error"]["outcome_unknown"]
-            raise RpcError(answer["error"])
+        answer = self.client.ask(do="call", method=method, params=params, write=write, **timeout)
+        if error := answer.get("error"):
+            outcome = "unknown" if error.pop("outcome_unknown") else "none"
+            # The client's own timeout may come first. It must state the same outcome as the node's.
+            raise RpcError({**error, "outcome": outcome} if error["code"] == "TIMEOUT" else error)
         return answer["result"]
 
 
@@ -151,19 +147,6 @@ class CaseTest(unittest.TestCase):
         return f"{self.client}: {self.case['case']}"
 
     def run_case(self):
-        # A stall can fail a case that depends on a short timeout, so such a case is repeated on a new cluster.
-        for _ in range(TIMED_ATTEMPTS - 1 if self.case.get("timed") else 0):
-            try:
-                self.run_steps()
-                return
-            except AssertionError as failure:
-                print(f"{self}: trying again after {failure}", file=sys.stderr)
-            self.doCleanups()
-            self.clients.clear()
-            _stores.pop(type(self.store)).close()
-        self.run_steps()
-
-    def run_steps(self):
         self.store = store_for(self.case)
         needs = self.case.get("needs")
         if needs and needs not in self.store.cluster[1].call("hello"):

@@ -1,4 +1,5 @@
 /* libannal for the cases: a request a line on standard input, an answer a line. See ../README.md. */
+#include "tests/clients/c/clock_skip.h"
 #include "tests/clients/c/consumers.h"
 #include "tests/clients/c/groups.h"
 #include "tests/clients/c/request.h"
@@ -440,7 +441,7 @@ static void decide(void *request, const struct annal_event *events, size_t count
 	json_object_set_new(request, "calls", json_integer((json_int_t)calls + 1));
 	for (size_t i = 0; calls == 0 && i < json_array_size(meanwhile); i++)
 		json_decref(answer(json_array_get(meanwhile, i)));
-	usleep(1000 * (useconds_t)number(request, "sleep_ms"));
+	clock_skip_ms(number(request, "skip_ms"));
 	fill_writes(append, list, NULL);
 	json_decref(list);
 }

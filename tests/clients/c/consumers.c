@@ -117,8 +117,6 @@ static void *run(void *arg)
 
 static struct consumer *add(const char *url, json_t *request)
 {
-	json_int_t claim_ms = json_integer_value(json_object_get(request, "claim_ms"));
-
 	ASSERT(count < CONSUMERS_MAX);
 	struct consumer *consumer = &consumers[count++];
 
@@ -129,7 +127,7 @@ static struct consumer *add(const char *url, json_t *request)
 				      .running = true};
 	consumer->process = (struct process){.url = url,
 					     .name = text(consumer->request, "name"),
-					     .claim_ms = claim_ms > 0 ? (uint32_t)claim_ms : 10000,
+					     .claim_ms = 10000,
 					     .handle = handle,
 					     .arg = consumer};
 	return consumer;

@@ -10,7 +10,13 @@ import time
 from uuid import UUID
 
 import annal
-import annal._claim
+
+
+def skip_time(seconds):
+    """Moves the clock that the library reads ahead."""
+    if seconds:
+        earlier = time.monotonic
+        time.monotonic = lambda: earlier() + seconds
 
 
 def query(items):
@@ -74,7 +80,6 @@ class Consumer:
         self.calls, self.erased, self.attempts, self.error = [], [], [], None
         options = some(request, "on_error", "lease_ms", "max_attempts", "retry_ms", "concurrency")
         start = "end" if request.get("from_end") else "beginning"
-        annal._claim.CLAIM_SECONDS = request.get("claim_ms", 10_000) / 1000
         getattr(store, request["do"])(request["name"], query(request["query"]), start=start, **options)(self.handle)
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.thread.start()
@@ -145,7 +150,7 @@ class Requests:
             for other in request.get("meanwhile", []) if not seen else ():
                 getattr(self, other["do"])(other)
             seen.append([{"data": event.data, "erased": event.erased} for event in events])
-            time.sleep(request.get("sleep_ms", 0) / 1000)
+            skip_time(request.get("skip_ms", 0) / 1000)
             return new(request["event"])
 
         def fold(state, event):

@@ -3,6 +3,7 @@
 import importlib.util
 import logging
 import os
+import re
 import threading
 import time
 import unittest
@@ -38,15 +39,25 @@ def in_thread(work):
     return future
 
 
-def eventually(attempt):
-    """Repeat an attempt whose subject is a short timeout until it passes, so that a stall cannot fail the test."""
+def diagnosis(store):
+    """Return the error of a client whose URL is unusable, once the client has heard anything from that address.
+
+    Only a call's timeout reveals the error. A call that ends before the address has reacted is not a result."""
     deadline = time.monotonic() + PATIENCE
     while True:
         try:
-            return attempt()
-        except (AssertionError, annal.Unavailable):
-            if time.monotonic() > deadline:
-                raise
+            store.head(timeout=0.5)
+        except annal.AnnalError as error:
+            if not re.search("no response|does not respond|not tried", str(error)) or time.monotonic() > deadline:
+                return str(error)
+        else:
+            raise AssertionError("the call succeeded")
+
+
+def skip_time(case, seconds):
+    """Move the clock that the library reads ahead, until the test ends."""
+    earlier = time.monotonic
+    case.enterContext(mock.patch("time.monotonic", lambda: earlier() + seconds))
 
 
 class Collector(logging.Handler):

@@ -20,7 +20,7 @@ import warnings
 from datetime import date, datetime
 from uuid import UUID, uuid4
 
-from support import PATIENCE, eventually, example
+from support import PATIENCE, diagnosis, example, skip_time
 
 import annal
 import annal.testing
@@ -160,8 +160,7 @@ class EventTest(Case):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             store = annal.connect(f"annal://127.0.0.1:{server.server_address[1]}")
             self.addCleanup(store.close)
-            words = "before the handshake; check that this is a client port"
-            eventually(lambda: self.assertRaisesRegex(annal.Unavailable, words, store.head, timeout=0.5))
+            self.assertIn("before the handshake; check that this is a client port", diagnosis(store))
             server.shutdown()
 
     def test_what_no_message_holds_is_not_sent(self):
@@ -287,14 +286,13 @@ class ManyTest(Case):
 
         def decision(events):
             annal.connect().append(new(f"Busy-{self.name}", "T", tags=tag))
+            skip_time(self, 250)
             return new(f"Busy-{self.name}", "T", tags=tag)
 
-        def attempt():
-            with self.assertRaises(annal.ConditionFailed) as failed:
-                self.store.decide(query(tags=tag), decision, timeout=1)
-            return failed.exception
-
-        self.assertTrue(eventually(attempt).events)
+        with self.assertRaises(annal.ConditionFailed) as failed:
+            self.store.decide(query(tags=tag), decision, timeout=600)
+        self.assertTrue(failed.exception.events)
+        self.assertEqual(self.store.count(query(tags=tag)), 3)
 
 
 class ProcessTest(Case):

@@ -10,10 +10,11 @@ import threading
 import time
 from unittest import mock
 
-from support import PATIENCE, NodeCase, eventually, in_thread
+from support import PATIENCE, NodeCase, in_thread
 
 import annal
 from annal import new
+from annal._node import Call
 
 FREEZES = """
 import annal, annal._claim, signal, sys
@@ -288,19 +289,22 @@ class ProgressTest(ConsumerCase):
 
 class ClaimTest(ConsumerCase):
     def test_a_handler_that_blocks_longer_than_the_claim_keeps_it(self):
+        """The client renews a short claim. The node is asked for a long one, so that no stall can make it expire."""
         self.short_claims()
         self.append(1)
-        eventually(self.block_longer_than_the_claim)  # a stall can cost the claim, but without renewals none is kept
-
-    def block_longer_than_the_claim(self):
-        self.name += "x"
         renewals = []
+
+        def long_claim(method, params, _timeout, **options):
+            return Call(method, {**params, "ttl_ms": 600_000} if method == "claim" else params, PATIENCE, **options)
+
+        self.enterContext(mock.patch("annal._claim.Call", long_claim))
 
         def handler(_event):
             claim = store._consumers[self.name].claim
-            expiry = claim.held_until
+            expiry, stored_expiry = claim.held_until, self.store.call("claim_get", {"consumer": self.name})["expires"]
             self.until(lambda: not 0 < claim.held_until <= expiry + claim.seconds)  # this blocks the event loop
             renewals.append(claim.held_until > 0 and claim.epoch == self.checkpoint().epoch)
+            renewals.append(self.store.call("claim_get", {"consumer": self.name})["expires"] > stored_expiry)
             store.stop()
             return new(f"Out-{self.name}", "T")
 
@@ -312,7 +316,7 @@ class ClaimTest(ConsumerCase):
                 await store.run()
 
         asyncio.run(work())
-        self.assertEqual((renewals, len(list(self.store.read(f"Out-{self.name}")))), ([True], 1))
+        self.assertEqual((renewals, len(list(self.store.read(f"Out-{self.name}")))), ([True, True], 1))
 
     def test_a_handler_that_loses_the_claim_each_time_still_makes_progress(self):
         self.short_claims()

@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import unittest
 
-from support import PATIENCE, eventually
+from support import PATIENCE, diagnosis
 
 import annal
 import annal.testing
@@ -56,14 +56,14 @@ class EncryptionTest(unittest.TestCase):
             with self.subTest(ca=ca), annal.connect(self.with_ca(ca)) as store:
                 self.assertRaisesRegex(annal.Unavailable, f"no node could be verified.*{words}", store.head)
         with annal.connect(self.with_ca("").replace("annals:", "annal:").replace("&ca=", "")) as store:
-            eventually(lambda: self.assertRaisesRegex(annal.AnnalError, "annals://", store.head, timeout=0.5))
+            self.assertIn("annals://", diagnosis(store))
 
     def test_the_port_of_nodes_is_told_from_that_of_clients(self):
         with annal.connect(self.url) as store:
             node = store.call("cluster_status")["nodes"][0]
         self.assertIn(node["client_address"], self.url)
         with annal.connect(self.url.replace(node["client_address"], node["address"])) as store:
-            eventually(lambda: self.assertRaisesRegex(annal.Unavailable, "client-listen", store.head, timeout=1))
+            self.assertIn("client-listen", diagnosis(store))
 
     def test_what_is_no_ca_is_refused_at_once(self):
         for ca, words in (("sha256:12", "64 hexadecimal"), ("/there/is/no/such/file", "start with sha256:"),

@@ -3,7 +3,6 @@
 import contextvars
 import enum
 import pickle
-import time
 from collections.abc import Set
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta, tzinfo
@@ -12,7 +11,7 @@ from typing import Literal, NamedTuple, TypedDict
 from unittest import mock
 from uuid import UUID, uuid4
 
-from support import NodeCase, eventually, in_thread
+from support import NodeCase, in_thread, skip_time
 
 import annal
 from annal import Codec, Event, new
@@ -257,15 +256,12 @@ class TypesTest(NodeCase):
 
     def test_a_slow_decision_is_stored_and_reported(self):
         def decision(_):
-            time.sleep(0.6)
+            skip_time(self, 61)
             return new(self.stream, "T")
 
-        def attempt():
-            with mock.patch.object(self.store._client, "_call", wraps=self.store._client._call) as call:
-                self.store.decide(self.query, decision, timeout=0.5)
-            return [timeout for (method, _, timeout), _ in call.call_args_list if method == "append"]
-
-        self.assertEqual(eventually(attempt), [0.5])
+        with mock.patch.object(self.store._client, "_call", wraps=self.store._client._call) as call:
+            self.store.decide(self.query, decision, timeout=60)
+        self.assertEqual([timeout for (method, _, timeout), _ in call.call_args_list if method == "append"], [60])
 
     def test_a_retry_forgets_deleted_events(self):
         def pay_out(balance):

@@ -6,7 +6,7 @@ const { createInterface } = require("node:readline");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { isDeepStrictEqual } = require("node:util");
 const { AnnalError, connect, Park } = require("@annal/client");
-const { inside } = require("./simulated.js");
+const { skipTime } = require("./simulated.js");
 
 const query = (items) =>
   items?.map(({ stream_prefix: streamPrefix, ...item }) => (streamPrefix ? { ...item, streamPrefix } : item));
@@ -173,8 +173,7 @@ const requests = {
   },
 
   async process(request) {
-    const { name, on_error: onError, claim_ms: claimMs } = request;
-    if (claimMs) inside("claim.js").Claim.ttlMs = claimMs;
+    const { name, on_error: onError } = request;
     const report = { calls: [], erased: [], running: true, error: null };
     const options = { onError, start: request.from_end ? "end" : undefined };
     store.process(name, query(request.query), handlerOf(request, report), options);
@@ -238,7 +237,7 @@ const requests = {
     const decision = async (seen) => {
       result.seen = seen;
       if (++result.calls === 1) for (const other of meanwhile) await requests[other.do](other);
-      await sleep(request.sleep_ms ?? 0);
+      skipTime(request.skip_ms ?? 0);
       return event;
     };
     const see = ({ data, erased }) => ({ data, erased });

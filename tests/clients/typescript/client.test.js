@@ -11,7 +11,8 @@ const { after, afterEach, before, beforeEach, describe, it } = require("node:tes
 const { promisify } = require("node:util");
 const annal = require("@annal/client");
 const { startNode } = require("@annal/client/testing");
-const { all, eventually, until } = require("./fixture.js");
+const { all, diagnosis, until } = require("./fixture.js");
+const { skipTime } = require("./simulated.js");
 const { inside } = require("./simulated.js");
 
 inside("claim.js").Claim.ttlMs = 600_000; // no claim expires during a stall
@@ -169,9 +170,7 @@ describe("what is no request", () => {
   it("is told when a port does not greet", async () => {
     const server = createServer((socket) => socket.once("data", () => socket.end())).listen(0, "127.0.0.1");
     await once(server, "listening");
-    const elsewhere = annal.connect(`annal://127.0.0.1:${server.address().port}`);
-    await eventually(() => assert.rejects(elsewhere.head({ timeoutMs: 500 }), /check that this is a client port/));
-    await elsewhere.close();
+    assert.match(await diagnosis(`annal://127.0.0.1:${server.address().port}`), /check that this is a client port/);
     server.close();
   });
 
@@ -253,12 +252,12 @@ describe("decisions", () => {
     const other = annal.connect();
     const decision = async () => {
       await other.append({ ...event });
+      skipTime(250_000);
       return event;
     };
     const isConflict = (error) => error instanceof annal.ConditionFailed && error.events.length > 0;
-    await eventually(() =>
-      assert.rejects(store.decide({ tags: event.tags }, decision, { timeoutMs: 1000 }), isConflict),
-    );
+    await assert.rejects(store.decide({ tags: event.tags }, decision, { timeoutMs: 600_000 }), isConflict);
+    assert.equal(await store.count({ tags: event.tags }), 3);
   });
 
   it("on one stream fold its events and begin at snapshots", async () => {
@@ -390,7 +389,8 @@ describe("a process", () => {
       await once(child.stdout, "data");
       child.kill(signal);
       assert.deepEqual(await ended, [null, signal]);
-      await eventually(() => store.call("claim", { consumer, holder: "the next", ttl_ms: 1000 }, { write: true }));
+      await until(async () => (await store.call("claim_get", { consumer })).holder === undefined);
+      await store.call("claim", { consumer, holder: "the next", ttl_ms: 1000 }, { write: true });
     }
   });
 });
@@ -440,7 +440,8 @@ describe("programs", () => {
     const url = String(await new Promise((resolve) => child.stdout.once("data", resolve))).trim();
     child.kill("SIGKILL");
     const orphan = annal.connect(url);
-    await eventually(() => assert.rejects(orphan.head({ timeoutMs: 300 }), /ECONNREFUSED/));
+    const isRefused = (error) => error.message.includes("ECONNREFUSED");
+    await until(() => orphan.head({ timeoutMs: 300 }).then(() => false, isRefused));
     await orphan.close();
   });
 

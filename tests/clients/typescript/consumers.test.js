@@ -5,7 +5,7 @@ const { spawn } = require("node:child_process");
 const { once } = require("node:events");
 const { beforeEach, describe, it } = require("node:test");
 const annal = require("@annal/client");
-const { all, eventually, until, useNode } = require("./fixture.js");
+const { all, until, useNode } = require("./fixture.js");
 const { inside } = require("./simulated.js");
 
 const { Claim } = inside("claim.js");
@@ -50,11 +50,11 @@ describe("a process", () => {
     const position = await test.put([1]);
     store.process(name, query(), () => assert(false, new RangeError("personal data")), { onError: "retry" });
     store.run();
-    await eventually(async () => {
-      const { holder, failure } = await store.call("claim_get", { consumer: name });
-      assert.deepEqual(failure, { position, reason: "RangeError" });
-      assert(holder.includes(`:${process.pid}:`));
-    });
+    const claim = () => store.call("claim_get", { consumer: name });
+    await until(async () => (await claim()).failure);
+    const { holder, failure } = await claim();
+    assert.deepEqual(failure, { position, reason: "RangeError" });
+    assert(holder.includes(`:${process.pid}:`));
   });
 
   it("that fails leaves the others running, and run() throws its error at the end", async () => {
@@ -110,10 +110,13 @@ describe("a process", () => {
       await store.append({ stream: `Filler-${name}`, type: "T" });
       await store.call("claim", { ...other, ttl_ms: 600_000 }, { write: true });
     };
+    const renewalWasFaster = (error) => {
+      if (!["CLAIM_HELD", "CHECKPOINT_CONFLICT"].includes(error.code)) throw error;
+    };
     let [calls, isTaken] = [0, false];
     store.process(name, query(), async () => {
       calls++;
-      await eventually(takeOver);
+      await until(() => takeOver().then(() => true, renewalWasFaster));
       test.warnings.length = 0;
       isTaken = true;
       return output;

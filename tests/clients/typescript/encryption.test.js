@@ -8,7 +8,7 @@ const { join } = require("node:path");
 const { after, before, describe, it } = require("node:test");
 const annal = require("@annal/client");
 const { startNode } = require("@annal/client/testing");
-const { eventually } = require("./fixture.js");
+const { diagnosis } = require("./fixture.js");
 
 const folder = mkdtempSync(join(tmpdir(), "annal-test-"));
 const key = join(folder, "key");
@@ -32,7 +32,7 @@ async function headOf(url) {
   }
 }
 
-const withCa = (ca, timeoutMs = 60_000) => `${node.url.split("?")[0]}?timeout_ms=${timeoutMs}&ca=${ca}`;
+const withCa = (ca) => `${node.url.split("?")[0]}?timeout_ms=60000&ca=${ca}`;
 
 describe("encryption", () => {
   it("carries large and small events", async () => {
@@ -53,17 +53,15 @@ describe("encryption", () => {
       /no node could be verified.*presented the certificate sha256:/,
     );
     await assert.rejects(headOf(withCa("")), /no node could be verified.*not signed by a trusted authority/);
-    const plain = withCa("", 500).replace("annals:", "annal:").replace("&ca=", "");
-    await eventually(() => assert.rejects(headOf(plain), /annals:\/\//));
+    const plain = withCa("").replace("annals:", "annal:").replace("&ca=", "");
+    assert.match(await diagnosis(plain), /annals:\/\//);
   });
 
   it("tells the port of nodes from that of clients", async () => {
     const store = annal.connect(`${node.url}&timeout_ms=60000`);
     const { nodes } = await store.call("cluster_status");
     await store.close();
-    const url = `${node.url.replace(nodes[0].client_address, nodes[0].address)}&timeout_ms=1000`;
-    assert.notEqual(url, `${node.url}&timeout_ms=1000`);
-    await eventually(() => assert.rejects(headOf(url), /client-listen/));
+    assert.match(await diagnosis(node.url.replace(nodes[0].client_address, nodes[0].address)), /client-listen/);
   });
 
   it("refuses what is no ca at once", () => {

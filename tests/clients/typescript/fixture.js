@@ -53,17 +53,27 @@ async function until(condition) {
   }
 }
 
-/** Repeats an attempt whose calls have short timeouts until it passes, so that a stall cannot fail the test. */
-async function eventually(attempt) {
-  const deadline = Date.now() + 60_000;
-  for (;;) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (Date.now() > deadline) throw error;
-    }
-    await sleep(10);
+/**
+ * Returns the error message of a client whose URL is unusable, once the client has heard anything from that address.
+ * Only a call's timeout reveals the error. A call that ends before the address has reacted is not a result.
+ */
+async function diagnosis(url) {
+  const store = annal.connect(url);
+  let message;
+  try {
+    await until(async () => {
+      message = await store.head({ timeoutMs: 500 }).then(() => "the call succeeded", messageOf);
+      return !/no response|does not respond|not tried/.test(message);
+    });
+  } finally {
+    await store.close();
   }
+  return message;
+}
+
+function messageOf(error) {
+  if (error instanceof annal.AnnalError) return error.message;
+  throw error;
 }
 
 /** Blocks the event loop. */
@@ -71,4 +81,4 @@ function block(ms) {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
-module.exports = { all, block, eventually, until, useNode };
+module.exports = { all, block, diagnosis, until, useNode };

@@ -233,4 +233,10 @@ class World {
   }
 }
 
-module.exports = { Dice, inside, World };
+/** Moves the clock that the library reads ahead, for the rest of the process. */
+function skipTime(ms) {
+  const earlier = performance.now.bind(performance);
+  if (ms > 0) performance.now = () => earlier() + ms;
+}
+
+module.exports = { skipTime, Dice, inside, World };
