@@ -30,8 +30,6 @@ LEFT_OUT = {
     "TestPersistentSubscriptions",
     "TestMisc",
 }
-# The suite has deadlines of a few seconds, which a busy machine can miss. A failed test runs again by itself.
-ATTEMPTS = 3
 SETTINGS = ["kurrent-acl=ignore"]
 
 
@@ -78,18 +76,6 @@ def run(directory, pattern):
     return verdicts
 
 
-def run_with_retries(directory, pattern):
-    verdicts = run(directory, pattern)
-    for _ in range(ATTEMPTS - 1):
-        for name in [name for name, verdict in verdicts.items() if verdict == "FAIL"]:
-            print(f"{name} failed and runs again", flush=True)
-            again = run(directory, "/".join(f"^{part}$" for part in name.split("/")))
-            if again:
-                del verdicts[name]
-                verdicts.update(again)
-    return verdicts
-
-
 def main():
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     namespace.enter()
@@ -104,7 +90,7 @@ def main():
             for name in subprocess.check_output([SUITE, "-test.list", "."], text=True).split():
                 if name not in LEFT_OUT:
                     print(name, flush=True)
-                    verdicts.update(run_with_retries(directory, f"^{name}$"))
+                    verdicts.update(run(directory, f"^{name}$"))
         for node in [node for cluster in clusters for node in cluster.nodes.values() if node.pid() is None]:
             print(node.log_text()[-4000:])
             verdicts[f"the node on {node.address} keeps running"] = "FAIL"

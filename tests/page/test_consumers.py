@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
 from browser import Browser
-from case import SHARED_SETTINGS, OwnCase, SharedCase
+from case import STEADY_LEADER, OwnCase, SharedCase
 from selenium.webdriver.common.keys import Keys
 from test_group import GroupCalls
 
@@ -337,7 +337,7 @@ class LargeTest(Views, OwnCase):
 
 
 class FailoverTest(Views, OwnCase):
-    settings = SHARED_SETTINGS
+    settings = STEADY_LEADER
 
     def test_a_follower_shows_groups_across_a_failover_and_reports_a_missing_leader(self):
         self.write("a")

@@ -12,7 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from annal_rpc import event
 from browser import Browser
-from case import SHARED_SETTINGS, OwnCase, SharedCase
+from case import STEADY_LEADER, OwnCase, SharedCase
 from cluster import ROOT, program
 from selenium.webdriver.common.keys import Keys
 
@@ -421,7 +421,7 @@ class EncryptedTest(SharedCase):
 
 
 class LeaderKilledTest(OwnCase):
-    settings = SHARED_SETTINGS
+    settings = STEADY_LEADER
 
     def test_another_node_leads_when_asked_to(self):
         browser = Browser()

@@ -13,7 +13,6 @@ import select
 import socket
 import ssl
 import threading
-import time
 
 import msgpack
 
@@ -21,7 +20,8 @@ REQUEST, RESPONSE, NOTIFICATION = 0, 1, 2
 OF_SUBSCRIPTIONS = ("events", "caught_up", "fell_behind", "checkpoint", "dropped", "life")
 # Fields of an event in a result.
 POSITION, VERSION, CREATED, ID, STREAM, TYPE, DATA, METADATA, TAGS = range(9)
-# A busy machine can stall for ten seconds or more. The nodes of the tests give a request this long by default.
+# These only detect hangs, because a busy machine can stall for ten seconds or more. The whole-node simulator checks
+# that a node responds within the request's timeout.
 REQUEST_SECONDS = 30
 RESPONSE_SECONDS = 2 * REQUEST_SECONDS
 
@@ -60,19 +60,6 @@ class Pending:
         if self.error is not None:
             raise RpcError(self.error)
         return self.result
-
-
-def retry_during_election(write, idempotent=True):
-    """Calls `write` again while a change of leader interrupts it, but not after it has used up its timeout."""
-    deadline = time.monotonic() + REQUEST_SECONDS
-    while True:
-        try:
-            return write()
-        except RpcError as error:
-            may_repeat = error.code == "NO_LEADER" or (idempotent and error.fields.get("outcome") == "unknown")
-            if not may_repeat or time.monotonic() > deadline:
-                raise
-        time.sleep(0.05)
 
 
 def packed(message):
@@ -144,11 +131,13 @@ class EncryptedSocket:
 
 
 class Connection:
-    """`certificate`: the file of the cluster's, when connections are encrypted."""
+    """`certificate` is the file with the cluster's certificate, for TLS. A `patient` connection adds a generous
+    `timeout_ms` to each request that has none."""
 
-    def __init__(self, address, connect_timeout=20, certificate=None):
+    def __init__(self, address, connect_timeout=20, certificate=None, patient=False):
         host, port = address.rsplit(":", 1)
         self.address = address
+        self._defaults = {"timeout_ms": REQUEST_SECONDS * 1000} if patient else {}
         self.socket = socket.create_connection((host, int(port)), timeout=connect_timeout)
         self.socket.settimeout(None)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -189,6 +178,8 @@ class Connection:
             msgid = self._next_msgid
             self._next_msgid = (msgid + 1) & 0xFFFFFFFF
             self._pending[msgid] = pending
+        if isinstance(params, dict) or params is None:
+            params = {**self._defaults, **(params or {})}
         array = raw_params if raw_params is not None else [params or {}]
         self.send_raw(packed([REQUEST, msgid, method, array]))
         return pending
@@ -203,10 +194,8 @@ class Connection:
         return self.begin(method, params, raw_params).wait(timeout)
 
     def append(self, params):
-        """Appends, and retries during an election. An unknown outcome is retried only if every event has an ID."""
-        has_ids = all("id" in one for write in params.get("writes", [params]) for one in write["events"])
-        params = {"timeout_ms": REQUEST_SECONDS * 1000, **params}
-        return retry_during_election(lambda: self.call("append", params), has_ids)
+        """Appends once, with a generous timeout. An election that interrupts the append fails the test."""
+        return self.call("append", {"timeout_ms": REQUEST_SECONDS * 1000, **params})
 
     def notify(self, method, params):
         self.send_raw(packed([NOTIFICATION, method, params]))

@@ -7,12 +7,11 @@ import time
 import unittest
 
 from annal_rpc import RESPONSE_SECONDS, RpcError, event
-from cluster import LONG_TIMEOUT, SMALL_SEGMENTS, Cluster
+from cluster import SMALL_SEGMENTS, Cluster
 
-# No test stops a node of a shared cluster, so a leader that is silent is only waiting for the CPU of a busy machine.
-SHARED_SETTINGS = ("election-timeout-ms=3000",)
-# For a cluster whose tests need one leader throughout. The first election takes about this long too.
-STEADY_LEADER = ("election-timeout-ms=2000",)
+# For several nodes whose tests need one leader throughout. With the default of 500 ms, the followers would rightly
+# replace a leader that waits for the CPU of a busy machine. The first election takes about this long too.
+STEADY_LEADER = ("election-timeout-ms=3000",)
 
 _shared = {}
 _failed = set()
@@ -22,7 +21,7 @@ _names = itertools.count(1)
 def shared_cluster(nodes, secure=False):
     """Started when first asked for, stopped when the tests end."""
     if (nodes, secure) not in _shared:
-        cluster = Cluster(nodes, (LONG_TIMEOUT, *SHARED_SETTINGS), secure=secure)
+        cluster = Cluster(nodes, STEADY_LEADER if nodes > 1 else (), secure=secure, patient=True)
         _shared[nodes, secure] = cluster
         cluster.start()
     return _shared[nodes, secure]
@@ -97,7 +96,7 @@ class Case(unittest.TestCase):
 
 
 class SharedCase(Case):
-    """Tests that leave the nodes as they are.
+    """Tests that leave the nodes as they are. An election has no cause here, so it fails the test.
 
     Some tests require that nothing else writes to the log. The leader writes on its own when it saves a consumer group
     or expires events, so each class's groups are deleted, and a test must remove an age limit that can still apply.
@@ -110,6 +109,13 @@ class SharedCase(Case):
         self.cluster = shared_cluster(self.nodes, self.secure)
         self.leader = self.cluster.leader()
         self.client = self.connect(self.leader)
+        self.addCleanup(self.assert_elections, self.elections())
+
+    def elections(self):
+        return sum(node.log_text().count('msg="this node is the leader"') for node in self.cluster.nodes.values())
+
+    def assert_elections(self, before):
+        self.assertEqual(self.elections(), before, "the leader changed without a cause")
 
     @classmethod
     def tearDownClass(cls):
@@ -131,7 +137,7 @@ class OwnCase(Case):
     @classmethod
     def setUpClass(cls):
         if cls.one_for_all:
-            cls.cluster = Cluster(cls.nodes, (LONG_TIMEOUT, *cls.segments, *cls.settings))
+            cls.cluster = Cluster(cls.nodes, (*cls.segments, *cls.settings), patient=True)
             cls.addClassCleanup(lambda: cls.cluster.close(failed=cls.cluster in _failed))
             try:
                 cls.cluster.start()
@@ -150,7 +156,7 @@ class OwnCase(Case):
                 if node.pid() is None:
                     node.restart()
             return
-        self.cluster = Cluster(self.nodes, (LONG_TIMEOUT, *self.segments, *self.settings))
+        self.cluster = Cluster(self.nodes, (*self.segments, *self.settings), patient=True)
         self.addCleanup(lambda: self.cluster.close(failed=self.has_failed()))
         self.cluster.start()
 

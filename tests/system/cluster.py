@@ -135,6 +135,7 @@ class Node:
 
     def connect(self, **options):
         """Connects and authenticates. A secure node cannot authenticate while it catches up, so this waits for it."""
+        options.setdefault("patient", self.cluster.patient)
         if not self.cluster.secure:
             return Connection(self.address, **options)
         token = self.cluster.token()  # first, because the node closes a connection that does not authenticate soon
@@ -221,12 +222,18 @@ class Poller:
 
 
 class Cluster:
-    def __init__(self, nodes=3, settings=(), folder=None, hosts=None, secure=False):
+    """The nodes run with the shipped defaults, except for `settings`. If `patient`, the test's connections state a
+    generous timeout in their requests, unless the test sets the nodes' own timeout."""
+
+    def __init__(self, nodes=3, settings=(), folder=None, hosts=None, secure=False, patient=False):
+        sets_timeout = any(setting.startswith("timeout-ms=") for setting in settings)
         self.size = nodes
+        self.patient = patient and not sets_timeout
         self.hosts = hosts  # A.B.C: node N is at A.B.C.N
         self.settings = list({setting.split("=")[0]: setting for setting in settings}.values())  # the last one wins
         # Hashing a password takes a quarter of a second of CPU time, which can be many seconds on a busy machine.
-        if secure and not any(setting.startswith("timeout-ms=") for setting in settings):
+        # An HTTP request cannot state a timeout for that.
+        if secure and not sets_timeout:
             self.settings.append(LONG_TIMEOUT)
         self.parent = folder or tempfile.mkdtemp(prefix="annal-test-")
         self.folder = os.path.join(self.parent, "cluster")

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from annal_rpc import ConnectionLost, NoAnswer, RpcError, event, new_id
-from cluster import LONG_TIMEOUT, SMALL_SEGMENTS, Cluster
+from cluster import SMALL_SEGMENTS, Cluster
 from follower import Follower, files, verify
 from test_backup import annald
 from test_restore_erased import files_with
@@ -215,7 +215,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     options = parser.parse_args()
     print(f"seed {options.seed}", flush=True)
-    cluster, spare, failed = Cluster(3, SMALL_SEGMENTS), Cluster(1, (*SMALL_SEGMENTS, LONG_TIMEOUT)), True
+    cluster, spare, failed = Cluster(3, SMALL_SEGMENTS), Cluster(1, SMALL_SEGMENTS, patient=True), True
     directory = os.path.join(cluster.parent, "backup")
     cluster.shift_clocks(0)
     try:

@@ -14,7 +14,7 @@ import unittest
 
 from annal_rpc import RpcError, event
 from case import Case
-from cluster import LONG_TIMEOUT, SMALL_SEGMENTS, Cluster
+from cluster import SMALL_SEGMENTS, Cluster
 
 # Linux constants that Python 3.11 does not define.
 CLONE_NEWNET, ETH_P_IP, SO_RCVBUFFORCE, SOL_PACKET, PACKET_STATISTICS = 0x40000000, 0x0800, 33, 263, 6
@@ -110,7 +110,7 @@ class SnifferTest(Case):
         capture = Capture()
         self.addCleanup(capture.socket.close)
         stream, event_type, data, tag, password = SECRETS
-        self.cluster = Cluster(3, secure=secure, settings=(LONG_TIMEOUT, *SMALL_SEGMENTS, "pack-log=no"))
+        self.cluster = Cluster(3, secure=secure, settings=(*SMALL_SEGMENTS, "pack-log=no"), patient=True)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
         for node in self.cluster.nodes.values():  # the followers forward the append to the leader

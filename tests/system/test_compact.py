@@ -5,10 +5,10 @@ import pathlib
 import signal
 import subprocess
 
-from annal_rpc import RpcError, event, retry_during_election
+from annal_rpc import RpcError, event
 from audit import latest_audit_entries
-from case import Case
-from cluster import LONG_TIMEOUT, SMALL_SEGMENTS, Cluster, program
+from case import STEADY_LEADER, Case
+from cluster import SMALL_SEGMENTS, Cluster, program
 from test_tool import Tool
 
 MIB = 1 << 20
@@ -17,12 +17,12 @@ PATIENT = ("--timeout", "30s")
 
 class CompactCase(Tool, Case):
     def start(self, nodes, **options):
-        self.cluster = Cluster(nodes, (LONG_TIMEOUT, *SMALL_SEGMENTS, "election-timeout-ms=1500"), **options)
+        self.cluster = Cluster(nodes, (*SMALL_SEGMENTS, *(STEADY_LEADER if nodes > 1 else ())), patient=True, **options)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
 
     def call(self, method, **params):
-        return retry_during_election(lambda: self.cluster.leader().call(method, params), idempotent=False)
+        return self.cluster.leader().call(method, params)
 
     def fill(self, stream, mebibytes):
         connection = self.connect()

@@ -208,6 +208,15 @@ class PartitionTest(OwnCase):
         self.assertEqual(self.read(connection, stream)["version"], 1)
 
 
+class DefaultTimeoutTest(SharedCase):
+    nodes = 1
+
+    def test_a_request_without_a_timeout_waits_five_seconds(self):
+        begun = time.monotonic()
+        self.assert_error("NOT_READY", self.connect(patient=False), "read_all", {"consistency": {"at_least": 2**50}})
+        self.assertGreater(time.monotonic() - begun, 4.5)  # the node responds a little early
+
+
 class NotYetAMemberTest(OwnCase):
     def test_it_is_no_empty_store(self):
         stream = self.new_stream()

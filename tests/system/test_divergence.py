@@ -34,10 +34,14 @@ class DivergenceTest(OwnCase):
         return node, process
 
     def write(self, stream, **more):
+        self.append(self.connect(self.healthy[0]), stream, **more)
+
+    def mislead_leader(self, stream, **more):
+        """The leader may stop before it responds. Its exit proves that the append was applied."""
         try:
-            self.append(self.connect(self.healthy[0]), stream, **more)
+            self.write(stream, **more)
         except RpcError as error:
-            self.assertEqual(error.code, "WRONG_EXPECTED_VERSION")
+            self.assertIn(error.code, ("WRONG_EXPECTED_VERSION", "TIMEOUT", "NO_LEADER"))
 
     def assert_only_the_mutant_stops(self, node, process):
         self.assertEqual(process.wait(60), EXIT_DAMAGED)
@@ -69,12 +73,12 @@ class DivergenceTest(OwnCase):
 
     def test_a_leader_with_an_extra_event_stops_and_the_followers_survive(self):
         node, process = self.start_mutant(leads=True)
-        self.write("MutantAdds-1", expected_version="stream_exists")
+        self.mislead_leader("MutantAdds-1", expected_version="stream_exists")
         self.assert_only_the_mutant_stops(node, process)
 
     def test_a_leader_with_a_different_hash_stops_under_load(self):
         node, process = self.start_mutant(leads=True)
-        self.write("MutantChanges-1")
+        self.mislead_leader("MutantChanges-1")
 
         def load():
             with self.healthy[0].connect() as connection:

@@ -16,7 +16,7 @@ import unittest
 import uuid
 from typing import Any
 
-from cluster import LONG_TIMEOUT, ROOT, Cluster
+from cluster import ROOT, Cluster
 from test_protocol import matches, parse
 
 BLOCK = re.compile(r"^```console\n(.*?)^```$", re.M | re.S)
@@ -93,7 +93,7 @@ class ClusterCase(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.cluster = Cluster(cls.nodes, settings=(LONG_TIMEOUT, *cls.settings))
+        cls.cluster = Cluster(cls.nodes, settings=cls.settings, patient=True)
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
         cls.address = cls.cluster.leader().address

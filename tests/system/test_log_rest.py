@@ -1,12 +1,11 @@
 """A raft log that is long when a burst of appends ends is cut soon after, without another append, so that a start
 has little to read."""
 
-import functools
 import os
 import time
 
-from annal_rpc import event, retry_during_election
-from case import OwnCase
+from annal_rpc import event
+from case import STEADY_LEADER, OwnCase
 
 MIB = 1 << 20
 RETAINED, TRAILING, SEGMENT = 4 * MIB, 1 * MIB, 4 * MIB
@@ -16,7 +15,7 @@ class LogAtRestTest(OwnCase):
     # The tail is not flushed for its size: what flushes is the snapshot that a long log asks for.
     settings = (
         f"log-retained-bytes={RETAINED}", f"log-trailing-bytes={TRAILING}", f"segment-bytes={SEGMENT}",
-        "tail-bytes=64M", "max-append=1M", "max-event=512K",
+        "tail-bytes=64M", "max-append=1M", "max-event=512K", *STEADY_LEADER,
     )
     REST_SECONDS = 60
 
@@ -47,7 +46,7 @@ class LogAtRestTest(OwnCase):
         found_long = False
         # Each burst ends at a different moment of a snapshot. On a fast disk, few of them leave a long log.
         for number in range(80):
-            retry_during_election(functools.partial(self.burst, 20 + number % 8))
+            self.burst(20 + number % 8)
             found_long = found_long or max(self.logs().values()) > RETAINED
             self.wait_short()
             if found_long and number >= 7:

@@ -11,7 +11,7 @@ import tempfile
 import time
 import uuid
 
-from case import SHARED_SETTINGS, OwnCase, SharedCase
+from case import STEADY_LEADER, OwnCase, SharedCase
 from cluster import program, with_long_timeout
 
 DONE, REFUSED, USAGE, UNREACHABLE, INTERRUPTED = 0, 1, 2, 3, 130
@@ -564,7 +564,7 @@ class EmptyLogTest(Tool, OwnCase):
 class WholeStoreTest(Tool, OwnCase):
     """Commands that read or fill the whole store. In a shared cluster, they would process all other tests' events."""
 
-    settings = SHARED_SETTINGS
+    settings = STEADY_LEADER
 
     def test_backup_and_verify(self):
         position = self.event(self.new_stream(), data="x" * 100000)["position"]

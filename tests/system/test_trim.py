@@ -6,9 +6,10 @@ import re
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
-from annal_rpc import ConnectionLost, NoAnswer, RpcError, event, retry_during_election
-from case import OwnCase
+from annal_rpc import event
+from case import STEADY_LEADER, OwnCase
 from cluster import program
 
 KIB = 1 << 10
@@ -16,12 +17,9 @@ KIB = 1 << 10
 
 class HolesTest(OwnCase):
     # So little log that a node which was away for a moment needs the records themselves.
-    settings = ("log-retained-bytes=1M", "log-trailing-bytes=256K")
+    settings = ("log-retained-bytes=1M", "log-trailing-bytes=256K", *STEADY_LEADER)
 
     def commit(self, connection, first, count):
-        return retry_during_election(lambda: self.try_commit(connection, first, count))
-
-    def try_commit(self, connection, first, count):
         """Checkpoints of three consumers, and now and then events that the log is not kept for."""
         pending = [
             connection.begin("checkpoint_put", {"consumer": f"c{number % 3}", "position": number})
@@ -33,18 +31,14 @@ class HolesTest(OwnCase):
                 {"stream": "Filler-1", "events": [event(data=os.urandom(4 * KIB)) for _ in range(64)]},
             )
         )
-        for request in reversed(pending):  # a repetition must not overtake the last request
+        for request in pending:
             request.wait(60)
         return first + count
 
     def commit_until(self, stop, state):
-        while not stop.is_set():
-            try:
-                with self.cluster.leader().connect() as connection:
-                    while not stop.is_set():
-                        state["next"] = self.commit(connection, state["next"], 100)
-            except (OSError, ConnectionLost, NoAnswer, RpcError):
-                time.sleep(0.1)
+        with self.cluster.leader().connect() as connection:
+            while not stop.is_set():
+                state["next"] = self.commit(connection, state["next"], 100)
 
     def wait_dropped(self, node, at_most):
         deadline = time.monotonic() + 120
@@ -99,10 +93,9 @@ class HolesTest(OwnCase):
         away = self.cluster.followers()[0]
         state, stop = {"next": 0}, threading.Event()
         away.kill()
-        writer = threading.Thread(target=self.commit_until, args=(stop, state))
-        writer.start()
+        writer = self.enterContext(ThreadPoolExecutor(1)).submit(self.commit_until, stop, state)
         try:
-            self.until(lambda: state["next"] > 4000, "nothing is committed", 120)
+            self.until(lambda: state["next"] > 4000 or writer.done(), "nothing is committed", 120)
             for _ in range(4):
                 away.restart()
                 time.sleep(random.uniform(0.3, 2))
@@ -111,7 +104,7 @@ class HolesTest(OwnCase):
             time.sleep(3)
         finally:
             stop.set()
-            writer.join()
+            writer.result()
         self.cluster.wait_converged(120)
         self.assert_checkpoints(state["next"])
         self.assert_whole(away)
