@@ -9,7 +9,7 @@ import time
 
 import msgpack
 import test_limit_table as table
-from annal_rpc import REQUEST_SECONDS, RESPONSE_SECONDS, RpcError, packed
+from annal_rpc import POSITION, REQUEST_SECONDS, RESPONSE_SECONDS, RpcError, packed
 from cluster import program
 from grpc_client import OPERATIONS, STREAMS, GrpcError, framed
 from h2.errors import ErrorCodes
@@ -269,6 +269,40 @@ class GroupTest(table.GroupCase):
             self.assertEqual(len(pending.wait()["events"]), 1)
         self.probe(2048, "OVERLOADED", self.methods("group_fetch", params_of), reset=reset)
 
+    def drain(self, group, call):
+        """Acknowledges the events that are available, and returns their positions."""
+        drained = []
+        while leases := self.fetch(group, 1000):
+            for lease in set(leases.values()):
+                positions = [position for position in leases if leases[position] == lease]
+                call("group_ack", {"group": group, "lease": lease, "positions": positions})
+            drained += leases
+        return drained
+
+    @limit("Soft-deleted events that a group keeps for an undelete; with the stream key, a whole stream counts as one")
+    def test_soft_deleted_events(self):
+        def check(count, call):
+            stream, other, delivered = self.new_stream(), self.new_stream(), []
+            for first in range(0, count, 10_000):
+                self.client.append({"stream": stream, "events": [EVENT] * min(count - first, 10_000)})
+            positions = []
+            while len(positions) < count:
+                page = self.read(self.client, stream, limit=10_000, **{"from": len(positions) + 1})
+                positions += [event[POSITION] for event in page["events"]]
+            last = self.client.append({"stream": other, "events": [EVENT]})["position"]
+            call("stream_delete", {"stream": stream})
+            (group,) = self.put_groups(1, query=[{"streams": [stream, other]}], key="none", lease_ms=table.HOUR_MS)
+            self.assertEqual(self.until(lambda: self.drain(group, call)), [last])
+            if count > 20_000:
+                self.until(lambda: f'undeleted" group="{group}"' in self.node.log_text())
+            call("stream_undelete", {"stream": stream})
+            self.until(lambda: delivered.extend(self.drain(group, call)) or len(delivered) >= min(count, 20_000))
+            self.assertEqual(sorted(delivered), positions[-20_000:])
+
+        for call in (self.client.call, self.http):
+            for count in (19_999, 20_000, 20_001):
+                check(count, call)
+
     @limit("Memory for all groups on the leader")
     def test_memory(self):
         """Each group could track 8 MiB of stream names."""
@@ -285,6 +319,10 @@ class GroupTest(table.GroupCase):
         self.assertIn(groups, range(25, 34))
         (group,) = self.put_groups(1, **settings)
         self.assertEqual(len(self.fetch(group, 1000)), 64)
+        (group,) = self.put_groups(1, **settings)
+        while not (status := self.client.call("group_get", {"group": group, "limit": 1}))["halted"]:
+            self.park(self.client.call, group, 1)
+        self.assertIn(status["parked"], range(100, 132))  # 128 KiB
         self.assertLess(self.node.memory_bytes() - before, 2 * 256 * MIB)
 
 
