@@ -23,6 +23,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the event logs of two nodes differ; replace the node that has diverged"
+      - alert: AnnalStoreCorrupt
+        expr: annal_store_corrupt > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }}: the database is corrupt; replace the node"
       - alert: AnnalDiskLow
         expr: annal_disk_free_bytes / annal_disk_size_bytes < 0.15
         for: 1m

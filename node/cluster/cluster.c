@@ -154,7 +154,9 @@ void method_ping(struct request *request)
 	buffer_init(&result);
 	const struct replica_status *status = node_replica_status(node);
 
-	mp_write_map(&result, status->disk_full ? 5 : 4);
+	bool is_corrupt = store_is_corrupt(node->store);
+
+	mp_write_map(&result, 4u + status->disk_full + is_corrupt);
 	mp_put_i64(&result, "time", clock_realtime_ns());
 	mp_put_u64(&result, "head", store_head(node->store));
 	mp_put_u64(&result, "last_event", store_last_event(node->store));
@@ -162,6 +164,8 @@ void method_ping(struct request *request)
 	if (status->disk_full) {
 		mp_put_bool(&result, "disk_full", true);
 	}
+	if (is_corrupt)
+		mp_put_bool(&result, "corrupt", true);
 	answer(request, &result);
 }
 
@@ -187,7 +191,7 @@ static const char *member_state(const struct node *node, const struct replica_st
 	int64_t silent_ms = UNREACHABLE_ELECTIONS * (int64_t)node->settings.election_timeout_ms;
 
 	if (member->id == node->settings.node_id)
-		return own_state(status);
+		return store_is_corrupt(node->store) ? "corrupt" : own_state(status);
 	if (member->id == status->leader_id)
 		return "leader";
 	if (!member->known)

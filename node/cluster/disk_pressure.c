@@ -15,7 +15,7 @@
 struct disk_pressure {
 	struct node *node;
 	uv_timer_t timer;
-	bool has_shortage, is_transferring;
+	bool has_shortage, is_transferring, knows_corruption;
 	uint64_t last_successor; /* tried in the previous transfer */
 };
 
@@ -23,7 +23,7 @@ struct voters {
 	uint32_t all, full;
 	uint32_t available; /* reachable, and not known to be full */
 	uint32_t with_room; /* other voters that have just reported room */
-	uint64_t successor; /* one of those */
+	uint64_t successor; /* one of those whose store is intact; 0: none */
 };
 
 static struct voters count_voters(const struct disk_pressure *pressure,
@@ -48,7 +48,9 @@ static struct voters count_voters(const struct disk_pressure *pressure,
 		voters.available += !is_full;
 		if (is_full || !report->is_current || !report->reports_disk)
 			continue;
-		if (voters.with_room++ == 0 || voters.successor == pressure->last_successor)
+		voters.with_room++;
+		if (!report->is_corrupt &&
+		    (voters.successor == 0 || voters.successor == pressure->last_successor))
 			voters.successor = member->id;
 	}
 	return voters;
@@ -80,8 +82,11 @@ static void on_transferred(void *arg, int status, const struct error *error)
 static void hand_over(struct disk_pressure *pressure, uint64_t successor)
 {
 	log_warn("disk",
-		 "this node is low on disk space; transferring leadership to a node that has "
-		 "enough disk space",
+		 pressure->knows_corruption
+			 ? "this node's store is corrupt; transferring leadership to an intact node"
+			 : "this node is low on disk space; transferring leadership to a node that "
+			   "has "
+			   "enough disk space",
 		 "to=%" PRIu64, successor);
 	pressure->is_transferring = true;
 	pressure->last_successor = successor;
@@ -99,8 +104,18 @@ static void on_tick(uv_timer_t *timer)
 	const struct voters voters = count_voters(pressure, status);
 
 	set_shortage(pressure, voters.full > 0 && voters.available <= voters.all / 2);
-	if (status->disk_full && status->role == REPLICA_LEADER && status->ready &&
-	    !pressure->is_transferring && voters.with_room > voters.all / 2)
+	if (!pressure->knows_corruption && store_is_corrupt(node->store)) {
+		pressure->knows_corruption = true;
+		log_error("disk",
+			  "this node's store is corrupt, so the node is not ready; replace it with "
+			  "a new one that has an empty data directory",
+			  "");
+	}
+	bool is_unfit = pressure->knows_corruption ||
+			(status->disk_full && voters.with_room > voters.all / 2);
+
+	if (is_unfit && status->role == REPLICA_LEADER && status->ready &&
+	    !pressure->is_transferring && voters.successor != 0)
 		hand_over(pressure, voters.successor);
 }
 

@@ -5,6 +5,9 @@
  *   - No majority has room: the node tells its replica (replica_set_disk_shortage). The leader then rejects ordinary writes,
  *     and followers without room use their reserve, so that elections and an operator's remedies can still commit.
  *
+ * A leader whose store is corrupt also hands leadership over, to an intact voter with room. It stays a voter, because its log and
+ * its other records are still useful, and a second corrupt node must not end the majority.
+ *
  * Loop thread.
  */
 #ifndef NODE_CLUSTER_DISK_PRESSURE_H

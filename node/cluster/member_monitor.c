@@ -126,6 +126,7 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 	/* `last_event` and `disk_full` were added together; `disk_full` is present only when true. */
 	report.reports_disk = mp_get(pong, "last_event") != NULL;
 	report.disk_full = mp_get(pong, "disk_full") != NULL;
+	report.is_corrupt = mp_get(pong, "corrupt") != NULL;
 	member->report = report;
 	if (mp_u64(mp_get(pong, "time"), &time_ns) && time_ns <= INT64_MAX)
 		take_clock(member, (int64_t)time_ns);

@@ -31,7 +31,7 @@ struct member_report {
 	bool is_unreachable; /* its peer address responds, but for some seconds its client address has not */
 	uint64_t head;
 	bool reports_disk; /* false for the first release, which never sets disk_full */
-	bool disk_full;
+	bool disk_full, is_corrupt;
 	/* How far the member's wall clock is at least ahead of this node's; negative if it is behind. */
 	int64_t clock_offset_ns;
 };

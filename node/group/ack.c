@@ -136,6 +136,8 @@ static bool read_failures(struct request *request, struct span raw, struct buffe
 		if (!index_map(request, "failed", mp_next(&elements), keys, &map) ||
 		    !request_arg_check(request, "failed", read_failure(mp_at(array, i), &failure)))
 			return false;
+		if (store_is_erased(request->node->store, failure.position))
+			failure.reason = span_of(NULL, 0);
 		buffer_append(into, &failure, sizeof failure);
 	}
 	return true;
@@ -307,6 +309,11 @@ static bool find_holder(struct request *request, struct receipt *receipt)
 	struct groups *groups = request->node->groups;
 	struct group *group = groups_find(groups, receipt->public.group);
 
+	if (group != NULL && group->state == GROUP_CORRUPT) {
+		if (!request_answer_if_unsure(request))
+			group_answer_corrupt(request, group);
+		return false;
+	}
 	/* Waiting for the load would let later appends of the same connection overtake this one. */
 	if (!groups_are_listed(groups) || (group != NULL && group->state != GROUP_LOADED)) {
 		if (group != NULL)
@@ -352,7 +359,7 @@ static void add_receipt(struct receipt *receipt, struct buffer *item)
 	record.group = buffer_span(&positions);
 	system_stream_name(SYSTEM_GROUP_PREFIX, receipt->public.group, &consumer);
 	group_add_record(item, system_name(buffer_span(&consumer), SYSTEM_CHECKPOINT_PREFIX),
-			 &record, record.position);
+			 &record, &record.position);
 	command_item_end(item, 0);
 	buffer_close(&positions);
 	buffer_close(&consumer);

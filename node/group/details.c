@@ -47,14 +47,14 @@ static struct survey survey_keys(const struct group_table *table)
 }
 
 /* Describes the first event of a key. */
-static void write_event(struct buffer *into, const char *name, const struct group_key *key,
-			int64_t now_ms)
+static void write_event(const struct group *group, struct buffer *into, const char *name,
+			const struct group_key *key, int64_t now_ms)
 {
 	mp_write_string(into, name);
 	mp_write_map(into, key->lease != NULL ? 5 : 3);
 	mp_put_u64(into, "position", key->first->position);
 	mp_put_u64(into, "attempts", key->failures);
-	mp_put_string(into, "reason", key->reason != NULL ? key->reason : "");
+	mp_put_str(into, "reason", group_visible_reason(group, key));
 	if (key->lease != NULL) {
 		mp_put_str(into, "member", key->lease->member);
 		mp_put_i64(into, "leased_ms", now_ms - key->lease->begun_ms);
@@ -88,7 +88,7 @@ void group_write_details(const struct group *group, struct buffer *into)
 	mp_put_bool(into, "scanning", !group_is_scanned(group));
 	mp_put_bool(into, "full", group_is_full(group));
 	if (survey.oldest != NULL)
-		write_event(into, "oldest", survey.oldest, now_ms);
+		write_event(group, into, "oldest", survey.oldest, now_ms);
 	if (survey.failing != NULL)
-		write_event(into, "failing", survey.failing, now_ms);
+		write_event(group, into, "failing", survey.failing, now_ms);
 }

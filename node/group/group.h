@@ -5,6 +5,8 @@
  *       ▲                                                │                                  │
  *       └──────────── leadership was lost, or a record of the journal failed ───────────────┘
  *
+ * A group whose load finds corruption is CORRUPT until leadership changes, or a reset or deletion starts a new journal.
+ *
  * A method changes a loaded group's table at once and calls group_wake(). At the end of that iteration of the loop, the group
  * takes one step: it expires leases, deals events, proposes one journal record with all changes, and starts a read if it has room.
  * A response that depends on a change waits until the record with that change has been applied.
@@ -24,7 +26,7 @@
 
 #include <uv.h>
 
-enum group_state { GROUP_UNLOADED, GROUP_LOADING, GROUP_LOADED };
+enum group_state { GROUP_UNLOADED, GROUP_LOADING, GROUP_LOADED, GROUP_CORRUPT };
 
 /* A request that waits for a load, or for the list of groups. */
 struct group_waiter {
@@ -50,6 +52,11 @@ struct group_journal {
 	uint64_t records, bytes; /* since the last snapshot */
 	uint64_t snapshot_bytes;
 	bool needs_snapshot;
+	bool is_abandoned; /* the next record does not require the stored sequence number */
+	/* For reasons.c. */
+	bool has_reasons;        /* a record that a load needs may have one */
+	uint64_t erasure;        /* the last one whose reasons were cleared */
+	uint64_t purge_sequence; /* a snapshot is due once this record is applied; 0: none is */
 };
 
 struct group {
@@ -60,6 +67,8 @@ struct group {
 	enum group_state state;
 	uint64_t generation;       /* changes whenever `table` is replaced or discarded */
 	struct group_table *table; /* NULL: the group is not loaded, or does not exist */
+	struct group_definition
+		*salvaged; /* while CORRUPT: one reference, or NULL if it is unreadable */
 	struct group_journal journal;
 	uint32_t proposals; /* in flight, including appends with a receipt */
 	bool is_reading;    /* a worker loads, scans or reviews for this group */
@@ -101,6 +110,9 @@ struct groups {
 	struct live_queries queries;
 	struct group_watch all_events;
 	uint32_t watching; /* groups */
+	bool is_checking_reasons;
+	uint64_t
+		clean_erasure; /* up to this erasure, no needed record has the reason of an erased event */
 	uint32_t ticks;
 	bool saw_undelete; /* among the records that are being added at the head */
 	uint64_t head;     /* the groups at the head have seen the log up to here */
@@ -124,6 +136,8 @@ struct group *groups_add(struct groups *groups, struct span name);
  */
 struct group *groups_open(struct request *request, struct span name,
 			  void (*here)(struct request *request));
+/* Responds that the group is CORRUPT. The caller keeps its reference. */
+void group_answer_corrupt(struct request *request, const struct group *group);
 void group_wake(struct group *group);
 /* Updates the group's share of the memory that all groups use. */
 void group_count_bytes(struct group *group);
@@ -157,6 +171,20 @@ void group_waiters_add(struct group_waiters *waiters, struct request *request,
 int group_find_event(struct store *store, uint64_t position, struct buffer *bytes,
 		     struct record *record, struct error *error);
 
+/* Calls visit() with the journal of each group that was ever created, until it fails. Any thread. */
+int groups_visit_journals(struct store *store, int (*visit)(void *arg, struct span stream),
+			  void *arg, struct error *error);
+/* Finds out whether the records that a load needs have a reason for an erased event. Any thread. */
+int group_has_erased_reason(struct store *store, struct span stream, bool *has_reason,
+			    struct error *error);
+
+/* ---- reasons.c ---- */
+
+/* Returns the failure reason of the key's first event, which is empty once the event is erased. */
+struct span group_visible_reason(const struct group *group, const struct group_key *key);
+/* Takes the reasons of the events that were erased up to this erasure out of the table and the journal. Call it periodically. */
+void group_purge_reasons(struct group *group, uint64_t erasure);
+
 /* ---- save.c ---- */
 
 /* Returns true if the replica accepts no record now, in which case it has responded. Call it before changing the table. */
@@ -177,7 +205,7 @@ void group_respond(struct group *group, struct request *request, struct buffer *
 		   unsigned flags);
 /* Adds a record of the group's journal to a command item. */
 void group_add_record(struct buffer *item, struct span consumer,
-		      const struct system_checkpoint *record, uint64_t if_sequence);
+		      const struct system_checkpoint *record, const uint64_t *if_sequence);
 
 /* ---- confirm.c ---- */
 

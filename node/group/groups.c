@@ -88,6 +88,14 @@ static void answer_not_found(struct request *request, struct span name)
 	groups_respond_if_leading(request, &error, true);
 }
 
+void group_answer_corrupt(struct request *request, const struct group *group)
+{
+	request_answer_error(request, STATUS_INTERNAL,
+			     "the state of the consumer group '%.*s' is corrupt on the leader; try "
+			     "again when another node leads, or reset or delete the group",
+			     (int)group->name.size, (const char *)group->name.data);
+}
+
 /* Requests wait for a load, and for a deletion that may still fail. */
 static bool is_settled(const struct group *group)
 {
@@ -106,6 +114,11 @@ struct group *groups_open(struct request *request, struct span name,
 	}
 	struct group *group = groups_find(groups, name);
 
+	if (group != NULL && group->state == GROUP_CORRUPT) {
+		group_answer_corrupt(request, group);
+		request_release(request);
+		return NULL;
+	}
 	if (group != NULL && !is_settled(group)) {
 		group_await_load(group, request, here);
 		return NULL;
@@ -131,6 +144,8 @@ void group_set_table(struct group *group, struct group_table *table)
 	group_leave_head(group);
 	group_table_free(group->table);
 	group->table = table;
+	group_definition_release(group->salvaged);
+	group->salvaged = NULL;
 	group->generation++;
 	group->worker_seen_ms = clock_monotonic_ms();
 	group_count_bytes(group);
@@ -226,8 +241,10 @@ static void on_step(uv_idle_t *idle)
 static void on_tick(uv_timer_t *timer)
 {
 	struct groups *groups = CONTAINER_OF(timer, struct groups, tick);
+	struct store_status status;
 	struct group *group;
 
+	store_get_status(groups->node->store, &status);
 	if (!groups->is_listed)
 		groups_list(groups);
 	groups->ticks++;
@@ -236,6 +253,7 @@ static void on_tick(uv_timer_t *timer)
 			if (groups->ticks % REVIEW_TICKS == 0)
 				group_find_deletions(group);
 			group_follow_deletions(group);
+			group_purge_reasons(group, status.erased);
 			group_update_cursor(group);
 			if (group->table->cursor - group->journal.saved_cursor >=
 			    IDLE_SAVE_POSITIONS)

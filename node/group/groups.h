@@ -32,6 +32,12 @@ void groups_applied(struct groups *groups, uint64_t last);
 void groups_visit(struct groups *groups,
 		  void (*visit)(void *arg, const struct group_metrics *metrics), void *arg);
 
+/*
+ * Finds out whether this node's journals no longer need a record with the failure reason of an erased event.
+ * Returns false while that is unknown or not so; call it again later. Any node.
+ */
+bool groups_allow_scrub(struct groups *groups, uint64_t erasure);
+
 /* For node->append_acks. */
 extern const struct append_acks groups_append_acks;
 

@@ -307,6 +307,50 @@ static bool replay_records(struct replay *replay, const struct group_journal_loa
 	return valid;
 }
 
+static void close_replay(struct replay *replay)
+{
+	group_definition_release(replay->definition);
+	buffer_close(&replay->entries);
+	buffer_close(&replay->leases);
+	map_close(&replay->entry_places);
+	map_close(&replay->lease_places);
+	map_close(&replay->bookmarks);
+	map_close(&replay->anchors);
+}
+
+bool group_journal_is_empty_snapshot(struct span record)
+{
+	enum kind kind = read_kind(&record);
+	struct group_definition *definition =
+		kind == KIND_SNAPSHOT ? group_definition_read(&record) : NULL;
+	uint64_t cursor;
+	bool is_empty = definition != NULL && mp_next_u64(&record, &cursor) && record.size == 0;
+
+	group_definition_release(definition);
+	return is_empty || kind == KIND_DELETED;
+}
+
+struct group_definition *group_journal_read_definition(struct span record)
+{
+	return read_kind(&record) == KIND_SNAPSHOT ? group_definition_read(&record) : NULL;
+}
+
+bool group_journal_has_reason(struct span record, bool (*selects)(void *arg, uint64_t position),
+			      void *arg)
+{
+	struct replay replay = {0};
+	bool found = false;
+
+	(void)replay_record(&replay, record);
+	const struct saved_entry *saved = (const void *)replay.entries.data;
+
+	for (size_t i = 0; !found && i < replay.entries.size / sizeof *saved; i++)
+		found = group_reason_is_workers(saved[i].reason) &&
+			(selects == NULL || selects(arg, saved[i].position));
+	close_replay(&replay);
+	return found;
+}
+
 /* ---- building the table ---- */
 
 static int malformed(struct error *error)
@@ -487,12 +531,6 @@ int group_journal_load(const struct group_journal_load *load, struct group_table
 		group_table_free(*table);
 		*table = NULL;
 	}
-	group_definition_release(replay.definition);
-	buffer_close(&replay.entries);
-	buffer_close(&replay.leases);
-	map_close(&replay.entry_places);
-	map_close(&replay.lease_places);
-	map_close(&replay.bookmarks);
-	map_close(&replay.anchors);
+	close_replay(&replay);
 	return rc;
 }

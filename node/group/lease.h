@@ -14,6 +14,11 @@
 /* The failure reason after an expiry. It is stored in journals, where it marks suspects. */
 #define GROUP_EXPIRY_REASON "the lease expired"
 
+static inline bool group_reason_is_workers(struct span reason)
+{
+	return reason.size > 0 && !span_equal_string(reason, GROUP_EXPIRY_REASON);
+}
+
 struct group_lease *group_lease_find(const struct group_table *table, struct span name);
 
 /* ---- dealing ---- */

@@ -1,6 +1,6 @@
 /*
  * Finds the groups that exist and loads their journals, on a worker. The leader proposes nothing for a group during its load,
- * so the journal does not change. A read that fails is logged, and tried again within a second.
+ * so the journal does not change. A read that fails is logged, and tried again within a second unless it found corruption.
  */
 #include "node/group/group.h"
 
@@ -89,8 +89,9 @@ struct listing {
 	struct error error;
 };
 
-static int list_if_exists(struct listing *listing, struct span stream)
+static int list_if_exists(void *arg, struct span stream)
 {
+	struct listing *listing = arg;
 	const struct read_range range = {.backward = true, .limit = 1, .bytes_max = 1};
 	struct system_checkpoint last = {0};
 	struct stream_status status;
@@ -102,10 +103,11 @@ static int list_if_exists(struct listing *listing, struct span stream)
 
 	if (rc == 0)
 		rc = take_record(&records, &record, &last, &listing->error);
-	if (rc == 0 && !group_journal_is_deleted(last.group))
+	/* The load of a corrupt journal fails for its own group only. */
+	if (rc == -EBADMSG || (rc == 0 && !group_journal_is_deleted(last.group)))
 		(void)map_put(&listing->names, system_name(stream, SYSTEM_GROUP_PREFIX), 0);
 	buffer_close(&page.records);
-	return rc;
+	return rc == -EBADMSG ? 0 : rc;
 }
 
 static void on_listed(struct node_post *post)
@@ -132,32 +134,39 @@ static void on_listed(struct node_post *post)
 	memory_free(listing);
 }
 
-static void run_listing(struct work *work)
+int groups_visit_journals(struct store *store, int (*visit)(void *arg, struct span stream),
+			  void *arg, struct error *error)
 {
-	struct listing *listing = CONTAINER_OF(work, struct listing, work);
-	struct node *node = listing->groups->node;
 	struct name_range range = {.kind = NAMES_STREAMS,
 				   .prefix = span_of_string(SYSTEM_GROUP_PREFIX),
 				   .limit = LIMIT_NAMES};
 	struct buffer after = {0};
+	int rc = 0;
 
-	for (bool is_end = false; !is_end && listing->rc == 0;) {
+	for (bool is_end = false; !is_end && rc == 0;) {
 		struct name_page page = {0};
 
-		listing->rc = store_list_names(node->store, &range, &page, &listing->error);
-		const struct name_entry *entries = (const void *)page.entries.data;
-
-		for (uint32_t i = 0; listing->rc == 0 && i < page.count; i++) {
+		rc = store_list_names(store, &range, &page, error);
+		for (uint32_t i = 0; rc == 0 && i < page.count; i++) {
 			buffer_clear(&after);
-			buffer_append(&after, page.text.data + entries[i].offset, entries[i].size);
+			buffer_append_span(&after, name_page_name(&page, i));
 			range.after = buffer_span(&after);
-			listing->rc = list_if_exists(listing, range.after);
+			rc = visit(arg, range.after);
 		}
 		is_end = page.end;
 		buffer_close(&page.entries);
 		buffer_close(&page.text);
 	}
 	buffer_close(&after);
+	return rc;
+}
+
+static void run_listing(struct work *work)
+{
+	struct listing *listing = CONTAINER_OF(work, struct listing, work);
+	struct node *node = listing->groups->node;
+
+	listing->rc = groups_visit_journals(node->store, list_if_exists, listing, &listing->error);
 	listing->post.run = on_listed;
 	node_post(node, &listing->post);
 }
@@ -188,9 +197,11 @@ struct load {
 	uint64_t generation;
 	struct buffer records; /* of the journal, newest first */
 	size_t count;
+	bool is_complete; /* no earlier record can change the table */
 	struct buffer event;
 	struct group_journal journal;
 	struct group_table *table;
+	struct group_definition *salvaged;
 	int rc;
 	struct error error;
 };
@@ -210,6 +221,9 @@ static bool note_record(struct load *load, const struct record *record,
 	if (record->position < journal->keep)
 		return false;
 	load->count++;
+	load->is_complete = load->is_complete || group_journal_is_empty_snapshot(checkpoint->group);
+	journal->has_reasons =
+		journal->has_reasons || group_journal_has_reason(checkpoint->group, NULL, NULL);
 	if (journal->snapshot_bytes == 0 && group_journal_is_snapshot(checkpoint->group))
 		journal->snapshot_bytes = checkpoint->group.size;
 	if (journal->snapshot_bytes == 0) {
@@ -220,7 +234,7 @@ static bool note_record(struct load *load, const struct record *record,
 }
 
 /* Reads the journal backward, down to the position `keep` of its last record. */
-static int read_journal(struct load *load, struct store *store)
+static int read_journal(struct load *load, struct store *store, struct span stream)
 {
 	struct read_range range = {
 		.backward = true, .limit = PAGE_RECORDS, .bytes_max = PAGE_BYTES};
@@ -232,8 +246,15 @@ static int read_journal(struct load *load, struct store *store)
 	for (bool is_end = false; !is_end && rc == 0;) {
 		struct page page = {0};
 
-		rc = store_read_stream(store, load->group->stream, &range, &page, &status,
-				       &load->error);
+		rc = store_read_stream(store, stream, &range, &page, &status, &load->error);
+		/* The corrupt record may be one that the load does not need, as after a reset. */
+		if (rc == -EBADMSG && (range.limit > 1 || load->is_complete)) {
+			buffer_close(&page.records);
+			is_end = load->is_complete;
+			range.limit = 1;
+			rc = 0;
+			continue;
+		}
 		struct span left = buffer_span(&page.records);
 
 		for (uint32_t i = 0; rc == 0 && !is_end && i < page.count; i++) {
@@ -294,6 +315,67 @@ static int build_table(struct load *load)
 	return rc;
 }
 
+static bool read_version(struct load *load, struct store *store, uint64_t version,
+			 struct record *record, struct system_checkpoint *checkpoint)
+{
+	struct error error;
+
+	buffer_clear(&load->event);
+	if (store_read_version(store, load->group->stream, version, &load->event, &error) != 0)
+		return false;
+	struct span bytes = buffer_span(&load->event);
+
+	return take_record(&bytes, record, checkpoint, &error) == 0;
+}
+
+/* Looks for the last snapshot among the readable records. It has the same `keep` and epoch as the last record. */
+static void salvage_definition(struct load *load, struct store *store)
+{
+	struct system_checkpoint last, checkpoint;
+	struct stream_status status;
+	struct record record;
+	struct error error;
+
+	if (store_stream_status(store, load->group->stream, &status, &error) != 0 ||
+	    !read_version(load, store, status.version, &record, &last))
+		return;
+	for (uint64_t version = status.version;
+	     version > 0 && version >= status.first_version && load->salvaged == NULL; version--) {
+		if (!read_version(load, store, version, &record, &checkpoint))
+			continue;
+		if (checkpoint.keep != last.keep || checkpoint.epoch != last.epoch)
+			return;
+		load->salvaged = group_journal_read_definition(checkpoint.group);
+	}
+}
+
+static bool is_erased(void *store, uint64_t position)
+{
+	return store_is_erased(store, position);
+}
+
+int group_has_erased_reason(struct store *store, struct span stream, bool *has_reason,
+			    struct error *error)
+{
+	struct system_checkpoint checkpoint = {0};
+	struct load load = {0};
+	struct record record;
+	int rc = read_journal(&load, store, stream);
+	struct span left = buffer_span(&load.records);
+
+	*has_reason = false;
+	*error = load.error;
+	/* No leader rewrites the journal of a deleted group. */
+	while (rc == 0 && left.size > 0 && !*has_reason &&
+	       !group_journal_is_deleted(checkpoint.group)) {
+		rc = take_record(&left, &record, &checkpoint, error);
+		*has_reason =
+			rc == 0 && group_journal_has_reason(checkpoint.group, is_erased, store);
+	}
+	buffer_close(&load.records);
+	return rc;
+}
+
 static void load_next(struct groups *groups)
 {
 	struct group *group;
@@ -314,13 +396,20 @@ static void on_loaded(struct node_post *post)
 	group->groups->loads--;
 	if (load->generation != group->generation) {
 		group_table_free(load->table);
+		group_definition_release(load->salvaged);
 		group_wake(group);
 	} else if (load->rc != 0) {
-		group->state = GROUP_UNLOADED;
+		group->state = load->rc == -EBADMSG ? GROUP_CORRUPT : GROUP_UNLOADED;
+		group->salvaged = load->salvaged;
 		log_error("groups", "cannot load a consumer group", "group=\"%.*s\" reason=\"%s\"",
 			  (int)group->name.size, (const char *)group->name.data,
 			  load->error.message);
-		fail_waiters(&group->waiters, &load->error);
+		if (group->state == GROUP_CORRUPT) {
+			group_waiters_resume(&group->waiters);
+			load_next(group->groups);
+		} else {
+			fail_waiters(&group->waiters, &load->error);
+		}
 	} else {
 		group->state = GROUP_LOADED;
 		group->journal = load->journal;
@@ -341,9 +430,11 @@ static void run_load(struct work *work)
 	struct load *load = CONTAINER_OF(work, struct load, work);
 	struct node *node = load->group->groups->node;
 
-	load->rc = read_journal(load, node->store);
+	load->rc = read_journal(load, node->store, load->group->stream);
 	if (load->rc == 0)
 		load->rc = build_table(load);
+	if (load->rc == -EBADMSG)
+		salvage_definition(load, node->store);
 	buffer_close(&load->records);
 	buffer_close(&load->event);
 	load->post.run = on_loaded;
@@ -352,7 +443,8 @@ static void run_load(struct work *work)
 
 void group_load(struct group *group)
 {
-	if (group->is_reading || group->proposals > 0 || !group->groups->is_listed)
+	if (group->state == GROUP_CORRUPT || group->is_reading || group->proposals > 0 ||
+	    !group->groups->is_listed)
 		return;
 	struct load *load = memory_zeroed(1, sizeof *load);
 

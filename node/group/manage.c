@@ -41,6 +41,13 @@ static struct group *open_group(struct request *request, bool is_valid,
 	return NULL;
 }
 
+/* Returns whether the group is corrupt, and a reset or a deletion can replace its journal. */
+static bool can_abandon(const struct group *group)
+{
+	return group != NULL && group->state == GROUP_CORRUPT &&
+	       store_level(group->groups->node->store) >= LEVEL_REVISED;
+}
+
 /* ---- group_put ---- */
 
 struct put {
@@ -63,12 +70,13 @@ static bool get_query(struct request *request, struct put *put)
 		put->settings.query = buffer_span(&put->query);
 	}
 	query_close(&query);
-	return valid &&
-	       request_arg_check(request, "query",
-				 put->settings.query.size == 0 ? "is required to create a group"
-				 : put->settings.query.size > LIMIT_GROUP_QUERY_BYTES
-					 ? "must not be larger than 64 KiB"
-					 : NULL);
+	return valid && request_arg_check(request, "query",
+					  put->settings.query.size == 0
+						  ? "is required to create a group, or to reset "
+						    "one whose definition is corrupt"
+					  : put->settings.query.size > LIMIT_GROUP_QUERY_BYTES
+						  ? "must not be larger than 64 KiB"
+						  : NULL);
 }
 
 static bool get_key(struct request *request, struct group_settings *settings)
@@ -138,8 +146,7 @@ static bool get_put(struct request *request, struct put *put)
 	GROUP_OPTIONS(X)
 #undef X
 	return get_query(request, put) && get_key(request, &put->settings) &&
-	       get_metadata(request, &put->settings.metadata) && get_after(request, &put->after) &&
-	       request_arg_bool(request, "reset", &put->resets);
+	       get_metadata(request, &put->settings.metadata) && get_after(request, &put->after);
 }
 
 static bool check_revision(struct request *request, const struct group *group, uint64_t revision)
@@ -173,6 +180,16 @@ static bool check_revision(struct request *request, const struct group *group, u
 /* Starts a new epoch, in which receipts from earlier ones no longer count. */
 static void replace_table(struct group *group, struct group_table *table)
 {
+	uint64_t head = store_head(group->groups->node->store);
+
+	/* Each record adds at most 1 to the sequence number and the epoch, so neither has exceeded the head. */
+	if (group->state == GROUP_CORRUPT)
+		group->journal = (struct group_journal){.sequence = head,
+							.applied_sequence = head,
+							.epoch = head,
+							.position = head,
+							.is_abandoned = true};
+	group->state = GROUP_LOADED;
 	group->journal.epoch++;
 	group->journal.needs_snapshot = true;
 	group_set_table(group, table);
@@ -181,7 +198,8 @@ static void replace_table(struct group *group, struct group_table *table)
 /* Returns false if it has responded with an error. */
 static bool apply_put(struct request *request, struct group *group, struct put *put)
 {
-	const struct group_definition *old = group->table != NULL ? group->table->definition : NULL;
+	const struct group_definition *old =
+		group->table != NULL ? group->table->definition : group->salvaged;
 	uint64_t revision = old != NULL ? old->revision : 0;
 
 	put->settings = old != NULL ? old->settings : group_settings_default();
@@ -221,7 +239,7 @@ static void put_here(struct request *request)
 	struct put put = {0};
 	struct span name;
 
-	if (!groups_get_name(request, &name)) {
+	if (!groups_get_name(request, &name) || !request_arg_bool(request, "reset", &put.resets)) {
 		request_release(request);
 		return;
 	}
@@ -236,7 +254,12 @@ static void put_here(struct request *request)
 				     "cannot create the consumer group: the cluster has reached "
 				     "the limit of 1024 groups; delete a group first");
 		request_release(request);
-	} else if (group == NULL || group->state != GROUP_LOADED) {
+	} else if (group != NULL && group->state == GROUP_CORRUPT &&
+		   !(put.resets && can_abandon(group))) {
+		group_answer_corrupt(request, group);
+		request_release(request);
+	} else if (group == NULL ||
+		   (group->state != GROUP_LOADED && group->state != GROUP_CORRUPT)) {
 		/* A new group continues the journal of a deleted one with the same name. */
 		group_await_load(group != NULL ? group : groups_add(groups, name), request,
 				 put_here);
@@ -270,9 +293,18 @@ void method_group_put(struct request *request)
 
 static void delete_here(struct request *request)
 {
-	struct group *group = open_group(request, true, delete_here);
+	struct groups *groups = request->node->groups;
 	struct buffer result = {0};
+	struct span name;
 
+	if (!groups_get_name(request, &name)) {
+		request_release(request);
+		return;
+	}
+	struct group *group = groups_find(groups, name);
+
+	if (!groups_are_listed(groups) || !can_abandon(group))
+		group = groups_open(request, name, delete_here);
 	if (group == NULL)
 		return;
 	if (group_refuses_change(request, true)) {
@@ -387,9 +419,10 @@ static int compare_parked(const void *left, const void *right)
 	return (a > b) - (a < b);
 }
 
-static void write_parked(const struct group_table *table, uint64_t after, uint64_t limit,
+static void write_parked(const struct group *group, uint64_t after, uint64_t limit,
 			 struct buffer *into)
 {
+	const struct group_table *table = group->table;
 	const struct group_key **keys = (const struct group_key **)memory_zeroed(
 		table->parked_count + 1, sizeof(struct group_key *));
 	const struct group_key *key;
@@ -406,7 +439,7 @@ static void write_parked(const struct group_table *table, uint64_t after, uint64
 		mp_write_map(into, 3);
 		mp_put_u64(into, "position", keys[i]->first->position);
 		mp_put_u64(into, "attempts", keys[i]->failures);
-		mp_put_string(into, "reason", keys[i]->reason != NULL ? keys[i]->reason : "");
+		mp_put_str(into, "reason", group_visible_reason(group, keys[i]));
 	}
 	memory_free((void *)keys);
 }
@@ -426,7 +459,7 @@ static void get_here(struct request *request)
 	groups_follow_log(group->groups, store_head(request->node->store));
 	mp_write_map(&result, STATUS_PAIRS + has_details + 1);
 	write_status(group, has_details, &result);
-	write_parked(group->table, after, limit, &result);
+	write_parked(group, after, limit, &result);
 	group_respond(group, request, &result, 0);
 }
 
@@ -505,10 +538,14 @@ static void list_here(struct request *request)
 
 	while (loaded < count && loaded < limit && found[loaded]->state == GROUP_LOADED)
 		loaded++;
-	if (loaded < count && loaded < limit)
-		group_await_load(found[loaded], request, list_here);
-	else
+	if (loaded == count || loaded == limit) {
 		respond_with_list(request, found, count, limit, has_details);
+	} else if (found[loaded]->state == GROUP_CORRUPT) {
+		group_answer_corrupt(request, found[loaded]);
+		request_release(request);
+	} else {
+		group_await_load(found[loaded], request, list_here);
+	}
 	memory_free((void *)found);
 }
 

@@ -116,14 +116,14 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 }
 
 void group_add_record(struct buffer *item, struct span consumer,
-		      const struct system_checkpoint *record, uint64_t if_sequence)
+		      const struct system_checkpoint *record, const uint64_t *if_sequence)
 {
 	struct record_fields fields;
 	uint8_t id[UUID_BYTES];
 	struct buffer text = {0};
 
 	system_checkpoint_fields(consumer, record, id, &text, &fields);
-	command_item_add_checkpoint(item, &if_sequence, &fields);
+	command_item_add_checkpoint(item, if_sequence, &fields);
 	buffer_close(&text);
 }
 
@@ -134,6 +134,7 @@ static void write_changes(struct group *group, struct buffer *into)
 	if (group->table != NULL) {
 		group_update_cursor(group);
 		journal->saved_cursor = group->table->cursor;
+		journal->has_reasons |= group->table->reason_bytes > 0;
 	}
 	if (!journal->needs_snapshot && journal->records < SNAPSHOT_RECORDS &&
 	    (journal->bytes <= SNAPSHOT_BYTES || journal->bytes <= journal->snapshot_bytes)) {
@@ -158,7 +159,8 @@ bool group_save(struct group *group)
 	struct group_journal *journal = &group->journal;
 	struct buffer changes = {0};
 
-	if (!has_unsaved_changes(group))
+	/* A deletion waits for the records in flight, so that its `keep` releases them all. */
+	if (!has_unsaved_changes(group) || (group->table == NULL && group->proposals > 0))
 		return true;
 	if (replica_refusal(replica, LIMIT_GROUP_RECORD_BYTES, true) != PROPOSE_ACCEPTED)
 		return false;
@@ -171,7 +173,9 @@ bool group_save(struct group *group)
 						 .keep = journal->keep,
 						 .group = buffer_span(&changes)};
 
-	group_add_record(&saving->item, group->consumer, &record, journal->sequence);
+	group_add_record(&saving->item, group->consumer, &record,
+			 journal->is_abandoned ? NULL : &journal->sequence);
+	journal->is_abandoned = false;
 	command_item_end(&saving->item, offset);
 	buffer_close(&changes);
 	saving->group = group;

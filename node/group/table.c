@@ -207,14 +207,19 @@ void group_key_requeue(struct group_table *table, struct group_key *key)
 		TAILQ_INSERT_TAIL(list_of(table, key), key, in_state);
 }
 
-void group_key_set_failure(struct group_table *table, struct group_key *key, uint32_t failures,
-			   bool is_parked, struct span reason)
+void group_key_clear_reason(struct group_table *table, struct group_key *key)
 {
 	if (key->reason != NULL) {
 		table->reason_bytes -= (uint32_t)strlen(key->reason);
 		memory_free(key->reason);
 	}
 	key->reason = NULL;
+}
+
+void group_key_set_failure(struct group_table *table, struct group_key *key, uint32_t failures,
+			   bool is_parked, struct span reason)
+{
+	group_key_clear_reason(table, key);
 	key->failures = failures;
 	key->is_parked = is_parked;
 	key->is_suspect = false;

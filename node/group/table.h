@@ -216,6 +216,7 @@ void group_key_requeue(struct group_table *table, struct group_key *key);
 void group_key_remove(struct group_table *table, struct group_entry *entry);
 void group_key_set_failure(struct group_table *table, struct group_key *key, uint32_t failures,
 			   bool is_parked, struct span reason);
+void group_key_clear_reason(struct group_table *table, struct group_key *key); /* of any key */
 /* Replaces the key's later entries with a bookmark, if the key is a stream and the limits allow it. */
 void group_key_bookmark(struct group_table *table, struct group_key *key);
 void group_key_move_bookmark(struct group_table *table, struct group_key *key, uint64_t position);

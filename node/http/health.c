@@ -147,6 +147,8 @@ bool health_write(struct buffer *into, struct node *node, bool write)
 
 	buffer_init(&list);
 	check_running(&checks, node);
+	if (store_is_corrupt(node->store))
+		add(&checks, "store", false, "this node's store is corrupt; replace the node");
 	check_member(&checks, status);
 	check_leader(&checks, node, status);
 	check_applied(&checks, node, status);

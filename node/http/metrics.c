@@ -201,8 +201,8 @@ static void write_groups(struct buffer *into, struct node *node)
 		const char *name, *kind, *state, *help;
 	} series[] = {
 		{"annal_group_lag_seconds", "gauge", NULL,
-		 "Age of a consumer group's oldest unacknowledged event, not counting parked keys. "
-		 "If those halt or fill the group, the age of their newest event"},
+		 "Age of a consumer group's oldest unacknowledged event, not counting parked keys; "
+		 "only on the leader"},
 		{"annal_group_events", "gauge", "waiting",
 		 "Unacknowledged events of a consumer group that the leader has in memory"},
 		{"annal_group_events", "gauge", "leased", NULL},

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/core/core.h"
+#include "node/group/groups.h"
 
 #include <inttypes.h>
 #include <uv.h>
@@ -51,11 +52,13 @@ static void look(uv_timer_t *timer)
 		return;
 	if (scrubber->erasure == 0)
 		begin(scrubber, status.erased);
-	if (scrubber->log_is_clean)
+	if (scrubber->log_is_clean || !groups_allow_scrub(node->groups, scrubber->erasure))
 		return;
 	scrubber->log_is_clean = replica_clean_log(node->replica);
-	if (scrubber->log_is_clean)
-		flusher_scrub(node->flusher, scrubber->erasure);
+	if (!scrubber->log_is_clean)
+		return;
+	store_ask_checkpoint_sweep(node->store);
+	flusher_scrub(node->flusher, scrubber->erasure);
 }
 
 struct scrubber *scrubber_new(struct node *node)

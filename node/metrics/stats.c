@@ -22,7 +22,7 @@
 /* What the gauges are taken from. */
 struct stats_now {
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
-	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members, level;
+	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members, store_corrupt, level;
 	const struct node_settings *settings;
 	struct store_status store;
 	const struct replica_status *replica;
@@ -64,6 +64,7 @@ static void take_now(struct node *node, struct stats_now *now)
 	now->input = node->input;
 	now->settings = &node->settings;
 	now->level = store_level(node->store);
+	now->store_corrupt = store_is_corrupt(node->store);
 	now->diverged_members = divergence_member_count(node->divergence);
 	take_usage(now);
 	now->memory_bound = memory_bound(&node->settings);

@@ -2,6 +2,7 @@
 #include "storage/decide/machine_inside.h"
 
 #include "base/assert.h"
+#include "base/format/feature_level.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -60,6 +61,13 @@ int machine_decide_checkpoint(struct machine *machine, struct outcome *outcome, 
 		.stored = &stored,
 		.consumer = system_name(target->name, SYSTEM_CHECKPOINT_PREFIX),
 		.position = machine->head + COUNT(machine->writes, struct machine_write) + 1};
+
+	/* An unconditional record of a group replaces a journal that may be corrupt, so it must not read it. */
+	if (machine->level >= LEVEL_REVISED && checkpoint->value.group.size > 0 &&
+	    !checkpoint->asked.has_if_position) {
+		*decided = false;
+		return 0;
+	}
 	int rc = find_checkpoint(machine, target, &stored, error);
 	if (rc != 0)
 		return rc;

@@ -523,7 +523,8 @@ bool store_wants_gc(struct store *store)
 	const struct erasure *erasure = erasures_next(&store->contents.erasures);
 	bool due = has_enough_superseded(&store->durable, atomic_load(&store->gc_retained)) ||
 		   (erasure != NULL && erasure->record <= store->durable.position) ||
-		   awaits_pass(store, &store->durable) || wants_pass(store);
+		   awaits_pass(store, &store->durable) || wants_pass(store) ||
+		   atomic_load(&store->sweep_wanted);
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	return due && atomic_load(&store->gc_holds) == 0;
 }
@@ -613,6 +614,8 @@ static int gc_locked(struct store *store, struct buffer *empty_pages, bool *agai
 		return rc;
 	}
 	atomic_store(&store->gc_retained, pass->retained);
+	if (pass->superseded_swept)
+		atomic_store(&store->sweep_wanted, false);
 	if (pass->removed > atomic_exchange(&store->removed, pass->removed))
 		pass->begun_ms = clock_monotonic_ms();
 	rc = end_erasure_pass(store, &state, error);

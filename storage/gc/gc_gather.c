@@ -129,6 +129,7 @@ static int gather_superseded(struct gc *gc)
 			rc = kv_scan_next(&scan);
 	}
 	gc->pass->retained = gc->retained;
+	gc->pass->superseded_swept = !gc->more;
 	return kv_scan_close(&scan, rc);
 }
 
@@ -358,7 +359,7 @@ int gc_gather(struct gc *gc)
 {
 	struct erasure *erasure = erasures_next(gc->pass->erasures);
 
-	gc->pass->paused = false;
+	gc->pass->paused = gc->pass->superseded_swept = false;
 	if (erasure != NULL && erasure->record <= gc->state->position && gc->pass->full_at == 0) {
 		gc->erasure = erasure;
 		return gather_erased(gc);

@@ -23,6 +23,13 @@ void store_ask_scrub(struct store *store, uint64_t erasure)
 		atomic_store(&store->scrub_wanted, erasure);
 }
 
+void store_ask_checkpoint_sweep(struct store *store)
+{
+	pthread_rwlock_rdlock(&store->contents.tail.lock);
+	atomic_store(&store->sweep_wanted, store->durable.superseded > 0);
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+}
+
 bool store_is_to_scrub(struct store *store)
 {
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
@@ -33,7 +40,7 @@ bool store_is_to_scrub(struct store *store)
 
 bool store_wants_scrub(struct store *store)
 {
-	return store_is_to_scrub(store) &&
+	return store_is_to_scrub(store) && !atomic_load(&store->sweep_wanted) &&
 	       clock_monotonic_ms() >= atomic_load(&store->scrub_due_ms);
 }
 

@@ -22,8 +22,9 @@ struct gc_pass {
 		full_at; /* the durable position at which a full pass for erasures began; 0: none is running */
 	uint64_t erasure;           /* the last erasure that it completes */
 	struct tables_key next_tag; /* where the sweep for dead tags continues */
-	bool tags_swept;            /* since the store was opened */
-	int64_t begun_ms;           /* or when it last removed something; 0: none is under way */
+	bool superseded_swept; /* the last step has left no superseded checkpoint that may go */
+	bool tags_swept;       /* since the store was opened */
+	int64_t begun_ms;      /* or when it last removed something; 0: none is under way */
 	uint64_t removed; /* hidden records, by all passes: they went, or lost what they said */
 	uint64_t
 		retained; /* records of groups' journals that count as superseded, but had to stay in the last step */

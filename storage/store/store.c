@@ -352,6 +352,11 @@ bool store_is_full(struct store *store)
 
 /* ---- identity ---- */
 
+bool store_is_corrupt(struct store *store)
+{
+	return store->contents.kv->is_corrupt;
+}
+
 int store_get_identity(struct store *store, struct store_identity *identity, struct error *error)
 {
 	pthread_rwlock_rdlock(&store->contents.tail.lock);

@@ -80,6 +80,8 @@ void store_watch_accounts(struct store *store, void (*watcher)(void *arg, struct
 bool store_has_life(struct store *store);
 uint32_t store_level(struct store *store); /* the same; see base/format/feature_level.h */
 bool store_is_full(struct store *store);   /* cheap: the tail has passed its bound */
+bool store_is_corrupt(
+	struct store *store); /* cheap: a read has found corruption since the store was opened */
 
 /* ---- identity: written once, when the directory is made; -ENODATA before ---- */
 
@@ -192,6 +194,8 @@ void store_rest_in_gc(struct store *store, bool (*rest)(void *arg), void *arg);
  * flush thread does it, in steps: store_scrub, while at least `room` bytes of the disk stay free.
  */
 void store_ask_scrub(struct store *store, uint64_t erasure);
+/* Has the superseded checkpoints that are durable removed before the next scrub begins. */
+void store_ask_checkpoint_sweep(struct store *store);
 bool store_is_to_scrub(struct store *store); /* now or later */
 bool store_wants_scrub(struct store *store); /* now */
 int store_scrub(struct store *store, uint64_t room, bool *again, struct error *error);

@@ -87,6 +87,7 @@ struct store {
 	atomic_int_fast64_t gc_due;              /* as the last pass has found it (gc.h) */
 	atomic_bool hidden_changed;              /* since it began */
 	atomic_uint_fast64_t scrub_wanted;       /* an erasure, see store_ask_scrub */
+	atomic_bool sweep_wanted;                /* see store_ask_checkpoint_sweep */
 	atomic_int_fast64_t scrub_due_ms;        /* when the next try may begin */
 	atomic_uint_fast64_t gc_retained;        /* a copy of the pass's */
 	atomic_uint_fast64_t gc_holds;           /* calls of store_hold_gc not released yet */

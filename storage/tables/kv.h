@@ -115,6 +115,7 @@ struct kv {
 	const char *name;           /* for messages: the directory */
 	bool read_only;             /* no write transactions */
 	struct kv_renewal *renewal; /* kv_renew.c; NULL: none is under way */
+	_Atomic bool is_corrupt;    /* some thread has found corruption in it */
 };
 
 struct kv_txn {

@@ -54,7 +54,7 @@ static struct span to_span(const MDB_val *val)
 }
 
 /* Translate an error of LMDB. 0 and MDB_NOTFOUND are no errors. */
-int lmdb_failed(const struct lmdb_kv *kv, int rc, const char *what, struct error *error)
+int lmdb_failed(struct lmdb_kv *kv, int rc, const char *what, struct error *error)
 {
 	int code = -EIO;
 
@@ -67,6 +67,8 @@ int lmdb_failed(const struct lmdb_kv *kv, int rc, const char *what, struct error
 	else if (rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND || rc == MDB_INVALID ||
 		 rc == MDB_VERSION_MISMATCH || rc == MDB_INCOMPATIBLE)
 		code = -EBADMSG;
+	if (code == -EBADMSG)
+		kv->base.is_corrupt = true;
 	return error_set(error, code, "%s/data.mdb: %s: %s", kv->path, what, mdb_strerror(rc));
 }
 

@@ -32,7 +32,7 @@ struct lmdb_kv {
 };
 
 /* Translate an error of LMDB. 0 and MDB_NOTFOUND are no errors. */
-int lmdb_failed(const struct lmdb_kv *kv, int rc, const char *what, struct error *error);
+int lmdb_failed(struct lmdb_kv *kv, int rc, const char *what, struct error *error);
 
 /* kv_lmdb_open.c */
 

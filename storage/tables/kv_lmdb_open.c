@@ -186,7 +186,7 @@ static bool has_format(const struct lmdb_kv *kv, const struct lmdb_format *forma
 }
 
 /* Explains why LMDB does not recognize the file: either the other series wrote it, or it is corrupt. */
-static int explain_invalid(const struct lmdb_kv *kv, struct error *error)
+static int explain_invalid(struct lmdb_kv *kv, struct error *error)
 {
 	int major, minor, patch;
 

@@ -352,6 +352,7 @@ int tables_damage(struct kv *kv, struct error *error, const char *format, ...)
 	va_start(arguments, format);
 	vsnprintf(what, sizeof what, format, arguments);
 	va_end(arguments);
+	kv->is_corrupt = true;
 	return error_set(error, -EBADMSG,
 			 "store %s is corrupt (%s); replace this node with a new one that has an "
 			 "empty data directory",

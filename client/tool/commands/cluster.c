@@ -138,7 +138,9 @@ static bool ask_nodes(struct row *rows, size_t count)
 		thread_start(&rows[i].asking, ask_node, &rows[i]);
 	for (size_t i = 0; i < count; i++) {
 		pthread_join(rows[i].asking, NULL);
-		all_well = all_well && rows[i].answered && strcmp(rows[i].state, "disk-full") != 0;
+		all_well = all_well && rows[i].answered &&
+			   strcmp(rows[i].state, "disk-full") != 0 &&
+			   strcmp(rows[i].state, "corrupt") != 0;
 	}
 	return all_well;
 }

@@ -60,6 +60,22 @@ static enum annal_code try_append(struct annal_client *client)
 	return code == ANNAL_WRONG_EXPECTED_VERSION ? ANNAL_OK : code;
 }
 
+static enum annal_code ask_if_corrupt(struct annal_client *client, bool *is_corrupt)
+{
+	const struct span params = MP_EMPTY_MAP;
+	struct annal_bytes result;
+	enum annal_code code = annal_call(client, ANNAL_TARGET_READ, "ping",
+					  (struct annal_bytes){params.data, params.size}, &result);
+
+	if (code != ANNAL_OK)
+		return code;
+	json_t *pong = tool_json_from_msgpack(span_of(result.data, result.size));
+
+	*is_corrupt = json_is_true(json_object_get(pong, "corrupt"));
+	json_decref(pong);
+	return ANNAL_OK;
+}
+
 static const char *reason(enum annal_code code)
 {
 	switch (code) {
@@ -89,6 +105,7 @@ static enum tool_exit check(struct tool *tool, struct annal_client *client)
 	enum annal_code code = annal_hello(client, &server);
 	char role[32] = "";
 	uint64_t node = 0, end;
+	bool is_corrupt = false;
 
 	if (code == ANNAL_OK) { /* the texts are valid until the next call */
 		tool_copy_text(role, sizeof role, server.role);
@@ -97,8 +114,16 @@ static enum tool_exit check(struct tool *tool, struct annal_client *client)
 	}
 	if (code == ANNAL_OK && arguments->write)
 		code = try_append(client);
+	if (code == ANNAL_OK)
+		code = ask_if_corrupt(client, &is_corrupt);
 	if (code != ANNAL_OK)
 		return report_not_ready(client, code);
+	if (is_corrupt) {
+		tool_complain("not ready: the store of node %" PRIu64
+			      " is corrupt; replace the node",
+			      node);
+		return TOOL_REFUSED;
+	}
 	if (arguments->node != 0 && node != arguments->node) {
 		tool_complain("not ready: node %" PRIu64
 			      " responds at the address of node %" PRIu64,

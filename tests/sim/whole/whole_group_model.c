@@ -333,7 +333,8 @@ static void check_limits(const struct change *change)
 	    bookmarks > whole.limits.group_bookmarks)
 		os_violation("group %s has %u entries and %u bookmarks, which exceeds its limits",
 			     change->group->name, table->count, bookmarks);
-	if (whole.end_head != 0 && !change->removes &&
+	/* A snapshot that follows an erasure supersedes the failure reasons. */
+	if (whole.end_head != 0 && !change->removes && change->kind != WHOLE_SNAPSHOT &&
 	    leased_of(table) >= leased_of(&change->before))
 		os_violation("group %s writes to its journal while it is idle",
 			     change->group->name);

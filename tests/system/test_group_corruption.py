@@ -1,0 +1,119 @@
+"""A corrupt store is reported and stops no intact group, and an erasure removes failure reasons from the disk."""
+
+import pathlib
+import subprocess
+import urllib.error
+import urllib.request
+
+from annal_rpc import RpcError, event
+from case import OwnCase
+from cluster import program
+from test_group import GroupCalls
+
+MARKER = b"MARKERMARKER"
+# An event of this size fills a block, so that corruption elsewhere does not affect its neighbors.
+FILLER = bytes(60_000)
+
+
+class CorruptionCase(GroupCalls, OwnCase):
+    segments = ()
+
+    def setUp(self):
+        super().setUp()
+        self.client = self.connect()
+        self.name_group()
+
+    def separate(self):
+        for _ in range(3):
+            self.append(self.client, "Filler-1", events=[event(data=FILLER)])
+
+    def corrupt(self, node):
+        self.cluster.wait_converged()
+        node.stop()
+        path = pathlib.Path(node.data, "store", "data.mdb")
+        content = path.read_bytes()
+        self.assertIn(MARKER, content)
+        path.write_bytes(content.replace(MARKER, MARKER[:-1] + b"S"))
+        node.restart()
+        self.cluster.wait_writable(node)
+
+
+class CorruptLeaderTest(CorruptionCase):
+    def test_a_corrupt_node_hands_over_and_is_not_ready(self):
+        node, other = self.cluster.followers()
+        self.put(metadata=MARKER)
+        written = self.write("a")
+        self.corrupt(node)
+        self.client = self.connect(other)
+
+        def has_noticed():
+            try:
+                other.call("cluster_transfer", {"id": node.number})
+            except RpcError as error:
+                self.assertIn(error.code, ("NO_LEADER", "TIMEOUT", "OVERLOADED"))
+            return node.call("ping").get("corrupt")
+
+        self.until(has_noticed)
+        self.until(lambda: self.cluster.leader() is not node, "the corrupt node keeps leading")
+        self.cluster.wait_writable(other)
+        self.assertEqual(node.call("stats")["store_corrupt"], 1)
+        with self.assertRaises(urllib.error.HTTPError) as caught:
+            urllib.request.urlopen(f"http://{node.address}/readyz", timeout=60)
+        with caught.exception as response:
+            self.assertEqual((response.code, b"corrupt" in response.read()), (503, True))
+        command = [program("annal"), "ready", "--timeout", "60s", "--url", f"annal://{node.address}"]
+        ready = subprocess.run(command, capture_output=True, timeout=120)
+        self.assertEqual((ready.returncode, b"corrupt" in ready.stderr), (1, True))
+        self.assertEqual(self.fetch()[1], written)
+
+
+class CorruptJournalTest(CorruptionCase):
+    nodes = 1
+
+    def test_other_groups_work_and_corrupt_ones_can_be_reset_or_deleted(self):
+        query = [{"categories": [self.category]}]
+        written = self.write("a")
+        self.put()
+        self.client.call("group_put", {"group": "delta", "query": query, "max_attempts": 7})
+        self.separate()
+        for name in ("deleted", "reset"):
+            self.client.call("group_put", {"group": name, "query": query, "metadata": MARKER})
+        self.client.call("group_fetch", {"group": "delta", "lease": "first", "member": MARKER.decode()})
+        self.separate()
+        self.client.call("group_ack", {"group": "delta", "lease": "first", "release": True})
+        self.corrupt(self.cluster[1])
+        self.client = self.connect()
+        self.assertEqual(self.fetch()[1], written)
+        for name in ("delta", "deleted", "reset"):
+            self.assert_error("INTERNAL", self.client, "group_put", {"group": name, "query": query})
+        self.assert_error("INVALID_ARGUMENT", self.client, "group_put", {"group": "reset", "reset": True})
+        self.client.call("group_delete", {"group": "deleted"})
+        self.client.call("group_put", {"group": "reset", "query": query, "reset": True})
+        self.client.call("group_put", {"group": "delta", "reset": True})
+        self.cluster[1].kill()
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        self.client = self.connect()
+        listed = {group["group"]: group["max_attempts"] for group in self.client.call("group_list")["groups"]}
+        self.assertEqual(listed, {self.group: 10, "reset": 10, "delta": 7})
+        for self.group in ("delta", "reset"):
+            self.assertEqual(self.fetch()[1], written)
+
+
+class ErasedReasonTest(CorruptionCase):
+    def test_an_erasure_removes_failure_reasons_from_responses_and_files(self):
+        parked, skipped, kept = (self.write(stream)[0] for stream in "abc")
+        reasons = {parked: MARKER.decode(), skipped: MARKER.decode(), kept: "kept"}
+        self.put()
+        lease, _ = self.fetch()
+        self.ack(lease, failed=[{"position": at, "park": True, "reason": reason} for at, reason in reasons.items()])
+        self.call("group_unpark", positions=[skipped], skip=True)
+        self.client.call("erase", {"positions": [parked, skipped]})
+        self.assertEqual([one["reason"] for one in self.call("group_get")["parked_events"]], ["", "kept"])
+        for node in self.cluster.nodes.values():
+            self.until(lambda node=node: "has been scrubbed" in node.log_text(), "the node does not scrub", 120)
+        self.cluster.stop()
+        for node in self.cluster.nodes.values():
+            files = [path for path in pathlib.Path(node.data).rglob("*") if path.is_file()]
+            self.assertEqual([path for path in files if MARKER in path.read_bytes()], [])
+            self.assertTrue(any(b"kept" in path.read_bytes() for path in files))
