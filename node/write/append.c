@@ -30,6 +30,7 @@
 #include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
 #include "node/write/append_history.h"
+#include "node/write/erased_ids.h"
 #include "node/write/pending_write.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -57,6 +58,7 @@ struct append {
 struct append_service {
 	struct node *node;
 	struct append_decoder decoder;
+	struct erased_ids *erased_ids;
 };
 
 /* The steps, in their order. */
@@ -421,6 +423,7 @@ struct append_service *append_service_new(struct node *node)
 	struct append_service *service = memory_zeroed(1, sizeof *service);
 
 	service->node = node;
+	service->erased_ids = erased_ids_new(node);
 	append_decoder_init(&service->decoder, node->settings.max_append, node->settings.max_event);
 	service->decoder.clock = &node->clock;
 	return service;
@@ -434,9 +437,15 @@ void append_add_record(struct node *node, struct buffer *item, const struct reco
 	salts_add_record(salts, item, fields);
 }
 
+bool append_strip_erased(struct node *node, struct buffer *item)
+{
+	return erased_ids_strip(node->appends->erased_ids, item);
+}
+
 void append_service_free(struct append_service *service)
 {
 	ASSERT(service->node->writes_in_flight == 0);
 	append_decoder_close(&service->decoder);
+	erased_ids_free(service->erased_ids);
 	memory_free(service);
 }

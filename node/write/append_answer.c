@@ -110,6 +110,11 @@ void append_answer_error(struct buffer *into, const struct outcome *outcome, uin
 		error_answer_begin(into, extra + 1, outcome->code, outcome->message);
 		mp_put_str(into, "stream", outcome->conflict_stream);
 		break;
+	case STATUS_OVERLOADED:
+		error_answer_begin(into, extra + 2, outcome->code, outcome->message);
+		mp_put_u64(into, "retry_after_ms", 0);
+		mp_put_string(into, "reason", "store");
+		break;
 	default:
 		error_answer_begin(into, extra, outcome->code, outcome->message);
 	}

@@ -8,6 +8,7 @@
 #include "node/leader/route.h"
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
+#include "node/write/append.h"
 #include "node/write/append_answer.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -171,11 +172,25 @@ static bool is_too_large(struct pending_write *write)
 	return true;
 }
 
+/* A stripped item reaches its expectations only if its IDs were forgotten meanwhile, and one of them never holds. */
+static void decided_stripped(struct proposal *proposal, const struct outcome *outcome)
+{
+	static const struct outcome expired = {
+		.code = STATUS_OVERLOADED,
+		.message = "the IDs of this retry expired while it was processed; send it again"};
+
+	((struct pending_write *)proposal)
+		->kind->decided(proposal, outcome->code == STATUS_WRONG_EXPECTED_VERSION ? &expired
+											 : outcome);
+}
+
 void write_propose(struct pending_write *write, bool made)
 {
 	const struct write_kind *kind = write->kind;
 
 	write_check(write);
+	bool is_stripped = made && append_strip_erased(write->request->node, &write->item);
+
 	if (!made || is_too_large(write)) {
 		write_end(write);
 		return;
@@ -184,7 +199,7 @@ void write_propose(struct pending_write *write, bool made)
 	write->proposal.item = buffer_span(&write->item);
 	write->proposal.uses_reserve =
 		(write->request->method->flags & (METHOD_AUDITED | METHOD_USES_RESERVE)) != 0;
-	write->proposal.decided = kind->decided;
+	write->proposal.decided = is_stripped ? decided_stripped : kind->decided;
 	write->proposal.done = kind->done != NULL ? kind->done : write_done;
 	enum propose_refusal refusal =
 		replica_propose(write->request->node->replica, &write->proposal);

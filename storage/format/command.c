@@ -49,6 +49,14 @@ size_t command_item_begin(struct buffer *buffer)
 	return offset;
 }
 
+void command_item_add_section(struct buffer *buffer, const struct command_section *section)
+{
+	size_t offset = section_begin(buffer, section->tag);
+
+	buffer_append_span(buffer, section->content);
+	section_end(buffer, offset);
+}
+
 void command_item_add_expectation(struct buffer *buffer, const struct expectation *expectation)
 {
 	ASSERT(expectation->stream.size >= 1);

@@ -193,6 +193,8 @@ int command_parse_life(struct span content, struct life_section *life, struct er
 
 /* Take the first item off `items`: its sections; false when there is none left. */
 bool command_next_item(struct span *items, struct span *sections);
+/* Appends a copy of a section to an item that is being built. */
+void command_item_add_section(struct buffer *buffer, const struct command_section *section);
 /* Take the first section off `sections`; false when there is none left. */
 bool command_next_section(struct span *sections, struct command_section *section);
 

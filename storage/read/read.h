@@ -195,6 +195,8 @@ bool store_is_hidden(struct store *store, uint64_t position);
 bool store_is_visible(struct store *store, uint64_t position, uint64_t *head);
 /* Returns whether even live subscribers must skip the event: it is hidden, and not merely by a recent count limit. */
 bool store_is_withheld(struct store *store, uint64_t position);
+/* Returns the number of the latest erasure, or 0. One atomic load. */
+uint64_t store_last_erasure(struct store *store);
 /* Whether an event has lost something by an erasure. Cheap. */
 bool store_is_erased(struct store *store, uint64_t position);
 /* Appends the positions of the erased events among `records` as MessagePack integers. Returns their number. */

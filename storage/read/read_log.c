@@ -307,6 +307,11 @@ bool store_is_visible(struct store *store, uint64_t position, uint64_t *head)
 	return visible;
 }
 
+uint64_t store_last_erasure(struct store *store)
+{
+	return atomic_load(&contents_of(store)->erasures.last);
+}
+
 bool store_is_erased(struct store *store, uint64_t position)
 {
 	return is_hidden(&contents_of(store)->erasures.erased, position);

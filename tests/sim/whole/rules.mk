@@ -18,7 +18,7 @@ $(B)/tests/sim/whole/plain.o: $(SIM_WHOLE_PLAIN)
 SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge machine_decide store_find_match \
                      store_wants_gc tail_add_hole request_answer_result groups_new group_save store_apply)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,request_new requests_abandon session_answer_result \
-                     session_answer_page session_answer_error os_disk_slow)
+                     session_answer_page session_answer_error os_disk_slow write_route replica_propose)
 SIM_WHOLE_WATCHED += -Xlinker --wrap=auto_join_free
 
 # -rdynamic: libuv and libraft get the simulated functions, too.

@@ -115,12 +115,16 @@ static struct verdict decide(const struct whole_append *append, uint64_t head, u
 	return verdict;
 }
 
-static void check_decision(struct whole_append *append, uint64_t head, uint32_t level,
-			   const struct outcome *outcome)
+static void check_decision(struct whole_append *append, bool is_stripped, uint64_t head,
+			   uint32_t level, const struct outcome *outcome)
 {
 	struct verdict wanted = decide(append, head, level);
 	struct verdict made = {.code = outcome->code, .duplicate = outcome->duplicate};
 
+	/* A stripped retry whose IDs have expired must store nothing. */
+	if (is_stripped && wanted.code != STATUS_STREAM_TOMBSTONED &&
+	    remembered_ids(append, head) == 0)
+		wanted = (struct verdict){.code = STATUS_WRONG_EXPECTED_VERSION};
 	/* The leader's table is ahead of the log, so it may have lost any lease. A receipt is checked when it is stored. */
 	if (append->ack_lease != 0 && made.code == STATUS_CHECKPOINT_CONFLICT &&
 	    wanted.code == STATUS_OK && !wanted.duplicate)
@@ -286,7 +290,7 @@ void model_check_atomic(const char *who, uint64_t head)
 /* ---- the hook ---- */
 
 /* Returns the append that a command item carries, or NULL if it carries something else. */
-static struct whole_append *append_of(struct span sections)
+static struct whole_append *append_of(struct span sections, bool *is_stripped)
 {
 	struct command_section section;
 	struct record record;
@@ -297,6 +301,11 @@ static struct whole_append *append_of(struct span sections)
 			continue;
 		const struct whole_event *event = event_of(&record);
 
+		/* A leader strips the data from a retry of erased events. */
+		*is_stripped = record.stream.data[0] != '$' && record.data.size == 0;
+		for (uint32_t i = 0; *is_stripped && event == NULL && i < model.events_count; i++)
+			if (memcmp(model.events[i].id, record.id, ANNAL_ID_BYTES) == 0)
+				event = &model.events[i];
 		return event != NULL ? &model.appends[event->append] : NULL;
 	}
 	return NULL;
@@ -319,14 +328,15 @@ int wrap_machine_decide(struct machine *machine, struct span sections, uint8_t *
 			     os_current()->name, head, model.head);
 		return status;
 	}
-	struct whole_append *append = append_of(sections);
+	bool is_stripped = false;
+	struct whole_append *append = append_of(sections, &is_stripped);
 
 	if (level > model.level)
 		model.level = level;
 	if (created > model.latest_ns)
 		model.latest_ns = created;
 	if (append != NULL)
-		check_decision(append, head, level, &decision->outcome);
+		check_decision(append, is_stripped, head, level, &decision->outcome);
 	take_writes(append, head, created, decision);
 	return status;
 }

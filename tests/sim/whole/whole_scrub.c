@@ -36,7 +36,7 @@ static uint64_t erasure_of_event(const struct search *search, uint32_t number)
 			return 0;
 		whole_raise(&erasure, model.records[position].data_erasure);
 	}
-	/* A retry brings the bytes into the Raft log again, as the manual says. */
+	/* A retry may have been in flight during the erasure, or its IDs may have expired. whole_retry.c checks the others. */
 	if (search->in_raft_log && erasure != 0 &&
 	    (append->result != WHOLE_OK || append->once_unknown ||
 	     append->active_head >= erasure_position(erasure)))

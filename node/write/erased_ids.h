@@ -1,0 +1,26 @@
+/*
+ * Keeps erased data out of the Raft log when a client retries the write that stored it.
+ *
+ * A write that has a stored ID can only be a duplicate or a conflict, and the IDs alone decide which. So the leader proposes such
+ * a write without its data, metadata, tags and conditions. It adds an expectation that never holds, which is checked after the
+ * IDs: if the ID is forgotten before the write is applied, the write is rejected instead of being stored empty.
+ *
+ * A Bloom filter of the erased events' IDs spares other writes the lookup. A worker fills the filter in steps, which writes
+ * trigger. While the filter lacks an erasure, every write has its first ID looked up. Loop thread.
+ */
+#ifndef NODE_WRITE_ERASED_IDS_H
+#define NODE_WRITE_ERASED_IDS_H
+
+#include "base/buffer.h"
+
+struct erased_ids;
+struct node;
+
+struct erased_ids *erased_ids_new(struct node *node);
+/* The workers must have ended. */
+void erased_ids_free(struct erased_ids *ids);
+
+/* Strips a command item if it may repeat an erased record. Returns true if it did. */
+bool erased_ids_strip(struct erased_ids *ids, struct buffer *item);
+
+#endif
