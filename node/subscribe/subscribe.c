@@ -237,12 +237,12 @@ static bool may_follow(struct request *request, const struct subscribe_arguments
 	return false;
 }
 
-static void begin(struct request *request, const struct subscribe_arguments *arguments)
+static void begin(struct request *request, const struct subscribe_arguments *arguments,
+		  uint64_t head)
 {
 	struct notifier *notifier = request->node->notifier;
 	struct subscription *subscription =
 		subscription_new(notifier, request->session, arguments->stream, &arguments->query);
-	uint64_t head = store_head(request->node->store);
 	bool at_end = arguments->end;
 
 	if (subscription == NULL) {
@@ -282,8 +282,10 @@ static void begin_or_wait(struct request *request, const struct subscribe_argume
 
 	if (arguments->stream.size == 0 && !arguments->end && arguments->after > head)
 		begin_beyond(request, arguments->sure, false, head);
+	else if (arguments->end && store_complete_from(request->node->store) > head)
+		begin_beyond(request, false, false, head); /* the head may be inside an append */
 	else
-		begin(request, arguments);
+		begin(request, arguments, head);
 }
 
 /* Takes the reference to the request. */

@@ -493,6 +493,12 @@ static void take_place(struct subscription *subscription, struct history_page *p
 	bool beyond = !subscription->at_end && subscription->version > page->stream.version;
 	bool sure = subscription->sure;
 
+	/* A catch-up has begun meanwhile, so the end may be inside an append. */
+	if (subscription->at_end &&
+	    store_complete_from(page->notifier->node->store) > page->head_before) {
+		beyond = true;
+		sure = false;
+	}
 	if (beyond || page->request->answered || page->request->session == NULL) {
 		subscription_end(subscription);
 		if (beyond)

@@ -62,6 +62,26 @@ static void subscriptions_pause_while_catch_up_leaves_the_store_incomplete(void 
 	assert_complete(late);
 }
 
+static void the_end_is_not_inside_an_append_that_catch_up_has_copied_in_part(void **state)
+{
+	(void)state;
+	store_ingest_target(harness.node.store, 5);
+	append(0, 4, 10);
+	tell();
+	struct follower *one = follow(&subscribers[0], 0, false, AFTER_END, 500, UINT64_MAX);
+	struct follower *all = follow(&subscribers[0], -1, false, AFTER_END, 500, UINT64_MAX);
+
+	settle();
+	append(0, 1, 10);
+	tell();
+	while (harness.barrier_count > 0) {
+		harness_answer_barriers(&harness, 5);
+		settle();
+	}
+	assert_int_equal(one->caught_up_times + all->caught_up_times, 2);
+	assert_int_equal(one->events + all->events, 0);
+}
+
 static void after_the_end_only_new_ones(void **state)
 {
 	(void)state;
@@ -512,6 +532,7 @@ int main(void)
 		TEST(history_then_caught_up_then_live),
 		TEST(a_stream_that_does_not_exist_yet),
 		TEST(subscriptions_pause_while_catch_up_leaves_the_store_incomplete),
+		TEST(the_end_is_not_inside_an_append_that_catch_up_has_copied_in_part),
 		TEST(after_the_end_only_new_ones),
 		TEST(a_window_bounds_history_and_live),
 		TEST(a_window_of_nothing_learns_that_there_is_nothing),
