@@ -13,8 +13,11 @@
 
 #define STEP_EVENTS 256u
 #define STEP_BYTES  (1 * MIB)
-/* Snapshots of a stream that are looked at, the last one first, to see whether one goes. */
-#define LOOKS_MAX 16u
+/* Bounds the search through a stream's snapshots. An erased one costs 1, and any other, which may be large, LOOK_COST. */
+#define LOOKS_MAX 4096u
+#define LOOK_COST 256u
+/* Bounds the search for unverified snapshots, so that an erasure does not time out in a large store. */
+#define SCANNED_STREAMS_MAX 50000u
 /* The scope item of the SCOPE_SNAPSHOTS terms; the items of a query come before it. */
 #define SNAPSHOTS_ITEM LIMIT_QUERY_ITEMS
 
@@ -27,6 +30,7 @@ void erasure_plan_init(struct erasure_plan *plan)
 	map_init(&plan->streams);
 	map_init(&plan->types);
 	map_init(&plan->snapshots);
+	map_init(&plan->unverified);
 }
 
 void erasure_plan_close(struct erasure_plan *plan)
@@ -37,6 +41,9 @@ void erasure_plan_close(struct erasure_plan *plan)
 	buffer_close(&plan->positions);
 	buffer_close(&plan->missing);
 	map_close(&plan->snapshots);
+	map_close(&plan->unverified);
+	buffer_close(&plan->scan.after);
+	buffer_close(&plan->documents);
 	buffer_close(&plan->terms);
 	buffer_close(&plan->snapshot_terms);
 	buffer_close(&plan->stored);
@@ -118,9 +125,17 @@ struct first_erased {
 	struct span stream;
 	uint64_t version;
 	uint64_t position; /* 0: unknown, because the event was collected */
+	uint64_t below;    /* only snapshots of lower versions count; 0: all do */
 };
 
 enum look { LOOK_ON, LOOK_GOES, LOOK_STAYS };
+
+static bool is_emptied(struct span bytes)
+{
+	struct record record;
+
+	return record_parse(bytes, &record) == 0 && record.data.size == 0;
+}
 
 /* A snapshot stored before the event cannot include it. Deleted snapshots may still be on disk. */
 static enum look look_at(struct span bytes, const struct first_erased *event)
@@ -131,13 +146,17 @@ static enum look look_at(struct span bytes, const struct first_erased *event)
 	if (record_parse(bytes, &record) != 0 || record.position < event->position)
 		return LOOK_STAYS;
 	return system_snapshot_parse(&record, &snapshot) == 0 && !snapshot.deleted &&
-			       snapshot.version >= event->version
+			       snapshot.version >= event->version &&
+			       (event->below == 0 || snapshot.version < event->below)
 		       ? LOOK_GOES
 		       : LOOK_ON;
 }
 
-/* *found: a snapshot on this node may include the event. *ever: the stream has had a snapshot. */
-static int find_snapshots(struct store *store, const struct first_erased *event, bool *found,
+/*
+ * Sets *found to the position of the last snapshot on this node that may include the event: 0 if there is none, and UINT64_MAX if
+ * the search was given up. *ever: the stream has had a snapshot.
+ */
+static int find_snapshots(struct store *store, const struct first_erased *event, uint64_t *found,
 			  bool *ever, struct error *error)
 {
 	struct record_place place = {0};
@@ -153,17 +172,20 @@ static int find_snapshots(struct store *store, const struct first_erased *event,
 
 	place.version = status.version;
 	for (uint32_t i = 0; rc == 0 && look == LOOK_ON && i < LOOKS_MAX && place.version > 0;
-	     i++, place.version--) {
+	     place.version--) {
 		buffer_clear(&record);
 		rc = store_read_kept(store, &place, &record, error);
 		if (rc == 0)
 			look = look_at(buffer_span(&record), event);
+		i += rc == 0 && is_emptied(buffer_span(&record)) ? 1 : LOOK_COST;
 	}
 	if (rc == -ENOENT || rc == -EIDRM) { /* it was collected, and so were all earlier ones */
 		look = LOOK_STAYS;
 		rc = 0;
 	}
-	*found = look == LOOK_GOES || (look == LOOK_ON && place.version > 0);
+	*found = look == LOOK_ON && place.version > 0 ? UINT64_MAX : 0;
+	if (look == LOOK_GOES)
+		*found = record_position(record.data);
 	*ever = status.version > 0;
 	buffer_close(&name);
 	buffer_close(&record);
@@ -190,7 +212,8 @@ static int add_snapshots(struct erasure_plan *plan, struct store *store,
 			 const struct first_erased *event, struct error *error)
 {
 	uint64_t *from = map_get(&plan->snapshots, event->stream);
-	bool found = false, ever = false;
+	uint64_t found = 0;
+	bool ever = false;
 
 	if (plan->keeps_snapshots || plan->stored.size > 0 ||
 	    (from != NULL && *from <= event->version))
@@ -201,7 +224,7 @@ static int add_snapshots(struct erasure_plan *plan, struct store *store,
 		rc = add_snapshot_term(plan, store, event, error);
 	if (from != NULL)
 		*from = event->version;
-	if (rc != 0 || from != NULL || !found)
+	if (rc != 0 || from != NULL || found == 0)
 		return rc;
 	if (plan->by != ERASE_BY_QUERY && plan->snapshot_bytes >= ERASURE_SNAPSHOT_BYTES_MAX)
 		return error_set(error, -E2BIG,
@@ -213,12 +236,46 @@ static int add_snapshots(struct erasure_plan *plan, struct store *store,
 	return 0;
 }
 
+/* Erases the snapshots of a stream if they certainly include collected events that the request covers, and otherwise names it. */
+static int check_snapshots(void *arg, struct store *store, struct span stream, bool is_whole,
+			   struct error *error)
+{
+	struct erasure_plan *plan = arg;
+	const uint64_t *erased_from = map_get(&plan->snapshots, stream);
+	struct first_erased event = {.stream = stream,
+				     .below = erased_from != NULL ? *erased_from : 0};
+	struct stream_status status = {0};
+	bool collected = false, ever = false;
+	uint64_t found = 0;
+	int rc = store_stream_status(store, stream, &status, error);
+
+	event.version = status.recreated_version > 0 ? status.recreated_version : 1;
+	if (rc == 0 && status.first_version > event.version)
+		rc = is_collected(plan, store, stream, event.version, &collected, error);
+	if (rc == 0 && collected && (event.below == 0 || event.below > event.version))
+		rc = find_snapshots(store, &event, &found, &ever, error);
+	if (rc != 0 || found == 0)
+		return rc;
+	if (is_whole && plan->by == ERASE_BY_QUERY && plan->terms.size > 0 &&
+	    plan->scope.from == 1 && found <= plan->until &&
+	    plan->snapshot_bytes + stream.size < ERASURE_SNAPSHOT_BYTES_MAX)
+		return add_snapshots(plan, store, &event, error);
+	if (plan->more) /* the request for the last events reports the stream, if it still must */
+		return 0;
+	if (plan->unverified.count < ERASURE_NAMES_TOLD)
+		(void)map_put(&plan->unverified, stream, 1);
+	else if (map_get(&plan->unverified, stream) == NULL)
+		plan->more_unverified = true;
+	return 0;
+}
+
 /* ---- one event ---- */
 
 static int add_event(struct erasure_plan *plan, struct store *store, const struct record *record,
 		     struct error *error)
 {
-	struct first_erased event = {record->stream, record->version, record->position};
+	struct first_erased event = {
+		.stream = record->stream, .version = record->version, .position = record->position};
 	const uint64_t *first = map_get(&plan->streams, record->stream);
 	bool follows_collected = false;
 	int rc = 0;
@@ -267,6 +324,7 @@ static int add_collected(struct erasure_plan *plan, struct store *store,
 {
 	const struct first_erased event = {.stream = place->stream, .version = place->version};
 
+	plan->lacks_streams = plan->by != ERASE_BY_VERSIONS;
 	if (plan->by == ERASE_BY_IDS)
 		add_term(plan, 0, SCOPE_ID, span_of(place->id, UUID_BYTES), 0);
 	else if (plan->by == ERASE_BY_POSITIONS)
@@ -324,6 +382,88 @@ static int step_wanted(struct erasure_plan *plan, struct store *store, bool *aga
 	return rc;
 }
 
+/* ---- metadata documents ---- */
+
+static int compare(const void *a, const void *b)
+{
+	uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+
+	return (left > right) - (left < right);
+}
+
+/* Sorts positions, and keeps each of the lowest ERASURE_POSITIONS_MAX once. */
+static void sort(struct buffer *buffer)
+{
+	uint64_t *positions = (uint64_t *)(void *)buffer->data;
+	size_t count = buffer->size / sizeof positions[0], kept = 1;
+
+	if (count == 0)
+		return;
+	qsort(positions, count, sizeof positions[0], compare);
+	for (size_t i = 1; i < count && kept < ERASURE_POSITIONS_MAX; i++)
+		if (positions[i] != positions[kept - 1])
+			positions[kept++] = positions[i];
+	buffer->size = kept * sizeof positions[0];
+}
+
+static int find_documents(void *arg, struct store *store, struct span stream, bool is_whole,
+			  struct error *error)
+{
+	struct erasure_plan *plan = arg;
+	struct read_range range = {.limit = STEP_EVENTS, .bytes_max = STEP_BYTES};
+	struct stream_status status;
+	struct buffer name = {0};
+	struct page page = {0};
+	int rc = 0;
+
+	ASSERT(is_whole);
+	system_stream_name(SYSTEM_METADATA_PREFIX, stream, &name);
+	for (; rc == 0 && !page.end; range.from = page.next) {
+		struct span record;
+
+		buffer_clear(&page.records);
+		rc = store_read_stream(store, buffer_span(&name), &range, &page, &status, error);
+		struct mp_reader reader = mp_reader_of(buffer_span(&page.records));
+
+		while (rc == 0 && mp_read_raw(&reader, &record)) {
+			uint64_t position = record_position(record.data);
+
+			if (position >= plan->from && position <= plan->until)
+				buffer_append(&plan->documents, &position, sizeof position);
+		}
+		if (plan->documents.size > 2 * sizeof(uint64_t) * ERASURE_POSITIONS_MAX)
+			sort(&plan->documents);
+	}
+	buffer_close(&name);
+	buffer_close(&page.records);
+	return rc;
+}
+
+/* Adds the documents before a position, so that a full plan covers everything before plan->from. */
+static int add_documents(struct erasure_plan *plan, struct store *store, uint64_t before,
+			 struct error *error)
+{
+	const uint64_t *positions = (const uint64_t *)(const void *)plan->documents.data;
+	size_t count = plan->documents.size / sizeof positions[0];
+	struct record record;
+	int rc = 0;
+
+	while (rc == 0 && !is_full(plan) && plan->documents_added < count &&
+	       positions[plan->documents_added] < before) {
+		const struct record_place place = {.position = positions[plan->documents_added++]};
+
+		buffer_clear(&plan->record);
+		rc = store_read_kept(store, &place, &plan->record, error);
+		if (rc == 0 && record_parse(buffer_span(&plan->record), &record) != 0)
+			return error_set(error, -EBADMSG,
+					 "a stored record is corrupt and cannot be parsed");
+		if (rc == 0)
+			rc = add_event(plan, store, &record, error);
+		plan->from = place.position + 1;
+	}
+	return rc;
+}
+
 /* ---- events that match a query ---- */
 
 static int add_page(struct erasure_plan *plan, struct store *store, struct page *page,
@@ -342,6 +482,9 @@ static int add_page(struct erasure_plan *plan, struct store *store, struct page 
 			page->end = true;
 			break;
 		}
+		rc = add_documents(plan, store, record.position, error);
+		if (rc != 0 || is_full(plan))
+			break;
 		rc = add_event(plan, store, &record, error);
 		plan->from = record.position + 1;
 	}
@@ -362,6 +505,8 @@ static int step_query(struct erasure_plan *plan, struct store *store, bool *agai
 
 	if (rc == 0)
 		rc = add_page(plan, store, &page, error);
+	if (rc == 0)
+		rc = add_documents(plan, store, page.end ? UINT64_MAX : page.next, error);
 	buffer_close(&page.records);
 	if (rc != 0)
 		return rc;
@@ -482,6 +627,11 @@ static int find_stored(struct erasure_plan *plan, struct store *store, struct er
 		plan->more = erasure.count >= ERASURE_POSITIONS_MAX ||
 			     snapshot_bytes_of(&erasure) >= ERASURE_SNAPSHOT_BYTES_MAX;
 	}
+	struct erasure_scope scope;
+
+	if (plan->by == ERASE_BY_IDS || plan->by == ERASE_BY_POSITIONS)
+		plan->lacks_streams =
+			erasure_scope_parse(erasure.scope, &scope) && scope.terms.size > 0;
 	plan->by = ERASE_BY_POSITIONS;
 	plan->wanted = erasure.packed;
 	plan->snapshot_count = erasure.snapshot_count;
@@ -497,7 +647,11 @@ static int begin(struct erasure_plan *plan, struct store *store, struct error *e
 	if (plan->until == 0 || plan->until > head)
 		plan->until = head;
 	plan->left = plan->wanted;
-	plan->begun = true;
+	plan->stage = PLAN_DOCUMENTS;
+	if (plan->by == ERASE_BY_QUERY && (plan->fields & ERASE_DATA) != 0)
+		plan->scan = (struct erasure_scan){.query = &plan->query,
+						   .prefix = SYSTEM_METADATA_PREFIX,
+						   .whole_streams = true};
 	plan->has_scope = store_level(store) >= LEVEL_SCOPES;
 	plan->scope = (struct erasure_scope){
 		.with_snapshots = !plan->keeps_snapshots, .from = plan->from, .until = plan->until};
@@ -507,43 +661,70 @@ static int begin(struct erasure_plan *plan, struct store *store, struct error *e
 	return rc == 0 ? check_collected(plan, store, error) : rc;
 }
 
-static int compare(const void *a, const void *b)
+static int step_documents(struct erasure_plan *plan, struct store *store, struct error *error)
 {
-	uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+	int rc = erasure_scan_is_done(&plan->scan)
+			 ? 0
+			 : erasure_scan_step(&plan->scan, store, find_documents, plan, error);
 
-	return (left > right) - (left < right);
+	if (erasure_scan_is_done(&plan->scan)) {
+		sort(&plan->documents);
+		plan->stage = PLAN_EVENTS;
+	}
+	return rc;
 }
 
-/* In order, each once. */
-static void sort(struct erasure_plan *plan)
+static int step_events(struct erasure_plan *plan, struct store *store, struct error *error)
 {
-	uint64_t *positions = (uint64_t *)(void *)plan->positions.data;
-	uint32_t count = erasure_plan_count(plan), kept = 0;
+	bool again = false;
+	int rc = plan->by == ERASE_BY_QUERY ? step_query(plan, store, &again, error)
+					    : step_wanted(plan, store, &again, error);
 
-	if (count == 0)
-		return;
-	qsort(positions, count, sizeof positions[0], compare);
-	for (uint32_t i = 1; i < count; i++)
-		if (positions[i] != positions[kept])
-			positions[++kept] = positions[i];
-	plan->positions.size = (kept + 1) * sizeof positions[0];
-	if (plan->erasure.position != 0)
-		plan->from = positions[kept] + 1;
+	if (rc != 0 || again)
+		return rc;
+	if (plan->by == ERASE_BY_QUERY)
+		rc = add_query_scope(plan, store, error);
+	sort(&plan->positions);
+	if (plan->erasure.position != 0 && plan->positions.size > 0) {
+		const uint64_t *positions = (const uint64_t *)(const void *)plan->positions.data;
+
+		plan->from = positions[erasure_plan_count(plan) - 1] + 1;
+	}
+	if (plan->lacks_streams)
+		query_add_item(&plan->query); /* it selects all streams */
+	buffer_close(&plan->scan.after);
+	plan->scan = (struct erasure_scan){.query = &plan->query, .prefix = SYSTEM_SNAPSHOT_PREFIX};
+	bool scans = plan->may_have_collected && !plan->keeps_snapshots &&
+		     (plan->scope.from == 1 || !plan->more) && !erasure_scan_is_done(&plan->scan);
+
+	plan->stage = scans ? PLAN_SNAPSHOTS : PLAN_MADE;
+	return rc;
+}
+
+static int step_snapshots(struct erasure_plan *plan, struct store *store, struct error *error)
+{
+	int rc = erasure_scan_step(&plan->scan, store, check_snapshots, plan, error);
+	bool is_done = erasure_scan_is_done(&plan->scan);
+
+	if (is_done || plan->scan.listed >= SCANNED_STREAMS_MAX) {
+		plan->more_unverified = plan->more_unverified || !is_done;
+		plan->stage = PLAN_MADE;
+	}
+	return rc;
 }
 
 int erasure_plan_step(struct erasure_plan *plan, struct store *store, bool *again,
 		      struct error *error)
 {
-	int rc = plan->begun ? 0 : begin(plan, store, error);
+	int rc = plan->stage == PLAN_BEGIN ? begin(plan, store, error) : 0;
 
-	*again = false;
-	if (rc == 0)
-		rc = plan->by == ERASE_BY_QUERY ? step_query(plan, store, again, error)
-						: step_wanted(plan, store, again, error);
-	if (rc == 0 && !*again && plan->by == ERASE_BY_QUERY)
-		rc = add_query_scope(plan, store, error);
-	if (rc == 0 && !*again)
-		sort(plan);
+	if (rc == 0 && plan->stage == PLAN_DOCUMENTS)
+		rc = step_documents(plan, store, error);
+	if (rc == 0 && plan->stage == PLAN_EVENTS)
+		rc = step_events(plan, store, error);
+	if (rc == 0 && plan->stage == PLAN_SNAPSHOTS)
+		rc = step_snapshots(plan, store, error);
+	*again = rc == 0 && plan->stage != PLAN_MADE;
 	return rc;
 }
 
@@ -580,15 +761,28 @@ void erasure_plan_encode(const struct erasure_plan *plan, struct buffer *into)
 	buffer_close(&scope);
 }
 
-static void write_names(struct buffer *into, const char *name, const char *count_name,
-			const struct map *names)
+static void write_names(struct buffer *into, const char *name, const struct map *names)
 {
 	uint32_t told = names->count < ERASURE_NAMES_TOLD ? names->count : ERASURE_NAMES_TOLD;
 
 	mp_put_array(into, name, told);
 	for (uint32_t i = 0; i < told; i++)
 		mp_write_str(into, map_key(names, &names->entries[i]));
-	mp_put_u64(into, count_name, names->count);
+}
+
+static void write_remains(struct buffer *into, const struct erasure_plan *plan)
+{
+	bool has_unverified = plan->unverified.count > 0 || plan->more_unverified;
+
+	mp_put_map(into, "remains", has_unverified ? 6 : 4);
+	write_names(into, "streams", &plan->streams);
+	mp_put_u64(into, "stream_count", plan->streams.count);
+	write_names(into, "types", &plan->types);
+	mp_put_u64(into, "type_count", plan->types.count);
+	if (!has_unverified)
+		return;
+	write_names(into, "unverified_snapshots", &plan->unverified);
+	mp_put_bool(into, "more_unverified", plan->more_unverified);
 }
 
 uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *into)
@@ -608,9 +802,7 @@ uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *int
 		mp_write_u64(into, plan->scope.from);
 	else
 		mp_write_nil(into);
-	mp_put_map(into, "remains", 4);
-	write_names(into, "streams", "stream_count", &plan->streams);
-	write_names(into, "types", "type_count", &plan->types);
+	write_remains(into, plan);
 	if (plan->missing_count > 0) {
 		mp_put_array(into, "missing", plan->missing_count);
 		buffer_append_span(into, buffer_span(&plan->missing));

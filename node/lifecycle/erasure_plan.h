@@ -8,6 +8,9 @@
  * from LEVEL_SCOPES on the plan describes them in a scope (storage/format/erasure_scope.h). The scope has terms only if the
  * request may cover such events, because a digest allows a guessed name to be confirmed.
  *
+ * A query that selects whole streams also covers their metadata documents. Nothing links a collected event to the snapshots that
+ * include it, so the plan names the streams whose snapshots it can neither erase nor vouch for.
+ *
  * An erasure that is stored under the id of the request already is told again, as it was decided then.
  *
  * One thread at a time.
@@ -18,6 +21,7 @@
 #include "base/limits.h"
 #include "base/map.h"
 #include "base/mp.h"
+#include "node/lifecycle/erasure_scan.h"
 #include "storage/format/erasure.h"
 #include "storage/format/erasure_scope.h"
 #include "storage/format/query.h"
@@ -49,6 +53,8 @@ struct erasure_plan {
 	struct map snapshots;      /* stream → first version whose snapshots are erased */
 	size_t snapshot_bytes;     /* of their names */
 	uint32_t snapshot_count;
+	struct map unverified; /* streams whose snapshots stay and may include covered events */
+	bool more_unverified;  /* there may be others */
 	struct erasure_scope scope;
 	bool has_scope;               /* the feature level allows one */
 	bool may_have_collected;      /* the cluster may have garbage-collected events */
@@ -59,7 +65,11 @@ struct erasure_plan {
 	struct record erasure; /* parsed, or all zeros */
 
 	/* The steps. */
-	bool begun;
+	enum { PLAN_BEGIN, PLAN_DOCUMENTS, PLAN_EVENTS, PLAN_SNAPSHOTS, PLAN_MADE } stage;
+	struct erasure_scan scan;
+	struct buffer documents; /* u64: sorted positions of metadata documents */
+	uint32_t documents_added;
+	bool lacks_streams; /* the request may cover collected events, and does not tell their streams */
 	struct span left;     /* of `wanted` */
 	struct buffer record; /* the event that is looked at */
 };

@@ -6,6 +6,7 @@ import json
 import pathlib
 import subprocess
 import time
+import uuid
 from typing import Any
 
 from annal_rpc import event
@@ -132,3 +133,37 @@ class ScopeTest(BackupCase):
         self.assertEqual([stream for stream in named if self.call("load", stream=stream)["snapshot"]], kept)
         self.export("list")
         self.assertEqual(self.restore("old", "list", [*map(secret, named)]), [secret(stream) for stream in kept])
+
+    def test_snapshots_that_may_include_collected_events_are_named(self) -> None:
+        named = {stream: self.fill(stream, tags=[TAG]) for stream in ("Cut-1", "Cut-2", "Whole-1", "Emptied-1")}
+        self.call("append", stream="Cut-2", events=[event(tags=[TAG])])  # it leads only to later snapshots
+        self.call("snapshot_put", stream="Cut-2", version=4, data=b"later")
+        self.call("snapshot_put", stream="Emptied-1", version=3, data=secret("Emptied-1"))
+        for stream, before in (("Cut-1", 3), ("Cut-2", 3), ("Emptied-1", 4)):
+            self.call("stream_truncate", stream=stream, before=before)
+        self.collect_garbage()
+
+        def unverified(**request: Any) -> list[str]:
+            return list(self.call("erase", **request)["remains"].get("unverified_snapshots", []))
+
+        by_category = self.erase(categories=["Emptied"])
+        self.assertEqual((by_category["snapshots"], len(by_category["remains"])), (1, 4))
+        self.assertEqual(self.call("load", stream="Emptied-1")["snapshot"], None)
+        by_tag = {"query": [{"tags": [TAG]}], "until": self.call("ping")["head"]}
+        self.assertEqual(unverified(**by_tag, dry_run=True, keep_snapshots=True), [])
+        self.assertEqual(unverified(query=[{"tags": [TAG], "streams": ["Cut-2"]}], dry_run=True), ["Cut-2"])
+        requests: list[dict[str, Any]] = [
+            by_tag,
+            {"ids": named["Cut-1"]["ids"]},
+            {"positions": named["Cut-1"]["positions"]},
+        ]
+        for request in requests:
+            once = {**request, "id": uuid.uuid4().bytes}
+            self.assertEqual([unverified(**once), unverified(**once)], [["Cut-1", "Cut-2"]] * 2, request)
+
+        done = self.tool("erase", "--tag", TAG, "--yes", "--output", "json")
+        self.assertEqual(json.loads(done.stdout)["unverified_snapshots"], ["Cut-1", "Cut-2"])
+        self.assertIn("annal erase STREAM --versions 1", done.stderr)
+        self.assertEqual(self.tool("erase", "Cut-1", "--versions", "1", "--yes").returncode, 0)
+        self.assertEqual(self.call("load", stream="Cut-1")["snapshot"], None)
+        self.assertEqual(unverified(**by_tag), ["Cut-2"])

@@ -24,6 +24,13 @@ class Erasure(NamedTuple):
     types: tuple[str, ...]
     missing: tuple[int | UUID, ...]
     """What was named, and is no event that can be read."""
+    unverified_snapshots: tuple[str, ...] = ()
+    """Truncated streams whose snapshots remain, and may include selected events that were garbage-collected.
+
+    To erase the snapshots of such a stream, erase its version 1.
+    """
+    more_unverified: bool = False
+    """Whether there may be more such streams than are listed."""
 
 
 class ErasureNode(NamedTuple):
@@ -54,7 +61,7 @@ class ErasureStatus(NamedTuple):
 
 def _names(answers: Sequence[Mapping[str, Any]], kind: str) -> tuple[str, ...]:
     """Each once, in order."""
-    return tuple(dict.fromkeys(name for answer in answers for name in answer["remains"][kind]))
+    return tuple(dict.fromkeys(name for answer in answers for name in answer["remains"].get(kind, ())))
 
 
 def read_erasure(answers: Sequence[Mapping[str, Any]]) -> Erasure:
@@ -69,6 +76,8 @@ def read_erasure(answers: Sequence[Mapping[str, Any]]) -> Erasure:
         _names(answers, "streams"),
         _names(answers, "types"),
         tuple(missing),
+        _names(answers, "unverified_snapshots"),
+        any(answer["remains"].get("more_unverified") for answer in answers),
     )
 
 

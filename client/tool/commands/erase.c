@@ -174,6 +174,8 @@ struct sum {
 	uint64_t events, snapshots, first_position, position, until;
 	json_t *erasures;        /* their numbers */
 	json_t *streams, *types; /* objects whose keys are the names */
+	json_t *unverified; /* the same, of streams whose snapshots may include erased events */
+	bool more_unverified;
 	json_t *missing;
 };
 
@@ -202,6 +204,8 @@ static void add(struct sum *sum, const struct annal_erasure *erasure)
 		json_array_append_new(sum->erasures, tool_json_number(erasure->erasure));
 	add_names(sum->streams, json_object_get(remains, "streams"));
 	add_names(sum->types, json_object_get(remains, "types"));
+	add_names(sum->unverified, json_object_get(remains, "unverified_snapshots"));
+	sum->more_unverified |= json_is_true(json_object_get(remains, "more_unverified"));
 	json_decref(remains);
 	if (erasure->missing.size > 0)
 		sum->missing = tool_json_from_msgpack(
@@ -210,8 +214,10 @@ static void add(struct sum *sum, const struct annal_erasure *erasure)
 
 static void begin(struct sum *sum)
 {
-	*sum = (struct sum){
-		.erasures = json_array(), .streams = json_object(), .types = json_object()};
+	*sum = (struct sum){.erasures = json_array(),
+			    .streams = json_object(),
+			    .types = json_object(),
+			    .unverified = json_object()};
 }
 
 static void drop(struct sum *sum)
@@ -219,6 +225,7 @@ static void drop(struct sum *sum)
 	json_decref(sum->erasures);
 	json_decref(sum->streams);
 	json_decref(sum->types);
+	json_decref(sum->unverified);
 	json_decref(sum->missing);
 }
 
@@ -252,6 +259,18 @@ static json_t *names_of(json_t *object)
 	return names;
 }
 
+/* Offers a command that erases the snapshots: version 1 of such a stream is gone, and every snapshot includes it. */
+static void warn_of_snapshots(const struct sum *sum)
+{
+	if (json_object_size(sum->unverified) == 0 && !sum->more_unverified)
+		return;
+	tool_complain("erase: warning: snapshots of truncated streams may include selected events "
+		      "that were garbage-collected, and are not erased. The streams are listed as "
+		      "unverified_snapshots%s. Check each one with annal snapshot get STREAM, and "
+		      "erase its snapshots with annal erase STREAM --versions 1",
+		      sum->more_unverified ? ", but the list is incomplete" : "");
+}
+
 static void print(struct tool *tool, struct sum *sum, bool dry_run)
 {
 	json_t *object = dry_run ? json_pack("{s:b}", "dry_run", true)
@@ -267,7 +286,12 @@ static void print(struct tool *tool, struct sum *sum, bool dry_run)
 		json_object_set(object, "missing", sum->missing);
 	json_object_set_new(object, "streams_that_stay", names_of(sum->streams));
 	json_object_set_new(object, "types_that_stay", names_of(sum->types));
+	if (json_object_size(sum->unverified) > 0 || sum->more_unverified) {
+		json_object_set_new(object, "unverified_snapshots", names_of(sum->unverified));
+		json_object_set_new(object, "more_unverified", json_boolean(sum->more_unverified));
+	}
 	tool_print_object(tool, object);
+	warn_of_snapshots(sum);
 }
 
 /* False: the answer was not yes, or nobody can be asked. */
@@ -380,9 +404,10 @@ static enum tool_exit run(struct tool *tool)
 	if (code != ANNAL_OK) {
 		status = tool_failed(tool->client, "erase");
 		if (code == ANNAL_INVALID_ARGUMENT && names_metadata_stream(erase->query))
-			tool_complain("erase: to erase stream metadata, list its versions with "
-				      "annal read '$$NAME', and then run annal erase '$$NAME' "
-				      "--versions N,...");
+			tool_complain(
+				"erase: erasing a stream also erases its metadata. To erase only "
+				"the metadata, list its versions with annal read '$$NAME', and "
+				"then run annal erase '$$NAME' --versions N,...");
 	} else if (arguments->dry_run) {
 		print(tool, &sum, true);
 	} else if (sum.first_position == 0) {

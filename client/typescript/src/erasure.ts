@@ -47,6 +47,13 @@ export interface Erasure {
   types: string[];
   /** The requested events that do not exist. */
   missing: (number | string)[];
+  /**
+   * Truncated streams whose snapshots remain, and may include selected events that were garbage-collected. To erase the
+   * snapshots of such a stream, erase its version 1.
+   */
+  unverifiedSnapshots: string[];
+  /** Whether there may be more such streams than are listed. */
+  moreUnverified: boolean;
 }
 
 /** One node's progress with an erasure. The fields are undefined if the node did not respond. */
@@ -107,7 +114,7 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
 /** Of all the calls that a query took. */
 export function readErasure(answers: readonly Answer[]): Erasure {
   const sum = (name: string) => answers.reduce((before, answer) => before + answer[name], 0);
-  const names = (kind: string) => [...new Set<string>(answers.flatMap((answer) => answer.remains[kind]))];
+  const names = (kind: string) => [...new Set<string>(answers.flatMap((answer) => answer.remains[kind] ?? []))];
   return {
     erasures: answers.map((answer) => answer.erasure).filter((number) => number !== null),
     events: sum("events"),
@@ -117,6 +124,8 @@ export function readErasure(answers: readonly Answer[]): Erasure {
     streams: names("streams"),
     types: names("types"),
     missing: (answers[0].missing ?? []).map((each: unknown) => (each instanceof Uint8Array ? idFromBytes(each) : each)),
+    unverifiedSnapshots: names("unverified_snapshots"),
+    moreUnverified: answers.some((answer) => answer.remains.more_unverified === true),
   };
 }
 
