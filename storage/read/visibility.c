@@ -1,0 +1,66 @@
+/* Tells whether single records are deleted or erased, without reading the database. */
+#include "base/mp.h"
+#include "storage/read/page.h"
+
+bool store_is_withheld(struct store *store, uint64_t position)
+{
+	return store_is_hidden(store, position) &&
+	       counted_find(&contents_of(store)->counted, position, position) == 0;
+}
+
+bool store_is_hidden(struct store *store, uint64_t position)
+{
+	return is_hidden(&contents_of(store)->hidden, position);
+}
+
+bool store_is_visible(struct store *store, uint64_t position, uint64_t *head)
+{
+	struct contents *contents = contents_of(store);
+
+	pthread_rwlock_rdlock(&contents->sight);
+	pthread_rwlock_rdlock(&contents->tail.lock);
+	*head = contents->head.position;
+	pthread_rwlock_unlock(&contents->tail.lock);
+	bool visible = !is_hidden(&contents->hidden, position);
+
+	pthread_rwlock_unlock(&contents->sight);
+	return visible;
+}
+
+uint64_t store_last_erasure(struct store *store)
+{
+	return atomic_load(&contents_of(store)->erasures.last);
+}
+
+bool store_is_erased(struct store *store, uint64_t position)
+{
+	return is_hidden(&contents_of(store)->erasures.erased, position);
+}
+
+uint32_t store_find_erased(struct store *store, struct span records, struct buffer *positions)
+{
+	const struct hidden *erased = &contents_of(store)->erasures.erased;
+	struct mp_reader reader = mp_reader_of(records);
+	struct span record;
+	uint32_t count = 0;
+
+	while (hidden_count(erased) > 0 && mp_read_raw(&reader, &record)) {
+		if (!is_hidden(erased, record_position(record.data)))
+			continue;
+		mp_write_u64(positions, record_position(record.data));
+		count++;
+	}
+	return count;
+}
+
+bool store_has_erased(struct store *store, struct span record)
+{
+	struct buffer emptied;
+
+	buffer_init(&emptied);
+	bool erased = erasures_apply(&contents_of(store)->erasures, record, UINT64_MAX, &emptied) &&
+		      !span_equal(buffer_span(&emptied), record);
+
+	buffer_close(&emptied);
+	return erased;
+}
