@@ -331,7 +331,7 @@ static bool read_version(struct load *load, struct store *store, uint64_t versio
 /* Looks for the last snapshot among the readable records. It has the same `keep` and epoch as the last record. */
 static void salvage_definition(struct load *load, struct store *store)
 {
-	struct system_checkpoint last, checkpoint;
+	struct system_checkpoint last = {0}, checkpoint = {0};
 	struct stream_status status;
 	struct record record;
 	struct error error;

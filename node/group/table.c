@@ -139,14 +139,17 @@ static enum group_key_state state_of(const struct group_key *key)
 	return key->is_suspect ? GROUP_KEY_SUSPECT : GROUP_KEY_READY;
 }
 
-/* Returns NULL if the key's state has a list instead. */
+static bool is_in_heap(const struct group_key *key)
+{
+	return key->state == GROUP_KEY_READY || key->state == GROUP_KEY_SUSPECT ||
+	       key->state == GROUP_KEY_RETRYING;
+}
+
 static struct buffer *heap_of(struct group_table *table, const struct group_key *key)
 {
 	if (key->state == GROUP_KEY_READY)
 		return &table->ready;
-	if (key->state == GROUP_KEY_SUSPECT)
-		return &table->suspects;
-	return key->state == GROUP_KEY_RETRYING ? &table->retrying : NULL;
+	return key->state == GROUP_KEY_SUSPECT ? &table->suspects : &table->retrying;
 }
 
 static struct group_keys *list_of(struct group_table *table, const struct group_key *key)
@@ -167,11 +170,9 @@ static struct group_keys *list_of(struct group_table *table, const struct group_
 
 void group_key_unqueue(struct group_table *table, struct group_key *key)
 {
-	struct buffer *heap = heap_of(table, key);
-
 	ASSERT(key->state != GROUP_KEY_UNQUEUED);
-	if (heap != NULL)
-		heap_remove(heap, key);
+	if (is_in_heap(key))
+		heap_remove(heap_of(table, key), key);
 	else
 		TAILQ_REMOVE(list_of(table, key), key, in_state);
 	if (key->state == GROUP_KEY_PARKED) {
@@ -201,7 +202,7 @@ void group_key_requeue(struct group_table *table, struct group_key *key)
 		key->lease = NULL;
 	if (key->state == GROUP_KEY_RETRYING)
 		heap_add(&table->retrying, key, (uint64_t)key->retry_at_ms);
-	else if (key->state == GROUP_KEY_READY || key->state == GROUP_KEY_SUSPECT)
+	else if (key->first != NULL && is_in_heap(key))
 		heap_add(heap_of(table, key), key, key->first->position);
 	else
 		TAILQ_INSERT_TAIL(list_of(table, key), key, in_state);
