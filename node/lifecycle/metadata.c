@@ -1,20 +1,28 @@
-/* metadata_put: stores a stream's metadata document in the system stream `$$NAME`, atomically with its retention policy. */
+/*
+ * metadata_put: stores a stream's metadata document in the system stream `$$NAME`, atomically with its retention policy
+ * and a truncation or deletion.
+ */
 #include "base/assert.h"
 #include "base/format/feature_level.h"
+#include "node/lifecycle/stream_lifecycle.h"
 #include "node/request/methods.h"
+#include "node/request/needs_level.h"
 #include "node/write/append.h"
-#include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
 #include "node/write/pending_write.h"
 #include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
 
+#define NS_PER_S UINT64_C(1000000000)
+
 struct metadata_arguments {
 	struct span stream, data;
 	uint8_t id[UUID_BYTES];
-	struct expectation expectation;
+	struct expectation expectation, of_stream;
 	bool sets_retention;
 	struct retention retention;
+	uint64_t truncate_before;
+	bool deletes;
 };
 
 static bool get_data(struct request *request, struct span *data)
@@ -27,23 +35,59 @@ static bool get_data(struct request *request, struct span *data)
 					 : "must be at most 65536 bytes");
 }
 
+static bool get_expected(struct request *request, const char *name, struct expectation *expectation)
+{
+	struct span raw = {0};
+
+	(void)arguments_find(&request->arguments, name, &raw);
+	return request_arg_check(request, name,
+				 append_read_expected(raw, expectation) ? NULL
+									: APPEND_EXPECTED_WORDS);
+}
+
 static bool get_arguments(struct request *request, struct metadata_arguments *arguments)
 {
 	struct retention *retention = &arguments->retention;
-	struct span expected = {0};
 
-	(void)arguments_find(&request->arguments, "expected_version", &expected);
 	arguments->sets_retention = arguments_given(&request->arguments, "max_age_s") ||
 				    arguments_given(&request->arguments, "max_count");
 	return request_arg_writable_stream(request, &arguments->stream) &&
 	       get_data(request, &arguments->data) && request_arg_id(request, arguments->id) &&
-	       request_arg_check(request, "expected_version",
-				 append_read_expected(expected, &arguments->expectation)
-					 ? NULL
-					 : APPEND_EXPECTED_WORDS) &&
+	       get_expected(request, "expected_version", &arguments->expectation) &&
+	       get_expected(request, "expected_stream_version", &arguments->of_stream) &&
 	       request_arg_u64(request, "max_age_s", 0, LIMIT_RETENTION_AGE_S,
 			       &retention->max_age_s) &&
-	       request_arg_u64(request, "max_count", 0, LIMIT_FIRST_VERSION, &retention->max_count);
+	       request_arg_u64(request, "max_count", 0, LIMIT_FIRST_VERSION,
+			       &retention->max_count) &&
+	       request_arg_u64(request, "truncate_before", 1, UINT64_MAX,
+			       &arguments->truncate_before) &&
+	       request_arg_bool(request, "delete", &arguments->deletes) &&
+	       request_arg_check(request, "delete",
+				 arguments->deletes && arguments->truncate_before > 0
+					 ? "cannot be combined with truncate_before"
+					 : NULL);
+}
+
+/* The IDs of the other records are derived from the document's, so that a retry is a duplicate. */
+static void derive_id(const uint8_t document[UUID_BYTES], uint8_t mask, uint8_t id[UUID_BYTES])
+{
+	memcpy(id, document, UUID_BYTES);
+	id[UUID_BYTES - 2] ^= mask;
+}
+
+static void add_life(struct pending_write *write, const struct metadata_arguments *arguments)
+{
+	uint64_t undelete_ns = write->request->node->settings.undelete_seconds * NS_PER_S;
+	uint8_t id[UUID_BYTES];
+
+	derive_id(arguments->id, METADATA_LIFE_MASK, id);
+	command_item_add_life(
+		&write->item,
+		&(struct life_section){.action = arguments->deletes ? LIFE_DELETE : LIFE_TRUNCATE,
+				       .number = arguments->deletes ? undelete_ns
+								    : arguments->truncate_before,
+				       .id = id,
+				       .stream = arguments->stream});
 }
 
 static bool make_item(struct pending_write *write)
@@ -61,9 +105,7 @@ static bool make_item(struct pending_write *write)
 					       .type = span_of_string("$metadata"),
 					       .data = arguments.data};
 
-	/* The policy's ID is derived from the document's, so that a retry is a duplicate. */
-	memcpy(policy_id, arguments.id, UUID_BYTES);
-	policy_id[UUID_BYTES - 2] ^= 0xa5;
+	derive_id(arguments.id, METADATA_POLICY_MASK, policy_id);
 	retention_fields(RETENTION_STREAM, arguments.stream, &arguments.retention, policy_id,
 			 &policy_text, &policy);
 	arguments.expectation.stream = document.stream;
@@ -76,9 +118,15 @@ static bool make_item(struct pending_write *write)
 					     &(struct expectation){.written = true,
 								   .stream = policy.stream,
 								   .index = 1});
+	arguments.of_stream.stream = arguments.stream;
+	arguments.of_stream.index = 2;
+	if (arguments.of_stream.kind != EXPECTATION_ANY)
+		command_item_add_expectation(&write->item, &arguments.of_stream);
 	append_add_record(write->request->node, &write->item, &document);
 	if (arguments.sets_retention)
 		command_item_add_record(&write->item, &policy);
+	if (arguments.deletes || arguments.truncate_before > 0)
+		add_life(write, &arguments);
 	command_item_end(&write->item, offset);
 	buffer_close(&name);
 	buffer_close(&policy_text);
@@ -91,7 +139,7 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 
 	write->code = outcome->code;
 	if (outcome->code != STATUS_OK) {
-		append_answer_error(&write->answer, outcome, 0);
+		lifecycle_write_rejection(&write->answer, outcome);
 		return;
 	}
 	ASSERT(outcome->stream_count >= 1);
@@ -107,5 +155,10 @@ void method_metadata_put(struct request *request)
 	static const struct write_kind kind = {
 		.level = LEVEL_METADATA, .make = make_item, .decided = decided};
 
-	write_route(request, &kind);
+	if (request_arg_needs_level(request, "truncate_before", LEVEL_REVISED) &&
+	    request_arg_needs_level(request, "delete", LEVEL_REVISED) &&
+	    request_arg_needs_level(request, "expected_stream_version", LEVEL_REVISED))
+		write_route(request, &kind);
+	else
+		request_release(request);
 }

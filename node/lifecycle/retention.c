@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/text.h"
+#include "node/lifecycle/stream_lifecycle.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
 #include "node/read/system_read.h"
@@ -136,6 +137,7 @@ void method_retention_put(struct request *request)
 struct stored {
 	struct retention retention;
 	uint64_t revision, head;
+	uint8_t id[UUID_BYTES];
 };
 
 /* The last record, which holds. */
@@ -154,6 +156,8 @@ static int find_stored(struct store *store, const struct whose *whose, struct st
 	     retention_parse(&record, &stored->retention) != 0))
 		rc = error_set(error, -EBADMSG,
 			       "cannot read the retention policy: the stored record is corrupt");
+	else if (rc == 0 && page.count > 0)
+		memcpy(stored->id, record.id, UUID_BYTES);
 	buffer_close(&page.records);
 	return rc == -ENOENT ? -EBADMSG : rc;
 }
@@ -199,13 +203,43 @@ static int run_get(struct read_job *job, struct store *store)
 	return 0;
 }
 
-static const struct read_job_kind get_kind = {run_get, NULL, true, NULL};
+/* Reports a policy without inherited limits, and whether metadata_put has stored it. */
+static int run_get_own(struct read_job *job, struct store *store)
+{
+	const struct whose whose = {(enum retention_kind)job->version, job->stream};
+	struct buffer document = {0};
+	struct stored own;
+	int rc = find_stored(store, &whose, &own, &job->error);
+
+	own.id[UUID_BYTES - 2] ^= METADATA_POLICY_MASK;
+	if (rc == 0 && own.revision > 0)
+		rc = store_read_id(store, own.id, &document, &job->error);
+	bool by_metadata = rc == 0 && document.size > 0;
+
+	buffer_close(&document);
+	if (rc != 0 && rc != -ENOENT && rc != -EIDRM)
+		return rc;
+	mp_write_map(&job->result, 6);
+	write_value(&job->result, "max_age_s", own.retention.max_age_s);
+	write_value(&job->result, "max_count", own.retention.max_count);
+	mp_put_u64(&job->result, "revision", own.revision);
+	mp_put_string(&job->result, "from",
+		      says_nothing(&own.retention)     ? "none"
+		      : whose.kind == RETENTION_STREAM ? "stream"
+						       : "category");
+	mp_put_u64(&job->result, "head", own.head);
+	mp_put_bool(&job->result, "by_metadata", by_metadata);
+	return 0;
+}
 
 void method_retention_get(struct request *request)
 {
-	struct read_job *job = read_job_new(request, &get_kind);
+	static const struct read_job_kind effective = {run_get, NULL, true, NULL};
+	static const struct read_job_kind own = {run_get_own, NULL, true, NULL};
 	struct whose whose = {0};
-	bool right = get_whose(request, &whose);
+	bool is_own = false;
+	bool right = get_whose(request, &whose) && request_arg_bool(request, "own", &is_own);
+	struct read_job *job = read_job_new(request, is_own ? &own : &effective);
 
 	job->stream = whose.name;
 	job->version = whose.kind;

@@ -2,10 +2,14 @@
  * stream_truncate, stream_delete, stream_undelete, stream_tombstone: what becomes of a stream
  * (docs/reference/protocol.md; storage/decide/life.h has who is told what). They are written as pending_write.h says.
  */
+#include "node/lifecycle/stream_lifecycle.h"
+
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
+#include "node/request/needs_level.h"
+#include "node/write/append.h"
 #include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
 #include "node/write/pending_write.h"
@@ -58,6 +62,31 @@ static bool get_before(struct request *request, uint64_t *before)
 	       request_arg_required(request, "before", "the version of the first event to keep");
 }
 
+/* Only a stream with an event can be tombstoned, so one without any gets a placeholder in the same item. */
+static void add_placeholder(struct pending_write *write, struct span stream)
+{
+	uint8_t id[UUID_BYTES];
+
+	uuid7_generate(id);
+	append_add_record(write->request->node, &write->item,
+			  &(struct record_fields){.id = id,
+						  .stream = stream,
+						  .type = span_of_string("$streamDeleted")});
+}
+
+static bool get_unwritten(struct request *request, struct expectation *expectation)
+{
+	if (!request_arg_bool(request, "unwritten", &expectation->written))
+		return false;
+	if (!expectation->written)
+		return true;
+	expectation->kind = EXPECTATION_VERSION;
+	return request_arg_check(request, "unwritten",
+				 arguments_given(&request->arguments, "expected_version")
+					 ? "cannot be combined with expected_version"
+					 : NULL);
+}
+
 static bool make_item(struct pending_write *write)
 {
 	struct life_write *life = (struct life_write *)write;
@@ -69,7 +98,8 @@ static bool make_item(struct pending_write *write)
 	life->action = section.action;
 	if (!request_arg_writable_stream(request, &section.stream) ||
 	    !request_arg_id(request, id) || !get_expected(request, &expectation) ||
-	    (life->action == LIFE_TRUNCATE && !get_before(request, &section.number)))
+	    (life->action == LIFE_TRUNCATE && !get_before(request, &section.number)) ||
+	    (life->action == LIFE_TOMBSTONE && !get_unwritten(request, &expectation)))
 		return false;
 	if (life->action == LIFE_DELETE)
 		section.number = request->node->settings.undelete_seconds * NS_OF_SECOND;
@@ -78,6 +108,8 @@ static bool make_item(struct pending_write *write)
 	size_t offset = command_item_begin(&write->item);
 
 	command_item_add_expectation(&write->item, &expectation);
+	if (expectation.written)
+		add_placeholder(write, section.stream);
 	command_item_add_life(&write->item, &section);
 	command_item_end(&write->item, offset);
 	return true;
@@ -95,13 +127,15 @@ static void write_result(struct buffer *into, enum life_action action,
 		mp_put_u64(into, "first_version", outcome->life_first_version);
 	else
 		mp_put_u64(into, "version", outcome->life_version);
-	mp_put_u64(into, "position", outcome->position);
+	/* A placeholder takes the position before the lifecycle record. */
+	mp_put_u64(into, "position",
+		   outcome->position + (outcome->stream_count > 0 && !outcome->duplicate));
 	if (!until)
 		return;
 	mp_put_i64(into, "undelete_until", outcome->life_until);
 }
 
-static void write_refusal(struct buffer *into, const struct outcome *outcome)
+void lifecycle_write_rejection(struct buffer *into, const struct outcome *outcome)
 {
 	if (outcome->code != STATUS_NOT_FOUND && outcome->code != STATUS_STREAM_NOT_FOUND) {
 		append_answer_error(into, outcome, 0);
@@ -124,7 +158,7 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 	if (outcome->code == STATUS_OK)
 		write_result(&life->write.answer, life->action, outcome);
 	else
-		write_refusal(&life->write.answer, outcome);
+		lifecycle_write_rejection(&life->write.answer, outcome);
 }
 
 /* ---- the way in ---- */
@@ -138,5 +172,9 @@ void method_stream_life(struct request *request)
 		.decided = decided,
 	};
 
-	write_route(request, &kind);
+	if (action_of(request) != LIFE_TOMBSTONE ||
+	    request_arg_needs_level(request, "unwritten", LEVEL_REVISED))
+		write_route(request, &kind);
+	else
+		request_release(request);
 }

@@ -61,7 +61,7 @@ enum common_argument {
 /* Those of `append`, in the order of enum append_argument (node/write/append_decoding.h). */
 #define APPEND_ARGUMENT_NAMES                                                                      \
 	"stream", "expected_version", "first_version", "events", "writes", "checks", "condition",  \
-		"checkpoint", "on_conflict", "on_duplicate", "created", "ack"
+		"checkpoint", "on_conflict", "on_duplicate", "created", "ack", "alias"
 
 /*
  * X(name on the wire, handler, what it needs, flags, arguments…), in order of how often they are called. A handler
@@ -144,18 +144,19 @@ enum common_argument {
 	X("stream_undelete", method_stream_life, NEEDS_DELETE,                                     \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "id")                           \
 	X("stream_tombstone", method_stream_life, NEEDS_DELETE,                                    \
-	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "expected_version", "id")       \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "expected_version",             \
+	  "unwritten", "id")                                                                       \
 	X("retention_put", method_retention_put, NEEDS_DELETE,                                     \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "category", "max_age_s",        \
 	  "max_count", "if_revision", "id")                                                        \
 	X("metadata_put", method_metadata_put, NEEDS_DELETE,                                       \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "data", "expected_version",     \
-	  "max_age_s", "max_count", "id")                                                          \
+	  "max_age_s", "max_count", "truncate_before", "delete", "expected_stream_version", "id")  \
 	X("erase", method_erase, NEEDS_ERASE, METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID,       \
 	  "positions", "ids", "stream", "versions", "query", "from", "until", "fields",            \
 	  "replacement", "reason", "keep_snapshots", "dry_run", "id")                              \
 	X("retention_get", method_retention_get, NEEDS_READ, METHOD_READS, "stream", "category",   \
-	  "consistency")                                                                           \
+	  "own", "consistency")                                                                    \
 	X("erasure_status", method_erasure_status, NEEDS_ERASE, METHOD_READS, "erasure", "before", \
 	  "limit", "consistency")                                                                  \
 	X("erasure_list", method_erasure_list, NEEDS_ERASE, METHOD_READS, "from", "consistency")   \

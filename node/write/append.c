@@ -75,6 +75,8 @@ static bool is_too_early(struct request *request)
 {
 	uint32_t level = store_level(request->node->store);
 
+	if (level < LEVEL_REVISED && !request_arg_needs_level(request, "alias", LEVEL_REVISED))
+		return true;
 	if (level < LEVEL_GROUPS && !request_arg_needs_level(request, "ack", LEVEL_GROUPS))
 		return true;
 	return level < LEVEL_HISTORY &&

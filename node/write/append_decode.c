@@ -353,6 +353,17 @@ static bool read_on_duplicate(struct decode *decode, struct span raw)
 	       decode_refuse(decode, "on_duplicate", "must be \"refuse\", or be omitted");
 }
 
+static bool decode_alias(struct decode *decode, struct span raw)
+{
+	uint8_t id[UUID_BYTES];
+
+	if (!arguments_read_id(raw, id))
+		return decode_refuse(decode, "alias",
+				     "must be 16 bytes of binary data or a UUID string");
+	command_item_add_alias(decode->item, id);
+	return true;
+}
+
 /* The form is told by what is there: `stream` and what goes with it, or `writes`, or neither. */
 static bool choose_form(struct decode *decode)
 {
@@ -394,6 +405,8 @@ static bool decode_all(struct decode *decode)
 		return false;
 	if (given[APPEND_ON_DUPLICATE].data != NULL &&
 	    !read_on_duplicate(decode, given[APPEND_ON_DUPLICATE]))
+		return false;
+	if (given[APPEND_ALIAS].data != NULL && !decode_alias(decode, given[APPEND_ALIAS]))
 		return false;
 	if (given[APPEND_CREATED].data != NULL && !decode_created(decode, given[APPEND_CREATED]))
 		return false;

@@ -42,6 +42,20 @@ bool machine_find_repeated(struct machine *machine, struct outcome *outcome)
 	return false;
 }
 
+/* Finds the position of the record with this ID, or 0. */
+static int find_id(struct machine *machine, const uint8_t *id, uint64_t *position,
+		   struct error *error)
+{
+	bool forgotten = false;
+	int rc = machine->view.find_id(machine->view.arg, id, position, error);
+
+	if (rc == 0 && *position != 0 && machine->level >= LEVEL_ENDS)
+		rc = machine->view.is_forgotten(machine->view.arg, *position, &forgotten, error);
+	if (forgotten)
+		*position = 0;
+	return rc;
+}
+
 /* Look up the position of each event's id; *found: how many ids are stored already. */
 static int find_ids(struct machine *machine, uint32_t *found, struct error *error)
 {
@@ -51,17 +65,10 @@ static int find_ids(struct machine *machine, uint32_t *found, struct error *erro
 	*found = 0;
 	for (uint32_t i = 0; i < count; i++) {
 		uint64_t position = 0;
-		bool forgotten = false;
-		int rc = machine->view.find_id(machine->view.arg, id_of(&writes[i]).data, &position,
-					       error);
+		int rc = find_id(machine, id_of(&writes[i]).data, &position, error);
 
-		if (rc == 0 && position != 0 && machine->level >= LEVEL_ENDS)
-			rc = machine->view.is_forgotten(machine->view.arg, position, &forgotten,
-							error);
 		if (rc != 0)
 			return rc;
-		if (forgotten)
-			position = 0;
 		*found += position != 0;
 		buffer_append(&machine->positions, &position, sizeof position);
 	}
@@ -127,6 +134,32 @@ static int compare_run(struct machine *machine, bool *same, struct outcome *outc
 	return 0;
 }
 
+static void tell_conflict(const uint8_t *record, struct outcome *outcome)
+{
+	outcome->code = STATUS_EVENT_ID_CONFLICT;
+	memcpy(outcome->conflict_id, record_id(record), UUID_BYTES);
+	outcome->conflict_stream = record_stream(record);
+	outcome->conflict_version = record_version(record);
+}
+
+static int decide_alias(struct machine *machine, struct outcome *outcome, bool *decided,
+			struct error *error)
+{
+	uint64_t position = 0;
+	int rc = find_id(machine, machine->alias, &position, error);
+
+	if (rc == 0 && position != 0)
+		rc = machine->view.read(machine->view.arg, position, &machine->conflict, error);
+	if (rc != 0 || position == 0)
+		return rc;
+	*decided = true;
+	tell_conflict(machine->conflict.data, outcome);
+	snprintf(outcome->message, sizeof outcome->message,
+		 "the append's alias is the ID of the event at position %llu",
+		 (unsigned long long)position);
+	return 0;
+}
+
 static int answer_conflict(struct machine *machine, struct outcome *outcome, struct error *error)
 {
 	const uint64_t *positions = ARRAY(machine->positions, uint64_t);
@@ -138,12 +171,7 @@ static int answer_conflict(struct machine *machine, struct outcome *outcome, str
 	int rc = read_stored(machine, index, &machine->conflict, error);
 	if (rc != 0)
 		return rc;
-	const uint8_t *record = machine->conflict.data;
-
-	outcome->code = STATUS_EVENT_ID_CONFLICT;
-	memcpy(outcome->conflict_id, record_id(record), UUID_BYTES);
-	outcome->conflict_stream = record_stream(record);
-	outcome->conflict_version = record_version(record);
+	tell_conflict(machine->conflict.data, outcome);
 	snprintf(outcome->message, sizeof outcome->message,
 		 "some event IDs of this append are already stored, but the append is not an exact "
 		 "retry (same events, order and streams); the first is at position %llu",
@@ -171,6 +199,8 @@ int machine_decide_stored(struct machine *machine, struct outcome *outcome, bool
 	int rc = find_ids(machine, &found, error);
 
 	*decided = found > 0;
+	if (rc == 0 && found == 0 && machine->alias != NULL)
+		return decide_alias(machine, outcome, decided, error);
 	if (rc != 0 || found == 0)
 		return rc;
 	if (is_one_run(machine)) {

@@ -13,6 +13,12 @@
  *   undelete      NOT_FOUND, but OK  OK; NOT_FOUND when the time   STREAM_TOMBSTONED   STREAM_NOT_FOUND
  *                 right after one    is over
  *   tombstone     OK                 OK                            OK, nothing changes STREAM_NOT_FOUND
+ *
+ * From LEVEL_REVISED on, records can precede the change in its item. The change sees their effect, and all are stored or none:
+ *
+ *   a metadata document, and optionally a retention policy, before a truncation or deletion. If the stream is deleted or never
+ *   existed, a truncation stores only these records.
+ *   the first event of a stream that never existed, before its tombstone. Nobody ever sees that event.
  */
 #ifndef STORAGE_DECIDE_LIFE_H
 #define STORAGE_DECIDE_LIFE_H

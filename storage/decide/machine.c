@@ -59,6 +59,7 @@ static void machine_clear(struct machine *machine)
 	buffer_clear(&machine->conditions);
 	machine->checkpoint.present = machine->life.present = false;
 	machine->rewrites = machine->erases = false;
+	machine->alias = NULL;
 	machine->times = span_of(NULL, 0);
 	map_clear(&machine->names);
 	map_clear(&machine->ids);
@@ -260,6 +261,9 @@ static int add_life(struct machine *machine, struct span content, struct error *
 	if (rc != 0)
 		return rc;
 	life->present = true;
+	rc = machine_check_life_item(machine, error);
+	if (rc != 0)
+		return rc;
 	life->write = (struct machine_write){0};
 	buffer_clear(&machine->life_name);
 	buffer_append_string(&machine->life_name,
@@ -270,6 +274,17 @@ static int add_life(struct machine *machine, struct span content, struct error *
 	buffer_append_span(&machine->life_name, life->asked.stream);
 	return find_or_add_target(machine, buffer_span(&machine->life_name), &life->write.target,
 				  error);
+}
+
+static int add_alias(struct machine *machine, struct span content, struct error *error)
+{
+	if (machine->level < LEVEL_REVISED || content.size != UUID_BYTES || machine->alias != NULL)
+		return error_set(
+			error, -EBADMSG,
+			"invalid command in the raft log: malformed alias at feature level %u",
+			machine->level);
+	machine->alias = content.data;
+	return 0;
 }
 
 static int read_section(struct machine *machine, const struct command_section *section,
@@ -286,6 +301,8 @@ static int read_section(struct machine *machine, const struct command_section *s
 		return add_checkpoint(machine, section->content, bytes, error);
 	case COMMAND_LIFE:
 		return add_life(machine, section->content, error);
+	case COMMAND_ALIAS:
+		return add_alias(machine, section->content, error);
 	case COMMAND_CREATED:
 		return command_parse_created(section->content, &machine->times, error);
 	}

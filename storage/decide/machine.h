@@ -7,15 +7,14 @@
  *   2. an id occurs twice in the append                      EVENT_ID_CONFLICT (conflict_version 0)
  *   3. all ids are stored, in this order, in these streams,
  *      at consecutive positions                              OK, duplicate: the numbers of then
- *   4. an id is stored                                       EVENT_ID_CONFLICT
+ *   4. an id is stored, or the item's alias is               EVENT_ID_CONFLICT
  *   5. an expectation does not hold                          WRONG_EXPECTED_VERSION, all that fail
  *   6. an event behind a condition's `after` matches it      CONDITION_FAILED, the first condition
  *   7. the checkpoint's epoch is lower than the stored one,  CHECKPOINT_CONFLICT
  *      or the stored position is not `if_position`; there    NOT_FOUND
  *      is none to delete (checkpoint.h)
- *      an item that changes the life of a stream has no
- *      events, and is decided here (life.h); for rules 3
- *      and 4 it has the id of its record
+ *      a lifecycle change is decided here (life.h); for
+ *      rules 3 and 4 it has the id of its record
  *   8. else the records are stamped, the checkpoint's last   OK
  *
  * When several conditions fail, the answer names the first of them in the order of the item. A condition whose search

@@ -50,8 +50,9 @@ struct machine {
 	struct buffer
 		rewritten; /* its record first, when it became another; then events that did */
 	bool rewrites, erases;
-	struct span times; /* that the item asks for; empty: the time of the command */
-	struct map names;  /* stream → target, once there are more than FEW */
+	const uint8_t *alias; /* NULL: none */
+	struct span times;    /* that the item asks for; empty: the time of the command */
+	struct map names;     /* stream → target, once there are more than FEW */
 	struct map ids;
 };
 
@@ -72,6 +73,8 @@ int machine_tell_stored_checkpoint(struct machine *machine, struct outcome *outc
 /* For an item that changes the life of a stream: the same was asked before. From LEVEL_ENDS on. */
 int machine_decide_stored_life(struct machine *machine, struct outcome *outcome, bool *decided,
 			       struct error *error);
+/* Checks the records that precede the change. Returns 0 or -EBADMSG. */
+int machine_check_life_item(const struct machine *machine, struct error *error);
 /* For such an item. */
 int machine_decide_life(struct machine *machine, struct outcome *outcome, bool *decided,
 			struct error *error);

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/format/feature_level.h"
+#include "storage/format/retention_record.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -174,24 +175,78 @@ int machine_decide_stored_life(struct machine *machine, struct outcome *outcome,
 	return 0;
 }
 
+static bool has_known_records(const struct machine *machine)
+{
+	const struct machine_write *writes = ARRAY(machine->writes, struct machine_write);
+	const struct machine_target *targets = ARRAY(machine->targets, struct machine_target);
+	const struct life_section *asked = &machine->life.asked;
+	uint32_t count = COUNT(machine->writes, struct machine_write);
+	enum retention_kind kind;
+	struct span name;
+
+	if (asked->action == LIFE_TOMBSTONE) {
+		const struct expectation *first = ARRAY(machine->expectations, struct expectation);
+
+		return count == 1 && writes[0].target == machine->life.target &&
+		       machine->expectations.size > 0 && span_equal(first->stream, asked->stream) &&
+		       first->kind == EXPECTATION_VERSION && first->version == 0;
+	}
+	return asked->action != LIFE_UNDELETE && count <= 2 &&
+	       span_extends(targets[writes[0].target].name, SYSTEM_METADATA_PREFIX) &&
+	       (count == 1 || (retention_is_stream(targets[writes[1].target].name, &kind, &name) &&
+			       kind == RETENTION_STREAM && span_equal(name, asked->stream)));
+}
+
+int machine_check_life_item(const struct machine *machine, struct error *error)
+{
+	if (machine->writes.size == 0 || (machine->level >= LEVEL_REVISED &&
+					  machine->times.size == 0 && has_known_records(machine)))
+		return 0;
+	return error_set(error, -EBADMSG,
+			 "invalid command in the raft log: unexpected records before a stream "
+			 "lifecycle section at feature level %u",
+			 machine->level);
+}
+
+/* Returns the stream's facts as the item's records leave them. */
+static struct stream_facts facts_after_records(const struct machine *machine)
+{
+	const struct machine_write *writes = ARRAY(machine->writes, struct machine_write);
+	uint32_t count = COUNT(machine->writes, struct machine_write);
+	struct stream_facts facts =
+		ARRAY(machine->targets, struct machine_target)[machine->life.target].facts;
+	struct record prior;
+
+	if (count > 0 &&
+	    record_parse(span_of(writes[count - 1].bytes, writes[count - 1].size), &prior) == 0)
+		life_note_prior(&prior, machine->life.asked.stream, &facts);
+	return facts;
+}
+
 int machine_decide_life(struct machine *machine, struct outcome *outcome, bool *decided,
 			struct error *error)
 {
 	struct pending_life *life = &machine->life;
+	const struct stream_facts facts = facts_after_records(machine);
 	struct life_record last, record;
 	int rc = find_last_life(machine, &last, error);
 
 	if (rc != 0)
 		return rc;
-	const struct life_ask ask = {
-		.section = &life->asked,
-		.facts = &ARRAY(machine->targets, struct machine_target)[life->target].facts,
-		.last = &last,
-		.created = machine->now,
-		.by_id = machine->level >= LEVEL_ENDS};
+	const struct life_ask ask = {.section = &life->asked,
+				     .facts = &facts,
+				     .last = &last,
+				     .created = machine->now,
+				     .by_id = machine->level >= LEVEL_ENDS};
 
 	*decided = !life_decide(&ask, &record, outcome);
 	outcome->first_position = outcome->position = machine->head;
+	if (*decided && machine->writes.size > 0 && life->asked.action == LIFE_TRUNCATE &&
+	    outcome->code != STATUS_STREAM_TOMBSTONED) {
+		*outcome = (struct outcome){0};
+		*decided = life->present = false;
+		return 0;
+	}
 	if (*decided)
 		return 0;
 	buffer_clear(&machine->rewritten);

@@ -169,6 +169,14 @@ void command_item_add_life(struct buffer *buffer, const struct life_section *lif
 	section_end(buffer, section);
 }
 
+void command_item_add_alias(struct buffer *buffer, const uint8_t id[UUID_BYTES])
+{
+	size_t section = section_begin(buffer, COMMAND_ALIAS);
+
+	buffer_append(buffer, id, UUID_BYTES);
+	section_end(buffer, section);
+}
+
 void command_item_end(struct buffer *buffer, size_t item_offset)
 {
 	ASSERT(item_offset + ITEM_HEADER_BYTES <= buffer->size);
@@ -197,18 +205,18 @@ void command_header_set_level(uint8_t *header, uint32_t level)
 /* ---- decoding ---- */
 
 /*
- * Sections come in this order: expectations and conditions, then records, then one checkpoint. What changes the life of a
- * stream comes alone behind its expectation.
+ * Sections come in this order: expectations and conditions, then records, then one checkpoint. A lifecycle change comes
+ * last, directly after expectations or records.
  */
 static int check_order(uint32_t tag, uint32_t before, uint32_t item, struct error *error)
 {
-	if (tag < COMMAND_EXPECTATION || tag > COMMAND_LIFE)
+	if (tag < COMMAND_EXPECTATION || tag > COMMAND_ALIAS)
 		return error_set(error, -EBADMSG,
 				 "unsupported command in the raft log: item %u contains a section "
 				 "with unknown tag %u; upgrade this node",
 				 item, tag);
-	if (before == COMMAND_LIFE ||
-	    (tag == COMMAND_LIFE && before != 0 && before != COMMAND_EXPECTATION))
+	if (before == COMMAND_LIFE || (tag == COMMAND_LIFE && before != 0 &&
+				       before != COMMAND_EXPECTATION && before != COMMAND_RECORD))
 		return error_set(error, -EBADMSG,
 				 "invalid command in the raft log: item %u has more than one "
 				 "stream lifecycle section",
@@ -218,8 +226,8 @@ static int check_order(uint32_t tag, uint32_t before, uint32_t item, struct erro
 				 "invalid command in the raft log: item %u has an unexpected "
 				 "section after its checkpoint section",
 				 item);
-	if (before == COMMAND_RECORD &&
-	    (tag == COMMAND_EXPECTATION || tag == COMMAND_CONDITION || tag == COMMAND_CREATED))
+	if (before == COMMAND_RECORD && (tag == COMMAND_EXPECTATION || tag == COMMAND_CONDITION ||
+					 tag == COMMAND_CREATED || tag == COMMAND_ALIAS))
 		return error_set(error, -EBADMSG,
 				 "invalid command in the raft log: the sections of item %u are out "
 				 "of order (expected versions and conditions must precede records)",

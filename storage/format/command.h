@@ -44,12 +44,15 @@
  *        8     8  if_position: the stored one must be at it (none stored: 0); with CHECKPOINT_CLAIMS the
  *                 epoch that it must have
  *       16     …  the record with blanks that stores or deletes a checkpoint (system_record.h)
- *   content of COMMAND_LIFE: at most one in an item, which has nothing else but expectations; from level 6 on
+ *   content of COMMAND_LIFE: at most one in an item, the last section; from level 6 on. The item has nothing else but
+ *   expectations and, from level 14 on, the records that storage/decide/life.h lists
  *        0     1  what to do (enum life_action)
  *        1     7  zero
  *        8     8  truncate: the first version that stays; delete: for how many ns it can be undone; else 0
  *       16    16  id of the record that is written (life.h)
  *       32     …  name of the stream: of events or, from level 7 on, $audit
+ *   content of COMMAND_ALIAS: at most one in an item, before the records; from level 14 on
+ *        0    16  an ID under which an earlier attempt may have stored an event of the item
  *
  * Unknown kinds, levels and tags stop the node: an older node must never skip what a newer leader
  * decided. (Which is why a leader raises the level only when all members read it.)
@@ -71,6 +74,7 @@ enum command_section_tag {
 	COMMAND_CHECKPOINT = 4,
 	COMMAND_CREATED = 5,
 	COMMAND_LIFE = 6,
+	COMMAND_ALIAS = 7,
 };
 
 enum expectation_kind {
@@ -148,6 +152,7 @@ void command_item_add_dated(struct buffer *buffer, const struct record_fields *f
 /* `count`: 1, for all events of the item, or as many as there are. */
 void command_item_add_created(struct buffer *buffer, const int64_t *created, uint32_t count);
 void command_item_add_life(struct buffer *buffer, const struct life_section *life);
+void command_item_add_alias(struct buffer *buffer, const uint8_t id[UUID_BYTES]);
 void command_item_end(struct buffer *buffer, size_t item_offset);
 
 #define COMMAND_HEADER_BYTES     16

@@ -3,6 +3,8 @@
 
 #include "base/assert.h"
 #include "base/mp_tree.h"
+#include "storage/format/retention_record.h"
+#include "storage/format/system_record.h"
 
 #include <errno.h>
 
@@ -47,6 +49,19 @@ int life_parse(const struct record *record, struct life_record *life)
 	    !mp_signed(mp_get(map, "until"), &life->until))
 		return -EBADMSG;
 	return 0;
+}
+
+void life_note_prior(const struct record *prior, struct span stream, struct stream_facts *facts)
+{
+	struct retention retention;
+
+	if (span_equal(prior->stream, stream)) {
+		stream_count_record(facts, prior->created);
+	} else if (!span_extends(prior->stream, SYSTEM_METADATA_PREFIX) &&
+		   retention_parse(prior, &retention) == 0 && facts->state != STREAM_NONE) {
+		facts->max_count = retention.max_count;
+		stream_keep_last(facts);
+	}
 }
 
 void life_change(const struct life_record *life, struct stream_facts *facts)

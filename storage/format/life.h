@@ -58,6 +58,11 @@ void life_encode(const struct life_record *life, const uint8_t id[UUID_BYTES], s
 /* 0, or -EBADMSG: it is no such record. */
 int life_parse(const struct record *record, struct life_record *life);
 
+/*
+ * Applies to a stream's facts the record that precedes its lifecycle record in one item: the stream's first event, its retention
+ * policy, or a metadata document, which changes nothing.
+ */
+void life_note_prior(const struct record *prior, struct span stream, struct stream_facts *facts);
 /* What the record makes of the facts of its stream. */
 void life_change(const struct life_record *life, struct stream_facts *facts);
 /*

@@ -173,7 +173,7 @@ static void add_record(struct store *store, const struct taken *taken,
 static int add_life_record(struct store *store, const struct taken *taken, struct error *error)
 {
 	struct life_effect effect;
-	int rc = store_life_begin(store, &taken->record, &effect, error);
+	int rc = store_life_begin(store, &taken->record, NULL, &effect, error);
 
 	if (rc == 0)
 		add_record(store, taken, &effect, 0);

@@ -131,17 +131,20 @@ static void publish(struct batch *batch, const struct machine_decision *decision
 	atomic_store_explicit(&store->head_position, decision->head.position, memory_order_release);
 }
 
-/* The item's last record hides other records, or restores them. Only a metadata document may precede it. */
+/* The item's last record hides other records, or restores them. storage/decide/life.h lists the records that may precede it. */
 static int publish_life(struct batch *batch, const struct machine_decision *decision,
 			struct error *error)
 {
 	const struct machine_write *write = &decision->writes[decision->write_count - 1];
 	struct life_effect effect;
-	struct record record;
+	bool has_prior = decision->write_count > 1;
+	struct record record, prior;
 	int rc = record_parse(span_of(write->bytes, write->size), &record);
 
-	ASSERT(rc == 0 && decision->write_count <= 2);
-	rc = store_life_begin(batch->store, &record, &effect, error);
+	if (rc == 0 && has_prior)
+		rc = record_parse(span_of(write[-1].bytes, write[-1].size), &prior);
+	ASSERT(rc == 0);
+	rc = store_life_begin(batch->store, &record, has_prior ? &prior : NULL, &effect, error);
 	if (rc == 0)
 		publish(batch, decision, &effect, 0);
 	store_life_end(batch->store, &effect);
@@ -188,7 +191,7 @@ static int publish_item(struct batch *batch, const struct machine_decision *deci
 	struct span last =
 		decision->targets[decision->writes[decision->write_count - 1].target].name;
 
-	if (decision->write_count <= 2 && last.data[0] == '$' && store_changes_life(last))
+	if (decision->write_count <= 3 && last.data[0] == '$' && store_changes_life(last))
 		return publish_life(batch, decision, error);
 	if (batch->store->retentions.counts > 0 && has_max_count(decision))
 		return publish_retained(batch, decision, error);
@@ -322,6 +325,9 @@ static bool is_in_memory(struct store *store, const struct command_section *sect
 		       (stream_cache_get(&store->cache, expectation.stream, &facts) ||
 			tail_find_stream(&store->contents.tail, expectation.stream, &facts) ||
 			is_in_small_tables(store, expectation.stream));
+	if (section->tag == COMMAND_ALIAS)
+		return section->content.size == UUID_BYTES &&
+		       store_id_is_beyond_tables(store, section->content.data);
 	struct span record = seal_open(section->content);
 
 	return section->tag == COMMAND_RECORD && record.size > RECORD_STREAM_OFFSET &&

@@ -123,9 +123,12 @@ struct life_effect {
 
 /* True: a record of this stream changes what can be seen of another one. */
 bool store_changes_life(struct span stream);
-/* `record`: of such a stream, on its way into the tail. End it in any case. */
-int store_life_begin(struct store *store, const struct record *record, struct life_effect *effect,
-		     struct error *error);
+/*
+ * `record`: of such a stream, on its way into the tail. `prior`: the record before it in its item if that is not in the tail yet,
+ * or NULL. End it in any case.
+ */
+int store_life_begin(struct store *store, const struct record *record, const struct record *prior,
+		     struct life_effect *effect, struct error *error);
 void store_life_take(struct store *store, const struct life_effect *effect);
 void store_life_end(struct store *store, struct life_effect *effect);
 

@@ -161,7 +161,7 @@ static int find_retention(struct store *store, const struct record *record, stru
 }
 
 static int find_life(struct store *store, const struct life_record *life,
-		     struct life_effect *effect, struct error *error)
+		     const struct record *prior, struct life_effect *effect, struct error *error)
 {
 	struct life_target *stream = &effect->targets[0], *snapshots = &effect->targets[1];
 	int rc = store_find_stream(store, stream->name, &stream->before, error);
@@ -174,6 +174,8 @@ static int find_life(struct store *store, const struct life_record *life,
 	struct stream_facts known = stream->before;
 	bool has_holes = store->ingesting && store_has_holes(store);
 
+	if (prior != NULL)
+		life_note_prior(prior, stream->name, &known);
 	if (has_holes && known.version < life->version && life->version < LIMIT_POSITION)
 		stream_skip_to(&known, life->version + 1);
 	if (known.state == STREAM_NONE || known.version != life->version ||
@@ -192,8 +194,8 @@ static int find_life(struct store *store, const struct life_record *life,
 	return 0;
 }
 
-static int find_effect(struct store *store, const struct record *record, struct life_effect *effect,
-		       struct error *error)
+static int find_effect(struct store *store, const struct record *record, const struct record *prior,
+		       struct life_effect *effect, struct error *error)
 {
 	enum retention_kind kind;
 	struct life_record life;
@@ -208,7 +210,7 @@ static int find_effect(struct store *store, const struct record *record, struct 
 			   &effect->snapshots_name);
 	effect->targets[0].name = life_stream(record->stream);
 	effect->targets[1].name = buffer_span(&effect->snapshots_name);
-	return find_life(store, &life, effect, error);
+	return find_life(store, &life, prior, effect, error);
 }
 
 /* A truncation takes the place of the one before it. */
@@ -233,12 +235,12 @@ bool store_changes_life(struct span stream)
 		(retention_is_stream(stream, &kind, &name) && kind == RETENTION_STREAM));
 }
 
-int store_life_begin(struct store *store, const struct record *record, struct life_effect *effect,
-		     struct error *error)
+int store_life_begin(struct store *store, const struct record *record, const struct record *prior,
+		     struct life_effect *effect, struct error *error)
 {
 	*effect = (struct life_effect){0};
 	buffer_init(&effect->snapshots_name);
-	int rc = find_effect(store, record, effect, error);
+	int rc = find_effect(store, record, prior, effect, error);
 
 	pthread_rwlock_wrlock(&store->contents.sight);
 	for (int i = 0; rc == 0 && i < 2; i++) {
@@ -250,6 +252,12 @@ int store_life_begin(struct store *store, const struct record *record, struct li
 		rc = change_sight(store, target->name, &target->before, &target->after, error);
 		if (counts_events(target))
 			effect->events_hidden += hidden_count(&store->contents.hidden) - hidden;
+	}
+	if (rc == 0 && prior != NULL && span_equal(prior->stream, effect->targets[0].name)) {
+		/* The stream's only event arrives with its tombstone. */
+		hidden_set(&store->contents.hidden, prior->position);
+		effect->events_hidden++;
+		effect->targets[0].before.state = STREAM_LIVE;
 	}
 	if (rc == 0 && life_is_stream(record->stream))
 		counted_end_stream(&store->contents.counted, effect->targets[0].name,

@@ -34,6 +34,8 @@ static void name_stream(unsigned stream, char *text, size_t size)
 	if (stream < SIM_STREAMS)
 		snprintf(text, size, "%s%u%s", before[stream % 8], stream,
 			 stream % 8 == 3 ? "-a" : "");
+	else if (stream >= SIM_DOCUMENTS)
+		snprintf(text, size, "$$%s", sim_stream_name(stream - SIM_DOCUMENTS));
 	else if (stream > SIM_ERASURES)
 		snprintf(text, size, "$truncated-%s", sim_stream_name(stream - SIM_ERASURES - 1));
 	else if (stream == SIM_ERASURES)
@@ -69,7 +71,7 @@ const char *sim_type_name(unsigned type)
 		"Opened",     "Changed",           "Moved",       "Closed",
 		"$snapshot",  "$snapshot-deleted", "$checkpoint", "$checkpoint-deleted",
 		"$truncated", "$deleted",          "$undeleted",  "$tombstoned",
-		"$retention", ERASURE_TYPE};
+		"$retention", ERASURE_TYPE,        "$metadata"};
 
 	ASSERT(type < SIM_TYPE_COUNT);
 	return names[type];
@@ -396,6 +398,12 @@ static void choose_life(struct sim *sim, struct sim_append *append)
 	if (life->retains && number_of(id + 12, 3) == 0)
 		choose_erased(sim, life);
 	life->keeps_snapshots = number_of(id + 13, 4) == 0;
+	if (life->action == LIFE_UNDELETE || life->retains || number_of(id + 14, 3) != 0)
+		return;
+	life->prior_id = sim_new_id(sim);
+	life->of_category = false;
+	if (life->action != LIFE_TOMBSTONE && number_of(id + 15, 2) == 0)
+		life->policy_id = sim_new_id(sim);
 }
 
 /* Snapshots must be of a version that the stream has. */
@@ -439,6 +447,8 @@ void sim_draw_append(struct sim *sim, struct sim_append *append)
 	}
 	if (drawn >= 25)
 		draw_events(sim, append);
+	if (drawn >= 25 && number_of(append->events[0].id + 2, 20) == 0)
+		append->alias = 1 + number_of(append->events[0].id + 3, append->events[0].id);
 	if (drawn >= 97) { /* around the last one */
 		append->created =
 			sim->model.created - 1000 + (int64_t)number_of(append->events[0].id, 2000);
@@ -665,7 +675,37 @@ static void encode_erasure(struct sim *sim, const struct sim_life *life, struct 
 	buffer_close(&data);
 }
 
-static void encode_life(struct sim *sim, const struct sim_life *life, struct buffer *into)
+static void encode_prior_records(struct sim *sim, const struct sim_life *life, struct buffer *into)
+{
+	bool is_event = life->action == LIFE_TOMBSTONE;
+	const struct record_fields prior = {
+		.id = sim_id_bytes(sim, life->prior_id),
+		.stream = span_of_string(
+			sim_stream_name(life->stream + (is_event ? 0 : SIM_DOCUMENTS))),
+		.type = span_of_string(sim_type_name(is_event ? 0 : SIM_TYPE_METADATA))};
+	struct record_fields policy;
+	struct buffer text = {0};
+
+	command_item_add_expectation(
+		into,
+		&(struct expectation){.kind = is_event ? EXPECTATION_VERSION : EXPECTATION_ANY,
+				      .written = true,
+				      .stream = prior.stream});
+	if (life->policy_id != 0) {
+		retention_fields(RETENTION_STREAM, span_of_string(sim_stream_name(life->stream)),
+				 &(struct retention){.max_count = life->max_count},
+				 sim_id_bytes(sim, life->policy_id), &text, &policy);
+		command_item_add_expectation(
+			into, &(struct expectation){.written = true, .stream = policy.stream});
+	}
+	add_record(into, &prior, LEVEL_ENDS);
+	if (life->policy_id != 0)
+		command_item_add_record(into, &policy);
+	buffer_close(&text);
+}
+
+static void encode_life(struct sim *sim, const struct sim_life *life, uint32_t level,
+			struct buffer *into)
 {
 	const struct life_section section = {.action = life->action,
 					     .number = life->number,
@@ -673,6 +713,8 @@ static void encode_life(struct sim *sim, const struct sim_life *life, struct buf
 					     .stream =
 						     span_of_string(sim_stream_name(life->stream))};
 
+	if (life->prior_id != 0 && level >= 14)
+		encode_prior_records(sim, life, into);
 	command_item_add_life(into, &section);
 }
 
@@ -689,7 +731,7 @@ void sim_append_encode(struct sim *sim, const struct sim_append *append, uint32_
 		else if (append->life.retains && level >= 7)
 			encode_retention(sim, &append->life, into);
 		else
-			encode_life(sim, &append->life, into);
+			encode_life(sim, &append->life, level, into);
 		command_item_end(into, item);
 		return;
 	}
@@ -711,6 +753,8 @@ void sim_append_encode(struct sim *sim, const struct sim_append *append, uint32_
 		sim_query_build(&append->conditions[i].query, &query);
 		command_item_add_condition(into, i, append->conditions[i].after, &query);
 	}
+	if (append->alias != 0 && level >= 14)
+		command_item_add_alias(into, sim_id_bytes(sim, append->alias));
 	for (unsigned i = 0; i < append->event_count; i++)
 		created[i] = append->created + (int64_t)i * append->created_step;
 	if (append->created > 0 && level >= 3)

@@ -17,8 +17,9 @@
 #define SIM_CONSUMERS  3
 #define SIM_CATEGORIES 4
 #define SIM_ERASURES   (4 * SIM_STREAMS + SIM_CONSUMERS + SIM_CATEGORIES) /* the stream of erasures */
-#define SIM_NAMES      (SIM_ERASURES + 1 + SIM_STREAMS) /* behind it those of truncations */
-#define SIM_TYPES      4                                /* behind them those of system records */
+#define SIM_DOCUMENTS  (SIM_ERASURES + 1 + SIM_STREAMS) /* before it those of truncations */
+#define SIM_NAMES      (SIM_DOCUMENTS + SIM_STREAMS)
+#define SIM_TYPES      4 /* behind them those of system records */
 #define SIM_TAGS       5
 #define SIM_EVENTS     6 /* of one append */
 #define SIM_EXPECTED   8
@@ -36,6 +37,7 @@ enum sim_type {
 	SIM_TYPE_TOMBSTONED,
 	SIM_TYPE_RETENTION,
 	SIM_TYPE_ERASED,
+	SIM_TYPE_METADATA,
 	SIM_TYPE_COUNT,
 };
 
@@ -93,6 +95,8 @@ struct sim_life {
 	unsigned erased_count;
 	uint64_t erased[SIM_ERASED];
 	bool keeps_snapshots;
+	/* From level 14 on, the IDs of the records before the change, or 0: a document or a tombstone's placeholder, and a policy. */
+	uint64_t prior_id, policy_id;
 };
 
 struct sim_append {
@@ -102,6 +106,7 @@ struct sim_append {
 	struct sim_condition conditions[2];
 	struct sim_checkpoint checkpoint;
 	struct sim_life life;
+	uint64_t alias;  /* the number of an ID; 0, or below level 14: none */
 	bool is_part;    /* of an append before */
 	int64_t created; /* of events that are moved in; 0, or below level 3: that of the batch */
 	int64_t created_step; /* from one of them to the next; below level 4 they all have the first one's */
@@ -190,6 +195,8 @@ struct sim_decided {
 	X(WRONG_CONDITION, "refused: condition")                                                   \
 	X(WRONG_BEYOND, "refused: condition beyond the log")                                       \
 	X(WRONG_ID, "refused: stored id")                                                          \
+	X(WRONG_ALIAS, "refused: stored alias")                                                    \
+	X(LIFE_WITH_RECORDS, "lifecycle change stored with other records")                         \
 	X(WRONG_ID_TWICE, "refused: id twice")                                                     \
 	X(WRONG_EPOCH, "refused: fenced checkpoint")                                               \
 	X(WRONG_IF_POSITION, "refused: if_position")                                               \

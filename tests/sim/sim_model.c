@@ -172,6 +172,8 @@ static bool is_stored(const struct sim_model *model, const struct sim_append *ap
 
 	for (unsigned i = 0; i < append->event_count && found == 0; i++)
 		found = find_id(model, append->events[i].id, when);
+	if (found == 0 && append->alias != 0 && when.level >= 14)
+		found = find_id(model, append->alias, when);
 	if (found == 0)
 		return false;
 	if (was_stored_as_asked(model, append, when)) {
@@ -643,6 +645,54 @@ static void live(struct sim *sim, const struct sim_life *life, int64_t created, 
 						  : SEEN_LIFE_REFUSED);
 }
 
+static void store_prior(struct sim_model *model, unsigned stream, unsigned type, uint64_t id,
+			struct sim_decided *decided)
+{
+	unsigned at = decided->stream_count++;
+
+	store(model, (struct sim_stored){.stream = stream, .type = type, .id = id});
+	decided->streams[at].stream = stream;
+	decided->streams[at].first_version = model->streams[stream].version;
+	decided->streams[at].version = model->streams[stream].version;
+	decided->position = model->head;
+}
+
+/* A change that follows a document or a placeholder is stored with it, or neither is stored. */
+static void live_with_records(struct sim *sim, const struct sim_life *life, int64_t created,
+			      uint32_t level, struct sim_decided *decided)
+{
+	struct sim_model *model = &sim->model;
+	struct sim_stream_model *stream = &model->streams[life->stream];
+	bool is_event = life->action == LIFE_TOMBSTONE;
+
+	if (stream->state == STREAM_TOMBSTONED) {
+		decided->code = STATUS_STREAM_TOMBSTONED;
+	} else if (life->action == LIFE_DELETE && stream->state == STREAM_NONE) {
+		decided->code = STATUS_STREAM_NOT_FOUND;
+	} else if (is_event && stream->state != STREAM_NONE) {
+		decided->code = STATUS_WRONG_EXPECTED_VERSION;
+		decided->violation_count = 1;
+		decided->violations[0].actual = stream->version;
+		decided->violations[0].exists = stream->state == STREAM_LIVE;
+	}
+	if (decided->code != STATUS_OK)
+		return;
+	pass_time(model, created);
+	decided->created = model->created;
+	decided->first_position = model->head + 1;
+	store_prior(model, life->stream + (is_event ? 0 : SIM_DOCUMENTS),
+		    is_event ? 0 : SIM_TYPE_METADATA, life->prior_id, decided);
+	if (life->policy_id != 0) {
+		store_prior(model, sim_retention_stream(life), SIM_TYPE_RETENTION, life->policy_id,
+			    decided);
+		stream->max_count = life->max_count;
+		if (stream->state != STREAM_NONE)
+			keep_last(model, life->stream, life->max_count);
+	}
+	live(sim, life, created, level, &(struct sim_decided){0});
+	sim_see(sim, SEEN_LIFE_WITH_RECORDS);
+}
+
 static bool is_tombstoned(const struct sim_model *model, const struct sim_append *append,
 			  struct sim_decided *decided)
 {
@@ -688,6 +738,8 @@ static void see_refused(struct sim *sim, const struct sim_append *append, uint32
 		sim_see(sim, SEEN_WRONG_CONDITION);
 	else if (decided->code == STATUS_INVALID_ARGUMENT)
 		sim_see(sim, SEEN_WRONG_BEYOND);
+	else if (decided->code == STATUS_EVENT_ID_CONFLICT && decided->conflict_id == append->alias)
+		sim_see(sim, SEEN_WRONG_ALIAS);
 	else if (decided->code == STATUS_EVENT_ID_CONFLICT)
 		sim_see(sim, decided->conflict_version > 0 ? SEEN_WRONG_ID : SEEN_WRONG_ID_TWICE);
 	else if (decided->code == STATUS_NOT_FOUND)
@@ -714,6 +766,8 @@ void sim_model_append(struct sim *sim, const struct sim_append *append, int64_t 
 			erase(sim, &append->life, created, decided);
 		else if (append->life.retains && level >= 7)
 			retain(sim, &append->life, created, decided);
+		else if (append->life.prior_id != 0 && level >= 14)
+			live_with_records(sim, &append->life, created, level, decided);
 		else
 			live(sim, &append->life, created, level, decided);
 		return;

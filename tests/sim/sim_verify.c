@@ -105,7 +105,8 @@ static bool lacks_hidden_ids(struct sim_node *node, const struct sim_append *app
 	for (unsigned i = 0; i < append->event_count; i++)
 		if (sim_damage_hides(node, append->events[i].id))
 			return sim_damage_met(node, &error);
-	return false;
+	return append->alias != 0 && sim_damage_hides(node, append->alias) &&
+	       sim_damage_met(node, &error);
 }
 
 void sim_verify_outcome(struct sim_node *node, const struct sim_batch *batch, unsigned item,
@@ -503,8 +504,10 @@ void sim_verify_answers(struct sim *sim)
 
 		if (write->index != 0 && (batch == NULL || !batch->is_decided))
 			sim_violation(sim, "acknowledged write %" PRIu64 " is lost", i);
-		if (write->append->life.present) /* its record is no event of a client */
-			told[write->append->life.id] = ID_UNKNOWN;
+		const struct sim_life *life = &write->append->life;
+
+		if (life->present) /* its records are no events of a client */
+			told[life->id] = told[life->prior_id] = told[life->policy_id] = ID_UNKNOWN;
 		for (unsigned j = 0; write->proposed && j < write->append->event_count; j++) {
 			uint64_t id = write->append->events[j].id;
 

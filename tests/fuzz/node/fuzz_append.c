@@ -56,6 +56,8 @@ static void check_item(struct span items, const struct append_form *form)
 
 	ASSERT(one && items.size == 0);
 	while (command_next_section(&sections, &section)) {
+		if (section.tag == COMMAND_ALIAS && section.content.size == UUID_BYTES)
+			continue;
 		ASSERT(section.tag <= COMMAND_CREATED && counts[COMMAND_CHECKPOINT] == 0);
 		counts[section.tag]++;
 		if (section.tag == COMMAND_EXPECTATION)

@@ -308,13 +308,15 @@ static void keep_unsure(struct whole_client *client, uint32_t number)
 }
 
 /* A leader that has not applied its log yet may not know that the cluster has the level for an argument. */
-static bool is_below_level(const struct annal_error *error)
+bool whole_is_below_level(const struct annal_error *error)
 {
 	struct span argument = span_of(error->argument.data, error->argument.size);
 
 	return error->code == ANNAL_INVALID_ARGUMENT &&
 	       (span_equal_string(argument, "created") || span_equal_string(argument, "ack") ||
-		span_equal_string(argument, "on_duplicate"));
+		span_equal_string(argument, "on_duplicate") ||
+		span_equal_string(argument, "delete") ||
+		span_equal_string(argument, "truncate_before"));
 }
 
 /* No answer of the store: whether it happened, the client says. */
@@ -324,7 +326,7 @@ static void failed(struct whole_client *client, uint32_t number, const struct an
 
 	if (strstr(error->message, "too little free space") != NULL)
 		whole_saw(WHOLE_SEEN_NO_SPACE);
-	if (!whole_is_transient(error->code) && !is_below_level(error))
+	if (!whole_is_transient(error->code) && !whole_is_below_level(error))
 		os_violation("append %u failed with %s: %.200s", number,
 			     annal_code_name(error->code), error->message);
 	if (append->result == WHOLE_OK)
@@ -401,7 +403,8 @@ static void run_once(struct whole_client *client, uint32_t number, bool refuse_d
 		run_once(client, number, false);
 		return;
 	}
-	if (refuse_duplicate && code != ANNAL_OK && is_below_level(annal_client_error(handle))) {
+	if (refuse_duplicate && code != ANNAL_OK &&
+	    whole_is_below_level(annal_client_error(handle))) {
 		model.appends[number].once_unknown |= annal_client_error(handle)->outcome_unknown;
 		run_once(client, number, false);
 		return;

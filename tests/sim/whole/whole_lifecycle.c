@@ -2,6 +2,8 @@
  * Truncates, deletes, undeletes and tombstones the streams that the other programs use. A request whose outcome is unknown is
  * retried with the same id, and must take effect at most once.
  */
+#include "base/format/feature_level.h"
+#include "node/lifecycle/stream_lifecycle.h"
 #include "storage/format/life.h"
 #include "tests/sim/whole/whole_call.h"
 
@@ -20,6 +22,7 @@ struct change {
 	uint64_t expected; /* version; 0: any */
 	uint64_t floor;    /* when it was first sent */
 	uint64_t position; /* of its record; 0: none */
+	bool has_document; /* it is requested with metadata_put */
 	bool rejected;     /* its program was told that it did not take effect */
 };
 
@@ -200,23 +203,59 @@ static bool is_rejected(const struct call *call, const void *arg, uint64_t head)
 	return is_reason(call->code, change, model_state(change->stream, head), model.latest_ns);
 }
 
+/* The change must have taken effect directly after its document, unless the stream had no events to truncate. */
+static void check_document(const struct call *call, const struct change *change)
+{
+	uint64_t position = field_number(call->result, "position");
+	uint64_t last = change->position != 0 ? change->position : position;
+	const struct whole_state *state = model_state(change->stream, last);
+	struct whole_state again = *state;
+
+	if (change->action == LIFE_DELETE || state->life == WHOLE_LIVE)
+		apply(change, &again, model.records[last].created);
+	if (last - position > 1 || again.life != state->life || again.kept_from != state->kept_from)
+		os_violation("%s of %s has not taken effect with its document at position %" PRIu64,
+			     methods[change->action], model.streams[change->stream].name, position);
+}
+
+static void add_document_arguments(struct call *call, const struct change *change)
+{
+	uint8_t id[ANNAL_ID_BYTES];
+
+	memcpy(id, change->id, sizeof id);
+	id[sizeof id - 2] ^= METADATA_LIFE_MASK;
+	mp_write_bin(call_add(call, "id"), span_of(id, sizeof id));
+	if (change->action == LIFE_TRUNCATE)
+		call_add_number(call, "truncate_before", change->before);
+	else
+		mp_write_bool(call_add(call, "delete"), true);
+	if (change->expected != 0)
+		call_add_number(call, "expected_stream_version", change->expected);
+}
+
+static void add_arguments(struct call *call, const struct change *change)
+{
+	mp_write_bin(call_add(call, "id"), span_of(change->id, sizeof change->id));
+	if (change->action == LIFE_TRUNCATE)
+		call_add_number(call, "before", change->before);
+	if (change->expected != 0)
+		call_add_number(call, "expected_version", change->expected);
+}
+
 /* Returns false if the outcome is unknown. */
 static bool send_change(struct whole_client *client, struct change *change, bool is_retry)
 {
 	struct call call;
 
-	call_init(&call, client, methods[change->action]);
+	call_init(&call, client, change->has_document ? "metadata_put" : methods[change->action]);
 	call_add_text(&call, "stream", model.streams[change->stream].name);
-	mp_write_bin(call_add(&call, "id"), span_of(change->id, sizeof change->id));
-	if (change->action == LIFE_TRUNCATE)
-		call_add_number(&call, "before", change->before);
-	if (change->expected != 0)
-		call_add_number(&call, "expected_version", change->expected);
+	(change->has_document ? add_document_arguments : add_arguments)(&call, change);
 	bool decided = call_write(&call);
 
+	/* A node that has not applied its log yet may not know that the cluster has the level. */
 	if (decided && call.code == ANNAL_OK)
-		check_result(&call, change);
-	else if (decided)
+		(change->has_document ? check_document : check_result)(&call, change);
+	else if (decided && !(change->has_document && whole_is_below_level(call.error)))
 		call_check_rejection(&call, is_rejected, change);
 	change->rejected = call.code != ANNAL_OK && !call.unknown && !is_retry;
 	if (change->rejected && is_remembered(change))
@@ -261,6 +300,8 @@ void client_change_lifecycle(struct whole_client *client)
 	change->before = os_between(1, version + 1 + version / 4);
 	change->expected = change->action != LIFE_UNDELETE && os_chance(200) ? version : 0;
 	change->floor = model.floor;
+	change->has_document =
+		change->action <= LIFE_DELETE && model.level >= LEVEL_REVISED && os_chance(300);
 	for (unsigned i = 0; i < ATTEMPTS && !os.violated; i++)
 		if (send_change(client, change, i > 0) && (change->rejected || os_chance(900)))
 			return;

@@ -100,7 +100,7 @@ static void what_is_unknown_is_refused(void **state)
 		{7, 0xff, "ends before item 2"},
 		{19, 1, "item 0 of 2 is truncated"},
 		{20, 0, "tag 0"},
-		{20, COMMAND_LIFE + 1, "tag 7"},
+		{20, COMMAND_ALIAS + 1, "tag 8"},
 		{20, COMMAND_RECORD, "out of order"},
 		{23, 0xff, "a section of item"},
 	};
