@@ -5,6 +5,7 @@
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/core/core.h"
+#include "node/kurrent/document.h"
 #include "node/kurrent/metadata.h"
 #include "node/net/error_answer.h"
 #include "node/write/append_decode.h"
@@ -211,7 +212,8 @@ static void write_run(const struct kurrent_append *append, uint32_t first, struc
 		write_event(append, i, params);
 }
 
-static void write_writes_and_checks(const struct kurrent_append *append, struct buffer *params)
+static void write_writes_and_checks(const struct kurrent_append *append, uint32_t more_pairs,
+				    struct buffer *params)
 {
 	const struct append_stream *streams = append_streams(append);
 	uint32_t runs = 0, checks = 0;
@@ -220,7 +222,7 @@ static void write_writes_and_checks(const struct kurrent_append *append, struct 
 		runs++;
 	for (uint32_t i = 0; i < append->stream_count; i++)
 		checks += streams[i].events == 0 && streams[i].checked != KURRENT_ANY;
-	append_begin_params(append, params, 1u + (checks > 0));
+	append_begin_params(append, params, 1u + (checks > 0) + more_pairs);
 	mp_put_array(params, "writes", runs);
 	for (uint32_t i = 0; i < append->event_count; i = end_of_run(append, i)) {
 		mp_write_map(params, 3);
@@ -281,12 +283,12 @@ static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct 
 	append->finished(call, append);
 }
 
-/* ---- "exists" also holds for a stream that has only metadata ---- */
+/* ---- "exists" also holds for a stream that has only metadata, or that a metadata write has revived ---- */
 
 static bool may_exist_by_metadata(const struct append_stream *stream)
 {
 	return stream->is_violated && stream->checked == KURRENT_STREAM_EXISTS &&
-	       stream->state == KURRENT_NO_STREAM;
+	       (stream->state == KURRENT_NO_STREAM || stream->state == KURRENT_DELETED);
 }
 
 static void settle_violations(struct grpc_call *call, struct kurrent_append *append);
@@ -297,11 +299,17 @@ static void on_metadata_inspected(struct grpc_call *call, void *arg, bool failed
 	struct kurrent_append *append = arg;
 	struct append_stream *stream = &append_streams(append)[append->waiting++];
 	enum status_code code = failed ? error_answer_code(answer) : STATUS_OK;
+	struct record last;
 
-	if (code == STATUS_OK) {
-		stream->checked = KURRENT_NO_STREAM;
-		stream->is_violated = false;
-	} else if (code != STATUS_STREAM_NOT_FOUND && code != STATUS_ACCESS_DENIED) {
+	if (kurrent_metadata_parse(answer, &last)) {
+		stream->is_violated = stream->state == KURRENT_DELETED
+					      ? !kurrent_is_revived(stream->version, last.data)
+					      : document_deletes(last.data);
+		if (stream->is_violated)
+			stream->state = KURRENT_DELETED;
+		else
+			stream->checked = KURRENT_NO_STREAM;
+	} else if (failed && code != STATUS_STREAM_NOT_FOUND && code != STATUS_ACCESS_DENIED) {
 		append_fail_with(append, answer);
 		append->finished(call, append);
 		return;
@@ -313,15 +321,12 @@ static void on_metadata_inspected(struct grpc_call *call, void *arg, bool failed
 static void settle_violations(struct grpc_call *call, struct kurrent_append *append)
 {
 	struct append_stream *streams = append_streams(append);
-	struct buffer name = {0};
 
 	for (; append->waiting < append->stream_count; append->waiting++) {
 		if (!may_exist_by_metadata(&streams[append->waiting]))
 			continue;
-		buffer_append_string(&name, "$$");
-		buffer_append_span(&name, append_name(append, &streams[append->waiting]));
-		append_inspect(call, append, buffer_span(&name), on_metadata_inspected, append);
-		buffer_close(&name);
+		kurrent_metadata_read(call, append_name(append, &streams[append->waiting]),
+				      "linearizable", on_metadata_inspected, append);
 		return;
 	}
 	for (uint32_t i = 0; i < append->stream_count; i++)
@@ -430,11 +435,21 @@ void append_submit(struct grpc_call *call, struct kurrent_append *append)
 	}
 	(void)buffer_reserve(&params, append->bytes.size +
 					      (append->event_count + 2) * (size_t)EVENT_KEY_BYTES);
+	/* An earlier attempt may have used the derived ID, even if the given one has become free since. */
+	bool has_alias = append->event_count > 0 && !append->ids_are_resolved &&
+			 node_replica_status(grpc_node(call))->level >= LEVEL_REVISED;
+
 	if (append->stream_count == 1 && append->event_count > 0) {
-		append_begin_params(append, &params, 3);
+		append_begin_params(append, &params, 3u + has_alias);
 		write_run(append, 0, &params);
 	} else {
-		write_writes_and_checks(append, &params);
+		write_writes_and_checks(append, has_alias, &params);
+	}
+	if (has_alias) {
+		uint8_t alias[UUID_BYTES];
+
+		append_derive_id(append, 0, 1, alias);
+		mp_put_bin(&params, "alias", span_of(alias, UUID_BYTES));
 	}
 	grpc_invoke(call, "append", buffer_span(&params), on_appended, append);
 	buffer_close(&params);
@@ -472,6 +487,16 @@ static void write_metadata(struct grpc_call *call, struct kurrent_append *append
 	/* The fourth value is the data. */
 	for (int i = 0; i < 4; i++)
 		(void)mp_read_bytes(&pairs, &document.json);
+	const struct directives directives = document_directives(document.json);
+
+	/* KurrentDB would ignore the document, but annal does not store a document's content type. */
+	if (event->tag != NULL &&
+	    (directives.max_age_s | directives.max_count | directives.truncate_before) != 0) {
+		append_fail(append, STATUS_INVALID_ARGUMENT,
+			    "stream metadata must have the content type application/json");
+		append->finished(call, append);
+		return;
+	}
 	append->metadata = kurrent_metadata_write(call, &document, on_metadata_written, append);
 }
 

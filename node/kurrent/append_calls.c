@@ -17,26 +17,16 @@
 
 /* ---- requests ---- */
 
-static int64_t expected_of(const kurrent_WriteOptions *options)
-{
-	if (options->has_revision)
-		return options->revision > INT64_MAX ? INT64_MAX : (int64_t)options->revision;
-	return options->has_no_stream       ? KURRENT_NO_STREAM
-	       : options->has_stream_exists ? KURRENT_STREAM_EXISTS
-					    : KURRENT_ANY;
-}
-
 static void take_options(struct kurrent_append *append, const kurrent_WriteOptions *options)
 {
+	int64_t expected;
+
 	if (append->stream_count > 0)
 		append_fail(append, STATUS_INVALID_ARGUMENT, "the append has options twice");
-	if (options->has_revision + options->has_no_stream + options->has_any +
-		    options->has_stream_exists !=
-	    1)
+	if (!kurrent_expected_of(options, &expected))
 		append_fail(append, STATUS_INVALID_ARGUMENT,
 			    "the append must have exactly one expected revision or state");
-	(void)append_add_stream(append, options->stream_identifier.stream_name,
-				expected_of(options));
+	(void)append_add_stream(append, options->stream_identifier.stream_name, expected);
 }
 
 static void take_event(struct kurrent_append *append, const kurrent_ProposedMessage *message)
@@ -112,8 +102,8 @@ static void reply_conflict(struct grpc_call *call, const struct append_stream *s
 		stream->version > 0;
 	conflict->current_revision = conflict->current_revision_20_6_0 = stream->version - 1;
 	conflict->has_current_no_stream = conflict->has_no_stream_20_6_0 = stream->version == 0;
-	conflict->has_expected_revision = conflict->has_expected_revision_20_6_0 =
-		stream->expected >= 0;
+	conflict->has_expected_revision = stream->expected >= 0;
+	conflict->has_expected_revision_20_6_0 = stream->expected >= KURRENT_NO_STREAM;
 	conflict->expected_revision = conflict->expected_revision_20_6_0 =
 		(uint64_t)stream->expected;
 	conflict->has_expected_any = conflict->has_any_20_6_0 = stream->expected == KURRENT_ANY;

@@ -6,9 +6,10 @@
  *   1  SHA-256 of that ID and the stream
  *   2  SHA-256 of those, the expectation, the event's index and the first ID of the append
  *
- * Stored events depend on these rules. The candidates of each event are looked up in order until one is free. If every event is
+ * Stored events depend on these rules. All candidates of each event are looked up, because an earlier one becomes free when its
+ * event is garbage-collected. For the same reason, the first attempt names its first event's candidate 1 as an alias. If every event is
  * found where the client expects it, the append is a retry and succeeds. If only the first ones are, it has the wrong expected
- * version. Otherwise it is submitted with the free IDs.
+ * version. Otherwise it is submitted with the first free candidates.
  *
  * A lookup is an append of the ID that expects an impossible version, so it writes nothing. Unlike `read_event`, it also finds
  * truncated and deleted events, transfers no data, and needs no grant to read.
@@ -27,7 +28,8 @@
 
 struct search {
 	struct kurrent_append *append;
-	uint8_t candidate; /* being looked up; in the end the free one, or CANDIDATES */
+	uint8_t candidate; /* being looked up */
+	uint8_t free;      /* the first free candidate, or CANDIDATES */
 	struct place {
 		uint64_t version, position; /* 0 unless the candidate is in the event's stream */
 	} places[CANDIDATES];
@@ -136,7 +138,7 @@ static const struct place *find_place(const struct kurrent_append *append, uint3
 static void submit_with_free_ids(struct grpc_call *call, struct kurrent_append *append)
 {
 	for (uint32_t i = 0; i < append->event_count; i++) {
-		uint8_t candidate = append->lookup->searches[i].candidate;
+		uint8_t candidate = append->lookup->searches[i].free;
 
 		if (candidate == CANDIDATES) {
 			append_fail(
@@ -278,12 +280,15 @@ static void on_looked_up(struct grpc_call *call, void *arg, bool failed, struct 
 		(void)mp_u64(mp_get(map, "version"), &place->version);
 		(void)mp_u64(mp_get(map, "position"), &place->position);
 	}
-	if (code == STATUS_WRONG_EXPECTED_VERSION)
+	if (code == STATUS_WRONG_EXPECTED_VERSION) {
 		append_take_state(stream_of(append, (uint32_t)(search - append->lookup->searches)),
 				  mp_at(mp_get(map, "violations"), 0));
-	else if (code != STATUS_OK && code != STATUS_EVENT_ID_CONFLICT)
+		if (search->free == CANDIDATES)
+			search->free = search->candidate;
+	} else if (code != STATUS_OK && code != STATUS_EVENT_ID_CONFLICT) {
 		append_fail_with(append, answer);
-	else if (++search->candidate < CANDIDATES && append->code == STATUS_OK)
+	}
+	if (++search->candidate < CANDIDATES && append->code == STATUS_OK)
 		look_up(call, search);
 	continue_lookups(call, append);
 }
@@ -297,6 +302,7 @@ void append_resolve_ids(struct grpc_call *call, struct kurrent_append *append)
 	map_init(&seen);
 	for (uint32_t i = 0; i < append->event_count; i++) {
 		append->lookup->searches[i].append = append;
+		append->lookup->searches[i].free = CANDIDATES;
 		append->lookup->searches[i].candidate =
 			first_candidate(&seen, &append_events(append)[i]);
 	}

@@ -1,6 +1,7 @@
 /* The calls Delete and Tombstone. */
 #include "base/format/feature_level.h"
 #include "base/mp_tree.h"
+#include "node/core/core.h"
 #include "node/kurrent/calls.h"
 #include "node/kurrent/errors.h"
 #include "node/kurrent/metadata.h"
@@ -10,6 +11,7 @@
 struct deletion {
 	struct buffer stream;
 	int64_t expected;
+	bool is_atomic;    /* the cluster has reached LEVEL_REVISED */
 	uint64_t position; /* 0: the stream had no events to delete */
 	struct kurrent_metadata_write *metadata;
 };
@@ -30,13 +32,14 @@ static bool read_request(struct grpc_call *call, struct span bytes)
 		return false;
 	}
 	buffer_append_span(&deletion->stream, stream);
-	if (options->has_revision)
-		deletion->expected =
-			options->revision < INT64_MAX ? (int64_t)options->revision : INT64_MAX - 1;
-	else
-		deletion->expected = options->has_no_stream       ? KURRENT_NO_STREAM
-				     : options->has_stream_exists ? KURRENT_STREAM_EXISTS
-								  : KURRENT_ANY;
+	if (!kurrent_expected_of(options, &deletion->expected)) {
+		grpc_finish(call, GRPC_INVALID_ARGUMENT,
+			    "the request must have exactly one expected revision or state");
+		return false;
+	}
+	if (deletion->expected == INT64_MAX)
+		deletion->expected--;
+	deletion->is_atomic = node_replica_status(grpc_node(call))->level >= LEVEL_REVISED;
 	return true;
 }
 
@@ -85,7 +88,7 @@ static void fail(struct grpc_call *call, struct span error)
 	if (code == STATUS_STREAM_TOMBSTONED || mp_equals(state, "tombstoned") ||
 	    (mp_equals(state, "deleted") && deletion->expected == KURRENT_STREAM_EXISTS))
 		kurrent_fail_stream_deleted(call, stream);
-	else if (code == STATUS_WRONG_EXPECTED_VERSION)
+	else if (code == STATUS_WRONG_EXPECTED_VERSION || code == STATUS_STREAM_NOT_FOUND)
 		kurrent_fail_wrong_version(call, stream, deletion->expected, version - 1);
 	else
 		kurrent_fail(call, error);
@@ -102,8 +105,8 @@ static void on_end(struct grpc_call *call)
 /* ---- Delete ---- */
 
 /*
- * If events were deleted, the call has succeeded even if its document could not be stored. For a user who may not read, the
- * stream keeps its metadata, and does not exist without events.
+ * Below LEVEL_REVISED the events are deleted first, and the call has then succeeded even if its document could not be stored. For
+ * a user who may not read, the stream then keeps its metadata, and does not exist without events.
  */
 static void on_document_stored(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
@@ -112,7 +115,8 @@ static void on_document_stored(struct grpc_call *call, void *arg, bool failed, s
 	(void)arg;
 	if (deletion->position > 0)
 		reply(call, deletion->position);
-	else if (failed && kurrent_error_code(answer, NULL) == STATUS_ACCESS_DENIED)
+	else if (failed && !deletion->is_atomic &&
+		 kurrent_error_code(answer, NULL) == STATUS_ACCESS_DENIED)
 		kurrent_fail_wrong_version(call, buffer_span(&deletion->stream), deletion->expected,
 					   -1);
 	else if (failed)
@@ -129,7 +133,7 @@ static void on_deleted(struct grpc_call *call, void *arg, bool failed, struct sp
 						  .expected = failed ? KURRENT_STREAM_EXISTS
 								     : KURRENT_ANY,
 						  .json = span_of_string(DELETED_DOCUMENT),
-						  .is_applied = true};
+						  .kind = KURRENT_DOCUMENT_DELETED};
 
 	(void)arg;
 	if (failed && kurrent_error_code(answer, NULL) != STATUS_STREAM_NOT_FOUND) {
@@ -142,9 +146,20 @@ static void on_deleted(struct grpc_call *call, void *arg, bool failed, struct sp
 
 static void on_delete(struct grpc_call *call, struct span bytes)
 {
-	const struct deletion *deletion = grpc_state(call);
+	struct deletion *deletion = grpc_state(call);
 
-	if (read_request(call, bytes))
+	if (!read_request(call, bytes))
+		return;
+	const struct kurrent_document document = {.kind = KURRENT_DOCUMENT_DELETES,
+						  .stream = buffer_span(&deletion->stream),
+						  .expected = KURRENT_ANY,
+						  .expected_of_stream = deletion->expected,
+						  .json = span_of_string(DELETED_DOCUMENT)};
+
+	if (deletion->is_atomic)
+		deletion->metadata =
+			kurrent_metadata_write(call, &document, on_document_stored, NULL);
+	else
 		end_stream(call, "stream_delete", deletion->expected, on_deleted);
 }
 
@@ -164,21 +179,29 @@ static void on_created(struct grpc_call *call, void *arg, bool failed, struct sp
 	bool is_any = deletion->expected == KURRENT_ANY;
 
 	(void)arg;
-	if (!failed ||
-	    (is_any && kurrent_error_code(answer, NULL) == STATUS_WRONG_EXPECTED_VERSION))
+	if (!failed && deletion->is_atomic)
+		reply(call, position_of(answer));
+	else if (!failed ||
+		 (is_any && kurrent_error_code(answer, NULL) == STATUS_WRONG_EXPECTED_VERSION))
 		end_stream(call, "stream_tombstone", is_any ? KURRENT_ANY : 0, on_tombstoned);
 	else
 		fail(call, answer);
 }
 
-/* annal can tombstone only a stream that exists, so one that never did gets a placeholder event first. */
+/* A stream that never existed gets a placeholder event. Below LEVEL_REVISED that is a separate append. */
 static void create_stream(struct grpc_call *call)
 {
 	const struct deletion *deletion = grpc_state(call);
 	struct buffer params = {0};
 
-	mp_write_map(&params, 3);
+	mp_write_map(&params, deletion->is_atomic ? 2 : 3);
 	mp_put_str(&params, "stream", buffer_span(&deletion->stream));
+	if (deletion->is_atomic) {
+		mp_put_bool(&params, "unwritten", true);
+		grpc_invoke(call, "stream_tombstone", buffer_span(&params), on_created, NULL);
+		buffer_close(&params);
+		return;
+	}
 	mp_put_u64(&params, "expected_version", 0);
 	mp_put_array(&params, "events", 1);
 	mp_write_map(&params, 2);

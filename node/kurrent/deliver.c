@@ -3,7 +3,6 @@
 
 #include "base/memory.h"
 #include "node/kurrent/errors.h"
-#include "node/kurrent/metadata.h"
 
 #define TARGET_BYTES (256 * KIB) /* of the targets that are kept, besides the first */
 
@@ -87,7 +86,6 @@ static bool needs_target(const struct reader *reader, const struct record *recor
 static void send_event(struct grpc_call *call, struct reader *reader, struct record *record)
 {
 	const struct link_target *link = find_target(reader, record->position);
-	struct buffer document = {0};
 	struct record target;
 	bool has_target = link != NULL && link->result.size > 0 &&
 			  kurrent_link_target(buffer_span(&link->result), &target);
@@ -95,10 +93,6 @@ static void send_event(struct grpc_call *call, struct reader *reader, struct rec
 	/* An erased document is empty, which clients cannot parse as JSON. */
 	if (reader->source.kind == KURRENT_SOURCE_METADATA && record->data.size == 0)
 		record->data = span_of_string("{}");
-	if (reader->shown_truncation >= 0) {
-		kurrent_metadata_show(record->data, (uint64_t)reader->shown_truncation, &document);
-		record->data = buffer_span(&document);
-	}
 	struct buffer *out = grpc_send_begin(call);
 	size_t event = proto_begin(out, kurrent_ReadResp_event_tag);
 
@@ -106,7 +100,6 @@ static void send_event(struct grpc_call *call, struct reader *reader, struct rec
 			   out);
 	proto_end(out, event);
 	grpc_send_end(call);
-	buffer_close(&document);
 }
 
 static enum kurrent_verdict test(const struct reader *reader, const struct record *record,
@@ -114,7 +107,7 @@ static enum kurrent_verdict test(const struct reader *reader, const struct recor
 {
 	if ((!reader->backward && place < reader->from) || record->created < reader->oldest_ns)
 		return KURRENT_REJECTED;
-	/* Tombstone writes this event to a stream that has none. A subscriber is told once, by the tombstone itself. */
+	/* Below LEVEL_REVISED, Tombstone first appends this event to a stream that has none. A subscriber is told once, by the tombstone itself. */
 	if (reader->subscribes && record->version == 1 && record->data.size == 0 &&
 	    span_equal_string(record->type, "$streamDeleted"))
 		return KURRENT_REJECTED;

@@ -9,6 +9,20 @@
 /* The arguments of "%.*s". */
 #define TEXT(span) (int)(span).size, (span).size > 0 ? (const char *)(span).data : ""
 
+bool kurrent_expected_of(const kurrent_WriteOptions *options, int64_t *expected)
+{
+	/* The .NET clients spell "no stream" as the largest revision. */
+	if (options->has_no_stream || (options->has_revision && options->revision == UINT64_MAX))
+		*expected = KURRENT_NO_STREAM;
+	else if (options->has_revision)
+		*expected = options->revision > INT64_MAX ? INT64_MAX : (int64_t)options->revision;
+	else
+		*expected = options->has_stream_exists ? KURRENT_STREAM_EXISTS : KURRENT_ANY;
+	return options->has_revision + options->has_no_stream + options->has_any +
+		       options->has_stream_exists ==
+	       1;
+}
+
 static void set_exception(struct grpc_call *call, const char *name)
 {
 	grpc_trailer(call, "exception", span_of_string(name));

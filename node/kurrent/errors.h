@@ -8,6 +8,8 @@
 #include "base/format/status_code.h"
 #include "node/grpc/call.h"
 
+#include <kurrent.pb.h>
+
 /* Revisions with a special meaning, in trailers and in the v2 API. */
 #define KURRENT_NO_STREAM     (-1)
 #define KURRENT_ANY           (-2)
@@ -16,6 +18,9 @@
 #define KURRENT_NO_PROJECTIONS                                                                     \
 	"annal runs no projections; the $ce-, $et- and $streams views are always available, and "  \
 	"read models belong in a subscriber or a consumer group"
+
+/* Finds the revision or state that a write expects. Returns false unless the options have exactly one. */
+bool kurrent_expected_of(const kurrent_WriteOptions *options, int64_t *expected);
 
 /* Returns the code of an error map that a method has returned, and its message if `message` is not NULL. */
 enum status_code kurrent_error_code(struct span error, struct span *message);

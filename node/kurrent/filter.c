@@ -2,6 +2,7 @@
 
 #include "base/map.h"
 #include "base/memory.h"
+#include "node/kurrent/pattern.h"
 #include "node/net/translator.h"
 
 #include <errno.h>
@@ -53,14 +54,29 @@ static int compile(struct kurrent_filter *filter, struct span pattern, struct er
 		return error_set(error, -EINVAL,
 				 "the filter's regular expression is longer than %u bytes",
 				 (unsigned)REGEX_BYTES);
-	filter->regex = pcre2_compile(
-		pattern.size > 0 ? pattern.data : (PCRE2_SPTR) "", pattern.size,
-		PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C | PCRE2_AUTO_CALLOUT, &code, &offset, NULL);
+	struct buffer translated = {0};
+	const char *unsupported = pattern_translate(pattern, &translated);
+
+	if (unsupported != NULL) {
+		buffer_close(&translated);
+		return error_set(error, -EINVAL,
+				 "the filter's regular expression uses %s, which annal does not "
+				 "support; rewrite it, or use prefixes",
+				 unsupported);
+	}
+	pcre2_compile_context *options = memory_or_stop(pcre2_compile_context_create(NULL));
+
+	(void)pcre2_set_newline(options, PCRE2_NEWLINE_LF);
+	(void)pcre2_set_compile_extra_options(options, PCRE2_EXTRA_ALLOW_SURROGATE_ESCAPES);
+	filter->regex = pcre2_compile(translated.size > 0 ? translated.data : (PCRE2_SPTR) "",
+				      translated.size, PCRE2_UTF | PCRE2_UCP | PCRE2_AUTO_CALLOUT,
+				      &code, &offset, options);
+	pcre2_compile_context_free(options);
+	buffer_close(&translated);
 	if (filter->regex == NULL) {
 		(void)pcre2_get_error_message(code, problem, sizeof problem);
-		return error_set(error, -EINVAL,
-				 "the filter's regular expression is invalid at offset %zu: %s",
-				 offset, (const char *)problem);
+		return error_set(error, -EINVAL, "the filter's regular expression is invalid: %s",
+				 (const char *)problem);
 	}
 	filter->context = memory_or_stop(pcre2_match_context_create(NULL));
 	(void)pcre2_set_heap_limit(filter->context, MATCH_HEAP_KIB);
@@ -148,11 +164,15 @@ static enum kurrent_verdict match_regex(struct kurrent_filter *filter, struct sp
 {
 	/* The match data keeps PCRE2's backtracking memory, so an idle filter must not own it. */
 	pcre2_match_data *data = memory_or_stop(pcre2_match_data_create(1, NULL));
+	struct buffer subject = {0};
 
+	pattern_subject(name, &subject);
 	filter->match_steps = 1;
 	filter->offset = 0;
-	int rc = pcre2_match(filter->regex, name.data, name.size, 0, 0, data, filter->context);
+	int rc = pcre2_match(filter->regex, subject.data, subject.size, 0, PCRE2_NO_UTF_CHECK, data,
+			     filter->context);
 
+	buffer_close(&subject);
 	pcre2_match_data_free(data);
 	filter->turn_steps += filter->match_steps;
 	if (rc >= 0)

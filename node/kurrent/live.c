@@ -81,6 +81,18 @@ static void send_caught_up(struct grpc_call *call)
 						    .position = {position, position}}});
 }
 
+void reader_send_event(struct grpc_call *call, const struct kurrent_event *event)
+{
+	const struct reader *reader = grpc_state(call);
+	struct buffer *out = grpc_send_begin(call);
+	size_t begun = proto_begin(out, kurrent_ReadResp_event_tag);
+
+	kurrent_put_event(out, kurrent_ReadEvent_event_tag, event, reader->style.string_ids);
+	proto_put_varint(out, kurrent_ReadEvent_commit_position_tag, event->position);
+	proto_end(out, begun);
+	grpc_send_end(call);
+}
+
 void reader_send_tombstone(struct grpc_call *call, uint64_t position)
 {
 	static const uint8_t name_space[UUID_BYTES] = {1};
@@ -90,14 +102,9 @@ void reader_send_tombstone(struct grpc_call *call, uint64_t position)
 				      .revision = INT64_MAX,
 				      .position = position,
 				      .created_ns = clock_realtime_ns()};
-	struct buffer *out = grpc_send_begin(call);
-	size_t begun = proto_begin(out, kurrent_ReadResp_event_tag);
 
 	uuid5_of_name(name_space, event.stream, event.id);
-	kurrent_put_event(out, kurrent_ReadEvent_event_tag, &event, reader->style.string_ids);
-	proto_put_varint(out, kurrent_ReadEvent_commit_position_tag, position);
-	proto_end(out, begun);
-	grpc_send_end(call);
+	reader_send_event(call, &event);
 }
 
 /* ---- the limit on subscriptions ---- */

@@ -88,7 +88,8 @@ static void send_event(struct dealer_member *member, const struct record *record
 	struct dealer *dealer = member->dealer;
 	struct held_event *event = member->reading;
 	const struct kurrent_style style = {.resolve_links = dealer->group.settings.resolve_links,
-					    .string_ids = member->string_ids};
+					    .string_ids = member->string_ids,
+					    .store = grpc_node(member->call)->store};
 	uint8_t id[UUID_BYTES];
 
 	if (!may_receive(member, record))

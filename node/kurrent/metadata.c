@@ -1,167 +1,187 @@
 /*
- * read the last document ─► metadata_put ─► stream_truncate or stream_delete ─► answered
- *           └──── another writer ──┘
+ * read the last document ─► stream_info ─► retention_get ─► metadata_put ─► (end a soft delete) ─► answered
+ *    ▲  ▲                        │                               │
+ *    │  └─ store the document of a recreation                    │
+ *    └──────────── another writer has changed what was read ─────┘
  *
- * The last document tells whether the retention policy must change. A retry of a stored document applies `$tb` again, because
- * the first attempt may have ended before that step. Neither can be decided without the last document, so a write requires the
- * grant to read.
+ * A write therefore requires the grant to read. Below LEVEL_REVISED, metadata_put cannot truncate or delete, so that is a second
+ * step, which a retry repeats.
  */
 #include "node/kurrent/metadata.h"
 
-#include "base/json/scan.h"
+#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "node/core/core.h"
+#include "node/kurrent/document.h"
 #include "node/kurrent/errors.h"
 #include "node/net/error_answer.h"
-#include "storage/format/record.h"
+#include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
-#define TRUNCATE_ALL ((uint64_t)INT64_MAX)
-
-/* The keys that have an effect. A number is 0 if its key is absent or not a positive integer. */
-struct directives {
-	uint64_t max_age_s, max_count, truncate_before;
-	struct span truncate_before_text;
-	bool has_acl;
+/* The parameters of a `metadata_put`. */
+struct put {
+	struct span json;
+	const uint8_t *id; /* NULL: a new one */
+	int64_t expected, expected_of_stream;
+	const struct retention *policy; /* NULL: it stays */
+	uint64_t truncate_before;       /* as `$tb` */
 };
 
 struct kurrent_metadata_write {
 	grpc_answered *answered;
 	void *arg;
+	enum kurrent_document_kind kind;
 	struct buffer name, json; /* the name begins with "$$" */
 	struct directives directives;
 	uint8_t id[UUID_BYTES];
-	int64_t expected;
-	bool is_applied;
-	bool retries_conflict; /* the expected version was annal's choice */
-	uint64_t last_version; /* of the document that was read before writing, or 0 */
-	uint64_t version, position;
-	int64_t created;
-	bool is_duplicate;
+	int64_t expected, expected_of_stream;
+	bool is_atomic; /* the cluster has reached LEVEL_REVISED */
+
+	/* What was read. */
+	struct buffer last_bytes;
+	struct record last; /* zeroed if there is no document */
+	uint64_t stream_version;
+	int64_t stream_updated;
+	bool is_deleted, is_revived;
+
+	struct put put;
+	uint64_t version, position; /* of the stored document */
 };
 
-/* ---- documents ---- */
+/* ---- for reads and appends too ---- */
 
-static uint64_t positive_integer(struct span text)
-{
-	uint64_t value = 0;
-
-	for (size_t i = 0; i < text.size; i++) {
-		uint64_t digit = (uint64_t)text.data[i] - '0';
-
-		if (digit > 9)
-			return 0;
-		value = value > (TRUNCATE_ALL - digit) / 10 ? TRUNCATE_ALL : value * 10 + digit;
-	}
-	return value;
-}
-
-/* As in KurrentDB, a document that is not a JSON object has no effect. */
-static struct directives directives_of(struct span json)
-{
-	struct directives found = {0};
-	struct buffer name = {0};
-	struct scan_problem problem;
-	struct span key, value;
-
-	if (json.size == 0 || !scan_is_json(json))
-		return found;
-	struct scan_object object = {.at = scan_space(json.data, json.data + json.size),
-				     .end = json.data + json.size};
-
-	if (*object.at != '{')
-		return found;
-	while (scan_member(&object, &key, &value, &problem) == 1) {
-		buffer_clear(&name);
-		(void)scan_unescape(key, &name);
-		key = buffer_span(&name);
-		if (span_equal_string(key, "$maxAge")) {
-			found.max_age_s = positive_integer(value);
-		} else if (span_equal_string(key, "$maxCount")) {
-			found.max_count = positive_integer(value);
-		} else if (span_equal_string(key, "$tb")) {
-			found.truncate_before = positive_integer(value);
-			found.truncate_before_text = value;
-		} else if (span_equal_string(key, "$acl")) {
-			found.has_acl = !span_equal_string(value, "null");
-		}
-	}
-	buffer_close(&name);
-	return found;
-}
-
-/* A document that repeats the previous limits must not undo a policy that was set with retention_put since then. */
-static bool changes_policy(const struct directives *previous, const struct directives *next)
-{
-	return previous->max_age_s != next->max_age_s || previous->max_count != next->max_count;
-}
-
-void kurrent_metadata_show(struct span json, uint64_t first_revision, struct buffer *into)
-{
-	const struct directives directives = directives_of(json);
-	const struct span number = directives.truncate_before_text;
-	char text[24];
-
-	if (directives.truncate_before != TRUNCATE_ALL) {
-		buffer_append_span(into, json);
-		return;
-	}
-	size_t before = (size_t)(number.data - json.data);
-
-	(void)snprintf(text, sizeof text, "%" PRIu64, first_revision);
-	buffer_append(into, json.data, before);
-	buffer_append_string(into, text);
-	buffer_append(into, number.data + number.size, json.size - before - number.size);
-}
-
-void kurrent_put_expected(struct buffer *params, int64_t expected)
+static void put_expected_as(struct buffer *params, const char *key, int64_t expected)
 {
 	if (expected >= 0)
-		mp_put_u64(params, "expected_version", (uint64_t)expected + 1);
+		mp_put_u64(params, key, (uint64_t)expected + 1);
 	else
-		mp_put_string(params, "expected_version",
+		mp_put_string(params, key,
 			      expected == KURRENT_NO_STREAM       ? "no_stream"
 			      : expected == KURRENT_STREAM_EXISTS ? "stream_exists"
 								  : "any");
 }
 
-/* ---- writing ---- */
-
-static struct span stream_of(const struct kurrent_metadata_write *write)
+void kurrent_put_expected(struct buffer *params, int64_t expected)
 {
-	const size_t prefix = sizeof SYSTEM_METADATA_PREFIX - 1;
-
-	return span_of(write->name.data + prefix, write->name.size - prefix);
+	put_expected_as(params, "expected_version", expected);
 }
 
 static void invoke(struct grpc_call *call, const char *method, struct buffer *params,
-		   grpc_answered *answered, struct kurrent_metadata_write *write)
+		   grpc_answered *answered, void *arg)
 {
-	grpc_invoke(call, method, buffer_span(params), answered, write);
+	grpc_invoke(call, method, buffer_span(params), answered, arg);
 	buffer_close(params);
 }
+
+void kurrent_metadata_read(struct grpc_call *call, struct span stream, const char *consistency,
+			   grpc_answered *answered, void *arg)
+{
+	struct buffer name = {0}, params = {0};
+
+	system_stream_name(SYSTEM_METADATA_PREFIX, stream, &name);
+	mp_write_map(&params, 3u + (consistency != NULL));
+	mp_put_str(&params, "stream", buffer_span(&name));
+	mp_put_string(&params, "direction", "backward");
+	mp_put_u64(&params, "limit", 1);
+	if (consistency != NULL)
+		mp_put_string(&params, "consistency", consistency);
+	invoke(call, "read_stream", &params, answered, arg);
+	buffer_close(&name);
+}
+
+bool kurrent_metadata_parse(struct span answer, struct record *last)
+{
+	MP_UNPACK(page, answer);
+	const msgpack_object *events = mp_get(page, "events");
+
+	*last = (struct record){0};
+	return mp_count(events) > 0 && record_parse(mp_elements(mp_encoded(events)), last) == 0;
+}
+
+uint64_t kurrent_recreated_revision(const msgpack_object *info)
+{
+	uint64_t version = 0;
+
+	(void)mp_u64(mp_get(info, "recreated_version"), &version);
+	return version > 0 ? version - 1 : 0;
+}
+
+bool kurrent_is_revived(uint64_t version, struct span json)
+{
+	return version > 0 && document_directives(json).truncate_before == version;
+}
+
+/* ---- steps ---- */
+
+static struct span stream_of(const struct kurrent_metadata_write *write)
+{
+	return system_name(buffer_span(&write->name), SYSTEM_METADATA_PREFIX);
+}
+
+static grpc_answered on_last_read;
+
+static void begin(struct grpc_call *call, struct kurrent_metadata_write *write)
+{
+	kurrent_metadata_read(call, stream_of(write), "linearizable", on_last_read, write);
+}
+
+static void put(struct grpc_call *call, struct kurrent_metadata_write *write, const struct put *put,
+		grpc_answered *answered)
+{
+	bool checks = write->is_atomic && put->expected_of_stream != KURRENT_ANY;
+	bool removes = write->is_atomic && put->truncate_before > 0;
+	struct buffer params = {0};
+
+	mp_write_map(&params,
+		     3u + (put->id != NULL) + checks + removes + (put->policy != NULL ? 2 : 0));
+	mp_put_str(&params, "stream", stream_of(write));
+	mp_put_bin(&params, "data", put->json);
+	kurrent_put_expected(&params, put->expected);
+	if (put->id != NULL)
+		mp_put_bin(&params, "id", span_of(put->id, UUID_BYTES));
+	if (checks)
+		put_expected_as(&params, "expected_stream_version", put->expected_of_stream);
+	if (removes && put->truncate_before == DOCUMENT_DELETES)
+		mp_put_bool(&params, "delete", true);
+	else if (removes)
+		mp_put_u64(&params, "truncate_before", put->truncate_before + 1);
+	if (put->policy != NULL) {
+		mp_put_u64(&params, "max_age_s", put->policy->max_age_s);
+		mp_put_u64(&params, "max_count", put->policy->max_count);
+	}
+	invoke(call, "metadata_put", &params, answered, write);
+}
+
+static void reject(struct grpc_call *call, struct kurrent_metadata_write *write,
+		   enum status_code code, const char *message)
+{
+	struct buffer error = {0};
+
+	error_answer_begin(&error, 1, code, message);
+	mp_put_str(&error, "stream", buffer_span(&write->name));
+	write->answered(call, write->arg, true, buffer_span(&error));
+	buffer_close(&error);
+}
+
+/* ---- after the document is stored ---- */
 
 static void succeed(struct grpc_call *call, struct kurrent_metadata_write *write)
 {
 	struct buffer result = {0};
 
-	mp_write_map(&result, 3);
+	mp_write_map(&result, 2);
 	mp_put_u64(&result, "version", write->version);
 	mp_put_u64(&result, "position", write->position);
-	mp_put_bool(&result, "duplicate", write->is_duplicate);
 	write->answered(call, write->arg, false, buffer_span(&result));
 	buffer_close(&result);
 }
 
-/* A stream without readable events has nothing to truncate or delete. */
-static void on_applied(struct grpc_call *call, void *arg, bool failed, struct span answer)
+/* The last step has nothing to do if the stream has no readable events, or has changed meanwhile. */
+static void on_last_step(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct kurrent_metadata_write *write = arg;
-	enum status_code code = failed ? kurrent_error_code(answer, NULL) : STATUS_OK;
+	enum status_code code = failed ? error_answer_code(answer) : STATUS_OK;
 
 	if (code == STATUS_OK || code == STATUS_STREAM_NOT_FOUND || code == STATUS_STREAM_DELETED ||
 	    code == STATUS_STREAM_TOMBSTONED || code == STATUS_WRONG_EXPECTED_VERSION)
@@ -170,54 +190,61 @@ static void on_applied(struct grpc_call *call, void *arg, bool failed, struct sp
 		write->answered(call, write->arg, true, answer);
 }
 
-static void delete_stream(struct grpc_call *call, struct kurrent_metadata_write *write,
+/* Stores a copy of a document with another `$tb`, after the given version. Returns false if the document cannot have one. */
+static bool end_soft_delete(struct grpc_call *call, struct kurrent_metadata_write *write,
+			    struct span json, uint64_t after, uint64_t revision,
+			    grpc_answered *answered)
+{
+	struct buffer changed = {0};
+
+	if (!document_with_truncation(json, revision, &changed))
+		return false;
+	if (changed.size > LIMIT_STREAM_METADATA_BYTES) {
+		buffer_close(&changed);
+		return false;
+	}
+	put(call, write,
+	    &(struct put){.json = buffer_span(&changed),
+			  .expected = (int64_t)after - 1,
+			  .expected_of_stream = KURRENT_ANY},
+	    answered);
+	buffer_close(&changed);
+	return true;
+}
+
+static void remove_events(struct grpc_call *call, struct kurrent_metadata_write *write,
 			  int64_t expected)
 {
+	uint64_t before = write->directives.truncate_before;
 	struct buffer params = {0};
 
 	mp_write_map(&params, 2);
 	mp_put_str(&params, "stream", stream_of(write));
-	kurrent_put_expected(&params, expected);
-	invoke(call, "stream_delete", &params, on_applied, write);
-}
-
-/* A late retry must not delete events that were appended after the first attempt. */
-static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct span answer)
-{
-	struct kurrent_metadata_write *write = arg;
-	MP_UNPACK(info, answer);
-	int64_t version = 0, updated = 0;
-
-	if (!failed && mp_signed(mp_get(info, "version"), &version) &&
-	    mp_signed(mp_get(info, "updated"), &updated) && updated < write->created)
-		delete_stream(call, write, version - 1);
+	if (before == DOCUMENT_DELETES)
+		kurrent_put_expected(&params, expected);
 	else
-		on_applied(call, write, failed, answer);
-}
-
-static void apply(struct grpc_call *call, struct kurrent_metadata_write *write)
-{
-	uint64_t before = write->is_applied ? 0 : write->directives.truncate_before;
-	struct buffer params = {0};
-
-	if (before == 0) {
-		succeed(call, write);
-	} else if (before < TRUNCATE_ALL) {
-		mp_write_map(&params, 2);
-		mp_put_str(&params, "stream", stream_of(write));
 		mp_put_u64(&params, "before", before + 1);
-		invoke(call, "stream_truncate", &params, on_applied, write);
-	} else if (write->is_duplicate) {
-		mp_write_map(&params, 2);
-		mp_put_str(&params, "stream", stream_of(write));
-		mp_put_string(&params, "consistency", "linearizable");
-		invoke(call, "stream_info", &params, on_inspected, write);
-	} else {
-		delete_stream(call, write, KURRENT_ANY);
-	}
+	invoke(call, before == DOCUMENT_DELETES ? "stream_delete" : "stream_truncate", &params,
+	       on_last_step, write);
 }
 
-static void read_last(struct grpc_call *call, struct kurrent_metadata_write *write);
+static bool has_second_step(const struct kurrent_metadata_write *write)
+{
+	return !write->is_atomic && write->kind == KURRENT_DOCUMENT_GIVEN && !write->is_deleted &&
+	       write->directives.truncate_before > 0;
+}
+
+static void finish(struct grpc_call *call, struct kurrent_metadata_write *write)
+{
+	if (has_second_step(write))
+		remove_events(call, write, KURRENT_ANY);
+	else if (write->kind != KURRENT_DOCUMENT_GIVEN || !write->is_deleted ||
+		 !end_soft_delete(call, write, buffer_span(&write->json), write->version,
+				  write->stream_version, on_last_step))
+		succeed(call, write);
+}
+
+/* ---- storing the document ---- */
 
 /* KurrentDB requires IDs to be unique only within a stream, and not even there. A retry derives the same IDs in the same order. */
 static void use_next_id(struct grpc_call *call, struct kurrent_metadata_write *write)
@@ -226,7 +253,7 @@ static void use_next_id(struct grpc_call *call, struct kurrent_metadata_write *w
 
 	memcpy(taken, write->id, UUID_BYTES);
 	uuid5_of_name(taken, buffer_span(&write->name), write->id);
-	read_last(call, write);
+	begin(call, write);
 }
 
 /* Handles a stored document that has this write's ID. The write is a retry only if it expects that document's version. */
@@ -234,132 +261,227 @@ static void take_duplicate(struct grpc_call *call, struct kurrent_metadata_write
 			   bool is_in_effect)
 {
 	if (write->expected >= KURRENT_NO_STREAM &&
-	    write->version != (uint64_t)(write->expected + 1) + 1) {
+	    write->version != (uint64_t)(write->expected + 1) + 1)
 		use_next_id(call, write);
-		return;
-	}
-	write->is_duplicate = true;
-	if (is_in_effect)
-		apply(call, write);
+	/* A late retry must not delete events that were appended after the first attempt. */
+	else if (is_in_effect && has_second_step(write) &&
+		 (write->directives.truncate_before < DOCUMENT_DELETES ||
+		  write->stream_updated < write->last.created))
+		remove_events(call, write, (int64_t)write->stream_version - 1);
 	else
 		succeed(call, write);
+}
+
+/* Returns whether the violated expectation was derived from what was read, and not given by the client. */
+static bool is_outdated(const struct kurrent_metadata_write *write, const msgpack_object *error)
+{
+	struct span stream = {0};
+
+	(void)mp_bytes(mp_get(mp_at(mp_get(error, "violations"), 0), "stream"), &stream);
+	if (span_equal(stream, buffer_span(&write->name)))
+		return write->put.expected != write->expected;
+	return write->put.expected_of_stream != write->expected_of_stream;
 }
 
 static void on_stored(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct kurrent_metadata_write *write = arg;
-	enum status_code code = failed ? kurrent_error_code(answer, NULL) : STATUS_OK;
+	enum status_code code = failed ? error_answer_code(answer) : STATUS_OK;
 	MP_UNPACK(map, answer);
 	struct span stream = {0};
 	bool is_duplicate = false;
 
+	write->position = 0;
 	(void)mp_u64(mp_get(map, "version"), &write->version);
 	(void)mp_bytes(mp_get(map, "stream"), &stream);
-	if (code == STATUS_OK) {
+	(void)mp_bool(mp_get(map, "duplicate"), &is_duplicate);
+	if (code == STATUS_OK)
 		(void)mp_u64(mp_get(map, "position"), &write->position);
-		(void)mp_signed(mp_get(map, "created"), &write->created);
-		(void)mp_bool(mp_get(map, "duplicate"), &is_duplicate);
-		if (!is_duplicate)
-			apply(call, write);
-		else if (write->version > write->last_version)
-			read_last(call,
-				  write); /* a concurrent write may have stored other content */
-		else
-			take_duplicate(call, write, false);
-	} else if (code == STATUS_EVENT_ID_CONFLICT &&
-		   span_equal(stream, buffer_span(&write->name))) {
-		write->position = 0;
-		take_duplicate(call, write, false); /* a later document has replaced it */
-	} else if (code == STATUS_EVENT_ID_CONFLICT) {
+	/* A duplicate that is newer than what was read may have other content. */
+	bool reads_again =
+		is_duplicate ? write->version > write->last.version &&
+				       write->kind == KURRENT_DOCUMENT_GIVEN
+			     : code == STATUS_WRONG_EXPECTED_VERSION && is_outdated(write, map);
+
+	if (reads_again)
+		begin(call, write);
+	else if (is_duplicate || (code == STATUS_EVENT_ID_CONFLICT &&
+				  span_equal(stream, buffer_span(&write->name))))
+		take_duplicate(call, write, false);
+	else if (code == STATUS_EVENT_ID_CONFLICT)
 		use_next_id(call, write);
-	} else if (code == STATUS_WRONG_EXPECTED_VERSION && write->retries_conflict) {
-		read_last(call, write);
-	} else {
+	else if (failed)
 		write->answered(call, write->arg, true, answer);
+	else
+		finish(call, write);
+}
+
+/* Decides what `$tb` does to the stream as it was read, and makes the command depend on that state where it matters. */
+static void plan_removal(struct kurrent_metadata_write *write)
+{
+	int64_t revision = (int64_t)write->stream_version - 1;
+	struct put *plan = &write->put;
+
+	plan->truncate_before = write->directives.truncate_before;
+	plan->expected_of_stream = write->expected_of_stream;
+	if (write->kind == KURRENT_DOCUMENT_DELETED) {
+		plan->truncate_before = 0;
+	} else if (write->kind == KURRENT_DOCUMENT_GIVEN) {
+		if (!write->is_deleted &&
+		    (revision >= 0 || plan->truncate_before < DOCUMENT_DELETES))
+			return;
+		plan->truncate_before = 0;
+		plan->expected_of_stream = revision;
+	} else if (revision < 0 && write->last.version > 0 && write->expected_of_stream < 0) {
+		/* A stream that has only metadata can be deleted too. */
+		plan->truncate_before = 0;
+		plan->expected_of_stream = revision;
+	} else if (write->is_revived && write->expected_of_stream == KURRENT_STREAM_EXISTS) {
+		plan->expected_of_stream = revision;
 	}
 }
 
 static void store_document(struct grpc_call *call, struct kurrent_metadata_write *write,
-			   int64_t expected, bool sets_policy)
+			   const struct retention *policy)
 {
-	const struct directives *directives = &write->directives;
-	struct buffer params = {0};
+	int64_t revision = (int64_t)write->last.version - 1;
+	bool holds = write->expected == KURRENT_ANY ||
+		     (write->expected == KURRENT_STREAM_EXISTS && revision >= 0);
 
-	write->retries_conflict = expected != write->expected;
-	mp_write_map(&params, sets_policy ? 6 : 4);
-	mp_put_str(&params, "stream", stream_of(write));
-	mp_put_bin(&params, "id", span_of(write->id, UUID_BYTES));
-	mp_put_bin(&params, "data", buffer_span(&write->json));
-	kurrent_put_expected(&params, expected);
-	/* A bound beyond annal's limits is never reached. */
-	if (sets_policy) {
-		mp_put_u64(&params, "max_age_s",
-			   directives->max_age_s <= LIMIT_RETENTION_AGE_S ? directives->max_age_s
-									  : 0);
-		mp_put_u64(&params, "max_count",
-			   directives->max_count <= LIMIT_FIRST_VERSION ? directives->max_count
-									: 0);
-	}
-	invoke(call, "metadata_put", &params, on_stored, write);
+	write->put = (struct put){.json = buffer_span(&write->json),
+				  .id = write->id,
+				  .expected = holds ? revision : write->expected,
+				  .policy = policy};
+	plan_removal(write);
+	put(call, write, &write->put, on_stored);
+	write->put.policy = NULL;
 }
 
-static void reject(struct grpc_call *call, struct kurrent_metadata_write *write,
-		   enum status_code code, const char *message)
-{
-	struct buffer error = {0};
+/* ---- the retention policy ---- */
 
-	error_answer_begin(&error, 0, code, message);
-	write->answered(call, write->arg, true, buffer_span(&error));
-	buffer_close(&error);
+/* A limit that was set with retention_put stays until a document gives that limit a new value. */
+static uint64_t merge_limit(uint64_t current, uint64_t previous, bool was_in_effect, uint64_t next)
+{
+	if (next > 0)
+		return next == previous && was_in_effect ? current : next;
+	return current == previous ? 0 : current;
 }
 
-/* If the last document is erased, it may have set a policy. */
-static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct span answer)
+static void on_policy_read(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct kurrent_metadata_write *write = arg;
-	enum status_code code = failed ? kurrent_error_code(answer, NULL) : STATUS_OK;
-	MP_UNPACK(page, answer);
-	struct record last = {0};
+	struct directives previous = document_directives(write->last.data);
+	const struct directives *next = &write->directives;
+	struct retention current = {0};
+	bool by_metadata = false;
+	MP_UNPACK(map, answer);
 
-	if (code == STATUS_ACCESS_DENIED) {
-		reject(call, write, code,
-		       "writing a stream's metadata requires the grants read and delete for that "
-		       "stream");
-		return;
-	}
-	if (code != STATUS_OK && code != STATUS_STREAM_NOT_FOUND) {
+	if (failed) {
 		write->answered(call, write->arg, true, answer);
 		return;
 	}
-	if (!failed && record_parse(mp_elements(mp_encoded(mp_get(page, "events"))), &last) == 0 &&
-	    memcmp(last.id, write->id, UUID_BYTES) == 0) {
-		write->version = last.version;
-		write->position = last.position;
-		write->created = last.created;
-		take_duplicate(call, write, span_equal(last.data, buffer_span(&write->json)));
-		return;
-	}
-	write->last_version = last.version;
-	const struct directives previous = directives_of(last.data);
-	int64_t revision = (int64_t)last.version - 1;
-	bool holds = write->expected == KURRENT_ANY || write->expected == revision ||
-		     (write->expected == KURRENT_STREAM_EXISTS && revision >= 0);
+	(void)mp_u64(mp_get(map, "max_age_s"), &current.max_age_s);
+	(void)mp_u64(mp_get(map, "max_count"), &current.max_count);
+	(void)mp_bool(mp_get(map, "by_metadata"), &by_metadata);
+	/* An erased document no longer tells which limits it has set. */
+	if (by_metadata && write->last.data.size == 0)
+		previous = (struct directives){.max_age_s = current.max_age_s,
+					       .max_count = current.max_count};
+	const struct retention merged = {
+		.max_age_s = merge_limit(current.max_age_s, previous.max_age_s, previous.is_valid,
+					 next->max_age_s),
+		.max_count = merge_limit(current.max_count, previous.max_count, previous.is_valid,
+					 next->max_count)};
+	bool changes =
+		merged.max_age_s != current.max_age_s || merged.max_count != current.max_count;
 
-	store_document(call, write, holds ? revision : write->expected,
-		       !holds || changes_policy(&previous, &write->directives) ||
-			       (last.version > 0 && last.data.size == 0));
+	store_document(call, write, changes ? &merged : NULL);
 }
 
-static void read_last(struct grpc_call *call, struct kurrent_metadata_write *write)
+static void read_policy(struct grpc_call *call, struct kurrent_metadata_write *write)
 {
 	struct buffer params = {0};
 
-	mp_write_map(&params, 4);
-	mp_put_str(&params, "stream", buffer_span(&write->name));
-	mp_put_string(&params, "direction", "backward");
-	mp_put_u64(&params, "limit", 1);
-	mp_put_string(&params, "consistency", "linearizable");
-	invoke(call, "read_stream", &params, on_last_read, write);
+	mp_write_map(&params, 2);
+	mp_put_str(&params, "stream", stream_of(write));
+	mp_put_bool(&params, "own", true);
+	invoke(call, "retention_get", &params, on_policy_read, write);
+}
+
+/* ---- what the write depends on ---- */
+
+static void on_recreation_stored(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct kurrent_metadata_write *write = arg;
+
+	if (failed && error_answer_code(answer) != STATUS_WRONG_EXPECTED_VERSION)
+		write->answered(call, write->arg, true, answer);
+	else
+		begin(call, write);
+}
+
+static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct kurrent_metadata_write *write = arg;
+	const struct record *last = &write->last;
+	MP_UNPACK(info, answer);
+	const msgpack_object *state = mp_get(info, "state");
+
+	if (failed && error_answer_code(answer) != STATUS_STREAM_NOT_FOUND) {
+		write->answered(call, write->arg, true, answer);
+		return;
+	}
+	write->stream_version = 0;
+	(void)mp_u64(mp_get(info, "version"), &write->stream_version);
+	(void)mp_signed(mp_get(info, "updated"), &write->stream_updated);
+	write->is_revived = mp_equals(state, "deleted") &&
+			    kurrent_is_revived(write->stream_version, last->data);
+	write->is_deleted = failed ? document_deletes(last->data)
+				   : mp_equals(state, "deleted") && !write->is_revived;
+	if (mp_equals(state, "tombstoned")) {
+		reject(call, write, STATUS_STREAM_TOMBSTONED, "the stream is tombstoned");
+	} else if (last->version > 0 && memcmp(last->id, write->id, UUID_BYTES) == 0) {
+		write->version = last->version;
+		write->position = last->position;
+		take_duplicate(call, write, span_equal(last->data, buffer_span(&write->json)));
+	} else if (!mp_equals(state, "live") || !document_deletes(last->data) ||
+		   !end_soft_delete(call, write, last->data, last->version,
+				    kurrent_recreated_revision(info), on_recreation_stored)) {
+		read_policy(call, write);
+	}
+}
+
+static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct kurrent_metadata_write *write = arg;
+	enum status_code code = failed ? error_answer_code(answer) : STATUS_OK;
+	struct buffer params = {0};
+
+	if (code == STATUS_ACCESS_DENIED && write->kind == KURRENT_DOCUMENT_DELETES) {
+		/* The limits of the replaced document must not apply to a recreated stream, and they are unknown. */
+		write->put = (struct put){.json = buffer_span(&write->json),
+					  .id = write->id,
+					  .expected = KURRENT_ANY,
+					  .expected_of_stream = write->expected_of_stream,
+					  .truncate_before = DOCUMENT_DELETES};
+		struct put blind = write->put;
+
+		blind.policy = &(struct retention){0};
+		put(call, write, &blind, on_stored);
+	} else if (code == STATUS_ACCESS_DENIED) {
+		reject(call, write, code,
+		       "writing a stream's metadata requires the grants read and delete for that "
+		       "stream");
+	} else if (code != STATUS_OK && code != STATUS_STREAM_NOT_FOUND) {
+		write->answered(call, write->arg, true, answer);
+	} else {
+		buffer_clear(&write->last_bytes);
+		buffer_append_span(&write->last_bytes, answer);
+		(void)kurrent_metadata_parse(buffer_span(&write->last_bytes), &write->last);
+		mp_write_map(&params, 1);
+		mp_put_str(&params, "stream", stream_of(write));
+		invoke(call, "stream_info", &params, on_inspected, write);
+	}
 }
 
 static void refuse_acl(struct grpc_call *call, void *arg, bool failed, struct span answer)
@@ -376,26 +498,32 @@ struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,
 						      grpc_answered *answered, void *arg)
 {
 	struct kurrent_metadata_write *write = memory_zeroed(1, sizeof *write);
+	const struct directives directives = document_directives(document->json);
 	struct buffer none = {0};
 
 	write->answered = answered;
 	write->arg = arg;
+	write->kind = document->kind;
 	write->expected = document->expected;
-	write->is_applied = document->is_applied;
+	write->expected_of_stream = document->kind == KURRENT_DOCUMENT_DELETES
+					    ? document->expected_of_stream
+					    : KURRENT_ANY;
+	write->is_atomic = node_replica_status(grpc_node(call))->level >= LEVEL_REVISED;
 	system_stream_name(SYSTEM_METADATA_PREFIX, document->stream, &write->name);
 	buffer_append_span(&write->json, document->json);
-	write->directives = directives_of(buffer_span(&write->json));
+	if (directives.is_valid)
+		write->directives = directives;
 	if (document->id != NULL)
 		memcpy(write->id, document->id, UUID_BYTES);
 	else
 		uuid7_generate(write->id);
-	if (write->directives.has_acl && grpc_user(call)[0] != '\0' &&
+	if (directives.has_acl && grpc_user(call)[0] != '\0' &&
 	    strcmp(grpc_node(call)->settings.kurrent_acl, "ignore") != 0) {
 		/* The ping only defers answered() until the caller has the write. */
 		mp_write_map(&none, 0);
 		invoke(call, "ping", &none, refuse_acl, write);
 	} else {
-		read_last(call, write);
+		begin(call, write);
 	}
 	return write;
 }
@@ -406,5 +534,6 @@ void kurrent_metadata_free(struct kurrent_metadata_write *write)
 		return;
 	buffer_close(&write->name);
 	buffer_close(&write->json);
+	buffer_close(&write->last_bytes);
 	memory_free(write);
 }

@@ -3,7 +3,10 @@
 
 #include "base/clock.h"
 #include "base/mp_tree.h"
+#include "node/core/core.h"
+#include "node/kurrent/document.h"
 #include "node/kurrent/errors.h"
+#include "node/kurrent/metadata.h"
 
 #define PAGE_BYTES           (256 * KIB)
 #define CHECKPOINT_POSITIONS 32u /* unless the filter says otherwise */
@@ -122,6 +125,21 @@ static void take_missing_stream(struct grpc_call *call, struct reader *reader)
 	reader_go_live(call);
 }
 
+static void on_deleted_metadata(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	const struct reader *reader = grpc_state(call);
+	struct record last;
+
+	(void)arg;
+	if (failed && kurrent_error_code(answer, NULL) != STATUS_STREAM_NOT_FOUND)
+		kurrent_fail(call, answer);
+	else if (kurrent_metadata_parse(answer, &last) &&
+		 kurrent_is_revived((uint64_t)reader->last_revision + 1, last.data))
+		finish_read(call);
+	else
+		reader_send_not_found(call);
+}
+
 /* Returns whether the page's events are to be delivered. */
 static bool take_stream_state(struct grpc_call *call, struct reader *reader,
 			      const msgpack_object *page)
@@ -153,10 +171,10 @@ static bool take_stream_state(struct grpc_call *call, struct reader *reader,
 	}
 	if (!reader->subscribes && !reader->has_page &&
 	    mp_equals(mp_get(page, "state"), "deleted")) {
-		reader_send_not_found(call);
+		kurrent_metadata_read(call, reader->source.name, NULL, on_deleted_metadata, NULL);
 		return false;
 	}
-	if (reader->sends_positions && !reader->has_page && reader->from != 0 &&
+	if (reader->sends_positions && !reader->has_page && !reader->backward &&
 	    reader->from < first)
 		grpc_send(call, kurrent_ReadResp_fields,
 			  &(kurrent_ReadResp){.has_first_stream_position = true,
@@ -187,9 +205,61 @@ static bool check_position(struct grpc_call *call, struct reader *reader,
 	return false;
 }
 
+/*
+ * KurrentDB's $all has an event at its start and at every position that it has ever reported. Pollers take an empty page for the
+ * end of time, and pagers skip the first event, so a system event stands in for a missing one.
+ */
+static void send_placeholder_if_owed(struct grpc_call *call, struct reader *reader,
+				     struct span events, const msgpack_object *page)
+{
+	static const uint8_t name_space[UUID_BYTES] = {3};
+	uint64_t head = 0;
+
+	if (!reader->owes_start)
+		return;
+	(void)mp_u64(mp_get(page, "head"), &head);
+	/* An event that the client may not read was never reported to it. */
+	bool is_at_place = !reader->backward && reader->start > 0 &&
+			   (mp_get(page, "narrowed") == NULL ||
+			    store_is_hidden(reader->style.store, reader->start));
+	struct kurrent_event event = {.stream = span_of_string("$placeholder"),
+				      .type = span_of_string("$placeholder"),
+				      .data = span_of_string("{}"),
+				      .position = reader->backward ? head : reader->start,
+				      .created_ns = clock_realtime_ns(),
+				      .is_json = true};
+
+	if (events.size == 0 && !reader->page_is_last && !is_at_place)
+		return;
+	reader->owes_start = false;
+	if (event.position > head ||
+	    (events.size > 0 && (!is_at_place || record_position(events.data) == reader->start)))
+		return;
+	uuid5_of_name(name_space, span_of(&event.position, sizeof event.position), event.id);
+	reader_send_event(call, &event);
+	reader->remaining--;
+}
+
+/* Adds the document of a recreation to the page that reaches the end of the stored ones. */
+static struct span add_recreation(struct reader *reader, struct span events, struct buffer *joined)
+{
+	const struct span record = buffer_span(&reader->recreation);
+
+	if (record.size == 0 || (uint64_t)reader->last_revision + 2 != record_version(record.data))
+		return events;
+	reader->last_revision++;
+	if (reader->backward ? reader->from != 0 && reader->from < record_version(record.data)
+			     : !reader->page_is_last)
+		return events;
+	buffer_append_span(joined, reader->backward ? record : events);
+	buffer_append_span(joined, reader->backward ? events : record);
+	return buffer_span(joined);
+}
+
 static void take_page(struct grpc_call *call, struct span events, struct span others)
 {
 	struct reader *reader = grpc_state(call);
+	struct buffer joined = {0};
 	MP_UNPACK(page, others);
 
 	(void)mp_u64(mp_get(page, "next"), &reader->page_next);
@@ -199,8 +269,10 @@ static void take_page(struct grpc_call *call, struct span events, struct span ot
 					   : !check_position(call, reader, page))
 		return;
 	reader->has_page = true;
-	if (reader_deliver(call, events, after_page))
+	send_placeholder_if_owed(call, reader, events, page);
+	if (reader_deliver(call, add_recreation(reader, events, &joined), after_page))
 		after_page(call);
+	buffer_close(&joined);
 }
 
 static void on_page(struct grpc_call *call, void *arg, bool failed, struct span answer)
@@ -261,11 +333,37 @@ static void on_retention(struct grpc_call *call, void *arg, bool failed, struct 
 	reader_fetch(call);
 }
 
+static void on_last_document(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	struct reader *reader = grpc_state(call);
+	struct buffer json = {0};
+	uint8_t id[UUID_BYTES];
+	struct record last;
+
+	(void)arg;
+	if (failed && kurrent_error_code(answer, NULL) != STATUS_STREAM_NOT_FOUND) {
+		kurrent_fail(call, answer);
+		return;
+	}
+	if (kurrent_metadata_parse(answer, &last) && document_deletes(last.data) &&
+	    document_with_truncation(last.data, reader->recreated_revision, &json)) {
+		uuid5_of_name(last.id, last.stream, id);
+		record_encode(&reader->recreation,
+			      &(struct record_fields){.id = id,
+						      .stream = last.stream,
+						      .type = last.type,
+						      .data = buffer_span(&json)});
+		record_stamp(reader->recreation.data, last.position, last.version + 1,
+			     last.created);
+	}
+	buffer_close(&json);
+	reader_fetch(call);
+}
+
 static void on_described_stream(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct reader *reader = grpc_state(call);
 	MP_UNPACK(info, answer);
-	int64_t first = 0;
 
 	(void)arg;
 	if (failed && kurrent_error_code(answer, NULL) != STATUS_STREAM_NOT_FOUND) {
@@ -273,13 +371,14 @@ static void on_described_stream(struct grpc_call *call, void *arg, bool failed, 
 		return;
 	}
 	if (mp_equals(mp_get(info, "state"), "tombstoned")) {
-		kurrent_fail_stream_deleted(call, reader->source.key);
+		kurrent_fail_stream_deleted(call, reader->source.name);
 		return;
 	}
-	if (!reader->subscribes && mp_equals(mp_get(info, "state"), "live") &&
-	    mp_i64(mp_get(info, "first_version"), &first))
-		reader->shown_truncation = first - 1;
-	reader_fetch(call);
+	reader->recreated_revision = kurrent_recreated_revision(info);
+	if (!reader->subscribes && mp_equals(mp_get(info, "state"), "live"))
+		kurrent_metadata_read(call, reader->source.key, NULL, on_last_document, NULL);
+	else
+		reader_fetch(call);
 }
 
 static void open_source(struct grpc_call *call, struct reader *reader)
@@ -365,6 +464,9 @@ static int take_source(struct reader *reader, const kurrent_ReadOptions *options
 	}
 	reader->from_end = all->has_end || all->position.commit_position >= INT64_MAX;
 	set_start(reader, all->has_position, all->position.commit_position);
+	reader->start = all->position.commit_position;
+	reader->owes_start = filter == NULL && !reader->subscribes && reader->remaining > 0 &&
+			     reader->backward == reader->from_end;
 	if (filter != NULL && reader->subscribes) {
 		uint64_t multiplier = filter->checkpoint_interval_multiplier;
 
@@ -403,11 +505,12 @@ static void on_message(struct grpc_call *call, struct span bytes)
 	}
 	reader->style.resolve_links = options->resolve_links;
 	reader->style.string_ids = options->uuid_option.has_string;
+	reader->style.store = grpc_node(call)->store;
 	reader->subscribes = options->has_subscription;
 	reader->backward = options->read_direction == 1;
 	reader->remaining = reader->subscribes ? UINT64_MAX : options->count;
 	reader->consistency = kurrent_consistency(call);
-	reader->last_revision = reader->shown_truncation = -1;
+	reader->last_revision = -1;
 	reader->oldest_ns = INT64_MIN;
 	if (take_source(reader, options, &error) != 0) {
 		kurrent_source_fail(call, &error);
@@ -426,6 +529,7 @@ static void on_end(struct grpc_call *call)
 	reader_set_counted(call, false);
 	reader_release(reader);
 	buffer_close(&reader->parked);
+	buffer_close(&reader->recreation);
 	kurrent_source_close(&reader->source);
 }
 

@@ -38,10 +38,15 @@ struct reader {
 	uint64_t remaining; /* events that the client still wants */
 	uint64_t page_events, page_next;
 	bool page_is_last, has_page;
-	int64_t last_revision;    /* of the source, as far as it is known, or -1 */
-	bool finds_last;          /* a view's last link is being searched, and nothing is sent */
-	int64_t oldest_ns;        /* older events have expired */
-	int64_t shown_truncation; /* for a metadata stream: its stream's first revision, or -1 */
+	int64_t last_revision; /* of the source, as far as it is known, or -1 */
+	bool finds_last;       /* a view's last link is being searched, and nothing is sent */
+	int64_t oldest_ns;     /* older events have expired */
+	bool owes_start;       /* a read of $all must begin with an event or a placeholder */
+	uint64_t start;        /* the position that such a read has asked for, or 0 */
+
+	/* For a metadata stream whose stream was recreated: see metadata.h. */
+	uint64_t recreated_revision;
+	struct buffer recreation; /* the record that follows the stored ones, or empty */
 
 	/* Records whose delivery is suspended. */
 	struct buffer suspended;
@@ -92,6 +97,8 @@ void reader_set_counted(struct grpc_call *call, bool is_counted);
 void reader_go_live(struct grpc_call *call);
 /* Notes that everything up to the position has been sent, and sends a checkpoint if one is due. */
 void reader_pass(struct grpc_call *call, uint64_t position);
+/* Sends an event that is not stored. */
+void reader_send_event(struct grpc_call *call, const struct kurrent_event *event);
 void reader_send_tombstone(struct grpc_call *call, uint64_t position);
 
 /* group_checkpoint.c: serves the read or subscription and returns true, if the source is a checkpoint stream. */

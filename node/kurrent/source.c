@@ -1,8 +1,10 @@
 #include "node/kurrent/source.h"
 
+#include "base/json/write.h"
 #include "base/memory.h"
 #include "base/mp.h"
 #include "base/text.h"
+#include "storage/store/store.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -90,8 +92,31 @@ int kurrent_source_init_stream(struct kurrent_source *source, struct span name, 
 
 void kurrent_source_fail(struct grpc_call *call, const struct error *error)
 {
-	grpc_finish(call, error->code == -ENOSPC ? GRPC_RESOURCE_EXHAUSTED : GRPC_INVALID_ARGUMENT,
+	if (error->code == -ENOENT)
+		grpc_trailer(call, "exception", span_of_string("index-not-found"));
+	grpc_finish(call,
+		    error->code == -ENOSPC   ? GRPC_RESOURCE_EXHAUSTED
+		    : error->code == -ENOENT ? GRPC_NOT_FOUND
+					     : GRPC_INVALID_ARGUMENT,
 		    "%s", error->message);
+}
+
+static int select_index(struct kurrent_source *source, struct span name, struct error *error)
+{
+	char text[128];
+
+	if (has_category(name, "$idx-ce-", &source->key)) {
+		source->selects = KURRENT_SOURCE_CATEGORY;
+	} else if (has_type(name, "$idx-et-", &source->key)) {
+		source->selects = KURRENT_SOURCE_TYPE;
+	} else if (span_equal_string(name, "$idx-all")) {
+		kurrent_filter_free(source->filter);
+		source->filter = NULL;
+	} else {
+		text_copy_name(name, text, sizeof text);
+		return error_set(error, -ENOENT, "Index '%s' not found.", text);
+	}
+	return 0;
 }
 
 int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter *filter,
@@ -106,13 +131,15 @@ int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter 
 	if (source->filter == NULL)
 		return error->code;
 	struct proto_list prefixes = kurrent_filter_stream_prefixes(source->filter);
+	uint32_t count = prefixes.count;
 
-	if (prefixes.count != 1 || !proto_next(&prefixes, &prefix))
-		return 0;
-	if (has_category(prefix, "$idx-ce-", &source->key))
-		source->selects = KURRENT_SOURCE_CATEGORY;
-	else if (has_type(prefix, "$idx-et-", &source->key))
-		source->selects = KURRENT_SOURCE_TYPE;
+	while (proto_next(&prefixes, &prefix))
+		if (span_begins_with(prefix, span_of_string("$idx-")))
+			return count == 1
+				       ? select_index(source, prefix, error)
+				       : error_set(
+						 error, -EINVAL,
+						 "an index cannot be combined with other prefixes");
 	return 0;
 }
 
@@ -269,26 +296,45 @@ static void make_link(const struct kurrent_source *source, const struct record *
 	}
 }
 
+/* Clients parse the data of every event, so an erased one has an empty object. */
+static void present(struct kurrent_style style, const struct record *record,
+		    struct kurrent_event *event)
+{
+	kurrent_event_of(record, event);
+	if (event->data.size > 0 || !store_is_erased(style.store, record->position))
+		return;
+	event->data = span_of_string("{}");
+	event->is_json = true;
+}
+
 void kurrent_source_put(const struct kurrent_source *source, struct kurrent_style style,
 			const struct record *record, const struct record *target,
 			struct buffer *into)
 {
 	struct kurrent_event original, resolved;
 	char data[LINK_DATA_BYTES];
+	struct buffer origin = {0};
 
 	if (makes_links(source))
 		make_link(source, record, data, &original);
 	else
-		kurrent_event_of(record, &original);
+		present(style, record, &original);
+	if (source->kind == KURRENT_SOURCE_CATEGORY) {
+		buffer_append_string(&origin, "{\"$o\":");
+		json_write_string(&origin, record->stream);
+		buffer_append_string(&origin, "}");
+		original.metadata = buffer_span(&origin);
+	}
 	bool resolves = style.resolve_links && span_equal_string(original.type, KURRENT_LINK_TYPE);
 
 	if (resolves && !span_equal_string(record->type, KURRENT_LINK_TYPE))
 		target = record;
 	if (resolves && target != NULL) {
-		kurrent_event_of(target, &resolved);
+		present(style, target, &resolved);
 		kurrent_put_event(into, kurrent_ReadEvent_event_tag, &resolved, style.string_ids);
 	}
 	kurrent_put_event(into, resolves ? kurrent_ReadEvent_link_tag : kurrent_ReadEvent_event_tag,
 			  &original, style.string_ids);
 	proto_put_varint(into, kurrent_ReadEvent_commit_position_tag, record->position);
+	buffer_close(&origin);
 }

@@ -36,14 +36,17 @@ struct kurrent_source {
 	uint8_t link_mask[UUID_BYTES];
 };
 
+struct store;
+
 /* How a client wants its events. */
 struct kurrent_style {
 	bool resolve_links;
 	bool string_ids;
+	struct store *store; /* tells which events are erased */
 };
 
 /*
- * These two return -EINVAL with a message for the client. `filter` may be NULL. Close the source in either case; a zeroed source
+ * These two return a negative errno with a message for the client. `filter` may be NULL. Close the source in either case; a zeroed source
  * can be closed too.
  */
 int kurrent_source_init_stream(struct kurrent_source *source, struct span name,

@@ -628,9 +628,8 @@ static void live(struct sim *sim, const struct sim_life *life, int64_t created, 
 					     [LIFE_TOMBSTONE] = SEEN_TOMBSTONED};
 	struct sim_model *model = &sim->model;
 	int64_t now = created > model->created ? created : model->created;
-	bool writes;
-
 	struct sim_stream_model *stream = &model->streams[life->stream];
+	bool writes;
 
 	decided->code = judge_life(life, stream, now, &writes);
 	if (writes || (decided->code == STATUS_OK && keeps_id(life, stream, level))) {

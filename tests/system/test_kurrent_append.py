@@ -29,7 +29,7 @@ class AppendTest(StreamsCase):
             )
 
     def test_a_wrong_expectation_reports_the_current_revision(self):
-        for expected in ("stream_exists", 0, 2**64 - 1):
+        for expected in ("stream_exists", 0, 2**64 - 2):
             conflict = self.write(self.stream, [proposed()], expected).wrong_expected_version
             self.assertTrue(conflict.HasField("current_no_stream"))
         self.written(self.stream, [proposed(), proposed()])

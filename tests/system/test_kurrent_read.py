@@ -39,7 +39,7 @@ class ReadTest(StreamsCase):
         last = self.append(self.client, self.stream, 3)[0]["position"]
         self.native("erase", positions=[last], reason="test")
         self.native("stream_truncate", stream=self.stream, before=2)
-        self.assertEqual([each.data for each in events_of(self.fetch(self.stream))], [b"event 2", b""])
+        self.assertEqual([each.data for each in events_of(self.fetch(self.stream))], [b"event 2", b"{}"])
         first, *_, end = self.fetch(self.stream, **POSITIONS)
         self.assertEqual((first.first_stream_position, end.last_stream_position), (1, 2))
         self.native("stream_delete", stream=self.stream)

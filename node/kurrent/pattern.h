@@ -1,0 +1,18 @@
+/*
+ * KurrentDB's filters are regular expressions of .NET. These functions restate a pattern and a name so that PCRE2 decides as .NET
+ * would. A construct that cannot be restated is rejected.
+ */
+#ifndef NODE_KURRENT_PATTERN_H
+#define NODE_KURRENT_PATTERN_H
+
+#include "base/buffer.h"
+
+/*
+ * Appends the pattern for PCRE2_UTF, PCRE2_UCP and PCRE2_EXTRA_ALLOW_SURROGATE_ESCAPES. Returns NULL, or what the pattern uses
+ * that is not supported.
+ */
+const char *pattern_translate(struct span pattern, struct buffer *into);
+/* Appends a name for PCRE2_NO_UTF_CHECK. .NET matches UTF-16 code units, so each surrogate becomes a character of its own. */
+void pattern_subject(struct span name, struct buffer *into);
+
+#endif
