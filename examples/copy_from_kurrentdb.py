@@ -63,7 +63,7 @@ def copy_events(source, target):
 
 
 def copy_metadata(source, target):
-    for stream in {event.stream_name for event in target.read_all(filter_exclude=())}:
+    for stream in {event.stream_name for event in target.read_all(filter_exclude=())} - {"$placeholder"}:
         try:
             metadata, _ = source.get_stream_metadata(stream)
         except StreamIsDeletedError:

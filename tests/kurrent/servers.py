@@ -51,10 +51,14 @@ def on_port(cluster, first_port):
     return cluster
 
 
-def guide_program(language, url):
-    """Returns the guide's program in this language, changed to connect to `url`."""
-    with open(os.path.join(ROOT, "docs", "guides", "kurrentdb.md"), encoding="utf-8") as file:
-        (text,) = re.findall(rf"^```{language}\n(.*?)^```$", file.read(), re.M | re.S)
+def guide_program(language, url, index=0):
+    """Returns a Python program of the guide, or the example in another language, changed to connect to `url`."""
+    examples = {"js": "main.mjs", "go": "main.go", "java": "Main.java", "rust": "main.rs"}
+    path = f"examples/kurrentdb/{examples[language]}" if language in examples else "docs/guides/kurrentdb.md"
+    with open(os.path.join(ROOT, path), encoding="utf-8") as file:
+        text = file.read()
+    if language not in examples:
+        text = re.findall(rf"^```{language}\n(.*?)^```$", text, re.M | re.S)[index]
     return text.replace("kurrentdb://127.0.0.1:7001?tls=false", url)
 
 

@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import subprocess
 import sys
 import tempfile
 import time
@@ -55,6 +56,22 @@ class ClientCase(ClusterCase):
 class Streams(ClientCase):
     def test_the_program_in_the_guide(self):
         self.assertEqual(self.output_of(sys.executable, "-c", guide_program("python", self.url)), "0 OrderPlaced\n")
+
+    def test_the_subscriber_in_the_guide_links_each_event_once(self):
+        customer, placed = unique("c"), []
+        links = self.client.subscribe_to_stream(f"Customer-{customer}", resolve_links=True, timeout=SECONDS)
+        self.addCleanup(links.stop)
+        for loses_checkpoint in (False, True, False):
+            placed.append(NewEvent("OrderPlaced", b'{"customer": "%s"}' % customer.encode()))
+            self.append(self.stream, [placed[-1], *events("OrderPaid")])
+            with subprocess.Popen([sys.executable, "-c", guide_program("python", self.url, 1)]) as subscriber:
+                try:
+                    self.assertEqual(next(links).id, placed[-1].id)
+                finally:
+                    subscriber.kill()
+            if loses_checkpoint:
+                self.client.delete_stream("CustomerLinks-checkpoints", current_version=ANY)
+        self.assertEqual(ids(self.client.get_stream(f"Customer-{customer}", resolve_links=True)), ids(placed))
 
     def test_a_repeated_append_is_stored_once(self):
         for number, expected in enumerate((NO_STREAM, ANY)):
