@@ -339,14 +339,20 @@ static void note_reason(struct annal_client *client, struct call *call, struct s
 }
 
 /*
- * Returns whether a node gives this error only after it has looked for the append's IDs, which
- * proves that no earlier attempt was stored. Permissions and tombstones are checked before the IDs.
+ * Returns whether no attempt of the append is stored or ever will be. A node compares versions only
+ * after it has looked for the IDs, and a stream never returns to an earlier version. Any other cause
+ * of a rejection can disappear before a delayed attempt arrives.
  */
-static bool follows_id_check(enum annal_code code)
+static bool is_final(const struct annal_error *error)
 {
-	return code == ANNAL_EVENT_ID_CONFLICT || code == ANNAL_WRONG_EXPECTED_VERSION ||
-	       code == ANNAL_CONDITION_FAILED || code == ANNAL_CHECKPOINT_CONFLICT ||
-	       code == ANNAL_LEASE_LOST;
+	for (size_t i = 0; i < error->violations_count; i++) {
+		const struct annal_violation *violation = &error->violations[i];
+
+		if (violation->expect.kind == ANNAL_EXPECT_VERSION &&
+		    violation->expect.version < violation->actual)
+			return true;
+	}
+	return false;
 }
 
 static void refused(struct annal_client *client, struct call *call)
@@ -359,7 +365,7 @@ static void refused(struct annal_client *client, struct call *call)
 	uint64_t delay = learn_from_refusal(client, server);
 
 	if (!may_try_again(call, error)) {
-		if (call->has_ids && follows_id_check(error->code))
+		if (call->has_ids && is_final(error))
 			call->maybe_happened = false;
 		call_fail(client, call);
 		return;

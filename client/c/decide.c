@@ -158,6 +158,8 @@ static bool is_overtaken(const struct decision *decision, enum annal_code code, 
 {
 	const struct annal_error *error = annal_client_error(decision->client);
 
+	if (error->outcome_unknown) /* a second decision could be stored in addition to the first */
+		return false;
 	if (decision->stream == NULL)
 		return code == ANNAL_CONDITION_FAILED && error->index == conditions;
 	return code == ANNAL_WRONG_EXPECTED_VERSION && error->violations_count == 1 &&

@@ -53,6 +53,8 @@ async def _append(store: AsyncClient, result: Any, expect: Any, condition: Any, 
     try:
         return await store._append(events, expect, condition, None, timeout) if events else None
     except (errors.ConditionFailed, errors.WrongExpectedVersion) as error:
+        if error.outcome_unknown:  # a second decision could be stored in addition to the first
+            raise
         raise _Conflict(error) from None
 
 

@@ -69,7 +69,7 @@ class Unsupported(AnnalError):
 
 
 class Refused(AnnalError):
-    """The base class of rejected writes. Nothing was written."""
+    """The base class of rejected writes. Nothing was written, unless `outcome_unknown` is true."""
 
     code = "REFUSED"
 

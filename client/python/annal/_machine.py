@@ -47,13 +47,21 @@ WRITES = (
     "claim_fail",
 )
 REFUSED_EVERYWHERE = ("UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT")
-# A node reports these only after it has looked for the append's IDs, so they prove that no earlier attempt was stored.
-NOT_STORED = ("WRONG_EXPECTED_VERSION", "CONDITION_FAILED", "CHECKPOINT_CONFLICT", "EVENT_ID_CONFLICT", "LEASE_LOST")
 RETRIED = ("NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED")
 
 
 def refuses_everywhere(greeting_error: Any) -> bool:
     return isinstance(greeting_error, dict) and greeting_error.get("code") in REFUSED_EVERYWHERE
+
+
+def is_final(error: errors.AnnalError) -> bool:
+    """Return True if no attempt of an append is stored or ever will be.
+
+    A node compares versions only after it has looked for the IDs, and a stream never returns to an earlier version. Any
+    other cause of a rejection can disappear before a delayed attempt arrives.
+    """
+    violations = error.violations if isinstance(error, errors.WrongExpectedVersion) else ()
+    return any(isinstance(one.expected, int) and one.expected < one.actual for one in violations)
 
 
 class Machine:
@@ -354,8 +362,10 @@ class Machine:
             self.learn_leader(error.fields.get("leader"))
         may_retry = code in RETRIED or (code == "TIMEOUT" and (call.repeatable or not error.outcome_unknown))
         if not may_retry:
-            if call.has_ids and code in NOT_STORED:
+            if call.maybe_happened and call.has_ids and is_final(error):
                 call.maybe_happened = False
+            elif call.maybe_happened:
+                error.args = (f"{error}; the outcome of an earlier attempt is unknown",)
             call.finish(error=error)
             return
         retry_after = error.fields.get("retry_after_ms")

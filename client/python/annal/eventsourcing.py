@@ -157,7 +157,7 @@ class AnnalRecorder(es.Recorder):
             except errors.CheckpointConflict as error:
                 assert checkpoint is not None
                 self._tracked[checkpoint.consumer] = Checkpoint(checkpoint.consumer, error.position, error.epoch)
-                if not (error.outcome_unknown and error.position == checkpoint.position):
+                if writes or not (error.outcome_unknown and error.position == checkpoint.position):
                     continue
                 answer = {}  # there are no events, and an attempt whose answer was lost has stored it
             if checkpoint is not None:

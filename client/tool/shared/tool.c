@@ -129,7 +129,7 @@ enum tool_exit tool_failed(struct annal_client *client, const char *what)
 
 	tool_complain("%s: %s: %s", what, annal_code_name(error->code), error->message);
 	tool_explain(error);
-	return tool_exit_for(error->code);
+	return error->outcome_unknown ? TOOL_UNREACHABLE : tool_exit_for(error->code);
 }
 
 void tool_copy_text(char *into, size_t size, struct annal_bytes text)

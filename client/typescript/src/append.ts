@@ -236,7 +236,8 @@ export class Appender {
       });
       forgetIds(events, ready);
     } catch (error) {
-      if (error instanceof Refused && !(error instanceof EventIdConflict)) forgetIds(events, ready);
+      const isSettled = error instanceof Refused && !error.outcomeUnknown && !(error instanceof EventIdConflict);
+      if (isSettled) forgetIds(events, ready);
       else keepIds(events, ready);
       throw error;
     }

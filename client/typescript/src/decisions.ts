@@ -50,7 +50,8 @@ async function untilStored(
       return await appender.append(events, { ...options, ...guard });
     } catch (error) {
       const conflict = error instanceof ConditionFailed || error instanceof WrongExpectedVersion;
-      if (!conflict || io.now() >= deadline) throw error;
+      // After an unknown outcome, a second decision could be stored in addition to the first.
+      if (!conflict || error.outcomeUnknown || io.now() >= deadline) throw error;
       machine.observe(error.fields.position);
       machine.observe(error.events.at(-1)?.position);
     }

@@ -163,7 +163,7 @@ export class Store implements AnnalEventStore {
           this.unsettled.set(event, made[place] as NewEvent);
         });
       }
-      if (!(error instanceof WrongExpectedVersion)) throw error;
+      if (!(error instanceof WrongExpectedVersion) || error.outcomeUnknown) throw error;
       const [violation] = error.violations;
       const current = violation?.state === "live" ? BigInt(violation.actual) : 0n;
       const conflict = new this.emmett.ExpectedVersionConflictError(current, expectedStreamVersion);

@@ -68,7 +68,7 @@ export class Unsupported extends AnnalError {
   static override readonly code: string = "UNSUPPORTED";
 }
 
-/** The base class of rejected writes. Nothing was written. */
+/** The base class of rejected writes. Nothing was written, unless `outcomeUnknown` is true. */
 export class Refused extends AnnalError {
   /** @internal */
   static override readonly code: string = "REFUSED";

@@ -26,6 +26,7 @@ import {
   TooLarge,
   Unavailable,
   Unsupported,
+  WrongExpectedVersion,
 } from "./errors.js";
 import { Link, type Owner, Writer } from "./link.js";
 import { type Call, FIRST_CALL, HELLO, Node } from "./node.js";
@@ -47,14 +48,6 @@ const WRITES = [
   "claim_fail",
 ];
 const REFUSED_EVERYWHERE = ["UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT"];
-// A node looks for an append's IDs before these checks, so they prove that no earlier attempt was stored.
-const CHECKED_AFTER_IDS = [
-  "EVENT_ID_CONFLICT",
-  "WRONG_EXPECTED_VERSION",
-  "CONDITION_FAILED",
-  "CHECKPOINT_CONFLICT",
-  "LEASE_LOST",
-];
 const RETRIED = ["NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED"];
 const LEADER_IN_DOUBT = ["NO_LEADER", "NOT_LEADER", "TIMEOUT", "SHUTTING_DOWN", "NOT_READY"];
 
@@ -64,6 +57,16 @@ function codeOf(error: unknown): string {
 
 export function refusesEverywhere(greetingError: unknown): boolean {
   return REFUSED_EVERYWHERE.includes(codeOf(greetingError));
+}
+
+/**
+ * Returns true if no attempt of an append is stored or ever will be. A node compares versions only after it has looked
+ * for the IDs, and a stream never returns to an earlier version. Any other cause of a rejection can disappear before a
+ * delayed attempt arrives.
+ */
+function isFinal(error: AnnalError): boolean {
+  const violations = error instanceof WrongExpectedVersion ? error.violations : [];
+  return violations.some(({ expected, actual }) => typeof expected !== "string" && expected < actual);
 }
 
 export class Machine {
@@ -358,7 +361,8 @@ export class Machine {
     if (code === "NOT_LEADER") this.learnLeader(error.fields.leader);
     const mayRetry = RETRIED.includes(code) || (code === "TIMEOUT" && (call.repeatable || !error.outcomeUnknown));
     if (!mayRetry) {
-      if (call.hasIds && CHECKED_AFTER_IDS.includes(code)) call.maybeHappened = false;
+      if (call.maybeHappened && call.hasIds && isFinal(error)) call.maybeHappened = false;
+      else if (call.maybeHappened) error.message += "; the outcome of an earlier attempt is unknown";
       call.fail(error);
       return;
     }

@@ -276,6 +276,7 @@ static void refused(struct whole_client *client, uint32_t number, const struct a
 	if (append->result == WHOLE_OK && !append->retry_rejected)
 		os_violation("append %u was stored, and refused when sent again: %s", number,
 			     annal_code_name(error->code));
+	append->once_unknown |= error->outcome_unknown;
 	if (append->result != WHOLE_OK)
 		append->result = WHOLE_REFUSED;
 	for (size_t i = 0; i < error->violations_count; i++) {
