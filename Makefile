@@ -354,15 +354,11 @@ Single suites (see docs/internals/testing.md)
 
 Benchmark (see tests/bench/README.md)
   make bench              measure a local cluster against the previous run  BENCH='--seconds 5'
-  make bench-backup       the cost of a continuous backup, and the speed and memory of a restore
   make bench-grpc         compare KurrentDB's gRPC API with the native protocol
   make bench-pairs        compare this build with another one               BEFORE=DIR ROWS= PAIRS=4
   make bench-peers        compare with NATS, Kafka, etcd, UmaDB, PostgreSQL and Redis    PEERS= ROWS=
   make bench-groups       compare consumer groups with NATS and Kafka       PEERS= ROWS= SIZE=
-  make bench-scale        measure a store that grows to 50 million events   SCALE='--only store --resume'
   make bench-large        measure a store that is larger than memory
-  make bench-profile      profile appends by stage, with flame graphs       ROWS= PROFILE=
-  make bench-tail         attribute the slowest 1% of appends to causes     ROWS=
   make bench-figures      update the benchmark results in the manual (30 minutes on an idle machine)
   make soak               check memory use under sustained full load        SECONDS=600
 

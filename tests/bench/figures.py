@@ -193,7 +193,7 @@ def publish(part: str, results: dict[str, Any]) -> None:
     require_publishable(results)
     save(f"tests/bench/results/{part}.json", results)
     if part == "peers":
-        paste(MANUAL, "<!-- peers -->", table.markdown(Results(results)))
+        paste(MANUAL, "<!-- peers -->", table.published(Results(results)))
         print("", table.markdown(Results(results)), table.diagnostics(Results(results)), sep="\n\n")
     elif part == "alone":
         paste(MANUAL, "<!-- bench -->", readme.complete(results))

@@ -1,43 +1,4 @@
-# Benchmarks: programs that measure one layer by itself. Run them on an otherwise idle machine.
-#
-#   make bench-store     appends, flushes and reads of the store   BENCH_ARGS="--streams 1000000 --uniform"
-#   make bench-scale     as the store grows: tables into tests/bench/README.md, pictures into docs/images/
-#                        SCALE="--sizes 1000000,10000000 --ids v7 --only store --resume --dir DIR"
-#   make soak            memory of three nodes at full load   SECONDS=600   SOAK="--set tail-bytes=16M"
-#   make bench-profile   what appends cost the nodes, by stage of the data path   ROWS="append-256 batch-100"
-#                        PROFILE="--seconds 20 --flames docs/images --paste tests/bench/profile/README.md"
-#   make bench-calls     functions and files on the way of one append   CALLS="--files"
-#   make bench-peers     the same work on annal and on other stores, side by side: tests/bench/peers/README.md
-#                        PEERS="annal nats etcd"   ROWS="append-64 read-all"   SECONDS_PER_ROW=5   ROUNDS=3   HISTORY=FILE
-#   make bench-groups    consumer groups beside JetStream and Kafka share groups: docs/reference/benchmarks.md
-#                        PEERS="annal nats"   ROWS="drain failover"   SIZE=0.1
-#   make bench-grpc      KurrentDB's gRPC API beside the native protocol   SECONDS_PER_ROW=2   PAIRS=3
-#   make bench-conditions   what encryption costs, and a Prometheus and ten open pages: in turns with and without   PAIRS=40
-#   make bench-removal   what appends lose while a retention removes as many events as they bring   PAIRS=120
-#   make bench-retention  whether the disk stays as full as it is while streams keep a number of events, or an age   SECONDS=3600
-#   make bench-deletion  what appends notice when a stream of ten million events is deleted, and whether its room is used
-#                        again   EVENTS=10000000
-#   make bench-figures   the results in README.md and docs/reference/benchmarks.md, from a clean commit
-#                        HISTORY=FILE   FIGURES="--only peers --rounds 5"
-
-BENCH_ARGS ?=
-
-$(B)/bench/store_bench $(B)/bench/scale_store: $(B)/bench/%: $(B)/tests/bench/%.o $(B)/tests/bench/store_load.o \
-    $(B)/client/tool/bench/histogram.o $(WITH_storage)
-	@mkdir -p $(@D)
-	@echo "  LINK  $@"
-	@$(LINK) -o $@ $^ $(LIBS_storage)
-
-bench-store: $(B)/bench/store_bench
-	@$< $(BENCH_ARGS)
-
-# ---- as the store grows ----
-bench-scale: deps-build $(B)/bench/scale_store
-	@cluster/install-packages.sh gnuplot-nox
-	@$(MAKE) --no-print-directory -j2 all
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/scale.py --scale-store $(abspath $(B))/bench/scale_store $(SCALE)
-	@$(PYTHON) tests/bench/scale_page.py --plots docs/images --paste tests/bench/README.md
-	@$(PYTHON) tests/bench/scale_page.py
+# The benchmarks. README.md describes them and their options. Run them on an otherwise idle machine.
 
 # ---- memory under load ----
 SOAK_SECONDS := $(if $(filter command%,$(origin SECONDS)),$(SECONDS),600)
@@ -46,39 +7,6 @@ soak: deps-test
 	@$(MAKE) --no-print-directory -j2 all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/soak.py --seconds $(SOAK_SECONDS) \
 	    --plot $(B)/soak.svg --json $(B)/soak.json $(SOAK)
-
-# ---- streams with a retention ----
-FAST_CLOCK := $(B)/bench/fast_clock.so
-$(FAST_CLOCK): $(B)/tests/bench/fast_clock.o
-	@mkdir -p $(@D)
-	@echo "  LINK  $@"
-	@$(LINK) -shared -o $@ $^
-
-bench-retention: all $(FAST_CLOCK)
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/retention.py \
-	    $(if $(filter command%,$(origin SECONDS)),--seconds $(SECONDS))
-.PHONY: bench-retention
-
-bench-removal: all $(FAST_CLOCK)
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/removal.py $(PAIRS:%=--pairs %)
-.PHONY: bench-removal
-
-bench-deletion: all $(B)/model/shifted_clock.so
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/deletion.py $(EVENTS:%=--events %)
-.PHONY: bench-deletion
-
-# ---- the same work in turns with and without ----
-bench-conditions: all
-	@for condition in encryption watched; do \
-	    echo "$$condition:"; ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/conditions.py $$condition $(or $(PAIRS),20); \
-	done
-.PHONY: bench-conditions
-
-# ---- what an append costs, by stage ----
-bench-profile: deps-test
-	@cluster/install-packages.sh linux-perf binutils
-	@$(MAKE) --no-print-directory -j2 all
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/profile/profile.py $(PROFILE) $(or $(ROWS),append-256 batch-100)
 
 # ---- side by side: one program for each store, the workload the same in all ----
 PEER_NAMES    := annal annal_grpc nats kafka etcd umadb postgres redis
@@ -106,22 +34,15 @@ $(PEER_PROGRAMS): $(B)/bench/peers/bench-%: $(B)/tests/bench/peers/store_%.o $(P
 	@echo "  LINK  $@"
 	@$(LINK) -o $@ $^ $(PEER_LIBS) $(LIBS_embedded)
 
-peer-programs: $(PEER_PROGRAMS)
-
-bench-tail: all $(B)/bench/peers/bench-annal
-	@cluster/install-packages.sh linux-perf
-	@ANNAL_BIN_DIR=$(abspath $(B)) ROWS= $(PYTHON) tests/bench/peers/tail.py $(ROWS)
-.PHONY: bench-tail
-
 # Those that are built here. A store that cannot be had is named in the table as left out, with the reason.
 PEER_BUILT := $(filter $(if $(PEERS),$(PEERS:%-sync=%),%),nats etcd kafka umadb)
 
-peer-stores:
-	@$(if $(PEER_BUILT),tests/bench/peers/fetch.sh $(PEER_FOLDER) $(PEER_BUILT))
+FETCH_PEERS = $(if $(PEER_BUILT),tests/bench/peers/fetch.sh $(PEER_FOLDER) $(PEER_BUILT))
 
-bench-peers: deps-build peer-stores
+bench-peers: deps-build
+	@$(FETCH_PEERS)
 	@$(MAKE) --no-print-directory -j2 all
-	@$(MAKE) --no-print-directory -k -j2 peer-programs || true
+	@$(MAKE) --no-print-directory -k -j2 $(PEER_PROGRAMS) || true
 	@ANNAL_BIN_DIR=$(abspath $(B)) PEERS="$(PEERS)" ROWS="$(ROWS)" \
 	    SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FAILOVERS="$(FAILOVERS)" FILL_STREAMS="$(FILL_STREAMS)" \
 	    MINUTES="$(MINUTES)" ROUNDS="$(ROUNDS)" HISTORY="$(abspath $(HISTORY))" \
@@ -142,16 +63,14 @@ bench-groups: deps-build
 	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROWS),--rows $(ROWS)) $(SIZE:%=--size %)
 .PHONY: bench-groups
 
-# ---- the published results; bench-figures-setup builds and installs everything without measuring ----
-bench-figures-setup: deps-build peer-stores build/frameworks/.complete
-	@tests/integration/unpack-server.sh postgresql
-	@$(MAKE) --no-print-directory -j2 all
-	@$(MAKE) --no-print-directory -k -j2 peer-programs || true
-.PHONY: bench-figures-setup
-
+# ---- the published results ----
 bench-figures:
 	@$(PYTHON) tests/bench/figures.py --check $(FIGURES)
-	@$(MAKE) --no-print-directory bench-figures-setup
+	@$(MAKE) --no-print-directory deps-build build/frameworks/.complete
+	@$(FETCH_PEERS)
+	@tests/integration/unpack-server.sh postgresql
+	@$(MAKE) --no-print-directory -j2 all
+	@$(MAKE) --no-print-directory -k -j2 $(PEER_PROGRAMS) || true
 	@HISTORY="$(abspath $(HISTORY))" $(PYTHON) tests/bench/figures.py $(FIGURES)
 
 # ---- KurrentDB's gRPC API beside the native protocol; the last part of `make bench` ----
@@ -166,19 +85,4 @@ bench-pairs: deps-build
 	@ROWS="$(ROWS)" PAIRS="$(PAIRS)" SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FILL_STREAMS="$(FILL_STREAMS)" \
 	    $(PYTHON) tests/bench/peers/pairs.py "$(BEFORE)" $(abspath $(B))
 
-# ---- how long the way of one append is: calls, functions, files ----
-# With DWARF 5, addr2line takes some functions of headers for those of the file that includes them.
-CALLS_BUILD := $(B)/calls
-bench-calls: deps-test
-	@$(MAKE) --no-print-directory -j2 B=$(CALLS_BUILD) CFLAGS='$(CFLAGS) -finstrument-functions -gdwarf-4 -ffile-prefix-map=$(CURDIR)=.' \
-	    LDFLAGS='$(LDFLAGS) $(abspath $(CALLS_BUILD))/calls.o' $(CALLS_BUILD)/calls.o
-	@$(MAKE) --no-print-directory -j2 B=$(CALLS_BUILD) CFLAGS='$(CFLAGS) -finstrument-functions -gdwarf-4 -ffile-prefix-map=$(CURDIR)=.' \
-	    LDFLAGS='$(LDFLAGS) $(abspath $(CALLS_BUILD))/calls.o' $(CALLS_BUILD)/annald $(CALLS_BUILD)/annal
-	@ANNAL_BIN_DIR=$(abspath $(CALLS_BUILD)) $(PYTHON) tests/bench/profile/calls.py $(CALLS)
-
-$(CALLS_BUILD)/calls.o $(B)/calls.o: tests/bench/profile/calls.c
-	@mkdir -p $(@D)
-	@$(CC) -O2 -Wall -Wextra -Werror -c $< -o $@
-
-.PHONY: bench-calls
-.PHONY: bench-pairs bench-profile bench-store bench-scale soak bench-figures bench-peers peer-programs peer-stores
+.PHONY: bench-pairs soak bench-figures bench-peers

@@ -53,3 +53,4 @@ class Publishing(unittest.TestCase):
         best = evaluate(f"table.against_the_best(Results({run}))").stdout
         self.assertIn("| 200 (100–400) | nats: 500 (200–800) | **0.50** |", best)
         self.assertIn("| 200 | 500 | failed |", evaluate(f"table.medians(Results({run}))").stdout)
+        self.assertIn("| **0.50** | failed |", evaluate(f"table.factors(Results({run}))").stdout)

@@ -13,7 +13,6 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-import targets
 from results import Results, Row
 from summary import Summary, count, markdown_table, two_digits
 
@@ -115,6 +114,21 @@ def medians(results: Results) -> str:
     return markdown_table(["Workload", *names], [row for row in rows if set(row[1:]) != {"–"}])
 
 
+def factor_cell(results: Results, line: Line, peer: str) -> str:
+    if factor := advantage(results, line, peer):
+        return f"**{two_digits(factor.median)}**" if factor.median < 1 else two_digits(factor.median)
+    rows = results.rows(peer, line.row) + results.rows("annal", own_row(line))
+    return "failed" if any("problem" in row for row in rows) else "–"
+
+
+def factors(results: Results) -> str:
+    """Returns annal's advantage over each peer. Under load, the median latency only mirrors the throughput."""
+    lines = [line for line in LINES if line.field != "p50_us" or line.row not in ("append-64", "append-256")]
+    lines = [line for line in lines if line.more_is_better is not None]
+    rows = [[line.title, *(factor_cell(results, line, peer) for peer in results.peers())] for line in lines]
+    return markdown_table(["Workload", *results.peers()], [row for row in rows if set(row[1:]) != {"–"}])
+
+
 def noise(rows: list[Row]) -> Iterator[str]:
     other = [row["other_cores"] for row in rows if "other_cores" in row]
     steal = [row["steal_cores"] for row in rows if "steal_cores" in row]
@@ -149,11 +163,12 @@ def troubles(store: str, name: str, row: Row) -> Iterator[str]:
 
 
 def promises(results: Results) -> Iterator[str]:
-    yield "| Store | Version | What an acknowledgment means | Compression of the history |"
-    yield "|---|---|---|---|"
+    yield "| Store | Version | What an acknowledgment means |"
+    yield "|---|---|---|"
     for name, store in results.stores.items():
         missing = f"; **left out:** {store['missing']}" if "missing" in store else ""
-        yield f"| {name} | {store['version']} | {store['promise']}{missing} | {store['compression']} |"
+        if name != "annal" or missing:
+            yield f"| {name} | {store['version']} | {store['promise']}{missing} |"
 
 
 def conditions(results: Results) -> str:
@@ -189,9 +204,12 @@ def markdown(results: Results) -> str:
     if "annal" in results.stores and results.peers():
         parts.append(against_the_best(results))
     parts += ["The medians of all stores are:", medians(results)]
-    if goals := targets.markdown(results):
-        parts += ["The same rounds compare with annal's targets as follows:", goals]
     return "\n\n".join([*parts, "\n".join(promises(results))])
+
+
+def published(results: Results) -> str:
+    """Returns the comparison for the manual, whose own table already has annal's absolute results."""
+    return "\n\n".join([factors(results), conditions(results), "\n".join(promises(results))])
 
 
 def diagnostics(results: Results) -> str:
