@@ -8,8 +8,12 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/text.h"
+#include <inttypes.h>
+#include <stdio.h>
 
 #define PAGE_EVENTS 10000u
+#define OLD_LEADER_MS 60000 /* before a leader that rejected a state check is sent another */
 
 struct decision {
 	struct annal_client *client;
@@ -17,6 +21,7 @@ struct decision {
 	const struct annal_query *query;
 	uint32_t timeout_ms;
 	uint64_t seen; /* `events` is complete up to this version of the stream, or position */
+	bool is_deleted; /* the stream was deleted or tombstoned when it was read */
 	struct buffer events; /* struct annal_event */
 	struct buffer pages;  /* struct page *, which the events point into */
 	struct marks erased;
@@ -46,6 +51,44 @@ static void drop_before(struct decision *decision, uint64_t first_version)
 		gone++;
 	if (gone > 0)
 		buffer_consume(&decision->events, gone * sizeof *events);
+}
+
+/*
+ * Warns once per client if a stream lacks events, other than those from before it was recreated.
+ * The callback may get the missing part from a snapshot, so this is not an error.
+ */
+static enum annal_code warn_if_truncated(struct decision *decision, const struct annal_page *page)
+{
+	struct annal_client *client = decision->client;
+	uint64_t recreated = 1;
+	const struct decode_field fields[] = {{"recreated_version", DECODE_U64, &recreated}};
+	struct span info;
+
+	if (client->warned_truncated || page->first_version <= 1 ||
+	    !span_equal_string(decode_span(page->state), "live"))
+		return ANNAL_OK;
+	struct call *call = call_new_read(client);
+
+	if (call == NULL)
+		return ANNAL_MISUSE;
+	read_begin(client, call, "stream_info", 1);
+	wire_write_text(&call->request.bytes, "stream", decision->stream);
+	enum annal_code code = call_run(client, call, decision->timeout_ms, &info);
+
+	if (code != ANNAL_OK)
+		return code;
+	if (!DECODE_FIELDS(info, fields))
+		return call_bad_answer(client, "stream_info");
+	if (recreated >= page->first_version)
+		return ANNAL_OK;
+	char name[128];
+
+	text_copy_printable(span_of_string(decision->stream), name, sizeof name);
+	fprintf(stderr,
+		"annal: annal_update() of the truncated stream %s: the decision does not get the "
+		"events before %" PRIu64 "\n", name, page->first_version);
+	client->warned_truncated = true;
+	return ANNAL_OK;
 }
 
 static enum annal_code read_events(struct decision *decision)
@@ -86,7 +129,9 @@ static enum annal_code read_events(struct decision *decision)
 		read.from = page->public.next;
 	} while (!page->public.end);
 	decision->seen = decision->stream != NULL ? page->public.version : page->public.head;
-	return ANNAL_OK;
+	decision->is_deleted = page->public.state.size > 0 &&
+			       !span_equal_string(decode_span(page->public.state), "live");
+	return decision->stream != NULL ? warn_if_truncated(decision, &page->public) : ANNAL_OK;
 }
 
 bool annal_decision_is_erased(const struct annal_client *client, uint64_t position)
@@ -125,6 +170,38 @@ static enum annal_code append_to_store(struct decision *decision, struct annal_a
 	return code;
 }
 
+/*
+ * Adds a check of the stream's state, because a deletion and an undelete keep the version. Appends
+ * without it if the leader rejects it, as releases up to af6172a do.
+ */
+static enum annal_code append_checked(struct decision *decision, const struct annal_append *append,
+				      struct annal_append_result *result)
+{
+	struct annal_client *client = decision->client;
+	const struct annal_error *error = annal_client_error(client);
+
+	if (decision->seen == 0 || clock_monotonic_ms() < client->checks_state_after_ms)
+		return annal_append(client, append, result);
+	struct annal_append checked = *append;
+	struct annal_check *checks =
+		copy_with_room(append->checks, append->checks_count, sizeof checks[0]);
+
+	checks[checked.checks_count++] = (struct annal_check){
+		.stream = decision->stream,
+		.expect = {.kind = decision->is_deleted ? ANNAL_EXPECT_NO_STREAM : ANNAL_EXPECT_STREAM_EXISTS}};
+	checked.checks = checks;
+	enum annal_code code = annal_append(client, &checked, result);
+	char argument[48];
+
+	memory_free(checks);
+	snprintf(argument, sizeof argument, "checks[%zu].stream", append->checks_count);
+	if (code != ANNAL_INVALID_ARGUMENT || error->outcome_unknown ||
+	    !span_equal_string(decode_span(error->argument), argument))
+		return code;
+	client->checks_state_after_ms = clock_monotonic_ms() + OLD_LEADER_MS;
+	return annal_append(client, append, result);
+}
+
 /* On condition that the stream is at the version that was seen, whether the append writes it or not. */
 static enum annal_code append_to_stream(struct decision *decision, struct annal_append *append,
 					struct annal_append_result *result)
@@ -146,7 +223,7 @@ static enum annal_code append_to_stream(struct decision *decision, struct annal_
 			(struct annal_check){.stream = decision->stream, .expect = unchanged};
 	append->writes = writes;
 	append->checks = checks;
-	enum annal_code code = annal_append(decision->client, append, result);
+	enum annal_code code = append_checked(decision, append, result);
 
 	memory_free(writes);
 	memory_free(checks);
@@ -162,8 +239,12 @@ static bool is_overtaken(const struct decision *decision, enum annal_code code, 
 		return false;
 	if (decision->stream == NULL)
 		return code == ANNAL_CONDITION_FAILED && error->index == conditions;
-	return code == ANNAL_WRONG_EXPECTED_VERSION && error->violations_count == 1 &&
-	       span_equal_string(decode_span(error->violations[0].stream), decision->stream);
+	if (code != ANNAL_WRONG_EXPECTED_VERSION)
+		return false;
+	for (size_t i = 0; i < error->violations_count; i++)
+		if (!span_equal_string(decode_span(error->violations[i].stream), decision->stream))
+			return false;
+	return error->violations_count > 0;
 }
 
 /* The next read must find it, whichever node answers. */

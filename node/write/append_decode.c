@@ -280,7 +280,8 @@ static bool decode_check(struct decode *decode, struct mp_reader *reader, uint32
 				     "must not be \"any\": nothing would be checked");
 	uint64_t *mentioned = mention(decode, check.stream);
 
-	if (*mentioned != 0)
+	/* A deletion keeps the version, so a stream's state can be checked in addition. */
+	if (*mentioned != 0 && expectation.kind == EXPECTATION_VERSION)
 		return decode_refuse(decode, "stream",
 				     "is already written or checked by this append: specify the "
 				     "expected version in that write or check");

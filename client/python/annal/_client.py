@@ -214,6 +214,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         timeout: float | None,
         store: str = "",
         ack: Ack | None = None,
+        checks: Sequence[Mapping[str, Any]] = (),
     ) -> Appended:
         if ack is not None and not isinstance(ack, Ack):
             raise TypeError(f"invalid ack {ack!r}: expected lease.ack(positions)")
@@ -225,7 +226,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         writes = to_writes(events, self._registry, metadata)
         request: dict[str, Any] = {
             "writes": writes or None,
-            "checks": (expect_of(writes, expect) if expect is not None else None) or None,
+            "checks": [*expect_of(writes, expect), *checks] or None if expect is not None else None,
             "condition": condition_list(condition) if condition is not None else None,
             "checkpoint": checkpoint.to_wire() if checkpoint is not None else None,
         }
@@ -286,7 +287,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         initial: State,
         *,
         snapshot_every: int = 0,
-        snapshot_type: str = "",
+        snapshot_type: str | None = None,
         snapshot_codec: Any = None,
         timeout: float | None = None,
     ) -> Appended | None:
@@ -295,7 +296,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         events for other streams.
 
         With `snapshot_every`, the state is stored as a JSON snapshot after that many events, and later updates start
-        from it. Change `snapshot_type` whenever you change `fold`; snapshots of other types are ignored.
+        from it. Snapshots of another `snapshot_type` are ignored, which is an error if their events were truncated.
+        The default type is derived from `fold`. If you set one, change it whenever you change `fold`.
 
         `snapshot_codec` is the state's type, such as a dataclass or dict[int, str], or a Codec. It defaults to the type
         of `initial`. If a snapshot would change the state, TypeError is raised before anything is appended."""

@@ -9,18 +9,21 @@ from __future__ import annotations
 import copy
 import json
 import logging
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from typing import TYPE_CHECKING, Any, Callable
 
 from . import _errors as errors
 from ._codecs import JSON_SCALARS, Codec, codec_of, from_bytes, is_same, to_bytes
 from ._events import Appended, Condition, Event, event_list
+from ._fold_type import fold_type, is_default
 from ._query import Query
 
 if TYPE_CHECKING:
     from ._client import AsyncClient
 
 LAST_ATTEMPT = 0.1  # no new attempt starts with less than this share of the timeout left
+OLD_LEADER_SECONDS = 60  # before a leader that rejected a state check is sent another
+NOTES_MAX = 4096
 
 log = logging.getLogger("annal")
 
@@ -47,15 +50,25 @@ class _Conflict(Exception):
         self.error = error
 
 
-async def _append(store: AsyncClient, result: Any, expect: Any, condition: Any, timeout: float | None) -> Any:
+async def _append(
+    store: AsyncClient, result: Any, expect: Any, condition: Any, checks: Sequence[Any], timeout: float | None
+) -> Any:
     """The append gets a full timeout. With only what a slow decision left over, its outcome would be unknown."""
     events = event_list(await store._result_of(result))
+    if store._io.now() < store._machine.checks_state_after:
+        checks = ()
     try:
-        return await store._append(events, expect, condition, None, timeout) if events else None
+        return await store._append(events, expect, condition, None, timeout, "", None, checks) if events else None
+    except errors.InvalidArgument as error:
+        if not checks or not error.argument.startswith("checks[") or error.outcome_unknown:
+            raise
     except (errors.ConditionFailed, errors.WrongExpectedVersion) as error:
         if error.outcome_unknown:  # a second decision could be stored in addition to the first
             raise
         raise _Conflict(error) from None
+    # Releases up to af6172a cannot check both the version and the state of a stream.
+    store._machine.checks_state_after = store._io.now() + OLD_LEADER_SECONDS
+    return await _append(store, events, expect, condition, (), timeout)
 
 
 async def _read_page(store: AsyncClient, method: str, request: dict[str, Any], deadline: float) -> Any:
@@ -74,7 +87,7 @@ async def decide(
                 raise errors.narrowed("decide()")
             events += store._events(page)
             if page["end"]:
-                return await _append(store, decision(events), None, Condition(query, page["head"]), timeout)
+                return await _append(store, decision(events), None, Condition(query, page["head"]), (), timeout)
             request["from"] = page["next"]
 
     return await _retry(store, timeout, attempt)
@@ -99,15 +112,17 @@ class Update:
         fold: Callable[[Any, Event], Any],
         initial: Any,
         snapshot_every: int,
-        snapshot_type: str,
+        snapshot_type: str | None,
         snapshot_codec: Any,
     ) -> None:
         self.store = store
+        self.notes = store._machine.stream_notes
         self.stream = stream
         self.fold = fold
         self.initial = initial
         self.snapshot_every = snapshot_every
-        self.snapshot_type = snapshot_type
+        self.has_default_type = snapshot_type is None
+        self.snapshot_type = fold_type(fold) if snapshot_type is None and snapshot_every else snapshot_type or ""
         if snapshot_codec is None and type(initial) in (*JSON_SCALARS, list, dict):
             snapshot_codec = Codec(lambda state: state, lambda data: data)
         self.codec = codec_of(type(initial) if snapshot_codec is None else snapshot_codec, "snapshot_codec")
@@ -118,7 +133,10 @@ class Update:
                 pass
             due = self.snapshot_every and self.folded - self.restored >= self.snapshot_every
             snapshot = self._encode() if due else None  # before the decision, which can change the state
-            appended = await _append(self.store, decision(self.state), {self.stream: self.version}, None, timeout)
+            # A deletion and an undelete keep the version, so the stream's state is checked too.
+            state = {"stream": self.stream, "expected_version": "stream_exists" if self.is_live else "no_stream"}
+            expect, checks = {self.stream: self.version}, [state] if self.version else []
+            appended = await _append(self.store, decision(self.state), expect, None, checks, timeout)
             if appended is not None and snapshot is not None:
                 await self._store_snapshot(snapshot, timeout)
             return appended
@@ -126,16 +144,27 @@ class Update:
         return await _retry(self.store, timeout, attempt)
 
     async def _load(self, deadline: float) -> bool:
-        """Compute the state. Returns False if the stream was deleted between two pages."""
+        """Compute the state. Returns False if events were deleted between two pages."""
         self.state = copy.deepcopy(self.initial)
         self.version = self.folded = self.restored = 0  # of the stream, of the last event folded, of the snapshot
+        self.is_live, self.type_to_store = False, self.snapshot_type
         request: dict[str, Any] = {"stream": self.stream}
         try:
             page = await _read_page(self.store, "load" if self.snapshot_every else "read_stream", request, deadline)
         except errors.StreamNotFound:
             return True
-        if page.get("snapshot") and not self._restore(page["snapshot"]):
-            page = await _read_page(self.store, "read_stream", request, deadline)
+        self.is_live, first_version = page.get("state", "live") == "live", page.get("first_version", 1)
+        snapshot = page.get("snapshot")
+        if not snapshot:
+            if (self.stream, "partial") not in self.notes and await self._is_truncated(first_version, deadline):
+                self._warn("partial", f"no snapshot was loaded, so the state lacks the events before {first_version}")
+        elif snapshot["type"] != self.snapshot_type or not self._restore(snapshot):
+            if await self._is_truncated(first_version, deadline):
+                self._restore_unverified(snapshot, first_version)
+            else:
+                page = await _read_page(self.store, "read_stream", request, deadline)
+                if page.get("first_version", 1) != first_version:
+                    return False
         while True:
             for event in self.store._events(page):
                 self.state, self.folded = self.fold(self.state, event), event.version
@@ -147,9 +176,40 @@ class Update:
             if page.get("first_version", 1) > request["from"]:
                 return False
 
-    def _restore(self, snapshot: dict[str, Any]) -> bool:
-        if snapshot["type"] != self.snapshot_type:
+    async def _is_truncated(self, first_version: int, deadline: float) -> bool:
+        """Events from before a stream was deleted and recreated are not part of its state."""
+        if not self.is_live or first_version == 1 or (self.stream, first_version) in self.notes:
             return False
+        info = await _read_page(self.store, "stream_info", {"stream": self.stream}, deadline)
+        if info.get("recreated_version", 1) < first_version:
+            return True
+        self._note(first_version)
+        return False
+
+    def _note(self, fact: str | int) -> None:
+        if len(self.notes) >= NOTES_MAX:
+            self.notes.clear()
+        self.notes.add((self.stream, fact))
+
+    def _warn(self, kind: str, problem: str) -> None:
+        if (self.stream, kind) not in self.notes:
+            self._note(kind)
+            log.warning("update() of the truncated stream %s: %s", self.stream, problem)
+
+    def _restore_unverified(self, snapshot: dict[str, Any], first_version: int) -> None:
+        """Start from a snapshot that may be of an earlier version of this fold, because its events are gone."""
+        found = snapshot["type"]
+        if not (self.has_default_type and is_default(found) and self._restore(snapshot)):
+            raise errors.AnnalError(
+                f"the state of {self.stream} cannot be computed: its events before version {first_version} were "
+                f"truncated, and this fold cannot use its snapshot of type {found!r}; store a converted snapshot "
+                f"of type {self.snapshot_type!r} with snapshot_put()",
+                {"code": "STREAM_TRUNCATED", "stream": self.stream},
+            )
+        self.type_to_store = found
+        self._warn("unverified", f"its snapshot may be of another fold; if it is not, pass snapshot_type={found!r}")
+
+    def _restore(self, snapshot: dict[str, Any]) -> bool:
         try:
             stored = snapshot["data"]
             state = self._decode(stored)
@@ -183,7 +243,7 @@ class Update:
 
     async def _store_snapshot(self, data: bytes, timeout: float | None) -> None:
         try:
-            await self.store.snapshot_put(self.stream, self.folded, data, self.snapshot_type, timeout=timeout)
+            await self.store.snapshot_put(self.stream, self.folded, data, self.type_to_store, timeout=timeout)
         except (errors.StreamDeleted, errors.WrongExpectedVersion):
             pass  # the stream was deleted after the append
         except (errors.AnnalError, TypeError, ValueError) as error:

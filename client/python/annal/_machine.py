@@ -82,6 +82,8 @@ class Machine:
         self.waiting: dict[Call, None] = {}
         self.subscriptions: dict[Subscription, None] = {}
         self.closed = False
+        self.checks_state_after = 0.0  # until then, update() assumes that the leader rejects state checks
+        self.stream_notes: set[tuple[str, str | int]] = set()  # update()'s warnings, and versions that recreated streams
         self._msgid = FIRST_CALL
         self._deadline = float("inf")  # no call has an earlier one
         self._wanted = float("inf")  # when work() should have been called

@@ -171,6 +171,8 @@ interface Internal {
   tags?: readonly string[];
   /** The cluster ID that the append is meant for. */
   store?: string;
+  /** Checks to add after those of the `expect` option. */
+  checks?: readonly Params[];
 }
 
 export class Appender {
@@ -219,11 +221,12 @@ export class Appender {
   async append(
     events: readonly NewEvent[],
     options: AppendOptions,
-    { tags = [], store }: Internal = {},
+    { tags = [], store, checks }: Internal = {},
   ): Promise<Appended> {
     const shared = events.length > 0 ? this.sharedMetadata() : undefined;
     const ready = idsOf(events).map((id, index) => this.prepare(events[index] as NewEvent, id, shared, tags));
     const request = requestOf(ready, options);
+    if (checks) request.checks = [...((request.checks ?? []) as Params[]), ...checks];
     if (this.requests.machine.reader.codecs.size > 0) await this.inOrder(this.validate(ready));
     let answer: Answer;
     try {

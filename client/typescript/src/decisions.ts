@@ -5,18 +5,22 @@
  * append has succeeded, nothing can make the call fail.
  */
 
+import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { type Appender, type AppendOptions, eventList } from "./append.js";
 import { type Codec, checkCodec, decodeBytes, encode } from "./codecs.js";
-import { AccessDenied, ConditionFailed, StreamDeleted, WrongExpectedVersion } from "./errors.js";
-import type { Appended, Made, StoredEvent } from "./events.js";
+import { AccessDenied, AnnalError, ConditionFailed, InvalidArgument, StreamDeleted, WrongExpectedVersion } from "./errors.js";
+import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
 import { type Query, queryToWire } from "./query.js";
-import { type Options, type Params, type Requests, unlessMissing } from "./requests.js";
+import { type Answer, type Options, type Params, type Requests, unlessMissing } from "./requests.js";
 import { reasonOf, warn } from "./warnings.js";
 
 const NARROWED = "decide() needs all matching events, but this account is not allowed to read some of them";
+const OLD_LEADER_MS = 60_000; // before a leader that rejected a state check is sent another
+const NOTES_MAX = 4096;
+const DEFAULT_TYPE_PREFIX = "fold:";
 
 /** How to compute a state from the events of a stream. */
 export interface Fold<State, Event> {
@@ -24,7 +28,10 @@ export interface Fold<State, Event> {
   fold: (state: State, event: Event) => State;
   /** Stores the state as a JSON snapshot after this many events. Later updates start from it. */
   snapshotEvery?: number | undefined;
-  /** Give each fold of a stream its own type, and change it when you change `fold`. Snapshots of other types are ignored. */
+  /**
+   * Snapshots of other types are ignored, which is an error if their events were truncated. The default is derived from
+   * the name and source text of `fold`. If you set a type, change it whenever you change `fold`.
+   */
   snapshotType?: string | undefined;
   /** Converts a state that JSON would change, such as one with a Date, a Set or a class instance. */
   snapshotCodec?: Codec<State> | undefined;
@@ -33,21 +40,41 @@ export interface Fold<State, Event> {
 type Decision<Input> = (input: Input) => Made | Promise<Made>;
 type AnyFold = Fold<unknown, StoredEvent>;
 
+/** Appends without the state check if the leader rejects it, as releases up to af6172a do. */
+async function appendChecked(
+  appender: Appender,
+  events: readonly NewEvent[],
+  options: AppendOptions,
+  checks: Params[],
+): Promise<Appended> {
+  const { io, machine } = appender.requests;
+  if (checks.length > 0 && io.now() >= machine.checksStateAfter) {
+    try {
+      return await appender.append(events, options, { checks });
+    } catch (error) {
+      const isOld = error instanceof InvalidArgument && error.argument.startsWith("checks[");
+      if (!isOld || error.outcomeUnknown) throw error;
+      machine.checksStateAfter = io.now() + OLD_LEADER_MS;
+    }
+  }
+  return appender.append(events, options);
+}
+
 /** Runs `attempt` until its append does not conflict, or the timeout has passed. `attempt` reads until `deadline`. */
 async function untilStored(
   appender: Appender,
   options: Options,
-  attempt: (deadline: number) => Promise<[made: Made, guard: AppendOptions]>,
+  attempt: (deadline: number) => Promise<[made: Made, guard: AppendOptions, checks?: Params[]]>,
 ): Promise<Appended | null> {
   const { io, machine } = appender.requests;
   const [ms, deadline] = appender.requests.deadlineOf(options);
   for (;;) {
-    const [made, guard] = await attempt(io.now() + ms);
+    const [made, guard, checks = []] = await attempt(io.now() + ms);
     const events = eventList(made);
     if (events.length === 0) return null;
     try {
       // The append gets a full timeout. With only the remainder, it could be stored but not confirmed.
-      return await appender.append(events, { ...options, ...guard });
+      return await appendChecked(appender, events, { ...options, ...guard }, checks);
     } catch (error) {
       const conflict = error instanceof ConditionFailed || error instanceof WrongExpectedVersion;
       // After an unknown outcome, a second decision could be stored in addition to the first.
@@ -87,6 +114,9 @@ interface Folded {
   folded: number;
   /** The version of the snapshot that the state started from, or 0. */
   restored: number;
+  isLive: boolean;
+  /** The type for the next snapshot. */
+  type: string;
 }
 
 /** Copies the initial state, which `fold` may modify. Only a codec can copy a class instance. */
@@ -110,6 +140,60 @@ async function decodeSnapshot(stored: Uint8Array, codec: Codec | undefined): Pro
   throw new TypeError("the snapshot does not match the expected state; use a separate snapshotType for each fold");
 }
 
+const defaultTypes = new WeakMap<object, string>();
+
+/** Returns a snapshot type that keeps the folds of one stream from loading each other's snapshots. */
+function defaultType(fold: AnyFold["fold"]): string {
+  const type =
+    defaultTypes.get(fold) ??
+    DEFAULT_TYPE_PREFIX + createHash("sha256").update(`${fold.name} ${fold}`).digest("hex").slice(0, 16);
+  defaultTypes.set(fold, type);
+  return type;
+}
+
+/** Remembers a fact about a stream. Returns false if it was known. */
+function note({ machine: { streamNotes } }: Requests, key: string): boolean {
+  if (streamNotes.has(key)) return false;
+  if (streamNotes.size >= NOTES_MAX) streamNotes.clear();
+  streamNotes.add(key);
+  return true;
+}
+
+/** Events from before a stream was deleted and recreated are not part of its state. */
+async function isTruncated(requests: Requests, stream: string, page: Answer, options: Options): Promise<boolean> {
+  const recreated = `${page.first_version} ${stream}`;
+  if (page.state !== "live" || !(page.first_version > 1) || requests.machine.streamNotes.has(recreated)) return false;
+  const info = await requests.query("stream_info", { stream }, options);
+  if ((info.recreated_version ?? 1) < page.first_version) return true;
+  note(requests, recreated);
+  return false;
+}
+
+/** Starts the result from a snapshot. Returns false if the snapshot cannot be decoded. */
+async function restore(result: Folded, stream: string, snapshot: Answer, codec: Codec | undefined): Promise<boolean> {
+  try {
+    result.state = await decodeSnapshot(snapshot.data, codec);
+  } catch (error) {
+    warn(`ignoring the snapshot of '${stream}': ${reasonOf(error)}`);
+    return false;
+  }
+  result.folded = result.restored = snapshot.version;
+  result.type = snapshot.type;
+  return true;
+}
+
+/** Starts from a snapshot that may be of an earlier version of this fold, because its events are gone. */
+async function restoreUnverified(result: Folded, stream: string, page: Answer, how: AnyFold): Promise<void> {
+  const found: string = page.snapshot.type;
+  const isDefault = found === "" || found.startsWith(DEFAULT_TYPE_PREFIX); // "" is the default up to release af6172a
+  if (how.snapshotType === undefined && isDefault && (await restore(result, stream, page.snapshot, how.snapshotCodec)))
+    return;
+  throw new AnnalError(
+    `the state of '${stream}' cannot be computed: its events before version ${page.first_version} were truncated, and this fold cannot use its snapshot of type '${found}'; store a converted snapshot of type '${result.type}' with snapshotPut()`,
+    { code: "STREAM_TRUNCATED", stream },
+  );
+}
+
 /** Computes a stream's state. Returns null if events were deleted between two pages. */
 async function foldStream(
   requests: Requests,
@@ -117,21 +201,30 @@ async function foldStream(
   how: AnyFold,
   options: () => Options,
 ): Promise<Folded | null> {
-  const { fold, snapshotEvery = 0, snapshotType = "", snapshotCodec } = how;
+  const { fold, snapshotEvery = 0, snapshotCodec } = how;
+  const type = how.snapshotType ?? (snapshotEvery > 0 ? defaultType(fold) : "");
+  const warnOnce = (kind: string, problem: string) => {
+    if (note(requests, `${kind} ${stream}`)) warn(`update() of the truncated stream '${stream}': ${problem}`);
+  };
   const read = (from: number) => requests.query("read_stream", { stream, from: wholeNumber(from, "from") }, options());
-  const result = { state: await initialState(how), version: 0, folded: 0, restored: 0 };
+  const result = { state: await initialState(how), version: 0, folded: 0, restored: 0, isLive: false, type };
   let page = await unlessMissing(snapshotEvery > 0 ? requests.query("load", { stream }, options()) : read(1));
   if (page === null) return result;
-  if (page.snapshot?.type === snapshotType) {
-    try {
-      result.state = await decodeSnapshot(page.snapshot.data, snapshotCodec);
-      result.folded = result.restored = page.snapshot.version;
-    } catch (error) {
-      warn(`ignoring the snapshot of '${stream}': ${reasonOf(error)}`);
+  const { snapshot, first_version: firstVersion } = page;
+  result.isLive = (page.state ?? "live") === "live";
+  if (!snapshot) {
+    const isNew = firstVersion > 1 && !requests.machine.streamNotes.has(`partial ${stream}`);
+    if (isNew && (await isTruncated(requests, stream, page, options())))
+      warnOnce("partial", `no snapshot was loaded, so the state lacks the events before ${firstVersion}`);
+  } else if (snapshot.type !== type || !(await restore(result, stream, snapshot, snapshotCodec))) {
+    if (await isTruncated(requests, stream, page, options())) {
+      await restoreUnverified(result, stream, page, how);
+      warnOnce("unverified", `its snapshot may be of another fold; if it is not, pass snapshotType: "${result.type}"`);
+    } else {
+      page = await read(1);
+      if (page.first_version !== firstVersion) return null;
     }
   }
-  if (page.snapshot && result.restored === 0) page = await read(1);
-  const firstVersion = page.first_version;
   for (;;) {
     for (const event of await requests.events(page))
       [result.state, result.folded] = [fold(result.state, event), event.version];
@@ -193,18 +286,20 @@ export async function update(
 ): Promise<Appended | null> {
   refuseUnknown(how, ["initial", "fold", "snapshotEvery", "snapshotType", "snapshotCodec"], "update()");
   const { requests } = appender;
-  const { snapshotEvery = 0, snapshotType: type = "", snapshotCodec } = how;
+  const { snapshotEvery = 0, snapshotCodec } = how;
   if (snapshotCodec !== undefined) checkCodec(snapshotCodec, "snapshotCodec");
   let snapshot: Params | undefined;
   const appended = await untilStored(appender, options, async (deadline) => {
     let found: Folded | null = null;
     while (found === null) found = await foldStream(requests, stream, how, () => requests.left(options, deadline));
-    const { state, version, folded, restored } = found;
+    const { state, version, folded, restored, isLive, type } = found;
     // The state is encoded first, because the decision may modify it.
     const due = snapshotEvery > 0 && folded - restored >= snapshotEvery;
     const data = due ? await encodeSnapshot(stream, state, snapshotCodec) : null;
     snapshot = data ? { stream, version: wholeNumber(folded, "version"), data, type } : undefined;
-    return [await decision(state), { expect: { [stream]: version } }];
+    // A deletion and an undelete keep the version, so the stream's state is checked too.
+    const checks = version > 0 ? [{ stream, expected_version: isLive ? "stream_exists" : "no_stream" }] : [];
+    return [await decision(state), { expect: { [stream]: version } }, checks];
   });
   if (appended && snapshot) {
     await requests.send("snapshot_put", snapshot, options, { toLeader: true }).catch((error) => {

@@ -82,6 +82,8 @@ export class Machine {
   readonly subscriptions = new Set<Subscription>();
   private cluster = ""; // its name, when a node has told it
   closed = false;
+  checksStateAfter = 0; // until then, update() assumes that the leader rejects state checks
+  readonly streamNotes = new Set<string>(); // update()'s warnings, and versions that recreated streams
   private msgid = FIRST_CALL;
   private deadline = Number.POSITIVE_INFINITY; // no call has an earlier one
   private wanted = Number.POSITIVE_INFINITY; // when work() should have been called

@@ -156,12 +156,17 @@ class Requests:
         def fold(state, event):
             return [*state, [event.data, event.erased]]
 
+        def fold_backward(state, event):
+            return [[event.data, event.erased], *state]
+
         def decision_on_state(state):
             return decision([annal.Event.of("T", data, erased=erased) for data, erased in state])
 
         if "stream" in request:
             options = {"snapshot_every": request.get("snapshot_every", 0), "timeout": seconds(request)}
-            appended = self.store.update(request["stream"], fold, decision_on_state, [], **options)
+            options["snapshot_type"] = request.get("snapshot_type")
+            chosen = fold_backward if request.get("backward") else fold
+            appended = self.store.update(request["stream"], chosen, decision_on_state, [], **options)
         else:
             appended = self.store.decide(query(request["query"]), decision, timeout=seconds(request))
         return {"seen": seen[-1], "calls": len(seen), "versions": appended.versions}

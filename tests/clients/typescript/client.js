@@ -241,7 +241,8 @@ const requests = {
       return event;
     };
     const see = ({ data, erased }) => ({ data, erased });
-    const how = { initial: [], fold: (seen, one) => [...seen, see(one)], snapshotEvery: request.snapshot_every };
+    const fold = request.backward ? (seen, one) => [see(one), ...seen] : (seen, one) => [...seen, see(one)];
+    const how = { initial: [], fold, snapshotEvery: request.snapshot_every, snapshotType: request.snapshot_type };
     const options = { timeoutMs: request.timeout_ms };
     const { versions } = await (stream === undefined
       ? store.decide(query(items), (events) => decision(events.map(see)), options)
