@@ -200,6 +200,7 @@ static void send_call(struct annal_client *client, struct call *call, struct ser
 	call->attempts++;
 	if (call->once)
 		link_end_by_reset(&server->link);
+	server_ask_for_members(client, &server->link);
 	link_write(&server->link, buffer_span(&call->request.bytes));
 }
 

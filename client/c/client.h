@@ -93,6 +93,7 @@ struct server {
 	bool silent;       /* it did not answer a call in time, so other servers are asked first */
 	bool distrusted;   /* the last connection ended because a certificate was refused */
 	int64_t pinged_ms;
+	int64_t named_ms; /* when the cluster last named it as a member or the leader */
 	char problem
 		[256]; /* why the last connection ended, or why the node is of no use; "": it is well */
 	bool outsider; /* it has said that it is no member of the cluster */
@@ -107,7 +108,8 @@ struct annal_client {
 	char cluster[256];     /* name of the cluster, from the first greeting; "": none has come */
 	char cluster_id
 		[40]; /* from the last greeting; "": a node of the first release does not tell it */
-	uint32_t current; /* index of the server that is asked when there is a choice */
+	int64_t members_ms; /* when to ask for the members again; 0: no node has listed them */
+	uint32_t current;   /* index of the server that is asked when there is a choice */
 	struct call *calls[CLIENT_CALLS_MAX]; /* by slot; allocated when first used */
 	uint32_t free_slots[CLIENT_CALLS_MAX];
 	uint32_t free_count;
@@ -133,8 +135,8 @@ struct annal_client {
 	bool wrote;                          /* the last blocking call was a write */
 	const struct marks *decision_erased; /* of the decision that is being made, or NULL */
 	int64_t checks_state_after_ms; /* until then, the leader is assumed to reject state checks */
-	bool warned_truncated; /* annal_update() has reported a truncated stream */
-	struct server *answering; /* whose answer a call_done is handling; NULL: no one's */
+	bool warned_truncated;         /* annal_update() has reported a truncated stream */
+	struct server *answering;      /* whose answer a call_done is handling; NULL: no one's */
 	struct decode_versions versions;
 	struct marks stale;               /* of the last annal_group_ack() */
 	struct decode_events page_events; /* events of the page that a callback gets */
@@ -173,6 +175,10 @@ bool server_usable(const struct annal_client *client, const struct server *serve
 /* From now on another server is asked when there is a choice. */
 void server_prefer_another(struct annal_client *client, const struct server *server);
 void server_learn_leader(struct annal_client *client, struct annal_bytes address);
+/* Takes the members from a response to hello or ping. */
+void server_learn_members(struct annal_client *client, struct span response);
+/* Sends a ping on the open link if the list of members may be outdated. */
+void server_ask_for_members(struct annal_client *client, struct link *link);
 /* The answer to the greeting. */
 void server_greeting(struct annal_client *client, struct server *server,
 		     const struct decode_message *message);

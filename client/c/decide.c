@@ -12,7 +12,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define PAGE_EVENTS 10000u
+#define PAGE_EVENTS   10000u
 #define OLD_LEADER_MS 60000 /* before a leader that rejected a state check is sent another */
 
 struct decision {
@@ -20,7 +20,7 @@ struct decision {
 	const char *stream; /* NULL: use the query */
 	const struct annal_query *query;
 	uint32_t timeout_ms;
-	uint64_t seen; /* `events` is complete up to this version of the stream, or position */
+	uint64_t seen;   /* `events` is complete up to this version of the stream, or position */
 	bool is_deleted; /* the stream was deleted or tombstoned when it was read */
 	struct buffer events; /* struct annal_event */
 	struct buffer pages;  /* struct page *, which the events point into */
@@ -86,7 +86,8 @@ static enum annal_code warn_if_truncated(struct decision *decision, const struct
 	text_copy_printable(span_of_string(decision->stream), name, sizeof name);
 	fprintf(stderr,
 		"annal: annal_update() of the truncated stream %s: the decision does not get the "
-		"events before %" PRIu64 "\n", name, page->first_version);
+		"events before %" PRIu64 "\n",
+		name, page->first_version);
 	client->warned_truncated = true;
 	return ANNAL_OK;
 }
@@ -188,7 +189,8 @@ static enum annal_code append_checked(struct decision *decision, const struct an
 
 	checks[checked.checks_count++] = (struct annal_check){
 		.stream = decision->stream,
-		.expect = {.kind = decision->is_deleted ? ANNAL_EXPECT_NO_STREAM : ANNAL_EXPECT_STREAM_EXISTS}};
+		.expect = {.kind = decision->is_deleted ? ANNAL_EXPECT_NO_STREAM
+							: ANNAL_EXPECT_STREAM_EXISTS}};
 	checked.checks = checks;
 	enum annal_code code = annal_append(client, &checked, result);
 	char argument[48];

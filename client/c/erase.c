@@ -92,6 +92,28 @@ static bool is_unset(struct annal_strings part)
 	return false;
 }
 
+/*
+ * Detects a list that has an array but no names, as a lookup without results leaves it. Omitting it
+ * would widen the erasure. A caller that supplies arrays for all lists omits them by their count.
+ */
+static bool has_empty_list(const struct annal_query *query)
+{
+	for (size_t i = 0; query != NULL && i < query->count; i++) {
+		const struct annal_query_item *item = &query->items[i];
+		const struct annal_strings lists[] = {item->types, item->tags, item->categories,
+						      item->streams};
+		bool any_empty = false, any_null = false;
+
+		for (size_t k = 0; k < sizeof lists / sizeof lists[0]; k++) {
+			any_empty |= lists[k].items != NULL && lists[k].count == 0;
+			any_null |= lists[k].items == NULL;
+		}
+		if (any_empty && any_null)
+			return true;
+	}
+	return false;
+}
+
 static bool has_unset_part(const struct annal_query *query)
 {
 	for (size_t i = 0; query != NULL && i < query->count; i++) {
@@ -118,7 +140,10 @@ static const char *problem_of(const struct annal_erase *erase)
 		return "stream and versions must be given together";
 	if (has_unset_part(erase->query))
 		return "a filter of the query contains a NULL name; provide a name, or set the "
-		       "filter's count to 0";
+		       "filter to {NULL, 0}";
+	if (has_empty_list(erase->query))
+		return "a filter of the query is an empty list; provide a name, or set the filter "
+		       "to {NULL, 0} to erase regardless of it";
 	return erase->fields > 7 ? "fields must be a combination of enum annal_erased_field"
 				 : wire_bytes_problem(erase->replacement);
 }

@@ -19,6 +19,7 @@
 #define RETRY_MS_FIRST 25u
 #define RETRY_MS_MAX   800u
 #define LOOKUP_MS      30000 /* how long an address that was looked up is used */
+#define MEMBERS_MS     1000  /* how often a busy connection asks for the cluster's members */
 /* After these, any node may forward the call: it may know the leader better. */
 #define ATTEMPTS_DIRECT 4u
 
@@ -41,13 +42,8 @@ static struct server *server_find(struct annal_client *client, const struct addr
 	return NULL;
 }
 
-struct server *server_add(struct annal_client *client, const struct address *address)
+static struct server *server_init(struct server *server, const struct address *address)
 {
-	struct server *server = server_find(client, address);
-
-	if (server != NULL || client->servers_count == ANNAL_NODES_MAX)
-		return server;
-	server = &client->servers[client->servers_count++];
 	*server = (struct server){.address = *address};
 	address_format(address, server->text);
 	link_init(&server->link);
@@ -55,28 +51,101 @@ struct server *server_add(struct annal_client *client, const struct address *add
 	return server;
 }
 
+struct server *server_add(struct annal_client *client, const struct address *address)
+{
+	struct server *server = server_find(client, address);
+
+	if (server != NULL || client->servers_count == ANNAL_NODES_MAX)
+		return server;
+	return server_init(&client->servers[client->servers_count++], address);
+}
+
 bool server_usable(const struct annal_client *client, const struct server *server)
 {
 	return server->link.state != LINK_CLOSED || server->retry_ms <= client->now_ms;
 }
 
-void server_learn_leader(struct annal_client *client, struct annal_bytes address)
+static bool is_in_use(const struct annal_client *client, const struct server *server)
 {
+	const struct annal_subscription *subscription;
+
+	LIST_FOREACH (subscription, &client->subscriptions, entry)
+		if (subscription->server == server)
+			return true;
+	return server == client->leader || server->link.state != LINK_CLOSED ||
+	       !TAILQ_EMPTY(&server->in_flight);
+}
+
+/* Returns the unused server, other than those of the URL, that the cluster has not named for longest. */
+static struct server *find_former_member(struct annal_client *client)
+{
+	struct server *oldest = NULL;
+
+	for (uint32_t i = client->options.count; i < client->servers_count; i++) {
+		struct server *server = &client->servers[i];
+
+		if (!is_in_use(client, server) &&
+		    (oldest == NULL || server->named_ms < oldest->named_ms))
+			oldest = server;
+	}
+	return oldest;
+}
+
+/* Returns the server at an address that the cluster has named, or NULL if it must not be used. */
+static struct server *learn(struct annal_client *client, struct span address)
+{
+	const struct uri *uri = &client->options;
 	char text[ADDRESS_TEXT_BYTES];
 	struct address parsed;
 	struct error error;
 
 	if (address.size == 0 || address.size >= sizeof text)
-		return;
+		return NULL;
 	memcpy(text, address.data, address.size);
 	text[address.size] = '\0';
 	if (strlen(text) != address.size || address_parse(text, &parsed, &error) != 0)
-		return;
-	struct server *server =
-		client->options.follow ? server_add(client, &parsed) : server_find(client, &parsed);
+		return NULL;
+	if (!uri->follow || (uri_exposes_secret_to(uri, &parsed) && !uri_exposes_secret(uri)))
+		return server_find(client, &parsed);
+	struct server *server = server_add(client, &parsed);
+
+	if (server == NULL && (server = find_former_member(client)) != NULL) {
+		lookup_release(server->lookup);
+		server_init(server, &parsed);
+	}
+	if (server != NULL)
+		server->named_ms = client->now_ms;
+	return server;
+}
+
+void server_learn_leader(struct annal_client *client, struct annal_bytes address)
+{
+	struct server *server = learn(client, decode_span(address));
 
 	if (server != NULL)
 		client->leader = server;
+}
+
+void server_learn_members(struct annal_client *client, struct span response)
+{
+	MP_UNPACK(map, response);
+	const msgpack_object *members = mp_get(map, "other_members");
+	struct span address;
+
+	if (members == NULL || !client->options.follow)
+		return;
+	client->members_ms = client->now_ms + MEMBERS_MS;
+	for (uint32_t i = 0; i < mp_count(members); i++)
+		if (mp_str(mp_at(members, i), &address))
+			learn(client, address);
+}
+
+void server_ask_for_members(struct annal_client *client, struct link *link)
+{
+	if (client->members_ms == 0 || client->now_ms < client->members_ms)
+		return;
+	client->members_ms = client->now_ms + MEMBERS_MS;
+	link_write(link, buffer_span(&client->ping));
 }
 
 void server_prefer_another(struct annal_client *client, const struct server *server)
@@ -336,6 +405,7 @@ void server_greeting(struct annal_client *client, struct server *server,
 	server->failures = 0;
 	server->problem[0] = '\0';
 	server->outsider = false;
+	server_learn_members(client, message->body);
 	if (span_equal_string(decode_span(role), "leader"))
 		client->leader = server;
 	else if (client->leader == NULL || client->leader == server)

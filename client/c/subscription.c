@@ -269,6 +269,7 @@ static void take_hello(struct annal_subscription *subscription, struct span hell
 			(int)id.size, (const char *)id.data, known);
 		finish(subscription);
 	} else {
+		server_learn_members(subscription->client, hello);
 		write_request(subscription, (features & FEATURE_SUBSCRIBE_MARKS) != 0);
 	}
 }
@@ -510,8 +511,11 @@ static void take_notification(struct annal_subscription *subscription, struct sp
 		if (!good)
 			lose(subscription,
 			     "the node sent a message that is not part of the annal protocol");
+		else
+			server_learn_members(subscription->client, message.body);
 		return;
 	}
+	server_ask_for_members(subscription->client, &subscription->link);
 	if (span_equal_string(message.method, "events"))
 		good = take_events(subscription, message.body);
 	else if (span_equal_string(message.method, "caught_up"))

@@ -378,3 +378,17 @@ int uri_parse(const char *text, struct uri *uri, struct error *error)
 	memory_free(bare);
 	return status;
 }
+
+bool uri_exposes_secret_to(const struct uri *uri, const struct address *address)
+{
+	return !uri->encrypted && (uri->password[0] != '\0' || uri->token[0] != '\0') &&
+	       !address_is_loopback(address);
+}
+
+bool uri_exposes_secret(const struct uri *uri)
+{
+	for (uint32_t i = 0; i < uri->count; i++)
+		if (uri_exposes_secret_to(uri, &uri->addresses[i]))
+			return true;
+	return false;
+}

@@ -94,6 +94,30 @@ static void answer(struct request *request, struct buffer *result)
 
 /* ---- hello, ping ---- */
 
+/*
+ * Lists the client addresses of the other members that can serve clients. The list is empty before
+ * authentication. This node is omitted, because a client behind a proxy knows a better address for it.
+ */
+static void write_other_members(struct buffer *into, const struct request *request)
+{
+	const struct node *node = request->node;
+	const struct replica_status *status = node_replica_status(request->node);
+	bool is_stranger =
+		node->access != NULL && access_is_stranger(node->access, request->session);
+	const char *addresses[LIMIT_MEMBERS];
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < status->member_count && !is_stranger; i++) {
+		const struct member *member = &status->members[i];
+
+		if (member->id != node->settings.node_id && member->role != MEMBER_SPARE)
+			addresses[count++] = member->client_address;
+	}
+	mp_put_array(into, "other_members", count);
+	for (uint32_t i = 0; i < count; i++)
+		mp_write_string(into, addresses[i]);
+}
+
 static void answer_hello(struct request *request)
 {
 	struct node *node = request->node;
@@ -101,7 +125,7 @@ static void answer_hello(struct request *request)
 	struct buffer result;
 
 	buffer_init(&result);
-	mp_write_map(&result, node->settings.max_feature_level != 0 ? 15 : 14);
+	mp_write_map(&result, node->settings.max_feature_level != 0 ? 16 : 15);
 	mp_put_string(&result, "server", "annal");
 	mp_put_string(&result, "version", version_text());
 	mp_put_u64(&result, "protocol", 1);
@@ -124,6 +148,7 @@ static void answer_hello(struct request *request)
 	if (node->settings.max_feature_level != 0)
 		mp_put_u64(&result, "level_hold", node->settings.max_feature_level);
 	write_features(&result);
+	write_other_members(&result, request);
 	answer(request, &result);
 }
 
@@ -156,7 +181,7 @@ void method_ping(struct request *request)
 
 	bool is_corrupt = store_is_corrupt(node->store);
 
-	mp_write_map(&result, 4u + status->disk_full + is_corrupt);
+	mp_write_map(&result, 5u + status->disk_full + is_corrupt);
 	mp_put_i64(&result, "time", clock_realtime_ns());
 	mp_put_u64(&result, "head", store_head(node->store));
 	mp_put_u64(&result, "last_event", store_last_event(node->store));
@@ -166,6 +191,7 @@ void method_ping(struct request *request)
 	}
 	if (is_corrupt)
 		mp_put_bool(&result, "corrupt", true);
+	write_other_members(&result, request);
 	answer(request, &result);
 }
 

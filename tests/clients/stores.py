@@ -136,11 +136,20 @@ class Three:
         others = [node for node in self.cluster.nodes.values() if node is not leader]
         return "annal://" + ",".join(node.address for node in [leader, *others]) + "?timeout_ms=50000"
 
+    def places(self):
+        return {"leader": self.cluster.leader().address}
+
     def fault(self, name, _step):
         if name == "heal":
             self.heal()
             return
         leader = self.cluster.leader()
+        if name in ("demote_followers", "promote_followers"):
+            role = "spare" if name == "demote_followers" else "voter"
+            for node in self.cluster.nodes.values():
+                if node is not leader:
+                    leader.call("cluster_assign", {"id": node.number, "role": role, "timeout_ms": 120000}, 130)
+            return
         if name == "remove_leader":
             self.cluster.wait_converged()  # a voter that was struck before is heard again
             self.remove(leader)

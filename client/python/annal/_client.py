@@ -224,9 +224,10 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         if metadata is not None and not isinstance(metadata, Mapping):
             raise TypeError(f"the metadata hook returned {metadata!r}: expected a dict or None")
         writes = to_writes(events, self._registry, metadata)
+        unwritten = expect_of(writes, expect) if expect is not None else []
         request: dict[str, Any] = {
             "writes": writes or None,
-            "checks": [*expect_of(writes, expect), *checks] or None if expect is not None else None,
+            "checks": [*unwritten, *checks] or None,
             "condition": condition_list(condition) if condition is not None else None,
             "checkpoint": checkpoint.to_wire() if checkpoint is not None else None,
         }

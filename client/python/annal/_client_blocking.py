@@ -137,7 +137,7 @@ class Client:
         initial: State,
         *,
         snapshot_every: int = 0,
-        snapshot_type: str = "",
+        snapshot_type: str | None = None,
         snapshot_codec: Any = None,
         timeout: float | None = None,
     ) -> Appended | None:
@@ -146,7 +146,8 @@ class Client:
         events for other streams.
 
         With `snapshot_every`, the state is stored as a JSON snapshot after that many events, and later updates start
-        from it. Change `snapshot_type` whenever you change `fold`; snapshots of other types are ignored.
+        from it. Snapshots of another `snapshot_type` are ignored, which is an error if their events were truncated.
+        The default type is derived from `fold`. If you set one, change it whenever you change `fold`.
 
         `snapshot_codec` is the state's type, such as a dataclass or dict[int, str], or a Codec. It defaults to the type
         of `initial`. If a snapshot would change the state, TypeError is raised before anything is appended."""

@@ -159,9 +159,10 @@ class Update:
             if (self.stream, "partial") not in self.notes and await self._is_truncated(first_version, deadline):
                 self._warn("partial", f"no snapshot was loaded, so the state lacks the events before {first_version}")
         elif snapshot["type"] != self.snapshot_type or not self._restore(snapshot):
+            # A snapshot without a type was stored by the application or an earlier release, for any default fold.
             if await self._is_truncated(first_version, deadline):
                 self._restore_unverified(snapshot, first_version)
-            else:
+            elif not (self.has_default_type and not snapshot["type"] and self._restore(snapshot)):
                 page = await _read_page(self.store, "read_stream", request, deadline)
                 if page.get("first_version", 1) != first_version:
                     return False

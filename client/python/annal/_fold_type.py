@@ -51,5 +51,7 @@ def _content(cell: Any) -> Any:
 
 @functools.lru_cache(maxsize=256)
 def _describe_code(code: CodeType) -> str:
-    constants = [sorted(map(repr, one)) if isinstance(one, frozenset) else _describe(one, DEPTH_MAX) for one in code.co_consts]
+    constants = [
+        sorted(map(repr, one)) if isinstance(one, frozenset) else _describe(one, DEPTH_MAX) for one in code.co_consts
+    ]
     return hashlib.sha256(code.co_code + ascii((code.co_names, constants)).encode()).hexdigest()

@@ -17,15 +17,15 @@ with each link in `changed` what the link says: open it, send `out`, close it, r
 from __future__ import annotations
 
 import random
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from . import _errors as errors
-from ._address import Address, split_node
+from ._address import Address, exposes_secret, split_node
 from ._codecs import Upcast
 from ._events import Event
 from ._link import BAD_MESSAGE, RESPONSE, Link, Owner, Writer
-from ._node import FIRST_CALL, HELLO, Call, Node
+from ._node import FIRST_CALL, HELLO, PING, Call, Node
 from ._places import Places
 from ._secure import CLOSED, Untrusted
 
@@ -38,6 +38,7 @@ ATTEMPTS_DIRECT = 4  # then any node may forward: its view of the leader is bett
 CHECK_SECONDS = 0.1  # how often silence is looked for
 ABSENT_SECONDS = 0.2  # nobody has looked at what came for so long: that is no silence of the nodes
 NODES_MAX = 32
+MEMBERS_SECONDS = 1.0  # how often a busy connection asks for the cluster's members
 
 WRITES = (
     *("append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"),
@@ -74,7 +75,7 @@ class Machine:
         self.places = Places()
         self.greeting: dict[str, Any] = {"client": "annal-python", "strict": True, **dict(address.greeting)}
         self.changed: dict[Link, None] = {}
-        self.nodes: list[Node] = []
+        self.nodes = [Node(self, node) for node in address.nodes[:NODES_MAX]]
         self.leader: Node | None = None
         self.current = 0  # the node that serves when there is a choice
         self.cluster = ""  # its name, when a node has told it
@@ -83,12 +84,13 @@ class Machine:
         self.subscriptions: dict[Subscription, None] = {}
         self.closed = False
         self.checks_state_after = 0.0  # until then, update() assumes that the leader rejects state checks
-        self.stream_notes: set[tuple[str, str | int]] = set()  # update()'s warnings, and versions that recreated streams
+        self.stream_notes: set[tuple[str, str | int]] = (
+            set()
+        )  # update()'s warnings, and versions that recreated streams
         self._msgid = FIRST_CALL
         self._deadline = float("inf")  # no call has an earlier one
         self._wanted = float("inf")  # when work() should have been called
-        for node in address.nodes:
-            self.add_node(node)
+        self._members_at = float("inf")  # when to ask for the members again; never, unless a node has listed them
 
     def sibling(self) -> Machine:
         """Return a machine for the same cluster and session, with connections of its own."""
@@ -157,27 +159,42 @@ class Machine:
 
     # ---- nodes ----
 
-    def add_node(self, address: str) -> Node | None:
+    def _learn(self, address: Any, members: Sequence[Any] = ()) -> Node | None:
+        """Return the node at an address that the cluster has named, or None if it must not be used."""
         for node in self.nodes:
             if node.address == address:
                 return node
-        if len(self.nodes) == NODES_MAX:
+        try:
+            named = self.address._replace(nodes=(address,))
+            split_node(address)
+        except (TypeError, ValueError):
+            return None
+        if not self.address.follow or (exposes_secret(named) and not exposes_secret(self.address)):
             return None
         node = Node(self, address)
-        self.nodes.append(node)
-        return node
+        if len(self.nodes) < NODES_MAX:
+            self.nodes.append(node)
+            return node
+        for place, former in enumerate(self.nodes):
+            if (
+                former.link is None
+                and former is not self.leader
+                and former.address not in (*self.address.nodes, *members)
+            ):
+                self.nodes[place] = node
+                return node
+        return None
 
     def learn_leader(self, address: Any) -> None:
-        if not isinstance(address, str) or not address:
-            return
-        try:
-            split_node(address)
-        except ValueError:
-            return
-        known = {node.address: node for node in self.nodes}
-        node = known.get(address) or (self.add_node(address) if self.address.follow else None)
-        if node is not None:
-            self.leader = node
+        self.leader = self._learn(address) or self.leader
+
+    def learn_members(self, answer: Any) -> None:
+        """Take the members from a response to hello or ping."""
+        members = answer.get("other_members") if isinstance(answer, dict) else None
+        if isinstance(members, list) and self.address.follow:
+            self._members_at = self.now + MEMBERS_SECONDS
+            for address in members:
+                self._learn(address, members)
 
     def prefer_another(self, node: Node) -> None:
         """When there is a choice, it is not this one from now on."""
@@ -319,6 +336,9 @@ class Machine:
             )
             call.finish(error=errors.TooLarge(text, told))
             return
+        if self.now >= self._members_at:
+            self._members_at = self.now + MEMBERS_SECONDS
+            self.write(node.link, self.writer.request(PING, "ping", {}))
         self.write(node.link, request)
         if not node.owes:
             node.owes, node.asked = True, self.now

@@ -124,7 +124,9 @@ class Node(Owner):
                 self.failed(farewell(message))
         elif message[1] == HELLO:
             self._take_greeting(message[2], message[3])
-        elif message[1] != PING:
+        elif message[1] == PING:
+            self.machine.learn_members(message[3])
+        else:
             call = self.in_flight.pop(message[1], None)
             if call is not None:  # else it has reached its deadline before
                 call.node = None
@@ -151,6 +153,7 @@ class Node(Owner):
         self.features = frozenset(answer.get("features") or ())
         self.version = str(answer.get("version"))
         self.message_bytes_max = (answer.get("limits") or {}).get("max_message", MESSAGE_BYTES_MAX)
+        self.machine.learn_members(answer)
         if answer.get("role") == "leader":
             self.machine.leader = self
         elif self.machine.leader in (None, self):

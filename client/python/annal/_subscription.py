@@ -220,6 +220,7 @@ class Subscription(Owner):
             else:
                 self._check_store(answer.get("cluster_id"))
                 if not self.ended:
+                    self.machine.learn_members(answer)
                     self._subscribe(answer.get("features") or ())
         elif error is not None:
             self._refused(error)
@@ -229,6 +230,7 @@ class Subscription(Owner):
             self._problems.clear()
             self._check_narrowed(bool(answer.get("narrowed")))
         elif msgid == STATE:
+            self.machine.learn_members(answer)
             self._check_leader(answer)
 
     def _check_narrowed(self, narrowed: bool) -> None:

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/format/feature_level.h"
+#include "client/tool/transfer/rate_limit.h"
 #include <sys/param.h>
 
 #define LEVEL_WAIT_MS 3000 /* a new cluster raises its feature level soon after it starts */
@@ -98,7 +99,8 @@ static void on_response(void *arg, enum annal_code code, const struct annal_appe
 		snprintf(append->outcome.message, sizeof append->outcome.message, "%s",
 			 error->message);
 		append->retry =
-			code == ANNAL_WRONG_EXPECTED_VERSION && learn_renumbered(import, error);
+			tool_rate_limit_hit(error) ||
+			(code == ANNAL_WRONG_EXPECTED_VERSION && learn_renumbered(import, error));
 	} else if (result->duplicate) {
 		for (uint32_t i = 0; i < append->count; i++)
 			batch->events[batch->done + i].position = result->first_position + i;

@@ -16,6 +16,7 @@
 #include "client/tool/shared/progress.h"
 #include "client/tool/transfer/compare.h"
 #include "client/tool/transfer/documents.h"
+#include "client/tool/transfer/rate_limit.h"
 #include <inttypes.h>
 #include <sys/param.h>
 #include <unistd.h>
@@ -99,6 +100,7 @@ static bool has_responded(struct import *import, const struct annal_error *outco
 		import->acknowledged_ns = import->waiting_since_ns = now_ns;
 		return true;
 	}
+	import->waiting_since_ns = MAX(import->waiting_since_ns, tool_rate_limit_hit_ns());
 	if (!import->stop && (now_ns - import->waiting_since_ns) / 1000000000 >= (int64_t)limit) {
 		tool_progress_clear();
 		tool_complain("import: stopped because no append was acknowledged for %" PRIu64
@@ -347,6 +349,8 @@ void import_document(struct import *import)
 			return;
 		tool_documents_import(import->tool->client, &document->line, batch->bytes.data,
 				      &is_duplicate, &outcome);
+		if (outcome.code == ANNAL_OVERLOADED)
+			(void)tool_rate_limit_hit(annal_client_error(import->tool->client));
 	} while (!has_responded(import, &outcome));
 	if (outcome.code == ANNAL_OK) {
 		import->duplicates += is_duplicate;

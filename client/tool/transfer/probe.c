@@ -2,9 +2,7 @@
 
 #include "base/limits.h"
 #include "base/memory.h"
-#include "base/mp_tree.h"
-#include "client/tool/shared/progress.h"
-#include "client/tool/shared/tool.h"
+#include "client/tool/transfer/rate_limit.h"
 #include <stdio.h>
 
 #define IMPOSSIBLE_VERSION (LIMIT_POSITION - 1)
@@ -14,27 +12,11 @@ struct probe_round {
 	bool is_limited;
 };
 
-/* Returns whether the request hit a rate limit and should be repeated. Reports that once. */
-static bool waits_for_limit(const struct annal_error *error)
-{
-	static bool reported;
-	MP_UNPACK(fields, span_of(error->fields.data, error->fields.size));
-
-	if (!mp_equals(mp_get(fields, "reason"), "account_limit") || tool_interrupted)
-		return false;
-	if (!reported) {
-		tool_progress_clear();
-		tool_complain("import: waiting to check for stored events: %s", error->message);
-	}
-	reported = true;
-	return true;
-}
-
 static void note_failure(struct probe_round *round, const struct annal_error *error)
 {
 	struct annal_error *failure = round->failure;
 
-	round->is_limited |= waits_for_limit(error);
+	round->is_limited |= tool_rate_limit_hit(error);
 	if (failure->code != ANNAL_OK)
 		return;
 	failure->code = error->code;
@@ -112,7 +94,7 @@ bool tool_probe_none(struct annal_client *client, const struct tool_probe *probe
 
 	do
 		code = annal_append(client, &append, NULL);
-	while (code == ANNAL_OVERLOADED && waits_for_limit(annal_client_error(client)));
+	while (code == ANNAL_OVERLOADED && tool_rate_limit_hit(annal_client_error(client)));
 	memory_free(events);
 	memory_free(writes);
 	return code == ANNAL_WRONG_EXPECTED_VERSION;

@@ -9,7 +9,14 @@ import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { type Appender, type AppendOptions, eventList } from "./append.js";
 import { type Codec, checkCodec, decodeBytes, encode } from "./codecs.js";
-import { AccessDenied, AnnalError, ConditionFailed, InvalidArgument, StreamDeleted, WrongExpectedVersion } from "./errors.js";
+import {
+  AccessDenied,
+  AnnalError,
+  ConditionFailed,
+  InvalidArgument,
+  StreamDeleted,
+  WrongExpectedVersion,
+} from "./errors.js";
 import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
@@ -178,7 +185,6 @@ async function restore(result: Folded, stream: string, snapshot: Answer, codec: 
     return false;
   }
   result.folded = result.restored = snapshot.version;
-  result.type = snapshot.type;
   return true;
 }
 
@@ -217,10 +223,13 @@ async function foldStream(
     if (isNew && (await isTruncated(requests, stream, page, options())))
       warnOnce("partial", `no snapshot was loaded, so the state lacks the events before ${firstVersion}`);
   } else if (snapshot.type !== type || !(await restore(result, stream, snapshot, snapshotCodec))) {
+    // A snapshot without a type was stored by the application or an earlier release, for any default fold.
+    const isForAnyFold = how.snapshotType === undefined && snapshot.type === "";
     if (await isTruncated(requests, stream, page, options())) {
       await restoreUnverified(result, stream, page, how);
+      result.type = snapshot.type;
       warnOnce("unverified", `its snapshot may be of another fold; if it is not, pass snapshotType: "${result.type}"`);
-    } else {
+    } else if (!(isForAnyFold && (await restore(result, stream, snapshot, snapshotCodec)))) {
       page = await read(1);
       if (page.first_version !== firstVersion) return null;
     }

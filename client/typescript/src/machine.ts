@@ -29,7 +29,7 @@ import {
   WrongExpectedVersion,
 } from "./errors.js";
 import { Link, type Owner, Writer } from "./link.js";
-import { type Call, FIRST_CALL, HELLO, Node } from "./node.js";
+import { type Call, FIRST_CALL, HELLO, Node, PING } from "./node.js";
 import { EventReader } from "./reader.js";
 import type { Subscription } from "./subscription.js";
 
@@ -39,6 +39,7 @@ const ATTEMPTS_DIRECT = 4; // then any node may forward: its view of the leader 
 const CHECK_MS = 100; // how often silence is looked for
 const ABSENT_MS = 200; // nobody has looked at what came for so long: that is no silence of the nodes
 const NODES_MAX = 32;
+const MEMBERS_MS = 1000; // how often a busy connection asks for the cluster's members
 
 const WRITES = [
   ...["append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"],
@@ -85,6 +86,7 @@ export class Machine {
   checksStateAfter = 0; // until then, update() assumes that the leader rejects state checks
   readonly streamNotes = new Set<string>(); // update()'s warnings, and versions that recreated streams
   private msgid = FIRST_CALL;
+  private membersAt = Number.POSITIVE_INFINITY; // when to ask for the members again; never, unless a node listed them
   private deadline = Number.POSITIVE_INFINITY; // no call has an earlier one
   private wanted = Number.POSITIVE_INFINITY; // when work() should have been called
 
@@ -93,7 +95,7 @@ export class Machine {
     readonly reader = new EventReader(),
     readonly warn: (message: string) => void = () => {},
   ) {
-    for (const node of address.nodes) this.addNode(node);
+    for (const node of address.nodes.slice(0, NODES_MAX)) this.nodes.push(new Node(this, node));
     // Credentials before the @ are rejected instead. Those in options have always been accepted.
     if (address.nodes.some((node) => exposesSecret(address, node))) {
       warn("the URL's password or token is sent without encryption; start the URL with annals://");
@@ -153,26 +155,37 @@ export class Machine {
 
   // ---- nodes ----
 
-  private addNode(address: string): Node | null {
+  /** Returns the node at an address that the cluster has named, or null if it must not be used. */
+  private learn(address: unknown, members: readonly unknown[] = []): Node | null {
+    if (typeof address !== "string") return null;
     const known = this.nodes.find((node) => node.address === address);
     if (known) return known;
-    if (this.nodes.length === NODES_MAX) return null;
+    try {
+      splitNode(address);
+    } catch {
+      return null;
+    }
+    const isExposed = this.address.nodes.some((node) => exposesSecret(this.address, node));
+    if (!this.address.follow || (exposesSecret(this.address, address) && !isExposed)) return null;
+    const kept = [...this.address.nodes, ...members];
+    const isFormer = (node: Node) => node.link === null && node !== this.leader && !kept.includes(node.address);
+    const place = this.nodes.length < NODES_MAX ? this.nodes.length : this.nodes.findIndex(isFormer);
+    if (place < 0) return null;
     const node = new Node(this, address);
-    this.nodes.push(node);
+    this.nodes[place] = node;
     return node;
   }
 
   learnLeader(address: unknown): void {
-    if (typeof address !== "string" || !address) return;
-    try {
-      splitNode(address);
-    } catch {
-      return;
-    }
-    const known = this.nodes.find((node) => node.address === address);
-    const mayFollow = this.address.follow && !exposesSecret(this.address, address);
-    const node = known ?? (mayFollow ? this.addNode(address) : null);
-    if (node) this.leader = node;
+    this.leader = this.learn(address) ?? this.leader;
+  }
+
+  /** Takes the members from a response to hello or ping. */
+  learnMembers(answer: Record<string, unknown> | null): void {
+    const members = answer?.other_members;
+    if (!Array.isArray(members) || !this.address.follow) return;
+    this.membersAt = this.now + MEMBERS_MS;
+    for (const address of members) this.learn(address, members);
   }
 
   /** When there is a choice, it is not this one from now on. */
@@ -313,6 +326,10 @@ export class Machine {
       return;
     }
     this.write(node.link as Link, request);
+    if (this.now >= this.membersAt) {
+      this.membersAt = this.now + MEMBERS_MS;
+      this.write(node.link as Link, this.writer.request(PING, "ping", {}));
+    }
     if (!node.owes) {
       node.owes = true;
       node.asked = this.now;

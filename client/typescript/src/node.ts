@@ -13,7 +13,7 @@ const DEAD_MS = 2000; // of silence although it was pinged
 const RETRY_MS = [25, 800] as const; // before a node is connected to again: first, most
 
 export const HELLO = 0; // message ids
-const PING = 1;
+export const PING = 1;
 export const FIRST_CALL = 2;
 
 export interface CallOptions {
@@ -120,7 +120,9 @@ export class Node implements Owner {
       if (message[1] === "error") this.broken(farewell(message)); // its last word
     } else if (message[1] === HELLO) {
       this.takeGreeting(message[2], message[3]);
-    } else if (message[1] !== PING) {
+    } else if (message[1] === PING) {
+      this.machine.learnMembers(message[3]);
+    } else {
       const call = this.inFlight.get(message[1]);
       if (call === undefined) return; // it has reached its deadline before
       this.inFlight.delete(message[1]);
@@ -146,6 +148,7 @@ export class Node implements Owner {
     this.version = String(answer.version);
     const limits = answer.limits as { max_message?: unknown } | null | undefined;
     this.messageBytesMax = Number(limits?.max_message ?? MESSAGE_BYTES_MAX);
+    this.machine.learnMembers(answer);
     if (answer.role === "leader") {
       this.machine.leader = this;
     } else if (this.machine.leader === null || this.machine.leader === this) {

@@ -237,7 +237,9 @@ export class Subscription implements Owner {
         this.broken("the node does not support skipping erased events; upgrade it");
       } else {
         this.checkStore(answer.cluster_id);
-        if (!this.ended) this.subscribe(features);
+        if (this.ended) return;
+        this.machine.learnMembers(answer);
+        this.subscribe(features);
       }
     } else if (error !== null && error !== undefined) {
       this.refused(error);
@@ -247,6 +249,7 @@ export class Subscription implements Owner {
       this.problems.clear();
       this.checkNarrowed(answer.narrowed === true);
     } else if (msgid === STATE) {
+      this.machine.learnMembers(answer);
       this.checkLeader(answer);
     }
   }

@@ -38,7 +38,7 @@ struct annal_strings strings(const json_t *list)
 
 	for (size_t i = 0; i < strings.count; i++)
 		items[i] = json_string_value(json_array_get(list, i));
-	strings.items = items;
+	strings.items = list != NULL ? items : NULL;
 	return strings;
 }
 

@@ -119,6 +119,8 @@ class Importer:
             try:
                 return self.store.call("append", request, write=True, needs="first_version", timeout=CALL_SECONDS)
             except errors.Unavailable as error:
+                if error.fields.get("reason") == "account_limit":  # the cluster responds, and the limit will pass
+                    started = time.monotonic()
                 if time.monotonic() - started > GIVE_UP_SECONDS:
                     raise
                 self.table.source.yield_to_others()
