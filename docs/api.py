@@ -1,7 +1,8 @@
-"""Reads the API description, node/http/openapi.json, and writes the protocol reference's parameter tables from it."""
+"""Reads the API description, node/http/openapi.json, and writes the reference pages' tables from it."""
 
 import json
 import re
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +10,13 @@ Schema = dict[str, Any]
 
 DESCRIPTION_PATH = "node/http/openapi.json"
 BLOCK = re.compile(r"(<!-- Generated from openapi\.json: (\w+) -->\n).*?(<!-- End of generated text -->\n)", re.S)
+# The same markers, but around a table that belongs to no method. Its title has several words.
+SUMMARY = re.compile(
+    r"(<!-- Generated from openapi\.json: (\w+ [\w ]+) -->\n).*?(<!-- End of generated text -->\n)", re.S
+)
+PARAMETER_HEADER = "| Parameter | Type | Description |\n|---|---|---|\n"
+# A parameter that this many methods describe in the same words is described once.
+SHARED_BY_MIN = 3
 # The reference explains these once, for all methods.
 COMMON_PARAMETERS = ("timeout_ms", "forward")
 # Higher maximums are those of the integer type, which the tables leave out.
@@ -60,20 +68,54 @@ class Api:
             return "`{" + ", ".join(marked(name, schema) for name in schema["properties"]) + "}`"
         return str(kind)
 
-    def table(self, method: str) -> str:
-        rows = [
-            f"| `{marked(name, self.request(method))}` | {self.type_text(schema)} | {description_text(schema)} |\n"
+    def rows(self, method: str) -> dict[str, str]:
+        """Returns the type and description cells of each parameter."""
+        return {
+            name: f"{self.type_text(schema)} | {description_text(schema)}"
             for name, schema in self.parameters(method).items()
             if name not in COMMON_PARAMETERS
+        }
+
+    def shared_rows(self) -> dict[str, str]:
+        """Returns the most frequent cells of each parameter that several methods share."""
+        shared: dict[str, str] = {}
+        for (name, cells), count in Counter(
+            row for one in self.methods for row in self.rows(one).items()
+        ).most_common():
+            if count >= SHARED_BY_MIN:
+                shared.setdefault(name, cells)
+        return shared
+
+    def shared_table(self) -> str:
+        return PARAMETER_HEADER + "".join(
+            f"| `{name}` | {cells} |\n" for name, cells in sorted(self.shared_rows().items())
+        )
+
+    def index(self) -> str:
+        groups: dict[str, list[str]] = {}
+        for name, method in self.methods.items():
+            groups.setdefault(method["tags"][0], []).append(f"[`{name}`](#{name})")
+        rows = (f"| {group} | {' '.join(links)} |\n" for group, links in groups.items())
+        return "| Group | Methods |\n|---|---|\n" + "".join(rows)
+
+    def table(self, method: str) -> str:
+        rows, request, shared = self.rows(method), self.request(method), self.shared_rows()
+        own = [
+            f"| `{marked(name, request)}` | {cells} |\n" for name, cells in rows.items() if shared.get(name) != cells
         ]
-        table = "".join(["| Parameter | Type | Description |\n|---|---|---|\n", *rows, "\n"]) if rows else ""
+        common = [f"`{marked(name, request)}`" for name, cells in rows.items() if shared.get(name) == cells]
+        table = "".join([PARAMETER_HEADER, *own, "\n"]) if own else ""
+        if common:
+            table += f"[Common parameters](#common-parameters): {', '.join(common)}. "
         grant = self.methods[method]["x-grant"]
         required = f"Required grant: `{grant}`." if grant else "No grant is required."
         details = self.methods[method].get("x-grant-details")
         return table + (f"{required} {details}\n" if details else f"{required}\n")
 
     def with_tables(self, page: str) -> str:
-        """Returns the text of the protocol reference with all generated blocks up to date."""
+        """Returns the text of a reference page with all generated blocks up to date."""
+        summaries = {"method index": self.index, "common parameters": self.shared_table}
+        page = SUMMARY.sub(lambda block: f"{block[1]}\n{summaries[block[2]]()}\n{block[3]}", page)
         return BLOCK.sub(lambda block: f"{block[1]}\n{self.table(block[2])}\n{block[3]}", page)
 
 
@@ -96,7 +138,9 @@ def description_text(schema: Schema) -> str:
     sentences = [schema["description"]]
     if "default" in schema:
         default = schema["default"]
-        sentences.append(f"Defaults to {default:,}." if isinstance(default, int) else f'Defaults to `"{default}"`.')
+        sentences.append(
+            f"Defaults to {default:,}." if type(default) is int else f"Defaults to `{json.dumps(default)}`."
+        )
     if "x-manual" in schema:
         sentences.append(f"[Details](../{schema['x-manual']}).")
     return " ".join(sentences).removesuffix(".")
