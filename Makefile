@@ -127,8 +127,6 @@ $$(B)/unit/$(1)/%: $$(B)/tests/unit/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1))
 	@mkdir -p $$(@D)
 	@echo "  LINK  $$@"
 	@$$(LINK) $$(FAST_LINKER) -o $$@ $$^ -lcmocka $$(LIBS_$(1))
-unit-$(1): $$(filter run-unit/$(1)/%,$$(UNIT_RUNS))
-.PHONY: unit-$(1)
 endef
 $(foreach module,$(MODULES),$(eval $(call unit_rules,$(module))))
 .SECONDARY:
@@ -139,7 +137,7 @@ $(UNIT_RUNS): run-unit/%: $(B)/unit/%
 	    { status=$$?; echo "$< ended with $$status (124: after $(UNIT_SECONDS) s)"; exit 1; }
 .PHONY: $(UNIT_RUNS)
 
-unit: $(MODULES:%=unit-%)
+unit: $(filter run-unit/$(LAYER)%,$(UNIT_RUNS))
 unit-programs: $(UNIT_TESTS)
 .PHONY: unit-programs
 
@@ -191,7 +189,7 @@ $(EXAMPLES): $(B)/%: $(B)/examples/%.o $(LIB_A)
 	@echo "  LINK  $@"
 	@$(LINK) -o $@ $^ $(LIBS_library)
 
-.PHONY: always all unit check check-all demo bench deps deps-build deps-test asan tsan install help clean
+.PHONY: always all unit check check-long check-all demo bench deps deps-build deps-test asan tsan install help clean
 all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 
 # ---- packages: what is missing is installed, with sudo when not root ----
@@ -229,6 +227,17 @@ demo: deps-build
 
 check: deps-test-packages
 	@tests/check.sh
+
+# Longer runs of the randomized suites, the full static analysis, and the KurrentDB clients that are slow to install.
+check-long: all $(B)/model/shifted_clock.so
+	@$(MAKE) --no-print-directory compat TESTS='long_upgrade long_clients'
+	@$(MAKE) --no-print-directory check-kurrent-java check-kurrent-rust
+	@$(MAKE) --no-print-directory lint-c TIDY_STATES=225000
+	@$(MODEL) --seeds 4 --steps 40
+	@$(MODEL) --only long_catch_up slow_collector busy_reads catch_up_under_erasures
+	@$(POINT_IN_TIME) --points 150
+	@$(MAKE) --no-print-directory sim-whole SEEDS=101-200
+	@$(MAKE) --no-print-directory faults ARGS='--short --seconds 30'
 
 # Runs every part, even after one has failed.
 check-all:
@@ -312,60 +321,27 @@ clean:
 	rm -rf build
 
 define HELP
-Build and install
-  make                    build annald, annal, libannal.a and libannal.so in $(B)
+  make                    build annald, annal and libannal in $(B)
   make deps               install the missing build and test dependencies
-  make demo               start three nodes, import events, kill the leader, and verify that nothing was lost
-  make install            install the programs and the library              PREFIX=/usr/local DESTDIR=
-  make deb                build Debian packages in build/packages
-  make tarball            build an archive for other Linux systems
-  make wheel              build a Python wheel that contains annald and annal
+  make demo               start three nodes, kill the leader, and lose nothing
+  make install            install programs and library (PREFIX=/usr/local)
+  make deb|tarball|wheel  build a package in build/packages
 
-Test
-  make check              lint, unit and system tests, and samples of the slower suites
-  make check-integration  packages, frameworks, PostgreSQL, web UI, OpenAPI, Prometheus, ASan    ONLY=check-page
-  make check-long         eight fault scenarios, upgrades with killed nodes, and the long model test
-  make check-all          all three of the above
-  make hunt               look for new faults with fresh random seeds       MINUTES=60
+Test (docs/internals/testing.md lists every suite)
+  make check              lint, unit and system tests: about 12 minutes
+  make check-integration  packages, frameworks, web UI, ASan (ONLY=check-page)
+  make check-all          both, and the long-running suites
+  make hunt               look for new faults with fresh seeds (MINUTES=60)
+  make lint|unit|system   one part of `make check` (LAYER=raft, TESTS=test_append)
+  make sim|sim-whole      simulate faults (SEEDS=1-200)
 
-Single suites (see docs/internals/testing.md)
-  make lint               check layers, formatting, static analysis and types
-  make unit               unit tests; one program: make run-unit/storage/test_erasure
-  make system             system tests with real processes                  TESTS=test_append
-  make check-clients      the cases that all clients share                  CLIENT=python CASES='lost frozen'
-  make compat             compatibility with earlier releases               TESTS=test_upgrade
-  make check-packages     install the packages in a minimal Debian system   SUITES='bookworm trixie'
-  make check-entry-points the image, Compose and Kubernetes files           TESTS=KubernetesTest
-  make check-frameworks   framework adapters and the PostgreSQL import      FRAMEWORK=emmett
-  make check-page         the web UI in Chromium                            TESTS=EventsTest
-  make check-openapi      Schemathesis and a generated client               SEED=1
-  make monitoring         the alerts and the dashboard, with Prometheus
-  make sim                simulate replication under faults                 SEEDS=1-5000 or SIM_SECONDS=600
-  make sim-whole          simulate complete nodes and clients               SEEDS=1-200
-  make sim-mutants        check that the simulator detects injected bugs; also sim-whole-mutants
-  make model              compare real nodes with an independent model      ARGS='--seed 7 --seeds 20'
-  make failover           kill, freeze and restart nodes under load         ARGS='--seconds 600'
-  make faults             inject disk, network, clock and process faults    ARGS='--list' or ARGS='--budget 60'
-  make fail-loops         fail each allocation and system call in turn      ARGS='--work node --kinds open'
-  make fuzz               run the fuzzers                                   FUZZ_SECONDS=60 FUZZ=fuzz_wire
-  make asan, make tsan    run tests under the address or thread sanitizer
-  make valgrind           run tests under Memcheck                          ARGS='--only base/test_buffer,system'
-  make cov                write a branch coverage report to build/cov/index.html
-
-Benchmark (see tests/bench/README.md)
-  make bench              measure a local cluster against the previous run  BENCH='--seconds 5'
-  make bench-grpc         compare KurrentDB's gRPC API with the native protocol
-  make bench-pairs        compare this build with another one               BEFORE=DIR ROWS= PAIRS=4
-  make bench-peers        compare with NATS, Kafka, etcd, UmaDB, PostgreSQL and Redis    PEERS= ROWS=
-  make bench-groups       compare consumer groups with NATS and Kafka       PEERS= ROWS= SIZE=
-  make bench-large        measure a store that is larger than memory
-  make bench-figures      update the benchmark results in the manual (30 minutes on an idle machine)
-  make soak               check memory use under sustained full load        SECONDS=600
+Measure (tests/bench/README.md lists every benchmark)
+  make bench              measure a local cluster against the previous run
+  make bench-peers        compare with NATS, Kafka, etcd and others
 
 Develop
   make format             format the sources
   make docs               regenerate the reference pages
-  make compile_commands.json    write a compilation database for clangd
   make clean              remove the build directory
 endef
 

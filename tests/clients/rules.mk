@@ -1,6 +1,5 @@
 # check-clients: the cases that all clients share, and what single clients have beside them.
 #         CLIENT=python CASES='lost frozen' runs those of one client with such a word in their names.
-# bench-python, bench-typescript: how fast that client is, on one node.
 #         The TypeScript client is left out where there is no npm.
 CLIENT_C := $(B)/client-c
 $(B)/tests/clients/c/%.o: COMPILE += -Iclient/c
@@ -12,14 +11,7 @@ check-clients: all $(CLIENT_C)
 	@$(if $(filter-out python c,$(or $(CLIENT),all)),! command -v npm >/dev/null || tests/clients/typescript/build.sh)
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/clients/run.py $(CLIENT:%=--client %) $(CASES)
 
-bench-python: all
-	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=client/python $(PYTHON) tests/clients/python/bench.py
-
-bench-typescript: all
-	@tests/clients/typescript/build.sh
-	@ANNAL_BIN_DIR=$(abspath $(B)) NODE_PATH=build/typescript/user/node_modules node tests/clients/typescript/bench.js
-
-.PHONY: check-clients bench-python bench-typescript
+.PHONY: check-clients
 
 # check-typescript-package: the TypeScript package in projects outside the checkout, with zod, SQLite and PostgreSQL.
 INTEGRATION_SUITES += check-typescript-package

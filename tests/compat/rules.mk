@@ -1,6 +1,5 @@
 # compat: what was released keeps working: its data, programs, commands, settings, and nodes beside new ones.
 #         TESTS='test_data test_upgrade.UpgradeTest' runs these alone.
-# compat-long: upgrades whose nodes are killed, for ANNAL_COMPAT_SECONDS=120, and mixed clients under faults; a part of check-long.
 # check-rollback: an upgrade with max-feature-level is rolled back under load; a part of check-integration.
 # compat-release: the set of files that later versions are tested with.
 #         NAME=v1.0 BUILD=DIR   with annald and annal built from that commit or tag
@@ -21,11 +20,6 @@ compat-programs: all
 compat: all
 	@$(COMPAT) $(TESTS)
 
-compat-long: all
-	@$(COMPAT) long_upgrade long_clients
-
-check-long: compat-long
-
 check-rollback: all
 	@$(COMPAT) rollback
 
@@ -34,4 +28,4 @@ INTEGRATION_SUITES += check-rollback
 compat-release:
 	@ANNAL_BIN_DIR=$(abspath $(BUILD)) $(PYTHON) tests/compat/make_release.py $(BUILD) $(NAME)
 
-.PHONY: check-rollback compat compat-programs compat-long compat-release
+.PHONY: check-rollback compat compat-programs compat-release

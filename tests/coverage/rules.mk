@@ -2,7 +2,6 @@
 #      system tests, in a build that counts; a table, build/cov/index.html and build/cov/summary.json. Fails when
 #      a folder has less than tests/coverage/report.py says.
 #      COV_SEEDS=1-100   COV_SYSTEM='test_append test_trim'
-# cov-report: the table alone, of what was counted since the last build.
 COV_BUILD  := build/cov
 COV_SEEDS  ?= 1-15
 COV_FAILS  ?= 40
@@ -14,26 +13,20 @@ COV_ROWS   := none all-clamp all-barrier all-hold all-commit all-serial all-jump
 # Unoptimized, and perhaps beside other work: nothing here is about time.
 COV_MAKE   := $(MAKE) --no-print-directory -j2 FLAVOUR=cov UNIT_SECONDS=3600
 
-PACKAGES_COV := gcovr
-deps-cov: deps-test
-	@cluster/install-packages.sh $(PACKAGES_COV)
-
 # The first rounds by chance take the branches that the last ones do.
 cov: export UNIT_PERCENT ?= 25
 # A node that is killed while it writes its counters leaves some that others cannot add to: they say so here, and not
 # among what they tell their users, which tests read.
 cov: export GCOV_ERROR_FILE := $(abspath $(COV_BUILD))/counters.log
 # What ran before does not count, nor what was built of other sources: gcovr fails when they differ.
-cov: deps-cov
+cov: deps-test
+	@cluster/install-packages.sh gcovr
 	@rm -rf $(COV_BUILD)
 	@$(COV_MAKE) unit
 	@$(COV_MAKE) sim SEEDS=$(COV_SEEDS)
 	@for rows in $(COV_ROWS); do $(COV_BUILD)/sim --seeds 1-2 --rows $$rows --expect-violation >/dev/null 2>&1 || true; done
 	@$(COV_MAKE) fail-check FAIL_SAMPLE=$(COV_FAILS) FAIL_CHECK='$(FAIL_CHECK),member'
 	@$(COV_MAKE) system TESTS='$(COV_SYSTEM)'
-	@$(MAKE) --no-print-directory cov-report
+	@$(PYTHON) tests/coverage/report.py $(COV_BUILD)
 
-cov-report:
-	@$(PYTHON) tests/coverage/report.py $(COV_BUILD) $(ARGS)
-
-.PHONY: cov cov-report deps-cov
+.PHONY: cov

@@ -1,6 +1,5 @@
 # faults: real processes under every kind of fault, then the checker; a table and a report in HTML.
 #         ARGS='--list' shows the cells, ARGS='--cells kill,partition+kill --seconds 60 --nodes 5'
-# check-long: what takes longer than `make check` may: eight cells of faults, 30 seconds each.
 INTERPOSE := $(B)/faults/interpose.so
 
 $(INTERPOSE): $(B)/tests/faults/interpose.o $(B)/tests/faults/interpose_disk.o $(B)/tests/faults/journal.o
@@ -8,17 +7,11 @@ $(INTERPOSE): $(B)/tests/faults/interpose.o $(B)/tests/faults/interpose_disk.o $
 	@echo "  LINK  $@"
 	@$(LINK) -shared -o $@ $^
 
-# Whether the tools do what they are taken to do: a minute that saves a wrong verdict.
-faults-tools: all $(INTERPOSE)
+# The fault injectors are tested first, so that a broken one cannot make a scenario pass.
+faults: all $(INTERPOSE)
 	@ANNAL_BIN_DIR=$(abspath $(B)) ANNAL_INTERPOSE=$(abspath $(INTERPOSE)) $(PYTHON) tests/faults/test_faults.py
 	@$(PYTHON) tests/faults/test_fabric.py
-
-faults: faults-tools
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/faults/run --interpose $(abspath $(INTERPOSE)) $(ARGS)
-
-check-long: faults-tools
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/faults/run --interpose $(abspath $(INTERPOSE)) \
-	    --short --seconds 30 $(ARGS)
 
 # check-second-site: runs the commands of the second-site runbook in private namespaces. It needs root or sudo.
 #         OUTAGE_SECONDS=600 keeps the link down for at least that long.
@@ -30,4 +23,4 @@ check-second-site: all
 	@$$([ "$$(id -u)" = 0 ] || echo sudo) env ANNAL_BIN_DIR=$(abspath $(B)) OUTAGE_SECONDS=$(OUTAGE_SECONDS) \
 	    unshare --pid --fork --kill-child --mount-proc $(PYTHON) -B tests/faults/test_second_site.py
 
-.PHONY: faults check-long faults-tools check-second-site
+.PHONY: faults check-second-site

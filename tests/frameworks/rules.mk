@@ -27,15 +27,4 @@ check-moving: all $(FRAMEWORKS)/.complete
 	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/frameworks $(FRAMEWORKS)/bin/python -m unittest --verbose \
 	    $(or $(TESTS),test_postgres test_postgres_history)
 
-# The figure of docs/guides/migrating.md.
-bench-moving: all $(FRAMEWORKS)/.complete
-	@tests/integration/unpack-server.sh postgresql
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(FRAMEWORKS)/bin/python tests/frameworks/bench_postgres.py
-
-# Decisions on annal and on other stores of the framework.     SECONDS=5
-bench-boundaries: all $(FRAMEWORKS)/.complete
-	@tests/integration/unpack-server.sh postgresql
-	@ANNAL_BIN_DIR=$(abspath $(B)) tests/bench/peers/namespace.py $(FRAMEWORKS)/bin/python \
-	    tests/frameworks/bench_boundaries.py $(if $(filter command%,$(origin SECONDS)),$(SECONDS))
-
-.PHONY: check-frameworks check-eventsourcing check-emmett check-moving bench-moving bench-boundaries
+.PHONY: check-frameworks check-eventsourcing check-emmett check-moving

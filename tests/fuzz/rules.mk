@@ -3,9 +3,8 @@
 # clang in a folder of its own.
 #
 #   make fuzz            run each target for FUZZ_SECONDS, FUZZ_JOBS at a time (default: one for each processor),
-#                        then a table; FUZZ='fuzz_<what> …' picks some
-#   make fuzz-replay     run each target over its seeds only: part of `make check-integration`
-#   make fuzz-minimise   make seeds of what the runs have grown, where it reaches something new
+#                        then a table; FUZZ='fuzz_<what> …' picks some. FUZZ_MODE=replay runs only the seeds, and
+#                        FUZZ_MODE=minimise makes seeds of the grown inputs that reach new code
 #   make fuzz-seeds      write the seeds that are made by a script (tests/fuzz/make_*_corpus.py), and pack plain files
 #   make fuzz-afl        build the targets for AFL++ instead, with FUZZ_AFL_CC; their seeds are in $(B)/afl/seeds/
 #
@@ -38,31 +37,22 @@ $$(B)/fuzz/$(1)/%: $$(B)/tests/fuzz/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1):$$(B)/clie
 endef
 $(foreach module,$(MODULES),$(eval $(call fuzz_link_rules,$(module))))
 
-# The three below run inside the recursive make, where B is the fuzzing folder.
+# The two below run inside the recursive make, where B is the fuzzing folder.
 FUZZ_RUN = @test -n "$^" || { echo "no fuzz target is called $(FUZZ)" >&2; exit 1; }; \
 	$(PYTHON) tests/fuzz/run.py --build $(B) --jobs $(FUZZ_JOBS)
 
 fuzz-run: $(FUZZ_TARGETS)
-	$(FUZZ_RUN) --seconds $(FUZZ_SECONDS) $^
+	$(FUZZ_RUN) $(if $(filter minimise,$(FUZZ_MODE)),--minimise $(FUZZ_SEED_BYTES),--seconds $(FUZZ_SECONDS)) $^
 
 fuzz-run-seeds: $(FUZZ_TARGETS)
 	$(FUZZ_RUN) --seeds-only $^
 
-fuzz-run-minimise: $(FUZZ_TARGETS)
-	$(FUZZ_RUN) --minimise $(FUZZ_SEED_BYTES) $^
-
 fuzz-build: $(FUZZ_TARGETS)
-
-fuzz:
-	@+$(FUZZ_MAKE) fuzz-run
 
 # The replay shares its objects with asan-short. They lack the coverage instrumentation, which only the search for new
 # inputs uses.
-fuzz-replay:
-	@+$(SANITIZED_MAKE) fuzz-run-seeds
-
-fuzz-minimise:
-	@+$(FUZZ_MAKE) fuzz-run-minimise
+fuzz:
+	@+$(if $(filter replay,$(FUZZ_MODE)),$(SANITIZED_MAKE) fuzz-run-seeds,$(FUZZ_MAKE) fuzz-run)
 
 fuzz-afl:
 	@+$(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_AFL_CC) B=$(B)/afl fuzz-build
@@ -72,5 +62,5 @@ fuzz-seeds:
 	@for script in tests/fuzz/make_*_corpus.py; do $(PYTHON) $$script || exit 1; done
 	@tests/fuzz/seeds.py pack
 
-.PHONY: fuzz fuzz-replay fuzz-minimise fuzz-afl fuzz-seeds fuzz-build
-.PHONY: fuzz-run fuzz-run-seeds fuzz-run-minimise
+.PHONY: fuzz fuzz-afl fuzz-seeds fuzz-build
+.PHONY: fuzz-run fuzz-run-seeds

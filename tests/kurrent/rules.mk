@@ -55,6 +55,5 @@ check-kurrent-java: all $(KURRENT_CLIENTS)/java/.complete
 check-kurrent-rust: all $(KURRENT_CLIENTS)/rust/.complete
 	@$(KURRENT_RUN) $(PYTHON) tests/kurrent/test_compiled.py --verbose $(or $(TESTS),Rust)
 
-check-long: check-kurrent-java check-kurrent-rust
 
 .PHONY: check-kurrent-go check-kurrent-python check-kurrent-node check-kurrent-java check-kurrent-rust

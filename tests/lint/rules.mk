@@ -33,10 +33,6 @@ lint-c: lint-tools $(LIBRAFT_READY) $(KURRENT_SCHEMA)
 	    -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
 	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) $(NANOPB_INCLUDE) -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
 
-lint-c-long:
-	@$(MAKE) --no-print-directory lint-c TIDY_STATES=225000
-check-long: lint-c-long
-
 lint: lint-tools
 	@$(PYTHON) tests/lint/test_lint.py --quiet
 	@$(PYTHON) tests/lint/lint.py
@@ -58,4 +54,4 @@ format: lint-tools
 	@$(BIOME) check --write
 	@tests/page/lint.sh check --write
 
-.PHONY: lint lint-c lint-c-long lint-tools format
+.PHONY: lint lint-c lint-tools format

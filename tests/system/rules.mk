@@ -47,15 +47,10 @@ INTEGRATION_SETUP  += $(B)/model/shifted_clock.so
 point-in-time: all $(B)/model/shifted_clock.so
 	@$(POINT_IN_TIME) --seed 1 $(ARGS)
 
-point-in-time-long: all $(B)/model/shifted_clock.so
-	@$(POINT_IN_TIME) --points 150
-
-check-long: point-in-time-long
-
 # check-sniffer: captures a cluster's packets in a private network namespace. It needs root or sudo.
 INTEGRATION_SUITES += check-sniffer
 
 check-sniffer: all
 	@$$([ "$$(id -u)" = 0 ] || echo sudo) env ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -B tests/system/sniffer.py
 
-.PHONY: check-sniffer point-in-time point-in-time-long system system-programs system-sanitized failover
+.PHONY: check-sniffer point-in-time system system-programs system-sanitized failover

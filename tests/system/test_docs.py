@@ -64,7 +64,7 @@ class DocsTest(unittest.TestCase):
 
     def test_tests_that_pages_name_are_there(self):
         there = set(self.system_test_names())
-        with open(os.path.join(ROOT, "docs", "internals", "testing.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "tests", "README.md"), encoding="utf-8") as file:
             text = file.read().split("\n## How each guarantee is tested")[1]
         named = {name for name in re.findall(r"\btest_\w+(?:\.\w+)*", text) if not name.endswith(".c")}
         files = set(re.findall(r"\btests/[\w/]+(?:\.[a-z]+)?", text))

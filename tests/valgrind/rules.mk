@@ -4,11 +4,9 @@
 #           ARGS='--only raft/test_wire,system'
 VALGRIND_SECONDS ?= 900
 
-deps-valgrind: deps-test
-	@cluster/install-packages.sh valgrind
-
 valgrind: export UNIT_PERCENT ?= 10
-valgrind: deps-valgrind all $(UNIT_TESTS) $(SIM)
+valgrind: deps-test all $(UNIT_TESTS) $(SIM)
+	@cluster/install-packages.sh valgrind
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/valgrind/run --build $(B) --seconds $(VALGRIND_SECONDS) $(ARGS)
 
-.PHONY: valgrind deps-valgrind
+.PHONY: valgrind

@@ -28,17 +28,12 @@ $(SIM_WHOLE): $(SIM_WHOLE_OBJECTS) $(B)/tests/sim/seed.o $(B)/tests/defects/defe
 	@echo "  LINK  $@"
 	@$(LINK) -rdynamic $(SIM_WHOLE_WATCHED) -o $@ $^ $(LIBS_node) -ldl
 
-.PHONY: sim-whole sim-whole-check
+.PHONY: sim-whole
 # Without SEEDS it begins at a random one, and prints which.
 sim-whole: $(SIM_WHOLE)
 	@$(SIM_WHOLE) $(if $(filter file,$(origin SEEDS)),--count 200,--seeds $(SEEDS)) $(if $(SIM_SECONDS),--for $(SIM_SECONDS)) $(ARGS)
 
-# Enough seeds to require every kind of fault, call and response.
-.PHONY: sim-whole-long
-check-long: sim-whole-long
-sim-whole-long: $(SIM_WHOLE)
-	@$(SIM_WHOLE) --seeds 101-200
-
+.PHONY: sim-whole-check
 sim-check: sim-whole-check
 sim-whole-check: $(SIM_WHOLE)
 	@tests/sim/check.sh whole $(SIM_WHOLE)
