@@ -4,12 +4,14 @@
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "storage/gc/expiry.h"
 
 #include <uv.h>
 
 #define TICK_MS        10000
+#define CLOCK_RETRY_MS 100
 #define EVENTS_AT_ONCE 4096u /* that go by proposals which are one entry of the log */
 
 struct expiring {
@@ -48,6 +50,7 @@ static bool may_expire(const struct expirer *expirer)
 
 static void propose_some(struct expirer *expirer);
 static void look(struct expirer *expirer);
+static void on_tick(uv_timer_t *timer);
 
 static void on_decided(struct proposal *proposal, const struct outcome *outcome)
 {
@@ -140,8 +143,12 @@ static void on_looked(struct node_post *post)
 
 static void look(struct expirer *expirer)
 {
+	/* A wrong time would delete events that have not expired, so wait for the other clocks as a write does. */
+	if (!member_monitor_stamp(expirer->node->member_monitor, &expirer->now_ns)) {
+		uv_timer_start(&expirer->timer, on_tick, CLOCK_RETRY_MS, TICK_MS);
+		return;
+	}
 	expirer->busy = true;
-	expirer->now_ns = cluster_clock_now(&expirer->node->clock).ns;
 	expirer->next = 0;
 	buffer_clear(&expirer->items);
 	buffer_clear(&expirer->places);

@@ -22,8 +22,9 @@ class WrongClockTest(OwnCase):
         node.restart()
         self.cluster.environment = plain
 
-        def move(seconds):
+        def move(seconds, is_monotonic=False):
             with open(own, "r+b") as file:
+                file.seek(8 * node.number if is_monotonic else 0)
                 file.write(struct.pack("q", seconds))
 
         return move
@@ -61,3 +62,14 @@ class WrongClockTest(OwnCase):
         move[2](MONTH)
         move[1](MONTH)
         self.until(lambda: abs(self.stamp_ahead_ns(leader) - MONTH * 10**9) < SLACK_NS)
+
+    def test_retention_waits_for_the_clocks_of_the_others(self):
+        move = self.give_own_clock(self.cluster[1], 0)
+        leader = self.lead(self.cluster[1])
+        for stream, max_age_s in (("Keep-1", 86400), ("Lose-1", 1)):
+            self.append(leader, stream)
+            leader.call("retention_put", {"stream": stream, "max_age_s": max_age_s})
+        time.sleep(1)
+        move(MONTH, is_monotonic=True)  # a scan is due at once, while the readings of the other clocks are wrong
+        self.until(lambda: not self.cluster.leader().call("read_stream", {"stream": "Lose-1"})["events"])
+        self.assertEqual(len(self.cluster.leader().call("read_stream", {"stream": "Keep-1"})["events"]), 1)
