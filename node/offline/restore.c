@@ -276,6 +276,8 @@ static int fill(struct restore *restore, struct error *error)
 	if (status == 0)
 		status = backup_restore(restore->store, restore->reader, &restore->manifest,
 					restore->erased, print_progress, restore, error);
+	if (status == 0)
+		restore_undo_warn_of_ids(&restore->undo, restore->store);
 	if (status == 0 && restore->is_directory && !restore->join)
 		status = warn_of_age_limits(restore, error);
 	if (status == 0 && !restore->join)
@@ -599,6 +601,7 @@ int restore_command(int argc, char **argv)
 	int code = run(&restore);
 
 	backup_erased_free(restore.erased);
+	buffer_close(&restore.undo.reused);
 	if (restore.reader != NULL)
 		backup_reader_close(restore.reader);
 	backup_dir_close(&restore.dir);

@@ -103,11 +103,40 @@ static void print_lost(void *arg, struct span stream, uint64_t first, uint64_t l
 		"stream has later events, it begins with those\n");
 }
 
+static void print_partial_snapshot(void *arg, struct span stream)
+{
+	(void)arg;
+	fflush(stdout);
+	fprintf(stderr, "annald: warning: stream ");
+	print_name(stderr, stream);
+	fprintf(stderr,
+		" was recreated after its deletion, so its later snapshots omit the restored "
+		"events. Remove them with `annal snapshot delete` before applications start\n");
+}
+
+void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *store)
+{
+	const struct backup_reused_id *reused = (const void *)undo->reused.data;
+
+	fflush(stdout);
+	for (size_t i = 0; i < undo->reused.size / sizeof *reused; i++)
+		if (!store_is_hidden(store, reused[i].earlier) &&
+		    !store_is_hidden(store, reused[i].later))
+			fprintf(stderr,
+				"annald: warning: the restored event at position %" PRIu64
+				" was appended again at position %" PRIu64
+				". Both are readable, and their ID selects only the later one, "
+				"also "
+				"in an erasure\n",
+				reused[i].earlier, reused[i].later);
+}
+
 int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan,
 			struct error *error)
 {
 	uint64_t first = 0;
-	const struct backup_undo_visitor visitor = {print_undone, print_lost, &first};
+	const struct backup_undo_visitor visitor = {print_undone, print_lost,
+						    print_partial_snapshot, &first};
 	int rc = backup_undo_survey(undo, plan, &visitor, error);
 
 	fflush(stdout);

@@ -234,6 +234,7 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 
 	ASSERT(store_head(store) == 0);
 	const bool filters = erased != NULL && !backup_erased_is_empty(erased);
+	struct backup_undo *undo = filters ? backup_erased_undo(erased) : NULL;
 
 	buffer_init(&left);
 	store_ingest_expect(store, manifest);
@@ -244,9 +245,12 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 		if (rc != 0 || items.size == 0)
 			break;
 		buffer_clear(&left);
-		if (filters)
+		if (filters) {
 			backup_leave_out(items, erased, &hash, &left);
-		rc = store_ingest(store, filters ? buffer_span(&left) : items, error);
+			items = buffer_span(&left);
+		}
+		rc = undo != NULL ? backup_undo_ingest(undo, store, items, error)
+				  : store_ingest(store, items, error);
 		done.position = store_head(store);
 		done.bytes = backup_reader_bytes(reader);
 		if (rc == 0 && progress != NULL)

@@ -87,7 +87,7 @@ int backup_erased_read(const struct backup_newer *newer, const char *backup,
 int backup_erased_gather(const struct backup_plan *plan, const struct backup_newer *newer,
 			 struct backup_erased **result, struct error *error);
 /* Make the restore also leave out the records that `undo` selects. It must outlive `erased`. */
-void backup_erased_add_undo(struct backup_erased *erased, const struct backup_undo *undo);
+void backup_erased_add_undo(struct backup_erased *erased, struct backup_undo *undo);
 const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased);
 void backup_erased_free(struct backup_erased *erased); /* NULL: nothing */
 

@@ -65,8 +65,8 @@ struct backup_erased {
 	struct buffer emptied, scratch;
 	struct buffer anchors; /* of the list or newer backup */
 	struct later_accounts accounts;
-	const struct backup_undo *undo; /* or NULL */
-	int64_t last_created;           /* of the last record that was not left out */
+	struct backup_undo *undo; /* or NULL */
+	int64_t last_created;     /* of the last record that was not left out */
 };
 
 static struct missed *missed_at(const struct backup_erased *erased, size_t index)
@@ -491,7 +491,7 @@ int backup_erased_gather(const struct backup_plan *plan, const struct backup_new
 	return rc;
 }
 
-void backup_erased_add_undo(struct backup_erased *erased, const struct backup_undo *undo)
+void backup_erased_add_undo(struct backup_erased *erased, struct backup_undo *undo)
 {
 	erased->undo = undo;
 }
@@ -499,6 +499,11 @@ void backup_erased_add_undo(struct backup_erased *erased, const struct backup_un
 const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased)
 {
 	return &erased->summary;
+}
+
+struct backup_undo *backup_erased_undo(const struct backup_erased *erased)
+{
+	return erased->undo;
 }
 
 bool backup_erased_is_empty(const struct backup_erased *erased)

@@ -6,6 +6,8 @@
 
 struct backup_erased;
 
+/* Returns the mistakes to undo, or NULL. */
+struct backup_undo *backup_erased_undo(const struct backup_erased *erased);
 /* Returns true if the items need not be filtered. */
 bool backup_erased_is_empty(const struct backup_erased *erased);
 /* Append the items of a backup without what was erased. *hash: the running hash before them, and then after them. */

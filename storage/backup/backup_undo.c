@@ -6,6 +6,9 @@
 #include "storage/format/hole.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
+#include "storage/format/system_record.h"
+
+#include <errno.h>
 
 /* System streams are never covered: the audit log, for one, expires by truncation. */
 static bool covers(const struct backup_mistake *mistake, struct span name)
@@ -29,10 +32,14 @@ static bool selects(const struct backup_mistake *mistake, struct span stream)
 	       life_is_truncations(stream) == (mistake->kind != BACKUP_MISTAKE_DELETION);
 }
 
+static bool is_since(const struct backup_undo *undo, const struct record *record)
+{
+	return record->position >= undo->since_position && record->created >= undo->since_ns;
+}
+
 static bool is_candidate(const struct backup_undo *undo, const struct record *record)
 {
-	return record->stream.data[0] == '$' && record->position >= undo->since_position &&
-	       record->created >= undo->since_ns;
+	return record->stream.data[0] == '$' && is_since(undo, record);
 }
 
 bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
@@ -48,6 +55,44 @@ bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *
 		return true;
 	}
 	return false;
+}
+
+static int note_reused(struct backup_undo *undo, struct store *store, const struct record *event,
+		       struct error *error)
+{
+	struct buffer stored = {0};
+	int rc = store_read_id(store, event->id, &stored, error);
+
+	if (rc == 0) {
+		const struct backup_reused_id reused = {record_position(stored.data),
+							event->position};
+
+		buffer_append(&undo->reused, &reused, sizeof reused);
+	}
+	buffer_close(&stored);
+	return rc == -ENOENT || rc == -EIDRM ? 0 : rc;
+}
+
+int backup_undo_ingest(struct backup_undo *undo, struct store *store, struct span items,
+		       struct error *error)
+{
+	const uint8_t *pending = items.data;
+	struct backup_item item = {0};
+	int rc = 0;
+
+	while (rc == 0 && backup_item_next(&items, &item)) {
+		if (item.is_hole || item.record.stream.data[0] == '$' ||
+		    !is_since(undo, &item.record))
+			continue;
+		rc = store_ingest(store, span_of(pending, (size_t)(item.bytes.data - pending)),
+				  error);
+		pending = item.bytes.data;
+		if (rc == 0)
+			rc = note_reused(undo, store, &item.record, error);
+	}
+	return rc != 0 ? rc
+		       : store_ingest(store, span_of(pending, (size_t)(items.data - pending)),
+				      error);
 }
 
 void backup_undo_choose_files(const struct backup_undo *undo, struct backup_dir *dir)
@@ -72,6 +117,7 @@ struct survey {
 	uint64_t full_position;
 	bool has_holes;      /* after the full backup */
 	struct map versions; /* name of a covered stream → its last version so far */
+	struct map deleted;  /* name of a stream → its undone soft deletes, minus undeletes */
 };
 
 /* The stream had reached `before` just ahead of the record, and has reached `after` with it. */
@@ -90,7 +136,7 @@ static void follow_version(struct survey *survey, struct span stream, uint64_t b
 	}
 }
 
-static void report_undone(const struct survey *survey, const struct record *record)
+static void report_undone(struct survey *survey, const struct record *record)
 {
 	static const char *const actions[] = {[LIFE_TRUNCATE] = "truncation of stream",
 					      [LIFE_DELETE] = "soft delete of stream",
@@ -101,14 +147,30 @@ static void report_undone(const struct survey *survey, const struct record *reco
 	enum retention_kind kind;
 	struct span name;
 
-	if (retention_is_stream(record->stream, &kind, &name))
+	if (retention_is_stream(record->stream, &kind, &name)) {
 		visitor->undone(visitor->arg, record,
 				kind == RETENTION_CATEGORY ? "retention policy of category"
 							   : "retention policy of stream",
 				name);
-	else if (life_parse(record, &life) == 0)
-		visitor->undone(visitor->arg, record, actions[life.action],
-				life_stream(record->stream));
+	} else if (life_parse(record, &life) == 0) {
+		name = life_stream(record->stream);
+		visitor->undone(visitor->arg, record, actions[life.action], name);
+		uint64_t *deletions = map_put(&survey->deleted, name, 0);
+
+		*deletions += life.action == LIFE_DELETE;
+		*deletions -= life.action == LIFE_UNDELETE && *deletions > 0;
+	}
+}
+
+/* The snapshots of a recreated stream were computed without the deleted events. */
+static void check_snapshot(struct survey *survey, struct span stream)
+{
+	uint64_t *deletions = map_get(&survey->deleted, stream);
+
+	if (deletions == NULL || *deletions == 0)
+		return;
+	*deletions = 0;
+	survey->visitor->partial_snapshot(survey->visitor->arg, stream);
 }
 
 static void visit_item(void *arg, const struct backup_item *item)
@@ -125,6 +187,8 @@ static void visit_item(void *arg, const struct backup_item *item)
 		follow_version(survey, record->stream, record->version - 1, record->version);
 	else if (life_is_stream(record->stream) && life_parse(record, &life) == 0)
 		follow_version(survey, life_stream(record->stream), life.version, life.version);
+	else if (span_extends(record->stream, SYSTEM_SNAPSHOT_PREFIX))
+		check_snapshot(survey, system_name(record->stream, SYSTEM_SNAPSHOT_PREFIX));
 	for (uint32_t i = 0; i < survey->undo->count && is_candidate(survey->undo, record); i++)
 		if (selects(&survey->undo->mistakes[i], record->stream))
 			is_undone = survey->undo->mistakes[i].is_found = true;
@@ -146,5 +210,6 @@ int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 	rc = backup_items_visit(reader, visit_item, &survey, error);
 	backup_reader_close(reader);
 	map_close(&survey.versions);
+	map_close(&survey.deleted);
 	return rc;
 }

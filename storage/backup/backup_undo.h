@@ -10,6 +10,7 @@
 
 #include "base/format/backup_dir.h"
 #include "storage/format/record.h"
+#include "storage/store/store.h"
 
 #define BACKUP_UNDO_MISTAKES 64
 
@@ -29,6 +30,12 @@ struct backup_undo {
 	/* Records before either of these are kept. */
 	uint64_t since_position;
 	int64_t since_ns;
+	struct buffer reused; /* struct backup_reused_id, set by the restore; the owner closes it */
+};
+
+/* An event was appended with the ID of a deleted one. Both can be readable after the restore. */
+struct backup_reused_id {
+	uint64_t earlier, later; /* positions */
 };
 
 struct backup_undo_visitor {
@@ -36,6 +43,8 @@ struct backup_undo_visitor {
 	void (*undone)(void *arg, const struct record *record, const char *what, struct span name);
 	/* Versions of an affected stream that were garbage-collected before the backup copied them. */
 	void (*lost)(void *arg, struct span stream, uint64_t first, uint64_t last);
+	/* The first snapshot of a stream that was recreated after a deletion that will be left out. */
+	void (*partial_snapshot)(void *arg, struct span stream);
 	void *arg;
 };
 
@@ -47,5 +56,8 @@ int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 /* If the record is selected, append a hole with the running hashes around it, and return true. */
 bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
 			   uint64_t hash_before, uint64_t hash_after, struct buffer *into);
+/* Ingest filtered items, and note the IDs that are used again. */
+int backup_undo_ingest(struct backup_undo *undo, struct store *store, struct span items,
+		       struct error *error);
 
 #endif

@@ -69,6 +69,7 @@ class UndoTest(FollowCase):
         added = self.cluster.add(2)  # it copies a log that ends with a hole
         member = {"id": 2, "peer_address": added.peer_address, "client_address": added.address, "role": "standby"}
         self.call("cluster_add", **member)
+        self.until(lambda: "has caught up with the cluster that it joined" in added.log_text())
         self.until(lambda: self.cluster.read_all(added) == self.events())
         added.stop()
         for _ in range(2):  # the result can be backed up and restored in turn
@@ -78,6 +79,33 @@ class UndoTest(FollowCase):
             self.assertEqual(annald("verify", self.cluster[1].data)[0], 0)
             self.restore(again)
         self.assertEqual(self.call("append", stream="Cart-1", expected_version=3, events=[event()])["version"], 4)
+
+    def test_writes_that_conflict_with_restored_events_are_named(self):
+        events = [event(), event()]
+        again = self.call("append", stream="Order-1", events=events)["position"]
+        for stream in ("Order-2", "Order-3"):
+            self.add(stream)
+        follower = self.start_following()
+        since = self.call("stream_delete", stream="Order-1")["position"]
+        self.call("stream_delete", stream="Order-2")
+        self.call("stream_undelete", stream="Order-2")
+        self.call("stream_delete", stream="Order-3")
+        self.catch_up(follower)
+        follower.stop()
+        self.cluster[1].stop()
+        self.cluster.shift_clocks(60 * 86400)  # the deleted events lose their IDs
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        self.add("Order-3")
+        copy = self.call("append", stream="Order-1", events=events[1:])["position"]
+        for stream in ("Order-2", "Order-1", "Order-1"):
+            self.call("snapshot_put", stream=stream, version=3 if stream == "Order-1" else 1, data=b"state")
+        follower.start()
+        self.catch_up(follower)
+        follower.stop()
+        output = self.restore(follower.directory, "--undo", "deletion:Order", "--since", str(since))
+        self.assertEqual(re.findall(r"stream (\S+) was recreated", output), ["Order-1"])
+        self.assertEqual(re.findall(r"(\d+) was appended again at position (\d+)", output), [(str(again), str(copy))])
 
     def test_expired_events_return_and_those_that_were_never_copied_are_named(self):
         self.add("Order-1", b"copied", 2)
