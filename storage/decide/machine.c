@@ -561,8 +561,15 @@ static int decide_rules(struct machine *machine, struct outcome *outcome, bool *
 {
 	int rc = 0;
 
-	*decided = find_tombstone(machine, outcome) || machine_find_repeated(machine, outcome);
-	if (!*decided)
+	*decided = false;
+	/* The retry of a tombstone that has a placeholder must not be rejected as an append to its own stream. */
+	if (machine->life.present && machine->life.asked.action == LIFE_TOMBSTONE &&
+	    machine->writes.size > 0)
+		rc = machine_decide_stored_life(machine, outcome, decided, error);
+	if (rc == 0 && !*decided)
+		*decided =
+			find_tombstone(machine, outcome) || machine_find_repeated(machine, outcome);
+	if (rc == 0 && !*decided)
 		rc = machine_decide_stored(machine, outcome, decided, error);
 	if (rc == 0 && !*decided && machine->life.present && machine->level >= LEVEL_ENDS)
 		rc = machine_decide_stored_life(machine, outcome, decided, error);
