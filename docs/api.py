@@ -98,6 +98,23 @@ class Api:
         rows = (f"| {group} | {' '.join(links)} |\n" for group, links in groups.items())
         return "| Group | Methods |\n|---|---|\n" + "".join(rows)
 
+    def statuses(self) -> dict[str, str]:
+        """Returns the HTTP status of each error code. The description of a shared response lists its codes."""
+        statuses = {code: str(status) for code, status in self.description["x-common-errors"].items()}
+        for method in self.methods.values():
+            for status, response in method.get("responses", {}).items():
+                if status != "default" and "$ref" in response:
+                    shared = self.description["components"]["responses"][response["$ref"].rpartition("/")[2]]
+                    statuses |= dict.fromkeys(re.findall(r"[A-Z_]{4,}", shared["description"]), status)
+        return statuses
+
+    def status_table(self) -> str:
+        codes: dict[str, list[str]] = {}
+        for code, status in self.statuses().items():
+            codes.setdefault(status, []).append(f"`{code}`")
+        rows = (f"| {status} | {', '.join(codes[status])} |\n" for status in sorted(codes))
+        return "| Status | Error codes |\n|---|---|\n" + "".join(rows)
+
     def table(self, method: str) -> str:
         rows, request, shared = self.rows(method), self.request(method), self.shared_rows()
         own = [
@@ -114,7 +131,11 @@ class Api:
 
     def with_tables(self, page: str) -> str:
         """Returns the text of a reference page with all generated blocks up to date."""
-        summaries = {"method index": self.index, "common parameters": self.shared_table}
+        summaries = {
+            "method index": self.index,
+            "common parameters": self.shared_table,
+            "status codes": self.status_table,
+        }
         page = SUMMARY.sub(lambda block: f"{block[1]}\n{summaries[block[2]]()}\n{block[3]}", page)
         return BLOCK.sub(lambda block: f"{block[1]}\n{self.table(block[2])}\n{block[3]}", page)
 

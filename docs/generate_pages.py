@@ -57,8 +57,9 @@ def pages(programs: Path) -> dict[Path, str]:
         REFERENCE / "configuration.md": output(annald, "--print-settings-markdown"),
         REFERENCE / "metrics.md": output(annald, "--print-stats-markdown"),
     }
-    protocol = REFERENCE / "protocol.md"
-    updated = {protocol: Api(REFERENCE.parents[1]).with_tables(protocol.read_text(encoding="utf-8"))}
+    api = Api(REFERENCE.parents[1])
+    described = (REFERENCE / "protocol.md", REFERENCE / "http.md")
+    updated = {page: api.with_tables(page.read_text(encoding="utf-8")) for page in described}
     for page, text in generated.items():
         introduction, found, _ = page.read_text(encoding="utf-8").partition(MARK)
         if not found:

@@ -70,9 +70,10 @@ def check_errors(root, api):
     yield from differences("base/format/status_code.h", "error", codes, api.error_codes)
     given = re.findall(r"\[STATUS_(\w+)\] = (\d+)", read(root, "node/http/reply.c"))
     statuses = dict.fromkeys(codes, "400") | dict(given)
-    for code, status in api.description["x-common-errors"].items():
-        if statuses.get(code) != str(status):
-            yield f"node/http/reply.c: {code} does not have status {status}, as {DESCRIPTION_PATH} says"
+    described = api.statuses()
+    for code in sorted(statuses.keys() | described.keys()):
+        if statuses.get(code) != described.get(code):
+            yield f"node/http/reply.c: {code} has status {statuses.get(code)}, not {described.get(code)}"
     for path, item in api.description["paths"].items():
         if "post" in item:
             expected = {"200", "400", "default", *(statuses.get(code, code) for code in item["post"]["x-errors"])}
