@@ -463,14 +463,17 @@ static bool take_life(struct annal_subscription *subscription, struct span body,
 	struct annal_event *event = &item->event;
 	uint64_t id, position;
 	struct span what, positions = {0};
+	bool count_limit = false;
 	const struct decode_field fields[] = {
-		{"what", DECODE_TEXT, &event->type},     {"erasure", DECODE_U64, &event->version},
-		{"positions", DECODE_RAW, &positions},   {"stream", DECODE_TEXT, &event->stream},
-		{"before", DECODE_U64, &event->version}, {"version", DECODE_U64, &event->version}};
+		{"what", DECODE_TEXT, &event->type},       {"erasure", DECODE_U64, &event->version},
+		{"positions", DECODE_RAW, &positions},     {"stream", DECODE_TEXT, &event->stream},
+		{"before", DECODE_U64, &event->version},   {"version", DECODE_U64, &event->version},
+		{"count_limit", DECODE_BOOL, &count_limit}};
 
 	if (!read_parameters(body, &id, &what, &position) || !DECODE_FIELDS(what, fields))
 		return false;
-	if (position <= subscription->after) /* it was told before a connection was lost */
+	/* Drop what was delivered before a connection was lost. A count limit has no position of its own. */
+	if (position <= subscription->after && !count_limit)
 		return true;
 	advance(subscription, position);
 	event->position = position;

@@ -8,6 +8,7 @@
  */
 #include "base/assert.h"
 #include "base/memory.h"
+#include "node/subscribe/count_limit.h"
 #include "node/subscribe/subscription.h"
 #include "storage/format/record.h"
 
@@ -97,6 +98,26 @@ static void feed_link(struct feed *feed, struct subscribers *subscribers, uint32
 	subscribers->chain_last = feed->link_count;
 }
 
+/* Finds the entries that need a notification about a count limit. The tail's lock must not be held. */
+static void find_expiries(struct notifier *notifier)
+{
+	struct feed *feed = &notifier->feed;
+	struct store *store = notifier->node->store;
+	struct error error;
+
+	if (!store_has_retention(store))
+		return;
+	for (uint32_t i = 0; i < feed->count; i++) {
+		struct feed_entry *entry = &feed->entries[i];
+
+		if (count_limit_find(store, feed->records.data + entry->offset, &entry->kept_from,
+				     &error) != 0) {
+			node_fail(notifier->node, &error);
+			return;
+		}
+	}
+}
+
 /* ---- for all live subscriptions ---- */
 
 static bool concerns_queries(const struct notifier *notifier, struct span bytes)
@@ -171,6 +192,8 @@ uint64_t feed_join(struct notifier *notifier, uint64_t last)
 
 	ASSERT(feed->busy && feed->link_count == 0);
 	feed->last = last;
+	if (notifier->live_system_count > 0)
+		find_expiries(notifier);
 	for (uint32_t i = 0; i < feed->count; i++) {
 		struct feed_entry *entry = &feed->entries[i];
 
@@ -229,8 +252,11 @@ bool feed_for_one(struct notifier *notifier, const struct subscription *only)
 	notifier->feed.last = notifier->seen;
 	if (notifier->seen - only->position <= CROSSING_RECORDS &&
 	    store_visit_tail(notifier->node->store, only->position + 1, notifier->seen,
-			     feed_visit_one, &one) == 0)
+			     feed_visit_one, &one) == 0) {
+		if (only->life)
+			find_expiries(notifier);
 		return true;
+	}
 	feed_end(notifier);
 	return false;
 }

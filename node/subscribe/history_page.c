@@ -52,7 +52,8 @@ static int read_records(struct history_page *page, struct store *store)
 	if (page->life)
 		return life_read_page(store,
 				      page->live_query != NULL ? &page->live_query->query : NULL,
-				      page->with_system, &page->range, &page->page, &page->error);
+				      page->with_system, &page->range, &page->page, &page->expiries,
+				      &page->error);
 	if (page->live_stream != NULL)
 		return store_read_stream(store, page->live_stream->name, &page->range, &page->page,
 					 &page->stream, &page->error);

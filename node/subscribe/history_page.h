@@ -31,6 +31,7 @@ struct history_page {
 	uint64_t head_before; /* the store's head when the page was requested */
 	bool with_system, life;
 	struct page page;
+	struct buffer expiries; /* see life_read_page */
 	struct stream_status stream;
 	uint32_t batch;
 	struct piece *pieces; /* at most batch records in each */

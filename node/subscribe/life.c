@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/mp.h"
+#include "node/subscribe/count_limit.h"
 #include "storage/format/erasure.h"
 #include "storage/format/life.h"
 
@@ -19,11 +20,12 @@ bool life_is_notice(const uint8_t *record)
 	       (life_is_stream(stream) && life_stream(stream).data[0] != '$');
 }
 
-/* Whether events of this stream can match the query, whatever their types and tags are. */
-static bool may_mean(const struct query *query, struct span stream)
+bool life_may_mean(const struct query *query, struct span stream)
 {
 	const struct record of_stream = {.stream = stream};
 
+	if (query == NULL)
+		return true;
 	for (uint32_t i = 0; i < query_item_count(query); i++) {
 		struct query_item item = *query_item(query, i);
 
@@ -40,8 +42,8 @@ bool life_wants(const struct query *query, bool with_system, struct span bytes)
 
 	if (life_is_notice(
 		    bytes.data)) /* of events that were erased the positions are told alone */
-		return query == NULL || erasure_is_stream(record_stream(bytes.data)) ||
-		       may_mean(query, life_stream(record_stream(bytes.data)));
+		return erasure_is_stream(record_stream(bytes.data)) ||
+		       life_may_mean(query, life_stream(record_stream(bytes.data)));
 	if (query == NULL)
 		return with_system || !record_is_system(bytes.data);
 	return record_parse(bytes, &record) == 0 && query_matches(query, &record);
@@ -106,11 +108,63 @@ static int read_events(struct store *store, const struct query *query, bool with
 			     : store_read_all(store, range, with_system, page, error);
 }
 
-/* Move what is wanted of a page of all records. False: there is no room for more. */
-static bool take_wanted(const struct query *query, bool with_system, const struct read_range *range,
-			struct page *all, struct page *page)
+/* A page that is being filled from the log. */
+struct scan {
+	struct store *store;
+	const struct query *query;
+	bool with_system;
+	const struct read_range *range;
+	struct page *page;
+	struct buffer *expiries;
+	uint64_t first_head; /* of the page's first read */
+	bool is_full;
+};
+
+/* Takes the record and its notification about a count limit, unless they belong on the next page. */
+static int take_record(struct scan *scan, const struct record *record, size_t page_bytes,
+		       struct error *error)
+{
+	const struct read_range *range = scan->range;
+	struct page *page = scan->page;
+	struct span stream = count_limit_stream(record->bytes.data);
+	uint64_t before = 0;
+
+	if (stream.size > 0 && life_may_mean(scan->query, stream)) {
+		int rc = count_limit_find(scan->store, record->bytes.data, &before, error);
+
+		if (rc != 0)
+			return rc;
+	}
+	bool is_wanted = life_wants(scan->query, scan->with_system, record->bytes) &&
+			 !(range->skip_erased && store_is_erased(scan->store, record->position));
+	bool fits = page->count == 0 || (page->count < range->limit &&
+					 page_bytes + record->bytes.size <= range->bytes_max);
+
+	/* A record that is newer than the first read can have expired events that the page already has. */
+	scan->is_full =
+		(is_wanted && !fits) || (before > 0 && (record->position > scan->first_head ||
+							scan->expiries->size > range->bytes_max));
+	if (scan->is_full)
+		return 0;
+	if (before > 0) {
+		const struct count_limit_expiry expiry = {.before = before,
+							  .stream_size = stream.size};
+
+		buffer_append(scan->expiries, &expiry, sizeof expiry);
+		buffer_append_span(scan->expiries, stream);
+	}
+	if (is_wanted) {
+		buffer_append_span(&page->records, record->bytes);
+		page->count++;
+	}
+	return 0;
+}
+
+/* Moves the wanted records from a page of all records, until the scan's page is full. */
+static int take_wanted(struct scan *scan, const struct page *all, struct error *error)
 {
 	struct span left = buffer_span(&all->records);
+	struct page *page = scan->page;
 	size_t before = page->records.size;
 	struct record record;
 
@@ -118,62 +172,71 @@ static bool take_wanted(const struct query *query, bool with_system, const struc
 		int rc = record_parse(left, &record);
 
 		ASSERT(rc == 0);
-		if (life_wants(query, with_system, record.bytes)) {
-			if (page->count == range->limit ||
-			    (page->count > 0 &&
-			     page->records.size - before + record.bytes.size > range->bytes_max)) {
-				page->next = record.position;
-				return false;
-			}
-			buffer_append_span(&page->records, record.bytes);
-			page->count++;
+		rc = take_record(scan, &record, page->records.size - before, error);
+		if (rc != 0 || scan->is_full) {
+			page->next = record.position;
+			return rc;
 		}
 		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
 	}
 	page->next = all->next;
 	page->end = all->end;
-	return true;
+	return 0;
 }
 
-static int read_log(struct store *store, const struct query *query, bool with_system,
-		    const struct read_range *range, struct page *page, struct error *error)
+static int read_log(struct scan *scan, struct error *error)
 {
+	const struct read_range *range = scan->range;
 	struct read_range all_range = *range;
-	struct page all = {0};
+	struct page *page = scan->page, all = {0};
 	uint32_t looks = 0;
 	int rc;
 
 	all_range.limit = LIMIT_SUBSCRIPTION_BATCH;
+	all_range.skip_erased = false; /* an erased event expires older ones too */
 	page->end = false;
 	do {
 		buffer_clear(&all.records);
 		all.count = 0;
-		rc = store_read_all(store, &all_range, true, &all, error);
+		rc = store_read_all(scan->store, &all_range, true, &all, error);
 		if (rc != 0)
 			break;
+		if (looks == 0)
+			scan->first_head = all.head;
 		page->head = all.head;
 		looks += all.count;
-		if (!take_wanted(query, with_system, range, &all, page))
-			break;
+		rc = take_wanted(scan, &all, error);
 		all_range.from = all.next;
-	} while (!page->end && page->count < range->limit && looks < LOOKS_MAX &&
-		 page->records.size < range->bytes_max);
+	} while (rc == 0 && !scan->is_full && !page->end && page->count < range->limit &&
+		 looks < LOOKS_MAX && page->records.size < range->bytes_max);
 	buffer_close(&all.records);
 	return rc;
 }
 
-int life_read_page(struct store *store, const struct query *query, bool with_system,
-		   const struct read_range *range, struct page *page, struct error *error)
+static bool has_notices(struct store *store)
 {
+	return store_has_life(store) || store_has_retention(store);
+}
+
+int life_read_page(struct store *store, const struct query *query, bool with_system,
+		   const struct read_range *range, struct page *page, struct buffer *expiries,
+		   struct error *error)
+{
+	struct scan scan = {.store = store,
+			    .query = query,
+			    .with_system = with_system,
+			    .range = range,
+			    .page = page,
+			    .expiries = expiries};
 	size_t before = page->records.size;
 	int rc = 0;
 
-	if (!store_has_life(store))
+	if (!has_notices(store))
 		rc = read_events(store, query, with_system, range, page, error);
 	/* What has come since then is not behind the head of that page. */
-	if (rc != 0 || !store_has_life(store))
+	if (rc != 0 || !has_notices(store))
 		return rc;
 	page->records.size = before;
 	page->count = 0;
-	return read_log(store, query, with_system, range, page, error);
+	return read_log(&scan, error);
 }

@@ -9,6 +9,7 @@
 #include "node/access/access.h"
 #include "node/access/quota.h"
 #include "node/request/request.h"
+#include "node/subscribe/count_limit.h"
 #include "node/subscribe/history_page.h"
 #include "node/subscribe/life.h"
 #include "node/subscribe/notify.h"
@@ -201,6 +202,17 @@ static void notify_life(struct subscription *subscription, struct span record)
 	buffer_close(&notice);
 }
 
+/* Reports that a count limit has expired events. The subscription's position stays. */
+static void notify_expiry(struct subscription *subscription, struct span stream, uint64_t before)
+{
+	struct buffer notice;
+
+	buffer_init(&notice);
+	count_limit_write(&notice, subscription->number, stream, before, subscription->position);
+	session_notify(subscription->subscriber->session, "life", buffer_span(&notice));
+	buffer_close(&notice);
+}
+
 /*
  * A client that gets no events must still learn how far the log has gone, or it would begin from afar when it
  * resumes.
@@ -269,10 +281,23 @@ static bool is_wanted(const struct subscription *subscription, const struct feed
 	return live_query != NULL || subscription->with_system || !entry->system;
 }
 
+/* Returns whether a notification about a count limit must precede the entry. */
+static bool has_expiry(const struct subscription *subscription, const struct feed_entry *entry)
+{
+	const uint8_t *record = subscription->notifier->feed.records.data + entry->offset;
+	const struct live_query *live_query = subscription->live_query;
+
+	return entry->kept_from > 0 && subscription->life &&
+	       record_position(record) > subscription->position &&
+	       life_may_mean(live_query != NULL ? &live_query->query : NULL,
+			     count_limit_stream(record));
+}
+
 /* The first place from `at` on with an entry that the subscription wants; 0: there is none. */
 static uint32_t next_wanted(const struct subscription *subscription, uint32_t at)
 {
-	while (at != 0 && !is_wanted(subscription, entry_at(subscription, at)))
+	while (at != 0 && !is_wanted(subscription, entry_at(subscription, at)) &&
+	       !has_expiry(subscription, entry_at(subscription, at)))
 		at = place_after(subscription, at);
 	return at;
 }
@@ -299,18 +324,24 @@ static uint32_t send_batch(struct subscription *subscription, uint32_t at)
 	struct buffer *message = &subscription->notifier->message;
 	uint32_t count = 0, limit = events_limit(subscription);
 	const uint8_t *last = NULL;
+	const struct feed_entry *first = entry_at(subscription, at);
 
+	if (has_expiry(subscription, first)) {
+		notify_expiry(subscription, count_limit_stream(feed->records.data + first->offset),
+			      first->kept_from);
+		if (!is_wanted(subscription, first))
+			return next_wanted(subscription, place_after(subscription, at));
+	}
 	if (is_notice(subscription, at)) {
-		const struct feed_entry *entry = entry_at(subscription, at);
-
-		notify_life(subscription, span_of(feed->records.data + entry->offset, entry->size));
+		notify_life(subscription, span_of(feed->records.data + first->offset, first->size));
 		return next_wanted(subscription, place_after(subscription, at));
 	}
 	message_begin(message);
 	while (at != 0 && count < limit && !is_notice(subscription, at)) {
 		const struct feed_entry *entry = entry_at(subscription, at);
 
-		if (count > 0 && message->size + entry->size > page_bytes(subscription))
+		if (count > 0 && (message->size + entry->size > page_bytes(subscription) ||
+				  has_expiry(subscription, entry)))
 			break;
 		last = feed->records.data + entry->offset;
 		buffer_append(message, last, entry->size);
@@ -428,6 +459,19 @@ static void send_pieces(struct subscription *subscription, struct history_page *
 	}
 }
 
+static void send_expiries(struct subscription *subscription, const struct history_page *page)
+{
+	for (size_t at = 0; at < page->expiries.size;) {
+		struct count_limit_expiry expiry;
+
+		memcpy(&expiry, page->expiries.data + at, sizeof expiry);
+		at += sizeof expiry;
+		notify_expiry(subscription, span_of(page->expiries.data + at, expiry.stream_size),
+			      expiry.before);
+		at += expiry.stream_size;
+	}
+}
+
 /* False: the page may not be sent now, and will be read again. */
 static bool send_page(struct subscription *subscription, struct history_page *page)
 {
@@ -435,11 +479,12 @@ static bool send_page(struct subscription *subscription, struct history_page *pa
 		move(subscription, SUBSCRIPTION_UNPAID);
 		return false;
 	}
-	if (page->page.count > 0 &&
+	if ((page->page.count > 0 || page->expiries.size > 0) &&
 	    session_unsent(subscription->subscriber->session) >= 2 * share_of(subscription)) {
 		move(subscription, SUBSCRIPTION_DRAINING);
 		return false;
 	}
+	send_expiries(subscription, page);
 	send_pieces(subscription, page);
 	return true;
 }
@@ -534,6 +579,7 @@ static void page_free(struct history_page *page)
 	if (page->request != NULL)
 		request_release(page->request);
 	buffer_close(&page->page.records);
+	buffer_close(&page->expiries);
 	memory_free(page->pieces);
 	memory_free(page);
 }

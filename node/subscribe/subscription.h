@@ -78,7 +78,8 @@ struct live_stream {
 
 /* A record that is being handed out. */
 struct feed_entry {
-	size_t offset; /* in records */
+	size_t offset;      /* in records */
+	uint64_t kept_from; /* see count_limit_find */
 	uint32_t size;
 	bool system;
 	bool concerns;                   /* a live query may match it */

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/text.h"
 #include "base/thread.h"
 #include "storage/flush/flush.h"
 #include "storage/store/store_inside.h"
@@ -201,6 +202,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	atomic_init(&store->head_position, durable->position);
 	pthread_mutex_init(&store->flush_lock, NULL);
 	pthread_mutex_init(&store->apply_lock, NULL);
+	pthread_mutex_init(&store->retentions_lock, NULL);
 	init_flush(store);
 	tail_init(&store->contents.tail, &store->contents.head);
 	thread_lock_init(&store->contents.sight);
@@ -228,6 +230,7 @@ void store_close(struct store *store)
 	counted_close(&store->contents.counted);
 	pthread_rwlock_destroy(&store->contents.sight);
 	flush_blocks_close(&store->flush_blocks);
+	pthread_mutex_destroy(&store->retentions_lock);
 	pthread_mutex_destroy(&store->apply_lock);
 	pthread_mutex_destroy(&store->flush_lock);
 	kv_close(store->contents.kv);
@@ -265,8 +268,33 @@ void store_note_system(struct store *store, struct span record)
 		atomic_store_explicit(&store->has_life, true, memory_order_release);
 	if (!retention_is_stream(stream, &kind, &name) || record_parse(record, &parsed) != 0)
 		return;
+	pthread_mutex_lock(&store->retentions_lock);
 	retentions_note(&store->retentions, &parsed);
+	pthread_mutex_unlock(&store->retentions_lock);
 	atomic_store_explicit(&store->retention_position, parsed.position, memory_order_release);
+}
+
+bool store_has_retention(struct store *store)
+{
+	pthread_mutex_lock(&store->retentions_lock);
+	bool found = store->retentions.noted > 0;
+
+	pthread_mutex_unlock(&store->retentions_lock);
+	return found;
+}
+
+bool store_may_have_counted(struct store *store, struct span stream)
+{
+	struct span category = text_category(stream);
+	struct retention_setting own, inherited = {0};
+
+	pthread_mutex_lock(&store->retentions_lock);
+	own = retentions_get(&store->retentions, RETENTION_STREAM, stream);
+	if (category.size > 0)
+		inherited = retentions_get(&store->retentions, RETENTION_CATEGORY, category);
+	pthread_mutex_unlock(&store->retentions_lock);
+	return own.retention.max_count > 0 || own.revision > 1 ||
+	       inherited.retention.max_count > 0 || inherited.revision > 1;
 }
 
 bool store_has_life(struct store *store)

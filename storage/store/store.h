@@ -78,6 +78,10 @@ void store_watch_accounts(struct store *store, void (*watcher)(void *arg, struct
 			  void *arg);
 /* Whether anything was ever done to a stream (format/life.h). One atomic load. */
 bool store_has_life(struct store *store);
+/* Returns whether a retention policy was ever set. Any thread. */
+bool store_has_retention(struct store *store);
+/* Returns whether a count limit applies to the stream, or may have before its policy was changed. Any thread. */
+bool store_may_have_counted(struct store *store, struct span stream);
 uint32_t store_level(struct store *store); /* the same; see base/format/feature_level.h */
 bool store_is_full(struct store *store);   /* cheap: the tail has passed its bound */
 bool store_is_corrupt(

@@ -46,6 +46,8 @@ struct store {
 	struct machine *machine;
 	struct stream_cache cache;
 	struct retentions retentions;
+	/* Changes of `retentions` take this lock too, so that a reader needs only one of the two. */
+	pthread_mutex_t retentions_lock;
 	struct oldest oldest;   /* of streams with a max_count */
 	struct kv_txn *lookup;  /* NULL unless the tables are looked into */
 	struct matcher matcher; /* of conditions */

@@ -37,6 +37,11 @@ def replay(bed, node, params, head):
     return items
 
 
+def is_expiry(body):
+    """Returns whether an item reports a count limit. Such a notification has no position of its own."""
+    return isinstance(body, dict) and "count_limit" in body
+
+
 def check_replay(state, params, items):
     after = params["after"]
     if "stream" in params:
@@ -44,6 +49,11 @@ def check_replay(state, params, items):
     else:
         events = [event for event in state.readable(params["query"]) if event.position > after]
     expected = [[event.position, event.record()] for event in events if not (event.erased and "erased" in params)]
+    for _, body in items:
+        if is_expiry(body):
+            kept = [event for event in state.stream(body["stream"]).readable() if event.version < body["before"]]
+            require(not kept and may_concern(params["query"], body["stream"]), f"a wrong expiry was reported: {body}")
+    items = [item for item in items if not is_expiry(item[1])]
     told = {position for position, _ in items}
     expected += [
         [notice.position, notice.body]

@@ -295,9 +295,9 @@ class Subscription(Owner):
         self.tell()
 
     def _take_life(self, told: dict[str, Any], position: int) -> None:
-        if position <= self.after:
+        if position <= self.after and not told.get("count_limit"):  # which has no position of its own
             return
-        self.after = position
+        position = self.after = max(self.after, position)
         version = told.get("before") or told.get("version", 0)
         life = Life(told["what"], told.get("stream", ""), version, tuple(told.get("positions", ())))
         self._queue.append((Batch((), position, self._live, life), 0))

@@ -325,12 +325,12 @@ export class Subscription implements Owner {
   }
 
   private takeLife(told: Record<string, unknown>, position: number): void {
-    if (position <= this.after) return;
-    this.after = position;
+    if (position <= this.after && !told.count_limit) return; // which has no position of its own
+    this.after = Math.max(this.after, position);
     const version = exact(told.before ?? told.version ?? 0, "the version");
     const positions = (told.positions as unknown[] | undefined)?.map((each) => exact(each, "a position"));
     const life = { what: told.what, stream: told.stream ?? "", version, positions } as Life;
-    this.queue.push({ raws: [], position, live: this.live, life, bytes: 0 });
+    this.queue.push({ raws: [], position: this.after, live: this.live, life, bytes: 0 });
     this.wake?.();
   }
 

@@ -1,0 +1,54 @@
+#include "node/subscribe/count_limit.h"
+
+#include "base/mp.h"
+#include "storage/format/retention_record.h"
+
+/* A subscriber that never reaches the newest event of a busy stream is still notified this often. */
+#define NOTICE_VERSIONS 256u
+
+struct span count_limit_stream(const uint8_t *record)
+{
+	enum retention_kind kind;
+	struct span name;
+
+	if (!record_is_system(record))
+		return record_stream(record);
+	if (retention_is_stream(record_stream(record), &kind, &name) && kind == RETENTION_STREAM)
+		return name;
+	return span_of(NULL, 0);
+}
+
+int count_limit_find(struct store *store, const uint8_t *record, uint64_t *before,
+		     struct error *error)
+{
+	struct span stream = count_limit_stream(record);
+	struct stream_status status;
+
+	*before = 0;
+	if (stream.size == 0 || !store_may_have_counted(store, stream))
+		return 0;
+	int rc = store_stream_status(store, stream, &status, error);
+
+	if (rc != 0 || status.state != STREAM_LIVE || status.first_version <= 1)
+		return rc;
+	uint64_t version = record_version(record);
+
+	if (record_is_system(record))
+		*before = status.first_version;
+	else if (version == status.version || version % NOTICE_VERSIONS == 0)
+		*before = status.first_version < version ? status.first_version : version;
+	return 0;
+}
+
+void count_limit_write(struct buffer *into, uint64_t subscription, struct span stream,
+		       uint64_t before, uint64_t position)
+{
+	mp_write_array(into, 3);
+	mp_write_u64(into, subscription);
+	mp_write_map(into, 4);
+	mp_put_string(into, "what", "truncated");
+	mp_put_str(into, "stream", stream);
+	mp_put_u64(into, "before", before);
+	mp_put_bool(into, "count_limit", true);
+	mp_write_u64(into, position);
+}
