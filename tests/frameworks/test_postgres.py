@@ -361,6 +361,39 @@ class MovingOut(Case):
         self.run_it("export")
         self.assertEqual(self.rows("SELECT stream_id FROM events ORDER BY 1"), [("Order-1",), ("Order-2",)])
 
+    def delete_and_erase(self):
+        self.store.stream_truncate("Order-1", 3)
+        self.store.stream_delete("Order-2")
+        self.store.stream_delete("Order-3")
+        self.store.stream_undelete("Order-3")
+        self.store.stream_tombstone("Order-4")
+        self.store.erase(stream="Order-5", versions=[1])
+        self.store.erase(stream="Order-5", versions=[2], replacement={"gone": True})
+        self.store.retention_put("Order-6", max_count=2)
+        self.store.append(annal.new("Order-6", "Last", "last"))
+
+    def fill(self):
+        self.store.append([annal.new(f"Order-{n % 6 + 1}", "Placed", f"secret {n}", "of:me") for n in range(18)])
+
+    def is_mirrored(self):
+        found = self.rows("SELECT stream_id, version, event_data, tags FROM events ORDER BY global_position")
+        return found == [(event.stream, event.version, event.data, event.tags) for event in self.store.read()]
+
+    def test_deletions_and_erasures_are_applied_while_following(self):
+        self.fill()
+        process = self.start("export", self.database, "--follow")
+        self.assertTrue(any("new events follow" in line for line in process.stdout))
+        self.delete_and_erase()
+        self.wait_for(self.is_mirrored)
+
+    def test_deletions_and_erasures_are_applied_even_if_the_position_has_passed_them(self):
+        self.fill()
+        self.run_it("export")
+        self.delete_and_erase()
+        self.sql.execute("UPDATE annal_positions SET position = %s", [self.store.head()])
+        self.run_it("export")
+        self.assertTrue(self.is_mirrored())
+
     def test_there_and_back(self):
         self.store.append([annal.new(f"Cart-{n % 7}", "Added", {"n": n}, f"sku:{n}") for n in range(100)])
         self.store.append(annal.new("File-1", "Stored", b"\0\xff", metadata=b"\x01"))

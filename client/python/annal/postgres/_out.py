@@ -1,20 +1,26 @@
-"""Mirrors annal's events into a PostgreSQL table."""
+"""Mirrors annal's events into a PostgreSQL table, and applies deletions and erasures to it."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+from itertools import groupby, islice
+from typing import TYPE_CHECKING, Any
 
 import psycopg
 from psycopg import sql
 
 from .._client_blocking import Client
-from .._events import Event
+from .._events import Event, Life
 from ._say import Failure, Progress, counted, say
+
+if TYPE_CHECKING:
+    from typing_extensions import LiteralString
 
 CALL_SECONDS = 30.0
 WRITE_EVENTS = 10000
 WRITE_BYTES = 16 << 20
+READ_POSITIONS = 1000  # events that are this close together are read again in one range
 POSITIONS = """CREATE TABLE IF NOT EXISTS annal_positions (
     table_name text PRIMARY KEY, cluster_id text NOT NULL, position bigint NOT NULL)"""
 EVENTS = """CREATE TABLE {} (
@@ -91,7 +97,9 @@ class Exporter:
                     values += [None, value] if value in binary else [value.decode() or None, None]
                 copy.write_row(values)
 
-    def _write(self, events: Sequence[Event], position: int) -> None:
+    @contextmanager
+    def _transaction(self, position: int) -> Iterator[None]:
+        """Commit the changes together with the position that they reach."""
         with self.connection.transaction():
             updated = self.connection.execute(
                 "UPDATE annal_positions SET position = %s WHERE table_name = %s AND position = %s",
@@ -99,24 +107,48 @@ class Exporter:
             )
             if updated.rowcount != 1:
                 raise Failure(f"another process is exporting to {self.name}; stopping this export")
-            try:
-                self._copy(events, set())
-            except NOT_JSONB:
-                payloads = {value for event in events for value in (event.data_bytes, event.metadata_bytes)}
-                self._copy(events, {value for value in payloads if value and not self._is_jsonb(value)})
+            yield
         self.position = position
 
-    def _verify(self) -> None:
-        """Compare the table's rows with a fresh read of the log, and add the events that it lacks.
+    def _insert(self, events: Sequence[Event]) -> None:
+        try:
+            self._copy(events, set())
+        except NOT_JSONB:
+            payloads = {value for event in events for value in (event.data_bytes, event.metadata_bytes)}
+            self._copy(events, {value for value in payloads if value and not self._is_jsonb(value)})
 
-        The stored position does not prove that they are there: rows can be deleted, a stream can be undeleted, and an
-        earlier export may have used a token with fewer grants."""
+    def _delete(self, where: LiteralString, *values: Any) -> None:
+        self.connection.execute(sql.SQL("DELETE FROM {} WHERE " + where).format(self.table), values)
+
+    def _refresh(self, positions: Collection[int]) -> None:
+        """Replace the rows at these positions with what annal returns now."""
+        self._delete("global_position = ANY(%s)", list(positions))
+        for _, group in groupby(sorted(positions), lambda position: position // READ_POSITIONS):
+            wanted = set(group)
+            events = self.store.read(after=min(wanted) - 1, to=max(wanted), consistency="linearizable")
+            self._insert([event for event in events if event.position in wanted])
+
+    def _forget(self, life: Life, position: int) -> None:
+        if life.what == "erased":
+            self._refresh(life.positions)
+            return
+        self._delete("stream_id = %s AND version <= %s", life.stream, life.version - (life.what == "truncated"))
+        if life.what == "undeleted":
+            events = self.store.read(life.stream, to=life.version, consistency=position)
+            while page := list(islice(events, WRITE_EVENTS)):
+                self._insert(page)
+
+    def _verify(self) -> None:
+        """Compare the table's rows with a fresh read of the log, and correct the differences.
+
+        The stored position does not prove that they match: rows can be deleted, an earlier export may have used a token
+        with fewer grants, and older releases applied neither deletions nor erasures."""
         query = sql.SQL("SELECT global_position, uuid_send(event_id) FROM {} WHERE global_position BETWEEN %s AND %s")
         progress = Progress("verified", self.store.count())
-        start, added, extra, narrowed = 1, 0, 0, False
+        start, added, removed, extra, narrowed = 1, 0, 0, 0, False
         while start <= self.position:
             request = {"from": start, "to": self.position, "limit": WRITE_EVENTS, "consistency": "linearizable"}
-            page = self.store.call("read_all", request, timeout=CALL_SECONDS)
+            page = self.store.call("read_all", {**request, "marks": True}, timeout=CALL_SECONDS)
             end = self.position if page["end"] else page["next"] - 1
             rows = dict(self.connection.execute(query.format(self.table), [start, end]).fetchall())
             missing = set()
@@ -128,17 +160,22 @@ class Exporter:
                         f"table {self.name} contains a different event at position {position}; "
                         "drop the table and run the command again"
                     )
-            if missing:
-                events = self.store.read(after=min(missing) - 1, limit=len(page["events"]))
-                self._write([event for event in events if event.position in missing], self.position)
-            added, extra, narrowed = added + len(missing), extra + len(rows), narrowed or bool(page.get("narrowed"))
+            narrowed = narrowed or bool(page.get("narrowed"))
+            gone = set() if narrowed else set(rows)  # a narrow token cannot tell deleted events from forbidden ones
+            stale = missing | gone | set(page.get("erased", ()))
+            if stale:
+                with self._transaction(self.position):
+                    self._refresh(stale)
+            added, removed, extra = added + len(missing), removed + len(gone), extra + len(rows) - len(gone)
             progress.add(len(page["events"]))
             start = end + 1
         progress.end()
         if added:
             say(f"added {counted(added, 'earlier event')} that {self.name} lacked")
+        if removed:
+            say(f"removed {counted(removed, 'deleted event')} from {self.name}")
         if extra:
-            say(f"{self.name} also has {counted(extra, 'row')} that annal does not return, such as deleted events")
+            say(f"{self.name} also has {counted(extra, 'row')} that this token cannot read")
         scope = "only the events that this token can read" if narrowed else "all events"
         say(f"{self.name} has {scope}, up to position {self.position}")
 
@@ -146,12 +183,15 @@ class Exporter:
         """Write events until position `last` is reached, or forever."""
         waiting: list[Event] = []
         size = 0
-        for batch in self.store.follow(after=self.position):
+        for batch in self.store.follow(after=self.position, life=True):
             waiting += batch
             size += sum(len(event.data_bytes) + len(event.metadata_bytes) for event in batch)
             at_end = last is not None and batch.position >= last
-            if at_end or batch.live or len(waiting) >= WRITE_EVENTS or size >= WRITE_BYTES:
-                self._write(waiting, batch.position)
+            if at_end or batch.live or batch.life or len(waiting) >= WRITE_EVENTS or size >= WRITE_BYTES:
+                with self._transaction(batch.position):
+                    self._insert(waiting)
+                    if batch.life:
+                        self._forget(batch.life, batch.position)
                 if last is not None:
                     progress.add(len(waiting))
                 waiting, size = [], 0
