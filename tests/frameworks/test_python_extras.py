@@ -43,6 +43,33 @@ class Pydantic(NodeCase):
         self.assertEqual([event.data for event in store.read(self.stream)], [placed])
         self.assertEqual(set(next(self.store.read(self.stream)).data), {"total", "placedAt"})
 
+    def test_a_model_that_would_be_read_back_changed_is_rejected(self):
+        def append(annotation, value, field=..., **config):
+            kind = pydantic.create_model("T", value=(annotation, field), __config__=config)
+            event = kind(value=value)
+            store = self.connect(types=[kind])
+            store.append(new(self.stream, event))
+            self.assertEqual(next(store.read(self.stream, backward=True)).data, event)
+
+        late_show = pydantic.create_model("LateShow", hour=(int, 23), __base__=Show)
+        today = pydantic.Field(default_factory=lambda: datetime.now(UTC).year, exclude=True)
+        for case in (
+            (list[Show], [late_show()]),
+            (pydantic.SecretStr, "1234"),
+            (int, 250, pydantic.Field(0, serialization_alias="offCents")),
+            (int, 250, pydantic.Field(0, exclude=True)),
+            (int, datetime.now(UTC).year, today),
+            (float | None, float("inf")),
+            (dict, {"at": datetime.now(UTC)}),
+        ):
+            with self.assertRaises(ValueError) as raised:
+                append(*case)
+            self.assertNotIn("1234", str(raised.exception))
+        self.assertEqual(self.store.count(self.query), 0)
+        append(list[Show], [Show(sold={1: "a"})], extra="allow")
+        append(int, 250, pydantic.Field(0, alias="offCents"), populate_by_name=True)
+        append(datetime, datetime.now(UTC), pydantic.Field(default_factory=datetime.now))
+
     def sell(self, seat, field):
         def fold(show, event):
             getattr(show, field)[event.data] = "sold"

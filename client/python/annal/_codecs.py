@@ -246,24 +246,81 @@ def is_same(a: Any, b: Any) -> bool:
 # ---- event types ----
 
 
-def _check_classes(given: Any, decoded: Any) -> None:
-    """Raise TypeError if a nested dataclass is decoded as another one, as a subclass or a member of a union can be."""
-    parts: Iterable[tuple[Any, Any]] = ()
-    if dataclasses.is_dataclass(given) and dataclasses.is_dataclass(decoded):
-        if type(given) is not type(decoded):
-            raise TypeError(
-                f"ambiguous union: a value of class {type(given).__name__} would be read back as "
-                f"{type(decoded).__name__}; give the classes in the union different fields, or different values "
-                "for a Literal field"
-            )
-        parts = ((getattr(given, one.name), getattr(decoded, one.name)) for one in dataclasses.fields(given))
+@cache
+def _field_names(kind: type) -> tuple[str, ...] | None:
+    """Return the attributes that hold the data of a dataclass or pydantic model, or None for any other class."""
+    if hasattr(kind, "model_validate_json"):
+        return (*getattr(kind, "model_fields", ()), "__pydantic_extra__", "__pydantic_private__")
+    return tuple(field.name for field in dataclasses.fields(kind)) if dataclasses.is_dataclass(kind) else None
+
+
+@cache
+def _factory_fields(kind: type) -> tuple[str, ...]:
+    """Return the fields of a pydantic model whose default is computed anew by each reader."""
+    return tuple(name for name, field in getattr(kind, "model_fields", {}).items() if field.default_factory)
+
+
+def _field_difference(given: Any, decoded: Any, names: tuple[str, ...]) -> str | None:
+    for name in names:
+        part, decoded_part = getattr(given, name, None), getattr(decoded, name, None)
+        if type(part) not in JSON_SCALARS or part != decoded_part:
+            found = _difference(part, decoded_part)
+            if found:
+                return found if name.startswith("__") else f".{name}{found}"
+    for name in _factory_fields(type(decoded)):  # type: ignore[arg-type, unused-ignore]
+        if name not in decoded.model_fields_set and getattr(decoded, name):
+            return f".{name} would be computed by its default_factory on every read"
+    return None
+
+
+def _difference(given: Any, decoded: Any) -> str | None:
+    """Describe where a value would be read back changed. The text has no values, which may be secret."""
+    kind: type = type(given)
+    names = _field_names(kind)
+    if names is not None:
+        if kind is type(decoded):
+            return _field_difference(given, decoded, names)
     elif isinstance(given, dict) and isinstance(decoded, dict):
-        parts = zip(given.values(), decoded.values())
-    elif isinstance(given, (list, tuple)) and isinstance(decoded, (list, tuple)):
-        parts = zip(given, decoded)
-    for part, decoded_part in parts:
-        if not isinstance(part, JSON_SCALARS):
-            _check_classes(part, decoded_part)
+        if given.keys() != decoded.keys():
+            return " would be read back with other keys"
+        return _part_difference((part, decoded[key]) for key, part in given.items())
+    elif isinstance(given, (list, tuple)) and isinstance(decoded, list if isinstance(given, list) else tuple):
+        if len(given) == len(decoded):
+            return _part_difference(zip(given, decoded))
+    elif given == decoded:
+        return None
+    elif (
+        isinstance(given, (datetime, Decimal))
+        and isinstance(decoded, (datetime, Decimal))
+        and str(given) == str(decoded)
+    ):
+        return None  # NaN, and a time in the repeated hour of a time zone, do not equal their copies
+    if kind is type(decoded):
+        return " would be read back with another value"
+    return f" is of class {kind.__name__}, but would be read back as {type(decoded).__name__}"
+
+
+def _part_difference(pairs: Iterable[tuple[Any, Any]]) -> str | None:
+    for part, decoded in pairs:
+        if type(part) not in JSON_SCALARS or part != decoded:
+            found = _difference(part, decoded)
+            if found:
+                return f"[…]{found}"
+    return None
+
+
+def _check_unchanged(given: Any, decoded: Any) -> None:
+    """Raise ValueError unless a dataclass or model is read back as it is, or as an unrelated class with its fields."""
+    kind: type = type(given)
+    if kind is not type(decoded) and isinstance(given, type(decoded)):
+        found = _difference(given, decoded)
+    else:
+        found = _field_difference(given, decoded, _field_names(kind) or ())
+    if found:
+        raise ValueError(
+            f"{kind.__name__}{found}; use values of the declared types, tell the classes of a union apart by their"
+            " fields, and make each field's encoding reversible, or register a Codec"
+        )
 
 
 class Mismatch(ValueError):
@@ -290,6 +347,8 @@ class Registry:
         pairs = given.items() if isinstance(given, Mapping) else [(getattr(one, "__name__", ""), one) for one in given]
         self.codecs: dict[str, Codec] = {}
         self.names: dict[type, str] = {}
+        self._custom: set[str] = set()  # the types with a Codec, which decides by itself what to keep
+        self._parsers: dict[str, Callable[[bytes], Any]] = {}  # for the types that decode bytes directly
         decoders = dict(upcast)
         for name, kind in pairs:
             if not isinstance(name, str) or not name:
@@ -303,22 +362,26 @@ class Registry:
             codec = self.codecs[name] = codec_of(kind, f"types[{name!r}]")
             decode = partial(_decode_event, codec.decode)
             decoders[name] = partial(_chain, upcast[name], decode) if name in upcast else decode
+            if isinstance(kind, Codec):
+                self._custom.add(name)
+            elif hasattr(kind, "model_validate_json") and name not in upcast:
+                self._parsers[name] = kind.model_validate_json
             if is_model(kind):
                 self.names.setdefault(kind, name)
         self.decoders: Mapping[str, Upcast] = decoders if self.codecs else upcast
         """By event type, the function that turns parsed JSON into `event.data`."""
 
     def encode(self, name: str, data: Any) -> bytes:
-        """Encode an event's data. Raises an error if a registered type could not be read back."""
+        """Encode an event's data. Raises an error if a registered type would not be read back as it is."""
         codec = self.codecs.get(name)
         if codec is None or isinstance(data, (bytes, bytearray, memoryview)):
             return to_bytes(data)
         encoded = to_bytes(codec.encode(data))
         try:
-            decode = codec.decode if is_model(type(data)) else self.decoders[name]
-            decoded = decode(from_bytes(encoded, name, "data"))
-            if type(decoded) is type(data) and type(data) in self.names:
-                _check_classes(data, decoded)
+            parse = self._parsers.get(name)
+            decoded = parse(encoded) if parse else self.decoders[name](from_bytes(encoded, name, "data"))
+            if _field_names(type(data)) is not None and name not in self._custom:  # type: ignore[arg-type, unused-ignore]
+                _check_unchanged(data, decoded)
         except (TypeError, ValueError, LookupError, ArithmeticError) as error:
             raise ValueError(f"the data does not match the registered type {name}: {error}") from error
         return encoded

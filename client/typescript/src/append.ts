@@ -1,7 +1,7 @@
 /** Builds append requests from events and expectations, and sends them. */
 
 import { inspect, types } from "node:util";
-import { decodeBytes, encode } from "./codecs.js";
+import { encode } from "./codecs.js";
 import { EventIdConflict, Refused } from "./errors.js";
 import {
   type AnyEvents,
@@ -20,6 +20,7 @@ import { idToBytes, newId } from "./ids.js";
 import { entriesOf, isRecord, refuseUnknown, wholeNumber } from "./options.js";
 import { isBytes, serializable, toBytes } from "./payload.js";
 import { nameList, queryToWire } from "./query.js";
+import { checkReadBack } from "./read-back.js";
 import type { Answer, Options, Params, Requests } from "./requests.js";
 
 const EXPECTATIONS: readonly unknown[] = ["any", "no_stream", "stream_exists"];
@@ -210,12 +211,23 @@ export class Appender {
     return { stream, id, wire };
   }
 
-  /** Decodes the data as a reader would, so that no event is stored that its own codec rejects. */
-  private async validate(ready: readonly ReadyEvent[]): Promise<void> {
-    for (const { stream, wire } of ready) {
-      const codec = this.requests.machine.reader.codecs.get(wire.type);
-      if (codec) await decodeBytes(codec, wire.data, `the data of ${wire.type} for ${stream}`);
+  /** Decodes the data as a reader would, so that no event is stored that would be read back differently. */
+  private async validate(events: readonly NewEvent[], ready: readonly ReadyEvent[]): Promise<void> {
+    const { codecs, upcasters } = this.requests.machine.reader;
+    const waiting: Promise<unknown>[] = [];
+    try {
+      for (const [index, { stream, wire }] of ready.entries()) {
+        const codec = codecs.get(wire.type);
+        if (!codec) continue;
+        const what = `the data of ${wire.type} for ${stream}`;
+        const upcaster = upcasters.get(wire.type);
+        const check = checkReadBack({ data: events[index]?.data, bytes: wire.data, what, codec, upcaster });
+        if (check) waiting.push(check);
+      }
+    } catch (error) {
+      waiting.push(Promise.reject(error)); // so that the earlier checks are not left unhandled
     }
+    if (waiting.length > 0) await Promise.all(waiting);
   }
 
   async append(
@@ -227,7 +239,7 @@ export class Appender {
     const ready = idsOf(events).map((id, index) => this.prepare(events[index] as NewEvent, id, shared, tags));
     const request = requestOf(ready, options);
     if (checks) request.checks = [...((request.checks ?? []) as Params[]), ...checks];
-    if (this.requests.machine.reader.codecs.size > 0) await this.inOrder(this.validate(ready));
+    if (this.requests.machine.reader.codecs.size > 0) await this.inOrder(this.validate(events, ready));
     let answer: Answer;
     try {
       if (this.preparations.length > 0) await this.runPreparations(options);

@@ -45,7 +45,7 @@ export type EventsOf<Codecs> = {
 };
 
 // Some schemas also have encode() and decode() methods, so this test comes first.
-function isSchema(codec: Codec): codec is Schema {
+export function isSchema(codec: Codec): codec is Schema {
   return typeof (codec as Partial<Schema> | null)?.["~standard"]?.validate === "function";
 }
 

@@ -87,7 +87,7 @@ const BINARY_METADATA = binary("metadata");
 
 export class EventReader {
   readonly codecs: ReadonlyMap<string, Codec>;
-  private readonly upcasters: ReadonlyMap<string, Upcaster | undefined>;
+  readonly upcasters: ReadonlyMap<string, Upcaster | undefined>;
   private readonly converts: boolean;
   /** The validations of asynchronous schemas, by event. */
   private validations: WeakMap<object, Promise<void>> | undefined;

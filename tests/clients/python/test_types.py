@@ -90,6 +90,31 @@ class TypesTest(NodeCase):
         self.assertRaises(ValueError, round_trip, Card, type("Gold", (Card,), {})("1"))
         self.assertRaises(ValueError, round_trip, Color | None, 7)
 
+    def test_a_dataclass_that_would_be_read_back_changed_is_rejected(self):
+        def append(annotation, value, *, upcast=(), **options):
+            kind = make_dataclass("T", [("value", annotation, field(compare=False))], **options)
+            self.connect(types=[kind], upcast=dict(upcast)).append(new(self.stream, kind(value)))
+
+        def double(event):
+            event.value *= 2
+
+        for annotation, value in (
+            (object, Card("1")),
+            (dict, {"at": date(2026, 1, 2)}),
+            (dict, {1: "one"}),
+            (list, [(1, 2)]),
+            (str | Decimal, Decimal(1)),
+            (frozenset[Card], frozenset([type("Gold", (Card,), {})("1")])),
+        ):
+            self.assertRaises(ValueError, append, annotation, value)
+        self.assertRaises(ValueError, append, int, 1, namespace={"__post_init__": double})
+        self.assertRaises(ValueError, append, int, 1, upcast={"T": lambda data: {"value": data["value"] * 100}})
+        gold = make_dataclass("Gold", [("level", int)], bases=(Card,), frozen=True)
+        self.assertRaises(ValueError, self.connect(types=[Card]).append, new(self.stream, "Card", gold("1", 2)))
+        self.assertEqual(self.store.count(self.query), 0)
+        for annotation, value in ((float, 1), (Decimal, 1), (Decimal, Decimal("NaN")), (Set[int], frozenset([1]))):
+            append(annotation, value)
+
     def test_names_codecs_and_upcasters_combine(self):
         self.store.append(new(self.stream, "card.used", {"no": "1", "later": True}))
         store = self.connect(
