@@ -7,9 +7,7 @@
 You can stop it at any time, and run several instances. Each event takes effect exactly once.
 """
 
-import sqlite3
 import sys
-from contextlib import contextmanager
 
 import annal
 
@@ -20,44 +18,16 @@ SCHEMA = """
 CREATE TABLE IF NOT EXISTS bookings (position INTEGER PRIMARY KEY, stream TEXT, version INTEGER, amount INTEGER);
 CREATE INDEX IF NOT EXISTS bookings_by_stream ON bookings (stream, version);
 CREATE VIEW IF NOT EXISTS owed AS SELECT stream AS customer, sum(amount) AS amount FROM bookings GROUP BY stream;
-CREATE TABLE IF NOT EXISTS bookmarks (name TEXT PRIMARY KEY, value TEXT NOT NULL);
-INSERT OR IGNORE INTO bookmarks VALUES ('owed', '');
 """
 
 
-class Owed:
-    def __init__(self, path):
-        # run() calls the model from another thread, but never from two at once.
-        self.database = sqlite3.connect(path, timeout=60, isolation_level=None, check_same_thread=False)
-        self.database.executescript(SCHEMA)
-
-    @contextmanager
-    def transaction(self):
-        with self.database:  # commits, or rolls back
-            self.database.execute("BEGIN IMMEDIATE")
-            yield self.database
-
-    def load(self, tx):
-        return tx.execute("SELECT value FROM bookmarks WHERE name = 'owed'").fetchone()[0]
-
-    def save(self, tx, old, new):
-        return tx.execute("UPDATE bookmarks SET value = ? WHERE name = 'owed' AND value = ?", (new, old)).rowcount == 1
+class Owed(annal.SqliteModel):
+    schema = SCHEMA
+    tables = ["bookings"]
 
     def apply(self, tx, event):
-        if not event.erased:
-            amount = event.data["amount"] if event.type == "Charged" else -event.data["amount"]
-            row = (event.position, event.stream, event.version, amount)
-            tx.execute("INSERT INTO bookings VALUES (?, ?, ?, ?)", row)
-
-    def forget(self, tx, life):
-        if life.what == "erased":
-            tx.executemany("DELETE FROM bookings WHERE position = ?", [(position,) for position in life.positions])
-        else:
-            last = life.version - 1 if life.what == "truncated" else life.version
-            tx.execute("DELETE FROM bookings WHERE stream = ? AND version <= ?", (life.stream, last))
-
-    def reset(self, tx):
-        tx.execute("DELETE FROM bookings")
+        amount = event.data["amount"] if event.type == "Charged" else -event.data["amount"]
+        tx.execute("INSERT INTO bookings VALUES (?, ?, ?, ?)", (event.position, event.stream, event.version, amount))
 
 
 def main():

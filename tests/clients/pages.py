@@ -157,7 +157,8 @@ class PagesTest(unittest.TestCase):
 
     def compare(self, command, url, wanted):
         environment = {**os.environ, "ANNAL_URL": url}
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300)
+        folder = os.path.dirname(command[-1])  # a program may create files
+        done = subprocess.run(command, env=environment, cwd=folder, capture_output=True, text=True, timeout=300)
         self.assertEqual(done.returncode, 0, done.stderr)
         lines = done.stdout.splitlines()
         if command[-1].rsplit(".", 1)[0].endswith("-rows"):

@@ -54,6 +54,7 @@ from ._events import (
 from ._group_types import Ack, Acked, Failure, GroupMember, GroupStatus, Lease, Output, Park, ParkedEvent
 from ._query import Query, query
 from ._read_model import ReadModel
+from ._sql_models import AsyncPostgresModel, PostgresModel, SqliteModel
 
 __version__ = "0.2.0.dev0"
 
@@ -88,6 +89,7 @@ __all__ = [
     "AnnalError",
     "Appended",
     "AsyncClient",
+    "AsyncPostgresModel",
     "Batch",
     "Checkpoint",
     "CheckpointConflict",
@@ -111,11 +113,13 @@ __all__ = [
     "NotReady",
     "OtherStore",
     "Overloaded",
+    "PostgresModel",
     "Query",
     "ReadModel",
     "Refused",
     "Retention",
     "Snapshot",
+    "SqliteModel",
     "StreamDeleted",
     "StreamInfo",
     "StreamNotFound",

@@ -1,29 +1,43 @@
 """A read model: a consumer that keeps its position in the application's database, in the application's transaction.
 
-The bookmark, CLUSTER_ID:EPOCH:POSITION, is replaced by a compare-and-set at the start of each transaction. A new
-instance first writes its own epoch, so the next transaction of a stalled predecessor fails before it changes anything.
-The checkpoint in annal only mirrors the bookmark, for monitoring and for checkpoint_wait().
+The bookmark is CLUSTER_ID:EPOCH:POSITION:QUERY. A new instance first writes its own epoch, so the next transaction of a
+stalled predecessor fails before it changes anything. The checkpoint in annal only mirrors the bookmark, for monitoring
+and for checkpoint_wait().
+
+The application's transactions are not trusted. Each one replaces the bookmark with UNFINISHED, changes the data, and
+then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later transaction reads the result:
+
+    the new bookmark   it has committed, and only now may the checkpoint move
+    the old bookmark   it has rolled back
+    UNFINISHED         a part of it was committed, so every instance stops until the model is rebuilt
 """
 
 from __future__ import annotations
 
+import inspect
+import json
 import re
+import sys
 from collections import deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Callable, Protocol
 
 from . import _errors as errors
-from ._consumer import STORE_SECONDS, NeedsAsyncClient, OnError, Restart, SingleConsumer, log
+from ._consumer import STORE_SECONDS, NeedsAsyncClient, OnError, Restart, SingleConsumer, describe, log
+from ._database_errors import blames_database
 from ._events import Batch, Event, Life
 from ._query import Query, matches
+from ._sql_models import SqlModel
 
 if TYPE_CHECKING:
     from ._client import AsyncClient
 
 METHODS = ("transaction", "load", "save", "apply", "forget", "reset")
-BOOKMARK = re.compile(r"(\w*):\d+:(\d+)")
+BOOKMARK = re.compile(r"(\w*):\d+:(\d+)(?::(\[.*\]))?")  # older releases stored no query
+UNFINISHED = "unfinished"
+OPEN_SECONDS = 5.0  # after which an SQLite transaction that nothing writes to counts as left open
 TURN_SECONDS = 0.005  # between checks while another transaction uses the model
 
 _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
@@ -32,6 +46,16 @@ _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 def _changed(bookmark: str) -> Restart:
     """An empty bookmark is the result of a rebuild, which needs no warning."""
     return Restart("its bookmark was changed by another instance") if bookmark else Restart()
+
+
+class Unfinished(RuntimeError):
+    """No failure policy applies, because the data no longer matches any position."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(
+            f"a transaction of read model '{name}' was committed in part; make transaction() roll back after an error"
+            f" (without autocommit), do not commit in the other methods, and then call rebuild({name!r})"
+        )
 
 
 class ReadModel(Protocol):
@@ -70,9 +94,18 @@ class Projection(SingleConsumer):
             )
         for method in METHODS:
             self.check_callable(getattr(model, method), f"{method}()")
+        for method in ("apply", "forget", "reset"):
+            function = getattr(model, method)
+            if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+                raise TypeError(f"{method}() of read model '{name}' is a generator, so it would never run")
+        self._omits_erased = False
+        if isinstance(model, SqlModel):
+            model._register(name)
+            self._omits_erased = model._inherits("forget")
         self.model = model
+        self._query_text = json.dumps(query.items, separators=(",", ":"), sort_keys=True)
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
-        self._applying: Event | None = None
+        self._at_fault: Event | None = None  # the event that made the last transaction fail
         self._turns: deque[object] = deque()  # a fair lock that works for both threads and tasks
 
     # ---- the application's database ----
@@ -127,9 +160,11 @@ class Projection(SingleConsumer):
                 f"save() of read model '{self.name}' returned {saved!r}: expected True if it replaced the bookmark,"
                 " or False"
             )
-        if saved:
+        if saved == 1:
             return
         found = await self._load(tx)
+        if saved and found == new:  # such as a row count of -1, which means "unknown"
+            return
         if found != old:
             raise _changed(found)
         if old != new:  # some databases do not count a row whose value stays the same
@@ -137,10 +172,71 @@ class Projection(SingleConsumer):
                 f"save() of read model '{self.name}' did not replace the bookmark; check that the bookmark row exists"
             )
 
+    async def _stored_bookmark(self) -> str:
+        async with self._transaction() as tx:
+            return await self._load(tx)
+
     def _bookmark_at(self, position: int) -> str:
-        return f"{self.cluster_id}:{self.epoch}:{position}"
+        return f"{self.cluster_id}:{self.epoch}:{position}:{self._query_text}"
+
+    async def _change(self, old: str | None, work: Callable[[Any], Awaitable[str]]) -> None:
+        """In one transaction, replace the bookmark `old`, or else the current one, with the result of `work`."""
+        async with self._transaction() as tx:
+            old = await self._load(tx) if old is None else old
+            await self._save(tx, old, UNFINISHED)
+            new = await work(tx)
+            try:
+                await self._save(tx, UNFINISHED, new)
+            except Restart:
+                # The database has rolled back the start. If it committed the rest, it commits this mark too.
+                await self._save(tx, old, UNFINISHED)
+                raise RuntimeError(
+                    f"a transaction of read model '{self.name}' was rolled back before its end; do not roll back or"
+                    " catch database errors in the model's methods"
+                ) from None
+        # After a rebuild, the active instance may reach the old bookmark again at any time.
+        if new not in (old, "") and await self._stored_bookmark() == old:
+            raise self._not_committed()
+
+    def _not_committed(self) -> RuntimeError:
+        return RuntimeError(
+            f"transaction() of read model '{self.name}' did not commit; it must commit at its end, and must not run"
+            " inside another transaction"
+        )
+
+    async def _check_ends(self) -> None:
+        """Raise an error if transaction() leaves its transaction open, where only its own connection sees the data."""
+        ids = []
+        for _ in range(2):
+            async with self._transaction() as tx:
+                driver = type(tx).__module__
+                connection = getattr(tx, "connection", tx) if driver in ("psycopg", "sqlite3") else tx
+                if driver == "psycopg":
+                    cursor = await self._result_of(connection.execute("SELECT txid_current()"))
+                    ids.append(await self._result_of(cursor.fetchone()))
+        if ids and ids[0] == ids[-1]:
+            raise self._not_committed()
+        sqlite = sys.modules.get("sqlite3")
+        if sqlite and isinstance(connection, sqlite.Connection):
+            if getattr(connection, "autocommit", None) is False:  # such a connection is always in a transaction
+                return
+            try:  # another model may have begun a transaction on the same connection
+                changes, until = connection.total_changes, self.io.now() + OPEN_SECONDS
+                while connection.in_transaction and connection.total_changes == changes:
+                    await self.io.sleep(TURN_SECONDS)
+                    if self.io.now() > until:
+                        raise self._not_committed()
+            except sqlite.ProgrammingError:
+                pass  # transaction() has closed the connection
 
     # ---- taking over ----
+
+    async def _work(self) -> None:
+        try:
+            await super()._work()
+        except Unfinished as error:
+            await self._report(error, None)
+            raise
 
     async def _resume(self, checkpoint: int) -> None:
         self._bookmark, self.stored, self.done = None, checkpoint, checkpoint
@@ -149,7 +245,7 @@ class Projection(SingleConsumer):
             attempt += 1
             try:
                 await self._take_over()
-            except (Restart, errors.AnnalError):
+            except (Restart, Unfinished, errors.AnnalError):
                 raise
             except Exception as error:
                 await self._failed(error, None, attempt)
@@ -162,6 +258,8 @@ class Projection(SingleConsumer):
         async with self._transaction() as tx:
             self.rebuilt = False
             old = await self._load(tx)
+        if old == UNFINISHED:
+            raise Unfinished(self.name)
         found = BOOKMARK.fullmatch(old)
         if old and not found:
             raise ValueError(f"read model '{self.name}' has the invalid bookmark {old!r}; call rebuild({self.name!r})")
@@ -171,12 +269,31 @@ class Projection(SingleConsumer):
                 f"read model '{self.name}' was built from another store, or the store was restored; check the URL, "
                 f"or call rebuild({self.name!r})"
             )
+        if found and found[3] not in (None, self._query_text):
+            await self._check_query(Query(tuple(json.loads(found[3]))), position)
         # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
         if not await self.claim.is_current():
             raise Restart
+        new = self._bookmark_at(position)
         async with self._transaction() as tx:
-            await self._save(tx, old, self._bookmark_at(position))
-        self._bookmark, self.done = self._bookmark_at(position), position
+            await self._save(tx, old, new)
+        await self._check_ends()
+        if new != old and await self._stored_bookmark() == old:
+            raise self._not_committed()
+        self._bookmark, self.done = new, position
+
+    async def _check_query(self, old: Query, position: int) -> None:
+        """Raise an error if the query now matches an event that the model has passed over."""
+        if not position:
+            return
+        async for event in self.store.read(self.query, to=position, consistency=position):
+            if self.stopping:
+                raise Restart
+            if not matches(old, event.stream, event.type, event.tags):
+                raise ValueError(
+                    f"the query of read model '{self.name}' has changed, and now matches earlier events, such as"
+                    f" {describe(event)}; call rebuild({self.name!r}) to apply them"
+                )
 
     async def _verify(self) -> None:
         """Also notice a rebuild, or a restore of the application's database, while no event arrives."""
@@ -184,8 +301,7 @@ class Projection(SingleConsumer):
         if self._bookmark is None:
             return
         try:
-            async with self._transaction() as tx:
-                bookmark = await self._load(tx)
+            bookmark = await self._stored_bookmark()
         except Exception as error:  # the failure policy applies when there is something to write
             log.warning("consumer '%s' could not load its bookmark: %r", self.name, error)
             return
@@ -198,11 +314,14 @@ class Projection(SingleConsumer):
     async def rebuild(self) -> None:
         if _own_turn.get() in tuple(self._turns):
             raise RuntimeError(f"rebuild({self.name!r}) cannot be called from a method of that read model")
+
+        async def reset(tx: Any) -> str:
+            await self._result_of(self.model.reset(tx))
+            return ""
+
         while True:
             try:
-                async with self._transaction() as tx:
-                    await self._save(tx, await self._load(tx), "")
-                    await self._result_of(self.model.reset(tx))
+                await self._change(None, reset)
                 break
             except Restart:
                 pass  # the active instance committed in between
@@ -232,7 +351,7 @@ class Projection(SingleConsumer):
             events = [event for event in batch if event.position > self.done]
             try:
                 await self._commit(events, batch.position)
-            except Restart:
+            except (Restart, Unfinished):
                 raise
             except Exception:  # find the event that fails, and keep the progress before it
                 for event in events:
@@ -249,34 +368,67 @@ class Projection(SingleConsumer):
 
     async def _commit_by_policy(self, events: Sequence[Event], position: int, life: Life | None = None) -> None:
         attempt = 0
-        while self.done < position and not self.stopping:
+        # A notification about a count limit can have the position that the model has already reached.
+        while (self.done < position or life is not None) and not self.stopping:
             await self._tend()
             attempt += 1
             try:
-                await self._commit(events, position, life)
-            except Restart:
+                return await self._commit(events, position, life)
+            except (Restart, Unfinished):
                 raise
             except Exception as error:
-                failed = self._applying
+                failed = self._at_fault
                 if await self._failed(error, failed, attempt):
                     events, attempt = [event for event in events if event is not failed], 0
 
     async def _commit(self, events: Sequence[Event], position: int, life: Life | None = None) -> None:
         """Apply a notification or events in one transaction, which ends early on stop() and after about a second."""
         assert self._bookmark is not None
-        self._applying = None
+        self._at_fault = None
         result_of, apply, now = self._result_of, self.model.apply, self.io.now
-        async with self._transaction() as tx:
-            await self._save(tx, self._bookmark, self._bookmark_at(position))
+        if self._omits_erased:
+            events = [event for event in events if not event.erased]
+
+        async def work(tx: Any) -> str:
+            nonlocal position
             if life is not None:
                 await result_of(self.model.forget(tx, life))
             until = now() + STORE_SECONDS
             for event in events:
-                self._applying = event
-                await result_of(apply(tx, event))
-                self._applying = None
+                try:
+                    await result_of(apply(tx, event))
+                except Exception as error:
+                    self._at_fault = None if await self._database_failed(tx, error) else event
+                    raise
                 if life is None and (self.stopping or now() > until):
-                    await self._save(tx, self._bookmark_at(position), self._bookmark_at(event.position))
                     position = event.position
                     break
+            return self._bookmark_at(position)
+
+        try:
+            await self._change(self._bookmark, work)
+        except Restart:
+            raise
+        except Exception as error:
+            await self._check_rolled_back(error)
+            raise
         self._bookmark, self.done = self._bookmark_at(position), position
+
+    async def _database_failed(self, tx: Any, error: Exception) -> bool:
+        """Return whether apply() has failed because of the database, in which case its event must not be skipped."""
+        blamed = blames_database(error, if_aborted=True)
+        if blamed is not None:
+            return blamed
+        try:
+            await self._load(tx)
+        except Exception as probe:
+            return blames_database(probe, if_aborted=False) is not False
+        return False
+
+    async def _check_rolled_back(self, error: Exception) -> None:
+        try:
+            bookmark = await self._stored_bookmark()
+        except Exception:  # the compare-and-set of the next transaction finds out
+            return
+        if bookmark == UNFINISHED:
+            raise Unfinished(self.name) from error

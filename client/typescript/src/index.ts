@@ -86,3 +86,11 @@ export type { Names, Query, QueryItem } from "./query.js";
 export type { ReadModel } from "./read-model.js";
 export type { FollowOptions, ReadOptions } from "./reads.js";
 export type { Consistency, Options } from "./requests.js";
+export {
+  type PostgresConnection,
+  type PostgresPool,
+  postgresModel,
+  type SqliteDatabase,
+  type SqlModelOptions,
+  sqliteModel,
+} from "./sql-models.js";

@@ -1,21 +1,32 @@
 /**
  * A read model: a consumer that keeps its position in the application's database, in the same transaction as its data.
  *
- * The position is part of the bookmark, "CLUSTER_ID:EPOCH:POSITION", and every transaction starts by replacing the
- * bookmark with a compare-and-set. An instance that acquires the claim writes its own epoch, so the transactions of a
- * stalled predecessor fail. The checkpoint in annal is only a copy of the position, for monitoring and checkpointWait().
+ * The bookmark is "CLUSTER_ID:EPOCH:POSITION:QUERY". An instance that acquires the claim writes its own epoch, so the
+ * transactions of a stalled predecessor fail. The checkpoint in annal is only a copy of the position, for monitoring and
+ * checkpointWait().
+ *
+ * The application's transactions are not trusted. Each one replaces the bookmark with UNFINISHED, changes the data, and
+ * then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later transaction reads the result:
+ *
+ *     the new bookmark   it has committed, and only now may the checkpoint move
+ *     the old bookmark   it has rolled back
+ *     UNFINISHED         a part of it was committed, so every instance stops until the model is rebuilt
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { types } from "node:util";
 import type { Client } from "./client.js";
 import { Consumer, type ConsumerOptions, Fatal } from "./consumer.js";
+import { blamesDatabase } from "./database-errors.js";
 import { CheckpointConflict, OtherStore } from "./errors.js";
 import type { Batch, Life, StoredEvent } from "./events.js";
-import { type Query, withinStream } from "./query.js";
-import { Interrupted } from "./runner.js";
+import { matches, type Query, queryFromWire, queryToWire, withinStream } from "./query.js";
+import { describeEvent, Interrupted } from "./runner.js";
 import { reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
+const BOOKMARK = /^(?:([0-9a-f]*):(\d+):(\d+)(?::(\[.*\]))?)?$/s; // older releases stored no query
+export const UNFINISHED = "unfinished";
 const METHODS = ["transaction", "load", "save", "apply", "forget", "reset"] as const;
 
 /** A read model in your database. The methods may be asynchronous, and their calls never overlap. */
@@ -36,6 +47,19 @@ export interface ReadModel<Transaction, Event = StoredEvent> {
   reset(transaction: Transaction): unknown;
 }
 
+/** The base of the models that this package provides. They learn their name from readModel(). */
+export class Declared {
+  protected name = "";
+
+  constructor(readonly omitsErased: boolean) {}
+
+  register(name: string): void {
+    if (this.name && this.name !== name)
+      throw new TypeError(`this object is already the read model '${this.name}'; create another one for '${name}'`);
+    this.name = name;
+  }
+}
+
 type Apply = (event: StoredEvent) => Promise<void>;
 
 /** Rolls back a transaction whose compare-and-set has failed. */
@@ -45,6 +69,8 @@ export class ReadModelConsumer extends Consumer {
   protected readonly life = true;
   protected override readonly followsCheckpoint = false;
   private bookmark = "";
+  private readonly queryText: string;
+  private readonly omitsErased: boolean;
   private lastTransaction: Promise<unknown> = Promise.resolve();
   /** Identifies the transaction that the caller is in. It is disabled between transactions, because it slows promises. */
   private readonly caller = new AsyncLocalStorage<object>();
@@ -61,6 +87,12 @@ export class ReadModelConsumer extends Consumer {
     const missing = METHODS.filter((method) => typeof model?.[method] !== "function");
     if (missing.length > 0)
       throw new TypeError(`read model '${name}' does not implement the methods ${missing.join(", ")}`);
+    const lazy = METHODS.find((method) => types.isGeneratorFunction(model[method]));
+    if (lazy) throw new TypeError(`${lazy}() of read model '${name}' is a generator, so it would never run`);
+    if (model instanceof Declared) model.register(name);
+    this.omitsErased = model instanceof Declared && model.omitsErased;
+    const wire = queryToWire(query);
+    this.queryText = JSON.stringify(wire === "all" ? [] : wire);
   }
 
   // ---- the application's database ----
@@ -102,31 +134,67 @@ export class ReadModelConsumer extends Consumer {
     );
   }
 
+  private storedBookmark(): Promise<string> {
+    return this.transaction((transaction) => this.load(transaction));
+  }
+
+  private bookmarkAt(position: number): string {
+    return `${this.store || this.requests.machine.store}:${this.epoch}:${position}:${this.queryText}`;
+  }
+
+  /** Replaces the bookmark, and returns whether it was `old`. */
+  private async save(transaction: unknown, old: string, bookmark: string): Promise<boolean> {
+    const saved: unknown = await this.model.save(transaction, old, bookmark);
+    if (saved === true || saved === 1) return true;
+    const found = await this.load(transaction);
+    // A driver's result object proves nothing, and some databases count only the rows whose value has changed.
+    if (found === bookmark && (saved || old === bookmark)) return true;
+    if (found !== old) return false;
+    throw new TypeError(
+      `save() of read model '${this.name}' did not replace the current bookmark; check that the bookmark row exists`,
+    );
+  }
+
   /**
-   * Replaces the bookmark `old`, or else the current one, and runs `work`, in one transaction. Returns false if the
-   * bookmark has changed.
+   * In one transaction, replaces the bookmark `old`, or else the current one, with the result of `work`. Returns false
+   * if the bookmark has changed.
    */
-  private async replace(
-    old: string | null,
-    bookmark: string,
-    work: (transaction: unknown) => unknown,
-  ): Promise<boolean> {
+  private async replace(old: string | null, work: (transaction: unknown) => Promise<string>): Promise<boolean> {
     try {
-      await this.transaction(async (transaction) => {
+      const bookmark = await this.transaction(async (transaction) => {
         old ??= await this.load(transaction);
-        if (!(await this.model.save(transaction, old, bookmark))) throw new BookmarkChanged();
-        await work(transaction);
+        if (!(await this.save(transaction, old, UNFINISHED))) throw new BookmarkChanged();
+        const result = await work(transaction);
+        if (await this.save(transaction, UNFINISHED, result)) return result;
+        // The database has rolled back the start. If it committed the rest, it commits this mark too.
+        if (!(await this.save(transaction, old, UNFINISHED))) throw new BookmarkChanged();
+        const fix = "do not roll back or catch database errors in the model's methods";
+        throw new TypeError(`a transaction of read model '${this.name}' was rolled back before its end; ${fix}`);
       });
+      // After a rebuild, the active instance may reach the old bookmark again at any time.
+      if (bookmark && bookmark !== old && (await this.storedBookmark()) === old) throw this.notCommitted();
       return true;
     } catch (error) {
-      if (!(error instanceof BookmarkChanged)) throw error;
+      if (error instanceof BookmarkChanged) return false;
+      throw error;
     }
-    if ((await this.transaction((transaction) => this.load(transaction))) !== old) return false;
-    // Some databases count only the rows whose value has changed.
-    if (old === bookmark) return this.transaction(async (transaction) => work(transaction)).then(() => true);
-    throw new TypeError(
-      `save() of read model '${this.name}' returned false for the current bookmark; check that the bookmark row exists`,
-    );
+  }
+
+  private notCommitted(): TypeError {
+    const fix = "it must commit at its end, and must not run inside another transaction";
+    return new TypeError(`transaction() of read model '${this.name}' did not commit; ${fix}`);
+  }
+
+  /** Throws if transaction() leaves a transaction of node-postgres open, where only its connection sees the data. */
+  private async checkEnds(): Promise<void> {
+    const transactionId = () =>
+      this.transaction(async (transaction) => {
+        const { processID, query } = Object(transaction);
+        if (typeof processID !== "number" || typeof query !== "function") return undefined;
+        return (await query.call(transaction, "SELECT txid_current()::text AS id")).rows[0].id;
+      }).catch(() => undefined); // not every server with this protocol has that function
+    const first = await transactionId();
+    if (first !== undefined && first === (await transactionId())) throw this.notCommitted();
   }
 
   /**
@@ -134,35 +202,45 @@ export class ReadModelConsumer extends Consumer {
    * someone else has changed the bookmark.
    */
   private async commit(position: number, work: (transaction: unknown) => unknown): Promise<void> {
-    const at = (place: number) => `${this.store || this.requests.machine.store}:${this.epoch}:${place}`;
     let reached = position;
-    let hasFailed = false;
-    const isReplaced = await this.replace(this.bookmark, at(position), async (transaction) => {
-      hasFailed = true;
+    const isReplaced = await this.replace(this.bookmark, async (transaction) => {
       reached = ((await work(transaction)) as number | undefined) ?? position;
-      if (reached < position && !(await this.model.save(transaction, at(position), at(reached)))) {
-        throw new BookmarkChanged();
-      }
-      hasFailed = false;
+      return this.bookmarkAt(reached);
     }).catch(async (error) => {
-      if (hasFailed) await this.checkRolledBack(at(position));
+      // If the database is down, the compare-and-set of the next transaction finds out.
+      if ((await this.storedBookmark().catch(() => "")) === UNFINISHED) this.giveUp(this.unfinished(error));
       throw error;
     });
     if (!isReplaced) {
-      const found = await this.transaction((transaction) => this.load(transaction)).catch(() => undefined);
+      const found = await this.storedBookmark().catch(() => undefined);
       // An empty bookmark is the result of a rebuild, which needs no warning.
       if (found !== "") this.warn("starts over, because its bookmark is not the one that it last saved");
       this.startOver();
     }
-    [this.bookmark, this.done] = [at(reached), reached];
+    [this.bookmark, this.done] = [this.bookmarkAt(reached), reached];
   }
 
-  /** Stops if a failed transaction was committed, because its bookmark then covers events that were not applied. */
-  private async checkRolledBack(bookmark: string): Promise<void> {
-    const found = await this.transaction((transaction) => this.load(transaction)).catch(() => this.bookmark);
-    if (found !== bookmark || found === this.bookmark) return;
-    const fix = `make it roll back, and then call rebuild("${this.name}")`;
-    this.giveUp(new TypeError(`transaction() of read model '${this.name}' committed after an error; ${fix}`));
+  private unfinished(cause?: unknown): TypeError {
+    return new TypeError(
+      `a transaction of read model '${this.name}' was committed in part; make transaction() roll back after an error, ` +
+        `do not commit in the other methods, and then call rebuild("${this.name}")`,
+      { cause },
+    );
+  }
+
+  private apply(transaction: unknown, event: StoredEvent): unknown {
+    return this.omitsErased && event.erased ? undefined : this.model.apply(transaction, event);
+  }
+
+  /** Returns whether apply() has failed because of the database, in which case its event must not be skipped. */
+  private async hasDatabaseFailed(transaction: unknown, error: unknown): Promise<boolean> {
+    return (
+      blamesDatabase(error, { ifAborted: true }) ??
+      this.load(transaction).then(
+        () => false,
+        (probe) => blamesDatabase(probe, { ifAborted: false }) !== false,
+      )
+    );
   }
 
   private startOver(): never {
@@ -185,9 +263,10 @@ export class ReadModelConsumer extends Consumer {
 
   protected async open(): Promise<number> {
     this.rebuilt = false;
-    this.bookmark = await this.withPolicy(() => this.transaction((transaction) => this.load(transaction)));
-    const parts = /^(?:([0-9a-f]*):(\d+):(\d+))?$/.exec(this.bookmark);
-    const [, store = "", epoch = "0", position = "0"] = parts ?? [];
+    this.bookmark = await this.withPolicy(() => this.storedBookmark());
+    if (this.bookmark === UNFINISHED) this.giveUp(this.unfinished());
+    const parts = BOOKMARK.exec(this.bookmark);
+    const [, store = "", epoch = "0", position = "0", queryText = this.queryText] = parts ?? [];
     const fix = `call rebuild("${this.name}")`;
     if (!parts)
       this.giveUp(new TypeError(`read model '${this.name}' has the invalid bookmark '${this.bookmark}'; ${fix}`));
@@ -201,9 +280,31 @@ export class ReadModelConsumer extends Consumer {
       await this.claim.release(); // another instance has taken over meanwhile
       this.startOver();
     }
-    await this.withPolicy(() => this.commit(Number(position), () => {}));
+    if (queryText !== this.queryText) await this.checkQuery(JSON.parse(queryText), Number(position));
+    await this.withPolicy(async () => {
+      await this.checkEnds();
+      await this.commit(Number(position), () => {});
+    });
     if (this.done !== this.stored) await this.persist(() => this.putCheckpoint());
     return this.done;
+  }
+
+  /** Stops if the query now matches an event that the model has passed over. */
+  private async checkQuery(items: Parameters<typeof queryFromWire>[0], position: number): Promise<void> {
+    if (position === 0 || items.length === 0) return;
+    const old = queryFromWire(items);
+    const missed = await this.persist(async () => {
+      for await (const event of this.client.read(this.query, { to: position, consistency: position })) {
+        if (this.stopping) throw new Interrupted();
+        if (!matches(old, event)) return event;
+      }
+      return undefined;
+    });
+    if (!missed) return;
+    const problem = `has changed, and now matches earlier events, such as ${describeEvent(missed)}`;
+    this.giveUp(
+      new TypeError(`the query of read model '${this.name}' ${problem}; call rebuild("${this.name}") to apply them`),
+    );
   }
 
   private giveUp(cause: Error): never {
@@ -235,7 +336,7 @@ export class ReadModelConsumer extends Consumer {
       await this.commit(position, async (transaction) => {
         const until = io.now() + TRANSACTION_MS;
         for (const event of events) {
-          await this.model.apply(transaction, event);
+          await this.apply(transaction, event);
           if (this.stopping || io.now() >= until) return event.position;
         }
         return position;
@@ -265,9 +366,12 @@ export class ReadModelConsumer extends Consumer {
         return await this.commit(position, (transaction) =>
           work(transaction, async (event) => {
             if (skipped.has(event)) return;
-            current = event;
-            await this.model.apply(transaction, event);
-            current = undefined;
+            try {
+              await this.apply(transaction, event);
+            } catch (error) {
+              current = (await this.hasDatabaseFailed(transaction, error)) ? undefined : event;
+              throw error;
+            }
           }),
         );
       } catch (error) {
@@ -281,7 +385,7 @@ export class ReadModelConsumer extends Consumer {
   /** Also starts over if the bookmark has changed, which is how an idle instance notices a rebuild. */
   protected override async verify(position: number | undefined): Promise<void> {
     // If the database is down, the next transaction reports it.
-    const bookmark = await this.transaction((transaction) => this.load(transaction)).catch(() => this.bookmark);
+    const bookmark = await this.storedBookmark().catch(() => this.bookmark);
     if (bookmark !== this.bookmark) this.startOver();
     await super.verify(position);
   }
@@ -300,7 +404,11 @@ export class ReadModelConsumer extends Consumer {
     if (this.activeTransaction && this.caller.getStore() === this.activeTransaction) {
       throw new TypeError(`rebuild("${this.name}") cannot be called from a method of that read model`);
     }
-    while (!(await this.replace(null, "", (transaction) => this.model.reset(transaction))));
+    const reset = async (transaction: unknown) => {
+      await this.model.reset(transaction);
+      return "";
+    };
+    while (!(await this.replace(null, reset)));
     this.rebuilt = true;
     this.onRebuilt?.();
     try {

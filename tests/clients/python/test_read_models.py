@@ -81,7 +81,7 @@ class ReadModelTest(NodeCase):
 
     def test_a_rebuild_restarts_a_model_that_has_stopped_while_other_consumers_run(self):
         store, last = self.register(), self.charge("a", 1)
-        self.sql(f"UPDATE bookmarks SET value = '{'0' * 32}:1:1'")
+        self.sql(f"UPDATE annal_bookmarks SET value = '{'0' * 32}:1:1'")
         store.process(f"other-{self.name}", self.query)(lambda event: None)
         running = in_thread(store.run)
         self.until(lambda: self.logged)
@@ -91,12 +91,39 @@ class ReadModelTest(NodeCase):
         store.stop()
         running.result(PATIENCE)
 
+    def test_a_query_may_gain_a_type_only_if_no_event_of_that_type_was_passed_over(self):
+        def run_with(*types):
+            self.query = query(stream_prefix=self.stream, types=types)
+            store = self.register()
+            running = in_thread(store.run)
+            last = self.charge("a", 1)
+            self.until(lambda: running.done() or self.store.checkpoint_get(self.name).position >= last)
+            store.stop()
+            return store, running.exception(PATIENCE)
+
+        self.store.checkpoint_put(self.name, 0)
+        self.store.append(new(f"{self.stream}a", "Paid", {"amount": 10}))
+        self.assertIsNone(run_with("Charged")[1])
+        self.assertIsNone(run_with("Charged", "Waived")[1])
+        store, error = run_with("Charged", "Paid")
+        self.assertIn("rebuild", str(error))
+        store.rebuild(self.name)
+        self.assertIsNone(run_with("Charged", "Paid")[1])
+        self.assertEqual(self.owed(), {"a": -6})
+
+    def test_it_resumes_from_a_bookmark_without_a_query(self):
+        store, passed = self.register(), self.charge("a", 1)
+        self.sql(f"UPDATE annal_bookmarks SET value = '{self.store.call('hello')['cluster_id']}:1:{passed}'")
+        in_thread(store.run)
+        self.store.checkpoint_wait(self.name, self.charge("a", 2))
+        self.assertEqual(self.owed(), {"a": 2})
+
     def test_a_rebuild_succeeds_without_the_cluster(self):
         store = self.register()
-        self.sql("UPDATE bookmarks SET value = 'invalid'")
+        self.sql("UPDATE annal_bookmarks SET value = 'invalid'")
         with mock.patch.object(store._client, "_call", side_effect=annal.Unavailable("no node responded")):
             store.rebuild(self.name)
-        self.assertEqual(self.sql("SELECT value FROM bookmarks"), [("",)])
+        self.assertEqual(self.sql("SELECT value FROM annal_bookmarks"), [("",)])
 
     def test_a_rebuild_from_inside_the_model_is_rejected(self):
         class Rebuilding(Owed):
@@ -203,8 +230,8 @@ class ReadModelTest(NodeCase):
 
         model, last = Model(self.path), self.charge("a", 1)
         self.addCleanup(model.database.close)
-        self.sql("UPDATE bookmarks SET value = 'invalid'")
         blocking = self.register(Model)
+        self.sql("UPDATE annal_bookmarks SET value = 'invalid'")
         self.assertRaises(ValueError, blocking.run)
         blocking.rebuild(self.name)
         asyncio.run(work())

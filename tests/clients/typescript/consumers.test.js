@@ -271,6 +271,22 @@ describe("a read model", () => {
     await reaches(model, [1, 3]);
   });
 
+  it("stops if its query has gained a type of which it has passed over an event", async () => {
+    const { store, stream, name } = test;
+    const model = new Model();
+    async function runWith(...types) {
+      const worker = test.connect();
+      worker.readModel(name, { streams: stream, types }, model);
+      const last = await test.put([1]);
+      await Promise.race([worker.run(), worker.checkpointWait(name, last)]).finally(() => worker.close());
+    }
+    await store.append({ stream, type: "Earlier", data: 0 });
+    await runWith("T");
+    await runWith("T", "New");
+    await assert.rejects(runWith("T", "Earlier"), /query .* has changed.* Earlier/);
+    assert.deepEqual(model.values, [1, 1]);
+  });
+
   it("never skips a deletion", async () => {
     let failures = 2;
     const model = Object.assign(new Model(), { failOn: (what) => what === "deleted" && failures-- > 0 });

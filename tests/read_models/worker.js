@@ -1,0 +1,81 @@
+/** The TypeScript read model of faults.py. `plan` maps the number of a call of apply() to the fault that it meets. */
+
+const { connect, postgresModel, sqliteModel } = require("@annal/client");
+
+const { url, target, name, policy, plan, kind, rebuild } = JSON.parse(process.argv[2]);
+const isPostgres = target.startsWith("postgresql:");
+const run = async (tx, sql) => (isPostgres ? tx.query(sql) : tx.exec(sql));
+const DISCARD = new Error();
+let calls = 0;
+let atCommit; // the fault that the end of this transaction meets
+
+async function inject(tx, fault) {
+  if (fault === "crash") process.exit(9);
+  else if (fault === "raise") throw new RangeError("a handler's passing failure");
+  else if (fault === "lose" && isPostgres) {
+    // The driver's error for the next query has no code.
+    const ended = new Promise((resolve) => tx.once("end", resolve));
+    await database.query("SELECT pg_terminate_backend($1)", [tx.processID]);
+    await ended;
+  } else if (fault === "lose") {
+    // A full database makes SQLite roll back.
+    tx.exec("PRAGMA max_page_count = 1");
+    await run(tx, `INSERT INTO ${name} VALUES (0, zeroblob(1000000), 0)`).finally(() =>
+      tx.exec("PRAGMA max_page_count = 1000000"),
+    );
+  } else if (fault === "busy" && isPostgres) await run(tx, "DO $$ BEGIN RAISE deadlock_detected; END $$");
+  else if (fault === "busy") new (require("libsql"))(target, { timeout: 0 }).exec("BEGIN IMMEDIATE");
+  else if (fault === "commit" || fault === "roll_back") await run(tx, fault.replace("_", ""));
+  else if (fault === "swallow")
+    await run(tx, "INSERT OR ROLLBACK INTO annal_bookmarks SELECT * FROM annal_bookmarks").catch(() => {});
+  else if (fault) atCommit = fault;
+}
+
+async function apply(tx, event) {
+  const fault = plan[++calls];
+  await inject(tx, fault);
+  await run(tx, `INSERT INTO ${name} VALUES (${event.position}, '${event.stream}', ${event.version})`);
+  if (event.data.poison && event.version % 2)
+    await run(tx, "INSERT INTO annal_bookmarks SELECT * FROM annal_bookmarks");
+  if (event.data.poison) throw new RangeError("poison");
+  return fault === "garbage" ? [false, 0, "skip", new Error()][calls % 4] : undefined;
+}
+
+const database = isPostgres ? new (require("pg").Pool)({ connectionString: target }) : new (require("libsql"))(target);
+if (!isPostgres) database.exec("PRAGMA busy_timeout = 60000");
+const schema = `CREATE TABLE IF NOT EXISTS ${name} (position bigint, stream text, version bigint)`;
+const model = (isPostgres ? postgresModel : sqliteModel)(database, { schema, tables: [name], apply });
+const provided = model.transaction.bind(model);
+
+async function failingCommit(work) {
+  atCommit = undefined;
+  await provided(async (tx) => {
+    await work(tx);
+    if (atCommit === "fail_commit") throw new Error("the commit has failed");
+    if (atCommit === "discard") throw DISCARD;
+  }).catch((error) => error === DISCARD || Promise.reject(error));
+  if (atCommit === "lose_commit_response") throw new Error("the response to the commit was lost");
+}
+
+let connection;
+async function broken(work) {
+  if (!connection) {
+    await provided(async () => {}); // creates the tables
+    connection = isPostgres ? await database.connect() : database;
+    if (isPostgres) connection.on("error", () => (connection = undefined));
+  }
+  const tx = connection;
+  const end = { commits_after_error: "COMMIT", always_rolls_back: "ROLLBACK" }[kind];
+  if (kind !== "autocommit") await run(tx, "BEGIN");
+  await work(tx).finally(() => end && run(tx, end));
+}
+
+if (kind === "provided" || kind.startsWith("apply_")) model.transaction = failingCommit;
+else Object.assign(model, { transaction: broken, apply });
+
+(async () => {
+  const store = connect(url);
+  store.readModel(name, { categories: name, types: "Added" }, model, { onError: policy });
+  if (rebuild) await store.rebuild(name);
+  await store.run().catch((error) => process.stdout.write(`${error}\n`, () => process.exit(3)));
+})();
