@@ -35,8 +35,8 @@ static const char *verb_name(enum method_needs verb)
 /* ---- refusals ---- */
 
 /* `field` says what the name is of; NULL: the verb has no scope. */
-static bool deny(struct request *request, enum method_needs verb, const char *field,
-		 struct span name)
+static bool deny_with_hint(struct request *request, enum method_needs verb, const char *field,
+			   struct span name, const char *hint)
 {
 	if (span_extends(name, "$$"))
 		name = span_of(name.data + 2, name.size - 2); /* the metadata of this stream */
@@ -45,7 +45,7 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 		field = NULL;
 	}
 	const char *needs = verb_name(verb);
-	char message[320], shown[NAME_SHOWN_BYTES];
+	char message[448], shown[NAME_SHOWN_BYTES];
 	struct buffer error;
 
 	text_copy_printable(name, shown, sizeof shown);
@@ -58,8 +58,9 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 			 request->principal->who, needs);
 	else
 		snprintf(message, sizeof message,
-			 "%s lacks permission: the request requires the grant '%s' for the %s '%s'",
-			 request->principal->who, needs, field, shown);
+			 "%s lacks permission: the request requires the grant '%s' for the %s "
+			 "'%s'%s",
+			 request->principal->who, needs, field, shown, hint);
 	buffer_init(&error);
 	audit_refusal(request, request->principal->who, STATUS_ACCESS_DENIED);
 	error_answer_begin(&error, field != NULL ? 2 : 1, STATUS_ACCESS_DENIED, message);
@@ -70,6 +71,12 @@ static bool deny(struct request *request, enum method_needs verb, const char *fi
 	request_answer_error_map(request, buffer_span(&error));
 	buffer_close(&error);
 	return true;
+}
+
+static bool deny(struct request *request, enum method_needs verb, const char *field,
+		 struct span name)
+{
+	return deny_with_hint(request, verb, field, name, "");
 }
 
 /* ---- names ---- */
@@ -578,7 +585,10 @@ static void deny_query(struct request *request, const struct query *query)
 	    name.size <= LIMIT_STREAM_NAME_BYTES)
 		snprintf(scope, sizeof scope, "%.*s%s", (int)name.size, (const char *)name.data,
 			 end);
-	deny(request, NEEDS_READ, "stream", span_of_string(scope));
+	deny_with_hint(request, NEEDS_READ, "stream", span_of_string(scope),
+		       strcmp(scope, "*") == 0 ? "; to need a narrower grant, add a category that "
+						 "you may read to each item of the query"
+					       : "");
 }
 
 bool access_narrow(struct request *request, struct query *query, bool *narrowed)

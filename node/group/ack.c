@@ -163,10 +163,18 @@ static bool check_order(struct request *request, struct group *group, const stru
 /* ---- group_ack ---- */
 
 struct ack_arguments {
-	struct span group;
+	struct span group, stopped;
 	struct group_ack ack;
-	struct buffer positions, failures;
+	struct buffer positions, failures, kept;
 };
+
+static bool get_stop_reason(struct request *request, struct span *reason)
+{
+	if (!request_arg_name(request, "stopped", LIMIT_GROUP_REASON_BYTES, reason))
+		return false;
+	return request_arg_check(request, "stopped",
+				 text_is_utf8(*reason) ? NULL : "must be valid UTF-8");
+}
 
 static bool get_arguments(struct request *request, struct ack_arguments *arguments)
 {
@@ -181,8 +189,15 @@ static bool get_arguments(struct request *request, struct ack_arguments *argumen
 	     !group_read_positions(request, "positions", raw, LIMIT_GROUP_FETCH_EVENTS,
 				   &arguments->positions)) ||
 	    (arguments_find(&request->arguments, "failed", &raw) &&
-	     !read_failures(request, raw, &arguments->failures)))
+	     !read_failures(request, raw, &arguments->failures)) ||
+	    !get_stop_reason(request, &arguments->stopped))
 		return false;
+	ack->keeps = arguments_find(&request->arguments, "keep", &raw);
+	if (ack->keeps &&
+	    !group_read_positions(request, "keep", raw, LIMIT_GROUP_FETCH_EVENTS, &arguments->kept))
+		return false;
+	ack->kept = positions_in(&arguments->kept);
+	ack->kept_count = count_in(&arguments->kept);
 	ack->positions = positions_in(&arguments->positions);
 	ack->position_count = count_in(&arguments->positions);
 	ack->failures = (const void *)arguments->failures.data;
@@ -212,10 +227,12 @@ static void write_stale(struct buffer *into, const struct group_table *table,
 }
 
 /* Takes the reference to the request. */
-static void apply_ack(struct request *request, struct group *group, const struct group_ack *ack)
+static void apply_ack(struct request *request, struct group *group,
+		      const struct ack_arguments *arguments)
 {
+	const struct group_ack *ack = &arguments->ack;
 	bool names_events = ack->position_count + ack->failure_count > 0;
-	bool only_renews = !names_events && !ack->releases;
+	bool only_renews = !names_events && !ack->releases && !ack->keeps;
 	struct buffer result = {0};
 
 	if (!check_order(request, group, ack, "positions") ||
@@ -232,6 +249,10 @@ static void apply_ack(struct request *request, struct group *group, const struct
 	group->counters.acked += counts.acked;
 	group->counters.failed += counts.failed;
 	group->worker_seen_ms = clock_monotonic_ms();
+	if (arguments->stopped.size > 0) {
+		memcpy(group->stop_reason, arguments->stopped.data, arguments->stopped.size);
+		group->stop_reason_bytes = arguments->stopped.size;
+	}
 	if (ack->releases)
 		group_end_fetch(group, ack->lease_name);
 	request->maybe_proposed = true;
@@ -249,9 +270,10 @@ static void ack_here(struct request *request)
 	else
 		request_release(request);
 	if (group != NULL)
-		apply_ack(request, group, &arguments.ack);
+		apply_ack(request, group, &arguments);
 	buffer_close(&arguments.positions);
 	buffer_close(&arguments.failures);
+	buffer_close(&arguments.kept);
 }
 
 void method_group_ack(struct request *request)

@@ -147,6 +147,7 @@ void group_set_table(struct group *group, struct group_table *table)
 	group_definition_release(group->salvaged);
 	group->salvaged = NULL;
 	group->generation++;
+	group->stop_reason_bytes = 0;
 	group->worker_seen_ms = clock_monotonic_ms();
 	group_count_bytes(group);
 	group_wake(group);

@@ -100,6 +100,31 @@ static void release_lease(struct group_table *table, struct group_lease *lease)
 	}
 }
 
+static void release_other_keys(struct group_table *table, struct group_lease *lease,
+			       const struct group_ack *ack)
+{
+	struct group_key *key;
+	uint32_t count = 0;
+
+	TAILQ_FOREACH (key, &lease->keys, in_state) {
+		key->next_to_ack = NULL;
+		count++;
+	}
+	for (uint32_t i = 0; i < ack->kept_count; i++) {
+		struct group_entry *entry = group_table_find(table, ack->kept[i]);
+
+		if (entry != NULL && entry->is_leased && entry->key->lease == lease)
+			entry->key->next_to_ack = entry;
+	}
+	/* A key that stays leased returns to the end of the list. */
+	while (count-- > 0 && (key = TAILQ_FIRST(&lease->keys)) != NULL) {
+		group_key_unqueue(table, key);
+		if (key->next_to_ack == NULL)
+			release_key(table, key);
+		group_key_requeue(table, key);
+	}
+}
+
 static void renew_lease(struct group_table *table, struct group_lease *lease, int64_t now_ms)
 {
 	lease->expires_ms = now_ms + (int64_t)options_of(table)->lease_ms;
@@ -369,6 +394,8 @@ struct group_ack_counts group_ack_apply(struct group_table *table, const struct 
 	}
 	if (ack->renews)
 		renew_lease(table, lease, now_ms);
+	if (ack->keeps)
+		release_other_keys(table, lease, ack);
 	if (ack->releases)
 		release_lease(table, lease);
 	counts.held = lease->held;

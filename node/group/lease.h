@@ -81,6 +81,9 @@ struct group_ack {
 	const struct group_failure *failures;
 	uint32_t failure_count;
 	bool renews, releases;
+	bool keeps; /* release all keys but those of `kept` */
+	const uint64_t *kept;
+	uint32_t kept_count;
 };
 
 enum group_ack_problem {

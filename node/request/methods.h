@@ -86,7 +86,7 @@ enum common_argument {
 	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_WAITS, "group", "lease", "member", "limit",    \
 	  "max_bytes", "wait_ms")                                                                  \
 	X("group_ack", method_group_ack, NEEDS_CHECKPOINT, METHOD_BEGINS, "group", "lease",        \
-	  "positions", "failed", "renew", "release")                                               \
+	  "positions", "failed", "renew", "release", "keep", "stopped")                            \
 	X("claim", method_claim, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder", "ttl_ms")  \
 	X("release", method_release, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder")        \
 	X("claim_fail", method_claim_fail, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder",  \

@@ -206,6 +206,12 @@ class GroupViewTest(Views, SharedCase):
         self.see("Single consumers")
         self.rejected("NOT_FOUND", "group_get")
 
+    def test_the_error_that_stopped_a_worker_is_shown(self):
+        self.put()
+        self.ack("stopped", stopped="AccessDenied (a grant is missing)")
+        self.look("consumers", prefix=self.group)
+        self.see("Stopped. A worker stopped with AccessDenied (a grant is missing)")
+
     def test_an_older_cluster_still_shows_its_single_consumers(self):
         self.claim()
         self.write("a")

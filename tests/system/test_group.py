@@ -54,6 +54,20 @@ class GroupTest(GroupCalls, SharedCase):
         self.client = self.connect(self.cluster.followers()[0])
         self.name_group()
 
+    def test_keep_returns_the_other_keys_without_counting_an_attempt(self):
+        a, b, c = self.write("a", 2), self.write("b", 2), self.write("c")
+        self.put(lease_ms=600_000)
+        first, _ = self.fetch()
+        self.assertEqual(self.ack(first, b[:1], keep=a[:1]), {"stale": [], "held": 2})
+        second, positions = self.fetch()
+        self.assertEqual((positions, self.last["attempts"]), (b[1:] + c, [1, 1]))
+        self.assertEqual(self.ack(first, keep=None)["held"], 2)
+        self.assertEqual(self.ack(first, keep=c)["held"], 0)  # another lease holds that event
+        self.assertEqual(self.ack(second, renew=True)["held"], 2)
+        self.assertEqual(self.fetch()[1], a)
+        self.rejected("INVALID_ARGUMENT", "group_ack", {"argument": "keep"}, lease=first, keep=[0])
+        self.rejected("INVALID_ARGUMENT", "group_ack", {"argument": "stopped"}, lease=first, stopped="x" * 201)
+
     def test_a_key_is_with_one_lease_and_acknowledged_in_order(self):
         a, b = self.write("a", 3), self.write("b", 2)
         self.put()

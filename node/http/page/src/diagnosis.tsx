@@ -59,6 +59,11 @@ function parked(group: Group): Finding | undefined {
   return stuck("Parked", `${are(group.parked)} parked${behind}. ${fix}`);
 }
 
+function stopped({ details }: Group): Finding | undefined {
+  if (details.stopped === undefined) return undefined;
+  return stuck("Stopped", "A worker stopped with ", quote(details.stopped), ". Fix the cause and start it again.");
+}
+
 function withoutWorker(group: Group): Finding | undefined {
   const { oldest, silent_ms } = group.details;
   if (group.halted || oldest === undefined || !isSilent(group)) return undefined;
@@ -127,7 +132,7 @@ function healthy(group: Group): Finding {
 
 /** Returns at least one finding, the most urgent first. */
 export function diagnoseGroup(group: Group): Finding[] {
-  const causes = [withoutWorker(group), retrying(group), held(group)];
+  const causes = [stopped(group) ?? withoutWorker(group), retrying(group), held(group)];
   const lag = group.halted || causes.some(Boolean) ? undefined : behind(group);
   const all = group.halted ? [parked(group), ...causes] : [...causes, parked(group), full(group), lag];
   const found = all.flatMap((finding) => finding ?? []);

@@ -38,6 +38,7 @@ export interface Group {
     full: boolean;
     oldest?: OpenEvent;
     failing?: OpenEvent;
+    stopped?: string;
   };
 }
 
