@@ -328,10 +328,11 @@ enum annal_code annal_group_list(struct annal_client *client, const struct annal
 	if (list->category != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
 				   "consumer groups cannot be listed by category; use a prefix");
-	struct call *call = new_call(client, "group_list", list_pairs(list), true);
+	struct call *call = new_call(client, "group_list", list_pairs(list) + 1, true);
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
 	list_write(&call->request.bytes, list);
+	mp_put_bool(&call->request.bytes, "details", true);
 	return read_page(client, call, "group_list", decode_list, groups);
 }

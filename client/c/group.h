@@ -31,6 +31,15 @@ enum annal_code group_batch_fetch(struct annal_client *client,
 				  const struct annal_group_fetch *fetch, struct group_batch *batch);
 void group_batch_close(struct group_batch *batch);
 
+/* The parameters of group_ack that only workers send. Nodes of earlier releases reject them. */
+struct group_ack_extras {
+	uint64_t keep;       /* 0: none */
+	const char *stopped; /* NULL: none */
+};
+enum annal_code group_ack_with(struct annal_client *client, const struct annal_group_ack *ack,
+			       struct group_ack_extras extras,
+			       struct annal_group_ack_result *result);
+
 /* ---- group_output.c ---- */
 
 /* A handler's output, with derived IDs and metadata. It borrows everything else from the handler's append. */

@@ -202,8 +202,9 @@ static bool decode_acked(struct annal_client *client, struct span answer,
 	return true;
 }
 
-enum annal_code annal_group_ack(struct annal_client *client, const struct annal_group_ack *ack,
-				struct annal_group_ack_result *result)
+enum annal_code group_ack_with(struct annal_client *client, const struct annal_group_ack *ack,
+			       struct group_ack_extras extras,
+			       struct annal_group_ack_result *result)
 {
 	const char *problem = wire_ack_problem(ack);
 	struct annal_group_ack_result decoded;
@@ -211,7 +212,8 @@ enum annal_code annal_group_ack(struct annal_client *client, const struct annal_
 
 	if (problem != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT, "%s", problem);
-	struct call *call = group_call_new(client, "group_ack", ack->group, 5, true);
+	struct call *call = group_call_new(client, "group_ack", ack->group,
+					   5u + (extras.keep > 0) + (extras.stopped != NULL), true);
 
 	if (call == NULL)
 		return client->error.public.code;
@@ -224,6 +226,12 @@ enum annal_code annal_group_ack(struct annal_client *client, const struct annal_
 		write_failure(bytes, &ack->failed[i]);
 	mp_put_bool(bytes, "renew", ack->renew);
 	mp_put_bool(bytes, "release", ack->release);
+	if (extras.keep > 0) {
+		mp_put_array(bytes, "keep", 1);
+		mp_write_u64(bytes, extras.keep);
+	}
+	if (extras.stopped != NULL)
+		wire_write_text(bytes, "stopped", extras.stopped);
 	if (call_run(client, call, 0, &answer) != ANNAL_OK)
 		return client->error.public.code;
 	if (!decode_acked(client, answer, &decoded))
@@ -231,4 +239,10 @@ enum annal_code annal_group_ack(struct annal_client *client, const struct annal_
 	if (result != NULL)
 		*result = decoded;
 	return ANNAL_OK;
+}
+
+enum annal_code annal_group_ack(struct annal_client *client, const struct annal_group_ack *ack,
+				struct annal_group_ack_result *result)
+{
+	return group_ack_with(client, ack, (struct group_ack_extras){0}, result);
 }

@@ -17,6 +17,8 @@ void group_lease_begin(struct group_lease *lease, const struct annal_group_batch
 	lease->lease_ms = batch->lease_ms;
 	lease->held = batch->count;
 	lease->renew_at_ms = clock_monotonic_ms() + batch->lease_ms / 3;
+	lease->overdue_at_ms = clock_monotonic_ms() + GROUP_BATCH_MS_MAX;
+	lease->has_other_keys = batch->count > 1;
 	buffer_clear(&lease->done);
 	lease->is_unconfirmed = false;
 	lease->keeper_gave_up = false;
@@ -37,6 +39,11 @@ bool group_lease_is_due(const struct group_lease *lease)
 				   (lease->done.size > 0 && now_ms >= lease->ack_at_ms));
 }
 
+bool group_lease_is_overdue(const struct group_lease *lease)
+{
+	return clock_monotonic_ms() >= lease->overdue_at_ms;
+}
+
 static struct annal_group_ack ack_of_done(const struct group_lease *lease)
 {
 	return (struct annal_group_ack){.group = lease->group,
@@ -45,8 +52,9 @@ static struct annal_group_ack ack_of_done(const struct group_lease *lease)
 					.positions_count = lease->done.size / sizeof(uint64_t)};
 }
 
-enum annal_code group_lease_send(struct group_lease *lease, struct annal_client *client,
-				 const struct annal_group_failure *failure, bool release)
+static enum annal_code send_ack(struct group_lease *lease, struct annal_client *client,
+				const struct annal_group_failure *failure, bool release,
+				uint64_t keep)
 {
 	struct annal_group_ack ack = ack_of_done(lease);
 	struct annal_group_ack_result result;
@@ -56,7 +64,8 @@ enum annal_code group_lease_send(struct group_lease *lease, struct annal_client 
 	ack.failed_count = failure != NULL;
 	ack.renew = !release;
 	ack.release = release;
-	enum annal_code code = annal_group_ack(client, &ack, &result);
+	enum annal_code code =
+		group_ack_with(client, &ack, (struct group_ack_extras){.keep = keep}, &result);
 
 	lease->is_unconfirmed = code != ANNAL_OK && lease->done.size > 0;
 	if (code != ANNAL_OK)
@@ -65,6 +74,12 @@ enum annal_code group_lease_send(struct group_lease *lease, struct annal_client 
 	lease->held = result.held;
 	lease->renew_at_ms = sent_ms + lease->lease_ms / 3;
 	return ANNAL_OK;
+}
+
+enum annal_code group_lease_send(struct group_lease *lease, struct annal_client *client,
+				 const struct annal_group_failure *failure, bool release)
+{
+	return send_ack(lease, client, failure, release, 0);
 }
 
 enum annal_code group_lease_append(struct group_lease *lease, struct annal_client *client,
@@ -92,6 +107,19 @@ enum annal_code group_lease_append(struct group_lease *lease, struct annal_clien
 
 /* ---- the keeper ---- */
 
+static void tend(struct group_lease *lease)
+{
+	struct annal_client *client = lease->keeper_client;
+
+	if (lease->has_other_keys && group_lease_is_overdue(lease))
+		lease->has_other_keys =
+			send_ack(lease, client, NULL, false, lease->current) != ANNAL_OK &&
+			client_error_is_temporary(client);
+	else if (group_lease_is_due(lease) &&
+		 group_lease_send(lease, client, NULL, false) != ANNAL_OK)
+		lease->keeper_gave_up = !client_error_is_temporary(client);
+}
+
 static void *keep(void *arg)
 {
 	const struct timespec tick = {.tv_nsec = KEEPER_TICK_MS * 1000000L};
@@ -99,10 +127,8 @@ static void *keep(void *arg)
 
 	pthread_mutex_lock(&lease->lock);
 	while (!lease->is_closing) {
-		if (atomic_load(&lease->handler_runs) && !lease->keeper_gave_up &&
-		    group_lease_is_due(lease) &&
-		    group_lease_send(lease, lease->keeper_client, NULL, false) != ANNAL_OK)
-			lease->keeper_gave_up = !client_error_is_temporary(lease->keeper_client);
+		if (atomic_load(&lease->handler_runs) && !lease->keeper_gave_up)
+			tend(lease);
 		pthread_mutex_unlock(&lease->lock);
 		nanosleep(&tick, NULL);
 		pthread_mutex_lock(&lease->lock);
@@ -111,8 +137,9 @@ static void *keep(void *arg)
 	return NULL;
 }
 
-void group_lease_enter_handler(struct group_lease *lease)
+void group_lease_enter_handler(struct group_lease *lease, uint64_t position)
 {
+	lease->current = position;
 	atomic_store(&lease->handler_runs, true);
 	pthread_mutex_unlock(&lease->lock);
 }

@@ -5,6 +5,8 @@
  * with its own client. The worker holds the lock except while its handler runs, and the keeper holds it during each request.
  * Their requests therefore never overlap, and acknowledgments reach the leader in order. The keeper connects only when it has
  * something to send, and reports no errors: the worker meets the same ones after the handler has returned.
+ *
+ * If a handler is still running when its batch is overdue, the keeper returns all other keys to the group.
  */
 #ifndef CLIENT_GROUP_LEASE_H
 #define CLIENT_GROUP_LEASE_H
@@ -13,11 +15,16 @@
 
 #include <pthread.h>
 
+#define GROUP_BATCH_MS_MAX 3000 /* then idle workers get the rest of the batch */
+
 struct group_lease {
 	const char *group, *name;
 	uint32_t lease_ms;
 	uint64_t held; /* as far as the worker knows; 0: the lease has ended */
 	int64_t renew_at_ms;
+	int64_t overdue_at_ms;
+	uint64_t current;    /* the position of the handler's event */
+	bool has_other_keys; /* the keeper has to return them once the batch is overdue */
 
 	struct buffer done; /* uint64_t: positions that are handled but not acknowledged */
 	int64_t ack_at_ms;  /* for `done` */
@@ -40,12 +47,14 @@ void group_lease_close(struct group_lease *lease);
 /* Takes over the lease of a fetch. The batch must outlive its use. */
 void group_lease_begin(struct group_lease *lease, const struct annal_group_batch *batch);
 /* The keeper is in charge between these two calls, and the worker must not touch the lease. */
-void group_lease_enter_handler(struct group_lease *lease);
+void group_lease_enter_handler(struct group_lease *lease, uint64_t position);
 void group_lease_leave_handler(struct group_lease *lease);
 
 void group_lease_add_done(struct group_lease *lease, uint64_t position);
 /* Returns whether acknowledgments or a renewal must be sent now. */
 bool group_lease_is_due(const struct group_lease *lease);
+/* Returns whether the batch has taken too long. No further event of it may be handled, because it may have been returned. */
+bool group_lease_is_overdue(const struct group_lease *lease);
 /* Sends the acknowledgments and `failure`, which may be NULL, and then renews or releases the lease. */
 enum annal_code group_lease_send(struct group_lease *lease, struct annal_client *client,
 				 const struct annal_group_failure *failure, bool release);

@@ -8,7 +8,7 @@
  * - If an event fails, the failure is reported at once, and the later events of its key are skipped.
  * - If the lease is lost, the rest of the batch is abandoned.
  * - If the cluster is unavailable, the request is repeated with a warning, without calling the handler again.
- * - Any other error ends the worker, after it has tried to acknowledge what is done.
+ * - Any other error ends the worker, after it has tried to acknowledge what is done and to report the error.
  *
  * Only a fetch can be interrupted. At all other times an interrupt stays pending, so that the current event is finished and
  * acknowledged first.
@@ -17,15 +17,15 @@
 
 #include "base/clock.h"
 #include "base/text.h"
+#include "base/visible.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 
 #define FETCH_WAIT_MS 5000u
-#define PAUSE_MS      1000           /* between the starts of two attempts that fail */
-#define BATCH_NS      1000000000LL   /* the work that a fetch aims for */
-#define BATCH_NS_MAX  (3 * BATCH_NS) /* then idle workers get the rest of the batch */
+#define PAUSE_MS      1000         /* between the starts of two attempts that fail */
+#define BATCH_NS      1000000000LL /* the work that a fetch aims for */
 #define LIMIT_GROWTH  10
 
 struct worker {
@@ -39,6 +39,7 @@ struct worker {
 	struct buffer failed_keys; /* uint64_t, of this batch */
 	bool is_lost;              /* the lease of this batch */
 	bool is_stopping;
+	char stop_reason[LIMIT_GROUP_REASON_BYTES + 1]; /* empty: there is nothing to report */
 };
 
 /* ---- warnings, pauses and stopping ---- */
@@ -47,16 +48,20 @@ __attribute__((format(printf, 2, 3))) static void warn(const struct worker *work
 						       const char *format, ...)
 {
 	char text[2048], message[4096];
+	struct buffer visible = {0};
 	va_list args;
 
 	va_start(args, format);
 	vsnprintf(text, sizeof text, format, args);
 	va_end(args);
 	snprintf(message, sizeof message, "group '%s' %s", worker->fetch.group, text);
+	visible_append(&visible, span_of_string(message));
+	buffer_append(&visible, "", 1);
 	if (worker->options.warn != NULL)
-		worker->options.warn(worker->arg, message);
+		worker->options.warn(worker->arg, (const char *)visible.data);
 	else
-		fprintf(stderr, "annal: %s\n", message);
+		fprintf(stderr, "annal: %s\n", (const char *)visible.data);
+	buffer_close(&visible);
 }
 
 static void warn_of_event(const struct worker *worker, const char *what,
@@ -202,7 +207,7 @@ static enum annal_code handle(struct worker *worker, struct annal_delivery *deli
 {
 	struct annal_append out = {0};
 
-	group_lease_enter_handler(&worker->lease);
+	group_lease_enter_handler(&worker->lease, delivery->event.position);
 	enum annal_verdict verdict = worker->handler(worker->arg, &delivery->event, &out);
 
 	group_lease_leave_handler(&worker->lease);
@@ -210,6 +215,8 @@ static enum annal_code handle(struct worker *worker, struct annal_delivery *deli
 
 	if (verdict == ANNAL_STOP) {
 		worker->is_stopping = true;
+		if (delivery->reason != NULL)
+			copy_reason(delivery->reason, worker->stop_reason);
 	} else if (verdict != ANNAL_ACK) {
 		warn_of_event(worker, "failed", delivery, reason);
 		return report_failure(worker, delivery, reason, verdict == ANNAL_PARK);
@@ -268,7 +275,7 @@ static enum annal_code handle_events(struct worker *worker)
 		handled++;
 		elapsed_ns = clock_monotonic_ns() - started_ns;
 		if (code != ANNAL_OK || worker->is_lost || worker->is_stopping ||
-		    elapsed_ns > BATCH_NS_MAX)
+		    group_lease_is_overdue(&worker->lease))
 			break;
 	}
 	adapt_limit(worker, handled, elapsed_ns);
@@ -330,6 +337,25 @@ static enum annal_code fetch_and_handle(struct worker *worker)
 	return worker->lease.held > 0 ? end_lease(worker, code) : code;
 }
 
+/* Tells operators why the worker ends. An error's message is left out, because it may contain personal data. */
+static void report_stop(struct worker *worker, enum annal_code code)
+{
+	const struct annal_group_ack ack = {.group = worker->fetch.group, .lease = "stopped"};
+	struct annal_client *client = worker->client;
+
+	if (code != ANNAL_OK && !client_error_is_temporary(client))
+		snprintf(worker->stop_reason, sizeof worker->stop_reason, "%s%s",
+			 annal_code_name(code),
+			 code == ANNAL_ACCESS_DENIED ? " (a grant is missing)" : "");
+	if (worker->stop_reason[0] == '\0')
+		return;
+	struct decode_error error = client_take_error(client);
+
+	(void)group_ack_with(client, &ack,
+			     (struct group_ack_extras){.stopped = worker->stop_reason}, NULL);
+	client_restore_error(client, &error);
+}
+
 /* ---- the public functions ---- */
 
 static enum annal_code take_options(struct worker *worker, const struct annal_group_options *given)
@@ -371,6 +397,7 @@ enum annal_code annal_group_run_with(struct annal_client *client, const char *gr
 		return code;
 	while (code == ANNAL_OK && !is_stopping(&worker))
 		code = fetch_and_handle(&worker);
+	report_stop(&worker, code);
 	client->wake.defers_interrupt = false;
 	group_lease_close(&worker.lease);
 	group_batch_close(&worker.batch);

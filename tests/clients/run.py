@@ -26,6 +26,7 @@ import test_protocol  # noqa: E402
 from annal_rpc import RpcError  # noqa: E402
 from cluster import program  # noqa: E402
 from forked import Forked  # noqa: E402
+from group_faults import GroupFaultsTest  # noqa: E402
 from pages import LANGUAGES, PagesTest  # noqa: E402
 from stores import One, Secure, Three  # noqa: E402
 
@@ -265,10 +266,12 @@ def installed():
     return sorted(set(CLIENTS) - {"typescript"})
 
 
-def jobs_of(client):
+def jobs_of(client, seed):
     yield from case_jobs(client)
     if client in LIBRARIES:
         yield [ProtocolTest(client)]
+    if client != "http":
+        yield [GroupFaultsTest(client, *CLIENTS[client], seed)]
     if client in LANGUAGES:
         yield [PagesTest(client)]
     if client == "python":
@@ -300,11 +303,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--client", action="append", choices=sorted(CLIENTS))
     parser.add_argument("--jobs", type=int, default=JOBS)
+    parser.add_argument("--seed", type=int, default=1, help="for the tests with seeded faults")
     parser.add_argument("words", nargs="*")
     options = parser.parse_args()
     os.environ.pop("NODE_EXTRA_CA_CERTS", None)  # no test needs them, and parsing them triples Node.js's startup time
     for client in options.client or installed():
-        for job in jobs_of(client):
+        for job in jobs_of(client, options.seed):
             chosen = [test for test in job if not options.words or any(word in str(test) for word in options.words)]
             _jobs.extend([chosen] if chosen else [])
     _jobs.sort(key=lambda job: not is_long(job))

@@ -156,7 +156,11 @@ class RunTest(GroupCase):
             self.bad(USAGE, command, "group", "run", self.name, "--", command)
         os.chmod(broken, 0o700)
         self.bad(REFUSED, broken, "group", "run", self.name, "--", broken)
+        listed = ("consumers", "--prefix", self.name)
+        self.assertIn("failed: cannot run the command", self.good(*listed, "-o", "table").out)
+        self.assertIn("No such file", self.good(*listed).json()["failure"]["reason"])
         self.assert_next(1)
+        self.assertNotIn("failure", self.good(*listed).json())
 
     def test_a_closed_output_counts_no_attempt(self):
         self.put("--max-attempts", 1)

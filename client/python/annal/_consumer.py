@@ -25,6 +25,8 @@ from typing import TYPE_CHECKING, Any, Callable, Literal, Union
 from . import _errors as errors
 from ._claim import RELEASE_SECONDS, Claim
 from ._events import Batch, Checkpoint, Event, mark_erased
+from ._log import log as log
+from ._log import visible
 from ._query import Query, check_query
 from ._subscription import Subscription
 
@@ -43,7 +45,6 @@ SLEEP_SECONDS = 0.05  # between checks for stop() while waiting
 REST_SECONDS = 0.2  # after a call that no node responded to
 RETRY_SECONDS = (0.1, 30.0)  # the first and the longest delay before a retry
 
-log = logging.getLogger("annal")
 current: ContextVar[Consumer | None] = ContextVar("annal consumer", default=None)
 
 
@@ -86,7 +87,15 @@ async def run_all(store: AsyncClient, consumers: Sequence[Consumer]) -> None:
 
 
 def describe(event: Event) -> str:
-    return f"{event.type} at position {event.position} (stream {event.stream}, version {event.version})"
+    return visible(f"{event.type} at position {event.position} (stream {event.stream}, version {event.version})")
+
+
+def cause_of(error: BaseException) -> str:
+    """Name an error for operators. Its message is left out, because it may contain personal data."""
+    name = type(error).__name__
+    if isinstance(error, errors.AccessDenied):
+        return f"{name} (a grant is missing)"
+    return f"{name} (the store was restored or replaced)" if isinstance(error, errors.OtherStore) else name
 
 
 class Consumer:
@@ -110,6 +119,7 @@ class Consumer:
         self.cluster_id = ""  # of the store that the positions belong to
         self._running_in = 0  # a process ID, because a forked child does not inherit the run
         self._logged: Exception | None = None
+        self._stopped_by: str | None = None  # the cause that finish() has to report
 
     def __str__(self) -> str:
         return f"{self.kind} '{self.name}'"
@@ -164,6 +174,7 @@ class Consumer:
     async def run(self) -> None:
         self.check_idle()  # two calls of run() can both be accepted before either starts
         self._running_in = os.getpid()
+        self._stopped_by = None
         current.set(self)
         try:
             await self._work()
@@ -172,6 +183,8 @@ class Consumer:
                 return
             if error is not self._logged:
                 log.error("%s stopped: %r", self, error)
+                if not isinstance(error, SystemExit) or error.code:
+                    self._stopped_by = cause_of(error)
             raise
         finally:
             await self.io.finish(self._end())
@@ -256,6 +269,8 @@ class SingleConsumer(Consumer):
         except (Restart, errors.AnnalError):
             pass
         finally:
+            if self._stopped_by:  # after the last checkpoint, which would discard the report
+                await self.claim.report_failure(self._stopped_by, None)
             await self.claim.release()
 
     async def _run_until_restart(self) -> None:
@@ -408,7 +423,7 @@ class SingleConsumer(Consumer):
     async def _report(self, error: Exception, event: Event | None) -> None:
         """Report only the error's class, because its message may contain personal data. A reported position invites
         operators to skip that event by moving the checkpoint."""
-        reason = type(error).__name__
+        reason = cause_of(error)
         if event is None or self.follows_checkpoint:
             await self.claim.report_failure(reason, None if event is None else event.position)
         else:

@@ -12,15 +12,17 @@ connection renews all leases, so a slow handler keeps its lease even if it block
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Awaitable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable
 
 from . import _errors as errors
+from ._claim import RELEASE_SECONDS
 from ._consumer import Consumer, NeedsAsyncClient, Start, current, describe, log
 from ._events import Event, NewEvent, event_list, whole_number
-from ._group_types import Failure, Lease, Output, Park
+from ._group_types import REASON_BYTES_MAX, Failure, Lease, Output, Park, shorten
 from ._held_lease import ACK_SECONDS, HeldLease
 from ._io import Io
 from ._node import Call
@@ -77,10 +79,15 @@ class Group(Consumer):
             self.io.abort(call)
 
     async def finish(self) -> None:
-        """Release the leases of handlers that are still running when the client is closed."""
+        """Release the leases of handlers that are still running when the client is closed, and report the error that
+        has stopped the worker."""
         for held in self._leases.copy():
             with suppress(errors.AnnalError):
                 await held.report(self.io, self.io.machine.address.timeout, release=True)
+        if self._stopped_by:
+            request = {"group": self.name, "lease": "stopped", "stopped": shorten(self._stopped_by, REASON_BYTES_MAX)}
+            with suppress(errors.AnnalError):
+                await self.io.call(Call("group_ack", request, RELEASE_SECONDS, to_leader=True, needs="groups"))
 
     async def _work(self) -> None:
         self._fetches, self._leases = set(), set()  # a forked child must not touch its parent's
@@ -152,6 +159,8 @@ class Group(Consumer):
             request = {"group": self.name, "limit": limit, "wait_ms": WAIT_MS, "member": self.member}
             fetch = self.store._fetch_call(request, None, self.cluster_id)
             held = HeldLease(Lease(self.name, fetch.params["lease"], lease_ms=self._lease_ms), self.io.now())
+            if limit > 1:  # another handler can block the event loop while the response waits
+                held.overdue_at = self.io.now() + WAIT_MS / 1000 + BATCH_SECONDS_MAX
             self._leases.add(held)
             try:
                 limit = await self._run_batch(fetch, held)
@@ -212,6 +221,7 @@ class Group(Consumer):
     async def _handle_all(self, held: HeldLease) -> int:
         """Returns the number of events that the handler was called for."""
         until = self.io.now() + BATCH_SECONDS_MAX
+        held.overdue_at = until if len(held.lease.events) > 1 else math.inf
         failed_keys = set()
         handled = 0
         for event, key in zip(held.lease.events, held.lease.keys):
@@ -219,7 +229,7 @@ class Group(Consumer):
                 continue
             if self.io.now() >= held.renewed_at + held.seconds:  # this process was frozen or cut off
                 await self._report(held, renew=True)
-            if self.stopping or (handled and self.io.now() >= until):
+            if self.stopping or (handled and self.io.now() >= until) or not held.begin(event.position):
                 break
             if held.ended:
                 raise self._lost(event)

@@ -8,6 +8,11 @@
 
 #include <inttypes.h>
 
+/* As in the web UI. */
+#define SILENT_MS                                                                                  \
+	5000 /* a working group has no fetch and no lease for a moment between two batches */
+#define SLOW_MS 60000
+
 struct arguments {
 	const char *prefix;
 };
@@ -117,11 +122,17 @@ static void print_single(struct tool_rows *rows, json_t *object)
 	const char *reason =
 		json_string_value(json_object_get(json_object_get(object, "failure"), "reason"));
 
+	bool is_abandoned = json_is_null(json_object_get(object, "holder")) &&
+			    json_integer_value(json_object_get(object, "epoch")) > 0 &&
+			    json_integer_value(json_object_get(object, "lag")) > 0;
+
 	json_object_set_new(object, "kind", json_string("single"));
 	if (rows->format == TOOL_FORMAT_TABLE && json_object_get(object, "holder") == NULL)
 		json_object_set_new(object, "holder", json_string("unknown"));
 	if (rows->format == TOOL_FORMAT_TABLE && reason != NULL)
 		json_object_set_new(object, "problem", json_sprintf("failed: %s", reason));
+	else if (rows->format == TOOL_FORMAT_TABLE && is_abandoned)
+		json_object_set_new(object, "problem", json_string("no worker"));
 	tool_rows_print(rows, object);
 }
 
@@ -149,9 +160,42 @@ static enum annal_code print_singles(struct annal_client *client, struct annal_l
 
 /* ---- groups ---- */
 
-/* Adds the cells that only the table has. */
-static void add_group_cells(const struct annal_group_info *info, json_t *object)
+static json_int_t number_in(const json_t *object, const char *key)
 {
+	return json_integer_value(json_object_get(object, key));
+}
+
+/* Appends each problem, preceded by "; ". */
+static void describe_problems(const struct annal_group_info *info, const json_t *details,
+			      struct buffer *into)
+{
+	const char *stopped = json_string_value(json_object_get(details, "stopped"));
+	const json_t *oldest = json_object_get(details, "oldest");
+	const json_t *failing = json_object_get(details, "failing");
+	const char *reason = json_string_value(json_object_get(failing, "reason"));
+
+	if (stopped != NULL)
+		buffer_append_format(into, "; failed: %s", stopped);
+	else if (oldest != NULL && !info->halted && info->leased == 0 &&
+		 number_in(details, "silent_ms") >= SILENT_MS)
+		buffer_append_string(into, "; no worker");
+	if (info->parked > 0)
+		buffer_append_format(into, "; %s%" PRIu64 " parked", info->halted ? "halted: " : "",
+				     info->parked);
+	if (reason != NULL)
+		buffer_append_format(into, "; retrying position %lld: %s",
+				     number_in(failing, "position"), reason);
+	if (number_in(oldest, "leased_ms") >= SLOW_MS)
+		buffer_append_format(into, "; slow worker: position %lld held for %lld s",
+				     number_in(oldest, "position"),
+				     number_in(oldest, "leased_ms") / 1000);
+}
+
+/* Adds the cells that only the table has. */
+static void add_group_cells(const struct annal_group_info *info, const json_t *details,
+			    json_t *object)
+{
+	struct buffer problems = {0};
 	const char *first =
 		json_string_value(json_array_get(json_object_get(object, "holders"), 0));
 
@@ -160,15 +204,19 @@ static void add_group_cells(const struct annal_group_info *info, json_t *object)
 				    json_sprintf("%s +%zu", first, info->members_count - 1));
 	else if (info->members_count == 1)
 		json_object_set_new(object, "holder", json_string(first));
-	if (info->parked > 0)
-		json_object_set_new(object, "problem",
-				    json_sprintf("%s%" PRIu64 " parked",
-						 info->halted ? "halted: " : "", info->parked));
+	describe_problems(info, details, &problems);
+	if (problems.size > 0)
+		json_object_set_new(
+			object, "problem",
+			json_stringn((const char *)problems.data + 2, problems.size - 2));
+	buffer_close(&problems);
 }
 
 static void print_group(struct tool_rows *rows, const struct annal_group_info *info)
 {
-	json_t *holders = json_array();
+	json_t *fields = tool_json_from_msgpack(span_of(info->fields.data, info->fields.size));
+	const json_t *details = json_object_get(fields, "details");
+	json_t *holders = json_array(), *stopped = json_object_get(details, "stopped");
 
 	for (size_t i = 0; i < info->members_count; i++) {
 		struct annal_bytes name = info->members[i].name;
@@ -183,9 +231,12 @@ static void print_group(struct tool_rows *rows, const struct annal_group_info *i
 			  tool_json_number(info->lag_ms / 1000), "holders", holders, "parked",
 			  tool_json_number(info->parked), "halted", info->halted, "kind", "group");
 
+	if (stopped != NULL)
+		json_object_set_new(object, "failure", json_pack("{s:O}", "reason", stopped));
 	if (rows->format == TOOL_FORMAT_TABLE)
-		add_group_cells(info, object);
+		add_group_cells(info, details, object);
 	tool_rows_print(rows, object);
+	json_decref(fields);
 }
 
 static enum annal_code print_groups(struct annal_client *client, struct annal_list list,

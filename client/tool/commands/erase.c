@@ -2,6 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "client/tool/shared/arguments.h"
+#include "client/tool/shared/cell.h"
 #include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
 
@@ -312,8 +313,12 @@ static bool is_sure(const struct sum *sum)
 		fprintf(stderr, "; snapshots of %llu stream%s", (unsigned long long)sum->snapshots,
 			sum->snapshots == 1 ? "" : "s");
 	fprintf(stderr, ".\nThese stream names will remain. Check them for personal data:\n");
-	for (size_t i = 0; i < json_array_size(streams) && i < 10; i++)
-		fprintf(stderr, "  %s\n", json_string_value(json_array_get(streams, i)));
+	for (size_t i = 0; i < json_array_size(streams) && i < 10; i++) {
+		fputs("  ", stderr);
+		tool_print_cell(stderr, annal_text(json_string_value(json_array_get(streams, i))),
+				0);
+		fputs("\n", stderr);
+	}
 	if (json_array_size(streams) > 10)
 		fprintf(stderr, "  ... (--dry-run lists more)\n");
 	json_decref(streams);

@@ -267,6 +267,7 @@ static json_t *as_json(const struct annal_group_info *info)
 
 	if (info->metadata.size == 0)
 		json_object_del(object, "metadata");
+	json_object_del(object, "details");
 	return object;
 }
 

@@ -230,6 +230,10 @@ static enum annal_verdict give_up(struct runner *runner, const struct annal_even
 		      runner->run->group, event->position, (int)event->stream.size,
 		      (const char *)event->stream.data, runner->run->command[0], why);
 	runner->outcome = outcome;
+	if (outcome != TOOL_DONE) {
+		snprintf(runner->reason, sizeof runner->reason, "cannot run the command: %s", why);
+		annal_delivery_of(event)->reason = runner->reason;
+	}
 	return ANNAL_STOP;
 }
 

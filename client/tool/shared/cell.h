@@ -2,7 +2,7 @@
 #ifndef CLIENT_TOOL_CELL_H
 #define CLIENT_TOOL_CELL_H
 
-#include "base/buffer.h"
+#include "base/visible.h"
 #include "client/c/annal.h"
 
 #include <jansson.h>
@@ -14,8 +14,6 @@
  * characters (negative: behind the text).
  */
 void tool_cell(struct buffer *into, struct annal_bytes text, int width);
-/* The same without quotes and filling. Returns the number of characters. */
-size_t tool_visible(struct buffer *into, struct span text);
 void tool_print_cell(FILE *file, struct annal_bytes text, int width);
 /* Appends JSON in a form that a terminal does not obey, with the same meaning. */
 void tool_json_visible(struct buffer *into, struct span json);

@@ -1,5 +1,6 @@
 #include "client/tool/shared/confirm.h"
 
+#include "client/tool/shared/cell.h"
 #include "client/tool/shared/tool.h"
 
 #include <strings.h>
@@ -14,7 +15,8 @@ bool tool_confirm(const char *question)
 {
 	char reply[16];
 
-	fprintf(stderr, "%s [yes/no] ", question);
+	tool_print_cell(stderr, annal_text(question), 0);
+	fputs(" [yes/no] ", stderr);
 	if (fgets(reply, sizeof reply, stdin) != NULL &&
 	    (strcasecmp(reply, "yes\n") == 0 || strcasecmp(reply, "y\n") == 0))
 		return true;

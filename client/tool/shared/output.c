@@ -105,7 +105,7 @@ void tool_table_data(struct buffer *into, struct annal_bytes data)
 				       : span.data[i];
 	while (size > 0 && line[size - 1] == ' ') /* such as the last newline of a file */
 		size--;
-	tool_visible(into, span_of(line, size));
+	visible_append(into, span_of(line, size));
 	buffer_append_string(into, span.size < data.size ? "..." : "");
 }
 

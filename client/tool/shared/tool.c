@@ -57,7 +57,7 @@ void tool_complain(const char *format, ...)
 	va_end(args);
 	fputs("annal: ", stderr);
 	buffer_init(&visible);
-	tool_visible(&visible, span_of_string(message));
+	visible_append(&visible, span_of_string(message));
 	buffer_append(&visible, "\n", 1);
 	fwrite(visible.data, 1, visible.size, stderr);
 	buffer_close(&visible);

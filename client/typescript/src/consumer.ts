@@ -16,9 +16,9 @@ import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js
 import { type Batch, checkpointToWire, type NewCheckpoint, type StoredEvent } from "./events.js";
 import { checkEncodable } from "./options.js";
 import { type Query, queryToWire } from "./query.js";
-import { describeEvent, Interrupted, Runner, UNAVAILABLE_MS } from "./runner.js";
+import { causeOf, describeEvent, Interrupted, Runner, UNAVAILABLE_MS } from "./runner.js";
 import type { Subscription } from "./subscription.js";
-import { classOf, reasonOf } from "./warnings.js";
+import { reasonOf } from "./warnings.js";
 
 const STORE_MS = 1000; // the interval between checkpoints while the consumer is catching up
 const BACKOFF_MS = [100, 30_000] as const; // the first and the longest pause before a retry
@@ -101,13 +101,17 @@ export abstract class Consumer extends Runner {
       this.done = await this.open();
       await this.follow();
     } catch (error) {
-      if (error instanceof Fatal) throw error.cause;
+      if (error instanceof Fatal) {
+        this.stoppedBy ??= { reason: causeOf(error.cause) };
+        throw error.cause;
+      }
       if (error instanceof OtherStore) {
         this.warn("found that the store was restored or recreated");
         this.done = this.stored;
         await this.requests.io.sleep(UNAVAILABLE_MS);
       } else if (!(error instanceof Interrupted || (error instanceof Closed && this.stopping))) {
         this.warn(`is stopping: ${reasonOf(error)}`);
+        this.stoppedBy = { reason: causeOf(error) };
         throw error;
       }
     }
@@ -272,7 +276,7 @@ export abstract class Consumer extends Runner {
 
   /** A reported position invites operators to skip that event by moving the checkpoint. */
   private toReport(error: unknown, event: StoredEvent | undefined): ReportedFailure {
-    const reason = classOf(error);
+    const reason = causeOf(error);
     if (event === undefined) return { reason };
     const { position } = event;
     return this.followsCheckpoint ? { reason, position } : { reason: `${reason} at position ${position}` };

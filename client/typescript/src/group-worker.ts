@@ -22,28 +22,28 @@ import {
 } from "./errors.js";
 import type { AnyEvents, Made, NewEvent } from "./events.js";
 import {
+  ackEvents,
   type Delivered,
   fetchAs,
   type GroupPutOptions,
   type GroupSettings,
   type Lease,
   putToWire,
+  REASON_BYTES_MAX,
   SETTINGS,
+  shorten,
 } from "./groups.js";
 import { HeldLease, type LeaseOwner } from "./held-lease.js";
 import { checkEncodable, isRecord, refuseUnknown } from "./options.js";
 import { derive, startsAtEnd, wasHandledBefore } from "./process.js";
 import { matches, type Query, queryToWire } from "./query.js";
-import type { RenewalThread, Slot } from "./renewal-thread.js";
+import { BATCH_EVENTS_MAX, type RenewalThread, type Slot, WAIT_MS } from "./renewal-thread.js";
 import type { Options } from "./requests.js";
-import { describeEvent, Interrupted, Runner } from "./runner.js";
+import { causeOf, describeEvent, FINISH_MS, Interrupted, Runner } from "./runner.js";
 import { classOf, isError, REPEAT_MS, reasonOf } from "./warnings.js";
 
-const WAIT_MS = 5000; // of each fetch
 const BATCH_MS = 1000; // the work that a fetch asks for
-const BATCH_MS_MAX = 3000; // after this, the rest of a batch is released for other workers
 const BATCH_GROWTH_MAX = 10;
-const BATCH_EVENTS_MAX = 1000; // the nodes' limit
 const CONCURRENCY_MAX = 2048; // the nodes' limit of leases per group
 
 /** Throw this from a group's handler to park the event without retries. The message is stored as the reason. */
@@ -90,6 +90,8 @@ export class GroupWorker extends Runner {
   private store: string | undefined;
   private leaseMs = 0;
   private inspectAt = 0;
+  /** The cause that finish() has to report. */
+  private stoppedBy: string | undefined;
 
   constructor(
     client: Client,
@@ -161,7 +163,9 @@ export class GroupWorker extends Runner {
     } catch (error) {
       onError(error);
     }
-    if (errors.length > 0) throw errors[0];
+    if (errors.length === 0) return;
+    this.stoppedBy = causeOf(errors[0]);
+    throw errors[0];
   }
 
   private isInterruption(error: unknown): boolean {
@@ -171,6 +175,11 @@ export class GroupWorker extends Runner {
   async finish(): Promise<void> {
     const ending = [...this.leases].map(([slot, lease]) => lease.end().finally(() => slot.close()));
     await Promise.allSettled(ending);
+    if (this.stoppedBy === undefined) return;
+    const stopped = shorten(this.stoppedBy, REASON_BYTES_MAX);
+    this.stoppedBy = undefined;
+    const lease = { group: this.name, name: "stopped" };
+    await ackEvents(this.requests, lease, { timeoutMs: FINISH_MS }, { stopped }).catch(() => {});
   }
 
   // ---- one loop ----
@@ -192,18 +201,19 @@ export class GroupWorker extends Runner {
     const { io } = this.requests;
     const lease = new HeldLease(this.owner, slot, this.leaseMs, signal);
     this.leases.set(slot, lease);
+    if (limit > 1) slot.watchFetch(); // another handler can block the event loop while the response waits
     try {
       const fetched = await this.fetch(lease, limit, signal);
       if (fetched) await this.inspect(fetched, signal);
       const begunAt = io.now();
       let handled = 0;
-      while (handled === 0 || io.now() - begunAt < BATCH_MS_MAX) {
+      for (;;) {
         const event = await lease.next();
         if (!event || signal.aborted) break;
         await this.handle(event, lease);
         handled++;
       }
-      if (handled === 0) return limit;
+      if (handled === 0) return fetched?.events.length ? 1 : limit;
       const fitting = Math.floor((handled * BATCH_MS) / (io.now() - begunAt));
       return Math.max(1, Math.min(fitting, limit * BATCH_GROWTH_MAX, BATCH_EVENTS_MAX));
     } finally {

@@ -341,6 +341,8 @@ export async function ackEvents(
   requests: Requests,
   { group, name }: Pick<Lease, "group" | "name">,
   options: GroupAckOptions,
+  /** The parameters that only workers send. Nodes of earlier releases reject them. */
+  extras?: { keep?: number[]; stopped?: string },
 ): Promise<Acked> {
   refuseUnknown(options, [...EACH, "positions", "failed", "renew", "release"], "groupAck()");
   const { positions, failed, renew, release } = options;
@@ -351,6 +353,7 @@ export async function ackEvents(
     failed: Array.isArray(failed) ? failed.map(failureToWire) : failed,
     renew,
     release,
+    ...extras,
   };
   const { stale, held } = await requests.send("group_ack", request, options, WRITE);
   return { stale, held };

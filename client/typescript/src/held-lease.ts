@@ -4,12 +4,16 @@
  * A timer sends pending acknowledgments and renews the lease, however long the handler takes. All calls for the lease
  * are sent one after another, because the events of a key must be acknowledged in order. A position leaves `done` only
  * when a response confirms it, so a call with an unknown outcome can be repeated.
+ *
+ * Once a batch is overdue, the timer returns all keys to the group except the current event's, so that a handler that
+ * hangs holds only its own key. If the event loop is blocked, the renewal thread does so. No further event of the batch
+ * is handled in either case.
  */
 
-import { NotFound } from "./errors.js";
-import { ackEvents, type Delivered, type Failure, type Lease } from "./groups.js";
+import { InvalidArgument, NotFound } from "./errors.js";
+import { ackEvents, type Delivered, type Failure, type GroupAckOptions, type Lease } from "./groups.js";
 import { newId } from "./ids.js";
-import type { Slot } from "./renewal-thread.js";
+import { BATCH_MS_MAX, type Slot } from "./renewal-thread.js";
 import type { Options, Requests } from "./requests.js";
 import { FINISH_MS, Interrupted } from "./runner.js";
 
@@ -29,6 +33,8 @@ export class HeldLease {
   mayExist = true;
   /** The events that are not handled yet, the next one last. It is undefined until the fetch has returned. */
   private remaining: { event: Delivered; key: number | undefined }[] | undefined;
+  /** The event that next() has returned last. */
+  private current: Delivered | undefined;
   private done: number[] = [];
   private failed: Failure[] = [];
   /** Whether `done` may include positions that the node has already received. An append must not name those. */
@@ -36,6 +42,10 @@ export class HeldLease {
   /** When the last confirmed fetch or renewal was sent. */
   private renewedAt: number;
   private isLost = false;
+  /** Set when the first event begins. */
+  private overdueAt = Number.POSITIVE_INFINITY;
+  /** Whether the timer still has to return other keys once the batch is overdue. */
+  private hasOtherKeys = false;
   private dueAt = 0;
   private timer: NodeJS.Timeout | undefined;
   private lastCall: Promise<unknown> = Promise.resolve();
@@ -51,6 +61,7 @@ export class HeldLease {
     private readonly signal: AbortSignal,
   ) {
     this.renewedAt = this.now();
+    slot.reset();
     this.beat();
   }
 
@@ -75,9 +86,11 @@ export class HeldLease {
   }
 
   private setTimer(ms: number): void {
+    const now = this.now();
+    const delay = this.hasOtherKeys ? Math.min(ms, Math.max(this.overdueAt - now, ACK_DELAY_MS)) : ms;
     clearTimeout(this.timer);
-    this.dueAt = this.now() + ms;
-    if (!this.ending) this.timer = setTimeout(() => this.onTimer(), ms);
+    this.dueAt = now + delay;
+    if (!this.ending) this.timer = setTimeout(() => this.onTimer(), delay);
   }
 
   private onTimer(): void {
@@ -106,23 +119,37 @@ export class HeldLease {
     return this.signal.aborted ? { timeoutMs: FINISH_MS } : { signal: this.signal };
   }
 
+  /** Returns the number of events that the lease still holds. */
+  private async sendAck(options: GroupAckOptions, extras?: { keep: number[] }): Promise<number> {
+    const { requests, group } = this.owner;
+    try {
+      return (await ackEvents(requests, { group, name: this.name }, options, extras)).held;
+    } catch (error) {
+      if (error instanceof NotFound) return 0; // the next fetch reports that the group is gone
+      if (extras && error instanceof InvalidArgument) return this.sendAck(options); // the node cannot return keys
+      throw error;
+    }
+  }
+
   /** Reports the outcomes so far, and renews or releases the lease. */
   private async send({ release = false } = {}): Promise<void> {
-    const { requests, group } = this.owner;
     if (!this.mayExist) return;
     await this.owner.persist(async () => {
       const [positions, failed, next, sentAt] = [[...this.done], [...this.failed], this.remaining?.at(-1), this.now()];
       const options = { positions, failed, renew: !release, release, ...this.patience() };
       this.isUnconfirmed = true;
-      const { held } = await ackEvents(requests, { group, name: this.name }, options).catch((error) => {
-        if (error instanceof NotFound) return { held: 0 }; // the next fetch reports that the group is gone
-        throw error;
-      });
+      const cuts = this.hasOtherKeys && !release && sentAt >= this.overdueAt;
+      const held = await this.sendAck(options, cuts ? { keep: next ? [next.event.position] : [] } : undefined);
+      if (cuts) {
+        this.hasOtherKeys = false;
+        this.slot.unwatch();
+      }
       this.isUnconfirmed = false;
       this.done.splice(0, positions.length);
       this.failed.splice(0, failed.length);
       this.renewedAt = sentAt;
-      if (held === 0 && next && !release) this.lose(next.event);
+      const mayBeReturned = sentAt >= this.overdueAt && next?.event !== this.current;
+      if (held === 0 && next && !release && !mayBeReturned) this.lose(next.event);
       this.mayExist = held > 0 && !release;
       if (this.mayExist) this.beat();
     });
@@ -137,13 +164,23 @@ export class HeldLease {
 
   // ---- the events ----
 
-  /** Returns the next event, if the lease still holds one. */
+  /** Returns the next event, if the lease still holds one and the batch is not overdue. */
   async next(): Promise<Delivered | undefined> {
     if (this.problem) throw this.problem;
     // Timers do not fire between synchronous handlers.
     const isDue = this.now() >= Math.min(this.dueAt, this.renewedAt + this.leaseMs);
     if (isDue && this.remaining?.length) await this.inTurn(() => this.send());
-    return this.ending ? undefined : this.remaining?.at(-1)?.event;
+    const event = this.remaining?.at(-1)?.event;
+    if (!event || this.ending || this.now() >= this.overdueAt) return undefined;
+    if (!this.current) this.begin();
+    this.current = event;
+    return (this.hasOtherKeys ? this.slot.watchHandler(event.position) : this.slot.unwatch()) ? event : undefined;
+  }
+
+  private begin(): void {
+    this.overdueAt = this.now() + BATCH_MS_MAX;
+    this.hasOtherKeys = (this.remaining?.length ?? 0) > 1;
+    if (this.hasOtherKeys && this.dueAt > this.overdueAt) this.setTimer(BATCH_MS_MAX);
   }
 
   /** Acknowledges the current event with the next call. */
@@ -157,7 +194,8 @@ export class HeldLease {
   /** Calls `append` with the positions that it must acknowledge: the current event's and the pending ones. */
   ackWith(event: Delivered, append: (positions: number[]) => Promise<unknown>): Promise<void> {
     return this.inTurn(async () => {
-      if (this.isUnconfirmed) await this.send();
+      const isCut = !(this.hasOtherKeys ? this.slot.watchAppend() : this.slot.unwatch());
+      if (this.isUnconfirmed || isCut) await this.send();
       await append([...this.done, event.position]);
       this.done = [];
       this.remaining?.pop();

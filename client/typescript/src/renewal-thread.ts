@@ -5,6 +5,10 @@
  * the counter stands still for 40% of the lease time, the thread sends renewals until it advances. It sends them to
  * every known node and ignores the responses, because nodes forward to the leader and a renewal writes nothing. The
  * thread opens no connection as long as the event loop renews in time.
+ *
+ * A blocked loop must not hold its whole batch, so it also shares its step and the positions that it has begun. If the
+ * step stays the same for too long, the thread replaces it with CUT and returns the other keys to the group. Both sides
+ * change the step with compare-and-swap, so the loop never begins an event that the thread returns.
  */
 
 import { once } from "node:events";
@@ -14,9 +18,19 @@ import type { Machine } from "./machine.js";
 import { FIRST_CALL } from "./node.js";
 import { reasonOf, warn } from "./warnings.js";
 
-// The layout of a slot: two 32-bit integers, then the lease's name, which is a UUID.
-const [HEARTBEAT, LEASE_MS] = [0, 1];
-const [NAME_OFFSET, NAME_BYTES] = [8, 36];
+export const WAIT_MS = 5000; // of each fetch
+export const BATCH_MS_MAX = 3000; // after this, the rest of a batch is released for other workers
+export const BATCH_EVENTS_MAX = 1000; // the nodes' limit
+
+// The layout of a slot: three 32-bit integers, the lease's name, which is a UUID, and the positions as doubles.
+const [HEARTBEAT, LEASE_MS, STEP] = [0, 1, 2];
+const [NAME_OFFSET, NAME_BYTES, POSITIONS_OFFSET] = [12, 36, 48];
+// Any other step consists of the number of begun positions, a flag, and a serial number of the lease.
+const [UNWATCHED, CUT] = [0, -1];
+const [COUNT_MASK, APPENDING, FIRST_SERIAL] = [0x3ff, 0x400, 0x800];
+const STEP_CHECK_MS = 1000;
+/** The end of the request that cuts a lease, which the thread writes: the lease's name, `keep` and `positions`. */
+const CUT_TAIL_BYTES = NAME_BYTES + 17;
 
 // The thread's program is a string, because a bundled application has no file of this package to load.
 const PROGRAM = `
@@ -47,22 +61,49 @@ function open({ address, host, port, rules }) {
   return connection;
 }
 
-function watch({ id, memory, prefix }) {
-  const state = new Int32Array(memory, 0, 2);
-  let last, stalled = 0;
+function send(id, request) {
+  for (const node of nodes) {
+    const { socket, queued } = connections.get(node.address) ?? open(node);
+    if (queued) queued.set(id, request);
+    else if (!socket.writableNeedDrain) socket.write(request);
+  }
+}
+
+function encodePositions(key, positions) {
+  const bytes = Buffer.alloc(key.length + 4 + 9 * positions.length);
+  let at = bytes.writeUInt8(0xa0 + key.length) + bytes.write(key, 1);
+  at = bytes.writeUInt16BE(positions.length, bytes.writeUInt8(0xdc, at));
+  for (const position of positions) at = bytes.writeBigUInt64BE(BigInt(position), bytes.writeUInt8(0xcf, at));
+  return bytes;
+}
+
+function watch({ id, memory, prefix, cutPrefix }) {
+  const state = new Int32Array(memory, 0, 3);
+  const name = new Uint8Array(memory, ${NAME_OFFSET}, ${NAME_BYTES});
+  const own = {};
+  let last, stalled = 0, lastStep, stepMs = 0, cut;
+  timers.set(id, own);
+  own.step = setInterval(() => {
+    const step = Atomics.load(state, ${STEP});
+    stepMs = step === lastStep ? stepMs + ${STEP_CHECK_MS} : 0;
+    lastStep = step;
+    const count = step & ${COUNT_MASK};
+    if (step <= ${UNWATCHED} || stepMs <= ${BATCH_MS_MAX} + (count === 0 ? ${WAIT_MS} : 0)) return;
+    const keep = [...new Float64Array(memory, ${POSITIONS_OFFSET}, count)];
+    // An append fails if a position that it names is already acknowledged.
+    const done = step & ${APPENDING} ? [] : keep.splice(0, count - 1);
+    cut = Buffer.concat([cutPrefix, name, encodePositions("keep", keep), encodePositions("positions", done)]);
+    if (Atomics.compareExchange(state, ${STEP}, step, ${CUT}) === step) send(-id, cut);
+  }, ${STEP_CHECK_MS});
   const check = () => {
     const heartbeat = Atomics.load(state, ${HEARTBEAT});
     stalled = heartbeat === last ? stalled + 1 : 0;
     last = heartbeat;
     if (stalled >= 4 && stalled % 2 === 0) {
-      const request = Buffer.concat([prefix, new Uint8Array(memory, ${NAME_OFFSET})]);
-      for (const node of nodes) {
-        const { socket, queued } = connections.get(node.address) ?? open(node);
-        if (queued) queued.set(id, request);
-        else if (!socket.writableNeedDrain) socket.write(request);
-      }
+      send(id, Buffer.concat([prefix, name]));
+      if (Atomics.load(state, ${STEP}) === ${CUT}) send(-id, cut);
     }
-    timers.set(id, setTimeout(check, Atomics.load(state, ${LEASE_MS}) / 10));
+    own.heartbeat = setTimeout(check, Atomics.load(state, ${LEASE_MS}) / 10);
   };
   check();
 }
@@ -71,7 +112,7 @@ parentPort.on("message", (message) => {
   if (message.nodes) nodes = message.nodes;
   else if (message.memory) watch(message);
   else {
-    clearTimeout(timers.get(message.id));
+    Object.values(timers.get(message.id) ?? {}).forEach(clearTimeout);
     timers.delete(message.id);
   }
 });
@@ -82,7 +123,37 @@ parentPort.postMessage("ready");
 export interface Slot {
   /** Reports that the event loop has just started or renewed this lease. */
   beat(lease: string, leaseMs: number): void;
+  /** Forgets the steps of the previous lease. */
+  reset(): void;
+  /** These report the loop's next step. They return false if the thread has cut the lease. */
+  watchFetch(): boolean;
+  watchHandler(position: number): boolean;
+  watchAppend(): boolean;
+  unwatch(): boolean;
   close(): void;
+}
+
+function stepsIn(memory: SharedArrayBuffer): Omit<Slot, "beat" | "close"> {
+  const [state, positions] = [new Int32Array(memory, 0, 3), new Float64Array(memory, POSITIONS_OFFSET)];
+  let [step, serial, count] = [UNWATCHED, 0, 0];
+  const advance = (next: number) => {
+    const previous = step;
+    step = next;
+    return Atomics.compareExchange(state, STEP, previous, next) === previous;
+  };
+  return {
+    reset: () => {
+      [step, serial, count] = [UNWATCHED, (serial % 2 ** 30) + FIRST_SERIAL, 0];
+      Atomics.store(state, STEP, step);
+    },
+    watchFetch: () => advance(serial),
+    watchHandler: (position) => {
+      positions[count++] = position;
+      return advance(serial | count);
+    },
+    watchAppend: () => advance(serial | APPENDING | count),
+    unwatch: () => advance(UNWATCHED),
+  };
 }
 
 /** The thread of one client. It runs while any slot is open. */
@@ -101,14 +172,18 @@ export class RenewalThread {
     this.open.add(id);
     this.ready ??= this.start();
     await this.ready;
-    const memory = new SharedArrayBuffer(NAME_OFFSET + NAME_BYTES);
-    const [state, name] = [new Int32Array(memory, 0, 2), Buffer.from(memory, NAME_OFFSET)];
+    const memory = new SharedArrayBuffer(POSITIONS_OFFSET + 8 * BATCH_EVENTS_MAX);
+    const [state, name] = [new Int32Array(memory, 0, 2), Buffer.from(memory, NAME_OFFSET, NAME_BYTES)];
     state[LEASE_MS] = leaseMs;
     // The lease's name is the last part of the request, so the thread only has to append it.
     const params = { group, renew: true, lease: " ".repeat(NAME_BYTES) };
-    const request = this.machine.writer.request(FIRST_CALL, "group_ack", params);
-    this.worker?.postMessage({ id, memory, prefix: Uint8Array.from(request.subarray(0, -NAME_BYTES)) });
+    const prefixOf = (all: typeof params & { keep?: []; positions?: [] }, tailBytes: number) =>
+      Uint8Array.from(this.machine.writer.request(FIRST_CALL, "group_ack", all).subarray(0, -tailBytes));
+    const prefix = prefixOf(params, NAME_BYTES);
+    const cutPrefix = prefixOf({ ...params, keep: [], positions: [] }, CUT_TAIL_BYTES);
+    this.worker?.postMessage({ id, memory, prefix, cutPrefix });
     return {
+      ...stepsIn(memory),
       beat: (lease, ms) => {
         name.write(lease, "latin1");
         Atomics.store(state, LEASE_MS, ms);

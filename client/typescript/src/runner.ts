@@ -2,11 +2,11 @@
 
 import { inspect } from "node:util";
 import type { Client } from "./client.js";
-import { Unavailable } from "./errors.js";
+import { AccessDenied, OtherStore, Unavailable } from "./errors.js";
 import type { StoredEvent } from "./events.js";
 import type { Requests } from "./requests.js";
 import { endBySignal } from "./signals.js";
-import { REPEAT_MS, warn } from "./warnings.js";
+import { classOf, REPEAT_MS, visible, warn } from "./warnings.js";
 
 /** How long close() waits for a handler, and a stopping consumer for a call that stores no progress. */
 export const FINISH_MS = 1000;
@@ -17,7 +17,13 @@ export const UNAVAILABLE_MS = 200;
 export class Interrupted extends Error {}
 
 export function describeEvent({ type, position, stream, version }: StoredEvent): string {
-  return `${type} at position ${position} (stream ${stream}, version ${version})`;
+  return visible(`${type} at position ${position} (stream ${stream}, version ${version})`);
+}
+
+/** Names an error for operators, without its message. */
+export function causeOf(error: unknown): string {
+  if (error instanceof AccessDenied) return `${classOf(error)} (a grant is missing)`;
+  return error instanceof OtherStore ? `${classOf(error)} (the store was restored or replaced)` : classOf(error);
 }
 
 export abstract class Runner {

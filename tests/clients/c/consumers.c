@@ -4,6 +4,7 @@
 #include "tests/clients/c/process.h"
 #include "tests/clients/c/request.h"
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -18,7 +19,7 @@ static struct consumer {
 	struct annal_new_event output;
 	uint64_t failures;
 	json_t *request, *calls, *erased, *attempts;
-	char stream[1100];
+	char stream[1100], reason[256];
 	atomic_bool running;
 	enum annal_code code;
 } consumers[CONSUMERS_MAX];
@@ -32,6 +33,18 @@ static void request_stop(struct consumer *consumer)
 		annal_client_interrupt(consumer->client);
 }
 
+/* Returns the fault that an event asks for in this attempt, or "". */
+static const char *fault_of(const json_t *request, const json_t *data, uint64_t attempt)
+{
+	const json_t *enabled = json_object_get(request, "faults");
+	uint64_t times = number(data, "times");
+
+	for (size_t i = 0; i < json_array_size(enabled) && (times == 0 || attempt <= times); i++)
+		if (json_equal(json_array_get(enabled, i), json_object_get(data, "fault")))
+			return text(data, "fault");
+	return "";
+}
+
 static enum annal_verdict run_script(struct consumer *consumer,
 				     const struct annal_delivery *delivery, const char **stream,
 				     struct annal_new_event *output)
@@ -42,6 +55,7 @@ static enum annal_verdict run_script(struct consumer *consumer,
 	bool fails = json_equal(data, json_object_get(consumer->request, "fail_at")) &&
 		     (fail_times == 0 || consumer->failures++ < fail_times);
 	bool parks = json_equal(data, json_object_get(consumer->request, "park_at"));
+	const char *fault = fault_of(consumer->request, data, delivery->attempt);
 	const char *name = event->stream.data, *dash = memchr(name, '-', event->stream.size);
 
 	if (json_equal(data, json_object_get(consumer->request, "stop_at")))
@@ -53,6 +67,18 @@ static enum annal_verdict run_script(struct consumer *consumer,
 	pthread_mutex_unlock(&lock);
 	usleep(1000 *
 	       (useconds_t)json_integer_value(json_object_get(consumer->request, "sleep_ms")));
+	if (strcmp(fault, "crash") == 0)
+		raise(SIGKILL);
+	while (strcmp(fault, "hang") == 0)
+		pause();
+	if (strcmp(fault, "slow") == 0)
+		usleep(1000 * (useconds_t)number(data, "ms"));
+	if (strcmp(fault, "garbage") == 0) {
+		*stream = "Garbage-1";
+		*output = (struct annal_new_event){.type = "\xff"};
+		return ANNAL_ACK;
+	}
+	fails |= strcmp(fault, "fail") == 0;
 	if (text(consumer->request, "type") != NULL && dash != NULL) {
 		snprintf(consumer->stream, sizeof consumer->stream, "%s%.*s",
 			 text(consumer->request, "category"),
@@ -88,6 +114,11 @@ static enum annal_verdict handle_in_group(void *arg, const struct annal_event *e
 
 	if (verdict == ANNAL_PARK)
 		delivery->reason = "parked by the test";
+	if (verdict == ANNAL_RETRY && json_object_get(consumer->request, "faults") != NULL) {
+		snprintf(consumer->reason, sizeof consumer->reason, "%.*s", (int)event->type.size,
+			 (const char *)event->type.data);
+		delivery->reason = consumer->reason;
+	}
 	out->writes = write;
 	out->writes_count = write->stream != NULL;
 	return verdict;

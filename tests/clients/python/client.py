@@ -3,7 +3,9 @@
 
 import json
 import logging
+import os
 import queue
+import signal
 import sys
 import threading
 import time
@@ -72,12 +74,19 @@ def from_wire(value):
     return value
 
 
+def fault_of(request, data, attempt):
+    fault = data.get("fault") if isinstance(data, dict) else None
+    return fault if fault in request.get("faults", ()) and attempt <= data.get("times", attempt) else None
+
+
 class Consumer:
     """A handler that behaves as a `process` or `group` request says, and records its calls."""
 
     def __init__(self, store, request):
         self.store, self.request = store, request
         self.calls, self.erased, self.attempts, self.error = [], [], [], None
+        if "faults" in request:
+            logging.basicConfig()
         options = some(request, "on_error", "lease_ms", "max_attempts", "retry_ms", "concurrency")
         start = "end" if request.get("from_end") else "beginning"
         getattr(store, request["do"])(request["name"], query(request["query"]), start=start, **options)(self.handle)
@@ -98,6 +107,17 @@ class Consumer:
         self.attempts.append(event.attempt)
         self.calls.append(event.data)
         time.sleep(request.get("sleep_ms", 0) / 1000)
+        fault = fault_of(request, event.data, event.attempt)
+        if fault == "crash":
+            os.kill(os.getpid(), signal.SIGKILL)
+        if fault == "hang":
+            threading.Event().wait()
+        if fault == "slow":
+            time.sleep(event.data["ms"] / 1000)
+        if fault == "fail":
+            raise ValueError(event.type)
+        if fault == "garbage":
+            return [annal.new("Garbage-1", "T"), event.type]
         if event.data == request.get("fail_at", ...):
             if self.calls.count(event.data) <= request.get("fail_times", float("inf")):
                 raise KeyError(event.position)

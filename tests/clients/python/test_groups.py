@@ -16,6 +16,7 @@ from support import PATIENCE, NodeCase, in_thread
 
 import annal
 from annal import new
+from annal._blocking import BlockingIo
 
 LONG_MS = 600_000
 
@@ -135,6 +136,26 @@ class HandlerTest(GroupCase):
         self.assertEqual(calls, [1, 2, 4])
         self.assertTrue(any("lost its lease" in line for line in self.logged), self.logged)
 
+    def test_a_node_that_cannot_return_part_of_a_lease_is_still_served(self):
+        self.enterContext(mock.patch.multiple("annal._group", BATCH_SECONDS=1e6, BATCH_SECONDS_MAX=0))
+        rejected, call = [], BlockingIo.call
+
+        async def as_older_node(io, sent):
+            if "keep" in sent.params:
+                rejected.append(sent)
+                raise annal.InvalidArgument("unknown parameter", {"argument": "keep"})
+            return await call(io, sent)
+
+        def handler(event):
+            self.until(lambda: event.data != 2 or rejected)
+            return new(self.output, "T", event.data)
+
+        self.enterContext(mock.patch.object(BlockingIo, "call", as_older_node))
+        last = self.append(1, 2, 3)
+        self.start(handler, max_attempts=1)
+        self.until_done(last)
+        self.assertEqual(self.outputs(), [1, 2, 3])
+
     def test_threads_handle_different_streams_at_once(self):
         self.query = annal.query(stream_prefix=self.stream)
         last = self.store.append([new(f"{self.stream}{number}", "T") for number in range(3)]).position
@@ -253,6 +274,21 @@ class AsyncioTest(GroupCase):
         last = self.append(1)
         self.run_async(handler, lambda _: asyncio.to_thread(self.until_done, last), lease_ms=1000, max_attempts=0)
         self.assertEqual(self.outputs(), [1])
+
+    def test_a_handler_that_blocks_the_loop_holds_only_its_own_key(self):
+        self.enterContext(mock.patch.multiple("annal._group", BATCH_SECONDS=1e6, BATCH_SECONDS_MAX=0.5))
+        self.query = annal.query(stream_prefix=self.stream)
+        last = self.store.append([new(f"{self.stream}{number}", "T", number) for number in range(4)]).position
+        calls, returned = [], []
+
+        def handler(event):
+            calls.append(event.data)
+            if event.data == 1:
+                returned.append(self.store.group_fetch(self.name, wait_ms=10_000))
+                self.store.group_ack(returned[0], [one.position for one in returned[0].events])
+
+        self.run_async(handler, lambda _: asyncio.to_thread(self.until_done, last))
+        self.assertEqual((calls, [event.data for event in returned[0].events]), ([0, 1], [2, 3]))
 
     def test_cancellation_acknowledges_what_is_done_and_counts_no_attempt(self):
         self.append(1, 2, 3, 4)

@@ -296,6 +296,7 @@ class ReadModelTest(NodeCase):
             restored.set()
             self.assertIsInstance(running.exception(PATIENCE), annal.OtherStore)
             self.assertRaises(annal.OtherStore, store.run)
+            self.assertIn("was restored", store.call("claim_get", {"consumer": self.name})["failure"]["reason"])
             self.assertEqual(self.owed(), {"a": 1})
             store.rebuild(self.name)
             in_thread(store.run)

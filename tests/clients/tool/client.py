@@ -5,6 +5,7 @@ It supports the operations of the cases that name it."""
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import threading
@@ -63,17 +64,25 @@ class Worker(threading.Thread):
         command = ["setpriv", "--pdeathsig", "KILL", *self.requests.command]  # this driver is ended by SIGKILL
         command += ["group", "run", request["name"], "--", "sh", "-c", script]
         pipe = subprocess.PIPE
-        process = subprocess.Popen(command, stdout=pipe, stderr=pipe, text=True, pass_fds=[theirs])
+        log = None if "faults" in request else pipe
+        process = subprocess.Popen(command, stdout=pipe, stderr=log, text=True, pass_fds=[theirs])
         assert process.stdout is not None
         for line in process.stdout:
             self.attempts.append(int(process.stdout.readline()))
             os.write(ours, b"%d\n" % self.handle(json.loads(line)))
-        messages = process.communicate()[1]
+        messages = process.communicate()[1] or "see the log"
         self.error = error_of(messages.splitlines()[-1]) if process.returncode else None
 
     def handle(self, event: dict[str, Any]) -> int:
         request, data = self.request, event.get("data")
         self.calls.append(data)
+        fault = data.get("fault") if isinstance(data, dict) else None
+        if fault in request.get("faults", ()) and self.attempts[-1] <= data.get("times", sys.maxsize):
+            if fault == "crash":
+                os.kill(os.getpid(), signal.SIGKILL)
+            if fault not in ("hang", "slow"):
+                return 1
+            threading.Event().wait(data["ms"] / 1000 if fault == "slow" else None)
         if data == request.get("park_at", ...):
             return os.EX_DATAERR
         if data == request.get("fail_at", ...) and self.calls.count(data) <= request.get("fail_times", sys.maxsize):

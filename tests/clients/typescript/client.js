@@ -68,6 +68,14 @@ function handlerOf(request, report) {
     report.erased.push(event.erased);
     report.attempts?.push(event.attempt);
     if (sleepMs) await sleep(sleepMs);
+    const { fault: named, times = event.attempt, ms } = event.data ?? {};
+    const fault = request.faults?.includes(named) && event.attempt <= times && named;
+    if (fault === "crash") process.kill(process.pid, "SIGKILL");
+    if (fault === "hang") await new Promise(() => {});
+    if (fault === "block") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    if (fault === "slow") await sleep(ms);
+    if (fault === "fail") throw new Error(event.type);
+    if (fault === "garbage") return [{ stream: "Garbage-1", type: "T" }, event.type];
     if (isAt("fail_at", event) && failures-- > 0) throw new HandlerFailure(event.position);
     if (isAt("park_at", event)) throw new Park("parked by the test");
     if (isAt("stop_at", event)) store.stop();

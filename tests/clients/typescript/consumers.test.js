@@ -329,6 +329,7 @@ describe("a read model", () => {
     model.state = { bookmark: `${"0".repeat(32)}:1:${last}`, rows: [{ data: "old" }] };
     const { worker, running } = start(model, { onError: "skip" });
     await assert.rejects(running, annal.OtherStore);
+    assert.match((await test.store.call("claim_get", { consumer: test.name })).failure.reason, /was restored/);
     assert.deepEqual(model.values, ["old"]);
     await worker.rebuild(test.name);
     worker.run();

@@ -6,7 +6,12 @@ const { it } = require("node:test");
 
 const { readErasure } = require(join(dirname(require.resolve("@annal/client")), "erasure.js"));
 
-const response = (remains) => ({ erasure: 1, events: 1, snapshots: 0, remains: { streams: [], types: [], ...remains } });
+const response = (remains) => ({
+  erasure: 1,
+  events: 1,
+  snapshots: 0,
+  remains: { streams: [], types: [], ...remains },
+});
 
 it("reports the unverified snapshots of any response", () => {
   const plain = readErasure([response()]);

@@ -175,7 +175,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return (run_import if options.command == "import" else run_export)(connection, options)
     except (Failure, AnnalError, psycopg.Error, OSError, KeyboardInterrupt) as error:
         if not is_interrupt(error):
-            say(str(error).strip())
+            say(*map(str.strip, str(error).strip().split("\n")))
             return 1
         say("interrupted: run the same command again to resume")
         return 130

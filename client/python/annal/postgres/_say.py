@@ -6,6 +6,8 @@ import sys
 import time
 from collections.abc import Iterable
 
+from .._log import visible
+
 LINE_SECONDS = 10.0  # between progress lines when stderr is not a terminal
 
 
@@ -13,7 +15,9 @@ class Failure(Exception):
     """An error that the user can fix. It is printed without a traceback."""
 
 
-def say(text: str) -> None:
+def say(text: str, *details: str) -> None:
+    """Print a message, and each detail on an indented line."""
+    text = "\n  ".join(map(visible, (text, *details)))
     clear = "\r\x1b[K" if sys.stderr.isatty() else ""
     print(f"{clear}annal: {text}", file=sys.stderr, flush=True)
 
