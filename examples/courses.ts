@@ -23,15 +23,18 @@ const register = (email: string) =>
 
 // No more than the course has places.
 const enrol = (course: string, student: string) =>
-  store.decide({ types: ["CourseOpened", "Enrolled"], tags: [`course:${course}`] }, (events) => {
-    const capacity = events.find((e) => e.type === "CourseOpened")?.data.capacity ?? 0;
-    const taken = events.filter((e) => e.type === "Enrolled").length;
-    if (taken >= capacity) return;
-    return { stream: `Enrolment-${randomUUID()}`, type: "Enrolled", data: { student }, tags: [`course:${course}`] };
-  });
+  store.decide(
+    { categories: ["Course", "Enrolment"], types: ["CourseOpened", "Enrolled"], tags: `course:${course}` },
+    (events) => {
+      const capacity = events.find((e) => e.type === "CourseOpened")?.data.capacity ?? 0;
+      const taken = events.filter((e) => e.type === "Enrolled").length;
+      if (taken >= capacity) return;
+      return { stream: `Enrolment-${randomUUID()}`, type: "Enrolled", data: { student }, tags: [`course:${course}`] };
+    },
+  );
 
 // Each enrolment, exactly one bill.
-store.process("bills", { types: "Enrolled" }, (e) => ({
+store.process("bills", { categories: "Enrolment", types: "Enrolled" }, (e) => ({
   stream: e.stream.replace("Enrolment", "Bill"),
   type: "BillSent",
   data: { to: e.data.student, amount: 20 },
@@ -56,7 +59,7 @@ async function main() {
   console.log("one more:", (await enrol(course, "someone else")) !== null);
 
   const running = store.run();
-  for await (const batch of store.follow({ types: "BillSent", tags: `course:${course}` })) {
+  for await (const batch of store.follow({ categories: "Bill", types: "BillSent", tags: `course:${course}` })) {
     for (const bill of batch.events) console.log("to pay:", bill.data.amount);
     if (batch.events.length > 0) break;
   }

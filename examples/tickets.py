@@ -24,10 +24,10 @@ def buy(show, seats, customer):  # no seat twice, no more than there are
         if taken.isdisjoint(seats) and len(taken) + len(seats) <= capacity:
             return new(f"Ticket-{uuid4()}", "TicketReserved", {"seats": seats, "customer": customer}, [f"show:{show}"])
 
-    return store.decide(query(types=["ShowAnnounced", "TicketReserved"], tags=f"show:{show}"), decision)
+    return store.decide(query(categories=["Show", "Ticket"], tags=f"show:{show}"), decision)
 
 
-@store.process("payments", query(types="TicketReserved"))  # each ticket, exactly one payment
+@store.process("payments", query(categories="Ticket", types="TicketReserved"))  # each ticket, exactly one payment
 def payments(e):
     return new(e.stream.replace("Ticket", "Bill"), "PaymentRequested", {"amount": 20 * len(e.data["seats"])}, e.tags)
 
@@ -46,7 +46,7 @@ def main():
 
     running = threading.Thread(target=store.run)
     running.start()
-    bills = query(types="PaymentRequested", tags=f"show:{show}")
+    bills = query(categories="Bill", tags=f"show:{show}")
     while store.count(bills) == 0:
         time.sleep(0.05)
     store.stop()

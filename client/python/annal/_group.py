@@ -220,16 +220,17 @@ class Group(Consumer):
 
     async def _handle_all(self, held: HeldLease) -> int:
         """Returns the number of events that the handler was called for."""
-        until = self.io.now() + BATCH_SECONDS_MAX
+        until, seconds = self.io.now() + BATCH_SECONDS_MAX, held.seconds
         held.overdue_at = until if len(held.lease.events) > 1 else math.inf
         failed_keys = set()
         handled = 0
         for event, key in zip(held.lease.events, held.lease.keys):
             if key in failed_keys:
                 continue
-            if self.io.now() >= held.renewed_at + held.seconds:  # this process was frozen or cut off
+            now = self.io.now()
+            if now >= held.renewed_at + seconds:  # this process was frozen or cut off
                 await self._report(held, renew=True)
-            if self.stopping or (handled and self.io.now() >= until) or not held.begin(event.position):
+            if self.stopping or (handled and now >= until) or not held.begin(event.position):
                 break
             if held.ended:
                 raise self._lost(event)
