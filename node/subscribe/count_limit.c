@@ -1,6 +1,7 @@
 #include "node/subscribe/count_limit.h"
 
 #include "base/mp.h"
+#include "node/subscribe/subscription.h"
 #include "storage/format/retention_record.h"
 
 /* A subscriber that never reaches the newest event of a busy stream is still notified this often. */
@@ -40,15 +41,32 @@ int count_limit_find(struct store *store, const uint8_t *record, uint64_t *befor
 	return 0;
 }
 
-void count_limit_write(struct buffer *into, uint64_t subscription, struct span stream,
-		       uint64_t before, uint64_t position)
+void count_limit_notify(struct subscription *subscription, struct span stream, uint64_t before)
 {
-	mp_write_array(into, 3);
-	mp_write_u64(into, subscription);
-	mp_write_map(into, 4);
-	mp_put_string(into, "what", "truncated");
-	mp_put_str(into, "stream", stream);
-	mp_put_u64(into, "before", before);
-	mp_put_bool(into, "count_limit", true);
-	mp_write_u64(into, position);
+	struct buffer notice;
+
+	buffer_init(&notice);
+	mp_write_array(&notice, 3);
+	mp_write_u64(&notice, subscription->number);
+	mp_write_map(&notice, 4);
+	mp_put_string(&notice, "what", "truncated");
+	mp_put_str(&notice, "stream", stream);
+	mp_put_u64(&notice, "before", before);
+	mp_put_bool(&notice, "count_limit", true);
+	mp_write_u64(&notice, subscription->position);
+	session_notify(subscription->subscriber->session, "life", buffer_span(&notice));
+	buffer_close(&notice);
+}
+
+void count_limit_notify_all(struct subscription *subscription, struct span expiries)
+{
+	for (size_t at = 0; at < expiries.size;) {
+		struct count_limit_expiry expiry;
+
+		memcpy(&expiry, expiries.data + at, sizeof expiry);
+		at += sizeof expiry;
+		count_limit_notify(subscription, span_of(expiries.data + at, expiry.stream_size),
+				   expiry.before);
+		at += expiry.stream_size;
+	}
 }

@@ -68,7 +68,7 @@ static void write_life(struct buffer *into, const struct record *record)
 					   [LIFE_DELETE] = "deleted",
 					   [LIFE_UNDELETE] = "undeleted",
 					   [LIFE_TOMBSTONE] = "tombstoned"};
-	struct life_record life = {0};
+	struct life_record life = {.action = LIFE_TRUNCATE};
 	int rc = life_parse(record, &life);
 
 	ASSERT(rc == 0); /* it was applied */

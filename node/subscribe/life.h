@@ -18,7 +18,7 @@ bool life_wants(const struct query *query, bool with_system, struct span record)
 /* Returns whether the query (NULL: all) can match events of the stream, whatever their types and tags are. */
 bool life_may_mean(const struct query *query, struct span stream);
 /* Append the params of the notification `life`: [subscription, {what, stream, …}, position]. */
-void life_write_notice(struct buffer *into, uint64_t subscription, struct span record);
+void life_write_notice(struct buffer *into, uint64_t subscription, struct span bytes);
 /* A page of what is wanted, as store_read_query gives one of events. On a worker. */
 /* `expiries` receives the notifications about count limits (struct count_limit_expiry), which must precede the page. */
 int life_read_page(struct store *store, const struct query *query, bool with_system,

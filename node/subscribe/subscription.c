@@ -202,17 +202,6 @@ static void notify_life(struct subscription *subscription, struct span record)
 	buffer_close(&notice);
 }
 
-/* Reports that a count limit has expired events. The subscription's position stays. */
-static void notify_expiry(struct subscription *subscription, struct span stream, uint64_t before)
-{
-	struct buffer notice;
-
-	buffer_init(&notice);
-	count_limit_write(&notice, subscription->number, stream, before, subscription->position);
-	session_notify(subscription->subscriber->session, "life", buffer_span(&notice));
-	buffer_close(&notice);
-}
-
 /*
  * A client that gets no events must still learn how far the log has gone, or it would begin from afar when it
  * resumes.
@@ -327,8 +316,9 @@ static uint32_t send_batch(struct subscription *subscription, uint32_t at)
 	const struct feed_entry *first = entry_at(subscription, at);
 
 	if (has_expiry(subscription, first)) {
-		notify_expiry(subscription, count_limit_stream(feed->records.data + first->offset),
-			      first->kept_from);
+		count_limit_notify(subscription,
+				   count_limit_stream(feed->records.data + first->offset),
+				   first->kept_from);
 		if (!is_wanted(subscription, first))
 			return next_wanted(subscription, place_after(subscription, at));
 	}
@@ -459,19 +449,6 @@ static void send_pieces(struct subscription *subscription, struct history_page *
 	}
 }
 
-static void send_expiries(struct subscription *subscription, const struct history_page *page)
-{
-	for (size_t at = 0; at < page->expiries.size;) {
-		struct count_limit_expiry expiry;
-
-		memcpy(&expiry, page->expiries.data + at, sizeof expiry);
-		at += sizeof expiry;
-		notify_expiry(subscription, span_of(page->expiries.data + at, expiry.stream_size),
-			      expiry.before);
-		at += expiry.stream_size;
-	}
-}
-
 /* False: the page may not be sent now, and will be read again. */
 static bool send_page(struct subscription *subscription, struct history_page *page)
 {
@@ -484,7 +461,7 @@ static bool send_page(struct subscription *subscription, struct history_page *pa
 		move(subscription, SUBSCRIPTION_DRAINING);
 		return false;
 	}
-	send_expiries(subscription, page);
+	count_limit_notify_all(subscription, buffer_span(&page->expiries));
 	send_pieces(subscription, page);
 	return true;
 }

@@ -147,7 +147,7 @@ uint64_t subscription_cursor(const struct subscription *subscription);
 void feed_begin(struct notifier *notifier);
 void feed_end(struct notifier *notifier);
 /* Takes one record, in order: copies it when a live subscription wants it, or may want it. */
-void feed_visit(void *notifier, struct span record);
+void feed_visit(void *arg, struct span record);
 /* The same for stored records, one after the other. -EBADMSG: they cannot be parsed. */
 int feed_records(struct notifier *notifier, struct span records);
 /*
