@@ -22,10 +22,13 @@ export interface SqliteDatabase {
   readonly inTransaction?: boolean;
   readonly isTransaction?: boolean;
   exec(sql: string): unknown;
-  prepare(sql: string): {
-    get(...values: string[]): unknown;
-    run(...values: (string | number)[]): { changes: unknown };
-  };
+  prepare(sql: string): unknown;
+}
+
+/** The drivers' own types for a statement have no common form. */
+interface SqliteStatement {
+  get(...values: string[]): unknown;
+  run(...values: (string | number)[]): { changes: unknown };
 }
 
 /** A connection from a pool of node-postgres (pg). */
@@ -120,7 +123,8 @@ abstract class SqlModel<Transaction, Event> extends Declared implements ReadMode
 /** The last transaction of each connection, so that models that share one take turns. */
 const turns = new WeakMap<SqliteDatabase, Promise<unknown>>();
 const isOpen = (database: SqliteDatabase) => database.inTransaction ?? database.isTransaction;
-const prepare = (database: SqliteDatabase, sql: string) => database.prepare(sql.replace(/\$\d/g, "?"));
+const prepare = (database: SqliteDatabase, sql: string) =>
+  database.prepare(sql.replace(/\$\d/g, "?")) as SqliteStatement;
 
 class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Database, Event> {
   constructor(
