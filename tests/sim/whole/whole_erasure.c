@@ -1,5 +1,5 @@
 /*
- * Erases events by stream, tag, version, position and id, including events that some nodes have already removed.
+ * Erases events by stream, category, prefix, tag, version, position and id, including events that some nodes have already removed.
  *
  * The model works out from the request what an erasure covers. The erasure's record must list everything covered that can
  * still be read or restored by an undelete, and nothing else. whole_scrub.c checks that the rest leaves the disks too.
@@ -13,7 +13,7 @@
 #define REQUESTS_MAX 16384U
 #define ATTEMPTS     3
 #define NAMED_MAX    4   /* events that one request names */
-#define RANGE_MAX    200 /* positions in which a shared tag is erased */
+#define RANGE_MAX    200 /* positions in which a shared tag or a category is erased */
 
 enum selector { BY_QUERY, BY_VERSIONS, BY_POSITIONS, BY_IDS };
 
@@ -39,12 +39,21 @@ static uint32_t requests_count;
 
 /* ---- what a request covers ---- */
 
-/* Returns whether the request covers the event with the tags that it has at `head`. */
+/* A query that selects whole streams covers their metadata documents, which have only data. */
+static bool covers_document(const struct erase_request *request, uint64_t position)
+{
+	return (request->fields & ERASE_DATA) != 0 &&
+	       (model.records[position].describes &
+		model_whole_streams(request->kind, request->stream)) != 0;
+}
+
+/* Returns whether the request covers the record with the tags that it has at `head`. */
 static bool covers(const struct erase_request *request, uint64_t position, uint64_t head)
 {
 	if (request->by == BY_QUERY)
 		return position >= request->from && position <= request->until &&
-		       model_matches(request->kind, request->stream, position, head);
+		       (model_matches(request->kind, request->stream, position, head) ||
+			covers_document(request, position));
 	for (uint32_t i = 0; i < request->named_count; i++)
 		if (request->named[i] == position)
 			return true;
@@ -297,10 +306,13 @@ static void draw_named(struct erase_request *request, uint64_t last_version)
 static void draw_query(struct erase_request *request)
 {
 	request->kind = (unsigned)WHOLE_PICK(WHOLE_QUERY_STREAM, WHOLE_QUERY_STREAM,
-					     WHOLE_QUERY_OWNER, WHOLE_QUERY_OWNER, WHOLE_QUERY_TAG);
+					     WHOLE_QUERY_STREAM, WHOLE_QUERY_OWNER,
+					     WHOLE_QUERY_OWNER, WHOLE_QUERY_OWNER, WHOLE_QUERY_TAG,
+					     WHOLE_QUERY_CATEGORY, WHOLE_QUERY_LONG_PREFIX);
 	request->until = os_chance(800) ? model.floor : os_between(1, model.floor);
 	request->from = 1;
-	if (request->kind == WHOLE_QUERY_TAG && request->until > RANGE_MAX)
+	if ((request->kind == WHOLE_QUERY_TAG || request->kind == WHOLE_QUERY_CATEGORY) &&
+	    request->until > RANGE_MAX)
 		request->from = request->until - RANGE_MAX;
 }
 

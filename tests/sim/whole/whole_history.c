@@ -222,6 +222,7 @@ static void take_record(const struct record *record, uint64_t hash, int64_t writ
 	} system_streams[] = {
 		{"$stream-", lifecycle_take_record},
 		{"$truncated-", lifecycle_take_record},
+		{"$$", document_take_record},
 		{"$retention-", retention_take_record},
 		{"$erasures", erasure_take_record},
 		{"$snapshot-", snapshot_take_record},

@@ -218,10 +218,26 @@ static void check_document(const struct call *call, const struct change *change)
 			     methods[change->action], model.streams[change->stream].name, position);
 }
 
+void document_take_record(const struct record *record)
+{
+	struct whole_record *document = &model.records[record->position];
+	uint32_t stream = model_find_stream(
+		span_of(record->stream.data + strlen("$$"), record->stream.size - strlen("$$")));
+
+	if (stream == WHOLE_STREAMS_MAX)
+		return;
+	document->describes = UINT64_C(1) << stream;
+	if (!model_read_marker(record->data, &document->document))
+		os_violation("position %" PRIu64 " has a metadata document that nobody wrote",
+			     record->position);
+}
+
 static void add_document_arguments(struct call *call, const struct change *change)
 {
-	uint8_t id[ANNAL_ID_BYTES];
+	uint8_t id[ANNAL_ID_BYTES], marker[WHOLE_MARKER_BYTES];
 
+	model_write_marker(WHOLE_MARKER_DOCUMENT + (uint32_t)(change - changes), marker);
+	mp_write_bin(call_add(call, "data"), span_of(marker, sizeof marker));
 	memcpy(id, change->id, sizeof id);
 	id[sizeof id - 2] ^= METADATA_LIFE_MASK;
 	mp_write_bin(call_add(call, "id"), span_of(id, sizeof id));

@@ -208,6 +208,9 @@ bool model_was_deliverable(uint64_t position, uint64_t floor)
 bool model_is_collectable(uint64_t position, uint64_t head)
 {
 	const struct whole_record *record = &model.records[position];
+
+	if (record->event == NULL)
+		return false;
 	const struct whole_state *state = model_state(record->event->stream, head);
 	int64_t now = model.records[head].created;
 

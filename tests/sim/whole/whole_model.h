@@ -84,6 +84,9 @@ struct whole_record {
 	bool continues;                  /* the next record belongs to the same atomic write */
 	const struct whole_event *event; /* NULL: a system record */
 	uint64_t version;
+	/* Of a metadata document: the set that has only its stream, and the marker in its data. */
+	uint64_t describes;
+	uint32_t document;
 	/* The positions of the records that first did this to the event; 0: none did. */
 	uint64_t hidden_at, data_erased_at, tags_erased_at;
 	/* A count limit applied when it was appended, so it can be delivered until a lifecycle change covers it. */
@@ -159,10 +162,11 @@ uint32_t model_draw_stream(unsigned any);
 /* Replaces a busy stream by a new one. Returns false if no name is left. */
 bool model_retire_stream(uint32_t stream);
 
-/* A marker is a recognizable number at the start of the data of an event or snapshot. */
+/* A marker is a recognizable number at the start of the data of an event, snapshot or metadata document. */
 #define WHOLE_MARKER_BYTES    8
 #define WHOLE_MARKER_FIRST    0xa7     /* its first byte */
 #define WHOLE_MARKER_SNAPSHOT 0x800000 /* is added to the number of a snapshot */
+#define WHOLE_MARKER_DOCUMENT 0x400000 /* is added to the number of a lifecycle change */
 void model_write_marker(uint32_t number, uint8_t into[WHOLE_MARKER_BYTES]);
 bool model_read_marker(struct span bytes, uint32_t *number);
 /* Writes the data of an event. Returns its size. */
@@ -211,6 +215,8 @@ uint32_t model_draw_query_name(unsigned kind);
 const struct annal_query *model_query(unsigned kind, uint32_t name);
 /* Returns whether the event, visible or not, matches with the tags that it has at `head`. */
 bool model_matches(unsigned kind, uint32_t name, uint64_t position, uint64_t head);
+/* Returns the set of streams that the query selects by name alone, without types or tags. */
+uint64_t model_whole_streams(unsigned kind, uint32_t name);
 /* Gives the append a condition, often one whose cost is at or next to the limit. */
 void model_draw_condition(struct whole_append *append, uint64_t known_head);
 /* Returns OK, CONDITION_FAILED with the first match in *match, or INVALID_ARGUMENT if it costs too much. */
@@ -225,6 +231,7 @@ void model_check_appends(void);
 /* ---- system records: each function checks a new record and updates the model ---- */
 
 void lifecycle_take_record(const struct record *record);  /* whole_lifecycle.c */
+void document_take_record(const struct record *record);   /* whole_lifecycle.c */
 void retention_take_record(const struct record *record);  /* whole_retention.c */
 void erasure_take_record(const struct record *record);    /* whole_erasure.c */
 void snapshot_take_record(const struct record *record);   /* whole_snapshot.c */

@@ -157,6 +157,17 @@ bool model_matches(unsigned kind, uint32_t name, uint64_t position, uint64_t hea
 	return false;
 }
 
+uint64_t model_whole_streams(unsigned kind, uint32_t name)
+{
+	const struct model_query *query = query_of(kind, name);
+	uint64_t streams = 0;
+
+	for (size_t i = 0; i < query->request.count; i++)
+		if (query->items[i].type == ANY && query->items[i].tag == ANY)
+			streams |= query->items[i].streams;
+	return streams;
+}
+
 /* ---- deciding a condition ---- */
 
 /* The search for a match after `after` and up to `last`, in the log as it is at `head`. */

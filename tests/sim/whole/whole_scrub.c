@@ -1,6 +1,6 @@
 /*
  * Searches a node's database and Raft log whenever the node reports more erasures as scrubbed. It must find no marker of an
- * event or snapshot that those erasures covered, and no tag that only such events had.
+ * event, snapshot or metadata document that those erasures covered, and no tag that only such events had.
  */
 #include "tests/kv/kv_memory.h"
 #include "tests/sim/whole/whole.h"
@@ -44,6 +44,16 @@ static uint64_t erasure_of_event(const struct search *search, uint32_t number)
 	return erasure;
 }
 
+/* Returns the position of the last metadata document with this marker, or 0. */
+static uint64_t find_document(uint32_t marker)
+{
+	uint64_t position = model.head;
+
+	while (position > 0 && model.records[position].document != marker)
+		position--;
+	return position;
+}
+
 static void check_marker(const struct search *search, uint32_t marker)
 {
 	const struct whole_snapshot *snapshot = snapshot_of_number(marker - WHOLE_MARKER_SNAPSHOT);
@@ -58,6 +68,9 @@ static void check_marker(const struct search *search, uint32_t marker)
 
 		erasure = erasure_of_event(search, marker);
 		position = append->copies[0] + marker - append->writes[0].first_event;
+	} else if (!search->in_raft_log) { /* a retry may have been in flight during the erasure */
+		position = find_document(marker);
+		erasure = model.records[position].data_erasure;
 	}
 	if (is_scrubbed(search, erasure))
 		os_violation("%s has scrubbed erasure %" PRIu64 ", but %s has the %s of position "
