@@ -5,6 +5,7 @@
 #include "node/kurrent/errors.h"
 
 #define TARGET_BYTES (256 * KIB) /* of the targets that are kept, besides the first */
+#define QUEUED_BYTES (256 * KIB)
 
 static void resume(struct grpc_call *call);
 
@@ -187,4 +188,14 @@ bool reader_deliver(struct grpc_call *call, struct span records, grpc_callback *
 	reader->delivered = delivered;
 	buffer_append_span(&reader->suspended, records);
 	return false;
+}
+
+bool reader_queue(struct reader *reader, struct span records)
+{
+	if (reader->suspended.size - reader->suspended_at + records.size > QUEUED_BYTES)
+		return false;
+	buffer_consume(&reader->suspended, reader->suspended_at);
+	reader->suspended_at = 0;
+	buffer_append_span(&reader->suspended, records);
+	return true;
 }

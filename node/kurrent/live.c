@@ -153,25 +153,66 @@ static void fetch_when_drained(struct grpc_call *call)
 	grpc_when_drained(call, reader_fetch);
 }
 
-static void take_events(struct grpc_call *call, struct span events, uint64_t position)
+static void pass_notified(struct grpc_call *call)
 {
-	if (!reader_deliver(call, mp_elements(events), fetch_when_drained)) {
-		leave_live(call);
-		return;
-	}
-	reader_pass(call, position);
+	const struct reader *reader = grpc_state(call);
+
+	reader_pass(call, reader->notified);
 	if (grpc_is_congested(call)) {
 		leave_live(call);
 		fetch_when_drained(call);
 	}
 }
 
+static void on_delivered(struct grpc_call *call)
+{
+	struct reader *reader = grpc_state(call);
+	bool is_live = reader->queues_events;
+
+	reader->queues_events = false;
+	if (is_live)
+		pass_notified(call);
+	else
+		fetch_when_drained(call);
+}
+
+static void take_events(struct grpc_call *call, struct span events, uint64_t position)
+{
+	struct reader *reader = grpc_state(call);
+
+	reader->notified = position;
+	if (reader_deliver(call, mp_elements(events), on_delivered))
+		pass_notified(call);
+	else
+		reader->queues_events = true;
+}
+
+static bool is_tombstone(struct span notice)
+{
+	MP_UNPACK(map, notice);
+
+	return mp_equals(mp_get(map, "what"), "tombstoned");
+}
+
+/* Pages would omit the events that a count limit hides meanwhile, so a suspended reader stays live as long as it can. */
+static void take_while_suspended(struct grpc_call *call, struct span name, struct span value,
+				 uint64_t position)
+{
+	struct reader *reader = grpc_state(call);
+
+	if (span_equal_string(name, "events") && reader_queue(reader, mp_elements(value))) {
+		reader->notified = position;
+	} else if (!span_equal_string(name, "life") || is_tombstone(value)) {
+		reader->queues_events = false;
+		leave_live(call);
+	}
+}
+
 static void take_life(struct grpc_call *call, struct span notice, uint64_t position)
 {
 	const struct reader *reader = grpc_state(call);
-	MP_UNPACK(map, notice);
 
-	if (!mp_equals(mp_get(map, "what"), "tombstoned"))
+	if (!is_tombstone(notice))
 		return;
 	reader_send_tombstone(call, position);
 	kurrent_fail_stream_deleted(call, reader->source.name);
@@ -187,7 +228,9 @@ static void on_notified(struct grpc_call *call, struct span name, struct mp_read
 	if (count > 1)
 		(void)mp_read_raw(params, &value);
 	(void)mp_read_u64(params, &position);
-	if (span_equal_string(name, "events")) {
+	if (reader->queues_events) {
+		take_while_suspended(call, name, value, position);
+	} else if (span_equal_string(name, "events")) {
 		take_events(call, value, position);
 	} else if (span_equal_string(name, "life")) {
 		take_life(call, value, position);

@@ -206,8 +206,9 @@ void member_serve(struct dealer_member *member)
 	if (member->waiting.count == 0 || !can_send(member))
 		return;
 	member->reading = event_queue_take(&member->waiting);
-	mp_write_map(&params, 1);
+	mp_write_map(&params, 2);
 	mp_put_u64(&params, "position", member->reading->position);
+	mp_put_bool(&params, "live", true);
 	grpc_invoke(member->call, "read_event", buffer_span(&params), on_read_again, NULL);
 	buffer_close(&params);
 }

@@ -4,7 +4,7 @@
  *   open ─► page ─► deliver ─► (a read) finish
  *            ▲  └─────┤ the last page
  *            │        ▼
- *            └────── live     when the client is slow, or a notification cannot be delivered at once
+ *            └────── live     when the client is slow, or too many notifications wait for links or a filter
  *
  * A subscription of the core counts its window in events, not in bytes. A reader therefore leaves it as soon as the call is
  * congested and reads pages until it has caught up again, so a slow client costs only about one page. Loop thread.
@@ -63,6 +63,8 @@ struct reader {
 	/* For subscriptions. */
 	uint64_t head; /* for a stream: all its events up to this position come before `from` */
 	uint64_t checkpoint, checkpoint_interval; /* the interval is 0 without a filter */
+	uint64_t notified;  /* the position of the last notification of events */
+	bool queues_events; /* it is live, and its delivery is suspended */
 	bool is_confirmed, is_caught_up;
 	bool is_counted; /* toward the account's limit, while the core has no subscription for it */
 };
@@ -87,6 +89,8 @@ void reader_send_not_found(struct grpc_call *call);
  * has been copied and delivered() is called after it has been sent.
  */
 bool reader_deliver(struct grpc_call *call, struct span records, grpc_callback *delivered);
+/* Adds records to a suspended delivery. Returns false if too many are waiting. */
+bool reader_queue(struct reader *reader, struct span records);
 void reader_release(struct reader *reader);
 
 /* live.c */

@@ -181,6 +181,28 @@ static int run_all(struct read_job *job, struct store *store)
 	return 0;
 }
 
+static bool is_only_counted_out(const struct read_job *job, struct store *store)
+{
+	return job->range.is_live && job->position > 0 && store_is_hidden(store, job->position) &&
+	       !store_is_withheld(store, job->position);
+}
+
+/* Reads an event that a count limit has hidden, as subscribers that have caught up receive it. */
+static int read_counted_out(struct read_job *job, struct store *store, struct buffer *into)
+{
+	const struct read_range range = {
+		.from = job->position, .limit = 1, .bytes_max = 1, .is_live = true};
+	struct page page = {0};
+	int rc = store_read_all(store, &range, false, &page, &job->error);
+
+	if (rc == 0 && (page.count == 0 || record_position(page.records.data) != job->position))
+		rc = -EIDRM;
+	if (rc == 0)
+		buffer_append_span(into, buffer_span(&page.records));
+	buffer_close(&page.records);
+	return rc;
+}
+
 static int read_event(struct read_job *job, struct store *store, struct buffer *into)
 {
 	if (job->position > 0)
@@ -205,13 +227,16 @@ static int run_event(struct read_job *job, struct store *store)
 		result->size = job->record_at;
 		int rc = read_event(job, store, result);
 
+		if (rc == -EIDRM && is_only_counted_out(job, store))
+			rc = read_counted_out(job, store, result);
 		if (rc != 0)
 			return rc;
 		struct span record =
 			span_of(result->data + job->record_at, result->size - job->record_at);
 
 		position = record_position(record.data);
-		is_current = store_is_visible(store, position, &head);
+		is_current =
+			store_is_visible(store, position, &head) || is_only_counted_out(job, store);
 		is_erased = store_is_erased(store, position);
 		is_current = is_current && !store_has_erased(store, record);
 	} while (!is_current && !atomic_load(&job->given_up));
@@ -442,5 +467,6 @@ void method_read_event(struct request *request)
 {
 	struct read_job *job = read_job_new(request, &event_kind);
 
-	read_job_begin(job, get_event(job));
+	read_job_begin(job,
+		       get_event(job) && request_arg_bool(request, "live", &job->range.is_live));
 }

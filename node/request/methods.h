@@ -76,7 +76,7 @@ enum common_argument {
 	X("read_all", method_read_all, NEEDS_READ, METHOD_READS, "query", "from", "direction",     \
 	  "limit", "to", "max_bytes", "system", "marks", "erased", "text", "consistency", "raw")   \
 	X("read_event", method_read_event, NEEDS_READ, METHOD_READS, "position", "id", "stream",   \
-	  "version", "consistency")                                                                \
+	  "version", "live", "consistency")                                                        \
 	X("$read_barrier", method_read_barrier, NEEDS_NODE, METHOD_PRIVATE, NULL)                  \
 	X("$confirm", method_confirm, NEEDS_NODE, METHOD_PRIVATE, NULL)                            \
 	X("$follows", method_follows, NEEDS_NODE, METHOD_PRIVATE, "id", "term")                    \
@@ -151,7 +151,8 @@ enum common_argument {
 	  "max_count", "if_revision", "id")                                                        \
 	X("metadata_put", method_metadata_put, NEEDS_DELETE,                                       \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "data", "expected_version",     \
-	  "max_age_s", "max_count", "truncate_before", "delete", "expected_stream_version", "id")  \
+	  "max_age_s", "max_count", "if_revision", "truncate_before", "delete",                    \
+	  "expected_stream_version", "id")                                                         \
 	X("erase", method_erase, NEEDS_ERASE, METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID,       \
 	  "positions", "ids", "stream", "versions", "query", "from", "until", "fields",            \
 	  "replacement", "reason", "keep_snapshots", "dry_run", "id")                              \

@@ -3,7 +3,8 @@
 import uuid
 
 from annal_rpc import VERSION
-from kurrent_case import StreamsCase, next_event, until_caught_up
+from kurrent_case import StreamsCase, next_event, proposed, until_caught_up
+from test_kurrent_persistent import Subscription, original
 
 
 class CountLimitTest(StreamsCase):
@@ -27,6 +28,29 @@ class CountLimitTest(StreamsCase):
             self.assertEqual([next_event(call).event.stream_revision for _ in range(15)], list(range(15)))
         late = self.client.subscribe(stream=self.stream)
         self.assertEqual([event[VERSION] for event in late.events(1)], [15])
+
+    def write_links(self, appends, count):
+        target = self.new_stream()
+        self.written(target, [proposed()])
+        link = {"type": "$>", "data": f"0@{target}".encode()}
+        for _ in range(appends):
+            self.append(self.client, self.stream, events=[link] * count)
+
+    def test_a_live_subscriber_that_resolves_links_receives_every_link(self):
+        call = self.follow(self.stream, resolve_links=True)
+        until_caught_up(call)
+        self.write_links(4, 200)
+        for revision in range(800):
+            self.assertEqual(next_event(call).link.stream_revision, revision)
+
+    def test_events_that_wait_for_a_member_keep_their_order_and_retry_count(self):
+        member = Subscription(self.grpc, self.stream).put(resolve_links=True).join()
+        self.native("group_put", group=f"kurrent/{self.stream}::g", lease_ms=3_600_000)
+        self.write_links(1, 1)
+        member.ack(member.take())
+        self.write_links(1, 5)
+        received = [(original(each).stream_revision, each.retry_count) for each in member.take(5)]
+        self.assertEqual(received, [(revision, 0) for revision in range(1, 6)])
 
     def lease(self, wait_ms):
         result = self.native("group_fetch", group=self.stream, lease=uuid.uuid4().hex, wait_ms=wait_ms)
