@@ -341,6 +341,17 @@ static bool refuse_stranger(struct request *request, const struct principal *pri
 	return true;
 }
 
+/* Whoever may replace a stream's own retention policy may also see it. */
+static bool asks_for_own_policy(const struct request *request)
+{
+	struct span stream;
+
+	return request->method->handle == method_retention_get &&
+	       is_true(&request->arguments, "own") &&
+	       arguments_find_bytes(&request->arguments, "stream", &stream) &&
+	       grants_allow(&request->principal->grants, NEEDS_DELETE, stream);
+}
+
 static bool refuse_principal(struct request *request, struct principal *principal)
 {
 	enum method_needs needs = request->method->needs;
@@ -350,6 +361,8 @@ static bool refuse_principal(struct request *request, struct principal *principa
 	if (principal == NULL || principal_has_ended(principal))
 		return refuse_stranger(request, principal);
 	request->principal = principal;
+	if (asks_for_own_policy(request))
+		return false;
 	if (needs == NEEDS_NODE || !grants_have(&principal->grants, needs))
 		return refuse_without_verb(request);
 	return refuse_by_names(request);

@@ -79,7 +79,7 @@ static bool has_started(struct node *node)
 	if (ready_since_ms == 0 && health_write(&checks, node, false))
 		ready_since_ms = clock_monotonic_ms();
 	buffer_close(&checks);
-	return ready_since_ms != 0 && (node_replica_status(node)->level >= LEVEL_METADATA ||
+	return ready_since_ms != 0 && (store_level(node->store) >= LEVEL_METADATA ||
 				       clock_monotonic_ms() - ready_since_ms >= LEVEL_WAIT_MS);
 }
 

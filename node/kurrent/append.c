@@ -437,7 +437,7 @@ void append_submit(struct grpc_call *call, struct kurrent_append *append)
 					      (append->event_count + 2) * (size_t)EVENT_KEY_BYTES);
 	/* An earlier attempt may have used the derived ID, even if the given one has become free since. */
 	bool has_alias = append->event_count > 0 && !append->ids_are_resolved &&
-			 node_replica_status(grpc_node(call))->level >= LEVEL_REVISED;
+			 store_level(grpc_node(call)->store) >= LEVEL_REVISED;
 
 	if (append->stream_count == 1 && append->event_count > 0) {
 		append_begin_params(append, &params, 3u + has_alias);
@@ -514,7 +514,7 @@ void append_start(struct grpc_call *call, struct kurrent_append *append, append_
 	if (has_metadata && (append->stream_count > 1 || append->event_count != 1))
 		append_fail(append, STATUS_INVALID_ARGUMENT,
 			    "stream metadata must be written as the only event of its append");
-	if (has_metadata && node_replica_status(grpc_node(call))->level < LEVEL_METADATA)
+	if (has_metadata && store_level(grpc_node(call)->store) < LEVEL_METADATA)
 		append_fail(append, STATUS_NOT_READY,
 			    "stream metadata requires feature level %u, which the cluster reaches "
 			    "once all of its nodes are upgraded and running",

@@ -39,7 +39,7 @@ static bool read_request(struct grpc_call *call, struct span bytes)
 	}
 	if (deletion->expected == INT64_MAX)
 		deletion->expected--;
-	deletion->is_atomic = node_replica_status(grpc_node(call))->level >= LEVEL_REVISED;
+	deletion->is_atomic = store_level(grpc_node(call)->store) >= LEVEL_REVISED;
 	return true;
 }
 

@@ -4,7 +4,7 @@
  *    │  └─ store the document of a recreation                    │
  *    └──────────── another writer has changed what was read ─────┘
  *
- * A write therefore requires the grant to read. Below LEVEL_REVISED, metadata_put cannot truncate or delete, so that is a second
+ * A write therefore requires the grant to read; only a deletion can begin at retention_get. Below LEVEL_REVISED, metadata_put cannot truncate or delete, so that is a second
  * step, which a retry repeats.
  */
 #include "node/kurrent/metadata.h"
@@ -24,8 +24,9 @@ struct put {
 	struct span json;
 	const uint8_t *id; /* NULL: a new one */
 	int64_t expected, expected_of_stream;
-	const struct retention *policy; /* NULL: it stays */
-	uint64_t truncate_before;       /* as `$tb` */
+	const struct retention *policy;  /* NULL: it stays */
+	const uint64_t *policy_revision; /* NULL: any */
+	uint64_t truncate_before;        /* as `$tb` */
 };
 
 struct kurrent_metadata_write {
@@ -44,6 +45,7 @@ struct kurrent_metadata_write {
 	uint64_t stream_version;
 	int64_t stream_updated;
 	bool is_deleted, is_revived;
+	bool is_blind; /* the user may read only the policy */
 
 	struct put put;
 	uint64_t version, position; /* of the stored document */
@@ -131,10 +133,11 @@ static void put(struct grpc_call *call, struct kurrent_metadata_write *write, co
 {
 	bool checks = write->is_atomic && put->expected_of_stream != KURRENT_ANY;
 	bool removes = write->is_atomic && put->truncate_before > 0;
+	bool checks_policy = write->is_atomic && put->policy_revision != NULL;
 	struct buffer params = {0};
 
-	mp_write_map(&params,
-		     3u + (put->id != NULL) + checks + removes + (put->policy != NULL ? 2 : 0));
+	mp_write_map(&params, 3u + (put->id != NULL) + checks + checks_policy + removes +
+				      (put->policy != NULL ? 2 : 0));
 	mp_put_str(&params, "stream", stream_of(write));
 	mp_put_bin(&params, "data", put->json);
 	kurrent_put_expected(&params, put->expected);
@@ -142,6 +145,8 @@ static void put(struct grpc_call *call, struct kurrent_metadata_write *write, co
 		mp_put_bin(&params, "id", span_of(put->id, UUID_BYTES));
 	if (checks)
 		put_expected_as(&params, "expected_stream_version", put->expected_of_stream);
+	if (checks_policy)
+		mp_put_u64(&params, "if_revision", *put->policy_revision);
 	if (removes && put->truncate_before == DOCUMENT_DELETES)
 		mp_put_bool(&params, "delete", true);
 	else if (removes)
@@ -280,6 +285,8 @@ static bool is_outdated(const struct kurrent_metadata_write *write, const msgpac
 	(void)mp_bytes(mp_get(mp_at(mp_get(error, "violations"), 0), "stream"), &stream);
 	if (span_equal(stream, buffer_span(&write->name)))
 		return write->put.expected != write->expected;
+	if (span_extends(stream, retention_prefix(RETENTION_STREAM)))
+		return true;
 	return write->put.expected_of_stream != write->expected_of_stream;
 }
 
@@ -342,19 +349,22 @@ static void plan_removal(struct kurrent_metadata_write *write)
 }
 
 static void store_document(struct grpc_call *call, struct kurrent_metadata_write *write,
-			   const struct retention *policy)
+			   const struct retention *policy, uint64_t policy_revision)
 {
 	int64_t revision = (int64_t)write->last.version - 1;
 	bool holds = write->expected == KURRENT_ANY ||
 		     (write->expected == KURRENT_STREAM_EXISTS && revision >= 0);
 
-	write->put = (struct put){.json = buffer_span(&write->json),
-				  .id = write->id,
-				  .expected = holds ? revision : write->expected,
-				  .policy = policy};
+	write->put =
+		(struct put){.json = buffer_span(&write->json),
+			     .id = write->id,
+			     .expected = holds && !write->is_blind ? revision : write->expected,
+			     .policy = policy,
+			     .policy_revision = &policy_revision};
 	plan_removal(write);
 	put(call, write, &write->put, on_stored);
 	write->put.policy = NULL;
+	write->put.policy_revision = NULL;
 }
 
 /* ---- the retention policy ---- */
@@ -373,6 +383,7 @@ static void on_policy_read(struct grpc_call *call, void *arg, bool failed, struc
 	struct directives previous = document_directives(write->last.data);
 	const struct directives *next = &write->directives;
 	struct retention current = {0};
+	uint64_t revision = 0;
 	bool by_metadata = false;
 	MP_UNPACK(map, answer);
 
@@ -383,7 +394,8 @@ static void on_policy_read(struct grpc_call *call, void *arg, bool failed, struc
 	(void)mp_u64(mp_get(map, "max_age_s"), &current.max_age_s);
 	(void)mp_u64(mp_get(map, "max_count"), &current.max_count);
 	(void)mp_bool(mp_get(map, "by_metadata"), &by_metadata);
-	/* An erased document no longer tells which limits it has set. */
+	(void)mp_u64(mp_get(map, "revision"), &revision);
+	/* A document that is erased or forbidden does not tell which limits it has set. None of them may apply to later events. */
 	if (by_metadata && write->last.data.size == 0)
 		previous = (struct directives){.max_age_s = current.max_age_s,
 					       .max_count = current.max_count};
@@ -395,16 +407,17 @@ static void on_policy_read(struct grpc_call *call, void *arg, bool failed, struc
 	bool changes =
 		merged.max_age_s != current.max_age_s || merged.max_count != current.max_count;
 
-	store_document(call, write, changes ? &merged : NULL);
+	store_document(call, write, changes ? &merged : NULL, revision);
 }
 
 static void read_policy(struct grpc_call *call, struct kurrent_metadata_write *write)
 {
 	struct buffer params = {0};
 
-	mp_write_map(&params, 2);
+	mp_write_map(&params, 3);
 	mp_put_str(&params, "stream", stream_of(write));
 	mp_put_bool(&params, "own", true);
+	mp_put_string(&params, "consistency", write->is_blind ? "linearizable" : "local");
 	invoke(call, "retention_get", &params, on_policy_read, write);
 }
 
@@ -457,17 +470,11 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 	enum status_code code = failed ? error_answer_code(answer) : STATUS_OK;
 	struct buffer params = {0};
 
-	if (code == STATUS_ACCESS_DENIED && write->kind == KURRENT_DOCUMENT_DELETES) {
-		/* The limits of the replaced document must not apply to a recreated stream, and they are unknown. */
-		write->put = (struct put){.json = buffer_span(&write->json),
-					  .id = write->id,
-					  .expected = KURRENT_ANY,
-					  .expected_of_stream = write->expected_of_stream,
-					  .truncate_before = DOCUMENT_DELETES};
-		struct put blind = write->put;
-
-		blind.policy = &(struct retention){0};
-		put(call, write, &blind, on_stored);
+	write->is_blind = code == STATUS_ACCESS_DENIED && write->kind == KURRENT_DOCUMENT_DELETES;
+	if (write->is_blind) {
+		write->last = (struct record){0};
+		write->is_revived = false;
+		read_policy(call, write);
 	} else if (code == STATUS_ACCESS_DENIED) {
 		reject(call, write, code,
 		       "writing a stream's metadata requires the grants read and delete for that "
@@ -508,7 +515,7 @@ struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,
 	write->expected_of_stream = document->kind == KURRENT_DOCUMENT_DELETES
 					    ? document->expected_of_stream
 					    : KURRENT_ANY;
-	write->is_atomic = node_replica_status(grpc_node(call))->level >= LEVEL_REVISED;
+	write->is_atomic = store_level(grpc_node(call)->store) >= LEVEL_REVISED;
 	system_stream_name(SYSTEM_METADATA_PREFIX, document->stream, &write->name);
 	buffer_append_span(&write->json, document->json);
 	if (directives.is_valid)

@@ -163,8 +163,9 @@ static const char *put_outer_escape(struct translation *translation)
 	} else if (is_one_of(at[1], "123456789") && !is_one_of(at[2], DIGITS)) {
 		translation->has_numbered_reference = true;
 		copy(translation, 2);
-	} else if (at[1] == 'k' && is_one_of(at[2], "<'")) {
-		copy(translation, 3);
+	} else if (at[1] == 'k' && is_one_of(at[2], "<'") &&
+		   is_one_of(at[3 + name_size(at + 3)], ">'")) {
+		copy(translation, 4 + name_size(at + 3));
 	} else if (is_one_of(at[1], "<'") && name_size(at + 2) > 0 &&
 		   at[2 + name_size(at + 2)] == (at[1] == '<' ? '>' : '\'')) {
 		return "a backreference without \\k";

@@ -47,7 +47,7 @@ static const char *alternative_to(struct span path)
 
 static bool is_available(const struct grpc_call *call, const struct grpc_method *method)
 {
-	return method->level == 0 || node_replica_status(grpc_node(call))->level >= method->level;
+	return method->level == 0 || store_level(grpc_node(call)->store) >= method->level;
 }
 
 /* A new cluster reaches its feature level moments after it has elected a leader, so the client should retry. */

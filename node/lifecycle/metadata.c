@@ -18,7 +18,7 @@
 struct metadata_arguments {
 	struct span stream, data;
 	uint8_t id[UUID_BYTES];
-	struct expectation expectation, of_stream;
+	struct expectation expectation, of_policy, of_stream;
 	bool sets_retention;
 	struct retention retention;
 	uint64_t truncate_before;
@@ -51,10 +51,14 @@ static bool get_arguments(struct request *request, struct metadata_arguments *ar
 
 	arguments->sets_retention = arguments_given(&request->arguments, "max_age_s") ||
 				    arguments_given(&request->arguments, "max_count");
+	if (arguments_given(&request->arguments, "if_revision"))
+		arguments->of_policy.kind = EXPECTATION_VERSION;
 	return request_arg_writable_stream(request, &arguments->stream) &&
 	       get_data(request, &arguments->data) && request_arg_id(request, arguments->id) &&
 	       get_expected(request, "expected_version", &arguments->expectation) &&
 	       get_expected(request, "expected_stream_version", &arguments->of_stream) &&
+	       request_arg_u64(request, "if_revision", 0, UINT64_MAX,
+			       &arguments->of_policy.version) &&
 	       request_arg_u64(request, "max_age_s", 0, LIMIT_RETENTION_AGE_S,
 			       &retention->max_age_s) &&
 	       request_arg_u64(request, "max_count", 0, LIMIT_FIRST_VERSION,
@@ -113,11 +117,11 @@ static bool make_item(struct pending_write *write)
 	size_t offset = command_item_begin(&write->item);
 
 	command_item_add_expectation(&write->item, &arguments.expectation);
-	if (arguments.sets_retention)
-		command_item_add_expectation(&write->item,
-					     &(struct expectation){.written = true,
-								   .stream = policy.stream,
-								   .index = 1});
+	arguments.of_policy.stream = policy.stream;
+	arguments.of_policy.written = arguments.sets_retention;
+	arguments.of_policy.index = 1;
+	if (arguments.sets_retention || arguments.of_policy.kind != EXPECTATION_ANY)
+		command_item_add_expectation(&write->item, &arguments.of_policy);
 	arguments.of_stream.stream = arguments.stream;
 	arguments.of_stream.index = 2;
 	if (arguments.of_stream.kind != EXPECTATION_ANY)
@@ -156,6 +160,7 @@ void method_metadata_put(struct request *request)
 		.level = LEVEL_METADATA, .make = make_item, .decided = decided};
 
 	if (request_arg_needs_level(request, "truncate_before", LEVEL_REVISED) &&
+	    request_arg_needs_level(request, "if_revision", LEVEL_REVISED) &&
 	    request_arg_needs_level(request, "delete", LEVEL_REVISED) &&
 	    request_arg_needs_level(request, "expected_stream_version", LEVEL_REVISED))
 		write_route(request, &kind);

@@ -11,9 +11,9 @@
 
 /*
  * Asks the client to retry if this node's level may be out of date: after a restart or during catch-up, the command that raised
- * the level may not be applied yet. Returns true if it has responded.
+ * the level may not be applied yet. A follower can also apply it before the leader that proposed it. Returns true if it has responded.
  */
-static bool defer_while_behind(struct request *request)
+static bool defer_while_behind(struct request *request, uint32_t level)
 {
 	const struct replica_status *status = node_replica_status(request->node);
 	bool is_replaying = !status->has_applied_term && status->applied_index < status->last_index;
@@ -24,7 +24,8 @@ static bool defer_while_behind(struct request *request)
 				     status->removed ? NODE_REMOVED_REASON : reason,
 				     "the request was not executed: this node cannot determine the "
 				     "cluster's feature level until a leader is elected");
-	else if (status->state != REPLICA_RUNNING || status->joining || is_replaying)
+	else if (status->state != REPLICA_RUNNING || status->joining || is_replaying ||
+		 status->level >= level)
 		request_answer_retry(request, STATUS_OVERLOADED, "catching_up",
 				     "the request was not executed: this node cannot determine the "
 				     "cluster's feature level until it has caught up");
@@ -40,7 +41,7 @@ bool request_method_needs_level(struct request *request, uint32_t level)
 
 	if (now >= level)
 		return true;
-	if (defer_while_behind(request))
+	if (defer_while_behind(request, level))
 		return false;
 	snprintf(message, sizeof message, "'%s' requires " WHEN, request->method->name, level, now);
 	request_answer_error_about(request, STATUS_UNKNOWN_METHOD, message, "method",
@@ -50,7 +51,7 @@ bool request_method_needs_level(struct request *request, uint32_t level)
 
 bool request_refuse_level(struct request *request, const char *name, uint32_t level)
 {
-	if (defer_while_behind(request))
+	if (defer_while_behind(request, level))
 		return false;
 	request_answer_invalid(request, name, "%s requires " WHEN, name, level,
 			       store_level(request->node->store));

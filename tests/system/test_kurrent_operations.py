@@ -179,6 +179,11 @@ class GrantsTest(Calls, test_tool.Tool, GrpcCase):
             delete(stream)
         self.assertEqual(kind(self.fetch(stream)[0]), "stream_not_found")
         self.assertEqual(self.client.call("retention_get", {"stream": stream}, 60)["max_count"], 100)
+        described = self.new_stream()
+        self.written(described, [proposed()])
+        self.written("$$" + described, [proposed(b'{"$maxCount": 1}')])
+        delete(described)
+        self.assertIsNone(self.client.call("retention_get", {"stream": described}, 60)["max_count"])
         with self.assertRaises(GrpcError) as caught:
             delete(self.new_stream())
         self.assertEqual(caught.exception.trailers["exception"], "wrong-expected-version")

@@ -1,6 +1,9 @@
 """Rules of KurrentDB's server that applications depend on: metadata, soft deletes, $all and filters."""
 
 import json
+import os
+import signal
+import time
 
 from annal_rpc import CREATED, VERSION
 from case import OwnCase
@@ -18,6 +21,12 @@ class MetadataCalls(Calls):
     def describe(self, document, expected="any", **more):
         data = document if isinstance(document, bytes) else json.dumps(document).encode()
         return self.write("$$" + self.stream, [proposed(data, "$metadata", **more)], expected)
+
+    def begin_document(self, document):
+        call = self.grpc.call(STREAMS + "Append", "AppendReq", "AppendResp", PATIENT)
+        call.send({"options": write_options("$$" + self.stream, "no_stream")})
+        call.send({"proposed_message": proposed(json.dumps(document).encode(), "$metadata")}, last=True)
+        return call
 
     def metadata(self):
         (last,) = events_of(self.fetch("$$" + self.stream, "end", backward=True, count=1))
@@ -93,6 +102,36 @@ class MetadataTest(RulesCase):
         self.append(self.client, self.stream)
         self.end("Delete")
         self.assertEqual(self.policy(), (None, 9))
+
+    def test_a_document_keeps_a_limit_that_is_set_at_the_same_time(self):
+        streams, calls, puts = [self.new_stream() for _ in range(100)], [], []
+        for index, stream in enumerate(streams):
+            self.stream = stream
+            calls.append(self.begin_document({"$maxCount": 5}))
+            time.sleep(index % 10 / 20_000)  # varies the step of the write that the policy arrives at
+            puts.append(self.client.begin("retention_put", {"stream": self.stream, "max_age_s": 3600}))
+        for stream, call, put in zip(streams, calls, puts, strict=True):
+            self.stream = stream
+            put.wait()
+            self.assertEqual(kind(call.result()), "success")
+            self.assertIn(self.policy(), ((3600, 5), (3600, None)))
+        request = {"stream": self.stream, "if_revision": 0}
+        self.assert_error("WRONG_EXPECTED_VERSION", self.client, "metadata_put", request)
+
+    def test_a_canceled_call_stores_its_document_and_truncates_or_does_neither(self):
+        stored = {}
+        for round_trips in range(24):
+            self.stream = self.new_stream()
+            self.append(self.client, self.stream, 3)
+            call = self.begin_document({"$tb": 2})
+            for _ in range(round_trips // 3):
+                self.native("stream_info", stream=self.stream)
+            call.cancel()
+            self.grpc.flush()
+            # This write either precedes the canceled one and makes it fail, or follows it.
+            stored[self.stream] = self.describe({}).success.current_revision == 1
+        for stream, is_stored in stored.items():
+            self.assertEqual(revisions(self.fetch(stream)), [2] if is_stored else [0, 1, 2])
 
     def test_an_erased_document_gives_up_its_limits_but_not_native_ones(self):
         for version, native, left in ((1, {}, None), (3, {"max_count": 9}, 9)):
@@ -202,6 +241,7 @@ class FilterTest(RulesCase):
             (r"^..$", [3, 4]),
             (r"^\uD835\uDC00$|^𝐀{2}", [4]),
             (r"^a{,2}$", [5]),
+            (r"^(?<first>Ü).* \k<first>", [6]),
             (r"^(?!\$|[P-Z]|Ge)(?<first>\p{Ll})[^\s\d]*$", [3]),
         ):
             with self.subTest(pattern):
@@ -278,3 +318,31 @@ class OlderLevelTest(OwnNodeCase):
         )
         self.end("Tombstone", self.new_stream())
         self.assert_error("INVALID_ARGUMENT", self.client, "metadata_put", {"stream": self.stream, "delete": True})
+
+
+class RisingLevelTest(OwnCase):
+    settings = ("max-feature-level=13",)
+
+    def test_appends_succeed_while_the_level_is_proposed_but_not_applied(self):
+        for node in self.cluster.nodes.values():
+            node.configure("node", "max-feature-level", 13)
+        self.cluster.stop()
+        self.cluster.run("start", "--set", "log-level=info")  # without the hold that overrides the files
+        self.cluster.wait_writable()
+        leader = self.cluster.leader()
+        for node in self.cluster.nodes.values():
+            node.configure("node", "max-feature-level", None)
+            if node is not leader:
+                node.reload()
+        channel = Channel.to(leader)
+        self.addCleanup(channel.close)
+        calls = [channel.call(STREAMS + "Append", "AppendReq", "AppendResp", PATIENT) for _ in range(300)]
+        for call in calls:
+            call.send({"options": write_options("Order-1")})
+            call.send({"proposed_message": proposed()})
+        os.kill(leader.pid(), signal.SIGHUP)
+        for call in calls:
+            call.finish()
+            os.sched_yield()
+        self.assertEqual({kind(call.result()) for call in calls}, {"success"})
+        self.until(lambda: leader.call("cluster_status")["level"] >= 14)
