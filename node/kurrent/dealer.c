@@ -131,7 +131,7 @@ static struct dealer *new_dealer(struct dealer_member *member)
 	struct kurrent_source source;
 	struct error error;
 
-	if (kurrent_group_source(&member->group, &source, &error) != 0) {
+	if (kurrent_group_source(&member->group, true, &source, &error) != 0) {
 		kurrent_source_close(&source);
 		kurrent_source_fail(member->call, &error);
 		return NULL;

@@ -2,6 +2,7 @@
 
 #include "base/map.h"
 #include "base/memory.h"
+#include "base/text.h"
 #include "node/kurrent/pattern.h"
 #include "node/net/translator.h"
 
@@ -23,7 +24,8 @@ struct kurrent_filter {
 	bool by_stream;
 	struct buffer prefixes; /* the elements of a proto_list */
 	uint32_t prefix_count;
-	pcre2_code *regex; /* NULL if there are prefixes */
+	pcre2_code *regex;  /* NULL if there are prefixes */
+	bool is_translated; /* from .NET's syntax, so it matches UTF-16 code units */
 	pcre2_match_context *context;
 	struct map verdicts; /* of the regular expression, by name */
 	size_t offset;       /* of the previous step in the name */
@@ -44,16 +46,12 @@ static int count_step(pcre2_callout_block *step, void *arg)
 	return filter->match_steps > MATCH_STEPS ? PCRE2_ERROR_CALLOUT : 0;
 }
 
-static int compile(struct kurrent_filter *filter, struct span pattern, struct error *error)
+static int compile_translated(struct kurrent_filter *filter, struct span pattern,
+			      struct error *error)
 {
 	PCRE2_UCHAR problem[128];
 	PCRE2_SIZE offset;
 	int code;
-
-	if (pattern.size > REGEX_BYTES)
-		return error_set(error, -EINVAL,
-				 "the filter's regular expression is longer than %u bytes",
-				 (unsigned)REGEX_BYTES);
 	struct buffer translated = {0};
 	const char *unsupported = pattern_translate(pattern, &translated);
 
@@ -78,6 +76,29 @@ static int compile(struct kurrent_filter *filter, struct span pattern, struct er
 		return error_set(error, -EINVAL, "the filter's regular expression is invalid: %s",
 				 (const char *)problem);
 	}
+	return 0;
+}
+
+static int compile(struct kurrent_filter *filter, struct span pattern, bool is_stored,
+		   struct error *error)
+{
+	PCRE2_SIZE offset;
+	int code;
+
+	if (pattern.size > REGEX_BYTES)
+		return error_set(error, -EINVAL,
+				 "the filter's regular expression is longer than %u bytes",
+				 (unsigned)REGEX_BYTES);
+	int rc = compile_translated(filter, pattern, error);
+
+	if (rc != 0 && is_stored)
+		filter->regex =
+			pcre2_compile(pattern.data, pattern.size,
+				      PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C | PCRE2_AUTO_CALLOUT,
+				      &code, &offset, NULL);
+	if (filter->regex == NULL)
+		return rc;
+	filter->is_translated = rc == 0;
 	filter->context = memory_or_stop(pcre2_match_context_create(NULL));
 	(void)pcre2_set_heap_limit(filter->context, MATCH_HEAP_KIB);
 	(void)pcre2_set_callout(filter->context, count_step, filter);
@@ -98,7 +119,8 @@ static int copy_prefixes(struct kurrent_filter *filter, struct proto_list prefix
 	return 0;
 }
 
-struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, struct error *error)
+struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, bool is_stored,
+					  struct error *error)
 {
 	if (options->has_stream_identifier == options->has_event_type) {
 		(void)error_set(error, -EINVAL,
@@ -121,7 +143,7 @@ struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, struct 
 	map_init(&filter->verdicts);
 	int rc = expression->regex.size == 0 && expression->prefix.bytes.size > 0
 			 ? copy_prefixes(filter, expression->prefix, error)
-			 : compile(filter, expression->regex, error);
+			 : compile(filter, expression->regex, is_stored, error);
 
 	if (rc == 0)
 		return filter;
@@ -166,7 +188,10 @@ static enum kurrent_verdict match_regex(struct kurrent_filter *filter, struct sp
 	pcre2_match_data *data = memory_or_stop(pcre2_match_data_create(1, NULL));
 	struct buffer subject = {0};
 
-	pattern_subject(name, &subject);
+	if (filter->is_translated || !text_is_utf8(name))
+		pattern_subject(name, &subject);
+	else
+		buffer_append_span(&subject, name);
 	filter->match_steps = 1;
 	filter->offset = 0;
 	int rc = pcre2_match(filter->regex, subject.data, subject.size, 0, PCRE2_NO_UTF_CHECK, data,

@@ -25,9 +25,10 @@ struct kurrent_filter;
 
 /*
  * Copies what it needs. Returns NULL, with a message for the client, if the filter is invalid (-EINVAL) or the node has
- * too many (-ENOSPC).
+ * too many (-ENOSPC). A stored filter may have PCRE2's own syntax, which earlier releases accepted.
  */
-struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, struct error *error);
+struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, bool is_stored,
+					  struct error *error);
 void kurrent_filter_free(struct kurrent_filter *filter); /* NULL is allowed */
 /* Returns the prefixes of a filter by stream name, or an empty list. */
 struct proto_list kurrent_filter_stream_prefixes(const struct kurrent_filter *filter);

@@ -94,18 +94,18 @@ bool kurrent_group_decode(struct kurrent_group *group, const msgpack_object *map
 	       (uint32_t)group->settings.named_consumer_strategy < KURRENT_STRATEGIES;
 }
 
-int kurrent_group_source(const struct kurrent_group *group, struct kurrent_source *source,
-			 struct error *error)
+int kurrent_group_source(const struct kurrent_group *group, bool is_stored,
+			 struct kurrent_source *source, struct error *error)
 {
 	kurrent_Filter filter;
 
 	*source = (struct kurrent_source){0};
 	if (kurrent_group_is_of_all(group)) {
 		if (group->filter.data == NULL)
-			return kurrent_source_init_all(source, NULL, error);
+			return kurrent_source_init_all(source, NULL, is_stored, error);
 		if (!PROTO_DECODE(kurrent_Filter, group->filter, &filter))
 			return error_set(error, -EINVAL, "the subscription's filter is malformed");
-		return kurrent_source_init_all(source, &filter, error);
+		return kurrent_source_init_all(source, &filter, is_stored, error);
 	}
 	int rc = kurrent_source_init_stream(source, group->stream, error);
 

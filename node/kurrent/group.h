@@ -47,8 +47,8 @@ void kurrent_group_encode(const struct kurrent_group *group, struct buffer *into
 /* Replaces the group with a result of group_get or group_list. Returns false if that is not a persistent subscription. */
 bool kurrent_group_decode(struct kurrent_group *group, const msgpack_object *map);
 /* Returns -EINVAL with a message for the client. Close the source in either case. */
-int kurrent_group_source(const struct kurrent_group *group, struct kurrent_source *source,
-			 struct error *error);
+int kurrent_group_source(const struct kurrent_group *group, bool is_stored,
+			 struct kurrent_source *source, struct error *error);
 
 /* ---- steps of a call; those that return false have finished it ---- */
 

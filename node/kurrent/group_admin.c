@@ -191,7 +191,7 @@ static void create(struct grpc_call *call, struct span bytes)
 	group->start = admin->start;
 	set_beginning(group, admin->head);
 	group->filter = buffer_span(&filter);
-	if (kurrent_group_source(group, &source, &error) == 0)
+	if (kurrent_group_source(group, false, &source, &error) == 0)
 		put_new(call, group, &source);
 	else
 		kurrent_source_fail(call, &error);

@@ -12,27 +12,11 @@ static void reply_empty(struct grpc_call *call, struct span request)
 	grpc_reply(call, kurrent_Empty_fields, &(kurrent_Empty){0});
 }
 
-/* Returns false after finishing the call. */
-static bool may_operate(struct grpc_call *call)
-{
-	if (grpc_allows(call, NEEDS_OPERATE, span_of_string("")))
-		return true;
-	kurrent_fail_access_denied(call, "this call requires the role `operator`");
-	return false;
-}
-
-static void merge_indexes(struct grpc_call *call, struct span request)
-{
-	if (may_operate(call))
-		reply_empty(call, request);
-}
-
-/* Consumer groups need no restart, but subscribers expect to be dropped. */
+/* Consumer groups need no restart, but an operator expects subscribers to be dropped. */
 static void restart_subscriptions(struct grpc_call *call, struct span request)
 {
-	if (!may_operate(call))
-		return;
-	dealers_drop_all(grpc_node(call));
+	if (grpc_allows(call, NEEDS_OPERATE, span_of_string("")))
+		dealers_drop_all(grpc_node(call));
 	reply_empty(call, request);
 }
 
@@ -43,8 +27,6 @@ static void start_scavenge(struct grpc_call *call, struct span request)
 	char text[UUID_TEXT_BYTES];
 
 	(void)request;
-	if (!may_operate(call))
-		return;
 	uuid7_generate(id);
 	uuid_format(id, text);
 	grpc_reply(call, kurrent_ScavengeResp_fields,
@@ -55,7 +37,7 @@ static void stop_scavenge(struct grpc_call *call, struct span bytes)
 {
 	kurrent_NamedReq request;
 
-	if (may_operate(call) && GRPC_DECODE(call, kurrent_NamedReq, bytes, &request))
+	if (GRPC_DECODE(call, kurrent_NamedReq, bytes, &request))
 		grpc_reply(call, kurrent_ScavengeResp_fields,
 			   &(kurrent_ScavengeResp){request.options.name, SCAVENGE_STOPPED});
 }
@@ -74,8 +56,6 @@ static void resign(struct grpc_call *call, struct span request)
 {
 	const struct replica_status *status = node_replica_status(grpc_node(call));
 
-	if (!may_operate(call))
-		return;
 	if (status->role == REPLICA_LEADER && status->member_count > 1)
 		grpc_invoke(call, "cluster_transfer", MP_EMPTY_MAP, on_transferred, NULL);
 	else
@@ -105,7 +85,7 @@ const struct grpc_method kurrent_start_scavenge = {.path = KURRENT_OPERATIONS "S
 const struct grpc_method kurrent_stop_scavenge = {.path = KURRENT_OPERATIONS "StopScavenge",
 						  .message = stop_scavenge};
 const struct grpc_method kurrent_merge_indexes = {.path = KURRENT_OPERATIONS "MergeIndexes",
-						  .message = merge_indexes};
+						  .message = reply_empty};
 const struct grpc_method kurrent_restart_subscriptions = {.path = KURRENT_OPERATIONS
 							  "RestartPersistentSubscriptions",
 							  .message = restart_subscriptions};

@@ -452,7 +452,7 @@ static int take_source(struct reader *reader, const kurrent_ReadOptions *options
 	int rc = options->has_stream
 			 ? kurrent_source_init_stream(&reader->source,
 						      stream->stream_identifier.stream_name, error)
-			 : kurrent_source_init_all(&reader->source, filter, error);
+			 : kurrent_source_init_all(&reader->source, filter, false, error);
 
 	if (options->has_stream) {
 		/* Some clients spell the end as the largest revision. */

@@ -120,14 +120,14 @@ static int select_index(struct kurrent_source *source, struct span name, struct 
 }
 
 int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter *filter,
-			    struct error *error)
+			    bool is_stored, struct error *error)
 {
 	struct span prefix;
 
 	*source = (struct kurrent_source){0};
 	if (filter == NULL)
 		return 0;
-	source->filter = kurrent_filter_new(filter, error);
+	source->filter = kurrent_filter_new(filter, is_stored, error);
 	if (source->filter == NULL)
 		return error->code;
 	struct proto_list prefixes = kurrent_filter_stream_prefixes(source->filter);

@@ -52,7 +52,7 @@ struct kurrent_style {
 int kurrent_source_init_stream(struct kurrent_source *source, struct span name,
 			       struct error *error);
 int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter *filter,
-			    struct error *error);
+			    bool is_stored, struct error *error);
 /* Finishes the call with the error of one of these two functions. */
 void kurrent_source_fail(struct grpc_call *call, const struct error *error);
 void kurrent_source_close(struct kurrent_source *source);

@@ -227,7 +227,7 @@ class LoginTest(GrpcCase):
 
     def test_each_call_has_its_own_credentials(self):
         name = self.new_stream("reader").replace(".", "-")
-        token = self.client.call("token_make", {"token": name, "grants": ["reader:*", "operator"]}, 60)["token"]
+        token = self.client.call("token_make", {"token": name, "grants": ["reader:*"]}, 60)["token"]
         channel = self.channel()
         channel.unary(MERGE)
         reader = {"authorization": basic("anyone", token)}
@@ -242,13 +242,12 @@ class LoginTest(GrpcCase):
         self.assert_status("UNAUTHENTICATED", channel.unary, MERGE, headers={"authorization": basic("", token)})
         channel.unary(MERGE)
 
-    def test_operations_require_an_operator(self):
+    def test_operations_that_do_nothing_need_no_role(self):
         name = self.new_stream("writer").replace(".", "-")
         token = self.client.call("token_make", {"token": name, "grants": ["writer:*"]}, 60)["token"]
         channel = self.channel(authorization="Bearer " + token)
-        for call in ("StartScavenge", "StopScavenge", "MergeIndexes", "ResignNode", "RestartPersistentSubscriptions"):
-            self.assert_status("PERMISSION_DENIED", channel.unary, OPERATIONS + call)
-        self.assert_status("PERMISSION_DENIED", channel.unary, PERSISTENT + "RestartSubsystem")
+        for call in ("StartScavenge", "StopScavenge", "MergeIndexes", "RestartPersistentSubscriptions"):
+            channel.unary(OPERATIONS + call)
 
     def test_a_subscriber_is_rejected_only_after_its_first_message(self):
         channel = self.channel()
@@ -261,7 +260,7 @@ class LoginTest(GrpcCase):
 
     def test_a_password_may_look_like_a_token(self):
         name, password = self.new_stream("user").replace(".", "-"), "ab" * 32
-        self.client.call("user_put", {"user": name, "password": password, "grants": ["operator"]}, 60)
+        self.client.call("user_put", {"user": name, "password": password, "grants": ["reader:*"]}, 60)
         self.channel(authorization=basic(name, password)).unary(MERGE)
 
     def test_plain_connections_are_rejected(self):

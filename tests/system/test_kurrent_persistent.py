@@ -152,6 +152,27 @@ class DeliveryTest(PersistentCase):
         self.write(self.stream, 5)
         self.assertEqual(revisions(member.take(2)), [3, 4])
 
+    def test_a_filter_that_an_earlier_release_has_stored_keeps_its_syntax(self):
+        def start(regex):
+            return {"end": {}, "filter": {"event_type": {"regex": regex}}}
+
+        accepted, pcre = f"^Q{self.category}EEE$", f"^\\Q{self.category}\\E$"
+        self.assert_status("INVALID_ARGUMENT", self.create, "$all", self.category, start=start(pcre))
+        subscription = self.create("$all", self.category, start=start(accepted))
+        group = {"group": f"kurrent/$all::{self.category}"}
+        metadata = self.client.call("group_get", group, 60)["metadata"].replace(accepted.encode(), pcre.encode())
+        self.client.call("group_put", {**group, "metadata": metadata}, 60)
+        self.write(self.stream)
+        self.write(self.stream, type=self.category)
+        self.assertEqual(revisions(subscription.join().take()), [1])
+
+    def test_only_an_operator_drops_subscribers_with_a_restart(self):
+        member = self.create().join()
+        token = self.client.call("token_make", {"token": self.category, "grants": ["writer:*"]}, 60)["token"]
+        self.channel(authorization="Bearer " + token).unary(PERSISTENT + "RestartSubsystem")
+        self.write(self.stream)
+        self.assertEqual(revisions(member.take()), [0])
+
     def test_a_filter_skips_other_events(self):
         start = {"end": {}, "filter": {"event_type": {"regex": f"^{self.category}$"}}}
         member = self.create("$all", self.category, start=start).join(1)
@@ -303,7 +324,7 @@ class DeliveryTest(PersistentCase):
         members[1 - busy].call.cancel()
         members[busy].ack(members[busy].take())
         (event,) = members[busy].take()
-        self.assertEqual((event.event.stream_identifier.stream_name.decode(), event.event.data), (erased, b""))
+        self.assertEqual((event.event.stream_identifier.stream_name.decode(), event.event.data), (erased, b"{}"))
 
     def test_a_member_that_does_not_read_leaves_the_events_to_others(self):
         subscription = self.create()
