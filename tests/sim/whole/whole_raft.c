@@ -263,16 +263,21 @@ static void check_members(const struct log *log)
 	}
 }
 
+static void check_new_commits(struct log *log)
+{
+	if (log->seen_commit < log->snapshot)
+		log->seen_commit = log->snapshot;
+	while (log->seen_commit < log->raft->commit_index)
+		check_committed(log, ++log->seen_commit);
+}
+
 static void on_changed(void *arg)
 {
 	struct log *log = own_log();
 
 	check_members(log);
 	check_leader(log);
-	if (log->seen_commit < log->snapshot)
-		log->seen_commit = log->snapshot;
-	while (log->seen_commit < log->raft->commit_index)
-		check_committed(log, ++log->seen_commit);
+	check_new_commits(log);
 	log->changed(arg);
 }
 
@@ -384,8 +389,11 @@ static int on_put_snapshot(struct raft_io *io, unsigned trailing,
 	log->put_index = snapshot->index;
 	log->put = (struct change){.index = snapshot->configuration_index,
 				   .members = members_of(&snapshot->configuration)};
-	if (log->installs)
+	if (log->installs) {
+		/* A node counts its first entry as committed when it starts, and this may be its first event. */
+		check_new_commits(log);
 		cut(log, 0);
+	}
 	return log->inner.snapshot_put(io, trailing, request, snapshot, on_put);
 }
 
