@@ -295,13 +295,14 @@ static void on_read(struct node_post *post)
 	memory_free(scan);
 }
 
-/* Reads a page, and removes the events that are deleted permanently from its records. */
+/* Replaces the scan's page by a new one, without the events that are deleted permanently. */
 static int read_page(struct scan *scan, const struct query *query)
 {
 	struct store *store = scan->node->store;
 	struct buffer *into = &scan->page.records;
 	struct record record;
 
+	buffer_clear(into);
 	scan->page = (struct page){.records = *into};
 	int rc = query_is_all(query)
 			 ? store_read_all(store, &scan->range, false, &scan->page, &scan->error)
