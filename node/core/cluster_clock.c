@@ -28,10 +28,12 @@ struct cluster_time cluster_clock_at(const struct cluster_clock *clock, int64_t 
 		recent += llabs(clock->readings[i].own_ns - own_ns) <= CLUSTER_CLOCK_TOLERANCE_NS;
 	}
 	int64_t median_ns = sorted[clock->count / 2];
+	int64_t ns = wall_ns + (llabs(median_ns) > CLUSTER_CLOCK_TOLERANCE_NS ? median_ns : 0);
+	bool is_confirmed = 2 * recent > clock->other_voters + 1;
 
-	return (struct cluster_time){
-		.ns = wall_ns + (llabs(median_ns) > CLUSTER_CLOCK_TOLERANCE_NS ? median_ns : 0),
-		.is_confirmed = 2 * recent > clock->other_voters + 1};
+	return (struct cluster_time){.ns = ns,
+				     .is_confirmed = is_confirmed,
+				     .latest_ns = !is_confirmed && wall_ns > ns ? wall_ns : ns};
 }
 
 struct cluster_time cluster_clock_now(const struct cluster_clock *clock)

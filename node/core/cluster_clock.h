@@ -33,6 +33,8 @@ struct cluster_time {
 	int64_t ns;
 	/* A majority of the voters' clocks were read since this node's clock last jumped. */
 	bool is_confirmed;
+	/* Until then, this node's own clock may be the right one. This is the later of the two. */
+	int64_t latest_ns;
 };
 
 /*

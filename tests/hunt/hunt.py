@@ -45,6 +45,7 @@ SUITES = [
     Suite("model", 13, "model ARGS='--seed {seed}'"),
     Suite("sim", 10, "sim SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
     Suite("fuzz", 15, "fuzz FUZZ={fuzzer} FUZZ_SECONDS={fuzz_seconds} FUZZ_JOBS=1", r"Test unit written to (\S+)"),
+    Suite("subscriptions", 4, "check-subscriptions ARGS='--seed {seed}'"),
     Suite("failover", 2, "failover ARGS='--seed {seed}'"),
     Suite("point-in-time", 2, "point-in-time ARGS='--seed {seed}'"),
     Suite("fail-loops", 2, "fail-check ARGS='--seed {seed}'"),

@@ -73,18 +73,20 @@ class BudgetTest(OwnCase):
     one_for_all = True
     LARGE_APPENDS = 8
 
+    def in_parts(self, connection, send, message):
+        send(message[:1000])
+        return connection.socket, lambda: send(message[1000:-1]), lambda: send(message[-1:])
+
     def native(self, stream):
         connection = self.connect()
         message = packed([0, 1, "append", [{"stream": stream, "events": [event(data=LARGE)]}]])
-        connection.send_raw(message[:-1])
-        return connection.socket, lambda: connection.send_raw(message[-1:])
+        return self.in_parts(connection, connection.send_raw, message)
 
     def http(self, stream):
         connection = Http(self.cluster[1])
         self.addCleanup(connection.close)
         body = json.dumps({"stream": stream, "events": [{"type": "t", "data": LARGE.decode()[2:]}]}).encode()
-        connection.send(connection.head("/v1/append", len(body)) + body[:-1])
-        return connection.socket, lambda: connection.send(body[-1:])
+        return self.in_parts(connection, connection.send, connection.head("/v1/append", len(body)) + body)
 
     def grpc(self, stream):
         channel = Channel.to(self.cluster[1])
@@ -96,15 +98,16 @@ class BudgetTest(OwnCase):
         while channel.http2.local_flow_control_window(call.stream_id) == 0:
             channel.pump()
         channel.flush()
-        return channel.socket, lambda: call.send_raw(message[-1:], last=True)
+        return channel.socket, channel.flush, lambda: call.send_raw(message[-1:], last=True)
 
-    def is_read(self, connection):
-        """Returns whether neither end of the connection has anything in the kernel's queues towards the node."""
-        port = f":{connection.getsockname()[1]:04X}"
+    def are_read(self, connections):
+        """Returns whether none of the connections has anything in the kernel's queues towards the node."""
+        node = f":{self.cluster.base_port + 1:04X}"
+        ports = tuple(f":{connection.getsockname()[1]:04X}" for connection in connections)
         with open("/proc/net/tcp", encoding="ascii") as file:
-            rows = [line.split() for line in file if port in line]
-        unsent = [row[4][:8] for row in rows if row[1].endswith(port)]
-        unread = [row[4][9:] for row in rows if row[2].endswith(port)]
+            rows = [line.split() for line in file if node in line]
+        unsent = [row[4][:8] for row in rows if row[1].endswith(ports)]
+        unread = [row[4][9:] for row in rows if row[2].endswith(ports)]
         return set(unsent + unread) == {"00000000"}
 
     def is_frozen(self, pid):
@@ -113,15 +116,20 @@ class BudgetTest(OwnCase):
 
     def check(self, begin):
         client, stream, pid = self.connect(), self.new_stream(), self.cluster[1].pid()
+        # The node closes a connection whose message stalls, but the bytes that arrive after it has noticed the message
+        # extend its patience: by half a minute for these.
         begun = [begin(stream) for _ in range(self.LARGE_APPENDS)]
-        for connection, _ in begun:
+        noticed_ms = client.call("stats")["uptime_ms"] + 500
+        self.until(lambda: client.call("stats")["uptime_ms"] > noticed_ms)
+        for connection, send_most, _ in begun:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.until(lambda connection=connection: self.is_read(connection))
+            send_most()
+        self.until(lambda: self.are_read([connection for connection, _, _ in begun]))
         client.call("ping")
         os.kill(pid, signal.SIGSTOP)
         try:
             self.until(lambda: self.is_frozen(pid))
-            for _, finish in begun:
+            for _, _, finish in begun:
                 finish()
             small = Connection(self.cluster[1].address)  # accepting it takes one more iteration
             self.addCleanup(small.close)

@@ -454,7 +454,7 @@ class ScrubbedTest(OwnCase):
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
     def test_traces_go_with_any_erasure(self) -> None:
-        """Of what was removed an hour after it was truncated; of a retry; on a node that was off."""
+        """Of what was removed an hour after it was truncated; of a rejected append; on a node that was off."""
         nodes, leader = list(self.cluster.nodes.values()), self.connect()
         old = {"stream": "Cut-1", "events": [personal(), personal(), personal()]}
         leader.call("append", old)
@@ -467,6 +467,8 @@ class ScrubbedTest(OwnCase):
         self.wait_scrubbed(leader.call("erase", {"stream": "Customer-1", "versions": [1]})["erasure"])
         self.assertEqual(leader.call("append", retried), {**first, "duplicate": True})
         self.assertEqual(self.read(leader, "Customer-1")["events"][0][6], b"")
+        rejected = {"stream": "Customer-1", "events": [personal()], "expected_version": "no_stream"}
+        self.assert_error("WRONG_EXPECTED_VERSION", leader, "append", rejected)
         self.cluster.wait_converged()
         self.until(lambda: not any(self.is_kept(node, old["events"][0]["id"]) for node in nodes), "the id is kept")
         self.assertEqual({path.split("node-")[1][0] for path in folders_with(MARKER, nodes)}, {"1", "2", "3"})

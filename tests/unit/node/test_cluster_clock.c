@@ -43,6 +43,7 @@ static void one_wrong_clock_of_three_or_more_has_no_effect(void **state)
 
 				assert_int_equal(time.ns, NOW);
 				assert_true(time.is_confirmed);
+				assert_int_equal(time.latest_ns, NOW);
 			}
 }
 
@@ -68,6 +69,7 @@ static void a_jump_of_the_own_clock_needs_new_readings(void **state)
 
 	assert_int_equal(time.ns, NOW);
 	assert_false(time.is_confirmed);
+	assert_int_equal(time.latest_ns, NOW + MONTH);
 	clock.count--;
 	add(&clock, MONTH, MONTH);
 	time = cluster_clock_at(&clock, NOW + MONTH, MONOTONIC);

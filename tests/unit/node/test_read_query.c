@@ -310,6 +310,7 @@ static void a_node_that_belongs_to_no_cluster_shows_no_empty_store(void **state)
 
 	(void)state;
 	harness.status.state = REPLICA_FORMING;
+	harness.status.joining = true;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct answer answer = {0};
 		uint64_t msgid;
