@@ -93,6 +93,9 @@ static struct account_entry *put_record(struct account_table *table, struct span
 			  "who=\"%s\"", entry->who);
 		entry->account = (struct account){.deleted = true};
 	}
+	/* A revoked token's limits are only for its successor. Its own waiting writes must fail now. */
+	if (entry->account.deleted)
+		memset(entry->account.limits, 0, sizeof entry->account.limits);
 	if (record_position(bytes.data) > table->position)
 		table->position = record_position(bytes.data);
 	entry->admin_until = admin_until(&entry->account);

@@ -1,6 +1,7 @@
 /* The calls Delete and Tombstone. */
 #include "base/format/feature_level.h"
 #include "base/mp_tree.h"
+#include "base/text.h"
 #include "node/core/core.h"
 #include "node/kurrent/calls.h"
 #include "node/kurrent/errors.h"
@@ -29,6 +30,12 @@ static bool read_request(struct grpc_call *call, struct span bytes)
 
 	if (stream.size > 0 && stream.data[0] == '$') {
 		kurrent_fail_access_denied(call, "streams whose names begin with '$' are reserved");
+		return false;
+	}
+	const char *problem = text_stream_name_problem(stream);
+
+	if (problem != NULL) {
+		grpc_finish(call, GRPC_INVALID_ARGUMENT, "the stream name %s", problem);
 		return false;
 	}
 	buffer_append_span(&deletion->stream, stream);

@@ -324,6 +324,7 @@ static void a_node_that_belongs_to_no_cluster_shows_no_empty_store(void **state)
 		assert_int_equal(map_u64(answer.error, "head"), 0);
 	}
 	harness.status.state = REPLICA_RUNNING;
+	harness.status.joining = false;
 	harness_append(&harness, "a", 1);
 	ASSERT_EVENTS(ask("read_all", "{}"), 0, 1);
 }
