@@ -46,6 +46,8 @@ SUITES = [
     Suite("sim", 10, "sim SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
     Suite("fuzz", 15, "fuzz FUZZ={fuzzer} FUZZ_SECONDS={fuzz_seconds} FUZZ_JOBS=1", r"Test unit written to (\S+)"),
     Suite("subscriptions", 4, "check-subscriptions ARGS='--seed {seed}'"),
+    Suite("read-models", 2, "check-read-models ARGS='--seed {seed}'"),
+    Suite("group-workers", 2, "check-clients CASES=\"--seed {seed} 'group workers under'\""),
     Suite("failover", 2, "failover ARGS='--seed {seed}'"),
     Suite("point-in-time", 2, "point-in-time ARGS='--seed {seed}'"),
     Suite("fail-loops", 2, "fail-check ARGS='--seed {seed}'"),

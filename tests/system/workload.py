@@ -327,20 +327,22 @@ class Subscriber(threading.Thread):
 
 def collect(world, subscribers):
     """(logs, digests) once all nodes and all subscribers have everything."""
-    nodes = world.cluster.nodes
+    nodes, at = world.cluster.nodes, {}
     try:
         world.cluster.wait_writable(timeout=CALM_SECONDS)
-        world.cluster.wait_converged(timeout=CALM_SECONDS)
+        # The leader can still write on its own, for example to save a group, so all digests are of one position.
+        at = {"position": world.cluster.wait_converged(timeout=CALM_SECONDS)[0]}
     except ClusterError as error:
         world.problem("not-converged", str(error))
     logs, digests = {}, {}
-    for number, node in nodes.items():
-        try:
-            logs[number] = world.cluster.read_all(node, system=True)
-            answer = node.call("digest")
+    try:
+        for number, node in nodes.items():
+            answer = node.call("digest", at)
             digests[number] = (answer["position"], answer["hash"])
-        except (OSError, ConnectionLost, NoAnswer, RpcError) as error:
-            world.problem("node-mute", f"node {number} after the storm: {error!r}")
+        for number, node in nodes.items():
+            logs[number] = world.cluster.read_all(node, system=True)
+    except (OSError, ConnectionLost, NoAnswer, RpcError) as error:
+        world.problem("node-mute", f"node {number} after the storm: {error!r}")
     wait_for_subscribers(subscribers, max(logs.values(), key=len, default=[]))
     world.stop_all.set()
     for subscriber in subscribers:
