@@ -394,6 +394,21 @@ class MovingOut(Case):
         self.run_it("export")
         self.assertTrue(self.is_mirrored())
 
+    def test_a_table_of_an_earlier_release_keeps_deleted_events_until_it_is_marked(self):
+        self.fill()
+        self.run_it("export")
+        self.sql.execute("ALTER TABLE events DROP CONSTRAINT annal_mirror")
+        self.delete_and_erase()
+        self.run_it("export")
+        self.assertEqual(self.rows("SELECT count(*) FROM events"), [(19,)])
+        erased = self.rows(
+            "SELECT event_data FROM events WHERE stream_id = 'Order-5' AND version <= 2 ORDER BY version"
+        )
+        self.assertEqual(erased, [(None,), ({"gone": True},)])
+        self.sql.execute("ALTER TABLE events ADD CONSTRAINT annal_mirror CHECK (true)")
+        self.run_it("export")
+        self.assertTrue(self.is_mirrored())
+
     def test_there_and_back(self):
         self.store.append([annal.new(f"Cart-{n % 7}", "Added", {"n": n}, f"sku:{n}") for n in range(100)])
         self.store.append(annal.new("File-1", "Stored", b"\0\xff", metadata=b"\x01"))

@@ -36,7 +36,10 @@ EVENTS = """CREATE TABLE {} (
     created_at timestamptz NOT NULL,
     data_bytes bytea,
     metadata_bytes bytea,
-    UNIQUE (stream_id, version))"""
+    UNIQUE (stream_id, version),
+    CONSTRAINT annal_mirror CHECK (true))"""
+# Earlier releases never deleted a row, so their tables, which lack this mark, may be the only copy of deleted events.
+IS_MIRROR = "SELECT 1 FROM pg_constraint WHERE conrelid = to_regclass(%s) AND conname = 'annal_mirror'"
 COPY = """COPY {} (global_position, stream_id, stream_type, version, event_id, event_type, tags, created_at,
     event_data, data_bytes, metadata, metadata_bytes) FROM STDIN"""
 # jsonb rejects "\u0000", very deep nesting, and payloads that are not JSON.
@@ -52,6 +55,7 @@ class Exporter:
         self.name = table
         self.store = store
         self.position = self._open(str(store.call("hello")["cluster_id"]))
+        self.is_mirror = connection.execute(IS_MIRROR, [self.table.as_string(connection)]).fetchone() is not None
 
     def _open(self, cluster_id: str) -> int:
         """Create the table if it does not exist. Returns the position up to which it was written."""
@@ -131,6 +135,7 @@ class Exporter:
     def _forget(self, life: Life, position: int) -> None:
         if life.what == "erased":
             self._refresh(life.positions)
+        if life.what == "erased" or not self.is_mirror:
             return
         self._delete("stream_id = %s AND version <= %s", life.stream, life.version - (life.what == "truncated"))
         if life.what == "undeleted":
@@ -161,7 +166,8 @@ class Exporter:
                         "drop the table and run the command again"
                     )
             narrowed = narrowed or bool(page.get("narrowed"))
-            gone = set() if narrowed else set(rows)  # a narrow token cannot tell deleted events from forbidden ones
+            # A narrow token cannot tell deleted events from forbidden ones.
+            gone = set(rows) if self.is_mirror and not narrowed else set()
             stale = missing | gone | set(page.get("erased", ()))
             if stale:
                 with self._transaction(self.position):
@@ -175,7 +181,10 @@ class Exporter:
         if removed:
             say(f"removed {counted(removed, 'deleted event')} from {self.name}")
         if extra:
-            say(f"{self.name} also has {counted(extra, 'row')} that this token cannot read")
+            say(f"{self.name} also has {counted(extra, 'row')} that annal does not return, such as deleted events")
+        if not self.is_mirror:
+            mark = f"ALTER TABLE {self.table.as_string(self.connection)} ADD CONSTRAINT annal_mirror CHECK (true)"
+            say(f"{self.name} keeps deleted events, as in earlier releases; to remove them, run {mark} and restart")
         scope = "only the events that this token can read" if narrowed else "all events"
         say(f"{self.name} has {scope}, up to position {self.position}")
 
