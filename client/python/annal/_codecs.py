@@ -9,7 +9,7 @@ import dataclasses
 import inspect
 import json
 import types
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum
@@ -260,17 +260,47 @@ def _factory_fields(kind: type) -> tuple[str, ...]:
     return tuple(name for name, field in getattr(kind, "model_fields", {}).items() if field.default_factory)
 
 
+def _with_lists(annotation: Any, value: Any) -> Any:
+    """Replace the tuples that the annotation declares as lists or sequences, which readers get as lists."""
+    kind, arguments = get_origin(annotation) or annotation, get_args(annotation) or (Any,)
+    if kind in UNIONS:
+        for member in arguments:
+            value = _with_lists(member, value)
+    elif kind in (list, Sequence, Collection, Iterable) and type(value) in (list, tuple):
+        return [_with_lists(arguments[0], part) for part in value]
+    elif kind in (dict, Mapping) and isinstance(value, dict):
+        return {key: _with_lists(arguments[-1], part) for key, part in value.items()}
+    return value
+
+
+def _field_annotation(kind: Any, name: str) -> Any:
+    if dataclasses.is_dataclass(kind):
+        return _annotations(kind).get(name)  # type: ignore[arg-type, unused-ignore]
+    return getattr(getattr(kind, "model_fields", {}).get(name), "annotation", None)
+
+
 def _field_difference(given: Any, decoded: Any, names: tuple[str, ...]) -> str | None:
     for name in names:
         part, decoded_part = getattr(given, name, None), getattr(decoded, name, None)
         if type(part) not in JSON_SCALARS or part != decoded_part:
             found = _difference(part, decoded_part)
-            if found:
+            if found and _difference(_with_lists(_field_annotation(type(decoded), name), part), decoded_part):
                 return found if name.startswith("__") else f".{name}{found}"
     for name in _factory_fields(type(decoded)):  # type: ignore[arg-type, unused-ignore]
         if name not in decoded.model_fields_set and getattr(decoded, name):
             return f".{name} would be computed by its default_factory on every read"
     return None
+
+
+def _is_parsed_form(given: Any, decoded: Any) -> bool:
+    """Return True if plain JSON, such as the text of a UUID, is read back in full as the field's declared type."""
+    if type(given) is float and isinstance(decoded, Decimal):
+        return Decimal(str(given)) == decoded
+    if type(given) is str and isinstance(decoded, (UUID, date, time)):  # these have several spellings
+        return bool(from_json(type(decoded), given) == decoded)
+    if type(given) is dict and is_model(type(decoded)):
+        return all(_difference(part, getattr(decoded, str(key), ...)) is None for key, part in given.items())
+    return type(given) in JSON_SCALARS and isinstance(decoded, (Decimal, Enum)) and to_json(decoded) == given
 
 
 def _difference(given: Any, decoded: Any) -> str | None:
@@ -284,10 +314,10 @@ def _difference(given: Any, decoded: Any) -> str | None:
         if given.keys() != decoded.keys():
             return " would be read back with other keys"
         return _part_difference((part, decoded[key]) for key, part in given.items())
-    elif isinstance(given, (list, tuple)) and isinstance(decoded, list if isinstance(given, list) else tuple):
+    elif isinstance(given, (list, tuple)) and isinstance(decoded, (list, tuple) if isinstance(given, list) else tuple):
         if len(given) == len(decoded):
             return _part_difference(zip(given, decoded))
-    elif given == decoded:
+    elif given == decoded or _is_parsed_form(given, decoded):
         return None
     elif (
         isinstance(given, (datetime, Decimal))

@@ -3,7 +3,7 @@
 import contextvars
 import enum
 import pickle
-from collections.abc import Set
+from collections.abc import Sequence, Set
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from decimal import Decimal
@@ -114,6 +114,28 @@ class TypesTest(NodeCase):
         self.assertEqual(self.store.count(self.query), 0)
         for annotation, value in ((float, 1), (Decimal, 1), (Decimal, Decimal("NaN")), (Set[int], frozenset([1]))):
             append(annotation, value)
+
+    def test_a_value_may_have_another_form_of_its_declared_type(self):
+        def read_back(annotation, value):
+            kind = make_dataclass("T", [("value", annotation)])
+            store = self.connect(types=[kind])
+            store.append(new(self.stream, kind(value)))
+            return list(store.read(self.stream))[-1].data.value
+
+        key = uuid4()
+        for annotation, value, expected in (
+            (Sequence[str], ("a",), ["a"]),
+            (dict[str, list[int]] | None, {"a": (1,)}, {"a": [1]}),
+            (tuple[int, ...], [1], (1,)),
+            (UUID, key.hex, key),
+            (date, "2026-01-02", date(2026, 1, 2)),
+            (Decimal, 0.1, Decimal("0.1")),
+            (Decimal, "1.50", Decimal("1.50")),
+            (Card, {"number": "1"}, Card("1")),
+        ):
+            self.assertEqual(read_back(annotation, value), expected)
+        self.assertRaises(ValueError, read_back, Card, {"number": "1", "holder": "Ada"})
+        self.assertRaises(ValueError, read_back, object, (1,))
 
     def test_names_codecs_and_upcasters_combine(self):
         self.store.append(new(self.stream, "card.used", {"no": "1", "later": True}))
