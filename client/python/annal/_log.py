@@ -25,7 +25,10 @@ def _format_traceback(error: BaseException) -> str:
 
 
 def _escape(record: logging.LogRecord) -> bool:
-    message = record.getMessage()
+    try:
+        message = record.getMessage()
+    except Exception:  # the repr() of a handler's error can fail, which must not stop its consumer
+        message, record.args = str(record.msg), ()
     if HIDDEN.search(message):
         record.msg, record.args = visible(message), ()
     if record.exc_info and record.exc_info[1] is not None:

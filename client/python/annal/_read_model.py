@@ -2,7 +2,7 @@
 
 The bookmark is CLUSTER_ID:EPOCH:POSITION:QUERY. A new instance first writes its own epoch, so the next transaction of a
 stalled predecessor fails before it changes anything. The checkpoint in annal only mirrors the bookmark, for monitoring
-and for checkpoint_wait().
+and for checkpoint_wait(). The query is left out if the application's column is too short for it.
 
 The application's transactions are not trusted. Each one replaces the bookmark with UNFINISHED, changes the data, and
 then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later transaction reads the result:
@@ -104,6 +104,7 @@ class Projection(SingleConsumer):
             self._omits_erased = model._inherits("forget")
         self.model = model
         self._query_text = json.dumps(query.items, separators=(",", ":"), sort_keys=True)
+        self._suffix = ""  # the bookmark's last part: the query, if it fits
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
         self._at_fault: Event | None = None  # the event that made the last transaction fail
         self._turns: deque[object] = deque()  # a fair lock that works for both threads and tasks
@@ -177,7 +178,7 @@ class Projection(SingleConsumer):
             return await self._load(tx)
 
     def _bookmark_at(self, position: int) -> str:
-        return f"{self.cluster_id}:{self.epoch}:{position}:{self._query_text}"
+        return f"{self.cluster_id}:{self.epoch}:{position}{self._suffix}"
 
     async def _change(self, old: str | None, work: Callable[[Any], Awaitable[str]]) -> None:
         """In one transaction, replace the bookmark `old`, or else the current one, with the result of `work`."""
@@ -218,9 +219,10 @@ class Projection(SingleConsumer):
             raise self._not_committed()
         sqlite = sys.modules.get("sqlite3")
         if sqlite and isinstance(connection, sqlite.Connection):
-            if getattr(connection, "autocommit", None) is False:  # such a connection is always in a transaction
-                return
-            try:  # another model may have begun a transaction on the same connection
+            try:
+                if getattr(connection, "autocommit", None) is False:  # such a connection is always in a transaction
+                    return
+                # Another model may have begun a transaction on the same connection.
                 changes, until = connection.total_changes, self.io.now() + OPEN_SECONDS
                 while connection.in_transaction and connection.total_changes == changes:
                     await self.io.sleep(TURN_SECONDS)
@@ -274,13 +276,34 @@ class Projection(SingleConsumer):
         # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
         if not await self.claim.is_current():
             raise Restart
+        self._suffix = ""
         new = self._bookmark_at(position)
         async with self._transaction() as tx:
             await self._save(tx, old, new)
         await self._check_ends()
         if new != old and await self._stored_bookmark() == old:
             raise self._not_committed()
-        self._bookmark, self.done = new, position
+        if await self._add_query(new, position):
+            self._suffix = f":{self._query_text}"
+        else:
+            log.warning("%s cannot store its query in its bookmark, so it will not notice a change of the query", self)
+        self._bookmark, self.done = self._bookmark_at(position), position
+
+    async def _add_query(self, short: str, position: int) -> bool:
+        """Append the query to the stored bookmark. Returns False if it would not fit after every future position."""
+        longest = f"{self.cluster_id}:{self.epoch}:{position:016}:{self._query_text}"
+        try:
+            async with self._transaction() as tx:
+                await self._save(tx, short, longest)
+                found = await self._load(tx)
+                if not longest.startswith(found) or not found:  # some databases cut a long value without an error
+                    raise _changed(found)
+                await self._save(tx, found, f"{short}:{self._query_text}" if found == longest else short)
+        except Exception as error:
+            if isinstance(error, Restart) or blames_database(error, if_aborted=False):
+                raise
+            return False
+        return found == longest
 
     async def _check_query(self, old: Query, position: int) -> None:
         """Raise an error if the query now matches an event that the model has passed over."""

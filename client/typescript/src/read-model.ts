@@ -3,7 +3,7 @@
  *
  * The bookmark is "CLUSTER_ID:EPOCH:POSITION:QUERY". An instance that acquires the claim writes its own epoch, so the
  * transactions of a stalled predecessor fail. The checkpoint in annal is only a copy of the position, for monitoring and
- * checkpointWait().
+ * checkpointWait(). The query is left out if the application's column is too short for it.
  *
  * The application's transactions are not trusted. Each one replaces the bookmark with UNFINISHED, changes the data, and
  * then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later transaction reads the result:
@@ -70,6 +70,8 @@ export class ReadModelConsumer extends Consumer {
   protected override readonly followsCheckpoint = false;
   private bookmark = "";
   private readonly queryText: string;
+  /** The bookmark's last part: the query, if it fits. */
+  private suffix = "";
   private readonly omitsErased: boolean;
   private lastTransaction: Promise<unknown> = Promise.resolve();
   /** Identifies the transaction that the caller is in. It is disabled between transactions, because it slows promises. */
@@ -138,8 +140,8 @@ export class ReadModelConsumer extends Consumer {
     return this.transaction((transaction) => this.load(transaction));
   }
 
-  private bookmarkAt(position: number): string {
-    return `${this.store || this.requests.machine.store}:${this.epoch}:${position}:${this.queryText}`;
+  private bookmarkAt(position: number | string): string {
+    return `${this.store || this.requests.machine.store}:${this.epoch}:${position}${this.suffix}`;
   }
 
   /** Replaces the bookmark, and returns whether it was `old`. */
@@ -283,10 +285,34 @@ export class ReadModelConsumer extends Consumer {
     if (queryText !== this.queryText) await this.checkQuery(JSON.parse(queryText), Number(position));
     await this.withPolicy(async () => {
       await this.checkEnds();
+      this.suffix = "";
       await this.commit(Number(position), () => {});
+      if (await this.addQuery()) this.suffix = `:${this.queryText}`;
+      else this.warn("cannot store its query in its bookmark, so it will not notice a change of the query");
+      this.bookmark = this.bookmarkAt(this.done);
     });
     if (this.done !== this.stored) await this.persist(() => this.putCheckpoint());
     return this.done;
+  }
+
+  /** Appends the query to the stored bookmark. Returns false if it would not fit after every future position. */
+  private async addQuery(): Promise<boolean> {
+    const short = this.bookmark;
+    const longest = `${this.bookmarkAt(String(this.done).padStart(16, "0"))}:${this.queryText}`;
+    try {
+      return await this.transaction(async (transaction) => {
+        if (!(await this.save(transaction, short, longest))) throw new BookmarkChanged();
+        const found = await this.load(transaction); // some databases cut a long value without an error
+        const bookmark = found === longest ? `${short}:${this.queryText}` : short;
+        if (!found || !longest.startsWith(found) || !(await this.save(transaction, found, bookmark)))
+          throw new BookmarkChanged();
+        return found === longest;
+      });
+    } catch (error) {
+      if (error instanceof BookmarkChanged) this.startOver();
+      if (error instanceof Interrupted || blamesDatabase(error, { ifAborted: false })) throw error;
+      return false;
+    }
   }
 
   /** Stops if the query now matches an event that the model has passed over. */

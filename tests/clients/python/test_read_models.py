@@ -118,6 +118,51 @@ class ReadModelTest(NodeCase):
         self.store.checkpoint_wait(self.name, self.charge("a", 2))
         self.assertEqual(self.owed(), {"a": 2})
 
+    def test_it_works_with_a_column_that_is_too_short_for_the_query(self):
+        class Rejecting(Owed):
+            def save(model, tx, old, new):
+                if len(new) > 64:
+                    raise sqlite3.DataError("value too long")
+                return super().save(tx, old, new)
+
+        class Cutting(Owed):
+            def save(model, tx, old, new):
+                return super().save(tx, old, new[:64])
+
+        for kind in (Rejecting, Cutting, Rejecting):
+            store = self.register(kind)
+            running = in_thread(store.run)
+            self.store.checkpoint_wait(self.name, self.charge("a", 1))
+            store.stop()
+            running.result(PATIENCE)
+        self.assertEqual(self.owed(), {"a": 3})
+        self.assertTrue(any("cannot store its query" in line for line in self.logged))
+
+    def test_each_transaction_may_close_its_connection(self):
+        class Connection(sqlite3.Connection):
+            autocommit = property(lambda connection: connection.total_changes)  # fails once closed, as in Python 3.12
+
+        class Closing(Owed):
+            @contextmanager
+            def transaction(model):
+                with closing(sqlite3.connect(self.path, PATIENCE, factory=Connection)) as database, database:
+                    yield database
+
+        in_thread(self.register(Closing).run)
+        self.store.checkpoint_wait(self.name, self.charge("a", 1))
+
+    def test_an_error_that_cannot_be_printed_is_skipped_like_any_other(self):
+        class Unprintable(Exception):
+            def __repr__(self):
+                raise AttributeError
+
+        class Failing(Owed):
+            def apply(model, tx, event):
+                raise Unprintable
+
+        in_thread(self.register(Failing, on_error="skip").run)
+        self.store.checkpoint_wait(self.name, self.charge("a", 1))
+
     def test_a_rebuild_succeeds_without_the_cluster(self):
         store = self.register()
         self.sql("UPDATE annal_bookmarks SET value = 'invalid'")

@@ -203,6 +203,20 @@ describe("a read model", () => {
     await reaches(model, [1, 2, 3]);
   });
 
+  it("works with a column that is too short for its query", async () => {
+    const model = new Model();
+    const save = model.save.bind(model);
+    const reject = (bookmark) => (bookmark.length > 64 ? assert.fail("value too long") : bookmark);
+    for (const fit of [reject, (bookmark) => bookmark.slice(0, 64), reject]) {
+      model.save = (transaction, old, bookmark) => save(transaction, old, fit(bookmark));
+      const { worker } = start(model);
+      await test.store.checkpointWait(test.name, await test.put([1]));
+      await worker.close();
+    }
+    assert.deepEqual(model.values, [1, 1, 1]);
+    await test.warned("cannot store its query");
+  });
+
   it("follows truncations, erasures, deletions and undeletions, live and after a rebuild", async () => {
     const { store, stream, name } = test;
     const model = new Model();
