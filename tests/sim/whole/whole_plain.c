@@ -52,6 +52,7 @@ bool plain_open(struct plain *plain, unsigned node)
 	snprintf(address.host, sizeof address.host, "10.0.0.%u", node);
 	plain->node = node;
 	plain->heard_at = os.now;
+	plain->is_authenticated = !whole.login;
 	if (link_open(&plain->link, &address, 0, &error) == 0) {
 		if (whole.login)
 			log_in(plain);
@@ -105,6 +106,25 @@ static bool is_transient(struct span error_map)
 	       code == ANNAL_SHUTTING_DOWN;
 }
 
+/* A node closes a connection that has not authenticated within five seconds. */
+static bool is_login_overdue(const struct plain *plain, const struct decode_message *message)
+{
+	struct mp_reader reader = mp_reader_of(message->body);
+	struct decode_error error;
+	struct span map;
+	uint32_t count;
+
+	if (plain->is_authenticated || message->kind != DECODE_NOTIFICATION ||
+	    !span_equal_string(message->method, "error") || !mp_read_array(&reader, &count) ||
+	    !mp_read_raw(&reader, &map))
+		return false;
+	decode_error_init(&error);
+	bool is_overdue = decode_error(map, &error) && error.public.code == ANNAL_UNAUTHENTICATED;
+
+	decode_error_close(&error);
+	return is_overdue;
+}
+
 bool plain_next(struct plain *plain, struct decode_message *message)
 {
 	struct error error;
@@ -117,6 +137,11 @@ bool plain_next(struct plain *plain, struct decode_message *message)
 		os_violation("node %u sent what is no message", plain->node);
 		return false;
 	}
+	if (is_login_overdue(plain, message)) {
+		lost(plain, "it did not authenticate in time");
+		return false;
+	}
+	plain->is_authenticated |= message->msgid == HELLO_MSGID && !message->failed;
 	if (message->msgid == HELLO_MSGID && (!message->failed || is_transient(message->body)))
 		return plain_next(plain, message);
 	return true;

@@ -11,6 +11,7 @@ struct plain {
 	struct link link;
 	unsigned node; /* 0: no connection */
 	uint64_t heard_at;
+	bool is_authenticated;
 };
 
 void plain_init(struct plain *plain);
