@@ -119,6 +119,8 @@ def plant_all(defects: list[Defect]) -> tuple[dict[str, str], list[str]]:
             switches.setdefault(place.path, []).append(defect.name)
         if not defect.places:
             problems.append(f"{defect.table}:{defect.line}: {defect.name} changes nothing")
+        if sum(other.name == defect.name for other in defects) > 1:
+            problems.append(f"{defect.table}:{defect.line}: {defect.name} names several mutants; rename one")
     for path, source in sources.items():
         declared = ", ".join(f"defect_{name}" for name in dict.fromkeys(switches[path]))
         sources[path] = f'#include <stdbool.h>\nextern bool {declared};\n#line 1 "{path}"\n{source}'
