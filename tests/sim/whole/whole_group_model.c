@@ -475,12 +475,14 @@ bool group_is_drained(const struct whole_group *group)
 				? &table->entries[next++]
 				: NULL;
 
-		if (!matches(table, at, 0) || group->events[at].fate != WHOLE_FATE_OPEN ||
-		    !model_is_visible(at, model.head))
+		if (!matches(table, at, 0) || group->events[at].fate != WHOLE_FATE_OPEN)
 			continue;
 		uint32_t key = group_key_of(table, at);
 
-		if (entry != NULL && entry->is_parked) {
+		if (!model_is_visible(at, model.head)) {
+			/* A deleted event that waits behind a parked one takes up room until its turn. */
+			blocked += entry != NULL && is_blocked[key];
+		} else if (entry != NULL && entry->is_parked) {
 			is_blocked[key] = key != 0;
 		} else if (is_blocked[key]) {
 			blocked++;
