@@ -16,7 +16,8 @@ static void map_page(void)
 
 	if (page == MAP_FAILED)
 		return;
-	if (madvise(page, bytes, MADV_WIPEONFORK) == 0)
+	/* An emulator that accepts invalid advice, as QEMU 7.2 does, ignores this advice too. */
+	if (madvise(page, bytes, -1) != 0 && madvise(page, bytes, MADV_WIPEONFORK) == 0)
 		kept = page;
 	else
 		munmap(page, bytes);
