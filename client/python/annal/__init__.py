@@ -56,7 +56,7 @@ from ._query import Query, query
 from ._read_model import ReadModel
 from ._sql_models import AsyncPostgresModel, PostgresModel, SqliteModel
 
-__version__ = "0.2.0.dev0"
+__version__ = "0.4.0.dev0"
 
 
 def connect(
