@@ -79,7 +79,7 @@ static bool decode_condition(struct decode *decode, const struct place *place,
 		return false;
 	command_item_add_condition(decode->item, place->index, after, &decode->decoder->query);
 	decode->form->has_others = true;
-	return decode->item->size <= APPEND_ITEM_BYTES_MAX || decode_refuse_item_size(decode);
+	return decode_check_item_size(decode);
 }
 
 bool decode_conditions(struct decode *decode, struct span raw)
@@ -153,5 +153,5 @@ bool decode_checkpoint(struct decode *decode, struct span raw)
 	system_checkpoint_fields(consumer, &checkpoint, id, &decode->decoder->text, &fields);
 	command_item_add_checkpoint(decode->item, has_if_position ? &if_position : NULL, &fields);
 	decode->form->has_others = true;
-	return decode->item->size <= APPEND_ITEM_BYTES_MAX || decode_refuse_item_size(decode);
+	return decode_check_item_size(decode);
 }

@@ -194,7 +194,7 @@ static bool add_expectation(struct decode *decode, const struct append_write *wr
 		command_item_add_expectation(decode->item, &expectation);
 	}
 	*mentioned += count_events(write) << MENTION_EVENTS_SHIFT;
-	return decode->item->size <= APPEND_ITEM_BYTES_MAX || decode_refuse_item_size(decode);
+	return decode_check_item_size(decode);
 }
 
 /* `values` are those of the keys of a write. */
@@ -288,7 +288,7 @@ static bool decode_check(struct decode *decode, struct mp_reader *reader, uint32
 	*mentioned = index + UINT64_C(1);
 	expectation.stream = check.stream;
 	command_item_add_expectation(decode->item, &expectation);
-	return decode->item->size <= APPEND_ITEM_BYTES_MAX || decode_refuse_item_size(decode);
+	return decode_check_item_size(decode);
 }
 
 static bool decode_checks(struct decode *decode, struct span raw)
@@ -361,7 +361,10 @@ static bool decode_alias(struct decode *decode, struct span raw)
 	if (!arguments_read_id(raw, id))
 		return decode_refuse(decode, "alias",
 				     "must be 16 bytes of binary data or a UUID string");
+	size_t before = decode->item->size;
+
 	command_item_add_alias(decode->item, id);
+	decode->alias_bytes = decode->item->size - before;
 	return true;
 }
 

@@ -32,11 +32,12 @@ struct decode {
 	struct append_problem *problem;
 	struct buffer *item;
 	struct append_form *form;
-	uint64_t bytes; /* data and metadata so far */
-	uint64_t ids;   /* given so far */
-	uint32_t names; /* in the queries of conditions so far */
-	uint32_t times; /* in `created`, when that is an array */
-	int64_t date;   /* the current time if `created` is given, for the seals; else 0 */
+	uint64_t bytes;     /* data and metadata so far */
+	uint64_t ids;       /* given so far */
+	uint32_t names;     /* in the queries of conditions so far */
+	uint32_t times;     /* in `created`, when that is an array */
+	int64_t date;       /* the current time if `created` is given, for the seals; else 0 */
+	size_t alias_bytes; /* the gRPC API adds the alias, so it does not count toward the limit */
 	uint8_t first_id[UUID_BYTES];
 	uint32_t streams; /* mentioned so far, in writes and checks */
 	struct span first_stream;
@@ -63,8 +64,8 @@ void decode_write_place(const struct decode *decode, char path[APPEND_PATH_BYTES
 
 bool decode_refuse_unknown(struct decode *decode, const char *name,
 			   const struct unknown_key *unknown);
-/* The item has become larger than APPEND_ITEM_BYTES_MAX. */
-bool decode_refuse_item_size(struct decode *decode);
+/* Returns true if the item, without its alias, has at most APPEND_ITEM_BYTES_MAX bytes. Otherwise sets the problem. */
+bool decode_check_item_size(struct decode *decode);
 /*
  * Drops the keys that are not `known` from the index of a map. False, with the problem told: one of them may not be
  * passed over. `name` is that of a map below this place; "": the map is at this place.

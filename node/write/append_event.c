@@ -253,8 +253,8 @@ bool decode_events(struct decode *decode, struct span stream, struct span raw)
 		decode->event_index = i;
 		if (!decode_event(decode, stream, &reader))
 			return false;
-		if (decode->item->size > APPEND_ITEM_BYTES_MAX)
-			return decode_refuse_item_size(decode);
+		if (!decode_check_item_size(decode))
+			return false;
 	}
 	decode->in_event = false;
 	return true;

@@ -88,8 +88,11 @@ bool decode_too_large(struct decode *decode, uint64_t size, uint64_t limit, cons
 	return false;
 }
 
-bool decode_refuse_item_size(struct decode *decode)
+bool decode_check_item_size(struct decode *decode)
 {
-	return decode_too_large(decode, decode->item->size, APPEND_ITEM_BYTES_MAX,
+	size_t size = decode->item->size - decode->alias_bytes;
+
+	return size <= APPEND_ITEM_BYTES_MAX ||
+	       decode_too_large(decode, size, APPEND_ITEM_BYTES_MAX,
 				"the append's log entry exceeds the size limit in bytes");
 }
