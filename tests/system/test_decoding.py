@@ -12,7 +12,7 @@ from http_client import Http
 from kurrent_case import proposed, write_options
 
 MIB = 1 << 20
-LARGE = b"1" * (2 * MIB)
+LARGE = b"x" * (2 * MIB)
 
 
 class AnonymousTest(SharedCase):

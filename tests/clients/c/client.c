@@ -33,8 +33,14 @@ static struct annal_new_event new_event(const json_t *event, const char *tag)
 		ASSERT(annal_id_parse(text(event, "id"), id));
 		made.id = id;
 	}
-	if (tag != NULL) /* there is room for one more */
-		((const char **)(uintptr_t)tags.items)[tags.count++] = tag;
+	if (tag != NULL) {
+		const char **extended = keep(calloc(tags.count + 1, sizeof *extended));
+
+		for (size_t i = 0; i < tags.count; i++)
+			extended[i] = tags.items[i];
+		extended[tags.count] = tag;
+		tags = (struct annal_strings){extended, tags.count + 1};
+	}
 	made.tags = tags.items;
 	made.tags_count = tags.count;
 	return made;

@@ -86,7 +86,11 @@ class App extends Component<Record<string, never>, { route: Route; node: Hello |
             ))}
           </nav>
           {mayLook && location.protocol === "https:" && (
-            <button type="button" class="quiet leave" onClick={() => logIn({ token: "" }).then(() => location.reload())}>
+            <button
+              type="button"
+              class="quiet leave"
+              onClick={() => logIn({ token: "" }).then(() => location.reload())}
+            >
               Log out
             </button>
           )}
