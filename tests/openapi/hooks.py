@@ -30,7 +30,7 @@ RULES_BEYOND_SCHEMA = {
     "group_put": f"|key|after|metadata|{QUERY}",
     "group_unpark": "skip",
     "limit_put": "user|token|connections",
-    "metadata_put": "|data",
+    "metadata_put": "|data|delete",
     "position_at": "time",
     "read_all": QUERY,
     "read_event": "position|id|stream|version",
