@@ -9,6 +9,7 @@
 #include "node/node.h"
 #include "node/offline/compact.h"
 #include "node/offline/connection_text.h"
+#include "node/offline/ready_check.h"
 #include "node/offline/recover.h"
 #include "node/offline/restore.h"
 #include "node/offline/subcommand.h"
@@ -43,6 +44,8 @@ static const char usage[] =
 	"                                    print the client URL with the bootstrap token\n"
 	"       annald --print-connection=kurrentdb [--config FILE] [--SETTING VALUE]...\n"
 	"                                    print the same for KurrentDB's clients\n"
+	"       annald --check-ready [--config FILE] [--SETTING VALUE]...\n"
+	"                                    exit with 0 if that node is ready, else with 1\n"
 	"       annald --version | --help | --print-settings-markdown | --print-stats-markdown\n\n"
 	"Runs a node of an annal cluster until it receives SIGTERM or SIGINT.\n"
 	"SIGHUP reloads the configuration file and the certificates.\n\n";
@@ -262,6 +265,7 @@ static int run_node(int argc, char **argv)
 {
 	bool wants_connection = take_flag(&argc, argv, "--print-connection");
 	bool wants_kurrent = take_flag(&argc, argv, "--print-connection=kurrentdb");
+	bool checks_ready = take_flag(&argc, argv, "--check-ready");
 	struct node_settings settings = {0};
 	struct reload_origin origin = {0};
 	struct signal_source signals;
@@ -275,10 +279,16 @@ static int run_node(int argc, char **argv)
 		return complain(NODE_EXIT_USAGE, &error);
 	if (wants_connection || wants_kurrent)
 		return print_connection(&settings, wants_kurrent);
+	if (checks_ready)
+		return ready_check(&settings.client_address, &error) == 0
+			       ? NODE_EXIT_OK
+			       : complain(NODE_EXIT_USAGE, &error);
 	reload_origin_init(&origin, argc, argv, &settings);
 	log_set_level(settings.level);
 	log_set_json(strcmp(settings.log_format, "json") == 0);
 	log_set_node(settings.node_id);
+	if (container_check_variables(&error) != 0)
+		return complain(NODE_EXIT_USAGE, &error);
 	/* Service files override a flag by repeating it, so a node must still start. */
 	if (subcommand_check_repeated(argc, argv, &error) != 0)
 		log_warn("settings",

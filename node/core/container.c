@@ -2,6 +2,7 @@
 
 #include "base/memory.h"
 #include "base/settings/settings_value.h"
+#include "node/core/kurrent_variables.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -23,6 +24,12 @@ void container_set_defaults(struct node_settings *settings)
 	snprintf(settings->data_dir, sizeof settings->data_dir, "/var/lib/annal");
 	snprintf(settings->client_listen, sizeof settings->client_listen, "0.0.0.0:7001");
 	snprintf(settings->peer_listen, sizeof settings->peer_listen, "0.0.0.0:7101");
+	kurrent_variables_set_defaults(settings);
+}
+
+int container_check_variables(struct error *error)
+{
+	return container_is_used() ? kurrent_variables_check(error) : 0;
 }
 
 static bool names_config(int argc, char **argv)

@@ -10,8 +10,10 @@
 #define CONTAINER_CONFIG_FILE "/etc/annal/annald.conf"
 
 bool container_is_used(void);
-/* Sets the data directory to the image's volume, and listens on all interfaces. */
+/* Sets the data directory to the image's volume, and listens on all interfaces or where KurrentDB's variables say. */
 void container_set_defaults(struct node_settings *settings);
+/* Returns what kurrent_variables_check returns. */
+int container_check_variables(struct error *error);
 /*
  * Returns a copy of `argv` that the caller frees. Unless the arguments have --config, the copy names CONTAINER_CONFIG_FILE if
  * that exists.

@@ -1,0 +1,18 @@
+/*
+ * Interprets the environment variables of KurrentDB's image (KURRENTDB_* and EVENTSTORE_*), so that annal's image can replace
+ * it in a test fixture. Only an insecure single node is supported. Any thread, while nothing changes the environment.
+ */
+#ifndef NODE_CORE_KURRENT_VARIABLES_H
+#define NODE_CORE_KURRENT_VARIABLES_H
+
+#include "node/core/settings.h"
+
+/* Sets the addresses that the variables ask for, with 2113 as the default port. Does nothing unless INSECURE is set. */
+void kurrent_variables_set_defaults(struct node_settings *settings);
+/*
+ * Logs a warning for each variable that has no effect. Returns -EINVAL, and names the variable, if the variables ask for
+ * security or for a cluster. KurrentDB is secure by default, so its server options without INSECURE ask for security too.
+ */
+int kurrent_variables_check(struct error *error);
+
+#endif
