@@ -43,7 +43,7 @@ def cli_reference(annal: Path, annald: Path) -> str:
         note = "\nThe command also accepts the [filters](#filters).\n" if filters in own_options else ""
         sections.append(section(f"### annal {command}", own_options.replace(filters, "")) + note)
     overview = output(annald, "--help")
-    sections.append(section("## annald", re.sub(r"(?ms)^Settings:.*?^(?=Exit codes:)", "", overview)))
+    sections.append(section("## annald", overview.partition("\nSettings:")[0]))
     for command in re.findall(r"^ +annald ([a-z]+) ", overview, re.M):
         sections.append(section(f"### annald {command}", output(annald, command, "--help")))
     return "\n".join(sections)
