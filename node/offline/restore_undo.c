@@ -78,17 +78,34 @@ static void print_name(FILE *file, struct span name)
 	}
 }
 
+static void print_record(const char *verb, const struct record *record, const char *what,
+			 struct span name)
+{
+	char time[40];
+
+	time_text_format(record->created, time);
+	printf("%s position %" PRIu64 " at %s: %s ", verb, record->position, time, what);
+	print_name(stdout, name);
+}
+
 static void print_undone(void *arg, const struct record *record, const char *what, struct span name)
 {
 	uint64_t *first = arg;
-	char time[40];
 
 	if (*first == 0)
 		*first = record->position;
-	time_text_format(record->created, time);
-	printf("undo position %" PRIu64 " at %s: %s ", record->position, time, what);
-	print_name(stdout, name);
+	print_record("undo", record, what, name);
 	putchar('\n');
+}
+
+/* An audit entry follows its operation, so its time or position is just too late for --since. */
+static void print_kept(void *arg, const struct record *record, const char *what, struct span name)
+{
+	(void)arg;
+	print_record("keep", record, what, name);
+	printf(", the last match before --since. If it is part of the mistake, use --since %" PRIu64
+	       "\n",
+	       record->position);
 }
 
 static void print_lost(void *arg, struct span stream, uint64_t first, uint64_t last)
@@ -135,7 +152,7 @@ int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan
 			struct error *error)
 {
 	uint64_t first = 0;
-	const struct backup_undo_visitor visitor = {print_undone, print_lost,
+	const struct backup_undo_visitor visitor = {print_undone, print_kept, print_lost,
 						    print_partial_snapshot, &first};
 	int rc = backup_undo_survey(undo, plan, &visitor, error);
 

@@ -118,6 +118,7 @@ struct survey {
 	bool has_holes;      /* after the full backup */
 	struct map versions; /* name of a covered stream → its last version so far */
 	struct map deleted;  /* name of a stream → its undone soft deletes, minus undeletes */
+	struct buffer kept[BACKUP_UNDO_MISTAKES]; /* the last matching record before `since` */
 };
 
 /* The stream had reached `before` just ahead of the record, and has reached `after` with it. */
@@ -136,30 +137,38 @@ static void follow_version(struct survey *survey, struct span stream, uint64_t b
 	}
 }
 
-static void report_undone(struct survey *survey, const struct record *record)
+static void report(const struct survey *survey, const struct record *record,
+		   backup_undo_report *callback)
 {
 	static const char *const actions[] = {[LIFE_TRUNCATE] = "truncation of stream",
 					      [LIFE_DELETE] = "soft delete of stream",
 					      [LIFE_UNDELETE] = "undelete of stream",
 					      [LIFE_TOMBSTONE] = "tombstone of stream"};
-	const struct backup_undo_visitor *visitor = survey->visitor;
 	struct life_record life;
 	enum retention_kind kind;
 	struct span name;
 
-	if (retention_is_stream(record->stream, &kind, &name)) {
-		visitor->undone(visitor->arg, record,
-				kind == RETENTION_CATEGORY ? "retention policy of category"
-							   : "retention policy of stream",
-				name);
-	} else if (life_parse(record, &life) == 0) {
-		name = life_stream(record->stream);
-		visitor->undone(visitor->arg, record, actions[life.action], name);
-		uint64_t *deletions = map_put(&survey->deleted, name, 0);
+	if (retention_is_stream(record->stream, &kind, &name))
+		callback(survey->visitor->arg, record,
+			 kind == RETENTION_CATEGORY ? "retention policy of category"
+						    : "retention policy of stream",
+			 name);
+	else if (life_parse(record, &life) == 0)
+		callback(survey->visitor->arg, record, actions[life.action],
+			 life_stream(record->stream));
+}
 
-		*deletions += life.action == LIFE_DELETE;
-		*deletions -= life.action == LIFE_UNDELETE && *deletions > 0;
-	}
+static void report_undone(struct survey *survey, const struct record *record)
+{
+	struct life_record life;
+
+	report(survey, record, survey->visitor->undone);
+	if (!life_is_stream(record->stream) || life_parse(record, &life) != 0)
+		return;
+	uint64_t *deletions = map_put(&survey->deleted, life_stream(record->stream), 0);
+
+	*deletions += life.action == LIFE_DELETE;
+	*deletions -= life.action == LIFE_UNDELETE && *deletions > 0;
 }
 
 /* The snapshots of a recreated stream were computed without the deleted events. */
@@ -189,9 +198,16 @@ static void visit_item(void *arg, const struct backup_item *item)
 		follow_version(survey, life_stream(record->stream), life.version, life.version);
 	else if (span_extends(record->stream, SYSTEM_SNAPSHOT_PREFIX))
 		check_snapshot(survey, system_name(record->stream, SYSTEM_SNAPSHOT_PREFIX));
-	for (uint32_t i = 0; i < survey->undo->count && is_candidate(survey->undo, record); i++)
-		if (selects(&survey->undo->mistakes[i], record->stream))
+	for (uint32_t i = 0; i < survey->undo->count && record->stream.data[0] == '$'; i++) {
+		if (!selects(&survey->undo->mistakes[i], record->stream))
+			continue;
+		if (is_since(survey->undo, record)) {
 			is_undone = survey->undo->mistakes[i].is_found = true;
+		} else {
+			buffer_clear(&survey->kept[i]);
+			buffer_append_span(&survey->kept[i], record->bytes);
+		}
+	}
 	if (is_undone)
 		report_undone(survey, record);
 }
@@ -209,6 +225,14 @@ int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 		return rc;
 	rc = backup_items_visit(reader, visit_item, &survey, error);
 	backup_reader_close(reader);
+	for (uint32_t i = 0; i < undo->count; i++) {
+		struct record kept;
+
+		if (rc == 0 && survey.kept[i].size > 0 &&
+		    record_parse(buffer_span(&survey.kept[i]), &kept) == 0)
+			report(&survey, &kept, visitor->kept);
+		buffer_close(&survey.kept[i]);
+	}
 	map_close(&survey.versions);
 	map_close(&survey.deleted);
 	return rc;

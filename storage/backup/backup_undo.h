@@ -38,9 +38,15 @@ struct backup_reused_id {
 	uint64_t earlier, later; /* positions */
 };
 
+/* `what` describes the record, and `name` is its stream or category. */
+typedef void backup_undo_report(void *arg, const struct record *record, const char *what,
+				struct span name);
+
 struct backup_undo_visitor {
-	/* A record that will be left out. `what` describes it, and `name` is its stream or category. */
-	void (*undone)(void *arg, const struct record *record, const char *what, struct span name);
+	/* A record that will be left out. */
+	backup_undo_report *undone;
+	/* For each mistake, the last matching record that is kept because it precedes `since`. */
+	backup_undo_report *kept;
 	/* Versions of an affected stream that were garbage-collected before the backup copied them. */
 	void (*lost)(void *arg, struct span stream, uint64_t first, uint64_t last);
 	/* The first snapshot of a stream that was recreated after a deletion that will be left out. */

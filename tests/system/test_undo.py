@@ -60,6 +60,9 @@ class UndoTest(FollowCase):
         self.assertEqual((code, output.count("undo position"), os.path.exists(self.path("dry"))), (0, 6, False), output)
         for wrong in (["--undo", "deletion:Order"], ["--undo", "Order"], ["--join"]):
             self.assertEqual(annald("restore", follower.directory, *undo, *wrong, "--dry-run")[0], USAGE, wrong)
+        too_late = ("--undo", "retention:Order", "--undo", "deletion:Cart", "--since", str(since + 1), "--dry-run")
+        output = annald("restore", follower.directory, *too_late)[1]
+        self.assertEqual(re.findall(r"keep position (\d+) .* --since (\d+)", output), [(str(since), str(since))])
         too_early = ("--undo", "deletion:*", "--since", "1", "--dry-run")
         self.assertEqual(annald("restore", follower.directory, *too_early)[0], DAMAGE)
 
