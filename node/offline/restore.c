@@ -116,10 +116,15 @@ static int warn_of_age_limits(const struct restore *restore, struct error *error
 	fprintf(stderr,
 		"annald: warning: retention policies with an age limit are restored too (%" PRIu64
 		"), and delete expired events as soon as the node starts. The shortest limit is "
-		"%s, for %s %.*s. If that policy is a mistake, restore with --until %" PRIu64
-		" instead\n",
+		"%s, for %s %.*s. If that policy is a mistake, restore with ",
 		limits.count, age, limits.is_of_category ? "category" : "stream",
-		(int)limits.name.size, (const char *)limits.name.data, limits.position - 1);
+		(int)limits.name.size, (const char *)limits.name.data);
+	/* --until would drop the later events that an undo is meant to keep. */
+	if (restore->undo.count > 0)
+		fprintf(stderr, "--undo retention:%.*s --since %" PRIu64 " instead\n",
+			(int)limits.name.size, (const char *)limits.name.data, limits.position);
+	else
+		fprintf(stderr, "--until %" PRIu64 " instead\n", limits.position - 1);
 	return 0;
 }
 

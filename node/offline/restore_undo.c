@@ -168,8 +168,10 @@ int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan
 	if (rc == 0)
 		printf("all other records up to position %" PRIu64
 		       " are kept. Consumers keep their progress, so no side effect repeats unless "
-		       "you reset one. They may have skipped events that were hidden from position "
-		       "%" PRIu64 " on\n",
+		       "you reset one. A consumer that lagged at position %" PRIu64
+		       " or later may have skipped older events while they were hidden; reset it "
+		       "to "
+		       "a position that it had handled by then, or to 0\n",
 		       plan->target->position, first);
 	return rc;
 }

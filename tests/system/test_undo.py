@@ -126,6 +126,9 @@ class UndoTest(FollowCase):
         follower.start()
         self.catch_up(follower)
         follower.stop()
+        too_late = ("--undo", "retention:Order", "--since", str(since + 1), "--data", self.path("too-late"))
+        output = annald("restore", follower.directory, *too_late)[1]
+        self.assertIn(f"restore with --undo retention:Order --since {since} ", output)
         output = self.restore(follower.directory, "--undo", "retention:Order", "--since", str(since))
         lost = 2 - len(self.data_of("Order-2"))
         self.assertEqual(re.findall(r"warning: versions (.*) were", output), [f"1 to {lost} of stream Order-2"])
