@@ -215,7 +215,8 @@ class RunbookTest(Case):
     def next_step(self):
         text, script = self.steps.pop(0)
         hosts = re.findall(r"\d", re.findall(r"On\s((?:`\w+`(?:,\s|\sand\s)?)+)", text)[-1])
-        return "".join(self.run_line(self.cluster[int(host)], line) for host in hosts for line in script.splitlines())
+        lines = script.replace("|\n", "|").splitlines()
+        return "".join(self.run_line(self.cluster[int(host)], line) for host in hosts for line in lines)
 
     @contextlib.contextmanager
     def application(self, rebuilds=False):

@@ -1,0 +1,130 @@
+"""Backups and restores."""
+
+import datetime
+import subprocess
+
+from runbook_case import DATA, PLACES, PRIMARY, WAIT_SECONDS, RunbookCase, follows
+
+CONTINUOUS = "backup-restore.md#Continuous backup"
+
+
+class BackupsTest(RunbookCase):
+    others = ("db4", "vault")
+
+    def backup_url(self):
+        return self.url(self.token("backup", "users 'read:*'"))
+
+    def await_backup(self, directory):
+        """Waits until the directory has everything that was written so far."""
+        head, state = self.annal("digest")[0]["position"], self.path("db1", f"{directory}/state")
+        self.until(lambda: state.exists() and int(state.read_text().split("\nlast ")[1].split()[0]) >= head)
+
+    def lose_the_cluster(self):
+        for host in PRIMARY:
+            self.machines.cut_power(host)
+        self.kill_application()
+        self.shell("db1", f"rm -r {DATA}")
+
+    def start_restored_cluster(self):
+        """Performs steps 2 and 3 of "Restore a cluster", and returns the restored orders."""
+        self.shell("db1", "systemctl start annald")
+        for node_id in (2, 3):
+            self.prepare_new_node(f"db{node_id}", node_id)
+            self.add_node(f"db{node_id}", node_id)
+        return self.amounts("Order")
+
+    @follows(
+        "backup-restore.md#Take a backup",
+        "backup-restore.md#Verify a backup",
+        "backup-restore.md#Scheduled backups",
+        "backup-restore.md#Seed a new node",
+        "backup-restore.md#Restore a cluster",
+    )
+    def test_back_up_seed_and_restore(self, take, verify, schedule, seed, restore):
+        self.start_all()
+        self.annal("cluster transfer 2")  # the page recommends backups on followers
+        before = self.acknowledged()
+        take.finish()
+        verify.step()
+        self.shell("vault", "annal verify orders.annal")
+        schedule.step()
+        self.path("db1", "/etc/annal/backup.env").write_text(
+            f"ANNAL_URL={self.url(self.token('nightly', 'operate'))}\n"
+        )
+        self.override("db1", "annal-backup", "EnvironmentFile=/etc/annal/backup.env")
+        schedule.finish()
+        self.assertEqual(len(list(self.path("db1", "/var/backups/annal").glob("*.annal"))), 3)
+
+        self.prepare_new_node("db4", 4)
+        self.shell("db1", "scp orders.annal db4:")
+        seed.finish(PLACES | {"FILE": "orders.annal"}, on=["db4"])
+        self.add_node("db4", 4)
+        self.await_orders()
+        self.shell("db4", "systemctl stop annald")
+        verify.finish(PLACES, on=["db4"])
+
+        self.lose_the_cluster()
+        restore.finish(PLACES | {"FILE": "/var/backups/annal/orders.annal"})
+        self.assertGreaterEqual(len(self.start_restored_cluster()), before)
+        self.start_application("--rebuild --resend")
+        self.check_totals()
+
+    @follows(CONTINUOUS, "backup-restore.md#Verify a directory", "backup-restore.md#Restore to a point in time")
+    def test_restore_to_a_point_in_time(self, continuous, verify, restore):
+        self.start_all()
+        leaked, self.variables["URL"] = self.token("leaked", "'read:*'"), self.backup_url()
+        url = {"ANNAL_URL": self.variables["URL"] + "&timeout_ms=60000"}
+        backup = self.spawn(
+            "db1", f"exec {continuous.take()[1]}", url, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL
+        )
+        self.addCleanup(backup.kill)
+        before = self.acknowledged()
+        self.await_backup("/var/backups/orders")
+        moment = datetime.datetime.now(datetime.UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
+        self.await_orders()
+        after = self.acknowledged()
+        self.annal("token revoke leaked")
+        self.stop_application()
+        backup.terminate()
+        self.assertEqual((errors := backup.communicate(timeout=WAIT_SECONDS)[1], backup.returncode), (errors, 0))
+        verify.finish()
+
+        self.lose_the_cluster()
+        restore.finish(PLACES | {"2026-01-31T09:14:00Z": moment})
+        self.assertIn(len(self.start_restored_cluster()), range(before, after))
+        self.annal(f"read Order-1 --url '{self.url(leaked)}'", code=1)
+        self.start_application("--rebuild --resend")
+        continuous.finish()
+        self.await_backup("/var/backups/annal-follow")
+        self.check_totals()
+
+    @follows(CONTINUOUS, "backup-restore.md#Undo a mistaken deletion")
+    def test_undo_a_deletion(self, continuous, undo):
+        self.start_all()
+        leaked, self.variables["URL"] = self.token("leaked", "'read:*'"), self.backup_url()
+        continuous.take()  # the command without systemd
+        continuous.finish()
+        self.annal("""append Cart-7 --type Added --data '{"amount":7}'""")
+        self.await_backup("/var/backups/annal-follow")
+        since = self.annal("digest")[0]["position"] + 1
+        self.annal("retention put --category Order --max-count 1 --yes")
+        self.annal("stream tombstone Cart-7 --yes")
+        self.await_orders()
+        self.assertEqual((len(self.amounts("Order")), self.amounts("Cart")), (3, []))
+        self.await_backup("/var/backups/annal-follow")
+
+        self.variables |= {"SINCE": str(since), "HANDLED": "0"}
+        self.assertEqual((undo.step() + self.errors).count("undo position"), 2)
+        self.stop_application()
+        self.shell("db1", "systemctl stop annal-backup-follow; annal token revoke leaked")
+        (host,), stop_backup = undo.take()
+        self.assertIn("$token-revoked", self.shell(host, stop_backup))
+        self.shell(host, "systemctl start annal-backup-follow")
+        self.await_backup("/var/backups/annal-follow")
+        self.assertEqual(self.shell(host, stop_backup), "")
+        undo.finish()
+        self.start_application("--rebuild")
+        self.assertEqual(self.amounts("Cart"), [7])
+        self.annal(f"read Order-1 --url '{self.url(leaked)}'", code=1)
+        self.check_totals()
+        self.shell("db1", "systemctl stop annal-backup-follow; annal verify /var/backups/annal-follow")

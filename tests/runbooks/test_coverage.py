@@ -1,0 +1,25 @@
+"""Every section of docs/operations that has commands is followed by a test, or is listed here with a reason."""
+
+import importlib
+import unittest
+from pathlib import Path
+
+from pages import SECTIONS
+from runbook_case import FOLLOWED
+
+NOT_FOLLOWED = {
+    "containers.md": "needs a container runtime; check-entry-points runs the files' commands in namespaces",
+    "deployment.md#Install with pip": "involves no cluster; check-packages installs the wheel",
+    "deployment.md#Run under systemd": "its commands are systemd's own; test_service checks the unit",
+    "deployment.md#Run a local cluster for development": "starts a cluster of its own; test_local checks the script",
+}
+
+
+class CoverageTest(unittest.TestCase):
+    def test_every_procedure_has_a_test_or_a_reason(self):
+        for path in Path(__file__).parent.glob("test_*.py"):
+            importlib.import_module(path.stem)
+        untested = {
+            page if (page := name.split("#")[0]) in NOT_FOLLOWED else name for name in SECTIONS.keys() - FOLLOWED
+        }
+        self.assertEqual(untested, set(NOT_FOLLOWED))

@@ -1,0 +1,106 @@
+"""Membership, restarts and maintenance. None of the application's calls may fail."""
+
+import os
+import re
+import shutil
+from pathlib import Path
+from types import SimpleNamespace
+
+from pages import ROOT
+from runbook_case import DATA, PLACES, PRIMARY, RunbookCase, follows
+
+# isort: split
+import test_last_write  # from tests/system
+
+
+class MembersTest(RunbookCase):
+    @follows(
+        "membership.md#Add a node",
+        "membership.md#Move a node to another machine",
+        "membership.md#Remove a node",
+        "membership.md#Change a node's address",
+    )
+    def test_add_move_remove_and_replace(self, add, move, remove, change_address):
+        self.start_all()
+        self.prepare_new_node("db4", 4)
+        self.shell("db4", "systemctl start annald")
+        add.step()
+        self.annal("cluster assign 4 standby")
+        add.finish()
+
+        self.annal("cluster transfer 3")
+        move.finish({"ID": 4})
+        self.assertNotEqual(self.status()["leader_id"], 3)
+        remove.finish()
+        self.shell("db3", "systemctl stop annald")
+        self.await_orders()
+
+        self.shell("db2", "sed -i '/-listen\\|-advertise/s/01$/02/' /etc/annal/annald.conf; systemctl restart annald")
+        self.until(lambda: "annal cluster move 2 db2:7102 db2:7002" in self.machines.log("db2"))
+        change_address.finish({"PEER_HOST:PORT": "db2:7102", "CLIENT_HOST:PORT": "db2:7002"})
+        self.annal("ready --node 2")
+
+        self.machines.cut_power("db4")
+        self.await_orders()
+        self.replace_node("db4", 4, 5)
+        self.check_totals(voters=(1, 2, 5))
+
+    @follows(
+        "upgrades.md#Hold the level to keep a rollback possible",
+        "upgrades.md#Rolling restart or upgrade",
+        "deployment.md#Change settings without a restart",
+        "deployment.md#Compact the database",
+    )
+    def test_upgrade_and_compact(self, hold, restart, reload, compact):
+        """A cluster held at the page's level stands in for the old release, which check-rollback runs."""
+        page = (ROOT / "docs" / "operations" / "upgrades.md").read_text("utf-8")
+        section, name, level = re.search(r"```ini\s+\[(\w+)\]\s+(\S+) = (\d+)", page).groups()
+        self.start_all(lambda host: self.configure(host, section, {name: level}))
+        self.assertIn(f'"level":{level},', hold.step())
+        self.restart_in_turn()
+        self.assertIn(f'"level":{level},', hold.step())
+        for host in PRIMARY:
+            self.configure(host, section, {name: None})
+        reload.finish(on=PRIMARY)
+        self.until(lambda: f'"level":{level},' not in self.shell("db1", "annal status"))
+
+        compact.step()
+        self.shell("db2", "systemctl stop annald")
+        compact.finish(on=["db2"])
+        restart.finish({"ID": 2}, on=["db2"])
+        self.check_totals()
+
+    @follows("troubleshooting.md#A node has diverged")
+    def test_a_diverged_leader(self, diverged):
+        mutant = shutil.copytree(Path(os.environ["ANNAL_BIN_DIR"], "mutant"), self.directory / "mutant")
+        self.override("db3", "annald", f"ExecStart={mutant}/annald --config /etc/annal/annald.conf")
+        self.start_all()
+        self.annal("cluster transfer 3")
+        self.annal("append MutantAdds-1 --type Wrong --expect 7", code=None)  # the node may exit before it responds
+        self.until(self.path("db3", f"{DATA}/diverged").exists)
+        self.shell("db3", f"systemctl stop annald; cp -a {DATA} copy; rm -r /etc/systemd")
+        self.replace_node("db3", 3, 4)
+        self.variables["PATH"] = f"{mutant}:{self.machines.environment['PATH']}"
+        differences = diverged.finish({"COPY": "copy"}, on=["db3"], code=1)
+        self.assertRegex(differences, "(?m)^< .*MutantAdds-1")
+        self.check_totals(voters=(1, 2, 4))
+
+    @follows("troubleshooting.md#A node withholds its vote")
+    def test_a_withheld_vote(self, withheld):
+        """The last write is corrupt on db1 and missing on db2, and db3 never returns."""
+        self.machines.environment["ANNAL_PACK_LOG"] = "no"  # so that the write can be found in the file
+        self.start_all()
+        self.annal("cluster transfer 3")
+        self.stop_application()
+        self.machines.cut_power("db2")
+        self.annal(f"append Last-1 --type Written --data {test_last_write.MARK.decode()}")
+        for host in ("db3", "db1"):
+            self.machines.cut_power(host)
+        test_last_write.LastWriteCase().corrupt(SimpleNamespace(data=self.path("db1", DATA)))
+        for host in ("db1", "db2"):
+            self.shell(host, "systemctl start annald")
+        self.until(lambda: "withholds its vote" in self.machines.log("db1"))
+        withheld.finish(PLACES)
+        self.start_application()
+        self.replace_node("db3", 3, 4)
+        self.check_totals(voters=(1, 2, 4))
