@@ -177,6 +177,10 @@ class RunbookCase(unittest.TestCase):
     def token(self, name, grants):
         return self.annal(f"token make {name} {grants}")[0]["token"]
 
+    def assert_rejected(self, url, reason):
+        self.assertEqual(self.annal(f"read Order-1 --url '{url}'", code=None), [])
+        self.assertIn(reason, self.errors)
+
     # ---- the cluster ----
 
     def deploy(self, edit=lambda host: None):
@@ -301,6 +305,7 @@ class RunbookCase(unittest.TestCase):
         (digest,) = self.annal("digest")
         for member in members:
             self.annal(f"ready --node {member['id']}")
-            url = re.sub(r"(?<=@)[^?]*", member["address"], self.url()) + "&follow=off&read_from=any"
+            url = re.sub(r"\w+:7001(,\w+:7001)*", member["address"], self.url())
+            url += f"{'&' if '?' in url else '?'}follow=off&read_from=any"
             (own,) = self.annal(f"digest --position {digest['position']} --url '{url}'")
             self.assertEqual(own["hash"], digest["hash"])

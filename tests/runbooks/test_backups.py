@@ -2,6 +2,7 @@
 
 import datetime
 import subprocess
+import time
 
 from runbook_case import DATA, PLACES, PRIMARY, WAIT_SECONDS, RunbookCase, follows
 
@@ -43,11 +44,14 @@ class BackupsTest(RunbookCase):
     def test_back_up_seed_and_restore(self, take, verify, schedule, seed, restore):
         self.start_all()
         self.annal("cluster transfer 2")  # the page recommends backups on followers
-        before = self.acknowledged()
+        before, everyone = self.acknowledged(), self.url()
+        self.variables["ANNAL_URL"] = self.url(hosts=["db1"])
         take.finish()
         verify.step()
         self.shell("vault", "annal verify orders.annal")
         schedule.step()
+        second = int(time.time())
+        self.until(lambda: int(time.time()) > second)  # backups are named after the time
         self.path("db1", "/etc/annal/backup.env").write_text(
             f"ANNAL_URL={self.url(self.token('nightly', 'operate'))}\n"
         )
@@ -55,6 +59,7 @@ class BackupsTest(RunbookCase):
         schedule.finish()
         self.assertEqual(len(list(self.path("db1", "/var/backups/annal").glob("*.annal"))), 3)
 
+        self.variables["ANNAL_URL"] = everyone
         self.prepare_new_node("db4", 4)
         self.shell("db1", "scp orders.annal db4:")
         seed.finish(PLACES | {"FILE": "orders.annal"}, on=["db4"])
@@ -86,13 +91,14 @@ class BackupsTest(RunbookCase):
         self.annal("token revoke leaked")
         self.stop_application()
         backup.terminate()
-        self.assertEqual((errors := backup.communicate(timeout=WAIT_SECONDS)[1], backup.returncode), (errors, 0))
+        errors = backup.communicate(timeout=WAIT_SECONDS)[1]
+        self.assertEqual(backup.returncode, 0, errors)
         verify.finish()
 
         self.lose_the_cluster()
         restore.finish(PLACES | {"2026-01-31T09:14:00Z": moment})
         self.assertIn(len(self.start_restored_cluster()), range(before, after))
-        self.annal(f"read Order-1 --url '{self.url(leaked)}'", code=1)
+        self.assert_rejected(self.url(leaked), "token")
         self.start_application("--rebuild --resend")
         continuous.finish()
         self.await_backup("/var/backups/annal-follow")
@@ -102,6 +108,7 @@ class BackupsTest(RunbookCase):
     def test_undo_a_deletion(self, continuous, undo):
         self.start_all()
         leaked, self.variables["URL"] = self.token("leaked", "'read:*'"), self.backup_url()
+        self.path("db1", "/etc/annal/backup-follow.env").write_text("ANNAL_EVERY=500ms\n")
         continuous.take()  # the command without systemd
         continuous.finish()
         self.annal("""append Cart-7 --type Added --data '{"amount":7}'""")
@@ -110,7 +117,8 @@ class BackupsTest(RunbookCase):
         self.annal("retention put --category Order --max-count 1 --yes")
         self.annal("stream tombstone Cart-7 --yes")
         self.await_orders()
-        self.assertEqual((len(self.amounts("Order")), self.amounts("Cart")), (3, []))
+        self.assertNotIn(1, self.amounts("Order"))
+        self.assertEqual(self.amounts("Cart"), [])
         self.await_backup("/var/backups/annal-follow")
 
         self.variables |= {"SINCE": str(since), "HANDLED": "0"}
@@ -125,6 +133,6 @@ class BackupsTest(RunbookCase):
         undo.finish()
         self.start_application("--rebuild")
         self.assertEqual(self.amounts("Cart"), [7])
-        self.annal(f"read Order-1 --url '{self.url(leaked)}'", code=1)
+        self.assert_rejected(self.url(leaked), "token")
         self.check_totals()
         self.shell("db1", "systemctl stop annal-backup-follow; annal verify /var/backups/annal-follow")

@@ -1,6 +1,6 @@
-"""Recovery from the loss of a majority. The application dies with the nodes, and is restarted as the pages say."""
+"""Recovery from lost nodes. The application dies with a majority, and is restarted as the pages say."""
 
-from runbook_case import CONFIG, PLACES, PRIMARY, RunbookCase, follows
+from runbook_case import CONFIG, DATA, PLACES, PRIMARY, RunbookCase, follows
 
 SECOND = ("dr1", "dr2", "dr3")
 
@@ -12,6 +12,14 @@ class DisastersTest(RunbookCase):
         for host in hosts:
             self.machines.cut_power(host)
         self.kill_application()
+
+    def test_a_node_replaces_itself(self):
+        self.start_all(lambda host: self.configure(host, "peer", {"auto-join": "yes"}))
+        self.machines.cut_power("db3")
+        self.shell("db3", f"rm -r {DATA}; systemctl start annald")
+        self.annal(f"ready --url '{self.url(hosts=['db3'])}&follow=off'")
+        (new_id,) = {member["id"] for member in self.status()["nodes"]} - {1, 2, 3}
+        self.check_totals(voters=(1, 2, new_id))
 
     @follows("disaster-recovery.md#Recover from a surviving node")
     def test_recover_from_a_surviving_node(self, recover):

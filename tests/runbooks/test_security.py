@@ -12,10 +12,6 @@ class SecurityTest(RunbookCase):
         self.stop_application()
         self.start_application(url=url)
 
-    def assert_rejected(self, url, reason):
-        self.assertEqual(self.annal(f"read Order-1 --url '{url}'", code=None), [])
-        self.assertIn(reason, self.errors)
-
     def change_keys(self, runbook):
         before = {host: self.machines.log(host).count(RELOADED) for host in PRIMARY}
         runbook.step()
@@ -75,7 +71,7 @@ class SecurityTest(RunbookCase):
         self.check_totals()
 
     @follows("upgrades.md#Upgrading from release 0.1", "tls.md#Enable TLS on a running cluster")
-    def test_enable_tls(self, compare_members, enable):
+    def test_enable_and_disable_tls(self, compare_members, enable):
         self.deploy(lambda host: self.configure(host, "security", {"cluster-key-file": None}))
         self.variables["ANNAL_URL"] = plain = "annal://db1:7001,db2:7001,db3:7001"
         self.start_application(url=plain)
@@ -88,4 +84,9 @@ class SecurityTest(RunbookCase):
         self.restart_in_turn(lambda host: self.configure(host, "security", {"allow-plain": None}))
         self.assertEqual(enable.finish(), "")
         self.assert_rejected(plain, "accepts only encrypted connections")
+
+        self.restart_in_turn(lambda host: self.configure(host, "security", {"allow-plain": "yes"}))
+        self.variables["ANNAL_URL"] = plain
+        self.restart_application(plain)
+        self.restart_in_turn(lambda host: self.configure(host, "security", dict.fromkeys(settings)))
         self.check_totals()
