@@ -197,6 +197,13 @@ static int decode(struct buffer *text, struct error *error)
 		status = error_set(
 			error, -EINVAL,
 			"invalid text encoding: the file ends in the middle of a character");
+	if (status != 0) {
+		int line = 1;
+
+		for (size_t i = 0; i < decoded.size; i++)
+			line += decoded.data[i] == '\n';
+		error_prefix(error, "line %d", line);
+	}
 	buffer_close(text);
 	*text = decoded;
 	return status;

@@ -326,7 +326,8 @@ static void a_bad_line_is_named(void **state)
 		{"[node]\nnode-id = x\ntimeout-ms\n", -EINVAL, ": line 2: node-id"},
 		{"[node]\nnode-id = x\ntimeout-ms = y\n", -EINVAL, ": line 2: node-id"},
 		{"[node]\n= 3\n", -ENOENT, ": line 2: unknown setting ''"},
-		{"\xff\xfe[", -EINVAL, ": the file ends in the middle of a character"},
+		{"\xff\xfe[", -EINVAL,
+		 ": line 1: invalid text encoding: the file ends in the middle"},
 	};
 
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
