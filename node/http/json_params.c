@@ -106,8 +106,11 @@ static bool write_number(struct writer *writer, struct span number)
 			mp_write_i64(writer->into, value);
 			return true;
 		}
-		if (*behind == '\0') /* as a double, it could be rounded into the valid range */
-			return refuse(writer, "a negative integer does not fit in 64 bits");
+		/* The nearest double is INT64_MIN, which is valid, so the next one below it is used. */
+		if (*behind == '\0' && strtod(text, NULL) == -0x1p63) {
+			mp_write_double(writer->into, -0x1.0000000000001p63);
+			return true;
+		}
 	} else {
 		unsigned long long value = strtoull(text, &behind, 10);
 

@@ -192,7 +192,6 @@ static void what_is_no_object_is_refused(void **state)
 		"{\"a\":\"\\ud800\"}",
 		"{\"data_base64\":\"A\"}",
 		"{\"data_base64\":7}",
-		"{\"a\":-9223372036854775809}",
 		"{\"data\":1,\"data_base64\":\"AAEC\"}",
 		"{\"metadata_base64\":\"AAEC\",\"metadata\":1}",
 		"{\"a\":\"\xff\"}",
@@ -209,6 +208,21 @@ static void what_is_no_object_is_refused(void **state)
 		assert_true(problem[0] != '\0');
 		buffer_close(&found);
 	}
+}
+
+static void an_integer_below_the_range_is_not_rounded_into_it(void **state)
+{
+	char problem[JSON_PARAMS_PROBLEM_BYTES] = "";
+	struct buffer found = {0};
+
+	(void)state;
+	assert_true(json_params_write(&found, span_of_string("{\"a\":-9223372036854775809}"), 14,
+				      problem));
+	MP_UNPACK(params, buffer_span(&found));
+
+	assert_int_equal(mp_get(params, "a")->type, MSGPACK_OBJECT_FLOAT64);
+	assert_true(mp_get(params, "a")->via.f64 < (double)INT64_MIN);
+	buffer_close(&found);
 }
 
 static void addresses_say_which_events(void **state)
@@ -261,6 +275,7 @@ int main(void)
 						tear_down),
 		cmocka_unit_test(params_are_what_they_say),
 		cmocka_unit_test(what_is_no_object_is_refused),
+		cmocka_unit_test(an_integer_below_the_range_is_not_rounded_into_it),
 		cmocka_unit_test(addresses_say_which_events),
 	};
 
