@@ -1,4 +1,5 @@
 /* Credentials that would leave the machine unencrypted are reported. No test opens a connection. */
+#include "base/assert.h"
 #include "client/c/annal.h"
 #include "tests/unit/unit.h"
 #include <stdio.h>
@@ -12,7 +13,7 @@ static const char *warning_of(const char *url)
 	FILE *file = tmpfile();
 	int saved = dup(STDERR_FILENO);
 
-	assert_non_null(file);
+	ASSERT(file != NULL && saved >= 0);
 	assert_int_equal(dup2(fileno(file), STDERR_FILENO), STDERR_FILENO);
 	struct annal_client *client = annal_client_new(url, NULL, 0);
 
