@@ -258,10 +258,13 @@ static bool all_seen(const struct totals *totals)
 	return all;
 }
 
-/* A nemesis that does not strike proves nothing, nor do clients that ask for little. */
+/*
+ * A nemesis that does not strike proves nothing, nor do clients that ask for little. Coverage is not required if the
+ * machine's speed decides how many seeds run.
+ */
 static bool faults_struck(const struct range *range, const struct totals *totals)
 {
-	if (totals->seeds < 100 || range->form.kinds != SIM_KINDS_ALL)
+	if (totals->seeds < 100 || range->form.kinds != SIM_KINDS_ALL || range->limit_seconds != 0)
 		return true;
 	bool all = all_seen(totals);
 

@@ -341,11 +341,11 @@ static void print_totals(const struct totals *totals, double seconds)
 	print_line("VIOLATIONS", totals->violations);
 }
 
-static bool all_methods_succeeded(const struct arguments *arguments, const struct totals *totals)
+static bool all_methods_succeeded(const struct totals *totals)
 {
 	bool all = true;
 
-	if (totals->runs < METHOD_RUNS || arguments->kinds != WHOLE_KINDS_DRAWN)
+	if (totals->runs < METHOD_RUNS)
 		return true;
 	for (unsigned i = 0; i < WHOLE_METHODS_MAX; i++) {
 		if (whole_changing_method(i) == NULL || totals->sum.succeeded[i] > 0)
@@ -358,8 +358,7 @@ static bool all_methods_succeeded(const struct arguments *arguments, const struc
 	return all;
 }
 
-/* Chosen kinds of faults are not all that there are. */
-static bool all_seen(const struct arguments *arguments, const struct totals *totals)
+static bool all_seen(const struct totals *totals)
 {
 	const struct os_counters *sum = &totals->sum.counters;
 	const struct {
@@ -371,7 +370,7 @@ static bool all_seen(const struct arguments *arguments, const struct totals *tot
 			{"names of files taken back", &sum->lost_names}};
 	bool all = true;
 
-	if (totals->runs < COVERAGE_RUNS || arguments->kinds != WHOLE_KINDS_DRAWN)
+	if (totals->runs < COVERAGE_RUNS)
 		return true;
 	for (unsigned i = 0; i < WHOLE_SEEN_COUNT; i++) {
 		if (totals->sum.seen[i] > 0)
@@ -392,6 +391,16 @@ static bool all_seen(const struct arguments *arguments, const struct totals *tot
 		all = false;
 	}
 	return all;
+}
+
+/* Coverage is not required with chosen kinds of faults, or if the machine's speed decides how many seeds run. */
+static bool is_covered(const struct arguments *arguments, const struct totals *totals)
+{
+	if (arguments->kinds != WHOLE_KINDS_DRAWN || arguments->limit_seconds != 0)
+		return true;
+	bool seen = all_seen(totals);
+
+	return all_methods_succeeded(totals) && seen;
 }
 
 /* Runs that are the same each time find nothing new. The first seed is printed, so that all of it can be run again. */
@@ -471,8 +480,5 @@ int main(int argc, char **argv)
 	}
 	if (arguments.expect_violation)
 		return totals.violations > 0 ? 0 : 1;
-	bool covered = all_seen(&arguments, &totals);
-
-	covered &= all_methods_succeeded(&arguments, &totals);
-	return totals.violations == 0 && covered ? 0 : 1;
+	return is_covered(&arguments, &totals) && totals.violations == 0 ? 0 : 1;
 }
