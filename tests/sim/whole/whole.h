@@ -293,6 +293,7 @@ void whole_raft_trace(void); /* where each node is */
 bool whole_raft_was_removed(const struct whole_node *node);
 bool whole_raft_was_member(const struct whole_node *node);  /* it may still be */
 bool whole_raft_votes_again(const struct whole_node *node); /* under a random ID */
+bool whole_raft_logs_itself(const struct whole_node *node); /* its own log names it as a member */
 unsigned whole_raft_voters(void);
 
 /* ---- whole_garbage.c, whole_scrub.c ---- */
@@ -443,6 +444,7 @@ void whole_join_lose_disk(
 bool whole_join_is_over(void);
 /* Returns whether the planned fault could not strike any more if this node were replaced. */
 bool whole_join_needs(const struct whole_node *node);
+void whole_join_start(struct whole_node *node);
 void whole_join_look(struct whole_node *node); /* on the node's loop */
 
 /* ---- whole_rot.c: a flipped bit in a power cut ---- */

@@ -81,6 +81,15 @@ bool whole_join_is_over(void)
 	return true;
 }
 
+/* A node whose log names it has joined. After a restart it replays that log, and may lag like any other member. */
+void whole_join_start(struct whole_node *node)
+{
+	bool has_lost_id = node->rejoins && node->id == node->process->number;
+
+	if (!has_lost_id && whole_raft_logs_itself(node))
+		node->head_to_join = 0;
+}
+
 static bool is_ready(struct node *node)
 {
 	struct buffer text = {0};

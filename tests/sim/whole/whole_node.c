@@ -174,6 +174,7 @@ void whole_node_start(struct whole_node *node)
 	node->node = NULL;
 	node->stopping = node->serving = false;
 	node->removed = 0;
+	whole_join_start(node);
 	os_process_start(node->process, run_node, node);
 }
 

@@ -502,6 +502,17 @@ bool whole_raft_votes_again(const struct whole_node *node)
 	       (agreed.members.members.voters >> member_on(node) & 1);
 }
 
+bool whole_raft_logs_itself(const struct whole_node *node)
+{
+	const struct log *log = &logs[member_on(node)];
+
+	if (log->changes_count == 0)
+		return false;
+	const struct members *members = &change_at(log, log->submitted)->members;
+
+	return (members->voters | members->standbys | members->spares) >> member_on(node) & 1;
+}
+
 unsigned whole_raft_voters(void)
 {
 	return (unsigned)__builtin_popcount(agreed.members.members.voters);
