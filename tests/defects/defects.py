@@ -8,6 +8,7 @@ Exit codes: 0 all were found, 1 not.
 """
 
 import argparse
+import functools
 import os
 import re
 import shlex
@@ -148,6 +149,7 @@ def plant(folder: Path, defects: list[Defect]) -> list[str]:
 class Search:
     name: str
     text: str
+    mutation: list[str]  # the arguments that enable the mutant
     arguments: list[str]
 
 
@@ -159,32 +161,35 @@ def searches_for_rows(path: Path, runs: int) -> list[Search]:
             continue
         seeds, _, form = line.partition("|")
         row, nodes, seed = seeds.split()[:3]
-        arguments = ["--rows", f"all-{row}", "--nodes", nodes, *shlex.split(form)]
-        arguments += ["--seeds", f"{seed}-{int(seed) + runs}"]
-        searches.append(Search(f"row {row}", f"the guard without it, from seed {seed} on", arguments))
+        arguments = ["--nodes", nodes, *shlex.split(form), "--seeds", f"{seed}-{int(seed) + runs}"]
+        searches.append(Search(f"row {row}", "the guard without it", ["--rows", f"all-{row}"], arguments))
     return searches
 
 
+@functools.cache
+def simulate(program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [program, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+    )
+
+
 def find(program: str, search: Search) -> tuple[bool, str]:
-    """Whether a seed failed, and the line of the table."""
-    command = [program, "--jobs", "1", "--expect-violation", *search.arguments]
-    output = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
-    seed = re.search(r"^seed .*", output, re.MULTILINE)
+    """Returns whether a seed fails with the mutant and passes without it, and the line of the table."""
+    output = simulate(program, "--jobs", "1", "--expect-violation", *search.mutation, *search.arguments).stdout
+    failure = re.search(r"^seed (\d+), (\d+) nodes: (.*)", output, re.MULTILINE)
     runs = re.search(r"^runs *(\d+)", output, re.MULTILINE)
-    if seed is None or runs is None:
-        return False, f"| {search.name} | {search.text} | **not found** | |"
-    message = seed[0].split("nodes: ", 1)[-1]
+    if failure is None or runs is None:
+        return False, f"| {search.name} | {search.text} | **not found** | | |"
+    seed, nodes, message = failure.groups()
+    if simulate(program, *search.arguments, "--one", seed, "--nodes", nodes).returncode != 0:
+        return False, f"| {search.name} | {search.text} | **not found** | {seed} | the seed also fails without it |"
     if len(message) > MESSAGE_CHARACTERS:
         message = message[: MESSAGE_CHARACTERS - 1] + "…"
-    return True, f"| {search.name} | {search.text} | {runs[1]} | {message} |"
+    return True, f"| {search.name} | {search.text} | {runs[1]} | {seed} | {message} |"
 
 
-def find_all(program: str, clean: str, searches: list[Search], jobs: int) -> bool:
-    done = subprocess.run([program, "--seeds", clean], stdout=subprocess.DEVNULL, check=False)
-    if done.returncode != 0:
-        print(f"without a defect, {program} does not pass seeds {clean}: one would prove nothing", file=sys.stderr)
-        return False
-    print("| planted | what it does | runs | what was seen |\n|---|---|---|---|", flush=True)
+def find_all(program: str, searches: list[Search], jobs: int) -> bool:
+    print("| planted | what it does | runs | seed | what was seen |\n|---|---|---|---|---|", flush=True)
     found = 0
     with ThreadPoolExecutor(jobs) as pool:
         for was_found, line in pool.map(lambda search: find(program, search), searches):
@@ -206,7 +211,6 @@ def arguments_of() -> argparse.Namespace:
     finds = commands.add_parser("find", help="run a simulator with one defect after the other until it fails")
     finds.add_argument("table", choices=TABLES)
     finds.add_argument("program", help="the simulator, built from the copies")
-    finds.add_argument("--clean", required=True, metavar="FIRST-LAST", help="seeds that pass without a defect")
     finds.add_argument("--seeds", required=True, metavar="FIRST-LAST", help="where each defect must be found")
     finds.add_argument("--rows", type=Path, help="regressions: leave out the rows of the guard, too")
     finds.add_argument("--runs", type=int, default=200, help="for each row (200)")
@@ -217,7 +221,7 @@ def arguments_of() -> argparse.Namespace:
 
 def searches_of(arguments: argparse.Namespace) -> list[Search]:
     searches = [
-        Search(defect.name, defect.text, ["--defect", defect.name, "--seeds", arguments.seeds, *defect.arguments])
+        Search(defect.name, defect.text, ["--defect", defect.name], ["--seeds", arguments.seeds, *defect.arguments])
         for defect in read_table(arguments.table)
     ]
     if arguments.rows:
@@ -228,7 +232,7 @@ def searches_of(arguments: argparse.Namespace) -> list[Search]:
 def main() -> int:
     arguments = arguments_of()
     if arguments.command == "find":
-        return 0 if find_all(arguments.program, arguments.clean, searches_of(arguments), arguments.jobs) else 1
+        return 0 if find_all(arguments.program, searches_of(arguments), arguments.jobs) else 1
     defects = [defect for table in TABLES for defect in read_table(table)]
     problems = plant_all(defects)[1] if arguments.command == "check" else plant(arguments.folder, defects)
     for problem in problems:

@@ -21,8 +21,8 @@ endef
 .PHONY: sim-mutants sim-whole-mutants
 sim-mutants:
 	$(call build_with_defects,sim)
-	@$(DEFECTS_FOUND) sim $(DEFECTS_BUILD)/sim --clean 10001-10050 --rows tests/sim/regressions --runs $(MUTANT_RUNS) \
+	@$(DEFECTS_FOUND) sim $(DEFECTS_BUILD)/sim --rows tests/sim/regressions --runs $(MUTANT_RUNS) \
 	    --seeds 10001-$$((10000 + $(MUTANT_RUNS) / 2)) $(ARGS)
 sim-whole-mutants:
 	$(call build_with_defects,sim-whole)
-	@$(DEFECTS_FOUND) sim-whole $(DEFECTS_BUILD)/sim-whole --clean 1-10 --seeds 1-$(WHOLE_MUTANT_RUNS) $(ARGS)
+	@$(DEFECTS_FOUND) sim-whole $(DEFECTS_BUILD)/sim-whole --seeds 1-$(WHOLE_MUTANT_RUNS) $(ARGS)
