@@ -42,13 +42,15 @@ LINK     = $(CC) -pthread $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-L%/lib) $(LDFLAGS)
 # Without this, make tries its built-in rules on every source, header and dependency file, which takes half a second.
 .SUFFIXES:
 
-# ---- libraft: what the guard reads is in 0.15.0 alone. Debian 12 has it; elsewhere it is fetched and linked statically ----
-# Later versions define a number. `make LIBRAFT=` takes the system's, whatever it is.
-LIBRAFT := $(if $(shell grep -sL RAFT_VERSION_NUMBER \
-           $(firstword $(wildcard /usr/local/include/raft.h /usr/include/raft.h) none)),,build/libraft)
+# ---- libraft: the guard reads structures of 0.15.0. A package with a recorded checksum is linked statically ----
+# Debian 12's own copy serves for development. Later versions define a number. `make LIBRAFT=` takes the system's in any case.
+LIBRAFT := $(if $(LIBRAFT_FILE)$(LIBRAFT_URL),build/libraft,$(if $(shell grep -sL RAFT_VERSION_NUMBER \
+           $(firstword $(wildcard /usr/local/include/raft.h /usr/include/raft.h) none)),,build/libraft))
 LIBRAFT_READY := $(LIBRAFT:%=%/include/raft.h)
-$(LIBRAFT_READY):
-	@cluster/fetch-libraft.sh $(LIBRAFT)
+# Packages always contain the checked archive.
+PINNED_LIBRAFT := build/libraft/include/raft.h
+$(sort $(LIBRAFT_READY) $(PINNED_LIBRAFT)):
+	@cluster/fetch-libraft.sh $(@:%/include/raft.h=%)
 libraft: $(LIBRAFT_READY)
 	@:
 .PHONY: libraft
@@ -197,7 +199,7 @@ all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 # supplies the address of the Debian mirror from which libraft is fetched.
 DEBIAN_13      := $(shell . $(OS_RELEASE) 2>/dev/null && [ "$$ID" = debian ] && [ "$${VERSION_ID:-13}" -ge 13 ] && echo yes)
 PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape node-preact libc6-dev libuv1-dev liblmdb-dev libxxhash-dev \
-                  libjansson-dev liblz4-dev libmd-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring \
+                  libjansson-dev liblz4-dev libmd-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring xz-utils \
                   libnghttp2-dev libpcre2-dev libnanopb-dev nanopb \
                   $(if $(DEBIAN_13),libllhttp-dev libmsgpack-c-dev,libhttp-parser-dev libmsgpack-dev) \
                   $(shell grep -qs '^VERSION_CODENAME=bookworm' $(OS_RELEASE) && echo libraft-dev) \
@@ -290,20 +292,27 @@ install: all
 PACKAGES_OF_PACKAGES := build-essential debhelper dpkg-dev
 deb: deps-build
 	@cluster/install-packages.sh $(PACKAGES_OF_PACKAGES)
+	@$(MAKE) --no-print-directory $(PINNED_LIBRAFT)
 	@cluster/packaging/deb.sh $(subst -dev,~dev$(shell git rev-list --count HEAD 2>/dev/null),$(VERSION)) build/packages
 # Every library goes into the programs but what each Linux has.
 INSIDE = -Wl,-Bstatic $(patsubst -luv,-luv_a,$(1)) -Wl,-Bdynamic
 TAR_IN := build/packages/linked
+$(TAR_IN)/annald: $(B)/node/main.o $(B)/version.o $(WITH_node) | $(PINNED_LIBRAFT)
+	@mkdir -p $(@D)
+	@$(LINK) -o $@ $^ $(call INSIDE,$(LIBS_node:-lraft=build/libraft/lib/libraft.a))
+$(TAR_IN)/annal: $(B)/client/tool/main.o $(B)/version.o $(WITH_client)
+	@mkdir -p $(@D)
+	@$(LINK) -o $@ $^ $(call INSIDE,$(LIBS_client)) -lm
+linked-programs: $(TAR_IN)/annald $(TAR_IN)/annal
+	@:
 tarball: deps-build
 	@cluster/install-packages.sh $(PACKAGES_OF_PACKAGES)
-	@mkdir -p $(TAR_IN)
-	@$(MAKE) --no-print-directory ANNALD=$(TAR_IN)/annald ANNAL=$(TAR_IN)/annal LIBS_node="$(call INSIDE,$(LIBS_node))" \
-	    LIBS_client="$(call INSIDE,$(LIBS_client))" $(TAR_IN)/annald $(TAR_IN)/annal
+	@$(MAKE) --no-print-directory linked-programs
 	@cluster/packaging/tarball.sh $(VERSION) $(TAR_IN) build/packages
 wheel: tarball
 	@cluster/install-packages.sh python3
 	@/usr/bin/python3 cluster/packaging/build_wheel.py build/packages/annal-$(VERSION)-$$(uname -m)-linux.tar.gz build/packages
-.PHONY: deb tarball wheel
+.PHONY: deb linked-programs tarball wheel
 
 # ---- for contributors ----
 docs: $(ANNALD) $(ANNAL)

@@ -1,13 +1,17 @@
 #!/bin/sh
-# Downloads Debian 12's libraft 0.15.0 into a directory, for systems that have another version or none.
-# apt uses private package lists and checks Debian's signature. This needs no root and does not change the system.
+# Unpacks Debian 12's build of libraft 0.15.0 into a directory. The package must have the SHA-256 that this script records.
+# This needs no root and does not change the system.
 #
 # usage: cluster/fetch-libraft.sh DIRECTORY     creates DIRECTORY/include/raft.h and DIRECTORY/lib/libraft.a
-# DEBIAN_MIRROR=URL: the mirror to use instead of the one that cluster/debian-mirror.sh finds.
+# The package comes from the first of these sources:
+#   LIBRAFT_FILE=FILE     a local copy; no other source is tried then
+#   apt                   from DEBIAN_MIRROR=URL, or from the mirror that cluster/debian-mirror.sh finds
+#   LIBRAFT_URL=URL       a copy that curl downloads
+# LIBRAFT_SHA256=SUM replaces the recorded checksum, for example on another CPU.
 # Exit codes: 0 success, 1 failure, with the reason on stderr.
 set -eu
 
-readonly SUITE=bookworm VERSION=0.15.0
+readonly SUITE=bookworm VERSION=0.15.0-1 KEYRING=/usr/share/keyrings/debian-archive-keyring.gpg
 
 die() {
 	echo "libraft: $1" >&2
@@ -15,50 +19,69 @@ die() {
 }
 
 if [ $# -ne 1 ] || [ "$1" = --help ]; then
-	sed -n '2,7s/^# \{0,1\}//p' "$0"
+	sed -n '2,11s/^# \{0,1\}//p' "$0"
 	exit 0
 fi
 
-for program in apt-get dpkg-deb; do
-	command -v "$program" >/dev/null ||
-		die "version $VERSION comes from Debian $SUITE, and this system has no $program.
-Build annal on Debian or Ubuntu, or install libraft $VERSION with its header yourself"
-done
+case $(uname -m) in
+x86_64) architecture=amd64 sum=d0883ccee61281e1f406dcef1a6a296d6bd80f81abd725d24c704d7950ed4fcc ;;
+aarch64) architecture=arm64 sum=f9e6468465f90365b1039ea780ac4cd4705db83d708b58006afba1c9d4b4d305 ;;
+*) architecture=$(dpkg --print-architecture 2>/dev/null || uname -m) sum='' ;;
+esac
+sum=${LIBRAFT_SHA256:-$sum}
+name=libraft-dev_${VERSION}_$architecture.deb
+[ -n "$sum" ] || die "no checksum is recorded for $name; set LIBRAFT_SHA256"
 
-keyring=/usr/share/keyrings/debian-archive-keyring.gpg
-[ -r "$keyring" ] || die "$keyring is missing; it is needed to check Debian's signature.
-As root: apt-get install debian-archive-keyring"
-
-mirror=$("$(dirname "$0")/debian-mirror.sh")
-[ -n "$mirror" ] || die "version $VERSION comes from Debian $SUITE, but this system knows no Debian mirror.
-Run make deps-build, or specify a mirror: DEBIAN_MIRROR=http://HOST/debian make"
-
-folder=$1
-work=$folder.new
-rm -rf "$work"
-mkdir -p "$work/lists/partial" "$work/cache/archives/partial" "$work/package"
-work=$(cd "$work" && pwd)
+directory=$1
+work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-echo "deb [signed-by=$keyring] $mirror $SUITE main" >"$work/sources"
 
-# As root apt would else download as a user who may not write here.
-apt() {
+# verify SOURCE: checks the package in $work.
+verify() {
+	found=$(sha256sum <"$work/$name" | cut -d' ' -f1)
+	[ "$found" != "$sum" ] || return 0
+	echo "libraft: the package from $1 has SHA-256 $found; expected $sum" >&2
+	return 1
+}
+
+# Uses private package lists. As root, apt would otherwise download as a user who may not write here.
+private_apt() {
 	apt-get -qq -o Dir::Etc::sourcelist="$work/sources" -o Dir::Etc::sourceparts=/dev/null \
 		-o Dir::Etc::preferences=/dev/null -o Dir::Etc::preferencesparts=/dev/null \
 		-o Dir::State::lists="$work/lists" -o Dir::Cache="$work/cache" \
 		-o APT::Sandbox::User="$(id -un)" -o APT::Update::Error-Mode=any \
-		-o Acquire::Languages=none "$@"
+		-o Acquire::Languages=none "$@" >&2
 }
 
-echo "  FETCH libraft $VERSION from Debian $SUITE into $folder"
-if ! (cd "$work" && apt update && apt download "libraft-dev=$VERSION*") >"$work/log" 2>&1; then
-	cat "$work/log" >&2
-	die "cannot download version $VERSION from $mirror: check the network connection.
-If the mirror no longer has $SUITE, specify an archive mirror: DEBIAN_MIRROR=http://HOST/debian make"
+from_apt() {
+	mirror=$("$(dirname "$0")/debian-mirror.sh")
+	if ! command -v apt-get >/dev/null || [ ! -r "$KEYRING" ] || [ -z "$mirror" ]; then
+		echo "libraft: this system lacks apt-get, debian-archive-keyring or a Debian mirror" >&2
+		return 1
+	fi
+	mkdir -p "$work/lists/partial" "$work/cache/archives/partial"
+	echo "deb [signed-by=$KEYRING] $mirror $SUITE main" >"$work/sources"
+	(cd "$work" && private_apt update && private_apt download "libraft-dev=$VERSION") && verify "$mirror"
+}
+
+from_url() {
+	[ -n "${LIBRAFT_URL-}" ] && curl --fail --silent --show-error --location --output "$work/$name" "$LIBRAFT_URL" &&
+		verify LIBRAFT_URL
+}
+
+echo "  FETCH $name into $directory"
+if [ -n "${LIBRAFT_FILE-}" ]; then
+	{ cp "$LIBRAFT_FILE" "$work/$name" && verify "$LIBRAFT_FILE"; } || die "LIBRAFT_FILE must be a copy of $name"
+else
+	from_apt || from_url || die "cannot download $name. Check the network connection, or name a source:
+  make LIBRAFT_FILE=FILE, make LIBRAFT_URL=URL, or make DEBIAN_MIRROR=http://HOST/debian (a mirror that has $SUITE)"
 fi
-dpkg-deb -x "$work"/libraft-dev_*.deb "$work/package"
-rm -rf "$folder"
-mkdir -p "$folder/lib"
-mv "$work/package/usr/include" "$folder/include"
-mv "$work"/package/usr/lib/*/libraft.a "$folder/lib"
-mv "$work/package/usr/share/doc/libraft-dev/copyright" "$folder/"
+
+(cd "$work" && ar x "$name" data.tar.xz && tar --no-same-owner -xf data.tar.xz) || die "cannot unpack $name; install ar, tar and xz"
+mkdir -p "$directory/lib" "$directory/include"
+cp "$work"/usr/lib/*/libraft.a "$directory/lib"
+cp "$work/$name" "$work/usr/share/doc/libraft-dev/copyright" "$directory"
+cp -R "$work/usr/include/raft" "$directory/include"
+# The Makefile takes this header as the sign that the directory is complete.
+cp "$work/usr/include/raft.h" "$directory/include/raft.h.new"
+mv "$directory/include/raft.h.new" "$directory/include/raft.h"

@@ -13,6 +13,7 @@ mkdir -p "$tree"
 git ls-files --cached --others --exclude-standard -z | xargs -0 cp --parents -t "$tree" 2>/dev/null ||
 	[ -f "$tree/Makefile" ]
 cp -r cluster/packaging/debian "$tree/debian"
+cp -r --parents build/libraft "$tree"
 commit=$(git rev-parse --short=7 HEAD 2>/dev/null || echo unknown)
 cat >"$tree/debian/changelog" <<END
 annal ($version) unstable; urgency=medium

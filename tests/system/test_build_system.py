@@ -1,5 +1,6 @@
 """What `make` does on other systems, which are simulated by os-release files and mock programs."""
 
+import hashlib
 import os
 import subprocess
 import tempfile
@@ -10,6 +11,7 @@ from cluster import ROOT
 
 UBUNTU = 'ID=ubuntu\nID_LIKE=debian\nVERSION_ID="24.04"\nVERSION_CODENAME=noble\nUBUNTU_CODENAME=noble\n'
 MIRROR = "http://mirror.invalid/debian"
+LIBRAFT_PACKAGE = "libraft-dev_0.15.0-1_amd64.deb"
 
 
 class BuildSystemTest(unittest.TestCase):
@@ -70,24 +72,57 @@ class BuildSystemTest(unittest.TestCase):
         self.assertEqual(self.make("ID=fedora", "help").returncode, 0)
         self.assertEqual(self.make("ID=fedora", "ANY_SYSTEM=yes", "--dry-run", "nginx").returncode, 0)
 
+    def make_package(self):
+        """Builds a small package that is laid out like libraft's. Returns its path and its checksum."""
+        for name in ("include/raft.h", "include/raft/uv.h", "lib/any/libraft.a", "share/doc/libraft-dev/copyright"):
+            (self.work / "usr" / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.work / "usr" / name).write_text(name)
+        subprocess.run("tar -cJf data.tar.xz usr && ar qc copy.deb data.tar.xz", shell=True, cwd=self.work, check=True)
+        package = self.work / "copy.deb"
+        return package, hashlib.sha256(package.read_bytes()).hexdigest()
+
+    def fetch_libraft(self, *variables):
+        """Returns make's error output, or None if the library has arrived."""
+        target = Path(tempfile.mkdtemp(dir=self.work))
+        result = self.make(UBUNTU, f"LIBRAFT={target}", *variables, "libraft")
+        if result.returncode != 0:
+            self.assertEqual(list(target.iterdir()), [])
+            return result.stderr
+        self.assertEqual((target / "lib" / "libraft.a").read_text(), "lib/any/libraft.a")
+        return None
+
+    def test_libraft_comes_from_a_file_or_a_url_without_a_mirror(self):
+        package, checksum = self.make_package()
+        self.mock("apt-get", "exit 100")
+        self.mock("debootstrap", "")
+        for mirror in ("DEBIAN_MIRROR=", f"DEBIAN_MIRROR={MIRROR}"):
+            self.assertIn("LIBRAFT_FILE", self.fetch_libraft(mirror))
+            for source in (f"LIBRAFT_FILE={package}", f"LIBRAFT_URL={package.as_uri()}"):
+                self.assertIsNone(self.fetch_libraft(mirror, source, f"LIBRAFT_SHA256={checksum}"))
+
+    def test_libraft_with_a_wrong_checksum_is_rejected_from_every_source(self):
+        package, checksum = self.make_package()
+        self.mock("debootstrap", "")
+        self.mock("apt-get", f'case "$*" in *download*) cp {package} {LIBRAFT_PACKAGE} ;; esac')
+        for source in (f"LIBRAFT_FILE={package}", f"DEBIAN_MIRROR={MIRROR}"):
+            self.assertIn(checksum, self.fetch_libraft(source))
+        self.mock("apt-get", "exit 100")
+        self.assertIn(checksum, self.fetch_libraft(f"LIBRAFT_URL={package.as_uri()}"))
+
     def test_ubuntu_fetches_libraft_from_debootstraps_mirror_without_a_variable(self):
+        package, checksum = self.make_package()
         self.mock("id", "echo 0")
         self.mock("dpkg-query", "exit 1")
-        self.mock(
-            "dpkg-deb",
-            'mkdir -p "$3/usr/include" "$3/usr/lib/any" "$3/usr/share/doc/libraft-dev"; cd "$3/usr"\n'
-            "touch include/raft.h lib/any/libraft.a share/doc/libraft-dev/copyright",
-        )
         self.mock(
             "apt-get",
             f"""case "$*" in
             indextargets*) echo Ubuntu http://mirror.invalid/ubuntu ;;
             install*debootstrap*) echo 'DEF_MIRROR="{MIRROR}"' >>{self.work}/debootstrap ;;
-            *download*) cp sources {self.work}/sources ;;
+            *download*) cp sources {self.work}/sources; cp {package} {LIBRAFT_PACKAGE} ;;
             esac""",
         )
         self.mock("debootstrap", "")
-        result = self.make(UBUNTU, f"LIBRAFT={self.work}/libraft", "deps-build")
+        result = self.make(UBUNTU, f"LIBRAFT={self.work}/libraft", f"LIBRAFT_SHA256={checksum}", "deps-build")
         self.assertEqual(result.returncode, 0, result.stderr)
         self.assertIn(f"] {MIRROR} bookworm main", (self.work / "sources").read_text())
         self.assertTrue((self.work / "libraft" / "lib" / "libraft.a").exists())
