@@ -51,6 +51,8 @@ LIBRAFT_READY := $(LIBRAFT:%=%/include/raft.h)
 PINNED_LIBRAFT := build/libraft/include/raft.h
 $(sort $(LIBRAFT_READY) $(PINNED_LIBRAFT)):
 	@cluster/fetch-libraft.sh $(@:%/include/raft.h=%)
+# A directory without the package is from a build that did not check it.
+$(PINNED_LIBRAFT): $(if $(wildcard build/libraft/*.deb),,always)
 libraft: $(LIBRAFT_READY)
 	@:
 .PHONY: libraft
@@ -312,7 +314,18 @@ tarball: deps-build
 wheel: tarball
 	@cluster/install-packages.sh python3
 	@/usr/bin/python3 cluster/packaging/build_wheel.py build/packages/annal-$(VERSION)-$$(uname -m)-linux.tar.gz build/packages
-.PHONY: deb linked-programs tarball wheel
+# The image contains the tarball's programs and this system's glibc and OpenSSL, so it needs no base image.
+CONTAINER_ENGINE ?= podman
+IMAGE            := localhost/annal
+image-files: deps-build
+	@$(MAKE) --no-print-directory -j2 linked-programs
+	@cluster/packaging/image.sh $(TAR_IN) build/image
+image: image-files
+	@command -v $(CONTAINER_ENGINE) >/dev/null || cluster/install-packages.sh podman
+	@BUILDAH_FORMAT=docker $(CONTAINER_ENGINE) build --quiet --build-context build=$(abspath build) \
+	    --file cluster/packaging/containers/Containerfile --tag $(IMAGE):$(VERSION) --tag $(IMAGE):latest cluster/packaging/containers
+	@echo $(IMAGE):$(VERSION)
+.PHONY: deb linked-programs tarball wheel image-files image
 
 # ---- for contributors ----
 docs: $(ANNALD) $(ANNAL)
@@ -335,6 +348,7 @@ define HELP
   make demo               start three nodes, kill the leader, and lose nothing
   make install            install programs and library (PREFIX=/usr/local)
   make deb|tarball|wheel  build a package in build/packages
+  make image              build the container image localhost/annal
 
 Test (docs/internals/testing.md lists every suite)
   make check              lint, unit and system tests: about 12 minutes

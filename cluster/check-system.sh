@@ -25,7 +25,8 @@ if [ $support = no ]; then
 	cat >&2 <<END
 annal cannot be built on $PRETTY_NAME. The build requires Debian 12 or 13, or Ubuntu 24.04. Alternatives:
   - Build and run the container image:
-      docker build -f cluster/packaging/containers/Containerfile -t annal . && docker run -p 127.0.0.1:7001:7001 annal
+      docker build -f cluster/packaging/containers/Containerfile -t localhost/annal . &&
+      docker run -p 127.0.0.1:7001:7001 localhost/annal
   - Run \`make wheel\` or \`make tarball\` on Debian 12, for example in a container or a virtual machine.
     Both results run without a compiler on x86-64 Linux with glibc 2.34 or later.
   - To connect to an existing cluster, install only a client: pip install ./client/python

@@ -1,11 +1,24 @@
 #!/bin/sh
 # Prints the license notices of the third-party code inside the programs: libraft, msgpack-c, libmd, nanopb, the web UI's
-# JavaScript libraries, and any further libraries that the caller links statically.
-# usage: cluster/packaging/notices.sh [PACKAGE...]      Debian development packages of those further libraries
+# JavaScript libraries, and any further Debian packages that the caller includes.
+# usage: cluster/packaging/notices.sh [--versions] [--static] [PACKAGE...]
+#   --versions   prints only each package's name and version
+#   --static     adds the libraries that the tarball's programs link statically
 set -eu
 cd -P "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+
+versions=
+if [ "${1-}" = --versions ]; then
+	versions=yes
+	shift
+fi
+if [ "${1-}" = --static ]; then
+	shift
+	set -- libuv1-dev libllhttp-dev libnghttp2-dev libpcre2-dev liblmdb-dev liblz4-dev libjansson-dev libxxhash-dev \
+		libzstd-dev zlib1g-dev "$@"
+fi
 
 # The bundler knows which libraries the web UI imports, directly or not.
 NODE_PATH=/usr/share/nodejs esbuild node/http/page/src/main.tsx --bundle --main-fields=module,main --log-level=error \
@@ -18,6 +31,14 @@ for package in libraft-dev libmsgpack-c-dev libmd-dev libnanopb-dev "$@" $web_pa
 	libmsgpack-c-dev) [ -e "/usr/share/doc/$package/copyright" ] || package=libmsgpack-dev ;;
 	libllhttp-dev) [ -e "/usr/share/doc/$package/copyright" ] || package=libhttp-parser-dev ;;
 	esac
+	if [ -n "$versions" ]; then
+		case $package in
+		libraft-dev) version=$(dpkg-deb --field build/libraft/libraft-dev_*.deb Version) ;;
+		*) version=$(dpkg-query --show --showformat '${Version}\n' "$package") ;;
+		esac
+		echo "${package%-dev} $version" | head -n 1
+		continue
+	fi
 	text=/usr/share/doc/$package/copyright
 	[ "$package" = libraft-dev ] && [ -e build/libraft/copyright ] && text=build/libraft/copyright
 	printf '==== %s ====\n\n' "${package%-dev}"
@@ -25,6 +46,7 @@ for package in libraft-dev libmsgpack-c-dev libmd-dev libnanopb-dev "$@" $web_pa
 	echo
 done >"$work/notices"
 cat "$work/notices"
+[ -z "$versions" ] || exit 0
 
 # Debian's notices refer to common licenses by path. The LGPL version 3 of libraft also incorporates the GPL.
 {

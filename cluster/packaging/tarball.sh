@@ -16,7 +16,7 @@ cp cluster/packaging/tarball.md "$tree/README.md"
 for unit in annald.service annal-backup.service annal-backup.timer annal-backup-follow.service; do
 	sed 's|@PREFIX@|/usr/local|' "cluster/$unit" >"$tree/systemd/$unit"
 done
-cluster/packaging/notices.sh libuv1-dev libllhttp-dev libnghttp2-dev libpcre2-dev liblmdb-dev liblz4-dev libjansson-dev libxxhash-dev libzstd-dev zlib1g-dev >"$tree/THIRD-PARTY"
+cluster/packaging/notices.sh --static >"$tree/THIRD-PARTY"
 tar --owner=0 --group=0 --sort=name -C "$into" -czf "$into/$name.tar.gz" "$name"
 rm -rf "$tree"
 echo "$into/$name.tar.gz"

@@ -69,8 +69,9 @@ def instructions(name):
     return re.findall(rf"^{name} (.*)$", stage, re.M)
 
 
-def manifest(kind):
-    return next(part for part in yaml.safe_load_all((FILES / "kubernetes.yaml").read_text()) if part["kind"] == kind)
+def manifest(kind, name="annal"):
+    parts = yaml.safe_load_all((FILES / "kubernetes.yaml").read_text())
+    return next(part for part in parts if (part["kind"], part["metadata"]["name"]) == (kind, name))
 
 
 class Container:
@@ -86,7 +87,6 @@ class Container:
         self.volume = self.path(instructions("VOLUME")[0])
         self.network, self.process = [], None
         self.path("/run/bin").mkdir(parents=True)
-        self.write("/etc/annal/annald.conf", (FILES.parent / "annald.conf").read_text())
         self.write("/etc/nsswitch.conf", "hosts: dns\n")
         search = f"{namespace}.svc.cluster.local svc.cluster.local cluster.local"
         self.write("/etc/resolv.conf", f"nameserver {NETWORK}.1\nsearch {search}\noptions ndots:5\n")
@@ -131,7 +131,6 @@ class Service(Container):
     def __init__(self, directory, service):
         assert service["network_mode"] == "host"
         super().__init__(directory, {name: str(value) for name, value in service["environment"].items()})
-        self.health_check = service["healthcheck"]["test"][1:]
         assert [self.path(volume.split(":")[1]) for volume in service["volumes"]] == [self.volume]
 
 

@@ -30,10 +30,20 @@ check-entry-points: all $(CONTAINER_TOOLS)/.complete build/kurrent/python/.compl
 	    $(CONTAINER_TOOLS)/bin/python -B tests/packages/test_entry_points.py --verbose $(TESTS)
 .PHONY: check-entry-points
 
-# check-containers: builds the image, and runs one node and the compose file with Podman. As root.
-#         IMAGE=annal runs one that is there already.
-check-containers:
-	@cluster/install-packages.sh podman podman-compose iptables curl
-	@[ -n "$(IMAGE)" ] || podman build --format docker --network host -f cluster/packaging/containers/Containerfile -t annal .
-	@unshare --net tests/packages/containers.sh $(or $(IMAGE),annal)
-.PHONY: check-containers
+# check-containers: builds the image and runs it with Podman: one node, the Compose file, and the pods of the Kubernetes
+#         file. It needs root or sudo, but no registry. TESTS=NodeTest selects tests.
+PODMAN_PACKAGES := podman docker-compose runc netavark catatonit iptables iproute2 python3-yaml
+AS_ROOT          = $$([ "$$(id -u)" = 0 ] || echo sudo)
+IN_PODMAN        = $(AS_ROOT) env ANNAL_BIN_DIR=$(abspath $(B)) /usr/bin/python3 -B
+
+check-containers: image-files build/kurrent/python/.complete
+	@cluster/install-packages.sh $(PODMAN_PACKAGES)
+	@$(MAKE) --no-print-directory all
+	@$(IN_PODMAN) tests/packages/test_image.py --verbose $(TESTS)
+
+# bench-image: the image's size, and the time until a new single node is ready. It needs root or sudo.
+bench-image: image-files
+	@cluster/install-packages.sh $(PODMAN_PACKAGES)
+	@storage=$$(mktemp -d -p $(abspath build)) && $(IN_PODMAN) tests/packages/bench_image.py $$storage; \
+	    status=$$?; $(AS_ROOT) rm -rf $$storage; exit $$status
+.PHONY: check-containers bench-image

@@ -96,6 +96,14 @@ class FilesTest(unittest.TestCase):
         self.assertEqual(manifest("Service")["metadata"]["name"], spec["serviceName"])
         self.assertEqual(set(spec["template"]["spec"]["containers"][0]["resources"]["requests"]), {"cpu", "memory"})
 
+    def test_an_update_stops_no_pod_and_clients_reach_only_ready_pods(self):
+        spec = manifest("StatefulSet")["spec"]
+        self.assertEqual(spec["updateStrategy"], {"type": "OnDelete", "rollingUpdate": None})
+        self.assertEqual(manifest("PodDisruptionBudget")["spec"]["maxUnavailable"], 1)
+        service = manifest("Service", "annal-client")["spec"]
+        self.assertEqual(service["selector"], spec["template"]["metadata"]["labels"])
+        self.assertNotIn("publishNotReadyAddresses", service)
+
 
 class ImageTest(Case):
     def client_address(self, url):
@@ -103,7 +111,6 @@ class ImageTest(Case):
 
     def test_a_node_needs_no_settings(self):
         node = self.add(Container(self.work / "node"))
-        node.path("/etc/annal/annald.conf").unlink()
         node.start()
         self.wait_until_healthy(node)
         self.append(f"annal://{namespaces.NETWORK}.1:7001")
@@ -116,7 +123,7 @@ class ImageTest(Case):
             "[client]\nclient-listen = 0.0.0.0:8001\n[node]\ndata-dir = /var/lib/annal/own\ncluster-name = of-file\n"
         )
         for path, flags in ("/etc/annal/annald.conf", []), ("/etc/other.conf", ["--config", "/etc/other.conf"]):
-            node.path("/etc/annal/annald.conf").write_text("not read if --config is given")
+            node.write("/etc/annal/annald.conf", "not read if --config is given")
             node.write(path, settings)
             node.command += flags
             node.start()
@@ -211,6 +218,7 @@ class KubernetesTest(Case):
         )
         self.assertNotIn(" warn settings ", pod.log())
         accepted = ["annal", "annal.events", "annal.events.svc", "annal.events.svc.cluster.local", "localhost"]
+        accepted += [f"annal-client{end}" for end in ("", ".events", ".events.svc", ".events.svc.cluster.local")]
         accepted += [pod.host.removesuffix(end) for end in ("", ".cluster.local", ".svc.cluster.local")]
         for host in [*accepted, "annal.example"]:
             curl = ["curl", "-sk", "--noproxy", "*", "-o", os.devnull, "-w", "%{http_code}", "-H", f"Host: {host}:7001"]

@@ -1,10 +1,10 @@
-# Three nodes on one machine: docker compose up -d, or podman-compose up -d.
+# Three nodes on one machine. Build the image with `make image`, then run docker compose up -d.
 # Clients: annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
 #
 # The nodes use the host's network instead of published ports. Each node advertises one client address, which must work both
 # for clients on the host and for the other nodes.
 x-node: &node
-  image: annal
+  image: localhost/annal:0.4.0-dev
   network_mode: host
   restart: always
   stop_grace_period: 15s
@@ -20,8 +20,6 @@ services:
       ANNAL_NODE_ID: 1
       ANNAL_CLIENT_LISTEN: 127.0.0.1:7001
       ANNAL_PEER_LISTEN: 127.0.0.1:7101
-    healthcheck:
-      test: ["CMD", "annal", "ready", "--url", "annal://127.0.0.1:7001"]
     volumes: ["annal-1:/var/lib/annal"]
   annal-2:
     <<: *node
@@ -30,8 +28,6 @@ services:
       ANNAL_NODE_ID: 2
       ANNAL_CLIENT_LISTEN: 127.0.0.1:7002
       ANNAL_PEER_LISTEN: 127.0.0.1:7102
-    healthcheck:
-      test: ["CMD", "annal", "ready", "--url", "annal://127.0.0.1:7002"]
     volumes: ["annal-2:/var/lib/annal"]
   annal-3:
     <<: *node
@@ -40,8 +36,6 @@ services:
       ANNAL_NODE_ID: 3
       ANNAL_CLIENT_LISTEN: 127.0.0.1:7003
       ANNAL_PEER_LISTEN: 127.0.0.1:7103
-    healthcheck:
-      test: ["CMD", "annal", "ready", "--url", "annal://127.0.0.1:7003"]
     volumes: ["annal-3:/var/lib/annal"]
 
 volumes:

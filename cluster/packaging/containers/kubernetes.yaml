@@ -16,6 +16,16 @@ spec:
     - { name: client, port: 7001 }
     - { name: peer, port: 7101 }
 ---
+# For HTTP clients and an Ingress. Unlike the Service above, it lists only ready pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: annal-client
+spec:
+  selector: { app: annal }
+  ports:
+    - { name: client, port: 7001 }
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -33,6 +43,11 @@ spec:
   serviceName: annal
   replicas: 3
   podManagementPolicy: Parallel
+  # With Parallel, a rolling update would stop a second pod while one is unready. To apply a change, evict the pods one
+  # at a time, which respects the disruption budget: see docs/operations/containers.md.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null # removes the default from an existing StatefulSet
   minReadySeconds: 10
   selector:
     matchLabels: { app: annal }
@@ -57,7 +72,7 @@ spec:
                 matchLabels: { app: annal }
       containers:
         - name: annald
-          image: annal # replace with the name in your registry
+          image: localhost/annal:0.4.0-dev # replace with the name in your registry
           command: ["sh", "-c"]
           # annal-0 starts as node 1. A pod that loses its volume rejoins under a random ID (auto-join).
           args: ["exec annald --node-id $((${POD##*-} + 1))"]
@@ -86,6 +101,8 @@ spec:
             - name: ANNAL_HTTP_HOSTS
               value: >-
                 annal, annal.$(NAMESPACE), $(SERVICE), $(SERVICE).cluster.local,
+                annal-client, annal-client.$(NAMESPACE), annal-client.$(NAMESPACE).svc,
+                annal-client.$(NAMESPACE).svc.cluster.local,
                 $(POD).annal, $(POD).annal.$(NAMESPACE), $(POD).$(SERVICE).cluster.local
           ports:
             - { name: client, containerPort: 7001 }

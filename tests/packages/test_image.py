@@ -1,0 +1,193 @@
+"""The image, compose.yaml and the pods of kubernetes.yaml, as Podman runs them. Requires root."""
+
+import json
+import os
+import re
+import tempfile
+import unittest
+from pathlib import Path
+
+import yaml
+from podman import FILES, PROGRAMS, ROOT, docker_api, inspect, isolate, log_of, podman, run, until
+
+KURRENT_PYTHON = ROOT / "build" / "kurrent" / "python" / "bin" / "python"
+USE_KURRENT_CLIENT = """
+import sys
+from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
+with KurrentDBClient(f"kurrentdb://{sys.argv[1]}?tls=false") as client:
+    client.append_to_stream("Order-1", events=[NewEvent("Placed", b"{}")], current_version=StreamState.NO_STREAM)
+    client.create_subscription_to_stream("billing", "Order-1")
+    with client.read_subscription_to_stream("billing", "Order-1") as subscription:
+        print(next(subscription).type, client.get_stream("$ce-Order", resolve_links=True)[0].stream_name)
+"""
+# What KurrentDB's samples set for an insecure single node.
+KURRENT_SAMPLE = {
+    "CLUSTER_SIZE": "1",
+    "RUN_PROJECTIONS": "All",
+    "START_STANDARD_PROJECTIONS": "true",
+    "NODE_PORT": "2113",
+    "INSECURE": "true",
+    "ENABLE_ATOM_PUB_OVER_HTTP": "true",
+}
+
+
+class Case(unittest.TestCase):
+    image = None
+
+    def setUp(self):
+        self.work = Path(self.enterContext(tempfile.TemporaryDirectory(dir="/run")))
+        self.addCleanup(podman, "volume", "rm", "--all", "--force")
+        self.addCleanup(podman, "rm", "--all", "--force", "--time", "0")
+
+    def logs(self):
+        return "\n".join(log_of(name)[-2500:] for name in podman("ps", "--all", "--quiet").split())
+
+    def is_healthy(self, name):
+        """Runs the image's health check, which Podman schedules only where systemd runs."""
+        result = run("podman", "healthcheck", "run", name, check=False)
+        if result.returncode > 1:
+            self.fail(result.stderr + self.logs())
+        return result.returncode == 0
+
+    def wait_until_healthy(self, *names):
+        for name in names:
+            until(lambda name=name: self.is_healthy(name), self.logs)
+
+    def annal(self, url, *arguments):
+        return run(PROGRAMS / "annal", *arguments, "--url", url, "--timeout", "2m").stdout
+
+    def append(self, url, kind):
+        self.annal(url, "append", "Order-1", "--type", kind)
+
+    def types(self, url):
+        lines = self.annal(url, "read", "Order-1", "--linearizable", "--output", "ndjson").splitlines()
+        return [json.loads(line)["type"] for line in lines]
+
+
+class NodeTest(Case):
+    def start(self, port, *options):
+        """Returns the address on the host that is mapped to the port."""
+        podman("run", "--detach", "--name", "node", "--publish", f"127.0.0.1::{port}", *options, self.image)
+        self.wait_until_healthy("node")
+        return podman("port", "node", str(port))
+
+    def test_the_image_is_small_and_both_files_name_its_version(self):
+        self.assertLessEqual(inspect(self.image)["Size"], 100_000_000)
+        self.assertEqual(inspect("localhost/annal")["Id"], inspect(self.image)["Id"])
+        version = podman("run", "--rm", "--network", "none", self.image, "--version").split()[1].partition("+")[0]
+        self.assertEqual(self.image, f"localhost/annal:{version}")
+        for name in ("compose.yaml", "kubernetes.yaml"):
+            self.assertEqual(re.findall(r"image: (\S+)", (FILES / name).read_text()), [self.image])
+
+    def test_a_volume_keeps_events_through_a_clean_stop_and_a_kill(self):
+        options = ["--volume", "events:/var/lib/annal", "--cap-drop", "ALL", "--read-only"]
+        url = self.start(7001, *options)
+        status = Path(f"/proc/{inspect('node')['State']['Pid']}/status").read_text()
+        self.assertRegex(status, r"Uid:\s+701\s+701\s[^\n]*\nGid:\s+701\s+701\s")
+        stored = []
+        for command, code in (["stop", "--time", "120"], 0), (["kill"], 137):
+            stored.append(f"Before-{command[0]}")
+            self.append(url, stored[-1])
+            podman(*command, "node")
+            self.assertEqual(podman("wait", "node"), str(code), self.logs())
+            podman("rm", "node")
+            url = self.start(7001, *options)
+            self.assertEqual(self.types(url), stored)
+
+    def test_a_mounted_configuration_sets_the_port_and_enables_tls(self):
+        self.work.chmod(0o777)
+        mount = ["--volume", f"{self.work}:/etc/annal"]
+        podman("run", "--rm", "--network", "none", *mount, self.image, "--make-cluster-key", "/etc/annal/cluster.key")
+        settings = "[client]\nclient-listen = 0.0.0.0:8001\n[security]\ncluster-key-file = /etc/annal/cluster.key\n"
+        (self.work / "annald.conf").write_text(settings)
+        address = self.start(8001, *mount)
+        url = podman("exec", "node", "annald", "--print-connection")
+        podman("exec", "node", "annal", "append", "Order-1", "--type", "Inside", "--url", url, "--timeout", "2m")
+        self.assertEqual(self.types(url.replace("127.0.0.1:8001", address)), ["Inside"])
+        self.assertNotEqual(run(PROGRAMS / "annal", "read", "Order-1", "--url", address, check=False).returncode, 0)
+
+    def test_the_image_replaces_kurrentdbs_behind_a_mapped_port(self):
+        address = self.start(2113, *(f"--env=KURRENTDB_{name}={value}" for name, value in KURRENT_SAMPLE.items()))
+        self.annal(address, "ready", "--write")
+        self.assertEqual(run(KURRENT_PYTHON, "-c", USE_KURRENT_CLIENT, address).stdout, "Placed Order-1\n")
+        reported = set(re.findall(r" warn .* name=KURRENTDB_(\w+)", log_of("node")))
+        self.assertEqual(reported, {"RUN_PROJECTIONS", "ENABLE_ATOM_PUB_OVER_HTTP"})
+
+
+class ComposeTest(Case):
+    url = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
+
+    def leader(self):
+        status = run(PROGRAMS / "annal", "status", "--output", "json", "--url", self.url, check=False).stdout
+        return next((node["id"] for node in json.loads(status or "{}").get("nodes", []) if node["role"] == "leader"), 0)
+
+    def test_three_containers_survive_the_loss_of_their_leader(self):
+        environment = {**os.environ, "DOCKER_HOST": self.enterContext(docker_api())}
+        run("docker-compose", "--file", FILES / "compose.yaml", "up", "--detach", env=environment)
+        service = "label=com.docker.compose.service=annal-"
+        names = {number: podman("ps", "--quiet", "--filter", f"{service}{number}") for number in (1, 2, 3)}
+        self.wait_until_healthy(*names.values())
+        self.append(self.url, "Before")
+        leader = until(self.leader, self.logs)
+        first, second, last = names.pop(leader), *names.values()
+        podman("kill", first)
+        podman("wait", first)
+        self.append(self.url, "After")
+
+        podman("kill", second)
+        until(lambda: not self.is_healthy(last), self.logs)
+        podman("start", first)
+        self.wait_until_healthy(first, last)
+        self.assertEqual(self.types(f"annal://127.0.0.1:700{leader}"), ["Before", "After"])
+
+
+class KubernetesTest(Case):
+    """Substitutes for what Podman 4.3 lacks: StatefulSets, Services, $(VARIABLE) references and Secret volumes."""
+
+    def pod(self, ordinal, addresses):
+        parts = yaml.safe_load_all((FILES / "kubernetes.yaml").read_text())
+        stateful_set = next(part for part in parts if part["kind"] == "StatefulSet")["spec"]
+        spec, name = stateful_set["template"]["spec"], f"annal-{ordinal}"
+        values = {"POD": name, "NAMESPACE": "default"}
+        for variable in spec["containers"][0]["env"]:
+            if "value" in variable:
+                values[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda found: values[found[1]], variable["value"])
+        spec["containers"][0]["env"] = [{"name": name, "value": value} for name, value in values.items()]
+        # Podman would publish the ports on the host, and run the probe with curl inside the container.
+        del spec["containers"][0]["ports"], spec["containers"][0]["livenessProbe"]
+        spec["volumes"] = [
+            {"name": "cluster-key", "hostPath": {"path": str(self.work / "secret")}},
+            {"name": "data", "persistentVolumeClaim": {"claimName": f"data-{name}"}},
+        ]
+        service = stateful_set["serviceName"]
+        spec["hostAliases"] = [
+            {"ip": address, "hostnames": [f"annal-{number}.{service}", f"annal-{number}.{service}.default.svc"]}
+            for number, address in enumerate(addresses)
+        ]
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+    def test_pods_of_the_template_form_a_cluster_with_tls(self):
+        key = self.work / "secret" / "cluster.key"
+        key.parent.mkdir()
+        run(PROGRAMS / "annald", "--make-cluster-key", key)
+        os.chown(key, 701, 701)
+        addresses = [f"10.89.8.{10 + ordinal}" for ordinal in range(3)]
+        podman("network", "create", "--disable-dns", "--subnet", "10.89.8.0/24", "pods")
+        self.addCleanup(podman, "pod", "rm", "--all", "--force", "--time", "0")
+        for ordinal, address in enumerate(addresses):
+            (self.work / "pod.yaml").write_text(yaml.safe_dump(self.pod(ordinal, addresses)))
+            podman("kube", "play", "--network", "pods", "--ip", address, self.work / "pod.yaml")
+        url = podman("exec", "annal-0-annald", "annald", "--print-connection")
+        options = ["--url", url, "--timeout", "2m"]
+        for ordinal in range(3):
+            command = ["podman", "exec", f"annal-{ordinal}-annald", "annald", "--check-ready"]
+            until(lambda command=command: run(*command, check=False).returncode == 0, self.logs)
+        podman("exec", "annal-0-annald", "annal", "append", "Order-1", "--type", "Placed", *options)
+        podman("pod", "stop", "annal-0")
+        read = podman("exec", "annal-2-annald", "annal", "read", "Order-1", "--linearizable", *options)
+        self.assertEqual(json.loads(read)["type"], "Placed")
+
+
+if __name__ == "__main__":
+    Case.image = isolate()
+    unittest.main()
