@@ -13,6 +13,9 @@ PAGES = [Path(ROOT, "README.md"), Path(ROOT, "CONTRIBUTING.md"), *sorted(Path(RO
 FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.M | re.S)
 # Names that belong to GLib, gRPC and Podman, and the manual's example of a typo.
 NOT_OURS = {"G_IO_IN", "RESOURCE_EXHAUSTED", "--ulimit", "ANNAL_INITIAL_MEMBER"}
+# KurrentDB's options, as its environment variables spell them.
+NOT_OURS |= {"NODE_IP", "NODE_PORT", "ADVERTISE_HOST_TO_CLIENT_AS", "ADVERTISE_NODE_PORT_TO_CLIENT_AS"}
+NOT_OURS |= {"CLUSTER_SIZE", "RUN_PROJECTIONS", "MEM_DB"}
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z0-9-]*")
 
 
