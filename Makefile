@@ -33,9 +33,19 @@ FLAGS_cov     := -O0 -g --coverage -fprofile-update=atomic -Wno-format-truncatio
 $(B)/tests/%.o: FLAGS_cov := -O2 -g
 $(B)/tests/unit/%.o: FLAGS_cov := -O0 -g
 $(B)/tests/unit/%.o: FLAGS_release := -O0 -g -fno-omit-frame-pointer
+# On a system whose dependencies were installed by hand, pkg-config locates those that it knows.
+ifdef ANY_SYSTEM
+PKG_CONFIG    ?= pkg-config
+FOUND         := $(shell for name in libuv lmdb libxxhash jansson liblz4 libmd libzstd zlib libnghttp2 libpcre2-8 openssl \
+                 msgpack-c msgpack libllhttp; do $(PKG_CONFIG) --exists $$name 2>/dev/null && echo $$name; done)
+FOUND_CFLAGS  := $(if $(FOUND),$(patsubst -I%,-isystem %,$(shell $(PKG_CONFIG) --cflags $(FOUND))))
+FOUND_LDFLAGS := $(if $(FOUND),$(shell $(PKG_CONFIG) --libs-only-L $(FOUND)))
+endif
+NODE_MODULES     ?= /usr/share/nodejs
+NANOPB_GENERATOR ?= /usr/bin/python3 /usr/bin/nanopb_generator.py
 COMPILE = $(CC) -std=c11 -D_GNU_SOURCE -I. -fPIC -pthread \
-           $(WARNINGS) $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-isystem %/include) $(CFLAGS)
-LINK     = $(CC) -pthread $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-L%/lib) $(LDFLAGS)
+           $(WARNINGS) $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-isystem %/include) $(CFLAGS) $(FOUND_CFLAGS)
+LINK     = $(CC) -pthread $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-L%/lib) $(LDFLAGS) $(FOUND_LDFLAGS)
 
 .DEFAULT_GOAL := all
 .DELETE_ON_ERROR:
@@ -75,7 +85,7 @@ OBJECTS_node := $(B)/node/http/page_files.o
 $(B)/node/http/page_files.o: $(PAGE_SOURCES) node/http/openapi.json
 	@mkdir -p $(B)/page $(@D)
 	@echo "  PAGE  $@"
-	@NODE_PATH=/usr/share/nodejs esbuild node/http/page/src/main.tsx --bundle --minify --jsx-factory=h --target=es2021 \
+	@NODE_PATH=$(NODE_MODULES) esbuild node/http/page/src/main.tsx --bundle --minify --jsx-factory=h --target=es2021 \
 	    --main-fields=module,main --log-level=warning --outfile=$(B)/page/page.js
 	@esbuild node/http/page/style.css --minify --log-level=warning --outfile=$(B)/page/page.css
 	@cp node/http/page/index.html node/http/page/page.svg node/http/openapi.json $(B)/page
@@ -102,7 +112,7 @@ LIBS_library  = -lxxhash
 LIBS_storage  = -llmdb -llz4 $(LIBS_base)
 LIBS_raft     = -lraft -luv $(LIBS_storage)
 LIBS_client   = -ljansson -lz $(LIBS_base)
-LIBS_http     = $(call ONCE,LIBS_http,$(shell $(CC) $(CFLAGS) -E -include llhttp.h -x c /dev/null >/dev/null 2>&1 && \
+LIBS_http     = $(call ONCE,LIBS_http,$(shell $(CC) $(CFLAGS) $(FOUND_CFLAGS) -E -include llhttp.h -x c /dev/null >/dev/null 2>&1 && \
                 echo -lllhttp || echo -lhttp_parser))
 LIBS_node     = -lraft -luv -llmdb -llz4 $(LIBS_http) -lnghttp2 -lpcre2-8 -lprotobuf-nanopb $(LIBS_client)
 
@@ -177,7 +187,7 @@ $(ANNAL): $(B)/client/tool/main.o $(B)/version.o $(WITH_client)
 # One archive that a user links with, with the base layer, msgpack-c and libmd inside, and no names but annal_*.
 $(LIB_A): $(LIBRARY_OBJECTS)
 	@rm -f $@
-	@ld -r -o $(B)/libannal.o $^ $(LIBS_embedded)
+	@ld -r -o $(B)/libannal.o $^ $(filter -L%,$(LDFLAGS) $(FOUND_LDFLAGS)) $(LIBS_embedded)
 	@objcopy --wildcard --keep-global-symbol='annal_*' $(B)/libannal.o
 	@ar qcs $@ $(B)/libannal.o
 
@@ -325,7 +335,11 @@ image: image-files
 	@BUILDAH_FORMAT=docker $(CONTAINER_ENGINE) build --quiet --build-context build=$(abspath build) \
 	    --file cluster/packaging/containers/Containerfile --tag $(IMAGE):$(VERSION) --tag $(IMAGE):latest cluster/packaging/containers
 	@echo $(IMAGE):$(VERSION)
-.PHONY: deb linked-programs tarball wheel image-files image
+# One after another, because they share the build directory.
+release:
+	@for part in deb tarball image typescript-package; do $(MAKE) --no-print-directory $$part || exit 1; done
+	@cluster/packaging/release.sh $(VERSION) '$(CONTAINER_ENGINE)' $(IMAGE) build/dist
+.PHONY: deb linked-programs tarball wheel image-files image release
 
 # ---- for contributors ----
 docs: $(ANNALD) $(ANNAL)
@@ -349,6 +363,7 @@ define HELP
   make install            install programs and library (PREFIX=/usr/local)
   make deb|tarball|wheel  build a package in build/packages
   make image              build the container image localhost/annal
+  make release            build all of these in build/dist, with checksums
 
 Test (docs/internals/testing.md lists every suite)
   make check              lint, unit and system tests: about 12 minutes

@@ -10,7 +10,7 @@ $(KURRENT_SCHEMA) $(GENERATED)/kurrent.pb.c &: node/kurrent/kurrent.proto node/k
 	@mkdir -p $(GENERATED)
 	@echo "  PROTO $<"
 	@protoc -Inode/kurrent -o $(GENERATED)/kurrent.pb $<
-	@/usr/bin/python3 /usr/bin/nanopb_generator.py -q -f node/kurrent/kurrent.options -D $(GENERATED) $(GENERATED)/kurrent.pb
+	@$(NANOPB_GENERATOR) -q -f node/kurrent/kurrent.options -D $(GENERATED) $(GENERATED)/kurrent.pb
 
 $(GENERATED)/kurrent.pb.o: $(GENERATED)/kurrent.pb.c node/grpc/proto.h
 	@$(COMPILE) -w -c $< -o $@

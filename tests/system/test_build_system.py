@@ -72,6 +72,24 @@ class BuildSystemTest(unittest.TestCase):
         self.assertEqual(self.make("ID=fedora", "help").returncode, 0)
         self.assertEqual(self.make("ID=fedora", "ANY_SYSTEM=yes", "--dry-run", "nginx").returncode, 0)
 
+    def test_dependencies_can_be_supplied_by_hand(self):
+        (self.work / "lmdb.pc").write_text(
+            "Name: lmdb\nDescription: d\nVersion: 1\nCflags: -I/own/include\nLibs: -L/own/lib -llmdb\n"
+        )
+        variables = ["ANY_SYSTEM=yes", f"PKG_CONFIG=PKG_CONFIG_PATH={self.work} pkg-config", "NODE_MODULES=/own/js"]
+        variables += ["NANOPB_GENERATOR=/own/generator", "NANOPB_INCLUDE=-I/own/nanopb"]
+        result = self.make("ID=fedora", *variables, "--dry-run", "all")
+        self.assertEqual(result.returncode, 0, result.stderr)
+        for command, part in (
+            ("-c node/main.c", "-isystem /own/include"),
+            ("-c node/main.c", "-I/own/nanopb"),
+            (f"-o {self.work}/build/annald", "-L/own/lib"),
+            (f"ld -r -o {self.work}/build/libannal.o", "-L/own/lib"),
+            ("main.tsx", "NODE_PATH=/own/js"),
+            ("kurrent.options", "/own/generator"),
+        ):
+            self.assertIn(part, next(line for line in result.stdout.splitlines() if command in line))
+
     def make_package(self):
         """Builds a small package that is laid out like libraft's. Returns its path and its checksum."""
         for name in ("include/raft.h", "include/raft/uv.h", "lib/any/libraft.a", "share/doc/libraft-dev/copyright"):
