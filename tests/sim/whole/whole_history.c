@@ -300,13 +300,13 @@ static struct whole_append *append_of(struct span sections, bool *is_stripped)
 		if (section.tag != COMMAND_RECORD ||
 		    record_parse(seal_open(section.content), &record) != 0)
 			continue;
-		const struct whole_event *event = event_of(&record);
-
 		/* A leader strips the data from a retry of erased events. */
 		*is_stripped = record.stream.data[0] != '$' && record.data.size == 0;
-		for (uint32_t i = 0; *is_stripped && event == NULL && i < model.events_count; i++)
+		for (uint32_t i = 0; *is_stripped && i < model.events_count; i++)
 			if (memcmp(model.events[i].id, record.id, ANNAL_ID_BYTES) == 0)
-				event = &model.events[i];
+				return &model.appends[model.events[i].append];
+		const struct whole_event *event = event_of(&record);
+
 		return event != NULL ? &model.appends[event->append] : NULL;
 	}
 	return NULL;
