@@ -375,6 +375,8 @@ void client_look_up(struct whole_client *client);  /* whole_lookup.c */
 void client_look_up_all(struct whole_client *client);
 void client_get_retention(struct whole_client *client, uint32_t stream);
 void client_get_snapshot(struct whole_client *client, uint32_t stream);
+void client_race_snapshot(struct whole_client *client); /* reads the stream of the latest put */
+bool snapshot_is_being_stored(struct span stream);
 void client_get_checkpoint(struct whole_client *client, uint32_t any);
 
 /* Each of these makes one random change and checks the response. */
@@ -446,6 +448,10 @@ bool whole_join_is_over(void);
 bool whole_join_needs(const struct whole_node *node);
 void whole_join_start(struct whole_node *node);
 void whole_join_look(struct whole_node *node); /* on the node's loop */
+
+/* ---- whole_widen.c ---- */
+
+bool whole_is_widened(void);
 
 /* ---- whole_rot.c: a flipped bit in a power cut ---- */
 

@@ -110,7 +110,9 @@ static void append_or_read(struct whole_client *client)
 	/* After the faults an append must succeed soon, so nothing else may hold the client up. */
 	if (os.now > whole.calm_at && !client->calm && !client->reads_only)
 		what = 0;
-	if (what < 45)
+	if (client->reads_only && whole_is_widened() && os_chance(500))
+		client_race_snapshot(client);
+	else if (what < 45)
 		client_append(client);
 	else if (what < 55)
 		client_append_burst(client);

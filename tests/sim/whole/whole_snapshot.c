@@ -7,6 +7,7 @@
 
 static struct whole_snapshot snapshots[SNAPSHOTS_MAX];
 static uint32_t snapshots_count;
+static uint32_t open_puts[WHOLE_STREAMS_MAX];      /* calls that have not returned */
 static uint32_t open_deletions[WHOLE_STREAMS_MAX]; /* requests that may still take effect */
 
 struct whole_snapshot *snapshot_of_number(uint32_t number)
@@ -118,8 +119,12 @@ static void put_snapshot(struct whole_client *client, uint32_t stream)
 	call_add_text(&call, "stream", model.streams[stream].name);
 	call_add_number(&call, "version", snapshot->version);
 	mp_write_bin(call_add(&call, "data"), span_of(marker, sizeof marker));
+	open_puts[stream]++;
+	if (whole_is_widened())
+		os_sleep(whole.limits.think_high_ns); /* until the readers turn to this stream */
 	bool decided = call_write(&call);
 
+	open_puts[stream]--;
 	if (decided && call.code == ANNAL_OK)
 		call_expect(&call, "log_position", snapshot->position);
 	else if (decided)
@@ -129,6 +134,13 @@ static void put_snapshot(struct whole_client *client, uint32_t stream)
 		os_violation(
 			"snapshot_put was reported as failed and is stored at position %" PRIu64,
 			snapshot->position);
+}
+
+bool snapshot_is_being_stored(struct span stream)
+{
+	uint32_t number = model_find_stream(stream);
+
+	return number < WHOLE_STREAMS_MAX && open_puts[number] > 0;
 }
 
 static bool has_none(const struct call *call, const void *arg, uint64_t head)
@@ -208,4 +220,10 @@ void client_get_snapshot(struct whole_client *client, uint32_t stream)
 	else
 		check_snapshot(&call, stream,
 			       loads ? field_raw(call.result, "snapshot") : call.result);
+}
+
+void client_race_snapshot(struct whole_client *client)
+{
+	client_get_snapshot(client,
+			    snapshots_count > 0 ? snapshots[snapshots_count - 1].stream : 0);
 }
