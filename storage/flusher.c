@@ -18,9 +18,9 @@
 #include <stdatomic.h>
 #include <time.h>
 
-/* Until it is looked again whether what was erased can be removed, or scrubbed. */
-#define ERASING_MS 1000
-#define HASTE_NS   200000 /* so often a step looks whether it holds up a flush */
+/* How often an idle store checks whether garbage collection or a scrub has become due. */
+#define POLL_MS  1000
+#define HASTE_NS 200000 /* so often a step looks whether it holds up a flush */
 
 struct flusher {
 	struct flusher_options options;
@@ -84,12 +84,12 @@ static int64_t due_in_ms(const struct flusher *flusher, struct store_status *sta
 }
 
 /*
- * What was erased leaves the tables also where nothing is written any more: after a start, after records were taken over, and
- * after a backup. A scrub that was put off begins in its time. True: nobody has woken the thread.
+ * Garbage collection and scrubs can become due without a write: after a start, a catch-up or a backup, and as time passes.
+ * Returns true if nobody has woken the thread.
  */
 static bool waits_in_vain(struct flusher *flusher)
 {
-	struct timespec deadline = thread_deadline_after(ERASING_MS);
+	struct timespec deadline = thread_deadline_after(POLL_MS);
 
 	return pthread_cond_timedwait(&flusher->wake, &flusher->lock, &deadline) == ETIMEDOUT;
 }
@@ -125,7 +125,7 @@ static void wait_for_reason(struct flusher *flusher)
 
 		if (flusher->stopping || due_ms == 0 || wants_rebuild(flusher))
 			return;
-		if (due_ms < 0 && (store_is_erasing(flusher->options.store) ||
+		if (due_ms < 0 && (store_expects_gc(flusher->options.store) ||
 				   store_is_to_scrub(flusher->options.store) ||
 				   compaction_is_active(flusher->compaction))) {
 			if (waits_in_vain(flusher) && store_wants_gc(flusher->options.store))
@@ -241,6 +241,7 @@ static void end_step(struct flusher *flusher, bool trims, bool scrubs)
 	const struct pace_step step = {.removed = status.removed,
 				       .has_left =
 					       trims && flusher->last_step == FLUSHER_STEP_REMOVE,
+				       .prepares = status.sweeps_ids,
 				       .is_awaited = scrubs || store_is_erasing(store)};
 
 	pace_end_step(&flusher->pace, &step, clock_monotonic_ns());

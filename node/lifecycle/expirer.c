@@ -12,6 +12,7 @@
 
 #define TICK_MS        10000
 #define CLOCK_RETRY_MS 100
+#define IDLE_LOOKS     30u /* without a write, after which the log's time is advanced if necessary */
 #define EVENTS_AT_ONCE 4096u /* that go by proposals which are one entry of the log */
 
 struct expiring {
@@ -23,7 +24,9 @@ struct expirer {
 	struct node *node;
 	struct expiry *expiry;
 	uv_timer_t timer;
-	uint64_t term; /* in which this node has begun to look */
+	uint64_t term;       /* in which this node has begun to look */
+	uint64_t head;       /* at the last look */
+	uint32_t idle_looks; /* since the head has changed */
 	/* A look, on a worker, and what becomes of it. */
 	struct work work;
 	struct node_post post;
@@ -152,6 +155,13 @@ static void look(struct expirer *expirer)
 	expirer->next = 0;
 	buffer_clear(&expirer->items);
 	buffer_clear(&expirer->places);
+	uint64_t head = store_head(expirer->node->store);
+
+	expirer->idle_looks = head == expirer->head ? expirer->idle_looks + 1 : 0;
+	expirer->head = head;
+	if (expirer->idle_looks >= IDLE_LOOKS)
+		expiry_advance_clock(expirer->expiry, expirer->now_ns, &expirer->items,
+				     &expirer->places);
 	workers_submit(expirer->node->workers, &expirer->work);
 }
 

@@ -8,6 +8,8 @@
  *
  * All other appends wait while those that were proposed at once are applied, so these are few events.
  *
+ * Garbage collection goes by the log's time, so after five minutes without a write, a look can also propose a `$clock` record.
+ *
  * Its clock says what is old, so it does nothing while another member says that it goes ahead (contact.h). Loop thread.
  */
 #ifndef NODE_LIFECYCLE_EXPIRER_H

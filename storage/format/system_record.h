@@ -12,6 +12,7 @@
  *   $$<stream>               $metadata              not a map: the bytes that the client gave; from feature level 12 on
  *   $user-<name>             $user                  see access_record.h, also for tokens
  *   $token-<name>            $token
+ *   $clock                   $clock                 none: advances the time of an idle log; from feature level 14 on
  *   $audit                   login, refused, or the method that was called; JSON (node/access/audit.h)
  *
  * A checkpoint is superseded when another one follows it in its stream. The store may drop it then (store_gc), which
@@ -31,6 +32,7 @@
 #define SYSTEM_METADATA_PREFIX   "$$"
 #define SYSTEM_USER_PREFIX       "$user-"
 #define SYSTEM_TOKEN_PREFIX      "$token-"
+#define SYSTEM_CLOCK_STREAM      "$clock"
 #define SYSTEM_AUDIT_STREAM      "$audit"
 
 struct system_checkpoint {

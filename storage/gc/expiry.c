@@ -416,3 +416,23 @@ int expiry_look(struct expiry *expiry, int64_t now, int64_t now_ms, struct buffe
 	}
 	return rc;
 }
+
+void expiry_advance_clock(struct expiry *expiry, int64_t now, struct buffer *items,
+			  struct buffer *places)
+{
+	const struct span stream = span_of_string(SYSTEM_CLOCK_STREAM);
+	uint8_t id[UUID_BYTES];
+
+	if (store_level(expiry->store) < LEVEL_REVISED || !store_awaits_time(expiry->store, now))
+		return;
+	struct expiry_item place = {.offset = command_item_begin(items)};
+
+	uuid7_generate(id);
+	command_item_add_expectation(items,
+				     &(struct expectation){.written = true, .stream = stream});
+	command_item_add_record(
+		items, &(struct record_fields){.id = id, .stream = stream, .type = stream});
+	command_item_end(items, place.offset);
+	place.size = items->size - place.offset;
+	buffer_append(places, &place, sizeof place);
+}

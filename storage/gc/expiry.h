@@ -39,5 +39,11 @@ void expiry_forget(struct expiry *expiry);
  */
 int expiry_look(struct expiry *expiry, int64_t now, int64_t now_ms, struct buffer *items,
 		struct buffer *places, bool *more, struct error *error);
+/*
+ * For a store that receives no writes: appends an item that advances the log's time, if garbage collection is waiting for a time
+ * before `now`.
+ */
+void expiry_advance_clock(struct expiry *expiry, int64_t now, struct buffer *items,
+			  struct buffer *places);
 
 #endif

@@ -131,6 +131,8 @@ static int drop_id(struct gc *gc, const uint8_t *id, uint64_t position)
 				     .position = position};
 	uint64_t found;
 
+	if (gc_is_id_swept(gc, position))
+		return 0;
 	if (waiting.place != NULL) {
 		buffer_append(&gc->waiting, &waiting, sizeof waiting);
 		return 0;
@@ -369,6 +371,8 @@ static int write_all(struct gc *gc)
 		rc = gc_clean_lists(gc);
 	if (rc == 0)
 		rc = forget_waiting(gc);
+	if (rc == 0)
+		rc = gc_drop_ids(gc);
 	block_reader_close(&gc->ahead);
 	gc_find_empty_pages(gc);
 	gc->state->horizon = gc->state->position;
@@ -415,8 +419,10 @@ static int gather_and_write(struct gc *gc)
 	if (rc != 0)
 		return rc;
 	rc = gc_gather(gc);
-	if (rc == 0 && (gc->candidates.size > 0 || gc->erasure != NULL))
+	if (rc == 0 && (gc->candidates.size > 0 || gc->ids.size > 0 || gc->erasure != NULL))
 		rc = write_once(gc);
+	if (rc == 0)
+		gc_note_gone(gc);
 	block_reader_close(&gc->blocks);
 	return rc;
 }
@@ -460,6 +466,7 @@ static int gc_once(struct kv *kv, struct tables_state *state, struct gc_pass *pa
 	buffer_close(&gc.holes);
 	buffer_close(&gc.emptied);
 	buffer_close(&gc.waiting);
+	buffer_close(&gc.ids);
 	buffer_close(&gc.streams);
 	buffer_close(&gc.candidates);
 	return rc;
@@ -496,19 +503,22 @@ static void end_pass(struct store *store)
 	if (!pass->ended)
 		return;
 	pass->begun_ms = 0;
+	pass->ids = (struct gc_ids){0};
+	hidden_close(pass->marked);
 	atomic_store(&store->oldest_hidden, pass->oldest);
 	atomic_store(&store->gc_due, pass->due);
 	atomic_store(&store->gc_due_ms, now_ms + (rest_ms > GC_PASS_MS ? rest_ms : GC_PASS_MS));
 }
 
-/* Whether it is time for a pass, and worth it. The tail's lock is held. */
-static bool wants_pass(struct store *store)
+/* Returns whether a pass may find something, this long after it has become due. The tail's lock is held. */
+static bool is_pass_useful(struct store *store, int64_t late_ms)
 {
-	int64_t late_ms = clock_monotonic_ms() - atomic_load(&store->gc_due_ms);
+	const struct tables_state *state = &store->durable;
 
-	return store->durable.level >= LEVEL_ENDS && store->durable.hidden > 0 && late_ms >= 0 &&
-	       (late_ms >= GC_IDLE_MS || atomic_load(&store->hidden_changed) ||
-		store->durable.created > atomic_load(&store->gc_due));
+	return state->level >= LEVEL_ENDS && state->hidden > 0 && late_ms >= 0 &&
+	       (atomic_load(&store->hidden_changed) ||
+		state->created > atomic_load(&store->gc_due) ||
+		(late_ms >= GC_IDLE_MS && state->position > atomic_load(&store->gc_position)));
 }
 
 /* Returns true if the records that an erasure lists are emptied, and its pass has not ended yet. */
@@ -517,16 +527,36 @@ static bool awaits_pass(struct store *store, const struct tables_state *state)
 	return atomic_load(&store->contents.erasures.emptied) > state->erased;
 }
 
-bool store_wants_gc(struct store *store)
+static bool has_work(struct store *store, int64_t late_ms)
 {
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
 	const struct erasure *erasure = erasures_next(&store->contents.erasures);
 	bool due = has_enough_superseded(&store->durable, atomic_load(&store->gc_retained)) ||
 		   (erasure != NULL && erasure->record <= store->durable.position) ||
-		   awaits_pass(store, &store->durable) || wants_pass(store) ||
+		   awaits_pass(store, &store->durable) || is_pass_useful(store, late_ms) ||
 		   atomic_load(&store->sweep_wanted);
 	pthread_rwlock_unlock(&store->contents.tail.lock);
-	return due && atomic_load(&store->gc_holds) == 0;
+	return due;
+}
+
+bool store_wants_gc(struct store *store)
+{
+	return has_work(store, clock_monotonic_ms() - atomic_load(&store->gc_due_ms)) &&
+	       atomic_load(&store->gc_holds) == 0;
+}
+
+bool store_expects_gc(struct store *store)
+{
+	return has_work(store, GC_IDLE_MS) || store_is_erasing(store);
+}
+
+bool store_awaits_time(struct store *store, int64_t now)
+{
+	int64_t due = atomic_load(&store->gc_due);
+	struct store_status status;
+
+	store_get_status(store, &status);
+	return status.head > 0 && status.created <= due && due < now;
 }
 
 bool store_is_erasing(struct store *store)
@@ -595,6 +625,8 @@ static int gc_locked(struct store *store, struct buffer *empty_pages, bool *agai
 	struct gc_pass *pass = &store->gc_pass;
 
 	pass->hidden = &store->contents.hidden;
+	pass->gone = &store->gc_gone;
+	pass->marked = &store->gc_marked;
 	pass->erasures = &store->contents.erasures;
 	pass->waiting = &store->contents.waiting;
 	pass->empty_pages = empty_pages;
@@ -605,6 +637,7 @@ static int gc_locked(struct store *store, struct buffer *empty_pages, bool *agai
 		pass->oldest = 0;
 		pass->due = INT64_MAX;
 		atomic_store(&store->hidden_changed, false);
+		atomic_store(&store->gc_position, state.position);
 		atomic_store(&store->gc_due, INT64_MIN); /* until it has ended */
 	}
 	int rc = gc_step(store->contents.kv, &state, pass, again, error);
@@ -622,6 +655,7 @@ static int gc_locked(struct store *store, struct buffer *empty_pages, bool *agai
 	if (rc != 0)
 		error_prefix(error, "trim");
 	end_pass(store);
+	atomic_store(&store->gc_sweeps_ids, gc_ids_come_first(&pass->ids));
 	pthread_mutex_lock(&store->apply_lock);
 	gc_fill_pages(&store->contents.hidden, buffer_span(empty_pages));
 	pthread_rwlock_wrlock(&store->contents.tail.lock);

@@ -10,7 +10,7 @@
  *              └► event_id, or the rows of waiting ids: gone, but for checkpoints, whose ids are not there
  *
  * A pass goes through what is hidden in the order of positions, which is that of time. It ends at the first record whose id
- * still counts.
+ * still counts. Where many of the records have random IDs, it removes those IDs first (gc_ids.c).
  *
  * An erasure (tables/erasures.h) is completed in two phases. First, steps of its own rewrite the records that it lists. It
  * cannot list records that the leader had already collected, but this node may still hold those. Whether a record can be

@@ -11,8 +11,8 @@
 
 #define QUOTA_MIN      64
 #define PREFETCH_BYTES 2048
-#define LINE_BYTES     64                                      /* of the processor's caches */
-#define RANDOM_IDS_MAX (4 * GC_BYTES_MAX / GC_RANDOM_ID_BYTES) /* some still wait, and cost less */
+#define LINE_BYTES     64 /* of the processor's caches */
+#define RANDOM_IDS_MAX (GC_BYTES_MAX / GC_RANDOM_ID_BYTES)
 
 static size_t room_left(const struct gc *gc)
 {
@@ -160,7 +160,7 @@ static int begin_stream(struct gc *gc, struct span name, uint64_t position, uint
 	return rc;
 }
 
-static bool is_old(const struct gc *gc, const uint8_t *record)
+bool gc_is_old(const struct gc *gc, const uint8_t *record)
 {
 	return record_created(record) < gc->state->created - LIMIT_ID_MEMORY_NS;
 }
@@ -182,7 +182,8 @@ static void note_left(struct gc *gc, const struct gc_stream *stream, uint64_t ve
 	int64_t lost = stream_loses_at(&stream->facts, version);
 	int64_t due = lost > forgotten ? lost : forgotten;
 
-	if (due < gc->pass->due)
+	/* A record that is already due waits for an earlier one of its stream, whose time has been noted. */
+	if (due >= gc->state->created && due < gc->pass->due)
 		gc->pass->due = due;
 	if (gc->pass->oldest == 0 && says_something(record))
 		gc->pass->oldest = record_created(record.data);
@@ -204,7 +205,7 @@ static void take_hidden(struct gc *gc, uint32_t number, uint64_t position, struc
 		return;
 	memcpy(candidate->id, record_id(record.data), UUID_BYTES);
 	gc_streams(gc)[number].gathered++;
-	gc->random_ids += !uuid_is_v7(candidate->id);
+	gc->random_ids += gc_is_id_costly(gc, candidate->id, position);
 	gc_touch(gc, record, false);
 }
 
@@ -238,6 +239,12 @@ static int look_at(struct gc *gc, uint64_t position, struct span record)
 	return rc;
 }
 
+bool gc_has_looked_enough(const struct gc *gc, size_t looks)
+{
+	(void)gc;
+	return looks >= GC_LOOKS_MAX;
+}
+
 /* `looks`: at hidden records and holes, so far. */
 static bool has_enough(const struct gc *gc, size_t looks)
 {
@@ -260,7 +267,7 @@ static bool ends_pass(struct gc *gc, struct span record)
 	struct gc_pass *pass = gc->pass;
 	int64_t due = record_created(record.data) + LIMIT_ID_MEMORY_NS;
 
-	if (is_old(gc, record.data) || pass->oldest == 0)
+	if (gc_is_old(gc, record.data) || pass->oldest == 0)
 		return false;
 	if (due < pass->due)
 		pass->due = due;
@@ -281,27 +288,22 @@ static void prefetch_behind(const struct gc *gc, struct span record)
 /* Returns whether a read that is still running may need a record that is old enough to be removed. */
 static bool is_being_read(const struct gc *gc, uint64_t position, struct span record)
 {
-	return is_old(gc, record.data) &&
+	return gc_is_old(gc, record.data) &&
 	       hidden_is_pinned(gc->pass->hidden, position, gc->state->position);
 }
 
 /* Continues the pass through the hidden records. It pauses at one that is being read; a later step resumes there. */
 static int gather_hidden(struct gc *gc)
 {
-	const struct hidden *hidden = gc->pass->hidden;
 	uint64_t at = gc->pass->next, last = gc->state->position;
 	int rc = 0;
 
 	for (size_t looks = 0; rc == 0 && !has_enough(gc, looks); looks++) {
 		struct span record;
-		uint64_t hash;
 
 		if (looks % GC_RECORDS_AT_ONCE == 0)
 			gc_rest(gc);
-		at = hidden_next(hidden, at);
-		if (at > last)
-			break;
-		rc = block_reader_get(&gc->blocks, at, &record, &hash, gc->error);
+		rc = gc_next_hidden(gc, &at, &record);
 		gc->pass->paused = rc == 0 && is_being_read(gc, at, record);
 		if (gc->pass->paused)
 			break;
@@ -311,16 +313,16 @@ static int gather_hidden(struct gc *gc)
 			at = last;
 		else if (rc == 0)
 			rc = look_at(gc, at, record);
-		else if (rc == -ENOENT)
-			rc = gc_damaged_at(gc, at);
-		else if (rc == -ENODATA && (at = gc->blocks.hole.last) > 0)
+		else if (rc == -ENODATA)
 			rc = 0;
 		at++;
 	}
 	gc->pass->next = at > last ? 1 : at;
 	gc->pass->ended = at > last;
 	gc->more = gc->more || (at <= last && !gc->pass->paused);
-	return rc;
+	if (gc->random_ids >= RANDOM_IDS_MAX)
+		gc_plan_sweep(gc);
+	return rc == -ENOENT ? 0 : rc;
 }
 
 /* ---- what was erased ---- */
@@ -368,7 +370,7 @@ int gc_gather(struct gc *gc)
 	bool is_sorted = gc->candidates.size == 0; /* hidden ones come in their order */
 
 	if (rc == 0 && gc->state->level >= LEVEL_ENDS && hidden_count(gc->pass->hidden) > 0)
-		rc = gather_hidden(gc);
+		rc = gc_ids_come_first(&gc->pass->ids) ? gc_gather_ids(gc) : gather_hidden(gc);
 	if (!is_sorted)
 		qsort(gc_candidates(gc), gc_candidate_count(gc), sizeof(struct gc_candidate),
 		      compare_candidates);

@@ -1,9 +1,59 @@
 /*
- * The pages of hidden positions (tables/hidden.h) that a collection has left without any record. Checkpoints go without having been
- * hidden, and one of them would keep its page from becoming full. Bits within a hole mean nothing else: a node that took the hole
- * over has none.
+ * Hidden positions (tables/hidden.h) that lie in holes.
+ *
+ * They stay hidden, so a second bitmap in memory remembers which ones are known to be gone. Otherwise every pass, and every
+ * thinning of a list, would read each block that has ever lost a record. The first pass after a start rebuilds this bitmap.
+ *
+ * A page of hidden positions that is left without any record gets all its bits. Checkpoints are removed without being hidden, and
+ * one of them would keep its page from becoming full. Bits within a hole mean nothing else: a node that copied the hole has none.
  */
 #include "storage/gc/gc_inside.h"
+
+#include <errno.h>
+
+#define PAGE_LAST (HIDDEN_PAGE_POSITIONS - 1)
+
+/* Adds the hole's hidden positions from `first` to the end of that page. Returns the last position that it has dealt with. */
+static uint64_t learn_hole(struct gc *gc, uint64_t first)
+{
+	uint64_t last = gc->blocks.hole.last;
+
+	if (last > (first | PAGE_LAST))
+		last = first | PAGE_LAST;
+	hidden_copy(gc->pass->gone, gc->pass->hidden, first, last, true);
+	if (last == (first | PAGE_LAST))
+		hidden_take_changes(gc->pass->gone, NULL);
+	return last;
+}
+
+int gc_next_hidden(struct gc *gc, uint64_t *position, struct span *record)
+{
+	const struct gc_pass *pass = gc->pass;
+	uint64_t hash, at = hidden_next(pass->hidden, *position);
+
+	*position = at <= gc->state->position ? at : gc->state->position + 1;
+	if (at > gc->state->position)
+		return -ENOENT;
+	if (is_hidden(pass->gone, at)) {
+		*position = hidden_next_without(pass->hidden, pass->gone, at) - 1;
+		if (*position > gc->state->position)
+			*position = gc->state->position;
+		return -ENODATA;
+	}
+	int rc = block_reader_get(&gc->blocks, at, record, &hash, gc->error);
+
+	if (rc == -ENODATA)
+		*position = learn_hole(gc, at);
+	return rc == -ENOENT ? gc_damaged_at(gc, at) : rc;
+}
+
+void gc_note_gone(struct gc *gc)
+{
+	for (size_t i = 0; i < gc->next; i++)
+		if (gc_candidates(gc)[i].fate == GC_HIDDEN)
+			hidden_set(gc->pass->gone, gc_candidates(gc)[i].position);
+	hidden_take_changes(gc->pass->gone, NULL);
+}
 
 struct run {
 	uint64_t first, last;

@@ -51,11 +51,12 @@ struct gc {
 	struct erasure *
 		erasure; /* the candidates are its positions, and lose what it names; NULL: they go */
 	struct buffer emptied;
+	struct buffer ids;                /* that the sweep removes, in key order */
 	struct buffer waiting;            /* struct gc_waiting, by position */
 	struct map touched[TABLES_LISTS]; /* name → positions in its list that were taken away */
 	int64_t touches[TABLES_LISTS];    /* of all those lists */
 	size_t next;                      /* the first candidate that is not dropped yet */
-	uint32_t random_ids;              /* of the candidates */
+	uint32_t random_ids;              /* of the candidates, for which gc_is_id_costly */
 	uint64_t block;                   /* first position of the block of the last one */
 	size_t staying;                   /* bytes in their blocks that are to be written again */
 	uint64_t retained;                /* see gc_pass */
@@ -99,6 +100,25 @@ static inline void gc_rest(struct gc *gc)
 		atomic_load(pass->waits) > 0 || (pass->rest != NULL && !pass->rest(pass->rest_arg));
 }
 
+/* Returns whether the record is old enough to lose its ID, unless it was imported later. */
+bool gc_is_old(const struct gc *gc, const uint8_t *record);
+/* Returns whether a step has read enough after so many looks that found no candidate. */
+bool gc_has_looked_enough(const struct gc *gc, size_t looks);
+/*
+ * Moves *position to the first hidden position from there on, and reads its record. Returns -ENOENT if no durable one is left, and
+ * -ENODATA if all up to the new *position are in holes.
+ */
+int gc_next_hidden(struct gc *gc, uint64_t *position, struct span *record);
+
+/* Returns whether removing the record's ID would cost a page of table event_id. */
+bool gc_is_id_costly(const struct gc *gc, const uint8_t *id, uint64_t position);
+bool gc_is_id_swept(const struct gc *gc, uint64_t position);
+/* Called when a step has gathered as many costly IDs as it may: the next steps look ahead, unless they already have. */
+void gc_plan_sweep(struct gc *gc);
+/* Takes the place of the pass while gc_ids_come_first(). */
+int gc_gather_ids(struct gc *gc);
+int gc_drop_ids(struct gc *gc);
+
 /* Gather what can be dropped, oldest first: superseded checkpoints, and records that are hidden for good. */
 int gc_gather(struct gc *gc);
 /* A record is to be taken away, or its tags are. */
@@ -111,6 +131,8 @@ int gc_clean_lists(struct gc *gc);
 void gc_note_hole(struct gc *gc, uint64_t first, uint64_t last);
 /* After the blocks: into pass->empty_pages. Their bits are set after the commit, under the apply lock. */
 void gc_find_empty_pages(struct gc *gc);
+/* After the commit: adds the hidden records that the step has removed to pass->gone. */
+void gc_note_gone(struct gc *gc);
 void gc_fill_pages(struct hidden *hidden, struct span numbers);
 int gc_damaged_at(struct gc *gc, uint64_t position);
 /* Its chunk may lie in the row that it replaces. */

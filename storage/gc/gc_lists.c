@@ -7,6 +7,7 @@
 #include "storage/gc/gc_inside.h"
 
 #include "base/assert.h"
+#include "base/bytes.h"
 #include "base/hash.h"
 #include "base/text.h"
 #include "storage/tables/chunks.h"
@@ -20,15 +21,15 @@
  */
 #define CATCH_UP_PART 2
 /*
- * A thinning looks at so many positions at most, and at so many on average for each one that has died. So it keeps up as long as
- * no more than a quarter of a million events stay in the old part of a list, and writes no more than the blocks of a step may.
+ * A short thinning looks at no more than THIN_LOOKS_MAX positions. A long one has no limit, so that it gets past any number of
+ * permanent events, and is rarer in proportion. On average, each kind looks at THIN_LOOKS_EACH positions for each one that has died.
  */
 #define THIN_LOOKS_MAX     (3 * GC_CANDIDATES_MAX)
 #define THIN_LOOKS_EACH    3
 #define THIN_LOOKS_AT_ONCE 64 /* between two rests */
-#define THIN_BLOCKS_MAX                                                                            \
-	1024 /* that a step reads for it while a flush waits: they may have to come from the disk */
-#define THIN_DEAD_PART 8 /* with less of them dead, or less than a chunk, nothing is written */
+/* A step reads no more blocks for thinning. After that, a position that is not known to be dead stays. */
+#define THIN_BLOCKS_MAX 1024
+#define THIN_DEAD_PART  8 /* with less of them dead, or less than a chunk, nothing is written */
 
 static void touch(struct gc *gc, enum tables_list kind, struct span name)
 {
@@ -106,8 +107,8 @@ static bool has_tags(struct span bytes)
 	return record.tag_count > 0;
 }
 
-/* Whether the position means nothing in the list any more, on any node and for good. */
-static int is_dead(struct cleaning *cleaning, uint64_t position, bool *dead)
+/* Finds out whether the position has permanently lost its meaning in the list. Without `may_read`, it can miss that. */
+static int is_dead(struct cleaning *cleaning, uint64_t position, bool may_read, bool *dead)
 {
 	const struct gc_pass *pass = cleaning->gc->pass;
 	struct span record;
@@ -117,9 +118,10 @@ static int is_dead(struct cleaning *cleaning, uint64_t position, bool *dead)
 	/* Only durable erasures count: after a crash, later commands are decided again and must find the tags. */
 	*dead = (is_tag &&
 		 erasures_untagged_by(pass->erasures, position, cleaning->gc->state->position)) ||
-		was_dropped(cleaning, position);
-	if (*dead || !(is_hidden(pass->hidden, position) ||
-		       (is_tag && is_hidden(&pass->erasures->untagged, position))))
+		was_dropped(cleaning, position) || is_hidden(pass->gone, position);
+	if (*dead || !may_read ||
+	    !(is_hidden(pass->hidden, position) ||
+	      (is_tag && is_hidden(&pass->erasures->untagged, position))))
 		return 0;
 	int rc = block_reader_get(&cleaning->blocks, position, &record, &hash, cleaning->gc->error);
 
@@ -164,7 +166,7 @@ static int are_dead(struct cleaning *cleaning, bool *dead)
 
 	*dead = true;
 	for (uint32_t i = 0; rc == 0 && *dead && i < cleaning->count; i++)
-		rc = is_dead(cleaning, cleaning->positions[i], dead);
+		rc = is_dead(cleaning, cleaning->positions[i], true, dead);
 	return rc;
 }
 
@@ -193,71 +195,103 @@ static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64
 
 /* ---- thinning ---- */
 
+/* The positions that a thinning keeps. They are packed as they come, because they may be millions. */
+struct living {
+	uint64_t count;
+	struct buffer chunks; /* for each: le64 size, le64 count, the closed chunk */
+	uint32_t pending_count;
+	uint64_t pending[POSTING_COUNT_MAX];
+};
+
 /*
- * By lot, so that nothing has to be remembered of a list, and lists that grow alike do not all have their turn in one step.
- * `died`: of its positions, in this step.
+ * Returns how many positions of the list a thinning may look at in this step, in which `died` of them have died. Chance decides, so
+ * that nothing has to be remembered of a list, and lists that grow alike do not all have their turn in one step.
  */
-static bool has_turn(const struct cleaning *cleaning, const struct tables_row *row, uint64_t died)
+static uint64_t draw_looks(const struct cleaning *cleaning, const struct tables_row *row,
+			   uint64_t died)
 {
 	const struct gc *gc = cleaning->gc;
-	const uint64_t lot[] = {cleaning->kind, row->number, gc->pass->removed,
-				gc->state->position};
+	const uint64_t seed[] = {cleaning->kind, row->number, gc->pass->removed,
+				 gc->state->position};
 	uint64_t listed = row->facts.version - row->facts.first_version + 1;
+	uint64_t lot = hash64(seed, sizeof seed), wins = died * THIN_LOOKS_EACH;
 
-	return listed > POSTING_COUNT_MAX &&
-	       hash64(lot, sizeof lot) % (listed < THIN_LOOKS_MAX ? listed : THIN_LOOKS_MAX) <
-		       died * THIN_LOOKS_EACH;
+	if (listed <= POSTING_COUNT_MAX)
+		return 0;
+	if (lot % listed < wins)
+		return listed;
+	return listed > THIN_LOOKS_MAX && lot % THIN_LOOKS_MAX < wins ? THIN_LOOKS_MAX : 0;
 }
 
-static int keep_living(struct cleaning *cleaning, struct buffer *living)
+static void close_chunk(struct gc *gc, struct living *living)
 {
-	int rc = 0;
+	buffer_clear(&gc->value);
+	uint32_t packed = (uint32_t)posting_pack(living->pending, living->pending_count,
+						 POSTING_CLOSED_BYTES, &gc->value);
 
-	for (uint32_t i = 0; rc == 0 && i < cleaning->count; i++) {
+	buffer_append_le64(&living->chunks, gc->value.size);
+	buffer_append_le64(&living->chunks, packed);
+	buffer_append_span(&living->chunks, buffer_span(&gc->value));
+	living->pending_count -= packed;
+	memmove(living->pending, living->pending + packed,
+		living->pending_count * sizeof living->pending[0]);
+}
+
+static int keep_living(struct cleaning *cleaning, struct living *living)
+{
+	for (uint32_t i = 0; i < cleaning->count; i++) {
 		uint64_t block = cleaning->blocks.block.first_position;
 		bool dead;
 
 		if (i % THIN_LOOKS_AT_ONCE == 0)
 			gc_rest(cleaning->gc);
-		rc = is_dead(cleaning, cleaning->positions[i], &dead);
+		int rc = is_dead(cleaning, cleaning->positions[i],
+				 cleaning->blocks_read < THIN_BLOCKS_MAX, &dead);
+
+		if (rc != 0)
+			return rc;
 		cleaning->blocks_read += cleaning->blocks.block.first_position != block;
-		if (!dead)
-			buffer_append(living, &cleaning->positions[i], sizeof(uint64_t));
+		if (dead)
+			continue;
+		living->count++;
+		living->pending[living->pending_count++] = cleaning->positions[i];
+		if (living->pending_count == POSTING_COUNT_MAX)
+			close_chunk(cleaning->gc, living);
 	}
-	return rc;
+	return 0;
 }
 
 /*
- * Go through closed chunks as far as this step has come. *end: the ordinal behind them. The last position of a list stays, since
- * its row has the time of it.
+ * Reads the closed chunks that begin before ordinal `limit`, as far as this step has come. Sets *end to the ordinal after them. The
+ * last position of a list stays, because the list's row has its time.
  */
-static int find_living(struct cleaning *cleaning, const struct tables_row *row,
-		       uint64_t open_ordinal, struct buffer *living, uint64_t *end)
+static int find_living(struct cleaning *cleaning, const struct tables_row *row, uint64_t limit,
+		       struct living *living, uint64_t *end)
 {
-	const struct gc *gc = cleaning->gc;
+	struct gc *gc = cleaning->gc;
 	uint64_t last = gc_candidates(gc)[gc->next - 1].position;
 	int rc = 0;
 
 	*end = row->facts.first_version;
-	while (rc == 0 && *end < open_ordinal && *end - row->facts.first_version < THIN_LOOKS_MAX) {
+	while (rc == 0 && *end < limit) {
 		rc = load_chunk(cleaning, row, *end);
 		if (rc != 0 || cleaning->positions[0] > last ||
-		    *end + cleaning->count > row->facts.version ||
-		    (gc->hurries && cleaning->blocks_read >= THIN_BLOCKS_MAX))
+		    *end + cleaning->count > row->facts.version)
 			break;
 		rc = keep_living(cleaning, living);
 		*end += cleaning->count;
 	}
+	while (living->pending_count > 0)
+		close_chunk(gc, living);
 	return rc;
 }
 
-/* In the place of the chunks before ordinal `end`. */
-static int put_living(struct cleaning *cleaning, struct tables_row *row, struct span living,
-		      uint64_t end)
+/* Replaces the chunks before ordinal `end`. */
+static int put_living(struct cleaning *cleaning, struct tables_row *row,
+		      const struct living *living, uint64_t end)
 {
 	struct gc *gc = cleaning->gc;
-	const uint64_t *positions = (const uint64_t *)(const void *)living.data;
-	size_t count = living.size / sizeof positions[0];
+	uint64_t ordinal = end - living->count;
 	int rc = 0;
 
 	while (rc == 0 && row->facts.first_version < end) {
@@ -266,30 +300,36 @@ static int put_living(struct cleaning *cleaning, struct tables_row *row, struct 
 		if (rc == 0)
 			rc = delete_first(cleaning, row);
 	}
-	row->facts.first_version = end - count;
-	for (size_t at = 0, packed; rc == 0 && at < count; at += packed) {
+	row->facts.first_version = ordinal;
+	for (size_t at = 0; rc == 0 && at < living->chunks.size;) {
+		const uint8_t *head = living->chunks.data + at;
+		struct tables_key key;
+
 		gc_rest(gc);
+		tables_chunk_key(row->number, ordinal, &key);
 		buffer_clear(&gc->value);
-		packed = posting_pack(positions + at, count - at, POSTING_CLOSED_BYTES, &gc->value);
-		rc = chunks_put(gc->write, cleaning->kind, row->number,
-				row->facts.first_version + at, positions + at, packed, gc->error);
+		buffer_append(&gc->value, head + 16, bytes_le64(head));
+		tables_chunk_seal(tables_key_span(&key), &gc->value);
+		rc = kv_put(gc->write, tables_of_chunks(cleaning->kind), tables_key_span(&key),
+			    buffer_span(&gc->value), false, gc->error);
+		at += 16 + bytes_le64(head);
+		ordinal += bytes_le64(head + 8);
 	}
 	return rc;
 }
 
-static int thin(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal)
+static int thin(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal,
+		uint64_t looks_max)
 {
-	struct buffer living;
-	uint64_t end;
-
-	buffer_init(&living);
-	int rc = find_living(cleaning, row, open_ordinal, &living, &end);
-	uint64_t looks = end - row->facts.first_version;
-	uint64_t dead = looks - living.size / sizeof(uint64_t);
+	uint64_t limit = row->facts.first_version + looks_max, end;
+	struct living living = {0};
+	int rc = find_living(cleaning, row, limit < open_ordinal ? limit : open_ordinal, &living,
+			     &end);
+	uint64_t looks = end - row->facts.first_version, dead = looks - living.count;
 
 	if (rc == 0 && dead >= POSTING_COUNT_MAX && dead >= looks / THIN_DEAD_PART)
-		rc = put_living(cleaning, row, buffer_span(&living), end);
-	buffer_close(&living);
+		rc = put_living(cleaning, row, &living, end);
+	buffer_close(&living.chunks);
 	return rc;
 }
 
@@ -321,8 +361,10 @@ static int clean(struct cleaning *cleaning, struct span name, uint64_t died)
 	if (rc == 0)
 		rc = drop_chunks(cleaning, &row, open_ordinal,
 				 open_dead && cleaning->kind == TABLES_TAGS);
-	if (rc == 0 && has_turn(cleaning, &row, died))
-		rc = thin(cleaning, &row, open_ordinal);
+	uint64_t looks = draw_looks(cleaning, &row, died);
+
+	if (rc == 0 && looks > 0)
+		rc = thin(cleaning, &row, open_ordinal, looks);
 	if (rc != 0)
 		return rc;
 	if (open_dead && row.facts.first_version == open_ordinal)

@@ -61,6 +61,7 @@ static int sweep(struct kv_txn *txn, void *arg, struct error *error)
 	struct store *store = step->store;
 	struct tables_state state = store->durable;
 	struct gc_pass pass = {.hidden = &store->contents.hidden,
+			       .gone = &store->gc_gone,
 			       .erasures = &store->contents.erasures,
 			       .waits = &store->flush_waits};
 	struct gc gc = {.write = txn, .state = &state, .pass = &pass, .error = error};

@@ -123,7 +123,7 @@ void pace_end_step(struct pace *pace, const struct pace_step *step, int64_t now_
 {
 	int64_t now_ms = now_ns / MS_NS;
 
-	pace->removes = step->has_left && step->removed > pace->removed;
+	pace->removes = step->has_left && (step->prepares || step->removed > pace->removed);
 	pace->owed -= (int64_t)(step->removed - pace->removed);
 	if (pace->owed < -AHEAD_MAX)
 		pace->owed = -AHEAD_MAX;

@@ -39,6 +39,7 @@ struct pace {
 struct pace_step {
 	uint64_t removed; /* records, by all steps */
 	bool has_left;    /* it was one of a collection, and not the last */
+	bool prepares;    /* its work lets later steps remove records, so it is paced like them */
 	bool is_awaited;  /* an erasure or a scrub is under way */
 };
 

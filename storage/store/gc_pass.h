@@ -5,9 +5,24 @@
 #include "storage/tables/erasures.h"
 #include "storage/tables/tables.h"
 
+/* How far the pass has come with removing random IDs ahead of their records (storage/gc/gc_ids.c). */
+struct gc_ids {
+	enum { GC_IDS_IDLE, GC_IDS_MARKING, GC_IDS_SWEEPING, GC_IDS_SWEPT } phase;
+	uint64_t next;           /* the first position that marking has not visited */
+	uint8_t key[UUID_BYTES]; /* the first key that the sweep has not visited */
+};
+
+static inline bool gc_ids_come_first(const struct gc_ids *ids)
+{
+	return ids->phase == GC_IDS_MARKING || ids->phase == GC_IDS_SWEEPING;
+}
+
 /* A pass through all that is hidden, step by step. */
 struct gc_pass {
 	struct hidden *hidden;
+	struct hidden *gone;   /* hidden positions that are known to lie in holes */
+	struct hidden *marked; /* positions whose IDs the sweep removes */
+	struct gc_ids ids;
 	struct erasures *erasures;
 	const struct waiting_ids *waiting;
 	struct buffer *

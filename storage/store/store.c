@@ -225,6 +225,8 @@ void store_close(struct store *store)
 	erasures_close(&store->contents.erasures);
 	retentions_close(&store->retentions);
 	free_waiting(store);
+	hidden_close(&store->gc_gone);
+	hidden_close(&store->gc_marked);
 	id_filter_close(&store->known.filter);
 	oldest_close(&store->oldest);
 	counted_close(&store->contents.counted);
@@ -344,6 +346,7 @@ void store_get_status(struct store *store, struct store_status *status)
 		.flushed_records = store->flushed_records,
 		.flush_ns = store->flush_ns,
 		.removed = atomic_load(&store->removed),
+		.sweeps_ids = atomic_load(&store->gc_sweeps_ids),
 		.ingesting = store->ingesting || store->durable.ingesting,
 		.superseded = store->durable.superseded,
 		.erased = store->durable.erased,

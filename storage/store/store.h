@@ -49,6 +49,7 @@ struct store_status {
 	uint64_t flush_ns; /* time spent in flushes */
 	uint64_t
 		removed; /* hidden records that left the tables, or what they said, since the start */
+	bool sweeps_ids;     /* garbage collection is removing the IDs of the next ones */
 	bool ingesting;      /* records are being pulled: apply is refused, see store_ingest_* */
 	uint64_t superseded; /* checkpoints in the tables that can be dropped */
 	uint64_t horizon;    /* records up to here superseded all dropped ones */
@@ -185,6 +186,10 @@ int store_ingest_end(struct store *store, const struct manifest *manifest, struc
  * it after a flush if store_wants_gc, which is cheap, says so.
  */
 bool store_wants_gc(struct store *store);
+/* Returns whether store_wants_gc is true, or may become so without another write. */
+bool store_expects_gc(struct store *store);
+/* Returns whether a record of this time (ns) would let more be removed. Only records advance the log's time. */
+bool store_awaits_time(struct store *store, int64_t now);
 bool store_is_erasing(struct store *store); /* something that was erased is still in the tables */
 int store_gc(struct store *store, bool *again, struct error *error);
 /*

@@ -71,6 +71,7 @@ struct store {
 	struct id_filter_making known; /* random ids in the tables */
 	struct tables_state frozen;    /* what holds once the frozen generation is durable */
 	struct gc_pass gc_pass;
+	struct hidden gc_gone, gc_marked;  /* see gc_pass */
 	atomic_int_fast64_t oldest_hidden; /* as of the last pass */
 	atomic_uint_fast64_t removed;      /* a copy of the pass's */
 	uint64_t scrubbing;                /* the last erasure that the renewal under way is for */
@@ -88,6 +89,8 @@ struct store {
 	atomic_int_fast64_t gc_due_ms;           /* when the next pass of the collector may begin */
 	atomic_int_fast64_t gc_due;              /* as the last pass has found it (gc.h) */
 	atomic_bool hidden_changed;              /* since it began */
+	atomic_uint_fast64_t gc_position;        /* the durable position when it began */
+	atomic_bool gc_sweeps_ids;               /* a copy of gc_ids_come_first() */
 	atomic_uint_fast64_t scrub_wanted;       /* an erasure, see store_ask_scrub */
 	atomic_bool sweep_wanted;                /* see store_ask_checkpoint_sweep */
 	atomic_int_fast64_t scrub_due_ms;        /* when the next try may begin */

@@ -297,23 +297,31 @@ void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t *bits)
 		mark_full(hidden, page);
 }
 
+static void append_change(const struct hidden_page *page, bool is_all, struct buffer *into)
+{
+	struct hidden_change *taken =
+		(struct hidden_change *)(void *)buffer_reserve(into, sizeof *taken);
+
+	taken->number = page->number;
+	taken->is_full = is_all;
+	for (uint32_t i = 0; i < WORDS; i++)
+		bytes_set_le64(taken->bits + (size_t)8 * i, page->words[i]);
+	into->size += sizeof *taken;
+}
+
 void hidden_take_changes(struct hidden *hidden, struct buffer *into)
 {
 	struct hidden_page *next;
 
 	for (struct hidden_page *page = hidden->changed; page != NULL; page = next) {
-		struct hidden_change *taken =
-			(struct hidden_change *)(void *)buffer_reserve(into, sizeof *taken);
+		bool is_all = is_full(page);
 
-		taken->number = page->number;
-		taken->is_full = is_full(page);
-		for (uint32_t i = 0; i < WORDS; i++)
-			bytes_set_le64(taken->bits + (size_t)8 * i, page->words[i]);
-		into->size += sizeof *taken;
+		if (into != NULL)
+			append_change(page, is_all, into);
 		next = page->next;
 		page->next = NULL;
 		page->is_changed = false;
-		if (taken->is_full)
+		if (is_all)
 			mark_full(hidden, page);
 	}
 	hidden->changed = NULL;
@@ -420,6 +428,37 @@ uint64_t hidden_next(const struct hidden *hidden, uint64_t position)
 		position = hidden_next_page(hidden, position);
 	}
 	return position;
+}
+
+uint64_t hidden_next_without(const struct hidden *hidden, const struct hidden *except,
+			     uint64_t position)
+{
+	uint64_t number = position / HIDDEN_PAGE_POSITIONS;
+	uint64_t end = (number + 1) * HIDDEN_PAGE_POSITIONS;
+
+	if (find_page(except, number) == &full)
+		return end;
+	for (; position < end; position += 64 - position % 64) {
+		uint64_t word =
+			(word_at(hidden, position) & ~word_at(except, position)) >> position % 64;
+
+		if (word != 0)
+			return position + (uint64_t)__builtin_ctzll(word);
+	}
+	return end;
+}
+
+void hidden_copy(struct hidden *hidden, const struct hidden *from, uint64_t first, uint64_t last,
+		 bool hide)
+{
+	for (uint64_t at = first; at <= last; at += 64 - at % 64) {
+		uint64_t bits = word_at(from, at) & UINT64_MAX << at % 64;
+
+		if (last / 64 == at / 64)
+			bits &= UINT64_MAX >> (63 - last % 64);
+		if (bits != 0)
+			change(hidden, at / 64, bits, hide);
+	}
 }
 
 uint64_t hidden_between(const struct hidden *hidden, uint64_t first, uint64_t last)

@@ -69,9 +69,12 @@ void hidden_change(struct hidden *hidden, const uint64_t *positions, uint32_t co
 void hidden_set(struct hidden *hidden, uint64_t position);
 void hidden_clear(struct hidden *hidden, uint64_t position);
 void hidden_fill(struct hidden *hidden, uint64_t number); /* all positions of a page */
+/* Hides or shows the positions from `first` to `last` that `from` hides. */
+void hidden_copy(struct hidden *hidden, const struct hidden *from, uint64_t first, uint64_t last,
+		 bool hide);
 /* A page as it was written. NULL: all its bits are set. */
 void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t *bits);
-/* Append the pages that changed since the last call (struct hidden_change). */
+/* Appends the pages that changed since the last call (struct hidden_change) unless `into` is NULL, and frees the full ones. */
 void hidden_take_changes(struct hidden *hidden, struct buffer *into);
 
 /*
@@ -106,6 +109,10 @@ uint64_t hidden_between(const struct hidden *hidden, uint64_t first, uint64_t la
 
 /* The first position from this one on that is hidden; UINT64_MAX: none is. */
 uint64_t hidden_next(const struct hidden *hidden, uint64_t position);
+
+/* Returns the next hidden position in this position's page that `except` lacks, or else the start of the next page. */
+uint64_t hidden_next_without(const struct hidden *hidden, const struct hidden *except,
+			     uint64_t position);
 
 /* The first position from this one on, or back from it, that is not hidden; backward it may be 0. */
 uint64_t hidden_skip(const struct hidden *hidden, uint64_t position, bool backward);

@@ -17,12 +17,14 @@
 #define COUNTED_EVENTS 65536u
 #define COUNTED_NS     (LIMIT_ID_MEMORY_NS / 6)
 
+struct counted_chain;
 struct counted_event;
 
 struct counted {
 	pthread_mutex_t lock;
-	struct counted_event *ring; /* in order of position; NULL until the first event */
-	uint64_t first, end;        /* indexes, modulo COUNTED_EVENTS */
+	struct counted_event *ring;   /* in order of position; NULL until the first event */
+	struct counted_chain *chains; /* find the events of a stream */
+	uint64_t first, end;          /* indexes, modulo COUNTED_EVENTS */
 };
 
 void counted_init(struct counted *counted);
@@ -30,8 +32,9 @@ void counted_close(struct counted *counted);
 
 /* Adds a stamped record, before it can be hidden. */
 void counted_add(struct counted *counted, const uint8_t *record);
-/* Removes the stream's hidden events. */
-void counted_end_stream(struct counted *counted, struct span stream, const struct hidden *hidden);
+/* Removes the stream's hidden events. Returns how many listed events it has visited. */
+uint32_t counted_end_stream(struct counted *counted, struct span stream,
+			    const struct hidden *hidden);
 /* Removes the events that are too old at this log time. */
 void counted_expire(struct counted *counted, int64_t now);
 

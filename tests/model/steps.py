@@ -10,6 +10,7 @@ import signal
 import time
 
 import restores
+from annal_rpc import STREAM
 from cluster import NODES_MAX
 from draw import TIME_STEP
 from expect import require
@@ -314,6 +315,24 @@ def late_erasure(session):
     restores.restore(session, backup, restores.export_erasures(session))
 
 
+def idle_collection(session):
+    """Deletes a stream, and waits for every node to collect it although no client writes any more."""
+    bed, name = session.bed, new_stream(session)
+    retire(session, name)
+    before, head = removed_records(session), session.state.head
+    session.jump(5 * STEP_S)  # an expiry that follows advances the log's time by itself
+    for _ in bed.attempts("the idle nodes have collected garbage", 0.02):
+        for node in bed.up:
+            session.hurry(node, 61)
+        page = bed.result(bed.leader(), "read_all", system=True, **{"from": session.state.head + 1})
+        if page["head"] > head and all(total >= before[node] + 3 for node, total in removed_records(session).items()):
+            break
+    for record in page["events"]:
+        require(record[STREAM] == "$clock", f"the cluster wrote a record that nobody asked for: {record}")
+        session.state.next_position()
+    session.tick()
+
+
 def restore_twice(session):
     """Restores a backup with an older list of erasures, erases more, and restores it again with the new list."""
     name = new_stream(session)
@@ -410,7 +429,7 @@ def slow_collector(session):
 WEIGHTS = {
     random_writes: 14, jump_clock: 5, collect_garbage: 4, scrub: 2, restart: 3, crash: 1.5, transfer: 1, absence: 3,
     replace: 1.5, burst: 1, restores.back_up: 2, restores.restore: 2, late_erasure: 1.5, repeated_erasures: 0.5,
-    interrupted_scrub: 1, kill_in_flight: 2, restore_twice: 0.5,
+    interrupted_scrub: 1, kill_in_flight: 2, restore_twice: 0.5, idle_collection: 0.5,
 }  # fmt: skip
 # These write tens of thousands of events.
 HEAVY_WEIGHTS = {busy_reads: 0.3, long_catch_up: 0.3, catch_up_under_erasures: 0.2, slow_collector: 0.3}

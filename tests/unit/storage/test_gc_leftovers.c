@@ -223,10 +223,10 @@ static void append_sixteen(struct kept *kept, const char *stream)
 	buffer_close(&item);
 }
 
-/* As many as the manual promises. They have the type and the tag of those that go. */
-static void lists_keep_up_behind_a_quarter_of_a_million_events(void **state)
+/* More than a short thinning looks at. They have the type and the tag of the events that expire. */
+static void lists_keep_up_after_a_million_permanent_events(void **state)
 {
-	const uint64_t lasting = 250000, round = 100000;
+	const uint64_t lasting = 1000000, round = 100000;
 	struct kept kept = {.now = HOUR};
 
 	(void)state;
@@ -317,7 +317,7 @@ int main(void)
 		cmocka_unit_test(one_quiet_stream_does_not_let_the_lists_grow),
 		cmocka_unit_test(events_that_stay_among_those_that_go_are_all_found),
 		cmocka_unit_test(a_list_keeps_its_last_position),
-		cmocka_unit_test(lists_keep_up_behind_a_quarter_of_a_million_events),
+		cmocka_unit_test(lists_keep_up_after_a_million_permanent_events),
 		cmocka_unit_test(only_pages_with_something_to_see_keep_their_bits),
 		cmocka_unit_test(pages_that_are_full_before_their_level_keep_their_bits),
 	};
