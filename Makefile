@@ -272,6 +272,7 @@ define sanitized
 endef
 asan:
 	$(call sanitized,unit --output-sync UNIT_SECONDS=1800)
+	$(call sanitized,unit --output-sync UNIT_SECONDS=1800 LAYER=storage UNIT_PACKED=1)
 	$(call sanitized,sim SEEDS=1-100)
 	$(call sanitized,sim-whole SEEDS=1-20)
 	$(call sanitized,system-sanitized)

@@ -213,7 +213,8 @@ static enum node_exit open_store(struct node *node, struct error *error)
 	char path[SETTING_TEXT_BYTES + 16];
 	const struct kv_lmdb_options kv_options = {.path = path, .create = true};
 	struct store_options options = {.tail_bytes_max = node->settings.tail_bytes,
-					.level_highest = node->settings.level_highest};
+					.level_highest = node->settings.level_highest,
+					.packing = node_settings_packing(&node->settings)};
 
 	snprintf(path, sizeof path, "%s/store", node->settings.data_dir);
 	int status = kv_lmdb_open(&options.kv, &kv_options, error);

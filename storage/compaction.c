@@ -17,6 +17,7 @@ struct run {
 	struct compaction_status status;
 	enum compaction_state outcome; /* the state that follows CLEANING */
 	uint64_t position; /* garbage up to here is collected first; 0: not chosen yet */
+	bool is_collected;
 	int64_t due_ms;
 };
 
@@ -76,11 +77,16 @@ static int collect_garbage(struct store *store, struct run *run, uint64_t index,
 static int collect(struct store *store, struct run *run, uint64_t index, struct error *error)
 {
 	struct kv *kv = store->contents.kv;
-	bool done;
-	int rc = collect_garbage(store, run, index, &done, error);
+	struct store_status status;
+	int rc = run->is_collected ? 0
+				   : collect_garbage(store, run, index, &run->is_collected, error);
 
-	if (rc != 0 || !done)
+	if (rc != 0 || !run->is_collected)
 		return rc;
+	/* Under load the packer may never run out of work, so it need not go beyond the position of the request. */
+	store_get_status(store, &status);
+	if (store_wants_pack(store) && status.packed < run->position)
+		return store_pack(store, error);
 	uint64_t file_bytes = old_files_database_bytes(kv->name), free_bytes = kv_free_bytes(kv);
 
 	run->status.state = COMPACTION_COPYING;

@@ -5,7 +5,7 @@
  *   IDLE ─► WAITING ─► COLLECTING ─► COPYING ─► CLEANING ─► DONE, FAILED or CANCELED
  *
  * WAITING lasts until a scrub in progress has ended. COLLECTING runs a full garbage collection pass, which waits for a running
- * backup. COPYING ends when the copy has replaced the database file. CLEANING overwrites and removes the old file, or the copy
+ * backup, and compresses the blocks that are due. COPYING ends when the copy has replaced the database file. CLEANING overwrites and removes the old file, or the copy
  * after a failure or a cancellation. A compaction does not survive a restart; the next start removes its files.
  *
  * The flusher owns the compaction. Any thread may request or cancel it, or get its status.

@@ -125,6 +125,9 @@ static void wait_for_reason(struct flusher *flusher)
 
 		if (flusher->stopping || due_ms == 0 || wants_rebuild(flusher))
 			return;
+		/* If a flush is pending, packing continues after it; returning now would bring the flush forward. */
+		if (due_ms < 0 && store_wants_pack(flusher->options.store))
+			return;
 		if (due_ms < 0 && (store_expects_gc(flusher->options.store) ||
 				   store_is_to_scrub(flusher->options.store) ||
 				   compaction_is_active(flusher->compaction))) {
@@ -247,6 +250,18 @@ static void end_step(struct flusher *flusher, bool trims, bool scrubs)
 	pace_end_step(&flusher->pace, &step, clock_monotonic_ns());
 }
 
+/* The two share a step, so that neither can starve the other. *trims says whether garbage collection has work. */
+static int collect_and_pack(struct store *store, bool *trims, struct error *error)
+{
+	int rc = *trims ? store_gc(store, trims, error) : 0;
+
+	if (rc != 0 || !store_wants_pack(store))
+		return rc;
+	rc = store_pack(store, error);
+	*trims = *trims || store_wants_gc(store); /* converting a store can take hours */
+	return rc;
+}
+
 /*
  * Takes steps until nothing is left to do, or the next flush is due. A node that flushes continuously takes one step between two
  * flushes, once it has rested. The lock is held on entry and on return.
@@ -258,15 +273,17 @@ static void take_steps(struct flusher *flusher)
 	struct store_status status;
 	struct error error;
 
-	while ((trims || scrubs) && !flusher->failed && rest(flusher) && !flusher->stopping) {
-		flusher->last_step = flusher_choose_step(flusher->last_step, trims, scrubs);
+	while ((trims || scrubs || store_wants_pack(store)) && !flusher->failed && rest(flusher) &&
+	       !flusher->stopping) {
+		flusher->last_step =
+			flusher_choose_step(flusher->last_step, trims || !scrubs, scrubs);
 		uint64_t room = flusher->options.room;
 
 		pace_begin_step(&flusher->pace, clock_monotonic_ns());
 		pthread_mutex_unlock(&flusher->lock);
 		int rc = flusher->last_step == FLUSHER_STEP_REBUILD
 				 ? take_rebuild_step(flusher, room, &error)
-				 : store_gc(store, &trims, &error);
+				 : collect_and_pack(store, &trims, &error);
 		if (rc != 0)
 			flusher->options.failed(flusher->options.arg, &error);
 		scrubs = wants_rebuild(flusher);

@@ -6,7 +6,7 @@
  *     little to replay, or
  *   - an index was asked for that is not durable (a snapshot of raft needs that).
  *
- * Between flushes it drops what nobody can read any more (store_gc), and makes the tables anew when that is asked for
+ * Between flushes it drops what nobody can read any more (store_gc), compresses older blocks (store_pack), and makes the tables anew when that is asked for
  * (store_scrub, compaction.h), in steps (pace.h). A flush that becomes due waits for the step that is under way.
  *
  * Threads: any, but for new and free. Callbacks come from the flush thread, without any lock held.

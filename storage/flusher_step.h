@@ -5,7 +5,7 @@
 #include <stdbool.h>
 
 enum flusher_step {
-	FLUSHER_STEP_REMOVE,  /* garbage collection */
+	FLUSHER_STEP_REMOVE,  /* garbage collection and packing */
 	FLUSHER_STEP_REBUILD, /* a scrub or a compaction */
 };
 

@@ -129,6 +129,7 @@ enum node_exit {
 	NODE_EXIT_DIRECTORY = 3, /* the data folder cannot be had now: unreadable, in use */
 	NODE_EXIT_DAMAGE = 4,    /* the data is corrupt, incomplete, missing, diverged or too new */
 	NODE_EXIT_OTHER = 5,     /* the data is another cluster's or node's, or not annal's */
+	NODE_EXIT_FOUND = 6,     /* `annald verify --find` has found the text */
 	NODE_EXIT_FAILED = 71,   /* while running: an error after which nothing may be written */
 	NODE_EXIT_SIGNAL = 130,  /* a second signal */
 };

@@ -137,6 +137,10 @@ static const struct setting rows[] = {
 	BYTES("limits", "tail-bytes", tail_bytes, "64M", MIB, 16 * GIB,
 	      "The maximum size of the records in memory that are not yet flushed to the database. "
 	      "Above it, appends are rejected until the flush catches up."),
+	BYTES("limits", "uncompressed-bytes", uncompressed_bytes, "4G", 0, MIB *GIB,
+	      "The size of the newest records that stay uncompressed in the database. Older "
+	      "records "
+	      "take less space, but more CPU time to read. Raising it decompresses nothing."),
 	BYTES("limits", "log-retained-bytes", log_retained_bytes, "48M", MIB, GIB,
 	      "The size at which the Raft log is compacted. The whole Raft log is read at "
 	      "startup."),
@@ -446,4 +450,12 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 	if (status != 0)
 		return status;
 	return check_relations(settings, error);
+}
+
+/* A burst of 16 full tails, 1 GiB by default, is absorbed before compression slows appends down. */
+struct store_packing node_settings_packing(const struct node_settings *settings)
+{
+	return (struct store_packing){.is_on = true,
+				      .uncompressed_bytes = settings->uncompressed_bytes,
+				      .backlog_bytes = 16 * settings->tail_bytes};
 }

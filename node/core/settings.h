@@ -9,6 +9,7 @@
 #include "base/address.h"
 #include "base/log.h"
 #include "base/settings/settings.h"
+#include "storage/store/store.h"
 
 #define NODE_CLUSTER_NAME "annal" /* the default */
 
@@ -33,7 +34,7 @@ struct node_settings {
 	uint64_t out_queue_bytes;                    /* of one connection */
 	uint64_t timeout_ms;                         /* of a request that does not name its own */
 	uint64_t tail_bytes, log_retained_bytes, log_trailing_bytes, segment_bytes;
-	uint64_t disk_free_bytes;
+	uint64_t uncompressed_bytes, disk_free_bytes;
 	uint64_t read_threads;
 	uint64_t undelete_seconds, audit_days;
 	char cluster_key_file[SETTING_TEXT_BYTES]; /* empty: nothing is encrypted */
@@ -66,6 +67,8 @@ static inline uint64_t node_settings_scrub_room(const struct node_settings *sett
 {
 	return 2 * settings->disk_free_bytes;
 }
+
+struct store_packing node_settings_packing(const struct node_settings *settings);
 
 /*
  * Checks what the table cannot (addresses, relations between settings), and fills in what follows from other

@@ -46,6 +46,9 @@ struct request;
 	X(flush_ms, now->store.flush_ns / 1000000, "Time spent flushing")                          \
 	X(removed_records, now->store.removed,                                                     \
 	  "Deleted or erased records removed from the database")                                   \
+	X(compressed_position, now->store.packed, "Position up to which records are compressed")   \
+	X(compression_wanted, now->store.pack_wanted,                                              \
+	  "Position up to which records are due for compression")                                  \
 	X(term, now->replica->term, "Current Raft term")                                           \
 	X(is_leader, now->replica->role == REPLICA_LEADER ? 1u : 0u,                               \
 	  "1 on the leader, otherwise 0")                                                          \

@@ -228,7 +228,8 @@ static int open_store(struct restore *restore, struct error *error)
 {
 	char path[SETTING_TEXT_BYTES + 16];
 	const struct kv_lmdb_options kv = {.path = path, .create = true};
-	struct store_options options = {.tail_bytes_max = restore->settings.tail_bytes};
+	struct store_options options = {.tail_bytes_max = restore->settings.tail_bytes,
+					.packing = node_settings_packing(&restore->settings)};
 	struct store_identity identity = {.node_id = restore->settings.node_id};
 
 	snprintf(path, sizeof path, "%s/store", restore->settings.data_dir);

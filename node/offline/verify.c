@@ -5,6 +5,7 @@
 #include "base/settings/settings.h"
 #include "node/core/core.h"
 #include "node/core/data_dir.h"
+#include "node/offline/find.h"
 #include "node/offline/subcommand.h"
 #include "storage/tables/verify.h"
 #include <errno.h>
@@ -26,6 +27,8 @@ static void print_report(const char *path, const struct verify_report *report)
 	printf("position %" PRIu64 ", applied index %" PRIu64 ", hash %016" PRIx64 "%s\n",
 	       report->position, report->applied_index, report->hash,
 	       report->ingesting ? ", in the middle of catching up" : "");
+	if (report->packed_blocks > 0)
+		printf("%" PRIu64 " of the blocks are compressed\n", report->packed_blocks);
 	if (report->holes > 0)
 		printf("%" PRIu64 " records were removed, in %" PRIu64
 		       " holes (superseded checkpoints, and truncated or deleted events)\n",
@@ -62,8 +65,10 @@ static int check_folder(const char *path, const char *store)
 }
 
 static const char usage[] =
-	"usage: annald verify DIR\n"
-	"Checks every record, index and hash in the data directory DIR of a stopped node.";
+	"usage: annald verify DIR [--find TEXT]\n"
+	"Checks every record, index and hash in the data directory DIR of a stopped node.\n"
+	"--find also searches all of its files for TEXT, including compressed data and free\n"
+	"space, and exits with code 6 if a file contains it.";
 
 static int verify_tables(const char *data_dir, const char *store)
 {
@@ -89,17 +94,33 @@ static int verify_tables(const char *data_dir, const char *store)
 	return whole ? NODE_EXIT_OK : NODE_EXIT_DAMAGE;
 }
 
+static int search(const char *data_dir, const char *text)
+{
+	struct error error;
+	uint64_t files;
+
+	if (find_text(data_dir, span_of_string(text), &files, &error) != 0)
+		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
+	if (files == 0)
+		printf("no file contains the text\n");
+	return files == 0 ? NODE_EXIT_OK : NODE_EXIT_FOUND;
+}
+
 int verify_command(int argc, char **argv)
 {
 	char path[SETTING_TEXT_BYTES];
 	struct data_dir_owner owner;
 	struct error error;
 	int lock_fd;
+	const char *text = subcommand_take_value(&argc, argv, "--find");
 
 	if (subcommand_help(argc, argv, usage))
 		return NODE_EXIT_OK;
 	if (argc != 1 || argv[0][0] == '-')
 		return subcommand_complain(NODE_EXIT_USAGE, usage);
+	if (text != NULL && text[0] == '\0')
+		return subcommand_complain(NODE_EXIT_USAGE,
+					   "--find requires a text that is not empty");
 	if (snprintf(path, sizeof path, "%s/store", argv[0]) >= (int)sizeof path)
 		return subcommand_complain(NODE_EXIT_USAGE, "the directory path is too long");
 	if (check_folder(argv[0], path) != NODE_EXIT_OK)
@@ -109,9 +130,10 @@ int verify_command(int argc, char **argv)
 		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	data_dir_find_owner(argv[0], &owner);
 	int code = verify_tables(argv[0], path);
+	int searched = text != NULL ? search(argv[0], text) : NODE_EXIT_OK;
 
 	data_dir_give_to_owner(argv[0], &owner);
 	if (lock_fd >= 0)
 		close(lock_fd);
-	return code;
+	return code != NODE_EXIT_OK ? code : searched;
 }

@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#define MAGIC           UINT32_C(0x31504e41) /* "ANP1" */
 #define CHECKSUM_OFFSET 24
 #define ALIGNMENT       8u
 
@@ -29,7 +28,7 @@ void payload_seal(uint8_t *payload, size_t body_bytes, uint64_t index, uint64_t 
 	size_t padded = payload_bytes(body_bytes);
 
 	ASSERT(body_bytes <= UINT32_MAX);
-	bytes_set_le32(payload, MAGIC);
+	memcpy(payload, PAYLOAD_MAGIC, 4);
 	bytes_set_le32(payload + 4, (uint32_t)body_bytes);
 	bytes_set_le64(payload + 8, index);
 	bytes_set_le64(payload + 16, term);
@@ -50,7 +49,7 @@ static bool padding_is_zero(struct span bytes, size_t body_bytes)
 int payload_open(struct span bytes, uint64_t expected_index, struct payload *payload,
 		 struct error *error)
 {
-	if (bytes.size < PAYLOAD_HEADER_BYTES || bytes_le32(bytes.data) != MAGIC)
+	if (bytes.size < PAYLOAD_HEADER_BYTES || memcmp(bytes.data, PAYLOAD_MAGIC, 4) != 0)
 		return error_set(error, -EBADMSG,
 				 "invalid raft log entry: the entry is only %zu bytes long, which "
 				 "is too short for its header",

@@ -17,6 +17,7 @@
 #include "base/error.h"
 #include "base/span.h"
 
+#define PAYLOAD_MAGIC        "ANP1"
 #define PAYLOAD_HEADER_BYTES 32
 
 struct payload {

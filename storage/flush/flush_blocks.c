@@ -2,7 +2,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "storage/format/block.h"
+#include "storage/format/packed_block.h"
 
 #include <errno.h>
 
@@ -179,8 +179,18 @@ static int take_up(struct writing *writing, struct span value)
 	const struct tail_generation *generation = writing->generation;
 	size_t more = BLOCK_TABLE_ROW_BYTES + BLOCK_HOLE_ROW_BYTES;
 	uint64_t last_stored = writing->blocks->last_stored;
+	struct packed_block packed;
+	struct frame last;
 	struct block block;
 
+	/* A packed block stays as it is; the packer joins the new block to it. */
+	if (packed_block_open(value, &packed) == 0) {
+		packed_block_frame(&packed, packed.count - 1, &last);
+		return packed.next_position == generation->first_position &&
+				       last.hash_after == generation->hash_before
+			       ? 0
+			       : damaged_block(writing, last_stored);
+	}
 	if (block_open(value, &block) != 0 ||
 	    block.first_position + block.position_count != generation->first_position)
 		return damaged_block(writing, last_stored);
@@ -263,6 +273,7 @@ static int add_record(struct writing *writing, const struct tail_record *record)
 		rc = finish_block(writing);
 	if (rc == 0)
 		block_builder_add(&writing->builder, sealed, record->hash);
+	writing->blocks->added_bytes += BLOCK_TABLE_ROW_BYTES + sealed.size;
 	flush_ids_add(&writing->blocks->ids,
 		      record->bytes); /* now, while the record is in the processor's caches */
 	return rc;
@@ -299,6 +310,7 @@ int flush_blocks_write(struct flush_blocks *blocks, struct kv *kv,
 	buffer_clear(&blocks->rows);
 	buffer_clear(&blocks->resumed);
 	blocks->last_stored = blocks->last_block = last_block;
+	blocks->added_bytes = 0;
 	if (generation->next_position == generation->first_position)
 		return 0;
 	int rc = flush_blocks_forget(kv, last_block,

@@ -31,6 +31,7 @@ struct flush_blocks {
 	struct buffer values, rows; /* finished blocks that no transaction has written yet */
 	struct buffer resumed;      /* replaces the last stored block; empty: that block stays */
 	uint64_t last_stored, last_block; /* first positions; 0: none */
+	uint64_t added_bytes;             /* of the last generation's records, with their rows */
 };
 
 void flush_blocks_init(struct flush_blocks *blocks, size_t ahead_bytes, uint32_t waiting_max,

@@ -128,8 +128,7 @@ void block_builder_add_hole(struct block_builder *builder, uint64_t last, uint64
 
 bool block_builder_fits_block(const struct block_builder *builder, const struct block *block)
 {
-	size_t bytes = block->records.size + (size_t)block->count * BLOCK_TABLE_ROW_BYTES +
-		       (size_t)block->hole_count * BLOCK_HOLE_ROW_BYTES;
+	size_t bytes = block_bytes(block) - BLOCK_HEADER_BYTES;
 
 	return spans(builder, block->first_position + block->position_count) &&
 	       block_builder_bytes(builder) + bytes <= BLOCK_BYTES_MAX;
@@ -191,7 +190,25 @@ void block_builder_finish(const struct block_builder *builder, struct buffer *in
 	buffer_append_span(into, buffer_span(&builder->records));
 }
 
+void block_builder_view(const struct block_builder *builder, struct block *block)
+{
+	*block = (struct block){.first_position = builder->first_position,
+				.position_count = builder->next_position - builder->first_position,
+				.hash_before = builder->hash_before,
+				.count = builder->count,
+				.hole_count = builder->hole_count,
+				.table = builder->table.data,
+				.holes = builder->holes.data,
+				.records = buffer_span(&builder->records)};
+}
+
 /* ---- reading ---- */
+
+size_t block_bytes(const struct block *block)
+{
+	return BLOCK_HEADER_BYTES + (size_t)block->count * BLOCK_TABLE_ROW_BYTES +
+	       (size_t)block->hole_count * BLOCK_HOLE_ROW_BYTES + block->records.size;
+}
 
 static const uint8_t *hole_row(const struct block *block, uint32_t number)
 {
@@ -319,9 +336,11 @@ struct span block_sealed(const struct block *block, uint32_t index)
 {
 	ASSERT(index < block->count);
 	const uint8_t *row = block->table + (size_t)index * BLOCK_TABLE_ROW_BYTES;
-	uint32_t begin = index == 0 ? 0 : bytes_le32(row - 4);
+	uint32_t begin = index == 0 ? 0 : bytes_le32(row - 4), end = bytes_le32(row + 8);
 
-	return span_of(block->records.data + begin, bytes_le32(row + 8) - begin);
+	if (begin >= end || end > block->records.size)
+		return span_of(NULL, 0);
+	return span_of(block->records.data + begin, end - begin);
 }
 
 void block_get_hole(const struct block *block, const struct block_entry *entry, struct hole *hole)

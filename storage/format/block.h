@@ -22,7 +22,8 @@
  * The running hash, from 0 on, is also the checksum of each record: a record is read only if it gives the hash that stands
  * behind it. seal.h says how.
  *
- * A block has BLOCK_BYTES_MAX bytes at most, unless it is a single larger record.
+ * A block has BLOCK_BYTES_MAX bytes at most, unless it is a single larger record. Older blocks are compressed
+ * (packed_block.h); this form is called plain.
  */
 #ifndef STORAGE_BLOCK_H
 #define STORAGE_BLOCK_H
@@ -67,6 +68,8 @@ int block_builder_add_block(struct block_builder *builder, const struct block *b
 bool block_builder_fits_block(const struct block_builder *builder, const struct block *block);
 size_t block_builder_bytes(const struct block_builder *builder);
 void block_builder_finish(const struct block_builder *builder, struct buffer *into); /* appended */
+/* Presents the builder's entries as a block, which is valid until the builder changes. */
+void block_builder_view(const struct block_builder *builder, struct block *block);
 
 struct block {
 	uint64_t first_position;
@@ -86,12 +89,13 @@ struct block_entry {
 
 /* Check the frame; -EBADMSG. The block points into `value`. */
 int block_open(struct span value, struct block *block);
+size_t block_bytes(const struct block *block); /* as a plain value */
 bool block_holds(const struct block *block, uint64_t position);
 /* Find the entry at a position that the block holds. -EBADMSG: the holes of the block are damaged. */
 int block_find(const struct block *block, uint64_t position, struct block_entry *entry);
 /* The record with this index and the hash after it, checked; -EBADMSG, also for a hole. */
 int block_record(const struct block *block, uint32_t index, struct span *record, uint64_t *hash);
-/* The same record with its seal, unchecked. */
+/* The same record with its seal, unchecked. The result is empty for a hole, or if the record's row is corrupt. */
 struct span block_sealed(const struct block *block, uint32_t index);
 void block_get_hole(const struct block *block, const struct block_entry *entry, struct hole *hole);
 uint64_t block_hash_after(const struct block *block, uint32_t index);

@@ -106,3 +106,21 @@ int pack_open(struct span body, uint8_t **batch, size_t *size, struct error *err
 	*size = COMMAND_HEADER_BYTES + items;
 	return 0;
 }
+
+void pack_salvage(struct span body, void (*visit)(void *arg, struct span items), void *arg)
+{
+	if (!command_is_packed(body) || body.size < PACK_HEADER_BYTES ||
+	    body.size > LIMIT_ENTRY_BYTES_MAX)
+		return;
+	uint32_t size = bytes_le32(body.data + COMMAND_HEADER_BYTES);
+
+	if (size == 0 || size > LIMIT_ENTRY_BYTES_MAX)
+		return;
+	uint8_t *items = memory_zeroed(size, 1);
+
+	/* After an error, the output still has what was decoded before it. */
+	(void)LZ4_decompress_safe((const char *)body.data + PACK_HEADER_BYTES, (char *)items,
+				  (int)(body.size - PACK_HEADER_BYTES), (int)size);
+	visit(arg, span_of(items, size));
+	memory_free(items);
+}

@@ -49,5 +49,7 @@ size_t pack_batch(struct pack *pack, struct span batch, uint8_t *into);
  * claims to be larger than any entry may be.
  */
 int pack_open(struct span body, uint8_t **batch, size_t *size, struct error *error);
+/* If `body` resembles a packed command, passes as much of its items to visit() as can be decoded. */
+void pack_salvage(struct span body, void (*visit)(void *arg, struct span items), void *arg);
 
 #endif

@@ -80,6 +80,14 @@ MP_PACKS void record_stamp(uint8_t *record, uint64_t position, uint64_t version,
 	(void)pack_stamp(record + 1, position, version, created);
 }
 
+MP_PACKS void record_write_fixed(uint8_t *record, uint64_t position, uint64_t version,
+				 int64_t created, const uint8_t *id)
+{
+	msgpack_pack_array(MP_PACKER(record), 9);
+	record = pack_stamp(record, position, version, created);
+	msgpack_pack_bin_with_body(MP_PACKER(record), id, UUID_BYTES);
+}
+
 /* ---- parse: strict, since equal events must be equal bytes on every node ---- */
 
 struct reader {

@@ -63,6 +63,9 @@ struct record_fields {
 void record_encode(struct buffer *buffer, const struct record_fields *fields);
 /* Fill the blanks of a record. */
 void record_stamp(uint8_t *record, uint64_t position, uint64_t version, int64_t created);
+/* Writes the first RECORD_STREAM_OFFSET bytes of a record. */
+void record_write_fixed(uint8_t *record, uint64_t position, uint64_t version, int64_t created,
+			const uint8_t *id);
 /*
  * Parse the record at the front of `bytes` and check every bound. record->bytes is the whole
  * record; all spans point into `bytes`. 0, or -EBADMSG.

@@ -89,15 +89,8 @@ static int close_run(struct gc *gc)
 static int put_block(struct gc *gc)
 {
 	struct block_builder *builder = &gc->builder;
-	struct tables_key key;
+	int rc = block_writer_put(&gc->writer, builder);
 
-	buffer_clear(&gc->value);
-	block_builder_finish(builder, &gc->value);
-	tables_number_key(builder->first_position, &key);
-	gc->last_put = builder->first_position;
-	gc->written += gc->value.size;
-	int rc = kv_put(gc->write, KV_BLOCK, tables_key_span(&key), buffer_span(&gc->value), false,
-			gc->error);
 	block_builder_start(builder, builder->next_position, builder->hash);
 	return rc;
 }
@@ -220,19 +213,17 @@ static int take_entry(struct gc *gc, const struct block *block, const struct blo
 		       : drop_record(gc, block_sealed(block, entry->index), hash);
 }
 
-/* Take a block out of the table and add its records to the builder, with holes in the place of the candidates. */
-static int take_block(struct gc *gc, const struct block *block)
+/* Takes the reader's block or frame out of the table and adds its records to the builder, with holes for the candidates. */
+static int take_block(struct gc *gc, const struct block_reader *reader)
 {
+	const struct block *block = &reader->block;
 	uint64_t last = block->first_position + block->position_count - 1;
 	uint64_t position = block->first_position;
-	struct tables_key key;
 
-	ASSERT(gc->builder.next_position == position);
-	tables_number_key(position, &key);
-	int rc = kv_delete(gc->write, KV_BLOCK, tables_key_span(&key), gc->error);
-	if (rc == -ENOENT || (rc == 0 && block->hash_before != gc->builder.hash))
+	if (gc->builder.next_position != position || block->hash_before != gc->builder.hash)
 		return gc_damaged_at(gc, position);
-	gc->took_last = gc->took_last || position == gc->state->last_block;
+	int rc = block_writer_take(&gc->writer, reader, gc->builder.first_position);
+
 	while (rc == 0 && position <= last) {
 		struct block_entry entry;
 
@@ -246,10 +237,10 @@ static int take_block(struct gc *gc, const struct block *block)
 	return rc;
 }
 
-static bool is_small(const struct block *block)
+static bool is_small(const struct block_reader *reader)
 {
-	return block->records.size + (size_t)block->count * BLOCK_TABLE_ROW_BYTES <
-	       BLOCK_BYTES_MAX / 2;
+	return block_bytes(&reader->block) <
+	       (reader->packed.count > 0 ? FRAME_BYTES : BLOCK_BYTES_MAX) / 2;
 }
 
 static bool has_run(const struct gc *gc)
@@ -268,10 +259,10 @@ static int begin_run(struct gc *gc, const struct block *block)
 	int rc = block_reader_load(&gc->ahead, block->first_position - 1, gc->error);
 	if (rc == -ENOENT)
 		return gc_damaged_at(gc, block->first_position - 1);
-	if (rc != 0 || !is_small(&gc->ahead.block))
+	if (rc != 0 || !is_small(&gc->ahead))
 		return rc;
 	block_builder_start(builder, gc->ahead.block.first_position, gc->ahead.block.hash_before);
-	return take_block(gc, &gc->ahead.block);
+	return take_block(gc, &gc->ahead);
 }
 
 /* The block behind the run has no candidates. It joins the run if it fits. */
@@ -282,7 +273,7 @@ static int join_next(struct gc *gc)
 	int rc = block_reader_load(&gc->ahead, gc->builder.next_position, gc->error);
 
 	if (rc == 0 && block_builder_fits_block(&gc->builder, &gc->ahead.block))
-		return take_block(gc, &gc->ahead.block);
+		return take_block(gc, &gc->ahead);
 	return rc == -ENOENT ? 0 : rc;
 }
 
@@ -295,9 +286,10 @@ static int end_run(struct gc *gc)
 	return rc == 0 ? put_block(gc) : rc;
 }
 
-/* Rewrite a block with candidates. It continues the run of blocks or begins another one. */
-static int rewrite_block(struct gc *gc, const struct block *block)
+/* Rewrites the loaded block, which has candidates. It continues the run of blocks or begins another one. */
+static int rewrite_block(struct gc *gc)
 {
+	const struct block *block = &gc->blocks.block;
 	int rc = 0;
 
 	if (block->first_position != gc->builder.next_position)
@@ -307,7 +299,7 @@ static int rewrite_block(struct gc *gc, const struct block *block)
 		if (rc == 0)
 			rc = begin_run(gc, block);
 	}
-	return rc == 0 ? take_block(gc, block) : rc;
+	return rc == 0 ? take_block(gc, &gc->blocks) : rc;
 }
 
 static int rewrite_blocks(struct gc *gc)
@@ -315,11 +307,11 @@ static int rewrite_blocks(struct gc *gc)
 	const struct gc_candidate *candidate = next_candidate(gc), *before;
 	int rc = 0;
 
-	while (rc == 0 && candidate != NULL && gc->written < GC_BYTES_MAX) {
+	while (rc == 0 && candidate != NULL && gc->written + gc->writer.bytes < GC_BYTES_MAX) {
 		before = candidate;
 		rc = block_reader_load(&gc->blocks, candidate->position, gc->error);
 		if (rc == 0)
-			rc = rewrite_block(gc, &gc->blocks.block);
+			rc = rewrite_block(gc);
 		candidate = next_candidate(gc);
 		if (rc == -ENOENT ||
 		    (rc == 0 &&
@@ -329,7 +321,9 @@ static int rewrite_blocks(struct gc *gc)
 	}
 	if (rc == 0)
 		rc = join_next(gc);
-	return rc == 0 ? end_run(gc) : rc;
+	if (rc == 0)
+		rc = end_run(gc);
+	return rc == 0 ? block_writer_finish(&gc->writer) : rc;
 }
 
 /* ---- the transaction ---- */
@@ -364,7 +358,10 @@ static int write_all(struct gc *gc)
 
 	if (rc != 0)
 		return rc;
+	gc->writer =
+		(struct block_writer){.txn = gc->write, .state = gc->state, .error = gc->error};
 	rc = rewrite_blocks(gc);
+	block_writer_close(&gc->writer);
 	if (rc == 0)
 		rc = gc_drop_listed(gc);
 	if (rc == 0)
@@ -376,8 +373,6 @@ static int write_all(struct gc *gc)
 	block_reader_close(&gc->ahead);
 	gc_find_empty_pages(gc);
 	gc->state->horizon = gc->state->position;
-	if (gc->took_last)
-		gc->state->last_block = gc->last_put;
 	if (gc->erasure != NULL && erased_so_far(gc) == gc->erasure->count &&
 	    hidden_count(gc->pass->hidden) == 0) /* no pass is needed */
 		gc->state->erased = gc->erasure->version;

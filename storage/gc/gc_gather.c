@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #define QUOTA_MIN      64
+#define FRAMES_MAX     4096 /* that one step decodes while it gathers: about 40 ms */
 #define PREFETCH_BYTES 2048
 #define LINE_BYTES     64 /* of the processor's caches */
 #define RANDOM_IDS_MAX (GC_BYTES_MAX / GC_RANDOM_ID_BYTES)
@@ -138,7 +139,7 @@ static int gather_superseded(struct gc *gc)
 /* The stream of a hidden record, whose list must begin with it: records go in their order. */
 static int begin_stream(struct gc *gc, struct span name, uint64_t position, uint32_t *number)
 {
-	struct gc_stream stream = {.name = name};
+	struct gc_stream stream = {0}; /* name_streams() adds the name */
 	struct list_reader list;
 	uint64_t first = 0;
 	int rc = list_reader_open(&list, gc->read, TABLES_STREAMS, name, gc->error);
@@ -158,6 +159,14 @@ static int begin_stream(struct gc *gc, struct span name, uint64_t position, uint
 	buffer_append(&gc->streams, &stream, sizeof stream);
 	map_put(&gc->names, name, *number);
 	return rc;
+}
+
+/* A record's bytes do not outlive its frame, so the names come from the map, once that has stopped growing. */
+static void name_streams(struct gc *gc)
+{
+	for (uint32_t i = 0; i < gc->names.count; i++)
+		gc_streams(gc)[gc->names.entries[i].value].name =
+			map_key(&gc->names, &gc->names.entries[i]);
 }
 
 bool gc_is_old(const struct gc *gc, const uint8_t *record)
@@ -241,8 +250,7 @@ static int look_at(struct gc *gc, uint64_t position, struct span record)
 
 bool gc_has_looked_enough(const struct gc *gc, size_t looks)
 {
-	(void)gc;
-	return looks >= GC_LOOKS_MAX;
+	return looks >= GC_LOOKS_MAX || gc->blocks.decoded >= FRAMES_MAX;
 }
 
 /* `looks`: at hidden records and holes, so far. */
@@ -254,6 +262,7 @@ static bool has_enough(const struct gc *gc, size_t looks)
 	for (int kind = 0; kind < TABLES_LISTS; kind++)
 		lists += gc->touched[kind].count;
 	if (looks >= count + GC_LOOKS_MAX || gc->random_ids >= RANDOM_IDS_MAX ||
+	    gc->blocks.decoded >= FRAMES_MAX ||
 	    gc->staying >= GC_BYTES_MAX + gc->blocks.block.records.size)
 		return true;
 	return count >= GC_CANDIDATES &&
@@ -317,6 +326,7 @@ static int gather_hidden(struct gc *gc)
 			rc = 0;
 		at++;
 	}
+	name_streams(gc);
 	gc->pass->next = at > last ? 1 : at;
 	gc->pass->ended = at > last;
 	gc->more = gc->more || (at <= last && !gc->pass->paused);

@@ -4,7 +4,7 @@
 
 #include "base/map.h"
 #include "storage/gc/gc.h"
-#include "storage/tables/block_reader.h"
+#include "storage/tables/block_writer.h"
 #include "storage/tables/hidden.h"
 #include "storage/tables/tables.h"
 
@@ -12,7 +12,7 @@
 
 /* One stream that has something to drop. */
 struct gc_stream {
-	struct span name;          /* in the read transaction */
+	struct span name;          /* in the read transaction, or in `names` */
 	struct stream_facts facts; /* as the tables have them */
 	uint64_t gathered;         /* candidates; they are at the front of its list */
 	uint64_t last;             /* position of the last record in its list */
@@ -66,11 +66,10 @@ struct gc {
 	struct block_reader blocks,
 		ahead; /* `ahead` reads the blocks behind the one that is rewritten */
 	struct block_builder builder;
+	struct block_writer writer;
 	struct buffer value;
 	struct buffer holes; /* the long ones, see gc_hidden.c */
-	bool took_last;      /* the last block of the table went into the builder */
-	uint64_t last_put;   /* first position of the block that was put last */
-	size_t written;      /* bytes of blocks, and of pages that lose a random id */
+	size_t written;      /* bytes of pages that lose a random id */
 
 	/* The run whose entry in table time was dropped and not replaced yet; 0: there is none. */
 	uint64_t open_run; /* number + 1 */

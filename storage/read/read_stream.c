@@ -13,6 +13,7 @@ struct reading_stream {
 	struct stream_facts facts; /* as of the page's head; first_version: that can be seen */
 	int64_t now;               /* the time of the record at that head */
 	uint64_t version;          /* the next one to look at */
+	bool at_once;              /* on the event loop, which must not decompress */
 };
 
 static bool done_stream(const struct reading_stream *reading)
@@ -126,6 +127,7 @@ static int take_listed(struct reading_stream *reading, struct list_reader *list,
 
 	if (rc != 0)
 		return rc;
+	blocks.plain_only = reading->at_once;
 	rc = take_versions(reading, list, &blocks, error);
 	block_reader_close(&blocks);
 	return rc;
@@ -377,6 +379,7 @@ static bool take_tables_at_once(struct reading_stream *reading, struct kv_txn *t
 	hide_deleted(&reading->facts);
 	reading->version = first_version(range, &reading->facts);
 	reading->filling.range = &small;
+	reading->at_once = true;
 	bool taken = done_stream(reading) || (records_wanted(reading) <= LIMIT_AT_ONCE_RECORDS &&
 					      take_listed(reading, &list, txn, &error) == 0);
 

@@ -172,6 +172,8 @@ int store_open(struct store **result, const struct store_options *options, struc
 	ASSERT(options->tail_bytes_max > 0);
 	store->contents.kv = options->kv;
 	store->tail_bytes_max = options->tail_bytes_max;
+	store->packing = options->packing;
+	store->packer.window_bytes = options->packing.uncompressed_bytes;
 	erasures_init(&store->contents.erasures);
 	int rc = load_state(store, error);
 	if (rc == 0)
@@ -329,7 +331,11 @@ void store_check(const struct store *store)
 
 void store_get_status(struct store *store, struct store_status *status)
 {
+	uint64_t limit = atomic_load(&store->packer.limit);
+
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
+	uint64_t packed = store->durable.packed > 0 ? store->durable.packed - 1 : 0;
+
 	*status = (struct store_status){
 		.applied_index = store->applied_index,
 		.applied_position = store->applied_position,
@@ -348,6 +354,8 @@ void store_get_status(struct store *store, struct store_status *status)
 		.removed = atomic_load(&store->removed),
 		.sweeps_ids = atomic_load(&store->gc_sweeps_ids),
 		.ingesting = store->ingesting || store->durable.ingesting,
+		.packed = packed,
+		.pack_wanted = limit > packed ? limit - 1 : packed,
 		.superseded = store->durable.superseded,
 		.erased = store->durable.erased,
 		.scrubbed = store->durable.scrubbed,
@@ -407,6 +415,15 @@ void store_lock_flush(struct store *store)
 	atomic_fetch_add(&store->flush_waits, 1);
 	pthread_mutex_lock(&store->flush_lock);
 	atomic_fetch_sub(&store->flush_waits, 1);
+}
+
+void store_set_durable(struct store *store, const struct tables_state *state)
+{
+	pthread_mutex_lock(&store->apply_lock);
+	pthread_rwlock_wrlock(&store->contents.tail.lock);
+	store->durable = *state;
+	pthread_rwlock_unlock(&store->contents.tail.lock);
+	pthread_mutex_unlock(&store->apply_lock);
 }
 
 int store_set_identity(struct store *store, const struct store_identity *identity,
@@ -539,9 +556,12 @@ static int flush_frozen(struct store *store, struct error *error)
 		error_prefix(error, "flush");
 		return rc;
 	}
+	bool was_ingesting = store->durable.ingesting;
+
 	know_ids(store);
 	finish_flush(store, &state, started_ns);
-	return 0;
+	packer_note_flush(&store->packer, store->flush_blocks.added_bytes);
+	return store_pack_backlog(store, was_ingesting, error);
 }
 
 static bool has_failed(struct store *store)

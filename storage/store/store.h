@@ -27,10 +27,19 @@
 struct store;
 struct kv; /* storage/tables/kv.h: LMDB, or memory */
 
+/* The compression of older blocks (flush/packer.h). A store reads packed blocks even if it is off. */
+struct store_packing {
+	bool is_on;
+	uint64_t uncompressed_bytes; /* of the newest blocks, which stay plain */
+	uint64_t
+		backlog_bytes; /* once store_pack is this far behind new blocks, each flush packs as much as it writes */
+};
+
 struct store_options {
 	struct kv *kv;           /* taken over, also on failure */
 	uint64_t tail_bytes_max; /* not a hard bound: store_is_full() says when it is passed */
 	uint32_t level_highest;  /* the highest level of commands to read; 0: all */
+	struct store_packing packing;
 };
 
 struct store_status {
@@ -49,10 +58,12 @@ struct store_status {
 	uint64_t flush_ns; /* time spent in flushes */
 	uint64_t
 		removed; /* hidden records that left the tables, or what they said, since the start */
-	bool sweeps_ids;     /* garbage collection is removing the IDs of the next ones */
-	bool ingesting;      /* records are being pulled: apply is refused, see store_ingest_* */
-	uint64_t superseded; /* checkpoints in the tables that can be dropped */
-	uint64_t horizon;    /* records up to here superseded all dropped ones */
+	bool sweeps_ids;      /* garbage collection is removing the IDs of the next ones */
+	bool ingesting;       /* records are being pulled: apply is refused, see store_ingest_* */
+	uint64_t packed;      /* the packer has processed the blocks up to this position */
+	uint64_t pack_wanted; /* it will continue up to this one */
+	uint64_t superseded;  /* checkpoints in the tables that can be dropped */
+	uint64_t horizon;     /* records up to here superseded all dropped ones */
 	uint64_t
 		erased; /* all erasures up to this number (format/erasure.h) are out of the tables */
 	uint64_t scrubbed; /* up to this one no file has anything left of what they took */
@@ -147,6 +158,7 @@ int store_ingest_begin(struct store *store,
 /*
  * Tells the store which manifest the ingest leads to. The manifest's feature level takes effect only at the end, but if
  * it allows staged IDs, the store stages them from now on. Otherwise, each flush would rewrite the whole ID index.
+ * The same goes for packed blocks.
  */
 void store_ingest_expect(struct store *store, const struct manifest *manifest);
 /*
@@ -177,6 +189,13 @@ void store_ingest_horizon(struct store *store, uint64_t horizon);
  * cluster. The store must be made anew.
  */
 int store_ingest_end(struct store *store, const struct manifest *manifest, struct error *error);
+
+/* ---- compressing older blocks ---- */
+
+/* Returns whether store_pack has work. Cheap. */
+bool store_wants_pack(struct store *store);
+/* Takes one step of bounded length, and rests as store_rest_in_gc describes. Errors are fatal to the node. */
+int store_pack(struct store *store, struct error *error);
 
 /* ---- dropping what nobody can read any more ---- */
 

@@ -20,6 +20,7 @@
 
 #include "base/format/feature_level.h"
 #include "storage/flush/flush.h"
+#include "storage/flush/packer.h"
 #include "storage/format/life.h"
 #include "storage/format/system_record.h"
 #include "storage/read/contents.h"
@@ -71,14 +72,17 @@ struct store {
 	struct id_filter_making known; /* random ids in the tables */
 	struct tables_state frozen;    /* what holds once the frozen generation is durable */
 	struct gc_pass gc_pass;
-	struct hidden gc_gone, gc_marked;  /* see gc_pass */
+	struct hidden gc_gone, gc_marked; /* see gc_pass */
+	struct packer packer;
 	atomic_int_fast64_t oldest_hidden; /* as of the last pass */
 	atomic_uint_fast64_t removed;      /* a copy of the pass's */
 	uint64_t scrubbing;                /* the last erasure that the renewal under way is for */
 	int64_t scrub_begun_ms;
 	int64_t scrub_ms; /* the last one that came to its end; under the tail's lock */
 
-	uint32_t level_highest; /* that this node reads; never changes */
+	struct store_packing packing; /* never changes */
+	atomic_bool expects_packing;  /* an ingest leads to a level that allows packed blocks */
+	uint32_t level_highest;       /* that this node reads; never changes */
 	atomic_uint_fast32_t
 		level; /* the highest of all applied commands, see base/format/feature_level.h */
 	atomic_uint_fast64_t head_position; /* a copy of the head's, for store_head */
@@ -103,6 +107,10 @@ static_assert(offsetof(struct store, contents) == 0, "contents_of takes the one 
 /* The invariants of a store, checked before it is applied to, ingested into and flushed. Under apply_lock. */
 void store_check(const struct store *store);
 void store_lock_flush(struct store *store); /* takes flush_lock */
+/* Publishes a state that was stored between two flushes. Under flush_lock. */
+void store_set_durable(struct store *store, const struct tables_state *state);
+/* Packs blocks after a successful flush, if the packer has fallen too far behind. Under flush_lock. */
+int store_pack_backlog(struct store *store, bool ingesting, struct error *error);
 
 /* A system record joins the tail. */
 void store_note_system(struct store *store, struct span record);

@@ -1,16 +1,25 @@
-/* Reading the blocks of the tables in one transaction: records by position. -EBADMSG: a block is damaged. */
+/*
+ * Reads records by position from the `block` table, within one transaction. -EBADMSG means that a block is corrupt.
+ *
+ * The reader decodes one frame of a packed block at a time, and presents it as a plain block. Records and blocks that it
+ * returns are therefore valid only until the next call on the same reader.
+ */
 #ifndef STORAGE_BLOCK_READER_H
 #define STORAGE_BLOCK_READER_H
 
 #include "base/format/seal.h"
-#include "storage/format/block.h"
+#include "storage/format/packed_block.h"
 #include "storage/tables/tables.h"
 
-/* A reader keeps its last block, so neighbouring records cost no lookup. */
+/* A reader keeps its last block, so neighboring records cost no lookup. */
 struct block_reader {
 	struct kv_txn *txn;
 	struct kv_cursor *cursor;
-	struct block block; /* count 0: none yet */
+	struct block block;          /* a plain block or a decoded frame; count 0: none yet */
+	struct packed_block packed;  /* the frame's block; count 0: `block` is plain */
+	struct block_builder *frame; /* owns the decoded frame */
+	uint64_t decoded;            /* frames so far */
+	bool plain_only; /* set by a caller that must not decompress: it gets -EAGAIN, without a message, instead */
 	struct hole hole;   /* the hole that the last -ENODATA was about */
 	struct span sealed; /* the record that was got last, with its seal (base/format/seal.h) */
 	struct span
@@ -27,7 +36,7 @@ void block_reader_close(struct block_reader *reader);
  */
 int block_reader_get(struct block_reader *reader, uint64_t position, struct span *record,
 		     uint64_t *hash, struct error *error);
-/* Loads the block that holds a position, for a caller that reads all of it. Returns -ENOENT if there is none. */
+/* Loads the block or frame that holds a position, for a caller that reads all of it. Returns -ENOENT if there is none. */
 int block_reader_load(struct block_reader *reader, uint64_t position, struct error *error);
 /*
  * One record by itself, appended to `into` unless that is NULL. Errors are those of block_reader_get; after -ENODATA

@@ -19,6 +19,7 @@
 #define HIDDEN_KEY         "hidden"
 #define ERASED_KEY         "erased"
 #define SCRUBBED_KEY       "scrubbed"
+#define PACKED_KEY         "packed"
 #define WAITING_KEY        "waiting"
 #define WAITING_BYTES      32
 #define IDENTITY_MAGIC     "ANNALID1"
@@ -405,6 +406,8 @@ static int put_numbers(struct kv_txn *txn, const struct tables_state *state, str
 		rc = put_number(txn, ERASED_KEY, state->erased, error);
 	if (rc == 0 && state->scrubbed > 0)
 		rc = put_number(txn, SCRUBBED_KEY, state->scrubbed, error);
+	if (rc == 0 && state->packed > 0)
+		rc = put_number(txn, PACKED_KEY, state->packed, error);
 	if (rc == 0 && state->hand.round > 0)
 		rc = put_hand(txn, state, error);
 	return rc;
@@ -454,6 +457,7 @@ static bool is_whole(enum kv_table table, const struct kv_pair *pair)
 		       span_equal_string(pair->key, HIDDEN_KEY) ||
 		       span_equal_string(pair->key, ERASED_KEY) ||
 		       span_equal_string(pair->key, SCRUBBED_KEY) ||
+		       span_equal_string(pair->key, PACKED_KEY) ||
 		       span_equal_string(pair->key, STATE_KEY) ||
 		       span_equal_string(pair->key, LEVEL_KEY) ||
 		       span_equal_string(pair->key, IDENTITY_KEY);
@@ -549,6 +553,9 @@ static int get_numbers(struct kv_txn *txn, struct tables_state *state, struct er
 	state->scrubbed = 0;
 	if (rc == 0) /* nothing was erased, or that is known */
 		rc = get_number(txn, SCRUBBED_KEY, &state->scrubbed, error);
+	state->packed = 0;
+	if (rc == 0 || rc == -ENOENT)
+		rc = get_number(txn, PACKED_KEY, &state->packed, error);
 	return rc == 0 || rc == -ENOENT ? get_hand(txn, state, error) : rc;
 }
 

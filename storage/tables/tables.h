@@ -3,7 +3,7 @@
  *
  *   meta         "state" → struct tables_state, "identity" → which node of which cluster (below); what is hidden
  *                (hidden_pages.h), and ids that wait (waiting_rows.h)
- *   block        u64 position of the first record → a block (block.h)
+ *   block        u64 position of the first record → a block (block.h, packed_block.h)
  *   event_id     16 bytes → u64: bits 0…43 the position, bits 44…62 the low bits of the XXH3-64 of the
  *                key with the position as seed, bit 63 set; a position from 2^44 on alone. Without
  *                the records of checkpoints (format/system_record.h), so that dropping them changes no decision about ids
@@ -99,6 +99,8 @@ struct tables_state {
 	/* Random ids on their way into event_id (tables/waiting_ids.h); a key of its own, from the first on. */
 	struct waiting_hand hand;
 	uint64_t waiting; /* how many are in rows */
+	uint64_t
+		packed; /* where the packer continues (flush/packer.h); a key of its own, absent while it is 0 */
 };
 
 struct tables_row {

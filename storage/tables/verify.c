@@ -7,7 +7,7 @@
 #include "base/bytes.h"
 #include "base/map.h"
 #include "base/memory.h"
-#include "storage/format/block.h"
+#include "storage/format/packed_block.h"
 #include "storage/format/system_record.h"
 #include "storage/tables/hidden_pages.h"
 #include "storage/tables/retentions.h"
@@ -163,28 +163,65 @@ static int check_block_records(struct verify *verify, const struct block *block)
 	return rc;
 }
 
+/* Checks that a block or frame continues the previous one. */
+static void check_start(struct verify *verify, uint64_t first, uint64_t hash_before)
+{
+	if (first != verify->next_position)
+		verify_problem(verify, "a block begins at position %llu, expected %llu",
+			       NUMBER(first), NUMBER(verify->next_position));
+	else if (hash_before != verify->hash)
+		verify_problem(verify,
+			       "the running hash does not match the records before position %llu",
+			       NUMBER(first));
+}
+
+static int check_frames(struct verify *verify, const struct packed_block *packed)
+{
+	struct block_builder decoded;
+	struct frame frame;
+	struct block block;
+	int rc = 0;
+
+	verify->report->packed_blocks++;
+	block_builder_init(&decoded);
+	for (uint32_t i = 0; rc == 0 && i < packed->count; i++) {
+		packed_block_frame(packed, i, &frame);
+		check_start(verify, frame.first, frame.hash_before);
+		verify->next_position = frame.last + 1;
+		if (frame_decode(&frame, &decoded) == 0) {
+			block_builder_view(&decoded, &block);
+			rc = check_block_records(verify, &block);
+			continue;
+		}
+		verify_problem(verify, "positions %llu to %llu: the compressed records are corrupt",
+			       NUMBER(frame.first), NUMBER(frame.last));
+		verify->hash = frame.hash_after;
+	}
+	block_builder_close(&decoded);
+	return rc;
+}
+
 static int check_block(struct verify *verify, const struct kv_pair *pair)
 {
-	struct block block;
+	struct packed_block packed = {0};
+	struct block block = {0};
 	uint64_t key = pair->key.size == 8 ? bytes_be64(pair->key.data) : 0;
+	bool is_packed = packed_block_open(pair->value, &packed) == 0;
 
-	if (key == 0 || block_open(pair->value, &block) != 0 || block.first_position != key) {
+	if (is_packed ? packed.first_position != key
+		      : block_open(pair->value, &block) != 0 || block.first_position != key) {
 		verify_problem(verify, "the block with key %llu is corrupt", NUMBER(key));
 		return 0;
 	}
-	if (verify->has_state && key > verify->state.last_block)
-		return 0; /* a flush that did not end has left this block (flush_blocks.h) */
+	if (!is_packed && verify->has_state && key > verify->state.last_block)
+		return 0; /* an unfinished flush has left this block (flush_blocks.h) */
 	verify->report->blocks++;
-	if (key != verify->next_position)
-		verify_problem(verify, "a block begins at position %llu, expected %llu",
-			       NUMBER(key), NUMBER(verify->next_position));
-	else if (block.hash_before != verify->hash)
-		verify_problem(verify,
-			       "the running hash does not match the records before position %llu",
-			       NUMBER(key));
-	if (pair->value.size > BLOCK_BYTES_MAX && block.count > 1)
+	if (pair->value.size > BLOCK_BYTES_MAX && (is_packed ? packed.count : block.count) > 1)
 		verify_problem(verify, "the block at position %llu is too large", NUMBER(key));
 	verify->last_block = key;
+	if (is_packed)
+		return check_frames(verify, &packed);
+	check_start(verify, key, block.hash_before);
 	verify->next_position = key + block.position_count;
 	return check_block_records(verify, &block);
 }
@@ -533,6 +570,11 @@ static void check_state(struct verify *verify)
 			verify,
 			"meta: the last block is recorded at position %llu, but was found at %llu",
 			NUMBER(state->last_block), NUMBER(verify->last_block));
+	if (state->packed > verify->next_position)
+		verify_problem(
+			verify,
+			"meta: compression has reached position %llu, beyond the last record",
+			NUMBER(state->packed));
 	if (state->last_record != verify->last_record)
 		verify_problem(
 			verify,

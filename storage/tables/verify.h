@@ -33,6 +33,7 @@ struct verify_options {
 
 struct verify_report {
 	uint64_t records, record_bytes, events, blocks;
+	uint64_t packed_blocks;  /* the compressed ones among them */
 	uint64_t holes, dropped; /* dropped: the positions in all holes */
 	uint64_t
 		hidden; /* records that were truncated, deleted or tombstoned; no events of the above */

@@ -20,10 +20,10 @@ REALTIME_ASKED, MONOTONIC_ASKED, REROUTED, LOG_SUBMITTED, EXIT = range(38, 43)
 WRITE, LOG, SYNC, ALLOCATE = 1, 2, 4, 8
 PAGE_BYTES = 512
 
-# Small, so that segments roll, snapshots are taken and records pulled all the time.
+# Small, so that segments roll, snapshots are taken and records pulled and compressed all the time.
 SETTINGS = (
     "segment-bytes=4M", "max-append=1M", "max-event=512K", "log-retained-bytes=8M",
-    "log-trailing-bytes=4M", "tail-bytes=4M", "disk-free-bytes=64M",
+    "log-trailing-bytes=4M", "tail-bytes=4M", "disk-free-bytes=64M", "uncompressed-bytes=256K",
 )
 
 

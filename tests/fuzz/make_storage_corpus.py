@@ -207,6 +207,23 @@ VALUES = {
 }
 
 
+# ---- packed blocks ----
+
+FRAME_TEXT = record(1)[46:] + b"\x92\xcf" + record(2)[46:]
+FRAME_FIXED = (b"\x00" + varint(len(record(1)) - 46) + varint(1) + varint(1000) + bytes(16)
+               + b"\xff" + varint(3) + bytes(8)
+               + b"\x0a" + varint(len(record(2)) - 44) + b"saltsalt" + varint(2) + varint(7) + bytes(16))
+# A zstd frame with one uncompressed block.
+FRAME = (b"\x28\xb5\x2f\xfd\x20" + bytes([len(FRAME_TEXT)]) + struct.pack("<I", len(FRAME_TEXT) << 3 | 1)[:3]
+         + FRAME_TEXT + FRAME_FIXED)
+PACKED = {
+    "block": (b"\x00ANB3" + struct.pack("<IQQI", 2, 5, 0, 0) + struct.pack("<QQQI", 9, 0, 0, len(FRAME))
+              + struct.pack("<QQQI", 14, 0, 0, 2 * len(FRAME)) + 2 * FRAME),
+    "parts": b"\x01" + struct.pack("<H", len(FRAME_TEXT)) + FRAME_TEXT + FRAME_FIXED,
+    "salvage": b"\x02" + FRAME[:20] + FRAME,
+}
+
+
 # ---- damage: table, what is done, which row, where in it, an argument ----
 
 FLIP, SET, CUT, GROW, SWAP, DROP = range(6)
@@ -228,7 +245,7 @@ EDITS["several"] = b"".join(edit(table, table % 6, 2 * table, 30, 257) for table
 def main():
     for target, seeds in (("fuzz_record", RECORDS), ("fuzz_command", COMMANDS),
                           ("fuzz_query", QUERIES), ("fuzz_table_values", VALUES),
-                          ("fuzz_damaged_store", EDITS)):
+                          ("fuzz_packed_block", PACKED), ("fuzz_damaged_store", EDITS)):
         folder = os.path.join(HERE, target)
         os.makedirs(folder, exist_ok=True)
         for name, content in seeds.items():

@@ -32,7 +32,7 @@ DOORS = {
     "storage": ["storage/*.h", "storage/store/store.h", "storage/gc/expiry.h", "storage/backup/backup.h",
                 "storage/format/*.h", "storage/tables/kv.h",
                 "storage/tables/tables.h", "storage/tables/verify.h"],
-    "raft": ["raft/*.h", "raft/engine/libraft.h", "raft/format/endpoint.h"],
+    "raft": ["raft/*.h", "raft/engine/libraft.h", "raft/format/endpoint.h", "raft/format/payload.h"],
     "client": ["client/c/annal.h"],
 }  # fmt: skip
 

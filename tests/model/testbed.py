@@ -1,5 +1,6 @@
 """The processes under test: a cluster whose clocks can be moved, and calls that outlast elections."""
 
+import itertools
 import mmap
 import os
 import subprocess
@@ -16,6 +17,8 @@ SETTINGS = (
     "log-retained-bytes=1M", "log-trailing-bytes=256K", "segment-bytes=3M", "max-append=512K", "max-event=64K",
     "disk-free-bytes=1M", f"undelete-seconds={UNDELETE_TIME // SECOND}",
 )  # fmt: skip
+# Each start takes the next uncompressed window, so that compressed and plain blocks are mixed.
+WINDOWS = ("0", "1", "0", "4G")
 PATIENCE_S = 120
 NOT_PROPOSED = {"NO_LEADER", "NOT_LEADER", "OVERLOADED", "NOT_READY", "UNREACHABLE"}
 UNKNOWN_OUTCOME = {"TIMEOUT", "SHUTTING_DOWN", "DISCONNECTED"}
@@ -36,6 +39,8 @@ class Testbed:
         self.members = list(self.cluster.nodes.values())
         self.up = list(self.members)  # the members that must be running
         self.connections = {}
+        self.windows = itertools.cycle(WINDOWS)
+        self.change_window()
 
     # ---- clocks ----
 
@@ -122,7 +127,11 @@ class Testbed:
         self.up = [node for node in self.up if node not in nodes]
         self.cluster.run("kill" if kill else "stop", *(str(node.number) for node in nodes))
 
+    def change_window(self) -> None:
+        self.cluster.environment["ANNAL_UNCOMPRESSED_BYTES"] = next(self.windows)
+
     def start(self, nodes):
+        self.change_window()
         self.cluster.run("restart", *(str(node.number) for node in nodes))
         self.up += nodes
 

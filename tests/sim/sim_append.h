@@ -207,6 +207,7 @@ struct sim_decided {
 	X(READ_NO_LEADER, "linearizable read refused")                                             \
 	X(QUERY, "query compared with the model")                                                  \
 	X(FLUSH, "flush")                                                                          \
+	X(PACKED, "step that compressed blocks")                                                   \
 	X(TRIM, "trim that dropped")                                                               \
 	X(REMOVED, "hidden record found removed")                                                  \
 	X(PULL_PAGE, "page pulled")                                                                \

@@ -66,6 +66,21 @@ static void trim(struct sim_node *node)
 	node->sim->outcome.seen[SEEN_TRIM] += after.superseded < before.superseded;
 }
 
+/* Not every flush is followed by a step, so that packed and plain blocks are mixed. */
+static void pack(struct sim_node *node)
+{
+	struct store_status before, after;
+	struct error error;
+
+	store_get_status(node->store.store, &before);
+	if (node->failed || before.flushes % 3 != 0)
+		return;
+	if (store_pack(node->store.store, &error) != 0)
+		sim_store_fail(node, &error);
+	store_get_status(node->store.store, &after);
+	node->sim->outcome.seen[SEEN_PACKED] += after.packed > before.packed;
+}
+
 static void run_flush(struct sim *sim, struct sim_node *node, void *data)
 {
 	struct sim_store *store = &node->store;
@@ -75,9 +90,11 @@ static void run_flush(struct sim *sim, struct sim_node *node, void *data)
 	store->flushing = false;
 	int rc = store_flush(store->store, &error);
 
+	if (rc == 0)
+		pack(node);
 	if (rc != 0)
 		sim_store_fail(node, &error);
-	else if (sim_chance(sim, sim->profile.trim_chance))
+	else if (!node->failed && sim_chance(sim, sim->profile.trim_chance))
 		trim(node);
 	sim->outcome.seen[SEEN_FLUSH] += rc == 0;
 	sim_store_refresh(node);
@@ -380,6 +397,11 @@ bool sim_store_open(struct sim_node *node)
 	store->failing = false;
 	store->starts++;
 	options.level_highest = sim_store_reads_level(node);
+	uint64_t layout = node->sim->options.seed + node->number + store->starts;
+
+	options.packing = (struct store_packing){.is_on = layout % 4 != 0,
+						 .uncompressed_bytes = layout % 4 == 1,
+						 .backlog_bytes = layout % 4 == 2 ? 0 : MIB};
 	options.kv = kv_memory_open(store->disk);
 	rc = store_open(&store->store, &options, &error);
 	if (rc != 0 && sim_damage_met(node, &error))

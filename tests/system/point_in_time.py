@@ -20,8 +20,8 @@ from typing import Any
 from annal_rpc import ConnectionLost, NoAnswer, RpcError, event, new_id
 from cluster import SMALL_SEGMENTS, Cluster
 from follower import Follower, files, verify
+from stored import files_with
 from test_backup import annald
-from test_restore_erased import files_with
 
 PASSING = {"TIMEOUT", "NO_LEADER", "NOT_LEADER", "NOT_READY", "OVERLOADED", "SHUTTING_DOWN"}
 LOST = (OSError, ConnectionLost, NoAnswer)

@@ -13,8 +13,8 @@ from annal_rpc import RpcError, event
 from case import Case
 from cluster import SMALL_SEGMENTS, Cluster, program, with_long_timeout
 from follower import Follower, files, verify
+from stored import files_with
 from test_backup import DAMAGE, USAGE, BackupCase, annald
-from test_restore_erased import files_with
 
 REFUSED = 1
 DATA = 6  # the index in an event

@@ -1,9 +1,7 @@
 """Erasures: what is asked for is gone everywhere, all else is as it was; who is refused, and what the answers say."""
 
-import contextlib
 import json
 import os
-import pathlib
 import pty
 import subprocess
 import tempfile
@@ -16,6 +14,7 @@ from typing import Any
 from annal_rpc import Connection, RpcError, event
 from case import STEADY_LEADER, OwnCase, SharedCase
 from cluster import Node, program
+from stored import files_with
 from test_backup import BackupCase
 from test_login import LoginCase
 from test_tool import REFUSED, USAGE, ToolCase
@@ -394,19 +393,13 @@ class TakenOverTest(BackupCase):
 
 
 def folders_with(marker: bytes, nodes: list[Node]) -> list[str]:
-    """Files of data folders in which the marker stands."""
-    found = []
-    for path in [path for node in nodes for path in pathlib.Path(node.data).rglob("*")]:
-        with contextlib.suppress(FileNotFoundError, IsADirectoryError):  # the node may remove it meanwhile
-            if marker in path.read_bytes():
-                found.append(str(path))
-    return found
+    return [path for node in nodes for path in files_with(node.data, marker)]
 
 
 class ScrubbedTest(OwnCase):
     """What all nodes call scrubbed is in none of their files."""
 
-    settings = ("disk-free-bytes=1M",)
+    settings = ("disk-free-bytes=1M", "uncompressed-bytes=0")
 
     def write_on(self, stop: threading.Event) -> None:
         with self.cluster.leader().connect() as connection:

@@ -11,8 +11,8 @@ from typing import Any
 
 from annal_rpc import event
 from cluster import program
+from stored import files_with
 from test_backup import BackupCase
-from test_restore_erased import files_with
 
 TAG = "email:anna@example.org"
 

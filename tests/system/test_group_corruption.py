@@ -8,6 +8,7 @@ import urllib.request
 from annal_rpc import RpcError, event
 from case import OwnCase
 from cluster import program
+from stored import files_with
 from test_group import GroupCalls
 
 MARKER = b"MARKERMARKER"
@@ -114,6 +115,5 @@ class ErasedReasonTest(CorruptionCase):
             self.until(lambda node=node: "has been scrubbed" in node.log_text(), "the node does not scrub", 120)
         self.cluster.stop()
         for node in self.cluster.nodes.values():
-            files = [path for path in pathlib.Path(node.data).rglob("*") if path.is_file()]
-            self.assertEqual([path for path in files if MARKER in path.read_bytes()], [])
-            self.assertTrue(any(b"kept" in path.read_bytes() for path in files))
+            self.assertEqual(files_with(node.data, MARKER), [])
+            self.assertTrue(files_with(node.data, b"kept"))

@@ -1,17 +1,13 @@
 """Metadata documents of streams, through the protocol."""
 
 import os
-import pathlib
 import subprocess
 import uuid
 
 from annal_rpc import DATA, VERSION
 from case import OwnCase
 from cluster import program
-
-
-def contains(directory, text):
-    return any(text in path.read_bytes() for path in pathlib.Path(directory).rglob("*") if path.is_file())
+from stored import files_with
 
 
 class MetadataTest(OwnCase):
@@ -70,12 +66,12 @@ class MetadataTest(OwnCase):
         restore = [program("annald"), "restore", backup, "--data", restored, "--erasures", erasures]
         subprocess.run(restore, check=True, capture_output=True)
         subprocess.run([program("annald"), "verify", restored], check=True, capture_output=True)
-        self.assertFalse(contains(restored, secret))
+        self.assertFalse(files_with(restored, secret))
 
         # The backup is compressed, so only a restore shows that it still has the document.
         unerased = restored + "-unerased"
         subprocess.run([program("annald"), "restore", backup, "--data", unerased], check=True, capture_output=True)
-        self.assertTrue(contains(unerased, secret))
+        self.assertTrue(files_with(unerased, secret))
 
     def test_bad_documents_and_names_are_rejected(self):
         for argument, params in (("data", {"data": bytes(65537)}), ("stream", {"stream": "$audit"})):

@@ -8,19 +8,10 @@ import subprocess
 
 from annal_rpc import event
 from cluster import program
+from stored import files_with
 from test_backup import BackupCase, annald
 
 MARKER = b"Anna Schmidt"
-
-
-def files_with(folder: str, text: bytes) -> list[str]:
-    found = []
-    for path, _, names in os.walk(folder):
-        for name in names:
-            with open(os.path.join(path, name), "rb") as file:
-                if text in file.read():
-                    found.append(name)
-    return found
 
 
 class RestoreErasedTest(BackupCase):
@@ -68,7 +59,7 @@ class RestoreErasedTest(BackupCase):
         self.assertEqual((code, "warning" in output), (0, True), output)
         node.stop()
         self.replace_data(node, self.path("old"), "--erasures", self.path("list"))
-        self.assertEqual([name for name in files_with(node.data, MARKER) if name != "data.mdb"], [])
+        self.assertEqual([name for name in files_with(node.data, MARKER) if not name.endswith("data.mdb")], [])
         node.restart()
         self.cluster.wait_writable()
         restored = self.connect()

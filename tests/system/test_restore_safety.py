@@ -11,10 +11,10 @@ from annal_rpc import Connection, RpcError, event
 from case import Case, OwnCase
 from cluster import SMALL_SEGMENTS, Cluster, program
 from follower import Follower, files
+from stored import files_with
 from test_backup import USAGE, annald
 from test_backup_follow import FollowCase
 from test_level import LEVEL, level_of, wait_level
-from test_restore_erased import files_with
 
 
 def utc(seconds):

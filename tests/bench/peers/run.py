@@ -271,6 +271,9 @@ class Run:
         row["disk_bytes_per_event"] = sum(allocated_bytes(store.node_folder(node)) for node in store.nodes) / copies
         if row["data_bytes_per_event"] == 0:
             raise RowError(f"the store's data files were not found in {store.node_folder(0)}")
+        store.age()
+        os.sync()
+        row["older_bytes_per_event"] = sum(store.data_bytes(node) for node in store.nodes) / copies
         return row
 
     def history(self, cluster: Cluster, store: Store, names: Sequence[str]) -> None:

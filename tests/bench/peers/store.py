@@ -196,6 +196,9 @@ class Store:
     def compact(self) -> None:
         """Brings the files into the form that they have in the long run."""
 
+    def age(self) -> None:
+        """Brings the files into the form that they have once much newer data has followed, if that differs."""
+
     def data_bytes(self, node: int) -> int:
         return allocated_bytes(os.path.normpath(os.path.join(self.node_folder(node), self.data_directory)))
 

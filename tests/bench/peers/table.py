@@ -56,6 +56,7 @@ LINES = [
     Line("append to delivery on another node, 1,000/s: p99 ms", "deliver", "p99_us", milliseconds, False),
     Line("history, 256 in flight: events/s", "history", "events_per_s", count, True),
     Line("history: bytes of data and indexes per event and node", "history", "data_bytes_per_event", count, False),
+    Line("history: the same for older events, compressed", "history", "older_bytes_per_event", count, False),
     Line("history: bytes of all files per event and node", "history", "disk_bytes_per_event", count, False),
     Line("leader killed to next acknowledged append: p50 ms", "failover", "p50_ms", count, False),
     Line("leader killed to next acknowledged append: p99 ms", "failover", "p99_ms", count, False),
@@ -227,7 +228,7 @@ def in_a_line(row: Row) -> str:
     """For those who watch."""
     names: tuple[str, ...] = ("events_per_s", "operations_per_s", "p50_us", "p99_us", "p50_ms", "p99_ms")
     names += ("servers_cpu_s_per_million", "client_cpu_s_per_million", "written_bytes_per_event")
-    names += ("data_bytes_per_event", "disk_bytes_per_event", "delivered", "acknowledged_lost")
+    names += ("data_bytes_per_event", "older_bytes_per_event", "disk_bytes_per_event", "delivered", "acknowledged_lost")
     return "  ".join(f"{name} {row[name]:,.6g}" for name in names if name in row)
 
 

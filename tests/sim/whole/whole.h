@@ -134,6 +134,8 @@ const char *whole_fault_name(unsigned fault);
 	X(GROUP_DROPPED, "deleted events dropped by groups")                                       \
 	X(GROUP_BOOKMARKED, "streams bookmarked")                                                  \
 	X(GROUP_COLLECTED, "loads from a shortened journal")                                       \
+	X(PACKED, "compressed blocks written")                                                     \
+	X(PACKED_SEARCHED, "compressed frames searched after a scrub")                             \
 	X(SMALL_TAIL, "runs with the smallest tail")                                               \
 	X(SMALL_LOG, "runs with the smallest log")                                                 \
 	X(SMALL_QUEUE, "runs with the smallest output queue")                                      \

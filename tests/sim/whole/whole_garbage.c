@@ -4,6 +4,7 @@
  * A deleted event is removed an hour after it was written at the earliest, so all wall clocks jump ahead every few seconds.
  * A node waits a minute between two passes, so the simulator replaces that pause with one that it draws for each node.
  */
+#include "storage/format/packed_block.h"
 #include "storage/store/store_inside.h"
 #include "tests/sim/whole/whole.h"
 
@@ -41,6 +42,14 @@ bool wrap_store_wants_gc(struct store *store)
 	if (is_due)
 		node->collect_at = os.now + os_between(0, node->collect_pause_ns);
 	return real_store_wants_gc(store);
+}
+
+WHOLE_WRAP(packed_builder_finish);
+
+void wrap_packed_builder_finish(const struct packed_builder *builder, struct buffer *into)
+{
+	whole_saw(WHOLE_SEEN_PACKED);
+	real_packed_builder_finish(builder, into);
 }
 
 WHOLE_WRAP(tail_add_hole);

@@ -66,6 +66,14 @@ static void set_members(const struct whole_node *node, struct node_settings *set
 	}
 }
 
+/* The window differs between nodes and between starts, so that packed and plain blocks are mixed. */
+static uint64_t window_of(const struct whole_node *node)
+{
+	static const uint64_t windows[] = {0, 1, 0, 4 * GIB};
+
+	return windows[(whole.limits.window + node->process->number + node->process->starts) % 4];
+}
+
 static void make_settings(const struct whole_node *node, struct node_settings *settings)
 {
 	const struct whole_limits *limits = &whole.limits;
@@ -82,6 +90,7 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	set(settings, "max-event", "", 32 * 1024, "");
 	set(settings, "out-queue-bytes", "", limits->out_queue_bytes, "");
 	set(settings, "tail-bytes", "", limits->tail_bytes, "");
+	set(settings, "uncompressed-bytes", "", window_of(node), "");
 	set(settings, "log-retained-bytes", "",
 	    limits->log_bytes < 1 << 20 ? 1 << 20 : limits->log_bytes, "");
 	set(settings, "log-trailing-bytes", "", limits->trailing_bytes, "");

@@ -2,6 +2,7 @@
  * Searches a node's database and Raft log whenever the node reports more erasures as scrubbed. It must find no marker of an
  * event, snapshot or metadata document that those erasures covered, and no tag that only such events had.
  */
+#include "storage/format/packed_block.h"
 #include "tests/kv/kv_memory.h"
 #include "tests/sim/whole/whole.h"
 
@@ -128,6 +129,13 @@ static void search_tags(const struct search *search, struct span bytes)
 
 /* ---- where to search ---- */
 
+static void search_frame(void *arg, struct span text)
+{
+	whole_saw(WHOLE_SEEN_PACKED_SEARCHED);
+	search_markers(arg, text);
+	search_tags(arg, text);
+}
+
 static void search_database(struct search *search)
 {
 	const struct kv_memory_disk *disk = search->node->tables;
@@ -140,8 +148,13 @@ static void search_database(struct search *search)
 		for (size_t i = 0; i < kv_memory_disk_count(disk, table); i++) {
 			struct kv_pair pair = kv_memory_disk_pair(disk, table, i);
 
-			search_markers(search, pair.value);
 			search_tags(search, pair.key);
+			/* Compressed bytes are not text: the pieces of two other tags can spell an erased one. */
+			if (table == KV_BLOCK && packed_block_is(pair.value)) {
+				frame_salvage(pair.value, pair.value.size, search_frame, search);
+				continue;
+			}
+			search_markers(search, pair.value);
 			search_tags(search, pair.value);
 		}
 	}

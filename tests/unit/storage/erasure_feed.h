@@ -6,6 +6,7 @@
 
 #include "base/format/feature_level.h"
 #include "storage/format/erasure.h"
+#include "storage/format/frame.h"
 #include "storage/tables/kv.h"
 #include "storage/tables/verify.h"
 
@@ -153,6 +154,30 @@ static inline bool is_told(struct store *store, const char *text)
 	return told;
 }
 
+struct text_search {
+	const char *text;
+	bool found;
+};
+
+static inline void search_text(void *arg, struct span bytes)
+{
+	struct text_search *search = arg;
+
+	if (bytes.size > 0 &&
+	    memmem(bytes.data, bytes.size, search->text, strlen(search->text)) != NULL)
+		search->found = true;
+}
+
+/* Returns whether the bytes contain the text, either literally or in a compressed frame. */
+static inline bool is_stored_in(struct span bytes, const char *text)
+{
+	struct text_search search = {.text = text};
+
+	search_text(&search, bytes);
+	frame_salvage(bytes, bytes.size, search_text, &search);
+	return search.found;
+}
+
 static inline bool table_has(struct feed_place *place, enum kv_table table, const char *text)
 {
 	struct kv *kv = feed_kv(place);
@@ -166,8 +191,7 @@ static inline bool table_has(struct feed_place *place, enum kv_table table, cons
 	assert_ok(kv_cursor_open(txn, table, &cursor, &error));
 	for (int rc = kv_cursor_seek(cursor, KV_FIRST, span_of(NULL, 0), &pair, &error); rc == 0;
 	     rc = kv_cursor_seek(cursor, KV_NEXT, span_of(NULL, 0), &pair, &error))
-		found = found || memmem(pair.key.data, pair.key.size, text, strlen(text)) != NULL ||
-			memmem(pair.value.data, pair.value.size, text, strlen(text)) != NULL;
+		found = found || is_stored_in(pair.key, text) || is_stored_in(pair.value, text);
 	kv_cursor_close(cursor);
 	kv_abort(txn);
 	kv_close(kv);

@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "storage/format/system_record.h"
-#include "storage/store/store.h"
+#include "storage/store/store_inside.h"
 #include "tests/kv/kv_memory.h"
 
 #include <errno.h>
@@ -134,6 +134,7 @@ struct feed_place {
 	char path[64];
 	uint64_t map_bytes;
 	uint64_t tail_bytes; /* 0: 1 MiB */
+	bool stays_plain;    /* even with UNIT_PACKED, for a test that examines plain blocks */
 };
 
 static inline void feed_place_init(struct feed_place *place, bool in_memory)
@@ -176,6 +177,7 @@ static inline struct kv *feed_kv(struct feed_place *place)
 	return kv;
 }
 
+/* If the environment has UNIT_PACKED, every flush packs all blocks, whatever the feature level. */
 static inline struct store *feed_store(struct feed_place *place)
 {
 	struct store_options options = {.kv = feed_kv(place),
@@ -184,8 +186,10 @@ static inline struct store *feed_store(struct feed_place *place)
 	struct error error;
 	struct store *store;
 
+	options.packing.is_on = getenv("UNIT_PACKED") != NULL && !place->stays_plain;
 	if (store_open(&store, &options, &error) != 0)
 		fail_msg("%s", error.message);
+	atomic_store(&store->expects_packing, options.packing.is_on);
 	return store;
 }
 

@@ -169,7 +169,7 @@ static void what_is_erased_is_gone_and_all_else_is_there(void **state)
 
 static bool file_has(const char *folder, const char *text)
 {
-	static char bytes[8 * MIB];
+	static uint8_t bytes[8 * MIB];
 	char path[96];
 
 	snprintf(path, sizeof path, "%s/data.mdb", folder);
@@ -179,7 +179,7 @@ static bool file_has(const char *folder, const char *text)
 	size_t size = fread(bytes, 1, sizeof bytes, file);
 	fclose(file);
 	assert_true(size < sizeof bytes);
-	return memmem(bytes, size, text, strlen(text)) != NULL;
+	return is_stored_in(span_of(bytes, size), text);
 }
 
 static void a_copy_of_the_tables_has_nothing_of_it(void **state)

@@ -48,6 +48,7 @@ static bool break_off(uint64_t before, uint64_t commit, uint64_t *hash)
 	struct error error;
 
 	feed_place_init(&place, true);
+	place.stays_plain = true; /* only the flush's own commits are to fail */
 	struct store *store = feed_store(&place);
 
 	apply(store, 1, before);

@@ -53,6 +53,7 @@ static int fill(void **state)
 
 	(void)state;
 	feed_place_init(&place, false);
+	place.stays_plain = true;
 	struct store *store = feed_store(&place);
 
 	for (uint64_t number = 1; number <= EVENTS; number++)

@@ -442,6 +442,7 @@ static void a_flush_does_not_go_on_with_a_strange_block(void **state)
 
 	(void)state;
 	feed_place_init(&place, true);
+	place.stays_plain = true;
 	make_store(&place);
 	buffer_init(&value);
 	buffer_init(&strange);
