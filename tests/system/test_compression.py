@@ -137,9 +137,10 @@ class FindTest(CompressionCase):
 
     def test_erased_text_is_found_in_free_pages_until_the_scrub(self) -> None:
         node = self.cluster[1]
-        self.fill(10)
-        self.append(self.connect(), "Customer-1", events=[event(data=SECRET * 10) for _ in range(100)])
-        self.fill(10)
+        # The secret is in many blocks, so that later commits cannot happen to overwrite all of their freed pages.
+        for _ in range(20):
+            self.append(self.connect(), "Customer-1", events=[event(data=SECRET * 10) for _ in range(5)])
+            self.fill(12)
         self.wait_compressed(node)
         node.stop()
         self.assertEqual(annald("compact", node.data).returncode, 0)  # drops the pages of the plain blocks
