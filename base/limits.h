@@ -151,6 +151,7 @@
 #define LIMIT_GROUP_KEYS      (LIMIT_GROUP_ENTRIES + LIMIT_GROUP_PARKED + LIMIT_GROUP_SUSPENDED)
 #define LIMIT_GROUP_LEASES                                                                         \
 	2048u /* and waiting fetches; also the fetches that a follower forwards */
+#define LIMIT_GROUP_DELAY_MS       (UINT64_C(3653) * 24 * 3600 * 1000) /* any ten years */
 #define LIMIT_GROUP_FETCH_EVENTS   1000u
 #define LIMIT_GROUP_LABEL_BYTES    64u /* the name of a lease or member */
 #define LIMIT_GROUP_REASON_BYTES   200u

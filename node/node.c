@@ -286,7 +286,7 @@ static void begin_services(struct node *node)
 	node->workers = workers_new((uint32_t)node->settings.read_threads, "annal-read");
 	node->appends = append_service_new(node);
 	node->append_acks = &groups_append_acks;
-	node->groups = groups_new(node);
+	node->groups = groups_new(node, on_stamp);
 	node->claims = claims_new();
 	node->checkpoint_waits = checkpoint_waits_new(node);
 	node->router = router_new(node);

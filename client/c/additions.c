@@ -21,6 +21,7 @@ static const struct {
 	{FEATURE_ERASE, "erase"},
 	{FEATURE_SUBSCRIBE_MARKS, "subscribe_marks"},
 	{FEATURE_GROUPS, "groups"},
+	{FEATURE_DELAY, "delay_ms"},
 };
 
 #define COUNT (sizeof known / sizeof known[0])

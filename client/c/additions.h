@@ -23,6 +23,7 @@ enum feature {
 	FEATURE_ERASE = 4096,
 	FEATURE_SUBSCRIBE_MARKS = 8192,
 	FEATURE_GROUPS = 16384,
+	FEATURE_DELAY = 32768,
 };
 
 /* Of the array of names in a greeting; those that this version does not know are left out. */

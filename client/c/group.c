@@ -101,24 +101,35 @@ static uint32_t write_definition(struct buffer *into, const struct annal_group *
 	       write_options(into, group);
 }
 
-enum annal_code annal_group_put(struct annal_client *client, const struct annal_group *group)
+enum annal_code annal_group_put_with(struct annal_client *client, const struct annal_group *group,
+				     const struct annal_group_put_options *options)
 {
-	const char *problem = definition_problem(group);
+	const char *problem = options != NULL && options->size < sizeof *options
+				      ? "the size field of the options is not set"
+				      : definition_problem(group);
+	struct annal_bytes warning = {0};
 	uint64_t revision = 0, position = 0;
 	const struct decode_field fields[] = {{"revision", DECODE_U64, &revision},
+					      {"warning", DECODE_TEXT, &warning},
 					      {"log_position", DECODE_U64, &position}};
 	struct buffer definition = {0};
 	struct span answer;
 
 	if (problem != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT, "invalid group: %s", problem);
+	bool has_delay = options != NULL && options->delay_ms != NULL;
+
+	if (has_delay)
+		mp_put_u64(&definition, "delay_ms", *options->delay_ms);
 	/* A second reset would discard the progress made since the first. */
 	struct call *call = group_call_new(client, "group_put", group->name,
-					   write_definition(&definition, group),
+					   has_delay + write_definition(&definition, group),
 					   !group->reset && group->if_revision == NULL);
 
 	if (call != NULL)
 		buffer_append_span(&call->request.bytes, buffer_span(&definition));
+	if (call != NULL && has_delay)
+		call->needs |= FEATURE_DELAY;
 	buffer_close(&definition);
 	if (call == NULL || call_run(client, call, 0, &answer) != ANNAL_OK)
 		return client->error.public.code;
@@ -127,7 +138,14 @@ enum annal_code annal_group_put(struct annal_client *client, const struct annal_
 	client_observe(client, position);
 	if (group->revision != NULL)
 		*group->revision = revision;
+	if (options != NULL && options->warning != NULL)
+		*options->warning = warning;
 	return ANNAL_OK;
+}
+
+enum annal_code annal_group_put(struct annal_client *client, const struct annal_group *group)
+{
+	return annal_group_put_with(client, group, NULL);
 }
 
 enum annal_code annal_group_delete(struct annal_client *client, const char *group)
@@ -258,6 +276,16 @@ static bool decode_info(const msgpack_object *map, struct span encoded,
 	return DECODE_MAP(map, fields) && info->name.size > 0 &&
 	       decode_members(mp_get(map, "members"), info) &&
 	       decode_parked(mp_get(map, "parked_events"), info);
+}
+
+struct annal_group_delay annal_group_delay_of(const struct annal_group_info *info)
+{
+	struct annal_group_delay delay = {0};
+	const struct decode_field fields[] = {{"delay_ms", DECODE_U64, &delay.delay_ms},
+					      {"next_due", DECODE_I64, &delay.next_due_ns}};
+
+	(void)DECODE_FIELDS(span_of(info->fields.data, info->fields.size), fields);
+	return delay;
 }
 
 static bool decode_one(struct span answer, struct groups *page)

@@ -77,7 +77,8 @@ static void write_features(struct buffer *into)
 					       "subscribe_marks",
 					       "groups",
 					       "metadata",
-					       "backup_follow"};
+					       "backup_follow",
+					       "delay_ms"};
 	uint32_t count = sizeof features / sizeof features[0];
 
 	mp_put_array(into, "features", count);

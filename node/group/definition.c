@@ -79,6 +79,7 @@ bool group_settings_select_alike(const struct group_settings *a, const struct gr
 bool group_settings_are_equal(const struct group_settings *a, const struct group_settings *b)
 {
 	return group_settings_select_alike(a, b) && span_equal(a->metadata, b->metadata) &&
+	       a->delay_ms == b->delay_ms &&
 	       memcmp(&a->options, &b->options, sizeof a->options) == 0;
 }
 
@@ -153,6 +154,8 @@ void group_definition_store(const struct group_definition *definition, struct bu
 #define X(name, minimum, maximum, fallback) mp_write_u64(into, settings->options.name);
 	GROUP_OPTIONS(X)
 #undef X
+	if (settings->delay_ms > 0)
+		mp_write_u64(into, settings->delay_ms);
 	mp_write_bin(into, settings->metadata);
 }
 
@@ -173,7 +176,12 @@ struct group_definition *group_definition_read(struct span *rest)
 	valid = valid && read_option(rest, minimum, maximum, &settings.options.name);
 	GROUP_OPTIONS(X)
 #undef X
-	if (!valid || !mp_next_bin(rest, &settings.metadata))
+	struct span after_delay = *rest;
+
+	if (mp_next_u64(&after_delay, &settings.delay_ms))
+		*rest = after_delay;
+	if (!valid || settings.delay_ms > LIMIT_GROUP_DELAY_MS ||
+	    !mp_next_bin(rest, &settings.metadata))
 		return NULL;
 	settings.key_kind = (enum group_key_kind)key_kind;
 	return group_definition_new(&settings, revision);
@@ -234,6 +242,7 @@ void group_definition_describe(const struct group_definition *definition, struct
 	mp_write_u64(into, settings->options.name);
 	GROUP_OPTIONS(X)
 #undef X
+	mp_put_u64(into, "delay_ms", settings->delay_ms);
 	mp_write_string(into, "metadata");
 	mp_write_bin(into, settings->metadata);
 }

@@ -27,6 +27,7 @@ struct group_settings {
 	enum group_key_kind key_kind;
 	struct span key_prefix; /* for GROUP_KEY_TAG */
 	struct group_options options;
+	uint64_t delay_ms; /* other than 0 only from LEVEL_REVISED on */
 	struct span metadata;
 };
 
@@ -55,12 +56,15 @@ void group_definition_release(struct group_definition *definition); /* accepts N
 struct span group_definition_key(const struct group_definition *definition,
 				 const struct record *record);
 
-/* The stored form: a sequence of MessagePack values. Reading returns NULL if it is malformed. */
+/*
+ * The stored form is a sequence of MessagePack values: revision, query, key kind, key prefix, the options, the delay unless it is
+ * 0, and the metadata. Reading returns NULL if it is malformed.
+ */
 void group_definition_store(const struct group_definition *definition, struct buffer *into);
 struct group_definition *group_definition_read(struct span *rest);
 
 /* Writes the definition as GROUP_DEFINITION_PAIRS pairs of a response. */
-#define GROUP_DEFINITION_PAIRS 8u
+#define GROUP_DEFINITION_PAIRS 9u
 void group_definition_describe(const struct group_definition *definition, struct buffer *into);
 
 #endif

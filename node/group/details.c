@@ -3,19 +3,27 @@
 
 #include "base/clock.h"
 
+/* If the next event is not due, a full table keeps nothing waiting. */
+static bool is_full(const struct group *group, const struct group_progress *progress)
+{
+	return group_is_full(group) && progress->newest_ns <= progress->horizon_ns;
+}
+
 /* If parked keys halt the group or fill its table, later events wait unseen in the log. The newest entry then estimates their age. */
 int64_t group_lag_ms(const struct group *group, const struct group_progress *progress)
 {
-	bool is_blocked =
-		progress->oldest_ns == 0 && (group_is_halted(group) || group_is_full(group));
-	int64_t since_ns = is_blocked ? progress->newest_ns : progress->oldest_ns;
-	int64_t now_ns = clock_realtime_ns();
+	int64_t since_ns = progress->oldest_ns;
 
-	return since_ns != 0 && now_ns > since_ns ? (now_ns - since_ns) / 1000000 : 0;
+	if (since_ns == 0 && (group_is_halted(group) || group_is_full(group)))
+		since_ns = progress->pending_ns != 0 ? progress->pending_ns : progress->newest_ns;
+	int64_t lag_ns = cluster_clock_now(&group->groups->node->clock).ns - group_delay_ns(group) -
+			 since_ns;
+
+	return since_ns != 0 && lag_ns > 0 ? lag_ns / 1000000 : 0;
 }
 
 struct survey {
-	uint32_t retrying, blocked;
+	uint32_t retrying;
 	const struct group_key *oldest;  /* the key with the oldest event that is not parked */
 	const struct group_key *failing; /* the same, among the events that have failed */
 };
@@ -25,18 +33,15 @@ static const struct group_key *older_of(const struct group_key *known, const str
 	return known == NULL || key->first->position < known->first->position ? key : known;
 }
 
-static struct survey survey_keys(const struct group_table *table)
+static struct survey survey_keys(const struct group_table *table, int64_t horizon_ns)
 {
 	struct survey survey = {0};
 	const struct group_key *key;
 
 	TAILQ_FOREACH (key, &table->keys, in_table) {
-		if (key->first == NULL || key->deletion != GROUP_NOT_DELETED)
+		if (key->first == NULL || key->deletion != GROUP_NOT_DELETED || key->is_parked ||
+		    (key->leased == 0 && key->first->created > horizon_ns))
 			continue;
-		if (key->is_parked) {
-			survey.blocked += key->count - 1;
-			continue;
-		}
 		survey.oldest = older_of(survey.oldest, key);
 		if (key->failures > 0) {
 			survey.retrying++;
@@ -74,9 +79,10 @@ static void write_fetching(const struct group *group, struct buffer *into)
 	map_close(&members);
 }
 
-void group_write_details(const struct group *group, struct buffer *into)
+void group_write_details(const struct group *group, const struct group_progress *progress,
+			 struct buffer *into)
 {
-	const struct survey survey = survey_keys(group->table);
+	const struct survey survey = survey_keys(group->table, progress->horizon_ns);
 	int64_t now_ms = clock_monotonic_ms();
 
 	mp_write_map(into, 6u + (survey.oldest != NULL) + (survey.failing != NULL) +
@@ -85,9 +91,9 @@ void group_write_details(const struct group *group, struct buffer *into)
 	mp_put_i64(into, "silent_ms",
 		   TAILQ_EMPTY(&group->demands) ? now_ms - group->worker_seen_ms : 0);
 	mp_put_u64(into, "retrying", survey.retrying);
-	mp_put_u64(into, "blocked", survey.blocked);
+	mp_put_u64(into, "blocked", progress->blocked);
 	mp_put_bool(into, "scanning", !group_is_scanned(group));
-	mp_put_bool(into, "full", group_is_full(group));
+	mp_put_bool(into, "full", is_full(group, progress));
 	if (survey.oldest != NULL)
 		write_event(group, into, "oldest", survey.oldest, now_ms);
 	if (survey.failing != NULL)

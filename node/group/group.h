@@ -74,6 +74,10 @@ struct group {
 	bool is_reading;    /* a worker loads, scans or reviews for this group */
 	bool is_awake;
 	bool is_at_head; /* new events are added as they are applied */
+	/* For delay.c. */
+	int64_t horizon_ns; /* events created up to this time are due, as of the last step */
+	int64_t pending_ns; /* the timestamp of the event at which the scan has stopped; 0: none */
+	uint32_t page_events; /* how many events the next scan reads at most */
 	struct group_watch *watch;
 	LIST_ENTRY(group) in_watch;
 	struct deadline due;
@@ -101,6 +105,7 @@ struct group_watch {
 
 struct groups {
 	struct node *node;
+	groups_clock *read_clock;
 	struct group_limits limits;
 	uint64_t
 		term; /* in which this node leads and has applied all earlier entries; 0: it does not */
@@ -235,6 +240,22 @@ void groups_follow_log(struct groups *groups, uint64_t head);
 void group_update_cursor(struct group *group);
 void group_leave_head(struct group *group);
 
+/* ---- delay.c ---- */
+
+static inline int64_t group_delay_ns(const struct group *group)
+{
+	return (int64_t)group->table->definition->settings.delay_ms * 1000000;
+}
+
+/* Sets group->horizon_ns. While the cluster's clock is unconfirmed, no delayed event is due. */
+void group_update_horizon(struct group *group);
+/* Returns the time until the next delayed event is due, or INT64_MAX. */
+int64_t group_delay_wait_ms(const struct group *group);
+/* Returns the table's progress by the cluster's clock. Its `pending_ns` also covers the events that are only in the log. */
+struct group_progress group_progress_now(const struct group *group);
+/* Writes a sentence if a retention policy deletes events of the group before they are due. */
+void group_warn_of_retention(const struct group *group, struct buffer *warning);
+
 /* ---- review.c ---- */
 
 struct group_deal group_deal_at(const struct group *group, int64_t now_ms);
@@ -258,10 +279,11 @@ void group_restart_fetches(struct group *group);
 
 /* ---- details.c ---- */
 
-/* Returns the group's lag, given the progress of its table. */
+/* Returns the group's lag, given its progress. */
 int64_t group_lag_ms(const struct group *group, const struct group_progress *progress);
 /* Writes the map `details` of a group that exists. Takes time proportional to its keys and waiting fetches. */
-void group_write_details(const struct group *group, struct buffer *into);
+void group_write_details(const struct group *group, const struct group_progress *progress,
+			 struct buffer *into);
 
 /* ---- ack.c ---- */
 

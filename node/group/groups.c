@@ -147,6 +147,8 @@ void group_set_table(struct group *group, struct group_table *table)
 	group_definition_release(group->salvaged);
 	group->salvaged = NULL;
 	group->generation++;
+	group->pending_ns = 0;
+	group->page_events = 0;
 	group->stop_reason_bytes = 0;
 	group->worker_seen_ms = clock_monotonic_ms();
 	group_count_bytes(group);
@@ -211,11 +213,17 @@ static void step_group(struct group *group, int64_t now_ms)
 	if (group->table != NULL) {
 		group->table->anchors_bookmarks =
 			store_level(group->groups->node->store) >= LEVEL_REVISED;
+		group_update_horizon(group);
 		group->counters.expired += group_leases_advance(group->table, now_ms);
 		group_serve_fetches(group, now_ms);
 		group_count_bytes(group);
 		group_scan(group);
 		due_ms = group_leases_next_due_ms(group->table);
+		int64_t wait_ms = group_delay_wait_ms(group);
+
+		/* The ticks cover a longer wait, and notice when the clock jumps. */
+		if (wait_ms <= 2 * (int64_t)TICK_MS && now_ms + wait_ms < due_ms)
+			due_ms = now_ms + wait_ms;
 	}
 	wake_at(group, group_save(group) ? due_ms : now_ms + RETRY_SAVE_MS);
 }
@@ -334,7 +342,7 @@ void groups_visit(struct groups *groups,
 	TAILQ_FOREACH (group, &groups->all, in_service) {
 		if (group->table == NULL)
 			continue;
-		const struct group_progress progress = group_table_progress(group->table);
+		const struct group_progress progress = group_progress_now(group);
 		const struct group_metrics metrics = {.name = group->name,
 						      .lag_ms = group_lag_ms(group, &progress),
 						      .waiting = progress.waiting,
@@ -347,11 +355,12 @@ void groups_visit(struct groups *groups,
 	}
 }
 
-struct groups *groups_new(struct node *node)
+struct groups *groups_new(struct node *node, groups_clock *read_clock)
 {
 	struct groups *groups = memory_zeroed(1, sizeof *groups);
 
 	groups->node = node;
+	groups->read_clock = read_clock;
 	groups->limits = group_default_limits;
 	STAILQ_INIT(&groups->waiters);
 	TAILQ_INIT(&groups->all);

@@ -21,7 +21,10 @@ struct group_metrics {
 	struct group_counters counters;
 };
 
-struct groups *groups_new(struct node *node);
+/* Reads the cluster's clock. Returns false while it is unconfirmed. */
+typedef bool groups_clock(void *node, int64_t *time_ns);
+
+struct groups *groups_new(struct node *node, groups_clock *read_clock);
 /* The replica must have stopped, and the workers' results must have been delivered. The libuv handles close later. */
 void groups_free(struct groups *groups);
 /* Call when this node's role, term or feature level may have changed, and when it begins to stop. */

@@ -39,6 +39,7 @@ TAILQ_HEAD(group_demands, group_demand);
 
 struct group_deal {
 	int64_t now_ms;
+	int64_t horizon_ns; /* later events are not due */
 	bool (*is_deleted)(void *arg, uint64_t position);
 	void *arg;
 };
@@ -51,8 +52,9 @@ static inline bool group_entry_is_deleted(const struct group_entry *entry,
 }
 
 /*
- * Deals the ready keys, oldest first, to the demands in turn. The demands that receive a lease end up as a prefix of the queue,
- * and the caller must remove them. No lease may have a demand's name yet. A key whose next event is deleted becomes UNREVIEWED.
+ * Deals the due events of the ready keys, oldest first, to the demands in turn. The demands that receive a lease end up as a prefix
+ * of the queue, and the caller must remove them. No lease may have a demand's name yet. A key whose next event is deleted becomes
+ * UNREVIEWED.
  */
 void group_leases_deal(struct group_table *table, struct group_demands *demands,
 		       const struct group_deal *deal);

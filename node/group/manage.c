@@ -145,7 +145,9 @@ static bool get_put(struct request *request, struct put *put)
 		return false;
 	GROUP_OPTIONS(X)
 #undef X
-	return get_query(request, put) && get_key(request, &put->settings) &&
+	return request_arg_u64(request, "delay_ms", 0, LIMIT_GROUP_DELAY_MS,
+			       &put->settings.delay_ms) &&
+	       get_query(request, put) && get_key(request, &put->settings) &&
 	       get_metadata(request, &put->settings.metadata) && get_after(request, &put->after);
 }
 
@@ -232,10 +234,22 @@ static bool apply_put(struct request *request, struct group *group, struct put *
 	return true;
 }
 
+static void respond_to_put(struct request *request, struct group *group)
+{
+	struct buffer result = {0}, warning = {0};
+
+	group_warn_of_retention(group, &warning);
+	mp_write_map(&result, 2u + (warning.size > 0));
+	mp_put_u64(&result, "revision", group->table->definition->revision);
+	if (warning.size > 0)
+		mp_put_str(&result, "warning", buffer_span(&warning));
+	buffer_close(&warning);
+	group_respond(group, request, &result, GROUP_ADDS_POSITION | GROUP_CONFIRMS_LEADER);
+}
+
 static void put_here(struct request *request)
 {
 	struct groups *groups = request->node->groups;
-	struct buffer result = {0};
 	struct put put = {0};
 	struct span name;
 
@@ -264,9 +278,7 @@ static void put_here(struct request *request)
 		group_await_load(group != NULL ? group : groups_add(groups, name), request,
 				 put_here);
 	} else if (apply_put(request, group, &put)) {
-		mp_write_map(&result, 2);
-		mp_put_u64(&result, "revision", group->table->definition->revision);
-		group_respond(group, request, &result, GROUP_ADDS_POSITION | GROUP_CONFIRMS_LEADER);
+		respond_to_put(request, group);
 	} else {
 		request_release(request);
 	}
@@ -276,15 +288,19 @@ static void put_here(struct request *request)
 void method_group_put(struct request *request)
 {
 	struct query query;
+	uint64_t delay_ms = 0;
 	bool is_given = false;
 
 	query_init(&query);
 	bool valid = query_from_request(request, &query, &is_given) &&
-		     (!is_given || access_may_read_all_of(request, &query));
+		     (!is_given || access_may_read_all_of(request, &query)) &&
+		     request_method_needs_level(request, LEVEL_GROUPS) &&
+		     request_arg_u64(request, "delay_ms", 0, LIMIT_GROUP_DELAY_MS, &delay_ms) &&
+		     (delay_ms == 0 || request_arg_needs_level(request, "delay_ms", LEVEL_REVISED));
 
 	query_close(&query);
 	if (valid)
-		route_group_method(request, put_here);
+		route_to_leader(request, put_here);
 	else
 		request_release(request);
 }
@@ -369,7 +385,7 @@ void method_group_unpark(struct request *request)
 
 /* ---- group_get, group_list ---- */
 
-#define STATUS_PAIRS (8u + GROUP_DEFINITION_PAIRS)
+#define STATUS_PAIRS (9u + GROUP_DEFINITION_PAIRS)
 
 static void write_members(const struct group_table *table, struct buffer *into)
 {
@@ -394,12 +410,17 @@ static void write_status(struct group *group, bool has_details, struct buffer *i
 
 	group_update_cursor(group);
 	group_follow_deletions(group);
-	const struct group_progress progress = group_table_progress(table);
+	const struct group_progress progress = group_progress_now(group);
 
 	mp_put_str(into, "group", group->name);
 	group_definition_describe(table->definition, into);
 	mp_put_u64(into, "floor", progress.floor);
 	mp_put_i64(into, "lag_ms", group_lag_ms(group, &progress));
+	mp_write_string(into, "next_due");
+	if (progress.pending_ns != 0 && group_delay_ns(group) > 0)
+		mp_write_u64(into, (uint64_t)progress.pending_ns + (uint64_t)group_delay_ns(group));
+	else
+		mp_write_nil(into);
 	mp_put_u64(into, "waiting", progress.waiting);
 	mp_put_u64(into, "leased", table->leased_count);
 	mp_put_u64(into, "parked", table->parked_count);
@@ -407,7 +428,7 @@ static void write_status(struct group *group, bool has_details, struct buffer *i
 	write_members(table, into);
 	if (has_details) {
 		mp_write_string(into, "details");
-		group_write_details(group, into);
+		group_write_details(group, &progress, into);
 	}
 }
 

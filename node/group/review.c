@@ -22,8 +22,12 @@ static bool is_hidden(void *store, uint64_t position)
 
 struct group_deal group_deal_at(const struct group *group, int64_t now_ms)
 {
-	return (struct group_deal){
-		.now_ms = now_ms, .is_deleted = is_withheld, .arg = group->groups->node->store};
+	/* A count limit spares recent events for live consumers, which a group with a delay is not. */
+	return (struct group_deal){.now_ms = now_ms,
+				   .horizon_ns = group->horizon_ns,
+				   .is_deleted =
+					   group_delay_ns(group) > 0 ? is_hidden : is_withheld,
+				   .arg = group->groups->node->store};
 }
 
 void group_follow_deletions(struct group *group)

@@ -1,7 +1,7 @@
 /*
  * Finds the events of a group. A group that is behind reads pages on a worker, one read at a time. Once it has reached the head,
  * it is registered by its query, and the loop adds each matching event as it is applied. An idle group therefore costs nothing
- * per event. A group leaves the head when its table is full.
+ * per event. A group leaves the head when its table is full, and at an event that is not due yet (delay.c).
  */
 #include "node/group/group.h"
 
@@ -14,6 +14,8 @@
 
 #define PAGE_EVENTS 2048u
 #define PAGE_BYTES  (1 * MIB)
+/* The first page of a group with a delay, and the margin of later ones. */
+#define DELAYED_PAGE_EVENTS 8u
 /* A scan waits for this much room unless a fetch is waiting, so that it does not read one event at a time. */
 #define ROOM_SHARE 8u
 /* How many pages of permanently deleted events one read passes over. */
@@ -39,12 +41,21 @@ static uint32_t room_of(const struct group *group)
 		       : 0;
 }
 
-static void add_event(struct group *group, const struct record *record)
+/* Returns false, and leaves the cursor before the event, if it is not due or the table has no room. */
+static bool add_event(struct group *group, const struct record *record)
 {
+	bool is_due = record->created <= group->horizon_ns;
+
+	group->pending_ns = is_due ? 0 : record->created;
+	if (!is_due || room_of(group) == 0) {
+		group->table->cursor = record->position - 1;
+		return false;
+	}
 	const struct group_event event = group_event_of(group->table, record);
 
 	group_table_add_scanned(group->table, &event);
 	group_count_bytes(group);
+	return true;
 }
 
 /* ---- at the head ---- */
@@ -55,7 +66,7 @@ void group_update_cursor(struct group *group)
 		group->table->cursor = group->groups->head;
 }
 
-/* The group's watch stays until its table is replaced, because a match may be iterating over it. */
+/* The group keeps its watch, because a match may be iterating over it. */
 static void fall_behind(struct group *group)
 {
 	group_update_cursor(group);
@@ -114,12 +125,7 @@ static void add_live(struct group *group, const struct record *record)
 {
 	if (!group->is_at_head || record->position <= group->table->cursor)
 		return;
-	if (room_of(group) == 0) {
-		group->table->cursor = record->position - 1;
-		group->is_at_head = false;
-	} else {
-		add_event(group, record);
-	}
+	group->is_at_head = add_event(group, record);
 	group_wake(group);
 }
 
@@ -240,11 +246,12 @@ static void add_scanned(struct group *group, const struct scan *scan)
 	uint64_t scanned = scan->page.end ? scan->page.head : scan->page.next - 1;
 	struct record record;
 
-	while (next_event(&records, &record)) {
-		if (room_of(group) == 0)
+	/* Events beyond the first one that is not due are read in vain, so a page is about twice as long as the last useful one. */
+	group->pending_ns = 0;
+	for (group->page_events = 0; next_event(&records, &record); group->page_events += 2)
+		if (!add_event(group, &record))
 			return;
-		add_event(group, &record);
-	}
+	group->page_events = 2 * scan->range.limit;
 	if (scanned > table->cursor)
 		table->cursor = scanned;
 	if (scan->page.end)
@@ -355,6 +362,9 @@ static void start_read(struct group *group, struct span stream, uint64_t from, u
 {
 	struct scan *scan = memory_zeroed(1, sizeof *scan);
 
+	if (stream.size == 0 && group_delay_ns(group) > 0 &&
+	    room > group->page_events + DELAYED_PAGE_EVENTS)
+		room = group->page_events + DELAYED_PAGE_EVENTS;
 	group->is_reading = true;
 	scan->group = group;
 	scan->node = group->groups->node;
@@ -368,9 +378,15 @@ static void start_read(struct group *group, struct span stream, uint64_t from, u
 	workers_submit(scan->node->workers, &scan->work);
 }
 
+static bool awaits_due_time(const struct group *group)
+{
+	return group->pending_ns > group->horizon_ns;
+}
+
 static bool has_unscanned(const struct group *group)
 {
-	return !group->is_at_head && group->table->cursor < store_head(group->groups->node->store);
+	return !group->is_at_head && !awaits_due_time(group) &&
+	       group->table->cursor < store_head(group->groups->node->store);
 }
 
 bool group_is_scanned(const struct group *group)
@@ -395,6 +411,8 @@ void group_scan(struct group *group)
 		return;
 	if (refill != NULL)
 		start_read(group, group_key_name(refill), refill->bookmark, room > 0 ? room : 1);
+	else if (awaits_due_time(group))
+		group_leave_head(group); /* so that appends need not be matched against its query */
 	else if (!group->is_at_head && !has_unscanned(group))
 		join_head(group);
 	else if (!group->is_at_head && room > 0 &&

@@ -670,12 +670,29 @@ uint64_t group_table_bytes(const struct group_table *table)
 	       table->key_bytes + table->reason_bytes + table->changed_positions.capacity;
 }
 
-struct group_progress group_table_progress(const struct group_table *table)
+/* Counts the entries of a key that are neither leased nor parked. */
+static void count_waiting(const struct group_key *key, struct group_progress *progress)
 {
-	struct group_progress progress = {.floor = table->cursor,
-					  .waiting = (uint32_t)table->entries.count -
-						     table->leased_count - table->parked_count -
-						     table->suspended_count};
+	uint32_t taken = key->leased + key->is_parked, due = key->count;
+
+	if (key->last->created > progress->horizon_ns) {
+		const struct group_entry *entry = key->first;
+
+		for (due = 0;
+		     entry != NULL && (due < taken || entry->created <= progress->horizon_ns);
+		     due++)
+			entry = entry->next;
+		if (entry != NULL &&
+		    (progress->pending_ns == 0 || entry->created < progress->pending_ns))
+			progress->pending_ns = entry->created;
+	}
+	progress->waiting += due - taken;
+	progress->blocked += key->is_parked ? due - taken : 0;
+}
+
+struct group_progress group_table_progress(const struct group_table *table, int64_t horizon_ns)
+{
+	struct group_progress progress = {.floor = table->cursor, .horizon_ns = horizon_ns};
 	const struct group_key *key;
 
 	TAILQ_FOREACH (key, &table->keys, in_table) {
@@ -690,6 +707,8 @@ struct group_progress group_table_progress(const struct group_table *table)
 			progress.oldest_ns = key->first->created;
 		if (key->last != NULL && key->last->created > progress.newest_ns)
 			progress.newest_ns = key->last->created;
+		if (key->first != NULL && key->last != NULL && key->deletion == GROUP_NOT_DELETED)
+			count_waiting(key, &progress);
 	}
 	return progress;
 }

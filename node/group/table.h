@@ -191,11 +191,13 @@ struct group_progress {
 	uint64_t
 		floor; /* the position before the oldest unacknowledged event that is not suspended, or the cursor */
 	int64_t oldest_ns; /* when the oldest entry of a key that is not parked was created; 0: none */
-	int64_t newest_ns; /* when the newest entry was created; 0: none */
-	uint32_t waiting;
+	int64_t newest_ns;         /* when the newest entry was created; 0: none */
+	int64_t pending_ns;        /* when the oldest entry that is not due was created; 0: none */
+	int64_t horizon_ns;        /* as given */
+	uint32_t waiting, blocked; /* due entries, and those of them that are behind a parked one */
 };
-/* Takes time proportional to the number of keys. */
-struct group_progress group_table_progress(const struct group_table *table);
+/* Events created after `horizon_ns` are not due. Takes time proportional to the keys, and to the entries of keys with such events. */
+struct group_progress group_table_progress(const struct group_table *table, int64_t horizon_ns);
 
 static inline struct span group_key_name(const struct group_key *key)
 {

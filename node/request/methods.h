@@ -120,8 +120,8 @@ enum common_argument {
 	X("checkpoint_delete", method_checkpoint_delete, NEEDS_CHECKPOINT,                         \
 	  METHOD_BEGINS | METHOD_USES_RESERVE, "consumer")                                         \
 	X("group_put", method_group_put, NEEDS_CHECKPOINT, METHOD_BEGINS, "group", "query", "key", \
-	  "after", "lease_ms", "max_attempts", "retry_ms", "max_parked", "metadata", "reset",      \
-	  "if_revision")                                                                           \
+	  "after", "lease_ms", "max_attempts", "retry_ms", "max_parked", "delay_ms", "metadata",   \
+	  "reset", "if_revision")                                                                  \
 	X("group_get", method_group_get, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_UNORDERED,       \
 	  "group", "after", "limit", "details")                                                    \
 	X("group_list", method_group_list, NEEDS_CHECKPOINT,                                       \

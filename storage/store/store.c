@@ -301,6 +301,29 @@ bool store_may_have_counted(struct store *store, struct span stream)
 	       inherited.retention.max_count > 0 || inherited.revision > 1;
 }
 
+void store_find_max_age(struct store *store, uint64_t up_to_s,
+			bool (*visit)(void *arg, enum retention_kind kind, struct span name,
+				      uint64_t max_age_s),
+			void *arg)
+{
+	bool is_found = false;
+
+	pthread_mutex_lock(&store->retentions_lock);
+	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++) {
+		const struct map *names = &store->retentions.names[kind];
+		const struct retention_setting *settings =
+			(const void *)store->retentions.settings[kind].data;
+
+		for (uint32_t i = 0; !is_found && i < names->count; i++) {
+			uint64_t age_s = settings[names->entries[i].value].retention.max_age_s;
+
+			is_found = age_s > 0 && age_s <= up_to_s &&
+				   visit(arg, kind, map_key(names, &names->entries[i]), age_s);
+		}
+	}
+	pthread_mutex_unlock(&store->retentions_lock);
+}
+
 bool store_has_life(struct store *store)
 {
 	return atomic_load_explicit(&store->has_life, memory_order_acquire);

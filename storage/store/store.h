@@ -22,6 +22,7 @@
 #include "base/limits.h"
 #include "storage/format/manifest.h"
 #include "storage/format/outcome.h"
+#include "storage/format/retention_record.h"
 #include "storage/read/read.h"
 
 struct store;
@@ -94,6 +95,11 @@ bool store_has_life(struct store *store);
 bool store_has_retention(struct store *store);
 /* Returns whether a count limit applies to the stream, or may have before its policy was changed. Any thread. */
 bool store_may_have_counted(struct store *store, struct span stream);
+/* Calls visit(), under a lock, with each policy whose max_age_s is at most `up_to_s`, until it returns true. Any thread. */
+void store_find_max_age(struct store *store, uint64_t up_to_s,
+			bool (*visit)(void *arg, enum retention_kind kind, struct span name,
+				      uint64_t max_age_s),
+			void *arg);
 uint32_t store_level(struct store *store); /* the same; see base/format/feature_level.h */
 bool store_is_full(struct store *store);   /* cheap: the tail has passed its bound */
 bool store_is_corrupt(

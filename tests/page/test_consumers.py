@@ -116,6 +116,13 @@ class GroupViewTest(Views, SharedCase):
         self.put(max_parked=1)
         self.see_status("Halted", "Retrying")
 
+    def test_a_pending_timer_is_shown_and_is_no_lag(self):
+        self.put(delay_ms=HOUR_MS)
+        self.write("a")
+        self.look("group", name=self.group)
+        self.see("1 h; the next event is due at", ".delay")
+        self.see_status("Up to date")
+
     def test_an_idle_worker_counts_as_active(self):
         self.put()
         self.look("group", name=self.group)

@@ -163,6 +163,7 @@ class GroupOneNodeTest(GroupCalls, OwnCase):
         self.put(lease_ms=LONG_MS)
         lease, _ = self.fetch()
         self.client.call("append", self.output(lease, inputs[:1]))
+        self.put(delay_ms=3_600_000)
         backup = os.path.join(self.cluster.folder, "backup")
         self.client.call("backup", {"path": backup, "timeout_ms": 60_000}, 70)
         self.client.call("append", self.output(lease, inputs[1:2]))
@@ -179,6 +180,8 @@ class GroupOneNodeTest(GroupCalls, OwnCase):
         self.restart()
         self.assertEqual(len(self.read(self.client, f"Out-{self.group}")["events"]), 1)
         self.assertEqual(self.ack(lease, release=True)["held"], 0)
+        self.assertEqual(self.fetch()[1], [])
+        self.put(delay_ms=0)
         self.assertEqual(self.fetch()[1], inputs[1:])
 
     def test_a_full_disk_stops_fetches_but_not_acks_or_deletion(self):

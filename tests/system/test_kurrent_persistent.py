@@ -129,6 +129,17 @@ class ManagementTest(PersistentCase):
         listed = channel.unary(PERSISTENT + "List", "GroupListReq", request, "GroupListResp").subscriptions
         self.assertEqual([info.group_name for info in listed], ["a", "b"])
 
+    def test_update_keeps_a_delay(self):
+        subscription = self.create()
+        group = {"group": f"kurrent/{self.stream}::g"}
+        self.client.call("group_put", {**group, "delay_ms": 3_600_000}, 60)
+        self.write(self.stream)
+        subscription.put("Update")
+        member = subscription.join()
+        self.until(lambda: self.client.call("group_get", group, 60)["next_due"])
+        self.client.call("group_put", {**group, "delay_ms": 1}, 60)
+        self.assertEqual(revisions(member.take()), [0])
+
     def test_update_and_delete_end_the_members_and_update_keeps_the_progress(self):
         self.write(self.stream, 2)
         subscription = self.create(max_subscriber_count=1)

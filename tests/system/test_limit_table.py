@@ -453,6 +453,13 @@ class GroupCase(SmallCase):
 
 
 class GroupTest(GroupCase):
+    @limit("Delay of a group")
+    def test_delay(self):
+        entries = self.methods(
+            "group_put", lambda ms: {"group": "g", "query": NOTHING, "delay_ms": ms}, self.delete_group
+        )
+        self.probe(3653 * 86_400_000, INVALID, entries)
+
     @limit("Parked events per group")
     def test_parked_events(self):
         entries = self.methods(

@@ -479,6 +479,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         max_attempts: int | None = None,
         retry_ms: int | None = None,
         max_parked: int | None = None,
+        delay_ms: int | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a worker of a consumer group, which run() creates if necessary. All
         workers share the matching events. Events with the same `key` are handled one at a time, in order.
@@ -494,7 +495,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         `member` labels this worker in the group's status, and defaults to HOST:PID. `start` is as in process(), and the
         other options are as in group_put()."""
         options = {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
-        return self._decorator(Group(self, name, query, start, concurrency, member, {"key": key, **options}))
+        definition = {"key": key, "delay_ms": delay_ms, **options}
+        return self._decorator(Group(self, name, query, start, concurrency, member, definition))
 
     def _decorator(self, consumer: Process | Group) -> Callable[[HandlerT], HandlerT]:
         def register(handler: HandlerT) -> HandlerT:

@@ -282,6 +282,7 @@ class Client:
         max_attempts: int | None = None,
         retry_ms: int | None = None,
         max_parked: int | None = None,
+        delay_ms: int | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a worker of a consumer group, which run() creates if necessary. All
         workers share the matching events. Events with the same `key` are handled one at a time, in order.
@@ -307,6 +308,7 @@ class Client:
             max_attempts=max_attempts,
             retry_ms=retry_ms,
             max_parked=max_parked,
+            delay_ms=delay_ms,
         )
 
     def read_model(self, name: str, query: Query, model: ReadModel, *, on_error: OnError = "stop") -> None:
@@ -401,6 +403,7 @@ class Client:
         max_attempts: int | None = None,
         retry_ms: int | None = None,
         max_parked: int | None = None,
+        delay_ms: int | None = None,
         metadata: bytes | None = None,
         reset: bool = False,
         if_revision: int | None = None,
@@ -414,7 +417,9 @@ class Client:
 
         A lease expires after `lease_ms` (30,000) unless it is renewed. A failed event is retried after `retry_ms`
         (1,000), which doubles up to six times, and is parked after `max_attempts` (10; 0 means never). The group halts
-        at `max_parked` (1,000) parked events."""
+        at `max_parked` (1,000) parked events.
+
+        No event is delivered until `delay_ms` (0) after it was created. A new delay applies at once."""
         return run(
             self._client.group_put(
                 name,
@@ -425,6 +430,7 @@ class Client:
                 max_attempts=max_attempts,
                 retry_ms=retry_ms,
                 max_parked=max_parked,
+                delay_ms=delay_ms,
                 metadata=metadata,
                 reset=reset,
                 if_revision=if_revision,

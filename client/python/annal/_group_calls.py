@@ -11,6 +11,7 @@ from . import _errors as errors
 from ._calls import Calls
 from ._events import new_id, whole_number
 from ._group_types import Acked, Failure, GroupKey, GroupStatus, Lease, read_status, shorten
+from ._log import log
 from ._node import Call
 from ._query import Query, check_query
 
@@ -31,6 +32,7 @@ class GroupCalls(Calls):
         max_attempts: int | None = None,
         retry_ms: int | None = None,
         max_parked: int | None = None,
+        delay_ms: int | None = None,
         metadata: bytes | None = None,
         reset: bool = False,
         if_revision: int | None = None,
@@ -44,17 +46,22 @@ class GroupCalls(Calls):
 
         A lease expires after `lease_ms` (30,000) unless it is renewed. A failed event is retried after `retry_ms`
         (1,000), which doubles up to six times, and is parked after `max_attempts` (10; 0 means never). The group halts
-        at `max_parked` (1,000) parked events."""
+        at `max_parked` (1,000) parked events.
+
+        No event is delivered until `delay_ms` (0) after it was created. A new delay applies at once."""
         if query is not None:
             check_query(query)
         request: dict[str, Any] = {"group": name, "query": query and query.to_wire(), "key": key, "after": after}
         request |= {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
-        request |= {"metadata": metadata, "reset": reset, "if_revision": if_revision}
+        request |= {"delay_ms": delay_ms, "metadata": metadata, "reset": reset, "if_revision": if_revision}
         repeatable = not reset and if_revision is None
+        needs = "groups" if delay_ms is None else "delay_ms"
         left, deadline = self._left(timeout)
         while True:
             try:
-                put = await self._call("group_put", request, left, writes=True, repeatable=repeatable, needs="groups")
+                put = await self._call("group_put", request, left, writes=True, repeatable=repeatable, needs=needs)
+                if "warning" in put:
+                    log.warning("group %r: %s", name, put["warning"])
                 return int(put["revision"])
             except errors.Unsupported as error:
                 # The node has the feature, but a new cluster raises its feature level only after its first election.

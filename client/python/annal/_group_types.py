@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from typing import Any, Literal, NamedTuple, Union
 
-from ._events import Conditions, Event, Expected, NewEvents
+from ._events import _EPOCH, Conditions, Event, Expected, NewEvents
 from ._query import Query
 
 GroupKey = Union[Literal["stream", "none"], Mapping[str, str]]
@@ -110,7 +111,7 @@ class GroupStatus(NamedTuple):
     floor: int
     """All matching events up to this position are done."""
     lag_ms: int
-    """The age of the oldest unacknowledged event, not counting parked keys."""
+    """How long the oldest unacknowledged event has been due, not counting parked keys."""
     waiting: int
     """A lower bound on the backlog."""
     leased: int
@@ -121,13 +122,19 @@ class GroupStatus(NamedTuple):
     """The workers that hold leases."""
     parked_events: list[ParkedEvent]
     """One page of them from group_get(), and none from groups()."""
+    delay_ms: int = 0
+    next_due: datetime | None = None
+    """When the next delayed event becomes due."""
 
 
 def read_status(response: Mapping[str, Any]) -> GroupStatus:
     parked = response.get("parked_events", ())
+    due_ns = response.get("next_due")
     fields = {
+        "delay_ms": 0,
         **response,
         "name": response["group"],
+        "next_due": None if due_ns is None else _EPOCH + timedelta(microseconds=due_ns // 1000),
         "query": Query(() if response["query"] == "all" else tuple(response["query"])),
         "members": [GroupMember(one["member"], one["leased"]) for one in response["members"]],
         "parked_events": [ParkedEvent(one["position"], one["attempts"], one["reason"]) for one in parked],

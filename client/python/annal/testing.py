@@ -15,9 +15,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
 from ._client_blocking import Client
-from ._errors import AnnalError, Unavailable
+from ._errors import AnnalError, NotFound, Unavailable
 
 START_SECONDS = 60.0
+POLL_SECONDS = 0.01
 PORTS = range(10000, 20000)
 
 
@@ -143,3 +144,30 @@ def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
             yield url
     finally:
         shutil.rmtree(folder, ignore_errors=True)
+
+
+def fire_timers(store: Client, group: str, *, timeout: float = 30.0) -> None:
+    """Make all pending events of a group with a delay due now, wait until its workers have handled them, and restore
+    the delay. A worker must be running or starting. Raises AnnalError if an event is parked or time runs out."""
+    deadline, head, delay_ms = time.monotonic() + timeout, store.head(), 0
+    try:
+        while True:
+            try:
+                status = store.group_get(group, limit=1)
+            except NotFound:
+                problem = "it does not exist; start its worker"
+            else:
+                if status.floor >= head:
+                    return
+                for parked in status.parked_events:
+                    raise AnnalError(f"group {group!r} has parked event {parked.position}: {parked.reason}")
+                if status.delay_ms > 0:  # also if a starting worker has set it again
+                    delay_ms = status.delay_ms
+                    store.group_put(group, delay_ms=0)
+                problem = f"{status.waiting} events are waiting and {status.leased} are leased; check its worker"
+            if time.monotonic() > deadline:
+                raise AnnalError(f"the timers of group {group!r} did not fire within {timeout} s: {problem}")
+            time.sleep(POLL_SECONDS)
+    finally:
+        if delay_ms > 0:
+            store.group_put(group, delay_ms=delay_ms)

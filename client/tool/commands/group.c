@@ -2,6 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/limits.h"
+#include "base/time_text.h"
 #include "client/tool/commands/group_run.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/confirm.h"
@@ -21,6 +22,7 @@ enum {
 	KEY_MAX_ATTEMPTS,
 	KEY_RETRY,
 	KEY_MAX_PARKED,
+	KEY_DELAY,
 	KEY_IF_REVISION,
 	KEY_YES,
 	KEY_LIMIT,
@@ -30,7 +32,7 @@ enum {
 
 struct arguments {
 	struct annal_group group;
-	uint64_t if_revision, limit;
+	uint64_t delay_ms, if_revision, limit;
 	const char *member;
 	bool given[KEY_END - KEY_ALL];
 	struct buffer positions; /* uint64_t */
@@ -58,6 +60,8 @@ static const struct argp_option options[] = {
 	 0},
 	{"max-parked", KEY_MAX_PARKED, "N", 0, "Halt the group at N parked events (default 1000)",
 	 0},
+	{"delay", KEY_DELAY, "DURATION", 0,
+	 "Deliver each event only once it is this old, such as `15m` (default 0)", 0},
 	{"if-revision", KEY_IF_REVISION, "N", 0,
 	 "With `put` and `reset`: fail unless the group is at revision N (0 if it must not exist)",
 	 0},
@@ -238,6 +242,14 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		group->max_parked = as_field(
 			tool_number(state, "--max-parked", argument, 1, LIMIT_GROUP_PARKED));
 		return 0;
+	case KEY_DELAY:
+		/* A bare number could be meant as seconds or, as in the other options, milliseconds. */
+		if (argument[strspn(argument, "0123456789")] == '\0' && strcmp(argument, "0") != 0)
+			argp_error(state, "--delay: '%s' has no unit; add ms, s, m, h, d or w",
+				   argument);
+		arguments->delay_ms =
+			tool_duration_ms(state, "--delay", argument, 1, 0, LIMIT_GROUP_DELAY_MS);
+		return 0;
 	case KEY_IF_REVISION:
 		arguments->if_revision =
 			tool_number(state, "--if-revision", argument, 0, UINT64_MAX);
@@ -264,7 +276,15 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 static json_t *as_json(const struct annal_group_info *info)
 {
 	json_t *object = tool_json_from_msgpack(span_of(info->fields.data, info->fields.size));
+	int64_t next_due_ns = annal_group_delay_of(info).next_due_ns;
+	char next_due[40];
 
+	if (next_due_ns != 0) {
+		time_text_format(next_due_ns, next_due);
+		json_object_set_new(object, "next_due", json_string(next_due));
+	} else {
+		json_object_del(object, "next_due");
+	}
 	if (info->metadata.size == 0)
 		json_object_del(object, "metadata");
 	json_object_del(object, "details");
@@ -420,6 +440,11 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 {
 	struct annal_group group = arguments->group;
 	uint64_t revision = 0, confirmed_revision = 0;
+	struct annal_bytes warning;
+	const struct annal_group_put_options more = {
+		.size = sizeof more,
+		.delay_ms = is_given(arguments, KEY_DELAY) ? &arguments->delay_ms : NULL,
+		.warning = &warning};
 
 	group.name = tool->words[1];
 	group.reset = tool_verb_is(tool, "reset");
@@ -442,8 +467,10 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 		tool_complain("note: --after has no effect because the group already exists; use "
 			      "`annal group reset` to change its position");
 	}
-	if (annal_group_put(tool->client, &group) != ANNAL_OK)
+	if (annal_group_put_with(tool->client, &group, &more) != ANNAL_OK)
 		return report_put_error(tool, &group);
+	if (warning.size > 0)
+		tool_complain("warning: %.*s", (int)warning.size, (const char *)warning.data);
 	tool_print_object(tool, json_pack("{s:s, s:s, s:o}", "group", group.name, tool->verb->name,
 					  "done", "revision", tool_json_number(revision)));
 	return TOOL_DONE;
@@ -538,6 +565,7 @@ const struct tool_command tool_group = {
 		"current command has ended; a second signal terminates the command.\n\n"
 		"Examples:\n"
 		"  annal group put billing --type OrderPlaced --max-attempts 5\n"
+		"  annal group put timeouts --type OrderPlaced --delay 15m\n"
 		"  annal group get billing\n"
 		"  annal group unpark billing --all",
 	.options = options,

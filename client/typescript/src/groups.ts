@@ -9,6 +9,7 @@ import { refuseUnknown, wholeNumber } from "./options.js";
 import { toBytes } from "./payload.js";
 import { type Query, type QueryItem, queryFromWire, queryToWire } from "./query.js";
 import { type Answer, EACH, type Options, type Params, type Requests, TIMEOUT_MS_MAX } from "./requests.js";
+import { warn } from "./warnings.js";
 
 const MEMBER_BYTES_MAX = 64;
 export const REASON_BYTES_MAX = 200;
@@ -20,7 +21,7 @@ const READ = { needs: "groups" };
 const WRITE = { needs: "groups", toLeader: true };
 
 /** @internal */
-export const SETTINGS = ["key", "leaseMs", "maxAttempts", "retryMs", "maxParked"];
+export const SETTINGS = ["key", "leaseMs", "maxAttempts", "retryMs", "maxParked", "delayMs"];
 
 /** Which events stay in order: those of a stream, none, or those whose first tag with this prefix is the same. */
 export type GroupKey = "stream" | "none" | { tag: string };
@@ -36,6 +37,8 @@ export interface GroupSettings {
   retryMs?: number | undefined;
   /** The number of parked events at which the group halts. The default is 1000. */
   maxParked?: number | undefined;
+  /** No event is delivered until this long after it was created. A new delay applies at once. The default is 0. */
+  delayMs?: number | undefined;
 }
 
 export interface GroupPutOptions<Type extends string = string> extends GroupSettings, Options {
@@ -60,10 +63,13 @@ export interface GroupStatus {
   maxAttempts: number;
   retryMs: number;
   maxParked: number;
+  delayMs: number;
+  /** When the next delayed event becomes due. */
+  nextDue: Date | undefined;
   metadataBytes: Uint8Array;
   /** Every matching event up to this position is done. */
   floor: number;
-  /** The age of the oldest event that is not done, parked or waiting behind a parked one. */
+  /** How long the oldest event that is not done, parked or waiting behind a parked one has been due. */
   lagMs: number;
   /** A lower bound on the backlog. */
   waiting: number;
@@ -194,6 +200,7 @@ export function putToWire(group: string, options: GroupPutOptions): Params {
     max_attempts: optional(options.maxAttempts, "maxAttempts"),
     retry_ms: optional(options.retryMs, "retryMs"),
     max_parked: optional(options.maxParked, "maxParked"),
+    delay_ms: optional(options.delayMs, "delayMs"),
     metadata: metadata === undefined ? undefined : toBytes(metadata),
     reset,
     if_revision: optional(options.ifRevision, "ifRevision"),
@@ -213,6 +220,8 @@ function readStatus(answer: Answer): GroupStatus {
     maxAttempts: answer.max_attempts,
     retryMs: answer.retry_ms,
     maxParked: answer.max_parked,
+    delayMs: answer.delay_ms ?? 0,
+    nextDue: answer.next_due ? new Date(Number(BigInt(answer.next_due) / 1_000_000n)) : undefined,
     metadataBytes: answer.metadata,
     floor,
     lagMs: answer.lag_ms,
@@ -229,10 +238,13 @@ export async function putGroup(requests: Requests, group: string, options: Group
   const request = putToWire(group, options);
   // A second reset would discard new progress, and a second check would fail because of the first attempt.
   const repeatable = !options.reset && options.ifRevision === undefined;
+  const needs = options.delayMs === undefined ? "groups" : "delay_ms";
   const [, deadline] = requests.deadlineOf(options);
   for (let attempt = options; ; attempt = requests.left(options, deadline)) {
     try {
-      return (await requests.send("group_put", request, attempt, { ...WRITE, repeatable })).revision;
+      const { revision, warning } = await requests.send("group_put", request, attempt, { ...WRITE, needs, repeatable });
+      if (warning !== undefined) warn(`group '${group}': ${warning}`);
+      return revision;
     } catch (error) {
       // The node has the feature, but a new cluster raises its feature level only after the first election.
       const isEarly = error instanceof Unsupported && error.code === "UNKNOWN_METHOD";

@@ -10,10 +10,11 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseAddress } from "./address.js";
-import { connect } from "./client.js";
-import { AnnalError, Unavailable } from "./errors.js";
+import { type Client, connect } from "./client.js";
+import { AnnalError, NotFound, Unavailable } from "./errors.js";
 
 const START_MS = 60_000;
+const POLL_MS = 10;
 
 /** In ANNAL_BIN_DIR, else in the PATH. */
 function findProgram(name: string): string {
@@ -148,4 +149,40 @@ export async function startNode(settings: Readonly<Record<string, string>> = {})
     throw error;
   }
   return node;
+}
+
+/**
+ * Make all pending events of a group with a delay due now, wait until its workers have handled them, and restore the
+ * delay. A worker must be running or starting. Throws AnnalError if an event is parked or time runs out.
+ */
+export async function fireTimers(
+  store: Pick<Client, "head" | "groupGet"> & { groupPut(group: string, options: { delayMs: number }): Promise<number> },
+  group: string,
+  { timeoutMs = 30_000 }: { timeoutMs?: number } = {},
+): Promise<void> {
+  const deadline = performance.now() + timeoutMs;
+  const head = await store.head();
+  let delayMs = 0;
+  try {
+    for (; ; await sleep(POLL_MS)) {
+      const status = await store.groupGet(group, { limit: 1 }).catch((error) => {
+        if (!(error instanceof NotFound)) throw error;
+      });
+      if (status && status.floor >= head) return;
+      const parked = status?.parkedEvents[0];
+      if (parked) throw new AnnalError(`group '${group}' has parked event ${parked.position}: ${parked.reason}`);
+      // A starting worker may set the delay again.
+      if (status && status.delayMs > 0) {
+        delayMs = status.delayMs;
+        await store.groupPut(group, { delayMs: 0 });
+      }
+      if (performance.now() < deadline) continue;
+      const problem = status
+        ? `${status.waiting} events are waiting and ${status.leased} are leased; check its worker`
+        : "it does not exist; start its worker";
+      throw new AnnalError(`the timers of group '${group}' did not fire within ${timeoutMs} ms: ${problem}`);
+    }
+  } finally {
+    if (delayMs > 0) await store.groupPut(group, { delayMs });
+  }
 }

@@ -66,11 +66,15 @@ static json_t *do_put(struct annal_client *client, const json_t *request)
 {
 	struct annal_group group = groups_definition_of(request, text(request, "group"));
 	uint64_t revision = 0, expected = number(request, "if_revision");
+	uint64_t delay_ms = number(request, "delay_ms");
+	const struct annal_group_put_options options = {
+		.size = sizeof options,
+		.delay_ms = json_object_get(request, "delay_ms") != NULL ? &delay_ms : NULL};
 
 	group.revision = &revision;
 	if (json_object_get(request, "if_revision") != NULL)
 		group.if_revision = &expected;
-	return annal_group_put(client, &group) == ANNAL_OK
+	return annal_group_put_with(client, &group, &options) == ANNAL_OK
 		       ? json_pack("{s:I}", "revision", (json_int_t)revision)
 		       : NULL;
 }
@@ -106,6 +110,8 @@ static json_t *do_get(struct annal_client *client, const json_t *request)
 		(json_int_t)info->leased, "parked", (json_int_t)info->parked, "halted",
 		info->halted, "members", members, "parked_events", parked);
 
+	json_object_set_new(result, "delay_ms",
+			    json_integer((json_int_t)annal_group_delay_of(info).delay_ms));
 	annal_groups_free(found);
 	return result;
 }

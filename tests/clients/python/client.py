@@ -259,14 +259,16 @@ class Requests:
 
     def group_put(self, request):
         options = some(request, "key", "after", "lease_ms", "max_attempts", "retry_ms", "max_parked")
-        options |= some(request, "reset", "if_revision")
+        options |= some(request, "delay_ms", "reset", "if_revision")
         wanted = query(request["query"]) if "query" in request else None
         return {"revision": self.store.group_put(request["group"], wanted, **options)}
 
     def group_get(self, request):
         status = self.store.group_get(request["group"])._asdict()
         lists = {name: [one._asdict() for one in status[name]] for name in ("members", "parked_events")}
-        return some(status, "revision", "lease_ms", "max_attempts", "waiting", "leased", "parked", "halted") | lists
+        return some(status, "revision", "lease_ms", "max_attempts", "waiting", "leased", "parked", "halted") | lists | {
+            "delay_ms": status["delay_ms"]
+        }
 
     def group_list(self, request):
         return [status.name for status in self.store.groups(request["prefix"])]

@@ -109,6 +109,16 @@ class FeaturesTest(unittest.TestCase):
         with self.assertRaisesRegex(annal.Unsupported, "does not support 'claim', so the request was not sent"):
             run(store.call("claim", {"consumer": "p"}, needs="claim"))
 
+    def test_a_delay_is_not_sent_to_a_node_that_would_ignore_it(self):
+        class WithGroups(LaterNode):
+            def hello(self, link, params):
+                error, answer = super().hello(link, params)
+                return error, {**answer, "features": ["groups"]}
+
+        _, _, store = self.client(WithGroups)
+        with self.assertRaisesRegex(annal.Unsupported, "does not support 'delay_ms'"):
+            run(store.group_put("g", annal.query(types="T"), delay_ms=1))
+
     def test_whom_nodes_do_not_let_in_is_told_at_once(self):
         class Closed(LaterNode):
             def hello(self, _link, _params):

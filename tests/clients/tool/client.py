@@ -179,6 +179,7 @@ class Requests:
     def group_put(self, request: Request) -> Any:
         names = ("after", "lease_ms", "max_attempts", "retry_ms", "max_parked", "if_revision")
         options = [f"--{name.replace('_', '-')}={request[name]}" for name in names if name in request]
+        options += [f"--delay={request['delay_ms']}ms"] if "delay_ms" in request else []
         options += target(request) if "query" in request else []
         return self.run("group", "reset" if request.get("reset") else "put", request["group"], *options)[0]
 

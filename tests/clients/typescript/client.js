@@ -201,8 +201,8 @@ const requests = {
   },
 
   async group_get({ group }) {
-    const { leaseMs, maxAttempts, parkedEvents, ...status } = await store.groupGet(group);
-    return { ...status, lease_ms: leaseMs, max_attempts: maxAttempts, parked_events: parkedEvents };
+    const { leaseMs, maxAttempts, parkedEvents, delayMs: delay_ms, ...status } = await store.groupGet(group);
+    return { ...status, delay_ms, lease_ms: leaseMs, max_attempts: maxAttempts, parked_events: parkedEvents };
   },
 
   async group_list({ prefix }) {

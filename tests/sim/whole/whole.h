@@ -131,6 +131,7 @@ const char *whole_fault_name(unsigned fault);
 	X(GROUP_LEASE_LOST, "appends whose lease was lost")                                        \
 	X(GROUP_EXPIRED, "events whose lease expired")                                             \
 	X(GROUP_PARKED, "events parked")                                                           \
+	X(GROUP_DELAYED, "events dealt after a delay")                                             \
 	X(GROUP_DROPPED, "deleted events dropped by groups")                                       \
 	X(GROUP_BOOKMARKED, "streams bookmarked")                                                  \
 	X(GROUP_COLLECTED, "loads from a shortened journal")                                       \
@@ -236,6 +237,7 @@ struct whole_limits {
 	uint64_t condition_scans, condition_seeks; /* in the place of the real limits */
 	uint64_t group_entries, group_bookmarks, snapshot_records; /* the same */
 	uint64_t group_resets; /* percent of the changes to groups */
+	bool has_delays;       /* groups get a delay_ms */
 	uint64_t poison_every; /* positions: these events always fail */
 	uint64_t work_ns;      /* the longest pause of a worker between two batches */
 };
@@ -299,6 +301,10 @@ bool whole_raft_logs_itself(const struct whole_node *node); /* its own log names
 unsigned whole_raft_voters(void);
 
 /* ---- whole_garbage.c, whole_scrub.c ---- */
+
+/* Correct clocks are set off by up to 10 s, and gain up to 30%. */
+#define WHOLE_CLOCK_SLACK_NS (300 * (int64_t)OS_SECOND)
+#define WHOLE_DELAY_MS_MAX   1800000 /* of a group */
 
 void whole_garbage_step(void); /* lets the wall clocks jump when it is time */
 /* Checks that the node has nothing left of the erasures up to this number. */

@@ -36,7 +36,7 @@ struct whole_entry {
 struct whole_table {
 	bool exists;
 	struct whole_plan plan;
-	uint64_t key_kind, lease_ms, max_parked;
+	uint64_t key_kind, lease_ms, max_parked, delay_ms;
 	uint64_t cursor;
 	uint64_t bookmarks[WHOLE_STREAMS_MAX];
 	uint64_t anchors[WHOLE_STREAMS_MAX]; /* 0: the bookmark is named */

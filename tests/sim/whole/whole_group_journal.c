@@ -217,6 +217,8 @@ static void read_definition(struct decoder *decoder)
 	(void)read_number(decoder); /* max_attempts */
 	(void)read_number(decoder); /* retry_ms */
 	table->max_parked = read_number(decoder);
+	if (mp_read_type(&decoder->reader) != MP_TYPE_BIN)
+		table->delay_ms = read_number(decoder);
 	struct span metadata = read_bytes(decoder);
 
 	require(metadata.size == sizeof table->plan);

@@ -6,7 +6,9 @@
 
 /* A host's clock runs up to 30% fast, and counts whole milliseconds. */
 #define CLOCK_PERCENT_MAX 133u
-#define KEYS              (WHOLE_STREAMS_MAX + 1)
+/* Without faults, a clock gains at most 200 ppm. */
+#define CLOCK_DRIFT_NS (20 * (int64_t)OS_MS)
+#define KEYS           (WHOLE_STREAMS_MAX + 1)
 
 struct whole_group whole_groups[WHOLE_GROUPS] = {{.name = "shipping"}, {.name = "mailing"}};
 
@@ -140,6 +142,22 @@ static void check_release(const struct change *change, const struct whole_entry 
 		violate(change->group, entry->position, "leaves its lease without a cause");
 }
 
+/* Compares with the true time, so a leader that trusts its own wrong clock is early. */
+static void check_due(const struct change *change, uint64_t position)
+{
+	const uint64_t *struck = whole.outcome->struck;
+	int64_t delay_ns = (int64_t)(change->after->delay_ms * OS_MS);
+	int64_t slack_ns = struck[WHOLE_FAULT_CLOCK] + struck[WHOLE_FAULT_RATE] > 0
+				   ? WHOLE_CLOCK_SLACK_NS
+				   : CLOCK_DRIFT_NS;
+
+	if (delay_ns == 0)
+		return;
+	whole_saw(WHOLE_SEEN_GROUP_DELAYED);
+	if (model.records[position].created + delay_ns > os_true_wall_ns() + slack_ns)
+		violate(change->group, position, "is leased before it is due");
+}
+
 static void take_deal(const struct change *change, const struct whole_entry *entry)
 {
 	struct whole_lease *lease = lease_of(entry->lease);
@@ -152,6 +170,7 @@ static void take_deal(const struct change *change, const struct whole_entry *ent
 		violate(change->group, entry->position, "is leased while parked or over the limit");
 		return;
 	}
+	check_due(change, entry->position);
 	lease->dealt_at = model.head;
 	lease->shortest_ms = change->after->lease_ms;
 	lease->events[lease->count].position = entry->position;

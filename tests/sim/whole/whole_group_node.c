@@ -13,9 +13,9 @@
 
 WHOLE_WRAP(groups_new);
 
-struct groups *wrap_groups_new(struct node *node)
+struct groups *wrap_groups_new(struct node *node, groups_clock *read_clock)
 {
-	struct groups *groups = real_groups_new(node);
+	struct groups *groups = real_groups_new(node, read_clock);
 
 	groups->limits = (struct group_limits){
 		.entries = (uint32_t)whole.limits.group_entries,

@@ -29,6 +29,8 @@ static void add_options(struct call *call, uint32_t group)
 	call_add_number(call, "max_attempts", WHOLE_PICK(0, 2, 2, 4));
 	call_add_number(call, "retry_ms", WHOLE_PICK(0, 5, 20));
 	call_add_number(call, "max_parked", group > 0 && os_chance(400) ? 2 : WHOLE_PARKED_MAX);
+	if (whole.limits.has_delays && os_chance(800))
+		call_add_number(call, "delay_ms", WHOLE_PICK(0, 100, 700, WHOLE_DELAY_MS_MAX));
 }
 
 static void add_key(struct call *call, uint32_t group)

@@ -197,8 +197,6 @@ void whole_node_gone(struct whole_node *node)
 /* ---- looking at it ---- */
 
 #define TERM_MAX 65536
-/* Correct clocks are set off by up to 10 s, and gain up to 30%. */
-#define CLOCK_SLACK_NS (300 * (int64_t)OS_SECOND)
 
 static struct {
 	uint64_t leader[TERM_MAX];
@@ -225,7 +223,7 @@ static void check_time(const struct store_status *status)
 {
 	int64_t ahead_ns = status->created - os_true_wall_ns();
 
-	if (ahead_ns > CLOCK_SLACK_NS)
+	if (ahead_ns > WHOLE_CLOCK_SLACK_NS)
 		os_violation("one wrong clock has moved the time of position %" PRIu64
 			     " ahead by %" PRId64 " s",
 			     status->head, ahead_ns / (int64_t)OS_SECOND);

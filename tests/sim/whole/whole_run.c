@@ -83,6 +83,7 @@ static void draw_limits(struct whole_limits *limits)
 	limits->group_bookmarks = WHOLE_PICK(2, WHOLE_STREAMS_MAX, WHOLE_STREAMS_MAX);
 	limits->snapshot_records = WHOLE_PICK(1, 5, 40);
 	limits->group_resets = WHOLE_PICK(3, 10, 30);
+	limits->has_delays = whole.options.seed % 3 == 0;
 	limits->poison_every = WHOLE_PICK(7, 19, 61);
 	limits->work_ns = WHOLE_PICK(10, 40, 100) * OS_MS;
 }
@@ -254,6 +255,8 @@ static void calm(void)
 	whole.outcome->converged_ns = os.now - whole.calm_at;
 	whole.ending = true;
 	await(clients_ended, 10 * OS_SECOND, "not every client has ended");
+	if (whole.limits.has_delays) /* every event becomes due */
+		os.wall_jump_ns += WHOLE_DELAY_MS_MAX * (int64_t)OS_MS + 2 * WHOLE_CLOCK_SLACK_NS;
 	await(workers_ended, DRAIN_NS, "the workers have not drained every group");
 	os_trace("silence");
 	whole.silent_at = os.now;

@@ -20,6 +20,7 @@ static const struct group_limits limits = {
 static const char *const stream_names[STREAMS] = {"a", "b", "c", "d", "e"};
 
 struct world {
+	int64_t not_due; /* the number of events at the end of the log that are too young */
 	uint64_t random;
 	int64_t now_ms;
 	struct group_table *table;
@@ -208,8 +209,10 @@ static void scan(struct world *world)
 
 static void fetch(struct world *world)
 {
-	const struct group_deal deal = {
-		.now_ms = world->now_ms, .is_deleted = is_deleted, .arg = world};
+	const struct group_deal deal = {.now_ms = world->now_ms,
+					.horizon_ns = EVENTS - world->not_due,
+					.is_deleted = is_deleted,
+					.arg = world};
 	struct group_demands queue = TAILQ_HEAD_INITIALIZER(queue);
 	struct group_demand demands[DEMANDS];
 	struct group_delivery deliveries[EVENTS];
@@ -236,6 +239,7 @@ static void fetch(struct world *world)
 		for (uint32_t at = 0; at < held; at++) {
 			assert_false(world->is_done[deliveries[at].position] ||
 				     world->is_deleted[deliveries[at].position]);
+			assert_true((int64_t)deliveries[at].position <= deal.horizon_ns);
 			assert_true(deliveries[at].attempt == 1 || held == 1);
 		}
 	}
@@ -370,6 +374,7 @@ static void run_seed(uint64_t seed)
 	/* The journal's capacity ends the run if the group stops making progress. */
 	while (world->table->cursor < EVENTS || !TAILQ_EMPTY(&world->table->keys)) {
 		world->table->anchors_bookmarks = world->table->cursor > seed % 3 * EVENTS / 2;
+		world->not_due = draw(world, 4) == 0 ? draw(world, EVENTS) : 0;
 		operations[draw(world, COUNT_OF(operations))](world);
 		check_against_model(world);
 	}
@@ -425,7 +430,8 @@ static void lease_one(struct world *world, const char *name)
 {
 	struct group_demand demand = {
 		.lease_name = span_of_string(name), .limit = 1, .bytes_max = UINT64_MAX};
-	const struct group_deal deal = {.is_deleted = is_deleted, .arg = world};
+	const struct group_deal deal = {
+		.horizon_ns = INT64_MAX, .is_deleted = is_deleted, .arg = world};
 	struct group_demands demands = TAILQ_HEAD_INITIALIZER(demands);
 
 	TAILQ_INSERT_TAIL(&demands, &demand, in_queue);

@@ -2,7 +2,7 @@
 import { h } from "preact";
 import { type Claim, type Consumer, type Group, isImport } from "./progress";
 import { address } from "./route";
-import { count, counted, duration, Plain } from "./text";
+import { count, counted, duration, Plain, Time } from "./text";
 
 /** A larger lag needs an explanation. */
 export const LATE_SECONDS = 60;
@@ -120,14 +120,16 @@ function behind(group: Group): Finding | undefined {
     group.details.fetching.length > 0
       ? "Some workers are idle because the busy keys are taken, so speed up the handler."
       : "All workers are busy, so add workers or speed up the handler.";
-  return stuck("Behind", `The oldest unfinished event is ${duration(group.lag_ms / 1000)} old. ${fix}`);
+  const age = group.delay_ms ? "overdue" : "old";
+  return stuck("Behind", `The oldest unfinished event is ${duration(group.lag_ms / 1000)} ${age}. ${fix}`);
 }
 
 function healthy(group: Group): Finding {
   if (group.leased > 0) return fine("Working", `${are(group.leased)} with workers.`);
   if (group.waiting > 0) return fine("Waiting", "Events are ready for the next fetch.");
   if (group.details.scanning) return fine("Scanning", "The leader is reading the log for matching events.");
-  return fine("Up to date", isSilent(group) ? "No worker is fetching." : "");
+  const next = group.next_due ? ["The next event is due at ", <Time created={group.next_due} />, ". "] : [];
+  return fine("Up to date", ...next, isSilent(group) ? "No worker is fetching." : "");
 }
 
 /** Returns at least one finding, the most urgent first. */

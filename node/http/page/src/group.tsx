@@ -8,7 +8,7 @@ import { ParkedEvent } from "./parked";
 import { type Group, TO_LEADER, workersOf } from "./progress";
 import { writeQuery } from "./query";
 import { address } from "./route";
-import { count, counted, Plain } from "./text";
+import { count, counted, exactDuration, Plain, Time } from "./text";
 
 const PARKED_SHOWN = 20;
 const WORKERS_SHOWN = 100;
@@ -17,6 +17,16 @@ const REWIND_EFFECT = "This resets the group, which discards its progress, its l
 /** The count is a lower bound while the leader has not read all of the group's events. */
 export function waitingOf({ waiting, halted, details }: Group): string {
   return `${count(waiting)}${halted || details.full || details.scanning ? "+" : ""}`;
+}
+
+function Delay({ group: { delay_ms = 0, next_due } }: { group: Group }): JSX.Element {
+  if (delay_ms === 0) return <dd>none</dd>;
+  return (
+    <dd class="delay">
+      {delay_ms % 1000 === 0 ? exactDuration(delay_ms / 1000) : `${count(delay_ms)} ms`}
+      {next_due ? ["; the next event is due at ", <Time created={next_due} />] : ""}
+    </dd>
+  );
 }
 
 function Summary({ group }: { group: Group }): JSX.Element {
@@ -45,6 +55,8 @@ function Summary({ group }: { group: Group }): JSX.Element {
       <dd>
         <Plain text={typeof group.key === "string" ? group.key : `the tag that starts with ${group.key.tag}`} />
       </dd>
+      <dt>delay</dt>
+      <Delay group={group} />
       <dt>options</dt>
       <dd>
         lease_ms {count(group.lease_ms)}, max_attempts {count(group.max_attempts)}, max_parked {count(group.max_parked)}

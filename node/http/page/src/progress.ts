@@ -21,6 +21,8 @@ export interface Group {
   lease_ms: number;
   max_attempts: number;
   max_parked: number;
+  delay_ms?: number; // a leader of release 0.3 reports neither
+  next_due?: unknown;
   floor: number;
   lag_ms: number;
   waiting: number;

@@ -1,0 +1,128 @@
+/*
+ * Groups with a delay, which deliver an event no earlier than its timestamp plus `delay_ms`, by the cluster's clock.
+ *
+ * Timestamps never decrease along the log, so the scan stops at the first event that is not due (scan.c), and the group remembers
+ * only that event's timestamp. The table can still have entries that are not due, because the delay can grow and the clock can go
+ * back. The deal therefore checks each entry again (lease.c).
+ */
+#include "node/group/group.h"
+
+#include "base/text.h"
+#include "base/time_text.h"
+
+#define NS_PER_MS 1000000
+/* How often the leader asks again while the cluster's clock is unconfirmed. */
+#define CLOCK_POLL_MS 20
+
+/* Returns the latest timestamp that is due at `now_ns`. It is never negative, so a timestamp of 0 is always due. */
+static int64_t horizon_at(const struct group *group, int64_t now_ns)
+{
+	int64_t delay_ns = group_delay_ns(group);
+
+	if (delay_ns == 0)
+		return INT64_MAX;
+	return now_ns > delay_ns ? now_ns - delay_ns : 0;
+}
+
+void group_update_horizon(struct group *group)
+{
+	struct groups *groups = group->groups;
+	int64_t now_ns = 0;
+
+	if (group_delay_ns(group) > 0 && !groups->read_clock(groups->node, &now_ns))
+		now_ns = 0;
+	group->horizon_ns = horizon_at(group, now_ns);
+}
+
+/* Returns the wait until an event is due, or INT64_MAX if it is due already. */
+static int64_t wait_for(const struct group *group, int64_t created)
+{
+	if (created <= group->horizon_ns)
+		return INT64_MAX;
+	if (group->horizon_ns == 0)
+		return CLOCK_POLL_MS;
+	return (created - group->horizon_ns - 1) / NS_PER_MS + 1;
+}
+
+int64_t group_delay_wait_ms(const struct group *group)
+{
+	const struct group_key *keys[] = {group_heap_top(&group->table->ready),
+					  group_heap_top(&group->table->suspects)};
+	int64_t wait_ms = wait_for(group, group->pending_ns);
+
+	for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++)
+		if (keys[i] != NULL && wait_for(group, keys[i]->first->created) < wait_ms)
+			wait_ms = wait_for(group, keys[i]->first->created);
+	return wait_ms;
+}
+
+struct group_progress group_progress_now(const struct group *group)
+{
+	int64_t now_ns = cluster_clock_now(&group->groups->node->clock).ns;
+	struct group_progress progress =
+		group_table_progress(group->table, horizon_at(group, now_ns));
+
+	if (progress.pending_ns == 0)
+		progress.pending_ns = group->pending_ns;
+	return progress;
+}
+
+/* ---- retention policies that delete events before they are due ---- */
+
+struct policy_search {
+	const struct query *query;
+	uint64_t delay_ms;
+	struct buffer *warning;
+};
+
+/* Returns whether the policy covers a stream that the item can match. */
+static bool covers_item(enum retention_kind kind, struct span name, const struct query *query,
+			const struct query_item *item)
+{
+	const struct span *categories = query_item_names(query, item, QUERY_CATEGORIES);
+	const struct span *streams = query_item_names(query, item, QUERY_STREAMS);
+	bool is_category = kind == RETENTION_CATEGORY;
+	bool has_category = categories == NULL, has_stream = streams == NULL;
+
+	for (uint32_t i = 0; !has_category && i < item->count[QUERY_CATEGORIES]; i++)
+		has_category = span_equal(categories[i], is_category ? name : text_category(name));
+	for (uint32_t i = 0; !has_stream && i < item->count[QUERY_STREAMS]; i++)
+		has_stream = span_equal(is_category ? text_category(streams[i]) : streams[i], name);
+	return has_category && has_stream &&
+	       (item->prefix.size == 0 || span_begins_with(name, item->prefix) ||
+		(is_category && span_equal(text_category(item->prefix), name)));
+}
+
+static bool warn_if_covered(void *arg, enum retention_kind kind, struct span name,
+			    uint64_t max_age_s)
+{
+	const struct policy_search *search = arg;
+	const struct query *query = search->query;
+	bool is_covered = query_is_all(query);
+	char age[32], delay[32];
+
+	for (uint32_t i = 0; !is_covered && i < query_item_count(query); i++)
+		is_covered = covers_item(kind, name, query, query_item(query, i));
+	if (!is_covered)
+		return false;
+	time_text_format_duration(max_age_s * 1000, age);
+	time_text_format_duration(search->delay_ms, delay);
+	buffer_append_format(
+		search->warning,
+		"the group's query can match %s '%.*s', whose events expire after %s and so "
+		"cannot be delivered after a delay of %s; lengthen the retention, shorten the "
+		"delay or narrow the query",
+		kind == RETENTION_CATEGORY ? "category" : "stream", (int)name.size,
+		(const char *)name.data, age, delay);
+	return true;
+}
+
+void group_warn_of_retention(const struct group *group, struct buffer *warning)
+{
+	const struct group_definition *definition = group->table->definition;
+	struct policy_search search = {&definition->query, definition->settings.delay_ms, warning};
+
+	if (search.delay_ms > 0)
+		store_find_max_age(group->groups->node->store, search.delay_ms / 1000,
+				   warn_if_covered, &search);
+}
