@@ -1,11 +1,18 @@
 # check-runbooks: runs the commands of docs/operations on secure clusters in private namespaces. It needs root or sudo.
 #         TESTS='test_backups test_security.SecurityTest.test_rotate_the_cluster_key' runs these alone.
 INTEGRATION_SUITES   += check-runbooks
-INTEGRATION_PACKAGES += iproute2 curl openssl
-INTEGRATION_SETUP    += $(B)/mutant/annald
+INTEGRATION_PACKAGES += iproute2 curl openssl rclone
+INTEGRATION_SETUP    += $(B)/mutant/annald build/minio/bin/minio
 RUNBOOK_TESTS := $(basename $(notdir $(wildcard tests/runbooks/test_*.py)))
 
-check-runbooks: all $(B)/mutant/annald
+# Debian has no S3 server.
+build/minio/bin/minio:
+	@command -v micromamba >/dev/null || { echo "install micromamba, which fetches MinIO from conda-forge" >&2; exit 1; }
+	@echo "  FETCH MinIO into build/minio"
+	@micromamba create --quiet --yes --prefix $(abspath build/minio) --override-channels --channel conda-forge \
+	    minio-server=2025.01.20.14.49.07
+
+check-runbooks: all $(B)/mutant/annald build/minio/bin/minio
 	@printf '%s\n' $(or $(TESTS),$(RUNBOOK_TESTS)) | xargs -n 1 -P 3 \
 	    $$([ "$$(id -u)" = 0 ] || echo sudo) env -C tests/runbooks ANNAL_BIN_DIR=$(abspath $(B)) \
 	    unshare --pid --fork --kill-child --mount-proc $(PYTHON) -B -m unittest

@@ -9,9 +9,7 @@ from runbook_case import DATA, PLACES, PRIMARY, WAIT_SECONDS, RunbookCase, follo
 CONTINUOUS = "backup-restore.md#Continuous backup"
 
 
-class BackupsTest(RunbookCase):
-    others = ("db4", "vault")
-
+class BackupsCase(RunbookCase):
     def backup_url(self):
         return self.url(self.token("backup", "users 'read:*'"))
 
@@ -33,6 +31,10 @@ class BackupsTest(RunbookCase):
             self.prepare_new_node(f"db{node_id}", node_id)
             self.add_node(f"db{node_id}", node_id)
         return self.amounts("Order")
+
+
+class BackupsTest(BackupsCase):
+    others = ("db4", "vault")
 
     @follows(
         "backup-restore.md#Take a backup",

@@ -33,9 +33,14 @@ class Unit:
         return dict(word.split("=", 1) for value in self.values("Environment") for word in shlex.split(value))
 
     def commands(self, name, environment):
-        """Returns the commands of a setting such as ExecStart, with variables expanded."""
+        """Returns the commands of a setting such as ExecStart, with variables expanded. $NAME is split into words."""
+
+        def expanded(word):
+            value = string.Template(word).substitute(environment)
+            return shlex.split(value) if word.startswith("$") and word[1:].isidentifier() else [value]
+
         lines = (shlex.split(value.lstrip("+")) for value in self.values(name))
-        return [[string.Template(word).substitute(environment) for word in words] for words in lines]
+        return [[part for word in words for part in expanded(word)] for words in lines]
 
     def allowed_system_calls(self):
         """Returns None if the unit has no filter."""

@@ -6,18 +6,28 @@
 #include "client/tool/commands/backup_follow.h"
 #include "client/tool/commands/backup_output.h"
 #include "client/tool/shared/arguments.h"
+#include "client/tool/shared/child.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 #include "client/tool/shared/progress.h"
 
 #include <inttypes.h>
 
-enum { KEY_ALLOW_STALE = 256, KEY_FOLLOW, KEY_EVERY, KEY_FULL_EVERY };
+enum {
+	KEY_ALLOW_STALE = 256,
+	KEY_FOLLOW,
+	KEY_EVERY,
+	KEY_FULL_EVERY,
+	KEY_UPLOAD,
+	KEY_REMOVE,
+	KEY_UPLOAD_TIMEOUT
+};
 
-#define DAY_MS        (UINT64_C(24) * 3600 * 1000)
-#define EVERY_MS      10000u
-#define FULL_EVERY_MS (30 * DAY_MS)
-#define CATCH_UP_MS   10000u
+#define DAY_MS            (UINT64_C(24) * 3600 * 1000)
+#define EVERY_MS          10000u
+#define FULL_EVERY_MS     (30 * DAY_MS)
+#define UPLOAD_TIMEOUT_MS 60000u
+#define CATCH_UP_MS       10000u
 
 struct arguments {
 	const char *path;
@@ -42,17 +52,50 @@ static const struct argp_option options[] = {
 	 "With --to or --follow: keep only this cluster's newest N full backups in DIR, with their "
 	 "increments (default: all)",
 	 0},
+	{"remove", KEY_REMOVE, "PROGRAM", 0,
+	 "With --upload and --keep: run PROGRAM with the name of each expired file", 0},
 	{"to", 'T', "DIR", 0,
 	 "Write a file named after the current time to DIR, and verify it; the node must run on "
 	 "this machine",
 	 0},
+	{"upload", KEY_UPLOAD, "PROGRAM", 0,
+	 "With --follow: run PROGRAM with the path of each finished file", 0},
+	{"upload-timeout", KEY_UPLOAD_TIMEOUT, "DURATION", 0,
+	 "Retry either program after this time plus 1s per MiB (default 1m)", 0},
 	{0},
 };
+
+static void find_program(struct argp_state *state, const char *option, const char *name,
+			 char path[PATH_MAX])
+{
+	if (!tool_child_find(name, path))
+		argp_error(state,
+			   "%s: '%s' is not an executable file; no shell is used, so put a command "
+			   "with arguments into a script",
+			   option, name);
+}
+
+static void check_upload(struct argp_state *state, const struct arguments *arguments)
+{
+	const struct backup_upload_options *remote = &arguments->follow.remote;
+	bool uploads = remote->upload[0] != '\0', removes = remote->remove[0] != '\0';
+
+	if (uploads && arguments->follow.directory == NULL)
+		argp_error(state, "--upload can be used only with --follow DIR");
+	if (!uploads && (removes || remote->timeout_ms > 0))
+		argp_error(state, "--remove and --upload-timeout can be used only with --upload");
+	if (uploads && !removes && arguments->keep > 0)
+		argp_error(state,
+			   "--keep with --upload requires --remove, or expired and erased "
+			   "events would stay in the remote copy; if the storage deletes old "
+			   "files itself, pass --remove true");
+}
 
 static void check_arguments(struct argp_state *state, const struct arguments *arguments)
 {
 	const struct backup_follow_options *follow = &arguments->follow;
 
+	check_upload(state, arguments);
 	if (follow->directory != NULL &&
 	    (arguments->path != NULL || arguments->folder != NULL || arguments->allow_stale))
 		argp_error(state, "--follow cannot be combined with a path, --to or --allow-stale");
@@ -95,6 +138,16 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 	case KEY_FULL_EVERY:
 		arguments->follow.full_every_ms =
 			tool_duration_ms(state, "--full-every", argument, 1000, 100, 3650 * DAY_MS);
+		return 0;
+	case KEY_UPLOAD:
+		find_program(state, "--upload", argument, arguments->follow.remote.upload);
+		return 0;
+	case KEY_REMOVE:
+		find_program(state, "--remove", argument, arguments->follow.remote.remove);
+		return 0;
+	case KEY_UPLOAD_TIMEOUT:
+		arguments->follow.remote.timeout_ms =
+			tool_duration_ms(state, "--upload-timeout", argument, 1000, 100, DAY_MS);
 		return 0;
 	case 'T':
 		arguments->folder = argument;
@@ -247,6 +300,8 @@ static enum tool_exit run_follow(const struct tool *tool, const struct arguments
 		follow.every_ms = EVERY_MS;
 	if (follow.full_every_ms == 0)
 		follow.full_every_ms = FULL_EVERY_MS;
+	if (follow.remote.timeout_ms == 0)
+		follow.remote.timeout_ms = UPLOAD_TIMEOUT_MS;
 	return backup_follow(tool, &follow);
 }
 

@@ -227,7 +227,7 @@ int backup_archive_add(struct backup_archive *archive, const struct backup_heade
 	pthread_mutex_lock(&archive->mutex);
 	note_added(archive, header);
 	pthread_mutex_unlock(&archive->mutex);
-	return backup_archive_sync(archive, error);
+	return 0;
 }
 
 /* ---- pruning ---- */

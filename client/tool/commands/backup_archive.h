@@ -39,11 +39,11 @@ struct backup_archive_end backup_archive_end(struct backup_archive *archive);
 /* Warn and set needs_full, unless a full backup was added since `checked` was the end. */
 void backup_archive_break_chain(struct backup_archive *archive,
 				const struct backup_archive_end *checked, const char *problem);
-/* Give a complete and synced download its name, durably. */
+/* Give a complete and synced download its name, durably. Call backup_archive_sync() afterward. */
 int backup_archive_add(struct backup_archive *archive, const struct backup_header *header,
 		       struct error *error);
 int backup_archive_save_state(struct backup_archive *archive, struct error *error);
-/* Repeat the last update of the state file if it failed. */
+/* Write the state file if it is out of date. */
 int backup_archive_sync(struct backup_archive *archive, struct error *error);
 /* Delete all but the newest `keep` chains. Files with other names, and backups of other clusters, stay. */
 int backup_archive_prune(struct backup_archive *archive, uint64_t keep, uint64_t *removed,

@@ -1,6 +1,7 @@
 /*
  * The main thread fetches an increment at every interval. A second thread takes the full backups and prunes old chains, so that
- * increments continue during a full backup that takes hours.
+ * increments continue during a full backup that takes hours. With --upload, the backup is confirmed to the node only once the
+ * remote copy (backup_upload.h) has caught up with a recent increment.
  *
  *   node fails or is stale      try the other nodes, then again after a second
  *   destination fails           keep what is there, and try again at the next interval
@@ -23,13 +24,15 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdatomic.h>
+#include <sys/param.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #define POLL_MS           50
 #define RETRY_MS          1000
 #define FULL_RETRY_MS_MAX (3600 * 1000)
-#define REPEAT_MS         60000       /* between two reports of a lasting failure */
+#define REPEAT_MS         60000 /* between two reports of a lasting failure */
+#define UPLOAD_LAG_MS     60000 /* beyond the interval, up to which a remote copy is current */
 #define RESERVED_BYTES    (256 * MIB) /* that a periodic full backup leaves for increments */
 
 /* Increments or full backups. */
@@ -46,6 +49,11 @@ struct follower {
 	struct backup_patrol patrol;
 	struct task increments, full;
 	bool has_caught_up;
+	struct backup_upload *upload; /* NULL without --upload */
+	/* The position to confirm when it is uploaded, unless that is later than goal_until_ms. */
+	uint64_t goal;
+	int64_t goal_until_ms;
+	bool upload_has_caught_up;
 	int64_t full_retry_ms;
 	bool full_runs; /* the thread owns `full` and `full_outcome` until it sets full_has_ended */
 	atomic_bool full_has_ended;
@@ -74,12 +82,56 @@ static bool report(struct task *task, enum backup_outcome outcome)
 	return true;
 }
 
+/* Adds a download to the directory, and to the upload. */
+static int add_file(struct follower *follower, const struct backup_header *header,
+		    struct error *error)
+{
+	int rc = backup_archive_add(&follower->archive, header, error);
+
+	if (rc == 0 && follower->upload != NULL)
+		backup_upload_add(follower->upload, header);
+	return rc == 0 ? backup_archive_sync(&follower->archive, error) : rc;
+}
+
 /* ---- increments ---- */
+
+/* Confirms the goal if it was uploaded in time. */
+static enum backup_outcome confirm_goal(struct follower *follower)
+{
+	struct backup_source *source = &follower->increments.source;
+
+	if (clock_monotonic_ms() > follower->goal_until_ms || source->client == NULL ||
+	    !backup_upload_has(follower->upload, follower->goal))
+		return BACKUP_DONE;
+	if (!follower->upload_has_caught_up)
+		tool_complain("backup: the remote copy is current at position %" PRIu64,
+			      follower->goal);
+	follower->upload_has_caught_up = true;
+	follower->goal_until_ms = 0;
+	return backup_source_confirm(source, follower->goal);
+}
+
+/* Handles a position up to which the directory has every acknowledged write. */
+static enum backup_outcome confirm(struct follower *follower, uint64_t position)
+{
+	int64_t now_ms = clock_monotonic_ms(), every_ms = (int64_t)follower->options->every_ms;
+
+	if (follower->upload == NULL)
+		return backup_source_confirm(&follower->increments.source, position);
+	/* A pending goal stays, or an upload that is always one increment behind would never count. */
+	if (now_ms > follower->goal_until_ms || backup_upload_has(follower->upload, position)) {
+		if (follower->goal_until_ms != 0 && now_ms > follower->goal_until_ms)
+			follower->upload_has_caught_up = false;
+		follower->goal = position;
+		follower->goal_until_ms = now_ms + every_ms + MIN(5 * every_ms, UPLOAD_LAG_MS);
+	}
+	return confirm_goal(follower);
+}
 
 static enum backup_outcome attempt_increment(void *arg, struct backup_source *source)
 {
-	struct backup_archive *archive = arg;
-
+	struct follower *follower = arg;
+	struct backup_archive *archive = &follower->archive;
 	const struct backup_archive_end end = backup_archive_end(archive);
 	struct backup_download download = {.path = archive->increment_partial,
 					   .is_increment = true,
@@ -89,21 +141,19 @@ static enum backup_outcome attempt_increment(void *arg, struct backup_source *so
 
 	if (outcome != BACKUP_DONE)
 		return outcome;
-	if ((download.is_empty
-		     ? backup_archive_sync(archive, &source->error)
-		     : backup_archive_add(archive, &download.header, &source->error)) != 0)
+	if ((download.is_empty ? backup_archive_sync(archive, &source->error)
+			       : add_file(follower, &download.header, &source->error)) != 0)
 		return BACKUP_CANNOT_WRITE;
 	if (!source->is_current || end.needs_full) /* the latest writes cannot be restored yet */
 		return BACKUP_DONE;
-	return backup_source_confirm(source, backup_archive_end(archive).position);
+	return confirm(follower, backup_archive_end(archive).position);
 }
 
 static bool take_increment(struct follower *follower)
 {
 	struct task *task = &follower->increments;
 	int64_t every_ms = (int64_t)follower->options->every_ms, began_ms = clock_monotonic_ms();
-	enum backup_outcome outcome =
-		backup_source_try(&task->source, attempt_increment, &follower->archive);
+	enum backup_outcome outcome = backup_source_try(&task->source, attempt_increment, follower);
 
 	task->due_ms = began_ms +
 		       (outcome == BACKUP_UNAVAILABLE && every_ms > RETRY_MS ? RETRY_MS : every_ms);
@@ -115,6 +165,10 @@ static bool take_increment(struct follower *follower)
 			      follower->archive.path, end.position,
 			      task->source.addresses[task->source.current]);
 	follower->has_caught_up = is_up_to_date;
+	if (follower->upload != NULL && !follower->full_runs && !end.needs_full &&
+	    !backup_upload_can_reach(follower->upload, end.position))
+		backup_archive_break_chain(&follower->archive, &end,
+					   "a file was lost before its upload");
 	return report(task, outcome);
 }
 
@@ -133,7 +187,8 @@ static uint64_t reserve_of(const char *directory)
 
 static enum backup_outcome attempt_full(void *arg, struct backup_source *source)
 {
-	struct backup_archive *archive = arg;
+	struct follower *follower = arg;
+	struct backup_archive *archive = &follower->archive;
 	const struct backup_archive_end end = backup_archive_end(archive);
 	struct backup_download download = {
 		.path = archive->full_partial,
@@ -149,7 +204,7 @@ static enum backup_outcome attempt_full(void *arg, struct backup_source *source)
 		(void)error_set(&source->error, -EPROTO, "the node sent an empty backup");
 		return BACKUP_UNAVAILABLE;
 	}
-	if (backup_archive_add(archive, &download.header, &source->error) != 0)
+	if (add_file(follower, &download.header, &source->error) != 0)
 		return BACKUP_CANNOT_WRITE;
 	tool_complain("backup: wrote a full backup up to position %" PRIu64 " (%" PRIu64 " bytes)",
 		      download.header.position, download.bytes);
@@ -174,8 +229,7 @@ static void *run_full(void *arg)
 {
 	struct follower *follower = arg;
 
-	follower->full_outcome =
-		backup_source_try(&follower->full.source, attempt_full, &follower->archive);
+	follower->full_outcome = backup_source_try(&follower->full.source, attempt_full, follower);
 	backup_source_disconnect(&follower->full.source);
 	if (follower->full_outcome == BACKUP_DONE)
 		prune(follower);
@@ -245,7 +299,24 @@ static int open_archive(struct follower *follower, bool may_create, struct error
 		source->has_cluster_id = true;
 		memcpy(source->cluster_id, archive->state.cluster_id, sizeof source->cluster_id);
 	}
+	if (rc == 0 && follower->options->remote.upload[0] != '\0')
+		rc = backup_upload_start(&follower->upload, &follower->options->remote, archive,
+					 follower->options->keep, error);
 	return rc;
+}
+
+/* A running full backup keeps using the directory, so the process must then exit. */
+static void close_archive(struct follower *follower)
+{
+	if (follower->upload != NULL)
+		backup_upload_stop(follower->upload);
+	if (follower->full_runs)
+		return;
+	if (follower->upload != NULL)
+		backup_upload_free(follower->upload);
+	follower->upload = NULL;
+	follower->goal_until_ms = 0;
+	backup_archive_close(&follower->archive);
 }
 
 /* Does not create a missing directory, which may be on a volume that is not mounted. Returns false if the follower must exit. */
@@ -254,7 +325,7 @@ static bool reopen_archive(struct follower *follower)
 	struct error *error = &follower->increments.source.error;
 
 	backup_patrol_close(&follower->patrol);
-	backup_archive_close(&follower->archive);
+	close_archive(follower);
 	follower->has_caught_up = false;
 	int rc = open_archive(follower, false, error);
 
@@ -279,6 +350,8 @@ static bool step(struct follower *follower)
 		usleep(POLL_MS * 1000); /* the full backup cannot be added, and will fail */
 		return true;
 	}
+	if (follower->upload != NULL) /* the next increment reports a failure of the node */
+		(void)confirm_goal(follower);
 	backup_patrol_step(&follower->patrol, &follower->archive,
 			   (int64_t)follower->options->every_ms, false);
 	const struct backup_archive_end end = backup_archive_end(&follower->archive);
@@ -307,10 +380,16 @@ static enum tool_exit finish(struct follower *follower)
 		source->has_cluster_id = true;
 		memcpy(source->cluster_id, archive->state.cluster_id, sizeof source->cluster_id);
 		backup_patrol_step(&follower->patrol, archive, 0, true);
-		outcome = backup_source_try(source, attempt_increment, archive);
+		outcome = backup_source_try(source, attempt_increment, follower);
 	}
 	const struct backup_archive_end end = backup_archive_end(archive);
 
+	if (follower->upload != NULL && end.exists &&
+	    !backup_upload_finish(follower->upload, end.position)) {
+		tool_complain("backup: stopped, but the remote copy lacks the latest writes; the "
+			      "next start continues the upload");
+		return TOOL_REFUSED;
+	}
 	if (outcome == BACKUP_DONE && !end.needs_full) {
 		tool_complain("backup: stopped; %s has every write up to position %" PRIu64,
 			      archive->path, end.position);
@@ -358,12 +437,12 @@ enum tool_exit backup_follow(const struct tool *tool, const struct backup_follow
 		tool_complain("backup: %s", error.message);
 		outcome = rc == -EBUSY || rc == -EBADMSG ? TOOL_REFUSED : TOOL_USAGE;
 	}
+	close_archive(follower);
 	if (follower->full_runs) { /* the thread may be waiting for a node, and every step is safe to abandon */
 		if (backup_archive_is_locked(&follower->archive))
 			(void)unlink(follower->archive.full_partial);
 		_exit((int)outcome);
 	}
-	backup_archive_close(&follower->archive);
 	memory_free(follower);
 	return outcome;
 }

@@ -13,16 +13,13 @@
 #include "client/tool/commands/group_run.h"
 
 #include "base/memory.h"
+#include "client/tool/shared/child.h"
 #include "client/tool/shared/output.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
-#include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/stat.h>
 #include <sys/wait.h>
 #include <sysexits.h>
 #include <unistd.h>
@@ -78,47 +75,14 @@ static void catch_signals(struct annal_client *client)
 
 /* ---- the command ---- */
 
-static bool is_executable(const char *path)
-{
-	struct stat status;
-
-	return stat(path, &status) == 0 && S_ISREG(status.st_mode) && access(path, X_OK) == 0;
-}
-
-/* Searches as execvp() does, so that a missing command is reported even if no event is waiting. */
-static bool find_command(const char *name, char path[PATH_MAX])
-{
-	const char *at = getenv("PATH");
-
-	if (strchr(name, '/') != NULL)
-		return snprintf(path, PATH_MAX, "%s", name) < PATH_MAX && is_executable(path);
-	for (at = at != NULL ? at : "/bin:/usr/bin";; at++) {
-		int size = (int)strcspn(at, ":");
-
-		snprintf(path, PATH_MAX, "%.*s%s%s", size, at, size > 0 ? "/" : "", name);
-		if (is_executable(path))
-			return true;
-		at += size;
-		if (*at == '\0')
-			return false;
-	}
-}
-
 static void build_environment(struct runner *runner)
 {
-	size_t count = 0, kept = 0;
-
-	while (environ[count] != NULL)
-		count++;
-	runner->environment = (char **)memory_zeroed(count + 3, sizeof(char *));
 	buffer_append_format(&runner->group_variable, GROUP_VARIABLE "%s", runner->run->group);
 	buffer_append(&runner->group_variable, "", 1);
-	runner->environment[kept++] = (char *)runner->group_variable.data;
-	runner->environment[kept++] = runner->attempt_variable;
-	for (size_t i = 0; i < count; i++)
-		if (strncmp(environ[i], GROUP_VARIABLE, strlen(GROUP_VARIABLE)) != 0 &&
-		    strncmp(environ[i], ATTEMPT_VARIABLE, strlen(ATTEMPT_VARIABLE)) != 0)
-			runner->environment[kept++] = environ[i];
+	snprintf(runner->attempt_variable, sizeof runner->attempt_variable, ATTEMPT_VARIABLE);
+	char *const variables[] = {(char *)runner->group_variable.data, runner->attempt_variable};
+
+	runner->environment = tool_child_environment(variables, 2);
 }
 
 /* Writes the event as `annal read` prints it, and leaves the file offset at 0. Returns 0 or an errno value. */
@@ -141,58 +105,14 @@ static int write_event(struct runner *runner, int input, const struct annal_deli
 	return 0;
 }
 
-/* Runs in the child, with all signals blocked. Returns an errno value if the command cannot be started. */
-static int exec_command(const struct runner *runner, int input, pid_t worker, const sigset_t *mask)
-{
-	struct sigaction hangup;
-
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || dup2(input, STDIN_FILENO) < 0)
-		return errno;
-	if (getppid() != worker) /* it died before prctl() */
-		return ESRCH;
-	signal(SIGINT, SIG_DFL);
-	signal(SIGTERM, SIG_DFL);
-	signal(SIGPIPE, SIG_DFL);
-	signal(SIGXFSZ, SIG_DFL);
-	if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN)
-		signal(SIGHUP, SIG_DFL);
-	pthread_sigmask(SIG_SETMASK, mask, NULL);
-	execve(runner->path, runner->run->command, runner->environment);
-	return errno;
-}
-
-/* Sets running_command before a signal can be handled. Returns 0 or an errno value. */
-static int spawn(const struct runner *runner, int input, pid_t *process)
-{
-	pid_t worker = getpid();
-	int report[2], error = 0; /* the child reports a failure through this pipe */
-	sigset_t all, mask;
-
-	if (pipe2(report, O_CLOEXEC) != 0)
-		return errno;
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &mask);
-	*process = fork();
-	if (*process == 0) {
-		error = exec_command(runner, input, worker, &mask);
-		_exit(write(report[1], &error, sizeof error) < 0 ? EX_OSERR : EX_UNAVAILABLE);
-	}
-	if (*process < 0)
-		error = errno;
-	close(report[1]);
-	if (*process > 0 && read(report[0], &error, sizeof error) > 0)
-		(void)waitpid(*process, NULL, 0);
-	close(report[0]);
-	running_command = error == 0 ? *process : 0;
-	pthread_sigmask(SIG_SETMASK, &mask, NULL);
-	return error;
-}
-
 /* Runs the command for one event, and fills `end` with how it ended. Returns 0 or an errno value. */
 static int run_command(struct runner *runner, const struct annal_delivery *delivery, siginfo_t *end)
 {
 	int input = memfd_create("annal-event", MFD_CLOEXEC);
-	pid_t process = 0;
+	const struct tool_child child = {.path = runner->path,
+					 .arguments = runner->run->command,
+					 .environment = runner->environment,
+					 .input = input};
 
 	if (input < 0)
 		return errno;
@@ -201,7 +121,9 @@ static int run_command(struct runner *runner, const struct annal_delivery *deliv
 	int error = write_event(runner, input, delivery);
 
 	if (error == 0)
-		error = spawn(runner, input, &process);
+		error = tool_child_start(&child, &running_command);
+	pid_t process = running_command;
+
 	close(input);
 	if (error != 0)
 		return error;
@@ -280,7 +202,7 @@ enum tool_exit group_run(struct annal_client *client, const struct group_run *ru
 		.size = sizeof options, .member = run->member, .warn = warn};
 	struct runner runner = {.run = run, .client = client};
 
-	if (!find_command(run->command[0], runner.path)) {
+	if (!tool_child_find(run->command[0], runner.path)) {
 		tool_complain("cannot run '%s': no such executable file; to use shell syntax, run "
 			      "`annal group run NAME -- sh -c '...'`",
 			      run->command[0]);

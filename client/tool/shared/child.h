@@ -1,0 +1,26 @@
+/* Starts a user's program without a shell. The kernel kills the program if the thread that started it ends. */
+#ifndef CLIENT_TOOL_CHILD_H
+#define CLIENT_TOOL_CHILD_H
+
+#include <limits.h>
+#include <signal.h>
+#include <stdbool.h>
+
+struct tool_child {
+	const char *path;
+	char *const *arguments, *const *environment;
+	int input;        /* becomes its standard input */
+	bool is_detached; /* it leads a new session and process group, without a terminal */
+};
+
+/* Searches as execvp() does. Returns false if there is no such executable file. */
+bool tool_child_find(const char *name, char path[PATH_MAX]);
+/*
+ * Returns a copy of the environment in which `count` variables, each NAME=VALUE, are added or replaced. The array borrows the
+ * strings; release it with memory_free().
+ */
+char **tool_child_environment(char *const *variables, size_t count);
+/* Sets *process, to 0 after a failure, before this thread can handle a signal. Returns 0 or an errno value. */
+int tool_child_start(const struct tool_child *child, volatile sig_atomic_t *process);
+
+#endif
