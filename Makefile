@@ -16,6 +16,7 @@ VERSION := $(shell sed -nE 's/^\#define ANNAL_VERSION +"(.*)"$$/\1/p' client/c/a
 ifeq ($(origin CC),default)
 CC := gcc
 endif
+OBJCOPY ?= objcopy
 
 WARNINGS := -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wstrict-prototypes \
             -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wvla -Wundef \
@@ -77,7 +78,7 @@ define module_rules
 OBJECTS_$(1) := $$(OBJECTS_$(1)) $(OBJECTS)
 $$(B)/$(1).a: $$(OBJECTS_$(1))
 	@rm -f $$@
-	@ar qcs $$@ $$^
+	@$(AR) qcs $$@ $$^
 endef
 # The files that a node serves are linked into it: the web UI, bundled into one script, and the API description.
 PAGE_SOURCES := $(wildcard node/http/page/src/* node/http/page/*.html node/http/page/*.css node/http/page/*.svg)
@@ -89,7 +90,7 @@ $(B)/node/http/page_files.o: $(PAGE_SOURCES) node/http/openapi.json
 	    --main-fields=module,main --log-level=warning --outfile=$(B)/page/page.js
 	@esbuild node/http/page/style.css --minify --log-level=warning --outfile=$(B)/page/page.css
 	@cp node/http/page/index.html node/http/page/page.svg node/http/openapi.json $(B)/page
-	@cd $(B)/page && ld -r -b binary -z noexecstack -o ../node/http/page_files.o index.html page.js page.css page.svg openapi.json
+	@cd $(B)/page && $(LD) -r -b binary -z noexecstack -o ../node/http/page_files.o index.html page.js page.css page.svg openapi.json
 
 include node/kurrent/rules.mk
 
@@ -127,7 +128,7 @@ KV_raft    := $(TEST_KV)
 KV_node    := $(TEST_KV)
 $(TEST_KV): $(patsubst %.c,$(B)/%.o,$(wildcard tests/kv/*.c))
 	@rm -f $@
-	@ar qcs $@ $^
+	@$(AR) qcs $@ $^
 
 # ---- tests: tests/unit/<module>/test_<what>.c is a cmocka program of that layer ----
 UNIT_SOURCES := $(wildcard tests/unit/*/test_*.c)
@@ -147,7 +148,7 @@ $(foreach module,$(MODULES),$(eval $(call unit_rules,$(module))))
 
 # Each runs by itself, so that -j keeps all processors busy until the last.
 $(UNIT_RUNS): run-unit/%: $(B)/unit/%
-	@echo "  TEST  $<"; timeout --kill-after=10 $(UNIT_SECONDS) $< || \
+	@echo "  TEST  $<"; timeout --kill-after=10 $(UNIT_SECONDS) $(EMULATOR) $< || \
 	    { status=$$?; echo "$< ended with $$status (124: after $(UNIT_SECONDS) s)"; exit 1; }
 .PHONY: $(UNIT_RUNS)
 
@@ -187,9 +188,9 @@ $(ANNAL): $(B)/client/tool/main.o $(B)/version.o $(WITH_client)
 # One archive that a user links with, with the base layer, msgpack-c and libmd inside, and no names but annal_*.
 $(LIB_A): $(LIBRARY_OBJECTS)
 	@rm -f $@
-	@ld -r -o $(B)/libannal.o $^ $(filter -L%,$(LDFLAGS) $(FOUND_LDFLAGS)) $(LIBS_embedded)
-	@objcopy --wildcard --keep-global-symbol='annal_*' $(B)/libannal.o
-	@ar qcs $@ $(B)/libannal.o
+	@$(LD) -r -o $(B)/libannal.o $^ $(filter -L%,$(LDFLAGS) $(FOUND_LDFLAGS)) $(LIBS_embedded)
+	@$(OBJCOPY) --wildcard --keep-global-symbol='annal_*' $(B)/libannal.o
+	@$(AR) qcs $@ $(B)/libannal.o
 
 # A thread that looks a host name up may outlive its client: the library stays where it is.
 $(LIB_SO): $(LIBRARY_OBJECTS) client/c/libannal.map
@@ -242,11 +243,12 @@ demo: deps-build
 check: deps-test-packages
 	@tests/check.sh
 
-# Longer runs of the randomized suites, the full static analysis, and the KurrentDB clients that are slow to install.
+# Longer runs of the randomized suites, the full static analysis, arm64, and the KurrentDB clients that are slow to install.
 check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory compat TESTS='long_upgrade long_clients'
 	@$(MAKE) --no-print-directory check-kurrent-java check-kurrent-rust
 	@$(MAKE) --no-print-directory lint-c TIDY_STATES=225000
+	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-arm64
 	@$(MODEL) --seeds 4 --steps 40
 	@$(MODEL) --only long_catch_up slow_collector busy_reads catch_up_under_erasures
 	@$(POINT_IN_TIME) --points 150
@@ -308,7 +310,9 @@ deb: deps-build
 	@$(MAKE) --no-print-directory $(PINNED_LIBRAFT)
 	@cluster/packaging/deb.sh $(subst -dev,~dev$(shell git rev-list --count HEAD 2>/dev/null),$(VERSION)) build/packages
 # Every library goes into the programs but what each Linux has.
-INSIDE = -Wl,-Bstatic $(patsubst -luv,-luv_a,$(1)) -Wl,-Bdynamic
+# Debian 12 calls libuv's archive libuv_a.a.
+STATIC_UV = $(if $(filter /%,$(shell $(CC) -print-file-name=libuv_a.a)),-luv_a,-luv)
+INSIDE = -Wl,-Bstatic $(patsubst -luv,$(STATIC_UV),$(1)) -Wl,-Bdynamic
 TAR_IN := build/packages/linked
 $(TAR_IN)/annald: $(B)/node/main.o $(B)/version.o $(WITH_node) | $(PINNED_LIBRAFT)
 	@mkdir -p $(@D)

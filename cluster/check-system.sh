@@ -28,12 +28,14 @@ annal cannot be built on $PRETTY_NAME. The build requires Debian 12 or 13, or Ub
       docker build -f cluster/packaging/containers/Containerfile -t localhost/annal . &&
       docker run -p 127.0.0.1:7001:7001 localhost/annal
   - Run \`make wheel\` or \`make tarball\` on Debian 12, for example in a container or a virtual machine.
-    Both results run without a compiler on x86-64 Linux with glibc 2.34 or later.
+    Both results run without a compiler on Linux with glibc 2.34 or later.
   - To connect to an existing cluster, install only a client: pip install ./client/python
   - Install the build dependencies (PACKAGES_BUILD in the Makefile) yourself, and run: make ANY_SYSTEM=yes
 See docs/operations/deployment.md.
 END
 	exit 1
 fi
-[ "$support $machine" = 'yes x86_64' ] ||
-	echo "note: annal is not tested on $PRETTY_NAME ($machine); see docs/operations/deployment.md if the build fails" >&2
+case "$support $machine" in
+'yes x86_64' | 'yes aarch64') ;;
+*) echo "note: annal is not tested on $PRETTY_NAME ($machine); see docs/operations/deployment.md if the build fails" >&2 ;;
+esac

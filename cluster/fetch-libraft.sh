@@ -2,7 +2,8 @@
 # Unpacks Debian 12's build of libraft 0.15.0 into a directory. The package must have the SHA-256 that this script records.
 # This needs no root and does not change the system.
 #
-# usage: cluster/fetch-libraft.sh DIRECTORY     creates DIRECTORY/include/raft.h and DIRECTORY/lib/libraft.a
+# usage: cluster/fetch-libraft.sh DIRECTORY [CPU]
+# Creates DIRECTORY/include/raft.h and DIRECTORY/lib/libraft.a, for the CPU that `uname -m` prints unless CPU is given.
 # The package comes from the first of these sources:
 #   LIBRAFT_FILE=FILE     a local copy; no other source is tried then
 #   apt                   from DEBIAN_MIRROR=URL, or from the mirror that cluster/debian-mirror.sh finds
@@ -18,12 +19,12 @@ die() {
 	exit 1
 }
 
-if [ $# -ne 1 ] || [ "$1" = --help ]; then
-	sed -n '2,11s/^# \{0,1\}//p' "$0"
+if [ $# -eq 0 ] || [ "$1" = --help ]; then
+	sed -n '2,12s/^# \{0,1\}//p' "$0"
 	exit 0
 fi
 
-case $(uname -m) in
+case ${2:-$(uname -m)} in
 x86_64) architecture=amd64 sum=d0883ccee61281e1f406dcef1a6a296d6bd80f81abd725d24c704d7950ed4fcc ;;
 aarch64) architecture=arm64 sum=f9e6468465f90365b1039ea780ac4cd4705db83d708b58006afba1c9d4b4d305 ;;
 *) architecture=$(dpkg --print-architecture 2>/dev/null || uname -m) sum='' ;;
@@ -50,6 +51,7 @@ private_apt() {
 		-o Dir::Etc::preferences=/dev/null -o Dir::Etc::preferencesparts=/dev/null \
 		-o Dir::State::lists="$work/lists" -o Dir::Cache="$work/cache" \
 		-o APT::Sandbox::User="$(id -un)" -o APT::Update::Error-Mode=any \
+		-o APT::Architecture="$architecture" -o APT::Architectures="$architecture" \
 		-o Acquire::Languages=none "$@" >&2
 }
 

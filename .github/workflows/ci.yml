@@ -10,12 +10,15 @@ permissions:
 
 jobs:
   check:
-    runs-on: ubuntu-latest
-    # Debian 13 builds with llhttp instead of http-parser, and downloads libraft.
+    runs-on: ${{ matrix.runner }}
+    # Debian 13 builds with llhttp instead of http-parser.
     strategy:
       fail-fast: false
       matrix:
+        runner: [ubuntu-24.04]
         debian: [12, 13]
+        include:
+          - {runner: ubuntu-24.04-arm, debian: 12}
     container:
       image: debian:${{ matrix.debian }}
       # --init reaps the nodes that tests kill. The package test and others create namespaces, which needs --privileged.
@@ -39,7 +42,7 @@ jobs:
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: check-logs-debian-${{ matrix.debian }}
+          name: check-logs-debian-${{ matrix.debian }}-${{ runner.arch }}
           path: |
             build/check/
             build/integration/

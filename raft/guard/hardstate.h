@@ -13,9 +13,9 @@
  * that write, one slot is whole, with the state before or after it. Later on one damaged slot costs nothing. Each start saves
  * what it finds, which mends a damaged slot and syncs what was only written.
  *
- * note() stores into a shared mapping and costs no system call; the kernel writes it out in its own time. Notes have a page and
- * checksums of their own, so that a power cut in the middle of one never costs a term or a vote. A note counts only while the
- * save that it names is the newest, so that a save takes earlier notes back.
+ * note() stores into a shared mapping and costs no system call; the kernel writes it out in its own time. Notes have their own
+ * checksums and their own 4 KiB block, so a torn note never costs a term or a vote. With larger pages, the kernel also rewrites
+ * the slots, with unchanged bytes. A note counts only while the save that it names is the newest, so a save revokes earlier notes.
  */
 #ifndef RAFT_HARDSTATE_H
 #define RAFT_HARDSTATE_H

@@ -18,20 +18,30 @@ static uint64_t last_sequence;
 static int journal = -1;
 static char journal_path[INTERPOSE_PATH_MAX];
 
-/*
- * Everything here goes to the kernel past the functions that this library replaces. Inline, since
- * syscall(2) is one of them.
- */
+/* Makes a system call directly, because this library replaces syscall(). Returns the result, or a negative errno. */
 static long kernel(long number, long a, long b, long c, long d)
 {
-	long answer;
-	register long fourth __asm__("r10") = d;
+#if defined(__aarch64__)
+	register long x8 __asm__("x8") = number, x0 __asm__("x0") = a, x1 __asm__("x1") = b;
+	register long x2 __asm__("x2") = c, x3 __asm__("x3") = d;
+	register long x4 __asm__("x4") = 0; /* the flags of linkat */
+
+	__asm__ volatile("svc 0"
+			 : "+r"(x0)
+			 : "r"(x8), "r"(x1), "r"(x2), "r"(x3), "r"(x4)
+			 : "memory");
+	return x0;
+#else
+	register long r10 __asm__("r10") = d;
+	register long r8 __asm__("r8") = 0; /* the flags of linkat */
+	long result;
 
 	__asm__ volatile("syscall"
-			 : "=a"(answer)
-			 : "a"(number), "D"(a), "S"(b), "d"(c), "r"(fourth)
+			 : "=a"(result)
+			 : "a"(number), "D"(a), "S"(b), "d"(c), "r"(r10), "r"(r8)
 			 : "rcx", "r11", "memory");
-	return answer;
+	return result;
+#endif
 }
 
 static int kernel_open(const char *path, int flags, int mode)
@@ -109,7 +119,8 @@ static uint64_t inode_of(const char *path)
 {
 	struct stat found;
 
-	return kernel(SYS_stat, (long)path, (long)&found, 0, 0) == 0 ? found.st_ino : 0;
+	return kernel(SYS_newfstatat, AT_FDCWD, (long)path, (long)&found, 0) == 0 ? found.st_ino
+										  : 0;
 }
 
 /* The descriptor may be for writing only, or for aligned reads only: a new one. */
@@ -200,7 +211,7 @@ static void keep(const char *path, uint64_t sequence)
 	char kept[INTERPOSE_PATH_MAX + 32];
 
 	snprintf(kept, sizeof kept, "%s.%llu", journal_path, (unsigned long long)sequence);
-	kernel(SYS_link, (long)path, (long)kept, 0, 0);
+	kernel(SYS_linkat, AT_FDCWD, (long)path, AT_FDCWD, (long)kept);
 }
 
 void journal_rename(const char *from, const char *to)
@@ -263,7 +274,7 @@ static void copy_small(int fd, const struct stat *found)
 		abort();
 	put(to, data, size);
 	kernel(SYS_close, to, 0, 0, 0);
-	kernel(SYS_rename, (long)unfinished, (long)copy, 0, 0);
+	kernel(SYS_renameat, AT_FDCWD, (long)unfinished, AT_FDCWD, (long)copy);
 }
 
 void journal_synced(int fd, const char *path, uint64_t covered)

@@ -36,9 +36,10 @@ INTERPOSE = os.environ["ANNAL_INTERPOSE"]
 
 # As the raft log writes: io_submit, whose end io_getevents tells. False: it was not taken.
 RAW_WRITES = """
-import ctypes, struct
+import ctypes, os, struct
 call = ctypes.CDLL(None, use_errno=True).syscall
-IO_SETUP, IO_GETEVENTS, IO_SUBMIT, PWRITE, DSYNC, NOWAIT = 206, 208, 209, 1, 2, 8
+IO_SETUP, IO_GETEVENTS, IO_SUBMIT = {"x86_64": (206, 208, 209), "aarch64": (0, 4, 2)}[os.uname().machine]
+PWRITE, DSYNC, NOWAIT = 1, 2, 8
 context, event = ctypes.c_ulong(), ctypes.create_string_buffer(32)
 assert call(IO_SETUP, 1, ctypes.byref(context)) == 0
 def submit(file, data, at, flags):

@@ -446,6 +446,7 @@ class Page(Case):
             if line.startswith("pip"):
                 continue
             line = line.replace("postgresql:///shop", f"'{self.database}'").replace("python3", sys.executable)
+            line = re.sub("^psql", self.server.program("psql"), line)
             with self.subTest(line=line):
                 process = subprocess.Popen(
                     ["bash", "-c", f"exec {line}"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True

@@ -154,7 +154,7 @@ class Packages(NodeCase):
         target = tempfile.mkdtemp(dir=self.directory)
         self.run_command(sys.executable, "-m", "pip", "install", "--no-compile", "--target", target, requirement)
         program = "import annal, sys; annal.connect(sys.argv[1]).append(annal.new(sys.argv[2], 'T', annal.__file__))"
-        self.run_command(sys.executable, "-S", "-c", program, self.url, self.stream, PYTHONPATH=target)
+        self.run_command(sys.executable, "-B", "-S", "-c", program, self.url, self.stream, PYTHONPATH=target)
         self.assertTrue(next(self.store.read(self.stream, backward=True)).data.startswith(target))
 
         def files(directory):

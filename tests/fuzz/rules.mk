@@ -27,7 +27,7 @@ FUZZ_TARGETS := $(patsubst tests/fuzz/%.c,$(B)/fuzz/%,$(FUZZ_CHOSEN))
 $(B)/fuzz/client.a: $(filter-out $(B)/client/tool/commands/% $(B)/client/tool/bench/%,$(OBJECTS_client))
 	@mkdir -p $(@D)
 	@rm -f $@
-	@ar qcs $@ $^
+	@$(AR) qcs $@ $^
 
 define fuzz_link_rules
 $$(B)/fuzz/$(1)/%: $$(B)/tests/fuzz/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1):$$(B)/client.a=$$(B)/fuzz/client.a)

@@ -30,6 +30,8 @@ for server in "$@"; do
 	if [ "$server" = postgresql ]; then # an empty package that depends on the current version
 		version=$(dependencies postgresql | sed -n 's/^postgresql-\([0-9][0-9]*\)$/\1/p')
 		packages="postgresql-$version postgresql-client-$version"
+	elif [ "$server" = prometheus ]; then # since Debian 13, promtool has its own package
+		packages="prometheus $(dependencies prometheus | grep -x promtool || true)"
 	fi
 	# shellcheck disable=SC2046,SC2086 # lists of packages
 	cluster/install-packages.sh tzdata $(dependencies $packages | grep '^lib' | grep -v '^libjs-' | sort -u)

@@ -32,7 +32,7 @@ check-entry-points: all $(CONTAINER_TOOLS)/.complete build/kurrent/python/.compl
 
 # check-containers: builds the image and runs it with Podman: one node, the Compose file, and the pods of the Kubernetes
 #         file. It needs root or sudo, but no registry. TESTS=NodeTest selects tests.
-PODMAN_PACKAGES := podman docker-compose runc netavark catatonit iptables iproute2 python3-yaml
+PODMAN_PACKAGES := podman docker-compose runc netavark catatonit iptables nftables iproute2 python3-yaml
 INTEGRATION_SUITES   += check-containers
 INTEGRATION_PACKAGES += $(PODMAN_PACKAGES)
 INTEGRATION_SETUP    += linked-programs

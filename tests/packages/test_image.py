@@ -20,6 +20,15 @@ with KurrentDBClient(f"kurrentdb://{sys.argv[1]}?tls=false") as client:
     with client.read_subscription_to_stream("billing", "Order-1") as subscription:
         print(next(subscription).type, client.get_stream("$ce-Order", resolve_links=True)[0].stream_name)
 """
+USE_TESTCONTAINERS = """
+import json, subprocess, sys
+from testcontainers.core.container import DockerContainer
+from testcontainers.core.wait_strategies import HttpWaitStrategy
+image, variables, *client = sys.argv[1:]
+container = DockerContainer(image).with_envs(**json.loads(variables)).with_exposed_ports(2113)
+with container.waiting_for(HttpWaitStrategy(2113, "/health/live").for_status_code(204)):
+    subprocess.run([*client, f"{container.get_container_host_ip()}:{container.get_exposed_port(2113)}"], check=True)
+"""
 # What KurrentDB's samples set for an insecure single node.
 KURRENT_SAMPLE = {
     "CLUSTER_SIZE": "1",
@@ -113,6 +122,20 @@ class NodeTest(Case):
         reported = set(re.findall(r" warn .* name=KURRENTDB_(\w+)", log_of("node")))
         self.assertEqual(reported, {"RUN_PROJECTIONS", "ENABLE_ATOM_PUB_OVER_HTTP"})
 
+    def test_testcontainers_starts_the_image_in_place_of_kurrentdbs(self):
+        environment = {
+            "DOCKER_HOST": self.enterContext(docker_api()),
+            "HOME": str(self.work),  # ~/.testcontainers.properties could name another engine
+            "TESTCONTAINERS_HOST_OVERRIDE": "127.0.0.1",
+            "TESTCONTAINERS_CONNECTION_MODE": "docker_host",
+            "TESTCONTAINERS_RYUK_DISABLED": "true",  # its image would need a registry
+        }
+        variables = json.dumps({f"KURRENTDB_{name}": value for name, value in KURRENT_SAMPLE.items()})
+        client = [KURRENT_PYTHON, "-c", USE_KURRENT_CLIENT]
+        result = run(KURRENT_PYTHON, "-c", USE_TESTCONTAINERS, self.image, variables, *client, env=environment)
+        self.assertEqual(result.stdout, "Placed Order-1\n")
+        self.assertEqual(podman("ps", "--all", "--quiet"), "")
+
 
 class ComposeTest(Case):
     url = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
@@ -153,8 +176,9 @@ class KubernetesTest(Case):
             if "value" in variable:
                 values[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda found: values[found[1]], variable["value"])
         spec["containers"][0]["env"] = [{"name": name, "value": value} for name, value in values.items()]
-        # Podman would publish the ports on the host, and run the probe with curl inside the container.
-        del spec["containers"][0]["ports"], spec["containers"][0]["livenessProbe"]
+        # Podman would publish the ports on the host, and run the probes with curl inside the container.
+        for key in ("ports", "livenessProbe", "startupProbe"):
+            del spec["containers"][0][key]
         spec["volumes"] = [
             {"name": "cluster-key", "hostPath": {"path": str(self.work / "secret")}},
             {"name": "data", "persistentVolumeClaim": {"claimName": f"data-{name}"}},

@@ -56,8 +56,9 @@ class BuildSystemTest(unittest.TestCase):
                 self.assertEqual(self.check(release), expected)
 
     def test_kernel_and_cpu_are_checked(self):
-        self.mock("uname", "case $1 in -s) echo Linux ;; *) echo aarch64 ;; esac")
-        self.assertEqual(self.check(UBUNTU), "warned")
+        for machine, expected in ("aarch64", "accepted"), ("riscv64", "warned"):
+            self.mock("uname", f"case $1 in -s) echo Linux ;; *) echo {machine} ;; esac")
+            self.assertEqual(self.check(UBUNTU), expected)
         self.mock("uname", "echo Darwin")
         self.assertEqual(self.check(UBUNTU), "rejected")
 

@@ -5,7 +5,6 @@
 #include <poll.h>
 #include <string.h>
 #include <sys/epoll.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #define WATCHED_MAX 512
@@ -62,8 +61,11 @@ int poll(struct pollfd *polled, nfds_t count, int timeout_ms)
 {
 	struct os_process *process = os_current();
 
-	if (process == NULL)
-		return (int)os_real(SYS_poll, polled, count, timeout_ms);
+	if (process == NULL) {
+		struct timespec timeout = {timeout_ms / 1000, timeout_ms % 1000 * 1000000L};
+
+		return ppoll(polled, count, timeout_ms < 0 ? NULL : &timeout, NULL);
+	}
 	os_yield(); /* however often it is called, time passes */
 	uint64_t deadline = deadline_of(timeout_ms);
 	int ready = look(polled, count);

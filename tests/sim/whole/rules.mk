@@ -11,8 +11,8 @@ SIM_WHOLE_PARTS := $(filter-out $(SIM_WHOLE_LEFT_OUT),$(OBJECTS_base) $(OBJECTS_
                    $(OBJECTS_raft) $(OBJECTS_node)) $(TEST_KV)
 
 $(B)/tests/sim/whole/plain.o: $(SIM_WHOLE_PLAIN)
-	@ld -r -o $@ $^
-	@objcopy --keep-global-symbol=whole_plain_start --keep-global-symbol=whole_window_start $@
+	@$(LD) -r -o $@ $^
+	@$(OBJCOPY) --keep-global-symbol=whole_plain_start --keep-global-symbol=whole_window_start $@
 
 # Calls that the simulator observes or adjusts; see WHOLE_WRAP in whole.h, and whole_raft.c.
 SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge machine_decide store_find_match \

@@ -77,6 +77,13 @@ static bool live(int cause, unsigned rounds)
 	return failed;
 }
 
+/* Returns whether the log never makes this call, because the system has no asynchronous I/O. QEMU has none. */
+static bool needs_missing_aio(const char *name)
+{
+	return (strcmp(name, "io_submit") == 0 || strcmp(name, "io_getevents") == 0) &&
+	       syscall(SYS_io_setup, 0L, NULL) != 0 && errno == ENOSYS;
+}
+
 /* NEVER: there is another way, or it is tried again. PERHAPS: a write may wait for it already. */
 enum telling { NEVER, PERHAPS, ONCE_AT_LEAST };
 
@@ -100,6 +107,10 @@ static void a_call_that_fails_costs_nothing_that_was_acknowledged(void **state)
 
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		if (needs_missing_aio(cases[i].name)) {
+			print_message("SKIP: %s, which this system lacks\n", cases[i].name);
+			continue;
+		}
 		/* Segments are unlinked only when more are dropped than can be kept as spares. */
 		unsigned rounds = strcmp(cases[i].name, "unlink") == 0 ? 56 : 14;
 		unsigned told = 0;

@@ -1,5 +1,6 @@
 /* A key with a flipped bit, which looks as if it had never been there: nobody may take its absence for the truth. */
 #include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/lmdb_page.h"
 
 #include "storage/tables/tables.h"
 
@@ -122,7 +123,7 @@ static void no_key_vanishes(void **state)
 /* ---- LMDB: a key of an inner page is damaged, so that keys are looked for on another page ---- */
 
 #define MANY         3000
-#define PAGE_BYTES   4096
+#define PAGE_BYTES   lmdb_page_bytes()
 #define FLAGS_OFFSET 10 /* of a page, u16 */
 #define BRANCH       0x01
 

@@ -1,5 +1,6 @@
 /* The key-value contract, the same for memory and for LMDB, against a sorted array. */
 #include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/lmdb_page.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -414,7 +415,7 @@ static void a_file_cut_short_is_damage(void **state)
 	assert_ok(kv_commit(txn, &error));
 	kv_close(kv);
 	snprintf(path, sizeof path, "%s/data.mdb", place.path);
-	assert_int_equal(truncate(path, 40960), 0);
+	assert_int_equal(truncate(path, 3 * (off_t)lmdb_page_bytes()), 0);
 	struct kv_lmdb_options options = {.path = place.path, .create = true};
 	assert_int_equal(kv_lmdb_open(&kv, &options, &error), -EBADMSG);
 	assert_int_equal(truncate(path, 0), 0);
@@ -423,11 +424,18 @@ static void a_file_cut_short_is_damage(void **state)
 	feed_place_close(&place);
 }
 
+/* Returns a size that takes as many pages as `size` does with pages of 4 KiB. */
+static size_t scaled(size_t size)
+{
+	return size * (lmdb_page_bytes() / 4096);
+}
+
 static void put_bytes(struct kv_txn *txn, const char *key, uint8_t fill, size_t size)
 {
-	static uint8_t bytes[300000];
+	static uint8_t bytes[8 * 300000];
 	struct error error;
 
+	size = scaled(size);
 	memset(bytes, fill, size);
 	assert_ok(kv_put(txn, KV_BLOCK, span_of(key, strlen(key)), span_of(bytes, size), false,
 			 &error));
@@ -439,8 +447,8 @@ static void check_bytes(struct kv_txn *txn, const char *key, uint8_t fill, size_
 	struct span value;
 
 	assert_ok(kv_get(txn, KV_BLOCK, span_of(key, strlen(key)), &value, &error));
-	assert_int_equal(value.size, size);
-	for (size_t i = 0; i < size; i++)
+	assert_int_equal(value.size, scaled(size));
+	for (size_t i = 0; i < value.size; i++)
 		assert_int_equal(value.data[i], fill);
 }
 
@@ -522,7 +530,7 @@ static void a_file_that_lacks_any_page_in_use_is_damage(void **state)
 	struct kv *kv;
 	char path[96];
 	unsigned damaged = 0;
-	const off_t page = 4096;
+	const off_t page = (off_t)lmdb_page_bytes();
 
 	(void)state;
 	feed_place_init(&place, false);

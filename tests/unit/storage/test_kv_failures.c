@@ -1,6 +1,7 @@
 /* LMDB's files and calls: what fails is told, and what was committed before is there. */
 #include "tests/unit/failing_calls.h"
 #include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/lmdb_page.h"
 
 #define KEYS 40
 
@@ -139,7 +140,7 @@ static void a_file_that_is_no_store_is_damage(void **state)
 		kv_close(kv);
 		data_path(&place, path);
 		overwrite(path, cases[i].at, cases[i].byte);
-		overwrite(path, 4096 + cases[i].at, cases[i].byte);
+		overwrite(path, (off_t)lmdb_page_bytes() + cases[i].at, cases[i].byte);
 		assert_int_equal(kv_lmdb_open(&kv, &options, &error), -EBADMSG);
 		assert_non_null(strstr(error.message, path));
 		feed_place_close(&place);

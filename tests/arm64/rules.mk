@@ -1,0 +1,38 @@
+# check-arm64: cross-compiles every source on x86-64, and runs the unit tests and a mixed cluster under QEMU.
+#         Its parts are arm64-build, arm64-unit (LAYER=raft) and arm64-cluster.
+ARM64       := build/arm64
+ARM64_TOOLS := $(abspath $(ARM64))/toolchain
+# QEMU's option -p would simulate larger pages, but it breaks LMDB's mapping.
+ARM64_QEMU  := qemu-aarch64 -L $(ARM64_TOOLS)/sysroot
+ARM64_MAKE   = $(MAKE) --no-print-directory -j2 B=$(ARM64)/$(FLAVOUR) LIBRAFT=$(ARM64)/libraft EMULATOR='$(ARM64_QEMU)' \
+               CC=$(ARM64_TOOLS)/bin/gcc LD=$(ARM64_TOOLS)/bin/ld AR=$(ARM64_TOOLS)/bin/ar OBJCOPY=$(ARM64_TOOLS)/bin/objcopy \
+               FAST_LINKER=
+
+$(ARM64)/.complete: tests/arm64/fetch-toolchain.sh | deps-build
+	@cluster/install-packages.sh qemu-user python3-msgpack
+	@$< $(ARM64_TOOLS) $(filter-out libraft-dev,$(filter %-dev,$(PACKAGES_BUILD))) libcmocka-dev libgcc-s1
+	@LIBRAFT_FILE='$(ARM64_LIBRAFT_FILE)' LIBRAFT_URL= cluster/fetch-libraft.sh $(ARM64)/libraft aarch64
+	@touch $@
+
+# The fuzzers and benchmarks are compiled but not linked. Left out are the programs that tests/compat builds with a
+# release's headers, and the benchmark that needs PostgreSQL's.
+every-source: system-programs unit-programs $(addprefix $(B)/,sim sim-whole faults/interpose.so fail/fail.so client-c) \
+              $(patsubst %.c,$(B)/%.o,$(shell find tests -name '*.c' ! -path 'tests/compat/*' ! -name store_postgres.c))
+
+arm64-build: $(ARM64)/.complete
+	@$(ARM64_MAKE) every-source
+
+# Emulation is about ten times slower, so the randomized tests run a tenth of their rounds.
+arm64-unit: export UNIT_PERCENT ?= 10
+arm64-unit: $(ARM64)/.complete
+	@$(ARM64_MAKE) --keep-going --output-sync unit UNIT_SECONDS=3600
+
+arm64-cluster: all $(ARM64)/.complete
+	@$(ARM64_MAKE) all
+	@ANNAL_BIN_DIR=$(abspath $(B)) ARM64_BIN_DIR=$(abspath $(ARM64)/$(FLAVOUR)) ARM64_QEMU='$(ARM64_QEMU)' \
+	    PYTHONPATH=tests/system $(PYTHON) -B tests/arm64/test_mixed_cluster.py --verbose
+
+# One after another, because they share the build directory.
+check-arm64:
+	@for part in arm64-build arm64-unit arm64-cluster; do $(MAKE) --no-print-directory $$part || exit 1; done
+.PHONY: every-source arm64-build arm64-unit arm64-cluster check-arm64
