@@ -1,11 +1,14 @@
 """Consumer groups with `delay_ms`. Most tests move the nodes' clocks instead of waiting."""
 
+import json
 import struct
+import subprocess
 import time
 from typing import Any
 
 from annal_rpc import CREATED, event
 from case import OwnCase, SharedCase
+from cluster import program
 from test_group import GroupCalls
 from test_http import get, post
 
@@ -208,3 +211,24 @@ class HeldLevelTest(DelayCalls, OwnCase):
         self.put(delay_ms=0)
         self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "delay_ms"}, delay_ms=1)
         self.assertEqual(self.call("group_get")["revision"], 1)
+
+
+class ToolTest(DelayCalls, OwnCase):
+    nodes = 1
+
+    def annal(self, *words: str) -> "subprocess.CompletedProcess[str]":
+        command = [program("annal"), "group", *words, "--url", self.cluster.url(), "--timeout", "60000"]
+        return subprocess.run([*command, "--output", "ndjson"], capture_output=True, text=True, check=False)
+
+    def test_the_cli_sets_and_shows_a_delay_and_prints_the_warning(self) -> None:
+        self.client = self.connect(self.cluster.leader())
+        self.name_group()
+        self.client.call("retention_put", {"category": self.category, "max_age_s": 600})
+        (position,) = self.write("a")
+        for invalid in ("900", "3654d"):
+            self.assertEqual(self.annal("put", self.group, "--all", "--delay", invalid).returncode, 2)
+        self.assertIn("warning:", self.annal("put", self.group, "--all", "--delay", "15m").stderr)
+        self.assert_pending(position, 900_000)
+        self.assertRegex(json.loads(self.annal("get", self.group).stdout)["next_due"], r"^\d{4}-.*Z$")
+        self.assertEqual(self.annal("put", self.group, "--delay", "0").stderr, "")
+        self.assertEqual(self.take(1), [position])
