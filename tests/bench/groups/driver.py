@@ -6,7 +6,10 @@ fails, the driver prints the reason to standard error and exits.
   open NAME GROUPS WORKERS BATCH LEASE_MS MODE
                       Creates a topic and its groups, and connects the workers. MODE is `backlog` or `live`; annal also
                       has `output` (append an event with each ack), `hot` (odd events go to one stream) and `park` (the
-                      same, and the workers park that stream). Only annal supports more than one group.
+                      same, and the workers park that stream). Only annal supports more than one group. In the
+                      mode `timers`, NATS gets a stream that allows message schedules.
+  delay MS            Delays the deliveries: by the group's `delay_ms` (annal), or by scheduling later appends (NATS).
+  hold MS             Adds a group without workers, with this delay, on all events since `open`; 0 deletes it (annal).
   start               Starts the workers.
   append COUNT RATE   Appends events, numbered consecutively since `open`, at RATE per second. 0 means at full speed.
   await COUNT         Waits until COUNT distinct events have been handled since `open`, or until a minute passes without

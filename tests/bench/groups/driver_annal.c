@@ -506,6 +506,30 @@ static void command_idle(char **words)
 	}
 }
 
+static void put_delay(const char *kind, uint32_t delay_ms)
+{
+	struct buffer params = {0};
+
+	begin_group(&params, kind, 0, 2);
+	put_category_query(&params, run.name);
+	mp_put_u64(&params, "delay_ms", delay_ms);
+	(void)call(run.client, "group_put", &params);
+	buffer_close(&params);
+}
+
+static void command_delay(char **words)
+{
+	put_delay("active", number_of(words[0]));
+}
+
+static void command_hold(char **words)
+{
+	if (number_of(words[0]) > 0)
+		put_delay("held", number_of(words[0]));
+	else
+		(void)call_on_group("group_delete", "held", 0);
+}
+
 static void command_close(char **words)
 {
 	(void)words;
@@ -558,7 +582,8 @@ static void execute(char *line)
 		{"stop", 1, command_stop},     {"pending", 0, command_pending},
 		{"idle", 1, command_idle},     {"close", 0, command_close},
 		{"plain", 1, command_plain},   {"outputs", 0, command_outputs},
-		{"unpark", 0, command_unpark},
+		{"unpark", 0, command_unpark}, {"delay", 1, command_delay},
+		{"hold", 1, command_hold},
 	};
 	char *words[WORDS_MAX], *rest;
 	uint32_t count = 0;

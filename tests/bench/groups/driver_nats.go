@@ -40,6 +40,7 @@ type session struct {
 	name      string
 	batch     int
 	isLive    bool
+	delay     time.Duration
 	stream    jetstream.Stream
 	group     jetstream.Consumer
 	producer  jetstream.JetStream
@@ -96,16 +97,21 @@ func (s *session) addConsumer(name, subject string, leaseMs int) jetstream.Consu
 }
 
 func open(name string, groups, workers, batch, leaseMs int, mode string) *session {
-	s := &session{name: name, batch: batch, isLive: mode == "live"}
+	s := &session{name: name, batch: batch, isLive: mode == "live" || mode == "timers"}
 	s.stream = retry(func() (jetstream.Stream, error) {
 		return admin.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
-			Name: name, Subjects: []string{name + ".>"}, Replicas: 3, Storage: jetstream.FileStorage})
+			Name: name, Subjects: []string{name + ".>"}, Replicas: 3, Storage: jetstream.FileStorage,
+			AllowMsgSchedules: mode == "timers"})
 	})
 	s.producer = connect(s.stream.CachedInfo().Cluster.Leader)
 	if groups == 0 {
 		return s
 	}
-	s.group = s.addConsumer(groupName, "", leaseMs)
+	filter := ""
+	if mode == "timers" {
+		filter = name + ".*" // without the schedules themselves
+	}
+	s.group = s.addConsumer(groupName, filter, leaseMs)
 	leader := s.info().Cluster.Leader
 	for range workers {
 		client := connect(leader)
@@ -191,7 +197,14 @@ func (s *session) nextMessage() *nats.Msg {
 	binary.LittleEndian.PutUint64(data, uint64(s.appended))
 	binary.LittleEndian.PutUint64(data[8:], uint64(time.Now().UnixNano()))
 	s.appended++
-	return &nats.Msg{Subject: s.name + "." + strconv.Itoa((s.appended-1)%streams), Data: data}
+	subject := s.name + "." + strconv.Itoa((s.appended-1)%streams)
+	if s.delay == 0 {
+		return &nats.Msg{Subject: subject, Data: data}
+	}
+	// A subject holds one schedule.
+	return &nats.Msg{Subject: s.name + ".at." + strconv.Itoa(s.appended), Data: data, Header: nats.Header{
+		"Nats-Schedule":        {"@at " + time.Now().Add(s.delay).UTC().Format(time.RFC3339Nano)},
+		"Nats-Schedule-Target": {subject}}}
 }
 
 func (s *session) fill(count int) {
@@ -310,6 +323,8 @@ func main() {
 			fmt.Print(int(info.NumPending) + info.NumAckPending)
 		case "leader":
 			fmt.Print(s.info().Cluster.Leader[1:])
+		case "delay":
+			s.delay = time.Duration(number(1)) * time.Millisecond
 		case "idle":
 			s.addIdle(number(1))
 		case "close":

@@ -29,8 +29,12 @@ from workloads import Workloads  # noqa: E402
 
 SCALING = ("groups-100", "groups-1000", "workers-100", "workers-1000")
 # The workloads in each tuple share a cluster. `failover` comes last, because the killed node stays down.
-ANNAL = (("drain", "single", "output", "latency", "parked", "idle", "failover"), *((name,) for name in SCALING))
-NATS = (("drain", "single", "latency", "idle"), ("failover",))
+ANNAL = (
+    ("drain", "single", "output", "latency", "parked", "idle", "failover"),
+    ("timers", "overdue", "pending"),
+    *((name,) for name in SCALING),
+)
+NATS = (("drain", "single", "latency", "idle"), ("failover",), ("timers", "pending"))
 KAFKA = (("drain", "single", "latency", "failover"),)
 PLANS = {"annal": ANNAL, "nats": NATS, "nats-sync": NATS, "kafka": KAFKA, "kafka-sync": KAFKA}
 WORKLOADS = [name for names in ANNAL for name in names]

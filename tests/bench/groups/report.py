@@ -36,6 +36,12 @@ LINES = (
     Line("failover", "duplicates", "Leader killed: events handled twice", ",.0f", "0"),
     Line("idle", "ratio", "1,000 idle groups: relative append rate", ".2f", "≥ 0.97"),
     Line("idle", "cpu_ratio", "1,000 idle groups: relative node CPU per append", ".2f"),
+    Line("timers", "p99_ms", "1,000 timers/s: p99 lateness ms", ".1f", "≤ 20", "lower"),
+    Line("overdue", "ratio", "Backlog of due timers: drain rate relative to no delay", ".2f", "1"),
+    Line("pending", "timers", "Pending timers", ",.0f"),
+    Line("pending", "mib", "Pending timers: leader memory growth, MiB", ".2f", "≤ 1"),
+    Line("pending", "append_ratio", "Pending timers: relative append rate", ".2f", "1"),
+    Line("pending", "resume_s", "Pending timers: seconds until deliveries resume after a leader is killed", ".2f"),
 )
 SCALING = (("mib", "leader memory growth, MiB"), ("cpu_s", "node CPU s"))
 
@@ -47,7 +53,7 @@ def cell(line: Line, measured: Measured, annal: Measured) -> str:
         return "–"
     value = measured[line.workload].get(line.result)
     if value is None:
-        return "failed"
+        return "failed" if "problem" in measured[line.workload] else "–"
     ours = annal.get(line.workload, {}).get(line.result)
     if not line.better or measured is annal or not ours or not value:
         return format(value, line.form)

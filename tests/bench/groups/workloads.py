@@ -18,6 +18,7 @@ Results = dict[str, float]
 
 LIVE_RATE = 1000
 IDLE_GROUPS = 1000
+DAY_MS = 86_400_000
 TABLE_ENTRIES = 8192  # a group's table in annal
 
 
@@ -183,6 +184,61 @@ class Workloads:
         self.driver.verify_acknowledged()
         resumed_ns = min(received for sent, received in zip(trace.sent_ns, trace.received_ns) if sent > killed_ns[0])
         return {"resume_s": (resumed_ns - killed_ns[0]) / 1e9, "duplicates": duplicates}
+
+    # ---- timers ----
+
+    def timers(self) -> Results:
+        """Lateness counts from the append call plus the delay."""
+        delay_ms = 1000
+        self.driver.open("timers", workers=8, batch=100)
+        self.driver.call("delay", delay_ms)
+        self.follow(LIVE_RATE // 2)
+        lateness = [one - delay_ms for one in self.follow(self.scaled(4 * LIVE_RATE)).latencies_ms()]
+        self.driver.close()
+        return {"p50_ms": percentile(lateness, 0.5), "p99_ms": percentile(lateness, 0.99), "min_ms": min(lateness)}
+
+    def overdue(self) -> Results:
+        self.driver.open("backlog", workers=8, batch=100)
+        rates: dict[int, list[float]] = {0: [], 1: []}
+        for delay_ms in (0, 1, 1, 0, 0, 1):
+            self.driver.call("delay", delay_ms)
+            rates[delay_ms].append(self.work_off(self.driver.append(self.scaled(300_000)))["rate"])
+        self.driver.close()
+        return {"ratio": statistics.median(rates[1]) / statistics.median(rates[0])}
+
+    def pending_schedules(self) -> Results:
+        """NATS gets fewer timers, and its memory growth includes storing the messages."""
+        count = self.scaled(500_000)
+        self.driver.open("timers", workers=0, batch=1)
+        plain_seconds = self.driver.timed("append", count // 10, 0) * 10
+        pid = self.leader_pid()
+        before = private_mib(pid)
+        self.driver.call("delay", DAY_MS)
+        seconds = self.driver.timed("append", count, 0)
+        return {"timers": count, "mib": private_mib(pid) - before, "append_ratio": plain_seconds / seconds}
+
+    def pending(self) -> Results:
+        """In annal, stored events become timers when a group with a delay is created."""
+        if self.store.program != "annal":
+            return self.pending_schedules()
+        count, ratios = self.scaled(10_000_000), []
+        self.driver.open("backlog", workers=0, batch=1, groups=0)
+        self.driver.append(count)
+        time.sleep(3)  # until the events are flushed
+        pid = self.leader_pid()
+        before = private_mib(pid)
+        self.driver.call("hold", DAY_MS)
+        time.sleep(1)
+        mib = private_mib(pid) - before
+        for _ in range(3):
+            seconds = {0: 0.0, DAY_MS: 0.0}
+            for delay_ms in (0, DAY_MS):
+                seconds[DAY_MS - delay_ms] += self.driver.timed("append", self.scaled(150_000), 0)
+                self.driver.call("hold", delay_ms)
+                seconds[delay_ms] += self.driver.timed("append", self.scaled(150_000), 0)
+            ratios.append(seconds[0] / seconds[DAY_MS])
+        self.driver.close()
+        return {"timers": count, "mib": mib, "append_ratio": statistics.median(ratios), **self.failover()}
 
     # ---- many groups and workers ----
 
