@@ -244,6 +244,26 @@ class UploadTest(FollowCase):
         self.await_current(follower)
         self.assertEqual((files(self.remote, "full")[-1][0], follower.stop()), (head, 0))
 
+    def test_the_marks_of_another_cluster_do_not_count(self):
+        follower = self.upload()
+        self.await_current(follower)
+        self.assertEqual(follower.stop(), 0)
+        self.restore(follower.directory)
+        for path in Path(follower.directory).glob("[!.]*"):
+            path.unlink()
+        self.remote = self.storage / self.call("hello")["cluster_id"]
+        follower.start()
+        head = self.catch_up(follower)
+        self.assertEqual((follower.stop(), verify(str(self.remote))[1]["until_position"]), (0, head))
+
+    def test_a_full_backup_that_is_corrupted_during_an_outage_is_replaced(self):
+        self.fault("fail", "upload full*")
+        follower = self.upload()
+        self.until(lambda: any(line.startswith("fail upload full") for line in self.lines("calls")), seconds=120)
+        corrupt(files(follower.directory, "full")[0][1])
+        self.fault("fail")
+        self.await_current(follower)
+
     def test_wrong_options_are_rejected(self):
         follow = ("--follow", self.path("unused"))
         for options in (

@@ -85,10 +85,8 @@ static void check_upload(struct argp_state *state, const struct arguments *argum
 	if (!uploads && (removes || remote->timeout_ms > 0))
 		argp_error(state, "--remove and --upload-timeout can be used only with --upload");
 	if (uploads && !removes && arguments->keep > 0)
-		argp_error(state,
-			   "--keep with --upload requires --remove, or expired and erased "
-			   "events would stay in the remote copy; if the storage deletes old "
-			   "files itself, pass --remove true");
+		argp_error(state, "--keep with --upload requires --remove, or expired and erased "
+				  "events would stay in the remote copy");
 }
 
 static void check_arguments(struct argp_state *state, const struct arguments *arguments)

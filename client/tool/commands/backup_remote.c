@@ -157,6 +157,49 @@ void backup_remote_close(struct backup_remote *remote)
 	*remote = (struct backup_remote){0};
 }
 
+/* Deletes the marks of one kind durably. */
+static int drop_marks(const struct backup_remote *remote, const char *dir, const char *kind,
+		      struct error *error)
+{
+	char path[PATH_MAX];
+
+	for (size_t i = 0; i < remote->count; i++) {
+		mark_path(dir, kind, &remote->files[i], path);
+		if (unlink(path) != 0 && errno != ENOENT)
+			return error_set_errno(error, errno, "cannot delete %s", path);
+	}
+	return remote->count > 0 ? file_sync_parent(path, error) : 0;
+}
+
+int backup_remote_bind(struct backup_remote *remote, const char *dir,
+		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], struct error *error)
+{
+	struct backup_dir_state state = {0};
+	struct backup_dir record;
+	char path[PATH_MAX];
+	int rc = make_directories(dir, error);
+
+	if (rc != 0)
+		return rc;
+	snprintf(path, sizeof path, "%s" RECORD, dir);
+	rc = backup_dir_list(&record, path, error);
+	bool is_bound = rc == 0 && record.has_state &&
+			memcmp(record.state.cluster_id, cluster_id, sizeof state.cluster_id) == 0;
+
+	backup_dir_close(&record);
+	if (rc != 0 || is_bound)
+		return rc;
+	rc = drop_marks(remote, dir, DONE, error);
+	if (rc == 0)
+		rc = drop_marks(remote, dir, STARTED, error);
+	if (rc != 0)
+		return rc;
+	for (size_t i = 0; i < remote->count; i++)
+		remote->files[i].mark = BACKUP_MARK_NONE;
+	memcpy(state.cluster_id, cluster_id, sizeof state.cluster_id);
+	return backup_remote_save_state(dir, &state, path, error);
+}
+
 struct backup_remote_file *backup_remote_entry(struct backup_remote *remote,
 					       const struct backup_remote_file *file)
 {

@@ -3,7 +3,7 @@
  *
  *   .upload/started/NAME   an empty file: an upload or a removal has begun, so the remote file may or may not exist
  *   .upload/done/NAME      an empty file: the remote file is complete
- *   .upload/state          the state file that describes the remote copy
+ *   .upload/state          the state file that describes the remote copy, and names the cluster that the marks belong to
  *
  * The marks outlive the local files, so a remote file expires even if its original was pruned during an outage, or was lost.
  * The caller serializes the functions that take a struct backup_remote.
@@ -33,6 +33,9 @@ struct backup_remote {
 int backup_remote_open(struct backup_remote *remote, const char *dir, uint64_t keep,
 		       struct error *error);
 void backup_remote_close(struct backup_remote *remote);
+/* Drop all marks unless they belong to this cluster, because another cluster's files have the same names. Call it before marking. */
+int backup_remote_bind(struct backup_remote *remote, const char *dir,
+		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], struct error *error);
 /* Returns the entry with the kind and positions of `file`, which is added if necessary. Invalidates other entries' addresses. */
 struct backup_remote_file *backup_remote_entry(struct backup_remote *remote,
 					       const struct backup_remote_file *file);

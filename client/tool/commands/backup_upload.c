@@ -58,6 +58,7 @@ struct backup_upload {
 	pthread_cond_t changed;
 	struct lane recent, bulk;
 	struct backup_remote remote;
+	bool is_bound; /* the marks are known to belong to this cluster */
 	/* The local directory's state: now, and when the recent lane began its batch. `first` is unused. */
 	struct backup_dir_state local, batch;
 	/* The state file in the remote copy, and the position that a chain reached when it was sent. */
@@ -130,7 +131,7 @@ static int run_command(struct lane *lane, const char *program, char *argument, u
 	return rc;
 }
 
-/* Returns false if the file is missing or unusable, and otherwise its size. A retry does not read a full backup again. */
+/* Returns false if the file is missing or unusable, and otherwise its size. A full backup is not read again before a retry. */
 static bool check_file(struct lane *lane, const struct backup_remote_file *file, const char *path,
 		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], uint64_t *bytes)
 {
@@ -176,6 +177,7 @@ static int set_mark(struct lane *lane, struct backup_remote_file *file, enum bac
 static int upload_file(struct lane *lane, struct backup_remote_file *file, char *path,
 		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES])
 {
+	bool is_retry = !file->is_increment && lane->checked_full == file->position + 1;
 	uint64_t bytes = 0;
 
 	file->is_local = check_file(lane, file, path, cluster_id, &bytes);
@@ -188,6 +190,11 @@ static int upload_file(struct lane *lane, struct backup_remote_file *file, char 
 	/* A command may succeed with nothing to read if the file was pruned meanwhile. */
 	if (rc != 0 || access(path, F_OK) != 0)
 		return rc;
+	/* The file may have become corrupt during the outage. */
+	lane->checked_full = 0;
+	file->is_local = !is_retry || check_file(lane, file, path, cluster_id, &bytes);
+	if (!file->is_local)
+		return 0;
 	if (!file->is_increment)
 		tool_complain("backup: uploaded %s (%" PRIu64 " bytes)", path, bytes);
 	return set_mark(lane, file, BACKUP_MARK_DONE);
@@ -321,6 +328,21 @@ static void end_step(struct lane *lane, int rc)
 	}
 }
 
+static int take_step(struct lane *lane)
+{
+	struct backup_upload *upload = lane->upload;
+	int rc = 0;
+
+	if (!backup_archive_is_locked(upload->archive))
+		return error_set(&lane->error, -ENOLCK, "%s was removed or replaced",
+				 upload->archive->path);
+	if (!upload->is_bound)
+		rc = backup_remote_bind(&upload->remote, upload->archive->path,
+					upload->local.cluster_id, &lane->error);
+	upload->is_bound = rc == 0;
+	return rc == 0 ? lane->step(lane) : rc;
+}
+
 static void *run_lane(void *arg)
 {
 	struct lane *lane = arg;
@@ -339,10 +361,7 @@ static void *run_lane(void *arg)
 		}
 		lane->has_news = false;
 		lane->is_working = true;
-		int rc = backup_archive_is_locked(upload->archive)
-				 ? lane->step(lane)
-				 : error_set(&lane->error, -ENOLCK, "%s was removed or replaced",
-					     upload->archive->path);
+		int rc = take_step(lane);
 
 		lane->is_working = false;
 		if (!atomic_load(&upload->is_stopping))
@@ -418,6 +437,7 @@ void backup_upload_add(struct backup_upload *upload, const struct backup_header 
 	entry->is_local = true;
 	entry->is_busy = false;
 	memcpy(upload->local.cluster_id, header->cluster_id, sizeof header->cluster_id);
+	memcpy(upload->batch.cluster_id, header->cluster_id, sizeof header->cluster_id);
 	upload->local.erasures = MAX(upload->local.erasures, header->erasures);
 	if (header->is_increment)
 		upload->local.last = header->position;
