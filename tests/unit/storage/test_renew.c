@@ -345,7 +345,7 @@ static void what_was_committed_survives_a_kill(void **state)
 	(void)state;
 	assert_true(committed != MAP_FAILED);
 	feed_place_init(&place, false);
-	for (uint64_t run = 1; run <= 300; run++) {
+	for (uint64_t run = 1; run <= unit_rounds(300); run++) {
 		int status;
 
 		fflush(NULL);
