@@ -28,6 +28,8 @@ VALUES = {
     "FORMAT": ("json", "table"),
     "ROLE": ("voter", "spare"),
     "DIR": ("/a", "/b"),
+    "DURATION": ("1s", "2s"),
+    "PROGRAM": ("/bin/true", "/bin/false"),
     "KEY": ("stream", "none"),
     "@FILE": ("@" + __file__, "-"),
 }
