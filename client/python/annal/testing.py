@@ -26,9 +26,10 @@ def _installed_program(name: str) -> str | None:
     """Return the program that was installed from the same wheel as this package, if any."""
     site = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
     for distribution in importlib.metadata.distributions(name="annal", path=[site]):
-        for file in distribution.files or ():
-            if file.parts[-2:] == ("bin", name):
-                # `pip install --target` moves the programs after it has recorded their paths.
+        # `pip install --target` moves the programs after recording them, and since Python 3.12 `files` omits those.
+        for line in (distribution.read_text("RECORD") or "").splitlines():
+            file = line.rsplit(",", 2)[0].strip('"')
+            if file.split("/")[-2:] == ["bin", name]:
                 moved = shutil.which(os.path.join(site, "bin", name))
                 return moved or shutil.which(os.path.normpath(os.path.join(site, file)))
     return None
