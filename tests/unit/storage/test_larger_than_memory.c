@@ -6,6 +6,7 @@
 #include "storage/tables/read_ahead.h"
 
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 
 #define PAGE         READ_AHEAD_PAGE_BYTES
@@ -21,6 +22,16 @@ int madvise(void *addr, size_t len, int advice)
 	if (advice == MADV_WILLNEED && request_count < COUNT_OF(requests))
 		requests[request_count++] = span_of(addr, len);
 	return (int)syscall(SYS_madvise, addr, len, advice);
+}
+
+/* The process seems to be reading from the disk all the time, so that no test depends on how long ago it last did. */
+int getrusage(__rusage_who_t who, struct rusage *usage)
+{
+	static long reads;
+	int rc = (int)syscall(SYS_getrusage, who, usage);
+
+	usage->ru_inblock = ++reads;
+	return rc;
 }
 
 static bool was_requested(const uint8_t *address)
