@@ -338,6 +338,20 @@ static void settle_violations(struct grpc_call *call, struct kurrent_append *app
 		append->finished(call, append);
 }
 
+/*
+ * An earlier attempt may have stored the first event under its derived ID, even if the given ID has become free since. If the append
+ * expects a revision, that is only possible once the stream has passed it, so successful appends are spared the hash and the lookup.
+ */
+static bool needs_alias(struct grpc_call *call, const struct kurrent_append *append)
+{
+	if (append->event_count == 0 || append->ids_are_resolved ||
+	    store_level(grpc_node(call)->store) < LEVEL_REVISED)
+		return false;
+	const struct append_stream *stream = &append_streams(append)[append_events(append)->stream];
+
+	return stream->expected < 0 || stream->version > (uint64_t)stream->expected + 1;
+}
+
 static void take_violations(struct grpc_call *call, struct kurrent_append *append,
 			    const msgpack_object *violations)
 {
@@ -357,7 +371,13 @@ static void take_violations(struct grpc_call *call, struct kurrent_append *appen
 			stream->checked = KURRENT_STREAM_EXISTS;
 	}
 	append->waiting = 0;
-	settle_violations(call, append);
+	if (append->has_alias || !needs_alias(call, append)) {
+		settle_violations(call, append);
+		return;
+	}
+	for (uint32_t i = 0; i < append->stream_count; i++)
+		append_streams(append)[i].is_violated = false;
+	append_submit(call, append);
 }
 
 /* ---- the append ---- */
@@ -435,17 +455,14 @@ void append_submit(struct grpc_call *call, struct kurrent_append *append)
 	}
 	(void)buffer_reserve(&params, append->bytes.size +
 					      (append->event_count + 2) * (size_t)EVENT_KEY_BYTES);
-	/* An earlier attempt may have used the derived ID, even if the given one has become free since. */
-	bool has_alias = append->event_count > 0 && !append->ids_are_resolved &&
-			 store_level(grpc_node(call)->store) >= LEVEL_REVISED;
-
+	append->has_alias = needs_alias(call, append);
 	if (append->stream_count == 1 && append->event_count > 0) {
-		append_begin_params(append, &params, 3u + has_alias);
+		append_begin_params(append, &params, 3u + append->has_alias);
 		write_run(append, 0, &params);
 	} else {
-		write_writes_and_checks(append, has_alias, &params);
+		write_writes_and_checks(append, append->has_alias, &params);
 	}
-	if (has_alias) {
+	if (append->has_alias) {
 		uint8_t alias[UUID_BYTES];
 
 		append_derive_id(append, 0, 1, alias);

@@ -56,6 +56,7 @@ struct kurrent_append {
 	append_finished *finished;
 	uint32_t attempts, waiting;
 	bool ids_are_resolved;
+	bool has_alias; /* the last attempt named one */
 	struct append_lookup *lookup;
 	struct kurrent_metadata_write *metadata;
 	/* The outcome. WRONG_EXPECTED_VERSION is described by the streams, and any other error by `error`. */

@@ -7,7 +7,7 @@
  *   2  SHA-256 of those, the expectation, the event's index and the first ID of the append
  *
  * Stored events depend on these rules. All candidates of each event are looked up, because an earlier one becomes free when its
- * event is garbage-collected. For the same reason, the first attempt names its first event's candidate 1 as an alias. If every event is
+ * event is garbage-collected. For the same reason, an append names its first event's candidate 1 as an alias. If every event is
  * found where the client expects it, the append is a retry and succeeds. If only the first ones are, it has the wrong expected
  * version. Otherwise it is submitted with the first free candidates.
  *

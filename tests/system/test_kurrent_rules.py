@@ -294,7 +294,10 @@ class NewStoreTest(OwnNodeCase):
         self.cluster[1].restart()
         self.cluster.wait_writable()
         self.reconnect()
+        begun = self.new_stream()
+        self.written(begun, [proposed()])
         copies = [
+            (begun, [first], 0),
             (self.new_stream(), [first], "any"),
             (self.new_stream(), [first], "no_stream"),
             (self.new_stream(), [proposed(), second], "any"),
