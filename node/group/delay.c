@@ -72,6 +72,7 @@ struct group_progress group_progress_now(const struct group *group)
 struct policy_search {
 	const struct query *query;
 	uint64_t delay_ms;
+	bool may_name;
 	struct buffer *warning;
 };
 
@@ -107,20 +108,25 @@ static bool warn_if_covered(void *arg, enum retention_kind kind, struct span nam
 		return false;
 	time_text_format_duration(max_age_s * 1000, age);
 	time_text_format_duration(search->delay_ms, delay);
-	buffer_append_format(
-		search->warning,
-		"the group's query can match %s '%.*s', whose events expire after %s and so "
-		"cannot be delivered after a delay of %s; lengthen the retention, shorten the "
-		"delay or narrow the query",
-		kind == RETENTION_CATEGORY ? "category" : "stream", (int)name.size,
-		(const char *)name.data, age, delay);
+	buffer_append_format(search->warning, "the group's query can match %s%s",
+			     search->may_name ? "" : "a ",
+			     kind == RETENTION_CATEGORY ? "category" : "stream");
+	if (search->may_name)
+		buffer_append_format(search->warning, " '%.*s',", (int)name.size,
+				     (const char *)name.data);
+	buffer_append_format(search->warning,
+			     " whose events expire after %s and so cannot be delivered after a "
+			     "delay of %s; lengthen the retention, shorten the delay or narrow the "
+			     "query",
+			     age, delay);
 	return true;
 }
 
-void group_warn_of_retention(const struct group *group, struct buffer *warning)
+void group_warn_of_retention(const struct group *group, bool may_name, struct buffer *warning)
 {
 	const struct group_definition *definition = group->table->definition;
-	struct policy_search search = {&definition->query, definition->settings.delay_ms, warning};
+	struct policy_search search = {&definition->query, definition->settings.delay_ms, may_name,
+				       warning};
 
 	if (search.delay_ms > 0)
 		store_find_max_age(group->groups->node->store, search.delay_ms / 1000,

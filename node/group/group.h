@@ -254,7 +254,7 @@ int64_t group_delay_wait_ms(const struct group *group);
 /* Returns the table's progress by the cluster's clock. Its `pending_ns` also covers the events that are only in the log. */
 struct group_progress group_progress_now(const struct group *group);
 /* Writes a sentence if a retention policy deletes events of the group before they are due. */
-void group_warn_of_retention(const struct group *group, struct buffer *warning);
+void group_warn_of_retention(const struct group *group, bool may_name, struct buffer *warning);
 
 /* ---- review.c ---- */
 

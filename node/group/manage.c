@@ -234,11 +234,12 @@ static bool apply_put(struct request *request, struct group *group, struct put *
 	return true;
 }
 
-static void respond_to_put(struct request *request, struct group *group)
+static void respond_to_put(struct request *request, struct group *group, const struct put *put)
 {
 	struct buffer result = {0}, warning = {0};
 
-	group_warn_of_retention(group, &warning);
+	/* Only a client that gave the query is known to have the grant to read its streams. */
+	group_warn_of_retention(group, put->query.size > 0, &warning);
 	mp_write_map(&result, 2u + (warning.size > 0));
 	mp_put_u64(&result, "revision", group->table->definition->revision);
 	if (warning.size > 0)
@@ -278,7 +279,7 @@ static void put_here(struct request *request)
 		group_await_load(group != NULL ? group : groups_add(groups, name), request,
 				 put_here);
 	} else if (apply_put(request, group, &put)) {
-		respond_to_put(request, group);
+		respond_to_put(request, group, &put);
 	} else {
 		request_release(request);
 	}

@@ -148,6 +148,10 @@ class RetentionWarningTest(DelayCalls, OwnCase):
                 warning = self.call("group_put", query=[item], delay_ms=delay_ms, reset=True).get("warning")
                 self.assertEqual(warning is None, named is None, warning)
                 self.assertIn(named or "", warning or "")
+                # A request without a query needs no grant to read, so it learns no names.
+                warning = self.call("group_put", delay_ms=delay_ms).get("warning")
+                self.assertEqual(warning is None, named is None, warning)
+                self.assertNotRegex(warning or "", "Order|Cart")
 
 
 class ClockTest(DelayCalls, OwnCase):

@@ -149,7 +149,8 @@ def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
 
 def fire_timers(store: Client, group: str, *, timeout: float = 30.0) -> None:
     """Make all pending events of a group with a delay due now, wait until its workers have handled them, and restore
-    the delay. A worker must be running or starting. Raises AnnalError if an event is parked or time runs out."""
+    the delay. Events that are appended meanwhile may fire too. A worker must be running or starting. Raises AnnalError
+    if an event is parked or time runs out."""
     deadline, head, delay_ms = time.monotonic() + timeout, store.head(), 0
     try:
         while True:

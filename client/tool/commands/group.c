@@ -244,11 +244,8 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case KEY_DELAY:
 		/* A bare number could be meant as seconds or, as in the other options, milliseconds. */
-		if (argument[strspn(argument, "0123456789")] == '\0' && strcmp(argument, "0") != 0)
-			argp_error(state, "--delay: '%s' has no unit; add ms, s, m, h, d or w",
-				   argument);
 		arguments->delay_ms =
-			tool_duration_ms(state, "--delay", argument, 1, 0, LIMIT_GROUP_DELAY_MS);
+			tool_duration_ms(state, "--delay", argument, 0, 0, LIMIT_GROUP_DELAY_MS);
 		return 0;
 	case KEY_IF_REVISION:
 		arguments->if_revision =

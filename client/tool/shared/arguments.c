@@ -33,16 +33,19 @@ uint64_t tool_duration_ms(struct argp_state *state, const char *name, const char
 	char with_unit[32], min[32], max[32];
 	int64_t ms = 0;
 
+	if (is_bare && bare_ms == 0 && strcmp(text, "0") != 0)
+		argp_error(state, "%s: '%s' has no unit; add ms, s, m, h, d or w", name, text);
 	snprintf(with_unit, sizeof with_unit, "%s%s", text, bare_ms == 1 ? "ms" : "s");
 	if (time_text_parse_duration(is_bare ? with_unit : text, &ms) && (uint64_t)ms >= min_ms &&
 	    (uint64_t)ms <= max_ms)
 		return (uint64_t)ms;
 	time_text_format_duration(min_ms, min);
 	time_text_format_duration(max_ms, max);
-	argp_error(state,
-		   "%s: '%s' is not a duration from %s to %s (units: ms, s, m, h, d, w; a number "
-		   "without a unit means %s)",
-		   name, text, min, max, bare_ms == 1 ? "milliseconds" : "seconds");
+	argp_error(state, "%s: '%s' is not a duration from %s to %s (units: ms, s, m, h, d, w%s)",
+		   name, text, min, max,
+		   bare_ms == 0   ? ""
+		   : bare_ms == 1 ? "; a number without a unit means milliseconds"
+				  : "; a number without a unit means seconds");
 	return 0;
 }
 

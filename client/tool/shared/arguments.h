@@ -9,7 +9,7 @@ uint64_t tool_number(struct argp_state *state, const char *name, const char *tex
 		     uint64_t max);
 /*
  * Returns a duration such as 500ms, 5s or 1h30m in milliseconds. A number without a unit is multiplied by `bare_ms`, which is
- * 1 or 1000. Exits with a usage error if the duration is invalid or out of range.
+ * 1 or 1000, or 0 to require a unit. Exits with a usage error if the duration is invalid or out of range.
  */
 uint64_t tool_duration_ms(struct argp_state *state, const char *name, const char *text,
 			  uint64_t bare_ms, uint64_t min_ms, uint64_t max_ms);

@@ -153,7 +153,8 @@ export async function startNode(settings: Readonly<Record<string, string>> = {})
 
 /**
  * Make all pending events of a group with a delay due now, wait until its workers have handled them, and restore the
- * delay. A worker must be running or starting. Throws AnnalError if an event is parked or time runs out.
+ * delay. Events that are appended meanwhile may fire too. A worker must be running or starting. Throws AnnalError if an
+ * event is parked or time runs out.
  */
 export async function fireTimers(
   store: Pick<Client, "head" | "groupGet"> & { groupPut(group: string, options: { delayMs: number }): Promise<number> },
