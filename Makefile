@@ -53,6 +53,10 @@ LINK     = $(CC) -pthread $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-L%/lib) $(LDFLAGS) $(
 # Without this, make tries its built-in rules on every source, header and dependency file, which takes half a second.
 .SUFFIXES:
 
+# The recipe of a target that has parts, if PART names none of them: makes each of the parts $(1) in turn.
+EACH_PART = $(if $(PART),$(error $@ has no part $(PART); its rules.mk lists them)) \
+            for part in $(1); do $(MAKE) --no-print-directory $@ PART=$$part || exit 1; done
+
 # ---- libraft: the guard reads structures of 0.15.0. A package with a recorded checksum is linked statically ----
 # Debian 12's own copy serves for development. Later versions define a number. `make LIBRAFT=` takes the system's in any case.
 LIBRAFT := $(if $(LIBRAFT_FILE)$(LIBRAFT_URL),build/libraft,$(if $(shell grep -sL RAFT_VERSION_NUMBER \
@@ -153,8 +157,6 @@ $(UNIT_RUNS): run-unit/%: $(B)/unit/%
 .PHONY: $(UNIT_RUNS)
 
 unit: $(filter run-unit/$(LAYER)%,$(UNIT_RUNS))
-unit-programs: $(UNIT_TESTS)
-.PHONY: unit-programs
 
 # ---- what a user gets ----
 ANNALD := $(B)/annald
@@ -204,7 +206,7 @@ $(EXAMPLES): $(B)/%: $(B)/examples/%.o $(LIB_A)
 	@echo "  LINK  $@"
 	@$(LINK) -o $@ $^ $(LIBS_library)
 
-.PHONY: always all unit check check-long check-all demo bench deps deps-build deps-test asan tsan install help clean
+.PHONY: always all unit check check-long demo bench deps deps-build asan tsan install help clean
 all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 
 # ---- packages: what is missing is installed, with sudo when not root ----
@@ -219,45 +221,44 @@ PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape
                   $(shell grep -qsx 'ID=debian' $(OS_RELEASE) || echo debootstrap)
 PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev libinih-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
                   systemd libseccomp2 python3-h2 iproute2 nodejs
-deps: deps-build deps-test
 deps-build:
 	@cluster/install-packages.sh $(PACKAGES_BUILD)
 	@$(MAKE) --no-print-directory libraft
-deps-test: deps-test-packages
-	@$(MAKE) --no-print-directory test-tools
-deps-test-packages:
+# The test tools are downloaded into build/, which tests/check.sh does during the build.
+deps:
 	@cluster/install-packages.sh $(PACKAGES_BUILD) $(PACKAGES_TEST)
-	@$(MAKE) --no-print-directory libraft
-# Downloads into build/, which tests/check.sh does during the build.
-test-tools: lint-tools nginx
-	@tests/page/lint.sh tools
-nginx:
+	@$(MAKE) --no-print-directory -s libraft $(LINT_TOOLS)/.complete
 	@tests/system/fetch-nginx.sh build/nginx
-.PHONY: deps-test-packages test-tools nginx
+	@tests/page/lint.sh tools
+# Node.js from another source includes npm, and conflicts with Debian's package of that name.
+INSTALL_NPM := command -v npm >/dev/null || cluster/install-packages.sh npm
+TYPESCRIPT_PACKAGE := build/typescript/user/.complete
+$(TYPESCRIPT_PACKAGE): always
+	@$(INSTALL_NPM)
+	@tests/clients/typescript/build.sh
 
 # ---- the commands of the README ----
 demo: deps-build
 	@$(MAKE) --no-print-directory -j2 all
 	@ANNAL_BIN_DIR=$(abspath $(B)) cluster/demo.sh
 
-check: deps-test-packages
+check:
+	@cluster/install-packages.sh $(PACKAGES_BUILD) $(PACKAGES_TEST)
+	@$(MAKE) --no-print-directory libraft
 	@tests/check.sh
 
 # Longer runs of the randomized suites, the full static analysis, arm64, and the KurrentDB clients that are slow to install.
 check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory compat TESTS='long_upgrade long_clients'
-	@$(MAKE) --no-print-directory check-kurrent-java check-kurrent-rust
-	@$(MAKE) --no-print-directory lint-c TIDY_STATES=225000
+	@$(MAKE) --no-print-directory check-kurrent PART=java
+	@$(MAKE) --no-print-directory check-kurrent PART=rust
+	@$(MAKE) --no-print-directory lint TIDY_STATES=225000
 	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-arm64
 	@$(MODEL) --seeds 4 --steps 40
 	@$(MODEL) --only long_catch_up slow_collector busy_reads catch_up_under_erasures
 	@$(POINT_IN_TIME) --points 150
 	@$(MAKE) --no-print-directory sim-whole SEEDS=101-200
 	@$(MAKE) --no-print-directory faults ARGS='--short --seconds 30'
-
-# Runs every part, even after one has failed.
-check-all:
-	@status=0; for part in check check-integration check-long; do $(MAKE) $$part || status=1; done; exit $$status
 
 bench: deps-build
 	@$(MAKE) --no-print-directory -j2 all
@@ -277,11 +278,11 @@ asan:
 	$(call sanitized,unit --output-sync UNIT_SECONDS=1800 LAYER=storage UNIT_PACKED=1)
 	$(call sanitized,sim SEEDS=1-100)
 	$(call sanitized,sim-whole SEEDS=1-20)
-	$(call sanitized,system-sanitized)
+	$(call sanitized,system)
 # Without the simulator: it has one thread, nothing in it can race.
 tsan:
 	$(call sanitized,unit --output-sync UNIT_SECONDS=1800)
-	$(call sanitized,system-sanitized)
+	$(call sanitized,system)
 
 LIBDIR  ?= $(PREFIX)/lib
 UNITDIR ?= $(PREFIX)/lib/systemd/system
@@ -313,18 +314,17 @@ deb: deps-build
 # Debian 12 calls libuv's archive libuv_a.a.
 STATIC_UV = $(if $(filter /%,$(shell $(CC) -print-file-name=libuv_a.a)),-luv_a,-luv)
 INSIDE = -Wl,-Bstatic $(patsubst -luv,$(STATIC_UV),$(1)) -Wl,-Bdynamic
-TAR_IN := build/packages/linked
+TAR_IN          := build/packages/linked
+LINKED_PROGRAMS := $(TAR_IN)/annald $(TAR_IN)/annal
 $(TAR_IN)/annald: $(B)/node/main.o $(B)/version.o $(WITH_node) | $(PINNED_LIBRAFT)
 	@mkdir -p $(@D)
 	@$(LINK) -o $@ $^ $(call INSIDE,$(LIBS_node:-lraft=build/libraft/lib/libraft.a))
 $(TAR_IN)/annal: $(B)/client/tool/main.o $(B)/version.o $(WITH_client)
 	@mkdir -p $(@D)
 	@$(LINK) -o $@ $^ $(call INSIDE,$(LIBS_client)) -lm
-linked-programs: $(TAR_IN)/annald $(TAR_IN)/annal
-	@:
 tarball: deps-build
 	@cluster/install-packages.sh $(PACKAGES_OF_PACKAGES)
-	@$(MAKE) --no-print-directory linked-programs
+	@$(MAKE) --no-print-directory -s $(LINKED_PROGRAMS)
 	@cluster/packaging/tarball.sh $(VERSION) $(TAR_IN) build/packages
 wheel: tarball
 	@cluster/install-packages.sh python3
@@ -333,7 +333,7 @@ wheel: tarball
 CONTAINER_ENGINE ?= podman
 IMAGE            := localhost/annal
 image-files: deps-build
-	@$(MAKE) --no-print-directory -j2 linked-programs
+	@$(MAKE) --no-print-directory -s -j2 $(LINKED_PROGRAMS)
 	@cluster/packaging/image.sh $(TAR_IN) build/image
 image: image-files
 	@command -v $(CONTAINER_ENGINE) >/dev/null || cluster/install-packages.sh podman
@@ -342,9 +342,9 @@ image: image-files
 	@echo $(IMAGE):$(VERSION)
 # One after another, because they share the build directory.
 release:
-	@for part in deb tarball image typescript-package; do $(MAKE) --no-print-directory $$part || exit 1; done
+	@for part in deb tarball image $(TYPESCRIPT_PACKAGE); do $(MAKE) --no-print-directory $$part || exit 1; done
 	@cluster/packaging/release.sh $(VERSION) '$(CONTAINER_ENGINE)' $(IMAGE) build/dist
-.PHONY: deb linked-programs tarball wheel image-files image release
+.PHONY: deb tarball wheel image-files image release
 
 # ---- for contributors ----
 docs: $(ANNALD) $(ANNAL)
@@ -373,7 +373,7 @@ define HELP
 Test (docs/internals/testing.md lists every suite)
   make check              lint, unit and system tests: about 12 minutes
   make check-integration  packages, frameworks, web UI, ASan (ONLY=check-page)
-  make check-all          both, and the long-running suites
+  make check-long         the long-running suites
   make hunt               look for new faults with fresh seeds (MINUTES=60)
   make lint|unit|system   one part of `make check` (LAYER=raft, TESTS=test_append)
   make sim|sim-whole      simulate faults (SEEDS=1-200)

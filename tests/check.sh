@@ -25,20 +25,20 @@ fi
 fast_malloc=(env GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=1000:glibc.malloc.top_pad=16777216)
 
 # Everything that two suites need is made first, so that no two of them write the same file.
-suite tools "${run[@]}" -j2 test-tools &
+suite tools "${run[@]}" deps &
 ! command -v npm >/dev/null || suite typescript tests/clients/typescript/build.sh &
 # The tests start hundreds of interpreters, which do not write bytecode themselves.
 /usr/bin/python3 -m compileall -qq client/python/annal tests/system
 # Compiling here also keeps the compilers from competing with tests that have timeouts.
-suite build "${fast_malloc[@]}" "${run[@]}" -j2 system-programs unit-programs compat-programs
+suite build "${fast_malloc[@]}" "${run[@]}" -j2 test-programs
 wait
 
 # These suites mostly wait for nodes. The sequences take about equally long.
 suite system "${in_memory[@]}" "${run[@]}" system TESTS='--jobs 6' &
 {
 	suite clients "${in_memory[@]}" "${run[@]}" check-clients
-	suite model "${run[@]}" model-check
-	suite fail-loops "${run[@]}" fail-check
+	suite model "${run[@]}" model ARGS='--seed 1 --only jump_clock absence restart late_erasure'
+	suite fail-loops "${run[@]}" fail-loops SAMPLE=60
 } &
 {
 	suite failover "${run[@]}" failover

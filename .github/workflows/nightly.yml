@@ -16,7 +16,7 @@ jobs:
       matrix:
         include:
           - {name: hunt, targets: hunt MINUTES=120}
-          - {name: mutants, targets: sim-mutants sim-whole-mutants}
+          - {name: mutants, targets: mutants}
           - {name: tsan, targets: tsan}
           - {name: valgrind, targets: valgrind}
     name: ${{ matrix.name }}

@@ -1,5 +1,5 @@
 # check-arm64: cross-compiles every source on x86-64, and runs the unit tests and a mixed cluster under QEMU.
-#         Its parts are arm64-build, arm64-unit (LAYER=raft) and arm64-cluster.
+#         PART=build, unit (LAYER=raft) or cluster runs one part.
 ARM64       := build/arm64
 ARM64_TOOLS := $(abspath $(ARM64))/toolchain
 # QEMU's option -p would simulate larger pages, but it breaks LMDB's mapping.
@@ -16,23 +16,24 @@ $(ARM64)/.complete: tests/arm64/fetch-toolchain.sh | deps-build
 
 # The fuzzers and benchmarks are compiled but not linked. Left out are the programs that tests/compat builds with a
 # release's headers, and the benchmark that needs PostgreSQL's.
-every-source: system-programs unit-programs $(addprefix $(B)/,sim sim-whole faults/interpose.so fail/fail.so client-c) \
-              $(patsubst %.c,$(B)/%.o,$(shell find tests -name '*.c' ! -path 'tests/compat/*' ! -name store_postgres.c))
+EVERY_SOURCE = $(SYSTEM_PROGRAMS) $(UNIT_TESTS) $(addprefix $(B)/,sim sim-whole faults/interpose.so fail/fail.so client-c) \
+               $(patsubst %.c,$(B)/%.o,$(shell find tests -name '*.c' ! -path 'tests/compat/*' ! -name store_postgres.c))
 
-arm64-build: $(ARM64)/.complete
-	@$(ARM64_MAKE) every-source
-
+ifeq ($(PART),build)
+check-arm64: $(ARM64)/.complete
+	@$(ARM64_MAKE) -s $(EVERY_SOURCE:$(B)/%=$(ARM64)/$(FLAVOUR)/%)
+else ifeq ($(PART),unit)
 # Emulation is about ten times slower, so the randomized tests run a tenth of their rounds.
-arm64-unit: export UNIT_PERCENT ?= 10
-arm64-unit: $(ARM64)/.complete
+check-arm64: export UNIT_PERCENT ?= 10
+check-arm64: $(ARM64)/.complete
 	@$(ARM64_MAKE) --keep-going --output-sync unit UNIT_SECONDS=3600
-
-arm64-cluster: all $(ARM64)/.complete
+else ifeq ($(PART),cluster)
+check-arm64: all $(ARM64)/.complete
 	@$(ARM64_MAKE) all
 	@ANNAL_BIN_DIR=$(abspath $(B)) ARM64_BIN_DIR=$(abspath $(ARM64)/$(FLAVOUR)) ARM64_QEMU='$(ARM64_QEMU)' \
 	    PYTHONPATH=tests/system $(PYTHON) -B tests/arm64/test_mixed_cluster.py --verbose
-
-# One after another, because they share the build directory.
+else
 check-arm64:
-	@for part in arm64-build arm64-unit arm64-cluster; do $(MAKE) --no-print-directory $$part || exit 1; done
-.PHONY: every-source arm64-build arm64-unit arm64-cluster check-arm64
+	@+$(call EACH_PART,build unit cluster)
+endif
+.PHONY: check-arm64

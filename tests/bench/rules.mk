@@ -2,7 +2,7 @@
 
 # ---- memory under load ----
 SOAK_SECONDS := $(if $(filter command%,$(origin SECONDS)),$(SECONDS),600)
-soak: deps-test
+soak: deps
 	@cluster/install-packages.sh gnuplot-nox
 	@$(MAKE) --no-print-directory -j2 all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/soak.py --seconds $(SOAK_SECONDS) \

@@ -12,13 +12,3 @@ check-clients: all $(CLIENT_C)
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/clients/run.py $(CLIENT:%=--client %) $(CASES)
 
 .PHONY: check-clients
-
-# check-typescript-package: the TypeScript package in projects outside the checkout, with zod, SQLite and PostgreSQL.
-INTEGRATION_SUITES += check-typescript-package
-check-typescript-package: all deps-npm
-	@tests/integration/unpack-server.sh postgresql
-	@tests/clients/typescript/build.sh
-	@ANNAL_BIN_DIR=$(abspath $(B)) NODE_PATH=$(abspath build/typescript/user/node_modules) \
-	    $(PYTHON) tests/clients/typescript/integration/run.py
-
-.PHONY: check-typescript-package

@@ -19,13 +19,13 @@ cov: export UNIT_PERCENT ?= 25
 # among what they tell their users, which tests read.
 cov: export GCOV_ERROR_FILE := $(abspath $(COV_BUILD))/counters.log
 # What ran before does not count, nor what was built of other sources: gcovr fails when they differ.
-cov: deps-test
+cov: deps
 	@cluster/install-packages.sh gcovr
 	@rm -rf $(COV_BUILD)
 	@$(COV_MAKE) unit
 	@$(COV_MAKE) sim SEEDS=$(COV_SEEDS)
 	@for rows in $(COV_ROWS); do $(COV_BUILD)/sim --seeds 1-2 --rows $$rows --expect-violation >/dev/null 2>&1 || true; done
-	@$(COV_MAKE) fail-check FAIL_SAMPLE=$(COV_FAILS) FAIL_CHECK='$(FAIL_CHECK),member'
+	@$(COV_MAKE) fail-loops SAMPLE=$(COV_FAILS) FAIL_CHECK='$(FAIL_CHECK),member'
 	@$(COV_MAKE) system TESTS='$(COV_SYSTEM)'
 	@$(PYTHON) tests/coverage/report.py $(COV_BUILD)
 

@@ -1,6 +1,6 @@
 /*
  * Planted defects, to see that the simulators find them (README.md). No source that is built for use has any:
- * `make sim-mutants` and `make sim-whole-mutants` plant all of them into copies, and switch on one at a time.
+ * `make mutants` plants all of them into copies, and switches on one at a time.
  */
 #ifndef TESTS_DEFECTS_H
 #define TESTS_DEFECTS_H

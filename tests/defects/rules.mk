@@ -2,7 +2,6 @@
 # in them stand for the sources that they change. DEFECTS is the folder of these copies, and set in that build only.
 DEFECTS_BUILD := $(B)/defects
 DEFECTS       ?=
-DEFECTS_FOUND := tests/defects/defects.py find
 # For each defect: runs of the simulator of raft (two to a seed), seeds of whole nodes.
 MUTANT_RUNS       ?= 200
 WHOLE_MUTANT_RUNS ?= 400
@@ -14,15 +13,16 @@ $(patsubst $(DEFECTS)/%.c,$(B)/%.o,$(shell find $(DEFECTS) -name '*.c')): $(B)/%
 	@$(COMPILE) -Wno-misleading-indentation -MMD -MP -c $< -o $@
 endif
 
-define build_with_defects
-@tests/defects/defects.py plant $(DEFECTS_BUILD)/sources
-@$(MAKE) --no-print-directory -j2 B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/$(1)
-endef
-.PHONY: sim-mutants sim-whole-mutants
-sim-mutants:
-	$(call build_with_defects,sim)
-	@$(DEFECTS_FOUND) sim $(DEFECTS_BUILD)/sim --rows tests/sim/regressions --runs $(MUTANT_RUNS) \
-	    --seeds 10001-$$((10000 + $(MUTANT_RUNS) / 2)) $(ARGS)
-sim-whole-mutants:
-	$(call build_with_defects,sim-whole)
-	@$(DEFECTS_FOUND) sim-whole $(DEFECTS_BUILD)/sim-whole --seeds 1-$(WHOLE_MUTANT_RUNS) $(ARGS)
+MUTANT_OPTIONS_sim       = --rows tests/sim/regressions --runs $(MUTANT_RUNS) --seeds 10001-$$((10000 + $(MUTANT_RUNS) / 2))
+MUTANT_OPTIONS_sim-whole = --seeds 1-$(WHOLE_MUTANT_RUNS)
+
+# PART=sim or PART=sim-whole runs one simulator's mutants.
+mutants:
+ifdef MUTANT_OPTIONS_$(PART)
+	@tests/defects/defects.py plant $(DEFECTS_BUILD)/sources
+	@$(MAKE) --no-print-directory -j2 B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/$(PART)
+	@tests/defects/defects.py find $(PART) $(DEFECTS_BUILD)/$(PART) $(MUTANT_OPTIONS_$(PART)) $(ARGS)
+else
+	@+$(call EACH_PART,sim sim-whole)
+endif
+.PHONY: mutants

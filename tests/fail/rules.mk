@@ -1,6 +1,6 @@
 # fail-loops: the n-th allocation, the n-th system call fails, for each n until none is struck; a table.
 #             ARGS='--work node --kinds open,rename', ARGS='--only node:open:EMFILE:27'
-# fail-check: a sample of them, from a fixed seed. ARGS='--seed 7' takes another sample.
+#             SAMPLE=60 runs a sample from a fixed seed; ARGS='--seed 7' takes another sample.
 FAIL_LIBRARY := $(B)/fail/fail.so
 FAIL_SOURCES := $(wildcard tests/fail/fail*.c)
 
@@ -16,13 +16,9 @@ $(B)/store_work: $(B)/tests/fail/store_work.o $(WITH_storage)
 	@echo "  LINK  $@"
 	@$(LINK) -o $@ $^ $(LIBS_storage)
 
-FAIL_SAMPLE ?= 60
-FAIL_CHECK  := first-start,node,store,libannal,append,export,import,restore,recover,verify,verify-file,backup
+FAIL_CHECK := first-start,node,store,libannal,append,export,import,restore,recover,verify,verify-file,backup
 fail-loops: all $(FAIL_LIBRARY) $(B)/store_work
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/fail/run --library $(abspath $(FAIL_LIBRARY)) $(ARGS)
-
-fail-check: all $(FAIL_LIBRARY) $(B)/store_work
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/fail/run --library $(abspath $(FAIL_LIBRARY)) \
-	    --work $(FAIL_CHECK) --sample $(FAIL_SAMPLE) --seed 1 $(ARGS)
+	    $(if $(SAMPLE),--work $(FAIL_CHECK) --sample $(SAMPLE) --seed 1) $(ARGS)
 
-.PHONY: fail-loops fail-check
+.PHONY: fail-loops

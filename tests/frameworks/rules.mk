@@ -1,7 +1,7 @@
-# check-frameworks: the framework adapters and the PostgreSQL import. The packages in requirements.txt are installed
-#         into build/frameworks. FRAMEWORK=emmett runs one part; TESTS='Applications' runs tests of eventsourcing.
-# check-moving: only the PostgreSQL import and export.     TESTS='test_postgres.Page test_postgres_history.Source'
-INTEGRATION_SUITES  += check-eventsourcing check-emmett check-moving
+# check-frameworks: the clients with other projects' packages. Those in requirements.txt are installed into build/frameworks.
+#         PART=emmett runs one of the parts; PART=eventsourcing TESTS=Applications selects tests of a part.
+FRAMEWORK_PARTS     := eventsourcing emmett postgres python typescript
+INTEGRATION_SUITES  += $(FRAMEWORK_PARTS:%=check-frameworks.%)
 INTEGRATION_SERVERS += postgresql pgbouncer
 INTEGRATION_SETUP   += $(FRAMEWORKS)/.complete
 FRAMEWORKS := build/frameworks
@@ -12,19 +12,31 @@ $(FRAMEWORKS)/.complete: tests/frameworks/requirements.txt
 	    { echo "check-frameworks: the installation failed; it needs a network and the package python3-venv" >&2; exit 1; }
 	@touch $@
 
-check-frameworks: $(addprefix check-,$(or $(FRAMEWORK),eventsourcing $(if $(TESTS),,moving emmett)))
-
-check-eventsourcing: all $(FRAMEWORKS)/.complete
+ifeq ($(PART),eventsourcing)
+check-frameworks: all $(FRAMEWORKS)/.complete
 	@$(FRAMEWORKS)/bin/mypy --strict $(PYTHON_ADAPTERS)
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(FRAMEWORKS)/bin/python tests/frameworks/test_eventsourcing.py $(TESTS)
-
-check-emmett: all deps-npm
+else ifeq ($(PART),emmett)
+check-frameworks: all
+	@$(INSTALL_NPM)
 	@tests/frameworks/emmett/build.sh
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/frameworks/test_emmett.py $(TESTS)
-
-check-moving: all $(FRAMEWORKS)/.complete
+else ifeq ($(PART),postgres)
+check-frameworks: all $(FRAMEWORKS)/.complete
 	@tests/integration/unpack-server.sh postgresql pgbouncer
 	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/frameworks $(FRAMEWORKS)/bin/python -m unittest --verbose \
 	    $(or $(TESTS),test_postgres test_postgres_history)
-
-.PHONY: check-frameworks check-eventsourcing check-emmett check-moving
+else ifeq ($(PART),python)
+check-frameworks: all $(FRAMEWORKS)/.complete
+	@tests/integration/unpack-server.sh postgresql
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(FRAMEWORKS)/bin/python tests/frameworks/test_python_extras.py $(TESTS)
+else ifeq ($(PART),typescript)
+check-frameworks: all $(TYPESCRIPT_PACKAGE)
+	@tests/integration/unpack-server.sh postgresql
+	@ANNAL_BIN_DIR=$(abspath $(B)) NODE_PATH=$(abspath build/typescript/user/node_modules) \
+	    $(PYTHON) tests/clients/typescript/integration/run.py
+else
+check-frameworks:
+	@+$(call EACH_PART,$(FRAMEWORK_PARTS))
+endif
+.PHONY: check-frameworks

@@ -42,7 +42,7 @@ class Server:
                 return max(found)
         if found := shutil.which(name):
             return found
-        raise FileNotFoundError(f"{name} was not found: run `make deps-integration`")
+        raise FileNotFoundError(f"{name} was not found: run `make check-frameworks`")
 
     def _run(self, *command):
         done = subprocess.run(

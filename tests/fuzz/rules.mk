@@ -3,10 +3,11 @@
 # clang in a folder of its own.
 #
 #   make fuzz            run each target for FUZZ_SECONDS, FUZZ_JOBS at a time (default: one for each processor),
-#                        then a table; FUZZ='fuzz_<what> …' picks some. FUZZ_MODE=replay runs only the seeds, and
-#                        FUZZ_MODE=minimise makes seeds of the grown inputs that reach new code
-#   make fuzz-seeds      write the seeds that are made by a script (tests/fuzz/make_*_corpus.py), and pack plain files
-#   make fuzz-afl        build the targets for AFL++ instead, with FUZZ_AFL_CC; their seeds are in $(B)/afl/seeds/
+#                        then a table; FUZZ='fuzz_<what> …' picks some
+#   FUZZ_MODE=replay     run only the seeds
+#   FUZZ_MODE=minimise   make seeds of the grown inputs that reach new code
+#   FUZZ_MODE=seeds      write the seeds that are made by a script (tests/fuzz/make_*_corpus.py), and pack plain files
+#   FUZZ_MODE=afl        build the targets for AFL++, with FUZZ_AFL_CC; their seeds are in $(B)/afl/seeds/
 #
 # What breaks a target is left in $(FUZZ_BUILD)/found/; put it into that folder of plain files once it is mended.
 
@@ -21,7 +22,8 @@ FUZZ_MAKE        = $(MAKE) --no-print-directory FLAVOUR=fuzz CC=$(FUZZ_CC) B=$(F
 
 FUZZ_SOURCES := $(wildcard tests/fuzz/*/fuzz_*.c)
 FUZZ_CHOSEN  := $(foreach source,$(FUZZ_SOURCES),$(if $(filter $(FUZZ),$(notdir $(source:.c=))),$(source)))
-FUZZ_TARGETS := $(patsubst tests/fuzz/%.c,$(B)/fuzz/%,$(FUZZ_CHOSEN))
+# The chosen programs in the build directory $(1).
+FUZZERS = $(or $(FUZZ_CHOSEN:tests/fuzz/%.c=$(1)/fuzz/%),$(error no fuzz target is called $(FUZZ)))
 
 # No target calls the CLI's commands or benchmarks, so they are not compiled.
 $(B)/fuzz/client.a: $(filter-out $(B)/client/tool/commands/% $(B)/client/tool/bench/%,$(OBJECTS_client))
@@ -37,30 +39,22 @@ $$(B)/fuzz/$(1)/%: $$(B)/tests/fuzz/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1):$$(B)/clie
 endef
 $(foreach module,$(MODULES),$(eval $(call fuzz_link_rules,$(module))))
 
-# The two below run inside the recursive make, where B is the fuzzing folder.
-FUZZ_RUN = @test -n "$^" || { echo "no fuzz target is called $(FUZZ)" >&2; exit 1; }; \
-	$(PYTHON) tests/fuzz/run.py --build $(B) --jobs $(FUZZ_JOBS)
-
-fuzz-run: $(FUZZ_TARGETS)
-	$(FUZZ_RUN) $(if $(filter minimise,$(FUZZ_MODE)),--minimise $(FUZZ_SEED_BYTES),--seconds $(FUZZ_SECONDS)) $^
-
-fuzz-run-seeds: $(FUZZ_TARGETS)
-	$(FUZZ_RUN) --seeds-only $^
-
-fuzz-build: $(FUZZ_TARGETS)
+FUZZ_RUN = $(PYTHON) tests/fuzz/run.py --build $(1) --jobs $(FUZZ_JOBS) $(2) $(FUZZERS)
 
 # The replay shares its objects with asan-short. They lack the coverage instrumentation, which only the search for new
 # inputs uses.
 fuzz:
-	@+$(if $(filter replay,$(FUZZ_MODE)),$(SANITIZED_MAKE) fuzz-run-seeds,$(FUZZ_MAKE) fuzz-run)
-
-fuzz-afl:
-	@+$(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_AFL_CC) B=$(B)/afl fuzz-build
-	@tests/fuzz/seeds.py unpack $(B)/afl/seeds
-
-fuzz-seeds:
+ifeq ($(FUZZ_MODE),replay)
+	@+$(call make_sanitized,$(call FUZZERS,$(SANITIZED_BUILD)))
+	@$(call FUZZ_RUN,$(SANITIZED_BUILD),--seeds-only)
+else ifeq ($(FUZZ_MODE),seeds)
 	@for script in tests/fuzz/make_*_corpus.py; do $(PYTHON) $$script || exit 1; done
 	@tests/fuzz/seeds.py pack
-
-.PHONY: fuzz fuzz-afl fuzz-seeds fuzz-build
-.PHONY: fuzz-run fuzz-run-seeds
+else ifeq ($(FUZZ_MODE),afl)
+	@+$(MAKE) --no-print-directory -s FLAVOUR=asan CC=$(FUZZ_AFL_CC) B=$(B)/afl $(call FUZZERS,$(B)/afl)
+	@tests/fuzz/seeds.py unpack $(B)/afl/seeds
+else
+	@+$(FUZZ_MAKE) -s $(call FUZZERS,$(FUZZ_BUILD))
+	@$(call FUZZ_RUN,$(FUZZ_BUILD),$(if $(filter minimise,$(FUZZ_MODE)),--minimise $(FUZZ_SEED_BYTES),--seconds $(FUZZ_SECONDS)))
+endif
+.PHONY: fuzz

@@ -50,7 +50,7 @@ SUITES = [
     Suite("group-workers", 2, "check-clients CASES=\"--seed {seed} 'group workers under'\""),
     Suite("failover", 2, "failover ARGS='--seed {seed}'"),
     Suite("point-in-time", 2, "point-in-time ARGS='--seed {seed}'"),
-    Suite("fail-loops", 2, "fail-check ARGS='--seed {seed}'"),
+    Suite("fail-loops", 2, "fail-loops SAMPLE=60 ARGS='--seed {seed}'"),
     Suite("openapi", 2, "check-openapi SEED={seed}"),
 ]
 

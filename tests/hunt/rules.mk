@@ -1,11 +1,9 @@
 # hunt: every randomized suite on fresh seeds.     MINUTES=60     ARGS='--only sim-whole model'
 # Everything is built first, so that trials that run side by side do not write the same file.
-hunt: deps-test
-	@$(MAKE) --no-print-directory -j2 hunt-programs
+hunt: deps
+	@$(MAKE) --no-print-directory -s -j2 $(SYSTEM_PROGRAMS) $(SIM) $(SIM_WHOLE) $(FAIL_LIBRARY) $(B)/store_work $(OPENAPI_TOOLS)/.complete
+	@+$(call make_sanitized,all)
+	@+$(FUZZ_MAKE) -s -j2 $(call FUZZERS,$(FUZZ_BUILD))
 	@MAKEFLAGS= $(PYTHON) tests/hunt/hunt.py --minutes $(or $(MINUTES),10) $(ARGS)
 
-hunt-programs: system-programs $(B)/sim $(B)/sim-whole $(B)/fail/fail.so $(B)/store_work build/openapi/.complete
-	@+$(SANITIZED_MAKE) all
-	@+$(FUZZ_MAKE) fuzz-build
-
-.PHONY: hunt hunt-programs
+.PHONY: hunt

@@ -1,19 +1,22 @@
 # check-integration: the suites that need a package installation, a server of another project, a browser or a second build.
-#         ONLY='check-page check-emmett' runs only these.
+#         ONLY='check-page check-kurrent.go' runs only these.
 #
 # To add a suite, write a make target for it and extend these variables in its own rules.mk:
-#   INTEGRATION_SUITES    the targets to run; several run at the same time
+#   INTEGRATION_SUITES    the targets to run, or TARGET.PART for `make TARGET PART=PART`; several run at the same time
 #   INTEGRATION_PACKAGES  Debian packages to install first
 #   INTEGRATION_SERVERS   Debian packages to unpack into build/servers, because installing them would start a service
 #   INTEGRATION_SETUP     targets that several suites need; they are made before any suite starts
 # A suite must fail if something that it needs is missing. A skipped test counts as a failure.
 
 INTEGRATION_SUITES += asan-short
-INTEGRATION_SETUP  += all typescript-package
+INTEGRATION_SETUP  += all $(TYPESCRIPT_PACKAGE)
 # These take longest, so they start first.
-INTEGRATION_FIRST  := asan-short check-page check-packages check-openapi check-moving check-entry-points
+INTEGRATION_FIRST  := asan-short check-page check-packages check-openapi check-frameworks.postgres check-entry-points
 
-check-integration: deps-integration
+check-integration: deps
+	@$(INSTALL_NPM)
+	@cluster/install-packages.sh $(INTEGRATION_PACKAGES)
+	@tests/integration/unpack-server.sh $(INTEGRATION_SERVERS)
 	@tests/integration/run.sh '$(INTEGRATION_SETUP)' \
 	    $(or $(ONLY),$(INTEGRATION_FIRST) $(filter-out $(INTEGRATION_FIRST),$(INTEGRATION_SUITES)))
 
@@ -25,23 +28,11 @@ ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_er
 SANITIZED_BUILD := build/asan-clang
 SANITIZED_MAKE = $(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_CC) B=$(SANITIZED_BUILD) CFLAGS='$(CFLAGS) -gline-tables-only'
 # Suites that run at the same time share this build, so they take turns making it.
-sanitized-programs:
-	@mkdir -p build
-	@+flock $(SANITIZED_BUILD).lock nice -n 5 $(SANITIZED_MAKE) -j2 all
+make_sanitized = mkdir -p build && flock $(SANITIZED_BUILD).lock nice -n 5 $(SANITIZED_MAKE) -s -j2 $(1)
 
-asan-short: sanitized-programs
-	@+flock $(SANITIZED_BUILD).lock nice -n 5 $(SANITIZED_MAKE) -j2 fuzz-build
-	@+$(SANITIZED_MAKE) -k fuzz-run-seeds system-sanitized SANITIZED_TESTS='$(ASAN_SHORT_TESTS)'
+asan-short:
+	@+$(call make_sanitized,$(SYSTEM_PROGRAMS:$(B)/%=$(SANITIZED_BUILD)/%))
+	@+$(MAKE) --no-print-directory fuzz FUZZ_MODE=replay; replayed=$$?; \
+	    $(SANITIZED_MAKE) system TESTS='$(ASAN_SHORT_TESTS)' && exit $$replayed
 
-typescript-package: deps-npm
-	@tests/clients/typescript/build.sh
-
-deps-integration: deps-test deps-npm
-	@cluster/install-packages.sh $(INTEGRATION_PACKAGES)
-	@tests/integration/unpack-server.sh $(INTEGRATION_SERVERS)
-
-# Node.js from another source includes npm, and conflicts with Debian's package of that name.
-deps-npm:
-	@command -v npm >/dev/null || cluster/install-packages.sh npm
-
-.PHONY: check-integration sanitized-programs asan-short typescript-package deps-integration deps-npm
+.PHONY: check-integration asan-short

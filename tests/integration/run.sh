@@ -7,9 +7,10 @@ set -u -o pipefail
 cd "$(dirname "$0")/../.." || exit 1
 JOBS=${JOBS:-3} # the suites wait about as much as they compute
 
-# run.sh --suite TARGET: makes the target, and fails if unittest or `node --test` reports a skipped test in its log.
+# run.sh --suite TARGET[.PART]: makes the target, and fails if unittest or `node --test` reports a skipped test in its log.
 if [ "$1" = --suite ]; then
-	make --no-print-directory "$2" || exit
+	IFS=. read -r target part <<<"$2"
+	make --no-print-directory "$target" ${part:+"PART=$part"} || exit
 	grep -qE '^OK \(.*skipped=|^(#|ℹ) skipped [1-9]' "build/integration/$2.log" || exit 0
 	echo "ERROR: tests were skipped, which integration suites must not do"
 	exit 1

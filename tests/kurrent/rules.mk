@@ -1,9 +1,12 @@
-# KurrentDB's official clients against annal. They are installed into build/kurrent.
-#         TESTS=TestDeleteSuite, TESTS=test_python.Streams or TESTS=Failover selects tests of these targets.
-# The Java and Rust clients are slow to install, so they are a part of check-long.
-INTEGRATION_SUITES   += check-kurrent-go check-kurrent-python check-kurrent-node
+# check-kurrent: KurrentDB's official clients against annal. They are installed into build/kurrent.
+#         PART=go runs one of the parts; TESTS=TestDeleteSuite, TESTS=test_python.Streams or TESTS=Failover selects its tests.
+#         PART=proxies uses HAProxy and nginx, and Traefik if TRAEFIK names its program.
+#         The clients of PART=java and PART=rust are slow to install, so only check-long runs them.
+KURRENT_PARTS        := go python node proxies
+INTEGRATION_SUITES   += $(KURRENT_PARTS:%=check-kurrent.%)
+INTEGRATION_SERVERS  += haproxy
 INTEGRATION_PACKAGES += $(if $(shell command -v go),,golang-go)
-INTEGRATION_SETUP    += $(INTERPOSE)
+INTEGRATION_SETUP    += $(INTERPOSE) $(KURRENT_CLIENTS)/python/.complete
 KURRENT_CLIENTS ?= build/kurrent
 KURRENT_RUN      = ANNAL_BIN_DIR=$(abspath $(B)) KURRENT_CLIENTS=$(abspath $(KURRENT_CLIENTS))
 
@@ -17,7 +20,8 @@ build/kurrent/python/.complete: tests/kurrent/requirements.txt
 	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile --requirement $<
 	@touch $@
 
-build/kurrent/node/.complete: tests/kurrent/node/package.json | deps-npm
+build/kurrent/node/.complete: tests/kurrent/node/package.json
+	@$(INSTALL_NPM)
 	@echo "  FETCH the packages of $< into $(@D)"
 	@rm -rf $(@D) && mkdir -p $(@D) && cp $< $(@D)
 	@cd $(@D) && npm install --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error --no-package-lock
@@ -34,26 +38,32 @@ build/kurrent/java/.complete: tests/kurrent/java/pom.xml
 build/kurrent/rust/.complete: tests/kurrent/rust/Cargo.toml tests/kurrent/rust/Cargo.lock
 	@echo "  BUILD KurrentDB's Rust client into $(@D)"
 	@cargo --version 2>/dev/null | awk -F '[ .]' '$$3 >= 89 { found = 1 } END { exit !found }' || \
-	    { echo "check-kurrent-rust requires Rust 1.89 or later; install it with rustup" >&2; exit 1; }
+	    { echo "the Rust client requires Rust 1.89 or later; install it with rustup" >&2; exit 1; }
 	@cargo test --no-run --locked --manifest-path $< --target-dir $(@D)
 	@touch $@
 
-check-kurrent-go: all $(KURRENT_CLIENTS)/go-suite
+KURRENT_UNITTEST = $(KURRENT_CLIENTS)/python/bin/python -m unittest --verbose
+
+ifeq ($(PART),go)
+check-kurrent: all $(KURRENT_CLIENTS)/go-suite
 	@$(KURRENT_RUN) $(PYTHON) tests/kurrent/go_suite.py $(TESTS)
 	@$(if $(TESTS),,$(KURRENT_RUN) $(PYTHON) tests/kurrent/test_go.py)
-
-check-kurrent-python: all $(INTERPOSE) $(KURRENT_CLIENTS)/python/.complete
-	@$(KURRENT_RUN) PYTHONPATH=tests/kurrent $(KURRENT_CLIENTS)/python/bin/python -m unittest --verbose \
-	    $(or $(TESTS),test_python test_leader_faults)
-
-check-kurrent-node: all $(KURRENT_CLIENTS)/node/.complete
+else ifeq ($(PART),python)
+check-kurrent: all $(INTERPOSE) $(KURRENT_CLIENTS)/python/.complete
+	@$(KURRENT_RUN) PYTHONPATH=tests/kurrent $(KURRENT_UNITTEST) $(or $(TESTS),test_python test_leader_faults)
+else ifeq ($(PART),proxies)
+check-kurrent: all $(KURRENT_CLIENTS)/python/.complete
+	@tests/system/fetch-nginx.sh build/nginx
+	@tests/integration/unpack-server.sh haproxy
+	@$(KURRENT_RUN) PYTHONPATH=tests/kurrent:tests/subscriptions $(KURRENT_UNITTEST) $(or $(TESTS),test_proxies)
+else ifeq ($(PART),node)
+check-kurrent: all $(KURRENT_CLIENTS)/node/.complete
 	@$(KURRENT_RUN) $(PYTHON) tests/kurrent/test_node.py --verbose $(TESTS)
-
-check-kurrent-java: all $(KURRENT_CLIENTS)/java/.complete
-	@$(KURRENT_RUN) $(PYTHON) tests/kurrent/test_compiled.py --verbose $(or $(TESTS),Java)
-
-check-kurrent-rust: all $(KURRENT_CLIENTS)/rust/.complete
-	@$(KURRENT_RUN) $(PYTHON) tests/kurrent/test_compiled.py --verbose $(or $(TESTS),Rust)
-
-
-.PHONY: check-kurrent-go check-kurrent-python check-kurrent-node check-kurrent-java check-kurrent-rust
+else ifneq ($(filter java rust,$(PART)),)
+check-kurrent: all $(KURRENT_CLIENTS)/$(PART)/.complete
+	@$(KURRENT_RUN) $(PYTHON) tests/kurrent/test_compiled.py --verbose $(or $(TESTS),$(if $(filter java,$(PART)),Java,Rust))
+else
+check-kurrent:
+	@+$(call EACH_PART,$(KURRENT_PARTS))
+endif
+.PHONY: check-kurrent

@@ -186,7 +186,7 @@ def check_format(root, source):
     if not source.is_c():
         return
     if not os.path.exists(CLANG_FORMAT):
-        yield 1, "format", "clang-format is missing: make lint-tools"
+        yield 1, "format", "clang-format is missing: make deps"
         return
     done = subprocess.run(
         [CLANG_FORMAT, "--dry-run", "-Werror", source.path],

@@ -1,5 +1,5 @@
 # lint: what is wrong, by file and line.   format: rewrite what clang-format would write otherwise.
-# lint-c: clang-tidy alone.   TIDY_SOURCES=FILE checks one file.
+# clang-tidy takes most of the time: TIDY_SOURCES=FILE limits it to one file.
 # Tools that find other things in each version are installed into build/lint-tools, in the versions of requirements.txt.
 PYTHON     ?= /usr/bin/python3
 LINT_TOOLS := build/lint-tools
@@ -16,8 +16,6 @@ $(LINT_TOOLS)/.complete: tests/lint/requirements.txt
 	@{ $(PYTHON) -m venv $(LINT_TOOLS) && $(LINT_TOOLS)/bin/pip install --quiet --no-compile --requirement $<; } || \
 	    { echo "lint: they could not be installed: is there a network, and the package python3-venv?" >&2; exit 1; }
 	@touch $@
-lint-tools: $(LINT_TOOLS)/.complete
-	@:
 
 TIDY_SOURCES = $(filter-out $(shell grep -v '^\#' tests/lint/untidied.txt), \
                $(wildcard $(shell git ls-files --cached --others --exclude-standard -- '*.c' 2>/dev/null)))
@@ -28,12 +26,7 @@ TIDY_STATES ?= 20000
 # The binary itself: the launcher in bin/ starts a Python interpreter for every file.
 CLANG_TIDY = $$(echo $(LINT_TOOLS)/lib/python*/site-packages/clang_tidy/data/bin/clang-tidy)
 
-lint-c: lint-tools $(LIBRAFT_READY) $(KURRENT_SCHEMA)
-	@printf '%s\n' $(TIDY_SOURCES) | xargs -r -P 2 -I FILE $(CLANG_TIDY) --quiet FILE -- \
-	    -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
-	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) $(NANOPB_INCLUDE) -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
-
-lint: lint-tools
+lint: $(LINT_TOOLS)/.complete $(LIBRAFT_READY) $(KURRENT_SCHEMA)
 	@$(PYTHON) tests/lint/test_lint.py --quiet
 	@$(PYTHON) tests/lint/lint.py
 	@$(PYTHON) tests/lint/test_api_lint.py --quiet
@@ -46,12 +39,14 @@ lint: lint-tools
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/mypy --strict $(filter-out $(PYTHON_ADAPTERS),$(PYTHON_SOURCES)))
 	@$(BIOME) check
 	@tests/page/lint.sh check
-	@$(MAKE) --no-print-directory lint-c
+	@printf '%s\n' $(TIDY_SOURCES) | xargs -r -P 2 -I FILE $(CLANG_TIDY) --quiet FILE -- \
+	    -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
+	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) $(NANOPB_INCLUDE) -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
 
-format: lint-tools
+format: $(LINT_TOOLS)/.complete
 	@git ls-files -z -- '*.c' '*.h' | xargs -0 -r $(LINT_TOOLS)/bin/clang-format -i
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/ruff format --quiet $(PYTHON_SOURCES))
 	@$(BIOME) check --write
 	@tests/page/lint.sh check --write
 
-.PHONY: lint lint-c lint-tools format
+.PHONY: lint format

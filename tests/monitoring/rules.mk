@@ -2,7 +2,8 @@
 INTEGRATION_SUITES  += monitoring
 INTEGRATION_SERVERS += prometheus
 
-monitoring: all deps-npm
+monitoring: all
+	@$(INSTALL_NPM)
 	@tests/integration/unpack-server.sh prometheus
 	@tests/monitoring/dashboard.sh
 	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system $(PYTHON) tests/monitoring/test_prometheus.py $(TESTS)

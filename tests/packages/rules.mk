@@ -35,7 +35,7 @@ check-entry-points: all $(CONTAINER_TOOLS)/.complete build/kurrent/python/.compl
 PODMAN_PACKAGES := podman docker-compose runc netavark catatonit iptables nftables iproute2 python3-yaml
 INTEGRATION_SUITES   += check-containers
 INTEGRATION_PACKAGES += $(PODMAN_PACKAGES)
-INTEGRATION_SETUP    += linked-programs
+INTEGRATION_SETUP    += $(LINKED_PROGRAMS)
 AS_ROOT          = $$([ "$$(id -u)" = 0 ] || echo sudo)
 IN_PODMAN        = $(AS_ROOT) env ANNAL_BIN_DIR=$(abspath $(B)) /usr/bin/python3 -B
 

@@ -8,9 +8,8 @@ $(READ_MODEL_DRIVERS)/.complete: tests/read_models/rules.mk
 	@mkdir -p $(@D) && npm install --prefix $(@D) --no-audit --no-fund --loglevel=error pg@8.16.3 libsql@0.5.22 >&2
 	@touch $@
 
-check-read-models: all deps-npm build/frameworks/.complete $(READ_MODEL_DRIVERS)/.complete
+check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_MODEL_DRIVERS)/.complete
 	@tests/integration/unpack-server.sh postgresql
-	@tests/clients/typescript/build.sh
 	@ANNAL_BIN_DIR=$(abspath $(B)) \
 	    NODE_PATH=$(abspath build/typescript/user/node_modules):$(abspath $(READ_MODEL_DRIVERS)/node_modules) \
 	    build/frameworks/bin/python tests/read_models/faults.py $(ARGS)

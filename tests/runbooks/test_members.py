@@ -52,7 +52,7 @@ class MembersTest(RunbookCase):
         "deployment.md#Compact the database",
     )
     def test_upgrade_and_compact(self, hold, restart, reload, compact):
-        """A cluster held at the page's level stands in for the old release, which check-rollback runs."""
+        """A cluster held at the page's level stands in for the old release, which compat's rollback test runs."""
         page = (ROOT / "docs" / "operations" / "upgrades.md").read_text("utf-8")
         section, name, level = re.search(r"```ini\s+\[(\w+)\]\s+(\S+) = (\d+)", page).groups()
         self.start_all(lambda host: self.configure(host, section, {name: level}))

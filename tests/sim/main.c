@@ -220,7 +220,7 @@ static const struct argp_option options[] = {
 	{"expect-violation", KEY_EXPECT, NULL, 0, "end at the first seed that fails, and succeed",
 	 0},
 	{"defect", KEY_DEFECT, "NAME", 0,
-	 "switch this planted defect on (a build of its own: make sim-mutants)", 0},
+	 "switch this planted defect on (a build of its own: make mutants)", 0},
 	{NULL, 0, NULL, 0, "The form of a seed:", 1},
 	{"seconds", 't', "SECONDS", 0, "virtual time under faults, of each seed (20)", 1},
 	{"faults", KEY_FAULTS, "KIND,...", 0, "only these kinds, by their names; none (all)", 1},

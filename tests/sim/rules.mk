@@ -13,11 +13,6 @@ $(SIM): $(SIM_OBJECTS) $(B)/tests/defects/defects.o $(B)/node/catch_up/pull_page
 sim: $(SIM)
 	@$(SIM) $(if $(filter file,$(origin SEEDS)),--count 1000,--seeds $(SEEDS)) $(if $(SIM_SECONDS),--for $(SIM_SECONDS)) $(ARGS)
 
-# The share of `make check`: seeds that must pass, and seeds that must fail without the guard.
-sim-check: $(SIM)
-	@tests/sim/check.sh raft $(SIM)
-
-# Seeds for each row of the guard, after a change that gives runs another course: tests/sim/regressions.
-.PHONY: sim-rows
-sim-rows: $(SIM)
-	@tests/sim/rows.sh $(SIM)
+# The share of `make check`: seeds that must pass, and seeds that must fail without the guard. Both simulators run at once.
+sim-check: $(SIM) $(B)/sim-whole
+	@tests/sim/check.sh raft $(SIM) & tests/sim/check.sh whole $(SIM_WHOLE); whole=$$?; wait $$! && exit $$whole

@@ -61,7 +61,7 @@ tls:
 
 def find(name):
     program = shutil.which(name, path=SEARCH_PATH)
-    assert program, f"{name} is missing: run make check-grpc-proxies"
+    assert program, f"{name} is missing: run make check-kurrent PART=proxies"
     return program
 
 

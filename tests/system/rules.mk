@@ -17,23 +17,28 @@ $(FULL_DISK): $(B)/tests/system/mutant/full_disk.o
 	@echo "  LINK  $@"
 	@$(LINK) -shared -o $@ $^
 
-system-programs: all $(MUTANT_ANNALD) $(FULL_DISK) $(B)/model/shifted_clock.so
+SYSTEM_PROGRAMS := all $(MUTANT_ANNALD) $(FULL_DISK) $(B)/model/shifted_clock.so
 
-system: system-programs
+# What the suites of tests/check.sh share. It includes the releases, which the tests otherwise build when they need them.
+test-programs: $(SYSTEM_PROGRAMS) $(UNIT_TESTS)
+	@$(COMPAT_PYTHON) tests/compat/release_build.py
+
+ifeq ($(filter asan tsan,$(FLAVOUR)),)
+system: $(SYSTEM_PROGRAMS)
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/run.py $(TESTS)
-
-# With instrumented nodes and tools: what one of them finds fails the run, whether a test notices or not. To copy an event
-# of 4 MiB takes them longer than the election timeout of a node as it is built for use.
-SANITIZED_TESTS ?= test_subscribe test_reads test_cluster_life.StopTest test_append
-FOUND := $(abspath $(B))/found
-
-system-sanitized: export ANNAL_ELECTION_TIMEOUT_MS := 3000
-system-sanitized: export ASAN_OPTIONS := $(ASAN_OPTIONS) log_path=$(FOUND)
-system-sanitized: export TSAN_OPTIONS := $(TSAN_OPTIONS) log_path=$(FOUND)
-system-sanitized: all
-	@rm -f $(FOUND).*
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/run.py $(SANITIZED_TESTS); \
-	    status=$$?; ! cat $(FOUND).* 2>/dev/null && exit $$status
+else
+# A sanitizer's report fails the run, whether or not a test notices. Instrumented nodes need longer than the default
+# election timeout to copy an event of 4 MiB.
+REPORTS := $(abspath $(B))/found
+system: export ANNAL_ELECTION_TIMEOUT_MS := 3000
+system: export ASAN_OPTIONS := $(ASAN_OPTIONS) log_path=$(REPORTS)
+system: export TSAN_OPTIONS := $(TSAN_OPTIONS) log_path=$(REPORTS)
+system: $(SYSTEM_PROGRAMS)
+	@rm -f $(REPORTS).*
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/run.py \
+	    $(or $(TESTS),test_subscribe test_reads test_cluster_life.StopTest test_append); \
+	    status=$$?; ! cat $(REPORTS).* 2>/dev/null && exit $$status
+endif
 
 failover: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/failover.py $(ARGS)
@@ -53,4 +58,4 @@ INTEGRATION_SUITES += check-sniffer
 check-sniffer: all
 	@$$([ "$$(id -u)" = 0 ] || echo sudo) env ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -B tests/system/sniffer.py
 
-.PHONY: check-sniffer point-in-time system system-programs system-sanitized failover
+.PHONY: check-sniffer point-in-time system test-programs failover

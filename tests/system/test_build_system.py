@@ -71,7 +71,7 @@ class BuildSystemTest(unittest.TestCase):
 
     def test_help_and_the_override_work_on_any_system(self):
         self.assertEqual(self.make("ID=fedora", "help").returncode, 0)
-        self.assertEqual(self.make("ID=fedora", "ANY_SYSTEM=yes", "--dry-run", "nginx").returncode, 0)
+        self.assertEqual(self.make("ID=fedora", "ANY_SYSTEM=yes", "--dry-run", "docs").returncode, 0)
 
     def test_dependencies_can_be_supplied_by_hand(self):
         (self.work / "lmdb.pc").write_text(

@@ -47,7 +47,7 @@ class NginxTest(Case):
         (directory / "nginx.conf").write_text(MAIN_CONFIGURATION)
         (directory / "annal.conf").write_text(cls.adjust_configuration(directory))
         nginx = shutil.which("nginx", path=NGINX_PATH)
-        assert nginx, "nginx is missing: run make deps-test"
+        assert nginx, "nginx is missing: run make deps"
         cls.nginx = subprocess.Popen([nginx, "-p", directory, "-c", "nginx.conf", "-e", "nginx.log"])
         cls.addClassCleanup(cls.nginx.wait)
         cls.addClassCleanup(cls.nginx.terminate)

@@ -5,7 +5,7 @@
 VALGRIND_SECONDS ?= 900
 
 valgrind: export UNIT_PERCENT ?= 10
-valgrind: deps-test all $(UNIT_TESTS) $(SIM)
+valgrind: deps all $(UNIT_TESTS) $(SIM)
 	@cluster/install-packages.sh valgrind
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/valgrind/run --build $(B) --seconds $(VALGRIND_SECONDS) $(ARGS)
 

@@ -167,7 +167,7 @@ static const struct argp_option options[] = {
 	{"expect-violation", KEY_EXPECT, NULL, 0, "end at the first seed that fails, and succeed",
 	 0},
 	{"defect", KEY_DEFECT, "NAME", 0,
-	 "switch this planted defect on (a build of its own: make sim-whole-mutants)", 0},
+	 "switch this planted defect on (a build of its own: make mutants)", 0},
 	{0},
 };
 

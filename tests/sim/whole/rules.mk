@@ -32,8 +32,3 @@ $(SIM_WHOLE): $(SIM_WHOLE_OBJECTS) $(B)/tests/sim/seed.o $(B)/tests/defects/defe
 # Without SEEDS it begins at a random one, and prints which.
 sim-whole: $(SIM_WHOLE)
 	@$(SIM_WHOLE) $(if $(filter file,$(origin SEEDS)),--count 200,--seeds $(SEEDS)) $(if $(SIM_SECONDS),--for $(SIM_SECONDS)) $(ARGS)
-
-.PHONY: sim-whole-check
-sim-check: sim-whole-check
-sim-whole-check: $(SIM_WHOLE)
-	@tests/sim/check.sh whole $(SIM_WHOLE)
