@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Updates the generated parts of the reference pages from the output of annal and annald, and from the
-API description.
+API description. The clients' error tables are generated too.
 
 Usage: generate_pages.py DIRECTORY_OF_PROGRAMS
 
@@ -12,6 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import client_tables
 from api import Api
 
 REFERENCE = Path(__file__).resolve().parent / "reference"
@@ -65,7 +66,7 @@ def pages(programs: Path) -> dict[Path, str]:
         if not found:
             sys.exit(f"{page} lacks the line {MARK.strip()}")
         updated[page] = f"{introduction}{MARK}\n{text}"
-    return updated
+    return updated | client_tables.sources(api, REFERENCE.parents[1])
 
 
 def main() -> None:

@@ -7,12 +7,6 @@
 
 /* X(name on the wire, what it means) */
 #define STATUS_TABLE(X)                                                                            \
-	STATUS_FIRST_TABLE(X)                                                                      \
-	X(CLAIM_HELD, "another owner holds the consumer's claim; nothing was written")             \
-	X(LEASE_LOST, "the lease no longer holds the acknowledged events; nothing was written")
-
-/* Those of the first release: libannal has its own codes behind them, by number. */
-#define STATUS_FIRST_TABLE(X)                                                                      \
 	X(INVALID_ARGUMENT, "the request is malformed and was not executed")                       \
 	X(UNKNOWN_METHOD, "the requested method does not exist")                                   \
 	X(TOO_LARGE,                                                                               \
@@ -35,7 +29,9 @@
 	X(UNAUTHENTICATED, "authentication is required")                                           \
 	X(ACCESS_DENIED, "permission denied")                                                      \
 	X(SHUTTING_DOWN, "the node is stopping; the request was not executed")                     \
-	X(INTERNAL, "internal error or corrupt data on the node; see the node's log")
+	X(INTERNAL, "internal error or corrupt data on the node; see the node's log")              \
+	X(CLAIM_HELD, "another owner holds the consumer's claim; nothing was written")             \
+	X(LEASE_LOST, "the lease no longer holds the acknowledged events; nothing was written")
 
 enum status_code {
 	STATUS_OK = 0,

@@ -10,14 +10,7 @@
 
 #define VIOLATIONS_MAX (2 * LIMIT_APPEND_EVENTS) /* of the writes of an append, and of its checks */
 
-/* The public codes begin with those of the cluster, in the same order. */
-#define X(name, meaning)                                                                           \
-	static_assert((int)ANNAL_##name == (int)STATUS_##name,                                     \
-		      "same order in annal.h as in answer.h");
-STATUS_FIRST_TABLE(X)
-#undef X
-static_assert((int)ANNAL_UNREACHABLE == (int)STATUS_CLAIM_HELD,
-	      "the client's own codes come behind those of the first release");
+static_assert(ANNAL_INTERNAL == 20 && ANNAL_LEASE_LOST == 28, "released codes keep their numbers");
 static_assert(ANNAL_ID_BYTES == UUID_BYTES && ANNAL_ID_TEXT_BYTES == UUID_TEXT_BYTES, "ids");
 
 const char *annal_code_name(enum annal_code code)
@@ -35,22 +28,28 @@ const char *annal_code_name(enum annal_code code)
 		return "OTHER_STORE";
 	case ANNAL_INTERRUPTED:
 		return "INTERRUPTED";
-	case ANNAL_CLAIM_HELD:
-		return status_name(STATUS_CLAIM_HELD);
-	case ANNAL_LEASE_LOST:
-		return status_name(STATUS_LEASE_LOST);
-	default:
-		return status_name((enum status_code)code);
+#define X(name, meaning)                                                                           \
+	case ANNAL_##name:                                                                         \
+		return #name;
+		STATUS_TABLE(X)
+#undef X
+	case ANNAL_OK:
+		return "OK";
 	}
+	return "UNKNOWN_ERROR";
 }
 
 enum annal_code decode_code(struct annal_bytes name)
 {
-	for (int code = STATUS_OK + 1; code < STATUS_COUNT; code++)
-		if (span_equal_string(decode_span(name), status_name((enum status_code)code)))
-			return code == STATUS_CLAIM_HELD   ? ANNAL_CLAIM_HELD
-			       : code == STATUS_LEASE_LOST ? ANNAL_LEASE_LOST
-							   : (enum annal_code)code;
+	static const enum annal_code of_cluster[] = {
+#define X(name, meaning) ANNAL_##name,
+		STATUS_TABLE(X)
+#undef X
+	};
+
+	for (size_t i = 0; i < sizeof of_cluster / sizeof of_cluster[0]; i++)
+		if (span_equal_string(decode_span(name), annal_code_name(of_cluster[i])))
+			return of_cluster[i];
 	return ANNAL_UNKNOWN_ERROR;
 }
 

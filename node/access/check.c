@@ -428,12 +428,10 @@ static bool withhold_unreadable(struct request *request, bool is_result, struct 
 
 static bool only_reads(const struct request *request)
 {
-	void (*handle)(struct request *) = request->method->handle;
+	const struct method *method = request->method;
 
-	return (request->method->flags & METHOD_BEGINS) == 0 || handle == method_checkpoint_wait ||
-	       handle == method_group_get || handle == method_group_list ||
-	       handle == method_claim_get ||
-	       (handle == method_erase && is_true(&request->arguments, "dry_run"));
+	return (method->flags & METHOD_BEGINS) == 0 || (method->flags & METHOD_OBSERVES) != 0 ||
+	       (method->handle == method_erase && is_true(&request->arguments, "dry_run"));
 }
 
 /* Has the response checked just before it is sent. The result of a write is never withheld, because the write has happened. */

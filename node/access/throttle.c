@@ -52,20 +52,6 @@ struct throttle {
 
 /* ---- cost ---- */
 
-/* Leases are exempt, because a delay would end them. So is administration, which must be able to remove a limit. */
-static bool is_charged(const struct method *method)
-{
-	void (*handle)(struct request *) = method->handle;
-
-	if (method->needs == NEEDS_CHECKPOINT)
-		return handle == method_checkpoint_put || handle == method_checkpoint_delete ||
-		       handle == method_group_put || handle == method_group_unpark ||
-		       handle == method_group_delete;
-	return (method->flags & METHOD_BEGINS) != 0 &&
-	       (method->needs == NEEDS_APPEND || method->needs == NEEDS_SNAPSHOT ||
-		method->needs == NEEDS_DELETE || method->needs == NEEDS_ERASE);
-}
-
 /* A malformed request costs no more than the largest valid one. */
 static uint64_t count_events(const struct request *request)
 {
@@ -234,7 +220,7 @@ bool quota_delays(struct request *request, void (*then)(struct request *request)
 	const struct principal *principal = session_principal(request->session);
 
 	if (principal == NULL || principal->entry == NULL || principal->entry->throttle == NULL ||
-	    !is_charged(request->method))
+	    (request->method->flags & METHOD_RATE_LIMITED) == 0)
 		return false;
 	struct throttle *throttle = principal->entry->throttle;
 	const struct delayed delayed = {.throttle = throttle,

@@ -8,22 +8,31 @@
 #include "node/request/request.h"
 
 enum method_flag {
-	METHOD_BEGINS =
-		1, /* begins something: refused with SHUTTING_DOWN once the node is stopping */
-	METHOD_READS = 2,   /* sees what its connection wrote (node/leader/read_point.h) */
-	METHOD_PRIVATE = 4, /* for other nodes: not for clients, and not in the documentation */
-	METHOD_UNORDERED =
-		16,        /* may overtake other requests that its connection sends to the leader */
-	METHOD_BY_ID = 32, /* may be proposed twice when its events have ids: it happens once */
-	METHOD_LISTS =
-		64, /* lists names that begin with `prefix`: who reads all of them may call it */
-	METHOD_AUDITED =
-		256, /* changes who may do what, the cluster, or what is kept: told in the audit */
+	/* It starts work, so a node that is stopping rejects it with SHUTTING_DOWN. */
+	METHOD_BEGINS = 1,
+	/* It sees its connection's earlier writes (node/leader/read_point.h). */
+	METHOD_READS = 2,
+	/* It is for other nodes, and is not documented. */
+	METHOD_PRIVATE = 4,
+	/* It counts toward the account's write rate. Leases are exempt, because a delay would end them. So is
+	 * administration, which must be able to remove a limit. */
+	METHOD_RATE_LIMITED = 8,
+	/* It may overtake other requests that its connection sends to the leader. */
+	METHOD_UNORDERED = 16,
+	/* It may be proposed twice if its events have IDs, and still happens once. */
+	METHOD_BY_ID = 32,
+	/* It lists the names that begin with `prefix`, and requires permission to read all of them. */
+	METHOD_LISTS = 64,
+	/* It describes all streams at once, and requires permission to read all of them. */
+	METHOD_OF_ALL = 128,
+	/* It changes permissions, the cluster or what is retained, so the audit log records it. */
+	METHOD_AUDITED = 256,
+	/* Despite METHOD_BEGINS it changes nothing, so its response is withheld if the grant ends meanwhile. */
+	METHOD_OBSERVES = 512,
 	/* Its writes may use the space below disk-free-bytes, as those of every audited method may. */
 	METHOD_USES_RESERVE = 1024,
-	METHOD_WAITS =
-		2048, /* may wait long on the leader, so it is forwarded over its own connection */
-	METHOD_OF_ALL = 128, /* tells of all streams at once: for who may read all of them */
+	/* It may wait long on the leader, so it is forwarded over its own connection. */
+	METHOD_WAITS = 2048,
 };
 
 /*
@@ -69,8 +78,8 @@ enum common_argument {
  * NULL: there are none.
  */
 #define METHOD_TABLE(X)                                                                            \
-	X("append", method_append, NEEDS_APPEND, METHOD_BEGINS | METHOD_BY_ID,                     \
-	  APPEND_ARGUMENT_NAMES)                                                                   \
+	X("append", method_append, NEEDS_APPEND,                                                   \
+	  METHOD_BEGINS | METHOD_BY_ID | METHOD_RATE_LIMITED, APPEND_ARGUMENT_NAMES)               \
 	X("read_stream", method_read_stream, NEEDS_READ, METHOD_READS, "stream", "from",           \
 	  "direction", "limit", "to", "max_bytes", "marks", "consistency")                         \
 	X("read_all", method_read_all, NEEDS_READ, METHOD_READS, "query", "from", "direction",     \
@@ -80,8 +89,9 @@ enum common_argument {
 	X("$read_barrier", method_read_barrier, NEEDS_NODE, METHOD_PRIVATE, NULL)                  \
 	X("$confirm", method_confirm, NEEDS_NODE, METHOD_PRIVATE, NULL)                            \
 	X("$follows", method_follows, NEEDS_NODE, METHOD_PRIVATE, "id", "term")                    \
-	X("checkpoint_put", method_checkpoint_put, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer",    \
-	  "position", "epoch", "if_position", "advance")                                           \
+	X("checkpoint_put", method_checkpoint_put, NEEDS_CHECKPOINT,                               \
+	  METHOD_BEGINS | METHOD_RATE_LIMITED, "consumer", "position", "epoch", "if_position",     \
+	  "advance")                                                                               \
 	X("group_fetch", method_group_fetch, NEEDS_CHECKPOINT,                                     \
 	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_WAITS, "group", "lease", "member", "limit",    \
 	  "max_bytes", "wait_ms")                                                                  \
@@ -91,10 +101,10 @@ enum common_argument {
 	X("release", method_release, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder")        \
 	X("claim_fail", method_claim_fail, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder",  \
 	  "position", "reason")                                                                    \
-	X("claim_get", method_claim_get, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_UNORDERED,       \
-	  "consumer")                                                                              \
-	X("checkpoint_wait", method_checkpoint_wait, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer",  \
-	  "position")                                                                              \
+	X("claim_get", method_claim_get, NEEDS_CHECKPOINT,                                         \
+	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_OBSERVES, "consumer")                          \
+	X("checkpoint_wait", method_checkpoint_wait, NEEDS_CHECKPOINT,                             \
+	  METHOD_BEGINS | METHOD_OBSERVES, "consumer", "position")                                 \
 	X("checkpoint_get", method_checkpoint_get, NEEDS_CHECKPOINT, METHOD_READS, "consumer",     \
 	  "consistency")                                                                           \
 	X("ping", method_ping, NEEDS_NOTHING, 0, NULL)                                             \
@@ -118,44 +128,48 @@ enum common_argument {
 	X("checkpoint_list", method_checkpoint_list, NEEDS_CHECKPOINT,                             \
 	  METHOD_READS | METHOD_LISTS, "prefix", "after", "limit", "consistency")                  \
 	X("checkpoint_delete", method_checkpoint_delete, NEEDS_CHECKPOINT,                         \
-	  METHOD_BEGINS | METHOD_USES_RESERVE, "consumer")                                         \
-	X("group_put", method_group_put, NEEDS_CHECKPOINT, METHOD_BEGINS, "group", "query", "key", \
-	  "after", "lease_ms", "max_attempts", "retry_ms", "max_parked", "delay_ms", "metadata",   \
-	  "reset", "if_revision")                                                                  \
-	X("group_get", method_group_get, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_UNORDERED,       \
-	  "group", "after", "limit", "details")                                                    \
+	  METHOD_BEGINS | METHOD_USES_RESERVE | METHOD_RATE_LIMITED, "consumer")                   \
+	X("group_put", method_group_put, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_RATE_LIMITED,    \
+	  "group", "query", "key", "after", "lease_ms", "max_attempts", "retry_ms", "max_parked",  \
+	  "delay_ms", "metadata", "reset", "if_revision")                                          \
+	X("group_get", method_group_get, NEEDS_CHECKPOINT,                                         \
+	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_OBSERVES, "group", "after", "limit",           \
+	  "details")                                                                               \
 	X("group_list", method_group_list, NEEDS_CHECKPOINT,                                       \
-	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_LISTS, "prefix", "after", "limit", "details")  \
-	X("group_unpark", method_group_unpark, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_AUDITED,   \
-	  "group", "positions", "skip")                                                            \
-	X("group_delete", method_group_delete, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_AUDITED,   \
-	  "group")                                                                                 \
-	X("snapshot_put", method_snapshot_put, NEEDS_SNAPSHOT, METHOD_BEGINS, "stream", "version", \
-	  "type", "data")                                                                          \
+	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_LISTS | METHOD_OBSERVES, "prefix", "after",    \
+	  "limit", "details")                                                                      \
+	X("group_unpark", method_group_unpark, NEEDS_CHECKPOINT,                                   \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_RATE_LIMITED, "group", "positions", "skip")      \
+	X("group_delete", method_group_delete, NEEDS_CHECKPOINT,                                   \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_RATE_LIMITED, "group")                           \
+	X("snapshot_put", method_snapshot_put, NEEDS_SNAPSHOT,                                     \
+	  METHOD_BEGINS | METHOD_RATE_LIMITED, "stream", "version", "type", "data")                \
 	X("snapshot_get", method_snapshot_get, NEEDS_READ, METHOD_READS, "stream", "max_version",  \
 	  "consistency")                                                                           \
 	X("snapshot_delete", method_snapshot_delete, NEEDS_SNAPSHOT,                               \
-	  METHOD_BEGINS | METHOD_USES_RESERVE, "stream")                                           \
+	  METHOD_BEGINS | METHOD_USES_RESERVE | METHOD_RATE_LIMITED, "stream")                     \
 	X("stream_truncate", method_stream_life, NEEDS_DELETE,                                     \
-	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "before", "expected_version",   \
-	  "id")                                                                                    \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID | METHOD_RATE_LIMITED, "stream", "before", \
+	  "expected_version", "id")                                                                \
 	X("stream_delete", method_stream_life, NEEDS_DELETE,                                       \
-	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "expected_version", "id")       \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID | METHOD_RATE_LIMITED, "stream",           \
+	  "expected_version", "id")                                                                \
 	X("stream_undelete", method_stream_life, NEEDS_DELETE,                                     \
-	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "id")                           \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID | METHOD_RATE_LIMITED, "stream", "id")     \
 	X("stream_tombstone", method_stream_life, NEEDS_DELETE,                                    \
-	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "expected_version",             \
-	  "unwritten", "id")                                                                       \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID | METHOD_RATE_LIMITED, "stream",           \
+	  "expected_version", "unwritten", "id")                                                   \
 	X("retention_put", method_retention_put, NEEDS_DELETE,                                     \
-	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "category", "max_age_s",        \
-	  "max_count", "if_revision", "id")                                                        \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID | METHOD_RATE_LIMITED, "stream",           \
+	  "category", "max_age_s", "max_count", "if_revision", "id")                               \
 	X("metadata_put", method_metadata_put, NEEDS_DELETE,                                       \
-	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID, "stream", "data", "expected_version",     \
-	  "max_age_s", "max_count", "if_revision", "truncate_before", "delete",                    \
-	  "expected_stream_version", "id")                                                         \
-	X("erase", method_erase, NEEDS_ERASE, METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID,       \
-	  "positions", "ids", "stream", "versions", "query", "from", "until", "fields",            \
-	  "replacement", "reason", "keep_snapshots", "dry_run", "id")                              \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID | METHOD_RATE_LIMITED, "stream", "data",   \
+	  "expected_version", "max_age_s", "max_count", "if_revision", "truncate_before",          \
+	  "delete", "expected_stream_version", "id")                                               \
+	X("erase", method_erase, NEEDS_ERASE,                                                      \
+	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID | METHOD_RATE_LIMITED, "positions", "ids", \
+	  "stream", "versions", "query", "from", "until", "fields", "replacement", "reason",       \
+	  "keep_snapshots", "dry_run", "id")                                                       \
 	X("retention_get", method_retention_get, NEEDS_READ, METHOD_READS, "stream", "category",   \
 	  "own", "consistency")                                                                    \
 	X("erasure_status", method_erasure_status, NEEDS_ERASE, METHOD_READS, "erasure", "before", \

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that node/http/openapi.json agrees with the node's tables, the clients' lists and the protocol reference.
+"""Checks that node/http/openapi.json agrees with the node's tables, the clients' tables and the protocol reference.
 
 Prints each difference, and exits with 1 if there is any. It reads sources only; `make check-openapi` tests a real node.
 """
@@ -11,6 +11,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "docs"))
 
+import client_tables  # noqa: E402
 from api import BLOCK, DESCRIPTION_PATH, Api  # noqa: E402
 
 METHODS_H = "node/request/methods.h"
@@ -19,15 +20,6 @@ PROTOCOL = "docs/reference/protocol.md"
 NODE_PARAMETERS = {"raw"}
 # They are rejected on a stopping node, like writes, but change nothing in the cluster.
 BEGIN_WITHOUT_WRITING = {"checkpoint_wait", "backup", "compact"}
-# For each client: the file with its error classes, the file with WRITES, and all of its sources.
-CLIENTS = [
-    ("client/python/annal/_errors.py", "client/python/annal/_machine.py", "client/python/annal/*.py"),
-    ("client/typescript/src/errors.ts", "client/typescript/src/machine.ts", "client/typescript/src/*.ts"),
-]
-# Errors that those clients raise themselves, and base classes.
-CLIENT_CODES = {"ERROR", "UNSUPPORTED", "REFUSED", "UNREACHABLE", "OTHER_STORE", "CLOSED"}
-# The clients report it with their base class.
-GENERIC_CODES = {"INTERNAL"}
 
 
 def read(root, path):
@@ -82,13 +74,13 @@ def check_errors(root, api):
 
 def check_clients(root, api):
     writes = {name for name, method in api.methods.items() if method["x-write"]}
-    for errors, machine, sources in CLIENTS:
-        codes = re.findall(r'(?:"|^ +)([A-Z_]{4,})(?:"|=)', read(root, errors), re.M)
-        known = set(codes) - CLIENT_CODES | GENERIC_CODES
-        yield from differences(errors, "error", known, api.error_codes)
-        listed = re.search(r"\bWRITES = [(\[](.*?)^[)\]]", read(root, machine), re.S | re.M)[1]
-        named = {name for path in root.glob(sources) for name in re.findall(r'"(\w+)"', read(root, path))}
-        yield from differences(machine, "write method", re.findall(r'"(\w+)"', listed), writes & named)
+    for path in client_tables.ROWS:
+        source = read(root, path)
+        if client_tables.with_table(api, path, source) != source:
+            yield f"{path}: the error table differs from {DESCRIPTION_PATH}: run `make docs`"
+        for name in sorted(set(map(client_tables.class_name, api.error_codes))):
+            if not re.search(rf"\bclass {name}\b", source):
+                yield f"{path}: the error class {name} is missing"
     public_codes = re.findall(r"^\tANNAL_(\w+),", read(root, "client/c/annal.h"), re.M)
     yield from differences("client/c/annal.h", "error", set(public_codes) & set(api.error_codes), api.error_codes)
     for path in sorted(root.glob("client/c/*.c")):

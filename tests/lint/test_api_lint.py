@@ -5,10 +5,10 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from api_lint import CLIENTS, DESCRIPTION_PATH, METHODS_H, PROTOCOL, ROOT, findings
+from api_lint import DESCRIPTION_PATH, METHODS_H, PROTOCOL, ROOT, findings
+from client_tables import PYTHON_ERRORS, TYPESCRIPT_ERRORS
 
 SOURCES = [DESCRIPTION_PATH, METHODS_H, PROTOCOL, "base/format/status_code.h", "node/http/reply.c", "client/c/*.[ch]"]
-(PYTHON_ERRORS, PYTHON_MACHINE, _), (TYPESCRIPT_ERRORS, TYPESCRIPT_MACHINE, _) = CLIENTS
 # The file to change, the old and new text, and a word that the finding must contain.
 CHANGES = [
     (METHODS_H, 'X("count"', 'X("tally"', "tally"),
@@ -18,10 +18,10 @@ CHANGES = [
     ("base/format/status_code.h", "X(CLAIM_HELD", "X(LEASE_HELD", "LEASE_HELD"),
     ("node/http/reply.c", "[STATUS_CLAIM_HELD] = 409", "[STATUS_CLAIM_HELD] = 423", "423"),
     ("node/http/reply.c", "[STATUS_TIMEOUT] = 504", "[STATUS_TIMEOUT] = 503", "TIMEOUT"),
-    (PYTHON_ERRORS, '"CLAIM_HELD"', '"LEASE_HELD"', "CLAIM_HELD"),
-    (TYPESCRIPT_ERRORS, '"STREAM_TOMBSTONED"', '"STREAM_GONE"', "STREAM_GONE"),
-    (PYTHON_MACHINE, '"snapshot_put", ', "", "snapshot_put"),
-    (TYPESCRIPT_MACHINE, '"snapshot_put", ', '"snapshot_put", "count", ', "count"),
+    (PYTHON_ERRORS, '"CLAIM_HELD": ClaimHeld', '"CLAIM_HELD": LeaseLost', "make docs"),
+    (PYTHON_ERRORS, "class ClaimHeld", "class LeaseHeld", "ClaimHeld"),
+    (TYPESCRIPT_ERRORS, '["STREAM_TOMBSTONED"', '["STREAM_GONE"', "make docs"),
+    (DESCRIPTION_PATH, '"INTERNAL",', '"INTERNAL", "OUT_OF_LUCK",', "class OutOfLuck"),
     ("client/c/annal.h", "\tANNAL_NO_LEADER,", "", "NO_LEADER"),
     ("client/c/snapshot.c", '"snapshot_delete", 1, true', '"snapshot_get", 1, true', "snapshot_get"),
     (DESCRIPTION_PATH, '"maximum": 1048576', '"maximum": 1048577', "make docs"),
@@ -32,7 +32,7 @@ CHANGES = [
 class ApiLintTest(unittest.TestCase):
     def test_each_change_is_found(self):
         root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for pattern in (*SOURCES, *(sources for _, _, sources in CLIENTS)):
+        for pattern in (*SOURCES, PYTHON_ERRORS, TYPESCRIPT_ERRORS):
             for path in ROOT.glob(pattern):
                 copy = root / path.relative_to(ROOT)
                 copy.parent.mkdir(parents=True, exist_ok=True)

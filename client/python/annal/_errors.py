@@ -238,34 +238,31 @@ class Closed(AnnalError):
     code = "CLOSED"
 
 
+# Generated from openapi.json by `make docs`.
 _CLASSES: dict[str, type[AnnalError]] = {
-    one.code: one
-    for one in (
-        InvalidArgument,
-        TooLarge,
-        WrongExpectedVersion,
-        ConditionFailed,
-        EventIdConflict,
-        CheckpointConflict,
-        ClaimHeld,
-        LeaseLost,
-        Unauthenticated,
-        AccessDenied,
-        NotFound,
-        StreamNotFound,
-        StreamDeleted,
-        Timeout,
-        NoLeader,
-        Overloaded,
-        NotReady,
-    )
+    "INVALID_ARGUMENT": InvalidArgument,
+    "UNAUTHENTICATED": Unauthenticated,
+    "ACCESS_DENIED": AccessDenied,
+    "UNKNOWN_METHOD": Unsupported,
+    "STREAM_NOT_FOUND": StreamNotFound,
+    "NOT_FOUND": NotFound,
+    "WRONG_EXPECTED_VERSION": WrongExpectedVersion,
+    "CONDITION_FAILED": ConditionFailed,
+    "EVENT_ID_CONFLICT": EventIdConflict,
+    "CHECKPOINT_CONFLICT": CheckpointConflict,
+    "LEASE_LOST": LeaseLost,
+    "CLAIM_HELD": ClaimHeld,
+    "STREAM_DELETED": StreamDeleted,
+    "STREAM_TOMBSTONED": StreamDeleted,
+    "TOO_LARGE": TooLarge,
+    "NOT_LEADER": NoLeader,
+    "INTERNAL": AnnalError,
+    "NO_LEADER": NoLeader,
+    "OVERLOADED": Overloaded,
+    "NOT_READY": NotReady,
+    "SHUTTING_DOWN": Unavailable,
+    "TIMEOUT": Timeout,
 }
-_CLASSES.update(
-    STREAM_TOMBSTONED=StreamDeleted,
-    NOT_LEADER=NoLeader,
-    SHUTTING_DOWN=Unavailable,
-    UNKNOWN_METHOD=Unsupported,
-)
 
 
 def narrowed(reader: str) -> AccessDenied:

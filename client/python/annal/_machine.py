@@ -40,13 +40,6 @@ ABSENT_SECONDS = 0.2  # nobody has looked at what came for so long: that is no s
 NODES_MAX = 32
 MEMBERS_SECONDS = 1.0  # how often a busy connection asks for the cluster's members
 
-WRITES = (
-    *("append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"),
-    *("stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"),
-    "metadata_put",
-    *("group_put", "group_get", "group_list", "group_delete", "group_fetch", "group_ack", "group_unpark"),
-    "claim_fail",
-)
 REFUSED_EVERYWHERE = ("UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT")
 RETRIED = ("NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED")
 
@@ -325,7 +318,7 @@ class Machine:
         params: dict[str, Any] = {"timeout_ms": self._attempt_ms(call)}
         if call.in_session and self.position > 0 and self.address.session:
             params["consistency"] = {"at_least": self.position}
-        if not forward and call.method in WRITES and "forward" not in call.params:
+        if not forward and "forward" not in call.params:
             params["forward"] = False
         request = self.writer.attempt(self._msgid, call.method, call.arguments, len(call.params), params)
         if len(request) > node.message_bytes_max:

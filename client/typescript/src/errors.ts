@@ -245,16 +245,35 @@ const CLASSES = {
   Closed,
 };
 
+// Generated from openapi.json by `make docs`.
 const BY_CODE = new Map<unknown, typeof AnnalError>([
-  ["STREAM_TOMBSTONED", StreamDeleted],
-  ["NOT_LEADER", NoLeader],
-  ["SHUTTING_DOWN", Unavailable],
+  ["INVALID_ARGUMENT", InvalidArgument],
+  ["UNAUTHENTICATED", Unauthenticated],
+  ["ACCESS_DENIED", AccessDenied],
   ["UNKNOWN_METHOD", Unsupported],
+  ["STREAM_NOT_FOUND", StreamNotFound],
+  ["NOT_FOUND", NotFound],
+  ["WRONG_EXPECTED_VERSION", WrongExpectedVersion],
+  ["CONDITION_FAILED", ConditionFailed],
+  ["EVENT_ID_CONFLICT", EventIdConflict],
+  ["CHECKPOINT_CONFLICT", CheckpointConflict],
+  ["LEASE_LOST", LeaseLost],
+  ["CLAIM_HELD", ClaimHeld],
+  ["STREAM_DELETED", StreamDeleted],
+  ["STREAM_TOMBSTONED", StreamDeleted],
+  ["TOO_LARGE", TooLarge],
+  ["NOT_LEADER", NoLeader],
+  ["INTERNAL", AnnalError],
+  ["NO_LEADER", NoLeader],
+  ["OVERLOADED", Overloaded],
+  ["NOT_READY", NotReady],
+  ["SHUTTING_DOWN", Unavailable],
+  ["TIMEOUT", Timeout],
 ]);
+
 Object.defineProperty(AnnalError.prototype, "name", { value: "AnnalError" });
 for (const [name, kind] of Object.entries(CLASSES)) {
   Object.defineProperty(kind.prototype, "name", { value: name }); // also where the program is minified
-  BY_CODE.set(kind.code, kind);
 }
 
 /**

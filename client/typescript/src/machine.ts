@@ -41,13 +41,6 @@ const ABSENT_MS = 200; // nobody has looked at what came for so long: that is no
 const NODES_MAX = 32;
 const MEMBERS_MS = 1000; // how often a busy connection asks for the cluster's members
 
-const WRITES = [
-  ...["append", "checkpoint_put", "checkpoint_delete", "claim", "release", "snapshot_put", "snapshot_delete"],
-  ...["stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone", "retention_put", "erase"],
-  "metadata_put",
-  ...["group_put", "group_get", "group_list", "group_delete", "group_fetch", "group_ack", "group_unpark"],
-  "claim_fail",
-];
 const REFUSED_EVERYWHERE = ["UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT"];
 const RETRIED = ["NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED"];
 const LEADER_IN_DOUBT = ["NO_LEADER", "NOT_LEADER", "TIMEOUT", "SHUTTING_DOWN", "NOT_READY"];
@@ -309,7 +302,7 @@ export class Machine {
     if (call.inSession && this.position > 0 && this.address.session) {
       params.consistency = { at_least: this.position };
     }
-    if (!forward && WRITES.includes(call.method)) params.forward = false;
+    if (!forward) params.forward ??= false;
     if (call.marks && node.features.has("erase")) params.marks = true;
     let request: Uint8Array;
     try {

@@ -2,9 +2,10 @@
 
 import os
 import unittest
+from unittest import mock
 
 import msgpack
-from simulated import World
+from simulated import Node, World
 
 from annal._node import Call
 from annal._subscription import Subscription
@@ -128,6 +129,14 @@ class CalmTest(unittest.TestCase):
                 for link in list(world.links):
                     world.machine.received(link, msgpack.packb(message, use_bin_type=True))
                 world.run(3)
+
+    def test_a_write_of_any_method_asks_not_to_be_forwarded(self):
+        for params, to_leader, expected in ({}, True, False), ({"forward": True}, True, True), ({}, False, None):
+            world = self.calm(nodes=1)
+            with mock.patch.object(Node, "newer_method", create=True, return_value=(None, {})) as handler:
+                self.start(world, Call("newer_method", params, 5, to_leader=to_leader))
+                world.run(1)
+            self.assertIs(handler.call_args.args[1].get("forward"), expected)
 
     def test_a_message_that_is_none_ends_the_connection(self):
         world = self.calm(nodes=1)

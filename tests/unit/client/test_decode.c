@@ -204,6 +204,9 @@ static void every_code_has_its_name(void **state)
 	for (int code = ANNAL_OK + 1; code < ANNAL_UNREACHABLE; code++)
 		assert_int_equal(decode_code(annal_text(annal_code_name((enum annal_code)code))),
 				 code);
+	assert_int_equal(decode_code(annal_text("CLAIM_HELD")), ANNAL_CLAIM_HELD);
+	assert_int_equal(decode_code(annal_text("LEASE_LOST")), ANNAL_LEASE_LOST);
+	assert_int_equal(decode_code(annal_text("OK")), ANNAL_UNKNOWN_ERROR);
 	assert_string_equal(annal_code_name(ANNAL_UNREACHABLE), "UNREACHABLE");
 	assert_int_equal(decode_code(annal_text("UNREACHABLE")), ANNAL_UNKNOWN_ERROR);
 }
