@@ -541,6 +541,13 @@ class NodeTest(ToolCase):
             url = f"annal://127.0.0.1:{silent.getsockname()[1]}"
             self.bad(UNREACHABLE, "connected, but the node does not respond", "ping", "--timeout", 1500, url=url)
 
+    def test_the_timeout_in_the_url_lengthens_a_default_unless_the_option_is_given(self):
+        url = "annal://127.0.0.1:1?client=x&timeout_ms="
+        self.bad(REFUSED, "2100 ms", "ready", url=url + "2100")
+        self.bad(UNREACHABLE, "2100 ms", "status", url=url + "2100")
+        self.bad(UNREACHABLE, "2000 ms", "ping", url=url + "100")
+        self.bad(UNREACHABLE, "200 ms", "ping", "--timeout", 200, url=url + "2100")
+
     def test_status_stats_ping_stream_event(self):
         stream = self.new_stream()
         position = self.event(stream)["position"]

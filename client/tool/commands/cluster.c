@@ -480,7 +480,8 @@ static enum tool_exit run_status(struct tool *tool)
 const struct tool_command tool_status = {
 	.name = "status",
 	.summary = "Show the status of every node in the cluster.",
-	.details = "Exits with code 1 if a node does not respond, has a full disk or cannot "
+	.details = "Exits with code 1 if a node does not respond, has a full disk or a corrupt "
+		   "database, or cannot "
 		   "connect to another node's peer address, if there is no leader, or if the nodes "
 		   "disagree about the membership.\n\n"
 		   "Example:\n"
@@ -580,7 +581,7 @@ static void tell_lack(uint64_t id, bool answers, uint64_t head, uint64_t wanted)
  */
 static enum tool_exit wait_for(const struct tool *tool, uint64_t id, bool patient)
 {
-	int64_t limit_ms = tool->timeout_ms > 0 ? tool->timeout_ms : tool->command->timeout_ms;
+	int64_t limit_ms = tool_timeout_ms(tool);
 	int64_t end = clock_monotonic_ms() + limit_ms;
 	struct annal_pong pong = {0};
 	uint64_t wanted, before = 0;

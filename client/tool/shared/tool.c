@@ -7,7 +7,9 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdarg.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 /* ---- interruption ---- */
@@ -154,33 +156,54 @@ static bool logs_in_by_password(const char *url)
 	return colon != NULL && at != NULL && colon < at;
 }
 
-/*
- * A password is slow to check, and gives way to all else that a node does. So a node that checks one is not taken for a silent
- * one as soon as others, unless --timeout says so.
- */
-static bool wants_patience(const struct tool *tool, const char *url, const char *options)
+/* Returns the URL's timeout_ms, or 0 if it has none. annal_client_new() rejects an invalid value. */
+static uint32_t url_timeout_ms(const char *url)
 {
-	uint32_t timeout_ms = tool->command->timeout_ms;
+	static const char name[] = "timeout_ms=";
+	unsigned long found = 0;
 
-	return tool->timeout_ms == 0 && logs_in_by_password(url) &&
-	       (strstr(options, TOOL_SOON) != NULL ||
-		(timeout_ms > 0 && timeout_ms < LIMIT_TIMEOUT_MS_DEFAULT));
+	for (const char *at = strchr(url, '?'); at != NULL; at = strchr(at + 1, '&'))
+		if (strncmp(at + 1, name, sizeof name - 1) == 0)
+			found = strtoul(at + sizeof name, NULL, 10);
+	return (uint32_t)MIN(found, LIMIT_TIMEOUT_MS_MAX);
+}
+
+uint32_t tool_timeout_ms(const struct tool *tool)
+{
+	if (tool->timeout_ms > 0 || tool->command->timeout_ms == 0)
+		return tool->timeout_ms;
+	return MAX(tool->command->timeout_ms, url_timeout_ms(tool->url));
+}
+
+/*
+ * Returns a timeout that replaces a short default, or 0. The URL can ask for more time, and so does a password, which a node
+ * checks slowly and at a low priority.
+ */
+static uint32_t longer_timeout_ms(const struct tool *tool, const char *url, const char *options)
+{
+	uint32_t usual =
+		strstr(options, TOOL_SOON) != NULL ? TOOL_SOON_MS : tool->command->timeout_ms;
+	uint32_t least =
+		MAX(url_timeout_ms(url), logs_in_by_password(url) ? LIMIT_TIMEOUT_MS_DEFAULT : 0);
+
+	return tool->timeout_ms == 0 && usual > 0 && least > usual ? least : 0;
 }
 
 struct annal_client *tool_connect(const struct tool *tool, const char *url, const char *options)
 {
-	char message[512], whole[4096], timeout[32] = "";
+	char message[512], whole[4096], timeout[32] = "", longer[32] = "";
 	const char *separator = strchr(url, '?') == NULL ? "?" : "&";
-	uint32_t timeout_ms = tool->timeout_ms > 0 ? tool->timeout_ms : tool->command->timeout_ms;
+	uint32_t timeout_ms = tool_timeout_ms(tool),
+		 longer_ms = longer_timeout_ms(tool, url, options);
 
 	if (timeout_ms > 0)
 		snprintf(timeout, sizeof timeout, "&timeout_ms=%u", timeout_ms);
+	if (longer_ms > 0)
+		snprintf(longer, sizeof longer, "&timeout_ms=%u", longer_ms);
 	int size = snprintf(whole, sizeof whole, "%s%sclient=annal-%s%s%s%s%s", url, separator,
 			    tool->command->name, timeout, options[0] != '\0' ? "&" : "", options,
-			    wants_patience(tool, url, options) ? "&timeout_ms=5000" : "");
+			    longer);
 
-	static_assert(LIMIT_TIMEOUT_MS_DEFAULT == 5000,
-		      "as for commands without a time of their own");
 	if (size < 0 || (size_t)size >= sizeof whole) {
 		tool_complain("the URL is longer than 4,000 bytes");
 		return NULL;

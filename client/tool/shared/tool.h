@@ -72,7 +72,8 @@ struct tool_command {
 /* Options of a URL: ask the node in it, not its leader. */
 #define TOOL_ONE_NODE "read_from=any&follow=off"
 /* Further: a node that is silent is not waited for as long as others. */
-#define TOOL_SOON "&timeout_ms=1000"
+#define TOOL_SOON    "&timeout_ms=1000"
+#define TOOL_SOON_MS 1000u
 
 /* ---- interruption ---- */
 
@@ -96,6 +97,8 @@ enum tool_exit tool_exit_for(enum annal_code code);
 void tool_explain(const struct annal_error *error);
 void tool_list_violations(const struct annal_error *error);
 
+/* Returns --timeout, or else the longer of the command's own default and the URL's timeout_ms; 0 if the command has none. */
+uint32_t tool_timeout_ms(const struct tool *tool);
 /* A client for the URL with further options, "a=b&c=d"; NULL with a message. */
 struct annal_client *tool_connect(const struct tool *tool, const char *url, const char *options);
 /* The same with the node at this address, encrypted and logged in as the URL of the tool says. */
