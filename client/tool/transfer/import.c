@@ -158,13 +158,15 @@ static void print_summary(const struct tool *tool, const struct import_summary *
 {
 	uint64_t done = summary->stored + summary->duplicates;
 
-	tool_print_object(
-		tool, json_pack("{s:I, s:I, s:I, s:I, s:f, s:f, s:f}", "events", (json_int_t)done,
-				"new", (json_int_t)summary->stored, "already_there",
-				(json_int_t)summary->duplicates, "bad", (json_int_t)summary->bad,
-				"seconds", summary->seconds, "events_per_second",
-				summary->seconds > 0 ? (double)done / summary->seconds : 0,
-				"longest_gap_seconds", summary->longest_gap_seconds));
+	tool_print_object(tool,
+			  json_pack("{s:I, s:I, s:I, s:I, s:I, s:f, s:f, s:f}", "events",
+				    (json_int_t)done, "new", (json_int_t)summary->stored,
+				    "already_there",
+				    (json_int_t)(summary->duplicates - summary->deleted), "deleted",
+				    (json_int_t)summary->deleted, "bad", (json_int_t)summary->bad,
+				    "seconds", summary->seconds, "events_per_second",
+				    summary->seconds > 0 ? (double)done / summary->seconds : 0,
+				    "longest_gap_seconds", summary->longest_gap_seconds));
 }
 
 static struct import *new_import(struct tool *tool, const struct import_arguments *arguments)
@@ -214,6 +216,10 @@ static void tell_notes(const struct import *import)
 			      "at line %" PRIu64
 			      "); to import them as new events, use --source NAME",
 			      import->known_without_id, import->first_of_those);
+	if (import->deleted > 0)
+		tool_complain("import: skipped %" PRIu64 " event(s) that this store has deleted; "
+			      "to store them again, give them new IDs",
+			      import->deleted);
 	if (import->with_blanks > 0)
 		tool_complain("import: %" PRIu64
 			      " events have a stream name, type or tag that starts or ends with a "
@@ -275,6 +281,7 @@ static enum tool_exit import_all(struct tool *tool, const struct import_argument
 	*summary = (struct import_summary){
 		.stored = import->stored,
 		.duplicates = import->duplicates,
+		.deleted = import->deleted,
 		.bad = import->bad,
 		.seconds = (double)(clock_monotonic_ns() - import->begin_ns) / 1e9,
 		.longest_gap_seconds = (double)import->longest_gap_ns / 1e9};

@@ -159,7 +159,7 @@ static bool probe_until(struct import *import, uint32_t end)
 }
 
 /* Compares the next event of the batch with `stored`, which is NULL if it was deleted or erased. */
-static void compare_next(struct import *import, const struct annal_event *stored)
+static void compare_next(struct import *import, const struct annal_event *stored, bool is_deleted)
 {
 	struct batch *batch = import->sending;
 	const struct batch_event *event = &batch->events[batch->done++];
@@ -185,6 +185,7 @@ static void compare_next(struct import *import, const struct annal_event *stored
 		return;
 	}
 	import->duplicates++;
+	import->deleted += is_deleted;
 	/* Exports of release 4bef205 have only microseconds. */
 	import->adjusted += stored != NULL && line->created_ns != 0 &&
 			    line->created_ns / 1000 != stored->created_ns / 1000;
@@ -210,7 +211,8 @@ static void compare_run(struct import *import)
 	while (code == ANNAL_OK && batch->done < end && !import->stop) {
 		bool found = stored != NULL && stored->position == events[batch->done].position;
 
-		compare_next(import, found && !annal_iterator_is_erased(iterator) ? stored : NULL);
+		compare_next(import, found && !annal_iterator_is_erased(iterator) ? stored : NULL,
+			     !found && !annal_iterator_is_narrowed(iterator));
 		if (found && batch->done < end)
 			code = annal_iterator_next(iterator, &stored);
 	}

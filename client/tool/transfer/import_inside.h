@@ -69,6 +69,7 @@ struct import {
 	int64_t latest_ns;     /* the log's last timestamp, or 0 until it is needed */
 
 	uint64_t lines, submitted, stored, duplicates, bad, erased;
+	uint64_t deleted;  /* duplicates that are no longer readable */
 	uint64_t adjusted; /* events that got another timestamp or version than in the file */
 	uint64_t with_blanks, first_with_blanks;   /* names that start or end with a space */
 	uint64_t known_without_id, first_of_those; /* duplicates among events without an ID */

@@ -9,6 +9,7 @@ extern const struct tool_command tool_import, tool_export;
 /* `annal import` without its output. */
 struct import_summary {
 	uint64_t stored, duplicates, bad;
+	uint64_t deleted; /* among the duplicates */
 	double seconds, longest_gap_seconds;
 };
 enum tool_exit tool_import_file(struct tool *tool, const char *path,
