@@ -214,9 +214,15 @@ static int write_entry(struct read_job *job, struct store *store, struct span co
 		       struct buffer *into)
 {
 	struct stored stored;
+
+	/* Group journals are not listed. They are not read either, so that a corrupt one cannot fail the page. */
+	if (span_begins_with(
+		    consumer,
+		    span_of_string(&SYSTEM_GROUP_PREFIX[sizeof SYSTEM_CHECKPOINT_PREFIX - 1])))
+		return 0;
 	int rc = find_stored(store, consumer, &stored, &job->error);
 
-	if (rc != 0 || stored.checkpoint.deleted || stored.checkpoint.group.size > 0)
+	if (rc != 0 || stored.checkpoint.deleted)
 		return rc;
 	mp_write_map(into, 4);
 	mp_put_str(into, "consumer", consumer);

@@ -79,6 +79,21 @@ static void write_fetching(const struct group *group, struct buffer *into)
 	map_close(&members);
 }
 
+void group_write_corrupt_details(const struct group *group, struct buffer *into)
+{
+	mp_write_map(into, 7);
+	write_fetching(group, into);
+	mp_put_i64(into, "silent_ms", 0);
+	mp_put_u64(into, "retrying", 0);
+	mp_put_u64(into, "blocked", 0);
+	mp_put_bool(into, "scanning", false);
+	mp_put_bool(into, "full", false);
+	mp_put_str(
+		into, "stopped",
+		span_of_string(
+			"the group's state is corrupt on the leader; reset or delete the group"));
+}
+
 void group_write_details(const struct group *group, const struct group_progress *progress,
 			 struct buffer *into)
 {

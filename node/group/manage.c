@@ -433,6 +433,26 @@ static void write_status(struct group *group, bool has_details, struct buffer *i
 	}
 }
 
+/* Lists a corrupt group as halted and empty, so that it hides neither itself nor the others. Writes as many pairs as write_status(). */
+static void write_corrupt_status(const struct group *group, bool has_details, struct buffer *into)
+{
+	static const char *const counts[] = {"floor", "lag_ms", "waiting", "leased", "parked"};
+	const struct group_definition unknown = {.settings = group_settings_default()};
+
+	mp_put_str(into, "group", group->name);
+	group_definition_describe(group->salvaged != NULL ? group->salvaged : &unknown, into);
+	for (size_t i = 0; i < sizeof counts / sizeof counts[0]; i++)
+		mp_put_u64(into, counts[i], 0);
+	mp_write_string(into, "next_due");
+	mp_write_nil(into);
+	mp_put_bool(into, "halted", true);
+	mp_put_array(into, "members", 0);
+	if (has_details) {
+		mp_write_string(into, "details");
+		group_write_corrupt_details(group, into);
+	}
+}
+
 static int compare_parked(const void *left, const void *right)
 {
 	uint64_t a = (*(const struct group_key *const *)left)->first->position;
@@ -519,7 +539,10 @@ static void respond_with_list(struct request *request, struct group **found, uin
 
 	for (; listed < count && listed < limit && entries.size < LIST_BYTES; listed++) {
 		mp_write_map(&entries, STATUS_PAIRS + has_details);
-		write_status(found[listed], has_details, &entries);
+		if (found[listed]->state == GROUP_CORRUPT)
+			write_corrupt_status(found[listed], has_details, &entries);
+		else
+			write_status(found[listed], has_details, &entries);
 	}
 	mp_write_map(&result, 3);
 	mp_put_array(&result, "groups", listed);
@@ -558,16 +581,13 @@ static void list_here(struct request *request)
 		(struct group **)memory_zeroed(groups->by_name.count + 1, sizeof(struct group *));
 	uint32_t count = find_range(groups, prefix, after, found), loaded = 0;
 
-	while (loaded < count && loaded < limit && found[loaded]->state == GROUP_LOADED)
+	while (loaded < count && loaded < limit &&
+	       (found[loaded]->state == GROUP_LOADED || found[loaded]->state == GROUP_CORRUPT))
 		loaded++;
-	if (loaded == count || loaded == limit) {
+	if (loaded == count || loaded == limit)
 		respond_with_list(request, found, count, limit, has_details);
-	} else if (found[loaded]->state == GROUP_CORRUPT) {
-		group_answer_corrupt(request, found[loaded]);
-		request_release(request);
-	} else {
+	else
 		group_await_load(found[loaded], request, list_here);
-	}
 	memory_free((void *)found);
 }
 

@@ -87,6 +87,13 @@ class CorruptJournalTest(CorruptionCase):
         self.assertEqual(self.fetch()[1], written)
         for name in ("delta", "deleted", "reset"):
             self.assert_error("INTERNAL", self.client, "group_put", {"group": name, "query": query})
+        groups = self.client.call("group_list", {"details": True})["groups"]
+        self.assertEqual(
+            {group["group"]: (group["halted"], "corrupt" in group["details"].get("stopped", "")) for group in groups},
+            {self.group: (False, False), **dict.fromkeys(("delta", "deleted", "reset"), (True, True))},
+        )
+        command = [program("annal"), "consumers", "-o", "table", "-t", "60s", "--url", self.cluster.url()]
+        self.assertEqual(subprocess.check_output(command).count(b"reset or delete the group"), 3)
         self.assert_error("INVALID_ARGUMENT", self.client, "group_put", {"group": "reset", "reset": True})
         self.client.call("group_delete", {"group": "deleted"})
         self.client.call("group_put", {"group": "reset", "query": query, "reset": True})
