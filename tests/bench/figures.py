@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Measures and publishes the results in README.md and docs/reference/benchmarks.md: `make bench-figures`.
 
-The build must be that of a clean commit. A round runs each step once, on a new cluster. Each step saves its results in
-build/figures, so running the command again repeats only the steps that are missing or failed. After the last round, the
-results go into tests/bench/results and the two pages.
+The build must be that of a clean commit. A round runs each step once, on a new cluster; the parts in ONCE run only in
+the first round. Each step saves its results in build/figures, so running the command again repeats only the steps that
+are missing or failed. After the last round, the results go into tests/bench/results and the two pages.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "peers"))
 
+import features  # noqa: E402
 import history  # noqa: E402
 import readme  # noqa: E402
 import table  # noqa: E402
@@ -40,12 +41,15 @@ from summary import (  # noqa: E402
 
 BUILD = os.path.join(ROOT, "build", "release")
 MANUAL = "docs/reference/benchmarks.md"
-PARTS = ("peers", "alone", "boundaries")
+# The groups take ten minutes, and the other two repeat their own measurements.
+ONCE = {"groups": features.groups, "grpc": features.grpc, "image": features.image}
+PARTS = ("peers", "alone", "boundaries", *ONCE)
+GROUP_STORES = ("annal", "nats", "nats-sync", "kafka", "kafka-sync")
 # The two configurations of Kafka share their JVMs, which take long to start and to warm up.
 PEERS = ("annal", "nats", "nats-sync", "kafka,kafka-sync", "etcd", "umadb", "postgres", "redis")
 PEER_SETTINGS = {
-    "ROWS": "append-1 append-64 append-256 append-4k batch-100 batch-100-packed read-stream-1 read-stream-16 deliver "
-    "history",
+    "ROWS": "append-1 append-64 append-256 append-4k batch-100 batch-100-packed read-all read-stream-1 read-stream-16 "
+    "deliver history",
     "FILL_STREAMS": "2000",
     "ROUNDS": "1",
     "BRIEF": "1",
@@ -70,11 +74,15 @@ def steps_of(parts: Sequence[str], seconds: float) -> list[Step]:
     alone = [isolated, "tests/bench/run.sh", "--rows", rows, "--seconds", "2", "--times", "2", "--json"]
     ratios = [isolated, "tests/bench/run.sh", "--rows", ",".join(ALTERNATING), "--seconds", "1", "--json"]
     boundaries = [isolated, "build/frameworks/bin/python", "tests/frameworks/bench_boundaries.py", "2"]
+    groups = [sys.executable, "tests/bench/groups/main.py", "--rows", *features.GROUP_WORKLOADS]
     steps = [Step("peers", names, ["env", *settings, f"PEERS={names}", *peers]) for names in PEERS]
     steps += [
         Step("alone", "alone", alone),
         Step("alone", "ratios", ratios),
         Step("boundaries", "boundaries", boundaries),
+        *(Step("groups", f"groups-{name}", [*groups, "--peers", name, "--json"]) for name in GROUP_STORES),
+        Step("grpc", "grpc", [isolated, sys.executable, "tests/bench/grpc_rows.py", "--json"]),
+        Step("image", "image", ["sh", "-c", 'exec make --no-print-directory bench-image JSON="$0"']),
     ]
     return [step for step in steps if step.part in parts]
 
@@ -134,7 +142,15 @@ class Session:
         return self.directory / f"{number}-{step.name}.{suffix}"
 
     def missing(self) -> list[tuple[int, Step]]:
-        return [(number, step) for number in self.rounds for step in self.steps if not self.path(number, step).exists()]
+        due = [(number, step) for number in self.rounds for step in self.steps if number == 1 or step.part not in ONCE]
+        return [(number, step) for number, step in due if not self.path(number, step).exists()]
+
+    def saved(self, number: int, step: Step) -> Any:
+        """Returns the results of a step. A step that failed contributes the rows that it has."""
+        for path in (self.path(number, step), self.path(number, step, "partial")):
+            if path.exists():
+                return load(path)
+        raise UnpublishableError(f"{step.name} has no results in round {number}; run the command again")
 
     def measure(self, number: int, step: Step) -> None:
         partial, begun = self.path(number, step, "partial"), time.monotonic()
@@ -146,24 +162,25 @@ class Session:
         print(f"Round {number}: {step.name} {outcome} after {time.monotonic() - begun:.0f} s", flush=True)
 
     def peers(self) -> dict[str, Any]:
-        """Merges the steps. A step that failed contributes the rows that it has."""
         merged: dict[str, Any] = {}
         rounds: list[list[Any]] = []
         for number in self.rounds:
             rounds.append([])
             for step in (step for step in self.steps if step.part == "peers"):
-                paths = [
-                    path for path in (self.path(number, step), self.path(number, step, "partial")) if path.exists()
-                ]
-                if not paths:
-                    raise UnpublishableError(f"{step.name} has no results in round {number}; run the command again")
-                merged = merged or load(paths[0])
-                rounds[-1] += load(paths[0])["rounds"][0]
+                saved = self.saved(number, step)
+                merged = merged or saved
+                rounds[-1] += saved["rounds"][0]
         return merged | {"rounds": rounds}
 
     def results(self, part: str) -> dict[str, Any]:
         if part == "peers":
             return self.peers()
+        if part in ONCE:
+            first, *rest = (self.saved(1, step) for step in self.steps if step.part == part)
+            for other in rest:
+                first["stores"] |= other["stores"]
+                first["versions"] += other["versions"]
+            return {"commit": self.commit, **first}
         rounds = []
         for number in self.rounds:
             paths = [self.path(number, step) for step in self.steps if step.part == part]
@@ -190,7 +207,6 @@ def boundaries_table(results: dict[str, Any]) -> str:
 
 
 def publish(part: str, results: dict[str, Any]) -> None:
-    require_publishable(results)
     save(f"tests/bench/results/{part}.json", results)
     if part == "peers":
         paste(MANUAL, "<!-- peers -->", table.published(Results(results)))
@@ -199,7 +215,7 @@ def publish(part: str, results: dict[str, Any]) -> None:
         paste(MANUAL, "<!-- bench -->", readme.complete(results))
         paste("README.md", "<!-- bench -->", readme.headlines(results))
     else:
-        paste(MANUAL, "<!-- boundaries -->", boundaries_table(results))
+        paste(MANUAL, f"<!-- {part} -->", ONCE.get(part, boundaries_table)(results))
     print(f"Published: {part}")
 
 
@@ -243,8 +259,8 @@ def main() -> None:
                 "the failed steps, or add FIGURES=--publish to publish the results as they are"
             )
     parts = {part: session.results(part) for part in arguments.only}
-    for results in parts.values():  # before the first page changes, which would prevent resuming
-        require_publishable(results)
+    for part in parts.keys() - ONCE.keys():  # before the first page changes, which would prevent resuming
+        require_publishable(parts[part])
     for part, results in parts.items():
         publish(part, results)
 

@@ -42,7 +42,8 @@ def run(cluster: Cluster, store: str, *options: str) -> dict[str, float]:
     return report
 
 
-def compare(cluster: Cluster, seconds: float, rounds: int) -> None:
+def compare(cluster: Cluster, seconds: float, rounds: int, path: str | None) -> None:
+    rows = []
     run(cluster, *NATIVE, "--row", "fill", "--batch", str(EVENTS_PER_STREAM), "--in-flight", "16")
     cluster.wait_converged()
     print(f"\n{'workload':<23}{'protocol':<18}{'events/s':>11}{'of native':>11}{'generator cores':>17}")
@@ -55,6 +56,11 @@ def compare(cluster: Cluster, seconds: float, rounds: int) -> None:
         for name, rate in rates.items():
             cores = statistics.median(one["client_cores"] for one in reports[name])
             print(f"{workload:<23}{name:<18}{rate:>11,.0f}{rate / rates['native']:>11.2f}{cores:>17.2f}", flush=True)
+            if name != "native":
+                rows.append({"workload": workload, "protocol": name, "rate": rate, "of_native": rate / rates["native"]})
+    if path:
+        with open(path, "w", encoding="utf-8") as file:
+            json.dump({"runs": rounds, "seconds": seconds, "rows": rows}, file)
 
 
 if __name__ == "__main__":
@@ -62,5 +68,6 @@ if __name__ == "__main__":
     parser.add_argument("--seconds", type=float, default=2, help="duration of each run (default 2)")
     parser.add_argument("--rounds", type=int, default=3, help="runs of each row; the median counts (default 3)")
     parser.add_argument("--dir", help="parent directory of the cluster (default TMPDIR)")
-    arguments = parser.parse_args()
-    measure("grpc", arguments.dir, lambda cluster: compare(cluster, arguments.seconds, arguments.rounds), (PATIENT,))
+    parser.add_argument("--json", help="file for the results")
+    given = parser.parse_args()
+    measure("grpc", given.dir, lambda cluster: compare(cluster, given.seconds, given.rounds, given.json), (PATIENT,))

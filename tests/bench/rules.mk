@@ -56,8 +56,10 @@ $(B)/bench/groups-annal: $(B)/tests/bench/groups/driver_annal.o $(B)/tests/bench
 	@echo "  LINK  $@"
 	@$(LINK) -o $@ $^ $(LIBS_client)
 
+FETCH_GROUP_PEERS = $(if $(GROUP_PEERS),tests/bench/peers/fetch.sh $(PEER_FOLDER) $(GROUP_PEERS) $(GROUP_PEERS:%=%_driver))
+
 bench-groups: deps-build
-	@$(if $(GROUP_PEERS),tests/bench/peers/fetch.sh $(PEER_FOLDER) $(GROUP_PEERS) $(GROUP_PEERS:%=%_driver))
+	@$(FETCH_GROUP_PEERS)
 	@$(MAKE) --no-print-directory -j2 all $(B)/bench/groups-annal
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/groups/main.py --json $(B)/bench-groups.json \
 	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROWS),--rows $(ROWS)) $(SIZE:%=--size %)
@@ -68,13 +70,16 @@ bench-figures:
 	@$(PYTHON) tests/bench/figures.py --check $(FIGURES)
 	@$(MAKE) --no-print-directory deps-build build/frameworks/.complete
 	@$(FETCH_PEERS)
+	@$(FETCH_GROUP_PEERS)
+	@cluster/install-packages.sh python3-msgpack
 	@tests/integration/unpack-server.sh postgresql
-	@$(MAKE) --no-print-directory -j2 all
+	@$(MAKE) --no-print-directory -j2 all $(B)/bench/groups-annal
 	@$(MAKE) --no-print-directory -k -j2 $(PEER_PROGRAMS) || true
 	@HISTORY="$(abspath $(HISTORY))" $(PYTHON) tests/bench/figures.py $(FIGURES)
 
 # ---- KurrentDB's gRPC API beside the native protocol; the last part of `make bench` ----
 bench-grpc: deps-build
+	@cluster/install-packages.sh python3-msgpack
 	@$(MAKE) --no-print-directory -j2 all $(B)/bench/peers/bench-annal $(B)/bench/peers/bench-annal_grpc
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/grpc_rows.py $(SECONDS_PER_ROW:%=--seconds %) $(PAIRS:%=--rounds %)
 .PHONY: bench-grpc

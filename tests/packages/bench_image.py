@@ -1,9 +1,10 @@
 """Prints the image's size, and how soon a new single node accepts an append. Requires root.
 
-usage: tests/packages/bench_image.py DIRECTORY      an empty directory on the disk to measure
+usage: tests/packages/bench_image.py DIRECTORY [JSON]      an empty directory on the disk to measure; the results
 """
 
 import http.client
+import json
 import statistics
 import sys
 import time
@@ -12,6 +13,7 @@ from datetime import datetime
 from podman import inspect, isolate, podman, until
 
 ROUNDS = 5
+ORIGINS = {"process_s": "the container has started", "start_s": "`podman start`"}
 
 
 def accepts_appends():
@@ -39,11 +41,16 @@ def measure(image):
 
 def main():
     image = isolate(storage=sys.argv[1])
-    print(f"size: {inspect(image)['Size'] / 1e6:.1f} MB")
+    results = {"bytes": inspect(image)["Size"], "runs": ROUNDS}
+    print(f"size: {results['bytes'] / 1e6:.1f} MB")
     rounds = [measure(image) for _ in range(ROUNDS)]
-    for origin, seconds in zip(("the container has started", "`podman start`"), zip(*rounds, strict=True), strict=True):
-        print(f"ready after {origin}: {statistics.median(seconds):.2f} s ({min(seconds):.2f} to {max(seconds):.2f})")
+    for (name, origin), seconds in zip(ORIGINS.items(), zip(*rounds, strict=True), strict=True):
+        results[name] = [statistics.median(seconds), min(seconds), max(seconds)]
+        print("ready after {}: {:.2f} s ({:.2f} to {:.2f})".format(origin, *results[name]))
     podman("rmi", "--all", "--force")
+    for path in sys.argv[2:]:
+        with open(path, "w", encoding="utf-8") as file:
+            json.dump(results, file)
 
 
 if __name__ == "__main__":

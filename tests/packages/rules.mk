@@ -47,6 +47,6 @@ check-containers: image-files build/kurrent/python/.complete
 # bench-image: the image's size, and the time until a new single node is ready. It needs root or sudo.
 bench-image: image-files
 	@cluster/install-packages.sh $(PODMAN_PACKAGES)
-	@storage=$$(mktemp -d -p $(abspath build)) && $(IN_PODMAN) tests/packages/bench_image.py $$storage; \
+	@storage=$$(mktemp -d -p $(abspath build)) && $(IN_PODMAN) tests/packages/bench_image.py $$storage $(JSON); \
 	    status=$$?; $(AS_ROOT) rm -rf $$storage; exit $$status
 .PHONY: check-containers bench-image

@@ -54,3 +54,18 @@ class Publishing(unittest.TestCase):
         self.assertIn("| 200 (100–400) | nats: 500 (200–800) | **0.50** |", best)
         self.assertIn("| 200 | 500 | failed |", evaluate(f"table.medians(Results({run}))").stdout)
         self.assertIn("| **0.50** | failed |", evaluate(f"table.factors(Results({run}))").stdout)
+
+    def test_group_results_show_where_another_store_wins_or_failed(self):
+        stores = {
+            "annal": {"drain": {"rate": 2000}, "timers": {"p99_ms": 5}},
+            "nats": {"drain": {"rate": 1000}, "timers": {"p99_ms": 3}},
+            "kafka": {"drain": {"problem": "no leader"}},
+        }
+        text = evaluate(f"features.groups({ {'commit': '0123abc', 'stores': stores} })").stdout
+        self.assertIn("events/s | 2,000 | 1,000 | failed |", text)
+        self.assertIn("lateness in ms | 5.0 | **3.0** | – |", text)
+
+    def test_the_manual_has_a_place_for_each_part(self):
+        page = pathlib.Path(BENCH, "../../docs/reference/benchmarks.md").read_text("utf-8")
+        for part in evaluate("' '.join(PARTS)").stdout.replace("alone", "bench").split():
+            self.assertEqual(page.count(f"<!-- {part} -->"), 2, part)

@@ -208,9 +208,19 @@ def markdown(results: Results) -> str:
     return "\n\n".join([*parts, "\n".join(promises(results))])
 
 
+def layouts(results: Results) -> str:
+    plain, older = (results.summary("annal", "history", f"{name}_bytes_per_event") for name in ("data", "older"))
+    if not plain or not older:
+        return ""
+    return (
+        f" With their indexes, these events take {count(plain.median)} bytes each in annal, and "
+        f"{count(older.median)} once they are compressed."
+    )
+
+
 def published(results: Results) -> str:
     """Returns the comparison for the manual, whose own table already has annal's absolute results."""
-    return "\n\n".join([factors(results), conditions(results), "\n".join(promises(results))])
+    return "\n\n".join([factors(results), conditions(results) + layouts(results), "\n".join(promises(results))])
 
 
 def diagnostics(results: Results) -> str:
