@@ -53,12 +53,12 @@ class Api:
         if "anyOf" in schema:
             return " or ".join(self.type_text(part) for part in schema["anyOf"] if part != {"type": "null"})
         if "enum" in schema:
-            return " or ".join(f'`"{value}"`' for value in schema["enum"] if value is not None)
+            return ", ".join(f'`"{value}"`' for value in schema["enum"] if value is not None)
         kind = schema["type"] if isinstance(schema["type"], str) else schema["type"][0]
         if kind == "integer":
             return integer_text(schema)
         if kind == "string" and "maxLength" in schema:
-            return f"string of {range_text(schema.get('minLength', 0), schema['maxLength'])} bytes"
+            return f"string, {range_text(schema.get('minLength', 0), schema['maxLength'])} bytes"
         if kind == "array":
             item = re.sub(r"^(integer|string)\b.*", r"\1", self.type_text(schema["items"]))  # without its bounds
             if "maxItems" not in schema:
@@ -125,7 +125,7 @@ class Api:
         if common:
             table += f"[Common parameters](#common-parameters): {', '.join(common)}. "
         grant = self.methods[method]["x-grant"]
-        required = f"Required grant: `{grant}`." if grant else "No grant is required."
+        required = f"Grant: `{grant}`." if grant else "No grant is required."
         details = self.methods[method].get("x-grant-details")
         return table + (f"{required} {details}\n" if details else f"{required}\n")
 
@@ -145,13 +145,13 @@ def marked(name: str, parent: Schema) -> str:
 
 
 def range_text(low: int, high: int) -> str:
-    return f"{low:,} to {high:,}" if low else f"up to {high:,}"
+    return f"{low:,}–{high:,}"
 
 
 def integer_text(schema: Schema) -> str:
     low, high = schema.get("minimum", 0), schema.get("maximum")
     if high is not None and high <= LARGEST_SHOWN:
-        return f"integer, {low:,} to {high:,}"
+        return f"integer, {range_text(low, high)}"
     return f"integer, at least {low}" if low > 0 else "integer"
 
 

@@ -16,6 +16,9 @@ NOT_OURS = {"G_IO_IN", "RESOURCE_EXHAUSTED", "--ulimit", "ANNAL_INITIAL_MEMBER"}
 # KurrentDB's options, as its environment variables spell them.
 NOT_OURS |= {"NODE_IP", "NODE_PORT", "ADVERTISE_HOST_TO_CLIENT_AS", "ADVERTISE_NODE_PORT_TO_CLIENT_AS"}
 NOT_OURS |= {"CLUSTER_SIZE", "RUN_PROJECTIONS", "MEM_DB"}
+# Names of nginx, message-db, Marten, Linux and libraft.
+NOT_OURS |= {"client_body_timeout", "grpc_pass", "get_category_messages", "get_last_stream_message"}
+NOT_OURS |= {"mt_event_tag_student", "io_uring", "raft_recover"}
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z0-9-]*")
 
 
@@ -147,6 +150,13 @@ class ManualNamesTest(unittest.TestCase):
         code = sources(*layers, *clients, "Makefile", "cluster/**/*", "tests/*/rules.mk", "tests/system/cluster.py")
         known = set(re.findall(r"\b[A-Z][A-Z0-9_]+\b", code + output("annald", "--help")))
         self.check(lambda text: re.findall(r"`([A-Z]+(?:_[A-Z]+)+)[` =]", text), known.__contains__, at_least=50)
+
+    def test_fields_and_counters(self):
+        """Parameters, result fields and the counters of `annal stats` are words of the product's sources."""
+        layers = [f"{layer}/**/*.[ch]" for layer in ("base", "storage", "raft", "node", "client")]
+        code = sources(*layers, "client/python/annal/**/*.py", "client/typescript/src/*.ts", "cluster/**/*")
+        known = set(re.findall(r"\w+", code + output("annald", "--print-stats-markdown")))
+        self.check(lambda text: re.findall(r"`([a-z]+(?:_[a-z]+)+)\??`", text), known.__contains__, at_least=300)
 
     def test_make_targets(self):
         known = set(re.findall(r"^([a-z][\w.-]*):", sources("Makefile", "tests/**/*.mk"), re.M))
