@@ -1,7 +1,6 @@
 /* sim: its command line. */
 #include "base/log.h"
 #include "raft/engine/libraft.h"
-#include "tests/defects/defects.h"
 #include "tests/sim/seed.h"
 #include "tests/sim/sim_range.h"
 
@@ -10,10 +9,6 @@
 #include <string.h>
 #include <sys/random.h>
 #include <unistd.h>
-
-/* Seeds that nobody names are drawn from here on: what is below is kept for what must stay the same. */
-#define FRESH_FROM 10000u
-#define FRESH_SPAN 2000000000u
 
 static const struct {
 	const char *name;
@@ -26,12 +21,6 @@ static const struct {
 	{"elect", GUARD_ELECT},
 };
 #define ROWS (sizeof rows / sizeof rows[0])
-
-struct arguments {
-	struct range range;
-	bool one, shrink;
-	unsigned count; /* of seeds from a random one on */
-};
 
 /* ---- arguments ---- */
 
@@ -100,33 +89,22 @@ static bool parse_seconds(const char *text, uint64_t *time_us)
 	return end != text && *end == '\0' && seconds >= 0.001 && seconds <= 300;
 }
 
-static bool parse_number(const char *text, unsigned low, unsigned high, unsigned *number)
+enum { KEY_TRACE = 256, KEY_FAULTS, KEY_STRIKES, KEY_LOAD, KEY_NO_READS };
+
+static error_t on_argument(int key, char *value, struct argp_state *state)
 {
-	char *end;
-	unsigned long parsed = strtoul(text, &end, 10);
+	struct range *range = state->input;
+	struct sim_options *form = &range->form;
 
-	*number = (unsigned)parsed;
-	return end != text && *end == '\0' && parsed >= low && parsed <= high;
-}
-
-enum {
-	KEY_ONE = 256,
-	KEY_TRACE,
-	KEY_EXPECT,
-	KEY_DEFECT,
-	KEY_FAULTS,
-	KEY_STRIKES,
-	KEY_LOAD,
-	KEY_NO_READS,
-	KEY_SHRINK,
-	KEY_FOR,
-	KEY_COUNT,
-};
-
-/* Of one seed: what a smaller form of it is made of. */
-static error_t on_form(int key, char *value, struct argp_state *state, struct sim_options *form)
-{
 	switch (key) {
+	case ARGP_KEY_INIT:
+		state->child_inputs[0] = &range->plan;
+		return 0;
+	case 'r':
+		snprintf(range->rows, sizeof range->rows, "%s", value);
+		if (!parse_rows(value, &form->rows))
+			argp_error(state, "\"%s\" names no rows, like all, none, all-clamp", value);
+		return 0;
 	case 't':
 		if (!parse_seconds(value, &form->faults_us))
 			argp_error(state, "0.001 to 300 seconds, not \"%s\"", value);
@@ -145,8 +123,9 @@ static error_t on_form(int key, char *value, struct argp_state *state, struct si
 				   SIM_STRIKES);
 		return 0;
 	case KEY_LOAD:
-		if (strncmp(value, "1/", 2) != 0 || !parse_number(value + 2, 1, 1000, &form->load))
+		if (strncmp(value, "1/", 2) != 0)
 			argp_error(state, "\"%s\" is no load, like 1/4", value);
+		form->load = seed_parse_number(state, value + 2, 1, 1000, "as the divisor");
 		return 0;
 	case KEY_NO_READS:
 		form->no_reads = true;
@@ -156,71 +135,8 @@ static error_t on_form(int key, char *value, struct argp_state *state, struct si
 	}
 }
 
-static error_t on_argument(int key, char *value, struct argp_state *state)
-{
-	struct arguments *arguments = state->input;
-	struct range *range = &arguments->range;
-	uint64_t ignored;
-
-	switch (key) {
-	case 's':
-		if (!seed_parse_range(value, &range->first, &range->last))
-			argp_error(state, "\"%s\" is no range of seeds, like 1-1000", value);
-		return 0;
-	case KEY_COUNT:
-		if (!parse_number(value, 1, 1000000, &arguments->count))
-			argp_error(state, "1 to 1000000 seeds, not \"%s\"", value);
-		return 0;
-	case 'n':
-		if (!parse_number(value, 3, 5, &range->nodes) || range->nodes == 4)
-			argp_error(state, "a cluster has 3 or 5 nodes, not \"%s\"", value);
-		return 0;
-	case KEY_FOR:
-		if (!parse_number(value, 1, 1000000, &range->limit_seconds))
-			argp_error(state, "1 to 1000000 seconds, not \"%s\"", value);
-		return 0;
-	case 'r':
-		snprintf(range->rows, sizeof range->rows, "%s", value);
-		if (!parse_rows(value, &range->form.rows))
-			argp_error(state, "\"%s\" names no rows, like all, none, all-clamp", value);
-		return 0;
-	case 'j':
-		if (!parse_number(value, 1, RANGE_JOBS_MAX, &range->jobs))
-			argp_error(state, "1 to %d jobs, not \"%s\"", RANGE_JOBS_MAX, value);
-		return 0;
-	case KEY_ONE:
-	case KEY_SHRINK:
-		arguments->one = key == KEY_ONE;
-		arguments->shrink = key == KEY_SHRINK;
-		if (!seed_parse_range(value, &range->first, &ignored))
-			argp_error(state, "\"%s\" is no seed", value);
-		return 0;
-	case KEY_EXPECT:
-		range->expect_violation = true;
-		return 0;
-	case KEY_DEFECT:
-		if (!defect_plant(value))
-			argp_error(state, "no defect \"%s\" in this build", value);
-		return 0;
-	default:
-		return on_form(key, value, state, &range->form);
-	}
-}
-
 static const struct argp_option options[] = {
-	{"seeds", 's', "FIRST-LAST", 0, "the seeds to run (from a random one on)", 0},
-	{"count", KEY_COUNT, "SEEDS", 0, "without FIRST: how many (100)", 0},
-	{"for", KEY_FOR, "SECONDS", 0, "as many seeds as are begun in that time, from FIRST on", 0},
-	{"nodes", 'n', "3|5", 0, "size of the cluster (both)", 0},
 	{"rows", 'r', "ROWS", 0, "of the guard: all, none, all-clamp, none,clamp,hold", 0},
-	{"jobs", 'j', "JOBS", 0, "processes at once (one for each core)", 0},
-	{"one", KEY_ONE, "SEED", 0, "run this seed alone, and print its trace hash", 0},
-	{"shrink", KEY_SHRINK, "SEED", 0,
-	 "find a smaller form of this seed that fails in the same way", 0},
-	{"expect-violation", KEY_EXPECT, NULL, 0, "end at the first seed that fails, and succeed",
-	 0},
-	{"defect", KEY_DEFECT, "NAME", 0,
-	 "switch this planted defect on (a build of its own: make mutants)", 0},
 	{NULL, 0, NULL, 0, "The form of a seed:", 1},
 	{"seconds", 't', "SECONDS", 0, "virtual time under faults, of each seed (20)", 1},
 	{"faults", KEY_FAULTS, "KIND,...", 0, "only these kinds, by their names; none (all)", 1},
@@ -231,35 +147,20 @@ static const struct argp_option options[] = {
 	{0},
 };
 
-/* Runs that are the same each time find nothing new. The first seed is printed, so that all of it can be run again. */
-static void draw_seeds(struct range *range, unsigned count)
-{
-	uint32_t drawn;
-
-	if (getrandom(&drawn, sizeof drawn, 0) != sizeof drawn)
-		abort();
-	range->first = FRESH_FROM + drawn % FRESH_SPAN;
-	range->last = range->first + count - 1;
-	if (range->limit_seconds != 0)
-		range->last = range->first + FRESH_SPAN;
-	printf("seeds %" PRIu64 "-%" PRIu64 "\n", range->first, range->last);
-	fflush(stdout);
-}
-
 static int run_one(const struct range *range)
 {
 	struct sim_options seed_options = range->form;
 	struct sim_outcome outcome;
 
-	seed_options.seed = range->first;
-	seed_options.nodes = range->nodes == 0 ? 3 : range->nodes;
+	seed_options.seed = range->plan.first;
+	seed_options.nodes = range->plan.nodes == 0 ? 3 : range->plan.nodes;
 	sim_run_seed(&seed_options, &outcome);
 	printf("seed %" PRIu64 ", %u nodes: %s; %" PRIu64 " events, %" PRIu64
 	       " acknowledged, agreed after %.3f s, trace hash %016" PRIx64 "\n",
 	       outcome.seed, outcome.nodes, outcome.violated ? outcome.message : "no violation",
 	       outcome.events, outcome.acknowledged, (double)outcome.converged_us / 1e6,
 	       outcome.trace_hash);
-	return outcome.violated == range->expect_violation ? 0 : 1;
+	return outcome.violated == range->plan.expect_violation ? 0 : 1;
 }
 
 /* Success: it fails, and here is its smaller form. */
@@ -268,8 +169,8 @@ static int run_shrink(const struct range *range)
 	struct sim_options seed_options = range->form;
 	struct sim_outcome *outcome = seed_share(sizeof *outcome);
 
-	seed_options.seed = range->first;
-	seed_options.nodes = range->nodes == 0 ? 3 : range->nodes;
+	seed_options.seed = range->plan.first;
+	seed_options.nodes = range->plan.nodes == 0 ? 3 : range->plan.nodes;
 	run_alone(&seed_options, outcome);
 	printf("seed %" PRIu64 ", %u nodes: %s\n", outcome->seed, outcome->nodes,
 	       outcome->violated ? outcome->message : "no violation: there is nothing to shrink");
@@ -278,30 +179,32 @@ static int run_shrink(const struct range *range)
 
 int main(int argc, char **argv)
 {
-	static const struct argp argp = {.options = options,
-					 .parser = on_argument,
-					 .doc = "Simulate clusters under faults, from seeds."};
-	struct arguments arguments = {.count = 100,
-				      .range = {.form = {.rows = GUARD_ALL,
-							 .faults_us = SIM_FAULTS_US,
-							 .kinds = SIM_KINDS_ALL,
-							 .load = 1},
-						.rows = "all"}};
-	long cores = sysconf(_SC_NPROCESSORS_ONLN);
+	static const struct argp argp = {
+		.options = options,
+		.parser = on_argument,
+		.children = seed_parsers,
+		.doc = "Simulate clusters under faults, from seeds (100 by default)."};
+	struct range range = {.plan = {.count = 100, .jobs_max = RANGE_JOBS_MAX},
+			      .form = {.rows = GUARD_ALL,
+				       .faults_us = SIM_FAULTS_US,
+				       .kinds = SIM_KINDS_ALL,
+				       .load = 1},
+			      .rows = "all"};
+	uint32_t random;
 
-	arguments.range.jobs = cores < 1                ? 1
-			       : cores > RANGE_JOBS_MAX ? RANGE_JOBS_MAX
-							: (unsigned)cores;
-	argp_parse(&argp, argc, argv, 0, NULL, &arguments);
+	argp_parse(&argp, argc, argv, 0, NULL, &range);
 	log_set_level(LOG_LEVEL_ERROR);
 	libraft_prepare();
-	if (arguments.range.form.trace)
+	if (range.form.trace)
 		setvbuf(stdout, NULL, _IOLBF, 0);
-	if (arguments.one)
-		return run_one(&arguments.range);
-	if (arguments.shrink)
-		return run_shrink(&arguments.range);
-	if (arguments.range.first == 0)
-		draw_seeds(&arguments.range, arguments.count);
-	return range_run(&arguments.range);
+	if (range.plan.one)
+		return run_one(&range);
+	if (range.plan.shrink)
+		return run_shrink(&range);
+	if (range.plan.first == 0) {
+		if (getrandom(&random, sizeof random, 0) != sizeof random)
+			abort();
+		seed_draw(&range.plan, random);
+	}
+	return range_run(&range);
 }

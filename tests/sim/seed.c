@@ -1,6 +1,7 @@
 #include "tests/sim/seed.h"
 
 #include "base/assert.h"
+#include "tests/defects/defects.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -15,6 +16,111 @@
 #include <unistd.h>
 
 #define PROGRESS_SECONDS 20 /* between two lines, when it is no terminal */
+/* Lower seeds are reserved for the runs that must stay the same. */
+#define FRESH_FROM 10000u
+#define FRESH_SPAN 2000000000u
+
+enum { KEY_COUNT = 512, KEY_FOR, KEY_ONE, KEY_SHRINK, KEY_EXPECT, KEY_DEFECT };
+
+unsigned seed_parse_number(struct argp_state *state, const char *text, unsigned low, unsigned high,
+			   const char *unit)
+{
+	char *end;
+	unsigned long number = strtoul(text, &end, 10);
+
+	if (end == text || *end != '\0' || number < low || number > high)
+		argp_error(state, "expected %u to %u %s, not \"%s\"", low, high, unit, text);
+	return (unsigned)number;
+}
+
+static void parse_range(struct argp_state *state, const char *text, struct seed_plan *plan)
+{
+	char *end;
+
+	plan->first = plan->last = strtoull(text, &end, 10);
+	if (end != text && *end == '-')
+		plan->last = strtoull(end + 1, &end, 10);
+	if (end == text || *end != '\0' || plan->first > plan->last)
+		argp_error(state, "expected a seed or a range such as 1-100, not \"%s\"", text);
+}
+
+static unsigned default_jobs(unsigned jobs_max)
+{
+	long cores = sysconf(_SC_NPROCESSORS_ONLN);
+
+	return cores < 1 ? 1 : cores > jobs_max ? jobs_max : (unsigned)cores;
+}
+
+static error_t on_option(int key, char *value, struct argp_state *state)
+{
+	struct seed_plan *plan = state->input;
+
+	switch (key) {
+	case ARGP_KEY_INIT:
+		plan->jobs = default_jobs(plan->jobs_max);
+		return 0;
+	case 's':
+		parse_range(state, value, plan);
+		return 0;
+	case KEY_ONE:
+	case KEY_SHRINK:
+		plan->one = key == KEY_ONE;
+		plan->shrink = key == KEY_SHRINK;
+		parse_range(state, value, plan);
+		return 0;
+	case KEY_COUNT:
+		plan->count = seed_parse_number(state, value, 1, 1000000, "seeds");
+		return 0;
+	case KEY_FOR:
+		plan->limit_seconds = seed_parse_number(state, value, 1, 1000000, "seconds");
+		return 0;
+	case 'j':
+		plan->jobs = seed_parse_number(state, value, 1, plan->jobs_max, "jobs");
+		return 0;
+	case 'n':
+		if (strcmp(value, "3") != 0 && strcmp(value, "5") != 0)
+			argp_error(state, "a cluster has 3 or 5 nodes, not \"%s\"", value);
+		plan->nodes = value[0] == '3' ? 3 : 5;
+		return 0;
+	case KEY_EXPECT:
+		plan->expect_violation = true;
+		return 0;
+	case KEY_DEFECT:
+		if (!defect_plant(value))
+			argp_error(state, "no defect \"%s\" in this build", value);
+		return 0;
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+static const struct argp_option options[] = {
+	{"seeds", 's', "FIRST-LAST", 0, "the seeds to run (default: from a random one)", 0},
+	{"count", KEY_COUNT, "SEEDS", 0, "the number of seeds, without --seeds", 0},
+	{"for", KEY_FOR, "SECONDS", 0, "start one seed after another for this long", 0},
+	{"nodes", 'n', "3|5", 0, "the size of the cluster (default: both)", 0},
+	{"jobs", 'j', "JOBS", 0, "processes at a time (default: one per core)", 0},
+	{"one", KEY_ONE, "SEED", 0, "run only this seed, and print its trace hash", 0},
+	{"shrink", KEY_SHRINK, "SEED", 0,
+	 "find a smaller form of this seed that fails in the same way", 0},
+	{"expect-violation", KEY_EXPECT, NULL, 0, "stop at the first seed that fails, and succeed",
+	 0},
+	{"defect", KEY_DEFECT, "NAME", 0, "enable this mutant, in the build of `make mutants`", 0},
+	{0},
+};
+static const struct argp parser = {.options = options, .parser = on_option};
+const struct argp_child seed_parsers[] = {{.argp = &parser}, {0}};
+
+void seed_draw(struct seed_plan *plan, uint32_t random)
+{
+	plan->first = FRESH_FROM + random % FRESH_SPAN;
+	plan->last = plan->first + plan->count - 1;
+	if (plan->limit_seconds != 0)
+		printf("seeds from %" PRIu64 " on\n", plan->first);
+	else
+		printf("seeds %" PRIu64 "-%" PRIu64 "\n", plan->first, plan->last);
+	fflush(stdout);
+}
 
 void *seed_share(size_t bytes)
 {
@@ -99,18 +205,6 @@ void seed_end_progress(void)
 }
 
 /* ---- what the command line says ---- */
-
-bool seed_parse_range(const char *text, uint64_t *first, uint64_t *last)
-{
-	char *end;
-
-	*first = *last = strtoull(text, &end, 10);
-	if (end == text)
-		return false;
-	if (*end == '-')
-		*last = strtoull(end + 1, &end, 10);
-	return *end == '\0' && *first <= *last;
-}
 
 bool seed_parse_kinds(const char *text, seed_kind_name name_of, unsigned count, uint64_t *kinds)
 {

@@ -7,9 +7,29 @@
 
 #include "base/buffer.h"
 
+#include <argp.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
+
+/* ---- the options of both simulators ---- */
+
+struct seed_plan {
+	uint64_t first, last;   /* first 0: not chosen */
+	unsigned count;         /* the number of seeds if none are chosen */
+	unsigned nodes;         /* 0: both 3 and 5 */
+	unsigned limit_seconds; /* 0: run all seeds; otherwise start none after this time */
+	unsigned jobs, jobs_max;
+	bool one, shrink, expect_violation;
+};
+
+/* The parent parser passes a `struct seed_plan` as the first child input, with `count` and `jobs_max` set. */
+extern const struct argp_child seed_parsers[];
+/* Reports a usage error, and exits, unless the text is a number in this range. `unit` completes the message. */
+unsigned seed_parse_number(struct argp_state *state, const char *text, unsigned low, unsigned high,
+			   const char *unit);
+/* Chooses and prints fresh seeds, given a random number. */
+void seed_draw(struct seed_plan *plan, uint32_t random);
 
 /* ---- in a process of its own ---- */
 
@@ -39,7 +59,6 @@ void seed_end_progress(void);
 typedef const char *(*seed_kind_name)(unsigned kind);
 bool seed_parse_kinds(const char *text, seed_kind_name name_of, unsigned count, uint64_t *kinds);
 void seed_format_kinds(uint64_t kinds, seed_kind_name name_of, struct buffer *into);
-bool seed_parse_range(const char *text, uint64_t *first, uint64_t *last); /* "7" or "1-100" */
 
 /* ---- smaller ---- */
 

@@ -22,7 +22,7 @@ struct totals {
 
 static unsigned sizes_of(const struct range *range)
 {
-	return range->nodes == 0 ? 2 : 1;
+	return range->plan.nodes == 0 ? 2 : 1;
 }
 
 /* A run for each seed and size: number i is seed first + i / sizes. */
@@ -30,8 +30,8 @@ static struct sim_options options_of(const struct range *range, uint64_t number)
 {
 	struct sim_options options = range->form;
 
-	options.seed = range->first + number / sizes_of(range);
-	options.nodes = range->nodes != 0 ? range->nodes : number % 2 == 0 ? 3 : 5;
+	options.seed = range->plan.first + number / sizes_of(range);
+	options.nodes = range->plan.nodes != 0 ? range->plan.nodes : number % 2 == 0 ? 3 : 5;
 	return options;
 }
 
@@ -137,8 +137,8 @@ static void print_progress(const struct totals *totals, uint64_t all, double sec
 
 static bool is_over(const struct range *range, const struct totals *totals, double seconds)
 {
-	return (range->expect_violation && totals->violations > 0) ||
-	       (range->limit_seconds != 0 && seconds >= range->limit_seconds);
+	return (range->plan.expect_violation && totals->violations > 0) ||
+	       (range->plan.limit_seconds != 0 && seconds >= range->plan.limit_seconds);
 }
 
 static void wait_for_one(const struct range *range, struct totals *totals, struct job *jobs,
@@ -147,7 +147,7 @@ static void wait_for_one(const struct range *range, struct totals *totals, struc
 	int status;
 	pid_t process = wait(&status);
 
-	for (unsigned i = 0; i < range->jobs; i++) {
+	for (unsigned i = 0; i < range->plan.jobs; i++) {
 		if (process <= 0 || jobs[i].process != process)
 			continue;
 		jobs[i].process = 0;
@@ -158,18 +158,18 @@ static void wait_for_one(const struct range *range, struct totals *totals, struc
 static void run_all(const struct range *range, struct totals *totals)
 {
 	struct job jobs[RANGE_JOBS_MAX] = {0};
-	struct sim_outcome *outcomes = seed_share(range->jobs * sizeof *outcomes);
-	uint64_t seeds = range->last - range->first + 1, started = 0;
-	uint64_t all = range->limit_seconds != 0 ? UINT64_MAX : seeds * sizes_of(range);
+	struct sim_outcome *outcomes = seed_share(range->plan.jobs * sizeof *outcomes);
+	uint64_t seeds = range->plan.last - range->plan.first + 1, started = 0;
+	uint64_t all = range->plan.limit_seconds != 0 ? UINT64_MAX : seeds * sizes_of(range);
 	double begin = seed_now_seconds();
 
-	ASSERT(range->jobs <= RANGE_JOBS_MAX);
+	ASSERT(range->plan.jobs <= RANGE_JOBS_MAX);
 	while (totals->seeds < all) {
 		if (is_over(range, totals, seed_now_seconds() - begin))
 			all = started;
 		if (totals->seeds == all)
 			break;
-		for (unsigned i = 0; i < range->jobs && started < all; i++) {
+		for (unsigned i = 0; i < range->plan.jobs && started < all; i++) {
 			struct sim_options options = options_of(range, started);
 
 			if (jobs[i].process != 0)
@@ -264,7 +264,8 @@ static bool all_seen(const struct totals *totals)
  */
 static bool faults_struck(const struct range *range, const struct totals *totals)
 {
-	if (totals->seeds < 100 || range->form.kinds != SIM_KINDS_ALL || range->limit_seconds != 0)
+	if (totals->seeds < 100 || range->form.kinds != SIM_KINDS_ALL ||
+	    range->plan.limit_seconds != 0)
 		return true;
 	bool all = all_seen(totals);
 
@@ -304,9 +305,9 @@ int range_run(const struct range *range)
 
 	run_all(range, &totals);
 	print_totals(range, &totals, seed_now_seconds() - begin);
-	if (!range->expect_violation)
+	if (!range->plan.expect_violation)
 		shrink_failures(range, &totals);
-	if (range->expect_violation)
+	if (range->plan.expect_violation)
 		return totals.violations > 0 ? 0 : 1;
 	return totals.violations == 0 && faults_struck(range, &totals) ? 0 : 1;
 }

@@ -2,6 +2,7 @@
 #ifndef TESTS_SIM_RANGE_H
 #define TESTS_SIM_RANGE_H
 
+#include "tests/sim/seed.h"
 #include "tests/sim/sim.h"
 
 #include <sys/types.h>
@@ -9,11 +10,7 @@
 #define RANGE_JOBS_MAX 64
 
 struct range {
-	uint64_t first, last;
-	unsigned nodes;         /* 0: 3 and 5 */
-	unsigned limit_seconds; /* 0: all seeds; else as many as are begun in that time */
-	unsigned jobs;
-	bool expect_violation;
+	struct seed_plan plan;
 	struct sim_options form; /* of each seed; seed and nodes are filled in */
 	char rows[256];
 };

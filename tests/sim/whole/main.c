@@ -1,5 +1,4 @@
 /* sim-whole: run seeds in parallel, one process for each, and say what came of it. */
-#include "tests/defects/defects.h"
 #include "tests/sim/seed.h"
 #include "tests/sim/whole/whole.h"
 
@@ -15,18 +14,12 @@
 #define SHOWN_FAILURES 12
 #define COVERAGE_RUNS  100 /* in so many runs every kind of fault, call and response must occur */
 #define METHOD_RUNS    12  /* in so many runs every method that changes state must succeed */
-/* Seeds that nobody names are drawn from here on: what is below is kept for what must stay the same. */
-#define FRESH_FROM 10000u
-#define FRESH_SPAN 2000000000u
 
 struct arguments {
-	uint64_t first, last; /* first 0: from a random one on */
-	unsigned count;       /* of those */
-	unsigned nodes;       /* 0: 3 and 5 in turn */
-	unsigned seconds, clients, jobs;
-	unsigned limit_seconds; /* 0: all seeds; else as many as are begun in that time */
+	struct seed_plan plan;
+	unsigned seconds, clients;
 	uint64_t kinds;
-	bool one, shrink, no_shrink, trace, expect_violation;
+	bool no_shrink, trace;
 };
 
 struct job {
@@ -65,58 +58,21 @@ const char *whole_seen_name(unsigned seen)
 
 /* ---- arguments ---- */
 
-enum {
-	KEY_ONE = 256,
-	KEY_FOR,
-	KEY_COUNT,
-	KEY_CLIENTS,
-	KEY_SHRINK,
-	KEY_NO_SHRINK,
-	KEY_FAULTS,
-	KEY_TRACE,
-	KEY_EXPECT,
-	KEY_DEFECT
-};
+enum { KEY_CLIENTS = 256, KEY_NO_SHRINK, KEY_FAULTS, KEY_TRACE };
 
 static error_t on_argument(int key, char *value, struct argp_state *state)
 {
 	struct arguments *arguments = state->input;
-	uint64_t ignored;
 
 	switch (key) {
-	case 's':
-		if (!seed_parse_range(value, &arguments->first, &arguments->last))
-			argp_error(state, "\"%s\" is no range of seeds, like 1-100", value);
-		return 0;
-	case 'n':
-		arguments->nodes = (unsigned)strtoul(value, NULL, 10);
-		if (arguments->nodes != 3 && arguments->nodes != 5)
-			argp_error(state, "a cluster has 3 or 5 nodes, not \"%s\"", value);
+	case ARGP_KEY_INIT:
+		state->child_inputs[0] = &arguments->plan;
 		return 0;
 	case 't':
-		arguments->seconds = (unsigned)strtoul(value, NULL, 10);
-		if (arguments->seconds < 1 || arguments->seconds > 300)
-			argp_error(state, "1 to 300 seconds, not \"%s\"", value);
-		return 0;
-	case 'j':
-		arguments->jobs = (unsigned)strtoul(value, NULL, 10);
-		if (arguments->jobs < 1 || arguments->jobs > JOBS_MAX)
-			argp_error(state, "1 to %d jobs, not \"%s\"", JOBS_MAX, value);
-		return 0;
-	case KEY_COUNT:
-		arguments->count = (unsigned)strtoul(value, NULL, 10);
-		if (arguments->count < 1)
-			argp_error(state, "\"%s\" is no number of seeds", value);
-		return 0;
-	case KEY_FOR:
-		arguments->limit_seconds = (unsigned)strtoul(value, NULL, 10);
-		if (arguments->limit_seconds < 1)
-			argp_error(state, "\"%s\" is no number of seconds", value);
+		arguments->seconds = seed_parse_number(state, value, 1, 300, "seconds");
 		return 0;
 	case KEY_CLIENTS:
-		arguments->clients = (unsigned)strtoul(value, NULL, 10);
-		if (arguments->clients < 1 || arguments->clients > WHOLE_CLIENTS)
-			argp_error(state, "1 to %d clients, not \"%s\"", WHOLE_CLIENTS, value);
+		arguments->clients = seed_parse_number(state, value, 1, WHOLE_CLIENTS, "clients");
 		return 0;
 	case KEY_FAULTS:
 		if (!seed_parse_kinds(value, whole_fault_name, WHOLE_FAULT_COUNT,
@@ -124,25 +80,11 @@ static error_t on_argument(int key, char *value, struct argp_state *state)
 			argp_error(state, "\"%s\" names no kinds of faults; see the table of a run",
 				   value);
 		return 0;
-	case KEY_ONE:
-	case KEY_SHRINK:
-		arguments->one = key == KEY_ONE;
-		arguments->shrink = key == KEY_SHRINK;
-		if (!seed_parse_range(value, &arguments->first, &ignored))
-			argp_error(state, "\"%s\" is no seed", value);
-		return 0;
 	case KEY_NO_SHRINK:
 		arguments->no_shrink = true;
 		return 0;
 	case KEY_TRACE:
 		arguments->trace = true;
-		return 0;
-	case KEY_EXPECT:
-		arguments->expect_violation = true;
-		return 0;
-	case KEY_DEFECT:
-		if (!defect_plant(value))
-			argp_error(state, "no defect \"%s\" in this build", value);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -150,24 +92,12 @@ static error_t on_argument(int key, char *value, struct argp_state *state)
 }
 
 static const struct argp_option options[] = {
-	{"seeds", 's', "FIRST-LAST", 0, "the seeds to run (from a random one on)", 0},
-	{"count", KEY_COUNT, "SEEDS", 0, "without FIRST: how many (20)", 0},
-	{"for", KEY_FOR, "SECONDS", 0, "as many seeds as are begun in that time, from FIRST on", 0},
-	{"nodes", 'n', "3|5", 0, "size of the cluster (odd seeds 3, even ones 5)", 0},
 	{"seconds", 't', "SECONDS", 0, "virtual time under faults, of each seed (15)", 0},
-	{"jobs", 'j', "JOBS", 0, "processes at once (one for each core)", 0},
-	{"one", KEY_ONE, "SEED", 0, "run this seed alone, and print its trace hash", 0},
-	{"shrink", KEY_SHRINK, "SEED", 0,
-	 "find a smaller form of this seed that fails in the same way", 0},
 	{"no-shrink", KEY_NO_SHRINK, NULL, 0, "do not shrink the first seed that fails", 0},
 	{"clients", KEY_CLIENTS, "COUNT", 0, "programs with libannal that append (4)", 0},
 	{"faults", KEY_FAULTS, "KIND,...", 0,
 	 "these kinds in each seed, by their names; none (each seed draws its own)", 0},
 	{"trace", KEY_TRACE, NULL, 0, "with --one: print what happens", 0},
-	{"expect-violation", KEY_EXPECT, NULL, 0, "end at the first seed that fails, and succeed",
-	 0},
-	{"defect", KEY_DEFECT, "NAME", 0,
-	 "switch this planted defect on (a build of its own: make mutants)", 0},
 	{0},
 };
 
@@ -177,9 +107,9 @@ static struct whole_options options_of(const struct arguments *arguments, uint64
 {
 	return (struct whole_options){
 		.seed = seed,
-		.nodes = arguments->nodes != 0 ? arguments->nodes
-			 : seed % 2 == 0       ? 5
-					       : 3,
+		.nodes = arguments->plan.nodes != 0 ? arguments->plan.nodes
+			 : seed % 2 == 0            ? 5
+						    : 3,
 		.seconds = arguments->seconds,
 		.clients = arguments->clients,
 		.kinds = arguments->kinds,
@@ -243,8 +173,8 @@ static void end_job(const struct arguments *arguments, struct totals *totals,
 
 static bool is_over(const struct arguments *arguments, const struct totals *totals, double seconds)
 {
-	return (arguments->expect_violation && totals->violations > 0) ||
-	       (arguments->limit_seconds != 0 && seconds >= arguments->limit_seconds);
+	return (arguments->plan.expect_violation && totals->violations > 0) ||
+	       (arguments->plan.limit_seconds != 0 && seconds >= arguments->plan.limit_seconds);
 }
 
 static void print_progress(const struct totals *totals, uint64_t all, double seconds)
@@ -264,8 +194,9 @@ static void run_all(const struct arguments *arguments, struct totals *totals)
 {
 	struct job jobs[JOBS_MAX] = {0};
 	struct whole_outcome *outcomes = seed_share(JOBS_MAX * sizeof *outcomes);
-	uint64_t all =
-		arguments->limit_seconds != 0 ? UINT64_MAX : arguments->last - arguments->first + 1;
+	uint64_t all = arguments->plan.limit_seconds != 0
+			       ? UINT64_MAX
+			       : arguments->plan.last - arguments->plan.first + 1;
 	uint64_t started = 0;
 	double begin = seed_now_seconds();
 	int status;
@@ -275,9 +206,9 @@ static void run_all(const struct arguments *arguments, struct totals *totals)
 			all = started;
 		if (totals->runs == all)
 			break;
-		for (unsigned i = 0; i < arguments->jobs && started < all; i++) {
+		for (unsigned i = 0; i < arguments->plan.jobs && started < all; i++) {
 			struct whole_options form =
-				options_of(arguments, arguments->first + started);
+				options_of(arguments, arguments->plan.first + started);
 
 			if (jobs[i].process != 0)
 				continue;
@@ -286,7 +217,7 @@ static void run_all(const struct arguments *arguments, struct totals *totals)
 		}
 		pid_t process = wait(&status);
 
-		for (unsigned i = 0; i < arguments->jobs; i++) {
+		for (unsigned i = 0; i < arguments->plan.jobs; i++) {
 			if (jobs[i].process != process)
 				continue;
 			jobs[i].process = 0;
@@ -396,32 +327,16 @@ static bool all_seen(const struct totals *totals)
 /* Coverage is not required with chosen kinds of faults, or if the machine's speed decides how many seeds run. */
 static bool is_covered(const struct arguments *arguments, const struct totals *totals)
 {
-	if (arguments->kinds != WHOLE_KINDS_DRAWN || arguments->limit_seconds != 0)
+	if (arguments->kinds != WHOLE_KINDS_DRAWN || arguments->plan.limit_seconds != 0)
 		return true;
 	bool seen = all_seen(totals);
 
 	return all_methods_succeeded(totals) && seen;
 }
 
-/* Runs that are the same each time find nothing new. The first seed is printed, so that all of it can be run again. */
-static void draw_seeds(struct arguments *arguments)
-{
-	uint32_t drawn;
-
-	/* getrandom() is simulated in this program, so ask the kernel directly. */
-	if (os_real(SYS_getrandom, &drawn, sizeof drawn, 0) != sizeof drawn)
-		abort();
-	arguments->first = FRESH_FROM + drawn % FRESH_SPAN;
-	arguments->last = arguments->first + arguments->count - 1;
-	if (arguments->limit_seconds != 0)
-		printf("seeds from %" PRIu64 " on\n", arguments->first);
-	else
-		printf("seeds %" PRIu64 "-%" PRIu64 "\n", arguments->first, arguments->last);
-}
-
 static int run_one(const struct arguments *arguments)
 {
-	struct whole_options seed_options = options_of(arguments, arguments->first);
+	struct whole_options seed_options = options_of(arguments, arguments->plan.first);
 	static struct whole_outcome outcome;
 
 	whole_run(&seed_options, &outcome);
@@ -433,7 +348,7 @@ static int run_one(const struct arguments *arguments)
 	       outcome.seen[WHOLE_SEEN_DELIVERED], (double)outcome.converged_ns / 1e9,
 	       outcome.trace_hash);
 	fflush(stdout);
-	_exit(outcome.violated == arguments->expect_violation ? 0 : 1);
+	_exit(outcome.violated == arguments->plan.expect_violation ? 0 : 1);
 }
 
 /* Success: it fails, and here is its smaller form. */
@@ -453,32 +368,39 @@ int main(int argc, char **argv)
 	static const struct argp argp = {
 		.options = options,
 		.parser = on_argument,
-		.doc = "Simulate whole nodes and their clients under faults, from seeds."};
-	struct arguments arguments = {
-		.count = 20, .seconds = 15, .clients = WHOLE_CLIENTS, .kinds = WHOLE_KINDS_DRAWN};
+		.children = seed_parsers,
+		.doc = "Simulate whole nodes and their clients under faults, from seeds (20 by "
+		       "default). Without --nodes, odd seeds have 3 nodes and even seeds 5."};
+	struct arguments arguments = {.plan = {.count = 20, .jobs_max = JOBS_MAX},
+				      .seconds = 15,
+				      .clients = WHOLE_CLIENTS,
+				      .kinds = WHOLE_KINDS_DRAWN};
 	static struct totals totals;
-	long cores = sysconf(_SC_NPROCESSORS_ONLN);
+	uint32_t random;
 
-	arguments.jobs = cores < 1 ? 1 : cores > JOBS_MAX ? JOBS_MAX : (unsigned)cores;
 	argp_parse(&argp, argc, argv, 0, NULL, &arguments);
 	setvbuf(stdout, NULL, _IOLBF, 0);
-	if (arguments.one)
+	if (arguments.plan.one)
 		return run_one(&arguments);
-	if (arguments.shrink)
-		return run_shrink(&arguments, arguments.first);
-	if (arguments.first == 0)
-		draw_seeds(&arguments);
+	if (arguments.plan.shrink)
+		return run_shrink(&arguments, arguments.plan.first);
+	if (arguments.plan.first == 0) {
+		/* getrandom() is simulated in this program, so ask the kernel directly. */
+		if (os_real(SYS_getrandom, &random, sizeof random, 0) != sizeof random)
+			abort();
+		seed_draw(&arguments.plan, random);
+	}
 	double begin = seed_now_seconds();
 
 	run_all(&arguments, &totals);
 	print_totals(&totals, seed_now_seconds() - begin);
-	if (totals.violations > 0 && !arguments.expect_violation && !arguments.no_shrink) {
+	if (totals.violations > 0 && !arguments.plan.expect_violation && !arguments.no_shrink) {
 		struct whole_options form = options_of(&arguments, totals.failed.seed);
 
 		printf("seed %" PRIu64 ", %u nodes, is made smaller:\n", form.seed, form.nodes);
 		whole_seed_shrink(&form, &totals.failed);
 	}
-	if (arguments.expect_violation)
+	if (arguments.plan.expect_violation)
 		return totals.violations > 0 ? 0 : 1;
 	return is_covered(&arguments, &totals) && totals.violations == 0 ? 0 : 1;
 }

@@ -2,13 +2,12 @@
 #ifndef TESTS_ERASURE_FEED_H
 #define TESTS_ERASURE_FEED_H
 
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #include "base/format/feature_level.h"
 #include "storage/format/erasure.h"
 #include "storage/format/frame.h"
 #include "storage/tables/kv.h"
-#include "storage/tables/verify.h"
 
 #define EVENTS 60
 #define MARKER "Anna Schmidt"
@@ -201,19 +200,6 @@ static inline bool table_has(struct feed_place *place, enum kv_table table, cons
 static inline bool tables_have(struct feed_place *place, const char *text)
 {
 	return table_has(place, KV_BLOCK, text);
-}
-
-static inline void check_whole(struct feed_place *place)
-{
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct kv *kv = feed_kv(place);
-	struct error error;
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
 }
 
 static inline void gc_all(struct store *store)

@@ -1,11 +1,10 @@
 /* A store goes into a file and comes out of it equal, whatever is appended meanwhile. */
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #include "storage/backup/backup.h"
 #include "storage/format/command.h"
 #include "storage/format/system_record.h"
 #include "storage/tables/tables.h"
-#include "storage/tables/verify.h"
 
 #include <signal.h>
 #include <sys/resource.h>
@@ -159,19 +158,6 @@ static void assert_same_records(struct store *source, struct store *target, uint
 	buffer_close(&right);
 }
 
-static void assert_whole(struct feed_place *place)
-{
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct kv *kv = feed_kv(place);
-	struct error error;
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
-}
-
 static void a_store_comes_back_equal_from_its_file(void **state)
 {
 	static const uint64_t counts[] = {0, 1, 300, 9000};
@@ -205,7 +191,7 @@ static void a_store_comes_back_equal_from_its_file(void **state)
 		assert_same_records(job.store, store, counts[i]);
 		store_close(job.store);
 		store_close(store);
-		assert_whole(&target_place);
+		check_whole(&target_place);
 		feed_place_close(&source_place);
 		feed_place_close(&target_place);
 		assert_int_equal(unlink(place->path), 0);
@@ -340,7 +326,7 @@ static void holes_are_kept_and_none_comes_meanwhile(void **state)
 	read_raw(store, 20000, &right);
 	assert_true(span_equal(buffer_span(&left), buffer_span(&right)));
 	store_close(store);
-	assert_whole(&target_place);
+	check_whole(&target_place);
 	/* Nobody holds it any more. */
 	gc_all(job.store);
 	struct store_status status;

@@ -6,8 +6,7 @@
 
 #include "base/format/feature_level.h"
 #include "storage/format/retention_record.h"
-#include "storage/tables/verify.h"
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #define SECOND   INT64_C(1000000000)
 #define STREAMS  40
@@ -360,8 +359,6 @@ static void thousands_of_streams_are_truncated_less_often(void **state)
 /* What is left in the tables after everything was removed that can be. The store starts anew. */
 static uint64_t records_left(struct world *world)
 {
-	static const struct verify_options options;
-	static struct verify_report report;
 	struct error error;
 	bool again = true;
 
@@ -370,15 +367,11 @@ static uint64_t records_left(struct world *world)
 		assert_ok(store_gc(world->store, &again, &error));
 	expiry_free(world->expiry);
 	store_close(world->store);
-	struct kv *kv = feed_kv(&world->place);
+	uint64_t records = check_whole(&world->place)->records;
 
-	assert_ok(verify_store(kv, &options, &report, &error));
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
 	world->store = feed_store(&world->place);
 	world->expiry = expiry_new(world->store, 0);
-	return report.records;
+	return records;
 }
 
 static void the_records_of_truncations_do_not_pile_up(void **state)

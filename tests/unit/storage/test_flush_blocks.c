@@ -2,11 +2,10 @@
  * Blocks go to the disk ahead of their flush: wherever it breaks off, the store is what it was before, and the next
  * flush leads where one without a failure leads.
  */
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #include "storage/format/block.h"
 #include "storage/tables/tables.h"
-#include "storage/tables/verify.h"
 
 #define COMMANDS    400
 #define DATA_BYTES  2000 /* of an event: some 30 in a block */
@@ -27,20 +26,6 @@ static void apply(struct store *store, uint64_t from, uint64_t to)
 	}
 }
 
-static struct verify_report look(struct feed_place *place)
-{
-	struct verify_options options = {0};
-	struct verify_report report;
-	struct error error;
-	struct kv *kv = feed_kv(place);
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	kv_close(kv);
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	return report;
-}
-
 /* The flush fails at this commit; false: it needs fewer. */
 static bool break_off(uint64_t before, uint64_t commit, uint64_t *hash)
 {
@@ -58,14 +43,14 @@ static bool break_off(uint64_t before, uint64_t commit, uint64_t *hash)
 	bool failed = store_flush(store, &error) != 0;
 	kv_memory_disk_calm(place.disk);
 	store_close(store);
-	assert_int_equal(look(&place).position, failed ? before : COMMANDS);
+	assert_int_equal(check_whole(&place)->position, failed ? before : COMMANDS);
 
 	store = feed_store(&place);
-	assert_int_equal(kv_memory_disk_count(place.disk, KV_BLOCK), look(&place).blocks);
+	assert_int_equal(kv_memory_disk_count(place.disk, KV_BLOCK), check_whole(&place)->blocks);
 	apply(store, 1, COMMANDS); /* the log again; what is there is skipped */
 	assert_ok(store_flush(store, &error));
 	store_close(store);
-	*hash = look(&place).hash;
+	*hash = check_whole(&place)->hash;
 	feed_place_close(&place);
 	return failed;
 }
@@ -132,14 +117,14 @@ static void who_only_reads_leaves_what_lies_behind(void **state)
 	apply(store, 1, COMMANDS);
 	assert_ok(store_flush(store, &error));
 	store_close(store);
-	leave_block(&place, COMMANDS + 1, look(&place).hash);
+	leave_block(&place, COMMANDS + 1, check_whole(&place)->hash);
 	open_to_read(&place);
-	assert_int_equal(look(&place).position, COMMANDS);
+	assert_int_equal(check_whole(&place)->position, COMMANDS);
 	store = feed_store(&place);
 	apply(store, COMMANDS + 1, 2 * COMMANDS);
 	assert_ok(store_flush(store, &error));
 	store_close(store);
-	assert_int_equal(look(&place).position, 2 * COMMANDS);
+	assert_int_equal(check_whole(&place)->position, 2 * COMMANDS);
 	feed_place_close(&place);
 }
 

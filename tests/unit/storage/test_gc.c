@@ -2,12 +2,11 @@
  * Dropping superseded checkpoints, against a history of everything that was ever applied: what is there
  * is as it was, what is not was superseded, and nothing else follows from it.
  */
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #include "storage/format/hole.h"
 #include "storage/format/system_record.h"
 #include "storage/tables/tables.h"
-#include "storage/tables/verify.h"
 
 #define RECORDS_MAX 3000
 #define EVENT_BYTES 3000
@@ -340,19 +339,6 @@ static void check_times(struct history *history)
 	}
 }
 
-static void check_verified(struct feed_place *place)
-{
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct kv *kv = feed_kv(place);
-	struct error error;
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
-}
-
 static void check_everything(struct history *history, bool all_dropped)
 {
 	check_kept(history, all_dropped);
@@ -378,7 +364,7 @@ static void gc_at_random(struct history *history)
 	if (roll(history, 12) == 0) {
 		assert_ok(store_flush(history->store, &error));
 		store_close(history->store);
-		check_verified(&history->place);
+		check_whole(&history->place);
 		open_store(history);
 	}
 }
@@ -401,7 +387,7 @@ static void run_trim(bool in_memory, uint64_t seed)
 	gc_all(history.store);
 	check_everything(&history, true);
 	store_close(history.store);
-	check_verified(&history.place);
+	check_whole(&history.place);
 	open_store(&history);
 	check_everything(&history, true);
 	stop(&history);
@@ -465,7 +451,7 @@ static void check_other(struct history *history, struct feed_place *place, bool 
 {
 	struct store *own = history->store;
 
-	check_verified(place);
+	check_whole(place);
 	history->store = feed_store(place);
 	history->has_left_overs = true;
 	check_everything(history, false);
@@ -475,7 +461,7 @@ static void check_other(struct history *history, struct feed_place *place, bool 
 	check_everything(history, trimmed);
 	history->has_left_overs = false;
 	store_close(history->store);
-	check_verified(place);
+	check_whole(place);
 	history->store = own;
 }
 
@@ -549,7 +535,7 @@ static void every_commit_may_fail(void **state)
 		whole = gc_with_failure(&history, failing);
 		check_kept(&history, whole);
 		store_close(history.store);
-		check_verified(&history.place);
+		check_whole(&history.place);
 		open_store(&history);
 		check_kept(&history, whole);
 		gc_all(history.store); /* it goes on where it was */
@@ -619,7 +605,7 @@ static void checkpoints_alone_cost_nothing_that_grows(void **state)
 	assert_int_equal(count_pairs(&history.place, KV_STREAM), CONSUMERS);
 	assert_int_equal(count_pairs(&history.place, KV_EVENT_ID), 0);
 	assert_in_range(count_pairs(&history.place, KV_TIME), 1, CONSUMERS);
-	check_verified(&history.place);
+	check_whole(&history.place);
 	open_store(&history);
 	stop(&history);
 }
@@ -639,7 +625,7 @@ static void checkpoints_among_events_leave_full_blocks(void **state)
 	assert_int_equal(count_pairs(&history.place, KV_EVENT_ID), events);
 	assert_in_range(count_pairs(&history.place, KV_TIME), 1,
 			many_records() / TABLES_TIME_STEP + 1);
-	check_verified(&history.place);
+	check_whole(&history.place);
 	open_store(&history);
 	stop(&history);
 }
@@ -707,7 +693,7 @@ static void a_manifest_before_the_horizon_is_refused(void **state)
 	pull_page(history.store, store, 100);
 	assert_ok(store_ingest_end(store, &late, &error));
 	store_close(store);
-	check_verified(&place);
+	check_whole(&place);
 	stop(&history);
 	feed_place_close(&place);
 }

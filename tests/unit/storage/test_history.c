@@ -1,8 +1,7 @@
 /* Events that are moved in: streams that begin above version 1, and events with times of their own. */
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #include "base/format/feature_level.h"
-#include "storage/tables/verify.h"
 
 #define EVENTS   2500u /* more than an open chunk holds */
 #define EACH     5u
@@ -113,19 +112,6 @@ static void check_reads(struct store *store)
 		assert_int_equal(count, position);
 	}
 	assert_int_equal(read_first(store, true, false, EVENTS + 1, 3, &count), 0);
-}
-
-static void check_whole(struct feed_place *place)
-{
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct kv *kv = feed_kv(place);
-	struct error error;
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
 }
 
 static void pull_all(struct store *source, struct store *store)

@@ -1,8 +1,7 @@
 /* Ingest: a store that pulls records becomes equal to its source, whenever it is killed. */
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #include "storage/format/hole.h"
-#include "storage/tables/verify.h"
 
 #define COMMANDS 300
 
@@ -52,19 +51,6 @@ static void check_equal(struct store *source, struct store *target)
 	assert_int_equal(left.event_count, right.event_count);
 	assert_int_equal(left.stream_count, right.stream_count);
 	assert_false(right.ingesting);
-}
-
-static void check_whole(struct feed_place *place)
-{
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct kv *kv = feed_kv(place);
-	struct error error;
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
 }
 
 static bool roll_crash(uint64_t *seed)

@@ -4,11 +4,11 @@
  * anew out of another one's records now and then. One applies without waiting where it can.
  */
 #include "tests/unit/storage/life_world.h"
+#include "tests/unit/storage/verified.h"
 
 #include "base/format/feature_level.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
-#include "storage/tables/verify.h"
 
 /* ---- commands ---- */
 
@@ -430,19 +430,6 @@ static void live(struct world *world)
 }
 
 /* ---- flushing, restarting, taking over records ---- */
-
-static void check_whole(struct feed_place *place)
-{
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct kv *kv = feed_kv(place);
-	struct error error;
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
-}
 
 static void restart(struct world *world, int which)
 {

@@ -5,9 +5,9 @@
  * `test_nodes_agree 17` runs the history of seed 17 alone.
  */
 #include "tests/unit/storage/random_history.h"
+#include "tests/unit/storage/verified.h"
 
 #include "storage/store/store_inside.h"
-#include "storage/tables/verify.h"
 
 #include <signal.h>
 
@@ -144,19 +144,9 @@ static void trim(struct node *node, uint32_t steps)
 
 static void verify(struct node *node)
 {
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct error error;
-
 	flush(node);
 	store_close(node->store);
-	struct kv *kv = feed_kv(&node->place);
-
-	assert_ok(verify_store(kv, &options, &report, &error));
-	kv_close(kv);
-	if (report.problem_count > 0)
-		fail_msg("%llu problems in the tables; the first: %s",
-			 (unsigned long long)report.problem_count, report.problems[0]);
+	check_whole(&node->place);
 	open_node(node);
 }
 

@@ -2,10 +2,9 @@
  * The store against a model: random appends, decided by plain loops over arrays, with flushes,
  * crashes and reads in between.
  */
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #include "base/checksum.h"
-#include "storage/tables/verify.h"
 
 #define EVENTS_MAX   4000
 #define COMMANDS_MAX 4000
@@ -640,20 +639,13 @@ static void check_status(struct model *model)
 	assert_int_equal(store_head(model->store), model->count);
 }
 
-static void check_whole(struct model *model)
+static void check_reopened(struct model *model)
 {
-	static const struct verify_options options;
-	static struct verify_report report;
-	struct error error;
-
 	store_close(model->store);
-	struct kv *kv = feed_kv(&model->place);
-	assert_ok(verify_store(kv, &options, &report, &error));
-	kv_close(kv);
-	if (report.problem_count > 0)
-		fail_msg("%s", report.problems[0]);
-	assert_int_equal(report.records, model->count);
-	assert_int_equal(report.applied_index, model->applied);
+	const struct verify_report *report = check_whole(&model->place);
+
+	assert_int_equal(report->records, model->count);
+	assert_int_equal(report->applied_index, model->applied);
 	model->store = feed_store(&model->place);
 	check_status(model);
 }
@@ -687,7 +679,7 @@ static void run_model(bool in_memory, uint64_t seed, uint32_t steps)
 	check_status(model);
 	assert_ok(store_flush(model->store, &error));
 	check_status(model);
-	check_whole(model);
+	check_reopened(model);
 	assert_true(model->successes > steps / 2 && model->duplicates > 0);
 	assert_true(model->conflicts > 0 && model->violations > 0);
 	assert_true(model->at_once > 2 && model->not_at_once > 20);

@@ -1,8 +1,7 @@
 /* Single cases of the store that the model would meet too rarely, or never. */
-#include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/verified.h"
 
 #include "base/checksum.h"
-#include "storage/tables/verify.h"
 
 /* Its list has several closed chunks and an open one: both directions cross all of them. */
 static void a_long_stream_is_read_from_end_to_end(void **state)
@@ -153,8 +152,6 @@ static void names_of_equal_hash_are_told_apart(void **state)
 }
 
 /* The category of "-x" is empty: there is no list for it. */
-static struct verify_report report;
-
 static void a_name_may_begin_with_the_mark_of_categories(void **state)
 {
 	static const char *const names[] = {"-", "-x", "--", "a-"};
@@ -176,11 +173,7 @@ static void a_name_may_begin_with_the_mark_of_categories(void **state)
 		assert_int_equal(status.version, 1);
 	}
 	store_close(store);
-	struct kv *kv = feed_kv(&place);
-	struct verify_options options = {0};
-	assert_ok(verify_store(kv, &options, &report, &error));
-	assert_int_equal(report.problem_count, 0);
-	kv_close(kv);
+	check_whole(&place);
 	feed_place_close(&place);
 }
 
