@@ -88,8 +88,5 @@ bool settings_find_override(const struct settings_table *table, const struct set
 int settings_check(const struct settings_table *table, const void *from, struct error *error);
 void settings_print_help(const struct settings_table *table, struct buffer *into); /* a terminal */
 void settings_print_markdown(const struct settings_table *table, struct buffer *into); /* docs/ */
-void settings_print_file(const struct settings_table *table, const void *from,
-			 struct buffer *into); /* the values in force, as a configuration file;
-						  long ones go on over several lines */
 
 #endif

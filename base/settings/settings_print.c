@@ -1,12 +1,10 @@
-/* Prints the table as --help, as a page of documentation, and as a configuration file. */
-#include "base/assert.h"
+/* Prints the table as --help and as a page of documentation. */
 #include "base/settings/settings.h"
 #include "base/settings/settings_value.h"
 #include <stdio.h>
 
-#define COLUMNS          80
-#define FILE_VALUE_PIECE 120 /* bytes of a long value on one line of a file */
-#define HELP_INDENT      "        "
+#define COLUMNS     80
+#define HELP_INDENT "        "
 
 /* Words of `text`, each line behind `indent` and within 80 columns, as far as words allow. */
 static void add_wrapped(struct buffer *into, const char *indent, struct span text)
@@ -62,11 +60,10 @@ static bool begins_section(const struct settings_table *table, size_t index)
 }
 
 /* Calls `print` for each setting, section by section, in the order of the table. */
-static void
-for_each_by_section(const struct settings_table *table, struct buffer *into, const void *from,
-		    void (*begin)(const char *section, struct buffer *into),
-		    void (*print)(const struct settings_table *table, const struct setting *setting,
-				  const void *from, struct buffer *into))
+static void for_each_by_section(const struct settings_table *table, struct buffer *into,
+				void (*begin)(const char *section, struct buffer *into),
+				void (*print)(const struct settings_table *table,
+					      const struct setting *setting, struct buffer *into))
 {
 	for (size_t i = 0; i < table->count; i++) {
 		if (!begins_section(table, i))
@@ -74,7 +71,7 @@ for_each_by_section(const struct settings_table *table, struct buffer *into, con
 		begin(table->settings[i].section, into);
 		for (size_t j = i; j < table->count; j++)
 			if (strcmp(table->settings[j].section, table->settings[i].section) == 0)
-				print(table, &table->settings[j], from, into);
+				print(table, &table->settings[j], into);
 	}
 }
 
@@ -86,11 +83,10 @@ static void begin_help(const char *section, struct buffer *into)
 }
 
 static void print_help(const struct settings_table *table, const struct setting *setting,
-		       const void *from, struct buffer *into)
+		       struct buffer *into)
 {
 	struct buffer prose;
 
-	(void)from;
 	buffer_init(&prose);
 	buffer_append_format(&prose, "%s (", setting->help);
 	if (setting->default_value != NULL && setting->default_value[0] != '\0')
@@ -117,7 +113,7 @@ void settings_print_help(const struct settings_table *table, struct buffer *into
 		into,
 		"Settings: flags override environment variables, which override the configuration\n"
 		"file (--config FILE, with [section] and name = value lines).\n");
-	for_each_by_section(table, into, NULL, begin_help, print_help);
+	for_each_by_section(table, into, begin_help, print_help);
 }
 
 /* ---- the documentation page ---- */
@@ -139,9 +135,8 @@ static void add_cell_text(struct buffer *into, const char *text)
 }
 
 static void print_markdown(const struct settings_table *table, const struct setting *setting,
-			   const void *from, struct buffer *into)
+			   struct buffer *into)
 {
-	(void)from;
 	buffer_append_format(into, "| `%s` | ", setting->name);
 	if (setting->default_value != NULL && setting->default_value[0] != '\0')
 		buffer_append_format(into, "`%s`", setting->default_value);
@@ -158,61 +153,5 @@ static void print_markdown(const struct settings_table *table, const struct sett
 
 void settings_print_markdown(const struct settings_table *table, struct buffer *into)
 {
-	for_each_by_section(table, into, NULL, begin_markdown, print_markdown);
-}
-
-/* ---- a configuration file ---- */
-
-static void begin_file(const char *section, struct buffer *into)
-{
-	buffer_append_format(into, "%s[%s]\n", into->size > 0 ? "\n" : "", section);
-}
-
-/* Whether a line may end before this byte: the reader drops blanks around it, and could take the
- * rest for a comment or for a setting. */
-static bool may_break(const struct settings_table *table, const char *text, size_t at)
-{
-	return strchr(" ;#", text[at]) == NULL && (text[at] & 0xc0) != 0x80 &&
-	       text[at - 1] != ' ' && !settings_is_assignment(table, text + at);
-}
-
-/* How much of a long value to put on this line: the last good place within the piece, else the
- * first one behind it. */
-static size_t piece_of(const struct settings_table *table, const char *text, size_t size)
-{
-	size_t at = FILE_VALUE_PIECE;
-
-	while (at > 1 && !may_break(table, text, at))
-		at--;
-	if (at > 1)
-		return at;
-	for (at = FILE_VALUE_PIECE + 1; at < size && !may_break(table, text, at); at++)
-		;
-	return at;
-}
-
-static void print_file(const struct settings_table *table, const struct setting *setting,
-		       const void *from, struct buffer *into)
-{
-	char value[SETTING_TEXT_BYTES];
-	const char *at = value;
-
-	setting_format(setting, from, value);
-	add_wrapped(into, "# ", span_of_string(setting->help));
-	buffer_append_format(into, "%s =%s", setting->name, *value == '\0' ? "" : " ");
-	while (strlen(at) > FILE_VALUE_PIECE) {
-		size_t size = piece_of(table, at, strlen(at));
-
-		buffer_append(into, at, size);
-		at += size;
-		if (*at != '\0')
-			buffer_append_string(into, "\n ");
-	}
-	buffer_append_format(into, "%s\n", at);
-}
-
-void settings_print_file(const struct settings_table *table, const void *from, struct buffer *into)
-{
-	ASSERT(from != NULL);
-	for_each_by_section(table, into, from, begin_file, print_file);
+	for_each_by_section(table, into, begin_markdown, print_markdown);
 }

@@ -141,12 +141,11 @@ void grpc_invoke(struct grpc_call *call, const char *method, struct span params,
 /* Returns whether the session is overloaded. A handler must then add no invocation to those that it has in flight for one task. */
 bool grpc_is_overloaded(const struct grpc_call *call);
 /*
- * Invokes `subscribe`. A call has at most one subscription, which ends with the call. Use a `window`, and give credit when the
- * call is not congested. A node that stops ends the subscription with "dropped".
+ * Invokes `subscribe`. A call has at most one subscription, which ends with the call. Unsubscribe while the
+ * call is congested. A node that stops ends the subscription with "dropped".
  */
 void grpc_subscribe(struct grpc_call *call, struct span params, grpc_answered *answered,
 		    grpc_notified *notified);
-void grpc_credit(struct grpc_call *call, uint64_t events);
 void grpc_unsubscribe(struct grpc_call *call);
 
 /*

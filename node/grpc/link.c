@@ -234,21 +234,6 @@ void grpc_subscribe(struct grpc_call *call, struct span params, grpc_answered *a
 	call->subscribing->subscribes = true;
 }
 
-void grpc_credit(struct grpc_call *call, uint64_t events)
-{
-	if (call->subscription == 0 || events == 0)
-		return;
-	struct buffer *into = &call->link->requests;
-
-	mp_write_array(into, 3);
-	mp_write_u64(into, 2);
-	mp_write_string(into, "credit");
-	mp_write_array(into, 2);
-	mp_write_u64(into, call->subscription);
-	mp_write_u64(into, events);
-	host_wake(call->host);
-}
-
 static void take_subscription(struct link *link, struct grpc_call *call, struct span result)
 {
 	MP_UNPACK(map, result);

@@ -13,11 +13,6 @@ static size_t in_blocks(size_t bytes)
 	return (bytes + WAL_BLOCK_BYTES - 1) / WAL_BLOCK_BYTES * WAL_BLOCK_BYTES;
 }
 
-size_t wal_bytes_alone(size_t data_bytes)
-{
-	return in_blocks(WAL_HEAD_BYTES + WAL_ENTRY_BYTES + data_bytes);
-}
-
 /* ---- writing ---- */
 
 void wal_batch_close(struct wal_batch *batch)

@@ -43,8 +43,6 @@ struct wal_batch {
 	uint64_t first_index;
 };
 
-/* Bytes on disk of a write with one entry of so much data. */
-size_t wal_bytes_alone(size_t data_bytes);
 void wal_batch_close(struct wal_batch *batch); /* frees one that is all zeros, too */
 void wal_batch_clear(struct wal_batch *batch, uint64_t first_index);
 void wal_batch_add(struct wal_batch *batch, const struct raft_entry *entry);

@@ -1,7 +1,4 @@
-/*
- * A configuration file of any bytes is taken, or refused with a message that names file and line;
- * what is taken and printed as a file reads back as the same values.
- */
+/* A configuration file of any bytes is accepted, or rejected with a message that names the file and line. */
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/memory.h"
@@ -53,33 +50,14 @@ static int read_bytes(struct span bytes, struct config *config, struct error *er
 	return status;
 }
 
-static void check_read_back(const struct config *config)
-{
-	struct config *again = memory_zeroed(1, sizeof *again);
-	struct buffer text;
-	struct error error;
-
-	buffer_init(&text);
-	settings_print_file(&table, config, &text);
-	settings_set_defaults(&table, again);
-	ASSERT(read_bytes(buffer_span(&text), again, &error) == 0);
-	ASSERT(strcmp(again->listen, config->listen) == 0 &&
-	       strcmp(again->members, config->members) == 0 && again->id == config->id &&
-	       again->bytes == config->bytes && again->verify == config->verify);
-	buffer_close(&text);
-	memory_free(again);
-}
-
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct config *config = memory_zeroed(1, sizeof *config);
 	struct error error;
 
 	settings_set_defaults(&table, config);
-	if (read_bytes(span_of(data, size), config, &error) == 0) {
+	if (read_bytes(span_of(data, size), config, &error) == 0)
 		ASSERT(config->id >= 1 && config->id <= 99 && config->bytes >= 4096);
-		check_read_back(config);
-	}
 	memory_free(config);
 	return 0;
 }

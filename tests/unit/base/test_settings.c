@@ -424,33 +424,6 @@ static void a_file_that_cannot_be_read_is_named(void **state)
 	assert_says(&error, "/tmp");
 }
 
-static void what_is_printed_as_a_file_is_read_back(void **state)
-{
-	struct config *config = *state, *again = memory_zeroed(1, sizeof *again);
-	struct buffer text;
-	char path[32];
-	struct error error = {.message = ""};
-
-	buffer_init(&text);
-	config->node_id = 12;
-	config->verify = true;
-	config->tail_bytes = 4097;
-	for (size_t i = 0; i + 16 < SETTING_TEXT_BYTES; i += 15) /* far longer than a line */
-		strcpy(config->data_dir + i, "node-id=1234,;;x");
-	settings_print_file(&table, config, &text);
-	settings_set_defaults(&table, again);
-	if (read_text(again, (char *)text.data, text.size, path, &error) != 0)
-		fail_msg("%s", error.message);
-	assert_string_equal(again->data_dir, config->data_dir);
-	assert_string_equal(again->listen, config->listen);
-	assert_int_equal(again->node_id, 12);
-	assert_int_equal(again->tail_bytes, 4097);
-	assert_int_equal(again->timeout_ms, 5000);
-	assert_true(again->verify);
-	buffer_close(&text);
-	memory_free(again);
-}
-
 /* ---- environment and command line ---- */
 
 static void the_environment_is_read(void **state)
@@ -708,7 +681,6 @@ int main(void)
 		TEST(line_ends_are_those_of_any_system),
 		TEST(quotes_and_comments_are_no_part_of_a_value),
 		TEST(a_file_that_cannot_be_read_is_named),
-		TEST(what_is_printed_as_a_file_is_read_back),
 		TEST(the_environment_is_read),
 		TEST(a_misspelt_variable_is_refused_with_the_near_name),
 		TEST(flags_are_read_up_to_the_first_operand),

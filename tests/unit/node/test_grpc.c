@@ -185,9 +185,8 @@ static void subscribe(void)
 {
 	struct buffer params = {0};
 
-	mp_write_map(&params, 2);
+	mp_write_map(&params, 1);
 	mp_put_string(&params, "stream", "s");
-	mp_put_u64(&params, "window", 1);
 	grpc_subscribe(f.call, buffer_span(&params), on_answer, on_notified);
 	buffer_close(&params);
 }
@@ -343,17 +342,16 @@ static void unread_responses_to_canceled_calls_close_the_connection(void **state
 	assert_true(f.client.closed);
 }
 
-static void a_subscription_follows_its_credit_and_ends_with_its_call(void **state)
+static void a_subscription_delivers_events_and_ends_with_its_call(void **state)
 {
 	uint32_t stream_id = begin("/duplex");
 
 	(void)state;
 	subscribe();
 	append(f.call, 1);
+	turn_until(&f.events, 1);
 	append(f.call, 1);
 	turn_until(&f.answers, 3);
-	turn_until(&f.events, 1);
-	grpc_credit(f.call, 1);
 	turn_until(&f.events, 2);
 	subscribe(); /* its response arrives after the cancellation */
 	grpc_client_number(&f.client, FRAME_RESET, stream_id, 8);
@@ -442,7 +440,7 @@ int main(void)
 		TEST(a_congested_call_is_drained_when_its_client_gives_credit),
 		TEST(a_backlog_holds_back_other_calls_until_the_unread_call_is_reset),
 		TEST(unread_responses_to_canceled_calls_close_the_connection),
-		TEST(a_subscription_follows_its_credit_and_ends_with_its_call),
+		TEST(a_subscription_delivers_events_and_ends_with_its_call),
 		TEST(messages_that_precede_a_cancellation_or_a_disconnect_are_delivered),
 		TEST(the_input_of_all_connections_has_one_limit),
 		TEST(an_oversized_request_fails_alone),

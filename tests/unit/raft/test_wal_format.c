@@ -125,8 +125,6 @@ static void what_was_written_is_read_whatever_its_size(void **state)
 
 		assert_int_equal((uintptr_t)sealed.data % WAL_BLOCK_BYTES, 0);
 		assert_int_equal(sealed.size, cases[i].blocks * WAL_BLOCK_BYTES);
-		if (cases[i].count == 1)
-			assert_int_equal(wal_bytes_alone(cases[i].bytes), sealed.size);
 		assert_true(wal_parse(sealed, SEGMENT, KEY, &write));
 		assert_int_equal(write.bytes, sealed.size);
 		assert_int_equal(write.first_index, 10 + i);
