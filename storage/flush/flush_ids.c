@@ -179,6 +179,8 @@ int flush_ids_put(const struct flush_ids *ids, struct kv_txn *txn, struct tables
 		rc = waiting_rows_delete(txn, buffer_span(&ids->passed_rows), error);
 	if (rc == 0)
 		rc = waiting_rows_put(&ids->rows, txn, error);
+	if (rc == 0 && ids->filter != NULL && ids->others_count > 0)
+		rc = id_filter_save(ids->filter, txn, state, &ids->waiting.hand, error);
 	note_greatest(ids, state);
 	state->hand = ids->waiting.hand;
 	if (may_wait(state))

@@ -8,6 +8,7 @@
 #ifndef STORAGE_FLUSH_IDS_H
 #define STORAGE_FLUSH_IDS_H
 
+#include "storage/tables/id_filter_rows.h"
 #include "storage/tables/waiting_rows.h"
 
 /* Kept from flush to flush, as flush_blocks.h. */
@@ -20,8 +21,9 @@ struct flush_ids {
 	struct buffer passed;      /* struct placed_id, in the order of the hand */
 	struct buffer passed_rows; /* their positions */
 	struct waiting_rows rows;
-	uint64_t others_count;      /* that begin to wait */
-	struct waiting_ids waiting; /* after the flush; the store takes it */
+	const struct id_filter *filter; /* of all earlier flushes, to be stored; NULL: incomplete */
+	uint64_t others_count;          /* that begin to wait */
+	struct waiting_ids waiting;     /* after the flush; the store takes it */
 };
 
 void flush_ids_init(struct flush_ids *ids, uint32_t waiting_max);

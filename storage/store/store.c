@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "base/thread.h"
@@ -91,6 +92,18 @@ static int look_for_life(struct store *store, struct kv_txn *txn, struct error *
 	return rc == -ENOENT ? 0 : rc;
 }
 
+/* The filter only saves lookups, so a corrupt copy is no reason to stop. */
+static int load_filter(struct store *store, struct kv_txn *txn, struct error *error)
+{
+	int rc = id_filter_load(&store->known.filter, txn, &store->durable, error);
+
+	if (rc == -EBADMSG)
+		log_warn("store", "rebuilding the ID filter", "reason=\"%s\"", error->message);
+	store->known.is_whole = store->known.filter.count > 0;
+	store->known_ids = store->known.filter;
+	return rc == -EBADMSG ? 0 : rc;
+}
+
 static int load_all(struct store *store, struct kv_txn *txn, struct error *error)
 {
 	int rc = load_identity(store, txn, error);
@@ -105,6 +118,8 @@ static int load_all(struct store *store, struct kv_txn *txn, struct error *error
 		rc = look_for_life(store, txn, error);
 	if (rc == 0)
 		rc = waiting_rows_read(txn, &store->durable, &store->contents.waiting, error);
+	if (rc == 0)
+		rc = load_filter(store, txn, error);
 	return rc;
 }
 
@@ -183,6 +198,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 		erasures_close(&store->contents.erasures);
 		retentions_close(&store->retentions);
 		free_waiting(store);
+		id_filter_close(&store->known.filter);
 		kv_close(store->contents.kv);
 		memory_free(store);
 		return rc;
@@ -570,6 +586,7 @@ static int flush_frozen(struct store *store, struct error *error)
 	store->tail_bytes_before_flush = tail_bytes_now(store);
 	int rc = learn_ids(store, error);
 
+	store->flush_blocks.ids.filter = store->known.is_whole ? &store->known.filter : NULL;
 	if (rc == 0)
 		rc = flush_generation(store->contents.kv, store->contents.tail.frozen,
 				      &store->flush_blocks, &store->contents.waiting, &state,

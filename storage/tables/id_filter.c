@@ -21,6 +21,7 @@
 
 static_assert(LIMIT_ID_FILTER_BYTES == (1 + 8 + 64) * LINES_FIRST * LINE_BYTES,
 	      "the parts take as much as is said");
+static_assert(ID_FILTER_IDS == 64 * LINES_FIRST * LINE_IDS, "the size of the last part");
 
 /* No secret is in the hash: who finds ids that share all bits makes them be looked up, and nothing else. */
 static uint64_t hash_of(const uint8_t id[UUID_BYTES])
@@ -69,22 +70,27 @@ static void open_part(struct id_filter *filter)
 	filter->ids = 0;
 }
 
-static void add(struct id_filter *filter, uint64_t hash)
+static void set_bits(struct id_filter *filter, uint64_t hash)
 {
+	atomic_uint_fast64_t *line = line_of(filter, filter->count - 1, hash);
 	uint64_t bits = bits_of(hash);
 
-	if (filter->ids >= lines_of(filter->count - 1) * LINE_IDS &&
-	    filter->count < ID_FILTER_PARTS)
-		open_part(filter);
-	atomic_uint_fast64_t *line = line_of(filter, filter->count - 1, hash);
 	for (unsigned i = 0; i < BITS_EACH; i++, bits >>= BIT_OF_LINE) {
 		atomic_uint_fast64_t *word = &line[bits / 64 % LINE_WORDS];
 		uint64_t before = atomic_load_explicit(word, memory_order_relaxed);
 
-		/* Only this thread writes it, so it need not be one step. */
+		/* Only this thread writes the word, so the update need not be atomic. */
 		atomic_store_explicit(word, before | UINT64_C(1) << bits % 64,
 				      memory_order_relaxed);
 	}
+}
+
+static void add(struct id_filter *filter, uint64_t hash)
+{
+	if (filter->ids >= lines_of(filter->count - 1) * LINE_IDS &&
+	    filter->count < ID_FILTER_PARTS)
+		open_part(filter);
+	set_bits(filter, hash);
 	filter->ids++;
 }
 
@@ -105,6 +111,43 @@ void id_filter_add(struct id_filter *filter, const struct placed_id *ids, size_t
 		*hash = hash_of(id);
 		__builtin_prefetch(line_of(filter, filter->count - 1, *hash), 1);
 	}
+}
+
+/* ---- slices ---- */
+
+void id_filter_open_parts(struct id_filter *filter, uint32_t count)
+{
+	while (filter->count < count)
+		open_part(filter);
+}
+
+void id_filter_encode_slice(const struct id_filter *filter, uint32_t slice, struct buffer *into)
+{
+	for (uint32_t part = 0; part < filter->count; part++)
+		for (uint64_t line = slice; line < lines_of(part); line += ID_FILTER_SLICES)
+			for (unsigned i = 0; i < LINE_WORDS; i++)
+				buffer_append_le64(into, line_of(filter, part, line)[i]);
+}
+
+bool id_filter_decode_slice(struct id_filter *filter, uint32_t slice, struct span bytes)
+{
+	size_t at = 0;
+
+	for (uint32_t part = 0; part < ID_FILTER_PARTS && at < bytes.size; part++) {
+		if (bytes.size - at < lines_of(part) / ID_FILTER_SLICES * LINE_BYTES)
+			return false;
+		id_filter_open_parts(filter, part + 1);
+		for (uint64_t line = slice; line < lines_of(part); line += ID_FILTER_SLICES)
+			for (unsigned i = 0; i < LINE_WORDS; i++, at += 8)
+				atomic_init(&line_of(filter, part, line)[i],
+					    bytes_le64(bytes.data + at));
+	}
+	return at > 0 && at == bytes.size;
+}
+
+void id_filter_restore(struct id_filter *filter, const uint8_t id[UUID_BYTES])
+{
+	set_bits(filter, hash_of(id));
 }
 
 /* ---- asking ---- */

@@ -8,7 +8,7 @@
  *   flushes with random ids ─► bits of all that the tables have, some with each flush ─► used from then on
  *   more ids than it is made for ─► another part, of eight times the size, for those that follow
  *
- * Nothing of it is on disk. While there is none, after a start or where the table is damaged, all is looked up.
+ * A start loads the filter from its stored copy (id_filter_rows.h). Without a copy, every ID is looked up until the filter is rebuilt.
  *
  * Threads: the flush thread adds, others may ask a copy of the struct meanwhile, which shares its parts. What a flush adds
  * must be in the copy before the ids leave the tail.
@@ -19,7 +19,9 @@
 #include "storage/tables/kv.h"
 #include "storage/tables/waiting_ids.h"
 
-#define ID_FILTER_PARTS 3u
+#define ID_FILTER_PARTS  3u
+#define ID_FILTER_IDS    (UINT64_C(32) << 20) /* that the last part is made for */
+#define ID_FILTER_SLICES 1024u                /* an ID belongs to the same slice in every part */
 
 struct id_filter {
 	uint32_t count;                               /* of parts; 0: nothing is known */
@@ -41,6 +43,14 @@ void id_filter_add(struct id_filter *filter, const struct placed_id *ids, size_t
 /* True: no event in the tables has this id, which is not of version 7, or waits with it. */
 bool id_filter_lacks(const struct id_filter *filter, const uint8_t id[UUID_BYTES]);
 void id_filter_prefetch(const struct id_filter *filter, const uint8_t id[UUID_BYTES]);
+
+/* Adds empty parts until the filter has this many. */
+void id_filter_open_parts(struct id_filter *filter, uint32_t count);
+void id_filter_encode_slice(const struct id_filter *filter, uint32_t slice, struct buffer *into);
+/* Opens as many parts as the bytes cover. Returns false if their size is impossible. */
+bool id_filter_decode_slice(struct id_filter *filter, uint32_t slice, struct span bytes);
+/* Adds an ID that has been counted before. */
+void id_filter_restore(struct id_filter *filter, const uint8_t id[UUID_BYTES]);
 
 /*
  * Go on making the filter, or begin. `rows`: how much of the table may be read now. It gets what waits, too; whatever is

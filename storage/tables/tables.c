@@ -20,6 +20,8 @@
 #define ERASED_KEY         "erased"
 #define SCRUBBED_KEY       "scrubbed"
 #define PACKED_KEY         "packed"
+#define LOOSE_KEY          "loose"
+#define FILTER_KEY         "filter"
 #define WAITING_KEY        "waiting"
 #define WAITING_BYTES      32
 #define IDENTITY_MAGIC     "ANNALID1"
@@ -123,6 +125,11 @@ bool tables_is_hidden_key(struct span key)
 void tables_waiting_key(uint64_t position, struct tables_key *key)
 {
 	numbered_key(WAITING_KEY, position, key);
+}
+
+void tables_filter_key(uint64_t number, struct tables_key *key)
+{
+	numbered_key(FILTER_KEY, number, key);
 }
 
 bool tables_is_waiting_key(struct span key)
@@ -453,6 +460,7 @@ static bool is_whole(enum kv_table table, const struct kv_pair *pair)
 		return true;
 	if (table == KV_META)
 		return tables_is_hidden_key(pair->key) || tables_is_waiting_key(pair->key) ||
+		       is_numbered_key(pair->key, FILTER_KEY) ||
 		       span_equal_string(pair->key, WAITING_KEY) ||
 		       span_equal_string(pair->key, HIDDEN_KEY) ||
 		       span_equal_string(pair->key, ERASED_KEY) ||

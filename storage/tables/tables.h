@@ -2,7 +2,7 @@
  * What is in the tables of the store: keys big-endian, values little-endian.
  *
  *   meta         "state" → struct tables_state, "identity" → which node of which cluster (below); what is hidden
- *                (hidden_pages.h), and ids that wait (waiting_rows.h)
+ *                (hidden_pages.h), staged IDs (waiting_rows.h), and the ID filter (id_filter_rows.h)
  *   block        u64 position of the first record → a block (block.h, packed_block.h)
  *   event_id     16 bytes → u64: bits 0…43 the position, bits 44…62 the low bits of the XXH3-64 of the
  *                key with the position as seed, bit 63 set; a position from 2^44 on alone. Without
@@ -141,6 +141,8 @@ bool tables_is_hidden_key(struct span key);
 void tables_waiting_key(uint64_t position,
 			struct tables_key *key); /* of meta: tables/waiting_rows.h */
 bool tables_is_waiting_key(struct span key);
+void tables_filter_key(uint64_t number,
+		       struct tables_key *key); /* of meta: tables/id_filter_rows.h */
 
 /* ---- values; the parsers return 0 or -EBADMSG ---- */
 

@@ -58,6 +58,9 @@ static int check_id(struct verify *verify, const struct record *record)
 			verify,
 			"position %llu: the index entry for its ID %s points to position %llu",
 			NUMBER(record->position), text, NUMBER(position));
+	else if (!uuid_is_v7(record->id) && id_filter_lacks(&verify->filter, record->id))
+		verify_problem(verify, "position %llu: its ID %s is missing from the ID filter",
+			       NUMBER(record->position), text);
 	if (uuid_is_v7(record->id) && memcmp(record->id, verify->greatest_v7, UUID_BYTES) > 0)
 		memcpy(verify->greatest_v7, record->id, UUID_BYTES);
 	return 0;
@@ -651,6 +654,15 @@ static int load_waiting(struct verify *verify)
 	return rc == -EBADMSG ? 0 : rc;
 }
 
+static int load_filter(struct verify *verify)
+{
+	int rc = id_filter_load(&verify->filter, verify->txn, &verify->state, verify->error);
+
+	if (rc == -EBADMSG)
+		verify_problem(verify, "meta: the ID filter is corrupt");
+	return rc == -EBADMSG ? 0 : rc;
+}
+
 static int check_all(struct verify *verify)
 {
 	int rc = load_state(verify);
@@ -661,6 +673,8 @@ static int check_all(struct verify *verify)
 		rc = verify_load_untagged(verify);
 	if (rc == 0)
 		rc = load_waiting(verify);
+	if (rc == 0)
+		rc = load_filter(verify);
 	if (rc == 0)
 		rc = check_identity(verify);
 	if (rc == 0)
@@ -698,6 +712,7 @@ int verify_store(struct kv *kv, const struct verify_options *options, struct ver
 		buffer_close(&verify->wanted[kind]);
 	}
 	buffer_close(&verify->numbers);
+	id_filter_close(&verify->filter);
 	hidden_close(&verify->hidden);
 	hidden_close(&verify->untagged);
 	retentions_close(&verify->retentions);

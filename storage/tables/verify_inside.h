@@ -5,6 +5,7 @@
 #include "base/map.h"
 #include "storage/format/record.h"
 #include "storage/tables/hidden.h"
+#include "storage/tables/id_filter_rows.h"
 #include "storage/tables/retentions.h"
 #include "storage/tables/tables.h"
 #include "storage/tables/verify.h"
@@ -48,7 +49,8 @@ struct verify {
 	uint64_t hidden_dropped;                /* in holes */
 	uint64_t reused_ids;                    /* of hidden records, whose ids later ones got */
 	struct waiting_ids waiting;
-	uint64_t waiting_found; /* ids of records that wait */
+	struct id_filter filter; /* the stored one, if any */
+	uint64_t waiting_found;  /* ids of records that wait */
 	uint64_t rows[TABLES_LISTS];
 };
 

@@ -113,6 +113,26 @@ int waiting_rows_read(struct kv_txn *txn, const struct tables_state *state,
 	return rc;
 }
 
+struct visitor {
+	void (*visit)(void *arg, const uint8_t id[UUID_BYTES]);
+	void *arg;
+};
+
+static bool visit_row(const struct open_row *row, void *arg)
+{
+	const struct visitor *visitor = arg;
+
+	for (size_t i = 0; i < row->count; i++)
+		visitor->visit(visitor->arg, row->ids + i * ID_BYTES);
+	return true;
+}
+
+int waiting_rows_visit(struct kv_txn *txn, void (*visit)(void *arg, const uint8_t id[UUID_BYTES]),
+		       void *arg, struct error *error)
+{
+	return go_through(txn, visit_row, &(struct visitor){visit, arg}, error);
+}
+
 /* ---- writing ---- */
 
 void waiting_rows_close(struct waiting_rows *rows)

@@ -20,6 +20,10 @@
 int waiting_rows_read(struct kv_txn *txn, const struct tables_state *state,
 		      struct waiting_ids *waiting, struct error *error);
 
+/* Calls visit() with every ID in the rows, including those that the hand has passed. */
+int waiting_rows_visit(struct kv_txn *txn, void (*visit)(void *arg, const uint8_t id[UUID_BYTES]),
+		       void *arg, struct error *error);
+
 /* New rows on their way to the tables: kept from flush to flush. */
 struct waiting_rows {
 	struct buffer rows; /* struct waiting_row */

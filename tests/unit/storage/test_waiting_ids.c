@@ -4,6 +4,7 @@
 #include "tests/unit/storage/feed.h"
 
 #include "base/format/feature_level.h"
+#include "storage/store/store_inside.h"
 #include "storage/tables/id_filter.h"
 #include "storage/tables/verify.h"
 #include "storage/tables/waiting_rows.h"
@@ -499,6 +500,83 @@ static void the_filter_grows(void **state)
 	feed_place_close(&place);
 }
 
+static bool has_filter(const struct orders *orders)
+{
+	return orders->store->known_ids.count > 0;
+}
+
+static void flush_some(struct orders *orders, uint32_t flushes, uint32_t events)
+{
+	for (uint32_t i = 0; i < flushes; i++) {
+		add(orders, events);
+		flush(orders);
+	}
+}
+
+/* Each restart finds the merge cursor elsewhere, over several rounds. The filter gains a part on the way. */
+static void a_restart_needs_no_lookups_for_new_ids(void **state)
+{
+	static struct orders orders;
+
+	(void)state;
+	begin(&orders, true);
+	flush_some(&orders, 20, 30);
+	for (uint32_t i = 0; orders.count + 200 < MANY; i++) {
+		uint8_t other[UUID_BYTES] = {(uint8_t)i};
+
+		restart(&orders);
+		assert_true(store_id_is_beyond_tables(orders.store, other));
+		for (uint64_t at = 1; at <= orders.count; at++)
+			assert_false(store_id_is_beyond_tables(orders.store, orders.ids[at]));
+		if (i == 15)
+			id_filter_open_parts(&orders.store->known.filter, 2);
+		flush_some(&orders, 1 + i % 2, 1 + i * 7 % 90);
+	}
+	assert_int_equal(orders.store->known_ids.count, 2);
+	store_close(orders.store);
+	verify(&orders, NULL);
+	feed_place_close(&orders.place);
+}
+
+static void the_filter_is_not_stored_below_its_level(void **state)
+{
+	static struct orders orders;
+
+	(void)state;
+	begin(&orders, true);
+	orders.level = LEVEL_REVISED - 1;
+	flush_some(&orders, 20, 30);
+	for (size_t i = 0; i < kv_memory_disk_count(orders.place.disk, KV_META); i++)
+		assert_false(span_extends(kv_memory_disk_pair(orders.place.disk, KV_META, i).key,
+					  "filter"));
+	end(&orders);
+}
+
+/* The corrupt copy stays, but the first flush moves the merge cursor without a filter, which invalidates the copy. */
+static void a_corrupt_or_outdated_filter_is_rebuilt(void **state)
+{
+	static struct orders orders;
+
+	(void)state;
+	for (size_t row = 0; row <= ID_FILTER_SLICES; row += ID_FILTER_SLICES / 2) {
+		begin(&orders, true);
+		flush_some(&orders, 20, 30);
+		store_close(orders.store);
+		kv_memory_disk_flip(orders.place.disk, KV_META, row, 8 * 20);
+		verify(&orders, "ID filter");
+		orders.store = feed_store(&orders.place);
+		assert_false(has_filter(&orders) || store_is_corrupt(orders.store));
+		flush_some(&orders, 1, 30);
+		restart(&orders);
+		assert_false(has_filter(&orders));
+		flush_some(&orders, 10, 30);
+		restart(&orders);
+		assert_true(has_filter(&orders));
+		check_ids(&orders);
+		end(&orders);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -510,6 +588,9 @@ int main(void)
 		cmocka_unit_test(a_row_that_is_damaged_or_lost_is_noticed),
 		cmocka_unit_test(the_filter_lacks_no_stored_id),
 		cmocka_unit_test(the_filter_grows),
+		cmocka_unit_test(a_restart_needs_no_lookups_for_new_ids),
+		cmocka_unit_test(the_filter_is_not_stored_below_its_level),
+		cmocka_unit_test(a_corrupt_or_outdated_filter_is_rebuilt),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
