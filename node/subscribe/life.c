@@ -3,10 +3,12 @@
 #include "base/assert.h"
 #include "base/mp.h"
 #include "node/subscribe/count_limit.h"
+#include "node/subscribe/life_query.h"
 #include "storage/format/erasure.h"
 #include "storage/format/life.h"
 
 #define LOOKS_MAX 65536u /* records of one page, if few of them are wanted */
+#define READ_MIN  64u    /* records of one read through the indexes */
 
 /* ---- notices ---- */
 
@@ -116,6 +118,8 @@ struct scan {
 	const struct read_range *range;
 	struct page *page;
 	struct buffer *expiries;
+	struct life_query candidates;
+	bool is_indexed;     /* only the candidates and the notices are read */
 	uint64_t first_head; /* of the page's first read */
 	bool is_full;
 };
@@ -184,31 +188,58 @@ static int take_wanted(struct scan *scan, const struct page *all, struct error *
 	return 0;
 }
 
+/* Reads the next records that may be wanted. Adds to *looks how much of the page's budget that has used. */
+static int read_candidates(struct scan *scan, uint64_t from, struct page *all, uint32_t *looks,
+			   struct error *error)
+{
+	uint32_t left = scan->range->limit - scan->page->count;
+	struct read_range range = *scan->range;
+
+	range.from = from;
+	range.skip_erased = false; /* an erased event expires older ones too */
+	buffer_clear(&all->records);
+	if (scan->is_indexed) {
+		range.limit = left > READ_MIN ? left : READ_MIN;
+		range.with_notices = true;
+		int rc = store_read_query(scan->store, &scan->candidates.query, &range, all, error);
+
+		/* A policy that was set meanwhile may need more candidates. */
+		scan->is_indexed = store_last_retention(scan->store) == scan->candidates.retention;
+		if (rc != 0 || scan->is_indexed) {
+			*looks += all->count == range.limit ? all->count : LOOKS_MAX;
+			return rc;
+		}
+		buffer_clear(&all->records);
+	}
+	range.limit = LIMIT_SUBSCRIPTION_BATCH;
+	int rc = store_read_all(scan->store, &range, true, all, error);
+
+	*looks += all->count;
+	return rc;
+}
+
 static int read_log(struct scan *scan, struct error *error)
 {
 	const struct read_range *range = scan->range;
-	struct read_range all_range = *range;
+	uint64_t from = range->from;
 	struct page *page = scan->page, all = {0};
 	uint32_t looks = 0;
 	int rc;
 
-	all_range.limit = LIMIT_SUBSCRIPTION_BATCH;
-	all_range.skip_erased = false; /* an erased event expires older ones too */
+	scan->is_indexed = life_query_init(&scan->candidates, scan->store, scan->query);
 	page->end = false;
 	do {
-		buffer_clear(&all.records);
-		all.count = 0;
-		rc = store_read_all(scan->store, &all_range, true, &all, error);
+		rc = read_candidates(scan, from, &all, &looks, error);
 		if (rc != 0)
 			break;
-		if (looks == 0)
+		if (from == range->from)
 			scan->first_head = all.head;
 		page->head = all.head;
-		looks += all.count;
 		rc = take_wanted(scan, &all, error);
-		all_range.from = all.next;
+		from = all.next;
 	} while (rc == 0 && !scan->is_full && !page->end && page->count < range->limit &&
 		 looks < LOOKS_MAX && page->records.size < range->bytes_max);
+	life_query_close(&scan->candidates);
 	buffer_close(&all.records);
 	return rc;
 }

@@ -1,7 +1,7 @@
 /*
  * What is done to streams, told to subscriptions that ask for it (`life: true`): in its place among the events, in history and
- * live. Such a subscription follows a query. It looks at the log itself, since the lists that answer queries have events alone;
- * while nothing was ever done to a stream, it reads as others do.
+ * live. Such a subscription follows a query. Its history is read through the indexes (life_query.h), together with the records
+ * that notifications come from (storage/read/notices.h).
  */
 #ifndef NODE_SUBSCRIBE_LIFE_H
 #define NODE_SUBSCRIBE_LIFE_H

@@ -102,22 +102,17 @@ static void add_aged(struct expiry *expiry, enum retention_kind kind, struct spa
 	buffer_append(&expiry->all, &aged, sizeof aged);
 }
 
-static uint64_t position_of_settings(struct store *store)
-{
-	return atomic_load_explicit(&store->retention_position, memory_order_acquire);
-}
-
 /* Copy the settings if they have changed. */
 static void know_settings(struct expiry *expiry)
 {
 	struct store *store = expiry->store;
 
-	if (expiry->is_known && expiry->noted == position_of_settings(store))
+	if (expiry->is_known && expiry->noted == store_last_retention(store))
 		return;
 	expiry_forget(expiry);
 	pthread_mutex_lock(&store->apply_lock);
 	retentions_copy(&store->retentions, &expiry->retentions);
-	expiry->noted = position_of_settings(store);
+	expiry->noted = store_last_retention(store);
 	pthread_mutex_unlock(&store->apply_lock);
 	expiry->is_known = true;
 	if (expiry->audit_age > 0)

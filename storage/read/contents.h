@@ -9,6 +9,7 @@
 #define STORAGE_CONTENTS_H
 
 #include "storage/decide/machine.h"
+#include "storage/read/notices.h"
 #include "storage/tables/erasures.h"
 #include "storage/tables/hidden.h"
 #include "storage/tables/tables.h"
@@ -25,6 +26,7 @@ struct contents {
 	uint64_t event_count; /* records outside of system streams that are not hidden */
 	struct hidden hidden;
 	struct counted counted; /* has its own lock */
+	struct notices notices; /* has its own locks */
 	struct erasures erasures;
 	struct waiting_ids waiting; /* ids that are not in the tables yet; as of the last flush */
 	/* Held for writing from a change of `hidden` until the head has its cause; for reading while a snapshot is opened. */

@@ -45,6 +45,7 @@ struct read_range {
 	 * ends when LIMIT_SCAN_RECORDS or LIMIT_SCAN_BYTES were looked at for it.
 	 */
 	struct span text;
+	bool with_notices; /* of a query other than "all", forward: adds the records of notices.h, and possibly others */
 	bool is_live; /* of the log, forward: it omits only withheld events (store_is_withheld) */
 	bool with_hidden; /* of a log or a query: events that were truncated or deleted, too, as long as they were not removed */
 	uint64_t

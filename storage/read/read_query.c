@@ -13,6 +13,7 @@
 #include "base/memory.h"
 #include "storage/read/page.h"
 #include "storage/search/matcher.h"
+#include "storage/tables/block_prefetch.h"
 
 #include <errno.h>
 
@@ -29,9 +30,11 @@ struct reading_query {
 	bool backward;
 	const struct hidden *hidden; /* as of `head` */
 	uint64_t head;
-	uint64_t position;       /* the next one to look at; 0: a backward read is done */
-	uint64_t looks;          /* how many are left */
-	bool stopped;            /* the page is full, or no looks are left */
+	uint64_t position; /* the next one to look at; 0: a backward read is done */
+	uint64_t notice;   /* the next position in the index of notices; 0: the read takes none */
+	uint64_t looks;    /* how many are left */
+	bool stopped;      /* the page is full, or no looks are left */
+	bool prefetches;   /* in this turn */
 	struct prefix_list list; /* for the prefix; first_key 0: there is none */
 	struct filling *filling; /* of a read */
 	uint64_t pause;          /* of a read: the turn ends when so much was searched for a text */
@@ -45,7 +48,8 @@ static bool is_through(const struct reading_query *reading)
 
 /* ---- a turn: positions from low to high, on one side ---- */
 
-static int take_match(struct reading_query *reading, uint64_t position, struct error *error)
+static int take_record(struct reading_query *reading, uint64_t position, bool is_match,
+		       struct error *error)
 {
 	struct span record;
 
@@ -53,7 +57,8 @@ static int take_match(struct reading_query *reading, uint64_t position, struct e
 	if (reading->tally != NULL) {
 		reading->tally->count++;
 	} else {
-		int rc = matcher_record(&reading->matcher, position, &record, error);
+		int rc = is_match ? matcher_record(&reading->matcher, position, &record, error)
+				  : matcher_any_record(&reading->matcher, position, &record, error);
 
 		if (rc != 0 && rc != -ENODATA)
 			return rc;
@@ -66,9 +71,63 @@ static int take_match(struct reading_query *reading, uint64_t position, struct e
 	return 0;
 }
 
+/* Takes the visible notices before position `end`. */
+static int take_notices(struct reading_query *reading, uint64_t end, struct error *error)
+{
+	int rc = 0;
+
+	while (rc == 0 && !reading->stopped && reading->notice != 0 && reading->notice < end) {
+		uint64_t at = reading->notice, visible = hidden_skip(reading->hidden, at, false);
+
+		if (visible == at && at >= reading->position)
+			rc = take_record(reading, at, false, error);
+		reading->notice = hidden_next(&reading->contents->notices.positions,
+					      visible + (visible == at));
+	}
+	return rc;
+}
+
+static int take_match(struct reading_query *reading, uint64_t position, struct error *error)
+{
+	int rc = take_notices(reading, position, error);
+
+	return rc != 0 || reading->stopped ? rc : take_record(reading, position, true, error);
+}
+
 static bool is_paused(const struct reading_query *reading)
 {
 	return reading->filling != NULL && reading->filling->searched >= reading->pause;
+}
+
+/* Returns how many matches to find before their records are read: one, unless a prefetch is useful. */
+static uint32_t batch_size(const struct reading_query *reading)
+{
+	if (!reading->prefetches)
+		return 1;
+	uint32_t room = reading->filling->range->limit - reading->filling->page->count;
+
+	return room < BLOCK_PREFETCH_MAX ? room : BLOCK_PREFETCH_MAX;
+}
+
+/* Finds the next matches from *key on, and takes them. */
+static int take_batch(struct reading_query *reading, uint64_t *key, enum matcher_result *result,
+		      struct error *error)
+{
+	uint64_t positions[BLOCK_PREFETCH_MAX];
+	uint32_t count = 0, size = batch_size(reading);
+	int rc;
+
+	do {
+		rc = matcher_next(&reading->matcher, key, result, error);
+		if (rc != 0 || *result != MATCHER_FOUND)
+			break;
+		positions[count++] = list_key((*key)++, reading->backward);
+	} while (count < size);
+	if (count > 1)
+		block_prefetch(reading->matcher.tables.txn, positions, count);
+	for (uint32_t i = 0; rc == 0 && i < count && !reading->stopped; i++)
+		rc = take_match(reading, positions[i], error);
+	return rc;
 }
 
 static int take_matches(struct reading_query *reading, uint64_t low, uint64_t high,
@@ -83,14 +142,13 @@ static int take_matches(struct reading_query *reading, uint64_t low, uint64_t hi
 	matcher->last_key = list_key(backward ? low : high, backward);
 	matcher->looks = reading->looks;
 	do {
-		rc = matcher_next(matcher, &key, &result, error);
-		if (rc == 0 && result == MATCHER_FOUND) {
-			rc = take_match(reading, list_key(key, backward), error);
-			key++;
-		}
+		rc = take_batch(reading, &key, &result, error);
 	} while (rc == 0 && result == MATCHER_FOUND && !reading->stopped && !is_paused(reading));
 	reading->looks = matcher->looks;
 	if (rc != 0 || result == MATCHER_FOUND)
+		return rc;
+	rc = take_notices(reading, result == MATCHER_END ? high + 1 : key, error);
+	if (rc != 0 || reading->stopped)
 		return rc;
 	reading->stopped = result == MATCHER_NO_LOOKS;
 	if (result == MATCHER_END)
@@ -167,6 +225,9 @@ static int run_turn(struct reading_query *reading, uint64_t low, uint64_t high, 
 		reading->tally == NULL ? NULL : matcher_single(&reading->matcher);
 
 	reading->matcher.steps = steps;
+	reading->prefetches = reading->filling != NULL && reading->matcher.tail == NULL &&
+			      !matcher_reads_records(&reading->matcher) &&
+			      block_prefetch_is_useful(reading->contents->kv);
 	int rc = single != NULL ? take_list(reading, single, high, steps, error)
 				: take_matches(reading, low, high, error);
 	matcher_close(&reading->matcher);
@@ -247,6 +308,8 @@ static int read_page(struct reading_query *reading, struct error *error)
 	reading->hidden = &snapshot.hidden;
 	reading->head = page->head;
 	reading->position = range_first_position(reading->filling->range, page->head);
+	if (reading->filling->range->with_notices)
+		reading->notice = hidden_next(&contents->notices.positions, reading->position);
 	while (rc == 0 && !reading->stopped && !is_through(reading))
 		rc = turn(reading, error);
 	pthread_rwlock_unlock(&contents->tail.lock);
@@ -325,8 +388,11 @@ int store_read_query(struct store *store, const struct query *query, const struc
 
 	if (query_is_all(query))
 		return store_read_all(store, range, false, page, error);
-	int rc = read_page(&reading, error);
+	ASSERT(!range->with_notices || !range->backward);
+	int rc = range->with_notices ? notices_load(&contents->notices, contents->kv, error) : 0;
 
+	if (rc == 0)
+		rc = read_page(&reading, error);
 	if (rc == 0 && list_instead(&reading, error)) {
 		page->records.size = filling.start;
 		filling = filling_begin(contents, range, page);

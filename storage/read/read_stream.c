@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "storage/format/system_record.h"
 #include "storage/read/page.h"
+#include "storage/tables/block_prefetch.h"
 #include "storage/tables/list.h"
 
 #include <errno.h>
@@ -98,6 +99,35 @@ static bool is_outdated(const struct reading_stream *reading)
 	       reading->facts.first_version > reading->facts.version;
 }
 
+/* Returns how many records the page would still take if it had no limit in bytes. */
+static uint64_t records_wanted(const struct reading_stream *reading)
+{
+	const struct read_range *range = reading->filling.range;
+	uint64_t room = range->limit - reading->filling.page->count;
+	uint64_t left = range->backward ? reading->version - reading->facts.first_version
+					: reading->facts.version - reading->version;
+
+	return left < room ? left + 1 : room;
+}
+
+/* Prefetches the next BLOCK_PREFETCH_MAX records, if that is useful. */
+static void prefetch_versions(const struct reading_stream *reading, struct list_reader *list)
+{
+	uint64_t positions[BLOCK_PREFETCH_MAX], wanted = records_wanted(reading);
+	uint64_t version = reading->version;
+	struct error ignored;
+	uint32_t count = 0;
+
+	if (wanted < 2 || !block_prefetch_is_useful(list->txn->kv))
+		return;
+	while (count < BLOCK_PREFETCH_MAX && count < wanted && version <= list->row.facts.version &&
+	       list_reader_get(list, version, &positions[count], &ignored) == 0) {
+		version += reading->filling.range->backward ? UINT64_MAX : 1;
+		count++;
+	}
+	block_prefetch(list->txn, positions, count);
+}
+
 static int take_versions(struct reading_stream *reading, struct list_reader *list,
 			 struct block_reader *blocks, struct error *error)
 {
@@ -106,9 +136,12 @@ static int take_versions(struct reading_stream *reading, struct list_reader *lis
 	if (reading->version > list->row.facts.version)
 		return tables_damage(reading->contents->kv, error, "a row in the 'stream' table");
 	know_first_version(reading, &list->row.facts);
-	while (rc == 0 && !done_stream(reading) && reading->version <= list->row.facts.version) {
+	for (uint32_t i = 0; !done_stream(reading) && reading->version <= list->row.facts.version;
+	     i++) {
 		struct span record;
 
+		if (i % BLOCK_PREFETCH_MAX == 0)
+			prefetch_versions(reading, list);
 		rc = get_version(reading, list, blocks, &record, error);
 		if (rc == -ENODATA)
 			rc = 0;
@@ -323,16 +356,6 @@ int store_read_stream(struct store *store, struct span stream, const struct read
 }
 
 /* ---- at once ---- */
-
-/* How many records a page without a bound in bytes would have. */
-static uint64_t records_wanted(const struct reading_stream *reading)
-{
-	const struct read_range *range = reading->filling.range;
-	uint64_t left = range->backward ? reading->version - reading->facts.first_version
-					: reading->facts.version - reading->version;
-
-	return left < range->limit ? left + 1 : range->limit;
-}
 
 /* Fill the page from the tail alone. False: a part of it is not in the tail, or the page would be large. */
 static bool take_at_once(struct reading_stream *reading)

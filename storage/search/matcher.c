@@ -450,13 +450,19 @@ static int get_record(struct matcher *matcher, uint64_t position, struct span *r
 	return rc;
 }
 
-int matcher_record(struct matcher *matcher, uint64_t position, struct span *record,
-		   struct error *error)
+int matcher_any_record(struct matcher *matcher, uint64_t position, struct span *record,
+		       struct error *error)
 {
 	struct hole hole;
 
 	matcher_check(matcher);
-	int rc = get_record(matcher, position, record, &hole, error);
+	return get_record(matcher, position, record, &hole, error);
+}
+
+int matcher_record(struct matcher *matcher, uint64_t position, struct span *record,
+		   struct error *error)
+{
+	int rc = matcher_any_record(matcher, position, record, error);
 
 	ASSERT(rc != -ENODATA || matcher->tail == NULL);
 	if (rc == -ENODATA && matcher->listed == NULL)
@@ -605,6 +611,14 @@ int matcher_next(struct matcher *matcher, uint64_t *key, enum matcher_result *re
 		rc = seek_item(matcher, item, next, error);
 	}
 	return rc;
+}
+
+bool matcher_reads_records(const struct matcher *matcher)
+{
+	for (uint32_t i = 0; i < item_count(matcher); i++)
+		if (items_of(matcher)[i].must_look)
+			return true;
+	return false;
 }
 
 struct list_cursor *matcher_single(struct matcher *matcher)

@@ -84,6 +84,11 @@ int matcher_next(struct matcher *matcher, uint64_t *key, enum matcher_result *re
  */
 int matcher_record(struct matcher *matcher, uint64_t position, struct span *record,
 		   struct error *error);
+/* Like matcher_record, for any position on the matcher's side. Returns -ENODATA if it lies in a hole. */
+int matcher_any_record(struct matcher *matcher, uint64_t position, struct span *record,
+		       struct error *error);
+/* Returns whether matcher_next reads records, to check them for a prefix. */
+bool matcher_reads_records(const struct matcher *matcher);
 /* The only list, when a single one answers the query; else NULL. */
 struct list_cursor *matcher_single(struct matcher *matcher);
 

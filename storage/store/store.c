@@ -225,6 +225,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	tail_init(&store->contents.tail, &store->contents.head);
 	thread_lock_init(&store->contents.sight);
 	counted_init(&store->contents.counted);
+	notices_init(&store->contents.notices);
 	stream_cache_init(&store->cache, LIMIT_STREAM_CACHE_BYTES);
 	store->machine = machine_new(&view);
 	*result = store;
@@ -248,6 +249,7 @@ void store_close(struct store *store)
 	id_filter_close(&store->known.filter);
 	oldest_close(&store->oldest);
 	counted_close(&store->contents.counted);
+	notices_close(&store->contents.notices);
 	pthread_rwlock_destroy(&store->contents.sight);
 	flush_blocks_close(&store->flush_blocks);
 	pthread_mutex_destroy(&store->retentions_lock);
@@ -284,6 +286,7 @@ void store_note_system(struct store *store, struct span record)
 
 	if (store->account_watcher != NULL && system_is_access_stream(stream))
 		store->account_watcher(store->account_watcher_arg, record);
+	notices_note(&store->contents.notices, record.data);
 	if (life_is_stream(stream) || erasure_is_stream(stream))
 		atomic_store_explicit(&store->has_life, true, memory_order_release);
 	if (!retention_is_stream(stream, &kind, &name) || record_parse(record, &parsed) != 0)
@@ -303,6 +306,35 @@ bool store_has_retention(struct store *store)
 	return found;
 }
 
+uint64_t store_last_retention(struct store *store)
+{
+	return atomic_load_explicit(&store->retention_position, memory_order_acquire);
+}
+
+static bool may_have_counted(const struct retention_setting *setting)
+{
+	return setting->retention.max_count > 0 || setting->revision > 1;
+}
+
+void store_find_counted(struct store *store,
+			bool (*visit)(void *arg, bool is_category, struct span name), void *arg)
+{
+	bool is_found = false;
+
+	pthread_mutex_lock(&store->retentions_lock);
+	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++) {
+		const struct map *names = &store->retentions.names[kind];
+		const struct retention_setting *settings =
+			(const void *)store->retentions.settings[kind].data;
+
+		for (uint32_t i = 0; !is_found && i < names->count; i++)
+			is_found = may_have_counted(&settings[names->entries[i].value]) &&
+				   visit(arg, kind == RETENTION_CATEGORY,
+					 map_key(names, &names->entries[i]));
+	}
+	pthread_mutex_unlock(&store->retentions_lock);
+}
+
 bool store_may_have_counted(struct store *store, struct span stream)
 {
 	struct span category = text_category(stream);
@@ -313,8 +345,7 @@ bool store_may_have_counted(struct store *store, struct span stream)
 	if (category.size > 0)
 		inherited = retentions_get(&store->retentions, RETENTION_CATEGORY, category);
 	pthread_mutex_unlock(&store->retentions_lock);
-	return own.retention.max_count > 0 || own.revision > 1 ||
-	       inherited.retention.max_count > 0 || inherited.revision > 1;
+	return may_have_counted(&own) || may_have_counted(&inherited);
 }
 
 void store_find_max_age(struct store *store, uint64_t up_to_s,
@@ -599,6 +630,8 @@ static int flush_frozen(struct store *store, struct error *error)
 	bool was_ingesting = store->durable.ingesting;
 
 	know_ids(store);
+	notices_release(&store->contents.notices,
+			buffer_span(&store->contents.tail.frozen->hidden));
 	finish_flush(store, &state, started_ns);
 	packer_note_flush(&store->packer, store->flush_blocks.added_bytes);
 	return store_pack_backlog(store, was_ingesting, error);

@@ -100,6 +100,11 @@ void store_find_max_age(struct store *store, uint64_t up_to_s,
 			bool (*visit)(void *arg, enum retention_kind kind, struct span name,
 				      uint64_t max_age_s),
 			void *arg);
+/* Calls visit(), under a lock, with each stream and category whose own policy makes that true, until it returns true. */
+void store_find_counted(struct store *store,
+			bool (*visit)(void *arg, bool is_category, struct span name), void *arg);
+/* Returns the position of the last retention policy that was set since the store was opened, or 0. One atomic load. */
+uint64_t store_last_retention(struct store *store);
 uint32_t store_level(struct store *store); /* the same; see base/format/feature_level.h */
 bool store_is_full(struct store *store);   /* cheap: the tail has passed its bound */
 bool store_is_corrupt(

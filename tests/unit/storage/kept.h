@@ -34,17 +34,17 @@ static inline void apply(struct kept *kept, const struct buffer *item)
 		store_apply(kept->store, ++kept->applied, bytes, body.size, NULL, &result, &error));
 }
 
-static inline void keep_one(struct kept *kept)
+static inline void keep_count(struct kept *kept, enum retention_kind kind, const char *name,
+			      uint64_t count)
 {
-	const struct retention retention = {.max_count = 1};
+	const struct retention retention = {.max_count = count};
 	struct expectation any = {.kind = EXPECTATION_ANY, .written = true};
 	struct buffer text = {0}, item = {0};
 	struct record_fields fields;
 	uint8_t id[UUID_BYTES];
 
 	uuid7_generate(id);
-	retention_fields(RETENTION_CATEGORY, span_of_string("Sensor"), &retention, id, &text,
-			 &fields);
+	retention_fields(kind, span_of_string(name), &retention, id, &text, &fields);
 	any.stream = fields.stream;
 	size_t offset = command_item_begin(&item);
 
@@ -54,6 +54,11 @@ static inline void keep_one(struct kept *kept)
 	apply(kept, &item);
 	buffer_close(&text);
 	buffer_close(&item);
+}
+
+static inline void keep_one(struct kept *kept)
+{
+	keep_count(kept, RETENTION_CATEGORY, "Sensor", 1);
 }
 
 static inline void append_to(struct kept *kept, const char *stream)
@@ -73,6 +78,24 @@ static inline void append_to(struct kept *kept, const char *stream)
 static inline void append(struct kept *kept)
 {
 	append_to(kept, "Sensor-1");
+}
+
+static inline void change_life(struct kept *kept, const char *stream, enum life_action action,
+			       uint64_t number)
+{
+	const struct span name = span_of_string(stream);
+	struct buffer item = {0};
+	uint8_t id[UUID_BYTES];
+	size_t offset = command_item_begin(&item);
+
+	uuid7_generate(id);
+	command_item_add_expectation(&item, &(struct expectation){.stream = name});
+	command_item_add_life(
+		&item, &(struct life_section){
+			       .action = action, .number = number, .id = id, .stream = name});
+	command_item_end(&item, offset);
+	apply(kept, &item);
+	buffer_close(&item);
 }
 
 static inline void gc_all(struct kept *kept)

@@ -42,24 +42,6 @@ static uint64_t removed(struct kept *kept)
 	return status.removed;
 }
 
-static void change_life(struct kept *kept, const char *stream, enum life_action action,
-			uint64_t number)
-{
-	const struct span name = span_of_string(stream);
-	struct buffer item = {0};
-	uint8_t id[UUID_BYTES];
-	size_t offset = command_item_begin(&item);
-
-	uuid7_generate(id);
-	command_item_add_expectation(&item, &(struct expectation){.stream = name});
-	command_item_add_life(
-		&item, &(struct life_section){
-			       .action = action, .number = number, .id = id, .stream = name});
-	command_item_end(&item, offset);
-	apply(kept, &item);
-	buffer_close(&item);
-}
-
 /* ---- an idle store ---- */
 
 static void flush_failed(void *arg, const struct error *error)

@@ -19,12 +19,12 @@ static size_t request_count;
 
 int madvise(void *addr, size_t len, int advice)
 {
-	if (advice == MADV_WILLNEED && request_count < COUNT_OF(requests))
+	if (advice == MADV_WILLNEED && len <= MIB && request_count < COUNT_OF(requests))
 		requests[request_count++] = span_of(addr, len);
 	return (int)syscall(SYS_madvise, addr, len, advice);
 }
 
-/* The process seems to be reading from the disk all the time, so that no test depends on how long ago it last did. */
+/* The process seems to be reading from the disk all the time, and the database is never completely cached. */
 int getrusage(__rusage_who_t who, struct rusage *usage)
 {
 	static long reads;
@@ -32,6 +32,13 @@ int getrusage(__rusage_who_t who, struct rusage *usage)
 
 	usage->ru_inblock = ++reads;
 	return rc;
+}
+
+int mincore(void *start, size_t len, unsigned char *vec)
+{
+	(void)start;
+	memset(vec, 0, len / PAGE);
+	return 0;
 }
 
 static bool was_requested(const uint8_t *address)
@@ -51,7 +58,8 @@ static void make_random_id(uint64_t number, uint8_t id[UUID_BYTES])
 
 static void append_with_random_id(struct store *store, uint64_t number)
 {
-	struct feed_append append = feed_single("order-1", number);
+	struct feed_append append =
+		feed_single(number % (EVENTS / 100) == 0 ? "cart-1" : "order-1", number);
 	struct error error;
 
 	make_random_id(number, append.events[0].id);
@@ -140,6 +148,60 @@ static void a_scan_requests_each_block_before_reading_it(void **state)
 	assert_ok(kv_scan_close(&scan, 0));
 	kv_abort(txn);
 	kv_close(kv);
+}
+
+#define SCATTERED 100u
+
+/* Reads a stream whose events are in different blocks. Returns how many of them were requested from the disk. */
+static uint32_t read_scattered(const struct query *query, const struct read_range *range)
+{
+	struct store *store = feed_store(&place);
+	struct stream_status status;
+	struct block_reader reader;
+	struct page page = {0};
+	struct kv_txn *txn;
+	struct error error;
+	uint32_t requested = 0;
+
+	request_count = 0;
+	assert_ok(query != NULL ? store_read_query(store, query, range, &page, &error)
+				: store_read_stream(store, span_of_string("cart-1"), range, &page,
+						    &status, &error));
+	assert_int_equal(page.count, range->limit < SCATTERED ? range->limit : SCATTERED);
+	assert_ok(kv_begin(store->contents.kv, KV_READ, &txn, &error));
+	assert_ok(block_reader_open(&reader, txn, &error));
+	for (uint64_t position = EVENTS / SCATTERED; position <= EVENTS;
+	     position += EVENTS / SCATTERED) {
+		struct span record;
+		uint64_t hash;
+
+		assert_ok(block_reader_get(&reader, position, &record, &hash, &error));
+		requested += was_requested(record.data) &&
+			     was_requested(record.data + record.size - 1) &&
+			     was_requested(reader.block.table);
+	}
+	block_reader_close(&reader);
+	kv_abort(txn);
+	buffer_close(&page.records);
+	store_close(store);
+	return requested;
+}
+
+static void stream_and_query_reads_prefetch_what_they_return(void **state)
+{
+	struct query query = {0};
+
+	(void)state;
+	query_add_item(&query);
+	query_add_name(&query, QUERY_CATEGORIES, span_of_string("cart"));
+	for (int i = 0; i < 4; i++) {
+		struct read_range range = {.backward = i % 2 == 1, .limit = 1000, .bytes_max = MIB};
+
+		assert_int_equal(read_scattered(i < 2 ? NULL : &query, &range), SCATTERED);
+		range.limit = 70;
+		assert_int_equal(read_scattered(i < 2 ? NULL : &query, &range), 70);
+	}
+	query_close(&query);
 }
 
 static struct span page_at(uintptr_t number)
@@ -259,6 +321,7 @@ int main(void)
 		cmocka_unit_test(scattered_events_cause_no_read_ahead),
 		cmocka_unit_test(dense_events_are_read_ahead_in_both_directions),
 		cmocka_unit_test(a_scan_requests_each_block_before_reading_it),
+		cmocka_unit_test(stream_and_query_reads_prefetch_what_they_return),
 		cmocka_unit_test(the_window_stays_ahead_of_a_scan_and_is_bounded),
 		cmocka_unit_test(a_scan_of_scattered_pages_requests_nothing),
 		cmocka_unit_test(a_merge_of_staged_ids_reads_the_index_ahead),
