@@ -325,7 +325,7 @@ static void on_looked(struct node_post *post)
 	}
 	make_item(change);
 	buffer_close(&change->found.record);
-	write_propose(&change->write, true);
+	write_propose(&change->write);
 }
 
 /* ---- the answer ---- */

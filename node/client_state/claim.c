@@ -257,7 +257,7 @@ static void propose(struct claim *claim)
 	command_item_add_checkpoint_section(item, &asked, &fields);
 	command_item_end(item, offset);
 	buffer_close(&text);
-	write_propose(&claim->write, true);
+	write_propose(&claim->write);
 }
 
 static void decide(struct claim *claim)

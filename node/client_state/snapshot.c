@@ -296,7 +296,7 @@ static void on_looked(struct node_post *post)
 		buffer_close(&name);
 	}
 	command_item_end(&write->item, offset);
-	write_propose(write, true);
+	write_propose(write);
 }
 
 static void delete_decided(struct proposal *proposal, const struct outcome *outcome)

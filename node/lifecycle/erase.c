@@ -327,7 +327,7 @@ static void propose(struct erase_write *erase)
 	command_item_end(&write->item, offset);
 	buffer_close(&data);
 	drop_plan(erase);
-	write_propose(write, true);
+	write_propose(write);
 }
 
 static void keep_answer(struct erase_write *erase)

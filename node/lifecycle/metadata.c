@@ -94,6 +94,18 @@ static void add_life(struct pending_write *write, const struct metadata_argument
 				       .stream = arguments->stream});
 }
 
+static void note_deletion(struct pending_write *write, const struct metadata_arguments *arguments)
+{
+	uint64_t count = arguments->retention.max_count;
+	bool truncates = arguments->deletes || arguments->truncate_before > 0;
+
+	if (truncates || count > 0)
+		write->deletion = (struct write_deletion){
+			DELETION_OF_STREAM, arguments->stream,
+			arguments->deletes || count > 0 ? UINT64_MAX : arguments->truncate_before,
+			truncates ? 0 : count};
+}
+
 static bool make_item(struct pending_write *write)
 {
 	struct metadata_arguments arguments = {0};
@@ -132,6 +144,7 @@ static bool make_item(struct pending_write *write)
 	if (arguments.deletes || arguments.truncate_before > 0)
 		add_life(write, &arguments);
 	command_item_end(&write->item, offset);
+	note_deletion(write, &arguments);
 	buffer_close(&name);
 	buffer_close(&policy_text);
 	return true;

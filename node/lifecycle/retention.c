@@ -80,6 +80,10 @@ static bool make_put(struct pending_write *write)
 		return false;
 	if (arguments_given(&request->arguments, "if_revision"))
 		expectation.kind = EXPECTATION_VERSION;
+	if (retention.max_count > 0)
+		write->deletion = (struct write_deletion){
+			whose.kind == RETENTION_STREAM ? DELETION_OF_STREAM : DELETION_OF_CATEGORY,
+			whose.name, UINT64_MAX, retention.max_count};
 	buffer_init(&text);
 	retention_fields(whose.kind, whose.name, &retention, id, &text, &fields);
 	expectation.stream = fields.stream;

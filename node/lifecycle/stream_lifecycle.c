@@ -104,6 +104,9 @@ static bool make_item(struct pending_write *write)
 	if (life->action == LIFE_DELETE)
 		section.number = request->node->settings.undelete_seconds * NS_OF_SECOND;
 	section.id = id;
+	write->deletion = (struct write_deletion){
+		DELETION_OF_STREAM, section.stream,
+		life->action == LIFE_TRUNCATE ? section.number : UINT64_MAX, 0};
 	expectation.stream = section.stream;
 	size_t offset = command_item_begin(&write->item);
 

@@ -109,6 +109,7 @@ struct session_requests {
 	/* These belong to node/accounts/admission.c. */
 	uint32_t parked;
 	uint64_t blocked_in_pass;
+	struct write_line *line; /* belongs to node/write/write_line.c */
 };
 struct session_requests *session_requests(struct session *session);
 uint32_t session_requests_in_flight(const struct session *session);

@@ -30,8 +30,7 @@
 #include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
 #include "node/write/append_history.h"
-#include "node/write/erased_ids.h"
-#include "node/write/pending_write.h"
+#include "node/write/write_line.h"
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -58,7 +57,7 @@ struct append {
 struct append_service {
 	struct node *node;
 	struct append_decoder decoder;
-	struct erased_ids *erased_ids;
+	struct write_lines *lines;
 };
 
 /* The steps, in their order. */
@@ -144,7 +143,10 @@ static void end_ack(struct append *append, enum append_ack_result result)
 
 static void on_refused(struct pending_write *write)
 {
-	end_ack((struct append *)write, APPEND_ACK_REJECTED);
+	struct append *append = (struct append *)write;
+
+	end_ack(append, APPEND_ACK_REJECTED);
+	append->ack = NULL;
 }
 
 /* ---- the outcome: where it is applied ---- */
@@ -425,7 +427,7 @@ struct append_service *append_service_new(struct node *node)
 	struct append_service *service = memory_zeroed(1, sizeof *service);
 
 	service->node = node;
-	service->erased_ids = erased_ids_new(node);
+	service->lines = write_lines_new(node);
 	append_decoder_init(&service->decoder, node->settings.max_append, node->settings.max_event);
 	service->decoder.clock = &node->clock;
 	return service;
@@ -439,15 +441,15 @@ void append_add_record(struct node *node, struct buffer *item, const struct reco
 	salts_add_record(salts, item, fields);
 }
 
-bool append_strip_erased(struct node *node, struct buffer *item)
+struct write_lines *append_lines(struct node *node)
 {
-	return erased_ids_strip(node->appends->erased_ids, item);
+	return node->appends->lines;
 }
 
 void append_service_free(struct append_service *service)
 {
 	ASSERT(service->node->writes_in_flight == 0);
 	append_decoder_close(&service->decoder);
-	erased_ids_free(service->erased_ids);
+	write_lines_free(service->lines);
 	memory_free(service);
 }

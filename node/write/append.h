@@ -8,6 +8,7 @@ struct append_service;
 struct node;
 struct pending_write;
 struct request;
+struct write_lines;
 
 /* The argument `ack`, with which an append acknowledges events of a consumer group. */
 struct append_ack {
@@ -36,7 +37,6 @@ struct append_service *append_service_new(struct node *node);
 void append_service_free(struct append_service *service);
 /* Add a record that a client has given to an item that is to be proposed now. */
 void append_add_record(struct node *node, struct buffer *item, const struct record_fields *fields);
-/* Removes the contents from an item that repeats an erased record (erased_ids.h). Returns true if it did. */
-bool append_strip_erased(struct node *node, struct buffer *item);
+struct write_lines *append_lines(struct node *node);
 
 #endif

@@ -118,60 +118,66 @@ static const uint8_t *erasable_record(const struct command_section *section)
 	return system_is_erasable_stream(record_stream(record)) ? record : NULL;
 }
 
-/* All IDs of a retry are stored, so one lookup is enough. */
-static bool may_repeat_erased(struct erased_ids *ids, struct span sections)
+static bool look_up(struct store *store, struct erased_retry *retry, bool may_decompress)
 {
-	struct command_section section;
+	struct error error;
+	int rc = store_check_id(store, retry->id, may_decompress, &error);
 
-	while (command_next_section(&sections, &section)) {
-		const uint8_t *record = erasable_record(&section);
-		struct buffer stored = {0};
-		struct error error;
-
-		if (record == NULL || !may_be_erased(ids, record_id(record)))
-			continue;
-		int rc = store_read_id(ids->node->store, record_id(record), &stored, &error);
-
-		buffer_close(&stored);
-		return rc == 0 || rc == -EIDRM;
-	}
-	return false;
+	retry->is_stored = rc == 0 || rc == -EIDRM;
+	return rc != -EAGAIN;
 }
 
-static void write_stripped(struct buffer *into, struct span sections)
+void erased_ids_resolve(struct store *store, struct erased_retry *retry)
+{
+	(void)look_up(store, retry, true);
+	retry->is_resolved = true;
+}
+
+/* All IDs of a retry are stored, so one lookup is enough. */
+bool erased_ids_check(struct erased_ids *ids, struct span item, struct erased_retry *retry)
+{
+	struct command_section section;
+	struct span sections;
+
+	if (retry->is_resolved || store_last_erasure(ids->node->store) == 0 ||
+	    !command_next_item(&item, &sections))
+		return true;
+	while (command_next_section(&sections, &section)) {
+		const uint8_t *record = erasable_record(&section);
+
+		if (record != NULL && may_be_erased(ids, record_id(record))) {
+			retry->id = record_id(record);
+			return look_up(ids->node->store, retry, false);
+		}
+	}
+	return true;
+}
+
+void erased_ids_strip(struct buffer *item)
 {
 	const struct expectation never = {.kind = EXPECTATION_VERSION,
 					  .stream = span_of_string(ERASURE_STREAM)};
-	size_t offset = command_item_begin(into);
+	struct span items = buffer_span(item), sections = {0};
 	struct command_section section;
+	struct buffer stripped = {0};
 	struct record record;
+	size_t offset = command_item_begin(&stripped);
 
-	command_item_add_expectation(into, &never);
+	(void)command_next_item(&items, &sections);
+	command_item_add_expectation(&stripped, &never);
 	while (command_next_section(&sections, &section)) {
 		if (erasable_record(&section) != NULL &&
 		    record_parse(seal_open(section.content), &record) == 0)
-			command_item_add_record(into,
+			command_item_add_record(&stripped,
 						&(struct record_fields){.id = record.id,
 									.stream = record.stream,
 									.type = record.type});
 		else if (section.tag != COMMAND_CONDITION)
-			command_item_add_section(into, &section);
+			command_item_add_section(&stripped, &section);
 	}
-	command_item_end(into, offset);
-}
-
-bool erased_ids_strip(struct erased_ids *ids, struct buffer *item)
-{
-	struct span items = buffer_span(item), sections;
-	struct buffer stripped = {0};
-
-	if (store_last_erasure(ids->node->store) == 0 || !command_next_item(&items, &sections) ||
-	    !may_repeat_erased(ids, sections))
-		return false;
-	write_stripped(&stripped, sections);
+	command_item_end(&stripped, offset);
 	buffer_close(item);
 	*item = stripped;
-	return true;
 }
 
 struct erased_ids *erased_ids_new(struct node *node)

@@ -15,12 +15,21 @@
 
 struct erased_ids;
 struct node;
+struct store;
 
 struct erased_ids *erased_ids_new(struct node *node);
 /* The workers must have ended. */
 void erased_ids_free(struct erased_ids *ids);
 
-/* Strips a command item if it may repeat an erased record. Returns true if it did. */
-bool erased_ids_strip(struct erased_ids *ids, struct buffer *item);
+struct erased_retry {
+	const uint8_t *id; /* in the item */
+	bool is_resolved;  /* by a worker */
+	bool is_stored;    /* the item must be stripped */
+};
+
+/* Finds out whether an item may repeat an erased record. Returns false if a worker must call erased_ids_resolve for that. */
+bool erased_ids_check(struct erased_ids *ids, struct span item, struct erased_retry *retry);
+void erased_ids_resolve(struct store *store, struct erased_retry *retry);
+void erased_ids_strip(struct buffer *item);
 
 #endif

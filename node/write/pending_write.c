@@ -8,13 +8,13 @@
 #include "node/leader/route.h"
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
-#include "node/write/append.h"
 #include "node/write/append_answer.h"
+#include "node/write/write_line.h"
 #include <inttypes.h>
 #include <stdio.h>
 
 /* Writes up to this size are kept for the next ones, with buffers that are no larger than most need. */
-#define SMALL_BYTES  640u
+#define SMALL_BYTES  768u
 #define SMALL_KEPT   1024u
 #define BUFFER_BYTES 2048u
 
@@ -98,7 +98,7 @@ static void begin_here(struct request *request)
 	if (kind->begin != NULL)
 		kind->begin(write);
 	else
-		write_propose(write, kind->make(write));
+		write_line_enter(write);
 }
 
 void write_route(struct request *request, const struct write_kind *kind)
@@ -184,14 +184,16 @@ static void decided_stripped(struct proposal *proposal, const struct outcome *ou
 											 : outcome);
 }
 
-void write_propose(struct pending_write *write, bool made)
+void write_propose(struct pending_write *write)
 {
 	const struct write_kind *kind = write->kind;
 
 	write_check(write);
-	bool is_stripped = made && append_strip_erased(write->request->node, &write->item);
+	bool is_stripped = write->retry.is_stored;
 
-	if (!made || is_too_large(write)) {
+	if (is_stripped)
+		erased_ids_strip(&write->item);
+	if (is_too_large(write)) {
 		write_end(write);
 		return;
 	}

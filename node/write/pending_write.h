@@ -20,6 +20,7 @@
 #include "base/workers.h"
 #include "node/core/core.h"
 #include "node/request/request.h"
+#include "node/write/erased_ids.h"
 
 struct pending_write;
 
@@ -27,16 +28,23 @@ struct write_kind {
 	size_t bytes; /* of the struct that begins with a struct pending_write; 0: there is no more to it */
 	size_t unset;   /* of them, at the end, which are not zeroed */
 	uint32_t level; /* the feature level that the method requires; 0: none */
-	/* Starts the write on the leader. NULL: make() builds the item, which is proposed at once. */
+	/* Starts the write on the leader. NULL: make() builds the item, and write_line.h says when it is proposed. */
 	void (*begin)(struct pending_write *write);
 	/* Builds write->item. Returns false if it has responded with an error. */
 	bool (*make)(struct pending_write *write);
-	/* Undoes make() when the replica does not accept the item. May be NULL. */
+	/* Undoes make() when the item is held back, or the replica does not accept it. May be NULL. */
 	void (*refused)(struct pending_write *write);
 	/* Sets write->code, and writes the answer: a result for OK, else an error. The outcome is gone after it. */
 	void (*decided)(struct proposal *proposal, const struct outcome *outcome);
 	/* Ends in write_answer() or write_lost(), now or later. NULL: at once, whatever the result is. */
 	void (*done)(struct proposal *proposal, enum proposal_result result);
+};
+
+/* What an item may hide or restore: the versions below `before`, except for the last `keep` ones. */
+struct write_deletion {
+	enum { DELETION_NONE, DELETION_OF_STREAM, DELETION_OF_CATEGORY, DELETION_BY_APPEND } kind;
+	struct span name; /* in the request's params or the item */
+	uint64_t before, keep;
 };
 
 struct pending_write {
@@ -48,6 +56,13 @@ struct pending_write {
 	enum status_code code; /* of the answer */
 	struct work work;
 	struct node_post post;
+	struct write_deletion deletion; /* make() may set it */
+	/* These belong to write_line.c. */
+	struct erased_retry retry;
+	struct write_line *line;
+	TAILQ_ENTRY(pending_write) in_line;
+	uint64_t term;
+	struct map *overlong;
 };
 
 /*
@@ -63,8 +78,8 @@ void write_answer_refusal(struct request *request, enum propose_refusal refusal)
 
 /* Each of these takes the write. */
 
-/* `made`: write->item is ready to be proposed; a refusal is answered. False: the request has been answered. */
-void write_propose(struct pending_write *write, bool made);
+/* Proposes write->item, or responds with the reason why it cannot. */
+void write_propose(struct pending_write *write);
 /* Gives the answer that decided() has written. */
 void write_answer(struct pending_write *write);
 /* The proposal was not decided, and this is answered. */

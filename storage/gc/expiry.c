@@ -249,6 +249,8 @@ static int expire_stream(struct expiry *expiry, struct span stream, struct dated
 	if (rc != 0)
 		return rc;
 	map_put(&expiry->settled, stream, 1);
+	if (young.version - old.version >= STORE_LARGE_CHANGE)
+		store_prepare_deletion(expiry->store, stream, young.version, 0);
 	add_item(expiry, stream, young.version, young.version - old.version);
 	return 0;
 }

@@ -175,6 +175,9 @@ int store_read_position(struct store *store, uint64_t position, struct buffer *i
 /* Returns -ENOENT for a deleted event that has lost its id (stream_has_forgotten), whether or not this node still has it. */
 int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buffer *into,
 		  struct error *error);
+/* Like store_read_id, without the record. Unless `may_decompress`, returns -EAGAIN, without a message, if it is compressed. */
+int store_check_id(struct store *store, const uint8_t id[UUID_BYTES], bool may_decompress,
+		   struct error *error);
 int store_read_version(struct store *store, struct span stream, uint64_t version,
 		       struct buffer *into, struct error *error);
 

@@ -216,6 +216,7 @@ struct lookup {
 	uint64_t hash;       /* running hash after the record */
 	int64_t written;     /* record_written() */
 	struct hole hole;    /* after -ENODATA */
+	bool plain_only;     /* see struct block_reader */
 };
 
 static void take_one(struct lookup *lookup, struct span sealed, uint64_t hash)
@@ -239,6 +240,7 @@ static int get_one_from_tables(struct kv_txn *txn, struct lookup *lookup, struct
 		rc = block_reader_open(&blocks, txn, error);
 	if (rc != 0)
 		return rc;
+	blocks.plain_only = lookup->plain_only;
 	rc = block_reader_get(&blocks, lookup->position, &record, &hash, error);
 	if (rc == 0)
 		take_one(lookup, blocks.sealed, hash);
@@ -368,11 +370,10 @@ static int reject_hidden(struct contents *contents, const struct lookup *lookup,
 	return refuse_gone(error, lookup->position);
 }
 
-int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buffer *into,
-		  struct error *error)
+static int read_id(struct contents *contents, const uint8_t *id, bool plain_only,
+		   struct buffer *into, struct error *error)
 {
-	struct contents *contents = contents_of(store);
-	struct lookup lookup = {.id = id, .into = into};
+	struct lookup lookup = {.id = id, .into = into, .plain_only = plain_only};
 	size_t start = into->size;
 
 	pthread_rwlock_rdlock(&contents->tail.lock);
@@ -392,6 +393,22 @@ int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buff
 		rc = reject_hidden(contents, &lookup, into->data + start, error);
 		into->size = start;
 	}
+	return rc;
+}
+
+int store_read_id(struct store *store, const uint8_t id[UUID_BYTES], struct buffer *into,
+		  struct error *error)
+{
+	return read_id(contents_of(store), id, false, into, error);
+}
+
+int store_check_id(struct store *store, const uint8_t id[UUID_BYTES], bool may_decompress,
+		   struct error *error)
+{
+	struct buffer record = {0};
+	int rc = read_id(contents_of(store), id, !may_decompress, &record, error);
+
+	buffer_close(&record);
 	return rc;
 }
 

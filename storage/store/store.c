@@ -235,6 +235,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 void store_close(struct store *store)
 {
 	ASSERT(store->lookup == NULL);
+	store_drop_prepared(store, 0);
 	machine_free(store->machine);
 	matcher_free(&store->matcher);
 	buffer_close(&store->counts);
@@ -526,6 +527,7 @@ static bool freeze(struct store *store)
 
 	pthread_mutex_lock(&store->apply_lock);
 	store_check(store);
+	store_drop_prepared(store, STORE_PREPARED_MAX);
 	changed = store->contents.head.position != store->durable.position ||
 		  store->applied_index != store->durable.applied_index ||
 		  store->ingesting != store->durable.ingesting;

@@ -20,6 +20,7 @@
 #define STORAGE_STORE_STORE_H
 
 #include "base/limits.h"
+#include "base/map.h"
 #include "storage/format/manifest.h"
 #include "storage/format/outcome.h"
 #include "storage/format/retention_record.h"
@@ -151,6 +152,17 @@ int store_apply(struct store *store, uint64_t index, uint8_t *take_body, size_t 
 int store_try_apply(struct store *store, uint64_t index, uint8_t *take_body, size_t size,
 		    const struct apply_sink *sink, struct apply_result *result,
 		    struct error *error);
+
+#define STORE_LARGE_CHANGE 100000u /* events that one command hides or restores */
+/*
+ * Shortens the apply of a command that is about to hide or restore a stream's versions below `before`, except for its last `keep`
+ * ones. Does nothing for fewer than STORE_LARGE_CHANGE events. No result depends on it. For a worker: it can take seconds.
+ */
+void store_prepare_deletion(struct store *store, struct span stream, uint64_t before,
+			    uint64_t keep);
+/* Adds the names of a category's streams that would lose that many events to a count limit. May miss some. For a worker. */
+void store_find_overlong(struct store *store, struct span category, uint64_t keep,
+			 struct map *names);
 
 /* ---- flush ---- */
 

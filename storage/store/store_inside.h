@@ -28,6 +28,7 @@
 #include "storage/store/gc_pass.h"
 #include "storage/store/store.h"
 #include "storage/tables/id_filter.h"
+#include "storage/tables/list.h"
 #include "storage/tables/retentions.h"
 #include "storage/tail/oldest.h"
 #include "storage/tail/stream_cache.h"
@@ -49,11 +50,12 @@ struct store {
 	struct retentions retentions;
 	/* Changes of `retentions` take this lock too, so that a reader needs only one of the two. */
 	pthread_mutex_t retentions_lock;
-	struct oldest oldest;   /* of streams with a max_count */
-	struct kv_txn *lookup;  /* NULL unless the tables are looked into */
-	struct matcher matcher; /* of conditions */
-	struct buffer counts;   /* of conditions, see condition.c */
-	bool failed;            /* an error left a command half applied: the store is stopped */
+	struct oldest oldest;      /* of streams with a max_count */
+	struct prepared *prepared; /* newest first; see store_prepare.c */
+	struct kv_txn *lookup;     /* NULL unless the tables are looked into */
+	struct matcher matcher;    /* of conditions */
+	struct buffer counts;      /* of conditions, see condition.c */
+	bool failed;               /* an error left a command half applied: the store is stopped */
 
 	uint64_t applied_index, applied_position; /* apply */
 	uint64_t stream_count;                    /* apply */
@@ -144,6 +146,13 @@ int store_life_begin(struct store *store, const struct record *record, const str
 		     struct life_effect *effect, struct error *error);
 void store_life_take(struct store *store, const struct life_effect *effect);
 void store_life_end(struct store *store, struct life_effect *effect);
+
+#define STORE_PREPARED_MAX 8u
+/* Hides or shows the versions from *next to at most `last` that were prepared, and advances *next past them. */
+int store_change_prepared(struct store *store, struct list_reader *list, uint64_t *next,
+			  uint64_t last, bool hide, struct error *error);
+/* Frees the preparations that are too old, and all but the newest `most`. */
+void store_drop_prepared(struct store *store, uint32_t most);
 
 /* A record of `$erasures` is on its way into the tail: store_erase.c. */
 int store_erase(struct store *store, const struct record *record, struct error *error);

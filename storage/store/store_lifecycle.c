@@ -45,7 +45,10 @@ static int change_listed(struct store *store, struct versions *versions, struct 
 		rc = list_reader_open(&list, txn, TABLES_STREAMS, versions->stream, error);
 	if (rc != 0)
 		return rc == -ENOENT ? 0 : rc;
-	while (versions->next <= versions->last && versions->next <= list.row.facts.version) {
+	rc = store_change_prepared(store, &list, &versions->next, versions->last, versions->hide,
+				   error);
+	while (rc == 0 && versions->next <= versions->last &&
+	       versions->next <= list.row.facts.version) {
 		rc = list_reader_get(&list, versions->next, &position, error);
 		if (rc != 0)
 			break;

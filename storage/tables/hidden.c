@@ -461,6 +461,41 @@ void hidden_copy(struct hidden *hidden, const struct hidden *from, uint64_t firs
 	}
 }
 
+static void merge_page(struct hidden *hidden, const struct hidden_page *from, bool hide)
+{
+	struct hidden_page *page = make_page(hidden, from->number, hide);
+	uint64_t count = 0;
+
+	if (page == NULL)
+		return;
+	if (page->saved != hidden->opened)
+		save_page(hidden, page);
+	for (uint32_t i = 0; i < WORDS; i++) {
+		uint64_t before = page->words[i];
+		uint64_t changed = from->words[i] & (hide ? ~before : before);
+
+		count += (uint64_t)__builtin_popcountll(changed);
+		atomic_store_explicit(&page->words[i], before ^ changed, memory_order_release);
+	}
+	hidden->count += hide ? count : 0 - count;
+	note_change(hidden, page);
+}
+
+void hidden_merge(struct hidden *hidden, const struct hidden *from, uint64_t first, uint64_t last,
+		  bool hide)
+{
+	for (uint64_t at = hidden_next_page(from, first); at <= last;) {
+		const struct hidden_page *page = find_page(from, at / HIDDEN_PAGE_POSITIONS);
+		uint64_t end = at | (HIDDEN_PAGE_POSITIONS - 1);
+
+		if (at % HIDDEN_PAGE_POSITIONS == 0 && end <= last && page != &full)
+			merge_page(hidden, page, hide);
+		else
+			hidden_copy(hidden, from, at, end < last ? end : last, hide);
+		at = hidden_next_page(from, end + 1);
+	}
+}
+
 uint64_t hidden_between(const struct hidden *hidden, uint64_t first, uint64_t last)
 {
 	uint64_t count = 0;

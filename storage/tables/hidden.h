@@ -72,6 +72,9 @@ void hidden_fill(struct hidden *hidden, uint64_t number); /* all positions of a 
 /* Hides or shows the positions from `first` to `last` that `from` hides. */
 void hidden_copy(struct hidden *hidden, const struct hidden *from, uint64_t first, uint64_t last,
 		 bool hide);
+/* The same, but faster over long ranges. `from` is no snapshot, and no other thread changes it. */
+void hidden_merge(struct hidden *hidden, const struct hidden *from, uint64_t first, uint64_t last,
+		  bool hide);
 /* A page as it was written. NULL: all its bits are set. */
 void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t *bits);
 /* Appends the pages that changed since the last call (struct hidden_change) unless `into` is NULL, and frees the full ones. */

@@ -238,11 +238,15 @@ static void the_event_loop_does_not_decompress(void **state)
 	const struct read_range range = {.limit = 3, .bytes_max = MIB};
 	struct stream_status status;
 	struct page page = {0};
+	uint8_t id[UUID_BYTES];
+	struct error error;
 	struct node node;
 
 	(void)state;
 	start(&node, false, 0);
-	write_events(&node, 100);
+	write_events(&node, 99);
+	make_id(&node, id);
+	write_events(&node, 1);
 	for (int is_packed = 0; is_packed <= 1; is_packed++) {
 		struct kv *kv = node.store->contents.kv;
 		struct kv_operations in_memory = *kv->operations;
@@ -254,6 +258,9 @@ static void the_event_loop_does_not_decompress(void **state)
 							   &range, &page, &status),
 				 !is_packed);
 		kv->operations = original;
+		assert_int_equal(store_check_id(node.store, id, false, &error),
+				 is_packed ? -EAGAIN : 0);
+		assert_ok(store_check_id(node.store, id, true, &error));
 		pack_all(&node);
 	}
 	buffer_close(&page.records);

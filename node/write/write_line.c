@@ -1,0 +1,296 @@
+#include "node/write/write_line.h"
+
+#include "base/map.h"
+#include "base/memory.h"
+#include "base/text.h"
+#include "node/net/session.h"
+#include "node/write/append.h"
+#include "storage/format/command.h"
+
+#define WORKING_MAX 16u /* deletions of one connection */
+
+struct write_lines {
+	struct erased_ids *erased_ids;
+	/* Stream name → count limit, if the stream's next append removes very many events; 0 once that is prepared. */
+	struct map overlong;
+};
+
+/* Exists while it has a write, and may outlive its session. */
+struct write_line {
+	struct request *first; /* one reference; tells whether the session still exists */
+	TAILQ_HEAD(, pending_write) waiting, working;
+	uint32_t working_count;
+};
+
+struct write_lines *write_lines_new(struct node *node)
+{
+	struct write_lines *lines = memory_zeroed(1, sizeof *lines);
+
+	lines->erased_ids = erased_ids_new(node);
+	return lines;
+}
+
+void write_lines_free(struct write_lines *lines)
+{
+	erased_ids_free(lines->erased_ids);
+	map_close(&lines->overlong);
+	memory_free(lines);
+}
+
+/* ---- the streams of an item ---- */
+
+static struct span sections_of(const struct pending_write *write)
+{
+	struct span items = buffer_span(&write->item), sections = {0};
+
+	(void)command_next_item(&items, &sections);
+	return sections;
+}
+
+/* Finds the next expectation. A condition, which can match any stream, counts as one without a name. */
+static bool next_expectation(struct span *sections, struct expectation *expectation)
+{
+	struct command_section section;
+	struct error ignored;
+
+	*expectation = (struct expectation){0};
+	while (command_next_section(sections, &section))
+		if (section.tag == COMMAND_CONDITION ||
+		    (section.tag == COMMAND_EXPECTATION &&
+		     command_parse_expectation(section.content, expectation, &ignored) == 0))
+			return true;
+	return false;
+}
+
+/* The names of a stream's or a category's system streams end with its own name. */
+static bool may_depend_on(const struct pending_write *write, const struct write_deletion *deletion)
+{
+	struct span sections = sections_of(write), name = deletion->name;
+	struct expectation expectation;
+
+	while (next_expectation(&sections, &expectation)) {
+		struct span stream = expectation.stream;
+
+		if (stream.size == 0)
+			return true;
+		bool is_system = stream.data[0] == '$';
+
+		if (is_system && stream.size > name.size)
+			stream = span_of(stream.data + stream.size - name.size, name.size);
+		if (deletion->kind == DELETION_OF_CATEGORY && !is_system)
+			stream = text_category(stream);
+		if (span_equal(stream, name))
+			return true;
+	}
+	return false;
+}
+
+static void find_overlong(struct pending_write *write, struct map *overlong)
+{
+	struct span sections = sections_of(write);
+	struct expectation expectation;
+
+	while (next_expectation(&sections, &expectation)) {
+		const uint64_t *keep =
+			expectation.written ? map_get(overlong, expectation.stream) : NULL;
+
+		if (keep != NULL && *keep > 0)
+			write->deletion = (struct write_deletion){
+				DELETION_BY_APPEND, expectation.stream, UINT64_MAX, *keep};
+	}
+}
+
+/* ---- the work ---- */
+
+static void on_worked(struct node_post *post);
+
+static void work(struct work *work)
+{
+	struct pending_write *write = write_of_work(work);
+	const struct write_deletion *deletion = &write->deletion;
+	struct store *store = write->request->node->store;
+
+	if (deletion->kind == DELETION_NONE) {
+		erased_ids_resolve(store, &write->retry);
+	} else if (deletion->kind == DELETION_OF_CATEGORY) {
+		write->overlong = memory_zeroed(1, sizeof *write->overlong);
+		store_find_overlong(store, deletion->name, deletion->keep, write->overlong);
+	} else {
+		store_prepare_deletion(store, deletion->name, deletion->before, deletion->keep);
+	}
+	write_come_back(write, on_worked);
+}
+
+static void finish_work(struct pending_write *write)
+{
+	struct map *overlong = &append_lines(write->request->node)->overlong;
+	struct write_deletion *deletion = &write->deletion;
+
+	if (deletion->kind == DELETION_OF_CATEGORY) {
+		struct map *found = write->overlong;
+
+		for (uint32_t i = 0; i < found->count; i++)
+			*map_put(overlong, map_key(found, &found->entries[i]), 0) = deletion->keep;
+		map_close(found);
+		memory_free(found);
+	} else if (deletion->kind == DELETION_BY_APPEND) {
+		*map_put(overlong, deletion->name, 0) = 0;
+	}
+	deletion->kind = DELETION_NONE;
+}
+
+static bool needs_work(struct pending_write *write)
+{
+	struct node *node = write->request->node;
+	struct write_lines *lines = append_lines(node);
+
+	if (write->deletion.kind == DELETION_NONE && lines->overlong.count > 0)
+		find_overlong(write, &lines->overlong);
+	if (write->deletion.kind != DELETION_NONE && store_head(node->store) >= STORE_LARGE_CHANGE)
+		return true;
+	write->deletion.kind = DELETION_NONE;
+	return !erased_ids_check(lines->erased_ids, buffer_span(&write->item), &write->retry);
+}
+
+/* ---- the line ---- */
+
+/* An append's receipt is valid only for the group's journal as it is now, so a held write gives it up, and is made again. */
+static void undo_make(struct pending_write *write)
+{
+	if (write->kind->refused != NULL)
+		write->kind->refused(write);
+}
+
+static bool make(struct pending_write *write)
+{
+	buffer_clear(&write->item);
+	if (write->kind->make(write))
+		return true;
+	write_end(write);
+	return false;
+}
+
+/* `line` is NULL if the write's session has none yet. */
+static void join(struct write_line *line, struct pending_write *write)
+{
+	if (line == NULL) {
+		line = memory_zeroed(1, sizeof *line);
+		line->first = request_hold(write->request);
+		TAILQ_INIT(&line->waiting);
+		TAILQ_INIT(&line->working);
+		session_requests(write->request->session)->line = line;
+	}
+	write->line = line;
+	write->term = node_replica_status(write->request->node)->term;
+}
+
+/* Returns true after ending a held write that must no longer be proposed. */
+static bool is_rejected(struct pending_write *write)
+{
+	struct request *request = write->request;
+
+	if (request->answered) { /* it has timed out as not executed, or its session has gone */
+		write_end(write);
+		return true;
+	}
+	if (request->node->stopping) {
+		write_answer_refusal(request, PROPOSE_STOPPING);
+		write_end(write);
+		return true;
+	}
+	const struct replica_status *status = node_replica_status(request->node);
+
+	if (status->role == REPLICA_LEADER && status->term == write->term)
+		return false;
+	write_lost(write, PROPOSAL_NOT_PROPOSED);
+	return true;
+}
+
+/* Returns whether a write must wait for a working one. With NULL, returns whether every write must. */
+static bool is_blocked(const struct write_line *line, const struct pending_write *write)
+{
+	const struct pending_write *other;
+
+	TAILQ_FOREACH (other, &line->working, in_line)
+		if (other->deletion.kind == DELETION_NONE ||
+		    other->deletion.kind == DELETION_BY_APPEND ||
+		    (write != NULL && may_depend_on(write, &other->deletion)))
+			return true;
+	return write != NULL && write->deletion.kind != DELETION_NONE &&
+	       line->working_count == WORKING_MAX;
+}
+
+/* Takes the write unless it must wait. No earlier write of its connection waits. `line` may be NULL. */
+static bool start(struct write_line *line, struct pending_write *write)
+{
+	if (line != NULL && is_blocked(line, NULL))
+		return false;
+	if (!make(write))
+		return true;
+	if (line != NULL && is_blocked(line, write)) {
+		undo_make(write);
+		return false;
+	}
+	if (!needs_work(write)) {
+		write_propose(write);
+		return true;
+	}
+	join(line, write);
+	TAILQ_INSERT_TAIL(&write->line->working, write, in_line);
+	write->line->working_count++;
+	undo_make(write);
+	write_on_worker(write, work);
+	return true;
+}
+
+static void advance(struct write_line *line)
+{
+	struct pending_write *write;
+
+	while ((write = TAILQ_FIRST(&line->waiting)) != NULL) {
+		TAILQ_REMOVE(&line->waiting, write, in_line);
+		if (!is_rejected(write) && !start(line, write)) {
+			TAILQ_INSERT_HEAD(&line->waiting, write, in_line);
+			return;
+		}
+	}
+	if (line->working_count > 0)
+		return;
+	if (line->first->session != NULL)
+		session_requests(line->first->session)->line = NULL;
+	request_release(line->first);
+	memory_free(line);
+}
+
+static void on_worked(struct node_post *post)
+{
+	struct pending_write *write = write_of_post(post);
+	struct write_line *line = write->line;
+
+	finish_work(write);
+	if (!write->request->answered && !write->request->node->stopping && needs_work(write)) {
+		write_on_worker(write, work);
+		return;
+	}
+	TAILQ_REMOVE(&line->working, write, in_line);
+	line->working_count--;
+	if (!is_rejected(write) && (write->kind->refused == NULL || make(write)))
+		write_propose(write);
+	advance(line);
+}
+
+void write_line_enter(struct pending_write *write)
+{
+	struct session *session = write->request->session;
+
+	if (session == NULL) {
+		write_end(write);
+		return;
+	}
+	struct write_line *line = session_requests(session)->line;
+
+	if ((line == NULL || TAILQ_EMPTY(&line->waiting)) && start(line, write))
+		return;
+	join(line, write);
+	TAILQ_INSERT_TAIL(&line->waiting, write, in_line);
+}

@@ -1,0 +1,30 @@
+/*
+ * Holds back writes that need a worker before they are proposed, so that neither the event loop nor apply does that work:
+ *
+ *   - A write that may hide or restore very many events has their positions found first (store_prepare_deletion). Besides
+ *     deletions, that is the first append to a long stream after this leader has given its category a count limit.
+ *   - A possible retry of an erased event has its ID looked up (erased_ids.h), if the event is compressed.
+ *
+ *   waiting ─► make() ─► working ─► proposed
+ *      ▲          │ depends on a working write
+ *      └──────────┘
+ *
+ * Each connection has a line of such writes. Its later writes wait for them in order, except that they overtake a deletion that
+ * cannot affect them. Other connections do not wait. A write is rejected if the leader changes while it is held, because later
+ * ones may have been forwarded by then. Loop thread.
+ */
+#ifndef NODE_WRITE_WRITE_LINE_H
+#define NODE_WRITE_WRITE_LINE_H
+
+#include "node/write/pending_write.h"
+
+struct write_lines;
+
+struct write_lines *write_lines_new(struct node *node);
+/* The workers must have ended. */
+void write_lines_free(struct write_lines *lines);
+
+/* Takes a new write whose kind has make(). Makes its item and proposes it, now or later. */
+void write_line_enter(struct pending_write *write);
+
+#endif

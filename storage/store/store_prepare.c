@@ -1,0 +1,192 @@
+/*
+ * Finds the positions of a large stream before the command that deletes it is applied, because all appends wait during apply.
+ *
+ *   worker: the stream's list ─► a bitmap of its own ─► store->prepared ─► apply: merges the bitmap, page by page
+ *
+ * The position of a version never changes, so apply gets the same result with a preparation or without one.
+ */
+#include "base/checksum.h"
+#include "base/clock.h"
+#include "base/memory.h"
+#include "base/text.h"
+#include "storage/store/store_inside.h"
+
+#define KEPT_MS 60000 /* after this long, its command has been rejected or lost */
+
+struct prepared {
+	struct prepared *next;
+	uint64_t request;     /* a hash of the arguments */
+	uint64_t list;        /* the number of the stream's list */
+	uint64_t first, last; /* versions */
+	int64_t made_ms;
+	struct hidden positions;
+};
+
+static void free_prepared(struct prepared *prepared)
+{
+	hidden_close(&prepared->positions);
+	memory_free(prepared);
+}
+
+static void unlink_and_free(struct prepared **link)
+{
+	struct prepared *prepared = *link;
+
+	*link = prepared->next;
+	free_prepared(prepared);
+}
+
+static int find_positions(struct prepared *prepared, struct list_reader *list, struct error *error)
+{
+	for (uint64_t version = prepared->first; version <= prepared->last;) {
+		uint64_t position;
+		int rc = list_reader_get(list, version, &position, error);
+
+		if (rc != 0)
+			return rc;
+		uint32_t from = (uint32_t)(version - list->first_ordinal);
+
+		hidden_change(&prepared->positions, list->positions + from, list->count - from,
+			      true);
+		version += list->count - from;
+	}
+	return 0;
+}
+
+/* Returns the last version that the command may change, or 0 if they are few. */
+static uint64_t last_if_large(const struct stream_facts *facts, uint64_t before, uint64_t keep)
+{
+	uint64_t first = stream_first_kept(facts);
+	uint64_t end = keep < facts->version ? facts->version + 1 - keep : 0;
+
+	if (before < end)
+		end = before;
+	return facts->state == STREAM_TOMBSTONED || first == 0 || end < first + STORE_LARGE_CHANGE
+		       ? 0
+		       : end - 1;
+}
+
+/* A request that has timed out during its preparation must not start over when it is retried. */
+static bool is_prepared(struct store *store, uint64_t request)
+{
+	pthread_mutex_lock(&store->apply_lock);
+	store_drop_prepared(store, STORE_PREPARED_MAX);
+	const struct prepared *found = store->prepared;
+
+	while (found != NULL && found->request != request)
+		found = found->next;
+	pthread_mutex_unlock(&store->apply_lock);
+	return found != NULL;
+}
+
+static struct prepared *prepare(struct list_reader *list, uint64_t before, uint64_t keep)
+{
+	struct prepared *prepared = memory_zeroed(1, sizeof *prepared);
+	struct error ignored;
+
+	prepared->list = list->row.number;
+	prepared->first = stream_first_kept(&list->row.facts);
+	prepared->last = last_if_large(&list->row.facts, before, keep);
+	if (prepared->last > 0 && find_positions(prepared, list, &ignored) == 0)
+		return prepared;
+	free_prepared(prepared);
+	return NULL;
+}
+
+void store_prepare_deletion(struct store *store, struct span stream, uint64_t before, uint64_t keep)
+{
+	uint64_t request = checksum64_seeded(stream.data, stream.size, before ^ keep << 32);
+	struct prepared *prepared = NULL;
+	struct list_reader list;
+	struct error ignored;
+	struct kv_txn *txn;
+
+	if (is_prepared(store, request) ||
+	    kv_begin(store->contents.kv, KV_READ, &txn, &ignored) != 0)
+		return;
+	if (list_reader_open(&list, txn, TABLES_STREAMS, stream, &ignored) == 0) {
+		prepared = prepare(&list, before, keep);
+		list_reader_close(&list);
+	}
+	kv_abort(txn);
+	if (prepared == NULL)
+		return;
+	prepared->request = request;
+	prepared->made_ms = clock_monotonic_ms();
+	pthread_mutex_lock(&store->apply_lock);
+	prepared->next = store->prepared;
+	store->prepared = prepared;
+	store_drop_prepared(store, STORE_PREPARED_MAX);
+	pthread_mutex_unlock(&store->apply_lock);
+}
+
+/* The category's own name and those that continue it with '-' come before the names of nearly all longer categories. */
+static bool may_be_of(struct span key, struct span category)
+{
+	return span_begins_with(key, category) &&
+	       (key.size == category.size || key.data[category.size] <= '-');
+}
+
+void store_find_overlong(struct store *store, struct span category, uint64_t keep,
+			 struct map *names)
+{
+	struct tables_row row;
+	struct error ignored;
+	struct kv_scan scan;
+	struct kv_txn *txn;
+
+	if (category.size > TABLES_NAME_BYTES_MAX ||
+	    kv_begin(store->contents.kv, KV_READ, &txn, &ignored) != 0)
+		return;
+	int rc = kv_scan_open(&scan, txn, KV_STREAM, category, &ignored);
+
+	for (uint32_t rows = 0;
+	     rc == 0 && rows < LIMIT_LISTED_NAMES && may_be_of(scan.pair.key, category) &&
+	     tables_row_decode(scan.pair.key, scan.pair.value, &row) == 0;
+	     rows++, rc = kv_scan_next(&scan)) {
+		struct span name = row.name.size > 0 ? row.name : scan.pair.key;
+
+		if (last_if_large(&row.facts, UINT64_MAX, keep) > 0 &&
+		    span_equal(text_category(name), category))
+			(void)map_put(names, name, 0);
+	}
+	(void)kv_scan_close(&scan, rc);
+	kv_abort(txn);
+}
+
+void store_drop_prepared(struct store *store, uint32_t most)
+{
+	struct prepared **link = &store->prepared;
+
+	for (; *link != NULL && most > 0 && clock_monotonic_ms() - (*link)->made_ms < KEPT_MS;
+	     most--)
+		link = &(*link)->next;
+	while (*link != NULL)
+		unlink_and_free(link);
+}
+
+int store_change_prepared(struct store *store, struct list_reader *list, uint64_t *next,
+			  uint64_t last, bool hide, struct error *error)
+{
+	struct prepared **link = &store->prepared;
+	uint64_t from, to;
+
+	while (*link != NULL && (*link)->list != list->row.number)
+		link = &(*link)->next;
+	if (*link == NULL || store->ingesting || *next < (*link)->first)
+		return 0;
+	if (last > (*link)->last)
+		last = (*link)->last;
+	if (last < *next + POSTING_COUNT_MAX) /* another, small change came first */
+		return 0;
+	int rc = list_reader_get(list, *next, &from, error);
+
+	if (rc == 0)
+		rc = list_reader_get(list, last, &to, error);
+	if (rc != 0)
+		return rc;
+	hidden_merge(&store->contents.hidden, &(*link)->positions, from, to, hide);
+	*next = last + 1;
+	unlink_and_free(link);
+	return 0;
+}
