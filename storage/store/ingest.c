@@ -40,7 +40,7 @@ void store_ingest_expect(struct store *store, const struct manifest *manifest)
 	if (manifest->level < LEVEL_ENDS || store->level_highest < LEVEL_ENDS)
 		return;
 	if (manifest->level >= LEVEL_REVISED && store->level_highest >= LEVEL_REVISED)
-		atomic_store(&store->expects_packing, true);
+		atomic_store(&store->allows_packing, true);
 	pthread_mutex_lock(&store->apply_lock);
 	store_raise_level(store, LEVEL_ENDS);
 	pthread_mutex_unlock(&store->apply_lock);

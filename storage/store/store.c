@@ -217,6 +217,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 		store_ingest_target(store, durable->position + 1);
 	atomic_init(&store->level, level_of(durable->level));
 	store->level_highest = options->level_highest > 0 ? options->level_highest : LEVEL_HIGHEST;
+	atomic_init(&store->allows_packing, durable->level >= LEVEL_REVISED);
 	atomic_init(&store->head_position, durable->position);
 	pthread_mutex_init(&store->flush_lock, NULL);
 	pthread_mutex_init(&store->apply_lock, NULL);
@@ -602,6 +603,8 @@ static void finish_flush(struct store *store, const struct tables_state *stored,
 	if (store->known.is_whole)
 		store->known_ids = store->known.filter;
 	store->durable = *stored;
+	if (stored->level >= LEVEL_REVISED)
+		atomic_store(&store->allows_packing, true);
 	store->flushes++;
 	store->flushed_records += generation->count;
 	store->flush_ns += (uint64_t)(clock_monotonic_ns() - started_ns);

@@ -83,7 +83,7 @@ struct store {
 	int64_t scrub_ms; /* the last one that came to its end; under the tail's lock */
 
 	struct store_packing packing; /* never changes */
-	atomic_bool expects_packing;  /* an ingest leads to a level that allows packed blocks */
+	atomic_bool allows_packing;   /* the durable level does, or that of an ingest's source */
 	uint32_t level_highest;       /* that this node reads; never changes */
 	atomic_uint_fast32_t
 		level; /* the highest of all applied commands, see base/format/feature_level.h */

@@ -1,11 +1,13 @@
 /* Decides when the packer (flush/packer.h) runs, and publishes the state that it has stored. */
 #include "storage/store/store_inside.h"
 
-/* Earlier releases cannot read packed blocks, so there are none while the cluster's level allows a rollback. */
+/*
+ * Earlier releases cannot read packed blocks, so there are none until the stored level makes them reject the database. An ingest
+ * stores its level only at its end, and cannot wait for that; its cluster has no way back to those releases.
+ */
 static bool may_pack(struct store *store)
 {
-	return store->packing.is_on &&
-	       (store_level(store) >= LEVEL_REVISED || atomic_load(&store->expects_packing));
+	return store->packing.is_on && atomic_load(&store->allows_packing);
 }
 
 bool store_wants_pack(struct store *store)

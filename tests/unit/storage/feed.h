@@ -189,7 +189,7 @@ static inline struct store *feed_store(struct feed_place *place)
 	options.packing.is_on = getenv("UNIT_PACKED") != NULL && !place->stays_plain;
 	if (store_open(&store, &options, &error) != 0)
 		fail_msg("%s", error.message);
-	atomic_store(&store->expects_packing, options.packing.is_on);
+	atomic_store(&store->allows_packing, options.packing.is_on);
 	return store;
 }
 

@@ -97,7 +97,10 @@ static void a_held_level_keeps_the_old_format(void **state)
 	assert_int_equal(kv_get(txn, KV_META, span_of_string("packed"), &value, &error), -ENOENT);
 	kv_abort(txn);
 	node.level = LEVEL_REVISED;
-	write_events(&node, 1);
+	write_event(&node, 1, 300, false);
+	pack_all(&node);
+	assert_int_equal(layout_of(&node).packed, 0); /* the new level is not stored yet */
+	flush(&node);
 	pack_all(&node);
 	assert_int_equal(layout_of(&node).plain, 0);
 	stop(&node);
