@@ -366,6 +366,8 @@ static int write_all(struct gc *gc)
 		rc = gc_drop_listed(gc);
 	if (rc == 0)
 		rc = gc_clean_lists(gc);
+	if (rc == 0 && gc->state->loose != 0 && gc->erasure == NULL)
+		rc = gc_replace_list(gc);
 	if (rc == 0)
 		rc = forget_waiting(gc);
 	if (rc == 0)
@@ -414,7 +416,8 @@ static int gather_and_write(struct gc *gc)
 	if (rc != 0)
 		return rc;
 	rc = gc_gather(gc);
-	if (rc == 0 && (gc->candidates.size > 0 || gc->ids.size > 0 || gc->erasure != NULL))
+	if (rc == 0 && (gc->candidates.size > 0 || gc->ids.size > 0 || gc->erasure != NULL ||
+			gc->state->loose != 0))
 		rc = write_once(gc);
 	if (rc == 0)
 		gc_note_gone(gc);
@@ -451,7 +454,7 @@ static int gc_once(struct kv *kv, struct tables_state *state, struct gc_pass *pa
 		go_back(&gc);
 	else if (rc == 0)
 		erasures_done(pass->erasures, gc.erasure, erased_so_far(&gc), clock_monotonic_ms());
-	*again = gc.more || next_candidate(&gc) != NULL || gc.erasure != NULL;
+	*again = gc.more || state->loose != 0 || next_candidate(&gc) != NULL || gc.erasure != NULL;
 	kv_abort(gc.read);
 	map_close(&gc.names);
 	for (int kind = 0; kind < TABLES_LISTS; kind++)
@@ -529,7 +532,7 @@ static bool has_work(struct store *store, int64_t late_ms)
 	bool due = has_enough_superseded(&store->durable, atomic_load(&store->gc_retained)) ||
 		   (erasure != NULL && erasure->record <= store->durable.position) ||
 		   awaits_pass(store, &store->durable) || is_pass_useful(store, late_ms) ||
-		   atomic_load(&store->sweep_wanted);
+		   store->durable.loose != 0 || atomic_load(&store->sweep_wanted);
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	return due;
 }

@@ -379,6 +379,8 @@ int gc_gather(struct gc *gc)
 	int rc = gather_superseded(gc);
 	bool is_sorted = gc->candidates.size == 0; /* hidden ones come in their order */
 
+	/* The groups' journals are read again in every step, so they must not use up the frames that the pass may decode. */
+	gc->blocks.decoded = 0;
 	if (rc == 0 && gc->state->level >= LEVEL_ENDS && hidden_count(gc->pass->hidden) > 0)
 		rc = gc_ids_come_first(&gc->pass->ids) ? gc_gather_ids(gc) : gather_hidden(gc);
 	if (!is_sorted)

@@ -126,6 +126,8 @@ void gc_touch(struct gc *gc, struct span record, bool tags_only);
 int gc_drop_listed(struct gc *gc);
 /* After the blocks: the lists of all that was touched. */
 int gc_clean_lists(struct gc *gc);
+/* Continues to build or to delete the loose list. */
+int gc_replace_list(struct gc *gc);
 /* These positions are a hole in a block that is written. They come in their order. */
 void gc_note_hole(struct gc *gc, uint64_t first, uint64_t last);
 /* After the blocks: into pass->empty_pages. Their bits are set after the commit, under the apply lock. */

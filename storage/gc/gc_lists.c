@@ -3,11 +3,18 @@
  * that stay hold the front, the list is *thinned* now and then: they move up to the rest of it, whose ordinals do not change.
  *
  *   a . . b . . . c . d e f g   ─►   a b c d e f g
+ *
+ * That takes one transaction, so a long list is replaced instead, over many steps and one list at a time:
+ *
+ *   its living positions are copied under a new number ─► its row takes that number ─► the old chunks are deleted
+ *
+ * The state names the number that no row has (tables_state.loose). A restart abandons the copy, and deletes those chunks.
  */
 #include "storage/gc/gc_inside.h"
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/format/feature_level.h"
 #include "base/hash.h"
 #include "base/text.h"
 #include "storage/tables/chunks.h"
@@ -21,15 +28,16 @@
  */
 #define CATCH_UP_PART 2
 /*
- * A short thinning looks at no more than THIN_LOOKS_MAX positions. A long one has no limit, so that it gets past any number of
- * permanent events, and is rarer in proportion. On average, each kind looks at THIN_LOOKS_EACH positions for each one that has died.
+ * A thinning, or one step of a replacement, looks at no more than THIN_LOOKS_MAX positions. Both are rarer the more they look at in
+ * all: on average, each looks at THIN_LOOKS_EACH positions for each one that has died.
  */
 #define THIN_LOOKS_MAX     (3 * GC_CANDIDATES_MAX)
 #define THIN_LOOKS_EACH    3
 #define THIN_LOOKS_AT_ONCE 64 /* between two rests */
 /* A step reads no more blocks for thinning. After that, a position that is not known to be dead stays. */
-#define THIN_BLOCKS_MAX 1024
-#define THIN_DEAD_PART  8 /* with less of them dead, or less than a chunk, nothing is written */
+#define THIN_BLOCKS_MAX  1024
+#define LOOSE_CHUNKS_MAX 2048 /* that one step deletes */
+#define THIN_DEAD_PART   8    /* with less of them dead, or less than a chunk, nothing is written */
 
 static void touch(struct gc *gc, enum tables_list kind, struct span name)
 {
@@ -195,7 +203,7 @@ static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64
 
 /* ---- thinning ---- */
 
-/* The positions that a thinning keeps. They are packed as they come, because they may be millions. */
+/* The positions that a thinning keeps, packed as they come. */
 struct living {
 	uint64_t count;
 	struct buffer chunks; /* for each: le64 size, le64 count, the closed chunk */
@@ -204,23 +212,17 @@ struct living {
 };
 
 /*
- * Returns how many positions of the list a thinning may look at in this step, in which `died` of them have died. Chance decides, so
+ * Returns whether work that looks at `looks` positions is due in this step, in which `died` of the list have died. Chance decides, so
  * that nothing has to be remembered of a list, and lists that grow alike do not all have their turn in one step.
  */
-static uint64_t draw_looks(const struct cleaning *cleaning, const struct tables_row *row,
-			   uint64_t died)
+static bool is_drawn(const struct cleaning *cleaning, const struct tables_row *row, uint64_t looks,
+		     uint64_t died)
 {
 	const struct gc *gc = cleaning->gc;
 	const uint64_t seed[] = {cleaning->kind, row->number, gc->pass->removed,
 				 gc->state->position};
-	uint64_t listed = row->facts.version - row->facts.first_version + 1;
-	uint64_t lot = hash64(seed, sizeof seed), wins = died * THIN_LOOKS_EACH;
 
-	if (listed <= POSTING_COUNT_MAX)
-		return 0;
-	if (lot % listed < wins)
-		return listed;
-	return listed > THIN_LOOKS_MAX && lot % THIN_LOOKS_MAX < wins ? THIN_LOOKS_MAX : 0;
+	return hash64(seed, sizeof seed) % looks < died * THIN_LOOKS_EACH;
 }
 
 static void close_chunk(struct gc *gc, struct living *living)
@@ -262,18 +264,16 @@ static int keep_living(struct cleaning *cleaning, struct living *living)
 }
 
 /*
- * Reads the closed chunks that begin before ordinal `limit`, as far as this step has come. Sets *end to the ordinal after them. The
- * last position of a list stays, because the list's row has its time.
+ * Reads up to THIN_LOOKS_MAX positions of closed chunks from ordinal *end on, as far as position `last`, and advances *end. It stops
+ * before the list's last position, which must stay because the list's row has its time.
  */
-static int find_living(struct cleaning *cleaning, const struct tables_row *row, uint64_t limit,
-		       struct living *living, uint64_t *end)
+static int find_living(struct cleaning *cleaning, const struct tables_row *row,
+		       uint64_t open_ordinal, uint64_t last, struct living *living, uint64_t *end)
 {
-	struct gc *gc = cleaning->gc;
-	uint64_t last = gc_candidates(gc)[gc->next - 1].position;
+	uint64_t limit = *end + THIN_LOOKS_MAX;
 	int rc = 0;
 
-	*end = row->facts.first_version;
-	while (rc == 0 && *end < limit) {
+	while (rc == 0 && *end < limit && *end < open_ordinal) {
 		rc = load_chunk(cleaning, row, *end);
 		if (rc != 0 || cleaning->positions[0] > last ||
 		    *end + cleaning->count > row->facts.version)
@@ -282,31 +282,22 @@ static int find_living(struct cleaning *cleaning, const struct tables_row *row, 
 		*end += cleaning->count;
 	}
 	while (living->pending_count > 0)
-		close_chunk(gc, living);
+		close_chunk(cleaning->gc, living);
 	return rc;
 }
 
-/* Replaces the chunks before ordinal `end`. */
-static int put_living(struct cleaning *cleaning, struct tables_row *row,
-		      const struct living *living, uint64_t end)
+static int put_living(struct cleaning *cleaning, const struct living *living, uint64_t number,
+		      uint64_t ordinal)
 {
 	struct gc *gc = cleaning->gc;
-	uint64_t ordinal = end - living->count;
 	int rc = 0;
 
-	while (rc == 0 && row->facts.first_version < end) {
-		gc_rest(gc);
-		rc = load_chunk(cleaning, row, row->facts.first_version);
-		if (rc == 0)
-			rc = delete_first(cleaning, row);
-	}
-	row->facts.first_version = ordinal;
 	for (size_t at = 0; rc == 0 && at < living->chunks.size;) {
 		const uint8_t *head = living->chunks.data + at;
 		struct tables_key key;
 
 		gc_rest(gc);
-		tables_chunk_key(row->number, ordinal, &key);
+		tables_chunk_key(number, ordinal, &key);
 		buffer_clear(&gc->value);
 		buffer_append(&gc->value, head + 16, bytes_le64(head));
 		tables_chunk_seal(tables_key_span(&key), &gc->value);
@@ -318,18 +309,161 @@ static int put_living(struct cleaning *cleaning, struct tables_row *row,
 	return rc;
 }
 
-static int thin(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal,
-		uint64_t looks_max)
+/* Replaces the chunks before ordinal `end`. */
+static int replace_front(struct cleaning *cleaning, struct tables_row *row,
+			 const struct living *living, uint64_t end)
 {
-	uint64_t limit = row->facts.first_version + looks_max, end;
+	int rc = 0;
+
+	while (rc == 0 && row->facts.first_version < end) {
+		gc_rest(cleaning->gc);
+		rc = load_chunk(cleaning, row, row->facts.first_version);
+		if (rc == 0)
+			rc = delete_first(cleaning, row);
+	}
+	row->facts.first_version = end - living->count;
+	return rc == 0 ? put_living(cleaning, living, row->number, end - living->count) : rc;
+}
+
+/* Thins the front of the list, as far as this step has come. */
+static int thin(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal)
+{
+	const struct gc *gc = cleaning->gc;
+	uint64_t end = row->facts.first_version;
 	struct living living = {0};
-	int rc = find_living(cleaning, row, limit < open_ordinal ? limit : open_ordinal, &living,
-			     &end);
+	int rc = find_living(cleaning, row, open_ordinal, gc_candidates(gc)[gc->next - 1].position,
+			     &living, &end);
 	uint64_t looks = end - row->facts.first_version, dead = looks - living.count;
 
 	if (rc == 0 && dead >= POSTING_COUNT_MAX && dead >= looks / THIN_DEAD_PART)
-		rc = put_living(cleaning, row, &living, end);
+		rc = replace_front(cleaning, row, &living, end);
 	buffer_close(&living.chunks);
+	return rc;
+}
+
+/* Thins the list or begins to replace it, if that is due. A list that is being copied must keep its ordinals. */
+static int thin_if_drawn(struct cleaning *cleaning, const struct tables_key *name,
+			 struct tables_row *row, uint64_t open_ordinal, uint64_t died)
+{
+	struct tables_state *state = cleaning->gc->state;
+	struct gc_copy *copy = &cleaning->gc->pass->copy;
+	uint64_t listed = row->facts.version - row->facts.first_version + 1;
+
+	if (listed <= POSTING_COUNT_MAX ||
+	    (copy->source == row->number && state->loose % TABLES_LISTS == cleaning->kind))
+		return 0;
+	if (listed > THIN_LOOKS_MAX && state->loose == 0 && state->level >= LEVEL_REVISED &&
+	    is_drawn(cleaning, row, listed, died)) {
+		*copy = (struct gc_copy){.source = row->number, .name = *name};
+		state->loose = ++state->lists[cleaning->kind] * TABLES_LISTS + cleaning->kind;
+		return 0;
+	}
+	return is_drawn(cleaning, row, listed < THIN_LOOKS_MAX ? listed : THIN_LOOKS_MAX, died)
+		       ? thin(cleaning, row, open_ordinal)
+		       : 0;
+}
+
+/* Reads the list's row, and moves its open chunk to `open`, because the transaction may move the row. */
+static int get_list(struct cleaning *cleaning, struct span name, struct tables_key *key,
+		    struct tables_row *row, uint8_t open[POSTING_OPEN_BYTES])
+{
+	struct gc *gc = cleaning->gc;
+	int rc = tables_get_row(gc->write, cleaning->kind, name, key, row, gc->error);
+
+	if (rc != 0)
+		return rc;
+	memcpy(open, row->chunk.data, row->chunk.size);
+	row->chunk.data = open;
+	return unpack(cleaning, row->chunk);
+}
+
+/* ---- replacing a long list ---- */
+
+/* Gives the row the number of its copy, which lacks at most the closed chunk with the list's last position. */
+static int switch_to_copy(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal)
+{
+	struct gc *gc = cleaning->gc;
+	struct gc_copy *copy = &gc->pass->copy;
+	uint64_t number = gc->state->loose / TABLES_LISTS;
+	int rc = 0;
+
+	if (copy->next < open_ordinal) {
+		rc = load_chunk(cleaning, row, copy->next);
+		if (rc == 0)
+			rc = chunks_put(gc->write, cleaning->kind, number, copy->count + 1,
+					cleaning->positions, cleaning->count, gc->error);
+	}
+	gc->state->loose = row->number * TABLES_LISTS + cleaning->kind;
+	row->number = number;
+	row->facts.first_version = 1;
+	row->facts.version = copy->count + (row->facts.version + 1 - copy->next);
+	copy->source = 0;
+	return rc == 0 ? gc_put_row(gc, cleaning->kind, &copy->name, row) : rc;
+}
+
+static int copy_some(struct cleaning *cleaning)
+{
+	struct gc *gc = cleaning->gc;
+	struct gc_copy *copy = &gc->pass->copy;
+	uint8_t open[POSTING_OPEN_BYTES];
+	struct tables_row row = {0};
+	struct living living = {0};
+	struct tables_key key;
+	int rc = get_list(cleaning, tables_key_span(&copy->name), &key, &row, open);
+
+	if (rc != 0 || row.number != copy->source) { /* the list has died meanwhile */
+		copy->source = 0;
+		return rc == -ENOENT ? 0 : rc;
+	}
+	uint64_t open_ordinal = row.facts.version - cleaning->count + 1;
+
+	if (copy->next < row.facts.first_version)
+		copy->next = row.facts.first_version;
+	uint64_t limit = copy->next + THIN_LOOKS_MAX;
+
+	rc = find_living(cleaning, &row, open_ordinal, UINT64_MAX, &living, &copy->next);
+	if (rc == 0)
+		rc = put_living(cleaning, &living, gc->state->loose / TABLES_LISTS,
+				copy->count + 1);
+	copy->count += living.count;
+	buffer_close(&living.chunks);
+	return rc == 0 && copy->next < limit ? switch_to_copy(cleaning, &row, open_ordinal) : rc;
+}
+
+static int delete_loose(struct gc *gc, enum kv_table table)
+{
+	struct tables_key first;
+	struct kv_scan scan;
+
+	tables_chunk_key(gc->state->loose / TABLES_LISTS, 0, &first);
+	int rc = kv_scan_open(&scan, gc->read, table, tables_key_span(&first), gc->error);
+
+	for (uint32_t i = 0; rc == 0 && i < LOOSE_CHUNKS_MAX; i++) {
+		gc_rest(gc);
+		rc = span_begins_with(scan.pair.key, span_of(first.bytes, 8))
+			     ? kv_delete(gc->write, table, scan.pair.key, gc->error)
+			     : -ENOENT;
+		if (rc == 0)
+			rc = kv_scan_next(&scan);
+	}
+	if (rc == -ENOENT)
+		rc = tables_clear_loose(gc->write, gc->state, gc->error);
+	return kv_scan_close(&scan, rc);
+}
+
+int gc_replace_list(struct gc *gc)
+{
+	struct cleaning cleaning = {.gc = gc,
+				    .kind = (enum tables_list)(gc->state->loose % TABLES_LISTS)};
+
+	if (gc->pass->copy.source == 0)
+		return delete_loose(gc, tables_of_chunks(cleaning.kind));
+	int rc = block_reader_open(&cleaning.blocks, gc->read, gc->error);
+
+	if (rc != 0)
+		return rc;
+	rc = copy_some(&cleaning);
+	block_reader_close(&cleaning.blocks);
 	return rc;
 }
 
@@ -339,21 +473,15 @@ static int thin(struct cleaning *cleaning, struct tables_row *row, uint64_t open
 static int clean(struct cleaning *cleaning, struct span name, uint64_t died)
 {
 	struct gc *gc = cleaning->gc;
-	uint8_t open[POSTING_OPEN_BYTES]; /* the transaction may move the row */
+	uint8_t open[POSTING_OPEN_BYTES];
 	struct tables_row row = {0};
 	struct tables_key key;
 	bool open_dead = false;
-	int rc = tables_get_row(gc->write, cleaning->kind, name, &key, &row, gc->error);
+	int rc = get_list(cleaning, name, &key, &row, open);
 
 	if (rc != 0 || name.size > TABLES_NAME_BYTES_MAX)
 		return rc == -ENOENT ? 0 : rc;
 	uint64_t first = row.facts.first_version;
-
-	memcpy(open, row.chunk.data, row.chunk.size);
-	row.chunk.data = open;
-	rc = unpack(cleaning, row.chunk);
-	if (rc != 0)
-		return rc;
 	uint64_t open_ordinal = row.facts.version - cleaning->count + 1;
 
 	rc = are_dead(cleaning, &open_dead);
@@ -361,10 +489,8 @@ static int clean(struct cleaning *cleaning, struct span name, uint64_t died)
 	if (rc == 0)
 		rc = drop_chunks(cleaning, &row, open_ordinal,
 				 open_dead && cleaning->kind == TABLES_TAGS);
-	uint64_t looks = draw_looks(cleaning, &row, died);
-
-	if (rc == 0 && looks > 0)
-		rc = thin(cleaning, &row, open_ordinal, looks);
+	if (rc == 0)
+		rc = thin_if_drawn(cleaning, &key, &row, open_ordinal, died);
 	if (rc != 0)
 		return rc;
 	if (open_dead && row.facts.first_version == open_ordinal)

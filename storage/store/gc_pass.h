@@ -17,12 +17,21 @@ static inline bool gc_ids_come_first(const struct gc_ids *ids)
 	return ids->phase == GC_IDS_MARKING || ids->phase == GC_IDS_SWEEPING;
 }
 
+/* How far a long list has been copied into the loose one (storage/gc/gc_lists.c). */
+struct gc_copy {
+	uint64_t source; /* its number; 0: no list is being copied */
+	struct tables_key name;
+	uint64_t next;  /* the first of its ordinals that has not been looked at */
+	uint64_t count; /* positions in the copy */
+};
+
 /* A pass through all that is hidden, step by step. */
 struct gc_pass {
 	struct hidden *hidden;
 	struct hidden *gone;   /* hidden positions that are known to lie in holes */
 	struct hidden *marked; /* positions whose IDs the sweep removes */
 	struct gc_ids ids;
+	struct gc_copy copy;
 	struct erasures *erasures;
 	const struct waiting_ids *waiting;
 	struct buffer *

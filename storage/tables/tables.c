@@ -415,6 +415,8 @@ static int put_numbers(struct kv_txn *txn, const struct tables_state *state, str
 		rc = put_number(txn, SCRUBBED_KEY, state->scrubbed, error);
 	if (rc == 0 && state->packed > 0)
 		rc = put_number(txn, PACKED_KEY, state->packed, error);
+	if (rc == 0 && state->loose > 0)
+		rc = put_number(txn, LOOSE_KEY, state->loose, error);
 	if (rc == 0 && state->hand.round > 0)
 		rc = put_hand(txn, state, error);
 	return rc;
@@ -429,6 +431,14 @@ int tables_put_state(struct kv_txn *txn, const struct tables_state *state, struc
 	int rc = kv_put(txn, KV_META, span_of_string(STATE_KEY), buffer_span(&value), false, error);
 	buffer_close(&value);
 	return rc == 0 ? put_numbers(txn, state, error) : rc;
+}
+
+int tables_clear_loose(struct kv_txn *txn, struct tables_state *state, struct error *error)
+{
+	int rc = kv_delete(txn, KV_META, span_of_string(LOOSE_KEY), error);
+
+	state->loose = 0;
+	return rc == -ENOENT ? 0 : rc;
 }
 
 static int put_identity(struct kv_txn *txn, void *arg, struct error *error)
@@ -466,6 +476,7 @@ static bool is_whole(enum kv_table table, const struct kv_pair *pair)
 		       span_equal_string(pair->key, ERASED_KEY) ||
 		       span_equal_string(pair->key, SCRUBBED_KEY) ||
 		       span_equal_string(pair->key, PACKED_KEY) ||
+		       span_equal_string(pair->key, LOOSE_KEY) ||
 		       span_equal_string(pair->key, STATE_KEY) ||
 		       span_equal_string(pair->key, LEVEL_KEY) ||
 		       span_equal_string(pair->key, IDENTITY_KEY);
@@ -564,6 +575,9 @@ static int get_numbers(struct kv_txn *txn, struct tables_state *state, struct er
 	state->packed = 0;
 	if (rc == 0 || rc == -ENOENT)
 		rc = get_number(txn, PACKED_KEY, &state->packed, error);
+	state->loose = 0;
+	if (rc == 0 || rc == -ENOENT)
+		rc = get_number(txn, LOOSE_KEY, &state->loose, error);
 	return rc == 0 || rc == -ENOENT ? get_hand(txn, state, error) : rc;
 }
 

@@ -15,8 +15,8 @@
  *                (posting.h), then its checksum
  *
  * The ordinal of a record in a list counts from 1; for a stream it is the version. System records
- * (streams with '$') are listed by stream only, so that the other lists hold events alone. In those the ordinals of old
- * events grow when later ones are removed (gc_lists.c): they count within one transaction.
+ * (streams with '$') are listed by stream only, so that the other lists hold events alone. In those the ordinals and the
+ * list's number change when events are removed (gc_lists.c): they count within one transaction.
  *
  * Superseded records of checkpoints are dropped (gc.h): they are holes in the blocks (block.h) and
  * off the front of their list, whose ordinals go on. While ingesting from a peer that dropped some
@@ -101,6 +101,8 @@ struct tables_state {
 	uint64_t waiting; /* how many are in rows */
 	uint64_t
 		packed; /* where the packer continues (flush/packer.h); a key of its own, absent while it is 0 */
+	/* Chunks that no row names (gc/gc_lists.c): their list's number × TABLES_LISTS + its kind; a key of its own, absent while it is 0. */
+	uint64_t loose;
 };
 
 struct tables_row {
@@ -169,6 +171,7 @@ int tables_chunk_open(struct span key, struct span value, struct span *chunk);
 
 int tables_get_state(struct kv_txn *txn, struct tables_state *state, struct error *error);
 int tables_get_identity(struct kv_txn *txn, struct store_identity *identity, struct error *error);
+int tables_clear_loose(struct kv_txn *txn, struct tables_state *state, struct error *error);
 int tables_put_state(struct kv_txn *txn, const struct tables_state *state, struct error *error);
 /* *key: the row's key; after -ENOENT, the key that a new row must get. */
 int tables_get_row(struct kv_txn *txn, enum tables_list list, struct span name,

@@ -481,6 +481,22 @@ static void report_missing(struct verify *verify, int kind)
 	}
 }
 
+/* Garbage collection is building or deleting these chunks, so only their number is checked. */
+static int count_loose(struct verify *verify, int kind)
+{
+	uint64_t loose = verify->state.loose;
+	struct walk walk = {.verify = verify};
+	bool whole;
+
+	if (loose == 0 || loose % TABLES_LISTS != (uint64_t)kind)
+		return 0;
+	if (!take_number(verify, loose / TABLES_LISTS))
+		verify_problem(verify,
+			       "meta: list %llu is being replaced, but is in use or out of range",
+			       NUMBER(loose / TABLES_LISTS));
+	return walk_closed(verify, kind, loose / TABLES_LISTS, &walk, &whole);
+}
+
 static int check_list(struct verify *verify, int kind)
 {
 	static int (*const visits[])(struct verify *, const struct kv_pair *) = {
@@ -505,7 +521,9 @@ static int check_list(struct verify *verify, int kind)
 			NUMBER(verify->state.lists[kind]),
 			kv_table_name(tables_of_names((enum tables_list)kind)),
 			NUMBER(verify->rows[kind]));
-	rc = count_pairs(verify, tables_of_chunks((enum tables_list)kind), &pairs);
+	rc = count_loose(verify, kind);
+	if (rc == 0)
+		rc = count_pairs(verify, tables_of_chunks((enum tables_list)kind), &pairs);
 	if (rc == 0 && pairs != verify->chunks[kind])
 		verify_problem(verify,
 			       "table %s: there are %llu chunks, but only %llu belong to a list",

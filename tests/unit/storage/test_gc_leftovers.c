@@ -1,5 +1,7 @@
 /* What stays of events that were removed does not grow with their number: in lists, and in the bits of what is hidden. */
+#include "storage/gc/gc.h"
 #include "storage/read/read.h"
+#include "storage/store/store_inside.h"
 #include "storage/tables/verify.h"
 #include "tests/unit/storage/kept.h"
 
@@ -119,19 +121,21 @@ static void begin(struct mixed *mixed, uint32_t level)
 	keep_one(&mixed->kept);
 }
 
-static void verify_and_end(struct mixed *mixed)
+static void verify(struct kept *kept)
 {
 	static const struct verify_options options;
 	static struct verify_report report;
 	struct error error;
 
-	store_close(mixed->kept.store);
-	struct kv *kv = feed_kv(&mixed->kept.place);
-
-	assert_ok(verify_store(kv, &options, &report, &error));
+	assert_ok(verify_store(kept->store->contents.kv, &options, &report, &error));
 	if (report.problem_count > 0)
 		fail_msg("%s", report.problems[0]);
-	kv_close(kv);
+}
+
+static void verify_and_end(struct mixed *mixed)
+{
+	verify(&mixed->kept);
+	store_close(mixed->kept.store);
 	feed_place_close(&mixed->kept.place);
 }
 
@@ -223,11 +227,39 @@ static void append_sixteen(struct kept *kept, const char *stream)
 	buffer_close(&item);
 }
 
-/* More than a short thinning looks at. They have the type and the tag of the events that expire. */
+/* The first restart comes while a list is being copied, and the second while the old list is being deleted. */
+static void collect_with_restarts(struct kept *kept, uint32_t *restarts)
+{
+	struct error error;
+
+	for (bool again = true; again;) {
+		const struct gc_copy before = kept->store->gc_pass.copy;
+
+		append_sixteen(kept, "Sensor-1");
+		assert_ok(store_flush(kept->store, &error));
+		assert_ok(store_gc(kept->store, &again, &error));
+		const struct gc_copy *copy = &kept->store->gc_pass.copy;
+		uint64_t copied = copy->count - (before.source != 0 ? before.count : 0);
+
+		assert_true(copy->source == 0 ||
+			    copied < 3 * GC_CANDIDATES_MAX + POSTING_COUNT_MAX);
+		if (kept->store->durable.loose == 0 || *restarts != (copy->source != 0 ? 0 : 1) ||
+		    (*restarts == 1 && before.source == 0))
+			continue;
+		++*restarts;
+		store_close(kept->store);
+		kept->store = feed_store(&kept->place);
+		verify(kept);
+		assert_true(store_wants_gc(kept->store));
+	}
+}
+
+/* More than one step looks at. They have the type and the tag of the events that expire. */
 static void lists_keep_up_after_a_million_permanent_events(void **state)
 {
 	const uint64_t lasting = 1000000, round = 100000;
 	struct kept kept = {.now = HOUR};
+	uint32_t restarts = 0;
 
 	(void)state;
 	feed_place_init(&kept.place, false);
@@ -244,9 +276,11 @@ static void lists_keep_up_after_a_million_permanent_events(void **state)
 		for (uint64_t i = 0; i < round; i += 16)
 			append_sixteen(&kept, "Sensor-1");
 		kept.now += 2 * HOUR;
-		append_sixteen(&kept, "Sensor-1");
-		gc_all(&kept);
+		collect_with_restarts(&kept, &restarts);
 	}
+	assert_int_equal(restarts, 2);
+	assert_int_equal(kept.store->durable.loose, 0);
+	verify(&kept);
 	assert_in_range(listed(&kept, TABLES_TYPES, "happened"), lasting, lasting + 12 * round);
 	assert_in_range(listed(&kept, TABLES_TAGS, "site:north"), lasting, lasting + 12 * round);
 	store_close(kept.store);

@@ -270,6 +270,51 @@ static void the_event_loop_does_not_decompress(void **state)
 	stop(&node);
 }
 
+/* The record keeps all earlier ones of its journal. */
+static void write_journal(struct node *node, unsigned group)
+{
+	const struct system_checkpoint record = {.keep = 1, .group = span_of_string("changes")};
+	struct buffer text = {0}, items = {0};
+	struct record_fields fields;
+	uint8_t id[UUID_BYTES];
+	char name[32];
+
+	snprintf(name, sizeof name, "$group-%05u", group);
+	system_checkpoint_fields(span_of_string(name), &record, id, &text, &fields);
+	size_t item = command_item_begin(&items);
+
+	command_item_add_checkpoint(&items, NULL, &fields);
+	command_item_end(&items, item);
+	apply(node, &items);
+	buffer_close(&text);
+}
+
+/* Each step reads the last record of every journal, and those of neighboring names are in different frames. */
+static void many_compressed_journals_do_not_stop_garbage_collection(void **state)
+{
+	const unsigned groups = 4400;
+	struct store_status status;
+	struct error error;
+	struct node node;
+	bool again = true;
+
+	(void)state;
+	start(&node, true, 0);
+	write_events(&node, 500);
+	for (unsigned i = 0; i < 2 * groups; i++)
+		write_journal(&node, i % groups * 2 % groups + i % groups * 2 / groups);
+	truncate_stream(&node, 3);
+	node.now += 2 * HOUR_NS;
+	write_events(&node, 1);
+	pack_all(&node);
+	for (int step = 0; again && step < 5; step++)
+		assert_ok(store_gc(node.store, &again, &error));
+	store_get_status(node.store, &status);
+	assert_int_equal(status.removed, 10);
+	assert_false(again);
+	stop(&node);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -282,6 +327,7 @@ int main(void)
 		cmocka_unit_test(an_ingest_packs_as_it_goes_if_its_level_allows),
 		cmocka_unit_test(a_large_window_is_measured_in_several_steps),
 		cmocka_unit_test(the_event_loop_does_not_decompress),
+		cmocka_unit_test(many_compressed_journals_do_not_stop_garbage_collection),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

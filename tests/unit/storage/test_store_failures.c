@@ -317,9 +317,9 @@ static void every_operation_may_fail_while_records_are_pulled(void **state)
 
 /* ---- verify ---- */
 
-/* The tables have no level and nothing hidden, erased or packed: what is found instead are neighbours, which are checked where they are read. */
+/* The tables have no level and nothing hidden, erased, packed or loose: what is found instead are neighbours, which are checked where they are read. */
 #define BESIDE_FIRST 2
-#define BESIDE_LAST  6
+#define BESIDE_LAST  7
 
 static void a_check_that_cannot_read_says_so(void **state)
 {
