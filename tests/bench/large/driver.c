@@ -7,6 +7,8 @@
  *   large_driver URL stream IN-FLIGHT SECONDS SIZE  loads random streams of a history of SIZE events
  *   large_driver URL tag IN-FLIGHT SECONDS SIZE     queries random tags from random positions
  *   large_driver URL subscribe AFTER SECONDS        subscribes to the whole log after a position
+ *   large_driver URL replay LIFE                    replays ten tags; LIFE is 1 with lifecycle notifications, else 0
+ *   large_driver URL grow EVENTS                    appends to the stream `large-1`
  *   large_driver URL ping SECONDS                   measures how long the event loop takes to respond
  */
 #include "client/c/annal.h"
@@ -23,6 +25,8 @@
 
 #define ACTIVE_STREAMS 50u  /* streams that take turns in appends */
 #define TAG_EVENTS     100u /* the limit of a tag query */
+#define REPLAY_TAGS    10u
+#define GROW_EVENTS    2000u /* of one append */
 #define PING_PAUSE_US  1000u
 
 static struct {
@@ -169,6 +173,45 @@ static void subscribe(uint64_t after, uint64_t seconds)
 	annal_subscription_free(subscription);
 }
 
+static void replay(bool life)
+{
+	char names[REPLAY_TAGS][HISTORY_NAME_BYTES];
+	struct annal_query_item items[REPLAY_TAGS];
+	const char *tags[REPLAY_TAGS];
+	const struct annal_query query = {items, REPLAY_TAGS};
+	const struct annal_subscribe_options options = {.size = sizeof options, .life = life};
+	struct annal_subscription *subscription;
+	struct annal_item item = {0};
+
+	for (uint32_t i = 0; i < REPLAY_TAGS; i++) {
+		history_name_tag(i, names[i]);
+		tags[i] = names[i];
+		items[i] = (struct annal_query_item){.tags = {&tags[i], 1}};
+	}
+	check_call(annal_subscribe_with(run.client, &(struct annal_subscribe){.query = &query},
+					&options, &subscription));
+	while (item.kind != ANNAL_ITEM_CAUGHT_UP) {
+		check_call(annal_subscription_next(subscription, 100, &item));
+		run.events += item.kind == ANNAL_ITEM_EVENT;
+	}
+	annal_subscription_free(subscription);
+}
+
+static void grow(uint64_t count)
+{
+	static struct annal_new_event events[GROW_EVENTS];
+	const struct annal_write write = {
+		.stream = "large-1", .events = events, .events_count = GROW_EVENTS};
+	const struct annal_append append = {.writes = &write, .writes_count = 1};
+
+	for (uint32_t i = 0; i < GROW_EVENTS; i++)
+		events[i].type = "grown";
+	for (; run.events < count; run.events += GROW_EVENTS) {
+		check_call(annal_append_async(run.client, &append, appended, now_as_argument()));
+		drain();
+	}
+}
+
 static void ping(uint64_t seconds)
 {
 	for (int64_t end = deadline_after(seconds); clock_monotonic_ms() < end;
@@ -191,6 +234,10 @@ static bool run_workload(const uint64_t *numbers, int count)
 		repeat(is("tag") ? start_tag_query : start_stream_read, numbers[0], numbers[1]);
 	else if (is("subscribe") && count == 2)
 		subscribe(numbers[0], numbers[1]);
+	else if (is("replay") && count == 1)
+		replay(numbers[0] != 0);
+	else if (is("grow") && count == 1)
+		grow(numbers[0]);
 	else if (is("ping") && count == 1)
 		ping(numbers[0]);
 	else
@@ -227,7 +274,7 @@ int main(int argc, char **argv)
 
 	if (!run_workload(numbers, argc - 3))
 		return usage();
-	printf("{\"seconds\": %.3f, \"operations\": %" PRIu64 ", \"events\": %" PRIu64
+	printf("{\"seconds\": %.6f, \"operations\": %" PRIu64 ", \"events\": %" PRIu64
 	       ", \"p50_ms\": %.3f, \"p99_ms\": %.3f, \"max_ms\": %.3f}\n",
 	       (double)(clock_monotonic_ns() - start) / 1e9, run.latencies.count, run.events,
 	       (double)histogram_quantile(&run.latencies, 0.5) / 1e6,

@@ -1,7 +1,7 @@
 /*
  * Fills the store of the large-store benchmark (main.py) with the events of history.h.
  *
- *   large_fill DATA-DIR EVENTS PEER-ADDRESS CLIENT-ADDRESS
+ *   large_fill DATA-DIR EVENTS PEER-ADDRESS CLIENT-ADDRESS UNCOMPRESSED-BYTES
  *
  * The events go through the store's own apply and flush, but not through the network or the Raft log, which halves
  * the CPU time. DATA-DIR belongs to the stopped node 1, and must have no Raft state. At the end, the node
@@ -113,19 +113,22 @@ static void fill(struct store *store, uint64_t events)
 	}
 	buffer_close(&command);
 	flusher_free(flusher); /* flushes the rest */
+	while (store_wants_pack(store))
+		check(store_pack(store, &error));
 }
 
 int main(int argc, char **argv)
 {
-	struct store_options options = {.tail_bytes_max = TAIL_BYTES};
+	struct store_options options = {.tail_bytes_max = TAIL_BYTES, .packing.is_on = true};
 	struct store_identity identity = {.node_id = 1};
 	struct manifest manifest;
 	struct offline *offline;
 	struct store *store;
 	char path[4096];
 
-	if (argc != 5) {
-		fprintf(stderr, "usage: large_fill DATA-DIR EVENTS PEER-ADDRESS CLIENT-ADDRESS\n");
+	if (argc != 6) {
+		fprintf(stderr, "usage: large_fill DATA-DIR EVENTS PEER-ADDRESS CLIENT-ADDRESS "
+				"UNCOMPRESSED-BYTES\n");
 		return 2;
 	}
 	const struct offline_options log = {.data_dir = argv[1],
@@ -133,6 +136,7 @@ int main(int argc, char **argv)
 					    .node_id = identity.node_id,
 					    .segment_bytes = LIMIT_SEGMENT_BYTES};
 
+	options.packing.uncompressed_bytes = strtoull(argv[5], NULL, 10);
 	check(offline_open(&offline, &log, &error));
 	check(offline_new_cluster(offline, argv[3], argv[4], identity.cluster_id, &error));
 	snprintf(path, sizeof path, "%s/store", argv[1]);

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import os
 import signal
 import subprocess
@@ -56,7 +57,9 @@ class MemoryLimit:
 
 
 class Node:
-    def __init__(self, directory: Path, number: int, base_port: int, memory_bytes: int) -> None:
+    def __init__(self, directory: Path, number: int, options: argparse.Namespace) -> None:
+        base_port: int = options.base_port
+        memory_bytes: int = options.memory_mib << 20
         self.number = number
         self.directory = directory / f"node-{number}"
         self.database = self.directory / "data/store/data.mdb"
@@ -64,17 +67,19 @@ class Node:
         self.peer_address = f"127.0.0.1:{base_port + PEER_PORT_OFFSET + number}"
         self.url = f"annal://{self.address}?timeout_ms=120000"
         self.memory_bytes = memory_bytes
+        self.uncompressed_bytes: int = options.uncompressed_mib << 20
         self.flags: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
         self.directory.mkdir(parents=True, exist_ok=True)
-        self.limit = MemoryLimit(f"annal-large-{os.getpid()}-{number}", memory_bytes)
+        self.limit = MemoryLimit(f"annal-large-{os.getpid()}-{number}", memory_bytes) if memory_bytes else None
 
     def __enter__(self) -> Node:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.stop()
-        self.limit.remove()
+        if self.limit:
+            self.limit.remove()
 
     def start(self, method: str = "read_all") -> None:
         """Starts the node, and waits until a call of `method` succeeds."""
@@ -82,8 +87,10 @@ class Node:
             sys.exit(f"{self.address} is in use; choose another --base-port")
         command = [program("annald"), "--node-id", str(self.number), "--data-dir", str(self.directory / "data")]
         command += ["--client-listen", self.address, "--peer-listen", self.peer_address, *self.flags]
+        command += ["--uncompressed-bytes", str(self.uncompressed_bytes)]
+        command = self.limit.wrap(command) if self.limit else command
         with open(self.directory / "annald.log", "ab") as log:
-            self.process = subprocess.Popen(self.limit.wrap(command), stdin=subprocess.DEVNULL, stderr=log)
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log)
         deadline = time.monotonic() + START_SECONDS
         while self.process.poll() is None and time.monotonic() < deadline:
             try:
@@ -118,6 +125,8 @@ class Node:
 
     def preload(self) -> None:
         """Reads the database into the page cache until this node's memory is full, as it is after running a while."""
+        if not self.limit:
+            return
         command = ["head", "--bytes", str(self.memory_bytes), str(self.database)]
         subprocess.run(self.limit.wrap(command), stdout=subprocess.DEVNULL, check=True)
 

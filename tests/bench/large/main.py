@@ -31,7 +31,7 @@ IN_FLIGHT = 64
 READERS = 4
 ROUNDS = 5
 NEIGHBOR = str(Path(__file__).with_name("neighbor.py"))
-FILTER_EVENTS_PER_SECOND = 1_000_000  # a restarted node rebuilds its ID filter at least this fast
+LARGE_STREAM_EVENTS = 10_000_000
 
 
 def say(text: str) -> None:
@@ -125,8 +125,8 @@ class Benchmark:
         shutil.rmtree(data / "raft", ignore_errors=True)
         for name in ("hardstate", "peers"):
             (data / name).unlink(missing_ok=True)
-        addresses = [self.node.peer_address, self.node.address]
-        subprocess.run([bench_program("large_fill"), str(data), str(self.size), *addresses], check=True)
+        arguments = [data, self.size, self.node.peer_address, self.node.address, self.node.uncompressed_bytes]
+        subprocess.run([bench_program("large_fill"), *map(str, arguments)], check=True)
         filled.touch()
 
     def restart(self, how: signal.Signals) -> Result:
@@ -151,9 +151,44 @@ class Benchmark:
         self.drive(workload, IN_FLIGHT, self.seconds)
         return self.measure(workload, IN_FLIGHT, self.seconds)
 
-    def append_random_later(self) -> Result:
-        self.drive("random", 1, max(self.seconds, self.size // FILTER_EVENTS_PER_SECOND))
-        return self.append("random")
+    def start_cold(self) -> None:
+        self.node.stop()
+        self.node.evict()
+        self.node.start()
+
+    def append_restarted(self, workload: str) -> Result:
+        """Measures the first appends after a restart, with nothing in the page cache."""
+        self.start_cold()
+        result = self.measure(workload, IN_FLIGHT, self.seconds)
+        self.node.preload()
+        return result
+
+    def replay(self) -> Result:
+        """Replays a thousandth of the events after an unrelated deletion, without and with lifecycle notifications."""
+        self.node.call("append", {"stream": "deleted-1", "events": [{"type": "gone", "data": b""}]})
+        self.node.call("stream_delete", {"stream": "deleted-1"})
+        self.wait_flushed()
+        rounds = [[self.drive("replay", life)["seconds"] * 1000 for life in (0, 1)] for _ in range(1 + 2 * ROUNDS)]
+        plain, with_life = (statistics.median(times) for times in zip(*rounds[1:], strict=True))
+        return {"plain_ms": plain, "with_notifications_ms": with_life}
+
+    def delete_large(self) -> Result:
+        """Deletes a large stream that is not in the page cache. Returns the longest append before and meanwhile."""
+        stream = {"stream": "large-1"}
+        if not self.node.call("stream_list", {"prefix": "large-1"})["streams"]:
+            self.drive("grow", LARGE_STREAM_EVENTS)
+        self.start_cold()
+        self.drive("active", 1, 1)
+        alone = self.drive("active", 1, 3)
+        appends = self.begin("active", 1, 3)
+        time.sleep(0.5)
+        start = self.clock()
+        self.node.call("stream_delete", stream)
+        result = {"deletion_ms": (self.clock() - start) * 1000, "max_alone_ms": alone["max_ms"]}
+        result["max_beside_ms"] = self.finish(appends)["max_ms"]
+        self.node.call("stream_undelete", stream)
+        self.node.preload()
+        return result
 
     def beside_reads(self, *workload: object) -> Result:
         """Alternates a workload alone and beside each kind of read. Returns the median p99 latency of each."""
@@ -200,7 +235,7 @@ class Benchmark:
         for member in self.node.call("cluster_status")["nodes"]:
             if member["id"] != self.node.number:
                 self.cluster("remove", member["id"])
-        with Node(directory, number, self.options.base_port, self.options.memory_bytes) as new:
+        with Node(directory, number, self.options) as new:
             new.flags = ["--initial-members", f"1={self.node.peer_address}/{self.node.address}"]
             try:
                 new.start("ping")
@@ -249,6 +284,7 @@ STEPS: dict[str, Callable[[Benchmark], Result]] = {
     "subscribe": Benchmark.subscribe,
     "load-stream": partial(Benchmark.read, workload="stream"),
     "tag-query": partial(Benchmark.read, workload="tag"),
+    "replay": Benchmark.replay,
     "active-beside-reads": lambda benchmark: benchmark.beside_reads("active", 1),
     "append-beside-reads": lambda benchmark: benchmark.beside_reads("ordered", 1),
     "append-beside-neighbors": Benchmark.beside_neighbors,
@@ -256,10 +292,12 @@ STEPS: dict[str, Callable[[Benchmark], Result]] = {
     "append-ordered": partial(Benchmark.append, workload="ordered"),
     "restart": partial(Benchmark.restart, how=signal.SIGTERM),
     "restart-after-kill": partial(Benchmark.restart, how=signal.SIGKILL),
+    "append-ordered-restarted": partial(Benchmark.append_restarted, workload="ordered"),
+    "append-random-restarted": partial(Benchmark.append_restarted, workload="random"),
     "append-random": partial(Benchmark.append, workload="random"),
-    "append-random-later": Benchmark.append_random_later,
     "replace-node": Benchmark.replace,
     "scrub": Benchmark.scrub,
+    "delete-large": Benchmark.delete_large,
 }
 
 
@@ -268,7 +306,7 @@ def run_store(options: argparse.Namespace, size: int, results: dict[str, dict[st
     steps = [step for step in options.steps if step not in done or options.again]
     if not steps:
         return
-    with Node(options.dir / str(size), 1, options.base_port, options.memory_bytes) as node:
+    with Node(options.dir / str(size), 1, options) as node:
         stored = node.database.stat().st_size if node.database.exists() else 0
         needed = 2 * size * BYTES_PER_EVENT - stored + SPARE_BYTES
         if shutil.disk_usage(options.dir).free < needed:
@@ -298,24 +336,26 @@ def figures(result: Result) -> Result:
         "CPU µs per event": result["cpu_seconds"] * 1e6 / events,
         "bytes read per event": result["read_bytes"] / events,
         "bytes written per event": result["written_bytes"] / events,
+        "faults per event": result["faults"] / events,
         "loop_faults": result["loop_faults"],
     }
 
 
 def report(small: dict[str, Result], large: dict[str, Result]) -> None:
-    print(f"{'':48}{'small':>18}{'large':>18}{'ratio':>10}")
+    print(f"{'':50}{'small':>18}{'large':>18}{'ratio':>10}")
     for step in (step for step in STEPS if step in small and step in large):
         after = figures(large[step])
         for name, value in figures(small[step]).items():
             ratio = f"{after[name] / value:.2f}" if value else ""
-            print(f"{step:24}{name:24}{value:18,.2f}{after[name]:18,.2f}{ratio:>10}")
+            print(f"{step:26}{name:24}{value:18,.2f}{after[name]:18,.2f}{ratio:>10}")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--dir", type=Path, required=True, help="a directory on the disk to measure")
     parser.add_argument("--millions", type=int, nargs="+", default=[5, 150], help="events in each store (5 150)")
-    parser.add_argument("--memory-mib", type=int, default=4096, help="of each node, with its page cache (4096)")
+    parser.add_argument("--memory-mib", type=int, default=4096, help="of each node, with its page cache (4096); 0: any")
+    parser.add_argument("--uncompressed-mib", type=int, default=4096, help="the setting uncompressed-bytes (4096)")
     parser.add_argument("--seconds", type=int, default=10, help="of each workload (10)")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=list(STEPS), metavar="STEP", help=" ".join(STEPS))
     parser.add_argument("--again", action="store_true", help="repeat steps that already have a result")
@@ -324,7 +364,6 @@ def main() -> None:
     parser.add_argument("--pause-file", type=Path, help="pause the nodes and the clock while this file exists")
     options = parser.parse_args()
     options.sizes = [millions * 1_000_000 for millions in options.millions]
-    options.memory_bytes = options.memory_mib << 20
     options.results = options.results or options.dir / "results.json"
     options.dir.mkdir(parents=True, exist_ok=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
