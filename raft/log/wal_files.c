@@ -476,7 +476,8 @@ int wal_files_drop(struct wal_files *files, uint64_t index, struct error *error)
 int wal_files_renew(struct wal_files *files, struct error *error)
 {
 	char spare[WAL_PATH_BYTES];
-	int status = 0;
+	/* As in drop_old: a power cut must not give a spare file its former name back once it has zeros. */
+	int status = files->spare_count > 0 ? file_sync_directory(files->directory, error) : 0;
 
 	while (status == 0 && files->spare_count > 0) {
 		path_of(files->directory, "spare", files->spares[files->spare_count - 1], spare);

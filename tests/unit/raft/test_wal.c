@@ -30,6 +30,8 @@ static struct {
 	unsigned unwaited; /* the same, at its end: it would have had to wait */
 } kernel;
 static unsigned submits, ends;
+/* A directory is opened only to sync or list it. */
+static unsigned directory_opens, spares_opened_early;
 
 /* ThreadSanitizer calls these before it can be told of anything. */
 #define UNWATCHED __attribute__((no_sanitize("thread")))
@@ -45,6 +47,8 @@ UNWATCHED int open(const char *path, int flags, ...)
 		errno = EINVAL;
 		return -1;
 	}
+	directory_opens += (flags & O_DIRECTORY) != 0;
+	spares_opened_early += directory_opens == 0 && strstr(path, "/spare-") != NULL;
 	va_start(more, flags);
 	mode_t mode = (flags & O_CREAT) != 0 ? va_arg(more, mode_t) : 0;
 
@@ -248,23 +252,47 @@ static void remove_spare(const char *directory, uint64_t number)
 	assert_int_equal(unlink(path), 0);
 }
 
+static void open_with_three_spares(struct wal_files *files)
+{
+	struct error error;
+	int file = -1;
+
+	driver_init(&driver, SEGMENT_BYTES);
+	wal_files_open(files, driver.directory, SEGMENT_BYTES);
+	for (uint64_t index = 1; index <= 4; index++) {
+		wal_files_prepare(files);
+		assert_int_equal(wal_files_take(files, &file, &error), index);
+		wal_files_note_end(files, index, WAL_BLOCK_BYTES);
+		close(file);
+	}
+	directory_opens = spares_opened_early = 0;
+	assert_int_equal(wal_files_drop(files, 3, &error), 0);
+}
+
+/* Otherwise a power cut can leave a segment that begins with zeros, and the node does not start. */
+static void a_renewal_syncs_the_names_of_spare_files_before_it_overwrites_them(void **state)
+{
+	static struct wal_files files;
+	struct error error;
+
+	(void)state;
+	open_with_three_spares(&files);
+	assert_int_equal(files.spare_count, 3);
+	assert_int_equal(wal_files_renew(&files, &error), 0);
+	assert_int_equal(files.spare_count, 0);
+	assert_int_equal(spares_opened_early, 0);
+	wal_files_close(&files);
+	model_remove_directory(driver.directory);
+}
+
 /* It takes a while where there are many spare files, and appends go on. */
 static void a_renewal_sees_to_the_next_segment(void **state)
 {
 	static struct wal_files files;
 	struct error error;
-	int file;
 
 	(void)state;
-	driver_init(&driver, SEGMENT_BYTES);
-	wal_files_open(&files, driver.directory, SEGMENT_BYTES);
-	for (uint64_t index = 1; index <= 4; index++) {
-		wal_files_prepare(&files);
-		assert_int_equal(wal_files_take(&files, &file, &error), index);
-		wal_files_note_end(&files, index, WAL_BLOCK_BYTES);
-		close(file);
-	}
-	assert_int_equal(wal_files_drop(&files, 3, &error), 0);
+	open_with_three_spares(&files);
 	assert_false(wal_files_has_next(&files));
 	remove_spare(driver.directory, 3); /* somebody else needed the room */
 	assert_int_equal(wal_files_renew(&files, &error), 0);
@@ -578,6 +606,8 @@ int main(void)
 		cmocka_unit_test(the_log_takes_no_more_room_than_it_needs),
 		cmocka_unit_test(a_snapshot_drops_as_much_as_was_said),
 		cmocka_unit_test(what_was_there_before_a_renewal_leaves_the_disk),
+		cmocka_unit_test(
+			a_renewal_syncs_the_names_of_spare_files_before_it_overwrites_them),
 		cmocka_unit_test(a_renewal_sees_to_the_next_segment),
 		cmocka_unit_test(a_renewal_of_a_log_without_segments_waits_for_the_next_one),
 		cmocka_unit_test(a_start_takes_no_segment_for_good),
