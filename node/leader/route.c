@@ -9,7 +9,7 @@
 #include "node/core/core.h"
 #include "node/leader/forward.h"
 #include "node/leader/peer_client.h"
-#include "node/net/error_answer.h"
+#include "node/leader/reject.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
 #include <uv.h>
@@ -81,53 +81,6 @@ static void router_check(const struct router *router)
 	ASSERT(router->target == NULL || !LIST_IS_LINKED(router->target, entry));
 }
 
-/* ---- answers ---- */
-
-static void answer_no_leader(struct request *request)
-{
-	const struct replica_status *status = node_replica_status(request->node);
-	const char *why = "the cluster has no leader at the moment; the request was not executed";
-	const char *reason = NULL;
-
-	if (status->removed) {
-		why = NODE_REMOVED_MESSAGE "; the request was not executed";
-		reason = NODE_REMOVED_REASON;
-	} else if (status->joining) {
-		why = NODE_FORMING_MESSAGE "; the request was not executed";
-		reason = NODE_FORMING_REASON;
-	}
-	if (!request_answer_if_unsure(request))
-		request_answer_retry(request, STATUS_NO_LEADER, reason, why);
-}
-
-static void answer_stopping(struct request *request)
-{
-	if (!request_answer_if_unsure(request))
-		request_answer_error(request, STATUS_SHUTTING_DOWN,
-				     "this node is stopping; the request was not executed");
-}
-
-static void answer_not_leader(struct request *request)
-{
-	const struct replica_status *status = node_replica_status(request->node);
-	struct buffer error;
-
-	buffer_init(&error);
-	error_answer_begin(&error, 2, STATUS_NOT_LEADER, "this node is not the leader");
-	mp_write_string(&error, "leader_id");
-	if (status->leader_id != 0)
-		mp_write_u64(&error, status->leader_id);
-	else
-		mp_write_nil(&error);
-	mp_write_string(&error, "leader");
-	if (status->leader_id != 0 && status->leader_address[0] != '\0')
-		mp_write_string(&error, status->leader_address);
-	else
-		mp_write_nil(&error);
-	request_answer_error_map(request, buffer_span(&error));
-	buffer_close(&error);
-}
-
 /* ---- turns and terms, on the side of the leader ---- */
 
 /* The sender meant the leader of another term, and may have turned to a later one since. */
@@ -157,7 +110,7 @@ void route_answer_no_leader(struct request *request)
 {
 	remember_refusal(request);
 	if (!request->answered)
-		answer_no_leader(request);
+		reject_no_leader(request);
 }
 
 /* ---- the queue ---- */
@@ -214,7 +167,7 @@ static void on_request_ended(struct request *request)
 	unlink_route(route);
 	free_route(route);
 	if (!request->answered)
-		answer_no_leader(request);
+		reject_no_leader(request);
 	request_release(request);
 }
 
@@ -385,7 +338,7 @@ static void put_back(struct route *route)
 	if (request->answered || route->router->stopping) {
 		free_route(route);
 		if (!request->answered)
-			answer_no_leader(request);
+			reject_no_leader(request);
 		request_release(request);
 		return;
 	}
@@ -423,7 +376,7 @@ static void refused(struct route *route, struct route_target *target)
 	}
 	free_route(route);
 	if (!request->answered)
-		answer_no_leader(request);
+		reject_no_leader(request);
 	request_release(request);
 }
 
@@ -572,6 +525,19 @@ static void send_on(struct route_target *target, struct route *route, uint64_t t
 			 route->request->method->name, buffer_span(&router->scratch));
 }
 
+/* Ends the stale requests at the front of the queue. Returns the route that is first afterward, or NULL. */
+static struct route *first_fresh(struct router *router)
+{
+	struct route *route;
+
+	while ((route = TAILQ_FIRST(&router->queue)) != NULL &&
+	       request_answer_if_stale(route->request)) {
+		unlink_route(route);
+		request_release(free_route(route));
+	}
+	return route;
+}
+
 /* A new leader knows the current permissions only once it has applied the entries of earlier terms. */
 static bool may_handle_here(struct node *node)
 {
@@ -583,10 +549,10 @@ static bool may_handle_here(struct node *node)
 static void pump_here(struct router *router)
 {
 	uint64_t until = router->next_number;
+	struct route *route;
 
-	while (!TAILQ_EMPTY(&router->queue) && TAILQ_FIRST(&router->queue)->number <= until &&
+	while ((route = first_fresh(router)) != NULL && route->number <= until &&
 	       may_handle_here(router->node)) {
-		struct route *route = TAILQ_FIRST(&router->queue);
 		void (*here)(struct request *) = route->here;
 
 		unlink_route(route);
@@ -607,11 +573,12 @@ static void pump_there(struct router *router)
 	    status->leader_id == router->node->settings.node_id)
 		return;
 	struct route_target *target = target_for(router, status->leader_address, status->term);
+	struct route *route;
 
 	/* A request that may have been proposed in this term holds up those behind it, to keep their order. */
-	while (!TAILQ_EMPTY(&router->queue) && !target->refusing &&
-	       TAILQ_FIRST(&router->queue)->request->unsure_term < status->term)
-		send_on(target, TAILQ_FIRST(&router->queue), status->term);
+	while ((route = first_fresh(router)) != NULL && !target->refusing &&
+	       route->request->unsure_term < status->term)
+		send_on(target, route, status->term);
 }
 
 static void end_all(struct router *router, void (*answer)(struct request *request))
@@ -641,7 +608,7 @@ static void pump(struct router *router)
 	 * another node.
 	 */
 	if (status->removed || (router->node->leaderless && status->leader_id == 0))
-		end_all(router, answer_no_leader);
+		end_all(router, reject_no_leader);
 	else if (replica_is_leader(router->node->replica))
 		pump_here(router);
 	else
@@ -693,7 +660,7 @@ void router_free(struct router *router)
 	router->target = NULL;
 	while (!LIST_EMPTY(&router->retired))
 		close_target(LIST_FIRST(&router->retired));
-	end_all(router, answer_stopping);
+	end_all(router, reject_stopping);
 	ASSERT(router->bytes == 0);
 	uv_close((uv_handle_t *)&router->doubt, on_doubt_closed);
 }
@@ -744,7 +711,7 @@ static void enqueue(struct request *request, void (*here)(struct request *reques
 	size_t forwarded = request->params.size + LIMIT_FORWARD_BYTES;
 
 	if (router->stopping) {
-		answer_stopping(request);
+		reject_stopping(request);
 		request_release(request);
 	} else if (router->bytes + forwarded > LIMIT_PROPOSE_QUEUE_BYTES ||
 		   router->count >= router->count_max) {
@@ -767,8 +734,10 @@ void route_to_leader(struct request *request, void (*here)(struct request *reque
 	if (!request->forward &&
 	    (!leads || is_epoch_refused(request) || is_of_another_term(request))) {
 		remember_refusal(request);
-		answer_not_leader(request);
+		reject_not_leader(request);
 		request_release(request);
+	} else if (request->input_ended_ms != 0 && request_answer_if_stale(request)) {
+		request_release(request); /* it has waited elsewhere, such as for admission */
 	} else if (leads && (TAILQ_EMPTY(&router->queue) || !request->forward)) {
 		here(request);
 	} else {
@@ -789,6 +758,6 @@ void route_again(struct request *request, void (*here)(struct request *request))
 		return;
 	}
 	remember_refusal(request);
-	answer_not_leader(request);
+	reject_not_leader(request);
 	request_release(request);
 }

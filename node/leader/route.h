@@ -15,6 +15,8 @@
  * too. The router waits until all requests of an epoch are answered, puts those that were refused back in their order, and
  * begins the next epoch.
  *
+ * A queued request that has become stale (request_answer_if_stale) is neither sent nor handled.
+ *
  * When the leader changes, a request without ids that was sent to the old one and is refused now is answered NO_LEADER:
  * later requests may have gone to the new leader already.
  *

@@ -326,6 +326,19 @@ bool request_answer_if_unsure(struct request *request)
 	return true;
 }
 
+bool request_answer_if_stale(struct request *request)
+{
+	int64_t now_ms = clock_monotonic_ms();
+
+	if (now_ms <= request->deadline.at_ms &&
+	    (request->input_ended_ms == 0 ||
+	     now_ms - request->input_ended_ms < REQUEST_CLOSED_GRACE_MS))
+		return false;
+	if (!request_answer_if_unsure(request) && !request->answered)
+		answer_timeout(request);
+	return true;
+}
+
 /* Tells the method that works for the request, which may release its reference. */
 static void tell_owner(struct request *request)
 {
@@ -389,6 +402,8 @@ void requests_end_input(struct session *session)
 	while (request != NULL) {
 		void (*input_ended)(struct request *) = request->input_ended;
 
+		if (request->input_ended_ms == 0)
+			request->input_ended_ms = clock_monotonic_ms();
 		if (input_ended == NULL) {
 			request = LIST_NEXT(request, in_session);
 			continue;

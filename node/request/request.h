@@ -17,6 +17,8 @@ struct principal;
 struct query;
 struct session;
 struct request;
+#define REQUEST_CLOSED_GRACE_MS 1000
+
 struct write_kind;
 
 /* Whether the node has confirmed that its accounts are current enough for a request (node/accounts/admission.h). */
@@ -40,6 +42,7 @@ struct request {
 	bool maybe_proposed;
 	bool decided_here; /* it was proposed and decided on this node */
 	int64_t begun_ns;
+	int64_t input_ended_ms; /* when the client closed its sending half; 0: it has not */
 	/* The request was sent to the leader of this term, and may have been proposed there; 0: it was not. */
 	uint64_t unsure_term;
 	/*
@@ -87,7 +90,7 @@ void requests_free_kept(struct node *node); /* memory for further requests */
  * "unknown"}.
  */
 void requests_cut_short(struct session *session);
-/* Calls input_ended() of each request that has one. */
+/* Notes in each request that the input has ended, and calls its input_ended() if it has one. */
 void requests_end_input(struct session *session);
 /* Responds with a result, and tells the method that works for the request to stop. */
 void request_end_early(struct request *request, struct span result);
@@ -128,6 +131,12 @@ void request_answer_unknown(struct request *request);
  * has been answered.
  */
 bool request_answer_if_unsure(struct request *request);
+/*
+ * Responds with TIMEOUT and returns true if a request that has waited must not start any more, because it could undo a later
+ * request of its client. That is so after its deadline, which the timer has not noticed yet if the process was paused, and
+ * REQUEST_CLOSED_GRACE_MS after its input has ended. The grace period is for clients that close only their sending half.
+ */
+bool request_answer_if_stale(struct request *request);
 /* A whole error map, made by the caller (with error_answer_begin). */
 void request_answer_error_map(struct request *request, struct span error);
 /*

@@ -1,0 +1,50 @@
+/* The errors for a request that does not reach a leader. */
+#include "node/leader/reject.h"
+
+#include "node/core/core.h"
+#include "node/net/error_answer.h"
+
+void reject_no_leader(struct request *request)
+{
+	const struct replica_status *status = node_replica_status(request->node);
+	const char *why = "the cluster has no leader at the moment; the request was not executed";
+	const char *reason = NULL;
+
+	if (status->removed) {
+		why = NODE_REMOVED_MESSAGE "; the request was not executed";
+		reason = NODE_REMOVED_REASON;
+	} else if (status->joining) {
+		why = NODE_FORMING_MESSAGE "; the request was not executed";
+		reason = NODE_FORMING_REASON;
+	}
+	if (!request_answer_if_unsure(request))
+		request_answer_retry(request, STATUS_NO_LEADER, reason, why);
+}
+
+void reject_stopping(struct request *request)
+{
+	if (!request_answer_if_unsure(request))
+		request_answer_error(request, STATUS_SHUTTING_DOWN,
+				     "this node is stopping; the request was not executed");
+}
+
+void reject_not_leader(struct request *request)
+{
+	const struct replica_status *status = node_replica_status(request->node);
+	struct buffer error;
+
+	buffer_init(&error);
+	error_answer_begin(&error, 2, STATUS_NOT_LEADER, "this node is not the leader");
+	mp_write_string(&error, "leader_id");
+	if (status->leader_id != 0)
+		mp_write_u64(&error, status->leader_id);
+	else
+		mp_write_nil(&error);
+	mp_write_string(&error, "leader");
+	if (status->leader_id != 0 && status->leader_address[0] != '\0')
+		mp_write_string(&error, status->leader_address);
+	else
+		mp_write_nil(&error);
+	request_answer_error_map(request, buffer_span(&error));
+	buffer_close(&error);
+}
