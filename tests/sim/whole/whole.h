@@ -62,7 +62,8 @@ struct kv_memory_disk;
 	X(LOST, "members replaced for their disk")                                                 \
 	X(REJOIN, "members that join again by themselves")                                         \
 	X(ROT, "bits flipped in a power cut")                                                      \
-	X(WRONG_CLOCK, "wall clocks wrong by a month")
+	X(WRONG_CLOCK, "wall clocks wrong by a month")                                             \
+	X(BEHIND, "followers that catch up slowly")
 
 enum whole_fault {
 #define X(name, text) WHOLE_FAULT_##name,
@@ -259,6 +260,7 @@ struct whole {
 	struct os_process *workers[WHOLE_WORKERS];
 	struct os_process *window, *operator;
 	struct os_process *reader; /* of everything, at the end */
+	uint64_t short_logs_until; /* the nodes keep almost no Raft log before this time */
 	uint64_t calm_at;          /* the last fault is over; OS_NEVER: not yet */
 	bool ending;               /* clients stop */
 	uint64_t silent_at;        /* they have */
@@ -297,6 +299,7 @@ void whole_raft_trace(void); /* where each node is */
 bool whole_raft_was_removed(const struct whole_node *node);
 bool whole_raft_was_member(const struct whole_node *node);  /* it may still be */
 bool whole_raft_votes_again(const struct whole_node *node); /* under a random ID */
+bool whole_raft_lacks_vote(const struct whole_node *node);  /* it is a standby or a spare */
 bool whole_raft_logs_itself(const struct whole_node *node); /* its own log names it as a member */
 unsigned whole_raft_voters(void);
 
@@ -309,6 +312,10 @@ unsigned whole_raft_voters(void);
 void whole_garbage_step(void); /* lets the wall clocks jump when it is time */
 /* Checks that the node has nothing left of the erasures up to this number. */
 void whole_check_scrubbed(const struct whole_node *node, uint64_t scrubbed);
+/* Checks the same for its database alone, once the node reports the erasures as removed. */
+void whole_check_removed(const struct whole_node *node, uint64_t erased);
+/* Checks that a new entry of the node's Raft log has nothing that the node has scrubbed. */
+void whole_check_logged(const struct whole_node *node, struct span entry);
 
 /* ---- whole_feed.c: what a subscription delivers ---- */
 
@@ -470,8 +477,24 @@ bool whole_rot_is_over(void);
 bool whole_rot_undo(struct whole_node *node);
 void whole_rot_look(struct whole_node *node, bool awaits_repair);
 
+/* ---- whole_moments.c: faults that are aimed ---- */
+
+enum whole_moment {
+	WHOLE_MOMENT_WRITING,    /* the node begins a Raft write of several sectors */
+	WHOLE_MOMENT_RESPONDING, /* it has stored a forwarded append that must not be sent again */
+	WHOLE_MOMENT_SCRUBBING,  /* it begins to overwrite the spare files of its Raft log */
+	WHOLE_MOMENT_CAUGHT_UP,  /* it has copied records, and Raft is about to resume */
+	WHOLE_MOMENT_REVOKING,   /* an account that has a subscription there is about to change */
+	WHOLE_MOMENT_COUNT
+};
+
+/* May strike the node with a fault. Other threads may run first. */
+void whole_moment(enum whole_moment moment, unsigned node);
+
 /* ---- whole_nemesis.c ---- */
 
+/* Aims a kill, power cut, pause or partition at the node. Call it outside of any process. */
+void nemesis_strike_node(enum whole_fault fault, struct whole_node *node, uint64_t lasts_ns);
 void nemesis_begin(void);
 bool nemesis_step(bool ending); /* false: nothing is left to be done */
 void nemesis_end(void);

@@ -8,13 +8,14 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NAMES       2           /* of users, and of tokens */
-#define ACCOUNTS    (2 * NAMES) /* the users first */
-#define PASSWORD    "long-enough"
-#define TOKEN_BYTES 160
-#define NAME_BYTES  16
-#define VISIT_NS    (2 * OS_SECOND)
-#define GUEST_MS    1000
+#define NAMES        2           /* of users, and of tokens */
+#define ACCOUNTS     (2 * NAMES) /* the users first */
+#define PASSWORD     "long-enough"
+#define TOKEN_BYTES  160
+#define NAME_BYTES   16
+#define VISIT_NS     (2 * OS_SECOND)
+#define AFTERMATH_NS (300 * OS_MS) /* in which a subscription is watched after a change */
+#define GUEST_MS     1000
 
 enum permission { PERMITS_NOTHING, PERMITS_ORDERS, PERMITS_ALL };
 
@@ -166,17 +167,27 @@ static void guest_write(struct annal_client *handle, const struct credential *cr
 		check_outcome(credential, "a write", call.code, call.floor);
 }
 
-static void guest_follow(struct annal_client *handle, const struct credential *credential)
+/* Returns NULL if it fails. */
+static struct annal_subscription *guest_subscribe(struct annal_client *handle,
+						  const struct credential *credential)
 {
 	const struct annal_subscribe request = {.from_end = true, .timeout_ms = GUEST_MS};
 	struct annal_subscription *subscription = NULL;
-	struct annal_item item;
-	uint64_t until = os.now + os_between(0, VISIT_NS);
 	enum annal_code code = annal_subscribe(handle, &request, &subscription);
 
 	os_trace("%s subscribes: %s", name_of(credential->account),
 		 code == ANNAL_OK ? "OK" : annal_client_error(handle)->message);
-	if (code != ANNAL_OK)
+	return code == ANNAL_OK ? subscription : NULL;
+}
+
+/* Frees the subscription, which may be NULL. */
+static void guest_follow(struct annal_subscription *subscription,
+			 const struct credential *credential, uint64_t for_ns)
+{
+	uint64_t until = os.now + for_ns;
+	struct annal_item item;
+
+	if (subscription == NULL)
 		return;
 	while (os.now < until && !whole.ending && !os.violated) {
 		if (annal_subscription_next(subscription, GUEST_MS / 10, &item) != ANNAL_OK) {
@@ -210,7 +221,9 @@ static void visit(void)
 	struct annal_client *handle = guest_connect(whole_pick_node(), &credential);
 
 	if (guest_read(handle, &credential)) {
-		guest_follow(handle, &credential);
+		struct annal_subscription *subscription = guest_subscribe(handle, &credential);
+
+		guest_follow(subscription, &credential, os_between(0, VISIT_NS));
 		guest_write(handle, &credential);
 	}
 	annal_client_free(handle);
@@ -218,12 +231,20 @@ static void visit(void)
 
 static void *run_guest(void *arg)
 {
+	struct whole_client administrator = {0};
+
 	(void)arg;
+	client_connect(&administrator);
 	while (!whole.ending && !os.violated) {
-		if (credentials.size > 0)
+		if (credentials.size > 0 && os_chance(300))
 			visit();
+		else
+			client_change_account(&administrator);
+		client_reconnect_sometimes(&administrator);
 		os_sleep(os_between(10, 200) * OS_MS);
 	}
+	annal_client_free(administrator.handles[0]);
+	annal_client_free(administrator.handles[1]);
 	whole.appending--;
 	os_process_exit(0);
 }
@@ -332,12 +353,18 @@ void client_change_account(struct whole_client *client)
 		return;
 	}
 	struct credential credential = WHOLE_ITEMS(credentials, struct credential)[count - 1];
-	struct annal_client *handle = guest_connect(whole_pick_node(), &credential);
+	unsigned node = whole_pick_node();
+	struct annal_client *handle = guest_connect(node, &credential);
 	bool is_connected = guest_read(handle, &credential);
+	struct annal_subscription *subscription =
+		is_connected && os_chance(600) ? guest_subscribe(handle, &credential) : NULL;
 
+	if (subscription != NULL && node != whole.leader)
+		whole_moment(WHOLE_MOMENT_REVOKING, node);
 	change_account(client, credential.account);
 	if (is_connected)
 		guest_write(handle, &credential);
+	guest_follow(subscription, &credential, AFTERMATH_NS);
 	annal_client_free(handle);
 }
 

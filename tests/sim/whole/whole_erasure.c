@@ -316,9 +316,47 @@ static void draw_query(struct erase_request *request)
 		request->from = request->until - RANGE_MAX;
 }
 
+/* Returns how many of the stream's first events a node may have removed. */
+static uint64_t count_collectable(uint32_t stream)
+{
+	uint64_t version = model_state(stream, model.floor)->version, count = 0;
+
+	while (count < version &&
+	       model_is_collectable(model_position(stream, count + 1), model.floor))
+		count++;
+	return count;
+}
+
+/* Prefers a stream with events that are not erased yet, and that some nodes may have removed while others have not. */
+static uint32_t draw_collected_stream(void)
+{
+	uint32_t first = model_draw_stream(1000);
+
+	for (uint32_t i = 0; i < model.streams_count; i++) {
+		uint32_t stream = (first + i) % model.streams_count;
+		uint64_t count = count_collectable(stream);
+
+		if (count > 0 && model.records[model_position(stream, count)].data_erasure == 0)
+			return stream;
+	}
+	return first;
+}
+
+/* No event that the leader still has may lead it to the stream's snapshots. */
+static void draw_collected(struct erase_request *request)
+{
+	uint64_t count = count_collectable(request->stream);
+
+	request->kind = WHOLE_QUERY_STREAM;
+	request->from = 1;
+	request->until =
+		count > 0 ? model_position(request->stream, os_between(1, count)) : model.floor;
+}
+
 void client_erase(struct whole_client *client)
 {
-	uint32_t stream = model_draw_stream(600);
+	bool takes_collected = os_chance(300);
+	uint32_t stream = takes_collected ? draw_collected_stream() : model_draw_stream(600);
 	uint64_t version = model_state(stream, model.floor)->version;
 	struct erase_request *request = &requests[requests_count];
 
@@ -333,7 +371,9 @@ void client_erase(struct whole_client *client)
 	request->fields =
 		(unsigned)WHOLE_PICK(ERASE_ALL, ERASE_ALL, ERASE_ALL, ERASE_DATA, ERASE_TAGS);
 	request->keep_snapshots = os_chance(150);
-	if (os_chance(400))
+	if (takes_collected)
+		draw_collected(request);
+	else if (os_chance(400))
 		draw_named(request, version);
 	else
 		draw_query(request);

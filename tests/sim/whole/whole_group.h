@@ -129,8 +129,8 @@ uint32_t group_count_parked(const struct whole_group *group);
 /* Returns whether the call failed. Any error but NOT_FOUND is a violation. */
 bool group_is_absent(const struct call *call);
 void group_create(struct whole_client *client, uint32_t group, bool resets);
-/* Resets the group to its oldest entry, so that the same positions are in two epochs. */
-void group_rewind(struct whole_client *client, uint32_t group);
+/* Resets the lease's group to the lease's first event, so that the same positions are in two epochs. */
+void group_rewind(struct whole_client *client, const struct whole_lease *lease);
 void group_unpark_all(struct whole_client *client, uint32_t group);
 
 #endif

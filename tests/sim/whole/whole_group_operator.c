@@ -89,15 +89,15 @@ void group_create(struct whole_client *client, uint32_t group, bool resets)
 	put_plan(client, group, plan, resets);
 }
 
-void group_rewind(struct whole_client *client, uint32_t group)
+void group_rewind(struct whole_client *client, const struct whole_lease *lease)
 {
-	const struct whole_table *table = &whole_groups[group].table;
+	const struct whole_table *table = &whole_groups[lease->group].table;
 	struct whole_plan plan = table->plan;
 
-	if (table->count == 0)
+	if (!table->exists)
 		return;
-	plan.after = table->entries[0].position - 1;
-	put_plan(client, group, plan, true);
+	plan.after = lease->events[0].position - 1;
+	put_plan(client, lease->group, plan, true);
 }
 
 static void change_options(struct whole_client *client, uint32_t group)

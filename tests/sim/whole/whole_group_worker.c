@@ -205,17 +205,13 @@ static bool send_ack(struct worker *worker, const struct ack *ack)
 	return true;
 }
 
-/* Sends any acknowledgment for a lease that its worker may be using right now, or resets its group. */
+/* Sends any acknowledgment for a lease that its worker may be using right now. */
 static void interfere(struct worker *worker)
 {
 	struct whole_lease *lease = lease_of(last_used);
 	uint32_t event = 1U << os_between(0, lease->count - 1);
 	unsigned what = (unsigned)os_between(0, 2);
 
-	if (os_chance((unsigned)whole.limits.group_resets * 10)) {
-		group_rewind(&worker->client, lease->group);
-		return;
-	}
 	lease->is_contested = true;
 	(void)send_ack(worker, &(struct ack){.lease = last_used,
 					     .done = what == 0 ? event : 0,
@@ -290,6 +286,8 @@ static bool append_output(struct worker *worker, uint32_t events)
 
 	append->ack_lease = last_used = worker->lease;
 	append->ack_events = events;
+	if (os_chance((unsigned)whole.limits.group_resets * 5))
+		os_wake_one(&last_used);
 	send_append(worker, number);
 	for (unsigned i = 0; i < RETRIES && append->result == WHOLE_UNKNOWN && !is_draining(); i++)
 		send_append(worker, number);
@@ -410,6 +408,17 @@ static bool work(struct worker *worker)
 	return false;
 }
 
+/* Pauses between two batches. A worker that begins an append may interrupt this, to have its group reset meanwhile. */
+static void rest(struct worker *worker)
+{
+	if (!os_wait(&last_used, os.now + os_between(0, whole.limits.work_ns)))
+		return;
+	const struct whole_lease *lease = lease_of(last_used);
+
+	os_sleep(os_between(0, os.profile.latency_high_ns));
+	group_rewind(&worker->client, lease);
+}
+
 static void *run_worker(void *arg)
 {
 	struct worker *worker = arg;
@@ -418,7 +427,7 @@ static void *run_worker(void *arg)
 	while (!os.violated && work(worker)) {
 		client_reconnect_sometimes(&worker->client);
 		if (!is_draining())
-			os_sleep(os_between(0, whole.limits.work_ns));
+			rest(worker);
 	}
 	annal_client_free(worker->client.handles[0]);
 	annal_client_free(worker->client.handles[1]);

@@ -27,6 +27,7 @@ static struct {
 	unsigned tasks_count, tasks_done;
 	bool transfer;        /* the lead is to be handed over */
 	unsigned replaced[2]; /* at will; for a lost disk */
+	unsigned doubted;     /* a bit for each node that an unconfirmed request may still demote */
 } operator;
 
 /* ---- what is wanted ---- */
@@ -122,6 +123,11 @@ static bool is_done(struct annal_client *client, const struct task *task, enum a
 	       strstr(annal_client_error(client)->message, "a member already") != NULL;
 }
 
+static bool is_promotion(const struct task *task)
+{
+	return task->kind == TASK_ASSIGN && strcmp(task->role, "voter") == 0;
+}
+
 static void check_done(const struct task *task)
 {
 	const struct whole_node *node = &whole.nodes[task->node - 1];
@@ -151,11 +157,32 @@ static bool do_task(struct annal_client *client, const struct task *task)
 	os_trace("operator: %s node %u %s: %s", names[task->kind], task->node,
 		 task->role == NULL ? "" : task->role,
 		 code == ANNAL_OK ? "done" : annal_client_error(client)->message);
+	if (!done && task->kind == TASK_ASSIGN && !is_promotion(task) &&
+	    annal_client_error(client)->outcome_unknown)
+		operator.doubted |= 1u << task->node;
 	if (!done)
 		return false;
 	check_done(task);
 	whole_saw(seen[task->kind]);
 	return true;
+}
+
+/*
+ * A demotion with an unknown outcome may take effect after the promotion that followed it, because the network can hold a
+ * request for any time. The operator then promotes the node again. No other member may lose its vote.
+ */
+static void restore_votes(void)
+{
+	for (unsigned node = 1; node <= whole.nodes_count && whole_members_settled(); node++) {
+		if (!whole_raft_lacks_vote(&whole.nodes[node - 1]))
+			continue;
+		if ((operator.doubted>> node & 1) == 0)
+			os_violation(
+				"node %u has lost its vote, although no request for that is open",
+				node);
+		operator.tasks_count = operator.tasks_done = 0;
+		put_task(TASK_ASSIGN, node, "voter");
+	}
 }
 
 /* The node that was removed is stopped, and its data thrown away. */
@@ -245,6 +272,7 @@ static void *run(void *arg)
 			operator.transfer = false;
 			hand_over(client);
 		}
+		restore_votes();
 		if (operator.tasks_done == operator.tasks_count ||
 		    annal_cluster_status(client, &status) != ANNAL_OK)
 			continue;
@@ -252,6 +280,9 @@ static void *run(void *arg)
 			continue;
 		if (operator.tasks_done + 1 == operator.tasks_count)
 			conclude();
+		else if (operator.old == 0 && os_chance(300))
+			/* A member that has missed the demotion may ask the node for its vote meanwhile. */
+			os_sleep(os_between(0, 3 * whole.limits.election_ms) * OS_MS);
 		operator.tasks_done++;
 	}
 	annal_client_free(client);

@@ -2,6 +2,7 @@
  * Counts how often each method that changes state succeeds while faults are injected. The list comes from the node's own
  * table, so a new method fails the simulator until the workload calls it.
  */
+#include "node/leader/forward.h"
 #include "node/request/methods.h"
 #include "tests/sim/whole/whole.h"
 
@@ -43,5 +44,8 @@ void wrap_request_answer_result(struct request *request, struct span result)
 			whole.outcome->succeeded[i]++;
 			break;
 		}
+	if (request->method != NULL && forward_term_of(request) != 0 &&
+	    arguments_given(&request->arguments, "on_duplicate"))
+		whole_moment(WHOLE_MOMENT_RESPONDING, os_current()->number);
 	real_request_answer_result(request, result);
 }

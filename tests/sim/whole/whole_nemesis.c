@@ -20,6 +20,8 @@
 #define EXCUSED_NS    (10 * OS_SECOND)
 #define FAILING_NS    (2 * OS_SECOND) /* within which something is written */
 #define SILENT_NS     (6 * OS_SECOND) /* that a leader is silent, at most */
+#define BEHIND_NS     (3 * OS_SECOND) /* that a follower stays down, at most */
+#define RETRY_NS      (100 * OS_MS)   /* after a missing kind could not strike */
 #define FIRST_CLIENT  (WHOLE_NODES_MAX + 1)
 
 struct active {
@@ -34,7 +36,8 @@ struct active {
 static struct {
 	struct active active[ACTIVE_MAX];
 	uint64_t next_at;
-	bool ending;                    /* only what has not struck yet */
+	uint64_t behind_until; /* the last follower that fell behind has time to catch up */
+	bool ending;           /* only what has not struck yet */
 	struct whole_node *wrong_clock; /* the only node of this run whose clock may be far off */
 } nemesis;
 
@@ -185,10 +188,38 @@ static void power_cut(struct whole_node *node)
 	whole_node_gone(node);
 }
 
+static bool follows(const struct whole_node *node)
+{
+	return serves(node) && whole.leader != 0 && node->process->number != whole.leader;
+}
+
+/*
+ * The others cut their Raft logs soon after the node has gone, so it must catch up from a snapshot that is seconds older than
+ * their stores. whole_moments.c may then cut it off.
+ */
+static bool begin_behind(struct active *active)
+{
+	active->node = os.now < nemesis.behind_until ? NULL : pick_node(follows);
+	if (active->node == NULL)
+		return false;
+	whole.short_logs_until = os.now + BEHIND_NS / 5;
+	/* A node scrubs once per minute, so erasures that have not begun yet should begin in that gap. */
+	if (whole.limits.erase_from_ns > os.now + BEHIND_NS / 3)
+		whole.limits.erase_from_ns = os.now + BEHIND_NS / 3;
+	os_process_end(active->node->process, -1);
+	whole_node_gone(active->node);
+	active->until = os.now + os_between(BEHIND_NS * 2 / 3, BEHIND_NS);
+	nemesis.behind_until = active->until + 3 * BEHIND_NS;
+	struck(active->fault);
+	return true;
+}
+
 static bool begin_process(struct active *active)
 {
-	struct whole_node *node = pick_node(active->fault == WHOLE_FAULT_STOP ? serves : runs);
+	struct whole_node *node = active->node;
 
+	if (node == NULL)
+		node = pick_node(active->fault == WHOLE_FAULT_STOP ? serves : runs);
 	if (node == NULL)
 		return false;
 	active->node = node;
@@ -365,7 +396,10 @@ static bool begin_members(struct active *active)
 			whole_members_demote(node);
 		return false;
 	}
-	if (node != NULL && whole.leader != 0 && os_chance(400))
+	/* Before the first election the others may still be empty, and would rightly bootstrap again. */
+	if (whole.leader == 0)
+		return false;
+	if (node != NULL && os_chance(400))
 		node = &whole.nodes[whole.leader - 1];
 	if (node == NULL || !serves(node) || node->excused)
 		return false;
@@ -388,9 +422,12 @@ static bool begin(struct active *active)
 		return begin_process(active);
 	case WHOLE_FAULT_PARTITION:
 	case WHOLE_FAULT_ONE_WAY:
-		active->side = draw_side(1, whole.nodes_count);
+		active->side = active->node != NULL ? 1u << active->node->process->number
+						    : draw_side(1, whole.nodes_count);
 		cut(active, active->fault == WHOLE_FAULT_PARTITION, true);
 		return true;
+	case WHOLE_FAULT_BEHIND:
+		return begin_behind(active);
 	case WHOLE_FAULT_RING:
 		active->ring = whole.nodes_count;
 		cut_ring(active, true);
@@ -557,11 +594,35 @@ static bool is_frequent(enum whole_fault fault)
 	       fault == WHOLE_FAULT_LOST;
 }
 
+static bool is_active(enum whole_fault fault)
+{
+	for (unsigned i = 0; i < ACTIVE_MAX; i++)
+		if (nemesis.active[i].runs && nemesis.active[i].fault == fault)
+			return true;
+	return false;
+}
+
+/*
+ * In the extra time, draws a kind that has not struck and is not under way. Repeating one that is under way could keep every
+ * node unfit for the other kinds. Returns WHOLE_FAULT_COUNT if there is none.
+ */
+static enum whole_fault draw_missing(void)
+{
+	enum whole_fault drawn = WHOLE_FAULT_COUNT;
+	unsigned count = 0;
+
+	for (unsigned fault = 0; fault < WHOLE_FAULT_COUNT; fault++)
+		if (whole.outcome->planned[fault] > 0 && whole.outcome->struck[fault] == 0 &&
+		    !is_active(fault) && os_between(0, count++) == 0)
+			drawn = fault;
+	return drawn;
+}
+
 static enum whole_fault draw_fault(void)
 {
 	bool frequent_only = !nemesis.ending && os_chance(300);
 	unsigned first = (unsigned)os_between(0, WHOLE_FAULT_COUNT - 1);
-	bool missing_only = nemesis.ending || os_chance(500);
+	bool missing_only = os_chance(500);
 
 	for (unsigned pass = 0; pass < 2; pass++)
 		for (unsigned i = 0; i < WHOLE_FAULT_COUNT; i++) {
@@ -576,23 +637,28 @@ static enum whole_fault draw_fault(void)
 	return WHOLE_FAULT_COUNT;
 }
 
-static void strike(void)
+/* Without a node, the fault chooses its own victims. Returns whether it is under way now. */
+static bool strike(enum whole_fault fault, struct whole_node *node, uint64_t lasts_ns)
 {
 	struct active *active = NULL;
 
 	for (unsigned i = 0; i < ACTIVE_MAX && active == NULL; i++)
 		if (!nemesis.active[i].runs)
 			active = &nemesis.active[i];
-	if (active == NULL)
-		return;
-	*active = (struct active){.fault = draw_fault()};
-	if (active->fault == WHOLE_FAULT_COUNT)
-		return;
-	active->until = os.now + os_between(DOWN_LOW_NS, whole.limits.fault_lasts_ns);
+	if (active == NULL || fault == WHOLE_FAULT_COUNT || (node != NULL && !runs(node)))
+		return false;
+	*active = (struct active){.fault = fault, .node = node, .until = os.now + lasts_ns};
 	active->counter = counter_of(active->fault);
 	active->runs = begin(active);
 	os_trace("fault: %s %s", whole_fault_name(active->fault),
 		 active->node == NULL ? "" : active->node->process->name);
+	return active->runs;
+}
+
+void nemesis_strike_node(enum whole_fault fault, struct whole_node *node, uint64_t lasts_ns)
+{
+	if (whole.under_faults && !nemesis.ending)
+		(void)strike(fault, node, lasts_ns);
 }
 
 static bool is_over(const struct active *active)
@@ -621,9 +687,15 @@ bool nemesis_step(bool ending)
 		return false;
 	if (os.now >= nemesis.next_at) {
 		uint64_t pause = os_between(whole.limits.fault_low_ns, whole.limits.fault_high_ns);
+		bool completes = ending && !all_struck();
+		enum whole_fault fault = completes ? draw_missing() : draw_fault();
+		bool is_under_way =
+			strike(fault, NULL, os_between(DOWN_LOW_NS, whole.limits.fault_lasts_ns));
 
-		nemesis.next_at = os.now + (ending ? pause / 2 : pause);
-		strike();
+		if (completes && !is_under_way)
+			nemesis.next_at = os.now + RETRY_NS;
+		else
+			nemesis.next_at = os.now + (ending ? pause / 2 : pause);
 	}
 	return true;
 }

@@ -104,10 +104,6 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	if (status != 0)
 		os_violation("settings of a node: %s", error.message);
 	settings->segment_bytes = limits->segment_bytes; /* smaller than a setting may be */
-	if (limits->log_bytes < 1 << 20) {
-		settings->log_retained_bytes = limits->log_bytes;
-		settings->log_trailing_bytes = limits->log_bytes / 4;
-	}
 	settings->simulated_token = whole.login ? WHOLE_TOKEN : NULL;
 	/* In some runs the first nodes are an older release, until they are upgraded at a restart. */
 	if (whole.first_level != 0 && node->process->number <= whole.options.nodes &&
@@ -233,6 +229,8 @@ static void check_removal(struct whole_node *node, const struct store_status *st
 {
 	whole.outcome->seen[WHOLE_SEEN_COLLECTED] += status->removed - node->removed;
 	node->removed = status->removed;
+	if (status->erased > node->erased)
+		whole_check_removed(node, status->erased);
 	if (status->scrubbed > node->scrubbed)
 		whole_check_scrubbed(node, status->scrubbed);
 	node->erased = status->erased;

@@ -351,8 +351,11 @@ static int on_append(struct raft_io *io, struct raft_io_append *request,
 	struct log *log = own_log();
 	struct writing *writing = memory_zeroed(1, sizeof *writing);
 
-	for (unsigned i = 0; i < count; i++)
+	for (unsigned i = 0; i < count; i++) {
 		put_entry(log, &entries[i]);
+		whole_check_logged(&whole.nodes[os_current()->number - 1],
+				   span_of(entries[i].buf.base, entries[i].buf.len));
+	}
 	*writing = (struct writing){
 		.request = request, .done = done, .last = log->submitted, .next = log->writing};
 	log->writing = writing;
@@ -500,6 +503,13 @@ bool whole_raft_votes_again(const struct whole_node *node)
 {
 	return node->id != node->process->number &&
 	       (agreed.members.members.voters >> member_on(node) & 1);
+}
+
+bool whole_raft_lacks_vote(const struct whole_node *node)
+{
+	const struct members *members = &agreed.members.members;
+
+	return (members->standbys | members->spares) >> member_on(node) & 1;
 }
 
 bool whole_raft_logs_itself(const struct whole_node *node)

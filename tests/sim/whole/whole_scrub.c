@@ -1,6 +1,7 @@
 /*
  * Searches a node's database and Raft log whenever the node reports more erasures as scrubbed. It must find no marker of an
- * event, snapshot or metadata document that those erasures covered, and no tag that only such events had.
+ * event, snapshot or metadata document that those erasures covered, and no tag that only such events had. The database must
+ * be free of them as soon as the erasures are removed, and they must not return with a later Raft entry.
  */
 #include "storage/format/packed_block.h"
 #include "tests/kv/kv_memory.h"
@@ -11,7 +12,8 @@
 
 struct search {
 	const struct whole_node *node;
-	uint64_t scrubbed;
+	uint64_t scrubbed; /* the last erasure that must be gone */
+	const char *stage; /* what the node has reported of it */
 	const char *place;
 	bool in_raft_log;
 	uint64_t erased_tags; /* the set of streams whose owner tag must be gone */
@@ -74,9 +76,9 @@ static void check_marker(const struct search *search, uint32_t marker)
 		erasure = model.records[position].data_erasure;
 	}
 	if (is_scrubbed(search, erasure))
-		os_violation("%s has scrubbed erasure %" PRIu64 ", but %s has the %s of position "
+		os_violation("%s has %s erasure %" PRIu64 ", but %s has the %s of position "
 			     "%" PRIu64,
-			     search->node->process->name, erasure, search->place,
+			     search->node->process->name, search->stage, erasure, search->place,
 			     snapshot != NULL ? "snapshot" : "data", position);
 }
 
@@ -121,9 +123,9 @@ static void search_tags(const struct search *search, struct span bytes)
 
 		if ((search->erased_tags >> i & 1) != 0 &&
 		    memmem(bytes.data, bytes.size, tag, strlen(tag)) != NULL)
-			os_violation(
-				"%s has scrubbed erasure %" PRIu64 ", but %s has the erased tag %s",
-				search->node->process->name, search->scrubbed, search->place, tag);
+			os_violation("%s has %s erasure %" PRIu64 ", but %s has the erased tag %s",
+				     search->node->process->name, search->stage, search->scrubbed,
+				     search->place, tag);
 	}
 }
 
@@ -180,10 +182,30 @@ static void search_raft_log(struct search *search)
 
 void whole_check_scrubbed(const struct whole_node *node, uint64_t scrubbed)
 {
-	struct search search = {.node = node, .scrubbed = scrubbed};
+	struct search search = {.node = node, .scrubbed = scrubbed, .stage = "scrubbed"};
 
 	os_trace("has scrubbed erasure %" PRIu64, scrubbed);
 	whole_saw(WHOLE_SEEN_SCRUBBED);
 	search_database(&search);
 	search_raft_log(&search);
+}
+
+void whole_check_removed(const struct whole_node *node, uint64_t erased)
+{
+	struct search search = {.node = node, .scrubbed = erased, .stage = "removed"};
+
+	os_trace("has removed erasure %" PRIu64, erased);
+	search_database(&search);
+}
+
+void whole_check_logged(const struct whole_node *node, struct span entry)
+{
+	const struct search search = {.node = node,
+				      .scrubbed = node->scrubbed,
+				      .stage = "scrubbed",
+				      .place = "a new entry of its Raft log",
+				      .in_raft_log = true};
+
+	if (node->scrubbed > 0)
+		search_markers(&search, entry);
 }
