@@ -4,10 +4,14 @@
 
 #include <stdlib.h>
 
-/* Returns the smallest difference from `own_ns` that is consistent with the reading. */
+/*
+ * Returns the smallest difference from `own_ns` that is consistent with the reading. If this node's clock is clearly ahead, it
+ * returns the difference to the earliest possible time instead, so that a slow round trip cannot make timers fire early.
+ */
 static int64_t least_offset_ns(const struct clock_reading *reading, int64_t own_ns)
 {
-	if (own_ns < reading->earliest_ns)
+	if (own_ns < reading->earliest_ns ||
+	    own_ns - CLUSTER_CLOCK_TOLERANCE_NS > reading->latest_ns)
 		return reading->earliest_ns - own_ns;
 	return own_ns > reading->latest_ns ? reading->latest_ns - own_ns : 0;
 }

@@ -88,6 +88,17 @@ static void small_differences_and_slow_round_trips_change_nothing(void **state)
 	assert_int_equal(cluster_clock_at(&clock, NOW, MONOTONIC).ns, NOW);
 }
 
+static void a_slow_round_trip_does_not_put_a_corrected_clock_ahead(void **state)
+{
+	struct cluster_clock clock = {.other_voters = 2};
+
+	(void)state;
+	add(&clock, 0, MONTH);
+	add(&clock, 0, MONTH);
+	clock.readings[1].latest_ns += SECOND / 2;
+	assert_int_equal(cluster_clock_at(&clock, NOW + MONTH, MONOTONIC).ns, NOW);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -96,6 +107,7 @@ int main(void)
 		cmocka_unit_test(of_two_clocks_the_earlier_one_counts),
 		cmocka_unit_test(a_jump_of_the_own_clock_needs_new_readings),
 		cmocka_unit_test(small_differences_and_slow_round_trips_change_nothing),
+		cmocka_unit_test(a_slow_round_trip_does_not_put_a_corrected_clock_ahead),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
