@@ -42,8 +42,9 @@ struct claim {
 	uint64_t ttl_ms;
 	struct failure failure; /* for claim_fail */
 	bool releases;
-	bool overtaken; /* another claim came in between */
-	uint64_t term;  /* in which this node leads; 0: not for certain */
+	bool is_current; /* a read barrier has shown that this node led after the request arrived */
+	bool overtaken;  /* another claim came in between */
+	uint64_t term;   /* in which this node leads; 0: not for certain */
 	/* By the worker: what is stored. */
 	int status;
 	uint64_t position, epoch, stored_ttl_ms;
@@ -260,6 +261,21 @@ static void propose(struct claim *claim)
 	write_propose(&claim->write);
 }
 
+static void look_anew(struct claim *claim);
+
+static void on_barrier(void *arg, uint64_t position)
+{
+	struct claim *claim = arg;
+
+	claim->is_current = true;
+	if (claim->write.request->answered)
+		write_end(&claim->write);
+	else if (position == REPLICA_NOT_LEADER)
+		write_route_again(&claim->write);
+	else
+		look_anew(claim);
+}
+
 static void decide(struct claim *claim)
 {
 	struct span stored = span_of(claim->stored_holder, claim->stored_holder_bytes);
@@ -270,6 +286,9 @@ static void decide(struct claim *claim)
 		answer_held(claim, until_ms);
 	} else if (own && !claim->releases && until_ms > (uint64_t)clock_monotonic_ms()) {
 		answer_holder(claim);
+	} else if (claim->releases && !own && !claim->is_current) {
+		/* A deposed leader does not know the claims that its successor has granted. */
+		replica_read_barrier(claim->write.request->node->replica, on_barrier, claim);
 	} else if (claim->releases && !own) {
 		mp_write_map(&claim->write.answer, 0);
 		claim->write.code = STATUS_OK;
