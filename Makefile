@@ -20,7 +20,7 @@ OBJCOPY ?= objcopy
 
 WARNINGS := -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wstrict-prototypes \
             -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wvla -Wundef \
-            -Wformat=2 -Werror
+            -Wformat=2 $(if $(ANY_SYSTEM),,-Werror)
 # For x86 gcc clears and copies structs by `rep stos` and `rep movs`, which take up to thirty times as long as a call of memset.
 NO_REP := -mmemset-strategy=unrolled_loop:128:noalign,libcall:-1:noalign \
           -mmemcpy-strategy=unrolled_loop:128:noalign,libcall:-1:noalign
@@ -41,6 +41,8 @@ FOUND         := $(shell for name in libuv lmdb libxxhash jansson liblz4 libmd l
                  msgpack-c msgpack libllhttp; do $(PKG_CONFIG) --exists $$name 2>/dev/null && echo $$name; done)
 FOUND_CFLAGS  := $(if $(FOUND),$(patsubst -I%,-isystem %,$(shell $(PKG_CONFIG) --cflags $(FOUND))))
 FOUND_LDFLAGS := $(if $(FOUND),$(shell $(PKG_CONFIG) --libs-only-L $(FOUND)))
+# Other systems often lack archives of these two, so they are linked like any other library instead of being embedded.
+NOT_EMBEDDED  := $(if $(filter msgpack-c,$(FOUND)),-lmsgpack-c,-lmsgpackc) -lmd
 endif
 NODE_MODULES     ?= /usr/share/nodejs
 NANOPB_GENERATOR ?= /usr/bin/python3 /usr/bin/nanopb_generator.py
@@ -58,9 +60,8 @@ EACH_PART = $(if $(PART),$(error $@ has no part $(PART); its rules.mk lists them
             for part in $(1); do $(MAKE) --no-print-directory $@ PART=$$part || exit 1; done
 
 # ---- libraft: the guard reads structures of 0.15.0. A package with a recorded checksum is linked statically ----
-# Debian 12's own copy serves for development. Later versions define a number. `make LIBRAFT=` takes the system's in any case.
-LIBRAFT := $(if $(LIBRAFT_FILE)$(LIBRAFT_URL),build/libraft,$(if $(shell grep -sL RAFT_VERSION_NUMBER \
-           $(firstword $(wildcard /usr/local/include/raft.h /usr/include/raft.h) none)),,build/libraft))
+# `make LIBRAFT=` takes the system's library instead, whatever its version.
+LIBRAFT       := build/libraft
 LIBRAFT_READY := $(LIBRAFT:%=%/include/raft.h)
 # Packages always contain the checked archive.
 PINNED_LIBRAFT := build/libraft/include/raft.h
@@ -111,9 +112,9 @@ WITH_node    := $(B)/node.a $(B)/raft.a $(B)/storage.a $(B)/client.a $(WITH_base
 # The libraries are looked up when a recipe first needs them, because `make deps` may install them in the same run.
 ARCHIVE       = $(firstword $(filter /%,$(foreach name,$(1),$(shell $(CC) -print-file-name=lib$(name).a))) -l:lib$(firstword $(1)).a)
 ONCE          = $(eval $(1) := $(2))$($(1))
-LIBS_embedded = $(call ONCE,LIBS_embedded,$(call ARCHIVE,msgpack-c msgpackc) $(call ARCHIVE,md))
-LIBS_base     = -lxxhash -lzstd $(LIBS_embedded)
-LIBS_library  = -lxxhash
+LIBS_embedded = $(if $(NOT_EMBEDDED),,$(call ONCE,LIBS_embedded,$(call ARCHIVE,msgpack-c msgpackc) $(call ARCHIVE,md)))
+LIBS_library  = $(strip -lxxhash $(NOT_EMBEDDED))
+LIBS_base     = $(LIBS_library) -lzstd $(LIBS_embedded)
 LIBS_storage  = -llmdb -llz4 $(LIBS_base)
 LIBS_raft     = -lraft -luv $(LIBS_storage)
 LIBS_client   = -ljansson -lz $(LIBS_base)
@@ -190,7 +191,7 @@ $(ANNAL): $(B)/client/tool/main.o $(B)/version.o $(WITH_client)
 # One archive that a user links with, with the base layer, msgpack-c and libmd inside, and no names but annal_*.
 $(LIB_A): $(LIBRARY_OBJECTS)
 	@rm -f $@
-	@$(LD) -r -o $(B)/libannal.o $^ $(filter -L%,$(LDFLAGS) $(FOUND_LDFLAGS)) $(LIBS_embedded)
+	@$(LD) -r -o $(B)/libannal.o $^ $(filter -L%,$(LDFLAGS)) $(LIBS_embedded)
 	@$(OBJCOPY) --wildcard --keep-global-symbol='annal_*' $(B)/libannal.o
 	@$(AR) qcs $@ $(B)/libannal.o
 
@@ -217,7 +218,6 @@ PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape
                   libjansson-dev liblz4-dev libmd-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring xz-utils \
                   libnghttp2-dev libpcre2-dev libnanopb-dev nanopb \
                   $(if $(DEBIAN_13),libllhttp-dev libmsgpack-c-dev,libhttp-parser-dev libmsgpack-dev) \
-                  $(shell grep -qs '^VERSION_CODENAME=bookworm' $(OS_RELEASE) && echo libraft-dev) \
                   $(shell grep -qsx 'ID=debian' $(OS_RELEASE) || echo debootstrap)
 PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev libinih-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
                   systemd libseccomp2 python3-h2 iproute2 nodejs

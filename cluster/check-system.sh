@@ -30,7 +30,7 @@ annal cannot be built on $PRETTY_NAME. The build requires Debian 12 or 13, or Ub
   - Run \`make wheel\` or \`make tarball\` on Debian 12, for example in a container or a virtual machine.
     Both results run without a compiler on Linux with glibc 2.34 or later.
   - To connect to an existing cluster, install only a client: pip install ./client/python
-  - Install the build dependencies (PACKAGES_BUILD in the Makefile) yourself, and run: make ANY_SYSTEM=yes
+  - Install the build dependencies yourself, and run: make ANY_SYSTEM=yes
 See docs/operations/deployment.md.
 END
 	exit 1

@@ -8,6 +8,9 @@ if [ $# -eq 0 ] || [ "$1" = --help ]; then
 	exit 0
 fi
 
+# With `make ANY_SYSTEM=yes`, the user supplies the dependencies.
+[ -z "${ANY_SYSTEM-}" ] || exit 0
+
 states=$(dpkg-query -W -f ' ${Package}=${db:Status-Status} ' "$@" 2>/dev/null || true)
 missing=
 for package in "$@"; do

@@ -40,7 +40,7 @@ for package in libraft-dev libmsgpack-c-dev libmd-dev libnanopb-dev "$@" $web_pa
 		continue
 	fi
 	text=/usr/share/doc/$package/copyright
-	[ "$package" = libraft-dev ] && [ -e build/libraft/copyright ] && text=build/libraft/copyright
+	[ "$package" != libraft-dev ] || text=build/libraft/copyright
 	printf '==== %s ====\n\n' "${package%-dev}"
 	cat "$text"
 	echo

@@ -1,5 +1,5 @@
 # check-arm64: cross-compiles every source on x86-64, and runs the unit tests and a mixed cluster under QEMU.
-#         PART=build, unit (LAYER=raft) or cluster runs one part.
+#         PART=build, unit (LAYER=raft) or cluster runs one part. ARM64_LIBRAFT_FILE names a copy of libraft's package.
 ARM64       := build/arm64
 ARM64_TOOLS := $(abspath $(ARM64))/toolchain
 # QEMU's option -p would simulate larger pages, but it breaks LMDB's mapping.
@@ -10,7 +10,7 @@ ARM64_MAKE   = $(MAKE) --no-print-directory -j2 B=$(ARM64)/$(FLAVOUR) LIBRAFT=$(
 
 $(ARM64)/.complete: tests/arm64/fetch-toolchain.sh | deps-build
 	@cluster/install-packages.sh qemu-user python3-msgpack
-	@$< $(ARM64_TOOLS) $(filter-out libraft-dev,$(filter %-dev,$(PACKAGES_BUILD))) libcmocka-dev libgcc-s1
+	@$< $(ARM64_TOOLS) $(filter %-dev,$(PACKAGES_BUILD)) libcmocka-dev libgcc-s1
 	@LIBRAFT_FILE='$(ARM64_LIBRAFT_FILE)' LIBRAFT_URL= cluster/fetch-libraft.sh $(ARM64)/libraft aarch64
 	@touch $@
 

@@ -15,7 +15,8 @@ from nodes import ROOT
 from release import Release, all_releases
 
 # Newer compilers may have new warnings, and an unoptimized build takes a fraction of the time.
-FLAGS = ("WARNINGS=-w", "FLAGS_release=-O0")
+# CFLAGS and LDFLAGS name the pinned libraft, so a release need not download its own.
+FLAGS = ("WARNINGS=-w", "FLAGS_release=-O0", "LIBRAFT=")
 # The sources of the programs. Those of libannal stay apart, because the Makefiles select some of them by name.
 COMBINED = ("storage/**/*.c", "raft/**/*.c", "node/**/*.c", "client/tool/**/*.c", "base/*/*.c")
 TARGETS = ("annald", "annal", "libannal.a")

@@ -77,6 +77,7 @@ class BuildSystemTest(unittest.TestCase):
         (self.work / "lmdb.pc").write_text(
             "Name: lmdb\nDescription: d\nVersion: 1\nCflags: -I/own/include\nLibs: -L/own/lib -llmdb\n"
         )
+        (self.work / "msgpack-c.pc").write_text("Name: msgpack-c\nDescription: d\nVersion: 6\n")
         variables = ["ANY_SYSTEM=yes", f"PKG_CONFIG=PKG_CONFIG_PATH={self.work} pkg-config", "NODE_MODULES=/own/js"]
         variables += ["NANOPB_GENERATOR=/own/generator", "NANOPB_INCLUDE=-I/own/nanopb"]
         result = self.make("ID=fedora", *variables, "--dry-run", "all")
@@ -85,11 +86,19 @@ class BuildSystemTest(unittest.TestCase):
             ("-c node/main.c", "-isystem /own/include"),
             ("-c node/main.c", "-I/own/nanopb"),
             (f"-o {self.work}/build/annald", "-L/own/lib"),
-            (f"ld -r -o {self.work}/build/libannal.o", "-L/own/lib"),
+            (f"-o {self.work}/build/libannal.so", "-lmsgpack-c -lmd"),
+            (f"-o {self.work}/build/orders", "-lmsgpack-c -lmd"),
             ("main.tsx", "NODE_PATH=/own/js"),
             ("kurrent.options", "/own/generator"),
         ):
             self.assertIn(part, next(line for line in result.stdout.splitlines() if command in line))
+        self.assertNotRegex(result.stdout, r"libmd\.a|libmsgpack-?c\.a|-Werror")
+
+    def test_no_package_is_installed_if_the_dependencies_are_supplied_by_hand(self):
+        for name in ("dpkg-query", "apt-get", "sudo"):
+            self.mock(name, "exit 127")
+        self.assertNotEqual(self.make(UBUNTU, "LIBRAFT=", "deps-build").returncode, 0)
+        self.assertEqual(self.make("ID=fedora", "ANY_SYSTEM=yes", "LIBRAFT=", "deps-build").returncode, 0)
 
     def make_package(self):
         """Builds a small package that is laid out like libraft's. Returns its path and its checksum."""
@@ -127,6 +136,15 @@ class BuildSystemTest(unittest.TestCase):
             self.assertIn(checksum, self.fetch_libraft(source))
         self.mock("apt-get", "exit 100")
         self.assertIn(checksum, self.fetch_libraft(f"LIBRAFT_URL={package.as_uri()}"))
+
+    def test_debian_12_needs_no_libraft_from_its_mirror_if_there_is_a_file(self):
+        package, checksum = self.make_package()
+        self.mock("id", "echo 0")
+        self.mock("dpkg-query", "exit 1")
+        self.mock("apt-get", 'case "$*" in *libraft*) exit 100 ;; esac')
+        variables = f"LIBRAFT={self.work}/libraft", f"LIBRAFT_FILE={package}", f"LIBRAFT_SHA256={checksum}"
+        result = self.make('ID=debian\nVERSION_ID="12"\nVERSION_CODENAME=bookworm', *variables, "deps-build")
+        self.assertEqual(result.returncode, 0, result.stderr)
 
     def test_ubuntu_fetches_libraft_from_debootstraps_mirror_without_a_variable(self):
         package, checksum = self.make_package()

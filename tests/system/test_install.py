@@ -77,6 +77,9 @@ class InstallTest(unittest.TestCase):
             self.assertEqual(unit["ExecStart"].split()[0], "/opt/annal/bin/annald")
             self.assertTrue(os.access(os.path.join(folder, "opt/annal/bin/annald"), os.X_OK))
 
+    def test_the_node_contains_the_pinned_libraft_instead_of_loading_the_systems(self):
+        self.assertNotIn("libraft", subprocess.check_output(["readelf", "-d", f"{self.prefix}/bin/annald"], text=True))
+
     def test_a_program_is_built_with_the_library(self):
         for link in (["-lannal"], ["-l:libannal.a", "-lxxhash"]):
             with self.subTest(link=link):
@@ -154,7 +157,7 @@ class InstallTest(unittest.TestCase):
         sections = set(re.findall(r"^==== (.*) ====$", notices, re.M))
         # d3-color is imported only by other d3 modules.
         expected = {"libraft", "libmd", "liblmdb", "node-preact", "node-d3-scale", "node-d3-color"}
-        expected |= {"libnanopb", "libnghttp2", "libpcre2"}
+        expected |= {"libnanopb", "libnghttp2", "libpcre2", "libzstd", "liblz4", "zlib1g"}
         self.assertTrue(sections & {"libllhttp", "libhttp-parser"})
         self.assertTrue(sections & {"libmsgpack-c", "libmsgpack"})
         self.assertLessEqual(expected | set(re.findall(r"common-licenses/([\w.-]*\w)", notices)), sections)
