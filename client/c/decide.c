@@ -173,7 +173,7 @@ static enum annal_code append_to_store(struct decision *decision, struct annal_a
 
 /*
  * Adds a check of the stream's state, because a deletion and an undelete keep the version. Appends
- * without it if the leader rejects it, as releases up to af6172a do.
+ * without it if the leader rejects it, as releases up to 0.3 do.
  */
 static enum annal_code append_checked(struct decision *decision, const struct annal_append *append,
 				      struct annal_append_result *result)

@@ -326,7 +326,7 @@ class SingleConsumer(Consumer):
         raise Restart("the store was restored or recreated")
 
     async def _read_marks(self, batch: Batch) -> None:
-        """Flag the erased events of a batch from a node of release cc85f2b, which flags them only in reads."""
+        """Flag the erased events of a batch from a node of release 0.2, which flags them only in reads."""
         request = {"query": self.query.to_wire(), "from": batch[0].position, "to": batch[-1].position}
         while True:
             page = await self.store._read("read_all", request, batch.position, None)

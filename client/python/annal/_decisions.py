@@ -66,7 +66,7 @@ async def _append(
         if error.outcome_unknown:  # a second decision could be stored in addition to the first
             raise
         raise _Conflict(error) from None
-    # Releases up to af6172a cannot check both the version and the state of a stream.
+    # Releases up to 0.3 cannot check both the version and the state of a stream.
     store._machine.checks_state_after = store._io.now() + OLD_LEADER_SECONDS
     return await _append(store, events, expect, condition, (), timeout)
 

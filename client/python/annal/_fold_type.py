@@ -17,7 +17,7 @@ def fold_type(fold: Any) -> str:
 
 
 def is_default(snapshot_type: str) -> bool:
-    """The default of releases up to af6172a is the empty string."""
+    """The default of releases up to 0.3 is the empty string."""
     return not snapshot_type or snapshot_type.startswith(PREFIX)
 
 

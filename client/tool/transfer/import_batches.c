@@ -186,7 +186,7 @@ static void compare_next(struct import *import, const struct annal_event *stored
 	}
 	import->duplicates++;
 	import->deleted += is_deleted;
-	/* Exports of release 4bef205 have only microseconds. */
+	/* Exports of release 0.1 have only microseconds. */
 	import->adjusted += stored != NULL && line->created_ns != 0 &&
 			    line->created_ns / 1000 != stored->created_ns / 1000;
 	if (!line->has_id && import->known_without_id++ == 0)

@@ -47,7 +47,7 @@ export interface Fold<State, Event> {
 type Decision<Input> = (input: Input) => Made | Promise<Made>;
 type AnyFold = Fold<unknown, StoredEvent>;
 
-/** Appends without the state check if the leader rejects it, as releases up to af6172a do. */
+/** Appends without the state check if the leader rejects it, as releases up to 0.3 do. */
 async function appendChecked(
   appender: Appender,
   events: readonly NewEvent[],
@@ -191,7 +191,7 @@ async function restore(result: Folded, stream: string, snapshot: Answer, codec: 
 /** Starts from a snapshot that may be of an earlier version of this fold, because its events are gone. */
 async function restoreUnverified(result: Folded, stream: string, page: Answer, how: AnyFold): Promise<void> {
   const found: string = page.snapshot.type;
-  const isDefault = found === "" || found.startsWith(DEFAULT_TYPE_PREFIX); // "" is the default up to release af6172a
+  const isDefault = found === "" || found.startsWith(DEFAULT_TYPE_PREFIX); // "" is the default up to release 0.3
   if (how.snapshotType === undefined && isDefault && (await restore(result, stream, page.snapshot, how.snapshotCodec)))
     return;
   throw new AnnalError(

@@ -239,7 +239,7 @@ class Importer:
         """Stop if the checkpoint was stored for another table, or with options that give other events."""
         if self._checkpoint and (unkept := sorted(report.unkept - {*self.layout.options.keep})):
             raise Failure(
-                f"cannot resume the import of {self.layout.name}: it was started by release cc85f2b, which did not"
+                f"cannot resume the import of {self.layout.name}: it was started by release 0.2, which did not"
                 f" copy {', '.join(unkept)} to the event metadata; to resume without this data, add"
                 f" --map {','.join(f'{column}=' for column in unkept)}"
             )
