@@ -2,7 +2,7 @@
 #         TESTS='test_backups test_security.SecurityTest.test_rotate_the_cluster_key' runs these alone.
 INTEGRATION_SUITES   += check-runbooks
 INTEGRATION_PACKAGES += iproute2 curl openssl rclone
-INTEGRATION_SETUP    += $(B)/mutant/annald build/minio/bin/minio
+INTEGRATION_SETUP    += $(B)/mutant/annald
 RUNBOOK_TESTS := $(basename $(notdir $(wildcard tests/runbooks/test_*.py)))
 
 # Debian has no S3 server.
