@@ -31,12 +31,6 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # It fetches the S3 server for the runbook tests.
-      - run: apt-get install -y -qq bzip2
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
       - name: make check and make check-integration
         run: .ci/run
       - if: failure()

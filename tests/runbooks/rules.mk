@@ -5,12 +5,16 @@ INTEGRATION_PACKAGES += iproute2 curl openssl rclone
 INTEGRATION_SETUP    += $(B)/mutant/annald
 RUNBOOK_TESTS := $(basename $(notdir $(wildcard tests/runbooks/test_*.py)))
 
-# Debian has no S3 server.
+# Debian has no S3 server, and no client for conda-forge either.
+MINIO := minio-server=2025.01.20.14.49.07
 build/minio/bin/minio:
-	@command -v micromamba >/dev/null || { echo "install micromamba, which fetches MinIO from conda-forge" >&2; exit 1; }
 	@echo "  FETCH MinIO into build/minio"
-	@micromamba create --quiet --yes --prefix $(abspath build/minio) --override-channels --channel conda-forge \
-	    minio-server=2025.01.20.14.49.07
+	@if command -v micromamba >/dev/null; then \
+	    micromamba create --quiet --yes --prefix $(abspath build/minio) --override-channels --channel conda-forge $(MINIO); \
+	else \
+	    $(PYTHON) -m venv --clear build/rattler && build/rattler/bin/pip install --quiet --no-compile py-rattler==0.30.0 && \
+	    build/rattler/bin/python tests/runbooks/fetch_conda_package.py $(abspath build/minio) $(MINIO); \
+	fi
 
 check-runbooks: all $(B)/mutant/annald build/minio/bin/minio
 	@printf '%s\n' $(or $(TESTS),$(RUNBOOK_TESTS)) | xargs -n 1 -P 3 \
