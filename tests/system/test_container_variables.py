@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 
 from annal_rpc import Connection
-from cluster import SMALL_SEGMENTS, free_base_port, program
+from cluster import SMALL_SEGMENTS, Cluster, free_base_port, program
 
 WAIT_SECONDS = 120
 
@@ -117,3 +117,14 @@ class ContainerVariablesTest(unittest.TestCase):
         subprocess.run([program("annald"), "--make-cluster-key", self.work / "key"], capture_output=True, check=True)
         self.start({**self.listen, "ANNAL_CLUSTER_KEY_FILE": str(self.work / "key")})
         self.assertEqual(self.wait_for_check(self.listen).stderr, "")
+
+    def test_status_does_not_report_another_cluster_that_has_the_advertised_address(self):
+        other = Cluster(1, SMALL_SEGMENTS)
+        self.addCleanup(other.close)
+        other.start()
+        self.start({**self.listen, "ANNAL_CLIENT_ADVERTISE": other[1].address})
+        self.wait_for_check(self.listen)
+        command = [program("annal"), "status", "--timeout", "2m", "--url", f"127.0.0.1:{self.port}"]
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        states = [node["state"] for node in json.loads(result.stdout)["nodes"]]
+        self.assertEqual((result.returncode, states), (1, ["other-cluster"]))

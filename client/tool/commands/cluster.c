@@ -24,6 +24,7 @@
 /* A row of the table: what the node says itself, and what the leader knows of it. */
 struct row {
 	const struct tool *tool;
+	char cluster_id[64]; /* of the node that listed this member; "" if unknown */
 	pthread_t asking;
 	bool answered;
 	uint64_t id;
@@ -95,6 +96,16 @@ static void take_own_view(struct row *row, const struct annal_cluster_status *st
 		list_members(status, row->members);
 }
 
+/* Behind a mapped port, a member's advertised address can lead to a node of another cluster. */
+static bool is_other_cluster(struct annal_client *client, const struct row *row)
+{
+	struct annal_cluster_identity identity;
+
+	return row->cluster_id[0] != '\0' &&
+	       annal_cluster_identity(client, &identity) == ANNAL_OK && identity.id.size > 0 &&
+	       !span_equal_string(span_of(identity.id.data, identity.id.size), row->cluster_id);
+}
+
 /*
  * Runs on a thread for each node. Asks the node itself; what it does not answer stays as the leader
  * said.
@@ -109,11 +120,13 @@ static void *ask_node(void *arg)
 	struct annal_client *client = tool_connect_to(
 		row->tool, row->address,
 		row->tool->timeout_ms > 0 ? TOOL_ONE_NODE : TOOL_ONE_NODE TOOL_SOON);
+	bool responds = client != NULL && annal_ping(client, &pong) == ANNAL_OK;
 
-	if (client != NULL && annal_ping(client, &pong) == ANNAL_OK) {
+	if (responds) /* the next call invalidates the text */
+		tool_copy_text(row->role, sizeof row->role, pong.role);
+	if (responds && !is_other_cluster(client, row)) {
 		row->answered = true;
 		row->head = pong.head;
-		tool_copy_text(row->role, sizeof row->role, pong.role);
 		if (annal_hello(client, &server) == ANNAL_OK)
 			tool_copy_text(row->version, sizeof row->version, server.version);
 		if (annal_cluster_status(client, status) == ANNAL_OK)
@@ -122,7 +135,7 @@ static void *ask_node(void *arg)
 		missing_connections_ask(client, &row->missing);
 	} else if (client != NULL) {
 		snprintf(row->role, sizeof row->role, "-");
-		snprintf(row->state, sizeof row->state, "unreachable");
+		snprintf(row->state, sizeof row->state, responds ? "other-cluster" : "unreachable");
 	}
 	annal_client_free(client);
 	memory_free(status);
@@ -408,12 +421,20 @@ static enum annal_code look_around(const struct tool *tool, struct annal_client 
 				   struct annal_cluster_status *status, struct row *rows,
 				   bool *all_well)
 {
-	enum annal_code code = annal_cluster_status(client, status);
+	struct annal_cluster_identity identity;
+	char id[sizeof rows->cluster_id];
+	enum annal_code code = annal_cluster_identity(client, &identity);
 
 	if (code != ANNAL_OK)
 		return code;
-	for (size_t i = 0; i < status->nodes_count; i++)
+	tool_copy_text(id, sizeof id, identity.id);
+	code = annal_cluster_status(client, status);
+	if (code != ANNAL_OK)
+		return code;
+	for (size_t i = 0; i < status->nodes_count; i++) {
 		fill_row(&rows[i], tool, &status->nodes[i]);
+		memcpy(rows[i].cluster_id, id, sizeof id);
+	}
 	*all_well = ask_nodes(rows, status->nodes_count);
 	return ANNAL_OK;
 }
