@@ -287,7 +287,7 @@ static int run_node(int argc, char **argv)
 	log_set_level(settings.level);
 	log_set_json(strcmp(settings.log_format, "json") == 0);
 	log_set_node(settings.node_id);
-	if (container_check_variables(&error) != 0)
+	if (container_check(&settings, &error) != 0)
 		return complain(NODE_EXIT_USAGE, &error);
 	/* Service files override a flag by repeating it, so a node must still start. */
 	if (subcommand_check_repeated(argc, argv, &error) != 0)

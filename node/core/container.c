@@ -27,9 +27,20 @@ void container_set_defaults(struct node_settings *settings)
 	kurrent_variables_set_defaults(settings);
 }
 
-int container_check_variables(struct error *error)
+int container_check(const struct node_settings *settings, struct error *error)
 {
-	return container_is_used() ? kurrent_variables_check(error) : 0;
+	static const char *const volumes[] = {"/var/lib/kurrentdb", "/var/lib/eventstore"};
+
+	if (!container_is_used())
+		return 0;
+	/* The image has neither directory, so one that exists was mounted. */
+	for (size_t i = 0; i < sizeof volumes / sizeof *volumes; i++)
+		if (access(volumes[i], F_OK) == 0 && strstr(settings->data_dir, volumes[i]) == NULL)
+			log_warn(
+				"settings",
+				"a KurrentDB volume is unused; mount it at data-dir to keep events",
+				"volume=%s data_dir=%s", volumes[i], settings->data_dir);
+	return kurrent_variables_check(error);
 }
 
 static bool names_config(int argc, char **argv)

@@ -12,8 +12,8 @@
 bool container_is_used(void);
 /* Sets the data directory to the image's volume, and listens on all interfaces or where KurrentDB's variables say. */
 void container_set_defaults(struct node_settings *settings);
-/* Returns what kurrent_variables_check returns. */
-int container_check_variables(struct error *error);
+/* Warns about an unused volume at KurrentDB's path. Returns what kurrent_variables_check returns. */
+int container_check(const struct node_settings *settings, struct error *error);
 /*
  * Returns a copy of `argv` that the caller frees. Unless the arguments have --config, the copy names CONTAINER_CONFIG_FILE if
  * that exists.

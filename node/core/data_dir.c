@@ -170,7 +170,9 @@ int data_dir_check_marked(const char *path, const char *cluster_name, const char
 	if (status != 0)
 		return status;
 	if (access(path, W_OK | X_OK) != 0)
-		return error_set_errno(error, errno, "cannot write to the data directory %s", path);
+		return error_set_errno(error, errno,
+				       "user ID %u cannot write to the data directory %s",
+				       (unsigned)getuid(), path);
 	path_in(path, "lock", lock_path);
 	if (access(lock_path, F_OK) != 0)
 		return 0;

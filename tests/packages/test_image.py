@@ -116,11 +116,13 @@ class NodeTest(Case):
         self.assertNotEqual(run(PROGRAMS / "annal", "read", "Order-1", "--url", address, check=False).returncode, 0)
 
     def test_the_image_replaces_kurrentdbs_behind_a_mapped_port(self):
-        address = self.start(2113, *(f"--env=KURRENTDB_{name}={value}" for name, value in KURRENT_SAMPLE.items()))
+        variables = [f"--env=KURRENTDB_{name}={value}" for name, value in KURRENT_SAMPLE.items()]
+        address = self.start(2113, *variables, "--volume", "unused:/var/lib/kurrentdb")
         self.annal(address, "ready", "--write")
         self.assertEqual(run(KURRENT_PYTHON, "-c", USE_KURRENT_CLIENT, address).stdout, "Placed Order-1\n")
         reported = set(re.findall(r" warn .* name=KURRENTDB_(\w+)", log_of("node")))
         self.assertEqual(reported, {"RUN_PROJECTIONS", "ENABLE_ATOM_PUB_OVER_HTTP"})
+        self.assertEqual(re.findall(r" warn .* volume=(\S+)", log_of("node")), ["/var/lib/kurrentdb"])
 
     def test_testcontainers_starts_the_image_in_place_of_kurrentdbs(self):
         environment = {
