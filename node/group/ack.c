@@ -57,11 +57,15 @@ bool group_read_positions(struct request *request, const char *argument, struct 
 {
 	MP_UNPACK(array, raw);
 	bool valid = mp_is(array, MSGPACK_OBJECT_ARRAY) && mp_count(array) <= count_max;
+	bool ascends = true;
 	uint64_t position = 0;
 	uint32_t distinct = 0;
 
 	for (uint32_t i = 0; valid && i < mp_count(array); i++) {
+		uint64_t previous = position;
+
 		valid = mp_whole(mp_at(array, i), &position) && position > 0;
+		ascends &= position > previous;
 		buffer_append(into, &position, sizeof position);
 	}
 	if (!valid) {
@@ -72,7 +76,7 @@ bool group_read_positions(struct request *request, const char *argument, struct 
 	}
 	uint64_t *positions = positions_in(into);
 
-	if (count_in(into) > 1)
+	if (!ascends)
 		qsort(positions, count_in(into), sizeof *positions, compare_positions);
 	for (uint32_t i = 0; i < count_in(into); i++)
 		if (distinct == 0 || positions[distinct - 1] != positions[i])

@@ -1,7 +1,7 @@
 /*
  * group_fetch:
  *
- *   method_group_fetch ─► the leader ─► WAITING ── dealt ──► the lease is applied ─► a worker reads the events ─► response
+ *   method_group_fetch ─► the leader ─► WAITING ── dealt ──► the lease is applied ─► the events are read ─► response
  *                                          └─ no event in time, released, or the client's input ended ─► empty response
  *
  * A node that cannot deliver the response releases the lease, so that the events need not wait for its expiry.
@@ -36,7 +36,7 @@ struct fetch {
 	bool is_overdue;
 };
 
-/* What the worker needs. It belongs to the request. */
+/* What the read needs. It belongs to the request. */
 struct dealt {
 	uint64_t lease_ms, bytes;
 	uint32_t count;
@@ -73,21 +73,23 @@ static void write_empty(struct buffer *into, uint64_t lease_ms)
 /* ---- delivering ---- */
 
 /* An event that was deleted after it was dealt is still delivered: the fetch takes effect at the deal. */
-static int read_events(struct read_job *job, struct store *store)
+static int write_events(struct read_job *job, struct store *store, bool at_once)
 {
 	const struct dealt *dealt = job->request->kept;
 	struct buffer *into = &job->result, erased = {0};
-	size_t header_at = into->size;
+	uint64_t positions[LIMIT_GROUP_FETCH_EVENTS];
 	uint32_t erased_count = 0;
-	int rc = 0;
 
+	for (uint32_t i = 0; i < dealt->count; i++)
+		positions[i] = dealt->deliveries[i].position;
+	buffer_clear(into);
+	(void)buffer_reserve(into, job->range.bytes_max);
 	mp_write_map(into, 4);
 	mp_put_array(into, "events", dealt->count);
-	for (uint32_t i = 0; rc == 0 && i < dealt->count; i++) {
-		const struct record_place place = {.position = dealt->deliveries[i].position};
+	int rc = store_read_positions(store, positions, dealt->count, at_once, into, &job->error);
 
-		rc = store_read_kept(store, &place, into, &job->error);
-	}
+	if (rc != 0)
+		return rc;
 	mp_put_array(into, "attempts", dealt->count);
 	for (uint32_t i = 0; i < dealt->count; i++)
 		mp_write_u64(into, dealt->deliveries[i].attempt);
@@ -102,13 +104,23 @@ static int read_events(struct read_job *job, struct store *store)
 			erased_count++;
 		}
 	if (erased_count > 0) {
-		into->data[header_at]++; /* the map has one more pair */
+		into->data[0]++; /* the map has one more pair */
 		mp_put_array(into, "erased", erased_count);
 	}
 	buffer_append_span(into, buffer_span(&erased));
 	buffer_close(&erased);
 	job->events = dealt->count;
-	return rc;
+	return 0;
+}
+
+static int read_events(struct read_job *job, struct store *store)
+{
+	return write_events(job, store, false);
+}
+
+static bool read_events_at_once(struct read_job *job, struct store *store)
+{
+	return job->range.bytes_max <= LIMIT_AT_ONCE_BYTES && write_events(job, store, true) == 0;
 }
 
 /* An event was garbage-collected between the deal and the read. The response releases the lease, and a review drops the event. */
@@ -119,7 +131,7 @@ static void answer_removed(struct read_job *job)
 
 static void on_lease_applied(struct group *group, struct group_commit *commit, bool is_applied)
 {
-	static const struct read_job_kind kind = {read_events, answer_removed, true, NULL};
+	static const struct read_job_kind kind = {read_events, answer_removed, true, read_events_at_once};
 	struct fetch *fetch = CONTAINER_OF(commit, struct fetch, commit);
 	struct request *request = fetch->request;
 	const struct dealt *dealt = request->kept;

@@ -283,7 +283,10 @@ void group_lease_list(const struct group_lease *lease, struct group_delivery *de
 		key_number++;
 	}
 	ASSERT(count == lease->held);
-	qsort(deliveries, count, sizeof *deliveries, compare_deliveries);
+	/* Keys are dealt oldest first, so the order is already right if each has one event. */
+	for (uint32_t i = 1; i < count; i++)
+		if (deliveries[i].position < deliveries[i - 1].position)
+			qsort(deliveries, count, sizeof *deliveries, compare_deliveries);
 }
 
 /* ---- acknowledging ---- */

@@ -192,6 +192,12 @@ struct record_place {
 /* Also reads truncated and deleted records. Returns -EIDRM if this node, or the peer that it caught up from, has removed it. */
 int store_read_kept(struct store *store, const struct record_place *place, struct buffer *into,
 		    struct error *error);
+/*
+ * Like store_read_kept for several positions, and fastest if they ascend. After an error, `into` may have some of the records.
+ * With `at_once`, returns -EAGAIN, without a message, if the tail is locked or lacks a record.
+ */
+int store_read_positions(struct store *store, const uint64_t *positions, uint32_t count,
+			 bool at_once, struct buffer *into, struct error *error);
 
 /* Whether the record at this position was truncated or deleted. Cheap. */
 bool store_is_hidden(struct store *store, uint64_t position);
