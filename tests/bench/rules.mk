@@ -87,7 +87,7 @@ bench-grpc: deps-build
 # ---- a change: two builds of annal in turns, BEFORE=FOLDER (a build/release that was kept) and this one ----
 bench-pairs: deps-build
 	@$(MAKE) --no-print-directory -j2 all $(B)/bench/peers/bench-annal
-	@ROWS="$(ROWS)" PAIRS="$(PAIRS)" SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FILL_STREAMS="$(FILL_STREAMS)" \
+	@ROWS="$(ROWS)" PAIRS="$(PAIRS)" COUNT="$(COUNT)" SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FILL_STREAMS="$(FILL_STREAMS)" \
 	    $(PYTHON) tests/bench/peers/pairs.py "$(BEFORE)" $(abspath $(B))
 
 .PHONY: bench-pairs soak bench-figures bench-peers

@@ -5,7 +5,8 @@ Usage: pairs.py BEFORE AFTER      folders with annald, annal and bench/peers/ben
 Environment: ROWS     rows of run.py, by name, but for failover (default: read-all)
              PAIRS    how many times each build has its turn (default 4)
              SECONDS_PER_ROW   measured, each time (default 3)
-             FILL_STREAMS      streams of 100 events that are read (default 4000)
+             FILL_STREAMS      streams of 100 events that are read (default 4000, or 500 with COUNT)
+             COUNT    `instructions` counts instead of timing: see instructions.py
 Each build has a cluster of its own, filled once. Prints a line for each run, and the medians of each build
 with the ratio of the second to the first. The last line of a row has the geometric mean of the pairs' throughput
 ratios, with its standard error.
@@ -18,6 +19,7 @@ import statistics
 import sys
 import tempfile
 
+import instructions
 import run
 from store import Programs, StoreError
 from stores import STORES
@@ -104,7 +106,14 @@ def compare(builds, row, pairs, streams):
 def main():
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    environment = {"ROWS": "read-all", "SECONDS_PER_ROW": "3", "FILL_STREAMS": "4000"} | {
+    counts = os.environ.get("COUNT", "")
+    if counts not in ("", "instructions"):
+        sys.exit(f"pairs.py: COUNT must be 'instructions' or empty, not '{counts}'")
+    for folder in sys.argv[1:]:
+        for program in ("annald", "annal") if counts else ("annald", "annal", "bench/peers/bench-annal"):
+            if not os.access(os.path.join(folder, program), os.X_OK):
+                sys.exit(f"pairs.py: '{folder}' has no {program}; set BEFORE to a copy of a complete build/release")
+    environment = {"ROWS": "read-all", "SECONDS_PER_ROW": "3", "FILL_STREAMS": "500" if counts else "4000"} | {
         name: value for name, value in os.environ.items() if value
     }
     pairs = run.Settings.number(environment, "PAIRS", 4)
@@ -115,6 +124,9 @@ def main():
     chosen = settings("")
     builds = []
     try:
+        if counts:
+            instructions.compare(sys.argv[1], sys.argv[2], settings(os.path.abspath(sys.argv[2])))
+            return
         for name, folder in zip(("before", "after"), sys.argv[1:]):
             builds.append(Build(name, folder, settings))
             builds[-1].fill(chosen.fill_streams)
