@@ -11,36 +11,35 @@ class Line(NamedTuple):
     result: str
     title: str
     form: str
-    target: str = ""
     better: str = ""  # "higher" or "lower" adds a factor to the peers' cells
 
 
 LINES = (
-    Line("drain", "rate", "Drain, 8 workers, batches of 100: events/s", ",.0f", "200,000; NATS ×2; Kafka ×1", "higher"),
-    Line("drain", "cpu_us", "Drain: node CPU µs per event", ".1f", "", "lower"),
-    Line("drain", "client_cpu_us", "Drain: client CPU µs per event", ".1f", "", "lower"),
+    Line("drain", "rate", "Drain, 8 workers, batches of 100: events/s", ",.0f", "higher"),
+    Line("drain", "cpu_us", "Drain: node CPU µs per event", ".1f", "lower"),
+    Line("drain", "client_cpu_us", "Drain: client CPU µs per event", ".1f", "lower"),
     Line("drain", "jit_share", "Drain: CPU share of JIT compilation", ".0%"),
     Line("drain", "events", "Drain: events in the backlog", ",.0f"),
-    Line("single", "rate", "One event per fetch, 64 workers: events/s", ",.0f", "20,000; synced peers ×1", "higher"),
-    Line("single", "cpu_us", "One event per fetch: node CPU µs per event", ".1f", "", "lower"),
-    Line("single", "client_cpu_us", "One event per fetch: client CPU µs per event", ".1f", "", "lower"),
+    Line("single", "rate", "One event per fetch, 64 workers: events/s", ",.0f", "higher"),
+    Line("single", "cpu_us", "One event per fetch: node CPU µs per event", ".1f", "lower"),
+    Line("single", "client_cpu_us", "One event per fetch: client CPU µs per event", ".1f", "lower"),
     Line("single", "jit_share", "One event per fetch: CPU share of JIT compilation", ".0%"),
     Line("single", "events", "One event per fetch: events in the backlog", ",.0f"),
     Line("output", "rate", "Append with `ack`, 64 workers: events/s", ",.0f"),
-    Line("output", "ratio", "Append with `ack`: rate relative to plain appends", ".2f", "≥ 0.5"),
-    Line("latency", "p50_ms", "Append to worker at 1,000/s: p50 ms", ".2f", "≤ 1.2; synced NATS ×1", "lower"),
-    Line("latency", "p99_ms", "Append to worker at 1,000/s: p99 ms", ".2f", "", "lower"),
+    Line("output", "ratio", "Append with `ack`: rate relative to plain appends", ".2f"),
+    Line("latency", "p50_ms", "Append to worker at 1,000/s: p50 ms", ".2f", "lower"),
+    Line("latency", "p99_ms", "Append to worker at 1,000/s: p99 ms", ".2f", "lower"),
     Line("parked", "p99_ms", "Parked stream with half the traffic: other streams' p99 ms", ".2f"),
-    Line("parked", "ratio", "Parked stream: p99 relative to no parking", ".2f", "≤ 1.2"),
-    Line("failover", "resume_s", "Leader killed: seconds until deliveries resume", ".2f", "≤ 1", "lower"),
-    Line("failover", "duplicates", "Leader killed: events handled twice", ",.0f", "0"),
-    Line("idle", "ratio", "1,000 idle groups: relative append rate", ".2f", "≥ 0.97"),
+    Line("parked", "ratio", "Parked stream: p99 relative to no parking", ".2f"),
+    Line("failover", "resume_s", "Leader killed: seconds until deliveries resume", ".2f", "lower"),
+    Line("failover", "duplicates", "Leader killed: events handled twice", ",.0f"),
+    Line("idle", "ratio", "1,000 idle groups: relative append rate", ".2f"),
     Line("idle", "cpu_ratio", "1,000 idle groups: relative node CPU per append", ".2f"),
-    Line("timers", "p99_ms", "1,000 timers/s: p99 lateness ms", ".1f", "≤ 20", "lower"),
-    Line("overdue", "ratio", "Backlog of due timers: drain rate relative to no delay", ".2f", "1"),
+    Line("timers", "p99_ms", "1,000 timers/s: p99 lateness ms", ".1f", "lower"),
+    Line("overdue", "ratio", "Backlog of due timers: drain rate relative to no delay", ".2f"),
     Line("pending", "timers", "Pending timers", ",.0f"),
-    Line("pending", "mib", "Pending timers: leader memory growth, MiB", ".2f", "≤ 1"),
-    Line("pending", "append_ratio", "Pending timers: relative append rate", ".2f", "1"),
+    Line("pending", "mib", "Pending timers: leader memory growth, MiB", ".2f"),
+    Line("pending", "append_ratio", "Pending timers: relative append rate", ".2f"),
     Line("pending", "resume_s", "Pending timers: seconds until deliveries resume after a leader is killed", ".2f"),
 )
 SCALING = (("mib", "leader memory growth, MiB"), ("cpu_s", "node CPU s"))
@@ -66,11 +65,11 @@ def row(*cells: str) -> str:
 
 def comparison(stores: Mapping[str, Measured]) -> list[str]:
     rows = [
-        row(line.title, line.target, *(cell(line, one, stores.get("annal", {})) for one in stores.values()))
+        row(line.title, *(cell(line, one, stores.get("annal", {})) for one in stores.values()))
         for line in LINES
         if any(line.workload in one for one in stores.values())
     ]
-    return [row("Workload", "Target", *stores), "|---|---|" + "--:|" * len(stores), *rows, ""] if rows else []
+    return [row("Workload", *stores), "|---|" + "--:|" * len(stores), *rows, ""] if rows else []
 
 
 def scaling(annal: Measured) -> list[str]:
