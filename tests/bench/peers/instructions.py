@@ -125,11 +125,11 @@ def report(row: str, before: Profile, after: Profile) -> None:
 
 def compare(before: str, after: str, settings: run.Settings) -> None:
     """Prints each workload's totals, and the functions whose counts differ most. One client serves both builds."""
-    if shutil.which("valgrind") is None:
-        raise StoreError("counting instructions requires valgrind; install it")
     for row in settings.rows:
         if row == "deliver" or row in Annal.lacks or row not in run.APPEND_ROWS | run.READ_ROWS:
             raise StoreError(f"the instructions of {row} cannot be counted; choose appends or reads")
+    if shutil.which("valgrind") is None:
+        raise StoreError("counting instructions requires valgrind; install it")
     old, new = (count_build(programs, settings) for programs in (before, after))
     for row, profile in old.items():
         report(row, profile, new[row])
