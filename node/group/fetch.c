@@ -131,7 +131,8 @@ static void answer_removed(struct read_job *job)
 
 static void on_lease_applied(struct group *group, struct group_commit *commit, bool is_applied)
 {
-	static const struct read_job_kind kind = {read_events, answer_removed, true, read_events_at_once};
+	static const struct read_job_kind kind = {read_events, answer_removed, true,
+						  read_events_at_once};
 	struct fetch *fetch = CONTAINER_OF(commit, struct fetch, commit);
 	struct request *request = fetch->request;
 	const struct dealt *dealt = request->kept;
