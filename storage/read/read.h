@@ -194,7 +194,8 @@ int store_read_kept(struct store *store, const struct record_place *place, struc
 		    struct error *error);
 /*
  * Like store_read_kept for several positions, and fastest if they ascend. After an error, `into` may have some of the records.
- * With `at_once`, returns -EAGAIN, without a message, if the tail is locked or lacks a record.
+ * Also returns -EIDRM for an event that garbage collection has emptied. With `at_once`, returns -EAGAIN, without a message, if
+ * the tail is locked or lacks a record.
  */
 int store_read_positions(struct store *store, const uint64_t *positions, uint32_t count,
 			 bool at_once, struct buffer *into, struct error *error);

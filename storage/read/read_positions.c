@@ -1,5 +1,6 @@
 /* Reads a list of positions with one transaction and one block reader, so that neighbors share a lookup and a decoded frame. */
 #include "base/assert.h"
+#include "base/format/seal.h"
 #include "storage/read/page.h"
 #include "storage/tables/block_reader.h"
 
@@ -11,19 +12,26 @@ struct reading_positions {
 	const uint64_t *next, *end;
 };
 
-static void take(struct reading_positions *reading, struct span record)
-{
-	bool fits = filling_add(&reading->filling, record);
-
-	ASSERT(fits);
-	reading->next++;
-}
-
 static int refuse_removed(const struct reading_positions *reading, struct error *error)
 {
 	return error_set(error, -EIDRM,
 			 "the record at position %llu was removed by garbage collection",
 			 (unsigned long long)*reading->next);
+}
+
+/* Garbage collection empties the last event of a deleted stream instead of removing it. That is no longer the event. */
+static int take(struct reading_positions *reading, struct span sealed, struct error *error)
+{
+	struct contents *contents = reading->contents;
+
+	if (seal_is_emptied(seal_size(sealed)) && is_hidden(&contents->hidden, *reading->next) &&
+	    !is_hidden(&contents->erasures.erased, *reading->next))
+		return refuse_removed(reading, error);
+	bool fits = filling_add(&reading->filling, seal_open(sealed));
+
+	ASSERT(fits);
+	reading->next++;
+	return 0;
 }
 
 /* Takes the positions before `first_of_tail`. */
@@ -40,7 +48,7 @@ static int take_from_tables(struct reading_positions *reading, struct kv_txn *tx
 	while (rc == 0 && reading->next < reading->end && *reading->next < first_of_tail) {
 		rc = block_reader_get(&blocks, *reading->next, &record, &hash, error);
 		if (rc == 0)
-			take(reading, record);
+			rc = take(reading, blocks.sealed, error);
 	}
 	block_reader_close(&blocks);
 	if (rc == -ENOENT)
@@ -65,8 +73,7 @@ static int take_next(struct reading_positions *reading, bool at_once, struct err
 
 		if (record == NULL)
 			return refuse_removed(reading, error);
-		take(reading, span_of(record->bytes, record->size));
-		return 0;
+		return take(reading, tail_sealed(record), error);
 	}
 	int rc = at_once ? -EAGAIN : contents_begin_read(contents, &txn, &again, error);
 

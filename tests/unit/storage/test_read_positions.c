@@ -91,6 +91,27 @@ static void a_deleted_event_is_read_until_it_is_collected(void **state)
 	assert_int_equal(read_and_compare(node, positions, 3, false), -EIDRM);
 }
 
+static void an_event_that_garbage_collection_has_emptied_counts_as_removed(void **state)
+{
+	struct node *node = *state;
+	struct buffer record = {0};
+	struct error error;
+
+	write_event(node, 3, 300, false);
+	const struct record_place last = {.position = store_head(node->store)};
+
+	truncate_stream(node, 3);
+	assert_int_equal(read_and_compare(node, &last.position, 1, false), 0);
+	node->now += 2 * HOUR_NS;
+	write_events(node, 1);
+	for (bool again = true; again;)
+		assert_ok(store_gc(node->store, &again, &error));
+	assert_ok(store_read_kept(node->store, &last, &record, &error));
+	assert_null(memmem(record.data, record.size, "<event", strlen("<event")));
+	assert_int_equal(read_and_compare(node, &last.position, 1, false), -EIDRM);
+	buffer_close(&record);
+}
+
 static void a_position_outside_the_log_is_not_found(void **state)
 {
 	assert_int_equal(read_and_compare(*state, (uint64_t[]){0}, 1, false), -ENOENT);
@@ -118,6 +139,7 @@ int main(void)
 		TEST(records_come_from_frames_plain_blocks_and_the_tail),
 		TEST(an_erasure_applies_before_the_database_is_rewritten),
 		TEST(a_deleted_event_is_read_until_it_is_collected),
+		TEST(an_event_that_garbage_collection_has_emptied_counts_as_removed),
 		TEST(a_position_outside_the_log_is_not_found),
 		TEST(the_event_loop_waits_neither_for_the_database_nor_for_the_lock),
 	};
