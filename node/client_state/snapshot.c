@@ -217,7 +217,8 @@ void method_snapshot_put(struct request *request)
 struct deletion {
 	struct pending_write write; /* first */
 	struct span stream;         /* points into the request */
-	bool moved;                 /* another snapshot came in between */
+	bool looks_again;
+	bool is_current; /* an attempt was decided, so this node has applied all earlier writes */
 	/* By the worker. */
 	int status;
 	uint64_t version; /* of the stream of snapshots */
@@ -305,8 +306,12 @@ static void delete_decided(struct proposal *proposal, const struct outcome *outc
 	struct pending_write *write = &deletion->write;
 
 	write->code = outcome->code;
-	deletion->moved = outcome->code == STATUS_WRONG_EXPECTED_VERSION;
-	if (deletion->moved)
+	/* Another snapshot came in between, or a new leader looked before it had applied an undelete. */
+	deletion->looks_again =
+		outcome->code == STATUS_WRONG_EXPECTED_VERSION ||
+		(outcome->code == STATUS_OK && !deletion->any && !deletion->is_current);
+	deletion->is_current = true;
+	if (deletion->looks_again)
 		return;
 	if (outcome->code != STATUS_OK) {
 		append_answer_error(&write->answer, outcome, 0);
@@ -322,7 +327,7 @@ static void delete_done(struct proposal *proposal, enum proposal_result result)
 {
 	struct pending_write *write = (struct pending_write *)proposal;
 
-	if (result != PROPOSAL_DECIDED || !((struct deletion *)write)->moved) {
+	if (result != PROPOSAL_DECIDED || !((struct deletion *)write)->looks_again) {
 		write_done(proposal, result);
 		return;
 	}
