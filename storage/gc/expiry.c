@@ -206,7 +206,17 @@ static uint64_t guess(struct dated old, struct dated young, int64_t cutoff)
 	return old.version + (on < 1 ? 1 : on < apart ? on : apart - 1);
 }
 
-/* Brings the two together, until `young` is the first version that is younger than `cutoff`. */
+/* Returns true if the version was truncated. The events of a soft-deleted stream are unreadable too, but they can return. */
+static bool is_truncated(struct expiry *expiry, struct span stream, uint64_t version)
+{
+	struct stream_status status;
+	struct error ignored;
+
+	return store_stream_status(expiry->store, stream, &status, &ignored) == 0 &&
+	       status.state == STREAM_LIVE && version < status.first_version;
+}
+
+/* Narrows the range until `young` is the first version that is not known to be as old as `cutoff`, or truncated. */
 static int find_younger(struct expiry *expiry, struct span stream, struct dated old,
 			struct dated *young, int64_t cutoff, struct error *error)
 {
@@ -220,7 +230,9 @@ static int find_younger(struct expiry *expiry, struct span stream, struct dated 
 
 		if (rc != 0 && rc != -EIDRM)
 			return rc;
-		if (next.created <= cutoff)
+		if (rc == -EIDRM && !is_truncated(expiry, stream, next.version))
+			young->version = old.version + 1;
+		else if (next.created <= cutoff)
 			old = next;
 		else
 			*young = next;

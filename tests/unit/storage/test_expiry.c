@@ -418,6 +418,62 @@ static void the_longest_age_expires_nothing(void **state)
 	free_world(world);
 }
 
+/* The linker sends the reads of single versions through here, so that a test can change a stream in the middle of a look. */
+typedef int read_function(struct store *store, struct span stream, uint64_t version,
+			  struct buffer *into, struct error *error);
+read_function real_read __asm__("__real_store_read_version");
+read_function read_during_deletion __asm__("__wrap_store_read_version");
+
+static struct world *deleting;
+
+static void change_life(struct world *world, struct span stream, enum life_action action,
+			uint64_t number)
+{
+	uint8_t id[UUID_BYTES];
+	const struct life_section section = {
+		.action = action, .number = number, .stream = stream, .id = id};
+	struct buffer item = {0};
+	size_t offset = command_item_begin(&item);
+
+	uuid7_generate(id);
+	command_item_add_life(&item, &section);
+	command_item_end(&item, offset);
+	apply(world, item.data, item.size);
+	buffer_close(&item);
+}
+
+int read_during_deletion(struct store *store, struct span stream, uint64_t version,
+			 struct buffer *into, struct error *error)
+{
+	if (deleting == NULL)
+		return real_read(store, stream, version, into, error);
+	change_life(deleting, stream, LIFE_DELETE, 1000 * SECOND);
+	int rc = real_read(store, stream, version, into, error);
+
+	assert_int_equal(rc, -EIDRM);
+	change_life(deleting, stream, LIFE_UNDELETE, 0);
+	return rc;
+}
+
+static void young_events_stay_if_their_stream_is_deleted_and_undeleted_during_a_look(void **state)
+{
+	struct world *world = new_aged_world();
+	struct stream_status status;
+	struct error error;
+
+	(void)state;
+	append_to(world, 0);
+	world->now += 100 * SECOND;
+	for (int young = 0; young < 20; young++)
+		append_to(world, 0);
+	deleting = world;
+	expire(world, false);
+	deleting = NULL;
+	assert_ok(store_stream_status(world->store, span_of_string(name_of(0)), &status, &error));
+	assert_int_equal(status.count, 20);
+	free_world(world);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -428,6 +484,8 @@ int main(void)
 		cmocka_unit_test(thousands_of_streams_are_truncated_less_often),
 		cmocka_unit_test(the_records_of_truncations_do_not_pile_up),
 		cmocka_unit_test(the_longest_age_expires_nothing),
+		cmocka_unit_test(
+			young_events_stay_if_their_stream_is_deleted_and_undeleted_during_a_look),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
