@@ -98,6 +98,14 @@ int open64(const char *path, int flags, ...)
 	return open(path, flags);
 }
 
+/* libuv opens a spare descriptor through this name. A real one would leak each time that a node is killed. */
+int open_fortified(const char *path, int flags) __asm__("__open64_2");
+
+int open_fortified(const char *path, int flags)
+{
+	return open(path, flags);
+}
+
 static const char *path_at(int fd, const char *path, char full[PATH_BYTES])
 {
 	const struct os_file *directory = disk_file(fd);
