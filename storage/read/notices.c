@@ -20,7 +20,7 @@ static const char *prefix_of(unsigned number)
 
 void notices_init(struct notices *notices)
 {
-	*notices = (struct notices){0};
+	memset(notices, 0, sizeof *notices);
 	pthread_mutex_init(&notices->change_lock, NULL);
 	pthread_mutex_init(&notices->load_lock, NULL);
 }
