@@ -313,7 +313,7 @@ void backup_dir_inspect_all(struct backup_dir *dir)
 
 /* ---- listing ---- */
 
-static int compare_entries(const void *a, const void *b)
+int backup_dir_compare_entries(const void *a, const void *b)
 {
 	const struct backup_entry *left = a, *right = b;
 
@@ -345,7 +345,7 @@ static int read_names(struct backup_dir *dir, DIR *stream, struct error *error)
 	dir->count = entries.size / sizeof dir->entries[0];
 	dir->entries = (struct backup_entry *)(void *)entries.data;
 	if (dir->count > 1)
-		qsort(dir->entries, dir->count, sizeof dir->entries[0], compare_entries);
+		qsort(dir->entries, dir->count, sizeof dir->entries[0], backup_dir_compare_entries);
 	return failed == 0 ? 0 : error_set_errno(error, failed, "cannot list %s", dir->path);
 }
 

@@ -73,6 +73,8 @@ struct backup_dir {
 /* List the directory, which a follower may be writing to. Opens only files with other names. Close it in any case. */
 int backup_dir_list(struct backup_dir *dir, const char *path, struct error *error);
 void backup_dir_close(struct backup_dir *dir);
+/* Compares two struct backup_entry in the order of a listing, as qsort() requires. */
+int backup_dir_compare_entries(const void *a, const void *b);
 /* Lock the directory for a follower. Returns the descriptor that holds the lock, or -EBUSY if another follower has it. */
 int backup_dir_lock(const char *dir, struct error *error);
 /* Returns false if the file that backup_dir_lock() locked is no longer in the directory. */

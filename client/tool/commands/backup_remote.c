@@ -81,15 +81,18 @@ int backup_remote_save_state(const char *dir, const struct backup_dir_state *sta
 
 /* ---- in memory ---- */
 
+static struct backup_entry as_entry(const struct backup_remote_file *file)
+{
+	return (struct backup_entry){.after = file->after,
+				     .position = file->position,
+				     .is_increment = file->is_increment};
+}
+
 static int compare_files(const void *a, const void *b)
 {
-	const struct backup_remote_file *left = a, *right = b;
+	const struct backup_entry left = as_entry(a), right = as_entry(b);
 
-	if (left->position != right->position)
-		return left->position < right->position ? -1 : 1;
-	if (left->is_increment != right->is_increment)
-		return left->is_increment ? -1 : 1;
-	return (left->after > right->after) - (left->after < right->after);
+	return backup_dir_compare_entries(&left, &right);
 }
 
 static void reserve(struct backup_remote *remote, size_t more)
