@@ -95,13 +95,16 @@ static bool covers_item(enum retention_kind kind, struct span name, const struct
 }
 
 static bool warn_if_covered(void *arg, enum retention_kind kind, struct span name,
-			    uint64_t max_age_s)
+			    const struct retention_setting *setting)
 {
 	const struct policy_search *search = arg;
 	const struct query *query = search->query;
 	bool is_covered = query_is_all(query);
+	uint64_t max_age_s = setting->retention.max_age_s;
 	char age[32], delay[32];
 
+	if (max_age_s == 0 || max_age_s > search->delay_ms / 1000)
+		return false;
 	for (uint32_t i = 0; !is_covered && i < query_item_count(query); i++)
 		is_covered = covers_item(kind, name, query, query_item(query, i));
 	if (!is_covered)
@@ -129,6 +132,5 @@ void group_warn_of_retention(const struct group *group, bool may_name, struct bu
 				       warning};
 
 	if (search.delay_ms > 0)
-		store_find_max_age(group->groups->node->store, search.delay_ms / 1000,
-				   warn_if_covered, &search);
+		store_find_policy(group->groups->node->store, warn_if_covered, &search);
 }

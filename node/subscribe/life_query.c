@@ -41,11 +41,14 @@ static bool is_too_wide(const struct life_query *life)
 	return life->counted[0].count + life->counted[1].count > LIMIT_QUERY_NAMES;
 }
 
-static bool note_counted(void *arg, bool is_category, struct span name)
+static bool note_counted(void *arg, enum retention_kind kind, struct span name,
+			 const struct retention_setting *setting)
 {
 	struct life_query *life = arg;
+	bool is_category = kind == RETENTION_CATEGORY;
 
-	if (may_miss_events(life->asked, is_category ? name : text_category(name)) &&
+	if (store_policy_may_have_counted(setting) &&
+	    may_miss_events(life->asked, is_category ? name : text_category(name)) &&
 	    (is_category || life_may_mean(life->asked, name)))
 		(void)map_put(&life->counted[is_category], name, 0);
 	return is_too_wide(life);
@@ -64,7 +67,7 @@ bool life_query_init(struct life_query *life, struct store *store, const struct 
 	*life = (struct life_query){.asked = asked, .retention = store_last_retention(store)};
 	if (asked == NULL || query_is_all(asked))
 		return false;
-	store_find_counted(store, note_counted, life);
+	store_find_policy(store, note_counted, life);
 	if (is_too_wide(life))
 		return false;
 	buffer_append_span(&life->query.items, buffer_span(&asked->items));

@@ -19,6 +19,11 @@ struct retention {
 	uint64_t max_age_s, max_count; /* 0: none */
 };
 
+struct retention_setting {
+	struct retention retention;
+	uint64_t revision; /* version of the last record; 0: there is none */
+};
+
 const char *retention_prefix(enum retention_kind kind);
 /* True: records of this system stream are retentions; *name is whose. */
 bool retention_is_stream(struct span stream, enum retention_kind *kind, struct span *name);

@@ -313,13 +313,7 @@ uint64_t store_last_retention(struct store *store)
 	return atomic_load_explicit(&store->retention_position, memory_order_acquire);
 }
 
-static bool may_have_counted(const struct retention_setting *setting)
-{
-	return setting->retention.max_count > 0 || setting->revision > 1;
-}
-
-void store_find_counted(struct store *store,
-			bool (*visit)(void *arg, bool is_category, struct span name), void *arg)
+void store_find_policy(struct store *store, store_policy_visitor *visit, void *arg)
 {
 	bool is_found = false;
 
@@ -330,11 +324,15 @@ void store_find_counted(struct store *store,
 			(const void *)store->retentions.settings[kind].data;
 
 		for (uint32_t i = 0; !is_found && i < names->count; i++)
-			is_found = may_have_counted(&settings[names->entries[i].value]) &&
-				   visit(arg, kind == RETENTION_CATEGORY,
-					 map_key(names, &names->entries[i]));
+			is_found = visit(arg, kind, map_key(names, &names->entries[i]),
+					 &settings[names->entries[i].value]);
 	}
 	pthread_mutex_unlock(&store->retentions_lock);
+}
+
+bool store_policy_may_have_counted(const struct retention_setting *setting)
+{
+	return setting->retention.max_count > 0 || setting->revision > 1;
 }
 
 bool store_may_have_counted(struct store *store, struct span stream)
@@ -347,30 +345,7 @@ bool store_may_have_counted(struct store *store, struct span stream)
 	if (category.size > 0)
 		inherited = retentions_get(&store->retentions, RETENTION_CATEGORY, category);
 	pthread_mutex_unlock(&store->retentions_lock);
-	return may_have_counted(&own) || may_have_counted(&inherited);
-}
-
-void store_find_max_age(struct store *store, uint64_t up_to_s,
-			bool (*visit)(void *arg, enum retention_kind kind, struct span name,
-				      uint64_t max_age_s),
-			void *arg)
-{
-	bool is_found = false;
-
-	pthread_mutex_lock(&store->retentions_lock);
-	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++) {
-		const struct map *names = &store->retentions.names[kind];
-		const struct retention_setting *settings =
-			(const void *)store->retentions.settings[kind].data;
-
-		for (uint32_t i = 0; !is_found && i < names->count; i++) {
-			uint64_t age_s = settings[names->entries[i].value].retention.max_age_s;
-
-			is_found = age_s > 0 && age_s <= up_to_s &&
-				   visit(arg, kind, map_key(names, &names->entries[i]), age_s);
-		}
-	}
-	pthread_mutex_unlock(&store->retentions_lock);
+	return store_policy_may_have_counted(&own) || store_policy_may_have_counted(&inherited);
 }
 
 bool store_has_life(struct store *store)

@@ -96,14 +96,12 @@ bool store_has_life(struct store *store);
 bool store_has_retention(struct store *store);
 /* Returns whether a count limit applies to the stream, or may have before its policy was changed. Any thread. */
 bool store_may_have_counted(struct store *store, struct span stream);
-/* Calls visit(), under a lock, with each policy whose max_age_s is at most `up_to_s`, until it returns true. Any thread. */
-void store_find_max_age(struct store *store, uint64_t up_to_s,
-			bool (*visit)(void *arg, enum retention_kind kind, struct span name,
-				      uint64_t max_age_s),
-			void *arg);
-/* Calls visit(), under a lock, with each stream and category whose own policy makes that true, until it returns true. */
-void store_find_counted(struct store *store,
-			bool (*visit)(void *arg, bool is_category, struct span name), void *arg);
+/* Returns whether a policy has a count limit, or may have had one before it was changed. */
+bool store_policy_may_have_counted(const struct retention_setting *setting);
+typedef bool store_policy_visitor(void *arg, enum retention_kind kind, struct span name,
+				  const struct retention_setting *setting);
+/* Calls visit(), under a lock, with each retention policy until it returns true. Any thread. */
+void store_find_policy(struct store *store, store_policy_visitor *visit, void *arg);
 /* Returns the position of the last retention policy that was set since the store was opened, or 0. One atomic load. */
 uint64_t store_last_retention(struct store *store);
 uint32_t store_level(struct store *store); /* the same; see base/format/feature_level.h */

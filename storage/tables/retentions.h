@@ -12,11 +12,6 @@
 #include "storage/format/retention_record.h"
 #include "storage/tables/kv.h"
 
-struct retention_setting {
-	struct retention retention;
-	uint64_t revision; /* version of the last record; 0: there is none */
-};
-
 /* A struct of zeros has none. */
 struct retentions {
 	struct map names[RETENTION_KINDS];       /* name → index in `settings` */
