@@ -45,6 +45,9 @@ class ClusterTest(CompactCase):
         self.fill("Old-1", 6)
         self.fill("Kept-1", 1)
         token = self.call("token_make", token="app", grants=["writer:*"])["token"]
+        # A node that kept running would remember the others' former clocks, and use them for its timestamps.
+        for node in self.cluster.nodes.values():
+            node.stop()
         self.cluster.shift_clocks(7200)  # Events are collected only after an hour.
         self.cluster.environment["ANNAL_DISK_FREE_BYTES"] = "1000T"
         for node in self.cluster.nodes.values():
