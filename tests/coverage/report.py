@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
 """Which lines and branches of annal the tests took: gcovr's counts, by folder and by file.
 
-usage: report.py BUILD [--write DOCUMENT]
+usage: report.py BUILD
        BUILD is the folder of the objects and their counters. Writes BUILD/index.html (line by line) and
-       BUILD/summary.json, prints a table in Markdown. --write puts the table of folders into DOCUMENT, between
-       the lines <!-- coverage --> and <!-- end of coverage -->.
+       BUILD/summary.json, prints a table in Markdown.
 Exit codes: 0, 1 a folder has less than it should, 2 nothing was counted or gcovr failed.
 
 Left out is one thing: the branch "the invariant is broken" of an ASSERT.
@@ -19,7 +18,6 @@ FOLDERS = ("base", "storage", "raft", "node", "client")
 # Branches that must be taken, percent.
 LEAST = {"base": 90.0, "storage": 90.0, "raft": 90.0}
 INVARIANT = r"^\s*ASSERT\("
-BEGIN, END = "<!-- coverage -->\n", "<!-- end of coverage -->\n"
 
 
 def count(build):
@@ -75,18 +73,9 @@ def table(title, rows):
     return "\n".join(lines) + "\n"
 
 
-def write_into(document, text):
-    with open(document, encoding="utf-8") as file:
-        before, rest = file.read().split(BEGIN)
-    after = rest.split(END)[1]
-    with open(document, "w", encoding="utf-8") as file:
-        file.write(before + BEGIN + text + END + after)
-
-
 def main():
     parser = argparse.ArgumentParser(description="what the tests take of annal's branches")
     parser.add_argument("build")
-    parser.add_argument("--write", metavar="DOCUMENT")
     arguments = parser.parse_args()
     try:
         by_file, by_folder = shares(count(arguments.build))
@@ -96,8 +85,6 @@ def main():
     folders = table("folder", by_folder)
     print(table("file", dict(sorted(by_file.items()))) + "\n" + folders)
     print(f"line by line: {arguments.build}/index.html")
-    if arguments.write:
-        write_into(arguments.write, folders)
     status = 0
     for folder, least in LEAST.items():
         _, branches = by_folder[folder]
