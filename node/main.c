@@ -4,6 +4,7 @@
 #include "base/service.h"
 #include "base/version.h"
 #include "node/core/container.h"
+#include "node/core/kurrent_variables.h"
 #include "node/metrics/memory_bound.h"
 #include "node/metrics/stats.h"
 #include "node/node.h"
@@ -175,6 +176,8 @@ static int read_settings(int argc, char **argv, struct node_settings *settings, 
 		return error_set(error, -1,
 				 "unknown command or setting \"%.100s\"; see `annald --help`",
 				 argv[first_operand]);
+	if (container_is_used() && kurrent_variables_check_addresses(error) != 0)
+		return -1;
 	return node_settings_prepare(settings, error);
 }
 

@@ -155,9 +155,35 @@ static void report(const struct variable *variable, const char *reason)
 			  " name=%s reason=\"%s\"", variable->name, reason);
 }
 
+/* Returns NULL for an unknown option. */
+static const struct option *option_of(const struct variable *variable)
+{
+	for (size_t i = 0; i < COUNT(options); i++)
+		if (strcmp(options[i].name, variable->option) == 0)
+			return &options[i];
+	return NULL;
+}
+
+static int check_address(const struct variable *variable, struct error *error)
+{
+	static const char *const hosts[] = {"IP", "HOST", NULL};
+	bool is_port = strstr(variable->option, "PORT") != NULL;
+	char text[SETTING_TEXT_BYTES];
+	struct address address;
+
+	if (option_of(variable) == NULL || !(is_port || contains_any(variable->option, hosts)))
+		return 0;
+	set_address(text, is_port ? "localhost" : variable->value, is_port ? variable->value : "1");
+	if (address_parse(text, &address, error) == 0)
+		return 0;
+	return error_set(error, -EINVAL, "%.100s: '%.100s' is invalid: expected %s", variable->name,
+			 variable->value,
+			 is_port ? "a port number up to 65535" : "a host name or an IP address");
+}
+
 static int check_variable(const struct variable *variable, struct error *error)
 {
-	const struct option *option = options;
+	const struct option *option = option_of(variable);
 
 	if (asks_for_security(variable))
 		return error_set(error, -EINVAL,
@@ -170,9 +196,7 @@ static int check_variable(const struct variable *variable, struct error *error)
 			"%.100s must be 1; for a cluster, remove KurrentDB's variables and "
 			"set ANNAL_INITIAL_MEMBERS",
 			variable->name);
-	while (option < options + COUNT(options) && strcmp(option->name, variable->option) != 0)
-		option++;
-	if (option == options + COUNT(options)) {
+	if (option == NULL) {
 		report(variable, "annal has no such option");
 		return 0;
 	}
@@ -186,14 +210,24 @@ static int check_variable(const struct variable *variable, struct error *error)
 	return 0;
 }
 
-int kurrent_variables_check(struct error *error)
+static int check_each(int (*check)(const struct variable *, struct error *), struct error *error)
 {
 	struct variable variable;
 
 	for (size_t i = 0; i < COUNT(prefixes); i++)
 		for (char **entry = environ; *entry != NULL; entry++)
 			if (parse_variable(*entry, prefixes[i], &variable) &&
-			    check_variable(&variable, error) != 0)
+			    check(&variable, error) != 0)
 				return -EINVAL;
 	return 0;
+}
+
+int kurrent_variables_check_addresses(struct error *error)
+{
+	return check_each(check_address, error);
+}
+
+int kurrent_variables_check(struct error *error)
+{
+	return check_each(check_variable, error);
 }

@@ -9,6 +9,8 @@
 
 /* Sets the addresses that the variables ask for, with 2113 as the default port. Does nothing unless INSECURE is set. */
 void kurrent_variables_set_defaults(struct node_settings *settings);
+/* Returns -EINVAL, and names the variable, if a host or a port is malformed. */
+int kurrent_variables_check_addresses(struct error *error);
 /*
  * Logs a warning for each variable that has no effect. Returns -EINVAL, and names the variable, if the variables ask for
  * security or for a cluster. KurrentDB is secure by default, so its server options without INSECURE ask for security too.

@@ -94,6 +94,19 @@ class ContainerVariablesTest(unittest.TestCase):
                 self.assertNotIn("a-secret", result.stderr)
                 self.assertFalse((self.work / "data").exists())
 
+    def test_a_malformed_address_is_reported_with_its_variable(self):
+        for name, value in {
+            "KURRENTDB_NODE_PORT": "65536",
+            "EVENTSTORE_HTTP_PORT": "http",
+            "KURRENTDB_ADVERTISE_NODE_PORT_TO_CLIENT_AS": "1:2",
+            "KURRENTDB_NODE_IP": "a b",
+            "KURRENTDB_ADVERTISE_HOST_TO_CLIENT_AS": "db/1",
+        }.items():
+            with self.subTest(name):
+                result = self.annald({"KURRENTDB_INSECURE": "true", name: value}, "--print-connection=kurrentdb")
+                self.assertEqual(result.returncode, 1)
+                self.assertIn(name, result.stderr)
+
     def test_server_options_without_insecure_ask_for_kurrentdbs_secure_default(self):
         result = self.annald({**self.listen, "KURRENTDB_CLUSTER_SIZE": "1"})
         self.assertEqual(result.returncode, 1)
