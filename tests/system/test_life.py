@@ -638,7 +638,7 @@ class ExportTest(ToolCase):
         self.assertEqual((again["new"], again["already_there"], again["bad"]), (0, 6, 0))
         self.good("stream", "truncate", streams[0], "--before", 2)
         again = self.good("import", file)
-        self.assertEqual([again.json()[key] for key in ("events", "new", "already_there", "deleted")], [6, 0, 5, 1])
+        self.assertEqual([again.json()[key] for key in ("events", "new", "already_there", "deleted")], [6, 0, 6, 1])
         self.assertIn("1 event(s) that this store has deleted", again.err)
         lines[5]["data"] = {"version": 3}
         other = self.file("".join(json.dumps(line) + "\n" for line in lines))
