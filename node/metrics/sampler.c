@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
+#include "base/format/import_checkpoint.h"
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"
 #include "node/core/core.h"
@@ -112,7 +113,8 @@ static void add_consumer(struct store *store, struct sample *found, struct span 
 	struct checkpoint_found checkpoint;
 	struct error error;
 
-	if (checkpoint_find(store, name, &checkpoint, &error) != 0 || !checkpoint.stored)
+	if (span_extends(name, IMPORT_CHECKPOINT_PREFIX) ||
+	    checkpoint_find(store, name, &checkpoint, &error) != 0 || !checkpoint.stored)
 		return;
 	uint64_t last = store_last_event(store);
 	struct sample_consumer consumer = {.offset = (uint32_t)found->names.size,

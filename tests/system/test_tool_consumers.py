@@ -35,6 +35,16 @@ class ToolConsumersTest(Tool, SharedCase):
         self.good("stream", "delete", stream)
         self.assert_lag(consumer, 0)
 
+    def test_the_checkpoint_of_a_postgresql_import_has_no_lag(self):
+        stream = self.new_stream()
+        self.good("append", stream, "--type", "A")
+        for consumer in (f"moved-in:{stream}", stream):
+            self.good("checkpoint", "put", consumer, 0)
+        self.until(lambda: self.lag_in_metrics(stream))
+        self.assertIsNone(self.lag_in_metrics(f"moved-in:{stream}"))
+        self.assertNotIn("lag", self.good("consumers", "--prefix", f"moved-in:{stream}").json())
+        self.assertIn(stream, self.good("checkpoint", "list", "--prefix", "moved-in:", "-o", "table").out)
+
     def test_a_single_event_says_that_it_was_erased(self):
         stream = self.new_stream()
         for _ in range(2):

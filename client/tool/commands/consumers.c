@@ -1,6 +1,7 @@
 /* `annal consumers`: lists single consumers and consumer groups in one table, with their lag and holders. */
 #include "client/tool/commands/consumers.h"
 
+#include "base/format/import_checkpoint.h"
 #include "base/mp.h"
 #include "base/time_text.h"
 #include "client/tool/commands/commands.h"
@@ -102,7 +103,9 @@ json_t *consumer_as_json(struct annal_client *client, const struct annal_checkpo
 			  info->consumer.size, "position", tool_json_number(info->position),
 			  "epoch", tool_json_number(info->epoch), "updated", updated);
 
-	add_lag(client, info->position, object);
+	if (!span_extends(span_of(info->consumer.data, info->consumer.size),
+			  IMPORT_CHECKPOINT_PREFIX))
+		add_lag(client, info->position, object);
 	if (info->epoch == 0) { /* a claim would have raised the epoch */
 		json_object_set_new(object, "holder", json_null());
 	} else if (!*claims_unavailable && !add_claim(client, object)) {
