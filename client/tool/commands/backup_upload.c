@@ -109,6 +109,7 @@ static int run_command(struct lane *lane, const char *program, char *argument, u
 	uint64_t limit_ms = (lane->upload->options->timeout_ms + bytes / MIB * 1000)
 			    << lane->timeouts;
 	sig_atomic_t process = 0;
+	int lifeline[2] = {-1, -1};
 
 	snprintf(name, sizeof name, "%s", program);
 	hex_format(span_of(cluster_id, BACKUP_CLUSTER_ID_BYTES), variable + strlen(variable));
@@ -117,8 +118,10 @@ static int run_command(struct lane *lane, const char *program, char *argument, u
 					 .arguments = arguments,
 					 .environment = environment,
 					 .input = open("/dev/null", O_RDONLY | O_CLOEXEC),
-					 .is_detached = true};
-	int failed = child.input < 0 ? errno : tool_child_start(&child, &process);
+					 .lifeline = lifeline};
+	int failed = child.input < 0 || pipe2(lifeline, O_CLOEXEC) != 0
+			     ? errno
+			     : tool_child_start(&child, &process);
 
 	if (child.input >= 0)
 		close(child.input);
@@ -126,6 +129,8 @@ static int run_command(struct lane *lane, const char *program, char *argument, u
 	int rc = failed != 0 ? error_set_errno(&lane->error, failed, "cannot run it")
 			     : await_command(lane, process, (int64_t)limit_ms);
 
+	for (int i = 0; i < 2 && lifeline[i] >= 0; i++)
+		close(lifeline[i]);
 	if (rc != 0)
 		error_prefix(&lane->error, "%s %s", program, argument);
 	return rc;

@@ -58,13 +58,26 @@ char **tool_child_environment(char *const *variables, size_t count)
 	return environment;
 }
 
+/* Closing either end of a pipe signals the owner of the other end. Both are armed, because they close in any order. */
+static bool detach(const int lifeline[2])
+{
+	pid_t group = setsid();
+
+	for (int i = 0; group > 0 && i < 2; i++)
+		if (fcntl(lifeline[i], F_SETOWN, -group) != 0 ||
+		    fcntl(lifeline[i], F_SETSIG, SIGKILL) != 0 ||
+		    fcntl(lifeline[i], F_SETFL, O_ASYNC) != 0)
+			return false;
+	return group > 0;
+}
+
 /* Runs in the child, with all signals blocked. Returns an errno value if the program cannot be started. */
 static int execute(const struct tool_child *child, pid_t parent, const sigset_t *mask)
 {
 	struct sigaction hangup;
 
 	if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || dup2(child->input, STDIN_FILENO) < 0 ||
-	    (child->is_detached && setsid() < 0))
+	    (child->lifeline != NULL && !detach(child->lifeline)))
 		return errno;
 	if (getppid() != parent) /* it died before prctl() */
 		return ESRCH;

@@ -9,8 +9,12 @@
 struct tool_child {
 	const char *path;
 	char *const *arguments, *const *environment;
-	int input;        /* becomes its standard input */
-	bool is_detached; /* it leads a new session and process group, without a terminal */
+	int input; /* becomes its standard input */
+	/*
+	 * NULL, or a pipe with O_CLOEXEC. The program then leads a new session and process group, without a terminal. The kernel kills
+	 * the whole group when the caller closes the pipe or dies.
+	 */
+	const int *lifeline;
 };
 
 /* Searches as execvp() does. Returns false if there is no such executable file. */
