@@ -64,6 +64,7 @@
 #include "base/limits.h"
 #include "base/span.h"
 
+#define BACKUP_NAME_BYTES       64 /* of a continuous backup, in the metrics */
 #define BACKUP_CLUSTER_ID_BYTES 16
 
 struct backup_header {

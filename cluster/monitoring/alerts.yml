@@ -75,13 +75,13 @@ groups:
       # confirmation, and ends only with the job.
       - record: job:annal_backup_follow_timestamp_seconds:max
         expr: >-
-          max by (job) (annal_backup_follow_timestamp_seconds
+          max by (job, name) (annal_backup_follow_timestamp_seconds
           or last_over_time(job:annal_backup_follow_timestamp_seconds:max[1d]) and on (job) up)
       - alert: AnnalBackupBehind
         expr: time() - job:annal_backup_follow_timestamp_seconds:max > 300
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: the continuous backup was last up to date {{ $value | humanizeDuration }} ago"
+          summary: "{{ $labels.job }}: the continuous backup {{ with $labels.name }}{{ . }} {{ end }}was last up to date {{ $value | humanizeDuration }} ago"
       - alert: AnnalBackupOld
         expr: time() - max by (job) (annal_backup_last_success_timestamp_seconds) > 26 * 3600
         labels: {severity: ticket}

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/mp_packer.h"
+#include "base/text.h"
 #include "node/access/access.h"
 #include "node/access/audit.h"
 #include "node/core/page_pool.h"
@@ -48,6 +49,22 @@ static void add_to_history(struct backup_service *service, const struct backup_m
 	pthread_mutex_lock(&service->history_lock);
 	backup_history_add(&service->history, made);
 	pthread_mutex_unlock(&service->history_lock);
+}
+
+static void note_name(struct backup_service *service, struct span name, int64_t at_ns)
+{
+	struct backup_named *entry = service->named;
+
+	for (struct backup_named *one = entry; one < service->named + BACKUP_NAMES; one++) {
+		bool is_same = span_equal(name, span_of(one->name, one->size));
+
+		if (is_same || one->at_ns < entry->at_ns)
+			entry = one;
+		if (is_same)
+			break;
+	}
+	*entry = (struct backup_named){.at_ns = at_ns, .size = name.size};
+	memcpy(entry->name, name.data, name.size);
 }
 
 static void answer_result(struct backup_job *job, struct request *request)
@@ -410,7 +427,7 @@ struct wanted {
 	uint64_t offset;
 	bool is_increment, confirms;
 	uint64_t after, hash;
-	struct span cluster_id, hash_text; /* data is NULL if they are absent */
+	struct span cluster_id, hash_text, name; /* data is NULL if they are absent */
 };
 
 /* These functions return false or NULL if they have responded to the request. */
@@ -425,6 +442,9 @@ static bool read_wanted(struct request *request, struct wanted *wanted)
 	    !request_arg_u64(request, "after", 0, INT64_MAX, &wanted->after) ||
 	    !request_arg_str(request, "cluster_id", &wanted->cluster_id) ||
 	    !request_arg_str(request, "hash", &wanted->hash_text) ||
+	    !request_arg_name(request, "name", BACKUP_NAME_BYTES, &wanted->name) ||
+	    !request_arg_check(request, "name",
+			       text_is_utf8(wanted->name) ? NULL : "must be valid UTF-8") ||
 	    !request_arg_bool(request, "confirm", &wanted->confirms))
 		return false;
 	wanted->is_increment = wanted->after != UINT64_MAX;
@@ -480,6 +500,8 @@ static bool has_increment(struct request *request, const struct wanted *wanted)
 	}
 	if (wanted->confirms)
 		add_to_history(request->node->backup, &made);
+	if (wanted->confirms && wanted->name.size > 0)
+		note_name(request->node->backup, wanted->name, made.at_ns);
 	if (wanted->confirms || status.applied_position == wanted->after)
 		send_end(request_hold(request), wanted->after);
 	return !request->answered;
@@ -612,7 +634,7 @@ void backup_service_get_status(const struct backup_service *service, struct back
 {
 	const struct backup_job *full = &service->jobs[0];
 
-	*status = (struct backup_status){.history = &service->history};
+	*status = (struct backup_status){.history = &service->history, .named = service->named};
 	if (service->history.count > 0)
 		status->last_ns = service->history.made[0].at_ns;
 	if (full->request == NULL)

@@ -53,6 +53,7 @@ struct backup_service {
 	uint64_t audited
 		[BACKUP_AUDITED_READERS]; /* hashes of the last accounts and connections that read increments */
 	uint32_t audited_count;
+	struct backup_named named[BACKUP_NAMES];
 };
 
 /* Runs a job, which is `arg`, and then posts job->post. */

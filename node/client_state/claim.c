@@ -9,6 +9,7 @@
 #include "node/net/error_answer.h"
 #include "node/read/system_read.h"
 #include "node/request/methods.h"
+#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include <errno.h>
@@ -41,13 +42,14 @@ struct claim {
 	struct span consumer, holder; /* point into the request */
 	uint64_t ttl_ms;
 	struct failure failure; /* for claim_fail */
-	bool releases;
+	bool releases, starts_at_end;
 	bool is_current; /* a read barrier has shown that this node led after the request arrived */
 	bool overtaken;  /* another claim came in between */
 	uint64_t term;   /* in which this node leads; 0: not for certain */
 	/* By the worker: what is stored. */
 	int status;
-	uint64_t position, epoch, stored_ttl_ms;
+	uint64_t head, position, epoch, stored_ttl_ms;
+	struct failure stored_failure;
 	uint8_t stored_holder[LIMIT_HOLDER_BYTES];
 	size_t stored_holder_bytes; /* 0: nobody holds it */
 	struct error error;
@@ -156,7 +158,9 @@ static void answer_state(struct claim *claim)
 	const struct claim_state *state = claim->epoch > 0 ? state_of(claim) : &unclaimed;
 	bool is_held =
 		claim->stored_holder_bytes > 0 && state->until_ms > (uint64_t)clock_monotonic_ms();
-	bool has_failed = failure_applies(&state->failure, claim->position);
+	const struct failure *failure =
+		state->failure.reason_bytes > 0 ? &state->failure : &claim->stored_failure;
+	bool has_failed = failure_applies(failure, claim->position);
 	struct buffer *answer = &claim->write.answer;
 
 	mp_write_map(answer, (is_held ? 3u : 0u) + has_failed);
@@ -167,7 +171,7 @@ static void answer_state(struct claim *claim)
 		mp_put_bool(answer, "renewed", state->is_renewed);
 	}
 	if (has_failed)
-		write_failure(answer, &state->failure);
+		write_failure(answer, failure);
 	claim->write.code = STATUS_OK;
 	write_answer(&claim->write);
 }
@@ -194,7 +198,8 @@ static int parse_stored(struct claim *claim, struct span bytes)
 	struct record record;
 
 	if (record_parse(bytes, &record) != 0 || system_checkpoint_parse(&record, &stored) != 0 ||
-	    stored.holder.size > sizeof claim->stored_holder)
+	    stored.holder.size > sizeof claim->stored_holder ||
+	    stored.failure.size > sizeof claim->stored_failure.reason)
 		return error_set(
 			&claim->error, -EBADMSG,
 			"cannot read the consumer's checkpoint: the stored record is corrupt");
@@ -204,6 +209,11 @@ static int parse_stored(struct claim *claim, struct span bytes)
 	claim->stored_holder_bytes = stored.holder.size;
 	if (stored.holder.size > 0)
 		memcpy(claim->stored_holder, stored.holder.data, stored.holder.size);
+	claim->stored_failure = (struct failure){.checkpoint = stored.position,
+						 .position = stored.failed_at,
+						 .reason_bytes = stored.failure.size};
+	if (stored.failure.size > 0)
+		memcpy(claim->stored_failure.reason, stored.failure.data, stored.failure.size);
 	return 0;
 }
 
@@ -215,6 +225,8 @@ static int look(struct claim *claim)
 				  claim->consumer, &page, &status, &claim->error);
 
 	claim->position = claim->epoch = claim->stored_holder_bytes = 0;
+	claim->stored_failure.reason_bytes = 0;
+	claim->head = page.head;
 	if (rc == 0 && page.count > 0)
 		rc = parse_stored(claim, buffer_span(&page.records));
 	buffer_close(&page.records);
@@ -240,18 +252,33 @@ static uint64_t term_of_leader(struct node *node)
 	return status->role == REPLICA_LEADER && status->ready ? status->term : 0;
 }
 
+/* A holder that has stopped cannot repeat its report to a new leader, so its release stores the report. */
+static void add_failure(const struct claim *claim, struct system_checkpoint *checkpoint)
+{
+	const struct failure *failure = &state_of(claim)->failure;
+
+	if (store_level(claim->write.request->node->store) < LEVEL_REVISED ||
+	    !failure_applies(failure, claim->position))
+		return;
+	checkpoint->failure = span_of(failure->reason, failure->reason_bytes);
+	checkpoint->failed_at = failure->position;
+}
+
 /* What was seen must still be so when it is decided. */
 static void propose(struct claim *claim)
 {
 	const struct checkpoint_section asked = {.claims = true, .if_position = claim->epoch};
-	struct system_checkpoint checkpoint = {.ttl_ms = claim->ttl_ms};
+	struct system_checkpoint checkpoint = {.position = claim->starts_at_end ? claim->head : 0,
+					       .ttl_ms = claim->ttl_ms};
 	struct buffer *item = &claim->write.item;
 	struct record_fields fields;
 	uint8_t id[UUID_BYTES];
 	struct buffer text;
 	size_t offset = command_item_begin(item);
 
-	if (!claim->releases)
+	if (claim->releases)
+		add_failure(claim, &checkpoint);
+	else
 		checkpoint.holder = claim->holder;
 	buffer_init(&text);
 	system_checkpoint_fields(claim->consumer, &checkpoint, id, &text, &fields);
@@ -408,7 +435,9 @@ static bool get_arguments(struct claim *claim)
 	if (request->method->handle == method_claim_fail)
 		return get_failure(request, &claim->failure);
 	return claim->releases ||
-	       (request_arg_u64(request, "ttl_ms", 1, LIMIT_TIMEOUT_MS_MAX, &claim->ttl_ms) &&
+	       (request_arg_needs_level(request, "at_end", LEVEL_REVISED) &&
+		request_arg_bool(request, "at_end", &claim->starts_at_end) &&
+		request_arg_u64(request, "ttl_ms", 1, LIMIT_TIMEOUT_MS_MAX, &claim->ttl_ms) &&
 		request_arg_required(request, "ttl_ms",
 				     "the time after which the claim expires "
 				     "unless it is renewed"));

@@ -11,8 +11,8 @@
  * A new leader counts the ttl anew, from when it first hears of the claim. One that does not know yet that it was
  * replaced may still renew: whoever took the consumer over meanwhile has a higher epoch, which fences.
  *
- * claim_fail and claim_get let operators see why a consumer is stuck. They look up the checkpoint in the same way, and then
- * use only the leader's memory.
+ * claim_fail and claim_get let operators see why a consumer is stuck. They look up the checkpoint in the same way. A report
+ * stays in the leader's memory until the holder's release stores it in the checkpoint.
  */
 #ifndef NODE_CLAIM_H
 #define NODE_CLAIM_H

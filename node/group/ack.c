@@ -254,8 +254,9 @@ static void apply_ack(struct request *request, struct group *group,
 	group->counters.failed += counts.failed;
 	group->worker_seen_ms = clock_monotonic_ms();
 	if (arguments->stopped.size > 0) {
-		memcpy(group->stop_reason, arguments->stopped.data, arguments->stopped.size);
-		group->stop_reason_bytes = arguments->stopped.size;
+		buffer_clear(&group->table->stop_reason);
+		buffer_append_span(&group->table->stop_reason, arguments->stopped);
+		group->table->must_save = true;
 	}
 	if (ack->releases)
 		group_end_fetch(group, ack->lease_name);

@@ -101,7 +101,7 @@ void group_write_details(const struct group *group, const struct group_progress 
 	int64_t now_ms = clock_monotonic_ms();
 
 	mp_write_map(into, 6u + (survey.oldest != NULL) + (survey.failing != NULL) +
-				   (group->stop_reason_bytes > 0));
+				   (group->table->stop_reason.size > 0));
 	write_fetching(group, into);
 	mp_put_i64(into, "silent_ms",
 		   TAILQ_EMPTY(&group->demands) ? now_ms - group->worker_seen_ms : 0);
@@ -113,6 +113,6 @@ void group_write_details(const struct group *group, const struct group_progress 
 		write_event(group, into, "oldest", survey.oldest, now_ms);
 	if (survey.failing != NULL)
 		write_event(group, into, "failing", survey.failing, now_ms);
-	if (group->stop_reason_bytes > 0)
-		mp_put_str(into, "stopped", span_of(group->stop_reason, group->stop_reason_bytes));
+	if (group->table->stop_reason.size > 0)
+		mp_put_str(into, "stopped", buffer_span(&group->table->stop_reason));
 }

@@ -320,7 +320,8 @@ static void start_waiting(struct request *request, struct group *group,
 		((int64_t)arguments->wait_ms < wait_ms ? (int64_t)arguments->wait_ms : wait_ms);
 	request->handler = fetch;
 	request->ended = on_request_ended;
-	group->stop_reason_bytes = 0;
+	group->table->must_save |= group->table->stop_reason.size > 0;
+	buffer_clear(&group->table->stop_reason);
 	TAILQ_INSERT_TAIL(&group->demands, &fetch->demand, in_queue);
 	hash_table_put(&group->fetches, &fetch->link, hash_table_hash(arguments->lease));
 	if (arguments->wait_ms == 0)

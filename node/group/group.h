@@ -88,9 +88,6 @@ struct group {
 	struct hash_table fetches; /* the demands, by lease name */
 	uint32_t overdue_fetches;  /* those that wait only for the scan */
 	int64_t worker_seen_ms;    /* the last fetch or ack, or when the table was set */
-	/* The error that has stopped a worker since the last fetch. It is not replicated. */
-	uint8_t stop_reason[LIMIT_GROUP_REASON_BYTES];
-	size_t stop_reason_bytes;
 	struct group_counters counters;
 	struct span name;     /* a suffix of `stream` */
 	struct span consumer; /* the same */

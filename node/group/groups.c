@@ -149,7 +149,6 @@ void group_set_table(struct group *group, struct group_table *table)
 	group->generation++;
 	group->pending_ns = 0;
 	group->page_events = 0;
-	group->stop_reason_bytes = 0;
 	group->worker_seen_ms = clock_monotonic_ms();
 	group_count_bytes(group);
 	group_wake(group);

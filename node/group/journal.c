@@ -8,7 +8,16 @@
 #include <stdlib.h>
 
 enum kind { KIND_SNAPSHOT, KIND_DELTA, KIND_RECEIPT, KIND_DELETED, KINDS };
-enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK, OP_UNORDERED, OP_ANCHOR };
+enum operation {
+	OP_ENTRY,
+	OP_FAILURE,
+	OP_REMOVAL,
+	OP_LEASE,
+	OP_BOOKMARK,
+	OP_UNORDERED,
+	OP_ANCHOR,
+	OP_STOPPED
+};
 
 /* ---- writing ---- */
 
@@ -131,6 +140,14 @@ void group_journal_write_delta(struct group_table *table, struct buffer *into)
 	group_table_forget_changes(table);
 }
 
+void group_journal_write_stopped(const struct group_table *table, struct buffer *into)
+{
+	if (table == NULL || table->stop_reason.size == 0)
+		return;
+	mp_write_u64(into, OP_STOPPED);
+	mp_write_bin(into, buffer_span(&table->stop_reason));
+}
+
 void group_journal_write_receipt(const uint64_t *positions, uint32_t count, struct buffer *into)
 {
 	struct writer writer = {.into = into};
@@ -180,6 +197,7 @@ struct saved_lease {
 struct replay {
 	struct group_definition *definition;
 	uint64_t cursor;
+	struct span stop_reason;
 	struct buffer entries, leases;         /* struct saved_entry, struct saved_lease */
 	struct map entry_places, lease_places; /* position or number → offset in the buffer */
 	struct map bookmarks;
@@ -268,6 +286,9 @@ static bool replay_operation(struct replay *replay, struct span *rest)
 		return true;
 	case OP_ANCHOR:
 		return replay_anchor(replay, rest);
+	case OP_STOPPED:
+		return mp_next_bin(rest, &replay->stop_reason) &&
+		       replay->stop_reason.size <= LIMIT_GROUP_REASON_BYTES;
 	default:
 		return false;
 	}
@@ -283,8 +304,10 @@ static bool replay_record(struct replay *replay, struct span record)
 		replay->definition = group_definition_read(&record);
 		valid = replay->definition != NULL;
 	}
-	if (kind != KIND_RECEIPT)
+	if (kind != KIND_RECEIPT) {
 		valid = valid && mp_next_u64(&record, &replay->cursor);
+		replay->stop_reason.size = 0;
+	}
 	while (valid && record.size > 0)
 		valid = kind == KIND_RECEIPT ? read_position(replay, &record, true) != NULL
 					     : replay_operation(replay, &record);
@@ -501,6 +524,7 @@ static int build_table(struct replay *replay, const struct group_journal_load *l
 	/* The next leader may still have these events, and must not restore their bookmarks. */
 	buffer_append_span(&table->stale_anchors, buffer_span(&removed));
 	buffer_close(&removed);
+	buffer_append_span(&table->stop_reason, replay->stop_reason);
 	note_unordered(table);
 	return rc;
 }

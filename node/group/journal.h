@@ -17,6 +17,7 @@
  *   4 bookmark   stream, absolute position or 0 to remove it
  *   5 unordered  nothing: the preceding entry has no key, even on a node that still has its event
  *   6 anchor     position, and 1 + the distance back to the bookmark, or 0 to remove it (from LEVEL_REVISED)
+ *   7 stopped    the error that has stopped a worker. A snapshot or delta without it clears the error (from LEVEL_REVISED)
  *
  * An anchor is the last event that a bookmark covers, and stands for the stream's name so that every key's bookmark fits into a
  * snapshot. A stream loses its events oldest first, so a bookmark whose anchor has been garbage-collected covers nothing.
@@ -32,6 +33,8 @@
 /* Writing a snapshot or a delta resets the table's list of changes. A NULL table gives the record of a deleted group. */
 void group_journal_write_snapshot(struct group_table *table, struct buffer *into);
 void group_journal_write_delta(struct group_table *table, struct buffer *into);
+/* Completes a snapshot or a delta with the table's stop reason, if there is one. */
+void group_journal_write_stopped(const struct group_table *table, struct buffer *into);
 void group_journal_write_receipt(const uint64_t *positions, uint32_t count, struct buffer *into);
 
 bool group_journal_is_deleted(struct span record);

@@ -2,6 +2,7 @@
 #include "node/group/group.h"
 
 #include "base/container_of.h"
+#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "node/group/journal.h"
 #include "node/write/pending_write.h"
@@ -9,6 +10,7 @@
 /* A snapshot follows after this many records, or once they are larger than both this and the last snapshot. */
 #define SNAPSHOT_RECORDS 1024u
 #define SNAPSHOT_BYTES   (256 * KIB)
+#define STOPPED_BYTES    (LIMIT_GROUP_REASON_BYTES + 3) /* the largest operation `stopped` */
 
 /* ---- waiting for records ---- */
 
@@ -141,7 +143,7 @@ static void write_changes(struct group *group, struct buffer *into)
 		group_journal_write_delta(group->table, into);
 		journal->records++;
 		journal->bytes += into->size;
-		if (into->size <= LIMIT_GROUP_RECORD_BYTES)
+		if (into->size <= LIMIT_GROUP_RECORD_BYTES - STOPPED_BYTES)
 			return;
 		buffer_clear(into); /* a snapshot always fits */
 	}
@@ -168,6 +170,8 @@ bool group_save(struct group *group)
 	size_t offset = command_item_begin(&saving->item);
 
 	write_changes(group, &changes);
+	if (store_level(group->groups->node->store) >= LEVEL_REVISED)
+		group_journal_write_stopped(group->table, &changes);
 	const struct system_checkpoint record = {.position = journal->sequence + 1,
 						 .epoch = journal->epoch,
 						 .keep = journal->keep,

@@ -644,6 +644,7 @@ void group_table_free(struct group_table *table)
 	buffer_close(&table->ready);
 	buffer_close(&table->suspects);
 	buffer_close(&table->stale_anchors);
+	buffer_close(&table->stop_reason);
 	buffer_close(&table->retrying);
 	buffer_close(&table->changed_positions);
 	group_definition_release(table->definition);

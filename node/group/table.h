@@ -123,6 +123,8 @@ struct group_table {
 	struct group_keys moved;         /* keys with an anchored bookmark */
 	struct buffer stale_anchors;     /* uint64_t */
 	bool must_save;                  /* more has changed than the results of scans */
+
+	struct buffer stop_reason; /* the error that has stopped a worker since the last fetch */
 };
 
 /* What the table needs to know about an event. */

@@ -310,9 +310,15 @@ void metrics_write(struct buffer *into, struct node *node)
 		      (double)backup.last_ns / 1e9);
 	const struct backup_made *chain = backup_history_chain(backup.history);
 
-	if (chain != NULL)
-		gauge(into, "annal_backup_follow_timestamp_seconds",
-		      "Unix time at which a continuous backup last confirmed to this node that it "
-		      "was up to date",
-		      (double)chain->at_ns / 1e9);
+	if (chain == NULL)
+		return;
+	gauge(into, "annal_backup_follow_timestamp_seconds",
+	      "Unix time at which a continuous backup last confirmed to this node that it was up "
+	      "to date",
+	      (double)chain->at_ns / 1e9);
+	for (uint32_t i = 0; i < BACKUP_NAMES && backup.named[i].at_ns > 0; i++) {
+		buffer_append_string(into, "annal_backup_follow_timestamp_seconds");
+		write_label(into, "name", span_of(backup.named[i].name, backup.named[i].size));
+		buffer_append_format(into, " %.15g\n", (double)backup.named[i].at_ns / 1e9);
+	}
 }

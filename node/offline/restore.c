@@ -607,7 +607,7 @@ int restore_command(int argc, char **argv)
 	int code = run(&restore);
 
 	backup_erased_free(restore.erased);
-	buffer_close(&restore.undo.reused);
+	backup_undo_close(&restore.undo);
 	if (restore.reader != NULL)
 		backup_reader_close(restore.reader);
 	backup_dir_close(&restore.dir);

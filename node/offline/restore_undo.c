@@ -123,12 +123,11 @@ static void print_lost(void *arg, struct span stream, uint64_t first, uint64_t l
 static void print_partial_snapshot(void *arg, struct span stream)
 {
 	(void)arg;
-	fflush(stdout);
-	fprintf(stderr, "annald: warning: stream ");
-	print_name(stderr, stream);
-	fprintf(stderr,
-		" was recreated after its deletion, so its later snapshots omit the restored "
-		"events. Remove them with `annal snapshot delete` before applications start\n");
+	printf("stream ");
+	print_name(stdout, stream);
+	printf(" was recreated after its deletion, so its later snapshots omit the restored "
+	       "events, "
+	       "and are discarded\n");
 }
 
 void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *store)

@@ -97,7 +97,8 @@ enum common_argument {
 	  "max_bytes", "wait_ms")                                                                  \
 	X("group_ack", method_group_ack, NEEDS_CHECKPOINT, METHOD_BEGINS, "group", "lease",        \
 	  "positions", "failed", "renew", "release", "keep", "stopped")                            \
-	X("claim", method_claim, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder", "ttl_ms")  \
+	X("claim", method_claim, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder", "ttl_ms",  \
+	  "at_end")                                                                                \
 	X("release", method_release, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder")        \
 	X("claim_fail", method_claim_fail, NEEDS_CHECKPOINT, METHOD_BEGINS, "consumer", "holder",  \
 	  "position", "reason")                                                                    \
@@ -211,7 +212,7 @@ enum common_argument {
 	X("compact_status", method_compact_status, NEEDS_OPERATE, 0, NULL)                         \
 	X("backup", method_backup, NEEDS_OPERATE, METHOD_BEGINS | METHOD_AUDITED, "path")          \
 	X("backup_read", method_backup_read, NEEDS_USERS, METHOD_OF_ALL, "offset", "limit",        \
-	  "after", "hash", "cluster_id", "confirm")
+	  "after", "hash", "cluster_id", "confirm", "name")
 
 #define X(name, handler, needs, flags, ...) void handler(struct request *request);
 METHOD_TABLE(X)

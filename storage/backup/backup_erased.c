@@ -609,6 +609,8 @@ static void filter_snapshot(struct backup_erased *erased, const struct record *r
 
 	if (by_event < place.snapshot_from)
 		place.snapshot_from = by_event;
+	if (erased->undo != NULL && backup_undo_takes_snapshot(erased->undo, record))
+		place.snapshot_from = 1;
 	if (place.snapshot_from != UINT64_MAX && erasure_takes(&place, record->bytes))
 		erasure_empty(record, ERASE_ALL, span_of(NULL, 0), &erased->emptied);
 }

@@ -42,19 +42,40 @@ static bool is_candidate(const struct backup_undo *undo, const struct record *re
 	return record->stream.data[0] == '$' && is_since(undo, record);
 }
 
+static bool is_affected(const struct map *firsts, const struct record *record, const char *prefix)
+{
+	if (!span_extends(record->stream, prefix))
+		return false;
+	const uint64_t *first = map_get(firsts, system_name(record->stream, prefix));
+
+	return first != NULL && *first != 0 && record->position >= *first;
+}
+
 bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
 			   uint64_t hash_before, uint64_t hash_after, struct buffer *into)
 {
-	for (uint32_t i = 0; i < undo->count && is_candidate(undo, record); i++) {
-		if (!selects(&undo->mistakes[i], record->stream))
-			continue;
-		hole_encode(
-			&(struct hole){record->position, record->position, hash_before, hash_after},
-			buffer_reserve(into, HOLE_BYTES));
-		into->size += HOLE_BYTES;
-		return true;
-	}
-	return false;
+	bool is_undone = is_affected(&undo->documents, record, SYSTEM_METADATA_PREFIX);
+
+	for (uint32_t i = 0; !is_undone && i < undo->count && is_candidate(undo, record); i++)
+		is_undone = selects(&undo->mistakes[i], record->stream);
+	if (!is_undone)
+		return false;
+	hole_encode(&(struct hole){record->position, record->position, hash_before, hash_after},
+		    buffer_reserve(into, HOLE_BYTES));
+	into->size += HOLE_BYTES;
+	return true;
+}
+
+bool backup_undo_takes_snapshot(const struct backup_undo *undo, const struct record *record)
+{
+	return is_affected(&undo->snapshots, record, SYSTEM_SNAPSHOT_PREFIX);
+}
+
+void backup_undo_close(struct backup_undo *undo)
+{
+	buffer_close(&undo->reused);
+	map_close(&undo->documents);
+	map_close(&undo->snapshots);
 }
 
 static int note_reused(struct backup_undo *undo, struct store *store, const struct record *event,
@@ -115,9 +136,10 @@ struct survey {
 	struct backup_undo *undo;
 	const struct backup_undo_visitor *visitor;
 	uint64_t full_position;
-	bool has_holes;      /* after the full backup */
-	struct map versions; /* name of a covered stream → its last version so far */
-	struct map deleted;  /* name of a stream → its undone soft deletes, minus undeletes */
+	bool has_holes;         /* after the full backup */
+	struct map versions;    /* name of a covered stream → its last version so far */
+	struct map deleted;     /* name of a stream → its undone soft deletes, minus undeletes */
+	struct buffer document; /* the last metadata document, unless it is left out */
 	struct buffer kept[BACKUP_UNDO_MISTAKES]; /* the last matching record before `since` */
 };
 
@@ -148,7 +170,10 @@ static void report(const struct survey *survey, const struct record *record,
 	enum retention_kind kind;
 	struct span name;
 
-	if (retention_is_stream(record->stream, &kind, &name))
+	if (span_extends(record->stream, SYSTEM_METADATA_PREFIX))
+		callback(survey->visitor->arg, record, "metadata document of stream",
+			 system_name(record->stream, SYSTEM_METADATA_PREFIX));
+	else if (retention_is_stream(record->stream, &kind, &name))
 		callback(survey->visitor->arg, record,
 			 kind == RETENTION_CATEGORY ? "retention policy of category"
 						    : "retention policy of stream",
@@ -171,15 +196,50 @@ static void report_undone(struct survey *survey, const struct record *record)
 	*deletions -= life.action == LIFE_UNDELETE && *deletions > 0;
 }
 
-/* The snapshots of a recreated stream were computed without the deleted events. */
-static void check_snapshot(struct survey *survey, struct span stream)
+static void note_snapshot(struct survey *survey, const struct record *record)
+{
+	struct span stream = system_name(record->stream, SYSTEM_SNAPSHOT_PREFIX);
+	uint64_t *deletions = map_get(&survey->deleted, stream);
+
+	if (deletions != NULL && *deletions > 0)
+		(void)map_put(&survey->undo->snapshots, stream, record->position);
+}
+
+/* A truncation that stays hides the restored events again, and the snapshots may be all that is left of the stream's state. */
+static void note_kept_truncation(struct survey *survey, struct span stream)
 {
 	uint64_t *deletions = map_get(&survey->deleted, stream);
 
-	if (deletions == NULL || *deletions == 0)
+	if (deletions != NULL && *deletions > 0)
+		*map_put(&survey->undo->snapshots, stream, 0) = 0;
+}
+
+static void note_document(struct survey *survey, const struct record *record)
+{
+	buffer_clear(&survey->document);
+	if (is_affected(&survey->undo->documents, record, SYSTEM_METADATA_PREFIX))
+		report(survey, record, survey->visitor->undone);
+	else
+		buffer_append_span(&survey->document, record->bytes);
+}
+
+/* Leaves out the last document if metadata_put has stored the undone record with it. */
+static void undo_document(struct survey *survey, const struct record *undone)
+{
+	struct record document;
+	uint8_t id[UUID_BYTES];
+
+	memcpy(id, undone->id, UUID_BYTES);
+	id[UUID_BYTES - 2] ^=
+		life_is_stream(undone->stream) ? METADATA_LIFE_MASK : METADATA_POLICY_MASK;
+	if (survey->document.size == 0 ||
+	    record_parse(buffer_span(&survey->document), &document) != 0 ||
+	    memcmp(id, document.id, UUID_BYTES) != 0)
 		return;
-	*deletions = 0;
-	survey->visitor->partial_snapshot(survey->visitor->arg, stream);
+	(void)map_put(&survey->undo->documents,
+		      system_name(document.stream, SYSTEM_METADATA_PREFIX), document.position);
+	report(survey, &document, survey->visitor->undone);
+	buffer_clear(&survey->document);
 }
 
 static void visit_item(void *arg, const struct backup_item *item)
@@ -197,7 +257,9 @@ static void visit_item(void *arg, const struct backup_item *item)
 	else if (life_is_stream(record->stream) && life_parse(record, &life) == 0)
 		follow_version(survey, life_stream(record->stream), life.version, life.version);
 	else if (span_extends(record->stream, SYSTEM_SNAPSHOT_PREFIX))
-		check_snapshot(survey, system_name(record->stream, SYSTEM_SNAPSHOT_PREFIX));
+		note_snapshot(survey, record);
+	else if (span_extends(record->stream, SYSTEM_METADATA_PREFIX))
+		note_document(survey, record);
 	for (uint32_t i = 0; i < survey->undo->count && record->stream.data[0] == '$'; i++) {
 		if (!selects(&survey->undo->mistakes[i], record->stream))
 			continue;
@@ -208,8 +270,12 @@ static void visit_item(void *arg, const struct backup_item *item)
 			buffer_append_span(&survey->kept[i], record->bytes);
 		}
 	}
-	if (is_undone)
+	if (is_undone) {
+		undo_document(survey, record);
 		report_undone(survey, record);
+	} else if (life_is_stream(record->stream) && life_is_truncations(record->stream)) {
+		note_kept_truncation(survey, life_stream(record->stream));
+	}
 }
 
 int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
@@ -233,6 +299,12 @@ int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 			report(&survey, &kept, visitor->kept);
 		buffer_close(&survey.kept[i]);
 	}
+	for (uint32_t i = 0; rc == 0 && i < undo->snapshots.count; i++)
+		if (undo->snapshots.entries[i].value != 0)
+			visitor->partial_snapshot(
+				visitor->arg,
+				map_key(&undo->snapshots, &undo->snapshots.entries[i]));
+	buffer_close(&survey.document);
 	map_close(&survey.versions);
 	map_close(&survey.deleted);
 	return rc;

@@ -4,11 +4,14 @@
  * their IDs, positions, versions and times, which keeps checkpoints and consumer groups valid.
  *
  * A mistake selects system streams, and all their records from `since` on are left out, so no gap appears in their versions.
+ * A metadata document that caused such a record is left out too, with the stream's later documents, which copy its directives.
+ * The snapshots of a recreated stream were computed without its deleted events, so they are emptied.
  */
 #ifndef STORAGE_BACKUP_BACKUP_UNDO_H
 #define STORAGE_BACKUP_BACKUP_UNDO_H
 
 #include "base/format/backup_dir.h"
+#include "base/map.h"
 #include "storage/format/record.h"
 #include "storage/store/store.h"
 
@@ -30,7 +33,9 @@ struct backup_undo {
 	/* Records before either of these are kept. */
 	uint64_t since_position;
 	int64_t since_ns;
-	struct buffer reused; /* struct backup_reused_id, set by the restore; the owner closes it */
+	struct buffer reused; /* struct backup_reused_id, set by the restore */
+	/* Set by backup_undo_survey: stream name → the first position that is affected, or 0. */
+	struct map documents, snapshots;
 };
 
 /* An event was appended with the ID of a deleted one. Both can be readable after the restore. */
@@ -49,7 +54,7 @@ struct backup_undo_visitor {
 	backup_undo_report *kept;
 	/* Versions of an affected stream that were garbage-collected before the backup copied them. */
 	void (*lost)(void *arg, struct span stream, uint64_t first, uint64_t last);
-	/* The first snapshot of a stream that was recreated after a deletion that will be left out. */
+	/* A stream whose snapshots will be emptied. */
 	void (*partial_snapshot)(void *arg, struct span stream);
 	void *arg;
 };
@@ -62,6 +67,9 @@ int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 /* If the record is selected, append a hole with the running hashes around it, and return true. */
 bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
 			   uint64_t hash_before, uint64_t hash_after, struct buffer *into);
+/* Returns whether a record of a snapshot stream is to be emptied. */
+bool backup_undo_takes_snapshot(const struct backup_undo *undo, const struct record *record);
+void backup_undo_close(struct backup_undo *undo);
 /* Ingest filtered items, and note the IDs that are used again. */
 int backup_undo_ingest(struct backup_undo *undo, struct store *store, struct span items,
 		       struct error *error);

@@ -1,14 +1,18 @@
 #include "storage/decide/checkpoint.h"
 
+#include "base/format/feature_level.h"
+
 /* Somebody else has claimed the consumer since the leader looked: it looks again. */
 static bool is_claimed_since(const struct checkpoint_ask *ask)
 {
 	return ask->section->claims && ask->section->if_position != ask->stored->epoch;
 }
 
+/* A claim that creates the checkpoint can choose its position. */
 static void fill_claim(const struct checkpoint_ask *ask, struct system_checkpoint *value)
 {
-	value->position = ask->stored->position;
+	if (!ask->stored->deleted || ask->level < LEVEL_REVISED)
+		value->position = ask->stored->position;
 	value->epoch = value->holder.size > 0 ? ask->position : ask->stored->epoch;
 }
 

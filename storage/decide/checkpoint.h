@@ -16,6 +16,7 @@ struct checkpoint_ask {
 	const struct system_checkpoint *stored; /* none: deleted */
 	struct span consumer;
 	uint64_t position; /* of the record, if it is written */
+	uint32_t level;
 };
 
 enum checkpoint_verdict {

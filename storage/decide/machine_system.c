@@ -60,6 +60,7 @@ int machine_decide_checkpoint(struct machine *machine, struct outcome *outcome, 
 	struct checkpoint_ask ask = {
 		.section = &checkpoint->asked,
 		.stored = &stored,
+		.level = machine->level,
 		.consumer = system_name(target->name, SYSTEM_CHECKPOINT_PREFIX),
 		.position = machine->head + COUNT(machine->writes, struct machine_write) + 1};
 

@@ -62,12 +62,18 @@ static void write_checkpoint(const struct system_checkpoint *checkpoint, struct 
 		mp_write_map(text, 0);
 		return;
 	}
-	mp_write_map(text, checkpoint->holder.size + checkpoint->group.size > 0 ? 4 : 2);
+	size_t more = checkpoint->holder.size + checkpoint->group.size + checkpoint->failure.size;
+
+	mp_write_map(text, more > 0 ? 4 : 2);
 	mp_put_u64(text, "position", checkpoint->position);
 	mp_put_u64(text, "epoch", checkpoint->epoch);
 	if (checkpoint->group.size > 0) {
 		mp_put_u64(text, "keep", checkpoint->keep);
 		mp_put_bin(text, "group", checkpoint->group);
+	}
+	if (checkpoint->failure.size > 0) {
+		mp_put_str(text, "failure", checkpoint->failure);
+		mp_put_u64(text, "failed_at", checkpoint->failed_at);
 	}
 	if (checkpoint->holder.size == 0)
 		return;
@@ -135,6 +141,12 @@ static bool read_group(const msgpack_object *map, struct system_checkpoint *chec
 	       mp_bin(mp_get(map, "group"), &checkpoint->group) && checkpoint->group.size > 0;
 }
 
+static bool read_failure(const msgpack_object *map, struct system_checkpoint *checkpoint)
+{
+	return mp_pairs(map) == 4 && mp_u64(mp_get(map, "failed_at"), &checkpoint->failed_at) &&
+	       mp_str(mp_get(map, "failure"), &checkpoint->failure) && checkpoint->failure.size > 0;
+}
+
 int system_checkpoint_parse(const struct record *record, struct system_checkpoint *checkpoint)
 {
 	MP_UNPACK(map, record->data);
@@ -146,7 +158,8 @@ int system_checkpoint_parse(const struct record *record, struct system_checkpoin
 	if (!span_equal_string(record->type, CHECKPOINT) ||
 	    !mp_u64(mp_get(map, "position"), &checkpoint->position) ||
 	    !mp_u64(mp_get(map, "epoch"), &checkpoint->epoch) ||
-	    (mp_pairs(map) != 2 && !read_claim(map, checkpoint) && !read_group(map, checkpoint)))
+	    (mp_pairs(map) != 2 && !read_claim(map, checkpoint) && !read_group(map, checkpoint) &&
+	     !read_failure(map, checkpoint)))
 		return -EBADMSG;
 	return 0;
 }

@@ -4,7 +4,8 @@
  *
  *   stream                   type                   data (msgpack map)
  *   $checkpoint-<consumer>   $checkpoint            {position: u64, epoch: u64}, and while the epoch is that of a
- *                                                   claim {…, holder: str, ttl_ms: u64}
+ *                                                   claim {…, holder: str, ttl_ms: u64}. From feature level 14 on, the
+ *                                                   release of a failed holder has {…, failure: str, failed_at: u64}
  *                            $checkpoint-deleted    {}
  *   $checkpoint-$group-<name> $checkpoint           {position: u64, epoch: u64, keep: u64, group: bin}
  *   $snapshot-<stream>       $snapshot              {version: u64, type: str, data: bin}
@@ -35,6 +36,10 @@
 #define SYSTEM_CLOCK_STREAM      "$clock"
 #define SYSTEM_AUDIT_STREAM      "$audit"
 
+/* A record that metadata_put stores with a document has the document's ID, with the last byte but one XORed by its mask. */
+#define METADATA_POLICY_MASK 0xa5u
+#define METADATA_LIFE_MASK   0x5au
+
 struct system_checkpoint {
 	bool deleted;
 	uint64_t position;
@@ -43,6 +48,8 @@ struct system_checkpoint {
 	uint64_t ttl_ms;    /* of that claim */
 	struct span group;  /* a record of a group's journal; empty: an ordinary checkpoint */
 	uint64_t keep;
+	struct span failure; /* the reason that the last holder has reported; empty: none */
+	uint64_t failed_at;  /* the position of the event that failed; 0: none */
 };
 
 struct system_snapshot {

@@ -46,6 +46,19 @@ tests:
             exp_annotations: {summary: "stopped: the continuous backup was last up to date 1d 2h 56m 0s ago"}
           - exp_labels: {severity: page, job: restarted}
             exp_annotations: {summary: "restarted: the continuous backup was last up to date 1d 2h 56m 0s ago"}
+  # Of two named backups, one has stopped, and its node has restarted since.
+  - interval: 4m
+    input_series:
+      - {series: 'annal_backup_follow_timestamp_seconds{job="two", instance="a"}', values: "0+240x9"}
+      - {series: 'annal_backup_follow_timestamp_seconds{job="two", instance="a", name="west"}', values: "0+240x9"}
+      - {series: 'annal_backup_follow_timestamp_seconds{job="two", instance="a", name="east"}', values: "0 240 stale"}
+      - {series: 'up{job="two", instance="a"}', values: "1x9"}
+    alert_rule_test:
+      - alertname: AnnalBackupBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: page, job: two, name: east}
+            exp_annotations: {summary: "two: the continuous backup east was last up to date 16m 0s ago"}
   # A cluster without a backup, beside one that is an hour old, one whose other node makes them, and one that is empty.
   - interval: 4m
     input_series:

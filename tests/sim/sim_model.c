@@ -273,7 +273,7 @@ static struct sim_consumer_model settle(const struct sim_model *model,
 	if (asked->deleted)
 		return (struct sim_consumer_model){0};
 	if (asked->claims && level >= 3) {
-		made.position = stored->position;
+		made.position = stored->exists || level < 14 ? stored->position : asked->position;
 		made.epoch = asked->holder > 0 ? model->head + 1 : stored->epoch;
 		made.holder = asked->holder;
 		return made;

@@ -54,10 +54,33 @@ class FollowCase(BackupCase):
     def data_of(self, stream):
         return [each[DATA] for each in self.call("read_stream", stream=stream)["events"]]
 
-    def confirmed_at(self):
+    def confirmations(self):
+        """Returns the time of the last confirmation by the backup's name. The name "" stands for any backup."""
         with urllib.request.urlopen(f"http://{self.cluster[1].address}/metrics", timeout=60) as response:
-            lines = response.read().decode().splitlines()
-        return max((float(x.split()[1]) for x in lines if x.startswith("annal_backup_follow_timestamp")), default=0)
+            found = re.findall(r'(?m)^annal_backup_follow\w+(?:{name="(.*)"})? (.*)', response.read().decode())
+        return {name: float(time) for name, time in found}
+
+    def confirmed_at(self):
+        return self.confirmations().get("", 0)
+
+
+class NameTest(FollowCase):
+    def test_a_running_backup_does_not_hide_one_that_has_stopped(self):
+        east, _ = (self.follow("--name", name, name=name) for name in ("east", "west"))
+        self.until(lambda: self.confirmations().keys() == {"", "east", "west"})
+        self.assertEqual(east.stop(), 0)
+        before = self.confirmations()
+        self.until(lambda: self.confirmations()["west"] > before["west"])
+        self.assertEqual(self.confirmations()["east"], before["east"])
+
+    def test_a_node_keeps_the_sixteen_names_that_confirmed_last(self):
+        confirm = {"after": 0, "cluster_id": self.call("hello")["cluster_id"], "confirm": True}
+        names = [f"{number:064}" for number in range(17)]
+        for name in (*names[:16], names[0], names[16]):
+            self.call("backup_read", **confirm, name=name)
+        self.assertEqual(self.confirmations().keys(), {"", *names} - {names[1]})
+        client = self.connect(self.cluster[1])
+        self.assert_error("INVALID_ARGUMENT", client, "backup_read", {**confirm, "name": "n" * 65}, argument="name")
 
 
 class DirectoryTest(FollowCase):

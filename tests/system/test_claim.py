@@ -9,6 +9,7 @@ from case import OwnCase, SharedCase
 from test_level import wait_level
 
 CLAIM_LEVEL = 3
+REVISED_LEVEL = 14
 
 
 class ClaimTest(SharedCase):
@@ -60,6 +61,16 @@ class ClaimTest(SharedCase):
         first = self.claim("a")
         self.client.call("checkpoint_delete", {"consumer": self.consumer})
         self.assertGreater(self.claim("b")["epoch"], first["epoch"])
+
+    def test_at_end_places_only_a_checkpoint_that_the_claim_creates(self) -> None:
+        wait_level(self.leader, REVISED_LEVEL)
+        claim = {"consumer": self.consumer, "holder": "a", "ttl_ms": 600_000, "at_end": True}
+        last = self.append(self.client, self.new_stream())[0]["position"]
+        first = self.client.call("claim", claim)
+        self.assertIn(first["position"], range(last, first["epoch"]))
+        self.client.call("checkpoint_put", {"consumer": self.consumer, "position": 0, "epoch": first["epoch"]})
+        self.client.call("release", {"consumer": self.consumer, "holder": "a"})
+        self.assertEqual(self.client.call("claim", claim)["position"], 0)
 
     def test_of_many_that_want_it_one_gets_it(self) -> None:
         got: list[str] = []
@@ -171,6 +182,19 @@ class LeaderChangeTest(OwnCase):
         self.assertEqual([epoch for epoch, names in holders.items() if len(names) > 1], [])
         self.assertGreater(len(holders), 3)
         self.assertIn("CLAIM_HELD", self.refusals)
+
+    def test_the_failure_of_a_released_claim_outlives_its_leader(self) -> None:
+        leader, named = self.cluster.leader(), {"consumer": "work", "holder": "a"}
+        wait_level(leader, REVISED_LEVEL)
+        failure = {"position": 9, "reason": "K" * 200}
+        leader.call("claim", {**named, "ttl_ms": 600_000})
+        leader.call("claim_fail", {**named, **failure})
+        leader.call("release", named)
+        leader.kill()
+        connection = self.connect(self.cluster.leader())
+        self.assertEqual(connection.call("claim_get", {"consumer": "work"}), {"failure": failure})
+        connection.call("claim", {**named, "ttl_ms": 600_000})
+        self.assertNotIn("failure", connection.call("claim_get", {"consumer": "work"}))
 
     def test_a_claim_outlives_its_leader(self) -> None:
         wait_level(self.cluster.leader(), CLAIM_LEVEL)

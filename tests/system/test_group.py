@@ -244,6 +244,17 @@ class GroupFailoverTest(GroupCalls, OwnCase):
         self.assertEqual((self.fetch()[1], self.last["attempts"]), (b, [2]))
         self.assertEqual(self.ack(lease, a), {"stale": a[:1], "held": 0})
 
+    def test_a_stop_reason_survives_the_leader_until_the_next_fetch(self):
+        def reason_after_failover():
+            self.cluster.leader().call("cluster_transfer")
+            return self.call("group_get", details=True)["details"].get("stopped")
+
+        self.put()
+        self.ack("stopped", stopped="A" * 200)
+        self.assertEqual(reason_after_failover(), "A" * 200)
+        self.fetch()
+        self.assertIsNone(reason_after_failover())
+
     def test_each_input_has_one_output_in_order_while_leaders_are_killed(self):
         inputs = {number: self.write(number, 150) for number in range(20)}
         self.put(lease_ms=500, retry_ms=0, max_attempts=0)

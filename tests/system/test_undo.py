@@ -31,6 +31,13 @@ class UndoTest(FollowCase):
         self.until(lambda: "up to date" in follower.said())
         return follower
 
+    def restore_again(self):
+        """Verifies the store, and replaces it with a backup of itself."""
+        again = self.backup(self.cluster[1], f"again-{self.call('hello')['cluster_id']}")["path"]
+        self.cluster[1].stop()
+        self.assertEqual(annald("verify", self.cluster[1].data)[0], 0)
+        self.restore(again)
+
     def test_only_the_named_mistakes_are_undone(self):
         for stream in ("Order-1", "Cart-1", "Cart-2", "Log-1", "Log-2", "Seat-1", "Customer-1"):
             self.add(stream, stream.encode(), 3)
@@ -77,10 +84,7 @@ class UndoTest(FollowCase):
         added.stop()
         for _ in range(2):  # the result can be backed up and restored in turn
             self.assertEqual([one for one in self.events() if one[STREAM] != "Customer-1"], wanted)
-            again = self.backup(self.cluster[1], f"again-{self.call('hello')['cluster_id']}")["path"]
-            self.cluster[1].stop()
-            self.assertEqual(annald("verify", self.cluster[1].data)[0], 0)
-            self.restore(again)
+            self.restore_again()
         self.assertEqual(self.call("append", stream="Cart-1", expected_version=3, events=[event()])["version"], 4)
 
     def test_writes_that_conflict_with_restored_events_are_named(self):
@@ -108,7 +112,52 @@ class UndoTest(FollowCase):
         follower.stop()
         output = self.restore(follower.directory, "--undo", "deletion:Order", "--since", str(since))
         self.assertEqual(re.findall(r"stream (\S+) was recreated", output), ["Order-1"])
+        self.assert_error("NOT_FOUND", self.connect(self.cluster[1]), "snapshot_get", {"stream": "Order-1"})
+        self.assertEqual(self.call("snapshot_get", stream="Order-2")["data"], b"state")
         self.assertEqual(re.findall(r"(\d+) was appended again at position (\d+)", output), [(str(again), str(copy))])
+
+    def test_a_recreated_stream_keeps_the_snapshots_that_are_still_right(self):
+        for stream in ("Order-1", "Order-2"):
+            self.add(stream)
+            self.call("snapshot_put", stream=stream, version=1, data=b"before")
+        follower = self.start_following()
+        since = self.call("ping")["head"] + 1
+        for stream in ("Order-1", "Order-2"):
+            self.call("stream_delete", stream=stream)
+            self.add(stream, count=2)
+            self.call("snapshot_put", stream=stream, version=3, data=b"after")
+        self.call("stream_truncate", stream="Order-2", before=3)
+        self.catch_up(follower)
+        follower.stop()
+        self.restore(follower.directory, "--undo", "deletion:Order", "--since", str(since))
+        for _ in range(2):
+            found = [self.call("snapshot_get", stream=stream)["data"] for stream in ("Order-1", "Order-2")]
+            self.assertEqual(found, [b"before", b"after"])
+            self.restore_again()
+
+    def test_the_metadata_documents_that_caused_a_mistake_are_undone_with_it(self):
+        streams = ("Order-1", "Order-2", "Order-3", "Order-4")
+        for stream in streams:
+            self.add(stream, count=3)
+            self.call("metadata_put", stream=stream, data=b"{}")
+        follower = self.start_following()
+        document = self.call("metadata_put", stream="Order-1", data=b'{"$tb":2}', truncate_before=3)["position"]
+        self.call("metadata_put", stream="Order-1", data=b'{"$tb":2,"a":1}', truncate_before=3)
+        self.call("metadata_put", stream="Order-2", data=b'{"$maxCount":1}', max_count=1)
+        self.call("metadata_put", stream="Order-3", data=b'{"a":1}')
+        self.call("stream_truncate", stream="Order-3", before=3)
+        last = self.call("metadata_put", stream="Order-4", data=b'{"$tb":1}', truncate_before=2)["position"]
+        self.call("erase", query=[{"streams": ["Order-4"]}], until=last)
+        self.catch_up(follower)
+        follower.stop()
+        output = self.restore(follower.directory, "--undo", "retention:Order", "--since", str(document + 1))
+        self.assertEqual(re.findall(r"document of stream Order-(\d)", output), list("1124"))
+        for _ in range(2):
+            self.assertEqual([len(self.data_of(stream)) for stream in streams], [3] * 4)
+            documents = [self.data_of(f"$${stream}") for stream in streams]
+            self.assertEqual(documents, [[b"{}"], [b"{}"], [b"{}", b'{"a":1}'], [b""]])
+            self.restore_again()
+        self.assertEqual(self.call("metadata_put", stream="Order-1", data=b"{}", expected_version=1)["version"], 2)
 
     def test_expired_events_return_and_those_that_were_never_copied_are_named(self):
         self.add("Order-1", b"copied", 2)

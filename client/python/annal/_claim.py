@@ -36,7 +36,7 @@ def new_holder() -> str:
 class Claim:
     """One run's claim. Create it when the run starts, so that forked processes are different holders."""
 
-    def __init__(self, io: Io, consumer: str) -> None:
+    def __init__(self, io: Io, consumer: str, at_end: bool = False) -> None:
         self.seconds = CLAIM_SECONDS
         self.epoch = 0
         """The fencing token, or 0 if the nodes do not support claims."""
@@ -44,6 +44,7 @@ class Claim:
         """Another instance may be working after this time. Renewals move it forward, and a lost claim sets it to 0."""
         self._io = io
         self._names = {"consumer": consumer, "holder": new_holder()}
+        self._at_end = at_end  # where a claim or a renewal creates the checkpoint again after a deletion
         self._requested = False
         self._stop_renewing: Callable[[], None] | None = None
 
@@ -95,8 +96,18 @@ class Claim:
 
     async def _request(self, io: Io, timeout: float) -> int:
         request = {**self._names, "ttl_ms": int(self.seconds * 1000)}
-        response = await io.call(Call("claim", request, timeout, to_leader=True, needs="claim"))
-        return int(response["epoch"])
+
+        async def send(**more: bool) -> int:
+            response = await io.call(Call("claim", {**request, **more}, timeout, to_leader=True, needs="claim"))
+            return int(response["epoch"])
+
+        if self._at_end:
+            try:
+                return await send(at_end=True)
+            except errors.InvalidArgument as error:
+                if error.argument != "at_end":  # otherwise, the cluster is not fully upgraded
+                    raise
+        return await send()
 
     async def _renew(self, io: Io) -> float | None:
         """Run in the renewal thread. Returns the delay until the next renewal, or None if the claim is lost."""

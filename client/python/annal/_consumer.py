@@ -258,7 +258,7 @@ class SingleConsumer(Consumer):
             self.io.cancel(subscription)
 
     async def _work(self) -> None:
-        self.claim = Claim(self.io, self.name)
+        self.claim = Claim(self.io, self.name, self.start == "end")
         self.stored = self.done = self.epoch = 0
         while not self.stopping:
             await self._run_until_restart()
@@ -279,6 +279,8 @@ class SingleConsumer(Consumer):
             if not await self.claim.acquire(self._sleep):
                 return
             found = await self._read_checkpoint()
+            if self.start == "end" and found.epoch < self.claim.epoch:
+                raise Restart("its checkpoint was deleted")
             self.epoch = self.claim.epoch or found.epoch
             # The ID is unknown if the client connected before the node had joined its cluster.
             if self.cluster_id not in ("", self.io.machine.store):

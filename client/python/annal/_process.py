@@ -50,7 +50,7 @@ class Process(SingleConsumer):
         self._late: tuple[Event, list[NewEvent]] | None = None  # results from after the claim had expired
 
     async def _prepare(self) -> None:
-        """A claim creates the checkpoint at position 0, so the end of the log must be stored first."""
+        """On older nodes, a claim creates the checkpoint at position 0, so the end of the log must be stored first."""
         if self.start == "end":
             await self._place(None)
 

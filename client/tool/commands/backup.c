@@ -2,6 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
+#include "base/text.h"
 #include "client/tool/commands/backup_folder.h"
 #include "client/tool/commands/backup_follow.h"
 #include "client/tool/commands/backup_output.h"
@@ -18,6 +19,7 @@ enum {
 	KEY_FOLLOW,
 	KEY_EVERY,
 	KEY_FULL_EVERY,
+	KEY_NAME,
 	KEY_UPLOAD,
 	KEY_REMOVE,
 	KEY_UPLOAD_TIMEOUT
@@ -52,6 +54,7 @@ static const struct argp_option options[] = {
 	 "With --to or --follow: keep only this cluster's newest N full backups in DIR, with their "
 	 "increments (default: all)",
 	 0},
+	{"name", KEY_NAME, "NAME", 0, "With --follow: the backup's name in metrics and alerts", 0},
 	{"remove", KEY_REMOVE, "PROGRAM", 0,
 	 "With --upload and --keep: run PROGRAM with the name of each expired file", 0},
 	{"to", 'T', "DIR", 0,
@@ -99,8 +102,9 @@ static void check_arguments(struct argp_state *state, const struct arguments *ar
 		argp_error(state, "--follow cannot be combined with a path, --to or --allow-stale");
 	if (follow->directory != NULL)
 		return;
-	if (follow->every_ms > 0 || follow->full_every_ms > 0)
-		argp_error(state, "--every and --full-every can be used only with --follow DIR");
+	if (follow->every_ms > 0 || follow->full_every_ms > 0 || follow->name != NULL)
+		argp_error(state,
+			   "--name, --every and --full-every can be used only with --follow DIR");
 	if ((arguments->path == NULL) == (arguments->folder == NULL))
 		argp_error(state,
 			   "a backup destination is required; specify an absolute path on "
@@ -136,6 +140,13 @@ static error_t parse_backup(int key, char *argument, struct argp_state *state)
 	case KEY_FULL_EVERY:
 		arguments->follow.full_every_ms =
 			tool_duration_ms(state, "--full-every", argument, 1000, 100, 3650 * DAY_MS);
+		return 0;
+	case KEY_NAME:
+		if (argument[0] == '\0' || strlen(argument) > BACKUP_NAME_BYTES ||
+		    !text_is_utf8(span_of_string(argument)))
+			argp_error(state, "--name requires 1 to %d bytes of UTF-8",
+				   BACKUP_NAME_BYTES);
+		arguments->follow.name = argument;
 		return 0;
 	case KEY_UPLOAD:
 		find_program(state, "--upload", argument, arguments->follow.remote.upload);

@@ -108,7 +108,7 @@ static enum backup_outcome confirm_goal(struct follower *follower)
 			      follower->goal);
 	follower->upload_has_caught_up = true;
 	follower->goal_until_ms = 0;
-	return backup_source_confirm(source, follower->goal);
+	return backup_source_confirm(source, follower->goal, follower->options->name);
 }
 
 /* Handles a position up to which the directory has every acknowledged write. */
@@ -117,7 +117,8 @@ static enum backup_outcome confirm(struct follower *follower, uint64_t position)
 	int64_t now_ms = clock_monotonic_ms(), every_ms = (int64_t)follower->options->every_ms;
 
 	if (follower->upload == NULL)
-		return backup_source_confirm(&follower->increments.source, position);
+		return backup_source_confirm(&follower->increments.source, position,
+					     follower->options->name);
 	/* A pending goal stays, or an upload that is always one increment behind would never count. */
 	if (now_ms > follower->goal_until_ms || backup_upload_has(follower->upload, position)) {
 		if (follower->goal_until_ms != 0 && now_ms > follower->goal_until_ms)

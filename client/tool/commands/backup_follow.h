@@ -7,6 +7,7 @@
 
 struct backup_follow_options {
 	const char *directory;
+	const char *name; /* NULL: none */
 	uint64_t every_ms, full_every_ms;
 	uint64_t keep; /* chains; 0: all */
 	struct backup_upload_options remote;

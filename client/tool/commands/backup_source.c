@@ -249,8 +249,8 @@ enum backup_outcome backup_source_try(struct backup_source *source,
 
 /* ---- downloads ---- */
 
-/* Calls backup_read with `after`, `cluster_id` and the one further parameter in `pairs`. */
-static enum annal_code call_after(struct backup_source *source, uint64_t after,
+/* Calls backup_read with `after`, `cluster_id` and the `count` further parameters in `pairs`. */
+static enum annal_code call_after(struct backup_source *source, uint64_t after, uint32_t count,
 				  struct buffer *pairs, struct span *result)
 {
 	char id[ID_TEXT_BYTES];
@@ -258,21 +258,27 @@ static enum annal_code call_after(struct backup_source *source, uint64_t after,
 	format_id(source, id);
 	mp_put_u64(pairs, "after", after);
 	mp_put_string(pairs, "cluster_id", id);
-	enum annal_code code =
-		call(source, "backup_read", 3, buffer_span(pairs), 2 * source->timeout_ms, result);
+	enum annal_code code = call(source, "backup_read", count + 2, buffer_span(pairs),
+				    2 * source->timeout_ms, result);
 
 	buffer_close(pairs);
 	return code;
 }
 
-enum backup_outcome backup_source_confirm(struct backup_source *source, uint64_t position)
+enum backup_outcome backup_source_confirm(struct backup_source *source, uint64_t position,
+					  const char *name)
 {
 	struct buffer pairs = {0};
 	struct span result;
 
 	mp_put_bool(&pairs, "confirm", true);
-	return call_after(source, position, &pairs, &result) == ANNAL_OK ? BACKUP_DONE
-									 : failed(source);
+	if (name != NULL)
+		mp_put_string(&pairs, "name", name);
+	enum annal_code code = call_after(source, position, 1u + (name != NULL), &pairs, &result);
+
+	if (code == ANNAL_INVALID_ARGUMENT && name != NULL) /* release 0.3 has no names */
+		return backup_source_confirm(source, position, NULL);
+	return code == ANNAL_OK ? BACKUP_DONE : failed(source);
 }
 
 static enum backup_outcome begin_increment(struct backup_source *source,
@@ -285,7 +291,7 @@ static enum backup_outcome begin_increment(struct backup_source *source,
 
 	snprintf(hash, sizeof hash, "%016" PRIx64, download->after_hash);
 	mp_put_string(&pairs, "hash", hash);
-	enum annal_code code = call_after(source, download->after, &pairs, &result);
+	enum annal_code code = call_after(source, download->after, 1, &pairs, &result);
 
 	if (code != ANNAL_OK)
 		return failed(source);

@@ -60,7 +60,8 @@ struct backup_download {
 
 enum backup_outcome backup_source_download(struct backup_source *source,
 					   struct backup_download *download);
-/* Tell the current node that the backup is stored up to this position, for its metrics. */
-enum backup_outcome backup_source_confirm(struct backup_source *source, uint64_t position);
+/* Tell the current node that the backup is stored up to this position, for its metrics. `name` can be NULL. */
+enum backup_outcome backup_source_confirm(struct backup_source *source, uint64_t position,
+					  const char *name);
 
 #endif

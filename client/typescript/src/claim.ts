@@ -6,7 +6,7 @@
  */
 
 import { hostname } from "node:os";
-import { ClaimHeld, Unsupported } from "./errors.js";
+import { ClaimHeld, InvalidArgument, Unsupported } from "./errors.js";
 import { REASON_BYTES_MAX, shorten } from "./groups.js";
 import { newId } from "./ids.js";
 import type { Answer, Requests } from "./requests.js";
@@ -34,6 +34,8 @@ export class Claim {
   lost = false;
   /** Set by each renewal, to the checkpoint's position if the node reports it. The consumer clears it. */
   renewed: { position?: number } | undefined;
+  /** Whether a claim or a renewal creates a deleted checkpoint again at the end of the log, instead of at 0. */
+  atEnd = false;
   private readonly holder = newHolder();
   private held = false;
   private timer: NodeJS.Timeout | undefined;
@@ -46,13 +48,21 @@ export class Claim {
   ) {}
 
   /** Returns the node's response, or null if another instance holds the claim. */
-  private async request(timeoutMs?: number): Promise<Answer> {
-    const params = { consumer: this.consumer, holder: this.holder, ttl_ms: Claim.ttlMs };
+  private async request(timeoutMs?: number, atEnd = this.atEnd): Promise<Answer> {
+    const params = {
+      consumer: this.consumer,
+      holder: this.holder,
+      ttl_ms: Claim.ttlMs,
+      ...(atEnd && { at_end: true }),
+    };
     try {
       return await this.requests.send("claim", params, { timeoutMs }, { toLeader: true, needs: "claim" });
     } catch (error) {
       if (error instanceof Unsupported) return { epoch: 0 };
       if (error instanceof ClaimHeld) return null;
+      // The cluster is not fully upgraded.
+      if (atEnd && error instanceof InvalidArgument && error.argument === "at_end")
+        return this.request(timeoutMs, false);
       throw error;
     }
   }

@@ -93,6 +93,7 @@ export abstract class Consumer extends Runner {
       await this.persist(() => this.prepare());
       while (!(await this.persist(() => this.claim.acquire()))) await this.pause(Claim.ttlMs / 10);
       const checkpoint = await this.readCheckpoint();
+      if (this.claim.atEnd && checkpoint.epoch < this.claim.epoch) return; // it was deleted meanwhile
       // A higher epoch may be that of an instance that has taken over meanwhile.
       if (checkpoint.epoch > this.claim.epoch && !(await this.persist(() => this.claim.acquire()))) return;
       this.done = this.stored = checkpoint.position;

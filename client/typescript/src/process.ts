@@ -68,7 +68,6 @@ export function wasHandledBefore(error: unknown, made: readonly NewEvent[]): boo
 
 export class Process extends Consumer {
   protected readonly life = false;
-  private readonly startsAtEnd: boolean;
   private isPlaced = false;
 
   constructor(
@@ -80,13 +79,13 @@ export class Process extends Consumer {
   ) {
     super(client, name, query, options);
     if (typeof handler !== "function") throw new TypeError(`process '${name}' has no handler function`);
-    this.startsAtEnd = startsAtEnd(options.start);
+    this.claim.atEnd = startsAtEnd(options.start);
   }
 
-  /** Acquiring a claim creates a checkpoint, so the starting position must be stored before. */
+  /** On older nodes, a claim creates the checkpoint at 0, so the starting position must be stored before. */
   protected override async prepare(): Promise<void> {
     await this.options.prepare?.();
-    if (this.startsAtEnd) await this.place();
+    if (this.claim.atEnd) await this.place();
   }
 
   private async place(timeoutMs?: number): Promise<void> {

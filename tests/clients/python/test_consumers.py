@@ -251,6 +251,24 @@ class ProgressTest(ConsumerCase):
         self.store.checkpoint_wait(self.name, last)
         self.assertEqual(calls, [2, 3])
 
+    def test_start_at_the_end_replays_nothing_if_a_renewal_follows_the_checkpoints_deletion(self):
+        self.short_claims()
+        self.append(1)
+        calls = []
+
+        def handler(event):
+            calls.append(event.data)
+            if calls == [2]:
+                self.store.checkpoint_delete(self.name)
+                self.until(self.checkpoint)
+
+        self.start(handler, start="end")
+        self.until(self.checkpoint)
+        self.store.checkpoint_wait(self.name, self.append(2))
+        self.store.checkpoint_wait(self.name, self.append(3))
+        self.assertNotIn(1, calls)
+        self.assertIn(3, calls)
+
     def test_start_at_the_end_includes_what_the_client_appends_after_registering(self):
         self.append(1)
         calls, handler = self.recorder()

@@ -82,6 +82,23 @@ describe("a process", () => {
     assert.deepEqual(calls, [2, 3, 4]);
   });
 
+  it("that starts at the end is not rewound if a renewal follows its checkpoint's deletion", async () => {
+    useShortClaims();
+    const { store, name } = test;
+    const first = await test.put([1]);
+    let recreated;
+    const handler = async () => {
+      if (recreated) return;
+      await store.checkpointDelete(name);
+      await until(async () => (recreated = await store.checkpointGet(name, { consistency: "linearizable" })));
+    };
+    store.process(name, query(), handler, { start: "end" });
+    await test.put([2]);
+    store.run();
+    await until(() => recreated);
+    assert(recreated.position > first);
+  });
+
   it("stores an output for each input if the handler returns the same object", async () => {
     const { store, name } = test;
     const output = Object.freeze({ stream: `Out-${name}`, type: "T", metadata: Object.freeze({}) });
