@@ -277,7 +277,9 @@ void replica_step_pull(struct replica *replica)
 	witness_step(replica);
 	if (replica->resume_wanted && replica->instance == NULL && replica->raft_closed)
 		resume(replica);
-	if (replica->pull_wanted && replica->raft_closed && replica->drained) {
+	/* Raft may have resumed with a newer snapshot. The next review then closes it again first. */
+	if (replica->state == REPLICA_PULLING && replica->pull_wanted && replica->raft_closed &&
+	    replica->drained) {
 		replica->pull_wanted = false;
 		witness_pull_begins(replica);
 		replica->options.pull(replica->options.arg, &replica->manifest);

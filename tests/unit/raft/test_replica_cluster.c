@@ -266,6 +266,35 @@ static void a_pull_that_was_cut_off_is_begun_again(void **state)
 	cluster_close(&cluster);
 }
 
+/* A witness that closes while it installs a snapshot stores the snapshot, but never learns of it. */
+static void a_node_pulls_again_if_raft_resumes_with_a_newer_snapshot(void **state)
+{
+	struct cluster cluster;
+
+	(void)state;
+	cluster_init(&cluster, 3);
+	cluster.log_retained_bytes = 512 * KIB;
+	cluster.log_trailing_bytes = 64 * KIB;
+	for (uint64_t id = 1; id <= 3; id++)
+		cluster_start(&cluster, id);
+	cluster_append_many(&cluster, 1, 50, 1000);
+	struct cluster_node *node = cluster_node(&cluster, some_follower(&cluster));
+
+	cluster_stop(&cluster, node->id, 0);
+	for (uint32_t i = 0; i < 20; i++)
+		cluster_append_many(&cluster, 51 + 50 * i, 50, 4000);
+	node->pull_ignored = true;
+	cluster_start(&cluster, node->id);
+	cluster_run_until(&cluster, node->pulls == 1);
+	store_get_manifest(node->store, &node->replica->manifest);
+	node->pull_ignored = false;
+	replica_resume(node->replica);
+	cluster_run_until(&cluster, node->pulls == 2);
+	cluster_append_many(&cluster, 1051, 10, 1000);
+	cluster_check_equal(&cluster);
+	cluster_close(&cluster);
+}
+
 struct end_of_pull {
 	uv_thread_t thread;
 	struct replica *replica;
@@ -704,6 +733,7 @@ int main(void)
 		cmocka_unit_test(a_node_alone_decides_nothing),
 		cmocka_unit_test(a_node_that_fell_behind_the_log_pulls),
 		cmocka_unit_test(a_pull_that_was_cut_off_is_begun_again),
+		cmocka_unit_test(a_node_pulls_again_if_raft_resumes_with_a_newer_snapshot),
 		cmocka_unit_test(a_node_that_finds_nothing_to_pull_votes_as_a_witness),
 		cmocka_unit_test(leadership_is_handed_over_on_request),
 		cmocka_unit_test(a_member_is_added_promoted_and_removed),
