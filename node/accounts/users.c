@@ -312,7 +312,7 @@ static void on_looked(struct node_post *post)
 	struct change *change = change_of(write_of_post(post));
 	struct request *request = change->write.request;
 
-	if (request->answered) {
+	if (write_is_abandoned(&change->write)) {
 		end_change(change);
 		return;
 	}

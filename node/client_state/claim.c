@@ -331,7 +331,7 @@ static void on_looked(struct node_post *post)
 	struct claim *claim = (struct claim *)write;
 	struct request *request = write->request;
 
-	if (request->answered) {
+	if (write_is_abandoned(write)) {
 		write_end(write);
 	} else if (claim->status != 0) {
 		log_error(

@@ -3,12 +3,9 @@
  * (docs/reference/protocol.md; storage/format/system_record.h). They are written as node/write/pending_write.h says,
  * and read as node/read/read_job.h says.
  *
- * The machine has no rule that tells whether there is a snapshot to delete. So a worker looks first, and the answer, be it
- * to delete or to say NOT_FOUND, holds only if the stream of snapshots is still at the version that the worker saw. If it
- * is not, the worker looks again:
- *
- *   look (worker) ─► propose: still at that version? ─ yes ─► answered
- *        └─────────────────────── no ◄──┘
+ * The state machine cannot tell whether there is a snapshot to delete, so a worker looks first. The deletion takes effect only if
+ * the stream of snapshots is still at the version that the worker saw; otherwise the worker looks again. NOT_FOUND requires a
+ * look after a read barrier, because a new or deposed leader may lack acknowledged writes.
  */
 #include "base/assert.h"
 #include "base/log.h"
@@ -217,8 +214,7 @@ void method_snapshot_put(struct request *request)
 struct deletion {
 	struct pending_write write; /* first */
 	struct span stream;         /* points into the request */
-	bool looks_again;
-	bool is_current; /* an attempt was decided, so this node has applied all earlier writes */
+	bool is_current;            /* a read barrier has passed since the request arrived */
 	/* By the worker. */
 	int status;
 	uint64_t version; /* of the stream of snapshots */
@@ -229,24 +225,23 @@ struct deletion {
 static int look_for_any(struct deletion *deletion, struct store *store)
 {
 	struct snapshot_found found = {0};
-	struct stream_status status;
+	struct stream_status status = {0};
+	struct buffer name = {0};
 	uint64_t from = 0;
-	struct buffer name;
 
-	buffer_init(&name);
-	buffer_init(&found.record);
 	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, deletion->stream, &name);
-	/*
-	 * The version is read first. A snapshot that comes in between makes it another one, and is noticed by that.
-	 */
 	int rc = store_stream_status(store, buffer_span(&name), &status, &deletion->error);
 
-	deletion->version = status.version;
+	/* A snapshot that is stored meanwhile can replace those that the search has not reached, so the search starts again. */
 	do {
-		if (rc == 0)
+		deletion->version = status.version;
+		for (bool more = true; rc == 0 && more; more = from != 0)
 			rc = snapshot_find(store, deletion->stream, UINT64_MAX, &from, &found,
 					   &deletion->error);
-	} while (rc == 0 && from != 0);
+		if (rc == 0 && !found.found)
+			rc = store_stream_status(store, buffer_span(&name), &status,
+						 &deletion->error);
+	} while (rc == 0 && status.version != deletion->version);
 	deletion->any = found.found;
 	buffer_close(&name);
 	buffer_close(&found.record);
@@ -263,63 +258,52 @@ static void run_look(struct work *work)
 	write_come_back(&deletion->write, on_looked);
 }
 
-/* On the loop. What the worker saw must still hold when the deletion is decided. */
-static void on_looked(struct node_post *post)
+static void on_barrier(void *arg, uint64_t position)
+{
+	struct deletion *deletion = arg;
+
+	deletion->is_current = true;
+	if (write_is_abandoned(&deletion->write))
+		write_end(&deletion->write);
+	else if (position == REPLICA_NOT_LEADER)
+		write_route_again(&deletion->write);
+	else
+		write_on_worker(&deletion->write, run_look);
+}
+
+static void propose_deletion(struct deletion *deletion)
 {
 	static const struct system_snapshot deleted = {.deleted = true};
+	const struct expectation seen = {.kind = EXPECTATION_VERSION, .version = deletion->version};
+	struct pending_write *write = &deletion->write;
+	size_t offset = command_item_begin(&write->item);
+
+	add_record(write, deletion->stream, &deleted, seen);
+	command_item_end(&write->item, offset);
+	write_propose(write);
+}
+
+static void on_looked(struct node_post *post)
+{
 	struct pending_write *write = write_of_post(post);
 	struct deletion *deletion = (struct deletion *)write;
-	struct expectation expected = {.kind = EXPECTATION_VERSION, .version = deletion->version};
 
-	if (write->request->answered) {
+	if (write_is_abandoned(write)) {
 		write_end(write);
-		return;
-	}
-	if (deletion->status != 0) {
+	} else if (deletion->status != 0) {
 		log_error("snapshot", "cannot read a stream's snapshots from the store",
 			  "reason=\"%s\"", deletion->error.message);
 		request_answer_error(write->request, STATUS_INTERNAL, "%s",
 				     deletion->error.message);
 		write_end(write);
-		return;
-	}
-	size_t offset = command_item_begin(&write->item);
-
-	if (deletion->any) {
-		add_record(write, deletion->stream, &deleted, expected);
-	} else {
-		struct buffer name;
-
-		buffer_init(&name);
-		system_stream_name(SYSTEM_SNAPSHOT_PREFIX, deletion->stream, &name);
-		expected.stream = buffer_span(&name);
-		command_item_add_expectation(&write->item, &expected);
-		buffer_close(&name);
-	}
-	command_item_end(&write->item, offset);
-	write_propose(write);
-}
-
-static void delete_decided(struct proposal *proposal, const struct outcome *outcome)
-{
-	struct deletion *deletion = (struct deletion *)proposal;
-	struct pending_write *write = &deletion->write;
-
-	write->code = outcome->code;
-	/* Another snapshot came in between, or a new leader looked before it had applied an undelete. */
-	deletion->looks_again =
-		outcome->code == STATUS_WRONG_EXPECTED_VERSION ||
-		(outcome->code == STATUS_OK && !deletion->any && !deletion->is_current);
-	deletion->is_current = true;
-	if (deletion->looks_again)
-		return;
-	if (outcome->code != STATUS_OK) {
-		append_answer_error(&write->answer, outcome, 0);
 	} else if (deletion->any) {
-		write_result_position(write, outcome);
+		propose_deletion(deletion);
+	} else if (!deletion->is_current) {
+		replica_read_barrier(write->request->node->replica, on_barrier, deletion);
 	} else {
 		write->code = STATUS_NOT_FOUND;
 		write_absent(&write->answer, deletion->stream);
+		write_answer(write);
 	}
 }
 
@@ -327,12 +311,13 @@ static void delete_done(struct proposal *proposal, enum proposal_result result)
 {
 	struct pending_write *write = (struct pending_write *)proposal;
 
-	if (result != PROPOSAL_DECIDED || !((struct deletion *)write)->looks_again) {
+	if (result != PROPOSAL_DECIDED || write->code != STATUS_WRONG_EXPECTED_VERSION) {
 		write_done(proposal, result);
 		return;
 	}
 	write->request->maybe_proposed = false; /* the attempt has changed nothing */
 	buffer_clear(&write->item);
+	buffer_clear(&write->answer);
 	write_on_worker(write, run_look);
 }
 
@@ -349,7 +334,7 @@ void method_snapshot_delete(struct request *request)
 	static const struct write_kind kind = {
 		.bytes = sizeof(struct deletion),
 		.begin = delete_begin,
-		.decided = delete_decided,
+		.decided = write_decided,
 		.done = delete_done,
 	};
 

@@ -367,7 +367,7 @@ static void on_step(struct node_post *post)
 			  "reason=\"%s\"", erase->error.message);
 		request_answer_error(request, STATUS_INTERNAL, "%s", erase->error.message);
 	}
-	if (request->answered) {
+	if (write_is_abandoned(&erase->write)) {
 		end(erase);
 		return;
 	}

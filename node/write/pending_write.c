@@ -158,6 +158,11 @@ void write_answer_refusal(struct request *request, enum propose_refusal refusal)
 	}
 }
 
+bool write_is_abandoned(struct pending_write *write)
+{
+	return write->request->answered || request_answer_if_stale(write->request);
+}
+
 /* Returns true after responding with an error. */
 static bool is_too_large(struct pending_write *write)
 {

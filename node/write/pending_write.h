@@ -76,6 +76,12 @@ void pending_writes_free_kept(struct node *node);
 /* Responds with the error for a refusal. The caller keeps its reference. */
 void write_answer_refusal(struct request *request, enum propose_refusal refusal);
 
+/*
+ * Returns whether a write that has waited must no longer be proposed, because its request has a response, has lost its session,
+ * or is stale (request_answer_if_stale). The caller then ends the write.
+ */
+bool write_is_abandoned(struct pending_write *write);
+
 /* Each of these takes the write. */
 
 /* Proposes write->item, or responds with the reason why it cannot. */

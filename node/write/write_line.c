@@ -189,7 +189,7 @@ static bool is_rejected(struct pending_write *write)
 {
 	struct request *request = write->request;
 
-	if (request->answered) { /* it has timed out as not executed, or its session has gone */
+	if (write_is_abandoned(write)) {
 		write_end(write);
 		return true;
 	}
@@ -268,7 +268,7 @@ static void on_worked(struct node_post *post)
 	struct write_line *line = write->line;
 
 	finish_work(write);
-	if (!write->request->answered && !write->request->node->stopping && needs_work(write)) {
+	if (!write_is_abandoned(write) && !write->request->node->stopping && needs_work(write)) {
 		write_on_worker(write, work);
 		return;
 	}

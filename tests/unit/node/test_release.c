@@ -3,21 +3,7 @@
 #include "tests/unit/node/whole_node.h"
 #include "tests/unit/unit.h"
 
-#include "base/format/feature_level.h"
 #include "base/mp_tree.h"
-
-static void raise_level(struct whole_node *whole)
-{
-	uint8_t *body = memory_alloc(COMMAND_HEADER_BYTES);
-	struct apply_result result;
-	struct error error;
-
-	command_header_write(body, COMMAND_TERM, 0, 1);
-	command_header_set_level(body, LEVEL_HIGHEST);
-	assert_int_equal(store_apply(whole->node.store, ++whole->index, body, COMMAND_HEADER_BYTES,
-				     NULL, &result, &error),
-			 0);
-}
 
 /* `code` is the expected error, or NULL for success. */
 static void check_release(bool has_quorum, const char *request, const char *code)
@@ -27,7 +13,7 @@ static void check_release(bool has_quorum, const char *request, const char *code
 	struct buffer in = {0};
 
 	whole_node_init(&whole);
-	raise_level(&whole);
+	whole_node_raise_level(&whole);
 	whole.has_barriers = true;
 	whole.holds_barriers = !has_quorum;
 	fake_client_open(&client, &whole);

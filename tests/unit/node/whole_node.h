@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "node/backup/backup.h"
 #include "node/catch_up/catch_up.h"
@@ -26,6 +27,7 @@
 #include "node/write/append.h"
 #include "node/write/pending_write.h"
 #include "tests/kv/kv_memory.h"
+#include "tests/unit/node/notation.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -358,6 +360,20 @@ static inline void whole_node_init(struct whole_node *whole)
 	whole->node.catch_up = catch_up_new(&whole->node);
 }
 
+static inline void whole_node_raise_level(struct whole_node *whole)
+{
+	uint8_t *body = memory_alloc(COMMAND_HEADER_BYTES);
+	struct apply_result result;
+	struct error error;
+
+	command_header_write(body, COMMAND_TERM, 0, 1);
+	command_header_set_level(body, LEVEL_HIGHEST);
+	int status = store_apply(whole->node.store, ++whole->index, body, COMMAND_HEADER_BYTES,
+				 NULL, &result, &error);
+
+	ASSERT(status == 0);
+}
+
 /* Sessions are gone. */
 static inline void whole_node_close(struct whole_node *whole)
 {
@@ -432,6 +448,16 @@ static inline void fake_client_open(struct fake_client *client, struct whole_nod
 
 	*client = (struct fake_client){0};
 	client->session = session_new(&whole->node, &transport, "test");
+}
+
+/* Sends a message that is written as in notation.h. */
+static inline void fake_client_send(struct fake_client *client, const char *message)
+{
+	struct buffer in = {0};
+
+	notation_append(&in, message);
+	session_receive(client->session, in.data, in.size);
+	buffer_close(&in);
 }
 
 static inline void fake_client_close_session(struct fake_client *client)
