@@ -497,6 +497,11 @@ void whole_moment(enum whole_moment moment, unsigned node);
 void nemesis_strike_node(enum whole_fault fault, struct whole_node *node, uint64_t lasts_ns);
 void nemesis_begin(void);
 bool nemesis_step(bool ending); /* false: nothing is left to be done */
+/*
+ * Returns whether small pages and messages may slow down a catch-up. They can make it slower than the clients' writes, so they
+ * end while the run still waits for membership changes.
+ */
+bool nemesis_throttles_catch_up(void);
 void nemesis_end(void);
 void nemesis_stopping(
 	void); /* after the end: nodes that stop, or end for their disk, start again */

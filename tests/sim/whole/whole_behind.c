@@ -36,7 +36,8 @@ WHOLE_WRAP(wire_entries_that_fit);
 unsigned wrap_wire_entries_that_fit(const struct raft_append_entries *append)
 {
 	unsigned count = real_wire_entries_that_fit(append);
-	bool is_limited = whole.under_faults && whole.outcome->planned[WHOLE_FAULT_BEHIND] > 0;
+	bool is_limited =
+		nemesis_throttles_catch_up() && whole.outcome->planned[WHOLE_FAULT_BEHIND] > 0;
 
 	return is_limited && count > FEW_ENTRIES ? FEW_ENTRIES : count;
 }

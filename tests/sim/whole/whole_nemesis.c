@@ -18,10 +18,12 @@
 #define FULL_NS       (3 * OS_SECOND) /* that a disk is full, beyond what other faults last */
 #define FAILSTOP_NS   (8 * OS_SECOND) /* from a write that failed to its end; it may be paused */
 #define EXCUSED_NS    (10 * OS_SECOND)
-#define FAILING_NS    (2 * OS_SECOND) /* within which something is written */
-#define SILENT_NS     (6 * OS_SECOND) /* that a leader is silent, at most */
-#define BEHIND_NS     (3 * OS_SECOND) /* that a follower stays down, at most */
-#define RETRY_NS      (100 * OS_MS)   /* after a missing kind could not strike */
+#define FAILING_NS    (2 * OS_SECOND)  /* within which something is written */
+#define SILENT_NS     (6 * OS_SECOND)  /* that a leader is silent, at most */
+#define BEHIND_NS     (3 * OS_SECOND)  /* that a follower stays down, at most */
+#define RETRY_NS      (100 * OS_MS)    /* after a missing kind could not strike */
+#define PATIENCE_NS   (60 * OS_SECOND) /* in the extra time, for the next missing kind to strike */
+#define THROTTLED_NS  (15 * OS_SECOND) /* of the extra time */
 #define FIRST_CLIENT  (WHOLE_NODES_MAX + 1)
 
 struct active {
@@ -37,7 +39,9 @@ static struct {
 	struct active active[ACTIVE_MAX];
 	uint64_t next_at;
 	uint64_t behind_until; /* the last follower that fell behind has time to catch up */
-	bool ending;           /* only what has not struck yet */
+	uint64_t gives_up_at;
+	unsigned missing;               /* planned kinds that have not struck */
+	bool ending;                    /* only what has not struck yet */
 	struct whole_node *wrong_clock; /* the only node of this run whose clock may be far off */
 } nemesis;
 
@@ -661,33 +665,49 @@ void nemesis_strike_node(enum whole_fault fault, struct whole_node *node, uint64
 		(void)strike(fault, node, lasts_ns);
 }
 
+/* The end of another fault may already have restarted a node that has stopped. */
 static bool is_over(const struct active *active)
 {
 	return os.now >= active->until ||
-	       (active->fault == WHOLE_FAULT_STOP && !active->node->process->runs);
+	       (active->fault == WHOLE_FAULT_STOP &&
+		(!active->node->process->runs || !active->node->stopping));
 }
 
-static bool all_struck(void)
+static unsigned count_missing(void)
 {
+	unsigned count = 0;
+
 	for (unsigned i = 0; i < WHOLE_FAULT_COUNT; i++)
-		if (whole.outcome->planned[i] > 0 && whole.outcome->struck[i] == 0)
-			return false;
-	return true;
+		count += whole.outcome->planned[i] > 0 && whole.outcome->struck[i] == 0;
+	return count;
+}
+
+bool nemesis_throttles_catch_up(void)
+{
+	return whole.under_faults && (os.now < whole.options.seconds * OS_SECOND + THROTTLED_NS ||
+				      os.now < nemesis.behind_until);
 }
 
 bool nemesis_step(bool ending)
 {
+	unsigned missing = count_missing();
+
+	if (!ending || missing < nemesis.missing)
+		nemesis.gives_up_at = os.now + PATIENCE_NS;
+	nemesis.missing = missing;
+	if (os.now >= nemesis.gives_up_at)
+		return false;
 	for (unsigned i = 0; i < ACTIVE_MAX; i++)
 		if (nemesis.active[i].runs && is_over(&nemesis.active[i]))
 			end(&nemesis.active[i]);
 	tend_all();
 	whole_rot_step(false);
 	nemesis.ending = ending;
-	if (ending && all_struck() && whole_members_settled())
+	if (ending && count_missing() == 0 && whole_members_settled())
 		return false;
 	if (os.now >= nemesis.next_at) {
 		uint64_t pause = os_between(whole.limits.fault_low_ns, whole.limits.fault_high_ns);
-		bool completes = ending && !all_struck();
+		bool completes = ending && count_missing() > 0;
 		enum whole_fault fault = completes ? draw_missing() : draw_fault();
 		bool is_under_way =
 			strike(fault, NULL, os_between(DOWN_LOW_NS, whole.limits.fault_lasts_ns));

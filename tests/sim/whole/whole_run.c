@@ -16,14 +16,13 @@
 #include <string.h>
 #include <uv.h>
 
-#define STEP_NS       (20 * OS_MS)
-#define LOOK_EVERY    5                /* steps */
-#define RECOVER_NS    (10 * OS_SECOND) /* after the last fault, every client is served */
-#define SETTLE_NS     (40 * OS_SECOND) /* an operator replaces what is being replaced */
-#define AGREE_NS      (10 * OS_SECOND)
-#define DRAIN_NS      (120 * OS_SECOND)
-#define SCRUB_NS      (150 * OS_SECOND)
-#define MORE_FAULTS_S 45 /* for those that were planned and did not strike */
+#define STEP_NS    (20 * OS_MS)
+#define LOOK_EVERY 5                /* steps */
+#define RECOVER_NS (10 * OS_SECOND) /* after the last fault, every client is served */
+#define SETTLE_NS  (40 * OS_SECOND) /* an operator replaces what is being replaced */
+#define AGREE_NS   (10 * OS_SECOND)
+#define DRAIN_NS   (120 * OS_SECOND)
+#define SCRUB_NS   (150 * OS_SECOND)
 
 struct whole whole;
 
@@ -185,10 +184,9 @@ static void await(bool (*is_so)(void), uint64_t within, const char *otherwise)
 static void faults(void)
 {
 	uint64_t until = os.now + whole.options.seconds * OS_SECOND;
-	uint64_t last = until + MORE_FAULTS_S * OS_SECOND;
 
 	whole.under_faults = true;
-	while (!os.violated && os.now < last && nemesis_step(os.now >= until)) {
+	while (!os.violated && nemesis_step(os.now >= until)) {
 		whole_garbage_step();
 		step();
 	}

@@ -42,7 +42,7 @@ void wrap_peer_client_call(struct peer_client *client, struct peer_call *call, c
 {
 	struct buffer changed = {0};
 
-	if (whole_is_widened() && whole.under_faults && strcmp(method, "read_all") == 0) {
+	if (whole_is_widened() && nemesis_throttles_catch_up() && strcmp(method, "read_all") == 0) {
 		write_with_small_page(&changed, params);
 		params = buffer_span(&changed);
 	}
