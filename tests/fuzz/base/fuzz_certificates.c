@@ -19,7 +19,7 @@ static void check_refusal(int status, const struct error *error, const char *pat
 static void try_cluster_key(const char *path)
 {
 	struct tls_files files = {.cluster_key = path, .certificate = path, .key = path};
-	struct tls_identity *identity;
+	struct tls_identity *identity = NULL;
 	struct cluster_key *key;
 	struct error error;
 	int status = cluster_key_read(&key, path, &error);
@@ -32,10 +32,10 @@ static void try_cluster_key(const char *path)
 	ASSERT(cluster_key_is_token(key, span_of_string(cluster_key_token(key))));
 	cluster_key_free(key);
 	status = tls_identity_new(&identity, &files, &error);
-	if (status != 0) {
-		ASSERT(error.message[0] != '\0');
+	ASSERT(status == 0 ? identity != NULL : error.message[0] != '\0');
+	/* If only the node's own certificate is rejected, the identity still has the cluster key. */
+	if (identity == NULL)
 		return;
-	}
 	tls_free(tls_accept_client(identity));
 	tls_free(tls_connect_to_node(identity));
 	tls_identity_free(identity);
