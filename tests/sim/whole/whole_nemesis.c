@@ -24,6 +24,7 @@
 #define RETRY_NS      (100 * OS_MS)    /* after a missing kind could not strike */
 #define PATIENCE_NS   (60 * OS_SECOND) /* in the extra time, for the next missing kind to strike */
 #define THROTTLED_NS  (15 * OS_SECOND) /* of the extra time */
+#define UNSETTLED_NS  (45 * OS_SECOND) /* of it, while faults go on only for a membership change */
 #define FIRST_CLIENT  (WHOLE_NODES_MAX + 1)
 
 struct active {
@@ -703,7 +704,8 @@ bool nemesis_step(bool ending)
 	tend_all();
 	whole_rot_step(false);
 	nemesis.ending = ending;
-	if (ending && count_missing() == 0 && whole_members_settled())
+	if (ending && count_missing() == 0 &&
+	    (whole_members_settled() || os.now >= whole.options.seconds * OS_SECOND + UNSETTLED_NS))
 		return false;
 	if (os.now >= nemesis.next_at) {
 		uint64_t pause = os_between(whole.limits.fault_low_ns, whole.limits.fault_high_ns);
