@@ -7,7 +7,6 @@
  */
 #include "node/group/group.h"
 
-#include "base/text.h"
 #include "base/time_text.h"
 
 #define NS_PER_MS 1000000
@@ -70,47 +69,35 @@ struct group_progress group_progress_now(const struct group *group)
 /* ---- retention policies that delete events before they are due ---- */
 
 struct policy_search {
-	const struct query *query;
-	uint64_t delay_ms;
+	const struct group_definition *definition;
 	bool may_name;
 	struct buffer *warning;
 };
 
-/* Returns whether the policy covers a stream that the item can match. */
-static bool covers_item(enum retention_kind kind, struct span name, const struct query *query,
-			const struct query_item *item)
+static bool expires_too_early(const struct group_definition *definition, enum retention_kind kind,
+			      struct span name, uint64_t max_age_s)
 {
-	const struct span *categories = query_item_names(query, item, QUERY_CATEGORIES);
-	const struct span *streams = query_item_names(query, item, QUERY_STREAMS);
-	bool is_category = kind == RETENTION_CATEGORY;
-	bool has_category = categories == NULL, has_stream = streams == NULL;
+	const struct query *query = &definition->query;
 
-	for (uint32_t i = 0; !has_category && i < item->count[QUERY_CATEGORIES]; i++)
-		has_category = span_equal(categories[i], is_category ? name : text_category(name));
-	for (uint32_t i = 0; !has_stream && i < item->count[QUERY_STREAMS]; i++)
-		has_stream = span_equal(is_category ? text_category(streams[i]) : streams[i], name);
-	return has_category && has_stream &&
-	       (item->prefix.size == 0 || span_begins_with(name, item->prefix) ||
-		(is_category && span_equal(text_category(item->prefix), name)));
+	if (max_age_s == 0 || max_age_s > definition->settings.delay_ms / 1000)
+		return false;
+	for (uint32_t i = 0; i < query_item_count(query); i++)
+		if (query_item_covers(query, query_item(query, i), name, kind == RETENTION_CATEGORY))
+			return true;
+	return query_is_all(query);
 }
 
 static bool warn_if_covered(void *arg, enum retention_kind kind, struct span name,
 			    const struct retention_setting *setting)
 {
 	const struct policy_search *search = arg;
-	const struct query *query = search->query;
-	bool is_covered = query_is_all(query);
 	uint64_t max_age_s = setting->retention.max_age_s;
 	char age[32], delay[32];
 
-	if (max_age_s == 0 || max_age_s > search->delay_ms / 1000)
-		return false;
-	for (uint32_t i = 0; !is_covered && i < query_item_count(query); i++)
-		is_covered = covers_item(kind, name, query, query_item(query, i));
-	if (!is_covered)
+	if (!expires_too_early(search->definition, kind, name, max_age_s))
 		return false;
 	time_text_format_duration(max_age_s * 1000, age);
-	time_text_format_duration(search->delay_ms, delay);
+	time_text_format_duration(search->definition->settings.delay_ms, delay);
 	buffer_append_format(search->warning, "the group's query can match %s%s",
 			     search->may_name ? "" : "a ",
 			     kind == RETENTION_CATEGORY ? "category" : "stream");
@@ -127,10 +114,8 @@ static bool warn_if_covered(void *arg, enum retention_kind kind, struct span nam
 
 void group_warn_of_retention(const struct group *group, bool may_name, struct buffer *warning)
 {
-	const struct group_definition *definition = group->table->definition;
-	struct policy_search search = {&definition->query, definition->settings.delay_ms, may_name,
-				       warning};
+	struct policy_search search = {group->table->definition, may_name, warning};
 
-	if (search.delay_ms > 0)
+	if (group_delay_ns(group) > 0)
 		store_find_policy(group->groups->node->store, warn_if_covered, &search);
 }

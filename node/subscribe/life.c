@@ -24,17 +24,11 @@ bool life_is_notice(const uint8_t *record)
 
 bool life_may_mean(const struct query *query, struct span stream)
 {
-	const struct record of_stream = {.stream = stream};
-
 	if (query == NULL)
 		return true;
-	for (uint32_t i = 0; i < query_item_count(query); i++) {
-		struct query_item item = *query_item(query, i);
-
-		item.count[QUERY_TYPES] = item.count[QUERY_TAGS] = 0;
-		if (query_item_matches(query, &item, &of_stream))
+	for (uint32_t i = 0; i < query_item_count(query); i++)
+		if (query_item_covers(query, query_item(query, i), stream, false))
 			return true;
-	}
 	return query_is_all(query);
 }
 

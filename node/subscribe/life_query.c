@@ -1,36 +1,13 @@
 #include "node/subscribe/life_query.h"
 
-#include "base/text.h"
-#include "node/subscribe/life.h"
-
-static bool has_types_or_tags(const struct query_item *item)
-{
-	return item->count[QUERY_TYPES] + item->count[QUERY_TAGS] > 0;
-}
-
-/* Returns whether the item names no streams or categories in this part, or one that belongs to the category. */
-static bool allows(const struct query *query, const struct query_item *item, enum query_part part,
-		   struct span category)
-{
-	const struct span *names = query_item_names(query, item, part);
-
-	for (uint32_t i = 0; i < item->count[part]; i++)
-		if (span_equal(part == QUERY_STREAMS ? text_category(names[i]) : names[i],
-			       category))
-			return true;
-	return item->count[part] == 0;
-}
-
 /* An item without types and tags already matches all events of its streams. */
-static bool may_miss_events(const struct query *query, struct span category)
+static bool may_miss_events(const struct query *query, struct span name, bool is_category)
 {
 	for (uint32_t i = 0; i < query_item_count(query); i++) {
 		const struct query_item *item = query_item(query, i);
 
-		if (has_types_or_tags(item) && allows(query, item, QUERY_STREAMS, category) &&
-		    allows(query, item, QUERY_CATEGORIES, category) &&
-		    (span_begins_with(category, item->prefix) ||
-		     span_begins_with(item->prefix, category)))
+		if (item->count[QUERY_TYPES] + item->count[QUERY_TAGS] > 0 &&
+		    query_item_covers(query, item, name, is_category))
 			return true;
 	}
 	return false;
@@ -48,8 +25,7 @@ static bool note_counted(void *arg, enum retention_kind kind, struct span name,
 	bool is_category = kind == RETENTION_CATEGORY;
 
 	if (store_policy_may_have_counted(setting) &&
-	    may_miss_events(life->asked, is_category ? name : text_category(name)) &&
-	    (is_category || life_may_mean(life->asked, name)))
+	    may_miss_events(life->asked, name, is_category))
 		(void)map_put(&life->counted[is_category], name, 0);
 	return is_too_wide(life);
 }

@@ -122,6 +122,23 @@ bool query_item_matches(const struct query *query, const struct query_item *item
 	       span_begins_with(record->stream, item->prefix);
 }
 
+bool query_item_covers(const struct query *query, const struct query_item *item, struct span name,
+		       bool is_category)
+{
+	const struct span *streams = query_item_names(query, item, QUERY_STREAMS);
+	struct record example = {.stream = name};
+	struct query_item by_name = *item;
+
+	by_name.count[QUERY_TYPES] = by_name.count[QUERY_TAGS] = 0;
+	for (uint32_t i = 0; is_category && i < item->count[QUERY_STREAMS]; i++)
+		if (span_equal(text_category(streams[i]), name) &&
+		    query_item_matches(query, &by_name, &(struct record){.stream = streams[i]}))
+			return true;
+	if (is_category && span_equal(text_category(item->prefix), name))
+		example.stream = item->prefix;
+	return query_item_matches(query, &by_name, &example);
+}
+
 bool query_matches(const struct query *query, const struct record *record)
 {
 	if (record->stream.data[0] == '$')

@@ -67,6 +67,9 @@ uint32_t query_name_count(const struct query *query); /* names and prefixes of a
 bool query_item_matches(const struct query *query, const struct query_item *item,
 			const struct record *record);
 bool query_matches(const struct query *query, const struct record *record);
+/* Returns whether the item can match events of a stream or of a category, whatever their types and tags are. */
+bool query_item_covers(const struct query *query, const struct query_item *item, struct span name,
+		       bool is_category);
 
 /* ---- encoding ---- */
 

@@ -137,6 +137,7 @@ class RetentionWarningTest(DelayCalls, OwnCase):
             ({"stream_prefix": "Ca"}, HOUR_MS, "'Cart'"),
             ({"stream_prefix": "Cart-7"}, HOUR_MS, "'Cart'"),
             ({"stream_prefix": "Carts"}, HOUR_MS, None),
+            ({"streams": ["Cart-7", "Sale-1"], "stream_prefix": "Cart-8"}, HOUR_MS, None),
             ({"categories": ["Order"]}, 60_000, "'Order-1'"),
             ({"streams": ["Order-2"]}, HOUR_MS, None),
             ({"types": ["Placed"]}, 60_000, "'Order-1'"),
