@@ -4,6 +4,8 @@
 #include "base/uuid.h"
 #include "client/c/additions.h"
 
+#include <stdio.h>
+
 /* Says whose retention it is. False: that is not clear. */
 static bool check_whose(struct annal_client *client, const char *method, const char *stream,
 			const char *category)
@@ -28,10 +30,12 @@ enum annal_code annal_retention_put(struct annal_client *client, const char *str
 				    const uint64_t *if_revision, uint64_t *revision)
 {
 	uint64_t decoded = 0, position = 0;
+	struct annal_bytes warning = {0};
 	uint8_t id[UUID_BYTES];
 	struct span answer;
 	const struct decode_field fields[] = {{"revision", DECODE_U64, &decoded},
-					      {"position", DECODE_U64, &position}};
+					      {"position", DECODE_U64, &position},
+{"warning", DECODE_TEXT, &warning}};
 
 	if (!check_whose(client, "retention_put", stream, category))
 		return ANNAL_INVALID_ARGUMENT;
@@ -62,6 +66,8 @@ enum annal_code annal_retention_put(struct annal_client *client, const char *str
 	if (!DECODE_FIELDS(answer, fields) || position == 0)
 		return call_bad_answer(client, "retention_put");
 	client_observe(client, position);
+	if (warning.size > 0)
+		fprintf(stderr, "annal: warning: %.*s\n", (int)warning.size, (const char *)warning.data);
 	if (revision != NULL)
 		*revision = decoded;
 	return ANNAL_OK;

@@ -119,3 +119,17 @@ void group_warn_of_retention(const struct group *group, bool may_name, struct bu
 	if (group_delay_ns(group) > 0)
 		store_find_policy(group->groups->node->store, warn_if_covered, &search);
 }
+
+const char *groups_check_retention(struct groups *groups, enum retention_kind kind,
+				   struct span name, uint64_t max_age_s)
+{
+	struct group *group;
+
+	TAILQ_FOREACH (group, &groups->all, in_service)
+		if (group->table != NULL &&
+		    expires_too_early(group->table->definition, kind, name, max_age_s))
+			return "these events will expire before a consumer group with a delay can "
+			       "deliver them; lengthen the retention, or find the group with `annal "
+			       "group list` and shorten its delay";
+	return NULL;
+}

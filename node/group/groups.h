@@ -3,6 +3,7 @@
 #define NODE_GROUP_GROUPS_H
 
 #include "node/write/append.h"
+#include "storage/format/retention_record.h"
 
 struct group;
 struct groups;
@@ -34,6 +35,13 @@ void groups_applied(struct groups *groups, uint64_t last);
 /* Calls visit() for each loaded group. Only the leader has any. */
 void groups_visit(struct groups *groups,
 		  void (*visit)(void *arg, const struct group_metrics *metrics), void *arg);
+
+/*
+ * Returns a warning if a maximum age would delete events before a loaded group's delay has passed, or else NULL. The warning
+ * describes no group, because the client may not be allowed to see it.
+ */
+const char *groups_check_retention(struct groups *groups, enum retention_kind kind,
+				   struct span name, uint64_t max_age_s);
 
 /*
  * Finds out whether this node's journals no longer need a record with the failure reason of an erased event.

@@ -4,6 +4,7 @@
  */
 #include "base/assert.h"
 #include "base/format/feature_level.h"
+#include "node/group/groups.h"
 #include "node/lifecycle/stream_lifecycle.h"
 #include "node/request/methods.h"
 #include "node/request/needs_level.h"
@@ -145,6 +146,7 @@ static bool make_item(struct pending_write *write)
 		add_life(write, &arguments);
 	command_item_end(&write->item, offset);
 	note_deletion(write, &arguments);
+	((struct policy_write *)write)->warning = groups_check_retention(write->request->node->groups, RETENTION_STREAM, arguments.stream, arguments.retention.max_age_s);
 	buffer_close(&name);
 	buffer_close(&policy_text);
 	return true;
@@ -153,6 +155,7 @@ static bool make_item(struct pending_write *write)
 static void decided(struct proposal *proposal, const struct outcome *outcome)
 {
 	struct pending_write *write = (struct pending_write *)proposal;
+	const char *warning = ((struct policy_write *)proposal)->warning;
 
 	write->code = outcome->code;
 	if (outcome->code != STATUS_OK) {
@@ -160,17 +163,19 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 		return;
 	}
 	ASSERT(outcome->stream_count >= 1);
-	mp_write_map(&write->answer, 4);
+	mp_write_map(&write->answer, 4u + (warning != NULL));
 	mp_put_u64(&write->answer, "version", outcome->streams[0].version);
 	mp_put_u64(&write->answer, "position", outcome->first_position);
 	mp_put_i64(&write->answer, "created", outcome->created);
 	mp_put_bool(&write->answer, "duplicate", outcome->duplicate);
+	if (warning != NULL)
+		mp_put_string(&write->answer, "warning", warning);
 }
 
 void method_metadata_put(struct request *request)
 {
 	static const struct write_kind kind = {
-		.level = LEVEL_METADATA, .make = make_item, .decided = decided};
+		.bytes = sizeof(struct policy_write), .level = LEVEL_METADATA, .make = make_item, .decided = decided};
 
 	if (request_arg_needs_level(request, "truncate_before", LEVEL_REVISED) &&
 	    request_arg_needs_level(request, "if_revision", LEVEL_REVISED) &&

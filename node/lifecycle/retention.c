@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/text.h"
+#include "node/group/groups.h"
 #include "node/lifecycle/stream_lifecycle.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
@@ -84,6 +85,7 @@ static bool make_put(struct pending_write *write)
 		write->deletion = (struct write_deletion){
 			whose.kind == RETENTION_STREAM ? DELETION_OF_STREAM : DELETION_OF_CATEGORY,
 			whose.name, UINT64_MAX, retention.max_count};
+	((struct policy_write *)write)->warning = groups_check_retention(write->request->node->groups, whose.kind, whose.name, retention.max_age_s);
 	buffer_init(&text);
 	retention_fields(whose.kind, whose.name, &retention, id, &text, &fields);
 	expectation.stream = fields.stream;
@@ -112,6 +114,7 @@ static void write_other_revision(struct buffer *into, const struct outcome *outc
 static void put_decided(struct proposal *proposal, const struct outcome *outcome)
 {
 	struct pending_write *write = (struct pending_write *)proposal;
+	const char *warning = ((struct policy_write *)proposal)->warning;
 
 	write->code = outcome->code;
 	if (outcome->code == STATUS_WRONG_EXPECTED_VERSION && outcome->violation_count == 1) {
@@ -123,15 +126,17 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 		return;
 	}
 	ASSERT(outcome->stream_count == 1);
-	mp_write_map(&write->answer, 2);
+	mp_write_map(&write->answer, 2u + (warning != NULL));
 	mp_put_u64(&write->answer, "revision", outcome->streams[0].version);
 	mp_put_u64(&write->answer, "position", outcome->position);
+	if (warning != NULL)
+		mp_put_string(&write->answer, "warning", warning);
 }
 
 void method_retention_put(struct request *request)
 {
 	static const struct write_kind kind = {
-		.level = LEVEL_ENDS, .make = make_put, .decided = put_decided};
+		.bytes = sizeof(struct policy_write), .level = LEVEL_ENDS, .make = make_put, .decided = put_decided};
 
 	write_route(request, &kind);
 }

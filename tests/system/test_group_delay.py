@@ -154,6 +154,25 @@ class RetentionWarningTest(DelayCalls, OwnCase):
                 self.assertEqual(warning is None, named is None, warning)
                 self.assertNotRegex(warning or "", "Order|Cart")
 
+    def test_a_policy_that_is_set_after_the_group_gives_a_warning_without_its_name(self) -> None:
+        self.client = self.connect(self.cluster.leader())
+        self.name_group()
+        self.call("group_put", query=[{"categories": ["Sale"], "types": ["Placed"]}], delay_ms=HOUR_MS)
+        cases: list[tuple[str, dict[str, Any], bool]] = [
+            ("retention_put", {"category": "Sale", "max_age_s": 3600}, True),
+            ("retention_put", {"category": "Sale", "max_age_s": 3601}, False),
+            ("retention_put", {"category": "Sale", "max_count": 1}, False),
+            ("retention_put", {"category": "Sales", "max_age_s": 1}, False),
+            ("retention_put", {"stream": "Sale-1", "max_age_s": 1}, True),
+            ("metadata_put", {"stream": "Sale-2", "max_age_s": 1}, True),
+            ("metadata_put", {"stream": "Sale-2"}, False),
+        ]
+        for method, params, warns in cases:
+            with self.subTest(method=method, params=params):
+                result = self.client.call(method, params)
+                self.assertEqual("warning" in result, warns, result)
+                self.assertNotIn(self.group, result.get("warning", ""))
+
 
 class ClockTest(DelayCalls, OwnCase):
     nodes = 1
@@ -221,9 +240,9 @@ class HeldLevelTest(DelayCalls, OwnCase):
 class ToolTest(DelayCalls, OwnCase):
     nodes = 1
 
-    def annal(self, *words: str) -> "subprocess.CompletedProcess[str]":
-        command = [program("annal"), "group", *words, "--url", self.cluster.url(), "--timeout", "60000"]
-        return subprocess.run([*command, "--output", "ndjson"], capture_output=True, text=True, check=False)
+    def annal(self, *words: str, noun: str = "group", output: str = "ndjson") -> "subprocess.CompletedProcess[str]":
+        command = [program("annal"), noun, *words, "--url", self.cluster.url(), "--timeout", "60000"]
+        return subprocess.run([*command, "--output", output], capture_output=True, text=True, check=False)
 
     def test_the_cli_sets_and_shows_a_delay_and_prints_the_warning(self) -> None:
         self.client = self.connect(self.cluster.leader())
@@ -233,6 +252,8 @@ class ToolTest(DelayCalls, OwnCase):
         for invalid in ("900", "3654d"):
             self.assertEqual(self.annal("put", self.group, "--all", "--delay", invalid).returncode, 2)
         self.assertIn("warning:", self.annal("put", self.group, "--all", "--delay", "15m").stderr)
+        shorten = self.annal("put", self.category, "--category", "--max-age", "9m", noun="retention")
+        self.assertIn("warning:", shorten.stderr)
         self.assert_pending(position, 900_000)
         self.assertRegex(json.loads(self.annal("get", self.group).stdout)["next_due"], r"^\d{4}-.*Z$")
         self.assertEqual(self.annal("put", self.group, "--delay", "0").stderr, "")

@@ -10,6 +10,7 @@ from ._calls import Calls
 from ._codecs import to_bytes
 from ._erasure import Erasure, ErasureStatus, read_erasure, read_erasure_status
 from ._events import Retention, new_id
+from ._log import log
 from ._query import Query, check_erasable
 
 
@@ -56,7 +57,10 @@ class LifecycleCalls(Calls):
         the policy is not at `if_revision`."""
         request = {"stream": stream, "category": category, "max_age_s": max_age_s, "max_count": max_count}
         request["if_revision"] = if_revision
-        return int((await self._end("retention_put", request, timeout, "retention"))["revision"])
+        put = await self._end("retention_put", request, timeout, "retention")
+        if "warning" in put:
+            log.warning("retention policy of %r: %s", stream or category, put["warning"])
+        return int(put["revision"])
 
     async def retention_get(
         self, stream: str | None = None, *, category: str | None = None, timeout: float | None = None

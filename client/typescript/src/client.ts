@@ -303,7 +303,9 @@ export class Client<Events = AnyEvents> {
       max_count: whole(keep.maxCount, "maxCount"),
       if_revision: whole(keep.ifRevision, "ifRevision"),
     };
-    return (await this.end("retention_put", request, options, "retention")).revision;
+    const { revision, warning } = await this.end("retention_put", request, options, "retention");
+    if (warning !== undefined) warn(`retention policy of ${JSON.stringify(whose)}: ${warning}`);
+    return revision;
   }
 
   /** Return the effective retention policy of a stream, or the policy of a category. */
