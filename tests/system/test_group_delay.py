@@ -254,6 +254,7 @@ class ToolTest(DelayCalls, OwnCase):
         self.assertIn("warning:", self.annal("put", self.group, "--all", "--delay", "15m").stderr)
         shorten = self.annal("put", self.category, "--category", "--max-age", "9m", noun="retention")
         self.assertIn("warning:", shorten.stderr)
+        self.assertRegex(self.annal("list", output="table").stdout, r"DELAY\n.* 15m\n")
         self.assert_pending(position, 900_000)
         self.assertRegex(json.loads(self.annal("get", self.group).stdout)["next_due"], r"^\d{4}-.*Z$")
         self.assertEqual(self.annal("put", self.group, "--delay", "0").stderr, "")

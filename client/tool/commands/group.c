@@ -335,6 +335,12 @@ static void print_row(struct tool_rows *rows, const struct annal_group_info *inf
 	json_t *object = as_json(info);
 
 	if (rows->format == TOOL_FORMAT_TABLE) {
+		uint64_t delay_ms = annal_group_delay_of(info).delay_ms;
+		char delay[32] = "-";
+
+		if (delay_ms > 0)
+			time_text_format_duration(delay_ms, delay);
+		json_object_set_new(object, "delay", json_string(delay));
 		json_object_set_new(object, "members", tool_json_number(info->members_count));
 		json_object_set_new(object, "halted", json_string(info->halted ? "yes" : "no"));
 	}
@@ -346,7 +352,7 @@ static enum tool_exit run_list(struct tool *tool)
 	static const struct tool_column columns[] = {
 		{"group", "GROUP", -30}, {"lag_ms", "LAG_MS", 10}, {"waiting", "WAITING", 7},
 		{"leased", "LEASED", 6}, {"parked", "PARKED", 6},  {"members", "MEMBERS", 7},
-		{"halted", "HALTED", 6}};
+		{"halted", "HALTED", 6}, {"delay", "DELAY", 6}};
 	struct annal_list list = {.prefix = name_prefix(tool)};
 	struct annal_groups *page, *last = NULL;
 	struct tool_rows rows;
